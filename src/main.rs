@@ -96,7 +96,10 @@ enum Task {
 }
 
 #[cfg(panic = "abort")]
-compile_error!("build with panic = \"unwind\": a panic on a connection must not end the daemon");
+compile_error!(
+    "build with panic = \"unwind\": a panic while serving a connection must not terminate the \
+     daemon"
+);
 
 fn main() {
     panics::install_hook(|| {

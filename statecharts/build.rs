@@ -39,11 +39,13 @@ fn variable(name: &str) -> String {
 }
 
 fn read(file: &Path) -> String {
-    fs::read_to_string(file).unwrap_or_else(|error| panic!("reading {}: {error}", file.display()))
+    fs::read_to_string(file)
+        .unwrap_or_else(|error| panic!("could not read {}: {error}", file.display()))
 }
 
 fn write(file: &Path, text: &str) {
-    fs::write(file, text).unwrap_or_else(|error| panic!("writing {}: {error}", file.display()));
+    fs::write(file, text)
+        .unwrap_or_else(|error| panic!("could not write {}: {error}", file.display()));
 }
 
 fn charts_in(home: &Path) -> Vec<PathBuf> {
@@ -65,7 +67,7 @@ fn checked(file: &Path, json: &str) -> Result<Chart, Vec<String>> {
     if chart.id == name {
         return if words.is_empty() { Ok(chart) } else { Err(words) };
     }
-    Err(vec![sentence(&format!("its id is `{}`, but file and id must agree", chart.id))])
+    Err(vec![sentence(&format!("the chart id `{}` does not match the file name", chart.id))])
 }
 
 fn code(chart: &Chart) -> String {

@@ -17,12 +17,13 @@ pub fn switchover(mut cluster: Cluster) -> String {
     assert_eq!(code, 0, "{said}");
     let (seen, _) = under_writes(&mut cluster, |cluster, leader| {
         let (old, new) = (&cluster.nodes[leader], &cluster.nodes[cluster.others(leader)[0]]);
-        let [primary, standby] = [old, new].map(|node| node.postmaster().expect("it runs"));
-        old.column("CHECKPOINT").expect("it answers");
+        let [primary, standby] =
+            [old, new].map(|node| node.postmaster().expect("the postmaster is running"));
+        old.column("CHECKPOINT").expect("the primary responds");
         cluster.nodes.iter().for_each(|node| node.signal(Signal::STOP));
         process::signal(primary, Signal::INT);
         await_end(primary);
-        fs::write(new.data().join("promote"), "").expect("it can be written");
+        fs::write(new.data().join("promote"), "").expect("write the promote file");
         process::signal(standby, Signal::USR1);
     });
     told(&seen)
@@ -31,7 +32,7 @@ pub fn switchover(mut cluster: Cluster) -> String {
 fn await_end(pid: i32) {
     let began = Instant::now();
     while fs::read_link(format!("/proc/{pid}/cwd")).is_ok() {
-        assert!(began.elapsed() < STOP_MAX, "PostgreSQL does not stop");
+        assert!(began.elapsed() < STOP_MAX, "PostgreSQL did not stop in time");
         std::thread::sleep(STEP);
     }
 }

@@ -30,7 +30,7 @@ pub fn idle(cluster: &mut Cluster) -> String {
     let (before, commit_before) = (cpu_ticks(cluster), commit(cluster));
     let until = Instant::now() + IDLE;
     while Instant::now() < until {
-        cluster.nodes[cluster.leader()].column(CONSUME).expect("it answers");
+        cluster.nodes[cluster.leader()].column(CONSUME).expect("the leader responds");
         std::thread::sleep(Duration::from_secs(5));
     }
     let entries = commit(cluster) - commit_before;
@@ -97,14 +97,15 @@ pub fn replica_build(cluster: &mut Cluster) -> String {
     let leader = cluster.leader();
     let member = cluster.others(leader)[0];
     let at = cluster.address(leader).clone();
-    let sql = Sql::connect(&at.host, at.postgresql, Duration::from_secs(600)).expect("it runs");
+    let sql = Sql::connect(&at.host, at.postgresql, Duration::from_secs(600))
+        .expect("connect to the leader");
     let fill = format!(
         "CREATE TABLE IF NOT EXISTS big AS SELECT g, (SELECT string_agg(md5((g * 31 + k)::text), '')
          FROM generate_series(1, 32) AS k) AS t FROM generate_series(1, {BIG_ROWS}) AS g"
     );
-    sql.value(&fill).expect("it fills");
+    sql.value(&fill).expect("fill the table");
     let mut raw = vec![raw_copy(cluster, &sql, &at)];
-    sql.value("CHECKPOINT").expect("it checkpoints");
+    sql.value("CHECKPOINT").expect("the checkpoint succeeds");
     cluster.nodes[member].stop(60);
     cluster.nodes[member].wipe_data();
     let began = Instant::now();
@@ -114,7 +115,7 @@ pub fn replica_build(cluster: &mut Cluster) -> String {
     raw.push(raw_copy(cluster, &sql, &at));
     let mean = raw.iter().sum::<f64>() / raw.len() as f64;
     let size = sql.value("SELECT pg_size_pretty(sum(pg_database_size(oid))) FROM pg_database");
-    let size = size.expect("it answers").unwrap_or_default();
+    let size = size.expect("the leader responds").unwrap_or_default();
     format!(
         "{size} in {build:.2} s, pg_basebackup alone {:.2} s and {:.2} s: ratio {:.2}",
         raw[0],
@@ -124,18 +125,20 @@ pub fn replica_build(cluster: &mut Cluster) -> String {
 }
 
 fn raw_copy(cluster: &Cluster, sql: &Sql, at: &cluster::Address) -> f64 {
-    sql.value("CHECKPOINT").expect("it checkpoints");
+    sql.value("CHECKPOINT").expect("the checkpoint succeeds");
     let to = cluster.nodes[0].dir.join("raw");
     let _ = fs::remove_dir_all(&to);
     let began = Instant::now();
-    let done = Command::new(bin_dir().expect("found before").join("pg_basebackup"))
-        .args(["-X", "stream", "-c", "fast", "-U", "postgres", "-h", &at.host, "-p"])
-        .arg(at.postgresql.to_string())
-        .arg("-D")
-        .arg(&to)
-        .env("PGPASSWORD", PASSWORD)
-        .status()
-        .expect("it runs");
+    let done = Command::new(
+        bin_dir().expect("the PostgreSQL binaries were found earlier").join("pg_basebackup"),
+    )
+    .args(["-X", "stream", "-c", "fast", "-U", "postgres", "-h", &at.host, "-p"])
+    .arg(at.postgresql.to_string())
+    .arg("-D")
+    .arg(&to)
+    .env("PGPASSWORD", PASSWORD)
+    .status()
+    .expect("pg_basebackup runs");
     assert!(done.success(), "pg_basebackup failed");
     let took = began.elapsed().as_secs_f64();
     let _ = fs::remove_dir_all(&to);

@@ -46,10 +46,15 @@ impl Load {
     /// period.
     pub fn stop(self, warm_up: Duration) -> Figures {
         self.stop.store(true, SeqCst);
-        let all: Vec<Commit> =
-            self.clients.into_iter().flat_map(|client| client.join().expect("it ends")).collect();
-        let first = all.iter().map(|(at, _)| *at).min().expect("somebody wrote") + warm_up;
-        let last = all.iter().map(|(at, took)| *at + *took).max().expect("somebody wrote");
+        let all: Vec<Commit> = self
+            .clients
+            .into_iter()
+            .flat_map(|client| client.join().expect("the client thread finishes"))
+            .collect();
+        let first =
+            all.iter().map(|(at, _)| *at).min().expect("at least one commit succeeded") + warm_up;
+        let last =
+            all.iter().map(|(at, took)| *at + *took).max().expect("at least one commit succeeded");
         let mut took: Vec<Duration> =
             all.into_iter().filter(|(at, _)| *at >= first).map(|(_, took)| took).collect();
         took.sort();

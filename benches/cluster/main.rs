@@ -203,7 +203,10 @@ fn under_load(cluster: &mut Cluster, scenario: fn(&mut Cluster) -> String) -> St
 
 fn postmaster_kill(cluster: &mut Cluster) -> String {
     let (seen, _) = under_writes(cluster, |cluster, leader| {
-        process::signal(cluster.nodes[leader].postmaster().expect("it runs"), Signal::KILL);
+        process::signal(
+            cluster.nodes[leader].postmaster().expect("the postmaster is running"),
+            Signal::KILL,
+        );
         std::thread::sleep(Duration::from_millis(100));
     });
     told(&seen)
@@ -245,7 +248,7 @@ fn node_death(cluster: &mut Cluster) -> String {
     let lost = before.difference(&cluster.stored(leader)).count();
     let began = Instant::now();
     cluster.start(old);
-    wait_until("the old one to stream", 120, || cluster.streaming_from(leader).contains(&old));
+    wait_until("the old leader to stream", 120, || cluster.streaming_from(leader).contains(&old));
     let (back, told, phases) = (began.elapsed(), told(&seen), phases(cluster));
     format!(
         "{told}, {lost} of {} acknowledged writes lost, streams again {back:.2?} after its start; {phases}",

@@ -24,9 +24,9 @@ pub fn against_on(cluster: &mut Cluster) -> String {
     set(cluster, leader, &on);
     let chosen = || cluster.others(leader).into_iter().find(|k| waits_for(cluster, leader, &[*k]));
     wait_until("one synchronous standby", 30, || chosen().is_some());
-    let synchronous = chosen().expect("just seen");
+    let synchronous = chosen().expect("the synchronous standby was just observed");
     let others = cluster.others(leader);
-    let other = others.iter().copied().find(|k| *k != synchronous).expect("there are two");
+    let other = others.iter().copied().find(|k| *k != synchronous).expect("there are two standbys");
     delay(cluster, other, "50ms");
     let mut rows = vec![row(cluster, "`on`, and the other standby is slow")];
     delay(cluster, other, "0");
@@ -42,7 +42,7 @@ pub fn against_on(cluster: &mut Cluster) -> String {
 
 fn set(cluster: &Cluster, k: usize, change: &Value) {
     let (status, said) =
-        http::patch(&cluster.nodes[k].rest(), "/config", &change.to_string()).expect("an answer");
+        http::patch(&cluster.nodes[k].rest(), "/config", &change.to_string()).expect("a response");
     assert_eq!(status, 200, "{said}");
 }
 

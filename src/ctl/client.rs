@@ -56,9 +56,8 @@ pub fn open(arguments: &ClientOptions) -> Outcome<Client> {
     }
     let doors = config.as_ref().map(configured_doors).unwrap_or_default();
     if doors.is_empty() {
-        let text = "No way to the cluster: name with -c a configuration file that has \
-                    restapi.connect_address or raft.partner_addrs, or with -d a member's REST \
-                    address";
+        let text = "No cluster address is known. Use -c with a configuration file that sets \
+             restapi.connect_address or raft.partner_addrs, or -d with a member's REST API address";
         return Err(text.into());
     }
     Ok(Client::new(config, doors))
@@ -69,10 +68,10 @@ fn address(url: &str) -> Outcome<(String, Option<String>)> {
     let Some((url, pin)) = url.split_once('#') else { return Ok((base(url), None)) };
     let door = base(url);
     if !door.starts_with("https://") {
-        return Err("the fingerprint behind a # needs an address with https://".into());
+        return Err("a fingerprint after # requires an https:// address".into());
     }
-    let wrong = "behind the # of the address stands no fingerprint, which is 64 hexadecimal digits, as \
-                 `openssl x509 -noout -fingerprint -sha256 -in FILE` prints them";
+    let wrong = "invalid fingerprint after # in the address; expected 64 hexadecimal digits, as printed \
+         by `openssl x509 -noout -fingerprint -sha256 -in FILE`";
     Ok((door, Some(fingerprint(pin).ok_or(wrong)?)))
 }
 
@@ -160,7 +159,7 @@ mod tests {
         }
         assert_eq!(address("10.0.0.1:8008"), Ok((door.replace("https", "http"), None)));
         for (url, told) in [
-            (format!("10.0.0.1:8008#{digits}"), "needs an address with https://"),
+            (format!("10.0.0.1:8008#{digits}"), "requires an https:// address"),
             (format!("{door}#{}", &digits[1..]), "64 hexadecimal digits"),
             (format!("{door}#"), "64 hexadecimal digits"),
         ] {

@@ -107,7 +107,9 @@ fn perform(arguments: &Arguments) -> Outcome {
         return Ok(());
     }
     if arguments.group.is_some() {
-        return Err("--group is about Citus, which Surus does not manage: leave it out".into());
+        return Err(
+            "--group applies only to Citus, which Surus does not manage; omit the option".into()
+        );
     }
     let client = client::open(&arguments.client)?;
     match &arguments.task {

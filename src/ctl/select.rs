@@ -35,9 +35,11 @@ pub fn cluster(client: &Client, named: Option<&str>) -> Outcome<(String, Value)>
 fn unknown_cluster(named: &str, scope: &str, body: &Value) -> String {
     let hint = match all(body).iter().any(|member| member.name == named) {
         true => {
-            format!("{named} is a member of {scope}: name the cluster first, `{scope} {named}`")
+            format!(
+                "{named} is a member of {scope}; specify the cluster name first: `{scope} {named}`"
+            )
         }
-        false => format!("the cluster here is {scope}"),
+        false => format!("this cluster is named {scope}"),
     };
     format!("{named} cluster doesn't have any members; {hint}")
 }
@@ -151,7 +153,7 @@ mod tests {
         let told = unknown_cluster("b", "x", &body());
         assert!(told.starts_with("b cluster doesn't have any members; b is a member"), "{told}");
         assert!(told.ends_with("`x b`"), "{told}");
-        assert!(unknown_cluster("y", "x", &body()).ends_with("the cluster here is x"));
+        assert!(unknown_cluster("y", "x", &body()).ends_with("this cluster is named x"));
     }
 
     /// A standby leader is switched over like any leader, and a restart of the replicas does not
@@ -169,7 +171,7 @@ mod tests {
     #[test]
     fn who_is_gone_keeps_nobody_else_from_their_turn() {
         assert_eq!(chosen(&["gone", "b"], None), Ok("b".into()));
-        assert!(table::has_failed(), "--strict ends with 1");
+        assert!(table::has_failed(), "--strict exits with 1");
         let error = "y is not a member of cluster x; z is not a member of cluster x";
         assert_eq!(chosen(&["y", "z"], None), Err(Stop::Error(error.into())));
     }

@@ -11,7 +11,7 @@ use super::client::Client;
 /// no response.
 pub fn client(mut answer: impl FnMut(&str) -> Option<Value> + Send + 'static) -> Client {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let door = format!("http://{}", listener.local_addr().expect("it listens"));
+    let door = format!("http://{}", listener.local_addr().expect("the listener has an address"));
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let asked = request(&mut stream);

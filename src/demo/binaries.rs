@@ -27,16 +27,19 @@ pub fn find(plan: &Plan) -> Result<Binaries> {
         let faults: Vec<String> = faults.iter().map(ToString::to_string).collect();
         Error::msg(faults.join("; "))
     })?;
-    let postgresql = config.postgresql.context("the demo's nodes are no witnesses")?;
+    let postgresql =
+        config.postgresql.context("the demo configuration has no postgresql section")?;
     let dir = find_bin_dir(&postgresql).map_err(Error::msg).context(
-        "no PostgreSQL server; scripts/install-postgresql installs one on Debian and Ubuntu, \
-         --bin-dir names the directory of another",
+        "could not find a PostgreSQL server; install one with scripts/install-postgresql (Debian \
+         and Ubuntu) or specify its directory with --bin-dir",
     )?;
-    let version = program_version(&dir)
-        .with_context(|| format!("`{}/postgres --version` has no answer", dir.display()))?;
+    let version = program_version(&dir).with_context(|| {
+        format!("could not get the version from `{}/postgres --version`", dir.display())
+    })?;
     ensure!(
         MANAGED.contains(&version.major()),
-        "{} holds PostgreSQL {version}, but Surus manages {} to {}; name another with --bin-dir",
+        "{} contains PostgreSQL {version}, but Surus supports versions {} to {}; specify another \
+         directory with --bin-dir",
         dir.display(),
         MANAGED.start(),
         MANAGED.end()
@@ -60,7 +63,7 @@ mod tests {
             version: 0,
             passwords: Passwords::draw().expect("random bytes"),
         };
-        let error = format!("{:#}", find(&plan).expect_err("there is nothing in it"));
+        let error = format!("{:#}", find(&plan).expect_err("the directory is empty"));
         assert!(error.contains("has no postgres, pg_ctl, initdb"), "{error}");
     }
 }

@@ -61,7 +61,9 @@ impl Picture {
         let before = self.led.replace(leader.clone());
         let timeline = self.member(&leader).and_then(|member| member.timeline);
         let on = timeline.map(|timeline| format!(" on timeline {timeline}")).unwrap_or_default();
-        before.filter(|before| *before != leader).map(|_| format!("{leader} leads now{on}."))
+        before
+            .filter(|before| *before != leader)
+            .map(|_| format!("{leader} is now the leader{on}."))
     }
 
     /// Returns the writable node: one that reports itself as a running primary and as the leader in
@@ -192,7 +194,7 @@ mod tests {
         let mut picture = picture();
         assert_eq!(picture.take(seen(0, "primary", 1, N1_LEADS)), None);
         let told = picture.take(seen(1, "primary", 2, N2_LEADS));
-        assert_eq!(told.as_deref(), Some("n2 leads now on timeline 2."));
+        assert_eq!(told.as_deref(), Some("n2 is now the leader on timeline 2."));
         assert_eq!(picture.leader(), Some("n2"));
     }
 

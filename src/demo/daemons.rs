@@ -143,7 +143,7 @@ impl Daemon {
         let pause = self.pause();
         self.due = now + pause;
         format!(
-            "{}'s daemon {}; it is started again in {} s.",
+            "The daemon of {} {}; restarting it in {} s.",
             self.node,
             how(status, &self.log),
             pause.as_secs()
@@ -163,12 +163,12 @@ impl Daemon {
                 let again = self.ends_in_a_row > 0;
                 let pid = child.id();
                 self.child = Some(child);
-                again.then(|| format!("{}'s daemon runs again (process {pid}).", self.node))
+                again.then(|| format!("The daemon of {} was restarted (PID {pid}).", self.node))
             }
             Err(error) => {
                 self.ends_in_a_row += 1;
                 self.due = now + self.pause();
-                Some(format!("{}'s daemon cannot be started: {error}.", self.node))
+                Some(format!("Could not start the daemon of {}: {error}.", self.node))
             }
         }
     }
@@ -212,8 +212,8 @@ fn how(status: ExitStatus, log: &Path) -> String {
     match (status.signal(), status.code()) {
         (Some(signal), _) => format!("was killed (signal {signal})"),
         (None, Some(code)) => match last_line(log) {
-            Some(line) => format!("ended with code {code} ({line})"),
-            None => format!("ended with code {code}"),
+            Some(line) => format!("exited with code {code} ({line})"),
+            None => format!("exited with code {code}"),
         },
         (None, None) => "ended".into(),
     }

@@ -86,10 +86,16 @@ impl Place {
 
 fn check_arguments(args: &DemoArgs) -> Result<()> {
     if let Some(nodes) = args.nodes {
-        ensure!((1..=NODES_MAX).contains(&nodes), "--nodes {nodes}: between 1 and {NODES_MAX}");
+        ensure!(
+            (1..=NODES_MAX).contains(&nodes),
+            "--nodes {nodes}: must be between 1 and {NODES_MAX}"
+        );
     }
     if let Some(base) = args.base_port {
-        ensure!((1024..=65500).contains(&base), "--base-port {base}: between 1024 and 65500");
+        ensure!(
+            (1024..=65500).contains(&base),
+            "--base-port {base}: must be between 1024 and 65500"
+        );
     }
     Ok(())
 }
@@ -103,7 +109,7 @@ fn default_dir() -> Result<PathBuf> {
     absolute("XDG_STATE_HOME")
         .or_else(|| absolute("HOME").map(|home| home.join(".local/state")))
         .map(|state| state.join("surus-demo"))
-        .context("neither XDG_STATE_HOME nor HOME is set; say where with --dir")
+        .context("neither XDG_STATE_HOME nor HOME is set; specify a directory with --dir")
 }
 
 /// Locks and reads the marker file of an earlier demo. Returns `None` for a missing or empty
@@ -114,7 +120,7 @@ fn existing(dir: &Path) -> Result<Option<(File, Marker)>> {
         Ok(file) => {
             lock(&file, dir)?;
             let marker = serde_json::from_reader(&file).with_context(|| {
-                format!("{} is damaged; remove {} yourself", path.display(), dir.display())
+                format!("{} is corrupt; remove {} manually", path.display(), dir.display())
             })?;
             Ok(Some((file, marker)))
         }
@@ -122,19 +128,20 @@ fn existing(dir: &Path) -> Result<Option<(File, Marker)>> {
             let mut entries = fs::read_dir(dir).into_iter().flatten();
             ensure!(
                 entries.next().is_none(),
-                "{} is not empty and no demo directory (it has no {MARKER}); choose another --dir",
+                "{} is not empty and is not a demo directory (it has no {MARKER}); choose another \
+                 --dir",
                 dir.display()
             );
             Ok(None)
         }
-        Err(error) => Err(error).with_context(|| format!("cannot open {}", path.display())),
+        Err(error) => Err(error).with_context(|| format!("could not open {}", path.display())),
     }
 }
 
 fn lock(file: &File, dir: &Path) -> Result<()> {
     rustix::fs::flock(file, FlockOperation::NonBlockingLockExclusive)
         .ok()
-        .with_context(|| format!("another `surus demo` runs in {}", dir.display()))
+        .with_context(|| format!("another `surus demo` is running in {}", dir.display()))
 }
 
 /// Returns the OS user that PostgreSQL runs as, or `None` if it runs as the current user.
@@ -149,14 +156,14 @@ fn check_reachable(dir: &Path, owner: Option<&Account>) -> Result<()> {
     let ground = dir.ancestors().find(|path| path.exists()).unwrap_or(Path::new("/"));
     ensure!(ground.is_dir(), "{} is not a directory; choose another --dir", ground.display());
     if let Err(error) = rustix::fs::access(ground, Access::WRITE_OK | Access::EXEC_OK) {
-        bail!("cannot write in {} ({error}); choose another --dir", ground.display());
+        bail!("could not write to {} ({error}); choose another --dir", ground.display());
     }
     let space = rustix::fs::statvfs(ground)
-        .with_context(|| format!("cannot ask for the free space of {}", ground.display()))?;
+        .with_context(|| format!("could not determine the free space in {}", ground.display()))?;
     let free = space.f_bavail * space.f_frsize;
     ensure!(
         free >= FREE_BYTES_MIN,
-        "only {} MiB are free in {}, the demo needs {}; choose another --dir",
+        "only {} MiB are free in {}, but the demo needs {} MiB; choose another --dir",
         free >> 20,
         ground.display(),
         FREE_BYTES_MIN >> 20
@@ -166,7 +173,7 @@ fn check_reachable(dir: &Path, owner: Option<&Account>) -> Result<()> {
     });
     match closed {
         Some(path) => bail!(
-            "PostgreSQL runs as user postgres, who may not enter {}; choose another --dir",
+            "PostgreSQL runs as user postgres, which cannot access {}; choose another --dir",
             path.display()
         ),
         None => Ok(()),
@@ -186,20 +193,24 @@ fn may_enter(directory: &fs::Metadata, owner: &Account) -> bool {
 fn plan(args: &DemoArgs, dir: &Path, kept: Option<&Marker>) -> Result<Plan> {
     let wanted_ports = args.base_port.map(Ports::from_base);
     if let Some(marker) = kept {
-        let here = format!("{} holds a demo cluster", dir.display());
-        let out = "--fresh starts over, another --dir starts a second one";
+        let here = format!("{} contains a demo cluster", dir.display());
+        let out = "use --fresh to start over, or another --dir to start a second cluster";
         if let Some(nodes) = args.nodes.filter(|nodes| *nodes < marker.nodes) {
-            bail!("{here} of {} nodes, not {nodes}: {out}", marker.nodes);
+            bail!("{here} of {} nodes, not {nodes}; {out}", marker.nodes);
         }
         if wanted_ports.is_some_and(|ports| ports != marker.ports) {
-            bail!("{here} on base port {}: {out}", marker.ports.postgresql);
+            bail!("{here} on base port {}; {out}", marker.ports.postgresql);
         }
     }
     let recorded = kept.map(|marker| marker.bin_dir.clone());
     let wanted = args.bin_dir.as_ref().map(std::path::absolute).transpose()?;
     if let Some((wanted, recorded)) = wanted.as_ref().zip(recorded.as_ref()) {
         let (dir, recorded, same) = (dir.display(), recorded.display(), wanted == recorded);
-        ensure!(same, "{dir} holds a demo cluster that runs with {recorded}: --fresh starts over");
+        ensure!(
+            same,
+            "{dir} contains a demo cluster that uses the binaries in {recorded}; use --fresh to \
+             start over"
+        );
     }
     let passwords = kept.map(|_| Passwords::load(&dir.join(PASSWORDS))).transpose()?.flatten();
     let mut plan = Plan {
@@ -242,7 +253,7 @@ fn check_ports(plan: &Plan) -> Result<()> {
     }
     ensure!(
         taken.is_empty(),
-        "ports in use on 127.0.0.1: {}; move the demo with --base-port",
+        "ports in use on 127.0.0.1: {}; choose other ports with --base-port",
         taken.join(", ")
     );
     Ok(())

@@ -64,7 +64,8 @@ pub struct DemoArgs {
 
 /// Runs the demo until a signal stops it, and returns the exit code.
 pub fn run(args: DemoArgs) -> i32 {
-    let program = std::env::current_exe().context("cannot find this executable again");
+    let program =
+        std::env::current_exe().context("could not determine the path of this executable");
     match program.and_then(|program| run_with(args, program)) {
         Ok(code) => code,
         Err(error) => {
@@ -80,7 +81,7 @@ pub fn run_with(args: DemoArgs, program: PathBuf) -> Result<i32> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .context("cannot start the event loop")?;
+        .context("could not start the event loop")?;
     runtime.block_on(async {
         let mut signals = Signals::listen()?;
         let place = Place::prepare(&args)?;
@@ -132,7 +133,7 @@ impl Demo {
             self.look();
             if let Some(node) = self.fleet.hopeless(STARTS_MAX).filter(|_| !self.writable_told) {
                 let log = self.place.plan.log(node);
-                anyhow::bail!("{node} does not start; its log is {}", log.display());
+                anyhow::bail!("{node} failed to start; see {}", log.display());
             }
             if signals.stop_within(TICK).await {
                 return Ok(0);
@@ -169,7 +170,7 @@ impl Demo {
         let began = Instant::now();
         while !self.fleet.all_ended() && began.elapsed() < STOP_WAIT {
             if signals.stop_within(TICK).await {
-                self.screen.say("Told twice: ending the daemons at once.");
+                self.screen.say("Received a second signal: killing the daemons.");
                 break;
             }
         }
@@ -184,7 +185,8 @@ impl Demo {
 
 fn introduction(plan: &Plan) -> String {
     format!(
-        "{} nodes of PostgreSQL {} in {}; logs are nK/surus.log there. Ctrl-C stops everything.",
+        "{} nodes of PostgreSQL {} in {}; each node logs to nK/surus.log in that directory. Press \
+         Ctrl-C to stop everything.",
         plan.nodes,
         plan.version,
         plan.dir.display()
@@ -192,7 +194,7 @@ fn introduction(plan: &Plan) -> String {
 }
 
 fn ending(dir_argument: &str) -> String {
-    format!("Stopped. `{} demo{dir_argument}` goes on where this ended.", plan::program())
+    format!("Stopped. Run `{} demo{dir_argument}` to resume this cluster.", plan::program())
 }
 
 #[cfg(test)]
@@ -202,7 +204,7 @@ mod tests {
     /// When the demo is started by `scripts/demo`, `surus` is not on the shell's PATH.
     #[test]
     fn the_next_start_is_named_as_the_shell_finds_it() {
-        let program = std::env::args().next().expect("a test has a file");
+        let program = std::env::args().next().expect("argv[0] is set");
         let named = format!("`{program} demo --dir /d`");
         assert!(ending(" --dir /d").contains(&named), "{}", ending(" --dir /d"));
     }

@@ -41,7 +41,7 @@ pub fn stop_daemons(plan: &Plan) -> Option<String> {
         return None;
     }
     end(&found, Signal::TERM, DAEMON_WAIT);
-    Some(format!("Ended {} daemon(s) that an earlier demo had left running.", found.len()))
+    Some(format!("Stopped {} daemon(s) left running by an earlier demo.", found.len()))
 }
 
 /// Returns the postmaster of this data directory if it is running.
@@ -60,7 +60,10 @@ pub fn stop_servers(plan: &Plan) -> Vec<String> {
     let (nodes, pids): (Vec<&String>, Vec<Pid>) = alive.unzip();
     end(&pids, Signal::INT, SERVER_WAIT);
     end(&pids, Signal::QUIT, SERVER_WAIT);
-    nodes.iter().map(|node| format!("Stopped the PostgreSQL that {node}'s daemon left.")).collect()
+    nodes
+        .iter()
+        .map(|node| format!("Stopped the PostgreSQL server left running by the daemon of {node}."))
+        .collect()
 }
 
 /// Signals all the processes and waits until they have exited or the timeout expires.
@@ -93,15 +96,15 @@ mod tests {
     fn a_foreign_process_in_the_pid_file_is_no_postmaster() {
         let data = tempfile::tempdir().expect("a temporary directory");
         let file = data.path().join("postmaster.pid");
-        fs::write(&file, format!("{}\n", std::process::id())).expect("it can be written");
+        fs::write(&file, format!("{}\n", std::process::id())).expect("the PID file is writable");
         assert_eq!(postmaster(data.path()), None);
 
         let mut child =
             Command::new("sleep").arg("60").current_dir(data.path()).spawn().expect("sleep runs");
-        fs::write(&file, format!("{}\n", child.id())).expect("it can be written");
+        fs::write(&file, format!("{}\n", child.id())).expect("the PID file is writable");
         let found = postmaster(data.path());
-        child.kill().expect("it can be killed");
-        child.wait().expect("it ends");
+        child.kill().expect("kill succeeds");
+        child.wait().expect("the child exits");
         assert_eq!(found, Pid::from_raw(child.id() as i32));
         assert_eq!(postmaster(data.path()), None);
     }

@@ -113,7 +113,7 @@ impl Plan {
     /// Returns the contents of a node's `surus.yml`.
     pub fn yaml(&self, k: u16) -> Result<String> {
         let body = serde_saphyr::to_string(&self.configuration(k))
-            .context("cannot write the configuration as YAML")?;
+            .context("could not serialize the configuration as YAML")?;
         Ok(format!("# Written by `surus demo` once; from then on it is yours to edit.\n{body}"))
     }
 
@@ -206,7 +206,7 @@ pub fn draw_password() -> Result<String> {
     let mut bytes = [0; 16];
     std::fs::File::open("/dev/urandom")
         .and_then(|mut source| source.read_exact(&mut bytes))
-        .context("cannot read random bytes from /dev/urandom")?;
+        .context("could not read random bytes from /dev/urandom")?;
     Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
@@ -224,11 +224,11 @@ impl Passwords {
     /// Reads the passwords file. Returns `None` if it does not exist yet.
     pub fn load(path: &Path) -> Result<Option<Passwords>> {
         match std::fs::read(path) {
-            Ok(bytes) => serde_json::from_slice(&bytes)
-                .map(Some)
-                .with_context(|| format!("{} is damaged; --fresh starts over", path.display())),
+            Ok(bytes) => serde_json::from_slice(&bytes).map(Some).with_context(|| {
+                format!("{} is corrupt; use --fresh to start over", path.display())
+            }),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error).with_context(|| format!("cannot read {}", path.display())),
+            Err(error) => Err(error).with_context(|| format!("could not read {}", path.display())),
         }
     }
 }
@@ -251,8 +251,8 @@ mod tests {
     #[test]
     fn the_file_reads_back_as_it_was_meant() {
         let plan = plan();
-        let text = plan.yaml(1).expect("it can be written");
-        let read: Value = serde_saphyr::from_str(&text).expect("it is YAML");
+        let text = plan.yaml(1).expect("serialization succeeds");
+        let read: Value = serde_saphyr::from_str(&text).expect("valid YAML");
         assert_eq!(read["name"], "n2");
         assert_eq!(read["raft"]["self_addr"], "127.0.0.1:7021");
         assert_eq!(read["raft"]["partner_addrs"], json!(["127.0.0.1:7020", "127.0.0.1:7022"]));
@@ -268,10 +268,10 @@ mod tests {
     fn a_node_reads_its_file_without_a_word() {
         let plan = plan();
         for k in 0..plan.nodes {
-            let text = plan.yaml(k).expect("it can be written");
+            let text = plan.yaml(k).expect("serialization succeeds");
             let env = std::collections::BTreeMap::new();
             let config = surus_pure::config::load(Path::new("surus.yml"), &text, &env);
-            let config = config.expect("it has no faults");
+            let config = config.expect("the configuration is valid");
             assert_eq!(config.warnings, Vec::<String>::new());
             assert_eq!(config.watchdog.mode, "off");
         }

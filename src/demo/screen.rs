@@ -173,7 +173,7 @@ fn table(rows: &[Row], width: Option<u16>) -> String {
     for row in rows {
         let daemon = match row.daemon {
             DaemonView::Runs { pid } => format!("pid {pid}"),
-            DaemonView::StartsIn { seconds } => format!("again in {seconds} s"),
+            DaemonView::StartsIn { seconds } => format!("restart in {seconds} s"),
         };
         let doing = match &row.build {
             Some(_) => progress(row),
@@ -228,7 +228,7 @@ mod tests {
     #[test]
     fn bytes_alone_print_nothing_new() {
         let (before, mut after) = (row(), row());
-        after.build.as_mut().expect("it builds").bytes_done += 1;
+        after.build.as_mut().expect("the row has a build").bytes_done += 1;
         assert_eq!(key(&before, false), key(&after, false));
         after.state = "running".into();
         assert_ne!(key(&before, false), key(&after, false));

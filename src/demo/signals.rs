@@ -15,7 +15,7 @@ impl Signals {
     /// Installs the handlers, so that these signals no longer terminate the process. Requires a
     /// tokio runtime.
     pub fn listen() -> Result<Signals> {
-        let on = |kind| signal(kind).context("cannot listen for signals");
+        let on = |kind| signal(kind).context("could not install the signal handlers");
         Ok(Signals {
             interrupt: on(SignalKind::interrupt())?,
             terminate: on(SignalKind::terminate())?,

@@ -180,7 +180,7 @@ mod tests {
     /// ending when the connection closes.
     fn serve(patroni: &'static str) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let address = listener.local_addr().expect("it is bound");
+        let address = listener.local_addr().expect("the listener is bound");
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let mut stream = stream;
@@ -198,12 +198,12 @@ mod tests {
     #[test]
     fn a_node_that_copies_tells_how_far_it_is() {
         let seen = look(2, &serve(CREATING), &ureq::Agent::new_with_defaults());
-        let own = seen.own.expect("it answered");
+        let own = seen.own.expect("the node responded");
         assert_eq!(
             (own.state.as_str(), own.sentence.as_str()),
             ("creating replica", "copying from n1")
         );
-        let build = own.build.expect("it builds");
+        let build = own.build.expect("a build is reported");
         assert_eq!((build.bytes_done, build.bytes_total, build.bytes_per_second), (10, 40, 5));
         assert_eq!(seen.members[1].lag_bytes, Some(0));
         assert_eq!(seen.members[2].lag_bytes, None);
@@ -212,7 +212,7 @@ mod tests {
     #[test]
     fn a_daemon_without_our_own_object_is_understood() {
         let seen = look(0, &serve(LEADER), &ureq::Agent::new_with_defaults());
-        let own = seen.own.expect("it answered");
+        let own = seen.own.expect("the node responded");
         assert_eq!((own.role.as_str(), own.timeline, own.build), ("primary", Some(2), None));
     }
 

@@ -168,7 +168,8 @@ fn texts(path: &Path, mut env: BTreeMap<String, String>) -> Result<Sources, Faul
         }
         (Err(error), _) => {
             let place = Place { source: Arc::from(path.display().to_string()), line: None };
-            let message = format!("cannot be read ({error}); check the path and its permissions");
+            let message =
+                format!("could not be read ({error}); check the path and its permissions");
             Err(Fault::new(&place, "", message))
         }
     }
@@ -244,7 +245,7 @@ mod tests {
             postgresql: {listen: 'h:3', data_dir: /p, pgpass: own/pgpass, authentication: {superuser: \
             {username: a}, replication: {username: b}}}\n";
         std::fs::write(&file, text).expect("written");
-        let config = load_file(&file).expect("a good file");
+        let config = load_file(&file).expect("the file is valid");
         assert_eq!(config.raft.data_dir, here.join("raft"));
         assert_eq!(config.postgresql.expect("the section").pgpass, here.join("own/pgpass"));
     }
@@ -257,7 +258,7 @@ mod tests {
         for name in names {
             std::fs::write(dir.path().join(name), "").expect("written");
         }
-        let read = files(dir.path()).expect("it reads");
+        let read = files(dir.path()).expect("the directory is readable");
         assert!(read.is_sorted() && read.len() == names.len(), "{read:?}");
     }
 
@@ -266,7 +267,7 @@ mod tests {
     fn a_variable_holds_the_whole_configuration_where_there_is_no_file() {
         let env = [(WHOLE, "scope: s"), ("PATRONI_SCOPE", "t"), ("HOME", "/h")];
         let env = BTreeMap::from(env.map(|(name, value)| (name.to_owned(), value.to_owned())));
-        let (_, parts, left) = texts(Path::new("/absent"), env).expect("there is one");
+        let (_, parts, left) = texts(Path::new("/absent"), env).expect("the variable is set");
         assert_eq!(parts[0].1, "scope: s");
         assert_eq!(left.into_keys().collect::<Vec<_>>(), ["HOME"]);
     }
@@ -277,7 +278,8 @@ mod tests {
     fn clients_read_the_variable_that_holds_the_whole_configuration() {
         let address = |env: &[(&str, &str)]| {
             let env = env.iter().map(|(name, value)| (String::from(*name), String::from(*value)));
-            let config = read_without_file(env.collect()).config.expect("it is sound");
+            let config =
+                read_without_file(env.collect()).config.expect("the configuration is valid");
             (config.scope, config.restapi.connect_address.to_string())
         };
         let one = [("PATRONI_SCOPE", "s"), ("PATRONI_RESTAPI_CONNECT_ADDRESS", "a:1")];
@@ -297,8 +299,8 @@ mod tests {
             word.display()
         );
         std::fs::write(&file, text).expect("written");
-        let password = load_file(&file).expect("it is sound").raft.password;
-        assert_eq!(password.expect("it has one").0, "a long random word");
+        let password = load_file(&file).expect("the configuration is valid").raft.password;
+        assert_eq!(password.expect("the password is set").0, "a long random word");
     }
 
     /// Spec: SEC-31.
@@ -315,11 +317,11 @@ mod tests {
             word.display()
         );
         std::fs::write(&file, text).expect("written");
-        let config = load_file(&file).expect("it is sound");
+        let config = load_file(&file).expect("the configuration is valid");
         let told = |mode: u32| {
             for path in [&file, &word] {
                 let open = std::fs::Permissions::from_mode(mode);
-                std::fs::set_permissions(path, open).expect("it is ours");
+                std::fs::set_permissions(path, open).expect("chmod succeeds");
             }
             [None, Some(&config)].map(|config| exposures(&file, config).len())
         };
@@ -330,7 +332,7 @@ mod tests {
     fn of_a_password_file_only_the_beginning_is_read() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(file.path(), "x".repeat(10_000)).expect("written");
-        let read = read_password(file.path().to_owned()).expect("it reads");
+        let read = read_password(file.path().to_owned()).expect("the file is readable");
         assert_eq!(read.len() as u64, PASSWORD_BYTES_MAX);
     }
 }

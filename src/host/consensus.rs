@@ -148,7 +148,7 @@ impl Consensus {
         let step = self.core.handle(now, input);
         match step.persist(|record| self.keep(&record)) {
             Ok(outputs) => outputs,
-            Err(why) => fence("the promise could not be written", &why),
+            Err(why) => fence("could not write the founding record", &why),
         }
     }
 
@@ -158,7 +158,7 @@ impl Consensus {
             match output {
                 Output::SendRaft { addr, message } => match message.write_to_bytes() {
                     Ok(bytes) => self.send(&addr, Frame::Raft(bytes)),
-                    Err(error) => tracing::error!(%error, "a Raft message could not be written"),
+                    Err(error) => tracing::error!(%error, "could not encode a Raft message"),
                 },
                 Output::SendPeer { addr, message } => {
                     self.ask_over_rest(&addr, &message);
@@ -236,7 +236,7 @@ impl Consensus {
         match self.kept.recv() {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(error.to_string().into()),
-            Err(_) => Err("the log's thread is gone".into()),
+            Err(_) => Err("the Raft log writer thread has exited".into()),
         }
     }
 
@@ -247,7 +247,7 @@ impl Consensus {
             cluster_epoch: record.cluster_epoch,
             voucher: self.hello.voucher.clone(),
         };
-        let genesis = serde_json::to_value(record).expect("promises are plain data");
+        let genesis = serde_json::to_value(record).expect("a founding record is plain data");
         LogWrite { identity: Some(identity), genesis: Some(genesis), ..LogWrite::default() }
     }
 
@@ -290,7 +290,8 @@ impl Consensus {
     fn greet(&mut self, standing: FoundingStatus) {
         self.hello.cluster_id = standing.cluster_id.clone();
         self.hello.cluster_epoch = standing.cluster_epoch;
-        self.hello.state = serde_json::to_value(&standing).expect("a standing is plain data");
+        self.hello.state =
+            serde_json::to_value(&standing).expect("a founding status is plain data");
         self.peers.set_hello(self.hello.clone());
     }
 

@@ -6,7 +6,7 @@ use super::log::{self, CRITICAL};
 /// Exits the daemon after a failure of its journal, Raft log or timer, without which it must not
 /// act. The guard stops PostgreSQL when the lease expires.
 pub fn fence(what: &str, why: &dyn Display) -> ! {
-    tracing::error!(%why, "{what}: this node stops; its guard ends PostgreSQL with the lease");
+    tracing::error!(%why, "{what}; this node stops, and its guard will stop PostgreSQL when the lease expires");
     log::flush();
     std::process::exit(3);
 }
@@ -54,7 +54,7 @@ mod tests {
         match std::env::var(ROLE).as_deref() {
             Ok("fence") => fence("the journal could not be written", &"no room"),
             Ok("log and fence") => {
-                log::begin(&Log::default()).expect("nothing has begun it");
+                log::begin(&Log::default()).expect("logging is not initialized yet");
                 (0..500).for_each(|number| tracing::warn!(number, "a disk is slow"));
                 fence("the journal could not be written", &"no room")
             }
@@ -68,10 +68,11 @@ mod tests {
     #[test]
     fn exit_code_tells_whether_another_start_may_help() {
         let code = |end: &str| {
-            let mut daemon = Command::new(std::env::current_exe().expect("a test has a file"));
+            let mut daemon =
+                Command::new(std::env::current_exe().expect("the test binary has a path"));
             daemon.args(crate::testing::only_test(module_path!(), "daemon")).env(ROLE, end);
             daemon.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-            daemon.status().expect("it runs").code()
+            daemon.status().expect("the subprocess runs").code()
         };
         assert_eq!((code("fence"), code("halt")), (Some(3), Some(78)));
     }
@@ -79,9 +80,9 @@ mod tests {
     /// The log file is the only record of why PostgreSQL was stopped.
     #[test]
     fn the_reason_of_an_end_is_in_the_log() {
-        let mut daemon = Command::new(std::env::current_exe().expect("a test has a file"));
+        let mut daemon = Command::new(std::env::current_exe().expect("the test binary has a path"));
         daemon.args(crate::testing::only_test(module_path!(), "daemon")).env(ROLE, "log and fence");
-        let ended = daemon.output().expect("it runs");
+        let ended = daemon.output().expect("the subprocess runs");
         let said = String::from_utf8_lossy(&ended.stderr);
         assert!(said.contains("this node stops"), "{said}");
     }
@@ -93,13 +94,13 @@ mod tests {
         fcntl_setfl(&full, OFlags::NONBLOCK).expect("a flag");
         while full.write(&[b'x'; 4096]).is_ok_and(|written| written > 0) {}
         fcntl_setfl(&full, OFlags::empty()).expect("a flag");
-        let mut daemon = Command::new(std::env::current_exe().expect("a test has a file"));
+        let mut daemon = Command::new(std::env::current_exe().expect("the test binary has a path"));
         daemon
             .args(crate::testing::only_test(module_path!(), "daemon"))
             .arg("--nocapture")
             .env(ROLE, "halt");
         daemon.stdin(Stdio::null()).stdout(Stdio::null()).stderr(full);
-        let ended = daemon.status().expect("it runs");
+        let ended = daemon.status().expect("the subprocess runs");
         assert_eq!(ended.signal(), Some(libc::SIGALRM));
     }
 }

@@ -41,7 +41,7 @@ const OWN: u64 = 1;
 pub fn peer_frame(bytes: &[u8]) {
     let Ok(frame) = wire::parse(bytes.into()) else { return };
     if !matches!(frame, Wire::Refusal(_) | Wire::Welcome) {
-        assert_eq!(wire::render(&frame), bytes, "a frame is sent as it was received");
+        assert_eq!(wire::render(&frame), bytes, "rendering a parsed frame reproduces its bytes");
     }
     match frame {
         Wire::Hello(greeting) => {
@@ -72,7 +72,11 @@ pub fn host_texts(bytes: &[u8]) {
         2 => drop(identify_system::probed(&text)),
         3 => {
             let merged = passfile::merge(first, second);
-            assert_eq!(passfile::merge(&merged, second), merged, "a line is put in once");
+            assert_eq!(
+                passfile::merge(&merged, second),
+                merged,
+                "merging a line twice adds it only once"
+            );
         }
         4 => drop(super::log::redact::shown(&text)),
         5 => {

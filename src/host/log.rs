@@ -52,7 +52,7 @@ pub fn begin(config: &Log) -> Result<(), Problem> {
     let subscriber = tracing_subscriber::registry().with(filter).with(lines);
     subscriber.try_init().context("log")?;
     let controls = Controls { output, filter: filter_handle, lines: lines_handle };
-    CONTROLS.set(controls).map_err(|_| "log: it has begun already".into())
+    CONTROLS.set(controls).map_err(|_| "log: logging is already initialized".into())
 }
 
 /// Applies a changed configuration. Does nothing if logging was never initialized.
@@ -160,13 +160,13 @@ mod tests {
             let (dir, level) = (Some(place.path().join(name)), level.into());
             Log { dir, level, file_size_bytes: 1 << 20, file_num: 1, ..Log::default() }
         };
-        begin(&log("before", "INFO")).expect("it begins");
-        change(&log("after", "ERROR")).expect("it can be written to");
+        begin(&log("before", "INFO")).expect("logging is initialized");
+        change(&log("after", "ERROR")).expect("the directory is writable");
         tracing::warn!("left out");
         tracing::error!("written here");
         flush();
         let text = std::fs::read_to_string(place.path().join("after/surus.log"));
-        let text = text.expect("it is there");
+        let text = text.expect("the log file exists");
         assert!(text.contains("written here") && !text.contains("left out"), "{text}");
     }
 

@@ -179,7 +179,7 @@ impl Client {
             request = request.header("If-Match", version);
         }
         let request = request.header("Content-Type", "application/json");
-        let failed = |error: &dyn std::fmt::Display| format!("{base} does not answer: {error}");
+        let failed = |error: &dyn std::fmt::Display| format!("no response from {base}: {error}");
         let sent = match body {
             None => self.send(request.body(()).map_err(|e| failed(&e))?, wait),
             Some(_) => self.send(request.body(text).map_err(|e| failed(&e))?, wait),
@@ -272,7 +272,7 @@ pub fn parse(response: Response) -> Result<Value, Problem> {
     if response.code != 200 {
         return Err(problem!("status code {}, {}", response.code, response.body.trim()));
     }
-    serde_json::from_str(&response.body).context("not JSON")
+    serde_json::from_str(&response.body).context("the response is not valid JSON")
 }
 
 /// Returns the message of an HTML error page, which Patroni uses for some errors, or `None` for any

@@ -80,10 +80,10 @@ impl Grant {
         now: Millis,
     ) -> Result<Grant, Problem> {
         if deadline <= now {
-            return Err(problem!("the deadline of epoch {epoch} has passed already"));
+            return Err(problem!("the deadline of epoch {epoch} has already passed"));
         }
         if self.is_armed() && !self.is_of(epoch) && armed_epoch > epoch {
-            return Err(problem!("the guard is armed for a later epoch than {epoch}"));
+            return Err(problem!("the guard is armed for an epoch later than {epoch}"));
         }
         Ok(Grant::new(epoch, deadline))
     }
@@ -150,6 +150,6 @@ mod tests {
         assert!(grant.is_of(u64::MAX) && !grant.is_of(0));
         assert_eq!(grant.deadline(), DEADLINE_MASK);
         assert!(Grant::new(7, NEVER - 1).can_end() && !grant.can_end() && !Grant::NONE.can_end());
-        assert!(Grant::new(0, 0).is_armed(), "a deadline long past is still one");
+        assert!(Grant::new(0, 0).is_armed(), "a long-expired deadline still arms the guard");
     }
 }

@@ -91,7 +91,7 @@ mod tests {
     #[test]
     fn errors_get_their_place() {
         let parsed: Result<u8, Problem> = "x".parse::<u8>().context(format_args!("line {}", 3));
-        let problem = parsed.expect_err("x is no number");
+        let problem = parsed.expect_err("x is not a number");
         assert_eq!(problem.to_string(), "line 3: invalid digit found in string");
         assert_eq!(format!("{problem:?}"), "\"line 3: invalid digit found in string\"");
     }

@@ -40,7 +40,7 @@ pub enum Outcome {
 /// is not needed for a machine's first record.
 pub fn again(flow: &str, before: Option<&Value>, after: &Value) -> Again {
     any::visit(flow, Walk { before, after })
-        .unwrap_or_else(|| unknown(format!("there is no flow `{flow}`")))
+        .unwrap_or_else(|| unknown(format!("flow `{flow}` does not exist")))
 }
 
 struct Walk<'a> {
@@ -60,7 +60,8 @@ fn unknown(why: String) -> Again {
 }
 
 fn read<T: DeserializeOwned>(what: &str, value: &Value) -> Result<T, Again> {
-    T::deserialize(value).map_err(|error| unknown(format!("{what} is of another version: {error}")))
+    T::deserialize(value)
+        .map_err(|error| unknown(format!("{what} was written by an incompatible version: {error}")))
 }
 
 fn walked<F: Flow>(before: Option<&Value>, after: &Value) -> Result<Again, Again> {
@@ -71,10 +72,10 @@ fn walked<F: Flow>(before: Option<&Value>, after: &Value) -> Result<Again, Again
     let input = after.get("input").filter(|input| !input.is_null());
     let input = input.ok_or_else(|| unknown("the record was written without its input".into()))?;
     let input: Input<F> = read("the input", input)?;
-    let before = before.ok_or_else(|| unknown("the record before it is not kept".into()))?;
-    let before: Record<F> = read("the record before it", before)?;
+    let before = before.ok_or_else(|| unknown("the preceding record is not available".into()))?;
+    let before: Record<F> = read("the preceding record", before)?;
     if before.seq + 1 != recorded.seq || recorded.from.as_ref() != Some(&before.to) {
-        return Err(unknown(format!("record {} is missing before it", recorded.seq - 1)));
+        return Err(unknown(format!("the preceding record {} is missing", recorded.seq - 1)));
     }
     let other_chart = before.chart != recorded.chart;
     let (mut machine, _) = Machine::resume(before);
@@ -90,13 +91,15 @@ fn walked<F: Flow>(before: Option<&Value>, after: &Value) -> Result<Again, Again
 fn compared<F: Flow>(recorded: &Record<F>, today: Option<&Record<F>>) -> Outcome {
     let Some(today) = today else {
         let from = recorded.from.as_deref().unwrap_or_default();
-        return Outcome::Otherwise(format!("it would stay in {from} and write nothing"));
+        return Outcome::Otherwise(format!("the flow would stay in {from} and write no record"));
     };
     if today.to != recorded.to {
-        return Outcome::Otherwise(format!("it would go to {}", today.to));
+        return Outcome::Otherwise(format!("the flow would go to {}", today.to));
     }
     if today.knowledge != recorded.knowledge {
-        return Outcome::Otherwise(String::from("it would go there and know something else"));
+        return Outcome::Otherwise(String::from(
+            "the flow would go to the same state with different knowledge",
+        ));
     }
     Outcome::Same
 }

@@ -73,14 +73,15 @@ fn leaves_slack(timeout_s: i64, ttl_ms: Millis) -> Result<(), Problem> {
     let most_ms = ttl_ms.saturating_sub(MARGIN_MS);
     if least_ms > most_ms {
         return Err(problem!(
-            "watchdog.mode: a ttl of {ttl_ms} ms leaves no time for a watchdog: write a ttl of \
-             {SHORTEST_TTL_S} s or more, or `off`"
+            "watchdog.mode: a ttl of {ttl_ms} ms is too short for a watchdog; set a ttl of \
+             {SHORTEST_TTL_S} s or more, or set the mode to `off`"
         ));
     }
     if timeout_ms < least_ms || timeout_ms > most_ms {
         return Err(problem!(
-            "watchdog.safety_margin: a ttl of {ttl_ms} ms leaves a timeout of {timeout_s} s, and it must \
-             be from {least_ms} to {most_ms} ms: write another safety_margin or a longer ttl"
+            "watchdog.safety_margin: a ttl of {ttl_ms} ms results in a timeout of {timeout_s} s, \
+             but the timeout must be from {least_ms} to {most_ms} ms; change safety_margin or \
+             increase ttl"
         ));
     }
     Ok(())
@@ -191,15 +192,19 @@ mod tests {
         assert_eq!(timeout_s(20_000, Some(5)), 15);
         assert_eq!(timeout_s(30_000, Some(-1)), 15);
         assert_eq!(timeout_s(6_000, Some(5)), 1);
-        assert_eq!((timeout_s(30_000, None), timeout_s(6_000, None)), (25, 4), "nobody wrote one");
+        assert_eq!(
+            (timeout_s(30_000, None), timeout_s(6_000, None)),
+            (25, 4),
+            "the default margin"
+        );
     }
 
     /// A `ttl` of six seconds with a margin of five would reset healthy hosts.
     /// Spec: WD-1, WD-10.
     #[test]
     fn a_timeout_without_slack_is_refused_with_the_numbers() {
-        let refused =
-            leaves_slack(timeout_s(6_000, Some(5)), 6_000).expect_err("one second is no slack");
+        let refused = leaves_slack(timeout_s(6_000, Some(5)), 6_000)
+            .expect_err("a timeout of one second is too short");
         assert!(refused.says("6000 ms") && refused.says("4250"), "{refused}");
         assert_eq!(leaves_slack(timeout_s(6_000, Some(1)), 6_000), Ok(()));
         assert_eq!(leaves_slack(timeout_s(30_000, Some(5)), 30_000), Ok(()));
@@ -213,12 +218,18 @@ mod tests {
         let (shortest_ms, too_short_ms) = (SHORTEST_TTL_S * 1000, SHORTEST_TTL_S * 1000 - 1000);
         assert_eq!(leaves_slack(wanted_s(&required, shortest_ms), shortest_ms), Ok(()));
         let refused = leaves_slack(wanted_s(&required, too_short_ms), too_short_ms);
-        assert!(refused.expect_err("no time is left").says("write a ttl of 5 s or more"));
+        assert!(refused.expect_err("the ttl is too short").says("set a ttl of 5 s or more"));
         let automatic = config::Watchdog { mode: "automatic".into(), ..required };
         for ttl_ms in [ttl_ms, 7_000] {
-            assert!(leaves_slack(wanted_s(&automatic, ttl_ms), ttl_ms).is_err(), "it goes without");
+            assert!(
+                leaves_slack(wanted_s(&automatic, ttl_ms), ttl_ms).is_err(),
+                "automatic mode runs without the device"
+            );
         }
-        assert!(leaves_slack(timeout_s(30_000, Some(0)), 30_000).is_err(), "later than the guard");
+        assert!(
+            leaves_slack(timeout_s(30_000, Some(0)), 30_000).is_err(),
+            "the reset would come later than the guard's stop"
+        );
     }
 
     /// When the majority is lost, PostgreSQL is stopped and the device is closed before it resets a
@@ -227,7 +238,8 @@ mod tests {
     #[test]
     fn the_guard_stops_postgresql_before_the_device_resets_the_machine() {
         for ttl_ms in [10_000, 15_000, 20_000, 30_000, 300_000] {
-            let countdown = Countdown::new(&required(None), ttl_ms).expect("there is time");
+            let countdown =
+                Countdown::new(&required(None), ttl_ms).expect("the ttl is long enough");
             let mut held = Held::new(1, 7);
             held.reserve_ms = countdown.reserve_ms();
             let (serial, nonce) = held.renewal(50_000, ttl_ms);
@@ -242,7 +254,7 @@ mod tests {
     fn a_timeout_at_a_limit_is_taken() {
         assert_eq!((least_ms(8_004), leaves_slack(5, 8_004)), (5_000, Ok(())));
         assert_eq!(leaves_slack(20, 20_000 + MARGIN_MS), Ok(()));
-        let refused = leaves_slack(4, 4_320).expect_err("only 3,620 ms would do");
+        let refused = leaves_slack(4, 4_320).expect_err("only 3,620 ms is in range");
         assert!(refused.says("watchdog.safety_margin") && refused.says("from 3620 to 3620 ms"));
     }
 
@@ -260,7 +272,7 @@ mod tests {
     /// Spec: WD-10.
     #[test]
     fn a_device_that_does_not_fit_stays_where_it_is_required() {
-        let countdown = Countdown::new(&required(None), 30_000).expect("there is time");
+        let countdown = Countdown::new(&required(None), 30_000).expect("the ttl is long enough");
         assert!(countdown.fits(30_000) && !countdown.fits(10_000));
         let automatic = config::Watchdog { mode: "automatic".into(), ..required(None) };
         let stays = |ttl_ms, section: &config::Watchdog| {
@@ -279,7 +291,7 @@ mod tests {
     /// The full timeout would extend beyond the lease.
     #[test]
     fn a_late_answer_feeds_for_what_is_left_of_the_lease() {
-        let countdown = Countdown::new(&required(None), 30_000).expect("there is time");
+        let countdown = Countdown::new(&required(None), 30_000).expect("the ttl is long enough");
         let deadline = 90_000 - MARGIN_MS - countdown.reserve_ms();
         let lasts = [60_000, 80_100, 89_000, 89_001, 95_000];
         let lasts = lasts.map(|now| countdown.lasts_s(deadline, now));

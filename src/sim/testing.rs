@@ -29,8 +29,8 @@ pub fn quiet_strict_server() -> (World, usize) {
 fn run(plan: Plan, until: Millis) -> (World, usize) {
     let mut world = World::new(plan);
     while world.ctx.now < until {
-        world.step().expect("every promise is kept");
+        world.step().expect("every promise holds");
     }
-    let leader = world.holder().expect("a quiet cluster has one");
+    let leader = world.holder().expect("a quiet cluster has a leader");
     (world, leader)
 }

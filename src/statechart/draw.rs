@@ -13,7 +13,7 @@ pub fn mermaid(chart: &Chart) -> String {
     level(chart, None, 1, &mut out);
     for (state, row) in chart.states.iter().enumerate().filter(|(_, row)| row.is_final) {
         let _ = writeln!(out, "    {} --> [*]", chart.states[state].name);
-        debug_assert!(row.initial.is_none(), "a final state contains nothing");
+        debug_assert!(row.initial.is_none(), "a final state has no children");
     }
     out
 }

@@ -193,12 +193,12 @@ impl Chart {
             self.sentence(name).is_none_or(|sentence| sentence.trim().is_empty())
         });
         let missing = missing.map(|(kind, name)| {
-            format!("the {kind} `{name}` has no sentence in `meta.vocabulary`: say what it means")
+            format!("the {kind} `{name}` has no description in `meta.vocabulary`; add one")
         });
         let unused =
             self.vocabulary.iter().filter(|(word, _)| names().all(|(_, name)| name != word));
         let unused = unused.map(|(word, _)| {
-            format!("`meta.vocabulary` explains `{word}`, which the chart does not use: remove it")
+            format!("`meta.vocabulary` describes `{word}`, which the chart does not use; remove it")
         });
         missing.chain(unused).map(|problem| Fault { state: None, problem }).collect()
     }

@@ -126,7 +126,7 @@ impl Reader {
         let mut reader = Reader { chart, faults: vec![] };
         reader.spelled(None, "the chart's id", &form.id);
         if form.description.as_deref().is_none_or(|text| text.trim().is_empty()) {
-            reader.faults.push(Fault::chart("the chart has no description: say what it does"));
+            reader.faults.push(Fault::chart("the chart has no description; describe what it does"));
         }
         if form.states.0.is_empty() {
             reader.faults.push(Fault::chart("the chart has no states"));
@@ -150,10 +150,10 @@ impl Reader {
     fn state(&mut self, name: &str, form: &StateForm, parent: Option<usize>) -> usize {
         self.spelled(Some(name), "the name", name);
         if self.chart.state(name).is_some() {
-            self.fault(name, "two states share this name; names are unique in a chart");
+            self.fault(name, "two states share this name; state names must be unique in a chart");
         }
         if form.description.as_deref().is_none_or(|text| text.trim().is_empty()) {
-            self.fault(name, "has no description: say what is going on while we are here");
+            self.fault(name, "has no description; describe what happens in this state");
         }
         self.tags(name, form);
         let activity = form.invoke.as_ref().map(|invoke| {
@@ -181,7 +181,8 @@ impl Reader {
             (true, ["success"] | ["failure"]) | (false, []) => {}
             (true, _) => self.fault(
                 name,
-                "is final and needs `tags` with either `success` or `failure`: its parent goes by it",
+                "is final and needs `tags` with either `success` or `failure`, which determines \
+                 the outcome for the parent flow",
             ),
             (false, _) => self.fault(name, "has `tags`, which only a final state may have"),
         }
@@ -192,9 +193,9 @@ impl Reader {
             (None, None) => {}
             (Some(_), None) => self.fault(name, "has `initial` but no `states`"),
             (_, Some(children)) if children.0.is_empty() => {
-                self.fault(name, "has `states` with nothing in it");
+                self.fault(name, "has an empty `states` object");
             }
-            (None, Some(_)) => self.fault(name, "has `states` but no `initial` among them"),
+            (None, Some(_)) => self.fault(name, "has `states` but no `initial`"),
             (Some(initial), Some(children)) => {
                 let initial = self.initial(Some(name), initial, children);
                 if let Some(place) = self.chart.state(name) {
@@ -212,7 +213,7 @@ impl Reader {
     ) -> Option<usize> {
         let child = children.0.iter().any(|(name, _)| name == initial);
         if !child {
-            let problem = format!("`initial` names no state of its own: `{initial}`");
+            let problem = format!("`initial` does not name a direct child state: `{initial}`");
             self.faults.push(Fault { state: state.map(str::to_owned), problem });
             return None;
         }

@@ -115,7 +115,10 @@ impl Walk {
             let Some(edge) = choose(chart, self.state, Trigger::Always, mind) else { return };
             self.take(chart, edge, mind);
         }
-        panic!("chart {}: `always` goes in circles; Chart::parse refuses that", chart.id);
+        panic!(
+            "chart {}: `always` forms a cycle, which Chart::parse should have rejected",
+            chart.id
+        );
     }
 }
 

@@ -135,8 +135,8 @@ impl BarmanArgs {
         match asked.iter().find(|(_, given)| *given) {
             None => Ok(()),
             Some((what, _)) => Err(problem!(
-                "{what} needs TLS, which surus barman does not speak: name the http address of \
-                 pg-backup-api, or of a tunnel to it"
+                "{what} requires TLS, which surus barman does not support; specify the http \
+                 address of pg-backup-api or of a tunnel to it"
             )),
         }
     }
@@ -218,11 +218,11 @@ impl Api {
         match self.get("status") {
             Ok(text) if text.trim().trim_matches('"') == "OK" => None,
             Ok(text) => {
-                self.say(&format!("pg-backup-api says `{}` instead of OK", text.trim()));
+                self.say(&format!("pg-backup-api returned status `{}` instead of OK", text.trim()));
                 Some(API_NOT_OK)
             }
             Err(problem) => {
-                self.say(&format!("pg-backup-api at {} does not answer: {problem}", self.base));
+                self.say(&format!("could not reach pg-backup-api at {}: {problem}", self.base));
                 Some(1)
             }
         }
@@ -256,7 +256,10 @@ impl Api {
         let path = format!("servers/{server}/operations");
         let begun = self.patiently(|| {
             let answer = self.post(&path, operation)?;
-            answer["operation_id"].as_str().map(str::to_owned).ok_or("no operation_id".into())
+            answer["operation_id"]
+                .as_str()
+                .map(str::to_owned)
+                .ok_or("the response has no operation_id".into())
         });
         let Some(id) = begun else { return End::NoAnswer };
         loop {
@@ -265,17 +268,19 @@ impl Api {
                     .map_err(|error| error.to_string())?;
                 match answer["status"].as_str() {
                     Some(status @ ("IN_PROGRESS" | "DONE" | "FAILED")) => Ok(status.to_owned()),
-                    _ => Err(problem!("no status in {answer}")),
+                    _ => Err(problem!("the response has no valid status: {answer}")),
                 }
             });
             match asked.as_deref() {
                 None => return End::NoAnswer,
                 Some("DONE") => {
-                    self.say(&format!("Barman's operation {id} is done"));
+                    self.say(&format!("Barman operation {id} completed"));
                     return End::Done;
                 }
                 Some("FAILED") => {
-                    self.say(&format!("Barman's operation {id} failed; its own log says why"));
+                    self.say(&format!(
+                        "Barman operation {id} failed; see the Barman log for the reason"
+                    ));
                     return End::Failed;
                 }
                 Some(_) => thread::sleep(poll),

@@ -148,6 +148,6 @@ mod tests {
         let file = dir.path().join("surus.yml");
         let write = |text: &str| written(Ok(text.into()), &file);
         assert_eq!((write("first"), write("second")), (0, 1));
-        assert_eq!(std::fs::read_to_string(&file).expect("it is there"), "first");
+        assert_eq!(std::fs::read_to_string(&file).expect("the file exists"), "first");
     }
 }

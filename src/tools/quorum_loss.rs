@@ -53,7 +53,7 @@ fn perform(args: &RecoverArgs) -> ctl::Outcome {
     let config = client::load_node(&args.config)?;
     if config.postgresql.is_none() {
         return Err(ctl::Stop::Error(String::from(
-            "a witness holds no data: recover on a surviving node with a PostgreSQL",
+            "a witness has no data; run the recovery on a surviving node that has PostgreSQL",
         )));
     }
     let prepared = prepare(&config.raft.data_dir)?;
@@ -66,10 +66,12 @@ fn perform(args: &RecoverArgs) -> ctl::Outcome {
         return Ok(());
     }
     if !args.yes {
-        prompt::confirm("Are the lost nodes off, and will they stay off? Go on?")?;
+        prompt::confirm("Are the lost nodes shut down, and will they stay down? Continue?")?;
     }
     prepared.write()?;
-    ctl::render::table::line("Recovered. Start the daemon of this node; it leads by itself.");
+    ctl::render::table::line(
+        "Recovery complete. Start the daemon on this node; it becomes the leader automatically.",
+    );
     Ok(())
 }
 
@@ -93,18 +95,19 @@ pub fn prepare(state_dir: &Path) -> Result<Prepared, Problem> {
     let path = state_dir.join("log");
     if !path.join("db").try_exists().context(path.display())? {
         return Err(problem!(
-            "{}: there is no Raft log; is raft.data_dir the right directory?",
+            "{}: no Raft log found; check that raft.data_dir is correct",
             path.display()
         ));
     }
     let (log, loaded) = SledLog::open(&path).map_err(|error| match error.kind() {
         ErrorKind::WouldBlock => {
-            format!("the daemon of this node runs: stop it first ({error})")
+            format!("the daemon of this node is running; stop it first ({error})")
         }
         _ => error.to_string(),
     })?;
     let wrong = |what: &str| format!("{}: {what}", path.display());
-    let identity = loaded.identity.clone().ok_or_else(|| wrong("it does not say whose it is"))?;
+    let identity =
+        loaded.identity.clone().ok_or_else(|| wrong("the Raft log contains no node identity"))?;
     let founding_record = founding_record_of(&loaded)?;
     let id = identity.raft_id;
     let recovery = recover(id, &restored(&loaded)?, &founding_record, &clock::wall())?;
@@ -128,19 +131,19 @@ impl Prepared {
             ),
         ];
         if !learners_before.is_empty() {
-            lines.push(format!("without a vote {}", names(learners_before)));
+            lines.push(format!("non-voters     {}", names(learners_before)));
         }
         if let Some(set) = &self.recovery.not_synchronous {
             lines.push(format!(
-                "WARNING: this node was not synchronous ({} were): transactions that were \
-                 acknowledged may be missing here",
+                "WARNING: this node was not a synchronous standby (synchronous: {}); acknowledged \
+                 transactions may be missing on this node",
                 set.join(", ")
             ));
         }
         lines.push(String::from(
-            "Do this on one node only, the one with the most data. A lost node that still runs \
-             would still accept its clients; one that returns is refused until its raft.data_dir \
-             is moved away.",
+            "Run this on one node only: the node with the most data. A lost node that is still \
+             running would continue to accept clients. A lost node that returns is rejected until \
+             its raft.data_dir is moved away.",
         ));
         lines.join("\n")
     }
@@ -153,7 +156,7 @@ impl Prepared {
     pub fn write(mut self) -> Result<(), Problem> {
         let recovery = &self.recovery;
         let bytes = |message: &dyn protobuf::Message| {
-            message.write_to_bytes().expect("it fits into memory")
+            message.write_to_bytes().expect("the message fits in memory")
         };
         let founding_record = &recovery.founding_record;
         let write = LogWrite {
@@ -168,14 +171,16 @@ impl Prepared {
                 cluster_epoch: founding_record.cluster_epoch,
                 ..self.identity.clone()
             }),
-            genesis: Some(serde_json::to_value(founding_record).expect("promises are plain data")),
+            genesis: Some(
+                serde_json::to_value(founding_record).expect("the record is serializable"),
+            ),
             keys: None,
         };
-        self.log.write(write).context("nothing was changed")?;
+        self.log.write(write).context("could not write the recovery; nothing was changed")?;
         let audited = self.note();
         drop(self.log);
         keep_owner(&self.state_dir).context(self.state_dir.display())?;
-        audited.context("it is done, but could not be noted")
+        audited.context("the recovery succeeded but could not be recorded in the journal")
     }
 
     fn note(&self) -> io::Result<()> {

@@ -37,20 +37,26 @@ fn perform(args: &RejoinArgs) -> ctl::Outcome {
     let state_dir = &config.raft.data_dir;
     if !decommission::is_there(state_dir)? {
         let place = state_dir.display();
-        table::line(&format!("{place} holds no state: start the daemon, and it joins."));
+        table::line(&format!(
+            "{place} contains no state; start the daemon and it will join the cluster."
+        ));
         return Ok(());
     }
     let members = Client::of(config.clone()).any("/members").and_then(parse)?;
     if members["scope"] != *config.scope {
-        return Err(format!("another cluster answers, {}", members["scope"]).into());
+        return Err(format!(
+            "the responding member belongs to a different cluster: {}",
+            members["scope"]
+        )
+        .into());
     }
     check(&members, &config.name)?;
     if !args.new_identity {
-        prompt::confirm(&format!("{} becomes a new member. Go on?", config.name))?;
+        prompt::confirm(&format!("{} will become a new member. Continue?", config.name))?;
     }
     let data_dir = config.postgresql.as_ref().map(|own| own.data_dir.as_path());
     let aside = decommission::move_aside(state_dir, data_dir)?;
-    table::line(&format!("Its old state lies in {} now. {}", aside.display(), next(&config)));
+    table::line(&format!("The old state was moved to {}. {}", aside.display(), next(&config)));
     Ok(())
 }
 
@@ -68,15 +74,16 @@ fn check(members: &Value, own: &str) -> Result<(), Problem> {
         return Ok(());
     }
     Err(problem!(
-        "the others are no majority without {own} and may need its state: start it as it is, or see `surus recover`"
+        "the other members do not form a majority without {own} and may need its state; start it \
+         unchanged, or see `surus recover`"
     ))
 }
 
 fn next(config: &Config) -> &'static str {
     let raft = &config.raft;
     match raft.token.is_some() || raft.token_file.is_some() {
-        true => "Give it a new token (`surus ctl token new`), then start its daemon.",
-        false => "Start its daemon; where the cluster asks for a token, give it one first.",
+        true => "Configure a new token (`surus ctl token new`), then start the daemon.",
+        false => "Start the daemon. If the cluster requires a join token, configure one first.",
     }
 }
 
@@ -97,13 +104,13 @@ mod tests {
         let (n2, n3) = (("n2", "voter", true), ("n3", "witness", true));
         let own = ("n1", "voter", false);
         assert_eq!(check(&members(&[own, n2, n3]), "n1"), Ok(()));
-        assert_eq!(check(&members(&[n2]), "n1"), Ok(()), "it was removed");
+        assert_eq!(check(&members(&[n2]), "n1"), Ok(()), "n1 was removed");
         for rows in [&[own, n2][..], &[own, n2, ("n3", "voter", false)], &[]] {
             assert!(check(&members(rows), "n1").is_err(), "{rows:?}");
         }
         assert!(
             check(&members(&[("n1", "voter", true), n2]), "n1").is_err(),
-            "it was just stopped"
+            "n1 was only just stopped"
         );
     }
 }

@@ -37,9 +37,9 @@ const BYTES_MAX: u64 = 64 << 20;
 /// Maximum number of requests for a snapshot that includes its key. A member that is busy for a
 /// second responds without the key.
 const REQUESTS_MAX: usize = 5;
-const WITHOUT_KEY: &str = "It has no key, as the member was too busy to draw one, or has none \
-    itself: members of the old cluster that come back would go on beside one that begins with it. \
-    Save it again.";
+const WITHOUT_KEY: &str = "The snapshot has no key, because the member was too busy to generate one or has no key \
+     itself. Returning members of the old cluster would keep running alongside a cluster restored \
+     from this snapshot. Save the snapshot again.";
 
 #[derive(Subcommand, Debug)]
 pub enum SnapshotCommand {
@@ -86,12 +86,14 @@ fn save(file: &Path, config: &Path) -> ctl::Outcome {
     let ask = || client.any("/snapshot");
     let saved = match ask() {
         Ok(answer) => with_key(answer, ask)?,
-        Err(silence) => of_stopped(client.config.as_ref())
-            .map_err(|why| problem!("no member gives its state ({silence}), and {why}"))?,
+        Err(silence) => of_stopped(client.config.as_ref()).map_err(|why| {
+            problem!("could not get the state from any member ({silence}), and {why}")
+        })?,
     };
-    let text = serde_json::to_string_pretty(&saved.sealed()).context("the state")?;
+    let text =
+        serde_json::to_string_pretty(&saved.sealed()).context("could not serialize the state")?;
     write(file, &text).context(file.display())?;
-    table::line(&format!("The state of {} is in {}.", saved.scope, file.display()));
+    table::line(&format!("Saved the state of {} to {}.", saved.scope, file.display()));
     if !saved.has_key() {
         table::line(WITHOUT_KEY);
     }
@@ -119,7 +121,7 @@ fn of_stopped(config: Option<&Config>) -> Result<Saved, Problem> {
     let config = config.ok_or("there is no configuration")?;
     let path = config.raft.data_dir.join("log");
     let loaded =
-        SledLog::read_stopped(&path).context(format_args!("{} cannot be read", path.display()))?;
+        SledLog::read_stopped(&path).context(format_args!("could not read {}", path.display()))?;
     let cluster_id = founding_record_of(&loaded)?.cluster_id.unwrap_or_default();
     let key = OwnKeys::new(&loaded.keys).and_then(|own| own.draw_snapshot_key(&cluster_id)).ok();
     let names = (config.whole_scope(), cluster_id);
@@ -143,7 +145,7 @@ fn write(file: &Path, text: &str) -> io::Result<()> {
 // ---- show
 
 fn read(file: &Path) -> Result<Saved, Problem> {
-    let long = || problem!("{}: it is no snapshot of a cluster: it is too long", file.display());
+    let long = || problem!("{}: not a cluster snapshot: the file is too large", file.display());
     let length = fs::metadata(file).context(file.display())?.len();
     let text = (length <= BYTES_MAX).then(|| fs::read(file)).ok_or_else(long)?;
     let text = text.context(file.display())?;
@@ -179,14 +181,15 @@ fn restore(file: &Path, config: &Path, yes: bool) -> ctl::Outcome {
     check(&saved, &config).context(file.display())?;
     if let Some(at) = running(&saved, &config) {
         let text = format!(
-            "{at} answers: stop Surus on every node first, or the old cluster goes on beside the new one"
+            "{at} is responding; stop Surus on every node first, or the old cluster will keep \
+             running alongside the new one"
         );
         return Err(text.into());
     }
     show(&saved);
     if !yes {
-        let question = "No node of the old cluster answers. Are those that were lost off, and will they stay off until \
-                        their raft.data_dir is moved aside? Go on?";
+        let question = "No node of the old cluster is responding. Are the lost nodes shut down, and will \
+             they stay down until their raft.data_dir is moved aside? Continue?";
         prompt::confirm(question)?;
     }
     let state_dir = &config.raft.data_dir;
@@ -195,7 +198,8 @@ fn restore(file: &Path, config: &Path, yes: bool) -> ctl::Outcome {
     let made = saved.restore(id, member_of(&config), &clock::wall());
     begin(state_dir, id, &made)?;
     table::line(
-        "Restored. Start the daemon of this node; it leads by itself, and the others join it.",
+        "Restore complete. Start the daemon on this node; it becomes the leader automatically, \
+         and the other nodes then join it.",
     );
     Ok(())
 }
@@ -205,16 +209,19 @@ fn restore(file: &Path, config: &Path, yes: bool) -> ctl::Outcome {
 fn check(saved: &Saved, config: &Config) -> Result<(), Problem> {
     let (theirs, ours) = (&saved.scope, config.whole_scope());
     if *theirs != ours {
-        return Err(problem!("it is of the cluster {theirs}, and this node of {ours}"));
+        return Err(problem!(
+            "the snapshot belongs to cluster {theirs}, but this node belongs to {ours}"
+        ));
     }
     let Some(postgresql) = &config.postgresql else {
-        return Err("a witness holds no data: restore on a node with a PostgreSQL".into());
+        return Err("a witness has no data; restore on a node that has PostgreSQL".into());
     };
     let dir = &config.raft.data_dir;
     if decommission::is_there(dir)? {
         return Err(problem!(
-            "{} holds the state of a cluster: stop Surus on this node and move that aside first; if it is whole, \
-             start the nodes as they are, or see `surus recover`",
+            "{} already contains cluster state; stop Surus on this node and move that directory \
+             aside first. If the state is intact, start the nodes unchanged, or see `surus \
+             recover`",
             dir.display()
         ));
     }
@@ -222,11 +229,12 @@ fn check(saved: &Saved, config: &Config) -> Result<(), Problem> {
     let place = postgresql.data_dir.display();
     match own {
         None => Err(problem!(
-            "{place} holds no PostgreSQL cluster: restore its data first, or take a node that has it"
+            "{place} contains no PostgreSQL cluster; restore the data first, or use a node that \
+             has the data"
         )),
         Some(own) if saved != Some(own.as_str()) => Err(problem!(
-            "it is of the PostgreSQL cluster {}, and the data in {place} of {own}",
-            saved.unwrap_or("that does not exist")
+            "the snapshot has system identifier {}, but the data in {place} has {own}",
+            saved.unwrap_or("(none)")
         )),
         Some(_) => Ok(()),
     }
@@ -267,18 +275,20 @@ fn begin(state_dir: &Path, id: u64, made: &Restoration) -> Result<(), Problem> {
     let (mut log, found) = SledLog::open(&path).context(path.display())?;
     if found != Loaded::default() {
         return Err(problem!(
-            "{}: a daemon was started here meanwhile, and nothing was changed: stop it for good first",
+            "{}: a daemon was started on this node in the meantime, so nothing was changed; stop \
+             the daemon and keep it stopped first",
             path.display()
         ));
     }
     let journal = state_dir.join("journal");
     if let Some(aside) = Journal::leave_behind(&journal).context(journal.display())? {
-        table::line(&format!("The journal of the old state is in {} now.", aside.display()));
+        table::line(&format!("The journal of the old state was moved to {}.", aside.display()));
     }
     let (record, key) = (&made.founding_record, made.key.as_ref());
-    let keys = key.map(keys_with).transpose().context("no key can be drawn")?;
-    let bytes =
-        |message: &dyn protobuf::Message| message.write_to_bytes().expect("it fits into memory");
+    let keys = key.map(keys_with).transpose().context("could not generate a key")?;
+    let bytes = |message: &dyn protobuf::Message| {
+        message.write_to_bytes().expect("the message fits in memory")
+    };
     log.write(LogWrite {
         snapshot: Some(bytes(&made.snapshot)),
         hard_state: Some(bytes(&made.hard_state)),
@@ -288,7 +298,7 @@ fn begin(state_dir: &Path, id: u64, made: &Restoration) -> Result<(), Problem> {
             cluster_epoch: record.cluster_epoch,
             voucher: key.map(|key| key.voucher.clone()),
         }),
-        genesis: Some(serde_json::to_value(record).expect("a record is plain data")),
+        genesis: Some(serde_json::to_value(record).expect("the record is serializable")),
         keys,
         ..LogWrite::default()
     })
@@ -298,7 +308,10 @@ fn begin(state_dir: &Path, id: u64, made: &Restoration) -> Result<(), Problem> {
     note(state_dir, ("state_lost", "restored"), "surus snapshot restore", &knowledge)
         .and_then(|()| keep_owner(state_dir))
         .and_then(|()| File::open(state_dir)?.sync_all())
-        .context(format_args!("it is done, but {}", state_dir.display()))
+        .context(format_args!(
+            "the restore succeeded, but could not finish updating {}",
+            state_dir.display()
+        ))
 }
 
 /// Returns a new key for this node followed by the snapshot's key. The node authenticates with

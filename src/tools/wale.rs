@@ -58,7 +58,7 @@ pub struct WaleArgs {
 
 pub fn run(args: &WaleArgs) -> i32 {
     if !args.envdir.is_dir() {
-        eprintln!("there is no directory {}: correct envdir", args.envdir.display());
+        eprintln!("directory {} does not exist; correct the envdir setting", args.envdir.display());
         return GIVE_UP;
     }
     for round in 0..=args.retries {
@@ -105,13 +105,16 @@ fn worth_it(args: &WaleArgs, backup: &Backup) -> bool {
         wal_percent: args.threshold_backup_size_percentage,
     };
     let Some(bytes) = written_since(args, backup) else {
-        eprintln!("the leader does not say how much WAL it has written: not restored");
+        eprintln!(
+            "could not determine how much WAL the leader has written since the backup; not \
+             restoring"
+        );
         return false;
     };
     let allowed = limits.allow(backup, bytes);
     if !allowed {
         eprintln!(
-            "{} MiB of WAL since the backup{}: the leader's own data is the shorter way",
+            "{} MiB of WAL written since the backup{}; copying from the leader is faster",
             bytes >> 20,
             backup.bytes.map(|size| format!(" of {} MiB", size >> 20)).unwrap_or_default()
         );
@@ -177,5 +180,5 @@ fn mend_wal_link(data_dir: &Path) -> Result<(), Problem> {
     }
     std::fs::remove_file(&link)
         .and_then(|()| std::fs::create_dir(&link))
-        .context(format_args!("could not make {}", link.display()))
+        .context(format_args!("could not create {}", link.display()))
 }

@@ -48,7 +48,7 @@ fn broken(pointer: &str, value: Value) -> String {
     let parent = chart.pointer_mut(parent).expect("the parent exists").as_object_mut();
     let parent = parent.expect("the parent is an object");
     if value.is_null() {
-        parent.shift_remove(key).expect("there is something to remove");
+        parent.shift_remove(key).expect("the key exists");
     } else {
         parent.insert(key.to_owned(), value);
     }
@@ -56,19 +56,19 @@ fn broken(pointer: &str, value: Value) -> String {
 }
 
 fn faults(json: &str) -> String {
-    let faults = Chart::parse(json).expect_err("this chart must be refused");
+    let faults = Chart::parse(json).expect_err("the chart must be rejected");
     faults.iter().map(|fault| format!("{fault}\n")).collect()
 }
 
 #[track_caller]
 fn refused(pointer: &str, value: Value, because: &str) {
     let said = faults(&broken(pointer, value));
-    assert!(said.contains(because), "`{because}` was not said:\n{said}");
+    assert!(said.contains(because), "`{because}` was not reported:\n{said}");
 }
 
 #[test]
 fn a_sound_chart_is_accepted() {
-    let chart = Chart::parse(&sound().to_string()).expect("the chart is sound");
+    let chart = Chart::parse(&sound().to_string()).expect("the chart is valid");
     assert_eq!(chart.states.len(), 6);
     assert_eq!(chart.states[chart.leaf(chart.initial)].name, "closed");
 }
@@ -86,7 +86,12 @@ fn what_is_not_of_the_form_is_refused_with_its_line() {
     refused(&format!("{CLOSED}/entry"), json!("ring"), "unknown field `entry`");
     refused(&format!("{CLOSED}/type"), json!("parallel"), "unknown variant `parallel`");
     refused(&format!("{CLOSED}/on"), json!({"push": {"cond": "x"}}), "unknown field `cond`");
-    refused(&format!("{CLOSED}/on"), json!({"push": 7}), "a target, an edge or a list of edges");
+    refused(
+        &format!("{CLOSED}/on"),
+        json!({"push": 7}),
+        "a target, a transition or a \
+        list of transitions",
+    );
     refused(&format!("{OPENING}/invoke/id"), json!("x"), "unknown field `id`");
 }
 
@@ -124,11 +129,11 @@ fn final_states_say_how_the_flow_ended() {
     refused("/states/gone/tags", json!(["done"]), asks);
     let resting = "open: has `tags`, which only a final state may have";
     refused(&format!("{OPEN}/tags"), json!(["success"]), resting);
-    let chart = Chart::parse(&sound().to_string()).expect("the chart is sound");
-    let gone = chart.state("gone").expect("it has that state");
+    let chart = Chart::parse(&sound().to_string()).expect("the chart is valid");
+    let gone = chart.state("gone").expect("the state exists");
     assert!(!chart.states[gone].is_failure);
     let failed = broken("/states/gone/tags", json!(["failure"]));
-    let chart = Chart::parse(&failed).expect("the chart is sound");
+    let chart = Chart::parse(&failed).expect("the chart is valid");
     assert!(chart.states[gone].is_failure);
 }
 
@@ -137,10 +142,10 @@ fn every_name_has_a_sentence_and_no_sentence_is_left_over() {
     let said = |chart: &Chart| -> String {
         chart.vocabulary_faults().iter().map(|fault| format!("{fault}\n")).collect()
     };
-    let bare = Chart::parse(&sound().to_string()).expect("the chart is sound");
+    let bare = Chart::parse(&sound().to_string()).expect("the chart is valid");
     for name in ["event `burn`", "guard `windy`", "activity `turn_hinge`", "delay `stuck_timeout`"]
     {
-        let asked = format!("the {name} has no sentence in `meta.vocabulary`");
+        let asked = format!("the {name} has no description in `meta.vocabulary`");
         assert!(said(&bare).contains(&asked), "{asked}");
     }
     let words = ["burn", "push", "windy", "turn_hinge", "stuck_timeout", "draught_delay"];
@@ -149,12 +154,16 @@ fn every_name_has_a_sentence_and_no_sentence_is_left_over() {
     let with = |vocabulary: &serde_json::Map<String, Value>| {
         let mut chart = sound();
         chart["meta"] = json!({"vocabulary": vocabulary});
-        Chart::parse(&chart.to_string()).expect("the chart is sound")
+        Chart::parse(&chart.to_string()).expect("the chart is valid")
     };
     assert_eq!(said(&with(&vocabulary)), "");
-    assert_eq!(with(&vocabulary).fingerprint, bare.fingerprint, "sentences move nobody");
+    assert_eq!(
+        with(&vocabulary).fingerprint,
+        bare.fingerprint,
+        "the vocabulary does not affect the fingerprint"
+    );
     vocabulary.insert("pull".into(), json!("Nobody does."));
-    assert!(said(&with(&vocabulary)).contains("explains `pull`, which the chart does not use"));
+    assert!(said(&with(&vocabulary)).contains("describes `pull`, which the chart does not use"));
 }
 
 #[test]
@@ -166,12 +175,17 @@ fn descriptions_are_asked_for() {
 
 #[test]
 fn the_initial_state_is_one_of_its_own() {
-    refused("/initial", json!("closed"), "`initial` names no state of its own: `closed`");
+    refused("/initial", json!("closed"), "`initial` does not name a direct child state: `closed`");
     refused("/states", json!({}), "the chart has no states");
-    refused(&format!("{INSIDE}/initial"), json!("gone"), "inside: `initial` names no state");
+    refused(
+        &format!("{INSIDE}/initial"),
+        json!("gone"),
+        "inside: `initial` does not name a \
+        direct child state",
+    );
     refused(&format!("{INSIDE}/initial"), Value::Null, "inside: has `states` but no `initial`");
     refused(&format!("{OPEN}/initial"), json!("x"), "open: has `initial` but no `states`");
-    refused(&format!("{OPEN}/states"), json!({}), "open: has `states` with nothing in it");
+    refused(&format!("{OPEN}/states"), json!({}), "open: has an empty `states` object");
 }
 
 #[test]
@@ -179,31 +193,31 @@ fn targets_exist_and_are_written_as_xstate_resolves_them() {
     refused(
         &format!("{OPENING}/invoke/onDone"),
         json!("opne"),
-        "opening: done leads to no state: `opne`",
+        "opening: done has an unknown target: `opne`",
     );
     refused(
         &format!("{OPEN}/after/draught_delay"),
         json!("gone"),
-        "after draught_delay leads to no",
+        "after draught_delay has an unknown target",
     );
-    refused(&format!("{CLOSED}/on/push"), json!("#door.opening"), "push leads to no state");
-    refused(&format!("{CLOSED}/on/push"), json!("#house.inside"), "push leads to no state");
-    refused(&format!("{CLOSED}/on/push"), json!(".opening"), "push leads to no state");
+    refused(&format!("{CLOSED}/on/push"), json!("#door.opening"), "push has an unknown target");
+    refused(&format!("{CLOSED}/on/push"), json!("#house.inside"), "push has an unknown target");
+    refused(&format!("{CLOSED}/on/push"), json!(".opening"), "push has an unknown target");
     for target in ["#door.inside.opening", "opening"] {
         let chart = broken(&format!("{CLOSED}/on/push"), json!(target));
-        Chart::parse(&chart).expect("this spelling is right");
+        Chart::parse(&chart).expect("this target syntax is valid");
     }
     let chart = broken(&format!("{INSIDE}/on/slam"), json!(".closed"));
-    Chart::parse(&chart).expect("a child of its own may be named by a dot");
+    Chart::parse(&chart).expect("a leading dot refers to a child state");
 }
 
 #[test]
 fn every_state_has_a_way_in_and_a_way_out() {
     let island = json!({"description": "x", "on": {"push": "open"}});
-    refused(&format!("{INSIDE}/states/island"), island, "island: no way in");
+    refused(&format!("{INSIDE}/states/island"), island, "island: is unreachable");
     let trap = broken(&format!("{OPEN}/after"), json!({}));
     let trap = trap.replace("\"on\":{\"burn\":\"gone\"},", "");
-    assert!(faults(&trap).contains("open: no way out"), "{}", faults(&trap));
+    assert!(faults(&trap).contains("open: has no outgoing transition"), "{}", faults(&trap));
 }
 
 #[test]
@@ -218,7 +232,7 @@ fn an_edge_that_is_never_reached_is_refused() {
 #[test]
 fn answers_are_never_lost() {
     let guarded = json!([{"guard": "windy", "target": "open"}]);
-    let lost = "may match no edge and be lost";
+    let lost = "may match no transition and be lost";
     refused(&format!("{OPENING}/invoke/onDone"), guarded.clone(), &format!("opening: done {lost}"));
     refused(&format!("{OPENING}/invoke/onError"), Value::Null, &format!("opening: error {lost}"));
     refused(
@@ -232,20 +246,20 @@ fn answers_are_never_lost() {
 #[test]
 fn answers_lead_somewhere() {
     let stays = json!({"actions": ["note"]});
-    refused(&format!("{OPENING}/invoke/onDone"), stays.clone(), "opening: done leads nowhere");
+    refused(&format!("{OPENING}/invoke/onDone"), stays.clone(), "opening: done has no target");
     refused(
         &format!("{OPEN}/after/draught_delay"),
         stays,
-        "open: after draught_delay leads nowhere",
+        "open: after draught_delay has no target",
     );
 }
 
 #[test]
 fn work_has_a_timeout_unless_it_is_a_flow() {
     let pointer = format!("{OPENING}/after");
-    refused(&pointer, Value::Null, "opening: works (`turn_hinge`) but has no `after`");
+    refused(&pointer, Value::Null, "opening: runs an activity (`turn_hinge`) but has no `after`");
     let child = broken(&pointer, Value::Null).replace("turn_hinge", "run_hinge_flow");
-    Chart::parse(&child).expect("a child flow keeps its own time");
+    Chart::parse(&child).expect("a child flow enforces the timeouts itself");
 }
 
 #[test]
@@ -263,8 +277,8 @@ fn decisions_do_not_go_in_circles() {
     let back = json!({"always": ["deciding"], "description": "x"});
     let chart = broken(OPEN, back);
     let said = faults(&chart);
-    assert!(said.contains("open: `always` goes in circles"), "{said}");
-    assert!(said.contains("deciding: `always` goes in circles"), "{said}");
+    assert!(said.contains("open: `always` forms a cycle"), "{said}");
+    assert!(said.contains("deciding: `always` forms a cycle"), "{said}");
 }
 
 #[test]
@@ -299,7 +313,7 @@ fn the_readme_of_the_charts_is_current() {
     }
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("statecharts/README.md");
     if std::env::var_os("UPDATE").is_some() {
-        fs::write(&file, &text).expect("the README can be written");
+        fs::write(&file, &text).expect("the README is writable");
     }
     let found = fs::read_to_string(&file).unwrap_or_default();
     assert!(found == text, "statecharts/README.md is stale: run UPDATE=1 cargo test --test chart");
@@ -312,7 +326,11 @@ fn sentences_of_built_in_charts_are_short() {
         let chart = Chart::parse(json).unwrap_or_else(|_| panic!("{name} was checked by build.rs"));
         for (word, sentence) in chart.vocabulary.iter() {
             let fits = sentence.ends_with('.') && sentence.chars().count() < 110;
-            assert!(fits, "{name}: the sentence for `{word}` has no full stop, or 110 characters");
+            assert!(
+                fits,
+                "{name}: the description of `{word}` must end with a period and be shorter than \
+                 110 characters"
+            );
         }
     }
 }
@@ -423,7 +441,7 @@ fn child_flows_exist() {
 
 #[test]
 fn a_chart_is_walked_from_the_command_line() {
-    let chart = Chart::parse(&sound().to_string()).expect("the chart is sound");
+    let chart = Chart::parse(&sound().to_string()).expect("the chart is valid");
     let events = ["push", "done", "push", "after:draught_delay", "burn", "push"];
     let events = events.map(String::from);
     let answers = BTreeMap::from([("windy".to_owned(), true)]);
@@ -433,29 +451,29 @@ fn a_chart_is_walked_from_the_command_line() {
         lines.push('\n');
         Ok(())
     };
-    walk(&chart, &events, answers, |_| None, tell).expect("all is answered");
+    walk(&chart, &events, answers, |_| None, tell).expect("every guard has a value");
     assert_eq!(
         lines,
         "start\n  entered inside\n  entered closed\n  in closed, resting\n\
          push\n  left closed\n  entered opening\n  in opening, working: turn_hinge\n\
          done\n  left opening\n  entered open\n  in open, resting\n\
-         push\n  nothing happens: in open, it is for no edge here\n\
-         after:draught_delay\n  left open\n  entered deciding\n  left deciding\n  entered closed\n  \
-         in closed, resting\n\
-         burn\n  left closed\n  left inside\n  entered gone\n  in gone, the end\n\
-         push\n  nothing happens: gone is the end\n"
+         push\n  ignored: in open, no transition handles this event\n\
+         after:draught_delay\n  left open\n  entered deciding\n  left deciding\n  entered \
+         closed\n  in closed, resting\n\
+         burn\n  left closed\n  left inside\n  entered gone\n  in gone, final state\n\
+         push\n  ignored: gone is a final state\n"
     );
 }
 
 #[test]
 fn an_unanswered_guard_and_an_unknown_event_are_told() {
-    let chart = Chart::parse(&sound().to_string()).expect("the chart is sound");
+    let chart = Chart::parse(&sound().to_string()).expect("the chart is valid");
     let go = |events: &[&str]| {
         let events: Vec<String> = events.iter().map(|&event| event.to_owned()).collect();
         let outcome = walk(&chart, &events, BTreeMap::new(), |_| None, |_| Ok(()));
-        outcome.expect_err("this cannot be walked").to_string()
+        outcome.expect_err("stepping must fail").to_string()
     };
     let unanswered = go(&["push", "done", "after:draught_delay"]);
-    assert_eq!(unanswered, "the guard `windy` has no answer: add --guard windy=yes or =no");
+    assert_eq!(unanswered, "the guard `windy` has no value; add --guard windy=yes or =no");
     assert_eq!(go(&["psuh"]), "the chart has no event `psuh`: did you mean `push`?");
 }

@@ -172,10 +172,10 @@ fn obeys_the_rules(chart: &Chart, bits: u64, choices: &[u8]) -> Result<(), TestC
     for &choice in choices.iter().filter(|_| !triggers.is_empty()) {
         prop_assert!(
             expected(chart, state, Trigger::Always, &mind).is_none(),
-            "rests in a decision"
+            "the step ended in a transient state"
         );
         prop_assert_eq!(inside.last(), Some(&state));
-        prop_assert!(chart.states[state].initial.is_none(), "rests in a compound state");
+        prop_assert!(chart.states[state].initial.is_none(), "the step ended in a compound state");
         let trigger = triggers[usize::from(choice) % triggers.len()];
         mind.done.clear();
         let walk = step::step(chart, state, trigger, &mut mind);
@@ -186,17 +186,21 @@ fn obeys_the_rules(chart: &Chart, bits: u64, choices: &[u8]) -> Result<(), TestC
         prop_assert_eq!(
             acted.collect::<Vec<_>>(),
             mind.done.clone(),
-            "actions in the edges' order"
+            "actions run in transition order"
         );
         for pair in walk.edges.windows(2) {
             let rest = chart.edges[pair[0]].target.map(|target| chart.leaf(target));
             let next = rest.and_then(|rest| expected(chart, rest, Trigger::Always, &mind));
-            prop_assert_eq!(next, Some(pair[1]), "decisions follow the same rules");
+            prop_assert_eq!(next, Some(pair[1]), "`always` transitions follow the same rules");
         }
         let last = walk.edges.last().and_then(|&edge| chart.edges[edge].target);
         prop_assert_eq!(walk.arrived, last.is_some());
         prop_assert_eq!(walk.state, last.map_or(state, |target| chart.leaf(target)));
-        prop_assert_eq!(walk.arrived, !walk.trace.is_empty(), "whoever arrives crosses a border");
+        prop_assert_eq!(
+            walk.arrived,
+            !walk.trace.is_empty(),
+            "a step with a target exits or enters a state"
+        );
         cross(&mut inside, &walk.trace, chart)?;
         state = walk.state;
     }
@@ -242,5 +246,5 @@ fn random_charts_are_sound_often_enough() {
         let states = strategy.new_tree(&mut runner).expect("a tree").current();
         sound += usize::from(Chart::parse(&random_chart(&states).to_string()).is_ok());
     }
-    assert!(sound > 100, "only {sound} of 500 random charts are sound");
+    assert!(sound > 100, "only {sound} of 500 random charts are valid");
 }

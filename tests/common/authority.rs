@@ -28,7 +28,7 @@ impl Authority {
     pub fn new(dir: &Path, name: &str) -> Authority {
         let rules = "[req]\ndistinguished_name=subject\nx509_extensions=authority\n[subject]\n\
                      [authority]\nbasicConstraints=critical,CA:TRUE\n";
-        fs::write(dir.join("openssl.cnf"), rules).expect("it can be written");
+        fs::write(dir.join("openssl.cnf"), rules).expect("write openssl.cnf");
         let made = Authority { dir: dir.to_owned(), name: name.to_owned() };
         made.openssl(&format!(
             "req -config openssl.cnf -new -x509 -newkey {} -nodes -days 30 -subj /CN={name} -keyout {name}.key \

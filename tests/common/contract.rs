@@ -24,27 +24,27 @@ async fn done(site: &mut impl Site, operation: Operation) -> Report {
 async fn refused(site: &mut impl Site, operation: Operation, why: &str) {
     let shown = format!("{operation:?}");
     let result = site.execute(operation).await;
-    assert!(result.is_err(), "{shown} must be refused, {why}: {result:?}");
+    assert!(result.is_err(), "{shown} must be refused ({why}): {result:?}");
 }
 
 async fn inspected(site: &mut impl Site) -> Inspection {
     match done(site, Operation::InspectNode).await {
         Report::Inspected(inspection) => inspection,
-        other => panic!("an inspection reports {other:?}"),
+        other => panic!("InspectNode returned {other:?}"),
     }
 }
 
 async fn examined(site: &mut impl Site) -> StartFault {
     match done(site, Operation::ExamineCopy).await {
         Report::Examined(fault) => fault,
-        other => panic!("an examination reports {other:?}"),
+        other => panic!("ExamineCopy returned {other:?}"),
     }
 }
 
 async fn position(site: &mut impl Site, operation: Operation) -> (u32, u64) {
     match done(site, operation).await {
         Report::At { timeline, lsn } => (timeline, lsn.0),
-        other => panic!("no position: {other:?}"),
+        other => panic!("expected a WAL position, got {other:?}"),
     }
 }
 
@@ -96,7 +96,11 @@ async fn nothing_is_there(site: &mut impl Site) {
 async fn a_cluster_is_created(site: &mut impl Site) {
     let epoch = site.epoch();
     done(site, Operation::CreateCluster { method: "initdb".into() }).await;
-    assert_eq!(inspected(site).await.data, DataDirectory::Incomplete, "it is not sealed");
+    assert_eq!(
+        inspected(site).await.data,
+        DataDirectory::Incomplete,
+        "the cluster is not sealed yet"
+    );
     let first = position(site, primary(epoch)).await;
     let again = position(site, primary(epoch)).await;
     assert_eq!((first.0, again.0), (1, 1), "a start is idempotent");
@@ -109,10 +113,10 @@ async fn a_cluster_is_created(site: &mut impl Site) {
 
 async fn a_primary_is_guarded(site: &mut impl Site) {
     let epoch = site.epoch();
-    refused(site, Operation::DisarmGuard, "beside a primary").await;
-    refused(site, Operation::StopStreaming, "it is no standby").await;
-    refused(site, clear(), "under a server").await;
-    refused(site, move_aside(), "under a server").await;
+    refused(site, Operation::DisarmGuard, "while a primary is running").await;
+    refused(site, Operation::StopStreaming, "the server is not a standby").await;
+    refused(site, clear(), "while a server is running").await;
+    refused(site, move_aside(), "while a server is running").await;
     done(site, Operation::WatchReplay).await; // a primary has nothing to wait for
     let report = done(site, Operation::Checkpoint).await;
     assert!(matches!(report, Report::At { timeline: 1.., .. }), "{report:?}");
@@ -137,29 +141,29 @@ async fn a_standby_is_promoted(site: &mut impl Site) {
     refused(site, Operation::Promote { timeline: 0 }, "without a guard").await;
     done(site, Operation::DisarmGuard).await;
     done(site, Operation::ArmGuard { epoch }).await;
-    refused(site, primary(epoch), "a standby runs").await;
+    refused(site, primary(epoch), "a standby is running").await;
     let again = done(site, Operation::Promote { timeline: 1 }).await;
-    assert_eq!(again, Report::HasLed, "the reserved timeline has begun");
+    assert_eq!(again, Report::HasLed, "the reserved timeline has already started");
     let promoted = done(site, Operation::Promote { timeline: 4 }).await;
     let Report::Promoted { timeline, way } = &promoted else { panic!("{promoted:?}") };
-    assert_eq!(*timeline, 4, "the one that was reserved");
+    assert_eq!(*timeline, 4, "the promotion uses the reserved timeline");
     assert_eq!(way.last().map(|left| left.timeline), Some(1));
-    refused(site, Operation::DisarmGuard, "beside a primary").await;
+    refused(site, Operation::DisarmGuard, "while a primary is running").await;
     let report = done(site, stop(StopMode::Immediate)).await;
     assert_eq!(report, Report::Done, "no shutdown checkpoint was written");
     let found = inspected(site).await;
     let crashed =
         matches!(found.data, DataDirectory::Present { was_primary: true, clean: false, .. });
     assert!(crashed && !found.postmaster_alive, "{found:?}");
-    assert_eq!(examined(site).await, StartFault::Unclear, "it had read the data");
-    assert_eq!(examined(site).await, StartFault::Elsewhere, "each end is judged once");
+    assert_eq!(examined(site).await, StartFault::Unclear, "the server had read the data");
+    assert_eq!(examined(site).await, StartFault::Elsewhere, "each server exit is evaluated once");
 }
 
 async fn data_is_kept(site: &mut impl Site) {
-    refused(site, clear(), "a cluster is no leftover (P4)").await;
+    refused(site, clear(), "a complete cluster is never removed as stale files (P4)").await;
     done(site, move_aside()).await;
     assert_eq!(inspected(site).await.data, DataDirectory::Empty);
-    assert_eq!(examined(site).await, StartFault::Copy, "nothing is there");
+    assert_eq!(examined(site).await, StartFault::Copy, "the data directory is empty");
     done(site, move_aside()).await;
     refused(site, Operation::VerifyCopy { system_identifier: None }, "without data").await;
     done(site, Operation::DisarmGuard).await;

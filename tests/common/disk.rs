@@ -25,7 +25,7 @@ pub fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
 }
 
 pub fn text(path: &Path) -> &str {
-    path.to_str().expect("the path is plain")
+    path.to_str().expect("the path is valid UTF-8")
 }
 
 impl Loop {
@@ -91,7 +91,7 @@ impl Loop {
 pub fn own_mounts() -> Result<(), String> {
     // SAFETY: the system call takes no pointers.
     if unsafe { libc::unshare(libc::CLONE_NEWNS) } != 0 {
-        return Err(format!("no mounts of its own: {}", io::Error::last_os_error()));
+        return Err(format!("could not create a mount namespace: {}", io::Error::last_os_error()));
     }
     run("mount", &["--make-rslave", "/"]).map(|_| ())
 }
@@ -108,7 +108,7 @@ pub fn large_disk_with_power(home: &Path, megabytes: u64) -> Option<Loop> {
     let disk = own_mounts()
         .and_then(|()| make_image(&image, megabytes))
         .and_then(|()| Loop::attach(&image, home.join("disk")));
-    or_skipped(disk, "no power can be cut here")
+    or_skipped(disk, "power failures cannot be simulated in this environment")
 }
 
 /// Returns the value of `result`. On an error the test is skipped, or fails if SURUS_REQUIRE_LOOP

@@ -43,7 +43,7 @@ impl FailingDisk {
         cc.args(["-shared", "-fPIC", "-O1", "-o"]).arg(&library).args([source, "-ldl"]);
         assert!(cc.status().expect("a C compiler").success());
         let page = dir.join("failing_disk.page");
-        fs::write(&page, [0; 4096]).expect("it can be written");
+        fs::write(&page, [0; 4096]).expect("create the page file");
         for (path, mode) in [(dir, 0o755), (&page, 0o666)] {
             fs::set_permissions(path, PermissionsExt::from_mode(mode)).expect("chmod");
         }
@@ -53,7 +53,9 @@ impl FailingDisk {
     /// Returns the instance that controls the current process, which must have been started with
     /// its environment variables.
     pub fn present() -> FailingDisk {
-        let named = |name: &str| PathBuf::from(std::env::var_os(name).expect("it is told"));
+        let named = |name: &str| {
+            PathBuf::from(std::env::var_os(name).expect("the environment variable is set"))
+        };
         // The library has removed itself from the environment, so derive its path from the page's.
         let page = named("FAILING_PAGE");
         FailingDisk { library: page.with_file_name("failing_disk.so"), page }
@@ -71,33 +73,33 @@ impl FailingDisk {
     /// Resets the counter and makes call number `at` fail (0 for none).
     pub fn refuse(&self, at: i64, how: How) {
         let numbers = [at, how as i64, 0].map(i64::to_ne_bytes).concat();
-        let page = File::options().write(true).open(&self.page).expect("it was made");
-        page.write_all_at(&[0], TOLD_AT as u64).expect("it can be written");
-        page.write_all_at(&numbers, 0).expect("it can be written");
+        let page = File::options().write(true).open(&self.page).expect("open the page file");
+        page.write_all_at(&[0], TOLD_AT as u64).expect("write the page file");
+        page.write_all_at(&numbers, 0).expect("write the page file");
     }
 
     /// Runs `process` without injecting a failure, and returns its modifying calls under `dir` in
     /// order, with their paths.
     pub fn calls_of(&self, process: &mut Command, dir: &Path) -> Vec<String> {
         let notes = self.page.with_extension("notes");
-        fs::write(&notes, "").expect("it can be written");
+        fs::write(&notes, "").expect("create the call log");
         self.refuse(0, How::Fails);
         let ended = process.envs(self.variables(dir)).env("FAILING_NOTES", &notes).status();
-        assert!(ended.expect("it starts").success());
-        let text = fs::read_to_string(notes).expect("it was made");
+        assert!(ended.expect("the process starts").success());
+        let text = fs::read_to_string(notes).expect("read the call log");
         text.lines().map(str::to_owned).collect()
     }
 
     /// Returns the number of matching calls since the counter was reset.
     pub fn seen(&self) -> i64 {
-        let bytes = fs::read(&self.page).expect("it was made");
+        let bytes = fs::read(&self.page).expect("read the page file");
         i64::from_ne_bytes(bytes[16..24].try_into().expect("eight bytes"))
     }
 
     /// Returns the first failed call since the reset, with its path, or an empty string if there
     /// was none.
     pub fn refused(&self) -> String {
-        let bytes = fs::read(&self.page).expect("it was made");
+        let bytes = fs::read(&self.page).expect("read the page file");
         let told = bytes[TOLD_AT..].split(|byte| *byte == 0).next().unwrap_or_default();
         String::from_utf8_lossy(told).into_owned()
     }

@@ -22,7 +22,7 @@ static OWN: Mutex<(Vec<UnixListener>, Vec<u16>)> = Mutex::new((Vec::new(), Vec::
 
 /// Returns `count` free ports in ascending order. No other process gets the same ports.
 pub fn free_ports(count: usize) -> Vec<u16> {
-    let mut own = OWN.lock().expect("no thread panics");
+    let mut own = OWN.lock().expect("the mutex is not poisoned");
     let (held, left) = &mut *own;
     while left.len() < count {
         let (listener, first) = another_block();
@@ -35,12 +35,12 @@ pub fn free_ports(count: usize) -> Vec<u16> {
 
 fn another_block() -> (UnixListener, u16) {
     let mut bytes = [0u8; 2];
-    getrandom(&mut bytes, GetRandomFlags::empty()).expect("there is randomness");
+    getrandom(&mut bytes, GetRandomFlags::empty()).expect("getrandom succeeds");
     let start = u16::from_ne_bytes(bytes) % BLOCKS;
     let mut blocks = (start..BLOCKS).chain(0..start).map(|number| FIRST + number * BLOCK);
     let taken = |first: u16| {
         let name = SocketAddr::from_abstract_name(format!("surus-test-ports-{first}")).ok()?;
         Some((UnixListener::bind_addr(&name).ok()?, first))
     };
-    blocks.find_map(taken).expect("a block of ports that no other test has")
+    blocks.find_map(taken).expect("a block of ports that no other test holds")
 }

@@ -13,7 +13,7 @@ impl Recorder {
     /// Starts a proxy to port `to` on the same host.
     pub fn start(to: u16) -> Recorder {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let port = listener.local_addr().expect("it listens").port();
+        let port = listener.local_addr().expect("the listener has an address").port();
         let sent = Arc::new(Mutex::new(Vec::new()));
         let kept = sent.clone();
         thread::spawn(move || {

@@ -13,7 +13,7 @@ use std::sync::mpsc::{Receiver, channel};
 /// URL and a receiver of the requests.
 fn api(answers: Vec<(u16, &'static str)>) -> (String, Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let url = format!("http://{}", listener.local_addr().expect("it is bound"));
+    let url = format!("http://{}", listener.local_addr().expect("the listener is bound"));
     let (told, asked) = channel();
     std::thread::spawn(move || {
         for (code, body) in answers {
@@ -51,9 +51,9 @@ fn run(url: &str, words: &[&str]) -> i32 {
 fn told(url: &str, words: &[&str]) -> (i32, String) {
     let mut surus = Command::new(env!("CARGO_BIN_EXE_surus"));
     surus.args(["barman", &format!("--api-url={url}"), "--retry-wait=0"]);
-    let output = surus.args(words).output().expect("it runs");
+    let output = surus.args(words).output().expect("surus runs");
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    (output.status.code().expect("it ended by itself"), said)
+    (output.status.code().expect("surus exits normally"), said)
 }
 
 const RECOVER: [&str; 8] = [
@@ -87,9 +87,9 @@ fn a_recovery_is_asked_for_and_waited_for() {
     let (url, _asked) = api(vec![OK, BEGUN, (200, r#"{"status": "FAILED"}"#)]);
     assert_eq!(run(&url, &RECOVER), 1);
     let (url, _asked) = api(vec![OK, BEGUN, (500, ""), (200, "{}")]);
-    assert_eq!(run(&url, &RECOVER), 2, "nobody says how it ended");
+    assert_eq!(run(&url, &RECOVER), 2, "the final status is unavailable");
     let (url, _asked) = api(vec![OK, (500, ""), BEGUN, (500, ""), (200, r#"{"status": "DONE"}"#)]);
-    assert_eq!(run(&url, &RECOVER), 0, "it is asked again, once");
+    assert_eq!(run(&url, &RECOVER), 0, "each failed request is retried once");
     let (url, _asked) = api(vec![(200, "\"starting\"")]);
     assert_eq!(run(&url, &RECOVER), 254);
     assert_eq!(run("http://127.0.0.1:1", &RECOVER), 1);
@@ -117,7 +117,7 @@ fn a_switch_of_the_configuration_is_for_its_role() {
     assert_eq!(
         switch(nobody, "replica", &["--reset", "--switch-when=promoted"]),
         1,
-        "not its role"
+        "the role does not match"
     );
     assert_eq!(switch(nobody, "replica", &["--switch-when=always"]), 4, "neither model nor reset");
     let (url, _asked) = api(vec![OK, BEGUN, (200, r#"{"status": "FAILED"}"#)]);
@@ -137,9 +137,9 @@ fn what_is_said_goes_to_the_log_file_and_what_needs_tls_is_refused() {
     let (url, _asked) = api(vec![OK, BEGUN, (200, r#"{"status": "DONE"}"#)]);
     assert_eq!(run(&url, &words), 0);
     assert_eq!(run("http://127.0.0.1:1", &words), 1);
-    let said = std::fs::read_to_string(&log).expect("it was written");
+    let said = std::fs::read_to_string(&log).expect("the log file exists");
     let lines: Vec<&str> = said.lines().collect();
-    assert!(lines[0].contains("operation 7 is done") && lines[1].contains("does not answer"));
+    assert!(lines[0].contains("operation 7 completed") && lines[1].contains("could not reach"));
     let (code, said) = told(&url, &[&["--log-file=/nowhere/at/all"], &RECOVER[..]].concat());
     assert!(code == 1 && said.contains("--log-file /nowhere/at/all"), "{code} {said}");
     for (option, url) in [
@@ -148,6 +148,6 @@ fn what_is_said_goes_to_the_log_file_and_what_needs_tls_is_refused() {
         ("--scope=demo", "https://127.0.0.1:1"),
     ] {
         let (code, said) = told(url, &[&[option], &RECOVER[..]].concat());
-        assert!(code == 1 && said.contains("needs TLS"), "{option}: {code} {said}");
+        assert!(code == 1 && said.contains("requires TLS"), "{option}: {code} {said}");
     }
 }

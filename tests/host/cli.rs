@@ -17,9 +17,9 @@ struct Said {
 
 fn surus(dir: &Path, words: &[&str]) -> Said {
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
-    let output = command.args(words).current_dir(dir).output().expect("it runs");
-    let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("it is text");
-    let code = output.status.code().expect("it ends by itself");
+    let output = command.args(words).current_dir(dir).output().expect("surus runs");
+    let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("the output is UTF-8");
+    let code = output.status.code().expect("surus exits normally");
     Said { code, out: text(output.stdout), err: text(output.stderr) }
 }
 
@@ -29,7 +29,7 @@ fn place() -> tempfile::TempDir {
 
 fn file(dir: &Path, name: &str, text: &str) -> PathBuf {
     let path = dir.join(name);
-    std::fs::write(&path, text).expect("it is written");
+    std::fs::write(&path, text).expect("the file is writable");
     path
 }
 
@@ -42,15 +42,22 @@ fn a_seed_is_run_recorded_and_replayed() {
     let said = surus(dir.path(), &["replay", "h.json"]);
     assert_eq!(said.code, 0, "{}{}", said.out, said.err);
     assert!(said.out.contains("node: deciding → "), "{}", said.out);
-    assert!(said.out.contains("    asked: "), "{}", said.out);
-    assert!(said.out.ends_with("today's code decides the same wherever it can be asked\n"));
+    assert!(said.out.contains("    guards: "), "{}", said.out);
+    assert!(said.out.ends_with(
+        "the current code makes the same decision in every transition that can be replayed\n"
+    ));
     let said = surus(dir.path(), &["replay", "h.json", "--until", "2", "--node", "n1"]);
     assert!(said.out.contains("#2 ") && !said.out.contains("#3 "), "{}", said.out);
     let said = surus(dir.path(), &["replay", "h.json", "--diff", "h.json"]);
-    assert_eq!((said.code, said.out.contains("both are the same")), (0, true), "{}", said.out);
+    assert_eq!(
+        (said.code, said.out.contains("the recordings are identical")),
+        (0, true),
+        "{}",
+        said.out
+    );
     surus(dir.path(), &["sim", "--seed", "4", "--history", "other.json"]);
     let said = surus(dir.path(), &["replay", "h.json", "--diff", "other.json"]);
-    assert_eq!((said.code, said.out.contains("transitions are the same; then:")), (1, true));
+    assert_eq!((said.code, said.out.contains("transitions are identical; then:")), (1, true));
 }
 
 /// Credentials are never sent unencrypted when the operator relies on TLS.
@@ -60,7 +67,7 @@ fn an_https_address_is_never_asked_in_plain_text() {
     let dir = place();
     let said = surus(dir.path(), &["ctl", "-d", "https://127.0.0.1:1", "list"]);
     assert_eq!(said.code, 1, "{}{}", said.out, said.err);
-    assert!(said.err.contains("https://127.0.0.1:1 does not answer"), "{}{}", said.out, said.err);
+    assert!(said.err.contains("no response from https://127.0.0.1:1"), "{}{}", said.out, said.err);
     assert!(!said.err.contains("http://"), "{}{}", said.out, said.err);
 }
 
@@ -87,7 +94,7 @@ fn links_of_patronis_names_take_the_arguments_of_its_programs() {
         ("patroni_barman", "--help", "config-switch"),
     ] {
         let mut link = Command::new(env!("CARGO_BIN_EXE_surus"));
-        let said = link.arg0(format!("/usr/bin/{name}")).arg(word).output().expect("it runs");
+        let said = link.arg0(format!("/usr/bin/{name}")).arg(word).output().expect("surus runs");
         let text = String::from_utf8_lossy(&said.stdout);
         assert!(said.status.success() && text.contains(told), "{name}: {said:?}");
     }
@@ -99,7 +106,7 @@ fn ctl_needs_no_whole_configuration() {
     let dir = place();
     file(dir.path(), "ctl.yaml", "scope: a\nraft: {partner_addrs: ['127.0.0.1:1']}\n");
     let said = surus(dir.path(), &["ctl", "-c", "ctl.yaml", "list"]);
-    assert!(said.err.contains("http://127.0.0.1:8008 "), "{}{}", said.out, said.err);
+    assert!(said.err.contains("http://127.0.0.1:8008: "), "{}{}", said.out, said.err);
     file(dir.path(), "ctl.yaml", "scope: [a]\n");
     let said = surus(dir.path(), &["ctl", "-c", "ctl.yaml", "list"]);
     assert!(said.err.contains("ctl.yaml:1: scope: must be text"), "{}{}", said.out, said.err);
@@ -122,7 +129,7 @@ fn a_password_is_read_from_a_credential_of_the_service() {
     let code = |credentials: &Path| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
         command.args(["validate", "-i", "s.yml"]).current_dir(dir.path());
-        command.env("CREDENTIALS_DIRECTORY", credentials).status().expect("it runs").code()
+        command.env("CREDENTIALS_DIRECTORY", credentials).status().expect("surus runs").code()
     };
     assert_eq!((code(&given), code(dir.path())), (Some(0), Some(1)));
 }
@@ -136,7 +143,7 @@ fn a_reader_that_has_enough_ends_no_command_by_a_panic() {
     drop(reader);
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
     command.args(["validate", "s.yml"]).current_dir(dir.path()).stdout(OwnedFd::from(writer));
-    assert_eq!(command.status().expect("it runs").code(), Some(1));
+    assert_eq!(command.status().expect("surus runs").code(), Some(1));
 }
 
 /// The message must not only advise stopping the listener, which may be this node's PostgreSQL.
@@ -144,7 +151,7 @@ fn a_reader_that_has_enough_ends_no_command_by_a_panic() {
 fn a_port_of_the_node_itself_is_not_to_be_freed() {
     let dir = place();
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let at = listener.local_addr().expect("it is bound");
+    let at = listener.local_addr().expect("the listener is bound");
     let text = format!(
         "scope: s\nname: n1\nrestapi: {{listen: '{at}'}}\n\
          raft: {{data_dir: {}/raft, self_addr: '127.0.0.1:2380'}}\n",
@@ -152,7 +159,8 @@ fn a_port_of_the_node_itself_is_not_to_be_freed() {
     );
     file(dir.path(), "s.yml", &text);
     let said = surus(dir.path(), &["validate", "s.yml"]).out;
-    let wanted = "is in use: by this node itself if it runs (then `surus validate -i`";
+    let wanted = "is in use; stop the process that listens on it or choose another port \
+                  (if this node is already running, use `surus validate -i`";
     assert!(said.contains(wanted), "{said}");
     let said = surus(dir.path(), &["validate", "-i", "s.yml"]).out;
     assert!(!said.contains("is in use"), "{said}");
@@ -170,17 +178,17 @@ fn a_daemon_that_cannot_run_ends_though_its_log_is_not_read() {
     );
     file(dir.path(), "s.yml", &text);
     let (_reader, mut writer) = UnixStream::pair().expect("a pair");
-    writer.set_nonblocking(true).expect("an option");
+    writer.set_nonblocking(true).expect("the socket option can be set");
     while writer.write(&[0; 4096]).is_ok() {}
-    writer.set_nonblocking(false).expect("an option");
+    writer.set_nonblocking(false).expect("the socket option can be set");
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
     command.args(["run", "s.yml"]).current_dir(dir.path()).stderr(OwnedFd::from(writer));
-    let mut daemon = command.spawn().expect("it runs");
+    let mut daemon = command.spawn().expect("surus runs");
     let begun = Instant::now();
-    while daemon.try_wait().expect("it is our child").is_none() {
+    while daemon.try_wait().expect("the child can be polled").is_none() {
         if begun.elapsed() > Duration::from_secs(90) {
-            daemon.kill().and_then(|()| daemon.wait()).expect("it ends now");
-            panic!("it waits for a reader");
+            daemon.kill().and_then(|()| daemon.wait()).expect("the child is killed");
+            panic!("the daemon is blocked on standard error");
         }
         std::thread::sleep(Duration::from_millis(10));
     }
@@ -196,8 +204,8 @@ fn an_expectation_that_fails_ends_with_1_and_the_command_that_repeats_it() {
     file(dir.path(), "s.yaml", &text);
     let said = surus(dir.path(), &["sim", "--scenario", "s.yaml"]);
     assert_eq!(said.code, 1, "{}{}", said.out, said.err);
-    assert!(said.out.contains("leads, not same"), "{}", said.out);
-    assert!(said.out.ends_with("again: surus sim --scenario s.yaml\n"), "{:?}", said.out);
+    assert!(said.out.contains(", not same (previous check: "), "{}", said.out);
+    assert!(said.out.ends_with("to reproduce: surus sim --scenario s.yaml\n"), "{:?}", said.out);
 }
 
 #[test]
@@ -208,12 +216,12 @@ fn what_cannot_be_read_ends_with_2_and_a_sentence() {
     for (words, sentence) in [
         (&["sim", "--scenario", "s.yaml"][..], "s.yaml: line 3 column 23: unknown variant"),
         (&["sim", "--scenario", "absent.yaml"], "absent.yaml: No such file"),
-        (&["sim", "--seeds", "9"], "write 0..2000"),
-        (&["sim", "--for", "soon"], "write 90s, 10m or 1h30m"),
+        (&["sim", "--seeds", "9"], "use a form such as 0..2000"),
+        (&["sim", "--for", "soon"], "use a form such as 90s, 10m or 1h30m"),
         (&["sim", "--clustered", "--scenario", "s.yaml"], "cannot be used with"),
         (&["sim", "--faults", "earthquake"], "possible values: kill_daemon"),
-        (&["sim", "--seeds", "0..2", "--history", "h"], "--history is one run's"),
-        (&["replay", "cut.json"], "cut.json: line 2, column 0: no JSON, or cut off"),
+        (&["sim", "--seeds", "0..2", "--history", "h"], "--history requires a single run"),
+        (&["replay", "cut.json"], "cut.json: line 2, column 0: invalid or truncated JSON"),
         (&["replay", "absent.json"], "absent.json: No such file"),
         (&["what-if", "--dump", "cut.json", "kill n1"], "cut.json: line 2, column 0"),
     ] {
@@ -238,11 +246,13 @@ fn the_password_file_lies_in_the_home_of_postgresqls_account() {
         data.display()
     );
     file(dir.path(), "s.yml", &text);
-    let account = Account::for_data_dir(&data).expect("an account");
-    let own = || Account::by_uid(rustix::process::geteuid().as_raw()).expect("our own account");
+    let account = Account::for_data_dir(&data).expect("the OS user exists");
+    let own = || {
+        Account::by_uid(rustix::process::geteuid().as_raw()).expect("the current OS user exists")
+    };
     let home = account.unwrap_or_else(own).home;
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
     command.args(["bootstrap", "plan", "s.yml"]).current_dir(dir.path()).env_remove("HOME");
-    let said = String::from_utf8(command.output().expect("it runs").stdout).expect("text");
+    let said = String::from_utf8(command.output().expect("surus runs").stdout).expect("text");
     assert!(said.contains(&format!("{}/pgpass", home.display())), "{said}");
 }

@@ -45,12 +45,12 @@ fn write_on(home: &Path, writes: u64) -> io::Result<()> {
             ..LogWrite::default()
         };
         if let Err(error) = log.write(write.clone()) {
-            assert!(log.write(write).is_err(), "an error is final");
+            assert!(log.write(write).is_err(), "writes keep failing after an error");
             return Err(error);
         }
         journal.append("node", next, &json!({ "n": next }))?;
         // Write directly to the pipe, because libtest captures the output of println!.
-        io::stderr().write_all(format!("{next}\n").as_bytes()).expect("the parent listens");
+        io::stderr().write_all(format!("{next}\n").as_bytes()).expect("the parent reads the pipe");
     }
     // Do not close the stores. sled panics if its final flush fails, and every write is already
     // acknowledged.
@@ -69,7 +69,7 @@ fn start_writer(home: &Path) -> (Child, Pipe) {
 }
 
 fn writer_in(home: &Path) -> Command {
-    let mut writer = Command::new(std::env::current_exe().expect("a test has a file"));
+    let mut writer = Command::new(std::env::current_exe().expect("the test binary has a path"));
     writer.args(["crash::writer", "--exact", "--nocapture"]).env(ROLE, home).stdout(Stdio::null());
     writer
 }
@@ -80,7 +80,7 @@ fn start_writer_with(home: &Path, variables: &[(&str, PathBuf)]) -> (Child, Pipe
         .stderr(Stdio::piped())
         .spawn()
         .expect("the writer starts");
-    let acknowledged = BufReader::new(child.stderr.take().expect("it is piped"));
+    let acknowledged = BufReader::new(child.stderr.take().expect("stderr is piped"));
     (child, acknowledged)
 }
 
@@ -88,7 +88,10 @@ fn start_writer_with(home: &Path, variables: &[(&str, PathBuf)]) -> (Child, Pipe
 fn read_numbers(from: &mut impl BufRead, count: usize) -> u64 {
     let mut last = 0;
     for line in from.lines().map_while(Result::ok).take(count) {
-        last = line.trim().parse().unwrap_or_else(|_| panic!("the writer says: {line}"));
+        last = line
+            .trim()
+            .parse()
+            .unwrap_or_else(|_| panic!("unexpected output from the writer: {line}"));
     }
     last
 }
@@ -96,14 +99,15 @@ fn read_numbers(from: &mut impl BufRead, count: usize) -> u64 {
 /// Checks that both stores contain every write up to `acknowledged` and at most one more.
 fn check(home: &Path, acknowledged: u64) {
     let (_, loaded) = SledLog::open(&home.join("log")).expect("the log opens");
-    let last = loaded.entries.last().expect("it has entries").0;
+    let last = loaded.entries.last().expect("the log has entries").0;
     assert!(last == acknowledged || last == acknowledged + 1, "{last} for {acknowledged}");
     assert_eq!(loaded.hard_state, Some(last.to_be_bytes().to_vec()), "batches are atomic");
     for (index, term, bytes) in &loaded.entries {
         assert_eq!((*term, bytes), (index / 10, &body(*index)));
     }
     let journal = Journal::open(&home.join("journal")).expect("the journal opens");
-    let (seq, record) = journal.last("node").expect("it reads").expect("it has records");
+    let (seq, record) =
+        journal.last("node").expect("the journal is readable").expect("the journal has records");
     assert!(seq == acknowledged || seq == acknowledged + 1, "{seq} for {acknowledged}");
     assert_eq!(record, json!({ "n": seq }));
 }
@@ -115,9 +119,9 @@ fn kill_9_loses_nothing_acknowledged() {
     for round in 0..8 {
         let (mut child, mut pipe) = start_writer(home.path());
         let first = read_numbers(&mut pipe, 10 + round * 7);
-        assert!(first > acknowledged, "it goes on where it was");
-        child.kill().expect("it can be killed");
-        child.wait().expect("it ends");
+        assert!(first > acknowledged, "the writer continues after its last write");
+        child.kill().expect("kill succeeds");
+        child.wait().expect("the writer exits");
         acknowledged = read_numbers(&mut pipe, usize::MAX).max(first);
         check(home.path(), acknowledged);
     }
@@ -143,8 +147,8 @@ fn a_call_refused_at_the_next_start_loses_nothing() {
 #[test]
 fn writer_at_once() {
     let Some(home) = std::env::var_os(AT_ONCE).map(PathBuf::from) else { return };
-    let (mut log, _) = SledLog::open(&home.join("log")).expect("it opens");
-    let mut journal = Journal::open(&home.join("journal")).expect("it opens");
+    let (mut log, _) = SledLog::open(&home.join("log")).expect("the log opens");
+    let mut journal = Journal::open(&home.join("journal")).expect("the journal opens");
     std::thread::spawn(move || {
         let entry =
             |next: u64| LogWrite { entries: vec![(next, 1, body(next))], ..LogWrite::default() };
@@ -172,17 +176,17 @@ fn a_failed_write_ends_while_the_other_store_writes() {
     for at in 60..90 {
         let home = TempDir::new_in(place.path()).expect("a directory");
         disk.refuse(at, How::Fails);
-        let mut writer = Command::new(std::env::current_exe().expect("a test has a file"));
+        let mut writer = Command::new(std::env::current_exe().expect("the test binary has a path"));
         writer.args(["crash::writer_at_once", "--exact"]).env(AT_ONCE, home.path());
         let writer = writer.envs(disk.variables(home.path())).stdout(Stdio::null());
         let mut child = writer.stderr(Stdio::null()).spawn().expect("the writer starts");
         let has_ended = || {
             std::thread::sleep(Duration::from_millis(20));
-            child.try_wait().expect("it is ours").is_some()
+            child.try_wait().expect("the child can be polled").is_some()
         };
         let ended = std::iter::repeat_with(has_ended).take(3_000).any(|ended| ended);
         child.kill().ok();
-        assert!(ended, "it waits for call {at}, {}, for ever", disk.refused());
+        assert!(ended, "the writer hangs after the fault at call {at} ({})", disk.refused());
     }
 }
 
@@ -194,10 +198,10 @@ fn what_an_earlier_life_wrote_is_flushed_before_it_is_read() {
     let place = TempDir::new().expect("a directory");
     let disk = FailingDisk::make(place.path());
     let home = place.path().join("home");
-    fs::create_dir(&home).expect("it is new");
+    fs::create_dir(&home).expect("the directory is new");
     assert_eq!(write_times(1, &home, &[]), 1);
     disk.refuse(1, How::Fails);
-    assert_eq!(write_times(1, &home, &disk.variables(&home)), 0, "it does not open");
+    assert_eq!(write_times(1, &home, &disk.variables(&home)), 0, "the log does not open");
     assert_eq!(disk.refused(), format!("fdatasync {}", home.join("log/db").display()));
 }
 
@@ -206,7 +210,7 @@ fn what_an_earlier_life_wrote_is_flushed_before_it_is_read() {
 fn calls_of_writes(writes: &str) -> Vec<String> {
     let place = TempDir::new().expect("a directory");
     let home = place.path().join("home");
-    fs::create_dir(&home).expect("it is new");
+    fs::create_dir(&home).expect("the directory is new");
     let mut writer = writer_in(&home);
     writer.env(WRITES, writes).stderr(Stdio::null());
     let calls = FailingDisk::make(place.path()).calls_of(&mut writer, &home);
@@ -219,7 +223,8 @@ fn calls_of_writes(writes: &str) -> Vec<String> {
 fn a_new_log_is_flushed_with_its_names_and_its_count() {
     let calls = calls_of_writes("1");
     // The journal is created after the log.
-    let end = calls.iter().position(|call| call == "mkdir /journal").expect("it is made");
+    let end =
+        calls.iter().position(|call| call == "mkdir /journal").expect("the journal is created");
     let last = |wanted: &str| calls[..end].iter().rposition(|call| call == wanted);
     assert!(last("fsync ").is_some(), "{calls:?}");
     assert!(last("fsync /log/acknowledged").is_some(), "{calls:?}");
@@ -238,7 +243,7 @@ fn each_write_is_flushed_before_it_is_counted() {
         let is_one = |call: &&String| call.ends_with(&data) || call.ends_with(&count);
         let calls: Vec<&String> = calls.iter().filter(is_one).collect();
         let made = calls.iter().rposition(|call| **call == format!("fsync{count}"));
-        let since = &calls[made.expect("it is new")..];
+        let since = &calls[made.expect("the counter file is created")..];
         let counted = since.windows(2).filter(|pair| pair[1].ends_with(&count));
         let before: Vec<&String> = counted.map(|pair| pair[0]).collect();
         assert_eq!(before, [&format!("fdatasync{data}"); 3]);
@@ -251,7 +256,7 @@ fn write_times(writes: u64, home: &Path, disk: &[(&'static str, PathBuf)]) -> u6
     let variables = [disk, &[(WRITES, PathBuf::from(writes.to_string()))]].concat();
     let (mut child, mut pipe) = start_writer_with(home, &variables);
     let acknowledged = read_numbers(&mut pipe, usize::MAX);
-    child.wait().expect("it ends");
+    child.wait().expect("the writer exits");
     acknowledged
 }
 
@@ -261,7 +266,7 @@ fn every_call_is_refused(earlier: u64) {
     let place = TempDir::new().expect("a directory");
     let disk = FailingDisk::make(place.path());
     let before = place.path().join("before");
-    fs::create_dir(&before).expect("it is new");
+    fs::create_dir(&before).expect("the directory is new");
     if earlier > 0 {
         assert_eq!(write_times(earlier, &before, &[]), earlier);
     }
@@ -278,7 +283,7 @@ fn one_is_refused(disk: &FailingDisk, at: i64, how: How, (before, earlier): (&Pa
     // Use tmpfs, because several hundred writers flush their files and each flush is slow on a busy
     // disk.
     let home = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).expect("a directory");
-    run("cp", &["-a", text(&before.join(".")), text(home.path())]).expect("it copies");
+    run("cp", &["-a", text(&before.join(".")), text(home.path())]).expect("cp succeeds");
     disk.refuse(at, how);
     let acknowledged = write_times(2, home.path(), &disk.variables(home.path())).max(earlier);
     let (calls, what) = (disk.seen(), format!("{how:?} {at}: {}", disk.refused()));
@@ -299,13 +304,15 @@ fn a_power_cut_loses_nothing_acknowledged() {
     let image = home.path().join("disk");
     let attached =
         make_image(&image, 64).and_then(|()| Loop::attach(&image, home.path().join("mount")));
-    let Some(disk) = or_skipped(attached, "no power can be cut here") else { return };
+    let Some(disk) = or_skipped(attached, "power loss cannot be simulated on this host") else {
+        return;
+    };
     for round in 0..6 {
         let stores = disk.mount.join(format!("round{round}"));
-        fs::create_dir(&stores).expect("a directory can be made");
+        fs::create_dir(&stores).expect("the directory can be created");
         // The administrator, not the store, is responsible for making the parent directory entry
         // durable.
-        run("sync", &["-f", text(&disk.mount)]).expect("it syncs");
+        run("sync", &["-f", text(&disk.mount)]).expect("sync succeeds");
         let (mut child, mut pipe) = start_writer(&stores);
         let first = read_numbers(&mut pipe, 5 + round * 20);
         // Freeze the writer and then copy the disk image without a sync or unmount, so that dirty
@@ -314,14 +321,14 @@ fn a_power_cut_loses_nothing_acknowledged() {
         std::thread::sleep(Duration::from_millis(20));
         let after = home.path().join(format!("after{round}"));
         let (from, to) = (format!("if={}", image.display()), format!("of={}", after.display()));
-        run("dd", &[&from, &to, "bs=1M", "iflag=direct"]).expect("it copies");
-        child.kill().expect("it can be killed");
-        child.wait().expect("it ends");
+        run("dd", &[&from, &to, "bs=1M", "iflag=direct"]).expect("dd succeeds");
+        child.kill().expect("kill succeeds");
+        child.wait().expect("the writer exits");
         let acknowledged = read_numbers(&mut pipe, usize::MAX).max(first);
         let cut = Loop::attach(&after, home.path().join(format!("cut{round}"))).expect("mounts");
         check(&cut.mount.join(format!("round{round}")), acknowledged);
         drop(cut);
-        fs::remove_file(after).expect("it can be removed");
+        fs::remove_file(after).expect("the image can be removed");
     }
 }
 
@@ -336,9 +343,12 @@ fn a_file_written_for_good_outlives_a_power_cut() {
     // An operator schedules the restart only once.
     let restart = json!({ "schedule": "2030-01-01T00:00:00+00:00" });
     ScheduledRestart::load(&disk.mount).set(restart.clone());
-    disk.cut_power().expect("it has power");
-    disk.restore_power().expect("no process uses it");
-    assert_eq!(private_file::read(&file).expect("it reads").as_deref(), Some("trusted"));
+    disk.cut_power().expect("the disk is powered");
+    disk.restore_power().expect("no process uses the disk");
+    assert_eq!(
+        private_file::read(&file).expect("the file is readable").as_deref(),
+        Some("trusted")
+    );
     assert_eq!(ScheduledRestart::load(&disk.mount).get(), Some(&restart));
 }
 

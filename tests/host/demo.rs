@@ -23,7 +23,7 @@ impl Stage {
         let root = tempfile::tempdir().expect("a temporary directory");
         fs::set_permissions(root.path(), fs::Permissions::from_mode(0o755)).expect("ours");
         let bin = root.path().join("bin");
-        fs::create_dir(&bin).expect("it is new");
+        fs::create_dir(&bin).expect("the directory is new");
         for name in surus::host::config::bin_dir::PROGRAMS {
             script(&bin.join(name), "echo 'postgres (PostgreSQL) 15.18'");
         }
@@ -67,7 +67,7 @@ impl Stage {
 }
 
 fn script(path: &Path, body: &str) {
-    fs::write(path, format!("#!/bin/sh\n{body}\n")).expect("it can be written");
+    fs::write(path, format!("#!/bin/sh\n{body}\n")).expect("the script is writable");
     fs::set_permissions(path, fs::Permissions::from_mode(0o755)).expect("ours");
 }
 
@@ -81,12 +81,12 @@ fn wait_for(what: &str, mut holds: impl FnMut() -> bool) {
 
 fn signal(pid: i32, signal: rustix::process::Signal) {
     let pid = rustix::process::Pid::from_raw(pid).expect("a process id is not zero");
-    rustix::process::kill_process(pid, signal).expect("it is there and ours");
+    rustix::process::kill_process(pid, signal).expect("the process can be signaled");
 }
 
 fn ended(running: JoinHandle<Result<i32, String>>) -> Result<i32, String> {
-    wait_for("the demo to end", || running.is_finished());
-    running.join().expect("it does not panic")
+    wait_for("the demo to exit", || running.is_finished());
+    running.join().expect("the demo does not panic")
 }
 
 fn stop(running: JoinHandle<Result<i32, String>>) {
@@ -99,7 +99,7 @@ fn can_run_here() -> bool {
     let known = std::process::Command::new("id").args(["-u", "postgres"]).output();
     let possible = !root || known.is_ok_and(|output| output.status.success());
     if !possible {
-        eprintln!("skipped: as root this needs the user postgres");
+        eprintln!("skipped: running as root requires the OS user postgres");
     }
     possible
 }
@@ -116,7 +116,7 @@ fn a_demo_lives_is_resumed_and_starts_over() {
     let running = stage.start(DemoArgs { base_port: Some(BASE_PORT), ..stage.args() });
     wait_for("three daemons", || ["n1", "n2", "n3"].iter().all(|n| stage.pids(n).len() == 1));
     let second = ended(stage.start(stage.args())).expect_err("one demo per directory");
-    assert!(second.contains("another `surus demo` runs in"), "{second}");
+    assert!(second.contains("another `surus demo` is running in"), "{second}");
 
     signal(stage.pids("n2")[0], rustix::process::Signal::KILL);
     wait_for("n2's second daemon", || stage.pids("n2").len() == 2);
@@ -128,7 +128,8 @@ fn a_demo_lives_is_resumed_and_starts_over() {
 }
 
 fn refusals_leave_nothing(stage: &Stage) {
-    let _taken = std::net::TcpListener::bind(("127.0.0.1", BASE_PORT + 11)).expect("it is free");
+    let _taken =
+        std::net::TcpListener::bind(("127.0.0.1", BASE_PORT + 11)).expect("the port is free");
     let args = DemoArgs { base_port: Some(BASE_PORT), ..stage.args() };
     let refused = ended(stage.start(args)).expect_err("a port is in use");
     assert!(refused.contains(&format!("{} (REST of n2)", BASE_PORT + 11)), "{refused}");
@@ -138,18 +139,18 @@ fn refusals_leave_nothing(stage: &Stage) {
 
     let foreign = stage.root.path().join("bin");
     let args = DemoArgs { dir: Some(foreign.clone()), fresh: true, ..stage.args() };
-    let refused = ended(stage.start(args)).expect_err("it is somebody else's directory");
-    assert!(refused.contains("no demo directory"), "{refused}");
+    let refused = ended(stage.start(args)).expect_err("the directory does not belong to a demo");
+    assert!(refused.contains("is not a demo directory"), "{refused}");
     assert!(foreign.join("initdb").exists());
 }
 
 /// Checks that a resumed demo keeps its ports, passwords and files. Nodes can be added but not
 /// removed.
 fn resumed(stage: &Stage) {
-    let config = || fs::read_to_string(stage.dir().join("n1/surus.yml")).expect("it is there");
+    let config = || fs::read_to_string(stage.dir().join("n1/surus.yml")).expect("the file exists");
     let before = config();
     let fewer = ended(stage.start(DemoArgs { nodes: Some(2), ..stage.args() }));
-    assert!(fewer.is_err_and(|why| why.contains("--fresh starts over")));
+    assert!(fewer.is_err_and(|why| why.contains("use --fresh to start over")));
     let mut leftover = std::process::Command::new(stage.root.path().join("surus"))
         .arg("run")
         .arg(stage.dir().join("n1/surus.yml"))
@@ -157,8 +158,8 @@ fn resumed(stage: &Stage) {
         .spawn()
         .expect("the script runs");
     let running = stage.start(DemoArgs { nodes: Some(4), ..stage.args() });
-    wait_for("the daemon of an earlier demo to end", || {
-        leftover.try_wait().expect("it is our child").is_some()
+    wait_for("the daemon of an earlier demo to exit", || {
+        leftover.try_wait().expect("the child can be polled").is_some()
     });
     wait_for("a fourth daemon", || stage.pids("n4").len() == 1 && stage.pids("n1").len() == 2);
     stop(running);
@@ -167,11 +168,11 @@ fn resumed(stage: &Stage) {
 
 fn started_over(stage: &Stage) {
     let own = stage.dir().join("notes.txt");
-    fs::write(&own, "mine").expect("it can be written");
+    fs::write(&own, "mine").expect("the file is writable");
     let args = DemoArgs { base_port: Some(BASE_PORT + 50), fresh: true, ..stage.args() };
     let running = stage.start(args);
     wait_for("three new daemons", || stage.pids("n3").len() == 1);
     stop(running);
     assert!(!stage.dir().join("n4").exists());
-    assert!(own.exists(), "only what a demo makes may be removed");
+    assert!(own.exists(), "only files created by the demo may be removed");
 }

@@ -143,7 +143,7 @@ fn frames(release: &str, kind: u8) -> Vec<Vec<u8>> {
 #[test]
 fn greetings_of_both_releases_are_parsed() {
     for (release, protocol) in [("0.1.0", 1), ("0.2.0", 3)] {
-        let hello: Hello = serde_json::from_slice(&frames(release, HELLO)[0]).expect("a greeting");
+        let hello: Hello = serde_json::from_slice(&frames(release, HELLO)[0]).expect("a handshake");
         assert_eq!((hello.magic.as_str(), hello.version), ("surus", protocol));
     }
 }
@@ -151,7 +151,7 @@ fn greetings_of_both_releases_are_parsed() {
 #[test]
 fn messages_of_0_2_0_are_accepted() {
     const RECORDER_ID: u64 = 7;
-    let sender: Hello = serde_json::from_slice(&frames("0.2.0", HELLO)[0]).expect("a greeting");
+    let sender: Hello = serde_json::from_slice(&frames("0.2.0", HELLO)[0]).expect("a handshake");
     let (raft, peer) = (frames("0.2.0", RAFT), frames("0.2.0", PEER));
     assert_eq!((raft.len(), peer.len()), (1, 2));
     check_raft_message(&raft[0], sender.raft_id, RECORDER_ID).expect("a valid Raft message");

@@ -46,7 +46,7 @@ fn child(pid: u32) -> Option<u32> {
 fn ended(mut container: Child) -> Option<i32> {
     let begun = Instant::now();
     while begun.elapsed() < LIMIT {
-        if let Some(status) = container.try_wait().expect("it is ours") {
+        if let Some(status) = container.try_wait().expect("the child can be polled") {
             return status.code();
         }
         std::thread::sleep(Duration::from_millis(20));
@@ -72,12 +72,16 @@ fn the_first_process_of_a_container_leaves_no_zombies_and_hands_signals_on() {
     command.args(["--pid", "--fork", "--kill-child", env!("CARGO_BIN_EXE_surus"), "run"]);
     let container = command.arg(&file).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
     let container = container.map_err(|error| error.to_string()).and_then(|container| {
-        let first = child(container.id()).ok_or("it started no process")?;
+        let first = child(container.id()).ok_or("unshare started no process")?;
         Ok((container, first))
     });
-    let Some((container, first)) = or_skipped(container, "no containers here") else { return };
+    let Some((container, first)) =
+        or_skipped(container, "containers are not available on this host")
+    else {
+        return;
+    };
     // PID 1 starts holding signals for its child before the child starts.
-    assert!(child(first).is_some(), "it starts no daemon");
+    assert!(child(first).is_some(), "no daemon was started");
     let tell = |pid: u32, signal| {
         let pid = rustix::process::Pid::from_raw(pid as i32).expect("a pid");
         rustix::process::kill_process(pid, signal).expect("told");
@@ -86,13 +90,13 @@ fn the_first_process_of_a_container_leaves_no_zombies_and_hands_signals_on() {
     tell(first, Signal::STOP);
     let orphans = "sleep 0.1 & sleep 0.1 & sleep 0.1 & exit";
     let orphans = ["--target", &first.to_string(), "--pid", "sh", "-c", orphans];
-    assert!(Command::new("nsenter").args(orphans).status().expect("it runs").success());
-    assert!(has_zombies(first, 3), "they have ended");
+    assert!(Command::new("nsenter").args(orphans).status().expect("nsenter runs").success());
+    assert!(has_zombies(first, 3), "the orphans have exited");
     // `unshare` may be stopped too.
     for pid in [first, container.id()] {
         tell(pid, Signal::CONT);
     }
-    assert!(has_zombies(first, 0), "they stay");
+    assert!(has_zombies(first, 0), "the zombies were not reaped");
     tell(first, Signal::TERM);
     assert_eq!(ended(container), Some(0));
 }
@@ -103,8 +107,10 @@ fn leftovers_are_killed_in_a_pid_namespace_of_its_own() {
     let test = "program::leftovers_of_an_earlier_life_are_killed_with_their_group";
     let mut inside = Command::new("unshare");
     inside.args(["--pid", "--fork", "--kill-child", "--mount-proc"]);
-    inside.arg(std::env::current_exe().expect("our own path")).args(["--exact", test]);
-    let output = inside.output().expect("unshare is there");
+    inside
+        .arg(std::env::current_exe().expect("the test binary has a path"))
+        .args(["--exact", test]);
+    let output = inside.output().expect("unshare is installed");
     let said = String::from_utf8_lossy(&output.stdout);
     let had = Some(said).filter(|said| !said.is_empty());
     let had = had.ok_or_else(|| String::from_utf8_lossy(&output.stderr).into_owned());

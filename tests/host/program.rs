@@ -28,7 +28,7 @@ pub async fn line_of(path: &Path) -> String {
 pub async fn until(done: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while !done() {
-        assert!(Instant::now() < deadline, "never came");
+        assert!(Instant::now() < deadline, "timed out waiting for the condition");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -45,15 +45,18 @@ async fn output_and_exit_code_are_in_the_sentence() {
     let error = shell("seq 1 30; echo oops >&2; exit 7", dir.path()).run().await;
     let error = error.expect_err("exit 7");
     assert!(error.says("exit code 7") && error.says("oops"), "{error}");
-    assert!(!error.says(" 5 |") && error.says(" 30"), "only the tail: {error}");
+    assert!(
+        !error.says(" 5 |") && error.says(" 30"),
+        "only the tail of the output is kept: {error}"
+    );
     let output = shell("printf 'a\\rb\\nc'", dir.path()).run().await.expect("fine");
     assert_eq!((output.stdout.as_str(), output.code), ("a\nb\nc\n", 0));
     let missing = Program::new("/no/such/program", dir.path(), None).run().await;
     assert!(missing.expect_err("missing").says("/no/such/program"));
-    let killed = shell("kill -9 $$", dir.path()).run().await.expect_err("it was killed");
-    assert!(killed.says("was killed by signal 9 and said nothing"), "{killed}");
+    let killed = shell("kill -9 $$", dir.path()).run().await.expect_err("the command was killed");
+    assert!(killed.says("was killed by signal 9 and produced no output"), "{killed}");
     let killed = shell("kill -9 $$", dir.path()).run_any(&mut |_, _| true).await;
-    assert_eq!(killed.expect("an answer").code, -9);
+    assert_eq!(killed.expect("an exit status").code, -9);
 }
 
 /// A signal sent to the daemon's process group to reload or stop it is not meant for a running
@@ -92,7 +95,10 @@ async fn the_environment_is_marked_and_has_no_configuration() {
     assert!(output.stdout.contains(&format!("SURUS_OPERATION={}\n", dir.path().display())));
     assert!(output.stdout.contains("PGPASSFILE=/p\n"));
     assert!(!output.stdout.contains("hunter2"));
-    assert!(output.stdout.contains("LANGUAGE=en\n"), "secrets are found by English labels");
+    assert!(
+        output.stdout.contains("LANGUAGE=en\n"),
+        "secrets are detected by their English labels"
+    );
 }
 
 /// An inherited PGPASSWORD would make every replica fail to authenticate. Source:
@@ -149,7 +155,8 @@ async fn a_timeout_kills_and_says_so() {
     let note = dir.path().join("pid");
     let script = format!("echo $$ > {}; echo working; sleep 300", note.display());
     let limit = Duration::from_secs(4); // allows time for the shell to start
-    let error = shell(&script, dir.path()).timeout(limit).run().await.expect_err("too slow");
+    let error =
+        shell(&script, dir.path()).timeout(limit).run().await.expect_err("the command times out");
     assert!(error.says("4s") && error.says("working"), "{error}");
     let pid = line_of(&note).await;
     until(|| !alive(&pid)).await;
@@ -195,7 +202,7 @@ async fn daemon_that_is_killed() {
 #[tokio::test]
 async fn a_program_dies_with_a_killed_daemon() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let own = std::env::current_exe().expect("our own path");
+    let own = std::env::current_exe().expect("the test binary has a path");
     let mut daemon = Command::new(own)
         .args(["--exact", "program::daemon_that_is_killed"])
         .env("DAEMON_DIR", dir.path())
@@ -232,8 +239,9 @@ fn the_newest_programs_that_fit_the_data_are_taken() {
         postgresql:\n  listen: 127.0.0.1:5432\n  data_dir: DIR/data\n  pgpass: DIR/pgpass\n  \
         authentication: {superuser: {username: boss}, replication: {username: rep}}\n";
     let text = text.replace("DIR", &dir.path().display().to_string());
-    let config = load(Path::new("surus.yml"), &text, &BTreeMap::new()).expect("a good file");
-    let postgresql = config.postgresql.expect("its section");
+    let config =
+        load(Path::new("surus.yml"), &text, &BTreeMap::new()).expect("a valid configuration");
+    let postgresql = config.postgresql.expect("a postgresql section");
     assert_eq!(find_bin_dir(&postgresql), Ok(places[1].clone()));
     std::fs::create_dir(dir.path().join("data")).expect("mkdir");
     std::fs::write(dir.path().join("data/PG_VERSION"), "15\n").expect("written");

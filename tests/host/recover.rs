@@ -22,7 +22,7 @@ fn write_log(path: &Path) -> Identity {
     let initialize = Initialize::Done { system_identifier: "77".into() };
     let state = ClusterState { initialize, ..ClusterState::default() };
     let names = (String::from("service/s"), String::from("c"));
-    let saved = Saved::new(&state, names, String::new()).expect("it exists");
+    let saved = Saved::new(&state, names, String::new()).expect("the cluster is initialized");
     let made = saved.restore(7, Member { name: "n1".into(), ..Member::default() }, "now");
     let identity = Identity {
         raft_id: 7,
@@ -32,16 +32,22 @@ fn write_log(path: &Path) -> Identity {
     };
     let last = made.snapshot.get_metadata();
     let entry = Entry { index: last.index + 1, term: last.term, ..Entry::default() };
-    let (mut log, _) = SledLog::open(path).expect("it opens");
+    let (mut log, _) = SledLog::open(path).expect("the log opens");
     log.write(LogWrite {
-        entries: vec![(entry.index, entry.term, entry.write_to_bytes().expect("it fits"))],
-        snapshot: Some(made.snapshot.write_to_bytes().expect("it fits")),
-        hard_state: Some(made.hard_state.write_to_bytes().expect("it fits")),
+        entries: vec![(
+            entry.index,
+            entry.term,
+            entry.write_to_bytes().expect("encoding succeeds"),
+        )],
+        snapshot: Some(made.snapshot.write_to_bytes().expect("encoding succeeds")),
+        hard_state: Some(made.hard_state.write_to_bytes().expect("encoding succeeds")),
         identity: Some(identity.clone()),
-        genesis: Some(serde_json::to_value(&made.founding_record).expect("plain data")),
+        genesis: Some(
+            serde_json::to_value(&made.founding_record).expect("the record is serializable"),
+        ),
         ..LogWrite::default()
     })
-    .expect("it writes");
+    .expect("the write succeeds");
     identity
 }
 
@@ -68,11 +74,11 @@ fn a_plan_of_a_recovery_changes_nothing() {
     let mut surus = Command::new(env!("CARGO_BIN_EXE_surus"));
     surus.args(["recover", "--plan", "-c"]).arg(configure(place.path(), "127.0.0.1:1"));
     let surus = surus.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = surus.spawn().expect("it runs");
+    let mut child = surus.spawn().expect("surus runs");
     child.stdin.take().expect("a pipe").write_all(b"y\n").ok();
-    let said = child.wait_with_output().expect("it ends");
+    let said = child.wait_with_output().expect("surus exits");
     assert!(said.status.success(), "{said:?}");
-    assert_eq!(SledLog::read_stopped(&log).expect("it reads").identity, Some(before));
+    assert_eq!(SledLog::read_stopped(&log).expect("the log is readable").identity, Some(before));
 }
 
 /// The node's state may be the only remaining copy of the cluster state.
@@ -84,7 +90,7 @@ fn no_state_goes_aside_while_no_other_member_answers() {
     write_log(&log);
     let mut surus = Command::new(env!("CARGO_BIN_EXE_surus"));
     surus.args(["rejoin", "--new-identity", "-c"]).arg(configure(place.path(), "127.0.0.1:1"));
-    let said = surus.output().expect("it runs");
+    let said = surus.output().expect("surus runs");
     assert_eq!(said.status.code(), Some(1), "{said:?}");
     assert!(log.join("db").exists(), "{said:?}");
 }
@@ -101,9 +107,13 @@ fn a_recovered_log_is_its_snapshot_and_belongs_to_the_daemon() {
     chown(&state, Some(daemon), None).expect("given");
     prepare(&state).and_then(Prepared::write).expect("recovered");
     for name in ["log/db", "journal/db"] {
-        assert_eq!(fs::metadata(state.join(name)).expect("it is there").uid(), daemon, "{name}");
+        assert_eq!(
+            fs::metadata(state.join(name)).expect("the file exists").uid(),
+            daemon,
+            "{name}"
+        );
     }
-    let loaded = SledLog::read_stopped(&state.join("log")).expect("it reads");
+    let loaded = SledLog::read_stopped(&state.join("log")).expect("the log is readable");
     assert!(loaded.entries.is_empty(), "{:?}", loaded.entries);
 }
 
@@ -115,16 +125,17 @@ fn a_survivor_is_left_behind_by_name_alone() {
     let state = place.path().join("state");
     let before = write_log(&state.join("log"));
     let survivor = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let at = survivor.local_addr().expect("it is bound").to_string();
+    let at = survivor.local_addr().expect("the listener is bound").to_string();
     std::thread::spawn(move || survivor.incoming().for_each(drop));
     let file = configure(place.path(), &at);
     let recover = |more: &[&str]| {
         let mut surus = Command::new(env!("CARGO_BIN_EXE_surus"));
         let said = surus.args(["recover", "--yes", "-c"]).arg(&file).args(more).output();
-        let said = said.expect("it runs");
-        let identity = SledLog::read_stopped(&state.join("log")).expect("it reads").identity;
+        let said = said.expect("surus runs");
+        let identity =
+            SledLog::read_stopped(&state.join("log")).expect("the log is readable").identity;
         let text = String::from_utf8_lossy(&[said.stdout, said.stderr].concat()).into_owned();
-        (said.status.success(), text, identity.expect("it has one"))
+        (said.status.success(), text, identity.expect("the log has an identity"))
     };
     let door = format!("http://{at}");
     let (is_done, said, identity) = recover(&[]);
@@ -141,8 +152,8 @@ fn a_survivor_is_left_behind_by_name_alone() {
 fn a_log_that_cannot_be_looked_at_is_not_called_absent() {
     let place = tempfile::tempdir().expect("a directory");
     let log = place.path().join("log");
-    let refused = || prepare(place.path()).err().expect("there is none").to_string();
-    assert!(refused().contains("there is no Raft log"), "{}", refused());
-    std::os::unix::fs::symlink(&log, &log).expect("a link that leads nowhere");
-    assert!(!refused().contains("there is no Raft log"), "{}", refused());
+    let refused = || prepare(place.path()).err().expect("there is no usable log").to_string();
+    assert!(refused().contains("no Raft log found"), "{}", refused());
+    std::os::unix::fs::symlink(&log, &log).expect("a symlink loop");
+    assert!(!refused().contains("no Raft log found"), "{}", refused());
 }

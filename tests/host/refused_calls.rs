@@ -27,7 +27,7 @@ fn operation(wanted: &str) -> &'static Operation {
         _ => {}
     }
     let found = OPERATIONS.iter().find(|(name, ..)| *name == wanted);
-    found.map(|(_, operation, _)| operation).expect("it is one of them")
+    found.map(|(_, operation, _)| operation).expect("a known operation")
 }
 
 /// Returns a server owned by the current OS user. It has no binaries and cannot be started.
@@ -50,16 +50,16 @@ fn server_in(home: &Path) -> Server {
 #[test]
 fn worker() {
     let Some(home) = std::env::var_os(HOME).map(PathBuf::from) else { return };
-    let wanted = std::env::var(OPERATION).expect("it is told");
-    (operation(&wanted).run)(&server_in(&home)).expect("nothing was refused");
+    let wanted = std::env::var(OPERATION).expect("the operation is specified");
+    (operation(&wanted).run)(&server_in(&home)).expect("no call has failed");
 }
 
 /// Not a real test: the process that continues after each injected failure.
 #[test]
 fn survivor() {
     let Ok(told) = std::env::var(HOW) else { return };
-    let how = EVERY.into_iter().find(|how| format!("{how:?}") == told).expect("it is one of them");
-    let home = PathBuf::from(std::env::var_os(HOME).expect("it is told"));
+    let how = EVERY.into_iter().find(|how| format!("{how:?}") == told).expect("a known fault type");
+    let home = PathBuf::from(std::env::var_os(HOME).expect("the directory is specified"));
     refuse_each(&FailingDisk::present(), &home, how);
 }
 
@@ -92,7 +92,10 @@ fn every_call_is_refused(each: [How; 2]) {
         // operations.
         let mut survivor = again("survivor", &home);
         let ended = survivor.env(HOW, format!("{how:?}")).envs(disk.variables(&home)).status();
-        assert!(ended.expect("it starts").success(), "{how:?}: the reason stands above");
+        assert!(
+            ended.expect("the process starts").success(),
+            "{how:?}: see the output above for the reason"
+        );
     }
 }
 
@@ -101,7 +104,7 @@ fn refuse_each(disk: &FailingDisk, home: &Path, how: How) {
     for (name, operation, least) in &OPERATIONS {
         let server = fresh(home, operation);
         let before = (operation.parts)(&server);
-        (operation.run)(&server).expect("nothing is refused");
+        (operation.run)(&server).expect("no fault is injected");
         let after = (operation.parts)(&server);
         assert_ne!(before, after, "{name}");
         let known = [&before, &after];
@@ -168,7 +171,7 @@ fn a_file_is_on_the_disk_before_and_with_its_new_name() {
         let mut renamed = 0;
         for around in calls.windows(3) {
             let Some(draft) = around[1].strip_prefix("rename ") else { continue };
-            let (dir, _) = draft.rsplit_once('/').expect("it has one");
+            let (dir, _) = draft.rsplit_once('/').expect("the path has a directory");
             let flushes = [draft, dir].map(|path| format!("fsync {path}"));
             assert_eq!([&around[0], &around[2]], flushes.each_ref(), "{name}: {calls:?}");
             renamed += 1;
@@ -198,7 +201,11 @@ fn one_is_refused(
     let server = fresh(home, operation);
     disk.refuse(call, how);
     let is_done = if matches!(how, How::Ends) {
-        process(home, name).envs(disk.variables(home)).status().expect("it starts").success()
+        process(home, name)
+            .envs(disk.variables(home))
+            .status()
+            .expect("the process starts")
+            .success()
     } else {
         let run = AssertUnwindSafe(|| (operation.run)(&server_in(home)));
         catch_unwind(run).is_ok_and(|done| done.is_ok())
@@ -216,9 +223,12 @@ fn one_is_refused(
         let (is, known) = (now.get(part), [before.get(part), after.get(part)]);
         assert!(known.contains(&is), "{name} {how:?} {call}: {part} is {is:?}, of {known:?}");
     }
-    assert!(!is_done || now == *after, "{name} {how:?} {call}: it is not done: {now:?}");
+    assert!(
+        !is_done || now == *after,
+        "{name} {how:?} {call}: reported success but is incomplete: {now:?}"
+    );
     let next = (operation.run)(&server);
-    assert_eq!((next, &parts()), (Ok(()), after), "{name} {how:?} {call}: the next attempt");
+    assert_eq!((next, &parts()), (Ok(()), after), "{name} {how:?} {call}: the retry");
     calls >= call
 }
 
@@ -231,7 +241,7 @@ fn process(home: &Path, name: &str) -> Command {
 
 /// Returns a command that re-executes this test binary to run one of the helper tests.
 fn again(test: &str, home: &Path) -> Command {
-    let mut process = Command::new(std::env::current_exe().expect("a test has a file"));
+    let mut process = Command::new(std::env::current_exe().expect("the test binary has a path"));
     let test = format!("refused_calls::{test}");
     process.args([test.as_str(), "--exact", "--nocapture"]).env(HOME, home).stdout(Stdio::null());
     process

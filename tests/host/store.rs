@@ -119,14 +119,14 @@ impl Model {
 }
 
 fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("a directory can be made");
-    for entry in fs::read_dir(from).expect("it can be read") {
-        let entry = entry.expect("it can be read");
+    fs::create_dir_all(to).expect("create the directory");
+    for entry in fs::read_dir(from).expect("read the directory") {
+        let entry = entry.expect("read the directory entry");
         let target = to.join(entry.file_name());
         if entry.path().is_dir() {
             copy(&entry.path(), &target);
         } else {
-            fs::copy(entry.path(), target).expect("it can be copied");
+            fs::copy(entry.path(), target).expect("copy the file");
         }
     }
 }
@@ -138,10 +138,10 @@ proptest! {
         let home = TempDir::new().expect("a directory");
         let mut model = Model::default();
         let mut life = 0;
-        let (mut log, _) = SledLog::open(&home.path().join("0")).expect("it opens");
+        let (mut log, _) = SledLog::open(&home.path().join("0")).expect("open the log");
         for op in &ops {
             let write = model.plan(op);
-            log.write(write.clone()).expect("it writes");
+            log.write(write.clone()).expect("write to the log");
             model.apply(write);
             if !matches!(op, Op::Close | Op::Kill) {
                 continue;
@@ -153,12 +153,12 @@ proptest! {
             }
             drop(log);
             let next = home.path().join(life.to_string());
-            let (again, loaded) = SledLog::open(&next).expect("it opens");
+            let (again, loaded) = SledLog::open(&next).expect("reopen the log");
             prop_assert_eq!(&loaded, &model.loaded());
             log = again;
         }
         drop(log);
-        let loaded = SledLog::read_stopped(&home.path().join(life.to_string())).expect("it reads");
+        let loaded = SledLog::read_stopped(&home.path().join(life.to_string())).expect("read the log");
         prop_assert_eq!(&loaded, &model.loaded());
     }
 }
@@ -166,20 +166,20 @@ proptest! {
 #[test]
 fn what_does_not_continue_the_log_is_refused_and_changes_nothing() {
     let home = TempDir::new().expect("a directory");
-    let (mut log, _) = SledLog::open(home.path()).expect("it opens");
+    let (mut log, _) = SledLog::open(home.path()).expect("open the log");
     let entries = |list: &[(u64, u64)]| LogWrite {
         entries: list.iter().map(|(index, term)| (*index, *term, vec![])).collect(),
         ..LogWrite::default()
     };
-    log.write(entries(&[(5, 1), (6, 1)])).expect("it writes");
+    log.write(entries(&[(5, 1), (6, 1)])).expect("write to the log");
     for bad in [&[(8, 1)][..], &[(4, 1)], &[(7, 2), (9, 2)], &[(7, 2), (8, 1)]] {
         assert!(log.write(entries(bad)).is_err(), "{bad:?}");
     }
-    log.write(entries(&[(7, 1)])).expect("a refusal is no failure");
+    log.write(entries(&[(7, 1)])).expect("the log is still usable after a rejected write");
     let compacts = LogWrite { compact_to: Some(2), ..LogWrite::default() };
-    log.write(compacts).expect("those are gone already");
+    log.write(compacts).expect("compacting already removed entries succeeds");
     drop(log);
-    let (_, loaded) = SledLog::open(home.path()).expect("it opens");
+    let (_, loaded) = SledLog::open(home.path()).expect("reopen the log");
     assert_eq!(loaded.entries.iter().map(|e| e.0).collect::<Vec<_>>(), [5, 6, 7]);
 }
 
@@ -187,12 +187,12 @@ fn what_does_not_continue_the_log_is_refused_and_changes_nothing() {
 #[test]
 fn a_log_without_entries_after_its_snapshot_is_whole() {
     let home = TempDir::new().expect("a directory");
-    let (mut log, _) = SledLog::open(home.path()).expect("it opens");
+    let (mut log, _) = SledLog::open(home.path()).expect("open the log");
     let entries = vec![(1, 1, vec![]), (2, 1, vec![])];
-    log.write(LogWrite { entries, ..LogWrite::default() }).expect("it writes");
+    log.write(LogWrite { entries, ..LogWrite::default() }).expect("write the entries");
     let snapshot = Some(vec![9]);
     let write = LogWrite { snapshot, compact_to: Some(2), ..LogWrite::default() };
-    log.write(write).expect("it writes");
+    log.write(write).expect("write the snapshot");
     drop(log);
     let (_, loaded) = SledLog::open(home.path()).expect("nothing is missing");
     assert!(loaded.entries.is_empty());
@@ -202,17 +202,18 @@ fn a_log_without_entries_after_its_snapshot_is_whole() {
 fn a_second_process_is_told_and_an_older_file_is_found_out() {
     let home = TempDir::new().expect("a directory");
     let (path, old) = (home.path().join("log"), home.path().join("old"));
-    let (mut log, _) = SledLog::open(&path).expect("it opens");
-    let second = SledLog::open(&path).map(|_| ()).expect_err("it is locked");
+    let (mut log, _) = SledLog::open(&path).expect("open the log");
+    let second = SledLog::open(&path).map(|_| ()).expect_err("the log is locked");
     assert_eq!(second.kind(), ErrorKind::WouldBlock, "{second}");
-    log.write_identity(&Identity { raft_id: 7, ..Identity::default() }).expect("it writes");
+    log.write_identity(&Identity { raft_id: 7, ..Identity::default() })
+        .expect("write the identity");
     copy(&path, &old);
-    log.write_genesis(&json!({ "voters": [7] })).expect("it writes");
+    log.write_genesis(&json!({ "voters": [7] })).expect("write the genesis");
     drop(log);
-    fs::copy(old.join("db"), path.join("db")).expect("it can be copied");
-    for snapshot in fs::read_dir(&path).expect("it can be read").flatten() {
+    fs::copy(old.join("db"), path.join("db")).expect("copy the file");
+    for snapshot in fs::read_dir(&path).expect("read the directory").flatten() {
         if snapshot.file_name().to_string_lossy().starts_with("snap.") {
-            fs::remove_file(snapshot.path()).expect("it can be removed");
+            fs::remove_file(snapshot.path()).expect("remove the snapshot");
         }
     }
     let e = SledLog::open(&path).map(|_| ()).expect_err("a write is missing");
@@ -227,31 +228,33 @@ fn a_log_whose_count_is_missing_or_cut_short_is_refused() {
     let path = home.path().join("log");
     fill_log(&path);
     let mark = path.join("acknowledged");
-    fs::write(&mark, [0; 7]).expect("it can be written");
-    let e = SledLog::open(&path).map(|_| ()).expect_err("it is cut short");
-    assert!(e.kind() == ErrorKind::InvalidData && e.to_string().contains("cut short"), "{e}");
-    fs::remove_file(&mark).expect("it is there");
-    let e = SledLog::open(&path).map(|_| ()).expect_err("it is missing");
+    fs::write(&mark, [0; 7]).expect("write the count file");
+    let e = SledLog::open(&path).map(|_| ()).expect_err("the count file is truncated");
+    assert!(e.kind() == ErrorKind::InvalidData && e.to_string().contains("truncated"), "{e}");
+    fs::remove_file(&mark).expect("the count file exists");
+    let e = SledLog::open(&path).map(|_| ()).expect_err("the count file is missing");
     assert!(e.kind() == ErrorKind::InvalidData && e.to_string().contains("`acknowledged`"), "{e}");
-    assert!(!mark.exists(), "the next start must not take a new one for the old");
-    fs::remove_dir_all(&path).expect("it is there");
-    let (_, loaded) = SledLog::open(&path).expect("a new one is made whole");
+    assert!(!mark.exists(), "the next start must not mistake a new count file for the original");
+    fs::remove_dir_all(&path).expect("the log directory exists");
+    let (_, loaded) = SledLog::open(&path).expect("a new log is created with all its files");
     assert_eq!(loaded.identity, None);
 }
 
 fn fill_journal(path: &Path) {
-    let mut journal = Journal::open(path).expect("it opens");
+    let mut journal = Journal::open(path).expect("open the journal");
     for seq in 0..RECORDS_MAX + 30 {
-        journal.append("node", seq, &json!({ "to": "leading", "n": seq })).expect("it writes");
+        journal
+            .append("node", seq, &json!({ "to": "leading", "n": seq }))
+            .expect("append a record");
     }
-    journal.append("promote", 1, &json!("x".repeat(20_000))).expect("it writes");
+    journal.append("promote", 1, &json!("x".repeat(20_000))).expect("append a record");
 }
 
 #[test]
 fn the_journal_keeps_the_last_records_of_each_machine() {
     let home = TempDir::new().expect("a directory");
     fill_journal(home.path());
-    let mut journal = Journal::open(home.path()).expect("it opens");
+    let mut journal = Journal::open(home.path()).expect("open the journal");
     let seqs = |records: Vec<(u64, serde_json::Value)>| -> Vec<u64> {
         records.iter().map(|record| record.0).collect()
     };
@@ -261,10 +264,10 @@ fn the_journal_keeps_the_last_records_of_each_machine() {
     assert_eq!(journal.last("promote").expect("read"), Some((1, json!("x".repeat(20_000)))));
     assert_eq!(journal.last("demote").expect("read"), None);
     // A restarted machine may restart its sequence numbers.
-    journal.append("node", 0, &json!(null)).expect("it writes");
+    journal.append("node", 0, &json!(null)).expect("append a record");
     assert_eq!(seqs(journal.last_n("node", 2).expect("read")), [last, 0]);
     drop(journal);
-    let all = Journal::read_stopped(home.path()).expect("it reads");
+    let all = Journal::read_stopped(home.path()).expect("read the journal");
     assert_eq!(all.keys().collect::<Vec<_>>(), ["node", "promote"]);
     assert_eq!(all["node"].last(), Some(&(0, json!(null))));
 }
@@ -275,16 +278,16 @@ fn a_damaged_journal_is_moved_aside() {
     let path = home.path().join("journal");
     fill_journal(&path);
     let mark = path.join("acknowledged");
-    let mut bytes = fs::read(&mark).expect("it can be read");
+    let mut bytes = fs::read(&mark).expect("read the count file");
     bytes[9] ^= 1;
-    fs::write(&mark, bytes).expect("it can be written");
-    let (mut journal, note) = Journal::open_or_begin_anew(&path).expect("it opens");
-    let note = note.expect("it says so");
-    assert!(note.contains("damaged") && note.contains("moved to"), "{note}");
+    fs::write(&mark, bytes).expect("write the count file");
+    let (mut journal, note) = Journal::open_or_begin_anew(&path).expect("open the journal");
+    let note = note.expect("the damage is reported");
+    assert!(note.contains("damaged") && note.contains("moved it to"), "{note}");
     assert_eq!(journal.machines(), Vec::<String>::new());
-    journal.append("node", 1, &json!(1)).expect("it writes");
-    let entries = fs::read_dir(home.path()).expect("it can be read").count();
-    assert_eq!(entries, 2, "the old one is still there");
+    journal.append("node", 1, &json!(1)).expect("append a record");
+    let entries = fs::read_dir(home.path()).expect("read the directory").count();
+    assert_eq!(entries, 2, "the damaged journal is kept");
 }
 
 /// A journal that is in use or temporarily cannot be opened still records what its flows have
@@ -293,15 +296,19 @@ fn a_damaged_journal_is_moved_aside() {
 fn only_a_damaged_journal_is_moved_aside() {
     let home = TempDir::new().expect("a directory");
     let path = home.path().join("journal");
-    let mut journal = Journal::open(&path).expect("it opens");
-    journal.append("node", 1, &json!(1)).expect("it writes");
-    let second = Journal::open_or_begin_anew(&path).map(|_| ()).expect_err("it is locked");
+    let mut journal = Journal::open(&path).expect("open the journal");
+    journal.append("node", 1, &json!(1)).expect("append a record");
+    let second = Journal::open_or_begin_anew(&path).map(|_| ()).expect_err("the journal is locked");
     assert_eq!(second.kind(), ErrorKind::WouldBlock, "{second}");
-    assert_eq!(fs::read_dir(home.path()).expect("it can be read").count(), 1, "it stays");
+    assert_eq!(
+        fs::read_dir(home.path()).expect("read the directory").count(),
+        1,
+        "the journal stays in place"
+    );
 }
 
 fn fill_log(path: &Path) {
-    let (mut log, _) = SledLog::open(path).expect("it opens");
+    let (mut log, _) = SledLog::open(path).expect("open the log");
     for index in 1..120u64 {
         let entry = (index, index / 7, vec![index as u8; (index as usize * 97) % 6_000]);
         log.write(LogWrite {
@@ -310,17 +317,18 @@ fn fill_log(path: &Path) {
             compact_to: index.checked_sub(50),
             ..LogWrite::default()
         })
-        .expect("it writes");
+        .expect("write to the log");
     }
-    log.write_identity(&Identity { raft_id: 7, ..Identity::default() }).expect("it writes");
+    log.write_identity(&Identity { raft_id: 7, ..Identity::default() })
+        .expect("write the identity");
 }
 
 /// Returns the names and contents of the files of a database that is no longer being written.
 fn files(path: &Path) -> Vec<(PathBuf, Vec<u8>)> {
-    let list = fs::read_dir(path).expect("it can be read").flatten();
+    let list = fs::read_dir(path).expect("read the directory").flatten();
     list.filter(|entry| entry.path().is_file())
-        .map(|entry| (entry.path(), fs::read(entry.path()).expect("it can be read")))
-        .map(|(path, bytes)| (path.file_name().expect("it has a name").into(), bytes))
+        .map(|entry| (entry.path(), fs::read(entry.path()).expect("read the file")))
+        .map(|(path, bytes)| (path.file_name().expect("the file has a name").into(), bytes))
         .collect()
 }
 
@@ -330,7 +338,7 @@ fn a_flipped_bit_is_found_or_harmless_and_never_a_panic() {
     let home = TempDir::new().expect("a directory");
     let (path, rotten) = (home.path().join("log"), home.path().join("rotten"));
     fill_log(&path);
-    let good = SledLog::read_stopped(&path).expect("it reads");
+    let good = SledLog::read_stopped(&path).expect("read the log");
     assert_eq!(good.entries.len(), 50);
     let flips: usize = std::env::var("SURUS_FLIPS").map_or(50, |n| n.parse().expect("a number"));
     let mut found = 0;
@@ -342,7 +350,7 @@ fn a_flipped_bit_is_found_or_harmless_and_never_a_panic() {
             copy(&path, &rotten);
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
-            fs::write(rotten.join(&name), flipped).expect("it can be written");
+            fs::write(rotten.join(&name), flipped).expect("write the corrupted file");
             match SledLog::open(&rotten) {
                 Err(e) => {
                     assert_eq!(e.kind(), ErrorKind::InvalidData, "{name:?} bit {bit}: {e}");
@@ -352,5 +360,5 @@ fn a_flipped_bit_is_found_or_harmless_and_never_a_panic() {
             }
         }
     }
-    assert!(found > flips, "only {found} flips were found");
+    assert!(found > flips, "only {found} flips were detected");
 }

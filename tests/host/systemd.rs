@@ -36,7 +36,7 @@ fn write_file(place: &Path, ports: &[u16], more: &str) {
 fn service(place: &Path) -> (Command, UnixDatagram) {
     let socket = place.join("notify");
     let at = UnixDatagram::bind(&socket).expect("a socket");
-    at.set_read_timeout(Some(Duration::from_secs(60))).expect("an option");
+    at.set_read_timeout(Some(Duration::from_secs(60))).expect("set the read timeout");
     let mut service = Command::new(env!("CARGO_BIN_EXE_surus"));
     service.arg("run").arg(place.join("surus.yml")).stdout(Stdio::null()).stderr(Stdio::null());
     service.env_remove("WATCHDOG_PID").env("NOTIFY_SOCKET", &socket);
@@ -58,10 +58,10 @@ fn a_service_tells_that_it_is_ready_and_that_it_works() {
     let place = tempfile::tempdir().expect("a directory");
     write_file(place.path(), &free_ports(2), "");
     let (mut service, at) = service(place.path());
-    let mut daemon = service.env("WATCHDOG_USEC", "400000").spawn().expect("it runs");
+    let mut daemon = service.env("WATCHDOG_USEC", "400000").spawn().expect("the daemon starts");
     let first = [(); 2].map(|()| told(&at));
-    kill_process(Pid::from_child(&daemon), Signal::TERM).expect("it is sent");
-    let ended = daemon.wait().expect("it ends");
+    kill_process(Pid::from_child(&daemon), Signal::TERM).expect("send SIGTERM");
+    let ended = daemon.wait().expect("the daemon exits");
     assert_eq!(first, ["READY=1", "WATCHDOG=1"].map(|said| Some(said.to_owned())));
     assert_eq!(ended.code(), Some(0));
 }
@@ -76,18 +76,18 @@ fn a_daemon_ends_without_a_thread_that_hangs() {
     let outside = format!(", partner_addrs: ['127.0.0.1:{}']", ports[2]);
     write_file(place.path(), &ports, &outside);
     let (mut service, at) = service(place.path());
-    let mut daemon = service.spawn().expect("it runs");
+    let mut daemon = service.spawn().expect("the daemon starts");
     let ready = told(&at);
     write_file(place.path(), &ports, &format!("{outside}, token_file: {}", hangs.display()));
-    kill_process(Pid::from_child(&daemon), Signal::HUP).expect("it is sent");
+    kill_process(Pid::from_child(&daemon), Signal::HUP).expect("send SIGHUP");
     // Opening the FIFO succeeds once a thread is reading it. That thread then blocks waiting for
     // data.
     let mut writer = File::options();
     writer.write(true).custom_flags(libc::O_NONBLOCK);
     let read = in_time(|| writer.open(&hangs).ok());
-    kill_process(Pid::from_child(&daemon), Signal::TERM).expect("it is sent");
-    let ended = in_time(|| daemon.try_wait().expect("it is ours"));
-    daemon.kill().and_then(|()| daemon.wait()).expect("it ends");
+    kill_process(Pid::from_child(&daemon), Signal::TERM).expect("send SIGTERM");
+    let ended = in_time(|| daemon.try_wait().expect("the daemon is a child of this process"));
+    daemon.kill().and_then(|()| daemon.wait()).expect("the daemon exits");
     assert!(ready.is_some() && read.is_some());
     assert_eq!(ended.and_then(|ended| ended.code()), Some(0));
 }

@@ -110,8 +110,11 @@ async fn data_is_not_broken_because_it_could_not_be_looked_at() {
     judge("kill -9 $$");
     assert!(server.inspect().await.is_err());
     judge("exit 1");
-    let found = server.inspect().await.expect("the file can be read: it is what is broken");
-    assert!(found.data.to_string().contains("broken"), "{}", found.data);
+    let found = server
+        .inspect()
+        .await
+        .expect("the control file is readable, so its content is what is broken");
+    assert!(found.data.to_string().contains("damaged"), "{}", found.data);
     fs::remove_file(&control).expect("remove");
     // The control file exists, but its content cannot be read.
     fs::create_dir(&control).expect("mkdir");

@@ -59,8 +59,8 @@ impl Place {
         surus.arg(format!("--datadir={}", self.path("data").display()));
         surus.arg(format!("--connstring={connstring}"));
         surus.arg(format!("--envdir={}", envdir.display())).args(more).env("PATH", path);
-        let output = surus.output().expect("it runs");
-        output.status.code().expect("it ended by itself")
+        let output = surus.output().expect("the command runs");
+        output.status.code().expect("the command was not killed by a signal")
     }
 
     fn asked(&self) -> String {
@@ -76,7 +76,7 @@ fn a_near_backup_is_fetched_and_a_far_one_not() {
     assert_eq!(place.run(&["--use_iam=1"]), 0);
     let asked = place.asked();
     assert!(asked.contains("--aws-instance-profile backup-list --detail LATEST"), "{asked}");
-    assert!(asked.contains("'0/2000028'"), "all digits of the start: {asked}");
+    assert!(asked.contains("'0/2000028'"), "the start LSN has all its digits: {asked}");
     assert!(asked.ends_with(&format!("backup-fetch {} LATEST\n", place.path("data").display())));
     let wal = place.path("data/pg_wal");
     assert!(wal.is_dir() && !wal.is_symlink(), "a broken link became a directory");
@@ -90,7 +90,7 @@ fn a_near_backup_is_fetched_and_a_far_one_not() {
     assert_eq!(place.run(&both), 2);
     fs::write(place.path("distance"), "0").expect("write");
     fs::write(place.path("fetch"), "7").expect("write");
-    assert_eq!(place.run(&[]), 7, "the fetch's own code");
+    assert_eq!(place.run(&[]), 7, "the exit code of backup-fetch is passed on");
 }
 
 /// The OOM killer may terminate the fetch, for example, which leaves an incomplete data directory.
@@ -108,15 +108,19 @@ fn it_ends_with_2_where_another_try_is_no_use_and_with_1_where_it_is() {
     let place = Place::new();
     assert_eq!(place.run_at(&place.path("absent"), "", &[]), 2);
     assert_eq!(place.run(&["--keep_data=True"]), 2, "unknown arguments");
-    assert_eq!(place.run(&["--no_leader=true"]), 2, "a number, as it always was");
+    assert_eq!(
+        place.run(&["--no_leader=true"]),
+        2,
+        "the value must be a number, for compatibility"
+    );
     fs::remove_file(place.path("distance")).expect("removed");
-    assert_eq!(place.run(&[]), 2, "the leader does not answer");
+    assert_eq!(place.run(&[]), 2, "the leader does not respond");
     assert_eq!(place.run(&["--no_leader=1"]), 0);
-    assert_eq!(place.run_at(&place.path("env"), "", &[]), 0, "there is no leader to ask");
+    assert_eq!(place.run_at(&place.path("env"), "", &[]), 0, "there is no leader to query");
     assert!(!place.asked().contains("pg_wal_lsn_diff"));
     fs::write(place.path("listing"), LISTING.lines().next().expect("a header")).expect("write");
     assert_eq!(place.run(&[]), 2, "no backup");
     fs::write(place.path("listing"), "").expect("write");
-    assert_eq!(place.run(&[]), 1, "half a listing");
-    assert_eq!(place.asked().matches("backup-list").count(), 2, "it was tried again");
+    assert_eq!(place.run(&[]), 1, "incomplete listing");
+    assert_eq!(place.asked().matches("backup-list").count(), 2, "the listing was retried");
 }

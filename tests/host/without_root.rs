@@ -27,14 +27,14 @@ fn seen<T>(place: &Path, state: &Path, look: impl FnOnce(&Path) -> T) -> T {
     let mut command = Command::new("sh");
     command.args(["-c", "ulimit -S -l 64; exec \"$0\" run \"$1\"", env!("CARGO_BIN_EXE_surus")]);
     command.arg(&file).stdout(Stdio::null()).stderr(Stdio::null());
-    let mut daemon = command.spawn().expect("it runs");
+    let mut daemon = command.spawn().expect("the daemon starts");
     let begun = Instant::now();
     while TcpStream::connect(("127.0.0.1", ports[0])).is_err() {
-        assert!(begun.elapsed() < Duration::from_secs(90), "it does not listen");
+        assert!(begun.elapsed() < Duration::from_secs(90), "the daemon is not listening");
         std::thread::sleep(Duration::from_millis(10));
     }
     let seen = look(&Path::new("/proc").join(daemon.id().to_string()));
-    daemon.kill().and_then(|()| daemon.wait()).expect("it ends");
+    daemon.kill().and_then(|()| daemon.wait()).expect("the daemon exits");
     seen
 }
 
@@ -54,7 +54,7 @@ fn uid(process: &Path) -> Option<u64> {
 fn may_raise_limits() -> bool {
     let tries = "ulimit -l 65536 && echo -900 > /proc/self/oom_score_adj";
     let tried = Command::new("sh").args(["-c", tries]).stderr(Stdio::null()).status();
-    tried.expect("it runs").success()
+    tried.expect("the shell runs").success()
 }
 
 /// After the switch, no remote input reaches root. The unprivileged user could not give the guard
@@ -83,5 +83,5 @@ fn the_owner_of_its_state_runs_a_daemon_that_root_has_started() {
     }
     fs::write(kept.join("note"), "").expect("written");
     let runs_as = seen(place.path(), &kept, uid);
-    assert_eq!(runs_as, Some(0), "the account could not read what is there");
+    assert_eq!(runs_as, Some(0), "the OS user could not read the existing files");
 }

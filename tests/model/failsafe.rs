@@ -135,7 +135,7 @@ impl Cut {
     ) -> T {
         let (now, own) = (self.clock(world, first), &self.settings[usize::from(!first)]);
         let node = if first { &mut world.first } else { &mut world.second };
-        let cluster = Arc::clone(world.log.after(node.applied).expect("it has applied it"));
+        let cluster = Arc::clone(world.log.after(node.applied).expect("the applied entry exists"));
         let role = Role { is_inside: true, is_arbiter: false, is_settled: true, arbiter: 3 };
         let dynamic = &self.dynamic;
         let ctx = Context { now, wall: "", own, cluster: &cluster, dynamic, role };
@@ -287,12 +287,14 @@ impl Model for Cut {
         // starts writing.
         self.node(&mut world, true, |ctx, holder| {
             let mut out = Outbox::default();
-            let renewal = holder.follow(ctx, &mut out).expect("it is due");
+            let renewal = holder.follow(ctx, &mut out).expect("a renewal is due");
             assert!(holder.answered(ctx, &mut out, &Ack { renewal, applied: 0, ttl_ms: None }));
         });
         let live = world.first.holder.live_lease(10_000, 0);
-        let (epoch, deadline) = live.expect("it was answered");
-        world.first.guard = Grant::NONE.armed_for(1, epoch, deadline, 10_000).expect("it is ahead");
+        let (epoch, deadline) = live.expect("the renewal was acknowledged");
+        world.first.guard = Grant::NONE
+            .armed_for(1, epoch, deadline, 10_000)
+            .expect("the deadline is in the future");
         vec![world]
     }
 
@@ -330,19 +332,19 @@ impl Model for Cut {
                 !(model.may_write(world, true) && model.may_write(world, false))
             }),
             Property::sometimes(
-                "node 1 writes long after its last answer",
+                "node 1 writes long after its last acknowledged renewal",
                 |model: &Cut, world: &World| {
                     world.now * STEP_MS > 2 * TTL_MS && model.may_write(world, true)
                 },
             ),
-            Property::sometimes("node 2 follows it", |model: &Cut, world: &World| {
+            Property::sometimes("node 2 takes over", |model: &Cut, world: &World| {
                 model.may_write(world, false)
             }),
         ]
     }
 }
 
-const PROMISE: &str = "one node writes at a time";
+const PROMISE: &str = "at most one node writes at a time";
 
 impl Cut {
     /// Returns true until the guard has stopped PostgreSQL, which may take the entire margin on
@@ -360,7 +362,7 @@ fn walk(fault: Fault) -> impl Checker<Cut> {
         .threads(2)
         .spawn_dfs()
         .join();
-    println!("{fault:?}: {} states, {} deep", walked.unique_state_count(), walked.max_depth());
+    println!("{fault:?}: {} states, depth {}", walked.unique_state_count(), walked.max_depth());
     walked
 }
 

@@ -189,7 +189,8 @@ impl Leases {
     ) -> Context<'a> {
         let ttl = cluster.config.as_ref().and_then(|config| config["ttl"].as_u64());
         let is_in_force = |known: &&(u64, Dynamic)| ttl == Some(known.0);
-        let (_, dynamic) = self.ttls.iter().find(is_in_force).expect("one of them");
+        let (_, dynamic) =
+            self.ttls.iter().find(is_in_force).expect("the ttl is one of the configured values");
         let own = if is_arbiter { &self.arbiter } else { &self.holder };
         let role = Role { is_inside: true, is_arbiter, is_settled: true, arbiter: 3 };
         Context { now, wall: "", own, cluster, dynamic, role }
@@ -197,7 +198,7 @@ impl Leases {
 
     /// Runs `act` on the holder, with the cluster state that the holder has applied.
     fn holder<T>(&self, world: &mut World, act: impl FnOnce(&Context, &mut Holder) -> T) -> T {
-        let cluster = Arc::clone(world.log.after(world.applied).expect("it has applied it"));
+        let cluster = Arc::clone(world.log.after(world.applied).expect("the applied entry exists"));
         act(&self.context(false, self.holder_now(world), &cluster), &mut world.holder)
     }
 
@@ -430,7 +431,7 @@ impl Model for Leases {
     }
 }
 
-const PROMISE: &str = "who has no lease cannot write";
+const PROMISE: &str = "a node without a lease cannot write";
 
 fn is_over(world: &World) -> bool {
     world.log.head().lease.is_none()
@@ -454,7 +455,7 @@ fn walk(fault: Fault, changes: (&[u64], usize), steps: u64) -> impl Checker<Leas
         .spawn_dfs()
         .join();
     let (states, took) = (walked.unique_state_count(), began.elapsed());
-    println!("{fault:?}, {changes:?}: {states} states, {} deep, in {took:?}", walked.max_depth());
+    println!("{fault:?}, {changes:?}: {states} states, depth {}, in {took:?}", walked.max_depth());
     walked
 }
 

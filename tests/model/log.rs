@@ -26,7 +26,7 @@ impl<E: Clone + Eq + Hash> Log<E> {
 
     /// Returns the state after all entries.
     pub fn head(&self) -> &Arc<ClusterState> {
-        self.states.last().expect("there is the first")
+        self.states.last().expect("the initial state exists")
     }
 
     /// Returns the state after `applied` entries, or `None` if the log is shorter.
@@ -44,7 +44,7 @@ impl<E: Clone + Eq + Hash> Log<E> {
     pub fn commit(&mut self, entry: E, command: Command) -> bool {
         let mut entries = Vec::clone(&self.entries);
         entries.push(entry);
-        let mut known = self.known.lock().expect("no walk panicked");
+        let mut known = self.known.lock().expect("no checker thread panicked");
         let after = known.get(&entries).cloned().unwrap_or_else(|| {
             let after = applied(self.head(), command);
             known.insert(entries.clone(), after.clone());

@@ -99,7 +99,7 @@ impl Commits {
             from_the_start: world.first_names.as_ref() == Some(&world.names),
         };
         let now = gossip.describe(&ctx, world.look.leader(), false);
-        let sql = now.sql.clone().expect("it answers");
+        let sql = now.sql.clone().expect("PostgreSQL responds");
         (world.look.waits_since, world.look.waits_for) = (sql.waits_since.0, sql.waits_for);
     }
 
@@ -141,7 +141,7 @@ impl Commits {
         let Some(step) = node.handle(Input::Event(heard)) else { return false };
         world.settled = step.record.knowledge.sync_settled;
         let known = node.knowledge();
-        world.work = match known.sync_step.clone().expect("it is due") {
+        world.work = match known.sync_step.clone().expect("a sync step is due") {
             SyncStep::Apply(value) => Work::Setting(value),
             SyncStep::Publish(sync) => Work::Proposing((sync, Some(known.sync_version))),
         };
@@ -439,7 +439,7 @@ impl Model for Commits {
         vec![
             promise(),
             Property::sometimes(
-                "another standby is waited for",
+                "the synchronous standby changes",
                 |model: &Commits, world: &World| {
                     let named = |names: &[&str]| {
                         world.log.count(&|(sync, _)| {
@@ -462,20 +462,27 @@ impl Commits {
     fn properties_after_a_failover(&self) -> Vec<Property<Commits>> {
         vec![
             promise(),
-            Property::sometimes("the former leader is counted on", |_: &Commits, world: &World| {
-                let sync = world.log.head().sync.as_ref();
-                let away = !world.standbys[0].streams && world.standbys[0].copy == 7;
-                away && sync.is_some_and(|sync| sync.sync_standby == ["b"])
-            }),
-            Property::sometimes("the other one replaces it", |_: &Commits, world: &World| {
-                let sync = world.log.head().sync.as_ref();
-                world.acknowledged == COMMITS_MAX && sync.is_some_and(|s| s.sync_standby == ["c"])
-            }),
+            Property::sometimes(
+                "the former leader is the synchronous standby",
+                |_: &Commits, world: &World| {
+                    let sync = world.log.head().sync.as_ref();
+                    let away = !world.standbys[0].streams && world.standbys[0].copy == 7;
+                    away && sync.is_some_and(|sync| sync.sync_standby == ["b"])
+                },
+            ),
+            Property::sometimes(
+                "the other standby replaces the former leader",
+                |_: &Commits, world: &World| {
+                    let sync = world.log.head().sync.as_ref();
+                    world.acknowledged == COMMITS_MAX
+                        && sync.is_some_and(|s| s.sync_standby == ["c"])
+                },
+            ),
         ]
     }
 }
 
-const PROMISE: &str = "who may lead holds what was acknowledged";
+const PROMISE: &str = "every eligible member has all acknowledged commits";
 
 /// The property that no commit is lost, whether the leader dies now or resumes after another leader
 /// was chosen.
@@ -495,7 +502,7 @@ fn walk(fault: Fault, walked: Walked) -> impl Checker<Commits> {
         .spawn_dfs()
         .join();
     let (states, took) = (found.unique_state_count(), began.elapsed());
-    println!("{walked:?}, {fault:?}: {states} states, {} deep, in {took:?}", found.max_depth());
+    println!("{walked:?}, {fault:?}: {states} states, depth {}, in {took:?}", found.max_depth());
     found
 }
 
@@ -527,7 +534,7 @@ fn what_loses_commits_is_found() {
         [Fault::AnyVoterLeads, Fault::StreamsOn, Fault::LateProposal, Fault::CopyKeepsNumber];
     for fault in with_a_quorum {
         let found = walk(fault, Walked::Quorum).discovery(PROMISE);
-        assert!(found.is_some(), "{fault:?} with a quorum");
+        assert!(found.is_some(), "{fault:?} in quorum mode");
     }
     for fault in [Fault::NobodyLooks, Fault::CopyKeepsNumber] {
         let found = walk(fault, Walked::TakenOver).discovery(PROMISE);

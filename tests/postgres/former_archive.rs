@@ -31,7 +31,7 @@ async fn standby_cluster(place: &Place) -> Real {
     let at = archive.display();
     let more = format!("  parameters: {{archive_mode: 'on', archive_command: 'cp %p {at}/%f'}}\n");
     let mut site = created(&dir, &more).await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     must(&mut site, stop(StopMode::Fast)).await;
     let shell = |script: &str| {
         let done = Program::new("sh").args(["-ec", script]).current_dir(&dir).status();
@@ -51,7 +51,8 @@ async fn standby_cluster(place: &Place) -> Real {
     assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
     shell("find data -mindepth 1 -delete; cp -a copy/. data/");
 
-    let system_identifier = server.control().await.expect("its control file").system_identifier;
+    let system_identifier =
+        server.control().await.expect("read the control file").system_identifier;
     let restore = format!(
         "if test -e {at}/slow; then sleep 2; fi; \
          if test -e {at}/half; then head -c 4096 {at}/%f > %p; else cp {at}/%f %p; fi"
@@ -83,18 +84,18 @@ async fn leave_the_other_site(site: &mut Real) {
 async fn a_promoted_standby_cluster_has_all_that_the_archive_had() {
     let Some(place) = Place::new() else { return };
     let mut site = standby_cluster(&place).await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     must(&mut site, standby()).await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     let late = sql(&server, "SELECT to_regclass('public.t') IS NULL").await;
-    assert_eq!(late.as_deref(), Some("t"), "it is an hour late");
+    assert_eq!(late.as_deref(), Some("t"), "replay is delayed by one hour");
 
     std::fs::write(place.dir.path().join("archive/slow"), "").expect("write");
     leave_the_other_site(&mut site).await;
     must(&mut site, Operation::Promote { timeline: 0 }).await;
     let rows = sql(&server, "SELECT count(*) FROM public.t").await;
     assert_eq!(rows.as_deref(), Some("9000"));
-    assert!(config_files::left_archive_is_over(&site.0), "the files are written anew");
+    assert!(config_files::left_archive_is_over(&site.0), "the configuration files are rewritten");
 }
 
 /// PostgreSQL exits when it restores a file that is still being copied to the archive. Skipping
@@ -103,18 +104,19 @@ async fn a_promoted_standby_cluster_has_all_that_the_archive_had() {
 async fn a_promoted_standby_cluster_waits_for_files_on_their_way() {
     let Some(place) = Place::new() else { return };
     let mut site = standby_cluster(&place).await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     let half = place.dir.path().join("archive/half");
     std::fs::write(&half, "").expect("write");
     must(&mut site, standby()).await;
     leave_the_other_site(&mut site).await;
     let come_whole = async {
-        server.watch_postmaster().await.expect("it ran");
-        std::fs::remove_file(&half).expect("it was there");
+        server.watch_postmaster().await.expect("the server was running");
+        std::fs::remove_file(&half).expect("the file exists");
     };
     let promotion = Box::pin(execute(site.0.clone(), Operation::Promote { timeline: 0 }));
     let both = async { tokio::join!(promotion, come_whole) };
-    let (promoted, ()) = tokio::time::timeout(LONG, both).await.expect("in time");
+    let (promoted, ()) =
+        tokio::time::timeout(LONG, both).await.expect("the promotion finishes in time");
     promoted.expect("promoted");
     let rows = sql(&server, "SELECT count(*) FROM public.t").await;
     assert_eq!(rows.as_deref(), Some("9000"));

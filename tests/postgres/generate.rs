@@ -13,16 +13,20 @@ async fn a_configuration_is_made_from_a_server_that_runs() {
     let server = place.server("old");
     let to = server.connection.clone();
     server.initdb(&[], "boss", to.password.as_ref()).await.expect("initdb");
-    server.start(&files(&server, None), LONG, Ready::ReadWrite).await.expect("it starts");
+    server.start(&files(&server, None), LONG, Ready::ReadWrite).await.expect("the server starts");
     let file = place.dir.path().join("surus.yml");
     let dsn = format!("host=127.0.0.1 port={} user=boss", to.port);
     let mut patroni = Command::new(env!("CARGO_BIN_EXE_surus"));
     patroni.arg0("patroni").args(["--generate-config", "--dsn", &dsn]).arg(&file);
-    let done = patroni.env("PGPASSWORD", &to.password.expect("one").0).output().expect("it runs");
+    let done =
+        patroni.env("PGPASSWORD", &to.password.expect("one").0).output().expect("the command runs");
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
     let made = std::fs::read_to_string(&file).expect("the file");
     for part in [server.data_dir.to_str().expect("text"), &format!("FIXME_ADDRESS:{}", to.port)] {
         assert!(made.contains(part), "{part} in {made}");
     }
-    assert!(made.contains("log_statement: all"), "Surus's own sessions have another one: {made}");
+    assert!(
+        made.contains("log_statement: all"),
+        "the value comes from the server, not from Surus's session override: {made}"
+    );
 }

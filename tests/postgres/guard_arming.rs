@@ -40,18 +40,18 @@ async fn a_guard_is_not_armed_for_a_lease_that_has_ended_meanwhile() {
     // attempt. Retry in that case.
     let mut refused = None;
     for _ in 0..20 {
-        guard::disarm_guard(&site.0).await.expect("nothing writes");
+        guard::disarm_guard(&site.0).await.expect("no server is accepting writes");
         let armed = tokio::select! {
             biased;
             armed = guard::arm_guard(&site.0, epoch) => armed,
-            () = ends() => panic!("it does not end"),
+            () = ends() => panic!("the expiry loop finished first"),
         };
         refused = refused.or(armed.err());
         if refused.is_some() {
             break;
         }
     }
-    let refused = refused.expect("it has ended");
+    let refused = refused.expect("arming fails because the lease has expired");
     assert!(refused.says("ended before its guard was armed"), "{refused}");
     assert!(guard::must_be_armed(&site.0, epoch).is_err());
 }
@@ -61,10 +61,10 @@ async fn a_guard_is_not_armed_for_a_lease_that_has_ended_meanwhile() {
 async fn a_guard_that_is_armed_outlives_its_daemon() {
     let Some(place) = Place::new() else { return };
     let (site, _) = armed(&place).await;
-    let process = site.0.guarding.process.borrow().clone().expect("it runs");
+    let process = site.0.guarding.process.borrow().clone().expect("the guard is running");
     run::send_leaving(&site.0).await;
     assert!(process.is_alive() && process.armed().is_some());
-    guard::disarm_guard(&site.0).await.expect("nothing writes");
+    guard::disarm_guard(&site.0).await.expect("no server is accepting writes");
     run::send_leaving(&site.0).await;
     assert!(!process.is_alive());
 }
@@ -76,7 +76,7 @@ async fn a_guard_that_a_flow_has_armed_anew_stays_armed() {
     let (site, epoch) = armed(&place).await;
     end_guard(&site).await;
     let flow = async {
-        guard::disarm_guard(&site.0).await.expect("nothing writes");
+        guard::disarm_guard(&site.0).await.expect("no server is accepting writes");
         guard::arm_guard(&site.0, epoch).await.expect("armed");
     };
     tokio::join!(guard::replace_dead_guard(&site.0), flow);
@@ -91,12 +91,12 @@ async fn a_guard_that_a_flow_has_disarmed_meanwhile_is_not_armed_anew() {
     end_guard(&site).await;
     let flow = guard::disarm_guard(&site.0);
     let ((), disarmed) = tokio::join!(guard::replace_dead_guard(&site.0), flow);
-    disarmed.expect("nothing writes");
+    disarmed.expect("no server is accepting writes");
     assert!(guard::must_be_armed(&site.0, epoch).is_err());
 }
 
 pub async fn end_guard(site: &Real) {
-    let guard = site.0.guarding.process.borrow().clone().expect("it runs");
+    let guard = site.0.guarding.process.borrow().clone().expect("the guard is running");
     kill(guard.pid().cast_signed(), Signal::KILL);
     while guard.is_alive() {
         tokio::time::sleep(Duration::from_millis(5)).await;

@@ -31,12 +31,15 @@ async fn a_guard_that_was_found_follows_the_lease() {
     let Some(place) = Place::new() else { return };
     let (site, epoch) = armed(&place).await;
     let guarding = &site.0.guarding;
-    let earlier = guarding.process.take().expect("it runs");
+    let earlier = guarding.process.take().expect("the guard is running");
     lock(&guarding.deadline).guard = None;
-    assert!(earlier.set_deadline(epoch, clock::now() + 10_000), "as the last life left it");
+    assert!(
+        earlier.set_deadline(epoch, clock::now() + 10_000),
+        "set the deadline left by the previous daemon run"
+    );
 
     guard::find_guard(&site.0).await;
-    let found = guarding.process.borrow().clone().expect("it is found");
+    let found = guarding.process.borrow().clone().expect("the guard is found");
     assert_eq!(found.pid(), earlier.pid());
     let held = lock(&guarding.deadline); // blocks renewals during the check
     assert_eq!(found.armed(), held.deadline_of(epoch).map(|deadline| (epoch, deadline)));
@@ -50,7 +53,7 @@ async fn nothing_is_restarted_to_be_promoted_beside_a_guard_that_is_not_armed() 
     must(&mut site, stop(StopMode::Fast)).await;
     must(&mut site, standby()).await;
     restart::restart_without_archive(&site.0).await.expect("the guard is armed");
-    site.execute(Operation::DisarmGuard).await.expect("a standby does not write");
+    site.execute(Operation::DisarmGuard).await.expect("a standby accepts no writes");
     let refused = restart::restart_without_archive(&site.0).await.expect_err("not armed");
     assert!(refused.says("the guard is not armed"), "{refused}");
 }
@@ -61,16 +64,16 @@ async fn nothing_is_restarted_to_be_promoted_beside_a_guard_that_is_not_armed() 
 async fn a_guard_that_cannot_be_looked_for_may_be_there() {
     let Some(place) = Place::new() else { return };
     let site = Real::new(place.dir.path(), "").await;
-    let server = site.0.server().expect("it has one");
-    let note = server.held.home().expect("it has one").join("guard.pid");
+    let server = site.0.server().expect("the node has a server");
+    let note = server.held.home().expect("the server has a state directory").join("guard.pid");
     let kept = note.with_extension("kept");
-    std::fs::rename(&note, &kept).expect("it was noted");
-    std::os::unix::fs::symlink(&note, &note).expect("a link that leads nowhere");
+    std::fs::rename(&note, &kept).expect("the guard's PID was recorded");
+    std::os::unix::fs::symlink(&note, &note).expect("create a symlink loop");
     let knows_all = || lock(&site.0.guarding.deadline).knows_guard;
     lock(&site.0.guarding.deadline).knows_guard = false;
     guard::find_guard(&site.0).await;
-    assert!(!knows_all(), "it saw nothing");
-    std::fs::rename(&kept, &note).expect("put back");
+    assert!(!knows_all(), "the search failed");
+    std::fs::rename(&kept, &note).expect("restore the PID file");
     guard::find_guard(&site.0).await;
     assert!(knows_all());
 }
@@ -81,16 +84,16 @@ async fn a_guard_that_cannot_be_looked_for_may_be_there() {
 async fn a_guard_that_no_daemon_knows_any_more_is_ended() {
     let Some(place) = Place::new() else { return };
     let site = Real::new(place.dir.path(), "").await;
-    let data_dir = site.0.server().expect("it has one").data_dir;
+    let data_dir = site.0.server().expect("the node has a server").data_dir;
     let binary = Path::new(env!("CARGO_BIN_EXE_surus"));
-    let stray = Guard::ensure(&data_dir, place.dir.path(), Some(binary)).expect("it starts");
+    let stray = Guard::ensure(&data_dir, place.dir.path(), Some(binary)).expect("the guard starts");
     guard::find_guard(&site.0).await;
     let ends = async {
         while stray.is_alive() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(LONG, ends).await.expect("it guards nothing");
+    tokio::time::timeout(LONG, ends).await.expect("the orphaned guard exits");
     assert!(site.0.guarding.process.borrow().as_ref().is_some_and(|own| own.is_alive()));
 }
 
@@ -118,7 +121,11 @@ async fn a_shorter_ttl_waits_until_every_guard_is_known() {
     while deadline() == first {
         site.0.until_view_changes(soon).await;
     }
-    assert_eq!(agreed(), Some(30_000), "two renewals were answered for ten seconds each");
+    assert_eq!(
+        agreed(),
+        Some(30_000),
+        "the agreed ttl is unchanged after two renewals of ten seconds each"
+    );
     guard::find_guard(&site.0).await;
     while agreed() != Some(10_000) {
         site.0.until_view_changes(soon).await;
@@ -131,7 +138,7 @@ async fn the_deadline_leaves_an_opened_watchdog_its_time_at_once() {
     let Some(place) = Place::new() else { return };
     let device = place.dir.path().join("pipe");
     mkfifoat(CWD, &device, 0o600.into()).expect("a pipe");
-    let _reader = File::options().read(true).write(true).open(&device).expect("it opens");
+    let _reader = File::options().read(true).write(true).open(&device).expect("open the FIFO");
     let device = device.display();
     let watchdog = format!("watchdog: {{mode: automatic, driver: testing, device: {device}}}\n");
     let site = Real::new(place.dir.path(), &watchdog).await;
@@ -141,10 +148,10 @@ async fn the_deadline_leaves_an_opened_watchdog_its_time_at_once() {
         site.0.until_view_changes(Duration::from_millis(50)).await;
     }
     let before = deadline();
-    open_watchdog(&site.0).expect("it can be used");
+    open_watchdog(&site.0).expect("the watchdog is usable");
     // Once this message is processed, the consensus module knows about the watchdog.
-    site.0.consensus.send(Tell(Input::Tick)).await.expect("it runs");
-    assert!(deadline().is_some() && deadline() < before, "it is seconds earlier");
+    site.0.consensus.send(Tell(Input::Tick)).await.expect("the consensus actor is running");
+    assert!(deadline().is_some() && deadline() < before, "the deadline is seconds earlier");
 }
 
 /// With two guards, one would be untracked and would terminate PostgreSQL at the first deadline.
@@ -153,13 +160,14 @@ async fn one_guard_is_started_for_all_who_ask_at_once() {
     let Some(place) = Place::new() else { return };
     let site = Real::new(place.dir.path(), "").await;
     let epoch = site.epoch();
-    site.0.guarding.process.take().expect("it runs").end();
+    site.0.guarding.process.take().expect("the guard is running").end();
     let arm = || guard::arm_guard(&site.0, epoch);
     let (one, other) = tokio::join!(arm(), arm());
     one.and(other).expect("armed");
-    let data_dir = site.0.server().expect("it has one").data_dir.canonicalize().expect("there");
+    let data_dir =
+        site.0.server().expect("the node has a server").data_dir.canonicalize().expect("there");
     let guards = format!("\0guard\0{}\0", data_dir.display());
-    let processes = std::fs::read_dir("/proc").expect("it is there").flatten();
+    let processes = std::fs::read_dir("/proc").expect("read /proc").flatten();
     let command_line = |entry: std::fs::DirEntry| std::fs::read(entry.path().join("cmdline")).ok();
     let running = processes.filter_map(command_line);
     let running = running.filter(|line| String::from_utf8_lossy(line).contains(&guards));
@@ -186,10 +194,10 @@ async fn nothing_begins_to_write_beside_a_guard_that_has_just_ended() {
         let ends = async {
             tokio::time::sleep(Duration::from_millis(100)).await;
             end_guard(&site).await;
-            std::fs::remove_file(&hold).expect("it was there");
+            std::fs::remove_file(&hold).expect("the hold file exists");
         };
         let (done, ()) = tokio::join!(execute(site.0.clone(), order), ends);
-        let refused = done.expect_err("nothing guards it");
+        let refused = done.expect_err("the server has no guard");
         assert!(refused.says("the guard is not armed"), "{shown}: {refused}");
     }
     must(&mut site, stop(StopMode::Immediate)).await;
@@ -199,9 +207,9 @@ async fn nothing_begins_to_write_beside_a_guard_that_has_just_ended() {
 fn hold_up_reads(site: &Real, place: &Place) -> PathBuf {
     let hold = place.dir.path().join("hold");
     let slow = place.dir.path().join("slow");
-    let fast = site.0.server().expect("it has one").bin_dir;
+    let fast = site.0.server().expect("the node has a server").bin_dir;
     std::fs::create_dir(&slow).expect("mkdir");
-    for program in std::fs::read_dir(&fast).expect("it is there").flatten() {
+    for program in std::fs::read_dir(&fast).expect("the binary directory exists").flatten() {
         if program.file_name() != "pg_controldata" {
             symlink(program.path(), slow.join(program.file_name())).expect("linked");
         }
@@ -214,7 +222,7 @@ fn hold_up_reads(site: &Real, place: &Place) -> PathBuf {
     );
     std::fs::write(&program, text).expect("written");
     std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).expect("chmod");
-    site.0.server.borrow_mut().as_mut().expect("it has one").bin_dir = slow;
+    site.0.server.borrow_mut().as_mut().expect("the node has a server").bin_dir = slow;
     hold
 }
 
@@ -225,7 +233,7 @@ fn hold_up_reads(site: &Real, place: &Place) -> PathBuf {
 async fn files_of_the_next_start_are_written_in_their_turn() {
     let Some(place) = Place::new() else { return };
     let site = Real::new(place.dir.path(), "").await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     let source = Source { member: "n2".into(), host: "127.0.0.1".into(), port: 1, slot: None };
     // Validate the settings in advance, because validation is slow.
     config_files::prevalidate(&site.0, &server, &source).await;

@@ -31,8 +31,9 @@ async fn primary(dir: &Path, more: &str) -> Real {
     done(&mut site, Operation::StartPostgres { start_as: StartAs::Primary { epoch } }).await;
     done(&mut site, Operation::CreateRoles).await;
     done(&mut site, Operation::SealCluster).await;
-    let server = site.0.server().expect("it has one");
-    let system_identifier = server.control().await.expect("it is there").system_identifier;
+    let server = site.0.server().expect("the node has a server");
+    let system_identifier =
+        server.control().await.expect("read the control file").system_identifier;
     let config = serde_json::json!({});
     let born = Command::Initialised { epoch, system_identifier, config };
     done(&mut site, Operation::Propose { command: born }).await;
@@ -40,7 +41,7 @@ async fn primary(dir: &Path, more: &str) -> Real {
 }
 
 async fn done(site: &mut Real, operation: Operation) -> Report {
-    site.execute(operation).await.expect("it is done")
+    site.execute(operation).await.expect("the operation succeeds")
 }
 
 fn runs(note: &Path) -> usize {
@@ -80,7 +81,7 @@ async fn a_before_stop_that_hangs_is_ended_and_the_stop_is_clean() {
     let begun = Instant::now();
     let stopped = done(&mut site, Operation::StopPostgres { mode: StopMode::Fast }).await;
     assert!(matches!(stopped, Report::At { lsn, .. } if lsn > Lsn(0)), "{stopped:?}");
-    assert!(begun.elapsed() > Duration::from_secs(5), "the script had its time");
+    assert!(begun.elapsed() > Duration::from_secs(5), "the script was given its full timeout");
 }
 
 /// The server also has a primary's slots: replicas find theirs, and no consumer finds a slot that
@@ -92,7 +93,7 @@ async fn a_promoted_server_has_the_settings_of_a_primary_at_once() {
     let roles = "  parameters: {maintenance_work_mem: 1MB}\n  parameters_primary: {maintenance_work_mem: 9MB}\n  \
         pg_hba_replica: [local all all trust, 'host all all 127.0.0.1/32 trust']\n";
     let mut site = primary(place.dir.path(), roles).await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     let rules = "SELECT count(*)::text FROM pg_catalog.pg_hba_file_rules";
     assert_eq!(sql(&server, "SHOW maintenance_work_mem").await.as_deref(), Some("9MB"));
     assert_ne!(sql(&server, rules).await.as_deref(), Some("2"));
@@ -104,7 +105,7 @@ async fn a_promoted_server_has_the_settings_of_a_primary_at_once() {
     site.0.dynamic.send_replace(Arc::new(Dynamic::from_value(Some(&config))));
     let node = site.0.clone();
     let are_judged = || logical::known(&node) == Ok(Known::default());
-    assert!(!are_judged(), "logical ones may be out of date since it follows");
+    assert!(!are_judged(), "logical slots may be outdated because the server has been a standby");
     let epoch = site.epoch();
     done(&mut site, Operation::ArmGuard { epoch }).await;
     done(&mut site, Operation::Promote { timeline: 3 }).await;
@@ -153,24 +154,24 @@ async fn half_a_file_in_the_archive_prevents_no_promotion() {
     let command = format!("cp {}/%f %p", archive.display());
     let more = format!("  recovery_conf: {{restore_command: '{command}'}}\n");
     let mut site = primary(place.dir.path(), &more).await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     sql(&server, "CREATE TABLE t AS SELECT 1 AS x").await;
     done(&mut site, Operation::StopPostgres { mode: StopMode::Fast }).await;
-    let entries = std::fs::read_dir(server.data_dir.join("pg_wal")).expect("it is there");
-    let names = entries.map(|entry| entry.expect("it can be read").file_name());
+    let entries = std::fs::read_dir(server.data_dir.join("pg_wal")).expect("pg_wal exists");
+    let names = entries.map(|entry| entry.expect("read the directory entry").file_name());
     for segment in names.filter(|name| name.len() == 24) {
         std::fs::write(archive.join(segment), [0u8; 4096]).expect("written");
     }
     done(&mut site, Operation::StartPostgres { start_as: StartAs::Standby { source: None } }).await;
     // Simulate a reload that changed the port, which takes effect at the next start.
     let mut config = (*site.0.config()).clone();
-    config.postgresql.as_mut().expect("its section").port = free_ports(1)[0];
-    *site.0.config.write().expect("no thread panics") = Arc::new(config);
+    config.postgresql.as_mut().expect("the postgresql section").port = free_ports(1)[0];
+    *site.0.config.write().expect("the lock is not poisoned") = Arc::new(config);
     let epoch = site.epoch();
     done(&mut site, Operation::ArmGuard { epoch }).await;
     let promoted = done(&mut site, Operation::Promote { timeline: 3 }).await;
     assert!(matches!(promoted, Report::Promoted { timeline: 3, .. }), "{promoted:?}");
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     assert_eq!(sql(&server, "SELECT x FROM t").await.as_deref(), Some("1"));
     done(&mut site, Operation::StopPostgres { mode: StopMode::Immediate }).await;
 }
@@ -192,12 +193,12 @@ async fn a_recovery_end_command_that_hangs_is_found_and_got_rid_of() {
     let second = Duration::from_secs(1);
     tokio::select! {
         promoted = replica.promote(LONG) => panic!("{promoted:?}"),
-        _ = replica.restore_command_hangs(second) => panic!("it is another command"),
+        _ = replica.restore_command_hangs(second) => panic!("the hung command is not restore_command"),
         _ = replica.recovery_end_command_hangs(2 * second) => {}
     }
     replica.stop(StopMode::Fast, Some(LONG)).await.expect("stopped");
     replica.start(&files(&replica, None), LONG, Ready::ReadWrite).await.expect("start");
-    assert_eq!(replica.promote(LONG).await.expect("it is").0, 2);
+    assert_eq!(replica.promote(LONG).await.expect("the server is promoted").0, 2);
     assert_eq!(sql(&replica, "SELECT x FROM t").await.as_deref(), Some("1"));
     assert_eq!(runs(&replica.data_dir.join("ran")), 1);
 }
@@ -220,7 +221,7 @@ async fn an_archive_cleanup_command_that_hangs_holds_up_no_checkpoint_and_no_sto
         facts_when(&replica, |facts| facts.replay_lsn >= end).await;
         if run == 1 {
             let done = tokio::time::timeout(LONG, replica.checkpoint()).await;
-            done.expect("it ends").expect("a checkpoint");
+            done.expect("the checkpoint finishes in time").expect("a checkpoint");
         } else {
             let runs_again = async {
                 while runs(&note) < run {
@@ -228,7 +229,7 @@ async fn an_archive_cleanup_command_that_hangs_holds_up_no_checkpoint_and_no_sto
                 }
             };
             tokio::select! {
-                done = replica.checkpoint() => panic!("the command holds it up: {done:?}"),
+                done = replica.checkpoint() => panic!("the command should block the checkpoint: {done:?}"),
                 () = runs_again => {}
             }
         }
@@ -247,10 +248,16 @@ async fn a_restart_that_takes_long_is_answered_while_the_start_goes_on() {
     actix::spawn(keep_answering(site.0.clone(), received));
     let _doing = site.0.doing(PgState::Starting);
     let (reply, answer) = tokio::sync::oneshot::channel();
-    requests.send(Request::Restart { timeout_ms: None, reply }).await.expect("it is taken up");
-    let answer = tokio::time::timeout(LONG, answer).await.expect("in time").expect("an answer");
-    assert!(answer.expect_err("it goes on").says("postgres is still starting"));
-    assert!(site.0.asked.requests.borrow().restart, "it goes on");
+    requests
+        .send(Request::Restart { timeout_ms: None, reply })
+        .await
+        .expect("the request is received");
+    let answer = tokio::time::timeout(LONG, answer)
+        .await
+        .expect("the response arrives in time")
+        .expect("a response");
+    assert!(answer.expect_err("the start is still in progress").says("postgres is still starting"));
+    assert!(site.0.asked.requests.borrow().restart, "the restart continues");
 }
 
 /// Spec: PR-17.
@@ -259,10 +266,10 @@ async fn a_reload_of_a_file_with_faults_says_them_and_changes_nothing() {
     let Some(place) = Place::new() else { return };
     let site = Real::new(place.dir.path(), "  pg_ctl_timeout: 7\n").await;
     let file = place.dir.path().join("surus.yml");
-    let good = std::fs::read_to_string(&file).expect("it is there");
+    let good = std::fs::read_to_string(&file).expect("the configuration file exists");
     let bad = good.replace("timeout: 7", "timeout: 8") + "  database: [x]\n";
     std::fs::write(&file, bad).expect("write");
-    let faults = reload(&site.0).await.expect_err("it has one");
+    let faults = reload(&site.0).await.expect_err("the file has a validation error");
     assert!(faults.says("postgresql.database: must be text, but is a list"), "{faults}");
     assert_eq!(site.0.settings().pg_ctl_timeout, Some(7));
 }

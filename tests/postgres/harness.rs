@@ -49,13 +49,14 @@ impl Place {
         std::fs::create_dir(&home).expect("mkdir");
         open_to_all(&home);
         let data_dir = home.join("data");
-        let run_as = Account::for_data_dir(&data_dir).expect("an account");
+        let run_as = Account::for_data_dir(&data_dir).expect("an OS user");
         if let Some(account) = &run_as {
             account.own(&home).expect("chown");
         }
         let server = Server {
             data_dir,
-            bin_dir: Server::find_bin_dir(None, None).expect("found before"),
+            bin_dir: Server::find_bin_dir(None, None)
+                .expect("the PostgreSQL binaries were found earlier"),
             bin_names: Default::default(),
             config_dir: None,
             conf_name: "postgresql".into(),
@@ -120,7 +121,7 @@ impl Place {
 impl Drop for Place {
     fn drop(&mut self) {
         for server in &self.servers {
-            let left = server.presence().expect("a look");
+            let left = server.presence().expect("scan for processes");
             left.postmaster.into_iter().chain(left.others).for_each(|pid| kill(pid, Unix::KILL));
         }
     }
@@ -200,7 +201,7 @@ async fn patiently<T>(ask: impl AsyncFn() -> Result<T, Refusal>) -> T {
     loop {
         match ask().await {
             Err(Refusal::Failed(_)) if began.elapsed() < LONG => {}
-            answer => return answer.expect("an answer"),
+            answer => return answer.expect("the server responds"),
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -249,5 +250,5 @@ pub async fn facts_when(server: &Server, wanted: impl Fn(&SqlFacts) -> bool) -> 
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    panic!("never as wanted: {:?}", monitor.facts(&server.connection).await);
+    panic!("the facts never matched the condition: {:?}", monitor.facts(&server.connection).await);
 }

@@ -13,11 +13,12 @@ async fn rules_are_judged_as_postgresql_judges_them() {
     let server = place.primary("one").await;
     let session = session(&server).await;
     let path = server.data_dir.join("pg_hba.conf");
-    let own = std::fs::read_to_string(&path).expect("the file");
+    let own = std::fs::read_to_string(&path).expect("read pg_hba.conf");
     for rule in RULES.lines().map(str::trim).filter(|rule| !rule.is_empty()) {
         std::fs::write(&path, format!("{own}\n{rule}\n")).expect("written");
         let count = "SELECT count(*) FROM pg_hba_file_rules WHERE error IS NOT NULL";
-        let refused = session.value(count).await.expect("an answer").expect("a number") != "0";
+        let refused =
+            session.value(count).await.expect("the query succeeds").expect("a number") != "0";
         let entries = [rule.to_owned()];
         assert_eq!(!unreadable(&entries).is_empty(), refused, "{rule}");
     }
@@ -36,7 +37,7 @@ async fn rules_refuse_a_login_where_a_server_does() {
     // then.
     let read_at = async || {
         let session = Session::open(&by_socket, "test").await.expect("a session");
-        session.value("SELECT pg_conf_load_time()::text").await.expect("an answer")
+        session.value("SELECT pg_conf_load_time()::text").await.expect("the query succeeds")
     };
     let path = server.data_dir.join("pg_hba.conf");
     let way = Way::from_host(&server.connection.host);

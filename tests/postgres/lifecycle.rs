@@ -46,7 +46,9 @@ async fn until(what: &str, site: &Real, holds: impl Fn(&NodeContext) -> bool) {
         }
     };
     let state = || site.0.seen.borrow().node_state;
-    timeout(LONG, waits).await.unwrap_or_else(|_| panic!("no {what}: {:?}", state()));
+    timeout(LONG, waits)
+        .await
+        .unwrap_or_else(|_| panic!("timed out waiting for {what}: {:?}", state()));
 }
 
 fn leads(context: &NodeContext) -> bool {
@@ -59,8 +61,8 @@ async fn ask<T>(
     request: impl FnOnce(oneshot::Sender<Result<T, Problem>>) -> Request,
 ) -> Result<T, Problem> {
     let (reply, answer) = oneshot::channel();
-    assert!(requests.send(request(reply)).await.is_ok(), "it answers requests");
-    timeout(LONG, answer).await.expect("in time").expect("an answer")
+    assert!(requests.send(request(reply)).await.is_ok(), "the node accepts requests");
+    timeout(LONG, answer).await.expect("the response arrives in time").expect("a response")
 }
 
 /// Changes a setting manually, without notifying Surus.
@@ -79,8 +81,12 @@ async fn a_node_leads_restarts_survives_a_crash_and_stops() {
     let site = Real::new(place.dir.path(), &script).await;
     let (requests, end) = begin(&site);
     until("leader", &site, leads).await;
-    let server = site.0.server().expect("it has one");
-    let first = server.presence().expect("a look").postmaster.expect("it runs");
+    let server = site.0.server().expect("the node has a server");
+    let first = server
+        .presence()
+        .expect("scan for processes")
+        .postmaster
+        .expect("the postmaster is running");
     {
         let shown = site.0.local.borrow();
         let node = shown.machines.iter().find(|machine| machine.flow == "node").expect("shown");
@@ -94,33 +100,44 @@ async fn a_node_leads_restarts_survives_a_crash_and_stops() {
     assert_eq!(agreed, Ok(Outcome::Done));
     let pending = |context: &NodeContext| context.seen.borrow().settings.pending_restart.clone();
     until("pending restart", &site, |context| pending(context).contains_key("wal_level")).await;
-    assert!(!pending(&site.0).contains_key("max_connections"), "that one is in force");
+    assert!(
+        !pending(&site.0).contains_key("max_connections"),
+        "max_connections is already in effect"
+    );
 
     fs::remove_file(&note).ok();
-    ask(&requests, |reply| Request::Reload { reply }).await.expect("the file is good");
+    ask(&requests, |reply| Request::Reload { reply })
+        .await
+        .expect("the configuration file is valid");
     until("callback of a reload that changes nothing", &site, |_| note.exists()).await;
 
     let file = site.0.config().path.clone();
-    let text = fs::read_to_string(&file).expect("its file");
+    let text = fs::read_to_string(&file).expect("read the configuration file");
     let text = text.replace("listen: 127.0.0.1:", "listen: 127.0.0.1,127.0.0.2:");
     fs::write(&file, text).expect("written");
-    ask(&requests, |reply| Request::Reload { reply }).await.expect("the file is good");
+    ask(&requests, |reply| Request::Reload { reply })
+        .await
+        .expect("the configuration file is valid");
     let moves = |context: &NodeContext| pending(context).contains_key("listen_addresses");
-    until("change of the address", &site, moves).await;
+    until("listen address change", &site, moves).await;
 
     // Source: patroni/patroni#3515. Only PostgreSQL knows about this change and about the default
     // value.
     let own = "wal_buffers";
     alter_system(&server, &format!("SET {own} = 777")).await;
-    until("change by hand", &site, |context| pending(context).contains_key(own)).await;
+    until("manual change", &site, |context| pending(context).contains_key(own)).await;
     // PostgreSQL itself keeps reporting the setting as pending until the next restart.
     alter_system(&server, &format!("RESET {own}")).await;
-    until("change taken back", &site, |context| !pending(context).contains_key(own)).await;
+    until("reverted change", &site, |context| !pending(context).contains_key(own)).await;
 
     let restarted = ask(&requests, |reply| Request::Restart { timeout_ms: None, reply }).await;
     assert_eq!(restarted, Ok(()));
     until("leader after a restart", &site, leads).await;
-    let second = server.presence().expect("a look").postmaster.expect("it runs");
+    let second = server
+        .presence()
+        .expect("scan for processes")
+        .postmaster
+        .expect("the postmaster is running");
     assert_ne!(second, first);
     let count = "SELECT count(*) FROM pg_catalog.pg_replication_slots WHERE slot_name = 'cdc'";
     let made = async {
@@ -128,8 +145,8 @@ async fn a_node_leads_restarts_survives_a_crash_and_stops() {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(LONG, made).await.expect("a slot, now that the WAL is fit for it");
-    until("settings in force", &site, |context| pending(context).is_empty()).await;
+    timeout(LONG, made).await.expect("the slot is created once wal_level allows it");
+    until("settings to take effect", &site, |context| pending(context).is_empty()).await;
 
     kill(second, Signal::KILL);
     let runs_anew = |context: &NodeContext| {
@@ -140,6 +157,6 @@ async fn a_node_leads_restarts_survives_a_crash_and_stops() {
 
     site.0.asked.requests.borrow_mut().stop = true;
     site.0.wake.cycle.notify_one();
-    assert_eq!(timeout(LONG, end).await.expect("in time"), Ok(true));
+    assert_eq!(timeout(LONG, end).await.expect("the node stops in time"), Ok(true));
     assert_eq!(server.presence(), Ok(Default::default()));
 }

@@ -75,7 +75,7 @@ async fn sslmode_counts_for_own_sessions() {
         assert_eq!(used.expect("answered").as_deref(), Some("t"), "{mode}");
     }
     let full = with(&server, "verify-full", Some(&cert));
-    drop(full.session("test").await.expect("the name is right"));
+    drop(full.session("test").await.expect("the host name matches"));
     // Certificates made for Patroni name `localhost`, because that is where Patroni connects.
     let mut same = full.clone();
     same.connection.host = "localhost".into();
@@ -108,16 +108,21 @@ async fn a_certificate_of_another_host_is_refused() {
     let Some(mut place) = Place::new() else { return };
     let (server, cert) = encrypted_as(&mut place, "subjectAltName=DNS:db.example.com").await;
     wait_until_encrypted(&server).await;
-    drop(with(&server, "verify-ca", Some(&cert)).session("test").await.expect("it is signed"));
+    drop(
+        with(&server, "verify-ca", Some(&cert))
+            .session("test")
+            .await
+            .expect("the certificate has a trusted signature"),
+    );
     let mut full = with(&server, "verify-full", Some(&cert));
     let refused = full.session("test").await.err();
     assert!(refused.expect("refused").says("certificate"));
     // Source: patroni/patroni#1884.
     full.connection.public_host = Some("db.example.com".into());
-    drop(full.session("test").await.expect("the others reach this server by that name"));
+    drop(full.session("test").await.expect("other members reach this server by that name"));
     let line = |_: &Connection| String::from("*:*:*:boss:it's\\:\\\\secret\n");
     let to = full.certified(full.connection.clone(), line).await;
-    assert_eq!(to.host, "db.example.com", "psql knows it by one name alone");
+    assert_eq!(to.host, "db.example.com", "psql verifies only one host name");
     full.connection.public_host = Some("db2.example.com".into());
     assert!(full.session("test").await.is_err());
 }
@@ -153,7 +158,8 @@ async fn wait_until_encrypted(server: &Server) {
 async fn the_socket_shows_the_servers_own_account() {
     let Some(mut place) = Place::new() else { return };
     let mut server = place.server("one");
-    let account = surus::host::os::account::Account::by_name("postgres").expect("it exists");
+    let account =
+        surus::host::os::account::Account::by_name("postgres").expect("the OS user exists");
     server.connection.user = "postgres".into();
     let options = ["--auth-local=peer".to_owned(), no_sync()];
     server.initdb(&options, "postgres", None).await.expect("initdb");
@@ -165,8 +171,11 @@ async fn the_socket_shows_the_servers_own_account() {
     server.start(&wanted, LONG, Ready::ReadWrite).await.expect("start");
     let who = sql(&server, "SELECT current_user").await;
     assert_eq!(who.as_deref(), Some("postgres"));
-    assert!(rustix::process::geteuid().is_root() || server.run_as.is_none(), "we are who we were");
-    assert!(server.script_connection().await.expect("it runs").host.starts_with('/'));
+    assert!(
+        rustix::process::geteuid().is_root() || server.run_as.is_none(),
+        "the process keeps its user ID"
+    );
+    assert!(server.script_connection().await.expect("the server is running").host.starts_with('/'));
 }
 
 /// Source: ubicloud/ubicloud#5433; CVE-2026-55769.
@@ -208,13 +217,13 @@ async fn a_refused_login_is_named_and_asked_again_with_a_pause() {
         let Refusal::Denied(text) = refused else { panic!("{refused:?}") };
         assert!(text.says("SQLSTATE 28P01") && !text.says("wrong"), "{text}");
     }
-    let log = std::fs::read_to_string(server.log_path()).expect("a log");
+    let log = std::fs::read_to_string(server.log_path()).expect("read the server log");
     let attempts = log.matches("password authentication failed").count();
     assert!((1..10).contains(&attempts), "{attempts} attempts of 20");
-    monitor.facts(&server.connection).await.expect("another password is tried at once");
+    monitor.facts(&server.connection).await.expect("a different password is tried immediately");
     // Starting the server does not depend on a successful login by Surus.
     server.stop(surus::pure::operation::StopMode::Fast, Some(LONG)).await.expect("stop");
-    wrong.start(&files(&server, None), LONG, Ready::ReadWrite).await.expect("it is up");
+    wrong.start(&files(&server, None), LONG, Ready::ReadWrite).await.expect("the server starts");
 }
 
 /// Otherwise a database that allows no connections would make every member appear to be starting.

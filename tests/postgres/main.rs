@@ -44,7 +44,7 @@ use harness::*;
 #[tokio::test]
 async fn daemon_that_is_killed() {
     let Some(home) = std::env::var_os("DAEMON_DIR") else { return };
-    let mut place = Place::new().expect("PostgreSQL is there");
+    let mut place = Place::new().expect("PostgreSQL is installed");
     let port = std::env::var("DAEMON_PORT").expect("told").parse().expect("a port");
     let mut server = place.server("daemon");
     server.connection.port = port;
@@ -61,14 +61,16 @@ async fn postgresql_outlives_its_daemon() {
     let server = place.server("one");
     let password = server.connection.password.clone();
     server.initdb(&[no_sync()], "boss", password.as_ref()).await.expect("initdb");
-    let mut daemon = std::process::Command::new(std::env::current_exe().expect("our path"))
-        .args(["--exact", "daemon_that_is_killed"])
-        .env("DAEMON_DIR", &server.state_dir)
-        .env("DAEMON_PORT", server.connection.port.to_string())
-        .env("TMPDIR", place.dir.path())
-        .stdout(std::process::Stdio::null())
-        .spawn()
-        .expect("started");
+    let mut daemon = std::process::Command::new(
+        std::env::current_exe().expect("the test executable has a path"),
+    )
+    .args(["--exact", "daemon_that_is_killed"])
+    .env("DAEMON_DIR", &server.state_dir)
+    .env("DAEMON_PORT", server.connection.port.to_string())
+    .env("TMPDIR", place.dir.path())
+    .stdout(std::process::Stdio::null())
+    .spawn()
+    .expect("started");
     let told = server.state_dir.join("told");
     let is_told = async {
         while !std::fs::read_to_string(&told).is_ok_and(|text| text.ends_with('\n')) {
@@ -80,12 +82,20 @@ async fn postgresql_outlives_its_daemon() {
     daemon.wait().expect("reaped");
     let told = std::fs::read_to_string(told).expect("told");
     assert!(told.starts_with("Ok("), "{told}");
-    assert_eq!(server.kill_leftovers().await, Ok(0), "PostgreSQL is no leftover");
+    assert_eq!(
+        server.kill_leftovers().await,
+        Ok(0),
+        "PostgreSQL is not treated as an orphaned process"
+    );
     let found = server.inspect().await.expect("look");
-    let pid = found.postmaster.expect("it lives on");
+    let pid = found.postmaster.expect("the postmaster is still running");
     assert!(found.started_by_us && told.contains(&pid.to_string()));
-    let session = rustix::process::getsid(Pid::from_raw(pid)).expect("it runs");
-    assert_eq!(Some(session), Pid::from_raw(pid), "no signal to the daemon's terminal reaches it");
+    let session = rustix::process::getsid(Pid::from_raw(pid)).expect("the postmaster is running");
+    assert_eq!(
+        Some(session),
+        Pid::from_raw(pid),
+        "signals to the daemon's terminal do not reach the postmaster"
+    );
     assert_eq!(facts(&server).await.timeline, 1);
     // A daemon that did not start the postmaster also detects its exit.
     let watch = server.watch_postmaster();
@@ -99,9 +109,15 @@ async fn postgresql_outlives_its_daemon() {
 async fn a_postmaster_that_hangs_is_noticed_by_a_new_client() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
-    tokio::time::timeout(LONG, until_answered(&server.connection)).await.expect("it lives");
+    tokio::time::timeout(LONG, until_answered(&server.connection))
+        .await
+        .expect("the postmaster responds");
     let session = session(&server).await;
-    let postmaster = server.presence().expect("a look").postmaster.expect("it runs");
+    let postmaster = server
+        .presence()
+        .expect("scan for processes")
+        .postmaster
+        .expect("the postmaster is running");
     kill(postmaster, Unix::STOP);
     let waits = tokio::time::timeout(Duration::from_secs(1), until_answered(&server.connection));
     assert!(waits.await.is_err());

@@ -53,7 +53,7 @@ async fn callbacks_have_the_rights_of_postgresqls_account() {
     site.0.callbacks.borrow_mut().call(&call);
     let running = site.0.callbacks.borrow_mut().take_running();
     for callback in running {
-        callback.await.expect("it ends");
+        callback.await.expect("the callback finishes");
     }
     let code = site.0.callbacks.borrow().ends()["on_stop"].code;
     assert_eq!(code, Some(0));
@@ -84,17 +84,21 @@ async fn a_guard_that_dies_before_a_start_is_replaced_by_an_armed_one() {
     let known = |site: &Real| site.0.guarding.process.borrow().clone().expect("a guard");
     let first = known(&site);
     let pid = rustix::process::Pid::from_raw(first.pid() as i32).expect("a pid");
-    rustix::process::kill_process(pid, rustix::process::Signal::KILL).expect("it is ours");
+    rustix::process::kill_process(pid, rustix::process::Signal::KILL).expect("kill the guard");
     while first.is_alive() {
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
-    guard::must_be_armed(&site.0, epoch).expect_err("nobody would stop what starts now");
+    guard::must_be_armed(&site.0, epoch).expect_err("no guard would stop a server that starts now");
     site.0.guarding.missing_since.set(Some(1));
     guard::replace_dead_guard(&site.0).await;
     let next = known(&site);
     assert!(next.pid() != first.pid() && next.armed().is_some());
-    assert_eq!(site.0.guarding.missing_since.get(), None, "the next loss stops no server at once");
-    guard::must_be_armed(&site.0, epoch).expect("a start may go on");
+    assert_eq!(
+        site.0.guarding.missing_since.get(),
+        None,
+        "the next guard loss does not stop the server immediately"
+    );
+    guard::must_be_armed(&site.0, epoch).expect("a start may proceed");
 }
 
 /// Periodic maintenance would replace a dead guard only seconds later. PostgreSQL would accept
@@ -106,7 +110,7 @@ async fn a_guard_that_dies_is_replaced_at_once() {
     let epoch = site.epoch();
     must(&mut site, Operation::ArmGuard { epoch }).await;
     let present = || site.0.guarding.process.borrow().as_ref().map(|guard| guard.pid());
-    let first = present().expect("it runs");
+    let first = present().expect("the guard is running");
     let watching = actix::spawn(guard::watch_guard(site.0.clone()));
     kill(first as i32, Signal::KILL);
     let replaced = async {
@@ -117,7 +121,7 @@ async fn a_guard_that_dies_is_replaced_at_once() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(LONG, replaced).await.expect("another one is armed");
+    tokio::time::timeout(LONG, replaced).await.expect("a new guard is armed");
     watching.abort();
 }
 
@@ -134,14 +138,14 @@ fn looks_like_a_cluster(server: &Server) -> PathBuf {
 async fn of_failed_attempts_three_are_kept_and_of_all_else_everything() {
     let Some(place) = Place::new() else { return };
     let mut site = Real::new(place.dir.path(), "").await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     for (suffix, kept) in [("failed", 3), ("kept", 4)] {
         for _ in 0..4 {
             let version = looks_like_a_cluster(&server);
             server.mark_unfinished("bootstrap restoring - initdb").expect("marked");
             let suffix = suffix.to_owned();
             let moved = site.execute(Operation::MoveDataDirectoryAside { suffix }).await;
-            moved.expect("it is moved or removed");
+            moved.expect("the directory is moved or removed");
             assert!(!version.exists());
         }
         assert_eq!(server.kept_aside(suffix), kept);
@@ -153,7 +157,7 @@ async fn of_failed_attempts_three_are_kept_and_of_all_else_everything() {
 async fn what_a_rewind_or_a_restore_left_is_moved_aside_and_not_removed() {
     let Some(place) = Place::new() else { return };
     let mut site = Real::new(place.dir.path(), "").await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     let restored = "bootstrap restored 0123abcd backup";
     for (mark, suffix) in [("rewind", "rewind"), (restored, "failed_bootstrap")] {
         let version = looks_like_a_cluster(&server);
@@ -172,7 +176,7 @@ async fn wal_that_waits_is_archived_before_its_cluster_is_moved_or_removed() {
     let command = format!("cp %p {}/%f", archive.display());
     let more = format!("  parameters: {{archive_mode: 'on', archive_command: '{command}'}}\n");
     let mut site = Real::new(place.dir.path(), &more).await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     let permission = WipePermission::OwnLeftovers;
     let orders = [
         Operation::MoveDataDirectoryAside { suffix: "kept".into() },
@@ -188,7 +192,7 @@ async fn wal_that_waits_is_archived_before_its_cluster_is_moved_or_removed() {
         files.iter().for_each(|file| std::fs::write(file, "15").expect("written"));
         files.iter().chain([&wal, &status]).for_each(|path| own(&server, path));
         server.mark_unfinished("copy").expect("marked");
-        site.execute(order).await.expect("it is done");
+        site.execute(order).await.expect("the operation succeeds");
         assert!(archive.join(&segment).exists(), "{number}");
     }
 }
@@ -199,11 +203,11 @@ async fn wal_that_waits_is_archived_before_its_cluster_is_moved_or_removed() {
 async fn a_creation_needs_its_port_and_keeps_what_was_restored() {
     let Some(place) = Place::new() else { return };
     let mut site = Real::new(place.dir.path(), "").await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     looks_like_a_cluster(&server);
     server.mark_unfinished("bootstrap restored 0a0a0a0a pitr").expect("marked");
-    let port = site.0.postgresql().expect("its section").port;
-    let taken = TcpListener::bind(("127.0.0.1", port)).expect("it is free");
+    let port = site.0.postgresql().expect("the postgresql section").port;
+    let taken = TcpListener::bind(("127.0.0.1", port)).expect("the port is free");
     let create = Operation::CreateCluster { method: "initdb".into() };
     let refused = site.execute(create).await.expect_err("the port is in use");
     assert!(refused.says("is in use by another process"), "{refused}");
@@ -214,7 +218,8 @@ async fn a_creation_needs_its_port_and_keeps_what_was_restored() {
 /// Returns a node whose bootstrap method `pitr` restores a cluster, with `rules` in
 /// `bootstrap.pg_hba`.
 async fn restoring(place: &Place, rules: &str) -> Real {
-    let programs = Server::find_bin_dir(None, None).expect("found before");
+    let programs =
+        Server::find_bin_dir(None, None).expect("the PostgreSQL binaries were found earlier");
     let body = format!(
         "for a; do case $a in --datadir=*) dir=${{a#*=}};; esac; done\n\
          exec {}/initdb --no-locale -D $dir",
@@ -236,15 +241,15 @@ async fn rules_of_the_file_follow_those_that_were_restored() {
     let rule = "host replication all 10.9.0.0/16 md5";
     let mut site = restoring(&place, rule).await;
     let create = Operation::CreateCluster { method: "pitr".into() };
-    site.execute(create).await.expect("it is restored");
+    site.execute(create).await.expect("the restore succeeds");
     for _ in 0..2 {
         let verify = Operation::VerifyRestored { method: "pitr".into() };
-        site.execute(verify).await.expect("it is whole");
+        site.execute(verify).await.expect("the restored cluster is complete");
     }
-    let file = site.0.server().expect("it has one").data_dir.join("pg_hba.conf");
-    let rules = fs::read_to_string(file).expect("initdb made it");
+    let file = site.0.server().expect("the node has a server").data_dir.join("pg_hba.conf");
+    let rules = fs::read_to_string(file).expect("initdb created pg_hba.conf");
     assert_eq!(rules.matches(rule).count(), 1, "{rules}");
-    assert!(rules.contains("127.0.0.1/32"), "initdb's own stay: {rules}");
+    assert!(rules.contains("127.0.0.1/32"), "initdb's rules are kept: {rules}");
 }
 
 /// Exit code 0 from the restore command proves nothing.
@@ -254,18 +259,23 @@ async fn a_restored_cluster_is_looked_at_before_it_is_started() {
     let mut site = restoring(&place, "").await;
     let verify = || Operation::VerifyRestored { method: "pitr".into() };
     let nothing = site.execute(verify()).await.expect_err("nothing was restored");
-    assert!(nothing.says("left no cluster"), "{nothing}");
+    assert!(nothing.says("did not create a cluster"), "{nothing}");
     let create = Operation::CreateCluster { method: "pitr".into() };
-    site.execute(create).await.expect("it is restored");
-    let server = site.0.server().expect("it has one");
+    site.execute(create).await.expect("the restore succeeds");
+    let server = site.0.server().expect("the node has a server");
     fs::set_permissions(&server.data_dir, PermissionsExt::from_mode(0o755)).expect("chmod");
-    site.execute(verify()).await.expect("it is whole");
-    let mode = fs::metadata(&server.data_dir).expect("it is there").permissions().mode();
-    assert_eq!(mode & 0o777, 0o700, "PostgreSQL takes no other");
-    let copy = server.copy_id().await.expect("it is readable");
-    assert_eq!(server.knows_copy(copy).await, Ok(true), "a backup brings another's number along");
-    fs::remove_file(server.data_dir.join("pg_hba.conf")).expect("initdb made it");
-    let closed = site.execute(verify()).await.expect_err("nobody could log in");
+    site.execute(verify()).await.expect("the restored cluster is complete");
+    let mode =
+        fs::metadata(&server.data_dir).expect("the data directory exists").permissions().mode();
+    assert_eq!(mode & 0o777, 0o700, "PostgreSQL requires this mode");
+    let copy = server.copy_id().await.expect("read the copy ID");
+    assert_eq!(
+        server.knows_copy(copy).await,
+        Ok(true),
+        "the copy ID contained in a backup is replaced"
+    );
+    fs::remove_file(server.data_dir.join("pg_hba.conf")).expect("initdb created pg_hba.conf");
+    let closed = site.execute(verify()).await.expect_err("no client could log in");
     assert!(closed.says("without a pg_hba.conf"), "{closed}");
 }
 
@@ -273,8 +283,8 @@ async fn a_restored_cluster_is_looked_at_before_it_is_started() {
 async fn a_copy_whose_server_ended_is_not_waited_for() {
     let Some(place) = Place::new() else { return };
     let mut site = Real::new(place.dir.path(), "").await;
-    let ended = site.execute(Operation::WatchReplay).await.expect_err("nothing runs");
-    assert!(ended.says("died before it streamed"), "{ended}");
+    let ended = site.execute(Operation::WatchReplay).await.expect_err("no server is running");
+    assert!(ended.says("exited before it started streaming"), "{ended}");
 }
 
 /// A primary serves clients even if it rejects Surus's login, and load balancers route by its role.
@@ -282,7 +292,7 @@ async fn a_copy_whose_server_ended_is_not_waited_for() {
 async fn a_primary_that_refuses_our_login_is_shown_as_one() {
     let Some(place) = Place::new() else { return };
     let mut site = created(place.dir.path(), "").await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     let session = session(&server).await;
     session.run("ALTER ROLE boss NOLOGIN").await.expect("altered");
     let others = "SELECT pg_catalog.pg_terminate_backend(pid) FROM pg_catalog.pg_stat_activity \
@@ -309,7 +319,7 @@ async fn a_standby_that_was_started_shows_all_that_it_holds() {
     let (primary, replica, end) = place.late_standby().await;
     replica.stop(StopMode::Immediate, None).await.expect("stop");
     let mut late = files(&replica, Some(&primary));
-    let conf = late.postgresql_conf.as_mut().expect("a text");
+    let conf = late.postgresql_conf.as_mut().expect("postgresql.conf is generated");
     conf.push_str("primary_conninfo = ''\nrecovery_min_apply_delay = '1h'\n");
     replica.start(&late, LONG, Ready::Accepting).await.expect("start");
 
@@ -318,7 +328,7 @@ async fn a_standby_that_was_started_shows_all_that_it_holds() {
     site.0.seen.borrow_mut().server.postmaster_alive = true;
     monitor::poll(&site.0, 0).await;
     let seen = site.0.seen.borrow();
-    let shown = seen.server.sql.as_ref().expect("it answers");
+    let shown = seen.server.sql.as_ref().expect("the server has SQL facts");
     assert!(shown.replay_lsn < end && shown.receive_lsn >= end, "{shown:?}");
 }
 
@@ -331,16 +341,16 @@ async fn a_leader_makes_the_permanent_slots() {
     site.0.dynamic.send_replace(Arc::new(Dynamic::from_value(Some(&config))));
     monitor::poll(&site.0, 0).await;
     physical::keep_slots(&site.0).await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     let names = "SELECT slot_name::text FROM pg_catalog.pg_replication_slots";
     assert_eq!(sql(&server, names).await.as_deref(), Some("kept"));
     let known = site.0.seen.borrow().server.sql.as_ref().map(|sql| sql.slots.len());
-    assert_eq!(known, Some(1), "it is polled again");
+    assert_eq!(known, Some(1), "the slots are polled again after a change");
     let config = json!({"member_slots_ttl": 0});
     site.0.dynamic.send_replace(Arc::new(Dynamic::from_value(Some(&config))));
     physical::keep_slots(&site.0).await;
     let known = site.0.seen.borrow().server.sql.as_ref().map(|sql| sql.slots.len());
-    assert_eq!(known, Some(0), "also where one was only dropped");
+    assert_eq!(known, Some(0), "the slots are also polled again after a drop");
     must(&mut site, stop(StopMode::Immediate)).await;
 }
 
@@ -349,12 +359,12 @@ async fn a_leader_makes_the_permanent_slots() {
 async fn a_copy_is_not_removed_for_a_newer_one_that_is_not_attested() {
     let Some(place) = Place::new() else { return };
     let mut site = Real::new(place.dir.path(), "").await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     let version = looks_like_a_cluster(&server);
     let epoch = site.epoch();
     let permission = WipePermission::NewerCopyElsewhere { leader: "n2".into(), epoch };
     let refused = site.execute(Operation::ClearDataDirectory { permission }).await;
-    assert!(refused.expect_err("no node leads").says("no longer attested"));
+    assert!(refused.expect_err("there is no leader").says("no longer confirmed"));
     assert!(version.exists());
 }
 
@@ -367,7 +377,7 @@ async fn an_archive_that_refuses_wal_is_noticed_until_it_takes_some() {
     let command = format!("test -e {}", mended.display());
     let more = format!("  parameters: {{archive_mode: 'on', archive_command: '{command}'}}\n");
     let mut site = created(place.dir.path(), &more).await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     for refuses in [true, false] {
         if !refuses {
             fs::write(&mended, "").expect("written");
@@ -380,7 +390,9 @@ async fn an_archive_that_refuses_wal_is_noticed_until_it_takes_some() {
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         };
-        tokio::time::timeout(LONG, seen).await.expect("its statistics tell");
+        tokio::time::timeout(LONG, seen)
+            .await
+            .expect("the statistics reflect the archiver's state");
     }
     let seen = host::look(&site.0).await;
     assert!(seen.postmaster.is_some_and(|postmaster| postmaster.pid > 0));

@@ -43,21 +43,23 @@ impl Real {
         open_to_all(dir);
         let file = dir.join("surus.yml");
         std::fs::write(&file, config(dir) + more).expect("write");
-        let built = build(load_file(&file).expect("it is valid")).await.expect("it is built");
+        let built = build(load_file(&file).expect("the configuration is valid"))
+            .await
+            .expect("build the node");
         let context = built.context;
         actix::spawn(monitor::keep_polling(context.clone(), built.words));
-        inspect::look_around(&context).await.expect("it can be inspected");
+        inspect::look_around(&context).await.expect("inspect the data directory");
         monitor::poll(&context, 0).await;
         while !context.view().lease.held {
             context.until_view_changes(Duration::from_secs(1)).await;
         }
         // The test binary cannot act as a guard, so use the `surus` binary.
-        let server = context.server().expect("it has a server");
+        let server = context.server().expect("the node has a server");
         make_data_dir(&server.data_dir, server.run_as.as_ref()).expect("mkdir");
-        let home = server.held.home().expect("it has one");
+        let home = server.held.home().expect("the server has a state directory");
         let binary = Path::new(env!("CARGO_BIN_EXE_surus"));
-        context.guarding.program.set(binary.into()).expect("it is new");
-        let guard = Guard::ensure(&server.data_dir, home, Some(binary)).expect("it starts");
+        context.guarding.program.set(binary.into()).expect("the guard program is not set yet");
+        let guard = Guard::ensure(&server.data_dir, home, Some(binary)).expect("the guard starts");
         *context.guarding.process.borrow_mut() = Some(Rc::new(guard));
         Real(context)
     }
@@ -78,11 +80,14 @@ impl Site for Real {
             // each operation in a test.
             let work = Box::pin(execute(self.0.clone(), operation.clone()));
             let done = tokio::time::timeout(LONG, work).await;
-            let done = done.map_err(|_| String::from("it does not end"))?;
+            let done = done.map_err(|_| String::from("the operation timed out"))?;
             // On a busy machine an operation can exceed Surus's timeouts. The flows also retry in
             // that case.
             let is_late = |why: &Problem| {
-                why.says("did not answer within") || why.says("the guard") && why.says("not answer")
+                why.says(
+                    "did not respond \
+                    within",
+                ) || why.says("the guard") && why.says("not respond")
             };
             if began.elapsed() > LONG || !done.as_ref().is_err_and(is_late) {
                 return done;
@@ -108,16 +113,17 @@ async fn a_second_daemon_on_a_data_directory_does_not_begin() {
     let Some(place) = Place::new() else { return };
     let dir = place.dir.path();
     let data = dir.join("data");
-    let account = Account::for_data_dir(&data).expect("an account");
+    let account = Account::for_data_dir(&data).expect("an OS user");
     make_data_dir(&data, account.as_ref()).expect("mkdir");
     let daemon = async |state: &str| {
         let file = dir.join(format!("{state}.yml"));
         std::fs::write(&file, config(dir).replace("/state,", &format!("/{state},")))
             .expect("write");
-        build(load_file(&file).expect("it is valid")).await
+        build(load_file(&file).expect("the configuration is valid")).await
     };
-    let _first = daemon("one").await.expect("it is built");
-    let refused = daemon("other").await.err().expect("the first one works there");
+    let _first = daemon("one").await.expect("build the first daemon");
+    let refused =
+        daemon("other").await.err().expect("the first daemon is using the data directory");
     assert!(refused.says("another Surus daemon"), "{refused}");
 }
 
@@ -127,7 +133,7 @@ async fn the_others_are_told_where_a_server_listens_by_now() {
     let Some(place) = Place::new() else { return };
     let site = Real::new(place.dir.path(), "").await;
     site.0.seen.borrow_mut().server.postmaster_alive = true;
-    site.0.listening_at(Some(7)).expect("it has a server");
+    site.0.listening_at(Some(7)).expect("the node has a server");
     let is_told = || {
         let view = site.0.view();
         view.cluster.members.get(&site.0.id).is_some_and(|own| own.conn_url.contains(":7/"))
@@ -137,7 +143,7 @@ async fn the_others_are_told_where_a_server_listens_by_now() {
             site.0.until_view_changes(Duration::from_secs(1)).await;
         }
     };
-    tokio::time::timeout(LONG, told).await.expect("the log has it");
+    tokio::time::timeout(LONG, told).await.expect("the new port is in the replicated state");
 }
 
 /// Otherwise, after a restart, slot copies that are not ready would be treated as ready.
@@ -145,12 +151,12 @@ async fn the_others_are_told_where_a_server_listens_by_now() {
 async fn a_note_on_logical_slots_that_failed_is_written_again() {
     let Some(place) = Place::new() else { return };
     let site = Real::new(place.dir.path(), "").await;
-    let server = site.0.server().expect("it has a server");
+    let server = site.0.server().expect("the node has a server");
     let note = server.state_dir.join("logical_slots");
-    logical::known(&site.0).expect("nothing yet");
-    std::fs::create_dir(&note).expect("it is in the way");
+    logical::known(&site.0).expect("read the initial state");
+    std::fs::create_dir(&note).expect("create a directory that blocks the state file");
     logical::follow_on(&site.0, &server).await;
-    std::fs::remove_dir(&note).expect("it is empty");
+    std::fs::remove_dir(&note).expect("the directory is empty");
     logical::follow_on(&site.0, &server).await;
     assert!(note.is_file());
 }

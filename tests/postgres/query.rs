@@ -10,7 +10,7 @@ use crate::harness::Place;
 /// Starts a REST server that answers every request with these members, and returns its address.
 fn listing(members: Value) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let address = listener.local_addr().expect("it listens").to_string();
+    let address = listener.local_addr().expect("the listener has an address").to_string();
     let body = json!({"surus": {"quorum": true}, "members": members}).to_string();
     let answer = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     std::thread::spawn(move || {
@@ -36,7 +36,7 @@ async fn a_statement_for_a_replica_runs_on_no_primary() {
         let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
         command.args(["ctl", "-d", &address, "query", "-U", &to.user, "-d", &to.database]);
         command.args(["-r", role, "-c", "SELECT 7 AS seven"]).env("PGPASSWORD", password);
-        let output = command.env_remove("HOME").output().expect("it runs");
+        let output = command.env_remove("HOME").output().expect("the command runs");
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
     };
     assert_eq!(ask("primary", password), "seven\n7\n");

@@ -45,29 +45,29 @@ async fn a_cluster_is_created_started_and_stopped() {
     assert!(sql_facts.postmaster_start_time.ends_with("+00:00"));
     assert_eq!(sql_facts.server_version / 10_000, server.major().await.expect("version"));
     let bytes = size_of(&server.connection).await;
-    assert!(bytes > Some(1_000_000), "a copy would need {bytes:?} bytes");
+    assert!(bytes > Some(1_000_000), "a base backup would need {bytes:?} bytes");
 
     let client = session(&server).await;
     client.run("BEGIN").await.expect("begun");
-    assert_eq!(server.is_busy().await, Ok(true), "no replica restarts for a slot now");
+    assert_eq!(server.is_busy().await, Ok(true), "a busy replica is not restarted for a slot");
     client.run("COMMIT").await.expect("ended");
     assert_eq!(server.is_busy().await, Ok(false));
     assert_eq!(server.archiving().await, Ok(Archiving::Off));
 
     let mut by_socket = server.connection.clone();
     by_socket.host = server.state_dir.display().to_string();
-    Monitor::default().facts(&by_socket).await.expect("facts by socket");
+    Monitor::default().facts(&by_socket).await.expect("query the facts over the Unix socket");
     let mut changed = files(&server, None);
     let conf = changed.postgresql_conf.get_or_insert_default();
     conf.push_str("synchronous_standby_names = 'somebody'\n");
     server.reload_with(&changed).await.expect("reloaded");
     let name = "synchronous_standby_names";
-    server.await_setting(name, "somebody", LONG).await.expect("in force");
+    server.await_setting(name, "somebody", LONG).await.expect("the setting takes effect");
     let short = Duration::from_millis(50);
     assert!(server.await_setting(name, "nobody", short).await.is_err());
 
     let again = server.start(&files(&server, None), LONG, Ready::ReadWrite).await;
-    assert!(again.expect_err("runs").says("already runs"));
+    assert!(again.expect_err("runs").says("is already running"));
     let stopped = server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     assert_eq!((stopped.clean, stopped.by, stopped.timeline), (true, StoppedBy::Fast, 1));
     let found = server.inspect().await.expect("look");
@@ -98,7 +98,7 @@ async fn a_users_session_has_the_settings_of_its_role() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(LONG, closes).await.expect("the server has ended");
+    tokio::time::timeout(LONG, closes).await.expect("the session closes after the server stops");
 }
 
 #[tokio::test]
@@ -111,12 +111,12 @@ async fn a_start_that_fails_says_why() {
     let begun = std::time::Instant::now();
     let error = server.start(&wrong, LONG, Ready::ReadWrite).await.expect_err("wrong");
     assert!(error.says("no_such_setting"), "{error}");
-    assert!(begun.elapsed() < LONG / 2, "its end is not waited for");
+    assert!(begun.elapsed() < LONG / 2, "the failure is detected without waiting for the timeout");
     let standby = files(&server, Some(&server));
     let short = Duration::from_millis(300);
     let early = server.start(&standby, short, Ready::ReadWrite).await;
-    let error = early.expect_err("a standby does not write");
-    assert!(error.says("not ready after 300ms, and goes on"), "{error}");
+    let error = early.expect_err("a standby accepts no writes");
+    assert!(error.says("not ready after 300ms but is still running"), "{error}");
 }
 
 #[tokio::test]
@@ -139,7 +139,7 @@ async fn a_replica_is_copied_streams_and_is_promoted() {
         }
     };
     replica.basebackup(&from, &[], &mut hear).await.expect("copied");
-    let last = seen.last().expect("progress was told");
+    let last = seen.last().expect("progress was reported");
     assert!(last.bytes_done > 20_000_000 && last.bytes_total >= last.bytes_done, "{last:?}");
     let system_identifier = facts(&primary).await.system_identifier;
     assert!(replica.verify_copy(Some("1")).await.expect_err("another").says("cluster"));
@@ -167,8 +167,12 @@ async fn a_replica_is_copied_streams_and_is_promoted() {
     assert!(replica.inspect().await.expect("look").running_as_primary);
     assert_eq!(replica.promote(LONG).await.expect("again").0, 2);
     let next_life = Held::noted_in(place.dir.path());
-    let pid = next_life.noted().expect("a look").expect("it runs");
-    assert_eq!(next_life.is_promoted(pid), Ok(true), "it may write, whatever its files say");
+    let pid = next_life.noted().expect("read the state file").expect("the postmaster is running");
+    assert_eq!(
+        next_life.is_promoted(pid),
+        Ok(true),
+        "the server may accept writes regardless of its files"
+    );
 }
 
 /// PostgreSQL ignores a promotion request while `restore_command` is running, and exits if that
@@ -193,7 +197,8 @@ async fn a_restore_command_that_hangs_is_found_and_got_rid_of() {
         promoted = replica.promote(LONG) => panic!("{promoted:?}"),
         child = replica.restore_command_hangs(Duration::from_secs(1)) => child,
     };
-    let name = std::fs::read_to_string(format!("/proc/{child}/comm")).expect("it lives");
+    let name =
+        std::fs::read_to_string(format!("/proc/{child}/comm")).expect("the process is running");
     assert_eq!(name.trim(), "sleep");
     let stopped = replica.stop(StopMode::Fast, Some(LONG)).await.expect("stopped");
     assert_eq!((stopped.by, stopped.clean), (StoppedBy::Fast, true));
@@ -214,10 +219,13 @@ async fn a_promotion_does_not_wait_for_the_clients_of_a_standby() {
     let conf = patient.postgresql_conf.get_or_insert_default();
     conf.push_str("max_standby_streaming_delay = -1\n");
     replica.reload_with(&patient).await.expect("reloaded");
-    replica.await_setting("max_standby_streaming_delay", "-1", LONG).await.expect("in force");
+    replica
+        .await_setting("max_standby_streaming_delay", "-1", LONG)
+        .await
+        .expect("the setting takes effect");
     let reader = session(&replica).await;
     reader.run("BEGIN").await.expect("begun");
-    reader.run("SELECT x FROM public.t").await.expect("it holds a lock from now on");
+    reader.run("SELECT x FROM public.t").await.expect("the reader acquires a lock");
     sql(&primary, "DROP TABLE t").await;
     let end = facts(&primary).await.flush_lsn;
     facts_when(&replica, |facts| facts.receive_lsn >= end).await;
@@ -226,10 +234,10 @@ async fn a_promotion_does_not_wait_for_the_clients_of_a_standby() {
     let promoted = tokio::select! {
         promoted = replica.promote(LONG) => promoted,
         never = replica.end_conflicts() => match never {},
-        () = reads => panic!("its short transactions hold up no replay"),
+        () = reads => panic!("a session with short transactions does not block replay and must not be terminated"),
     };
     assert_eq!(promoted.expect("promoted").0, 2);
-    assert!(reader.run("SELECT 1").await.is_err(), "its session was ended");
+    assert!(reader.run("SELECT 1").await.is_err(), "the conflicting session was terminated");
 }
 
 /// PostgreSQL treats the highest reserved timeline ID as the latest timeline and would refuse to
@@ -239,7 +247,7 @@ async fn a_standby_whose_promotion_was_given_up_starts_again() {
     let Some(mut place) = Place::new() else { return };
     let primary = place.primary("one").await;
     let replica = place.replica("two", &primary).await;
-    replica.skip_timelines(5).await.expect("2 to 4 are set aside");
+    replica.skip_timelines(5).await.expect("reserve timelines 2 to 4");
     assert!(replica.data_dir.join("pg_wal/00000004.history").exists());
     replica.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     replica.start(&files(&replica, Some(&primary)), LONG, Ready::Accepting).await.expect("start");
@@ -281,19 +289,22 @@ async fn a_killed_postmaster_is_noticed_and_restarted() {
     let pid = server.postmaster_pid().await.expect("look").expect("runs");
     tokio::time::sleep(Duration::from_millis(50)).await;
     // Frozen backends outlive their postmaster.
-    let presence = server.presence().expect("a look");
+    let presence = server.presence().expect("scan for processes");
     assert!(presence.others.len() >= 4);
     presence.others.iter().for_each(|pid| kill(*pid, Unix::STOP));
     kill(pid, Unix::KILL);
     let died = tokio::time::timeout(LONG, watched).await;
-    assert_eq!(died.expect("its children do not hide it").expect("joined"), Some(pid));
-    let left = server.presence().expect("a look");
+    assert_eq!(
+        died.expect("surviving children do not hide the postmaster's exit").expect("joined"),
+        Some(pid)
+    );
+    let left = server.presence().expect("scan for processes");
     assert_eq!((left.postmaster, left.others.len()), (None, presence.others.len()));
     server.start(&files(&server, None), LONG, Ready::ReadWrite).await.expect("start");
     for orphan in presence.others {
         let gone = !Path::new(&format!("/proc/{orphan}/cwd")).is_symlink()
             || std::fs::read_link(format!("/proc/{orphan}/cwd")).is_err();
-        assert!(gone, "{orphan} lives");
+        assert!(gone, "process {orphan} is still running");
     }
     assert_eq!(facts(&server).await.timeline, 1);
 }
@@ -306,7 +317,7 @@ async fn a_lock_of_a_socket_with_a_pid_of_another_program_is_removed() {
     let server = place.primary("one").await;
     let socket = server.state_dir.join(format!(".s.PGSQL.{}", server.connection.port));
     let lock = server.state_dir.join(format!(".s.PGSQL.{}.lock", server.connection.port));
-    let text = std::fs::read_to_string(&lock).expect("PostgreSQL's lock");
+    let text = std::fs::read_to_string(&lock).expect("read PostgreSQL's socket lock file");
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     let mut other = std::process::Command::new("sleep");
     if let Some(account) = &server.run_as {
@@ -372,7 +383,11 @@ async fn a_diverged_primary_is_rewound() {
 
     let nobody = Remote { conninfo: "host=127.0.0.1 port=1".into(), ..Remote::default() };
     assert!(one.rewind(&nobody, &[], LONG).await.is_err());
-    assert_eq!(one.unfinished(), Ok(None), "nothing was changed, so it is not unfinished");
+    assert_eq!(
+        one.unfinished(),
+        Ok(None),
+        "nothing was changed, so the data is not marked incomplete"
+    );
     one.rewind(&remote(&two, "rewinder"), &[], LONG).await.expect("rewound");
     let from = remote(&two, "replicator");
     one.write_passfile(&from.passfile).await.expect("passfile");
@@ -390,16 +405,16 @@ async fn a_diverged_primary_is_rewound() {
 async fn without_pg_version_the_binaries_say_which_it_is() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
-    assert!(server.major().await.expect("without any data") >= 13);
+    assert!(server.major().await.expect("the version is known without any data") >= 13);
     server.initdb(&[no_sync()], "boss", None).await.expect("initdb");
-    std::fs::remove_file(server.data_dir.join("PG_VERSION")).expect("it was there");
+    std::fs::remove_file(server.data_dir.join("PG_VERSION")).expect("PG_VERSION exists");
     let DataDirectory::Broken { problem } = server.inspect().await.expect("look").data else {
-        panic!("it is not whole");
+        panic!("the data directory should be reported as broken");
     };
     assert!(problem.contains("PG_VERSION is missing"), "{problem}");
-    assert!(server.major().await.expect("the binaries'") >= 13);
+    assert!(server.major().await.expect("the version of the binaries") >= 13);
     let error = server.start(&files(&server, None), LONG, Ready::ReadWrite).await;
-    assert!(error.expect_err("PostgreSQL refuses").says("PG_VERSION"));
+    assert!(error.expect_err("PostgreSQL refuses to start").says("PG_VERSION"));
 }
 
 /// A base backup that was never recovered looks like a crashed server. pg_rewind starts with crash
@@ -414,24 +429,34 @@ async fn a_backup_is_never_crash_recovered() {
     let from = remote(&one, "replicator");
     three.basebackup(&from, &[no_sync()], &mut |_| {}).await.expect("copied");
     // Remove Surus's marker, as if an operator had put the backup there.
-    three.mark_finished().expect("no mark");
+    three.mark_finished().expect("remove the marker");
     let found = three.inspect().await.expect("look").data;
     let is_led = !matches!(found, DataDirectory::Present { was_primary: false, clean: false, .. });
-    assert!(!is_led, "a leader would start it as its own data: {found:?}");
+    assert!(!is_led, "a leader would start the backup as a primary: {found:?}");
     std::fs::write(three.data_dir.join("standby.signal"), "").expect("write");
     let control = three.data_dir.join("global/pg_control");
-    let before = std::fs::read(&control).expect("it is there");
+    let before = std::fs::read(&control).expect("read the control file");
     facts_when(&two, |f| f.replication_state.as_deref() == Some("streaming")).await;
     two.promote(LONG).await.expect("promoted");
     two.checkpoint().await.expect("checkpoint");
-    let error = three.rewind(&remote(&two, "rewinder"), &[], LONG).await.expect_err("no crash");
+    let error = three
+        .rewind(&remote(&two, "rewinder"), &[], LONG)
+        .await
+        .expect_err("a base backup is not a crashed server");
     assert!(error.says("backup_label"), "{error}");
     for name in ["backup_label", "standby.signal"] {
         assert!(three.data_dir.join(name).exists(), "{name}");
     }
-    assert_eq!(std::fs::read(&control).expect("it is there"), before, "nothing was touched");
+    assert_eq!(
+        std::fs::read(&control).expect("read the control file"),
+        before,
+        "the control file is unchanged"
+    );
     assert_eq!(three.unfinished(), Ok(None));
-    three.start(&files(&three, Some(&one)), LONG, Ready::Accepting).await.expect("as a standby");
+    three
+        .start(&files(&three, Some(&one)), LONG, Ready::Accepting)
+        .await
+        .expect("start as a standby");
 }
 
 /// Two replicas each start timeline 2 independently. pg_rewind finds nothing to do until a further
@@ -454,12 +479,15 @@ async fn a_timeline_of_the_same_number_is_told_apart() {
     three.checkpoint().await.expect("checkpoint");
     two.stop(StopMode::Fast, None).await.expect("stop");
 
-    two.mark_finished().expect("the copy has long run");
+    two.mark_finished().expect("mark the base backup as complete");
     let leader = two.lineage(&remote(&three, "replicator")).await.expect("lineage");
     assert_eq!(leader.timeline, 2);
     let verdict = two.check_divergence(&leader, None).await.expect("verdict");
-    assert!(verdict.yes && verdict.because.contains("is another one"), "{verdict:?}");
-    assert!(two.namesake(&leader).await.expect("asked").is_some(), "not to be rewound");
+    assert!(verdict.yes && verdict.because.contains("is in use twice"), "{verdict:?}");
+    assert!(
+        two.namesake(&leader).await.expect("asked").is_some(),
+        "the server must not be rewound"
+    );
 
     let four = place.replica("four", &three).await;
     facts_when(&four, streaming).await;
@@ -467,7 +495,10 @@ async fn a_timeline_of_the_same_number_is_told_apart() {
     four.checkpoint().await.expect("checkpoint");
     let leader = two.lineage(&remote(&four, "replicator")).await.expect("lineage");
     assert!(two.check_divergence(&leader, None).await.expect("verdict").yes);
-    assert!(two.namesake(&leader).await.expect("asked").is_some(), "not to be rewound");
+    assert!(
+        two.namesake(&leader).await.expect("asked").is_some(),
+        "the server must not be rewound"
+    );
     assert_eq!(three.namesake(&leader).await, Ok(None));
 }
 
@@ -478,16 +509,16 @@ async fn a_timeline_of_the_same_number_is_told_apart() {
 #[tokio::test]
 async fn a_session_is_killed_for_memory_before_its_postmaster() {
     let Some(mut place) = Place::new() else { return };
-    std::fs::write("/proc/self/oom_score_adj", "500").expect("it may be raised");
+    std::fs::write("/proc/self/oom_score_adj", "500").expect("raise the OOM score");
     let server = place.server("one");
     server.initdb(&[no_sync()], "boss", None).await.expect("initdb");
     let pid = server.start(&files(&server, None), LONG, Ready::ReadWrite).await.expect("start");
     let score = |pid: &str| std::fs::read_to_string(format!("/proc/{pid}/oom_score_adj"));
-    assert_eq!(score(&pid.to_string()).expect("it runs").trim(), "500");
+    assert_eq!(score(&pid.to_string()).expect("the postmaster is running").trim(), "500");
     let children = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"));
-    let children = children.expect("it runs");
+    let children = children.expect("the postmaster is running");
     assert!(children.split(' ').filter(|pid| !pid.is_empty()).count() > 3, "{children}");
     for child in children.split_whitespace() {
-        assert_eq!(score(child).expect("it runs").trim(), "0");
+        assert_eq!(score(child).expect("the child is running").trim(), "0");
     }
 }

@@ -33,7 +33,7 @@ async fn assert_refused(site: &Real, cases: Vec<(Value, &str)>) {
 async fn change_that_postgres_refuses_is_rejected() {
     let Some(place) = Place::new() else { return };
     let mut site = created(place.dir.path(), "  parameters: {work_mem: 1MB}\n").await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     let delay = json!({"recovery_min_apply_delay": "1 hour"});
     let targets = json!({"recovery_target_name": "a", "recovery_target_xid": 5});
     let mut cases = vec![
@@ -92,15 +92,15 @@ const INVALID_KEYS: [&str; 4] = [
 async fn stored_value_that_postgres_refuses_is_omitted_and_reported() {
     let Some(place) = Place::new() else { return };
     let site = Real::new(place.dir.path(), INVALID).await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     let files = config_files::files(&site.0, &server, Some(&None)).await.expect("files");
-    let conf = files.postgresql_conf.expect("a text");
+    let conf = files.postgresql_conf.expect("postgresql.conf is generated");
     for name in ["app.a.b", "wal_consistency_checking", "recovery_min_apply_delay"] {
         assert_eq!(setting_in(&conf, name), None, "{name}");
     }
     let kept = ["work_mem", "restore_command"].map(|name| setting_in(&conf, name));
     assert_eq!(kept, [Some("1MB".into()), Some("fetch".into())]);
-    assert!(files.pg_ident.expect("a text").ends_with("\na b c\n"));
+    assert!(files.pg_ident.expect("pg_ident.conf is generated").ends_with("\na b c\n"));
     assert_eq!(host::look(&site.0).await.refused_settings, INVALID_KEYS);
     let unrelated = parameters(json!({"deadlock_timeout": "2s"}));
     assert_eq!(config_files::check_settings(&site.0, &unrelated).await, Ok(()));
@@ -119,7 +119,7 @@ fn validate_without_data_reports_refused_values() {
     );
     std::fs::write(&file, text).expect("written");
     let mut validate = Command::new(env!("CARGO_BIN_EXE_surus"));
-    let output = validate.args(["validate", "-i"]).arg(&file).output().expect("it runs");
+    let output = validate.args(["validate", "-i"]).arg(&file).output().expect("the command runs");
     let printed = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(1), "{printed}");
     let in_dcs = "bootstrap.dcs.postgresql.parameters_primary.nosuch";

@@ -39,14 +39,17 @@ async fn an_archive_command_that_hangs_holds_up_no_stop() {
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     };
-    let all = server.presence().expect("a look");
+    let all = server.presence().expect("scan for processes");
     let stopped = server.stop(StopMode::Fast, Some(NEVER)).await.expect("stop");
     assert!(stopped.clean, "{stopped:?}");
     assert!(stopped.by > StoppedBy::Fast, "{stopped:?}");
     assert_eq!(server.presence(), Ok(Default::default()));
     let pids = all.postmaster.into_iter().chain(all.others).map(|pid| pid.to_string());
     for pid in pids.chain([command]) {
-        assert!(fs::read_link(Path::new("/proc").join(&pid).join("cwd")).is_err(), "{pid} lives");
+        assert!(
+            fs::read_link(Path::new("/proc").join(&pid).join("cwd")).is_err(),
+            "process {pid} is still running"
+        );
     }
 }
 
@@ -174,10 +177,10 @@ async fn a_control_file_with_a_flipped_bit_is_broken_data() {
     let server = place.server("one");
     server.initdb(&[no_sync()], "boss", None).await.expect("initdb");
     let path = server.data_dir.join("global/pg_control");
-    let mut bytes = fs::read(&path).expect("it is there");
+    let mut bytes = fs::read(&path).expect("read the control file");
     bytes[270] ^= 1; // in the nonce, which Surus does not read
     fs::write(&path, bytes).expect("written");
-    let found = server.inspect().await.expect("a look").data;
+    let found = server.inspect().await.expect("inspect").data;
     assert!(matches!(found, DataDirectory::Broken { .. }), "{found:?}");
     assert!(server.control().await.expect_err("damaged").says("its checksum is wrong"));
 }
@@ -188,7 +191,7 @@ async fn a_stopped_primary_with_a_signal_file_is_one_no_more() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
     server.initdb(&[no_sync()], "boss", None).await.expect("initdb");
-    let was_primary = async || match server.inspect().await.expect("a look").data {
+    let was_primary = async || match server.inspect().await.expect("inspect").data {
         DataDirectory::Present { was_primary, .. } => was_primary,
         other => panic!("{other:?}"),
     };
@@ -199,7 +202,7 @@ async fn a_stopped_primary_with_a_signal_file_is_one_no_more() {
         fs::remove_file(server.data_dir.join(name)).expect("removed");
     }
     let settings = [("work_mem", "banana"), ("port", "5")].map(owned).into();
-    let refused = server.refused_settings(&settings).await.expect("it can be asked");
+    let refused = server.refused_settings(&settings).await.expect("the settings check runs");
     assert_eq!(refused.into_keys().collect::<Vec<_>>(), ["work_mem"]);
 }
 
@@ -219,12 +222,12 @@ async fn a_server_of_one_session_is_no_postmaster() {
     let alone = format!("{} --single -D {data} template1", program.display());
     let alone = server.script(&format!("sh -c \"echo 'SELECT pg_sleep(600)' | {alone}\""));
     let looks = async {
-        while server.presence().expect("a look").others.is_empty() {
+        while server.presence().expect("scan for processes").others.is_empty() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        assert!(server.hold_postmaster().await.expect("a look").is_none());
+        assert!(server.hold_postmaster().await.expect("scan for the postmaster").is_none());
         let started = server.start(&files(&server, None), LONG, Ready::ReadWrite).await;
-        assert!(started.expect_err("its data is in use").says("postgres --single"));
+        assert!(started.expect_err("the data directory is in use").says("postgres --single"));
         server.stop(StopMode::Fast, None).await.expect("stop");
         assert_eq!(server.presence(), Ok(Default::default()));
     };

@@ -30,7 +30,7 @@ async fn a_copied_slot_misses_nothing_beside_long_transactions() {
     let Some(mut place) = Place::new() else { return };
     let one = place.primary("one").await;
     if one.version().await.expect("a version").has(Feature::FAILOVER_SLOTS) {
-        return eprintln!("SKIPPED: PostgreSQL copies its slots itself");
+        return eprintln!("SKIPPED: this PostgreSQL version synchronizes slots itself");
     }
     one.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     one.start(&decoding(&one, None), LONG, Ready::ReadWrite).await.expect("start");

@@ -54,7 +54,7 @@ async fn a_start_while_nobody_leads_waits_for_no_archive_that_hangs() {
     let Some(place) = Place::new() else { return };
     let more = "  parameters: {archive_mode: 'on', archive_command: 'exec sleep 600'}\n";
     let mut site = created(place.dir.path(), more).await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     sql(&server, "CREATE TABLE t AS SELECT 1 AS x").await;
     sql(&server, "SELECT pg_catalog.pg_switch_wal()").await;
     must(&mut site, stop(StopMode::Immediate)).await;
@@ -63,13 +63,16 @@ async fn a_start_while_nobody_leads_waits_for_no_archive_that_hangs() {
     let began = Instant::now();
     must(&mut site, standby()).await;
     let lasted = began.elapsed();
-    assert!(lasted < Duration::from_secs(55), "the archive had its minute");
+    assert!(lasted < Duration::from_secs(55), "the start waited a full minute for the archive");
     let kept = server.kept_for_archive().expect("read");
     let waits = server.waiting_for_archive().expect("read");
     assert!(waiting.iter().all(|name| kept.contains(name) || waits.contains(name)));
     // A start that took at most five seconds has finished both the archiving attempt and the
     // copies.
-    assert!(kept == waiting || lasted > Duration::from_secs(5), "housekeeping offers them");
+    assert!(
+        kept == waiting || lasted > Duration::from_secs(5),
+        "the segments are kept for periodic maintenance to archive"
+    );
 }
 
 /// Otherwise an unavailable archive, and the disk that filled up as a result, would keep the
@@ -79,13 +82,16 @@ async fn a_start_while_nobody_leads_needs_no_room_for_waiting_wal() {
     let Some(place) = Place::new() else { return };
     let more = "  parameters: {archive_mode: 'on', archive_command: 'false'}\n";
     let mut site = created(place.dir.path(), more).await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     sql(&server, "SELECT pg_catalog.pg_switch_wal()").await;
     must(&mut site, stop(StopMode::Immediate)).await;
     std::fs::write(server.unarchived_dir(), "in the way").expect("written");
     let waiting = server.waiting_for_archive().expect("read");
     must(&mut site, standby()).await;
-    assert!(!waiting.is_empty() && server.waiting_for_archive() == Ok(waiting), "they stay");
+    assert!(
+        !waiting.is_empty() && server.waiting_for_archive() == Ok(waiting),
+        "the segments remain pending"
+    );
 }
 
 /// A standby leaves archiving to its leader, which treats all the WAL that it received as already
@@ -98,7 +104,7 @@ async fn a_former_primary_archives_what_waits_before_it_follows() {
     let command = format!("test -e {to}/mended && cp %p {to}/%f");
     let more = format!("  parameters: {{archive_mode: 'on', archive_command: '{command}'}}\n");
     let mut site = created(place.dir.path(), &more).await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     sql(&server, "SELECT pg_catalog.pg_switch_wal()").await;
     must(&mut site, stop(StopMode::Immediate)).await;
     let waiting = server.waiting_for_archive().expect("read");
@@ -121,8 +127,8 @@ async fn a_configuration_that_comes_during_a_start_is_not_forgotten() {
     let start = primary(&site);
     let change = async {
         // The start has already read the configuration by the time it writes the files.
-        let conf = site.0.server().expect("it has one").data_dir.join("postgresql.conf");
-        std::fs::remove_file(&conf).expect("it is there");
+        let conf = site.0.server().expect("the node has a server").data_dir.join("postgresql.conf");
+        std::fs::remove_file(&conf).expect("postgresql.conf exists");
         while !conf.exists() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
@@ -130,8 +136,12 @@ async fn a_configuration_that_comes_during_a_start_is_not_forgotten() {
         (versions.dynamic, versions.applied) = (Some(2), Some(2));
     };
     let (started, ()) = tokio::join!(execute(site.0.clone(), start), change);
-    started.expect("it starts");
-    assert_eq!(site.0.seen.borrow().versions.applied, Some(1), "it is to be written again");
+    started.expect("the server starts");
+    assert_eq!(
+        site.0.seen.borrow().versions.applied,
+        Some(1),
+        "the configuration must be written again"
+    );
     must(&mut site, stop(StopMode::Immediate)).await;
 }
 
@@ -153,7 +163,7 @@ async fn a_step_of_the_creation_starts_the_server_that_it_needs() {
     ] {
         must(&mut site, operation).await;
     }
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     let roles = "SELECT count(*) FROM pg_catalog.pg_roles WHERE rolname IN ('rep', 'mender')";
     assert_eq!(sql(&server, roles).await.as_deref(), Some("2"));
     must(&mut site, stop(StopMode::Immediate)).await;
@@ -168,7 +178,7 @@ async fn a_standby_starts_though_its_restore_command_hangs() {
     let mut site = created(place.dir.path(), more).await;
     must(&mut site, stop(StopMode::Fast)).await;
     must(&mut site, standby()).await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     assert_eq!(sql(&server, "SHOW restore_command").await.as_deref(), Some(""));
     site.0.seen.borrow_mut().node_state = Some(State::Following);
     let comes_back = async {
@@ -179,7 +189,9 @@ async fn a_standby_starts_though_its_restore_command_hangs() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(LONG, comes_back).await.expect("the command comes back once it streams");
+    tokio::time::timeout(LONG, comes_back)
+        .await
+        .expect("restore_command is reinstated once the standby streams");
     must(&mut site, stop(StopMode::Immediate)).await;
 }
 
@@ -192,7 +204,7 @@ async fn a_standby_starts_though_its_restore_command_is_killed() {
     let mut site = created(place.dir.path(), more).await;
     must(&mut site, stop(StopMode::Fast)).await;
     must(&mut site, standby()).await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     assert_eq!(sql(&server, "SHOW restore_command").await.as_deref(), Some(""));
     must(&mut site, stop(StopMode::Fast)).await;
 }
@@ -204,7 +216,7 @@ async fn a_start_that_is_resumed_waits_for_the_end_of_recovery() {
     let Some(place) = Place::new() else { return };
     let mut site = created(place.dir.path(), "").await;
     must(&mut site, stop(StopMode::Fast)).await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     let stuck = place.dir.path().join("stuck");
     std::fs::write(&stuck, "").expect("write");
     let mut files = config_files::files(&site.0, &server, None).await.expect("files");
@@ -213,11 +225,11 @@ async fn a_start_that_is_resumed_waits_for_the_end_of_recovery() {
         "restore_command = 'while test -e {}; do sleep 0.1; done; false'\n",
         stuck.display()
     ));
-    server.start(&files, LONG, Ready::LeaseStatus).await.expect("it recovers");
+    server.start(&files, LONG, Ready::LeaseStatus).await.expect("the server starts recovery");
     let start = primary(&site);
     let early = tokio::time::timeout(Duration::from_secs(2), site.execute(start.clone())).await;
-    assert!(early.is_err(), "it does not accept writes: {early:?}");
-    std::fs::remove_file(&stuck).expect("it was there");
+    assert!(early.is_err(), "the server does not accept writes yet: {early:?}");
+    std::fs::remove_file(&stuck).expect("the file exists");
     must(&mut site, start).await;
     sql(&server, "CREATE TABLE t AS SELECT 1 AS x").await;
 }
@@ -232,10 +244,10 @@ async fn a_port_in_use_is_no_fault_of_the_data() {
     let mut site = created(place.dir.path(), more).await;
     must(&mut site, stop(StopMode::Fast)).await;
     must(&mut site, Operation::ExamineCopy).await; // the previous shutdown is not examined
-    let port = site.0.postgresql().expect("its section").port;
-    let taken = TcpListener::bind(("127.0.0.1", port)).expect("it is free");
+    let port = site.0.postgresql().expect("the postgresql section").port;
+    let taken = TcpListener::bind(("127.0.0.1", port)).expect("the port is free");
     let refused = site.execute(standby()).await.expect_err("the port is in use");
-    assert!(refused.says("FATAL"), "PostgreSQL's own words: {refused}");
+    assert!(refused.says("FATAL"), "the error quotes PostgreSQL's message: {refused}");
     let found = must(&mut site, Operation::ExamineCopy).await;
     assert_eq!(found, Report::Examined(StartFault::Elsewhere));
     drop(taken);

@@ -25,7 +25,13 @@ async fn synchronous_primary(place: &Place, strict: bool) -> Real {
     let mut site = created(place.dir.path(), "").await;
     let epoch = site.epoch();
     let config = json!({"ttl": 30, "synchronous_mode": true, "synchronous_mode_strict": strict});
-    let control = site.0.server().expect("it has one").control().await.expect("its control file");
+    let control = site
+        .0
+        .server()
+        .expect("the node has a server")
+        .control()
+        .await
+        .expect("read the control file");
     let system_identifier = control.system_identifier;
     let command = Command::Initialised { epoch, system_identifier, config };
     must(&mut site, Operation::Propose { command }).await;
@@ -43,7 +49,7 @@ async fn put_in_force(site: &mut Real, names: &str) {
     let began = Instant::now();
     let set = || Operation::SetSynchronousStandbyNames { value: names.into() };
     while let Err(problem) = site.execute(set()).await {
-        assert!(began.elapsed() < LONG, "they are not in force: {problem}");
+        assert!(began.elapsed() < LONG, "the names did not take effect: {problem}");
     }
 }
 
@@ -56,24 +62,28 @@ async fn strict_mode_acknowledges_nothing_from_the_first_commit_of_a_new_leader_
     for operation in [stop(StopMode::Fast), standby(), Operation::Promote { timeline: 0 }] {
         must(&mut site, operation).await;
     }
-    assert_eq!(site.0.seen.borrow().called.role, Some(Role::Primary), "scripts know it");
-    let server = site.0.server().expect("it has one");
+    assert_eq!(
+        site.0.seen.borrow().called.role,
+        Some(Role::Primary),
+        "callbacks were notified of the primary role"
+    );
+    let server = site.0.server().expect("the node has a server");
     let commit = sql(&server, "CREATE TABLE t (id int)");
     let answer = tokio::time::timeout(Duration::from_secs(1), commit).await;
-    assert!(answer.is_err(), "no standby is there: {answer:?}");
+    assert!(answer.is_err(), "the commit must wait because there is no standby: {answer:?}");
 
     // That commit is waiting, so it has not finished. A commit that opts out of waiting does
     // finish.
     let from_the_start = |site: &Real| {
-        let sql = site.0.seen.borrow().server.sql.clone().expect("it answers");
+        let sql = site.0.seen.borrow().server.sql.clone().expect("the server has SQL facts");
         sql.names_from_the_start
     };
     must(&mut site, Operation::SetSynchronousStandbyNames { value: "n2".into() }).await;
-    assert!(from_the_start(&site), "nothing was acknowledged before");
+    assert!(from_the_start(&site), "no commit was acknowledged before the names were set");
     put_in_force(&mut site, STRICT_PLACEHOLDER).await;
     sql(&server, "SET synchronous_commit TO local; CREATE TABLE u (id int)").await;
     put_in_force(&mut site, "n2").await;
-    assert!(!from_the_start(&site), "a commit was");
+    assert!(!from_the_start(&site), "a commit was acknowledged before the names were set");
     names_go_once_postgresql_has_read_it(&mut site).await;
 }
 
@@ -81,12 +91,16 @@ async fn strict_mode_acknowledges_nothing_from_the_first_commit_of_a_new_leader_
 /// commits would wait forever for standbys that are no longer in the replicated state.
 async fn names_go_once_postgresql_has_read_it(site: &mut Real) {
     let clear = Operation::SetSynchronousStandbyNames { value: String::new() };
-    let server = site.0.server().expect("it has one");
-    let postmaster = server.presence().expect("a look").postmaster.expect("it runs");
+    let server = site.0.server().expect("the node has a server");
+    let postmaster = server
+        .presence()
+        .expect("scan for processes")
+        .postmaster
+        .expect("the postmaster is running");
     kill(postmaster, Signal::STOP);
     let outcome = site.execute(clear).await;
     kill(postmaster, Signal::CONT);
-    assert!(outcome.is_err(), "it has not read its files");
+    assert!(outcome.is_err(), "the frozen postmaster has not reloaded its configuration");
     put_in_force(site, "").await;
     let shown = sql(&server, "SHOW synchronous_standby_names").await;
     assert_eq!(shown.as_deref(), Some(""));
@@ -98,24 +112,28 @@ async fn names_go_once_postgresql_has_read_it(site: &mut Real) {
 async fn synchronous_names_are_in_force_when_they_are_said_to_be_and_stay() {
     let Some(place) = Place::new() else { return };
     let mut site = synchronous_primary(&place, false).await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     let checkpointer = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'";
-    let pid = sql(&server, checkpointer).await.expect("it runs").parse().expect("a pid");
+    let pid = sql(&server, checkpointer)
+        .await
+        .expect("the checkpointer is running")
+        .parse()
+        .expect("a pid");
     let set = Operation::SetSynchronousStandbyNames { value: "n2".into() };
     let late = config_files::files(&site.0, &server, None).await.expect("files");
 
     kill(pid, Signal::STOP);
     let outcome = site.execute(set).await;
     kill(pid, Signal::CONT);
-    assert!(outcome.is_err(), "no commit waits yet");
+    assert!(outcome.is_err(), "commits do not wait yet");
     // The checkpointer reloads its configuration only after finishing its current flush.
     put_in_force(&mut site, "n2").await;
 
     // Simulate periodic maintenance that started writing the files before the names were set.
-    assert_eq!(server.reload_with(&late).await, Ok(false), "what is newer stays");
+    assert_eq!(server.reload_with(&late).await, Ok(false), "the newer files are kept");
     site.0.sync_names.take();
     let files = config_files::files(&site.0, &server, None).await.expect("files");
-    let text = files.postgresql_conf.expect("a file");
+    let text = files.postgresql_conf.expect("postgresql.conf is generated");
     assert!(text.contains("synchronous_standby_names = 'n2'"), "{text}");
 
     // Another member leads for a while. When this node leads again, commits must not wait for its
@@ -123,7 +141,7 @@ async fn synchronous_names_are_in_force_when_they_are_said_to_be_and_stay() {
     must(&mut site, stop(StopMode::Immediate)).await;
     must(&mut site, standby()).await;
     let files = config_files::files(&site.0, &server, None).await.expect("files");
-    let text = files.postgresql_conf.expect("a file");
+    let text = files.postgresql_conf.expect("postgresql.conf is generated");
     assert!(!text.contains("synchronous_standby_names = 'n2'"), "{text}");
 }
 
@@ -138,7 +156,10 @@ async fn a_prepared_transaction_counts_as_one_that_has_ended() {
     let more = "max_prepared_transactions = 1\nsynchronous_standby_names = 'absent'\n";
     wanted.postgresql_conf.get_or_insert_default().push_str(more);
     server.start(&wanted, LONG, Ready::ReadWrite).await.expect("start");
-    server.await_commits_wait(LONG, None).await.expect("no standby confirms them");
+    server
+        .await_commits_wait(LONG, None)
+        .await
+        .expect("commits wait because no standby confirms them");
     // Take a transaction ID after that of the commit that was observed waiting, which may finish
     // only now.
     let next = "SET synchronous_commit TO local; SELECT pg_catalog.txid_current() + 1";
@@ -164,25 +185,31 @@ async fn a_commit_ends_when_its_new_standby_has_it_already() {
         let line = format!("synchronous_standby_names = '{names}'\nwal_sender_timeout = 0\n");
         wanted.postgresql_conf.get_or_insert_default().push_str(&line);
         server.reload_with(&wanted).await.expect("reload");
-        server.await_setting("synchronous_standby_names", names, LONG).await.expect("in force");
+        server
+            .await_setting("synchronous_standby_names", names, LONG)
+            .await
+            .expect("the setting takes effect");
     };
     name("absent").await;
-    server.await_commits_wait(LONG, None).await.expect("no standby confirms them");
+    server
+        .await_commits_wait(LONG, None)
+        .await
+        .expect("commits wait because no standby confirms them");
     let client = Session::open_for_user(&server.connection, "client").await.expect("a session");
     let commit = tokio::spawn(async move { client.run("CREATE TABLE waits ()").await });
     let waits = "SELECT FROM pg_catalog.pg_stat_activity WHERE wait_event = 'SyncRep'";
     while sql(&server, &format!("SELECT EXISTS ({waits})")).await.as_deref() != Some("t") {
-        assert!(!commit.is_finished(), "it does not wait");
+        assert!(!commit.is_finished(), "the commit did not wait");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     // Wait until the standby has reported all WAL and has no reason to report again. The last
     // trigger is the WAL writer's next cycle, 200 ms later.
     tokio::time::sleep(Duration::from_secs(1)).await;
     name("*").await;
-    server.release_waiting().await.expect("it answers");
+    server.release_waiting().await.expect("the server responds");
     // A walreceiver that receives nothing would send a report anyway after 30 seconds.
     let ended = tokio::time::timeout(Duration::from_secs(20), commit).await;
-    ended.expect("at once").expect("no panic").expect("committed");
+    ended.expect("the commit finishes promptly").expect("no panic").expect("committed");
 }
 
 /// Makes the standby report only when it receives new WAL. By default it also reports every ten
@@ -192,8 +219,11 @@ async fn reports_new_wal_alone(standby: &Server, primary: &Server) {
     let conf = wanted.postgresql_conf.get_or_insert_default();
     conf.push_str("wal_receiver_status_interval = 1h\n");
     standby.reload_with(&wanted).await.expect("reload");
-    standby.await_setting("wal_receiver_status_interval", "1h", LONG).await.expect("in force");
+    standby
+        .await_setting("wal_receiver_status_interval", "1h", LONG)
+        .await
+        .expect("the setting takes effect");
     let writer = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'background writer'";
-    let writer = sql(primary, writer).await.expect("it runs");
+    let writer = sql(primary, writer).await.expect("the background writer is running");
     kill(writer.parse().expect("a pid"), Signal::STOP);
 }

@@ -41,7 +41,7 @@ fn changed(needle: &str, line: &str) -> String {
 fn the_example_in_the_documents_is_sound() {
     let page = include_str!("../../docs/configuration.md");
     let example = page.split("```").find_map(|part| part.strip_prefix("yaml\n"));
-    let warnings = read(example.expect("an example")).expect("no fault").warnings;
+    let warnings = read(example.expect("an example")).expect("the example is valid").warnings;
     let unknown: Vec<_> = warnings.iter().filter(|told| told.contains("is unknown")).collect();
     assert!(unknown.is_empty(), "{unknown:?}");
 }
@@ -72,12 +72,12 @@ fn rules_that_shut_surus_out_are_told_with_their_line() {
         assert!(warnings.iter().any(|said| said.starts_with(start)), "{start}: {warnings:#?}");
     };
     let line = line_of("- local all all peer") - 1;
-    let start = format!("surus.yml:{line}: postgresql.pg_hba: keeps Surus out (postgres from 127");
+    let start = format!("surus.yml:{line}: postgresql.pg_hba: locks Surus out (postgres from 127");
     warned(&changed("use_unix_socket", "  use_unix_socket: false"), &start);
-    let start = format!("surus.yml:{line}: postgresql.pg_hba: has a line that no PostgreSQL can");
+    let start = format!("surus.yml:{line}: postgresql.pg_hba: has a line that PostgreSQL cannot");
     warned(&changed("- local all all peer", "    - locl all all peer"), &start);
     let line = line_of("- host replication replicator 10.0.0.0/8") - 1;
-    let start = format!("surus.yml:{line}: bootstrap.pg_hba: has a line that no PostgreSQL can");
+    let start = format!("surus.yml:{line}: bootstrap.pg_hba: has a line that PostgreSQL cannot");
     warned(&changed("- host replication", "    - host replication replicator md5"), &start);
     let first = "bootstrap: {dcs: {postgresql: {use_pg_rewind: true, pg_hba: [local all all peer]}}}\n\
         postgresql: {listen: '10.0.0.1:5432', data_dir: /d, use_unix_socket: true, authentication: \
@@ -85,11 +85,11 @@ fn rules_that_shut_surus_out_are_told_with_their_line() {
     let text = format!("{WITNESS}{first}");
     warned(
         &text,
-        "surus.yml:5: bootstrap.dcs: has a postgresql.pg_hba that keeps standbys out (b)",
+        "surus.yml:5: bootstrap.dcs: has a postgresql.pg_hba that locks standbys out (b)",
     );
     warned(
         &text,
-        "surus.yml:5: bootstrap.dcs: has a postgresql.pg_hba that keeps pg_rewind out (a)",
+        "surus.yml:5: bootstrap.dcs: has a postgresql.pg_hba that locks pg_rewind out (a)",
     );
 }
 
@@ -170,7 +170,7 @@ fn the_state_directory_does_not_lie_in_the_data() {
     };
     for state in ["/pg", "/pg/surus"] {
         let found = with(state);
-        assert!(found[0].contains("postgresql.data_dir: holds raft.data_dir"), "{found:?}");
+        assert!(found[0].contains("postgresql.data_dir: contains raft.data_dir"), "{found:?}");
     }
     assert_eq!(with("/pg-surus"), [""; 0]);
 }
@@ -187,7 +187,13 @@ fn the_data_do_not_lie_in_a_directory_of_surus() {
     };
     for data_dir in ["/r/postgresql", "/r/postgresql/15", "/r/log"] {
         let found = with(data_dir);
-        assert!(found[0].contains("postgresql.data_dir: is where Surus keeps"), "{found:?}");
+        assert!(
+            found[0].contains(
+                "postgresql.data_dir: is inside a part of \
+            raft.data_dir"
+            ),
+            "{found:?}"
+        );
     }
     assert_eq!(with("/r/data"), [""; 0]);
 }
@@ -207,7 +213,8 @@ fn the_environment_wins_and_is_named_when_it_is_wrong() {
     assert_eq!((config.name.as_str(), config.raft.partner_addrs.len()), ("other", 2));
     assert!(config.restapi.allowlist_include_members);
     let wrong = env(&[("PATRONI_RAFT_BIND_ADDR", "x:y")]);
-    let found = load(Path::new("f"), WITNESS, &wrong).expect_err("a fault")[0].to_string();
+    let found =
+        load(Path::new("f"), WITNESS, &wrong).expect_err("a validation error")[0].to_string();
     let start = "environment variable PATRONI_RAFT_BIND_ADDR: raft.bind_addr: `x:y`";
     assert!(found.starts_with(start), "{found}");
 }
@@ -231,9 +238,9 @@ fn a_protection_that_cannot_be_given_is_refused_or_spoken_of() {
     let by_nobody = faults(&with("certfile: /x.crt, verify_client: optional"));
     assert!(by_nobody[0].contains("needs restapi.cafile"), "{by_nobody:?}");
     let old = faults(&with("certfile: /x.crt, ciphers: AES128-SHA"));
-    assert!(old[0].contains("restapi.ciphers: leaves no cipher"), "{old:?}");
+    assert!(old[0].contains("restapi.ciphers: selects no cipher"), "{old:?}");
     let some = read(&with("certfile: /x.crt, ciphers: 'HIGH:AES128-SHA'")).expect("valid").warnings;
-    assert!(some.len() == 1 && some[0].contains("does not speak AES128-SHA"), "{some:?}");
+    assert!(some.len() == 1 && some[0].contains("does not support AES128-SHA"), "{some:?}");
     let warnings = read(&with("cafile: /x.crt")).expect("valid").warnings;
     assert_eq!(warnings.len(), 1);
     assert!(warnings[0].contains("without restapi.certfile"), "{warnings:?}");
@@ -267,7 +274,7 @@ fn a_raft_password_is_asked_for_where_others_can_connect() {
         let config = read(text).expect("valid");
         (config.raft.access(), config.warnings.iter().any(|w| w.contains(": raft.")))
     };
-    assert_eq!(access(WITNESS), (PeerAccess::Members, false), "no partner is named");
+    assert_eq!(access(WITNESS), (PeerAccess::Members, false), "no partners are configured");
     let here = with("self_addr: 127.0.0.1:1, partner_addrs: ['[::1]:2', 'localhost:3']");
     assert_eq!(access(&here), (PeerAccess::Loopback, true));
     let insecure = others.replace("}", ", insecure: true}");
@@ -299,6 +306,12 @@ fn the_pgpass_file_is_at_home_unless_named() {
 fn a_cluster_does_not_begin_with_a_pause() {
     let begins = |pause: &str| format!("{WITNESS}bootstrap:\n  dcs:\n    pause: {pause}\n");
     let found = faults(&begins("true"));
-    assert!(found[0].starts_with("surus.yml:7: bootstrap.dcs.pause: cannot be on"), "{found:?}");
+    assert!(
+        found[0].starts_with(
+            "surus.yml:7: bootstrap.dcs.pause: cannot \
+        be enabled"
+        ),
+        "{found:?}"
+    );
     assert!(read(&begins("false")).is_ok());
 }

@@ -117,7 +117,8 @@ impl<F: Flow> World<F> {
             hopeless: |_| false,
             situation_changed,
         };
-        let effects = step.persist(&mut world.journal).expect("memory does not fail");
+        let effects =
+            step.persist(&mut world.journal).expect("the in-memory journal does not fail");
         world.carry_out(effects);
         world
     }
@@ -132,7 +133,7 @@ impl<F: Flow> World<F> {
         let next_renewal = (self.now / RENEW_MS + 1) * RENEW_MS;
         match self.queue.first_key_value() {
             Some((&(when, _), _)) if when <= next_renewal => {
-                let ((when, _), letter) = self.queue.pop_first().expect("it was there");
+                let ((when, _), letter) = self.queue.pop_first().expect("the queue is not empty");
                 self.now = self.now.max(when);
                 self.tell(letter)?;
             }
@@ -154,7 +155,13 @@ impl<F: Flow> World<F> {
         let Some(step) = self.machine.handle(letter.input.clone()) else { return Ok(()) };
         if let Some(asked_by) = letter.asked_by {
             let (from, input) = (before.state(), &letter.input);
-            prop_assert_eq!(asked_by, self.arrivals, "{} moved on another's {:?}", from, input);
+            prop_assert_eq!(
+                asked_by,
+                self.arrivals,
+                "{} took a transition on an input from another visit: {:?}",
+                from,
+                input
+            );
         }
         self.record_follows(&before, &step)?;
         if self.rng.percent(self.link_profile.crashes / 2) {
@@ -165,7 +172,7 @@ impl<F: Flow> World<F> {
             self.crash();
             return Ok(());
         }
-        let effects = step.persist(&mut self.journal).expect("memory does not fail");
+        let effects = step.persist(&mut self.journal).expect("the in-memory journal does not fail");
         if self.rng.percent(self.link_profile.crashes / 2) {
             self.crash();
         } else {
@@ -175,7 +182,7 @@ impl<F: Flow> World<F> {
     }
 
     fn record_follows(&self, before: &Machine<F>, step: &Step<F>) -> Result<(), TestCaseError> {
-        let last = self.journal.records.last().expect("a record was written at the beginning");
+        let last = self.journal.records.last().expect("a record was written at startup");
         prop_assert_eq!(step.record.seq, last.seq + 1);
         prop_assert!(step.record.visit >= last.visit);
         prop_assert_eq!(step.record.from.as_deref(), Some(before.state().text()));
@@ -234,7 +241,9 @@ impl<F: Flow> World<F> {
             }
         }
         let (state, waiting) = (self.machine.state(), self.machine.waiting_for());
-        Err(TestCaseError::fail(format!("no end: in {state}, waiting for {waiting}")))
+        Err(TestCaseError::fail(format!(
+            "the flow did not finish: in {state}, waiting for {waiting}"
+        )))
     }
 
     /// Checks that a working state has a running operation and that a resting state reports what it
@@ -243,10 +252,14 @@ impl<F: Flow> World<F> {
         if self.machine.is_working() {
             let now = Some(self.arrivals);
             let running = self.queue.values().any(|letter| letter.asked_by == now);
-            prop_assert!(running, "{} works, but nothing is running", self.machine.state());
+            prop_assert!(
+                running,
+                "{} is a working state, but no operation is running",
+                self.machine.state()
+            );
         }
         let silent = self.machine.waiting_for().is_empty() && !self.machine.is_ended();
-        prop_assert!(!silent, "{} does not say what it waits for", self.machine.state());
+        prop_assert!(!silent, "{} does not report what it is waiting for", self.machine.state());
         Ok(())
     }
 }
@@ -319,7 +332,7 @@ proptest! {
             });
         world.hopeless = |operation| matches!(operation, Operation::CopyCluster { .. });
         for _ in 0..INPUTS_MAX {
-            prop_assert!(world.tick()?, "it ended in {:?}", world.ended);
+            prop_assert!(world.tick()?, "the flow finished in {:?}", world.ended);
             if world.machine.knowledge().attempt == 5 {
                 break;
             }

@@ -103,9 +103,9 @@ const RECORD: &str = r#"{"voted_for": 1, "genesis": {"cluster_id": "c", "voters"
 fn again<T: Serialize + DeserializeOwned>(before: &str) -> [Value; 2] {
     let before = before.replace("MEMBER", MEMBER).replace("KEY", KEY);
     let read = serde_json::from_str::<T>(&before);
-    let read = read.unwrap_or_else(|why| panic!("{before} cannot be read: {why}"));
-    let written = serde_json::to_value(read).expect("plain data");
-    [before.parse().expect("it is JSON"), written]
+    let read = read.unwrap_or_else(|why| panic!("could not parse {before}: {why}"));
+    let written = serde_json::to_value(read).expect("the value is serializable");
+    [before.parse().expect("the fixture is valid JSON"), written]
 }
 
 /// Returns true if `now` contains everything in `before`. It may contain additional fields.

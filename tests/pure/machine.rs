@@ -54,10 +54,10 @@ fn situation_changed() -> Input<ReplicaBuild> {
 fn clearing() -> (Machine<ReplicaBuild>, Memory, Effects) {
     let (mut machine, step) = Machine::start(knowledge());
     let mut journal = Memory::default();
-    let mut effects = step.persist(&mut journal).expect("memory does not fail");
+    let mut effects = step.persist(&mut journal).expect("the in-memory journal does not fail");
     for input in [situation_changed(), done(2)] {
-        let step = machine.handle(input).expect("it moves");
-        effects = step.persist(&mut journal).expect("memory does not fail");
+        let step = machine.handle(input).expect("the input causes a transition");
+        effects = step.persist(&mut journal).expect("the in-memory journal does not fail");
     }
     (machine, journal, effects)
 }
@@ -70,9 +70,11 @@ fn done(visit: u64) -> Input<ReplicaBuild> {
 fn a_record_is_written_at_creation_before_the_first_work() {
     let (machine, step) = Machine::start(knowledge());
     let mut journal = Memory::default();
-    let effects = step.persist(&mut journal).expect("memory does not fail");
+    let effects = step.persist(&mut journal).expect("the in-memory journal does not fail");
     assert_eq!(machine.state(), State::Waiting);
-    let [record] = &journal.records[..] else { panic!("one record, not {:?}", journal.records) };
+    let [record] = &journal.records[..] else {
+        panic!("expected one record, got {:?}", journal.records)
+    };
     assert_eq!((record.seq, record.visit, record.from.as_deref()), (1, 1, None));
     assert_eq!((record.to.as_str(), record.cause.as_str()), ("waiting", "start"));
     let wake = Effect::Wake { visit: 1, delay: Delay::LeaderlessDelay, after: 10_000 };
@@ -96,7 +98,7 @@ fn nothing_is_done_that_could_not_be_written() {
 fn leaving_cancels_and_arriving_begins() {
     let (mut machine, mut journal, _) = clearing();
     let step = machine.handle(done(3)).expect("clearing is done");
-    let effects = step.persist(&mut journal).expect("memory does not fail");
+    let effects = step.persist(&mut journal).expect("the in-memory journal does not fail");
     let operation = Operation::CopyCluster {
         method: "basebackup".into(),
         source: Some(source()),
@@ -131,7 +133,7 @@ fn answers_to_an_earlier_visit_are_dropped() {
 #[test]
 fn what_is_for_no_edge_here_leaves_no_trace() {
     let (mut machine, _, _) = clearing();
-    assert!(machine.handle(situation_changed()).is_none(), "a level that is known");
+    assert!(machine.handle(situation_changed()).is_none(), "the situation is unchanged");
     assert!(machine.handle(Input::Elapsed { visit: 3, delay: Delay::RetryDelay }).is_none());
     assert_eq!((machine.seq(), machine.visit()), (3, 3));
 }
@@ -144,13 +146,17 @@ fn failures_and_timeouts_say_why() {
         .handle(Input::Failed { visit: 3, problem: problem.into() })
         .expect("clearing failed");
     assert!(step.record.cause.starts_with("failed clear_data_directory: no space left"));
-    assert!(step.record.cause.len() < 600, "a problem's length has a limit in records");
-    assert_eq!(machine.state(), State::Stopping, "whatever still runs on it");
+    assert!(step.record.cause.len() < 600, "the error text is truncated in records");
+    assert_eq!(
+        machine.state(),
+        State::Stopping,
+        "any process still using the directory is stopped"
+    );
     let (mut machine, mut journal, _) = clearing();
     let elapsed = Input::Elapsed { visit: 3, delay: Delay::LocalTimeout };
-    let step = machine.handle(elapsed).expect("clearing took too long");
+    let step = machine.handle(elapsed).expect("clearing timed out");
     assert_eq!(step.record.cause, "after local_timeout");
-    let effects = step.persist(&mut journal).expect("memory does not fail");
+    let effects = step.persist(&mut journal).expect("the in-memory journal does not fail");
     assert!(matches!(effects[..], [Effect::Cancel, Effect::Wake { .. }]), "{effects:?}");
 }
 
@@ -161,11 +167,11 @@ fn only_what_runs_is_cancelled() {
     assert_eq!(known, (vec![("source_available", true)], vec![]));
     let mut journal = Memory::default();
     let mut effects_of = |input| {
-        let step = machine.handle(input).expect("it moves");
-        step.persist(&mut journal).expect("memory does not fail")
+        let step = machine.handle(input).expect("the input causes a transition");
+        step.persist(&mut journal).expect("the in-memory journal does not fail")
     };
     let elapsed = Input::Elapsed { visit: 1, delay: Delay::LeaderlessDelay };
-    assert_eq!(effects_of(elapsed), [Effect::Cancel], "delays end like work");
+    assert_eq!(effects_of(elapsed), [Effect::Cancel], "delays are canceled like operations");
     let effects = effects_of(situation_changed());
     assert!(matches!(effects[..], [Effect::Begin { visit: 3, .. }, _]), "{effects:?}");
 }
@@ -173,7 +179,7 @@ fn only_what_runs_is_cancelled() {
 #[test]
 fn nothing_moves_what_has_ended() {
     let (mut machine, _, _) = clearing();
-    let step = machine.handle(Input::Event(Event::Cancel)).expect("the operator is heard");
+    let step = machine.handle(Input::Event(Event::Cancel)).expect("the cancel event is handled");
     assert_eq!(step.record.to, "cancelled");
     assert!(machine.handle(Input::Event(Event::Cancel)).is_none());
     assert_eq!(machine.waiting_for(), "");
@@ -188,8 +194,8 @@ fn a_resumed_machine_begins_its_work_under_a_new_visit() {
     assert_eq!((machine.state(), machine.visit(), machine.seq()), (State::Clearing, 4, 3));
     assert_eq!(again.len() + 1, effects.len(), "there is nothing to cancel");
     assert!(matches!(&again[0], Effect::Begin { visit: 4, .. }), "{again:?}");
-    assert!(machine.handle(done(3)).is_none(), "the old life's answer is dropped");
-    let step = machine.handle(done(4)).expect("the new life's answer counts");
+    assert!(machine.handle(done(3)).is_none(), "a result from before the restart is dropped");
+    let step = machine.handle(done(4)).expect("a result from after the restart is accepted");
     assert_eq!((step.record.seq, step.record.visit), (4, 5));
 }
 
@@ -319,7 +325,7 @@ mod stays {
         fn apply(&mut self, action: Action, input: &Input<Stays>) {
             match (action, input) {
                 (Action::TakeNote, Input::Event(note)) => self.note = *note,
-                (Action::TakeNote, other) => panic!("nobody else takes notes: {other:?}"),
+                (Action::TakeNote, other) => panic!("only events trigger this action: {other:?}"),
             }
         }
     }
@@ -354,11 +360,11 @@ impl Journal<stays::Stays> for Nowhere {
 #[test]
 fn an_edge_without_target_is_written_and_leaves_the_work_alone() {
     let (mut machine, _) = Machine::start(stays::Stays::default());
-    let step = machine.handle(Input::Event(7)).expect("a new note is a change");
+    let step = machine.handle(Input::Event(7)).expect("a new value is a change");
     assert_eq!((step.record.seq, step.record.visit, step.record.knowledge.note), (2, 1, 7));
-    assert_eq!(step.persist(&mut Nowhere).expect("nowhere takes all"), []);
+    assert_eq!(step.persist(&mut Nowhere).expect("the null journal does not fail"), []);
     let step = machine.handle(Input::Done { visit: 1, report: Report::Done });
-    assert_eq!(step.expect("the work still counts").record.to, "ended");
+    assert_eq!(step.expect("the operation's result is still accepted").record.to, "ended");
 }
 
 #[test]
@@ -373,9 +379,9 @@ fn a_level_that_is_repeated_is_not_written_again() {
 fn an_edge_to_the_state_itself_starts_the_work_again() {
     let (mut machine, _) = Machine::start(stays::Stays::default());
     let failed = Input::Failed { visit: 1, problem: "no".into() };
-    let step = machine.handle(failed).expect("it is tried again");
+    let step = machine.handle(failed).expect("the operation is retried");
     assert_eq!((step.record.to.as_str(), step.record.visit), ("working", 2));
-    let effects = step.persist(&mut Nowhere).expect("nowhere takes all");
+    let effects = step.persist(&mut Nowhere).expect("the null journal does not fail");
     let begin = Effect::Begin { visit: 2, operation: Box::new(Operation::Checkpoint) };
     assert!(effects[0] == Effect::Cancel && effects[1] == begin, "{effects:?}");
 }

@@ -18,7 +18,7 @@ fn a_key_travels_beside_the_member_and_a_token_only_with_its_owner() {
     };
     assert_eq!(told(join.clone()), (7, None, Some(key), None));
     assert_eq!(told(join.clone().by_token(7, Some(token))), (7, None, Some(key), Some(token)));
-    assert_eq!(told(join.by_token(8, Some(token))).3, None, "it speaks for another");
+    assert_eq!(told(join.by_token(8, Some(token))).3, None, "a forwarded request carries no token");
 }
 
 #[test]

@@ -175,7 +175,7 @@ fn the_host_is_checked_and_faults_have_lines() {
     assert!(shown[0].starts_with(&start(6, "raft.data_dir")), "{shown:#?}");
     for program in ["postgres", "pg_ctl", "initdb", "pg_controldata", "pg_basebackup"] {
         let named = |f: &&String| f.contains(&format!("`{program}`"));
-        let fault = shown.iter().find(named).expect("every program is named");
+        let fault = shown.iter().find(named).expect("every missing binary is reported");
         assert!(fault.starts_with(&start(15, "postgresql.bin_dir")), "{fault}");
     }
     assert!(shown.iter().any(|f| f.starts_with(&start(10, "postgresql.data_dir"))), "{shown:#?}");
@@ -204,7 +204,7 @@ fn a_data_directory_must_be_empty_or_whole() {
     fs::write(data.join("PG_VERSION"), "9.6\n").expect("written");
     assert!(faults()[0].contains("has no pg_wal"));
     fs::create_dir(data.join("pg_wal")).expect("made");
-    assert!(faults()[0].contains("is of version 9"), "{:?}", faults());
+    assert!(faults()[0].contains("has version 9"), "{:?}", faults());
 }
 
 #[test]
@@ -218,7 +218,8 @@ fn a_port_in_use_is_a_fault() {
     let elsewhere =
         node(dir.path(), "").replace("listen: 127.0.0.1:8008", "listen: 192.0.2.1:8008");
     let faults = check_ports(&config(&elsewhere));
-    let found = faults.iter().find(|fault| fault.key == "restapi.listen").expect("a fault");
+    let found =
+        faults.iter().find(|fault| fault.key == "restapi.listen").expect("a validation error");
     assert!(found.message.contains("not an address of this host"), "{found}");
 }
 
@@ -232,7 +233,7 @@ fn a_directory_of_files_is_read_in_order_and_a_missing_one_is_a_fault() {
     fs::write(conf.join("c.txt"), "name: not read\n").expect("written");
     assert_eq!(load_file(&conf).expect("valid").name, "later");
     let faults = load_file(&dir.path().join("none.yml")).expect_err("no file");
-    assert!(faults[0].to_string().contains("none.yml: cannot be read"), "{}", faults[0]);
+    assert!(faults[0].to_string().contains("none.yml: could not be read"), "{}", faults[0]);
 }
 
 /// Returns the parameters in a configuration file that the `postgres` binary in `dir` rejects, each

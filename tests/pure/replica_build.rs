@@ -53,7 +53,7 @@ impl Build {
     fn permitted(permission: WipePermission, methods: Vec<Method>, reinit: ReinitOptions) -> Build {
         let (machine, step) = Machine::start(ReplicaBuild::new("n9", permission, methods, reinit));
         let mut build = Build { machine, operation: None, waits_ms: None, configured: vec![] };
-        build.note(step.persist(&mut Nowhere).expect("nowhere takes all"));
+        build.note(step.persist(&mut Nowhere).expect("the null journal does not fail"));
         build
     }
 
@@ -70,7 +70,7 @@ impl Build {
 
     fn tell(&mut self, input: Input<ReplicaBuild>) -> State {
         if let Some(step) = self.machine.handle(input) {
-            self.note(step.persist(&mut Nowhere).expect("nowhere takes all"));
+            self.note(step.persist(&mut Nowhere).expect("the null journal does not fail"));
         }
         self.machine.state()
     }
@@ -120,7 +120,7 @@ impl Build {
     }
 
     fn progress(&self) -> BuildProgress {
-        self.machine.knowledge().progress(self.machine.state()).expect("it builds")
+        self.machine.knowledge().progress(self.machine.state()).expect("a build is in progress")
     }
 }
 
@@ -169,7 +169,11 @@ fn whatever_fails_the_next_method_has_its_turn() {
     assert_eq!(build.done(), State::Starting);
     assert_eq!(build.failed("PostgreSQL did not start"), State::Examining);
     let (visit, report) = (build.machine.visit(), Report::Examined(StartFault::Copy));
-    assert_eq!(build.tell(Input::Done { visit, report }), State::Stopping, "nothing may run on it");
+    assert_eq!(
+        build.tell(Input::Done { visit, report }),
+        State::Stopping,
+        "nothing may keep running on the failed copy"
+    );
     assert_eq!(build.done(), State::Checking);
     assert_eq!(build.copying().0, "four");
     assert_eq!(build.failed("exit code 1"), State::BackingOff);
@@ -182,7 +186,7 @@ fn whatever_fails_the_next_method_has_its_turn() {
     assert_eq!(build.copying().0, "one");
     assert_eq!(build.progress().attempt, 2);
     assert_eq!(build.tell(Input::Event(Event::Cancel)), State::Cancelled);
-    assert_eq!(build.operation, None, "a cancelled build runs no further method");
+    assert_eq!(build.operation, None, "a canceled build runs no further method");
 }
 
 /// Spec: S-1, S-3, BB-5, EX-63.
@@ -225,7 +229,7 @@ fn the_pauses_grow_and_differ_between_nodes() {
     for _ in 0..12 {
         build.copying();
         assert_eq!(build.failed("no"), State::BackingOff);
-        pauses.push(build.waits_ms.take().expect("it says how long"));
+        pauses.push(build.waits_ms.take().expect("a retry delay is scheduled"));
         build.elapsed(Delay::RetryDelay);
         build.situation_changed(Some("lead"), &offers());
     }
@@ -238,7 +242,7 @@ fn the_pauses_grow_and_differ_between_nodes() {
             ReplicaBuild::new(name, WipePermission::OwnLeftovers, vec![], ReinitOptions::default());
         surus::pure::machine::Flow::delay(&flow, Delay::RetryDelay)
     };
-    assert_ne!(first("n1"), first("n2"), "nodes that failed together do not come back together");
+    assert_ne!(first("n1"), first("n2"), "nodes that failed together do not retry together");
     assert_eq!(first("n1"), first("n1"));
 }
 
@@ -277,7 +281,7 @@ fn a_copy_is_not_removed_while_nobody_leads() {
     assert_eq!(
         build.situation_changed(None, &offers()),
         State::Waiting,
-        "a failover is over sooner"
+        "a failover would finish before the delay"
     );
     assert_eq!(build.elapsed(Delay::LeaderlessDelay), State::Leaderless);
     assert_eq!(build.situation_changed(None, &offers()), State::Cancelled);
@@ -300,7 +304,11 @@ fn without_a_leader_only_what_needs_none_is_run() {
     let wal_e = Method { no_leader: true, ..method("wal_e") };
     let methods = vec![method("basebackup"), backup, method("rsync"), wal_e];
     let mut build = Build::new(methods, ReinitOptions::default());
-    assert_eq!(build.situation_changed(None, &[]), State::Waiting, "a failover is over sooner");
+    assert_eq!(
+        build.situation_changed(None, &[]),
+        State::Waiting,
+        "a failover would finish before the delay"
+    );
     assert_eq!(build.elapsed(Delay::LeaderlessDelay), State::Leaderless);
     build.situation_changed(None, &[]);
     assert_eq!(build.copying(), ("backup".into(), None));
@@ -386,7 +394,7 @@ fn a_leader_that_is_heard_of_while_the_copy_starts_is_no_upstream_yet() {
     assert_eq!(
         build.situation_changed(Some("other"), &offers()),
         State::Copied,
-        "the node points it there"
+        "the node flow repoints the standby"
     );
 }
 
@@ -424,14 +432,14 @@ fn what_the_operator_asked_for_holds_until_it_is_done() {
     };
     let mut build = Build::new(methods(), reinit);
     build.situation_changed(Some("lead"), &offers()[..2]);
-    assert_eq!(build.machine.state(), State::Waiting, "only from whom was asked for");
+    assert_eq!(build.machine.state(), State::Waiting, "only the requested source is used");
     build.situation_changed(Some("lead"), &offers());
     assert_eq!(build.copying(), ("restore".into(), from("other")));
     let reinit = ReinitOptions { keep_data: Some(true), ..ReinitOptions::default() };
     let mut build = Build::new(methods(), reinit);
     build.situation_changed(Some("lead"), &offers());
     assert_eq!(build.done(), State::Copying, "nothing is cleared");
-    assert_eq!(build.failed("no"), State::BackingOff, "basebackup would not keep");
+    assert_eq!(build.failed("no"), State::BackingOff, "basebackup cannot keep the data");
 }
 
 /// The only method cannot work, and the operator configures `basebackup` instead. The build must
@@ -442,7 +450,11 @@ fn a_build_takes_the_methods_that_are_configured_by_now() {
     assert_eq!(build.copying().0, "broken");
     build.configured = vec![method("restore"), method("basebackup")];
     build.situation_changed(Some("lead"), &offers());
-    assert_eq!(build.failed("no such program"), State::BackingOff, "this round has one");
+    assert_eq!(
+        build.failed("no such program"),
+        State::BackingOff,
+        "the current round has only one method"
+    );
     build.elapsed(Delay::RetryDelay);
     build.situation_changed(Some("lead"), &offers());
     assert_eq!(build.copying().0, "restore");
@@ -455,12 +467,16 @@ fn a_build_takes_the_methods_that_are_configured_by_now() {
     assert_eq!(alone.elapsed(Delay::LeaderlessDelay), State::Leaderless);
     assert_eq!(alone.situation_changed(None, &[]), State::Leaderless);
     alone.configured = vec![Method { no_leader: true, ..method("restore") }];
-    assert_eq!(alone.situation_changed(None, &[]), State::Checking, "it needs no leader");
+    assert_eq!(
+        alone.situation_changed(None, &[]),
+        State::Checking,
+        "the new method needs no leader"
+    );
     let reinit = ReinitOptions { method: from("broken"), ..ReinitOptions::default() };
     let mut ordered = Build::new(vec![method("broken")], reinit);
     ordered.configured = vec![method("basebackup")];
     ordered.situation_changed(Some("lead"), &offers());
-    assert_eq!(ordered.copying().0, "broken", "a person wants this one");
+    assert_eq!(ordered.copying().0, "broken", "the operator requested this method");
 }
 
 /// A standby cluster that follows only an archive has no server to copy from.
@@ -474,7 +490,7 @@ fn the_leader_of_a_standby_cluster_copies_from_its_remote() {
             Event::TopologyChanged { leader, upstream, offers, .. } => {
                 (leader, upstream.is_some(), offers.len())
             }
-            Event::Cancel => panic!("nothing was cancelled"),
+            Event::Cancel => panic!("unexpected cancel event"),
         }
     };
     assert_eq!(topology(Some("r")), (Some(String::new()), true, 1));
@@ -578,7 +594,15 @@ fn sources_are_ranked_by_timeline_lag_and_load() {
     let names: Vec<String> = ranked("me", &rows).into_iter().map(|(name, _)| name).collect();
     assert_eq!(names, ["idle", "busy", "behind", "lead", "plain", "stuck", "old"]);
     let kinds = ranked("me", &rows);
-    assert_eq!(kinds[3].1, OfferKind::Leader, "clonefrom on the leader means nothing");
-    assert_eq!(kinds[5].1, OfferKind::Member, "it gets no WAL, and its copy would get none");
-    assert_eq!(kinds[6].1, OfferKind::Member, "an old timeline is no source by itself");
+    assert_eq!(kinds[3].1, OfferKind::Leader, "clonefrom has no effect on the leader");
+    assert_eq!(
+        kinds[5].1,
+        OfferKind::Member,
+        "the member receives no WAL, so a copy of it would receive none"
+    );
+    assert_eq!(
+        kinds[6].1,
+        OfferKind::Member,
+        "a member on an old timeline is not a preferred source"
+    );
 }

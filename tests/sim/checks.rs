@@ -22,9 +22,9 @@ fn a_synchronous_standby_that_lacks_a_commit_is_told() {
     let synchronous_mode = Some(Mode::Is(true));
     let mut world = story(Fault::Patch(Settings { synchronous_mode, ..Settings::default() }));
     run_until(&mut world, 25_000);
-    let leader = world.leader().expect("a node leads after 25 seconds");
+    let leader = world.leader().expect("there is a leader after 25 seconds");
     assert_eq!(leader_completeness::acknowledged(&world, leader), None);
-    let last = world.client.commits.last().expect("there are some").index;
+    let last = world.client.commits.last().expect("there are commits").index;
     cut_others(&mut world, leader, last);
     assert!(leader_completeness::acknowledged(&world, leader).is_some(), "{}", world.standing());
 }
@@ -47,7 +47,7 @@ fn switchover(state: &str) -> (World, usize) {
         }
         step(&mut world);
     }
-    panic!("no switchover is {state}: {}", world.standing());
+    panic!("no switchover reached {state}: {}", world.standing());
 }
 
 /// I-SW-3: the leader has stopped, and no member is known to have the remaining WAL.

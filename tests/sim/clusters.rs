@@ -24,8 +24,8 @@ fn verbose() -> bool {
 
 fn seeds() -> std::ops::Range<u64> {
     let Ok(text) = std::env::var("SURUS_SEEDS") else { return SEEDS };
-    let (from, to) = text.split_once("..").expect("SURUS_SEEDS is written a..b");
-    let number = |text: &str| text.trim().parse().expect("SURUS_SEEDS holds two numbers");
+    let (from, to) = text.split_once("..").expect("SURUS_SEEDS must have the form a..b");
+    let number = |text: &str| text.trim().parse().expect("SURUS_SEEDS must contain two numbers");
     number(from)..number(to)
 }
 
@@ -68,7 +68,7 @@ fn a_quiet_cluster_is_founded_and_streams() {
     let summary = run(plan, verbose()).unwrap_or_else(|failure| panic!("{failure}"));
     assert!(summary.promised > 50, "{summary:?}");
     assert_eq!(summary.lost, 0);
-    assert!(summary.recovered_in_ms < 100, "all was well when nothing had happened");
+    assert!(summary.recovered_in_ms < 100, "the cluster was healthy without any faults");
 }
 
 /// Also checks that a seed is deterministic, down to every event and log line.

@@ -88,10 +88,10 @@ fn changed(mut bytes: Vec<u8>, changes: &[Change]) -> Vec<u8> {
 fn what_is_in_the_corpus_breaks_nothing() {
     for (name, target) in targets() {
         let inputs = corpus(name);
-        assert!(!inputs.is_empty(), "fuzz/corpus/{name} is empty: give it a beginning");
+        assert!(!inputs.is_empty(), "fuzz/corpus/{name} is empty; add a seed input");
         for (file, bytes) in inputs {
             let broken = std::panic::catch_unwind(|| target(&bytes));
-            assert!(broken.is_ok(), "{file} breaks the target {name}");
+            assert!(broken.is_ok(), "{file} makes the target {name} panic");
         }
     }
 }

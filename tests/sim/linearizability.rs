@@ -224,7 +224,7 @@ fn the_replicated_state_is_linearizable_under_faults() {
         unanswered += history.iter().filter(|o| o.answered.is_none()).count();
         runs += 1;
     }
-    eprintln!("{runs} histories, {operations} operations, {unanswered} of them never answered");
+    eprintln!("{runs} histories, {operations} operations, {unanswered} of them without a response");
     assert!(operations > 1000 && unanswered > 20, "{operations} {unanswered}");
 }
 
@@ -234,7 +234,7 @@ fn reads_that_ask_nobody_are_noticed() {
     let caught =
         seeds().take(40).filter(|seed| !is_linearizable(&history(*seed, Reads::FromWhatIsHere)));
     let caught: Vec<u64> = caught.collect();
-    eprintln!("stale reads noticed under seeds {caught:?}");
+    eprintln!("stale reads detected with seeds {caught:?}");
     assert!(caught.len() > 5, "{caught:?}");
 }
 
@@ -249,10 +249,13 @@ fn the_search_finds_an_order_only_where_there_is_one() {
     assert!(is_linearizable(&[done(0, swap(0, 1)), done(5, read(0))]));
     assert!(!is_linearizable(&[done(0, swap(0, 1)), done(20, read(0))]), "a stale read");
     assert!(!is_linearizable(&[done(0, swap(0, 1)), done(20, swap(0, 2))]), "a lost update");
-    assert!(!is_linearizable(&[done(0, read(3))]), "out of nowhere");
+    assert!(!is_linearizable(&[done(0, read(3))]), "a value that was never written");
     let refused = Act::NotSwapped { from: 0 };
-    assert!(!is_linearizable(&[done(0, refused)]), "refused without a reason");
+    assert!(!is_linearizable(&[done(0, refused)]), "a swap rejected although the value matched");
     let unknown = operation(0, None, Act::Set { to: 7 });
     assert!(is_linearizable(&[unknown, done(20, read(0)), done(40, read(7)), done(60, refused)]));
-    assert!(!is_linearizable(&[unknown, done(20, read(7)), done(40, read(0))]), "taken back");
+    assert!(
+        !is_linearizable(&[unknown, done(20, read(7)), done(40, read(0))]),
+        "a write that was undone"
+    );
 }

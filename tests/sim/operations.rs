@@ -15,9 +15,9 @@ impl Simulated {
     fn new(seed: u64) -> Simulated {
         let mut world = World::new(Plan { heal_at: 1 << 40, ..Plan::quiet(seed, 1) });
         while world.holder().is_none() {
-            world.step().expect("no promise is broken");
+            world.step().expect("no promise is violated");
         }
-        let daemon = world.hosts[0].daemon.as_mut().expect("it runs");
+        let daemon = world.hosts[0].daemon.as_mut().expect("the daemon is running");
         daemon.flows.clear();
         Simulated(world)
     }

@@ -32,7 +32,7 @@ fn every_transition_of_a_run_is_decided_the_same_again() {
             asked += again.guards.len();
         }
     }
-    assert!(walked > 500 && asked > 500, "{walked} transitions, {asked} guards asked");
+    assert!(walked > 500 && asked > 500, "{walked} transitions, {asked} guards evaluated");
 }
 
 #[test]
@@ -40,16 +40,18 @@ fn what_today_would_be_decided_otherwise_is_told() {
     let mut file = recorded(3);
     let rows = file["transitions"].as_array_mut().expect("a list");
     let is_step = |row: &Value| row["flow"] == "node" && row["record"]["to"] == "leading";
-    let place = rows.iter().position(is_step).expect("somebody leads");
+    let place = rows.iter().position(is_step).expect("a node becomes the leader");
     rows[place]["record"]["to"] = json!("following");
     let again = read(&file).again(place);
-    assert_eq!(again.outcome, Outcome::Otherwise("it would go to leading".into()));
+    assert_eq!(again.outcome, Outcome::Otherwise("the flow would go to leading".into()));
 
     file["transitions"][place]["record"]["to"] = json!("leading");
     file["transitions"][place]["record"]["knowledge"]["writes"] = json!(false);
     file["transitions"][place]["record"]["knowledge"]["epoch"] = json!(77);
-    let Outcome::Otherwise(what) = read(&file).again(place).outcome else { panic!("not seen") };
-    assert!(what.contains("know something else"), "{what}");
+    let Outcome::Otherwise(what) = read(&file).again(place).outcome else {
+        panic!("the difference was not detected")
+    };
+    assert!(what.contains("with different knowledge"), "{what}");
 }
 
 #[test]
@@ -57,17 +59,23 @@ fn records_of_another_version_are_no_decision() {
     let mut file = recorded(3);
     let rows = file["transitions"].as_array_mut().expect("a list");
     let place = rows.iter().position(|row| row["record"]["input"]["Event"].is_object());
-    let place = place.expect("somebody heard a cycle");
+    let place = place.expect("a record has an event as its input");
     let input = rows[place]["record"]["input"].take();
-    let Outcome::Unknown(why) = read(&file).again(place).outcome else { panic!("it was walked") };
+    let Outcome::Unknown(why) = read(&file).again(place).outcome else {
+        panic!("the record was replayed")
+    };
     assert_eq!(why, "the record was written without its input");
     file["transitions"][place]["record"]["input"] = json!({"Event": "sneezed"});
-    let Outcome::Unknown(why) = read(&file).again(place).outcome else { panic!("it was walked") };
-    assert!(why.starts_with("the input is of another version: "), "{why}");
+    let Outcome::Unknown(why) = read(&file).again(place).outcome else {
+        panic!("the record was replayed")
+    };
+    assert!(why.starts_with("the input was written by an incompatible version: "), "{why}");
     file["transitions"][place]["record"]["input"] = input;
     file["transitions"][place]["flow"] = json!("gardening");
-    let Outcome::Unknown(why) = read(&file).again(place).outcome else { panic!("it was walked") };
-    assert_eq!(why, "there is no flow `gardening`");
+    let Outcome::Unknown(why) = read(&file).again(place).outcome else {
+        panic!("the record was replayed")
+    };
+    assert_eq!(why, "flow `gardening` does not exist");
 }
 
 #[test]
@@ -75,24 +83,26 @@ fn a_record_behind_a_gap_is_not_judged() {
     let mut file = recorded(3);
     let rows = file["transitions"].as_array_mut().expect("a list");
     let is_step = |row: &Value| row["flow"] == "node" && row["record"]["to"] == "leading";
-    let place = rows.iter().position(is_step).expect("a node leads");
+    let place = rows.iter().position(is_step).expect("a node becomes the leader");
     let seq = rows[place]["record"]["seq"].as_u64().expect("a number");
     rows[place]["record"]["seq"] = json!(seq + 1);
-    let Outcome::Unknown(why) = read(&file).again(place).outcome else { panic!("it was walked") };
-    assert_eq!(why, format!("record {seq} is missing before it"));
+    let Outcome::Unknown(why) = read(&file).again(place).outcome else {
+        panic!("the record was replayed")
+    };
+    assert_eq!(why, format!("the preceding record {seq} is missing"));
 }
 
 #[test]
 fn damaged_files_are_refused_with_a_place() {
     let whole = recorded(3).to_string();
     let cut = &whole[..whole.len() / 2];
-    let error = History::parse(cut).expect_err("it is cut off");
+    let error = History::parse(cut).expect_err("the file is truncated");
     assert!(error.to_string().starts_with("line 1, column "), "{error}");
     for (text, words) in [
         ("{\n  \"surus_history\": 1,\n", "line 3, column 0"),
-        ("{\"surus_history\": 9, \"transitions\": []}", "this surus reads 1"),
+        ("{\"surus_history\": 9, \"transitions\": []}", "this version of surus reads 1"),
         ("{\"surus_history\": 1, \"transitions\": [{}]}", "transitions[0] has no `node`"),
-        ("{\"surus_history\": 1, \"transitions\": []}", "holds no transitions"),
+        ("{\"surus_history\": 1, \"transitions\": []}", "contains no transitions"),
         ("{\"x\": 1}", "neither a dump nor a history"),
         ("[1, 2]", "neither a dump nor a history"),
     ] {

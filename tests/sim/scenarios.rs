@@ -33,13 +33,13 @@ pub fn run_until(world: &mut World, real_ms: u64) {
 fn the_leaders_host_dies_and_another_leads_soon_after_the_ttl() {
     let mut world = story(Fault::PowerCut { target: Target::Holder, ms: 300_000 });
     run_until(&mut world, 9_950);
-    let old = world.leader().expect("a node leads after ten seconds");
+    let old = world.leader().expect("there is a leader after ten seconds");
     run_until(&mut world, 10_001);
     while world.leader().is_none() && world.now() < 30_000 {
         let next = world.now() + 1;
         run_until(&mut world, next);
     }
-    let new = world.leader().expect("another leads");
+    let new = world.leader().expect("there is a new leader");
     assert_ne!(new, old);
     let took = world.now() - 10_000;
     let ttl = world.ctx.plan.ttl_ms;
@@ -57,12 +57,12 @@ fn the_leaders_host_dies_and_another_leads_soon_after_the_ttl() {
 fn a_daemon_that_dies_and_returns_within_the_ttl_finds_postgresql_untouched() {
     let mut world = story(Fault::KillDaemon { target: Target::Holder, back_ms: 500 });
     run_until(&mut world, 9_950);
-    let old = world.leader().expect("a node leads after ten seconds");
+    let old = world.leader().expect("there is a leader after ten seconds");
     let generation = world.hosts[old].postgres.generation;
     let epoch = world.checks.epoch;
     run_until(&mut world, 30_000);
     assert_eq!(world.leader(), Some(old), "{}", world.standing());
-    assert_eq!(world.hosts[old].postgres.generation, generation, "it was never restarted");
+    assert_eq!(world.hosts[old].postgres.generation, generation, "PostgreSQL was never restarted");
     assert_eq!(world.checks.epoch, epoch, "the lease never moved");
 }
 
@@ -70,12 +70,12 @@ fn a_daemon_that_dies_and_returns_within_the_ttl_finds_postgresql_untouched() {
 fn a_node_that_was_stopped_votes_no_more_and_votes_again_when_it_is_back() {
     let mut world = story(Fault::Stop { target: Target::Holder, ms: 20_000 });
     run_until(&mut world, 9_950);
-    let old = world.leader().expect("a node leads after ten seconds");
+    let old = world.leader().expect("there is a leader after ten seconds");
     run_until(&mut world, 18_000);
-    assert!(world.hosts[old].daemon.is_none(), "it has stopped");
-    let new = world.leader().expect("another leads");
+    assert!(world.hosts[old].daemon.is_none(), "the daemon has stopped");
+    let new = world.leader().expect("there is a new leader");
     let voters = |world: &World| {
-        let daemon = world.hosts[new].daemon.as_ref().expect("the leader runs");
+        let daemon = world.hosts[new].daemon.as_ref().expect("the leader's daemon is running");
         daemon.core.group().map_or(0, |group| group.voters().len())
     };
     assert_eq!(voters(&world), 2, "{}", world.standing());
@@ -89,7 +89,7 @@ fn a_member_that_is_tagged_meanwhile_does_not_lead() {
     for (tagged, chosen) in [(1, 2), (2, 1)] {
         let mut world = story(Fault::Resume);
         run_until(&mut world, 15_000);
-        let old = world.leader().expect("a node leads after fifteen seconds");
+        let old = world.leader().expect("there is a leader after fifteen seconds");
         let target = Target::Node((old + tagged) % 3);
         inject(&mut world, Fault::Tag { target, tag: Tag::Nofailover });
         run_until(&mut world, 20_000);
@@ -103,13 +103,13 @@ fn a_member_that_is_tagged_meanwhile_does_not_lead() {
 fn a_member_votes_again_without_the_tag_novote() {
     let mut world = story(Fault::Resume);
     run_until(&mut world, 15_000);
-    let leader = world.leader().expect("a node leads after fifteen seconds");
+    let leader = world.leader().expect("there is a leader after fifteen seconds");
     let target = Target::Node((leader + 1) % 3);
     for (tag, voters) in [(Tag::Novote, 2), (Tag::Nothing, 3)] {
         inject(&mut world, Fault::Tag { target, tag });
         let later = world.now() + 10_000;
         run_until(&mut world, later);
-        let daemon = world.hosts[leader].daemon.as_ref().expect("the leader runs");
+        let daemon = world.hosts[leader].daemon.as_ref().expect("the leader's daemon is running");
         let found = daemon.core.group().map(|group| group.voters().len());
         assert_eq!(found, Some(voters), "{tag:?}: {}", world.standing());
     }
@@ -143,9 +143,9 @@ fn a_standby_names_the_placeholder_of_strict_mode() {
     plan.read_config();
     let mut world = World::new(plan);
     run_until(&mut world, 25_000);
-    let leader = world.leader().expect("a node leads after 25 seconds");
+    let leader = world.leader().expect("there is a leader after 25 seconds");
     for at in [1, 2].map(|next| (leader + next) % 3) {
-        let copy = world.hosts[at].postgres.cluster().expect("it has a copy");
+        let copy = world.hosts[at].postgres.cluster().expect("the standby has data");
         assert_eq!(copy.synchronous_standby_names, STRICT_PLACEHOLDER, "{}", world.standing());
     }
 }
@@ -155,13 +155,13 @@ fn a_standby_names_the_placeholder_of_strict_mode() {
 fn a_refused_promotion_counts_for_the_ttl_in_force() {
     let mut world = story(Fault::Patch(Settings { ttl: Some(20), ..Settings::default() }));
     run_until(&mut world, 20_000);
-    let leader = world.leader().expect("a node leads after twenty seconds");
+    let leader = world.leader().expect("there is a leader after twenty seconds");
     let host = &mut world.hosts[(leader + 1) % 3];
     let now = host.local(&world.ctx);
-    host.daemon.as_mut().expect("it runs").pre_promote_failed = Some(now);
+    host.daemon.as_mut().expect("the daemon is running").pre_promote_failed = Some(now);
     let mut counts = |until| {
         run_until(&mut world, until);
-        let daemon = world.hosts[(leader + 1) % 3].daemon.as_ref().expect("it runs");
+        let daemon = world.hosts[(leader + 1) % 3].daemon.as_ref().expect("the daemon is running");
         daemon.published.as_ref().is_some_and(|facts| facts.pre_promote_failed.is_some())
     };
     assert_eq!([counts(35_000), counts(45_000)], [true, false]);
@@ -175,10 +175,10 @@ fn a_strict_leader_that_no_longer_waits_is_told() {
     let settings = Settings { synchronous_mode, synchronous_mode_strict, ..Settings::default() };
     let mut world = story(Fault::Patch(settings));
     run_until(&mut world, 25_000);
-    let leader = world.leader().expect("a node leads after 25 seconds");
+    let leader = world.leader().expect("there is a leader after 25 seconds");
     let server = &mut world.hosts[leader].postgres.server;
-    server.as_mut().expect("it runs").waits = false;
-    let broken = (0..100_000).find_map(|_| world.step().err()).expect("it is told");
+    server.as_mut().expect("the server is running").waits = false;
+    let broken = (0..100_000).find_map(|_| world.step().err()).expect("the violation is detected");
     assert_eq!(broken.promise, "I-QC", "{broken}");
 }
 
@@ -203,7 +203,7 @@ fn a_server_that_is_stopped_in_a_pause_is_told() {
 fn a_switchover_to_a_member_that_lacks_something_is_told() {
     let mut world = story(Fault::Resume);
     run_until(&mut world, 9_950);
-    let old = world.leader().expect("a node leads after ten seconds");
+    let old = world.leader().expect("there is a leader after ten seconds");
     let next = (old + 1) % 3;
     let release = Command::Release {
         epoch: world.checks.epoch,
@@ -212,10 +212,10 @@ fn a_switchover_to_a_member_that_lacks_something_is_told() {
         hand_over_to: Some(world.hosts[next].name.clone()),
         carried_out: true,
     };
-    let written = world.hosts[old].postgres.cluster().expect("it has data").wal.clone();
-    world.hosts[next].postgres.cluster_mut().expect("it has a copy").wal = written;
+    let written = world.hosts[old].postgres.cluster().expect("the leader has data").wal.clone();
+    world.hosts[next].postgres.cluster_mut().expect("the standby has data").wal = written;
     assert_eq!(switchover::proposed(&world, old, &release), None);
-    let ours = &mut world.hosts[old].postgres.cluster_mut().expect("it has data").wal;
+    let ours = &mut world.hosts[old].postgres.cluster_mut().expect("the leader has data").wal;
     ours.push(ours.timeline(), u64::MAX);
     assert!(switchover::proposed(&world, old, &release).is_some());
 }
@@ -224,9 +224,9 @@ fn a_switchover_to_a_member_that_lacks_something_is_told() {
 fn a_switchover_moves_the_leadership_and_costs_no_lease() {
     let mut world = story(Fault::Switchover);
     run_until(&mut world, 9_950);
-    let old = world.leader().expect("a node leads after ten seconds");
+    let old = world.leader().expect("there is a leader after ten seconds");
     run_until(&mut world, 14_000);
-    let new = world.leader().expect("another leads");
+    let new = world.leader().expect("there is a new leader");
     assert_ne!(new, old);
     run_until(&mut world, 30_000);
     assert_eq!(world.missing(), None);
@@ -237,9 +237,9 @@ fn a_switchover_moves_the_leadership_and_costs_no_lease() {
 fn an_isolated_leader_stops_before_another_leads_and_returns_as_a_replica() {
     let mut world = story(Fault::Isolate { target: Target::Holder, ms: 15_000 });
     run_until(&mut world, 9_950);
-    let old = world.leader().expect("a node leads after ten seconds");
+    let old = world.leader().expect("there is a leader after ten seconds");
     run_until(&mut world, 20_000);
-    assert_ne!(world.leader().expect("another leads"), old);
+    assert_ne!(world.leader().expect("there is a new leader"), old);
     run_until(&mut world, 45_000);
     assert_eq!(world.missing(), None, "{}", world.standing());
 }
@@ -262,7 +262,7 @@ fn a_watchdog_resets_a_suspended_leader_and_none_that_is_cut_off() {
     {
         let mut world = watched(10);
         run_until(&mut world, 60_000);
-        let old = world.leader().expect("a node leads after a minute");
+        let old = world.leader().expect("there is a leader after a minute");
         inject(&mut world, fault);
         run_until(&mut world, 66_500);
         let found = (world.hosts[old].powered, world.leader());
@@ -282,7 +282,7 @@ fn a_leader_cut_off_as_its_watchdog_opens_is_stopped_first() {
         let next = world.now() + 1;
         run_until(&mut world, next);
     }
-    let at = opened(&world).expect("a node leads after two minutes");
+    let at = opened(&world).expect("there is a leader after two minutes");
     inject(&mut world, Fault::Isolate { target: Target::Node(at), ms: 60_000 });
     let later = world.now() + 30_000;
     run_until(&mut world, later);
@@ -293,7 +293,7 @@ fn a_leader_cut_off_as_its_watchdog_opens_is_stopped_first() {
 fn a_ttl_too_short_for_a_watchdog_closes_only_the_device() {
     let mut world = watched(30);
     run_until(&mut world, 120_000);
-    let leader = world.leader().expect("a node leads after two minutes");
+    let leader = world.leader().expect("there is a leader after two minutes");
     let seen = |world: &World| {
         let host = &world.hosts[leader];
         (world.leader(), host.postgres.generation, host.guard.watchdog.is_some())
@@ -311,9 +311,9 @@ fn a_ttl_too_short_for_a_watchdog_closes_only_the_device() {
 fn the_scenario_files_end_as_they_say() {
     let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scenario");
     let mut failed = Vec::new();
-    for entry in std::fs::read_dir(folder).expect("the folder is there") {
-        let path = entry.expect("it is listed").path();
-        let text = std::fs::read_to_string(&path).expect("it reads");
+    for entry in std::fs::read_dir(folder).expect("the directory exists") {
+        let path = entry.expect("the directory entry is readable").path();
+        let text = std::fs::read_to_string(&path).expect("the file is readable");
         let scenario = Scenario::parse(&text).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
         assert!(!scenario.source.is_empty(), "{} has no source", path.display());
         if let Err(failure) = scenario.run(false) {

@@ -46,8 +46,10 @@ fn after_three_hundred_switchovers_all_is_well() {
     let mut world = quiet(3, switchovers.collect());
     run_until(&mut world, 1_230_000);
     assert_eq!(world.missing(), None, "{}", world.standing());
-    let newest =
-        surus::sim::engine::world::newest(&world.hosts).expect("daemons run").cluster().timeline;
+    let newest = surus::sim::engine::world::newest(&world.hosts)
+        .expect("a daemon is running")
+        .cluster()
+        .timeline;
     assert!(newest > 256, "only {newest} timelines");
     assert_eq!(world.checks.lost(), 0);
 }
@@ -59,7 +61,7 @@ fn many_members_follow_one_leader_and_the_next() {
     let dies = Fault::PowerCut { target: Target::Holder, ms: 10_000 };
     let mut world = quiet(members, vec![(40_000, dies)]);
     run_until(&mut world, 39_900);
-    let old = world.leader().expect("it leads");
+    let old = world.leader().expect("there is a leader");
     run_until(&mut world, 120_000);
     assert_eq!(world.missing(), None, "{}", world.standing());
     assert_ne!(world.leader(), Some(old));

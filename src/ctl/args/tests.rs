@@ -38,11 +38,11 @@ fn commands_in_the_documents_are_understood() {
         "docs/security.md",
     ];
     for page in pages {
-        let text = std::fs::read_to_string(home.join(page)).expect("it is there");
+        let text = std::fs::read_to_string(home.join(page)).expect("the page exists");
         for command in text.split("surus ctl ").skip(1) {
             let command = command.split(['`', '\n']).next().unwrap_or_default();
             let words = shlex::split(command.split(" # ").next().unwrap_or_default());
-            let words = words.unwrap_or_else(|| panic!("{page}: quotes of: {command}"));
+            let words = words.unwrap_or_else(|| panic!("{page}: unbalanced quotes in: {command}"));
             // Skip the bare program name with only the configuration file option.
             if words == ["-c", "FILE"] {
                 continue;
@@ -54,7 +54,7 @@ fn commands_in_the_documents_are_understood() {
             tried += 1;
         }
     }
-    assert!(tried > 40, "only {tried} were found");
+    assert!(tried > 40, "only {tried} commands were found");
 }
 
 /// An unbounded interval such as `query -w inf` must not cause a panic.
@@ -87,7 +87,7 @@ fn patronis_spellings_are_understood() {
     let restart = task("restart batman -r master --force");
     assert!(
         matches!(restart, Ok(Task::Restart(r)) if r.chosen.role == Some(RoleChoice::Primary)),
-        "as before Patroni 4"
+        "`master` is accepted, as before Patroni 4"
     );
     let list = task("-k list batman -e -t -f yml");
     assert!(matches!(list, Ok(Task::List(l)) if l.format == Format::Yaml && l.extended));

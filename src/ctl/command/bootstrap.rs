@@ -58,16 +58,19 @@ pub fn run(command: &BootstrapCommand) -> i32 {
 }
 
 fn plan(config: &Config) -> Result<Vec<String>, Problem> {
-    let own = config.postgresql.as_ref().ok_or("a witness creates no cluster")?;
+    let own = config.postgresql.as_ref().ok_or("a witness cannot bootstrap a cluster")?;
     let Some(bootstrap) = &config.bootstrap else {
-        return Ok(vec!["There is no bootstrap section: this node creates no cluster.".into()]);
+        return Ok(vec![
+            "The configuration has no bootstrap section, so this node does not bootstrap a \
+             cluster."
+                .into(),
+        ]);
     };
     let (scope, name) = (&config.scope, &config.name);
-    let mut lines = vec![format!(
-        "What {name} would do to create the cluster {scope}. Nothing was run, nothing was changed."
-    )];
+    let mut lines =
+        vec![format!("Plan for {name} to bootstrap cluster {scope}. Nothing was run or changed.")];
     for (at, method) in bootstrap.methods.iter().enumerate() {
-        let order = if at == 0 { "" } else { ", only if the one before fails" };
+        let order = if at == 0 { "" } else { ", only if the previous method fails" };
         lines.push(format!("\nmethod {}: {}{order}", at + 1, method.name()));
         match method {
             CreateMethod::Initdb => lines.extend(initdb(own, bootstrap)),
@@ -108,7 +111,8 @@ fn environment(own: &Postgresql, more: &str) -> String {
         _ => String::new(),
     };
     format!(
-        "  environment: the daemon's without PATRONI_* and SURUS_*{account}, LANGUAGE SURUS_OPERATION SURUS_LIFE{more}"
+        "  environment: inherited from the daemon without PATRONI_* and SURUS_*{account}, \
+         LANGUAGE SURUS_OPERATION SURUS_LIFE{more}"
     )
 }
 
@@ -126,16 +130,24 @@ fn initdb(own: &Postgresql, bootstrap: &Bootstrap) -> Vec<String> {
 }
 
 fn custom(scope: &str, own: &Postgresql, method: &CustomMethod) -> Result<Vec<String>, Problem> {
-    let mut words = command_words(&method.command)
-        .ok_or_else(|| format!("bootstrap.{}.command has an open quote: close it", method.name))?;
+    let mut words = command_words(&method.command).ok_or_else(|| {
+        format!(
+            "bootstrap.{}.command has an unterminated quote; add the closing quote",
+            method.name
+        )
+    })?;
     words.extend(bootstrap_arguments(method, scope, &own.data_dir));
     let mut lines = vec![argv(&words), environment(own, " SURUS_WORK")];
     let how = restored(method, "");
     lines.push(match (how.keeps_signals, how.recovers, how.follows) {
-        (true, ..) => "  recovery: by the signal file and settings that the method leaves".into(),
-        (_, true, true) => "  recovery: standby.signal; ends when somebody promotes it".into(),
+        (true, ..) => "  recovery: uses the signal file and settings written by the method".into(),
+        (_, true, true) => {
+            "  recovery: standby.signal; continues until the server is promoted".into()
+        }
         (_, true, false) => String::from("  recovery: recovery.signal, from the archive"),
-        _ => "  recovery: recovery.* and standby.signal are removed; what lies in pg_wal".into(),
+        _ => "  recovery: recovery.* and standby.signal are removed; only the WAL in pg_wal is \
+             replayed"
+            .into(),
     });
     let settings = conf_settings(&how.parameters);
     lines.extend(settings.lines().map(|line| format!("    {}", redacted_text(line))));
@@ -150,14 +162,15 @@ fn afterwards(own: &Postgresql, bootstrap: &Bootstrap) -> Result<Vec<String>, Pr
     let mut lines = vec![String::from("\nthen")];
     if bootstrap.methods.iter().any(is_custom) {
         lines.push(String::from(
-            "  after a custom method: recovery (local connections need no password meanwhile), its \
-             end compared with its target, the superuser's password set, a restart",
+            "  after a custom method: run recovery (local connections need no password during \
+             recovery), compare the end of recovery with the target, set the superuser password, \
+             restart",
         ));
         lines.push(limit("bootstrap.recovery_timeout", bootstrap.recovery_timeout_s));
     }
     if let Some(script) = &bootstrap.post_bootstrap {
-        let mut words =
-            command_words(script).ok_or("bootstrap.post_bootstrap has an open quote: close it")?;
+        let mut words = command_words(script)
+            .ok_or("bootstrap.post_bootstrap has an unterminated quote; add the closing quote")?;
         words.push(script_dsn(&connection(own)));
         lines.push(String::from("post_bootstrap"));
         lines.push(argv(&words));
@@ -193,9 +206,9 @@ fn touched(own: &Postgresql) -> Vec<String> {
     let dir = &own.data_dir;
     let mut paths = vec![
         format!("{} ({})", dir.display(), found(dir)),
-        format!("{} (until all is done)", beside(dir, ".surus-incomplete").display()),
+        format!("{} (until bootstrap completes)", beside(dir, ".surus-incomplete").display()),
         format!("{} (during recovery)", trusting_hba(dir).display()),
-        format!("{} (what a failed attempt left)", beside(dir, ".failed").display()),
+        format!("{} (data left by a failed attempt)", beside(dir, ".failed").display()),
         format!("{} (for post_bootstrap)", own.pgpass.display()),
     ];
     paths.extend(own.config_dir.as_ref().map(|dir| format!("{}/*.conf", dir.display())));
@@ -206,9 +219,9 @@ fn touched(own: &Postgresql) -> Vec<String> {
 /// Describes the current state of the data directory path.
 fn found(dir: &Path) -> &'static str {
     match (dir.try_exists(), Files::of(None).is_empty(dir)) {
-        (Ok(false), _) => "is absent and would be made",
+        (Ok(false), _) => "does not exist and would be created",
         (Ok(true), Ok(true)) => "is empty",
-        (Ok(true), Ok(false)) => "holds files, so no cluster would be created here",
+        (Ok(true), Ok(false)) => "is not empty, so no cluster would be created here",
         _ => "cannot be read",
     }
 }
@@ -216,7 +229,7 @@ fn found(dir: &Path) -> &'static str {
 fn space(own: &Postgresql, bootstrap: &Bootstrap) -> Vec<String> {
     let needed = match bootstrap.methods.first() {
         Some(CreateMethod::Custom(method)) => {
-            format!("as much as {} restores, and the WAL that is replayed", method.name)
+            format!("the size of the data that {} restores, plus the WAL to replay", method.name)
         }
         _ => format!("about {INITDB_MIB} MiB"),
     };
@@ -248,8 +261,8 @@ mod tests {
     fn a_directory_that_cannot_be_looked_at_is_not_absent() {
         let dir = tempfile::tempdir().expect("a directory");
         let data = dir.path().join("data");
-        assert_eq!(found(&data), "is absent and would be made");
-        std::os::unix::fs::symlink(&data, &data).expect("a link that leads nowhere");
+        assert_eq!(found(&data), "does not exist and would be created");
+        std::os::unix::fs::symlink(&data, &data).expect("a symlink loop");
         assert_eq!(found(&data), "cannot be read");
     }
 }

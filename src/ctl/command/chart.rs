@@ -53,7 +53,7 @@ pub fn run(command: ChartCommand) -> Result<()> {
         ChartCommand::Check { files } => check(out, &files),
         ChartCommand::Draw { name_or_file } => {
             let chart = open(&name_or_file)?;
-            write!(out, "{}", draw::mermaid(&chart)).context("write the drawing")
+            write!(out, "{}", draw::mermaid(&chart)).context("could not write the diagram")
         }
         ChartCommand::Step { name_or_file, events, guards } => {
             let chart = open(&name_or_file)?;
@@ -80,7 +80,7 @@ fn check(out: &mut impl Write, files: &[String]) -> Result<()> {
         match parse_any_format(file, &read(file)?) {
             Ok(chart) => {
                 let (states, edges) = (chart.states.len(), chart.edges.len());
-                writeln!(out, "{file}: sound, {states} states and {edges} edges")?;
+                writeln!(out, "{file}: valid, {states} states and {edges} transitions")?;
             }
             Err(faults) => {
                 unsound += 1;
@@ -89,7 +89,7 @@ fn check(out: &mut impl Write, files: &[String]) -> Result<()> {
         }
     }
     if unsound > 0 {
-        bail!("{unsound} of {} charts are not sound", files.len());
+        bail!("{unsound} of {} charts are invalid", files.len());
     }
     Ok(())
 }
@@ -100,7 +100,7 @@ fn read(name_or_file: &str) -> Result<String> {
         return Ok((*json).to_owned());
     }
     fs::read_to_string(name_or_file).with_context(|| {
-        format!("read `{name_or_file}` (`surus chart list` shows the charts that need no file)")
+        format!("could not read `{name_or_file}` (`surus chart list` shows the built-in charts)")
     })
 }
 
@@ -109,9 +109,8 @@ fn open(name_or_file: &str) -> Result<Chart> {
 }
 
 fn parse(name: &str, json: &str) -> Result<Chart> {
-    parse_any_format(name, json).map_err(|faults| {
-        anyhow!("the chart is not sound:\n{}", sentences(name, &faults).trim_end())
-    })
+    parse_any_format(name, json)
+        .map_err(|faults| anyhow!("the chart is invalid:\n{}", sentences(name, &faults).trim_end()))
 }
 
 /// Parses a chart, and accepts the format of Surus 0.1.0 with a warning.
@@ -135,7 +134,7 @@ fn answers(chart: &Chart, guards: &[String]) -> Result<BTreeMap<String, bool>> {
         let answer = match answer {
             "yes" => true,
             "no" => false,
-            _ => bail!("`{given}` is not an answer: write {name}=yes or {name}=no"),
+            _ => bail!("`{given}` is not a valid guard value; use {name}=yes or {name}=no"),
         };
         place(&chart.guards, "guard", name)?;
         answers.insert(name.to_owned(), answer);
@@ -148,7 +147,8 @@ fn place(words: &[Text], kind: &str, word: &str) -> Result<usize> {
     words.iter().position(|known| known == word).ok_or_else(|| {
         let near = |known: &&Text| (1000.0 * strsim::jaro_winkler(known, word)) as u32;
         let hint = words.iter().max_by_key(near);
-        let hint = hint.map_or("it has none".to_owned(), |near| format!("did you mean `{near}`?"));
+        let hint =
+            hint.map_or("none are defined".to_owned(), |near| format!("did you mean `{near}`?"));
         anyhow!("the chart has no {kind} `{word}`: {hint}")
     })
 }
@@ -200,7 +200,7 @@ pub fn walk(
                 trace(chart, &walk, &actions, &mut tell)?;
                 state = walk.state;
             }
-            None => tell(&format!("  nothing happens: {}", unmoved(chart, state, trigger)))?,
+            None => tell(&format!("  ignored: {}", unmoved(chart, state, trigger)))?,
         }
     }
     Ok(())
@@ -219,11 +219,11 @@ fn trace(
         })?;
     }
     if !actions.is_empty() {
-        tell(&format!("  did {}", actions.join(", ")))?;
+        tell(&format!("  actions: {}", actions.join(", ")))?;
     }
     let row = &chart.states[walk.state];
     let doing = match row.activity {
-        _ if row.is_final => "the end".to_owned(),
+        _ if row.is_final => "final state".to_owned(),
         Some(activity) => format!("working: {}", chart.activities[activity]),
         None => "resting".to_owned(),
     };
@@ -233,11 +233,11 @@ fn trace(
 fn unmoved(chart: &Chart, state: usize, trigger: Trigger) -> String {
     let row = &chart.states[state];
     if row.is_final {
-        return format!("{} is the end", row.name);
+        return format!("{} is a final state", row.name);
     }
     let known =
         chart.ancestry(state).any(|at| chart.edges_of(at).any(|edge| edge.trigger == trigger));
-    let why = if known { "no guard allows it" } else { "it is for no edge here" };
+    let why = if known { "no guard allows it" } else { "no transition handles this event" };
     format!("in {}, {why}", row.name)
 }
 
@@ -254,7 +254,7 @@ impl<A> Operator<'_, A> {
     fn answered(&self) -> Result<()> {
         match &self.unanswered {
             Some(guard) => {
-                bail!("the guard `{guard}` has no answer: add --guard {guard}=yes or =no")
+                bail!("the guard `{guard}` has no value; add --guard {guard}=yes or =no")
             }
             None => Ok(()),
         }

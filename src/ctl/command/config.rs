@@ -29,7 +29,7 @@ fn current(client: &Client, scope: &str) -> Outcome<(Value, Option<String>)> {
         return Err(format!("The config key does not exist in the cluster {scope}").into());
     }
     let value = serde_json::from_str(&answer.body);
-    Ok((value.context("/config is not JSON")?, answer.etag))
+    Ok((value.context("the response from /config is not valid JSON")?, answer.etag))
 }
 
 pub fn edit(client: &Client, task: &EditConfig) -> Outcome {
@@ -109,7 +109,7 @@ fn read(file: &str) -> Outcome<String> {
         "-" => io::stdin().read_to_string(&mut text).map(|_| ()),
         file => fs::read_to_string(file).map(|read| text = read),
     };
-    done.context(format_args!("{file} cannot be read"))?;
+    done.context(format_args!("could not read {file}"))?;
     Ok(text)
 }
 
@@ -138,7 +138,9 @@ fn set(config: &mut Value, setting: &str, prefix: &str) -> Outcome {
             Value::from(text.trim_start())
         }
         Ok(value) => value,
-        Err(_) => return Err(format!("{path} is given what is not YAML: put it in quotes").into()),
+        Err(_) => {
+            return Err(format!("the value for {path} is not valid YAML; put it in quotes").into());
+        }
     };
     let keys: Vec<&str> = match parameter {
         Some(name) => vec!["postgresql", "parameters", name],
@@ -190,9 +192,11 @@ fn put(config: &mut Value, keys: &[&str], value: Value) {
 /// because it may be a script.
 fn edited(before: &Value) -> Outcome<Value> {
     if named_editor().is_none() && !io::stdin().is_terminal() {
-        return Err("No terminal to edit in: use -s, -p, --apply or --replace, or name a program \
-                    by EDITOR"
-            .into());
+        return Err(
+            "No terminal is available for an editor. Use -s, -p, --apply or --replace, or set \
+             EDITOR"
+                .into(),
+        );
     }
     let path = env::temp_dir().join(format!("surus-config-{}.yaml", std::process::id()));
     let failed = |error: io::Error| format!("{}: {error}", path.display());
@@ -223,13 +227,13 @@ fn open_editor(path: &std::path::Path) -> Outcome {
         let Some(program) = words.next() else { continue };
         match Command::new(program).args(words).arg(path).status() {
             Ok(status) if status.success() => return Ok(()),
-            Ok(status) => return Err(format!("{editor} ended with {status}").into()),
+            Ok(status) => return Err(format!("{editor} failed with {status}").into()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            Err(error) => return Err(format!("{editor} cannot be started: {error}").into()),
+            Err(error) => return Err(format!("could not start {editor}: {error}").into()),
         }
     }
     Err(match named_editor() {
-        Some(editor) => format!("EDITOR names `{editor}`, which is not installed here").into(),
+        Some(editor) => format!("EDITOR is set to `{editor}`, which is not installed").into(),
         None => "EDITOR environment variable is not set. editor or vi are not available".into(),
     })
 }
@@ -242,7 +246,7 @@ mod tests {
     fn after(settings: &[&str], prefix: &str) -> Value {
         let mut config = json!({"ttl": 30, "postgresql": {"parameters": {"work_mem": "4MB"}}});
         for setting in settings {
-            set(&mut config, setting, prefix).expect("a good setting");
+            set(&mut config, setting, prefix).expect("a valid setting");
         }
         config
     }
@@ -286,8 +290,9 @@ mod tests {
         assert_eq!([" ddl", "'%m '", "64"].map(taken), [json!("ddl"), json!("%m "), json!(64)]);
         // PostgreSQL would reject both values if they kept the text that YAML drops.
         assert_eq!(["logical ", "1GB # half"].map(taken), ["logical", "1GB"]);
-        let refused = set(&mut json!({}), "slots=*", "").expect_err("it is no parameter");
-        assert_eq!(refused, "slots is given what is not YAML: put it in quotes".into());
+        let refused =
+            set(&mut json!({}), "slots=*", "").expect_err("slots is not a PostgreSQL parameter");
+        assert_eq!(refused, "the value for slots is not valid YAML; put it in quotes".into());
     }
 
     #[test]

@@ -78,19 +78,20 @@ fn collect(client: &Client, cluster: Option<&str>) -> Outcome<Vec<Finding>> {
 }
 
 fn of_answer(answer: &Value) -> Result<Vec<Finding>, Problem> {
-    serde_json::from_value(answer["findings"].clone()).context("its findings cannot be read")
+    serde_json::from_value(answer["findings"].clone())
+        .context("could not parse the member's findings")
 }
 
 /// Returns the finding for a member that could not be queried. Such a member must not be reported
 /// as healthy.
 fn unasked(member: &str, error: &str) -> Finding {
-    let remedy = "what the reason says; if nothing answers, start its daemon, or mend the way to \
-                  restapi.connect_address";
+    let remedy = "fix the reported error; if the member does not respond, start its daemon or restore \
+         connectivity to restapi.connect_address";
     Finding {
         severity: Severity::Warning,
         member: Some(member.into()),
         id: "unasked".into(),
-        sentence: format!("its REST interface does not say what it finds: {error}"),
+        sentence: format!("could not get findings from the member's REST API: {error}"),
         remedy: remedy.into(),
     }
 }
@@ -123,13 +124,13 @@ fn clocks_apart(clocks: &[Clock]) -> Option<Finding> {
         member: None,
         id: "clocks".into(),
         sentence: format!(
-            "the clock of {} is {} s ahead of that of {}: their logs do not fit together, and what is scheduled \
-             comes at another time",
+            "the clock of {} is {} s ahead of the clock of {}, so their log timestamps are not \
+             comparable and scheduled actions run at the wrong time",
             first.name,
             apart_ms / 1000,
             last.name
         ),
-        remedy: "`timedatectl set-ntp true` on both, or mend their time servers".into(),
+        remedy: "run `timedatectl set-ntp true` on both hosts, or fix their time servers".into(),
     })
 }
 
@@ -179,10 +180,10 @@ fn text(found: &[Finding], all: bool) -> String {
     let mut lines: Vec<String> = found.iter().filter(is_listed).map(listed).collect();
     let left_out = found.len() - lines.len();
     if lines.is_empty() {
-        lines.push(String::from("Nothing is found to be at risk."));
+        lines.push(String::from("No risks found."));
     }
     if left_out > 0 {
-        lines.push(format!("Worth knowing besides: {left_out} (--all lists them)"));
+        lines.push(format!("Informational findings: {left_out} (use --all to list them)"));
     }
     lines.join("\n")
 }
@@ -195,7 +196,7 @@ fn listed(finding: &Finding) -> String {
 fn summary(found: &[Finding]) -> String {
     let urgent: Vec<&Finding> = found.iter().filter(|one| one.severity < Severity::Info).collect();
     match urgent.first() {
-        None => String::from("OK: nothing is found to be at risk"),
+        None => String::from("OK: no risks found"),
         Some(first) => {
             let all: Vec<String> = urgent.iter().map(|finding| about(finding)).collect();
             format!("{}: {}", word(first.severity), all.join("; "))
@@ -243,12 +244,12 @@ mod tests {
     fn a_member_that_cannot_be_asked_is_not_found_healthy() {
         let row = json!({"name": "n2", "api_url": "http://127.0.0.1:1/patroni"});
         let client = testing::client(move |_| Some(json!([row])));
-        let found = collect(&client, None).expect("the cluster answers");
+        let found = collect(&client, None).expect("the cluster responds");
         let told = found.iter().map(|one| (one.id.as_str(), one.member.as_deref()));
         assert_eq!(told.collect::<Vec<_>>(), [("unasked", Some("n2"))]);
         assert!(
-            found[0].remedy.starts_with("what the reason says"),
-            "a certificate may have ended"
+            found[0].remedy.starts_with("fix the reported error"),
+            "the cause may be an expired certificate"
         );
     }
 
@@ -266,15 +267,15 @@ mod tests {
         let at = |second: i64| Timestamp::from_second(1_800_000_000 + second).expect("a time");
         let clock = |name: &str, wall: i64, answered: i64| {
             let answer = json!({"wall": at(wall).to_string()});
-            Clock::of(name, &answer, [at(0), at(answered)]).expect("it tells its time")
+            Clock::of(name, &answer, [at(0), at(answered)]).expect("the response contains the time")
         };
         let told = |clocks: &[Clock]| clocks_apart(clocks).map(|finding| finding.sentence);
         assert_eq!(told(&[clock("n1", 0, 1), clock("n2", 4, 1)]), None);
         assert_eq!(told(&[clock("n1", 0, 1), clock("n2", 9, 9)]), None);
         let sentence = told(&[clock("n1", 0, 0), clock("n2", 60, 0), clock("n3", -60, 0)]);
-        let sentence = sentence.expect("they are far apart");
+        let sentence = sentence.expect("the skew is reported");
         assert!(
-            sentence.starts_with("the clock of n2 is 120 s ahead of that of n3:"),
+            sentence.starts_with("the clock of n2 is 120 s ahead of the clock of n3,"),
             "{sentence}"
         );
         assert!(Clock::of("old", &json!({}), [at(0), at(0)]).is_none() && told(&[]).is_none());
@@ -285,13 +286,10 @@ mod tests {
     #[test]
     fn what_is_only_worth_knowing_is_no_alarm() {
         let found = [finding(Severity::Info, "", "even_voters", "4 voters")];
-        assert_eq!(
-            (code(&found), summary(&found).as_str()),
-            (0, "OK: nothing is found to be at risk")
-        );
-        let nothing = "Nothing is found to be at risk.";
+        assert_eq!((code(&found), summary(&found).as_str()), (0, "OK: no risks found"));
+        let nothing = "No risks found.";
         assert_eq!((code(&found[..0]), text(&[], true).as_str()), (0, nothing));
-        let counted = format!("{nothing}\nWorth knowing besides: 1 (--all lists them)");
+        let counted = format!("{nothing}\nInformational findings: 1 (use --all to list them)");
         assert_eq!(text(&found, false), counted);
         assert_eq!(text(&found, true), "INFO      4 voters\n          to do: do");
         assert_eq!(code(&[finding(Severity::Warning, "n1", "fenced", "x")]), 1);

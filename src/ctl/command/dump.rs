@@ -62,12 +62,12 @@ fn own(client: &Client) -> Outcome<Value> {
     for door in client::own_doors(config) {
         match client.get(&door, "/dump").and_then(client::parse) {
             Ok(dump) if dump["node"] == config.name => return Ok(dump),
-            Ok(dump) => silence.push(format!("{door} is {}", dump["node"])),
+            Ok(dump) => silence.push(format!("{door} belongs to node {}", dump["node"])),
             Err(error) => silence.push(error.to_string()),
         }
     }
     from_state_dir(config).map_err(|error| {
-        Stop::Error(format!("no daemon answers ({}) and {error}", silence.join("; ")))
+        Stop::Error(format!("no daemon responded ({}) and {error}", silence.join("; ")))
     })
 }
 
@@ -101,7 +101,10 @@ fn print_all(client: &Client, as_json: bool) -> Outcome {
         table::line(&text(dump));
     }
     for (name, error) in &unreachable {
-        table::line(&format!("{name} gives no dump: {}", error.as_str().unwrap_or_default()));
+        table::line(&format!(
+            "could not get a dump from {name}: {}",
+            error.as_str().unwrap_or_default()
+        ));
     }
     Ok(())
 }

@@ -39,7 +39,7 @@ pub fn events(client: &Client, task: &Events) -> Outcome {
 fn begin(since: &str, now: Timestamp) -> Outcome<Timestamp> {
     let ago = units::milliseconds(since).filter(|ms| *ms >= 0).map(SignedDuration::from_millis);
     let begin = ago.and_then(|ago| now.checked_sub(ago).ok());
-    begin.ok_or_else(|| format!("--since {since} is not a time such as 1h, 30min or 7d").into())
+    begin.ok_or_else(|| format!("--since {since} is not a duration such as 1h, 30min or 7d").into())
 }
 
 /// Converts an event to a row, combining the response code and message into one column.

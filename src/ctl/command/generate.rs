@@ -42,15 +42,16 @@ const OF_THE_NODE: [&str; 6] = [
 pub fn generate(dsn: &str) -> Result<String, Problem> {
     let to = connection(dsn)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let asked = runtime.context("no runtime")?.block_on(async {
+    let asked = runtime.context("could not start the async runtime")?.block_on(async {
         // The settings that Surus applies to its internal sessions would mask the values from the
         // configuration files.
         let session = Session::open_for_user(&to, "Surus configuration").await?;
         session.run("SET search_path = pg_catalog, pg_temp").await?;
         session.value(SERVER).await
     });
-    let asked = asked.context("the server has to answer a superuser (--dsn)")?;
-    let server = serde_json::from_str(&asked.unwrap_or_default()).context("its answer")?;
+    let asked = asked.context("could not query the server as a superuser (check --dsn)")?;
+    let server = serde_json::from_str(&asked.unwrap_or_default())
+        .context("could not parse the server's response")?;
     Ok(format!("# Replace what is called FIXME_...\n{}\n", yaml(&configuration(&server, &to))))
 }
 
@@ -147,7 +148,7 @@ mod tests {
         };
         assert!(uses_socket("local all all peer\nhost all all 10.0.0.0/8 scram-sha-256"));
         assert!(!uses_socket("local all all peer\nhost all all 127.0.0.1/32 scram-sha-256"));
-        assert!(!uses_socket("host all app 10.0.0.0/8 md5"), "nobody is let in");
+        assert!(!uses_socket("host all app 10.0.0.0/8 md5"), "neither connection type is admitted");
     }
 
     /// Debian keeps the configuration files under /etc. Without `config_dir`, its pg_ident.conf

@@ -248,7 +248,7 @@ mod tests {
             [
                 " Switchover scheduled at: 2030-01-01T00:00:00+00:00",
                 "                    from: pg0",
-                " No quorum: shown is what member pg0 knew 42 s ago",
+                " No quorum: showing the state known to member pg0 42 s ago",
                 " Building pg2: basebackup from pg0, copying, 45 %",
             ]
         );

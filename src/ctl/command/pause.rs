@@ -95,13 +95,14 @@ fn follow(client: &Client, wait: bool, paused: bool) -> Outcome {
     if let Some(left) = left.as_ref().filter(|_| wait) {
         let seconds = at_most.as_secs();
         let text = format!(
-            "the {what} is not in force everywhere after {seconds} s: {left}; the request stands"
+            "the {what} has not taken effect on all members after {seconds} s: {left}; the \
+             request remains active"
         );
         return Err(text.into());
     }
     line(&format!("Success: cluster management is {what}d"));
     if let Some(left) = left {
-        line(&format!("Not in force yet: {left}"));
+        line(&format!("Not yet in effect: {left}"));
     }
     Ok(())
 }
@@ -120,7 +121,7 @@ fn await_all(client: &Client, paused: bool, at_most: Duration) -> Option<String>
     loop {
         let left = match client.cluster().map(|body| lacking(&body, paused).join(", ")) {
             Ok(left) if left.is_empty() => return None,
-            Ok(left) => format!("{left} did not follow"),
+            Ok(left) => format!("{left} did not apply it"),
             Err(silent) => silent.into(),
         };
         if begun.elapsed() > at_most {
@@ -158,10 +159,10 @@ mod tests {
         let restarts = testing::client(answer);
         assert_eq!(await_all(&restarts, true, WAIT), None);
         let left = await_all(&restarts, false, Duration::ZERO);
-        assert_eq!(left.as_deref(), Some("n1 did not follow"));
+        assert_eq!(left.as_deref(), Some("n1 did not apply it"));
         let silent = testing::client(|_| None);
-        let left = await_all(&silent, true, Duration::ZERO).expect("no member answers");
-        assert!(left.contains(&format!("{} does not answer", silent.doors()[0])), "{left}");
+        let left = await_all(&silent, true, Duration::ZERO).expect("no member responds");
+        assert!(left.contains(&format!("no response from {}", silent.doors()[0])), "{left}");
     }
 
     /// Spec: PA-50.
@@ -204,6 +205,6 @@ mod tests {
         assert_eq!(lacking(&body, true), ["n1"]);
         assert_eq!(lacking(&body, false), ["n2"]);
         body["surus"]["resume_waits_for"] = "n3".into();
-        assert_eq!(lacking(&body, false), ["n2", "n3"], "its guard has no deadline yet");
+        assert_eq!(lacking(&body, false), ["n2", "n3"], "the leader's guard has no deadline yet");
     }
 }

@@ -37,7 +37,7 @@ pub fn query(client: &Client, task: &Query) -> Outcome {
     }
     let login = Login::of(task)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| format!("no runtime: {error}"))?;
+    let runtime = runtime.map_err(|error| format!("could not start the async runtime: {error}"))?;
     let mut kept = None;
     loop {
         let answer = runtime.block_on(ask(client, task, &login, &sql, &mut kept))?;
@@ -245,16 +245,19 @@ mod tests {
         let mut answers = async || ask(&client, &task, &login, "SELECT false", &mut kept).await;
         assert!(answers().await.is_ok_and(|answer| answer.is_ok()));
         port.store(1, Ordering::Relaxed); // nothing listens on this port
-        assert!(answers().await.is_ok_and(|answer| answer.is_ok()), "it connects anew");
+        assert!(
+            answers().await.is_ok_and(|answer| answer.is_ok()),
+            "the connection was not reused"
+        );
         let cleared = asked.try_iter().filter(|question| question.contains("DISCARD ALL")).count();
-        assert_eq!(cleared, 1, "a temporary table of the first time would be in the way");
+        assert_eq!(cleared, 1, "a temporary table from the first run would conflict");
     }
 
     /// Returns a query for the leader and a login for a server without TLS.
     fn without_tls() -> (Query, Login) {
         let words = ["patronictl", "query", "-c", "SELECT false", "-U", "boss", "-d", "d"];
         let Ok(Task::Query(task)) = Arguments::try_parse_from(words).map(|read| read.task) else {
-            panic!("no query")
+            panic!("not a query command")
         };
         let login = Login { sslmode: Some("disable".into()), ..Login::of(&task).expect("a login") };
         (task, login)
@@ -266,13 +269,15 @@ mod tests {
         let (listener, gone) = listening().await;
         let lets_in = async {
             let (mut server, _) = listener.accept().await.expect("a client");
-            assert!(server.read(&mut [0; 4096]).await.expect("it asks") > 0);
+            assert!(
+                server.read(&mut [0; 4096]).await.expect("the client sends a startup packet") > 0
+            );
             let welcome = b"R\0\0\0\x08\0\0\0\0Z\0\0\0\x05I";
-            server.write_all(welcome).await.expect("it waits for that");
+            server.write_all(welcome).await.expect("the client is waiting for the reply");
             server
         };
         let (silent, _server) = tokio::join!(Session::open_for_user(&gone, "test"), lets_in);
-        let kept = Some((String::from("a"), silent.expect("it is let in")));
+        let kept = Some((String::from("a"), silent.expect("the login succeeds")));
         let port = answering(|_| vec!["f".into()]).await.port;
         let row = json!({"name": "a", "role": "leader", "host": "127.0.0.1", "port": port});
         let all = select::all(&json!({"members": [row]}));
@@ -288,7 +293,7 @@ mod tests {
     fn drawn(words: &str, table: &Table) -> String {
         let words = ["patronictl", "query"].into_iter().chain(words.split_whitespace());
         let Ok(Task::Query(task)) = Arguments::try_parse_from(words).map(|read| read.task) else {
-            panic!("no query")
+            panic!("not a query command")
         };
         shown(&task, table)
     }
@@ -310,7 +315,11 @@ mod tests {
         assert!(pretty.contains("| True  | 7   | 1.0  | {'a': True} | 0/1 | None |"), "{pretty}");
         let unknown = Table { types: Vec::new(), ..table.clone() };
         assert!(drawn("", &unknown).ends_with("\nt\t7\t1\t{\"a\": true}\t0/1\tNone"));
-        assert_eq!(drawn("", &Table { rows: Vec::new(), ..table }), header, "also without rows");
+        assert_eq!(
+            drawn("", &Table { rows: Vec::new(), ..table }),
+            header,
+            "the header is printed even without rows"
+        );
     }
 
     /// An option that a template leaves empty selects the default, as in libpq.
@@ -318,9 +327,9 @@ mod tests {
     fn an_option_that_is_empty_is_not_given() {
         let words = ["patronictl", "query", "-c", "SELECT 1", "-U", "", "-d", ""];
         let Ok(Task::Query(task)) = Arguments::try_parse_from(words).map(|read| read.task) else {
-            panic!("no query")
+            panic!("not a query command")
         };
-        let login = Login::of(&task).expect("nothing is asked for");
+        let login = Login::of(&task).expect("no password prompt is needed");
         assert!(!login.user.is_empty() && !login.database.is_empty());
         let login = Login { sslmode: Some("verify-full".into()), ..login };
         let to = login.at(&serde_json::json!({"host": "h", "port": 5432})).expect("an address");

@@ -23,7 +23,7 @@ pub fn reinit(client: &Client, task: &Reinit) -> Outcome {
     select::print(&scope, &body);
     let names = match task.members.is_empty() {
         false => task.members.clone(),
-        true if task.force => return Err("Name the members to reinitialize".into()),
+        true if task.force => return Err("Specify the members to reinitialize".into()),
         true => {
             let all = select::names(&select::all(&body));
             vec![prompt::ask(
@@ -151,7 +151,7 @@ fn stage(build: &Value, before: Option<&Value>, begun: bool) -> Stage {
     if let Some(problem) = progress::why_it_waits(&build["build"]).filter(|_| moved) {
         let again = build["build"]["next_attempt_s"].as_u64().unwrap_or_default();
         return Stage::Failed(format!(
-            "{problem}; the member tries again in {again} s, until `reinit --cancel`"
+            "{problem}; the member retries in {again} s and keeps retrying until `reinit --cancel`"
         ));
     }
     if !going && state == "running" {
@@ -188,7 +188,7 @@ fn ended(member: &Member, stage: &Stage, asked: Instant) -> Option<bool> {
         Stage::Going => return None,
         Stage::NotBegun if asked.elapsed() < BEGIN_WAIT => return None,
         Stage::NotBegun => {
-            (table::failed(format_args!("reinitialize for member {name} did not begin")), false)
+            (table::failed(format_args!("reinitialize for member {name} did not start")), false)
         }
         Stage::Done => (format!("Reinitialize is completed on: {name}"), true),
         Stage::Failed(cause) => {

@@ -20,7 +20,8 @@ pub fn remove(client: &Client, task: &Remove) -> Outcome {
     let config =
         client.config.as_ref().filter(|config| !config.raft.data_dir.as_os_str().is_empty());
     let config = config.ok_or(
-        "remove works on this node's part of the state: name the node's own configuration with -c",
+        "remove operates on this node's state directory; specify the node's own configuration \
+         file with -c",
     )?;
     let configured = configured_doors(config);
     if let Some(target) = client.doors().iter().find(|door| !configured.contains(door)) {
@@ -34,27 +35,33 @@ pub fn remove(client: &Client, task: &Remove) -> Outcome {
     let client = &Client::of(config.clone());
     let scope = task.cluster.as_deref().unwrap_or(&config.scope);
     if scope != config.scope {
-        return Err(format!("{scope} is not this node's cluster, which is {}", config.scope).into());
+        return Err(format!(
+            "{scope} is not the cluster of this node, which belongs to {}",
+            config.scope
+        )
+        .into());
     }
     let layout = Layout { format: task.format, ..Layout::default() };
     let running = client.cluster().ok();
     line(&list::text(scope, &running.unwrap_or_else(|| stopped(config)), layout));
     if let Some(door) = client.listening().next() {
         let text = format!(
-            "Cluster {scope} runs: {door} answers. Stop Surus on every node first; PostgreSQL goes on if you `pause` before"
+            "Cluster {scope} is running: {door} is responding. Stop Surus on every node first; to \
+             keep PostgreSQL running, run `pause` before that"
         );
         return Err(text.into());
     }
     if !decommission::is_there(&config.raft.data_dir)? {
         let place = config.raft.data_dir.display();
-        line(&format!("Nothing to remove: {place} holds no state of cluster {scope}"));
+        line(&format!("Nothing to remove: {place} contains no state for cluster {scope}"));
         return Ok(());
     }
     is_meant(scope, |question| prompt::ask(question, None))?;
     let data_dir = config.postgresql.as_ref().map(|own| own.data_dir.as_path());
     let aside = decommission::move_aside(&config.raft.data_dir, data_dir)?;
     line(&format!(
-        "This node's state of cluster {scope} now lies in {}. The same is to be done on every other node.",
+        "This node's state for cluster {scope} was moved to {}. Repeat this command on every \
+         other node.",
         aside.display()
     ));
     Ok(())

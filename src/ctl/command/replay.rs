@@ -59,7 +59,7 @@ fn read(args: &ReplayArgs, file: &Path) -> Result<History, Problem> {
     match history.transitions.is_empty() {
         true => {
             let shown = file.display();
-            Err(problem!("{shown}: no such node or flow has a transition in it"))
+            Err(problem!("{shown}: no transitions match the given node or flow"))
         }
         false => Ok(history),
     }
@@ -88,8 +88,10 @@ fn show(history: &History, args: &ReplayArgs) -> io::Result<i32> {
         write_decision(&mut out, decision)?;
     }
     let verdict = match otherwise {
-        0 => String::from("today's code decides the same wherever it can be asked"),
-        n => format!("today's code decides {n} of them otherwise"),
+        0 => String::from(
+            "the current code makes the same decision in every transition that can be replayed",
+        ),
+        n => format!("the current code decides {n} of them differently"),
     };
     writeln!(out, "{count} transitions: {verdict}")?;
     Ok(i32::from(otherwise > 0))
@@ -112,7 +114,7 @@ fn write_transition(
     }
     let answers: Vec<String> = again.guards.iter().map(|(g, yes)| answer(g, *yes)).collect();
     if !answers.is_empty() {
-        writeln!(out, "    asked: {}", answers.join(", "))?;
+        writeln!(out, "    guards: {}", answers.join(", "))?;
     }
     let held = again.guards.iter().filter(|(_, yes)| *yes);
     for (guard, _) in held {
@@ -121,11 +123,11 @@ fn write_transition(
     }
     match &again.outcome {
         Outcome::Same | Outcome::Began => {}
-        Outcome::Unknown(why) => writeln!(out, "    not walked again: {why}")?,
-        Outcome::Otherwise(what) => writeln!(out, "    OTHERWISE TODAY: {what}")?,
+        Outcome::Unknown(why) => writeln!(out, "    not replayed: {why}")?,
+        Outcome::Otherwise(what) => writeln!(out, "    CURRENT CODE DIFFERS: {what}")?,
     }
     if again.other_chart {
-        writeln!(out, "    the chart has changed since")?;
+        writeln!(out, "    the chart has changed since this was recorded")?;
     }
     Ok(())
 }
@@ -138,7 +140,11 @@ fn write_decision(out: &mut impl Write, decision: &Value) -> io::Result<()> {
     let text = |value: &Value, key: &str| value[key].as_str().unwrap_or("nobody").to_owned();
     let (at, winner, reason) =
         (text(decision, "at"), text(decision, "winner"), text(decision, "reason"));
-    writeln!(out, "-- {at} the arbiter: {winner} leads (epoch {}): {reason}", decision["epoch"])?;
+    writeln!(
+        out,
+        "-- {at} arbiter decision: {winner} leads (epoch {}): {reason}",
+        decision["epoch"]
+    )?;
     for verdict in decision["verdicts"].as_array().into_iter().flatten() {
         let [member, outcome, rule, inputs] =
             ["member", "outcome", "rule", "inputs"].map(|key| text(verdict, key));
@@ -149,13 +155,13 @@ fn write_decision(out: &mut impl Write, decision: &Value) -> io::Result<()> {
 
 fn differ(one: &History, two: &History) -> i32 {
     let Some(place) = one.parts_from(two) else {
-        line(&format!("both are the same: {} transitions", one.transitions.len()));
+        line(&format!("the recordings are identical: {} transitions", one.transitions.len()));
         return 0;
     };
-    line(&format!("the first {place} transitions are the same; then:"));
+    line(&format!("the first {place} transitions are identical; then:"));
     for (name, history) in [("one", one), ("other", two)] {
         match history.transitions.get(place) {
-            None => line(&format!("{name}: it ends")),
+            None => line(&format!("{name}: end of recording")),
             Some(t) => {
                 let (from, to, cause) = (t.text("from"), t.text("to"), t.text("cause"));
                 let at = format!("{} {} {}", t.at, t.node, t.flow);

@@ -97,7 +97,10 @@ fn conditions(task: &Restart, at: Option<&str>) -> Outcome<Value> {
     };
     if !version.is_empty() {
         if surus_pure::patroni::admin::restart::version(&version).is_none() {
-            return Err(format!("PostgreSQL version {version} is not like 15.4 or 9.6.2").into());
+            return Err(format!(
+                "invalid PostgreSQL version {version}; expected a version such as 15.4 or 9.6.2"
+            )
+            .into());
         }
         body["postgres_version"] = version.into();
     }
@@ -176,7 +179,7 @@ pub fn flush(client: &Client, task: &Flush) -> Outcome {
         None => ("", &task.words[..]),
     };
     if !["restart", "switchover"].contains(&target) {
-        eprintln!("Error: `{target}` cannot be flushed: say restart or switchover");
+        eprintln!("Error: cannot flush `{target}`; specify restart or switchover");
         return Err(Stop::Code(2));
     }
     let (scope, body) = select::cluster(client, Some(&task.cluster))?;
@@ -254,7 +257,7 @@ mod tests {
         let sent = |words: &str, at: Option<&str>| {
             let words = format!("ctl restart c --force {words}");
             let task =
-                Arguments::try_parse_from(words.split_whitespace()).expect("good words").task;
+                Arguments::try_parse_from(words.split_whitespace()).expect("valid arguments").task;
             let Task::Restart(restart) = task else { panic!("{words}") };
             conditions(&restart, at)
         };

@@ -30,7 +30,7 @@ pub fn promote(client: &Client, task: &PromoteCluster) -> Outcome {
     select::print(&scope, &body);
     if !task.force {
         if task.even_if_remote_writes {
-            line("Both clusters will accept writes if the remote still does.");
+            line("If the remote primary still accepts writes, both clusters will accept writes.");
         }
         let question = format!("Are you sure you want to promote {scope} cluster?");
         prompt::agree(&question, "Aborted cluster promotion")?;
@@ -91,7 +91,7 @@ pub fn demote(client: &Client, task: &DemoteCluster) -> Outcome {
 /// Parses a duration: `90`, `90s` or `2min`.
 fn duration(text: &str) -> Outcome<Duration> {
     let ms = units::milliseconds(text).and_then(|ms| u64::try_from(ms).ok());
-    let ms = ms.ok_or_else(|| format!("--timeout {text} is not a time such as 60 or 2min"))?;
+    let ms = ms.ok_or_else(|| format!("--timeout {text} is not a duration such as 60 or 2min"))?;
     Ok(Duration::from_millis(ms))
 }
 
@@ -106,11 +106,13 @@ fn told(token: &Value) -> String {
     let done = successfully("demoted");
     match token.as_str() {
         Some(token) => format!(
-            "{done}\nHandover token: {token}\nThe other site takes over with: promote-cluster --token {token}"
+            "{done}\n\
+             Handover token: {token}\n\
+             Promote the other site with: promote-cluster --token {token}"
         ),
         None => format!(
-            "{done}, but did not stop cleanly: there is no handover token. Compare the positions before the other site \
-             is promoted"
+            "{done}, but it did not shut down cleanly, so there is no handover token. Compare the \
+             WAL positions before promoting the other site"
         ),
     }
 }
@@ -127,7 +129,7 @@ fn accepted(answer: Response) -> Outcome {
         200 | 202 => Ok(()),
         code => {
             let text = answer.body.trim();
-            Err(Stop::Error(format!("the cluster refused: {code}, {text}")))
+            Err(Stop::Error(format!("the cluster rejected the request: {code}, {text}")))
         }
     }
 }
@@ -156,9 +158,9 @@ fn follow(
             }
         }
         if begun.elapsed() >= wait {
-            let why = if said.is_empty() { "no member answers" } else { &said };
+            let why = if said.is_empty() { "no member is reachable" } else { &said };
             return Err(Stop::Error(format!(
-                "the cluster was not {what} within {} s: {why}; the order stands",
+                "the cluster was not {what} within {} s: {why}; the request remains active",
                 wait.as_secs()
             )));
         }
@@ -194,7 +196,7 @@ mod tests {
     /// role.
     fn sent(words: &str, role: &'static str) -> Value {
         let words = format!("ctl {words} --force --timeout 0");
-        let read = Arguments::try_parse_from(words.split_whitespace()).expect("good words");
+        let read = Arguments::try_parse_from(words.split_whitespace()).expect("valid arguments");
         let (note, noted) = mpsc::channel();
         let client = testing::client(move |asked| {
             note.send(asked.to_owned()).ok();
@@ -205,10 +207,10 @@ mod tests {
             Task::DemoteCluster(task) => demote(&client, task),
             other => panic!("{other:?}"),
         };
-        assert!(ended.is_err(), "its leader keeps that role");
+        assert!(ended.is_err(), "the leader's role does not change");
         let order = noted.try_iter().find(|asked| !asked.starts_with("GET "));
-        let order = order.expect("it orders something");
-        let (_, body) = order.split_once("\r\n\r\n").expect("a head");
+        let order = order.expect("the command sends a request");
+        let (_, body) = order.split_once("\r\n\r\n").expect("the request has headers");
         serde_json::from_str(body).expect("JSON")
     }
 

@@ -97,13 +97,13 @@ fn cut_off(body: &Value, all: &[Member], candidate: Option<&str>) -> Option<Stri
     };
     let slots = all.iter().filter(may_lead).map(lacks).min().filter(|slots| *slots > 0)?;
     let next = candidate.unwrap_or("the next leader");
-    Some(format!("Consumers of {slots} logical slots would have to begin anew at {next}"))
+    Some(format!("Consumers of {slots} logical slots would have to resynchronize on {next}"))
 }
 
 /// Asks whether to replace the scheduled switchover. Returns false if none is scheduled.
 fn may_replace(standing: &Value) -> Outcome<bool> {
     let Some(at) = standing["at"].as_str() else { return Ok(false) };
-    let question = format!("A switchover is scheduled at {at} already. Do you want to replace it?");
+    let question = format!("A switchover is already scheduled at {at}. Do you want to replace it?");
     prompt::agree(&question, "Aborting scheduled switchover").map(|()| true)
 }
 
@@ -146,9 +146,12 @@ fn loss(all: &[Member], candidate: &str) -> Option<String> {
     match row["lag"].as_u64() {
         Some(0) => None,
         Some(bytes) => Some(format!(
-            "{candidate} lacks the last {bytes} bytes of the leader's WAL: what was committed there will be lost"
+            "{candidate} is missing the last {bytes} bytes of the leader's WAL; transactions \
+             committed in that range will be lost"
         )),
-        None => Some(format!("It is not known what {candidate} lacks of the leader's WAL")),
+        None => {
+            Some(format!("It is not known how much of the leader's WAL {candidate} is missing"))
+        }
     }
 }
 
@@ -260,12 +263,12 @@ fn told(action: &str, answer: &Response) -> String {
 fn next_step(answer: &Response) -> Option<&'static str> {
     let text = answer.body.trim();
     if text.ends_with("no good candidates have been found") {
-        return Some("`surus ctl doctor` says what is wrong with the members");
+        return Some("run `surus ctl doctor` to see what is wrong with the members");
     }
     let is_given_up = answer.code == 503 && text.ends_with("over failed");
     is_given_up.then_some(
-        "The old leader leads on, and its log says how far this came; `surus ctl doctor` says what is wrong with the \
-         members",
+        "The old leader remains the leader, and its log shows how far the change got; run `surus \
+         ctl doctor` to see what is wrong with the members",
     )
 }
 
@@ -308,7 +311,11 @@ mod tests {
             cut_off(&body, &select::all(&body), candidate)
         };
         assert!(told(2, 0, Some("b")).is_some_and(|text| text.contains("2 logical slots")));
-        assert_eq!((told(2, 0, Some("c")), told(2, 0, None)), (None, None), "c has them all");
+        assert_eq!(
+            (told(2, 0, Some("c")), told(2, 0, None)),
+            (None, None),
+            "all slots are ready on c"
+        );
         assert!(told(2, 1, None).is_some_and(|text| text.contains("1 logical slots")));
     }
 
@@ -326,9 +333,9 @@ mod tests {
         let hint = |code, body: &str| {
             next_step(&Response { code, body: body.into(), etag: None }).unwrap_or_default()
         };
-        assert!(hint(503, "Switchover failed").starts_with("The old leader leads on"));
+        assert!(hint(503, "Switchover failed").starts_with("The old leader remains the leader"));
         let refused = "switchover is not possible: no good candidates have been found";
-        assert!(hint(412, refused).starts_with("`surus ctl doctor`"));
+        assert!(hint(412, refused).starts_with("run `surus ctl doctor`"));
         assert_eq!([hint(412, "candidate lags 7 bytes"), hint(200, "Successfully")], ["", ""]);
     }
 
@@ -339,7 +346,7 @@ mod tests {
             {"name": "c", "role": "replica", "lag": 4096}, {"name": "d", "role": "replica", "lag": "unknown"}]});
         let all = select::all(&body);
         assert_eq!(loss(&all, "b"), None);
-        assert!(loss(&all, "c").expect("a loss").contains("the last 4096 bytes"));
-        assert!(loss(&all, "d").expect("no figure").contains("not known"));
+        assert!(loss(&all, "c").expect("a data loss warning").contains("the last 4096 bytes"));
+        assert!(loss(&all, "d").expect("a warning about the unknown lag").contains("not known"));
     }
 }

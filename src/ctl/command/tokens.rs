@@ -30,8 +30,9 @@ pub fn token(client: &Client, task: &Token) -> Outcome {
             let (token, issuers) = issue(client, wanted)?;
             line(&token.text());
             eprintln!(
-                "Write it as raft.token into the file of the node that joins, which needs no raft.password. It \
-                 counts until {}; `token revoke {}` takes it back.",
+                "Set this token as raft.token in the configuration file of the joining node, \
+                 which then needs no raft.password. The token is valid until {}; revoke it with \
+                 `token revoke {}`.",
                 issuers.until, issuers.id
             );
             Ok(())
@@ -52,9 +53,11 @@ pub fn token(client: &Client, task: &Token) -> Outcome {
 pub fn issue(client: &Client, wanted: &NewToken) -> Outcome<(JoinToken, Issuers)> {
     let ttl_ms = units::milliseconds(&wanted.ttl).and_then(|ms| u64::try_from(ms).ok());
     let ttl_ms = ttl_ms.filter(|ms| *ms >= 1000);
-    let ttl_ms = ttl_ms.ok_or("--ttl is a number of seconds, or one with a unit: 30min, 1h, 7d")?;
+    let ttl_ms = ttl_ms.ok_or(
+        "--ttl must be a number of seconds or a duration with a unit, such as 30min, 1h or 7d",
+    )?;
     let mut secret = [0; 16];
-    getrandom(&mut secret, GetRandomFlags::empty()).context("no token can be drawn")?;
+    getrandom(&mut secret, GetRandomFlags::empty()).context("could not generate a token")?;
     let key = OwnKeys::of_token(&JoinToken::new(secret, &[], Vec::new()))?.present();
     let role = match wanted.role {
         JoinRole::Any => TokenRole::Any,
@@ -67,7 +70,8 @@ pub fn issue(client: &Client, wanted: &NewToken) -> Outcome<(JoinToken, Issuers)
     if answer.code != 200 {
         return Err(answer.body.trim().into());
     }
-    let issuers: Issuers = serde_json::from_str(&answer.body).context("the member's answer")?;
+    let issuers: Issuers =
+        serde_json::from_str(&answer.body).context("could not parse the member's response")?;
     let keys: Vec<[u8; 32]> = issuers.keys.iter().map(|key| key.0).collect();
     let addrs = issuers.addresses.iter().filter_map(|addr| addr.parse().ok()).collect();
     Ok((JoinToken::new(secret, &keys, addrs), issuers))

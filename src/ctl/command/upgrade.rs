@@ -18,7 +18,8 @@ pub fn upgrade(client: &Client, order: &Upgrade) -> Outcome {
 fn status(client: &Client) -> Outcome {
     let body = client.any("/members").and_then(parse)?;
     let level = body["upgrade"]["feature_level"].as_str().ok_or(
-        "the member that was asked has an older version of Surus, which cannot tell: ask another one (-d)",
+        "the queried member runs an older version of Surus that does not report the feature \
+         level; query another member (-d)",
     )?;
     let rows: Vec<Row> = body["members"].as_array().into_iter().flatten().map(row).collect();
     line(&table::render(Format::Pretty, None, &COLUMNS, &rows));

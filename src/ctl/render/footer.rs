@@ -16,19 +16,22 @@ pub fn footers(body: &Value) -> Vec<String> {
     lines.extend(own["no_leader"].as_str().map(|reason| format!(" No leader: {reason}")));
     if let Some(leader) = own["resume_waits_for"].as_str() {
         lines.push(format!(
-            " Resume waits for {leader}, which leads and whose PostgreSQL may run on: start its daemon, or make sure \
-             that nothing runs there and resume with --leader-is-down {leader}"
+            " Resume is waiting for leader {leader}, whose PostgreSQL may still be running; start \
+             its daemon, or verify that PostgreSQL is stopped there and resume with \
+             --leader-is-down {leader}"
         ));
     }
     for one in own["parallel_primaries"].as_array().into_iter().flatten() {
         lines.extend(
-            one.as_str().map(|text| format!(" Second primary: {text} runs beside the leader")),
+            one.as_str().map(|text| {
+                format!(" Second primary: {text} is running in addition to the leader")
+            }),
         );
     }
     if own["quorum"] == false {
         let node = own["node"].as_str().unwrap_or("?");
         let age = own["quorum_age_s"].as_u64().map_or("?".to_owned(), |s| s.to_string());
-        lines.push(format!(" No quorum: shown is what member {node} knew {age} s ago"));
+        lines.push(format!(" No quorum: showing the state known to member {node} {age} s ago"));
     }
     if own["votes"]["dead"].as_array().is_some_and(|dead| !dead.is_empty()) {
         lines.extend(own["votes"]["sentence"].as_str().map(|text| format!(" Votes: {text}")));
@@ -37,7 +40,7 @@ pub fn footers(body: &Value) -> Vec<String> {
     lines.extend(alone.map(|text| format!(" Synchronous mode: {text}")));
     lines.extend(failed_bootstrap(&own["initialize_failure"]));
     if let (Some(node), Some(obstacle)) = (own["node"].as_str(), own["joining"].as_str()) {
-        lines.push(format!(" {node} is in no cluster yet; it waits for {obstacle}"));
+        lines.push(format!(" {node} has not joined a cluster yet; waiting for {obstacle}"));
     }
     lines.extend(down(body));
     lines.extend(remote(&own["standby"]));
@@ -51,16 +54,17 @@ fn of_member(name: &str, member: &Value) -> Vec<String> {
     let mut lines = Vec::new();
     lines.extend(member["recovery"].as_str().map(|text| format!(" Restoring {name}: {text}")));
     let failure = member["sql_failure"].as_str();
-    lines.extend(failure.map(|text| format!(" {name}: no answer to Surus's own SQL: {text}")));
+    lines.extend(failure.map(|text| format!(" {name}: Surus could not query PostgreSQL: {text}")));
     if member["watchdog_failed"] == true {
-        lines.push(format!(" {name} cannot lead: its watchdog is required and unusable"));
+        lines.push(format!(
+            " {name} cannot become the leader: its watchdog is required but unusable"
+        ));
     }
     if let Some(count) = member["logical_slots_not_ready"].as_u64() {
-        lines
-            .push(format!(" {name}: consumers of {count} logical slots could not go on there yet"));
+        lines.push(format!(" {name}: {count} logical slots are not ready for failover"));
     }
     let texts = |key: &str| member[key].as_array().into_iter().flatten().filter_map(Value::as_str);
-    let waits = |slot| format!(" {name}: slot {slot} is not there (needs a restart)");
+    let waits = |slot| format!(" {name}: slot {slot} does not exist yet (requires a restart)");
     lines.extend(texts("slots_need_restart").map(waits));
     lines.extend(texts("remarks").map(|text| format!(" {name}: {text}")));
     lines.extend(building(name, &member["build"]));
@@ -71,8 +75,8 @@ fn of_member(name: &str, member: &Value) -> Vec<String> {
 /// s ago)`.
 fn change_of_leader(switchover: &Value) -> Option<String> {
     let step = switchover["phase"].as_str()?;
-    let since = switchover["since"].as_str().map(|ago| format!(" (begun {ago})"));
-    Some(format!(" Change of leader: {step}{}", since.unwrap_or_default()))
+    let since = switchover["since"].as_str().map(|ago| format!(" (started {ago})"));
+    Some(format!(" Leader change: {step}{}", since.unwrap_or_default()))
 }
 
 /// Formats the time of a scheduled switchover, with the old and the new leader right-aligned below
@@ -97,7 +101,7 @@ fn failed_bootstrap(failure: &Value) -> Option<String> {
     let (node, reason) = (failure["node"].as_str()?, failure["reason"].as_str()?);
     let at = failure["at"].as_str().unwrap_or_default();
     let attempt = failure["attempts"].as_u64().unwrap_or_default();
-    Some(format!(" Creating the cluster failed on {node} (attempt {attempt}, {at}): {reason}"))
+    Some(format!(" Bootstrap failed on {node} (attempt {attempt}, {at}): {reason}"))
 }
 
 /// Formats the state of a standby cluster: problems with the remote primary, a pending promotion
@@ -106,7 +110,7 @@ fn remote(own: &Value) -> Vec<String> {
     let problems = own["problems"].as_array().into_iter().flatten().filter_map(Value::as_str);
     let mut lines: Vec<String> = problems.map(|text| format!(" Remote: {text}")).collect();
     if let Some(why) = own["promotion_waits_for"].as_str() {
-        lines.push(format!(" Promotion waits: {why}"));
+        lines.push(format!(" Promotion pending: {why}"));
     }
     if let Some(token) = own["handover_token"].as_str() {
         lines.push(format!(" Demoted; handover token: {token}"));
@@ -147,7 +151,7 @@ fn building(name: &str, build: &Value) -> Option<String> {
     if let Some(why) = why_it_waits(build).filter(|why| !why.is_empty()) {
         text.push_str(&format!("; {why}"));
         if lacks_words(why) {
-            text.push_str(&format!(" (the log of {name} has its words)"));
+            text.push_str(&format!(" (see the log of {name} for the command's output)"));
         }
     }
     Some(text)
@@ -178,7 +182,7 @@ mod tests {
     fn a_member_without_its_required_watchdog_is_named() {
         let members = json!({"n1": {}, "n2": {"watchdog_failed": true}});
         let said = footers(&json!({"surus": {"members": members}}));
-        assert_eq!(said, [" n2 cannot lead: its watchdog is required and unusable"]);
+        assert_eq!(said, [" n2 cannot become the leader: its watchdog is required but unusable"]);
     }
 
     /// Otherwise the problem would only appear when a consumer fails after a switchover to that
@@ -188,16 +192,16 @@ mod tests {
     fn a_replica_without_a_logical_slot_is_named() {
         let slots = json!({"logical_slots_not_ready": 1, "slots_need_restart": ["cdc"]});
         let said = footers(&json!({"surus": {"members": {"n1": {}, "n2": slots}}}));
-        let waits = " n2: consumers of 1 logical slots could not go on there yet";
-        assert_eq!(said, [waits, " n2: slot cdc is not there (needs a restart)"]);
+        let waits = " n2: 1 logical slots are not ready for failover";
+        assert_eq!(said, [waits, " n2: slot cdc does not exist yet (requires a restart)"]);
     }
 
     /// Spec: SD-10, PA-9.
     #[test]
     fn what_a_member_says_of_itself_is_listed() {
-        let members = json!({"n1": {}, "n2": {"remarks": ["it cannot follow n1"]}});
+        let members = json!({"n1": {}, "n2": {"remarks": ["cannot follow n1"]}});
         let said = footers(&json!({"surus": {"members": members}}));
-        assert_eq!(said, [" n2: it cannot follow n1"]);
+        assert_eq!(said, [" n2: cannot follow n1"]);
     }
 
     /// Spec: QC-21.
@@ -214,7 +218,7 @@ mod tests {
             json!({"method": "basebackup", "phase": phase, "bytes_done": 9, "bytes_total": 9,
                 "problem": "its port is in use"})
         };
-        let said = |phase| building("pg2", &build(phase)).expect("it builds");
+        let said = |phase| building("pg2", &build(phase)).expect("a build line");
         let text = " Building pg2: basebackup, waiting to start, 100 %; its port is in use";
         assert_eq!(said("waiting to start"), text);
         assert_eq!(said("starting"), " Building pg2: basebackup, starting, 100 %");
@@ -225,16 +229,16 @@ mod tests {
     fn the_place_of_words_that_are_left_out_is_named() {
         let said = |problem: &str| {
             building("pg2", &json!({"method": "m", "phase": "backing off", "problem": problem}))
-                .expect("it builds")
+                .expect("a build line")
         };
         for cut in ["psql ended with exit code 2", "psql did not end within 1.5s"] {
-            let wanted = format!("{cut} (the log of pg2 has its words)");
+            let wanted = format!("{cut} (see the log of pg2 for the command's output)");
             assert!(said(cut).ends_with(&wanted), "{}", said(cut));
         }
         for whole in [
-            "did not end within bootstrap.method_timeout, 90 s",
+            "did not end within bootstrap.method_timeout (90 s)",
             "psql ended with exit code 2: no password",
-            "m ended with exit code 1 and said nothing",
+            "m ended with exit code 1 and produced no output",
         ] {
             assert!(said(whole).ends_with(whole));
         }
@@ -242,21 +246,28 @@ mod tests {
 
     #[test]
     fn a_member_that_is_down_and_a_node_outside_say_why() {
-        let why = "waiting_to_retry; nobody leads; failed recover: No space left on device";
+        let why = "waiting_to_retry; there is no leader; failed recover: No space left on device";
         let members =
             json!([{"name": "n1", "state": "running"}, {"name": "n2", "state": "stopped"}]);
         let own = json!({"node": "n1", "members": {"n1": {"sentence": "no action"}, "n2": {"sentence": why}}});
         let said = footers(&json!({"members": members, "surus": own}));
         assert_eq!(said, [format!(" n2: {why}")]);
         let starts = json!([{"name": "n2", "state": "starting"}]);
-        assert_eq!(footers(&json!({"members": starts, "surus": own})), said, "for the tenth time");
-        let outside = json!({"surus": {"node": "pg-1", "joining": "other names"}});
-        let step = json!({"phase": "pg-1 stops PostgreSQL", "since": "3.2 s ago"});
-        let text = " Change of leader: pg-1 stops PostgreSQL (begun 3.2 s ago)";
+        assert_eq!(
+            footers(&json!({"members": starts, "surus": own})),
+            said,
+            "a member that keeps restarting is reported too"
+        );
+        let outside = json!({"surus": {"node": "pg-1", "joining": "distinct node names"}});
+        let step = json!({"phase": "pg-1 is stopping PostgreSQL", "since": "3.2 s ago"});
+        let text = " Leader change: pg-1 is stopping PostgreSQL (started 3.2 s ago)";
         assert_eq!(footers(&json!({"surus": {"switchover": step}})), [text]);
         let second = json!({"surus": {"parallel_primaries": ["pg2 (timeline 2 at 0/1)"]}});
-        let text = " Second primary: pg2 (timeline 2 at 0/1) runs beside the leader";
+        let text = " Second primary: pg2 (timeline 2 at 0/1) is running in addition to the leader";
         assert_eq!(footers(&second), [text]);
-        assert_eq!(footers(&outside), [" pg-1 is in no cluster yet; it waits for other names"]);
+        assert_eq!(
+            footers(&outside),
+            [" pg-1 has not joined a cluster yet; waiting for distinct node names"]
+        );
     }
 }

@@ -21,7 +21,7 @@ pub fn line(build: &Value) -> String {
         words.push(format!("attempt {attempt}"));
     }
     if let Some(seconds) = build["next_attempt_s"].as_u64() {
-        words.push(format!("again in {seconds} s"));
+        words.push(format!("retrying in {seconds} s"));
     }
     words.extend(why_it_waits(build).map(str::to_owned));
     words.retain(|word| !word.is_empty());
@@ -104,8 +104,8 @@ mod tests {
         failed["attempt"] = 2.into();
         failed["next_attempt_s"] = 7.into();
         failed["problem"] = "basebackup from n1: disk full".into();
-        let wanted = "basebackup from n1: backing off, attempt 2, again in 7 s, basebackup from n1: \
-                      disk full";
+        let wanted = "basebackup from n1: backing off, attempt 2, retrying in 7 s, basebackup from n1: \
+             disk full";
         assert_eq!(line(&failed), wanted);
     }
 }

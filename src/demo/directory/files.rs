@@ -26,7 +26,7 @@ fn remove(path: &Path) -> Result<()> {
     };
     match done {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        other => other.with_context(|| format!("cannot remove {}", path.display())),
+        other => other.with_context(|| format!("could not remove {}", path.display())),
     }
 }
 
@@ -49,7 +49,7 @@ pub fn establish(plan: &Plan, held: Option<File>, owner: Option<&Account>) -> Re
 
 /// Creates and locks the marker file of a new demo.
 fn claim(dir: &Path) -> Result<File> {
-    let at = |path: &Path| format!("cannot create {}", path.display());
+    let at = |path: &Path| format!("could not create {}", path.display());
     fs::create_dir_all(dir).with_context(|| at(dir))?;
     let path = dir.join(MARKER);
     let file = File::options().write(true).create_new(true).open(&path);
@@ -60,8 +60,10 @@ fn claim(dir: &Path) -> Result<File> {
 
 fn make(plan: &Plan, mut file: File, owner: Option<&Account>) -> Result<File> {
     let path = plan.dir.join(MARKER);
-    write_marker(&mut file, plan).with_context(|| format!("cannot create {}", path.display()))?;
-    let passwords = serde_json::to_string_pretty(&plan.passwords).context("passwords as JSON")?;
+    write_marker(&mut file, plan)
+        .with_context(|| format!("could not create {}", path.display()))?;
+    let passwords = serde_json::to_string_pretty(&plan.passwords)
+        .context("could not serialize the passwords as JSON")?;
     write_private(&plan.dir.join(PASSWORDS), &passwords)?;
     for k in 0..plan.nodes {
         make_node(plan, k, owner)?;
@@ -94,7 +96,7 @@ fn make_node(plan: &Plan, k: u16, owner: Option<&Account>) -> Result<()> {
         fs::create_dir(&dir)
             .and_then(|()| fs::set_permissions(&dir, fs::Permissions::from_mode(0o700)))
             .and_then(|()| owner.map_or(Ok(()), |account| account.own(&dir)))
-            .with_context(|| format!("cannot create {}", dir.display()))?;
+            .with_context(|| format!("could not create {}", dir.display()))?;
     }
     let config = plan.config(&node);
     if config.exists() { Ok(()) } else { write_private(&config, &plan.yaml(k)?) }
@@ -107,7 +109,7 @@ fn write_private(path: &Path, text: &str) -> Result<()> {
     written
         .and_then(|mut file| file.write_all(text.as_bytes()))
         .and_then(|()| fs::rename(&draft, path))
-        .with_context(|| format!("cannot write {}", path.display()))
+        .with_context(|| format!("could not write {}", path.display()))
 }
 
 #[cfg(test)]
@@ -142,8 +144,8 @@ mod tests {
         let plan = plan_in(dir.path());
         let held = establish(&plan, None, None).expect("a new demo");
         for file in [dir.path().join(PASSWORDS), plan.config("n1")] {
-            let mode = fs::metadata(&file).expect("it is there").permissions().mode();
-            assert_eq!(mode & 0o777, 0o600, "{} has passwords", file.display());
+            let mode = fs::metadata(&file).expect("the file exists").permissions().mode();
+            assert_eq!(mode & 0o777, 0o600, "{} contains passwords", file.display());
         }
         let kept = plan.data("n1").join("PG_VERSION");
         fs::write(&kept, "15\n").expect("written");

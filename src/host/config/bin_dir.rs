@@ -48,7 +48,11 @@ fn complete(postgresql: &Postgresql, dir: PathBuf) -> Result<PathBuf, Problem> {
     if missing.is_empty() {
         return Ok(dir);
     }
-    Err(problem!("`{}` has no {}; install them there", dir.display(), missing.join(", ")))
+    Err(problem!(
+        "`{}` does not contain {}; install the missing binaries there",
+        dir.display(),
+        missing.join(", ")
+    ))
 }
 
 /// Like [`find_bin_dir`], but does not check a configured `bin_dir`.
@@ -67,7 +71,7 @@ fn select(postgresql: &Postgresql, wanted: Option<u32>) -> Result<PathBuf, Probl
     newest(found, wanted).ok_or_else(|| {
         let version = wanted.map(|major| format!(" of version {major}")).unwrap_or_default();
         problem!(
-            "no PostgreSQL{version} with {} was found in PATH, {}; install it or set bin_dir",
+            "could not find PostgreSQL{version} with {} in PATH, {}; install it or set bin_dir",
             PROGRAMS.join(", "),
             USUAL.join(", ")
         )
@@ -116,7 +120,10 @@ pub(crate) fn unknown_security_setting(
     match version_of(&server) {
         Some(version) => first_unknown(version),
         None => {
-            let reason = format!("could not get the version of {}; check it", server.display());
+            let reason = format!(
+                "could not determine the version of {}; check that binary",
+                server.display()
+            );
             Some(("postgresql.bin_dir".to_owned(), reason))
         }
     }
@@ -230,7 +237,8 @@ mod tests {
                  postgresql: {{listen: 'h:3', data_dir: /p, authentication: {{superuser: {{username: a}}, \
                  replication: {{username: b}}}}{more}}}\n"
             );
-            let config = load("f".as_ref(), &text, &BTreeMap::new()).expect("a good file");
+            let config =
+                load("f".as_ref(), &text, &BTreeMap::new()).expect("the configuration is valid");
             let postgresql = config.postgresql.expect("the section");
             missing_programs(&postgresql, &dir.path().join("bin")).join(" ")
         };
@@ -253,7 +261,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let place = dir.path().join("PG_VERSION");
         let made = Command::new("mkfifo").arg(&place).status();
-        assert!(made.expect("it runs").success());
+        assert!(made.expect("mkfifo runs").success());
         assert_eq!(data_version(dir.path()), None);
         std::fs::remove_file(&place).expect("removed");
         std::fs::write(&place, "16\n").expect("written");

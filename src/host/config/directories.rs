@@ -44,7 +44,7 @@ async fn make_all(
         let (owner, place) = (server.run_as.clone(), dir.clone());
         let made = blocking(move || Files::of(owner.as_ref()).make_dir(&place)).await?;
         let shown = dir.display();
-        made.context(format_args!("{key}: {shown} cannot be made"))?;
+        made.context(format_args!("{key}: could not create {shown}"))?;
         // When Surus runs as root, it writes these files itself and PostgreSQL only reads them.
         let fits = match key {
             PGPASS | CONFIG_DIR if server.run_as.is_some() => server.may(&dir, "-x").await,
@@ -52,8 +52,8 @@ async fn make_all(
         };
         if !fits {
             return Err(problem!(
-                "{key}: {shown} is no directory that PostgreSQL's account may use: give it the \
-                 right to, or name another"
+                "{key}: {shown} is not a directory that PostgreSQL's OS user can use; grant that \
+                 user permission or specify another path"
             ));
         }
     }
@@ -90,8 +90,8 @@ pub fn make_own(dir: &Path, account: Option<&Account>) -> std::io::Result<()> {
     if !files.may_give_away(dir) {
         tracing::warn!(
             dir = %dir.display(),
-            "raft.data_dir: other accounts than root can change this directory: keep it where only \
-             root can, as the daemon runs as root"
+            "raft.data_dir: OS users other than root can modify this directory; because the \
+             daemon runs as root, move it to a location that only root can modify"
         );
         return Ok(());
     }
@@ -130,7 +130,7 @@ fn refuse_others(dir: &Path) -> std::io::Result<()> {
         // Surus uses the `settings` subdirectory to validate settings.
         let is_other = !path.ends_with("settings") && path.symlink_metadata()?.is_dir();
         if is_other && std::fs::read_dir(&path)?.next().is_some() {
-            let what = "is none of Surus's files: move it away, or name another raft.data_dir";
+            let what = "does not belong to Surus; move it away or specify another raft.data_dir";
             return Err(std::io::Error::other(format!("{} {what}", path.display())));
         }
     }
@@ -143,7 +143,7 @@ fn take_back(path: &Path) -> std::io::Result<()> {
         return std::fs::remove_dir_all(path);
     }
     if !meta.is_file() || meta.nlink() > 1 {
-        tracing::warn!(path = %path.display(), "removed: PostgreSQL's account had put a link here");
+        tracing::warn!(path = %path.display(), "removed a link that PostgreSQL's OS user had created");
         return std::fs::remove_file(path);
     }
     lchown(path, Some(0), Some(0))
@@ -192,7 +192,8 @@ mod tests {
             parameters_replica: {unix_socket_directories: DIR/two}\n  \
             parameters_standby_leader: {unix_socket_directories: DIR/three}\n";
         let text = text.replace("DIR", &dir.path().display().to_string());
-        let config = load(Path::new("surus.yml"), &text, &BTreeMap::new()).expect("a good file");
+        let config = load(Path::new("surus.yml"), &text, &BTreeMap::new())
+            .expect("the configuration is valid");
         make(Some(&Server::example(dir.path())), &config).await.expect("made");
         let made = ["one", "two", "three"].map(|name| dir.path().join(name).is_dir());
         assert_eq!(made, [true; 3]);
@@ -204,7 +205,7 @@ mod tests {
     fn a_cluster_in_the_place_of_our_own_directory_is_left_alone() {
         let account = Account::by_name("nobody").ok();
         let Some(account) = account.filter(|_| rustix::process::geteuid().is_root()) else {
-            return eprintln!("SKIPPED: only root gives files to another account");
+            return eprintln!("SKIPPED: only root can change file ownership");
         };
         for held in ["base/1", "15/main"] {
             let home = tempfile::tempdir().expect("a directory");
@@ -212,7 +213,8 @@ mod tests {
             let held = own.join(held);
             fs::create_dir_all(&held).expect("mkdir");
             account.own(&own).expect("chown");
-            let refused = make_own(&own, Some(&account)).expect_err("it is not ours");
+            let refused =
+                make_own(&own, Some(&account)).expect_err("the directory contains foreign data");
             assert!(refused.to_string().contains("move it away"), "{refused}");
             let owner = fs::metadata(&own).expect("there").uid();
             assert_eq!((held.exists(), owner), (true, account.uid));
@@ -225,7 +227,7 @@ mod tests {
     fn what_was_given_away_is_taken_back_without_links() {
         let account = Account::by_name("nobody").ok();
         let Some(account) = account.filter(|_| rustix::process::geteuid().is_root()) else {
-            return eprintln!("SKIPPED: only root gives files to another account");
+            return eprintln!("SKIPPED: only root can change file ownership");
         };
         let home = tempfile::tempdir().expect("a directory");
         let [own, theirs] = ["own", "theirs"].map(|name| home.path().join(name));
@@ -239,7 +241,7 @@ mod tests {
         for path in [&own, &note, &theirs] {
             account.own(path).expect("chown");
         }
-        make_own(&own, Some(&account)).expect("taken back");
+        make_own(&own, Some(&account)).expect("the directory is reclaimed");
         let left: Vec<_> =
             fs::read_dir(&own).expect("there").flatten().map(|it| it.path()).collect();
         assert_eq!(left, std::slice::from_ref(&note));

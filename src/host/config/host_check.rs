@@ -104,7 +104,7 @@ pub fn raft_pki(config: &Config) -> Result<Pki, Fault> {
 /// Returns an error if the files are unusable.
 pub fn raft_pki_at_start(config: &Config) -> Result<Pki, Fault> {
     let (pki, in_time) = read_pki(config)?;
-    in_time.unwrap_or_else(|fault| tracing::error!(%fault, "the certificate between nodes"));
+    in_time.unwrap_or_else(|fault| tracing::error!(%fault, "the peer certificate is not valid"));
     Ok(pki)
 }
 
@@ -136,14 +136,14 @@ fn check_port(host: &mut Host, key: &str, address: &HostPort) {
     let Err(error) = listen::open(address) else { return };
     let message = match error.kind() {
         io::ErrorKind::AddrInUse => format!(
-            "port {} is in use: by this node itself if it runs (then `surus validate -i` leaves the ports out), else \
-             stop what listens there, or choose another",
+            "port {} is in use; stop the process that listens on it or choose another port (if \
+             this node is already running, use `surus validate -i` to skip the port check)",
             address.port
         ),
         io::ErrorKind::AddrNotAvailable => {
-            format!("`{}` is not an address of this host; give one that is", address.host)
+            format!("`{}` is not an address of this host; specify a local address", address.host)
         }
-        _ => format!("cannot listen on {address} ({error}); give an address of this host"),
+        _ => format!("could not listen on {address} ({error}); specify an address of this host"),
     };
     host.fault(key, message);
 }
@@ -153,22 +153,31 @@ fn check_creatable(host: &mut Host, key: &str, dir: &Path) {
     let existing = dir.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
     let shown = existing.display();
     if !existing.is_dir() {
-        host.fault(key, format!("`{shown}` is not a directory; move it away or choose another"));
+        host.fault(
+            key,
+            format!("`{shown}` is not a directory; move it away or choose another path"),
+        );
     } else if access(existing, Access::WRITE_OK | Access::EXEC_OK).is_err() {
-        host.fault(key, format!("`{shown}` may not be written; give Surus's user the right to"));
+        host.fault(
+            key,
+            format!(
+                "`{shown}` is not writable; grant write permission to the OS user that runs Surus"
+            ),
+        );
     }
 }
 
 fn check_file(host: &mut Host, key: &str, file: &Path) {
     if !file.is_file() {
-        host.fault(key, format!("there is no file `{}`; create it first", file.display()));
+        host.fault(key, format!("file `{}` does not exist; create it first", file.display()));
     }
 }
 
 fn check_pgpass(host: &mut Host, postgresql: &Postgresql) {
     let pgpass = &postgresql.pgpass;
     if pgpass.is_dir() {
-        let message = "is a directory, but must be a file that Surus may write; name another";
+        let message =
+            "is a directory, but must be a file that Surus can write; specify another path";
         host.fault("postgresql.pgpass", format!("`{}` {message}", pgpass.display()));
     } else if let Some(parent) = pgpass.parent().filter(|parent| !parent.as_os_str().is_empty()) {
         check_creatable(host, "postgresql.pgpass", parent);
@@ -180,7 +189,8 @@ fn check_programs(host: &mut Host, postgresql: &Postgresql) {
         Some(dir) => {
             for program in missing_programs(postgresql, dir) {
                 let shown = dir.display();
-                let message = format!("`{shown}` has no program `{program}`; install it there");
+                let message =
+                    format!("`{shown}` does not contain the program `{program}`; install it there");
                 host.fault("postgresql.bin_dir", message);
             }
         }
@@ -204,12 +214,13 @@ fn check_data_dir(host: &mut Host, postgresql: &Postgresql) {
     }
     let Some(major) = data_version(dir) else {
         let message = format!(
-            "`{shown}` is not empty and has no PG_VERSION; empty it or name a data directory"
+            "`{shown}` is not empty and has no PG_VERSION; empty it or specify a PostgreSQL data \
+             directory"
         );
         return host.fault(key, message);
     };
     if !dir.join("pg_wal").is_dir() && !dir.join("pg_xlog").is_dir() {
-        host.fault(key, format!("`{shown}` has no pg_wal; it is not a whole data directory"));
+        host.fault(key, format!("`{shown}` has no pg_wal; the data directory is incomplete"));
     }
     let server = postgresql.bin_names.of("postgres");
     let programs = select_bin_dir(postgresql).ok().and_then(|dir| version_of(&dir.join(server)));
@@ -217,8 +228,8 @@ fn check_data_dir(host: &mut Host, postgresql: &Postgresql) {
         host.fault(
             key,
             format!(
-                "`{shown}` is of version {}, but the programs are {programs}; set bin_dir to \
-                     those of version {}",
+                "`{shown}` has version {}, but the PostgreSQL binaries have version {programs}; \
+                 set bin_dir to the binaries of version {}",
                 major.major(),
                 major.major()
             ),

@@ -109,7 +109,8 @@ mod tests {
             connect_address: 'h:8', certfile: /c}\nraft: {data_dir: /d, self_addr: 'h:2', bind_addr: '0.0.0.0:3'}\n\
             postgresql: {listen: '*:5', connect_address: 'h:6', data_dir: /p, authentication: \
             {superuser: {username: a}, replication: {username: b}}}\n";
-        let config = load(Path::new("f"), text, &Default::default()).expect("a good file");
+        let config =
+            load(Path::new("f"), text, &Default::default()).expect("the configuration is valid");
         let member = member_of(&config);
         assert_eq!(
             (member.raft_addr.as_str(), member.api_url.as_str()),
@@ -132,12 +133,13 @@ mod tests {
             self_addr: 'h:2'}\npostgresql: {listen: 'h:3', data_dir: HOME/data, authentication: \
             {superuser: {username: a}, replication: {username: b}}}\n";
         let text = text.replace("HOME", &home.path().display().to_string());
-        let file = load(Path::new("f"), &text, &Default::default()).expect("a good file");
+        let file =
+            load(Path::new("f"), &text, &Default::default()).expect("the configuration is valid");
         let own = file.postgresql.as_ref().expect("the section");
         let refused = server_of(own, &state).expect_err("the daemon does not start");
-        assert!(refused.says("holds raft.data_dir"), "{refused}");
+        assert!(refused.says("contains raft.data_dir"), "{refused}");
         let faults = config::check_host(&file);
-        assert!(faults.iter().any(|fault| fault.message.contains("holds raft.data_dir")));
+        assert!(faults.iter().any(|fault| fault.message.contains("contains raft.data_dir")));
     }
 
     #[test]
@@ -146,7 +148,7 @@ mod tests {
             postgresql: {listen: 'h:3', data_dir: /p, authentication: {superuser: {username: a}, \
             replication: {username: b}}}\n";
         let mut config = load(Path::new("f"), text, &Default::default())
-            .expect("a good file")
+            .expect("the configuration is valid")
             .postgresql
             .expect("the section");
         for (listens, reached) in [
@@ -178,7 +180,8 @@ mod tests {
             self_addr: 'h:2'}\npostgresql: {listen: 'h:3', data_dir: HOME/data, bin_dir: HOME, \
             authentication: {superuser: {username: a}, replication: {username: b, sslcrldir: /l}}}\n";
         let text = text.replace("HOME", &home.path().display().to_string());
-        let file = load(Path::new("f"), &text, &Default::default()).expect("a good file");
+        let file =
+            load(Path::new("f"), &text, &Default::default()).expect("the configuration is valid");
         let expected = "replication.sslcrldir: PostgreSQL 13 does not have";
         let faults = config::check_host(&file);
         assert!(faults.iter().any(|fault| fault.to_string().contains(expected)), "{faults:?}");

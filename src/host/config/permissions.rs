@@ -9,12 +9,13 @@ pub fn exposure(file: &Path) -> Option<String> {
     let name = file.display();
     if mode & 0o002 != 0 {
         return Some(format!(
-            "every account of this host can change {name}, and let Surus run programs by it: chmod o-w"
+            "every OS user on this host can modify {name} and thereby make Surus run arbitrary \
+             commands: chmod o-w"
         ));
     }
     let text = std::fs::read_to_string(file).ok()?.replace("password_file", "");
     (mode & 0o004 != 0 && text.contains("password"))
-        .then(|| format!("every account of this host can read the passwords in {name}: chmod o-r"))
+        .then(|| format!("every OS user on this host can read the passwords in {name}: chmod o-r"))
 }
 
 /// Like [`exposure`], for a file that contains only a secret. `what` names the kind of secret, for
@@ -23,7 +24,7 @@ pub fn exposed_secret(file: &Path, what: &str) -> Option<String> {
     let mode = std::fs::metadata(file).ok()?.permissions().mode();
     let name = file.display();
     (mode & 0o006 != 0)
-        .then(|| format!("every account of this host can read the {what} in {name}: chmod o-rw"))
+        .then(|| format!("every OS user on this host can read the {what} in {name}: chmod o-rw"))
 }
 
 #[cfg(test)]
@@ -38,8 +39,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("surus.yml");
         let said = |text: &str, mode: u32| {
-            fs::write(&file, text).expect("it is ours");
-            fs::set_permissions(&file, Permissions::from_mode(mode)).expect("it is ours");
+            fs::write(&file, text).expect("the file is writable");
+            fs::set_permissions(&file, Permissions::from_mode(mode)).expect("chmod succeeds");
             exposure(&file).unwrap_or_default()
         };
         assert_eq!(

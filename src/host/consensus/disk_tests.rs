@@ -84,10 +84,10 @@ async fn daemon() {
 /// Otherwise the node would assume that the promise is durable and send it the next time (P6).
 #[test]
 fn a_node_whose_promise_cannot_be_written_ends() {
-    let mut daemon = Command::new(std::env::current_exe().expect("a test has a file"));
+    let mut daemon = Command::new(std::env::current_exe().expect("the test executable has a path"));
     daemon.args(crate::testing::only_test(module_path!(), "daemon")).env(ROLE, "1");
     daemon.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    assert_eq!(daemon.status().expect("it runs").code(), Some(3));
+    assert_eq!(daemon.status().expect("the helper daemon runs").code(), Some(3));
 }
 
 /// The latest write time does not reveal a stall an hour ago.
@@ -130,6 +130,6 @@ async fn a_key_is_changed_once_the_log_names_the_present_one() {
     }
     node.handle(Written(KEYS_WRITTEN, Ok(Duration::ZERO)), &mut Context::new());
     let (keys, old) = (&node.keyring.keys, PrivateKey([1; 32]));
-    assert_eq!(keys.len(), 2, "it counts as soon as it is on the disk");
-    assert_eq!(keys.last(), Some(&old), "else a stolen one stays the present one");
+    assert_eq!(keys.len(), 2, "the new key applies as soon as it is durable");
+    assert_eq!(keys.last(), Some(&old), "otherwise a stolen key would remain the current key");
 }

@@ -37,21 +37,25 @@ impl Handler<Rekey> for Consensus {
 impl Consensus {
     fn next_keys(&self) -> Result<Vec<PrivateKey>, Problem> {
         if self.keyring.next.is_some() {
-            return Err("the key of this node is being changed already".into());
+            return Err("a key rotation is already in progress on this node".into());
         }
         if !self.core.cluster().has_keys() {
-            return Err("the log names no keys yet: it does ten minutes after every member was \
-                        upgraded to 0.2.0 or later"
-                .into());
+            return Err(
+                "the Raft log does not contain node keys yet; they are added ten minutes after \
+                 every member has been upgraded to 0.2.0 or later"
+                    .into(),
+            );
         }
         let present = OwnKeys::new(&self.keyring.keys)?.present();
         if self.core.cluster().members.get(&self.core.id()).and_then(|own| own.key) != present {
             // The other nodes know this node by an older key, which must not be dropped.
             return Err(
-                "the log does not name the present key yet: wait until a majority answers".into()
+                "the Raft log does not contain the current key yet; wait until a majority is \
+                 reachable"
+                    .into(),
             );
         }
-        let new = PrivateKey::draw().context("no key can be drawn")?;
+        let new = PrivateKey::draw().context("could not generate a key")?;
         Ok(iter::once(new).chain(self.keyring.keys.iter().cloned()).take(KEYS_MAX).collect())
     }
 
@@ -59,7 +63,7 @@ impl Consensus {
     pub(crate) fn keys_written(&mut self) {
         let Some((keys, reply)) = self.keyring.next.take() else { return };
         let used = OwnKeys::new(&keys).and_then(|own| {
-            let present = own.present().ok_or("there is no key")?;
+            let present = own.present().ok_or("this node has no key")?;
             self.peers.set_keys(own);
             self.core.set_key(present);
             self.keyring.keys = keys;

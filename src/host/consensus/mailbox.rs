@@ -77,7 +77,7 @@ pub async fn keep_ticking(consensus: Recipient<Tick>, mut ticker: Ticker) {
         let ticked = ticker.tick().await;
         let Ok(every) = consensus.send(Tick).await else { return };
         if let Err(error) = ticked.and_then(|()| ticker.set(every)) {
-            fence("the consensus has no timer", &error);
+            fence("the consensus timer failed", &error);
         }
     }
 }
@@ -111,7 +111,7 @@ impl Handler<Written> for Consensus {
                     _ => self.tell(Input::Persisted { number }),
                 }
             }
-            Err(error) => fence("the Raft log could not be written", &error),
+            Err(error) => fence("could not write the Raft log", &error),
         }
     }
 }

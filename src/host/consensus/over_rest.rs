@@ -122,7 +122,7 @@ impl Handler<Answered> for Consensus {
             Err(why) => {
                 if self.complaints.is_due(&why.to_string(), Instant::now()) {
                     let member = self.core.cluster().name_of(from).unwrap_or_default();
-                    tracing::warn!(member, %why, "cut off, and did not promise over REST");
+                    tracing::warn!(member, %why, "member is unreachable on its Raft port and did not promise over REST");
                 }
                 return;
             }
@@ -154,7 +154,9 @@ impl Handler<PromiseOverRest> for Consensus {
             _ => None,
         });
         self.carry_out(outputs);
-        reply.send(promised.ok_or_else(|| "another lease counts here".into())).ok();
+        reply
+            .send(promised.ok_or_else(|| "a different lease is in effect on this node".into()))
+            .ok();
     }
 }
 

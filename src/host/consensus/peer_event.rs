@@ -86,14 +86,14 @@ impl Consensus {
 
     fn complain(&mut self, from: u64, reason: &Problem) {
         if self.complaints.is_due(&reason.to_string(), Instant::now()) {
-            tracing::warn!(from, %reason, "a message was dropped");
+            tracing::warn!(from, %reason, "dropped a peer message");
         }
     }
 }
 
 /// Runs a parser of untrusted bytes. It changes no state, so a panic in it drops only the message.
 fn parse<T>(parser: impl FnOnce() -> Result<T, Problem>) -> Result<T, Problem> {
-    catch("a peer message", parser).unwrap_or_else(|| Err("its parser failed".into()))
+    catch("a peer message", parser).unwrap_or_else(|| Err("the message parser panicked".into()))
 }
 
 /// Returns the message restricted to what its sender has authenticated, or `None` if it must be
@@ -145,7 +145,11 @@ mod tests {
             Some([vec![greeting.addr], greeting.aliases].concat())
         };
         assert_eq!(addrs(2, "n2:1"), Some(vec!["n2:1".into(), "10.0.0.2:1".into()]));
-        assert_eq!(addrs(9, "n2:1"), Some(vec!["10.0.0.9:1".into()]), "that is another's");
+        assert_eq!(
+            addrs(9, "n2:1"),
+            Some(vec!["10.0.0.9:1".into()]),
+            "the claimed address belongs to another node"
+        );
         assert_eq!(addrs(7, "n2:1"), None);
     }
 
@@ -161,6 +165,9 @@ mod tests {
             };
             assert_eq!(told, proved);
         }
-        assert!(counted(claims(), (3, None), false).is_none(), "it asks for another");
+        assert!(
+            counted(claims(), (3, None), false).is_none(),
+            "the request is on behalf of another node"
+        );
     }
 }

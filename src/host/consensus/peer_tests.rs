@@ -89,7 +89,8 @@ async fn an_unconfirmed_peer_is_heard_where_it_asks_to_join_alone() {
     let garbage = [0xff; 9];
     for (from, confirmed) in [(3, false), (4, true)] {
         node.frame((from, None), confirmed, Frame::Raft(garbage.to_vec()));
-        let told = check_raft_message(&garbage, from, 1).expect_err("it is garbage").to_string();
+        let told =
+            check_raft_message(&garbage, from, 1).expect_err("the bytes are invalid").to_string();
         assert_eq!(!node.complaints.is_due(&told, Instant::now()), confirmed, "{told}");
     }
 }
@@ -106,7 +107,7 @@ async fn a_node_is_gone_with_its_last_connection() {
     let views = node.view.subscribe();
     node.peer_event(PeerEvent::Down { addr: addr("b:1"), raft_id: 2 });
     assert_eq!(node.connected, BTreeMap::from([(String::from("c:1"), 3)]));
-    assert!(views.has_changed().expect("the node is there"), "the consensus is told, too");
+    assert!(views.has_changed().expect("the view sender is alive"), "the core is notified too");
 }
 
 /// The partner may belong to a cluster, and a second cluster must not be formed next to it.
@@ -149,7 +150,7 @@ async fn a_peer_is_reached_by_its_other_address() {
     node.connected = BTreeMap::from([(open.to_string(), 2), (String::from("gone:1"), 2)]);
     node.send("gone:1", Frame::Raft(vec![7]));
     let arrival = async { while !matches!(told.recv().await, Some(PeerEvent::Frame { .. })) {} };
-    tokio::time::timeout(Duration::from_secs(10), arrival).await.expect("it arrives");
+    tokio::time::timeout(Duration::from_secs(10), arrival).await.expect("the frame arrives");
 }
 
 /// Otherwise the members would treat the node as left behind by a recovery as soon as it has
@@ -182,13 +183,13 @@ async fn each_caller_gets_the_outcome_of_its_own_proposal() {
     let tickets = [one, other].map(|reply| node.ticket(reply));
     node.answer(tickets[1], Ok(Outcome::Done));
     assert_eq!(second.try_recv(), Ok(Ok(Outcome::Done)));
-    assert!(first.try_recv().is_err(), "it waits");
+    assert!(first.try_recv().is_err(), "the first caller is still waiting");
     node.answer(tickets[0], Ok(Outcome::Done));
     assert_eq!(first.try_recv(), Ok(Ok(Outcome::Done)));
     for _ in 0..3 {
         node.ticket(oneshot::channel().0);
     }
-    assert_eq!(node.receipts.len(), 1, "those that wait no more are forgotten");
+    assert_eq!(node.receipts.len(), 1, "callers that stopped waiting are removed");
 }
 
 #[tokio::test]
@@ -208,7 +209,7 @@ async fn leads_with_watchdog() -> (Consensus, MadeUp, std::fs::File) {
     let (mut node, leader) = (node().await, MadeUp::with_watchdog());
     let device = leader.read_watchdog();
     leader.lease(1);
-    open_watchdog(&leader.context).expect("it can be used");
+    open_watchdog(&leader.context).expect("the device is usable");
     node.deadline = leader.context.guarding.deadline.clone();
     (node, leader, device)
 }
@@ -219,7 +220,7 @@ async fn an_answered_renewal_feeds_the_watchdog() {
     let (mut node, _leader, device) = leads_with_watchdog().await;
     node.move_deadline(3, Some(clock::now() + 20_000));
     drop(lock(&node.deadline).watchdog.take());
-    let said = io::read_to_string(device).expect("it reads");
+    let said = io::read_to_string(device).expect("the FIFO is readable");
     assert!(said.ends_with("\n1"), "{said}");
 }
 
@@ -230,7 +231,7 @@ async fn a_ttl_without_time_for_the_watchdog_closes_it() {
     let lease = Some(Lease::new(1, 3, 6_000, Purpose::Lead));
     node.core = core_of(&ClusterState { applied: 1, lease, ..ClusterState::default() });
     node.move_deadline(3, Some(clock::now() + 4_000));
-    let said = io::read_to_string(device).expect("it reads");
+    let said = io::read_to_string(device).expect("the FIFO is readable");
     assert!(said.ends_with('V'), "{said}");
 }
 
@@ -240,7 +241,7 @@ async fn another_certificate_is_published_at_once() {
     let mut node = node().await;
     let views = node.view.subscribe();
     node.handle(SetPki(Pki::default()), &mut Context::new());
-    assert!(views.has_changed().expect("the node is there"));
+    assert!(views.has_changed().expect("the view sender is alive"));
 }
 
 /// Returns the consensus core of a node whose Raft log contains `state`.
@@ -286,10 +287,10 @@ async fn daemon() {
 
 /// Runs the helper daemon in `role` and returns its exit code.
 fn ended(role: &str) -> Option<i32> {
-    let mut daemon = Command::new(std::env::current_exe().expect("a test has a file"));
+    let mut daemon = Command::new(std::env::current_exe().expect("the test executable has a path"));
     daemon.args(crate::testing::only_test(module_path!(), "daemon")).env(ROLE, role);
     daemon.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    daemon.status().expect("it runs").code()
+    daemon.status().expect("the helper daemon runs").code()
 }
 
 /// Otherwise two clusters would run concurrently, each with a leader (P1).

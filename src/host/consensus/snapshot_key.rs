@@ -18,7 +18,7 @@ impl Handler<DrawSnapshotKey> for Consensus {
         let cluster_id = self.core.founding_record().cluster_id.as_deref().unwrap_or_default();
         match OwnKeys::new(&self.keyring.keys).and_then(|own| own.draw_snapshot_key(cluster_id)) {
             Ok(key) => drop(reply.send(key)),
-            Err(why) => tracing::warn!(%why, "the snapshot of the cluster's state has no key"),
+            Err(why) => tracing::warn!(%why, "could not generate a key for the cluster snapshot"),
         }
     }
 }

@@ -55,7 +55,7 @@ impl Parts {
     /// Returns the parts of a test node with its Raft log in `dir`. Nothing reads what it
     /// publishes.
     pub fn made_up(id: u64, config: Config, place: &std::path::Path) -> Parts {
-        let (log, loaded) = SledLog::open(place).expect("it opens");
+        let (log, loaded) = SledLog::open(place).expect("the log opens");
         let (view, words) = (watch::channel(Arc::default()).0, mpsc::unbounded_channel().0);
         let (config, deadline) = (Arc::new(config), SharedDeadline::default());
         Parts { id, config, log, loaded, view, words, deadline }
@@ -73,7 +73,7 @@ pub async fn start(parts: Parts) -> Result<Addr<Consensus>, Problem> {
     arbiter.spawn(async move {
         sender.send(build(parts).await).ok();
     });
-    receiver.await.map_err(|_| String::from("the consensus thread ended"))?
+    receiver.await.map_err(|_| String::from("the consensus thread exited during startup"))?
 }
 
 async fn build(mut parts: Parts) -> Result<Addr<Consensus>, Problem> {
@@ -117,7 +117,7 @@ async fn build(mut parts: Parts) -> Result<Addr<Consensus>, Problem> {
         over_rest: Default::default(),
     };
     let ticker = Ticker::new(Duration::from_millis(actor.core.tick_every()))
-        .context("no timer for the consensus")?;
+        .context("could not create the consensus timer")?;
     let address = actor.start();
     actix::spawn(keep_ticking(address.clone().recipient(), ticker));
     feed(&address, events, written);
@@ -208,7 +208,7 @@ fn writer(
             written_in.send((number, result)).ok();
         }
     })
-    .context("the log's thread could not be started")?;
+    .context("could not start the Raft log writer thread")?;
     Ok((writer, written, kept))
 }
 

@@ -20,14 +20,16 @@ fn parts(place: &Path, more: &str) -> Parts {
     let genesis = Genesis { cluster_id: "c".into(), voters: vec![member(1), member(2)] };
     let (cluster_id, genesis) = (Some(genesis.cluster_id.clone()), Some(genesis));
     let record = FoundingRecord { cluster_id, genesis, ..FoundingRecord::default() };
-    let (mut log, _) = SledLog::open(place).expect("it opens");
-    log.write_genesis(&serde_json::to_value(record).expect("plain data")).expect("it writes");
+    let (mut log, _) = SledLog::open(place).expect("the log opens");
+    log.write_genesis(&serde_json::to_value(record).expect("plain data"))
+        .expect("the log is writable");
     drop(log);
     let text = format!(
         "scope: s\nname: n1\nrestapi: {{listen: 'h:1'}}\n\
          raft: {{data_dir: /r, self_addr: '127.0.0.1:1'{more}}}\n"
     );
-    let mut config = load("surus.yml".as_ref(), &text, &BTreeMap::new()).expect("it is sound");
+    let mut config =
+        load("surus.yml".as_ref(), &text, &BTreeMap::new()).expect("the configuration is valid");
     config.raft.bind_addr.port = 0;
     Parts::made_up(1, config, place)
 }
@@ -72,8 +74,10 @@ impl Handler<RunsBeside> for Consensus {
 #[actix::test]
 async fn the_consensus_has_a_thread_of_its_own() {
     let place = tempfile::tempdir().expect("a directory");
-    let consensus = start::start(parts(place.path(), "")).await.expect("it starts");
-    assert!(consensus.send(RunsBeside(thread::current().id())).await.expect("it runs"));
+    let consensus = start::start(parts(place.path(), "")).await.expect("consensus starts");
+    assert!(
+        consensus.send(RunsBeside(thread::current().id())).await.expect("the actor is running")
+    );
 }
 
 /// Otherwise a proposal from one daemon run that is committed in the next would be mistaken for the
@@ -83,8 +87,8 @@ async fn each_life_has_tickets_of_its_own() {
     let mut last = Vec::new();
     for _ in 0..2 {
         let place = tempfile::tempdir().expect("a directory");
-        let consensus = start::start(parts(place.path(), "")).await.expect("it starts");
-        last.push(consensus.send(LastTicket).await.expect("it runs"));
+        let consensus = start::start(parts(place.path(), "")).await.expect("consensus starts");
+        last.push(consensus.send(LastTicket).await.expect("the actor is running"));
     }
     assert_ne!(last[0], last[1]);
 }
@@ -94,8 +98,8 @@ async fn each_life_has_tickets_of_its_own() {
 #[actix::test]
 async fn a_node_that_starts_again_knows_the_members() {
     let place = tempfile::tempdir().expect("a directory");
-    let consensus = start::start(parts(place.path(), "")).await.expect("it starts");
-    assert!(consensus.send(Knows(2)).await.expect("it runs"));
+    let consensus = start::start(parts(place.path(), "")).await.expect("consensus starts");
+    assert!(consensus.send(Knows(2)).await.expect("the actor is running"));
 }
 
 /// Queries the applied index.
@@ -111,7 +115,7 @@ impl Handler<Applied> for Consensus {
 }
 
 fn bytes_of(written: &impl protobuf::Message) -> Vec<u8> {
-    written.write_to_bytes().expect("it fits")
+    written.write_to_bytes().expect("the message can be encoded")
 }
 
 /// Otherwise the first peer could not authenticate with a key that appears only in a log entry. A
@@ -125,8 +129,8 @@ async fn a_node_that_starts_again_applies_its_log_at_once() {
     let hard_state = HardState { term: 1, commit: 2, ..HardState::default() };
     parts.loaded.entries = vec![(2, 1, bytes_of(&entry))];
     parts.loaded.hard_state = Some(bytes_of(&hard_state));
-    let consensus = start::start(parts).await.expect("it starts");
-    assert_eq!(consensus.send(Applied).await.expect("it runs"), 2);
+    let consensus = start::start(parts).await.expect("consensus starts");
+    assert_eq!(consensus.send(Applied).await.expect("the actor is running"), 2);
 }
 
 /// After the join, the members authenticate the node by its key, and the token may have been
@@ -152,7 +156,7 @@ async fn a_node_has_its_certificate_from_its_start_on() {
     let tls = format!(", tls: {{certfile: '{}', keyfile: '{}'}}", cert.display(), key.display());
     let (view, views) = watch::channel(Arc::<View>::default());
     let parts = Parts { view, ..parts(&place.path().join("log"), &tls) };
-    let consensus = start::start(parts).await.expect("it starts");
-    consensus.send(Tick).await.expect("it runs");
+    let consensus = start::start(parts).await.expect("consensus starts");
+    consensus.send(Tick).await.expect("the actor is running");
     assert!(views.borrow().raft.certificate_ends_at.is_some());
 }

@@ -21,19 +21,22 @@ fn in_words(answer: Option<&Value>, asked: &str, dir: &str) -> String {
     let node = |body: &Value| body["surus"]["node"].as_str().unwrap_or("another node").to_owned();
     match answer {
         Some(body) if body["surus"]["quorum"] == true => format!(
-            "{} says that the others have a majority without this node: move {dir} aside and start again, then \
-             it comes back under a new id",
+            "{} reports that the other nodes have a majority without this node; move {dir} aside \
+             and restart, and this node will rejoin under a new ID",
             node(body)
         ),
         Some(body) => format!(
-            "{} answers and has no majority: leave {dir} where it is and start the others first; if their \
-             majority is lost for good, `surus recover` on one that still has its raft.data_dir",
+            "{} is reachable but has no majority; leave {dir} where it is and start the other \
+             nodes first; if their majority is permanently lost, run `surus recover` on a node \
+             that still has its raft.data_dir",
             node(body)
         ),
         None => format!(
-            "no other node answers at {asked}: leave {dir} where it is, start the others first, then this one again; it \
-             may be moved aside only while they have a majority without it, for on a majority of the nodes \
-             it is the cluster's only memory (`surus recover` on one that still has its own)"
+            "no other node responds at {asked}; leave {dir} where it is, start the other nodes \
+             first, then restart this node; move the directory aside only while the other nodes \
+             have a majority without this node, because doing so on a majority of the nodes loses \
+             the cluster state (in that case run `surus recover` on a node that still has its \
+             raft.data_dir)"
         ),
     }
 }
@@ -48,7 +51,7 @@ mod tests {
         let said = |quorum: bool| {
             in_words(Some(&json!({"surus": {"node": "n2", "quorum": quorum}})), "a:8008", "/r")
         };
-        assert!(said(true).contains("n2 says") && said(true).contains("move /r aside"));
+        assert!(said(true).contains("n2 reports") && said(true).contains("move /r aside"));
         let unknown = in_words(Some(&json!({"surus": {"node": "n2"}})), "a:8008", "/r");
         for text in [said(false), unknown, in_words(None, "a:8008", "/r")] {
             assert!(

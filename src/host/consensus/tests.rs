@@ -48,7 +48,7 @@ fn only_a_snapshot_of_the_leader_replaces_the_log() {
         to_store(write).compact_to
     };
     assert_eq!(compacts(7, None), Some(u64::MAX));
-    assert_eq!(compacts(0, Some(41)), Some(40), "41 is the first that is kept");
+    assert_eq!(compacts(0, Some(41)), Some(40), "41 is the first retained index");
     let plain = group::LogWrite { number: 7, ..Default::default() };
     assert_eq!(to_store(plain).compact_to, None);
 }
@@ -58,7 +58,7 @@ struct Look(watch::Receiver<Arc<View>>, AtomicBool);
 
 impl Wake for Look {
     fn wake(self: Arc<Self>) {
-        self.1.store(self.0.has_changed().expect("the node is there"), SeqCst);
+        self.1.store(self.0.has_changed().expect("the view sender is alive"), SeqCst);
     }
 }
 

@@ -52,7 +52,9 @@ pub fn leave_root(path: &Path) -> Result<(), Problem> {
         None => begin_anew(&account),
         Some(why) => {
             let name = &account.name;
-            eprintln!("the daemon stays root, although raft.data_dir belongs to {name}: {why}");
+            eprintln!(
+                "the daemon keeps running as root although raft.data_dir belongs to {name}: {why}"
+            );
             Ok(())
         }
     }
@@ -98,12 +100,13 @@ fn obstacle(config: &Config, path: &Path, account: &Account) -> Option<String> {
     if let Some(file) = found.unwrap_or_else(|_| Some(state.clone())) {
         let (name, state) = (&account.name, state.display());
         return Some(format!(
-            "{} does not (`chown -R {name} {state}` while it is stopped)",
+            "{} has a different owner (run `chown -R {name} {state}` while the daemon is stopped)",
             file.display()
         ));
     }
     if has_roots_guard(config.postgresql.as_ref().map(|own| own.data_dir.as_path()), state, files) {
-        let why = "its last guard is root's, and runs: stop the daemon once outside of a pause";
+        let why = "the previous guard is still running as root; stop the daemon once while the cluster \
+             is not paused";
         return Some(why.to_owned());
     }
     let ports = [config.restapi.listen.port, config.raft.bind_addr.port];
@@ -125,7 +128,12 @@ fn obstacle(config: &Config, path: &Path, account: &Account) -> Option<String> {
         return Some(format!("only root may read {}", file.display()));
     }
     let is_enough = validates(path, account).unwrap_or(false);
-    let why = || format!("`surus validate` says as {} what is missing", account.name);
+    let why = || {
+        format!(
+            "the configuration does not work for that user; run `surus validate` as {} for details",
+            account.name
+        )
+    };
     (!is_enough).then(why)
 }
 
@@ -204,7 +212,7 @@ fn begin_anew(account: &Account) -> Result<(), Problem> {
         command.arg0(words.next().unwrap_or_default()).args(words);
         Err(command.exec())
     });
-    begun.context(format_args!("the daemon cannot go on as {}", account.name))
+    begun.context(format_args!("could not re-execute the daemon as {}", account.name))
 }
 
 #[cfg(test)]
@@ -224,14 +232,15 @@ mod tests {
         let own = rustix::process::geteuid();
         let [log, data] = ["log/db", "data"].map(|name| place.path().join(name));
         [&log, &data].into_iter().try_for_each(fs::create_dir_all).expect("made");
-        let foreign = || foreign_file(place.path(), own.as_raw()).expect("it can be read");
+        let foreign =
+            || foreign_file(place.path(), own.as_raw()).expect("the directory is readable");
         assert_eq!(foreign(), None);
         if own.is_root() {
             let give = |file: &Path| {
                 fs::write(file, "").and_then(|()| chown(file, Some(65_534), None)).expect("given");
             };
             give(&data.join("PG_VERSION"));
-            assert_eq!(foreign(), None, "it is PostgreSQL's");
+            assert_eq!(foreign(), None, "PostgreSQL data directories are skipped");
             give(&log.join("file"));
             assert_eq!(foreign(), Some(log.join("file")));
         }
@@ -247,12 +256,12 @@ mod tests {
         }
         let place = tempfile::tempdir().expect("a directory");
         let open = |path: &Path, mode: u32| {
-            fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("it is ours");
+            fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("chmod succeeds");
         };
         open(place.path(), 0o777);
         let log = place.path().join("surus.log");
         let closed = || closed_log(Some(place.path()), Files::of(Some(&account)));
-        assert_eq!(closed(), None, "there is none yet");
+        assert_eq!(closed(), None, "the log file does not exist yet");
         fs::write(&log, "").expect("written");
         open(&log, 0o644);
         assert_eq!(closed(), Some(log.clone()));
@@ -265,9 +274,14 @@ mod tests {
         fs::write(place.join("guard"), "echo; read line").expect("written");
         let mut guard = Command::new("sh");
         guard.arg("guard").current_dir(place).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut guard = guard.spawn().expect("it runs");
+        let mut guard = guard.spawn().expect("the process starts");
         // Until the process prints something, the kernel may still report the old command line.
-        guard.stdout.take().expect("a pipe").read_exact(&mut [0]).expect("it begins");
+        guard
+            .stdout
+            .take()
+            .expect("a pipe")
+            .read_exact(&mut [0])
+            .expect("the process prints a line");
         let note = format!("{}\nits start\n", guard.id());
         fs::write(place.join("guard.pid"), note).expect("written");
         guard
@@ -283,7 +297,7 @@ mod tests {
         let uid = rustix::process::geteuid().as_raw();
         let lives = |uid: u32| has_guard(Files::of(None), place.path(), uid);
         let seen = [lives(uid), lives(uid + 1)];
-        guard.wait().expect("it ends with its input");
+        guard.wait().expect("the process exits when stdin is closed");
         assert_eq!((seen, lives(uid)), ([true, false], false));
     }
 
@@ -295,7 +309,7 @@ mod tests {
         let mut guard = guard_in(place.path());
         let lives = || has_roots_guard(None, place.path(), Files::of(None));
         assert_eq!(lives(), rustix::process::geteuid().is_root());
-        guard.wait().expect("it ends with its input");
+        guard.wait().expect("the process exits when stdin is closed");
         assert!(!lives());
     }
 
@@ -314,14 +328,16 @@ mod tests {
             return;
         }
         let place = tempfile::tempdir().expect("a directory");
-        fs::set_permissions(place.path(), fs::Permissions::from_mode(0o755)).expect("it is ours");
+        fs::set_permissions(place.path(), fs::Permissions::from_mode(0o755))
+            .expect("chmod succeeds");
         let [state, device] = ["state", "watchdog"].map(|name| place.path().join(name));
         fs::create_dir(&state).and_then(|()| account.own(&state)).expect("given");
         fs::write(&device, "").expect("written");
         let needs = |port: &str| {
             let text = FILE.replace("DIR", &place.path().display().to_string());
             let text = text.replace("PORT", port);
-            let config = load("f".as_ref(), &text, &Default::default()).expect("it is sound");
+            let config =
+                load("f".as_ref(), &text, &Default::default()).expect("the configuration is valid");
             obstacle(&config, "f".as_ref(), &account).unwrap_or_default()
         };
         let told = ["443", "8008"].map(needs);
@@ -335,9 +351,9 @@ mod tests {
         let place = tempfile::tempdir().expect("a directory");
         let file = place.path().join("watchdog");
         fs::write(&file, "").expect("written");
-        let meta = fs::metadata(&file).expect("it is there");
+        let meta = fs::metadata(&file).expect("the file exists");
         let judged = |mode: u32, uid: u32, groups: Vec<u32>| {
-            fs::set_permissions(&file, fs::Permissions::from_mode(mode)).expect("it is ours");
+            fs::set_permissions(&file, fs::Permissions::from_mode(mode)).expect("chmod succeeds");
             let (name, home) = (String::new(), PathBuf::new());
             may_write(&file, &Account { name, uid, gid: 1, groups, home })
         };

@@ -40,7 +40,7 @@ pub fn run() -> i32 {
     let daemon = match command.spawn() {
         Ok(child) => Pid::from_child(&child),
         Err(error) => {
-            eprintln!("the daemon cannot be started as a child of the first process: {error}");
+            eprintln!("could not start the daemon as a child of PID 1: {error}");
             return 1;
         }
     };

@@ -38,7 +38,7 @@ pub fn run(path: &Path) -> i32 {
     let signals = match system.block_on(async { Signals::open() }) {
         Ok(signals) => signals,
         Err(error) => {
-            eprintln!("signals cannot be heeded: {error}");
+            eprintln!("could not install signal handlers: {error}");
             return 1;
         }
     };
@@ -53,7 +53,7 @@ pub fn run(path: &Path) -> i32 {
         match serve(config, signals).await {
             Ok(()) => 0,
             Err(problem) => {
-                tracing::error!(%problem, "cannot run");
+                tracing::error!(%problem, "could not start the daemon");
                 log::flush();
                 end_soon();
                 eprintln!("{problem}");
@@ -93,7 +93,7 @@ async fn serve(config: Config, mut signals: Signals) -> Result<(), Problem> {
         built = build(config) => built?,
         () = signals.told_to_stop() => {
             notifier.stopping();
-            tracing::info!("was told to stop before it ran");
+            tracing::info!("received a stop signal during startup");
             return Ok(());
         }
     };
@@ -113,7 +113,7 @@ async fn live(built: Built) {
     actix::spawn(daily_snapshot::keep_daily(context.clone()));
     context.wake.poll.notify_one();
     if context.config().postgresql.is_none() {
-        tracing::info!("is a witness: a voter without PostgreSQL");
+        tracing::info!("running as a witness: a voter without PostgreSQL");
         witness(&context).await;
     } else {
         // A state machine that resumes in a steady state needs a complete inspection first.
@@ -219,7 +219,7 @@ mod tests {
         before();
         node.context.asked.requests.borrow_mut().stop = true;
         node.context.wake.cycle.notify_one();
-        living.await.expect("it ends well");
+        living.await.expect("the node task does not panic");
     }
 
     /// Otherwise the other nodes would rely on a PostgreSQL that is gone, and its guard would keep
@@ -232,7 +232,7 @@ mod tests {
             node.answer(SqlFacts::default());
         };
         live_until(&node, runs).await;
-        assert_eq!(node.context.seen.borrow().server.sql, None, "it is asked once more");
+        assert_eq!(node.context.seen.borrow().server.sql, None, "PostgreSQL is polled once more");
     }
 
     /// `on_stop` may still be removing the leader's address from this host.
@@ -264,9 +264,12 @@ mod tests {
         let Some(file) = std::env::var_os(ROLE) else { return };
         let limit = getrlimit(Resource::Nofile);
         let low = Rlimit { current: Some(256), ..limit };
-        setrlimit(Resource::Nofile, low).expect("a process may lower it");
-        prepared(file.as_ref()).expect("a good file");
-        assert!(getrlimit(Resource::Nofile).current > Some(256), "connections would take them all");
+        setrlimit(Resource::Nofile, low).expect("a process may lower its limit");
+        prepared(file.as_ref()).expect("the configuration is valid");
+        assert!(
+            getrlimit(Resource::Nofile).current > Some(256),
+            "the descriptor limit was not raised"
+        );
         assert_eq!(shown("it is zebra-1").as_deref(), Some("it is <secret>"));
     }
 
@@ -279,9 +282,9 @@ mod tests {
         let text = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\n\
             raft: {data_dir: /d, self_addr: 'h:2', password: zebra-1}\n";
         std::fs::write(&file, text).expect("written");
-        let mut daemon = Command::new(std::env::current_exe().expect("a test has a file"));
+        let mut daemon = Command::new(std::env::current_exe().expect("the test binary has a path"));
         daemon.args(crate::testing::only_test(module_path!(), "daemon")).env(ROLE, file);
-        let ended = daemon.output().expect("it runs");
+        let ended = daemon.output().expect("the subprocess runs");
         assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stdout));
     }
 

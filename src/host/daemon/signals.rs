@@ -110,7 +110,7 @@ async fn keep_alive(context: Rc<NodeContext>, notifier: Rc<Notifier>, limit: Dur
 async fn heed_stops(context: Rc<NodeContext>, mut stop: Stop, notifier: Rc<Notifier>) {
     loop {
         stop.told().await;
-        tracing::info!("was told to stop");
+        tracing::info!("received a stop signal");
         notifier.stopping();
         let is_first = !std::mem::replace(&mut context.asked.requests.borrow_mut().stop, true);
         context.wake.cycle.notify_one();
@@ -130,7 +130,7 @@ async fn heed_reloads(context: Rc<NodeContext>, mut hangup: Signal, notifier: Rc
         }
         notifier.reloading();
         if let Err(problem) = reload::reload(&context).await {
-            tracing::error!(%problem, "the configuration was not reloaded");
+            tracing::error!(%problem, "could not reload the configuration");
         }
         // A rejected configuration also completes the reload. A stopping daemon is not reported as
         // ready again.
@@ -175,15 +175,15 @@ mod tests {
         let node = MadeUp::new("");
         let place = node.dir.path().join("notify");
         let at = UnixDatagram::bind(&place).expect("a socket");
-        let signals = Signals::open().expect("the kernel takes the handlers");
+        let signals = Signals::open().expect("the handlers are installed");
         signals.heed(&node.context, Rc::new(Notifier::to(&place)));
         assert_eq!(told(&at, 30_000).await.as_deref(), Some("READY=1"));
-        kill_process(getpid(), Unix::HUP).expect("it is sent");
+        kill_process(getpid(), Unix::HUP).expect("the signal is sent");
         assert_eq!(told(&at, 30_000).await.as_deref(), Some("RELOADING=1"));
         assert_eq!(told(&at, 30_000).await.as_deref(), Some("READY=1"));
         node.context.asked.requests.borrow_mut().stop = true;
-        kill_process(getpid(), Unix::HUP).expect("it is sent");
-        assert_eq!(told(&at, 100).await, None, "one that stops is not ready again");
+        kill_process(getpid(), Unix::HUP).expect("the signal is sent");
+        assert_eq!(told(&at, 100).await, None, "a stopping daemon is not reported as ready");
     }
 
     /// Otherwise systemd would kill PostgreSQL during its shutdown checkpoint. SIGINT is treated
@@ -195,12 +195,12 @@ mod tests {
         let place = node.dir.path().join("notify");
         let at = UnixDatagram::bind(&place).expect("a socket");
         let notifier = Rc::new(Notifier::to(&place));
-        let signals = Signals::open().expect("the kernel takes the handlers");
+        let signals = Signals::open().expect("the handlers are installed");
         signals.heed(&node.context, notifier.clone());
         // Each task holds a reference to the notifier.
         let tasks = Rc::strong_count(&notifier);
         for signal in [Unix::TERM, Unix::INT] {
-            kill_process(getpid(), signal).expect("it is sent");
+            kill_process(getpid(), signal).expect("the signal is sent");
             let heeded = async {
                 while !node.is_woken().await {
                     tokio::time::sleep(Duration::from_millis(5)).await;
@@ -208,7 +208,7 @@ mod tests {
             };
             let heeded = tokio::time::timeout(Duration::from_secs(30), heeded).await;
             assert!(heeded.is_ok(), "{signal:?}");
-            assert_eq!(Rc::strong_count(&notifier), tasks + 1, "one task asks");
+            assert_eq!(Rc::strong_count(&notifier), tasks + 1, "only one task extends the timeout");
         }
         assert!(node.context.asked.requests.borrow().stop);
         // The last message arrives after five seconds. Patroni's unit allows thirty.

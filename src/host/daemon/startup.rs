@@ -144,11 +144,11 @@ fn open_journal(state_dir: &Path, log_is_new: bool) -> Result<Journal, Problem> 
     let path = state_dir.join("journal");
     let aside = if log_is_new { Journal::leave_behind(&path) } else { Ok(None) };
     if let Some(aside) = aside.context(path.display())? {
-        tracing::warn!(aside = %aside.display(), "the journal was of an earlier log");
+        tracing::warn!(aside = %aside.display(), "moved aside a journal that belongs to an earlier Raft log");
     }
     let (journal, aside) = Journal::open_or_begin_anew(&path).context(path.display())?;
     if let Some(sentence) = aside {
-        tracing::error!(sentence, "the journal");
+        tracing::error!(sentence, "could not use the existing journal");
     }
     Ok(journal)
 }
@@ -168,13 +168,16 @@ fn unopened(path: &Path, error: &io::Error, config: &Config) -> Problem {
     let at = path.display();
     match error.kind() {
         StorageFull | ReadOnlyFilesystem | PermissionDenied => {
-            problem!("raft.data_dir: {at}: {error}; make room or access there, then start again")
+            problem!(
+                "raft.data_dir: {at}: {error}; free some space or fix the permissions, then start \
+                 again"
+            )
         }
-        WouldBlock => problem!("{at}: {error}; stop it, or wait until it has ended"),
+        WouldBlock => problem!("{at}: {error}; stop that process or wait until it exits"),
         InvalidData => problem!("{at}: {error}; {}", state_dir_advice::advice(config)),
         _ => problem!(
-            "raft.data_dir: {at}: {error}; the log itself may be whole: leave it where it is, mend what this error \
-             names (`dmesg` shows the errors of a disk), then start again"
+            "raft.data_dir: {at}: {error}; the Raft log itself may be intact, so leave it in \
+             place; fix the cause of this error (`dmesg` shows disk errors), then start again"
         ),
     }
 }
@@ -210,9 +213,9 @@ mod tests {
     fn a_node_without_its_log_does_not_go_on_with_its_journal() {
         let place = tempfile::tempdir().expect("a directory");
         let goes_on = |log_is_new| {
-            let mut journal = open_journal(place.path(), log_is_new).expect("it opens");
-            let last = journal.last("node").expect("it reads");
-            journal.append("node", 1, &json!({})).expect("it writes");
+            let mut journal = open_journal(place.path(), log_is_new).expect("the journal opens");
+            let last = journal.last("node").expect("the journal is readable");
+            journal.append("node", 1, &json!({})).expect("the journal is writable");
             last.is_some()
         };
         assert_eq!([true, false, true, false].map(goes_on), [false, true, false, true]);
@@ -222,8 +225,8 @@ mod tests {
     #[actix::test]
     async fn a_node_is_built_with_a_journal_as_new_as_its_log() {
         let place = tempfile::tempdir().expect("a directory");
-        let mut journal = Journal::open(&place.path().join("journal")).expect("it opens");
-        journal.append("node", 1, &json!({})).expect("it writes");
+        let mut journal = Journal::open(&place.path().join("journal")).expect("the journal opens");
+        journal.append("node", 1, &json!({})).expect("the journal is writable");
         drop(journal);
         let text = format!(
             "scope: s\nname: n\nrestapi: {{listen: '127.0.0.1:1'}}\nraft: {{data_dir: {}, \
@@ -231,10 +234,13 @@ mod tests {
             place.path().display()
         );
         let read = load("surus.yml".as_ref(), &text, &Default::default());
-        let mut config = read.expect("it is sound");
+        let mut config = read.expect("the configuration is valid");
         (config.restapi.listen.port, config.raft.bind_addr.port) = (0, 0);
         let built = build(config).await.expect("a witness needs no PostgreSQL");
-        assert_eq!(built.context.journal.borrow().last("node").expect("it reads"), None);
+        assert_eq!(
+            built.context.journal.borrow().last("node").expect("the journal is readable"),
+            None
+        );
     }
 
     /// An I/O error or a lack of file descriptors does not mean that the Raft log is corrupt.
@@ -242,11 +248,12 @@ mod tests {
     fn only_a_damaged_log_is_taken_for_lost() {
         let text = "scope: s\nname: n1\nraft: {data_dir: /absent, self_addr: '127.0.0.1:2380'}\n\
                     restapi: {listen: '127.0.0.1:1'}\n";
-        let config = load("surus.yml".as_ref(), text, &Default::default()).expect("it is sound");
+        let config = load("surus.yml".as_ref(), text, &Default::default())
+            .expect("the configuration is valid");
         let told = |error: io::Error| unopened(Path::new("/r/log"), &error, &config);
         for code in [libc::EIO, libc::EMFILE, libc::ENFILE, libc::ENOMEM] {
             let problem = told(io::Error::from_raw_os_error(code));
-            assert!(problem.says("leave it where it is") && !problem.says("aside"), "{problem}");
+            assert!(problem.says("leave it in place") && !problem.says("aside"), "{problem}");
         }
         let damaged = told(io::Error::new(io::ErrorKind::InvalidData, "a page is torn"));
         assert!(damaged.says("surus recover"), "{damaged}");

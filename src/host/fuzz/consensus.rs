@@ -87,7 +87,8 @@ pub fn consensus_inputs(bytes: &[u8]) {
     let founding_record =
         if choices.byte() & 1 == 0 { founding_record() } else { FoundingRecord::default() };
     let genesis = serde_json::to_value(&founding_record).ok();
-    let log = restored(&Loaded { genesis, ..Loaded::default() }).expect("a founded log is whole");
+    let log = restored(&Loaded { genesis, ..Loaded::default() })
+        .expect("the log of a newly formed cluster is valid");
     let mut core = seated(founding_record.cluster_id.as_ref().map(|_| log), founding_record);
     let (mut now, mut written) = (1000, Vec::new());
     let cluster_id = core.founding_record().cluster_id.clone();
@@ -109,7 +110,7 @@ fn tell(core: &mut Consensus, now: u64, input: Input, written: &mut Vec<u64>) {
         match output {
             Output::Write(write) => written.push(write.number),
             Output::SendRaft { message, .. } => {
-                drop(message.write_to_bytes().expect("what we send can be written"));
+                drop(message.write_to_bytes().expect("outgoing messages can be serialized"));
             }
             _ => {}
         }
@@ -225,7 +226,8 @@ pub fn stored_log(bytes: &[u8]) {
         let raw = choices.byte() & 1 == 1;
         let data = choices.piece().to_vec();
         let entry = Entry { index, term, data: data.clone().into(), ..Entry::default() };
-        let bytes = if raw { data } else { entry.write_to_bytes().expect("it fits") };
+        let bytes =
+            if raw { data } else { entry.write_to_bytes().expect("serialization succeeds") };
         entries.push((index, term, bytes));
         index += 1;
     }

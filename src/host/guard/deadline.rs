@@ -86,9 +86,12 @@ mod tests {
         let is_bound = |guard: Option<GuardHandle>, knows_guard: bool| {
             Deadline { guard, knows_guard, ..Deadline::default() }.binds_guard(5, 7)
         };
-        assert!(is_bound(None, true), "none is armed");
-        assert!(!is_bound(None, false), "one may be armed that is not found yet");
-        assert!(!is_bound(Some(GuardHandle::unread()), true), "it is not armed for this epoch");
+        assert!(is_bound(None, true), "no guard is armed");
+        assert!(!is_bound(None, false), "an armed guard may not have been found yet");
+        assert!(
+            !is_bound(Some(GuardHandle::unread()), true),
+            "the guard is not armed for this epoch"
+        );
     }
 
     #[test]
@@ -106,7 +109,7 @@ mod tests {
     fn a_known_guard_follows_while_an_earlier_one_is_looked_for() {
         let guard = Guard::unread(5, 7);
         let shared = Deadline { guard: Some(guard.handle()), ..Deadline::default() };
-        assert!(!shared.binds_guard(5, 9), "the earlier one may be armed");
+        assert!(!shared.binds_guard(5, 9), "the earlier guard may be armed");
         assert_eq!(guard.armed(), Some((5, 9)));
     }
 
@@ -119,7 +122,7 @@ mod tests {
         let reader = OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(&device);
         let driver = String::from("testing");
         let config = config::Watchdog { driver, device, ..config::Watchdog::default() };
-        let watchdog = Watchdog::activate(&config, 30_000).expect("it is read");
+        let watchdog = Watchdog::activate(&config, 30_000).expect("the device has a reader");
         let mut shared = Deadline { watchdog: Some(watchdog), ..Deadline::default() };
         shared.deadline = Some(7);
         shared.close_watchdog_in_pause();
@@ -127,7 +130,8 @@ mod tests {
         shared.deadline = Some(NEVER);
         shared.close_watchdog_in_pause();
         assert!(shared.watchdog.is_none());
-        let said = std::io::read_to_string(reader.expect("it opens")).expect("it reads");
+        let said =
+            std::io::read_to_string(reader.expect("the FIFO opens")).expect("the FIFO is readable");
         assert_eq!(said, "Ctimeout=25\nV");
     }
 }

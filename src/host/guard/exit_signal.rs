@@ -160,7 +160,7 @@ mod tests {
     fn a_setting_that_is_refused_is_remembered() {
         let signal = ExitSignal::new().expect("a pipe");
         signal.address(i32::MAX.cast_unsigned());
-        assert!(signal.works(), "no process has that number");
+        assert!(signal.works(), "an unused PID is not a failure");
         signal.set(F_SETSIG, -1);
         assert!(!signal.works());
     }
@@ -168,9 +168,9 @@ mod tests {
     /// In a guard of an earlier version, that descriptor is a directory or a pidfd, or is not open.
     #[test]
     fn only_a_pipe_is_opened() {
-        let other = fs::File::open("/proc").expect("it is there");
+        let other = fs::File::open("/proc").expect("/proc exists");
         for link in [path_of(&other), String::from("/proc/self/fd/999999")] {
-            let opened = ExitSignal::open(&link).expect("no fault");
+            let opened = ExitSignal::open(&link).expect("open succeeds");
             assert!(opened.ends.is_none() && opened.share().is_ok_and(|new| new.ends.is_some()));
         }
     }

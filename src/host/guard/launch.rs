@@ -170,12 +170,13 @@ pub fn start(
     let guard = Guard { page: Arc::new(page), exit_signal, pid, held, child, pid_file, noted };
     if !guard.is_heard(START_MAX) {
         guard.kill()?;
-        return Err(io::Error::other("the guard does not start"));
+        return Err(io::Error::other("the guard did not start"));
     }
     if let Err(error) = guard.keep_noted() {
         // The disk is probably full. The next daemon start would not find this guard, which would
         // then stop PostgreSQL at its deadline. That is still better than an unguarded PostgreSQL.
-        tracing::error!(%error, "the guard cannot be noted: free the disk of raft.data_dir before Surus is restarted");
+        tracing::error!(%error, "could not write the guard's PID file; free some disk space in raft.data_dir before \
+             restarting Surus");
     }
     Ok(guard)
 }
@@ -183,7 +184,7 @@ pub fn start(
 pub(super) fn note(guard: &Guard) -> io::Result<()> {
     let pid = guard.pid.cast_signed();
     let identity = identity(pid).map_err(io::Error::other)?;
-    let identity = identity.ok_or_else(|| io::Error::other("the guard has ended"))?;
+    let identity = identity.ok_or_else(|| io::Error::other("the guard has exited"))?;
     let nonce = guard.page.nonce.load(SeqCst);
     let noted = Noted { pid, identity, nonce, exe: exe_of(pid)? };
     private_file::write(&guard.pid_file, &noted.text())
@@ -213,7 +214,7 @@ fn spawn(binary: &Path, data_dir: &Path, [page, pipe]: [&OwnedFd; 2]) -> io::Res
         }
     }
     command.spawn().map_err(|e| {
-        io::Error::new(e.kind(), format!("cannot start the guard {}: {e}", binary.display()))
+        io::Error::new(e.kind(), format!("could not start the guard {}: {e}", binary.display()))
     })
 }
 
@@ -226,7 +227,8 @@ pub fn resolve(data_dir: &Path) -> io::Result<PathBuf> {
     let in_context = |e: io::Error| {
         io::Error::new(e.kind(), format!("postgresql.data_dir {}: {e}", data_dir.display()))
     };
-    let name = data_dir.file_name().ok_or_else(|| invalid("the path has no name".into()));
+    let name =
+        data_dir.file_name().ok_or_else(|| invalid("the path has no final component".into()));
     let parent = data_dir.parent().unwrap_or(Path::new("/"));
     Ok(parent.canonicalize().map_err(in_context)?.join(name.map_err(in_context)?))
 }
@@ -245,7 +247,7 @@ impl Guard {
             page: Arc::new(page),
             exit_signal: Arc::default(),
             pid: std::process::id(),
-            held: held.expect("this process runs"),
+            held: held.expect("this process is running"),
             child: Mutex::new(None),
             pid_file: PathBuf::new(),
             noted: AtomicBool::new(false),

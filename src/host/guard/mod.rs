@@ -208,7 +208,10 @@ impl Guard {
     }
 
     fn unanswered(&self) -> io::Error {
-        io::Error::new(ErrorKind::TimedOut, format!("the guard {} does not answer", self.pid))
+        io::Error::new(
+            ErrorKind::TimedOut,
+            format!("the guard (PID {}) is not responding", self.pid),
+        )
     }
 
     /// See [`GuardHandle::set_deadline`].
@@ -227,7 +230,10 @@ impl Guard {
     pub fn disarm(&self) {
         self.set_grant(Grant::NONE);
         if !self.is_heard(ACKNOWLEDGE_MAX) {
-            tracing::warn!(pid = self.pid, "the guard does not answer: it may end the next server");
+            tracing::warn!(
+                pid = self.pid,
+                "the guard is not responding and may stop the next server that is started"
+            );
         }
     }
 
@@ -346,7 +352,8 @@ impl Guard {
             return Ok(());
         }
         Err(invalid(problem!(
-            "the guard {} still guards {}, not {}; stop PostgreSQL there, then kill -9 the guard",
+            "the guard (PID {}) is still guarding {} instead of {}; stop PostgreSQL in the old \
+             directory, then kill -9 the guard",
             self.pid,
             String::from_utf8_lossy(&self.page.path()),
             data_dir.display()
@@ -367,7 +374,7 @@ impl Guard {
         let now = Timespec { tv_sec: 0, tv_nsec: 0 };
         let exited = poll(&mut polled, Some(&now)).is_ok_and(|ready| ready > 0);
         if exited {
-            let mut child = self.child.lock().expect("nobody panics while holding it");
+            let mut child = self.child.lock().expect("the mutex is not poisoned");
             if let Some(mut child) = child.take() {
                 child.wait().ok();
             }

@@ -82,13 +82,14 @@ mod tests {
     #[test]
     fn a_data_directory_has_its_real_path_also_when_it_is_gone() {
         let dir = tempfile::tempdir().expect("a directory");
-        let real = dir.path().canonicalize().expect("it is there");
+        let real = dir.path().canonicalize().expect("the directory exists");
         let (data, link) = (real.join("data"), real.join("link"));
         fs::create_dir(&data).and_then(|()| symlink(&data, &link)).expect("a link");
         assert_eq!(real_path(&link), Some(data.clone()));
         assert_eq!(real_path(&link.join("gone")), Some(data.join("gone")));
         assert_eq!(real_path(&data.join("far/away")), None);
-        let own = std::env::current_exe().expect("we run").display().to_string();
+        let own =
+            std::env::current_exe().expect("the test binary has a path").display().to_string();
         assert_eq!(own_exe().ok(), Some(own));
     }
 }

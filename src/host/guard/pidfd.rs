@@ -73,6 +73,6 @@ mod tests {
             let thread = rustix::thread::gettid().as_raw_nonzero().get().unsigned_abs();
             Watched::new(thread).is_gone()
         };
-        assert!(!std::thread::spawn(looks).join().expect("it looks"));
+        assert!(!std::thread::spawn(looks).join().expect("the thread does not panic"));
     }
 }

@@ -47,7 +47,7 @@ pub fn main(_arguments: impl Iterator<Item = OsString>) -> ! {
             0
         }
         Err(e) => {
-            eprintln!("surus guard is started by the daemon, not by hand: {e}");
+            eprintln!("surus guard is started by the daemon and cannot be run manually: {e}");
             2
         }
     };

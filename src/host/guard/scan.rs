@@ -272,12 +272,12 @@ mod tests {
     #[test]
     fn only_servers_of_the_data_directory_are_found() {
         let home = tempfile::tempdir().expect("a directory");
-        let real = home.path().canonicalize().expect("it is there");
+        let real = home.path().canonicalize().expect("the directory exists");
         let [own, other] = ["own", "other"].map(|name| Server::example(&real.join(name)));
         let [server, _other] = [&own, &other].map(|it| Process::start(it, "postgres", ""));
         let (data, mut path) = (own.data_dir.as_os_str().as_bytes(), [0; PATH_BYTES_MAX]);
         path[..data.len()].copy_from_slice(data);
-        let scan = Scan::new(path, data.len()).expect("there is /proc");
+        let scan = Scan::new(path, data.len()).expect("/proc is mounted");
         let looks = || {
             let mut found = Vec::new();
             let seen = scan.visit(|_, pid| found.push(pid.as_raw_nonzero().get().unsigned_abs()));
@@ -289,12 +289,14 @@ mod tests {
         // processes.
         let beginning = Server { data_dir: "/".into(), ..Server::example(&real.join("third")) };
         let beginning = Process::start(&beginning, "postgres", "");
-        scan.follow(Pid::from_raw(beginning.pid()).expect("it runs"));
-        assert_eq!(looks(), found, "one that begins at the root is not ours");
-        fs::remove_dir_all(&own.data_dir).expect("it was made");
-        assert_eq!(looks(), found, "it works there all the same");
-        let pid = Pid::from_raw(server.pid()).expect("it runs");
-        let start = start_ticks(server.pid()).expect("it runs").expect("it runs");
+        scan.follow(Pid::from_raw(beginning.pid()).expect("the PID is valid"));
+        assert_eq!(looks(), found, "a server that is starting in / does not match");
+        fs::remove_dir_all(&own.data_dir).expect("the directory exists");
+        assert_eq!(looks(), found, "the server still matches after its directory is removed");
+        let pid = Pid::from_raw(server.pid()).expect("the PID is valid");
+        let start = start_ticks(server.pid())
+            .expect("the start time is readable")
+            .expect("the process is running");
         assert!(scan.is_server_since(pid, start) && !scan.is_server_since(pid, start + 1));
         assert_eq!(found, [server.pid().unsigned_abs()]);
     }

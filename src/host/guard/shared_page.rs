@@ -79,7 +79,10 @@ pub struct Page {
 }
 
 const _: () = assert!(size_of::<Page>() <= SIZE);
-const _: () = assert!(offset_of!(Page, path) == 108, "guards of other versions have it there");
+const _: () = assert!(
+    offset_of!(Page, path) == 108,
+    "guards of other versions expect the path at this offset"
+);
 
 impl Page {
     pub fn grant(&self) -> Grant {
@@ -251,7 +254,7 @@ impl Drop for Memory {
 }
 
 fn not_ours() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "this is no guard's page of this version")
+    io::Error::new(io::ErrorKind::InvalidData, "the descriptor is not a guard page of this version")
 }
 
 #[cfg(test)]

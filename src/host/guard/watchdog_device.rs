@@ -98,8 +98,8 @@ impl Watchdog {
             self.set_timeout(kept).ok();
         }
         Err(problem!(
-            "watchdog.device: {} takes no less than {took} s, but {seconds} s are needed: write a longer ttl, or \
-             name another device",
+            "watchdog.device: {} has a minimum timeout of {took} s, but {seconds} s are needed; \
+             increase ttl or use another device",
             self.config.device.display()
         ))
     }
@@ -133,15 +133,15 @@ impl Watchdog {
         let seconds = self.countdown.timeout_s;
         match changed {
             Ok(()) => {
-                tracing::info!(seconds, "the watchdog's timeout follows the ttl");
+                tracing::info!(seconds, "adjusted the watchdog timeout to the new ttl");
                 true
             }
             Err(problem) if self.countdown.may_stay(&self.config) => {
-                tracing::error!(%problem, seconds, "the watchdog's timeout does not follow the ttl");
+                tracing::error!(%problem, seconds, "could not adjust the watchdog timeout to the new ttl");
                 true
             }
             Err(problem) => {
-                tracing::warn!(%problem, "the watchdog is closed: another ttl counts");
+                tracing::warn!(%problem, "closing the watchdog because it cannot be used with the new ttl");
                 false
             }
         }
@@ -164,22 +164,23 @@ impl Watchdog {
         match &set {
             Ok(took) if *took > seconds && *took != before => tracing::warn!(
                 %device,
-                "takes no less than {took} s, and may reset the machine up to {} s after the end of the lease",
+                "the watchdog has a minimum timeout of {took} s and may reset the machine up to \
+                 {} s after the lease expires",
                 took - seconds
             ),
             Ok(_) => {}
-            Err(error) => tracing::error!(%error, %device, "the watchdog keeps its timeout"),
+            Err(error) => tracing::error!(%error, %device, "could not change the watchdog timeout"),
         }
         match self.device.write_all(b"1") {
             Ok(()) => self.fed_at = clock::now(),
-            Err(error) => tracing::error!(%error, %device, "the watchdog was not fed"),
+            Err(error) => tracing::error!(%error, %device, "could not feed the watchdog"),
         }
     }
 
     /// Disarms the device with the magic close.
     pub fn stand_down(mut self) {
         if let Err(error) = self.device.write_all(b"V") {
-            tracing::error!(%error, device = %self.config.device.display(), "the watchdog goes on");
+            tracing::error!(%error, device = %self.config.device.display(), "could not disarm the watchdog");
         }
     }
 }
@@ -189,8 +190,8 @@ pub fn tell_reset(config: &config::Watchdog) {
     if Mode::of(config) != Mode::Off && has_reset(&config.device, Path::new(NOTES)) {
         tracing::warn!(
             device = %config.device.display(),
-            "the watchdog reset this machine before it booted: the node led, and could neither renew its lease \
-             nor stop in order"
+            "the last reboot of this machine was caused by the watchdog: the node was the leader \
+             and could neither renew its lease nor stop cleanly"
         );
     }
 }
@@ -217,7 +218,7 @@ pub fn stop_left_over(config: &config::Watchdog) {
     let can_stop = Mode::of(config) != Mode::Off && has_nowayout(config) != Some(true);
     if can_stop && stops(&config.device, &notes(config)) {
         let device = config.device.display();
-        tracing::warn!(%device, "stopped the watchdog that an earlier life had left counting");
+        tracing::warn!(%device, "stopped the watchdog that an earlier run of the daemon had left running");
     }
 }
 

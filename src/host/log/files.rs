@@ -41,7 +41,7 @@ impl Files {
     /// Returns an error with the path and the reason.
     pub fn at(config: &Log, path: &Path) -> Result<Files, Problem> {
         let file = open(path, config.mode).map_err(|error| match path.is_symlink() {
-            true => format!("{} is a symbolic link: remove it", path.display()),
+            true => format!("{} is a symbolic link; remove it", path.display()),
             false => format!("{}: {error}", path.display()),
         })?;
         Ok(Files {
@@ -137,22 +137,23 @@ mod tests {
     fn old_files_are_kept_up_to_their_number() {
         let dir = tempfile::tempdir().expect("a directory");
         let config = Log { file_size_bytes: 100, file_num: 2, ..Log::default() };
-        let mut log = Files::open(&config, dir.path()).expect("it opens");
-        (0..43).for_each(|n| writeln!(log, "line {n} of some length").expect("it writes"));
+        let mut log = Files::open(&config, dir.path()).expect("open succeeds");
+        (0..43).for_each(|n| writeln!(log, "line {n} of some length").expect("write succeeds"));
         drop(log);
         let mut names: Vec<String> = std::fs::read_dir(dir.path())
-            .expect("it is there")
-            .map(|entry| entry.expect("it reads").file_name().to_string_lossy().into_owned())
+            .expect("the directory exists")
+            .map(|entry| entry.expect("read succeeds").file_name().to_string_lossy().into_owned())
             .collect();
         names.sort();
         assert_eq!(names, ["surus.log", "surus.log.1", "surus.log.2"]);
-        let newest = std::fs::read_to_string(dir.path().join("surus.log")).expect("it reads");
-        let before = std::fs::read_to_string(dir.path().join("surus.log.1")).expect("it reads");
+        let newest = std::fs::read_to_string(dir.path().join("surus.log")).expect("read succeeds");
+        let before =
+            std::fs::read_to_string(dir.path().join("surus.log.1")).expect("read succeeds");
         assert!((before + &newest).ends_with("line 42 of some length\n"));
         // A restarted daemon appends to the existing file.
-        let mut log = Files::open(&config, dir.path()).expect("it opens");
-        writeln!(log, "again").expect("it writes");
-        let after = std::fs::read_to_string(dir.path().join("surus.log")).expect("it reads");
+        let mut log = Files::open(&config, dir.path()).expect("open succeeds");
+        writeln!(log, "again").expect("write succeeds");
+        let after = std::fs::read_to_string(dir.path().join("surus.log")).expect("read succeeds");
         assert_eq!(after, newest + "again\n");
     }
 
@@ -161,25 +162,25 @@ mod tests {
     fn files_that_others_rotate_are_no_obstacle() {
         let dir = tempfile::tempdir().expect("a directory");
         let config = Log { file_size_bytes: 100, file_num: 2, ..Log::default() };
-        let mut log = Files::open(&config, dir.path()).expect("it opens");
+        let mut log = Files::open(&config, dir.path()).expect("open succeeds");
         let mut fill = |name: &str| {
             for _ in 0..5 {
                 let _ = writeln!(log, "{name} {}", "x".repeat(50));
             }
         };
         let path = |name: &str| dir.path().join(name);
-        std::fs::write(path("surus.log.1"), "copied by others").expect("it writes");
+        std::fs::write(path("surus.log.1"), "copied by others").expect("write succeeds");
         fill("first");
-        std::fs::remove_file(path("surus.log.1")).expect("it is removed");
+        std::fs::remove_file(path("surus.log.1")).expect("remove succeeds");
         fill("second");
-        std::fs::rename(path("surus.log"), path("surus.log-20261222")).expect("it is renamed");
+        std::fs::rename(path("surus.log"), path("surus.log-20261222")).expect("rename succeeds");
         fill("third");
         for name in ["surus.log.1", "surus.log.2"] {
             let _ = std::fs::remove_file(path(name));
             std::fs::create_dir_all(path(name).join("full")).expect("mkdir");
         }
         fill("fourth");
-        let text = std::fs::read_to_string(path("surus.log")).expect("it reads");
+        let text = std::fs::read_to_string(path("surus.log")).expect("read succeeds");
         assert_eq!(text.matches("fourth").count(), 5, "{text}");
     }
 
@@ -189,15 +190,15 @@ mod tests {
     fn a_log_that_others_put_away_is_begun_anew() {
         let dir = tempfile::tempdir().expect("a directory");
         let config = Log { file_size_bytes: 1000, file_num: 2, ..Log::default() };
-        let mut log = Files::open(&config, dir.path()).expect("it opens");
+        let mut log = Files::open(&config, dir.path()).expect("open succeeds");
         let path = dir.path().join("surus.log");
-        writeln!(log, "one").expect("it writes");
-        fs::rename(&path, dir.path().join("surus.log-20261222")).expect("it is renamed");
-        writeln!(log, "two").expect("it writes");
-        assert_eq!(fs::read_to_string(&path).expect("it reads"), "two\n");
+        writeln!(log, "one").expect("write succeeds");
+        fs::rename(&path, dir.path().join("surus.log-20261222")).expect("rename succeeds");
+        writeln!(log, "two").expect("write succeeds");
+        assert_eq!(fs::read_to_string(&path).expect("read succeeds"), "two\n");
         fs::remove_file(&path).and_then(|()| fs::write(&path, "")).expect("replaced");
-        writeln!(log, "three").expect("it writes");
-        assert_eq!(fs::read_to_string(&path).expect("it reads"), "three\n");
+        writeln!(log, "three").expect("write succeeds");
+        assert_eq!(fs::read_to_string(&path).expect("read succeeds"), "three\n");
     }
 
     /// PostgreSQL's OS user can write to /var/log/postgresql, and Surus may run as root.
@@ -205,20 +206,20 @@ mod tests {
     fn link_in_place_of_the_log_is_neither_written_to_nor_opened_up() {
         let dir = tempfile::tempdir().expect("a directory");
         let (theirs, path) = (dir.path().join("theirs"), dir.path().join("surus.log"));
-        std::fs::write(&theirs, "").expect("it writes");
+        std::fs::write(&theirs, "").expect("write succeeds");
         std::fs::set_permissions(&theirs, Permissions::from_mode(0o600)).expect("chmod");
         let config = Log { file_size_bytes: 100, mode: Some(0o666), ..Log::default() };
-        let mut log = Files::open(&config, dir.path()).expect("it opens");
-        writeln!(log, "{}", "x".repeat(100)).expect("it writes");
-        std::fs::remove_file(&path).expect("it is removed");
+        let mut log = Files::open(&config, dir.path()).expect("open succeeds");
+        writeln!(log, "{}", "x".repeat(100)).expect("write succeeds");
+        std::fs::remove_file(&path).expect("remove succeeds");
         std::os::unix::fs::symlink(&theirs, &path).expect("a link");
-        writeln!(log, "another").expect("it writes");
-        let meta = std::fs::metadata(&theirs).expect("it is there");
+        writeln!(log, "another").expect("write succeeds");
+        let meta = std::fs::metadata(&theirs).expect("the file exists");
         assert_eq!((meta.permissions().mode() & 0o777, meta.len()), (0o600, 0));
-        std::fs::remove_file(&path).expect("it is removed");
+        std::fs::remove_file(&path).expect("remove succeeds");
         std::os::unix::fs::symlink(&theirs, &path).expect("a link");
         let problem = Files::open(&config, dir.path()).err().expect("refused");
-        assert!(problem.says("surus.log is a symbolic link: remove it"), "{problem}");
+        assert!(problem.says("surus.log is a symbolic link; remove it"), "{problem}");
     }
 
     /// A service's umask is 022 or stricter, and it clears bits from the mode passed to open(2).
@@ -226,14 +227,14 @@ mod tests {
     fn files_have_the_mode_that_is_written_new_and_old_ones() {
         let dir = tempfile::tempdir().expect("a directory");
         let mode = |name: &str| {
-            let meta = std::fs::metadata(dir.path().join(name)).expect("it is there");
+            let meta = std::fs::metadata(dir.path().join(name)).expect("the file exists");
             meta.permissions().mode() & 0o777
         };
-        std::fs::write(dir.path().join("surus.log"), "old\n").expect("it writes");
+        std::fs::write(dir.path().join("surus.log"), "old\n").expect("write succeeds");
         let config = Log { file_size_bytes: 20, file_num: 1, mode: Some(0o666), ..Log::default() };
-        let mut log = Files::open(&config, dir.path()).expect("it opens");
+        let mut log = Files::open(&config, dir.path()).expect("open succeeds");
         assert_eq!(mode("surus.log"), 0o666);
-        (0..4).for_each(|n| writeln!(log, "line {n} of some length").expect("it writes"));
+        (0..4).for_each(|n| writeln!(log, "line {n} of some length").expect("write succeeds"));
         assert_eq!((mode("surus.log"), mode("surus.log.1")), (0o666, 0o666));
     }
 
@@ -241,12 +242,12 @@ mod tests {
     fn old_files_are_put_away_one_behind_the_other() {
         let dir = tempfile::tempdir().expect("a directory");
         let config = Log { file_size_bytes: 1, file_num: 3, ..Log::default() };
-        let mut log = Files::open(&config, dir.path()).expect("it opens");
+        let mut log = Files::open(&config, dir.path()).expect("open succeeds");
         for line in ["1\n", "2\n", "3\n", "4\n", "5\n"] {
-            log.write_all(line.as_bytes()).expect("it writes");
+            log.write_all(line.as_bytes()).expect("write succeeds");
         }
         let kept = ["surus.log", "surus.log.1", "surus.log.2", "surus.log.3"]
-            .map(|name| fs::read_to_string(dir.path().join(name)).expect("it reads"));
+            .map(|name| fs::read_to_string(dir.path().join(name)).expect("read succeeds"));
         assert_eq!(kept, ["5\n", "4\n", "3\n", "2\n"]);
     }
 }

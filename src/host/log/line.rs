@@ -108,7 +108,7 @@ mod tests {
         let text = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nraft: {data_dir: /d, self_addr: 'h:2'}\n\
             log: {type: json, format: [{levelname: level}, message], static_fields: {app: db}}\n";
         let config = surus_pure::config::load("f".as_ref(), text, &Default::default());
-        let log = config.expect("a good file").log;
+        let log = config.expect("the configuration is valid").log;
         let shown = |log: &Log| Line::of(log).render(|field| format!("{field:?}"));
         assert_eq!(shown(&log), r#"{"level":"Level","message":"Message","app":"db"}"#);
         let plain = Log { kind: "plain".into(), ..log };
@@ -129,7 +129,7 @@ mod tests {
         let text = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nraft: {data_dir: /d, self_addr: 'h:2'}\n\
             log: {type: json, format: [{levelname: level}]}\n";
         let config = surus_pure::config::load("f".as_ref(), text, &Default::default());
-        let form = Line::of(&config.expect("a good file").log);
+        let form = Line::of(&config.expect("the configuration is valid").log);
         let file = tempfile::NamedTempFile::new().expect("a file");
         let to = file.reopen().expect("opened");
         let lines = tracing_subscriber::fmt().with_max_level(Level::TRACE).event_format(form);

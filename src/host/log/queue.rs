@@ -67,7 +67,7 @@ fn write_all(lines: &Receiver<Vec<u8>>, mut sink: Sink, waiting: &AtomicU64, dro
         let lost = dropped.swap(0, SeqCst);
         if lost > 0 {
             // This warning is queued behind the waiting lines.
-            tracing::warn!(lost, "lines of this log were dropped: it could not be written to");
+            tracing::warn!(lost, "dropped log lines because the log could not be written");
         }
     }
 }
@@ -135,9 +135,9 @@ mod tests {
         let ((begins, begun), (permit, permits)) = (sync_channel(0), sync_channel(0));
         let queue = Queue::to(Box::new(Watched(begins, permits))).expect("a thread");
         queue.put(b"the reason\n");
-        begun.recv().expect("it is taken");
+        begun.recv().expect("the write starts");
         assert_eq!(queue.waiting.load(SeqCst), 1);
-        permit.send(()).expect("it is written");
+        permit.send(()).expect("the writer is waiting");
         queue.flush(Duration::from_secs(10));
         assert_eq!(queue.waiting.load(SeqCst), 0);
     }

@@ -225,7 +225,7 @@ mod tests {
             {superuser: {username: d, password: word-6}, replication: {username: e, password: word-7}, \
             rewind: {username: f, password: word-8}}}\n";
         let config = surus_pure::config::load("f".as_ref(), text, &Default::default());
-        let mut known = secrets_of(&config.expect("a good file"));
+        let mut known = secrets_of(&config.expect("the configuration is valid"));
         known.sort();
         let all: Vec<String> = "123456789ab".chars().map(|end| format!("word-{end}")).collect();
         assert_eq!(known, all);
@@ -241,7 +241,8 @@ mod tests {
         let config = surus_pure::config::load("f".as_ref(), text, &Default::default());
         let environment = [("A_PASS", "word-789"), ("TOKEN_FILE", "/word-000"), ("X", "word-111")];
         let environment = environment.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let mut known = of_programs(&config.expect("a good file"), &environment.into());
+        let mut known =
+            of_programs(&config.expect("the configuration is valid"), &environment.into());
         known.sort();
         known.dedup();
         assert_eq!(known, ["word-123", "word-456", "word-789"]);
@@ -324,7 +325,7 @@ mod tests {
         let text = "scope: s\nname: n\nraft: {data_dir: /d, self_addr: 'h:2', password: zebra-1, \
             password_previous: zebra-1-and-more}\nrestapi: {listen: 'h:1'}\n";
         let config = surus_pure::config::load("f".as_ref(), text, &Default::default());
-        learn(&config.expect("a good file"));
+        learn(&config.expect("the configuration is valid"));
         assert_eq!(shown("it is zebra-1-and-more").as_deref(), Some("it is <secret>"));
     }
 }

@@ -70,7 +70,8 @@ impl FlowActor {
         let actor = FlowActor::with(context, on_end, begin);
         if known && !actor.frame.is_resumed() {
             tracing::info!(
-                "the journal ends with a shutdown or is of another version: begins anew"
+                "the journal ends with a shutdown or was written by another version; starting \
+                 from the initial state"
             );
         }
         actor

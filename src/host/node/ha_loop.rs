@@ -117,7 +117,8 @@ async fn pulse(context: &Rc<NodeContext>) {
     watchdog::keep_watchdog(context, true);
     if let Some(found) = new_second_primaries(context) {
         tracing::error!(
-            "runs as a primary beside the leader, and what it commits is in no other copy: {found}"
+            "a member other than the leader is running as a primary, and its commits exist on no \
+             other member: {found}"
         );
     }
     context.publish();
@@ -156,7 +157,7 @@ pub fn refresh_dynamic(context: &Rc<NodeContext>) {
     let resumes = context.dynamic().pause && !dynamic.pause;
     context.dynamic.send_replace(Arc::new(dynamic));
     if resumes && let Err(problem) = watchdog::change_watchdog(context) {
-        tracing::error!(%problem, "leads on without its watchdog after the pause");
+        tracing::error!(%problem, "could not reopen the watchdog after the pause; continuing as leader without it");
     }
     context.wake.housekeeping.set(true);
 }
@@ -173,12 +174,14 @@ async fn follow_configuration(context: &Rc<NodeContext>) {
         Ok(()) => {
             context.seen.borrow_mut().versions.applied = version;
             if let Err(problem) = patroni_dynamic_json::keep(context).await {
-                context.warn_once(&format!("a copy for Patroni is not kept: {problem}"));
+                context.warn_once(&format!(
+                    "could not save the dynamic configuration for Patroni: {problem}"
+                ));
             }
         }
         // The next housekeeping pass retries.
         Err(problem) => {
-            context.warn_once(&format!("the configuration could not be applied: {problem}"));
+            context.warn_once(&format!("could not apply the configuration: {problem}"));
         }
     }
     context.wake.cycle.notify_one();
@@ -194,15 +197,15 @@ fn run_scheduled_restart(context: &Rc<NodeContext>) {
     let stale = time_of(&schedule)
         .is_some_and(|at| is_stale(at, Timestamp::now(), context.dynamic().loop_wait_ms));
     if stale || context.view().cluster.is_paused() {
-        let why = if stale { "is long overdue" } else { "came due in a pause" };
-        tracing::warn!(%schedule, "the scheduled restart {why}: it is dropped");
+        let why = if stale { "is long overdue" } else { "became due while the cluster was paused" };
+        tracing::warn!(%schedule, "the scheduled restart {why}; dropping it");
         let at = schedule["schedule"].as_str().unwrap_or_default();
         context.seen.borrow_mut().remarks.drops("restart", at, why, clock::now());
         context.wake.poll.notify_one();
         return;
     }
     if was_restarted(context, &schedule) {
-        tracing::info!(%schedule, "PostgreSQL was started anew since: the scheduled restart is dropped");
+        tracing::info!(%schedule, "PostgreSQL has been restarted in the meantime; dropping the scheduled restart");
         context.wake.poll.notify_one();
         return;
     }
@@ -212,7 +215,7 @@ fn run_scheduled_restart(context: &Rc<NodeContext>) {
         context.asked.requests.borrow_mut().restart = true;
         context.wake.cycle.notify_one();
     } else {
-        tracing::info!(%schedule, "the scheduled restart's conditions are not met: not restarted");
+        tracing::info!(%schedule, "the conditions of the scheduled restart are not met; not restarting");
     }
     context.wake.poll.notify_one();
 }

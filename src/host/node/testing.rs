@@ -80,7 +80,7 @@ impl MadeUp {
         let text = format!("{FILE}{more}").replace("DIR", &place.display().to_string());
         let file = place.join("surus.yml");
         std::fs::write(&file, &text).expect("written");
-        let config = load(&file, &text, &BTreeMap::new()).expect("a good file");
+        let config = load(&file, &text, &BTreeMap::new()).expect("the configuration is valid");
         let config = Arc::new(RwLock::new(Arc::new(config)));
         let (view_in, view) = watch::channel(Arc::new(first_view()));
         let (local, local_out) = watch::channel(Arc::new(LocalView::default()));
@@ -97,7 +97,9 @@ impl MadeUp {
             id: 1,
             config,
             server: RefCell::new(Some(server(&dir))),
-            journal: RefCell::new(Journal::open(&place.join("journal")).expect("it opens")),
+            journal: RefCell::new(
+                Journal::open(&place.join("journal")).expect("the journal opens"),
+            ),
             consensus: Context::<Consensus>::new().address(),
             rest: Interface::open(handle, &free).expect("a free port"),
             guarding: Guarding::with(Arc::default()),
@@ -134,7 +136,7 @@ impl MadeUp {
     pub fn read_watchdog(&self) -> File {
         let device = self.dir.path().join("pipe");
         let opened = OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(device);
-        opened.expect("it opens")
+        opened.expect("the FIFO opens")
     }
 
     /// Simulates a watchdog that an earlier daemon run left active.
@@ -216,14 +218,16 @@ impl MadeUp {
 
     /// Marks PostgreSQL as running and reachable through `login`.
     pub fn runs_at(&self, login: Connection) {
-        self.context.server.borrow_mut().as_mut().expect("it has one").connection = login;
+        self.context.server.borrow_mut().as_mut().expect("the node has a server").connection =
+            login;
         self.context.seen.borrow_mut().server.postmaster_alive = true;
     }
 
     /// Simulates a full disk by moving the data directory under /proc, which reports no free space.
     pub fn has_full_disk(&self) {
         let data_dir = PathBuf::from("/proc/sys");
-        self.context.server.borrow_mut().as_mut().expect("it has one").data_dir = data_dir;
+        self.context.server.borrow_mut().as_mut().expect("the node has a server").data_dir =
+            data_dir;
     }
 
     /// Installs fake binaries that report a version, a control file and rejected settings, and
@@ -237,7 +241,8 @@ impl MadeUp {
     pub fn install(&self, name: &str, script: &str) {
         install(self.dir.path(), name, script);
         let programs = self.dir.path().join("bin");
-        self.context.server.borrow_mut().as_mut().expect("it has one").bin_dir = programs;
+        self.context.server.borrow_mut().as_mut().expect("the node has a server").bin_dir =
+            programs;
     }
 
     /// Returns true if an HA loop iteration has been requested since the last call.

@@ -35,7 +35,7 @@ pub fn moved(context: &NodeContext, flow: &str, from: &str, to: &str, cause: &st
     }
     let build = replica_build::State::from_text(to).filter(|_| flow == ReplicaBuild::ID);
     if build == Some(replica_build::State::Examining) {
-        context.warn_once(&format!("PostgreSQL does not run on the new copy: {cause}"));
+        context.warn_once(&format!("PostgreSQL does not run on the newly built replica: {cause}"));
     }
     let creation = cluster_init::State::from_text(to).filter(|_| flow == ClusterInit::ID);
     if creation == Some(cluster_init::State::Adopting) {
@@ -48,7 +48,7 @@ pub fn moved(context: &NodeContext, flow: &str, from: &str, to: &str, cause: &st
     // as the latest cause.
     if let Some(cluster_init::State::Quarantining | cluster_init::State::Stopping) = creation {
         let why = cause.split_once(": ").map_or(cause, |(_, why)| why);
-        context.warn_once(&format!("the cluster could not be created: {why}"));
+        context.warn_once(&format!("could not bootstrap the cluster: {why}"));
     }
     if creation == Some(cluster_init::State::Failed) {
         let config = context.config();
@@ -131,7 +131,7 @@ fn note_failure(context: &NodeContext, from: Option<State>, cause: &str) {
     let cause = if is_known { seen.shown.failure.clone() } else { cause.to_owned() };
     // The flow retries every few seconds and may fail in the same way for hours.
     if seen.complaints.is_due(&cause, Instant::now()) {
-        tracing::warn!(cause, "something needs a look");
+        tracing::warn!(cause, "an operation failed and will be retried");
     }
     seen.shown.failure = cause;
 }
@@ -144,9 +144,9 @@ fn tell_dropped(context: &NodeContext) {
     let is_overdue = |at| is_stale(at, Timestamp::now(), context.dynamic().loop_wait_ms);
     let why = match at.parse() {
         Ok(at) if is_overdue(at) => "is long overdue",
-        _ if view.cluster.is_paused() => "came due in a pause",
+        _ if view.cluster.is_paused() => "became due while the cluster was paused",
         _ if request.leader.as_ref().is_some_and(|leader| *leader != view.own_name) => {
-            "was for another leader"
+            "was requested for a different leader"
         }
         _ => "found no member that can take over",
     };
@@ -169,7 +169,7 @@ mod tests {
             let node = MadeUp::new(more);
             let rest = || node.context.seen.borrow().shown.rest;
             moved(&node.context, "restart", "starting", "failed", "");
-            assert_eq!(rest(), PgState::Stopped, "it is another flow");
+            assert_eq!(rest(), PgState::Stopped, "the transition belongs to another flow");
             moved(&node.context, ClusterInit::ID, "bootstrapping", "failed", "");
             assert_eq!(rest(), shown);
         }
@@ -184,7 +184,7 @@ mod tests {
         moved(&node.context, ClusterInit::ID, "arming", "bootstrapping", cause);
         assert_eq!(warned(), "");
         moved(&node.context, ClusterInit::ID, "bootstrapping", "quarantining", cause);
-        assert_eq!(warned(), "the cluster could not be created: bootstrap failed: no room");
+        assert_eq!(warned(), "could not bootstrap the cluster: bootstrap failed: no room");
     }
 
     #[actix::test]
@@ -218,7 +218,7 @@ mod tests {
         moved(&node.context, Node::ID, "building", "waiting_to_retry", "no room");
         assert_eq!(failure(), "no room");
         let is_due = node.context.seen.borrow_mut().complaints.is_due("no room", Instant::now());
-        assert!(!is_due, "the log has it for now");
+        assert!(!is_due, "the failure has just been logged");
         moved(&node.context, Node::ID, "waiting_to_retry", "deciding", "");
         assert_eq!(failure(), "no room");
         assert!(!node.context.wake.housekeeping.get());
@@ -237,7 +237,7 @@ mod tests {
         assert_eq!(failure(), "no room");
         moved(&node.context, Node::ID, "deciding", "releasing_lease", "situation_changed");
         moved(&node.context, Node::ID, "releasing_lease", "waiting_to_retry", "done");
-        assert_eq!(failure(), "done", "it has no data, or another cluster's");
+        assert_eq!(failure(), "done", "the node has no data, or data of a different cluster");
         let runs_on = "failed run_release_flow: PostgreSQL runs on";
         moved(&node.context, Node::ID, "recovering", "releasing_lease", "no room");
         moved(&node.context, Node::ID, "releasing_lease", "waiting_to_retry", runs_on);
@@ -291,11 +291,17 @@ mod tests {
             moved(&node.context, Node::ID, "leading", "rejecting_switchover", "");
             node.context.facts(0).remarks
         };
-        assert!(told(None).is_empty(), "its client has the answer");
+        assert!(
+            told(None).is_empty(),
+            "the client of an immediate switchover gets the response directly"
+        );
         let overdue = "the switchover that was scheduled for 2020-01-01T00:00:00Z is long overdue, and was dropped";
         assert_eq!(told(Some("2020-01-01T00:00:00Z")), [overdue]);
         node.see(|view| view.cluster.pause = Some(Pause::default()));
-        assert!(told(Some("2230-01-01T00:00:00Z"))[0].contains("came due in a pause"));
+        assert!(
+            told(Some("2230-01-01T00:00:00Z"))[0]
+                .contains("became due while the cluster was paused")
+        );
         node.see(|view| view.cluster.pause = None);
         moved(&node.context, StandbyLeader::ID, "streaming", "rejecting_switchover", "");
         assert!(node.context.facts(0).remarks[0].contains("found no member"));

@@ -29,7 +29,7 @@ pub fn open_watchdog(context: &NodeContext) -> Result<(), Problem> {
             context.consensus.do_send(WatchdogOpened);
         }
         Err(problem) if mode == Mode::Required => return Err(problem),
-        Err(problem) if is_news => tracing::info!(%problem, "goes on without a watchdog"),
+        Err(problem) if is_news => tracing::info!(%problem, "continuing without a watchdog"),
         Err(_) => {}
     }
     Ok(())
@@ -55,7 +55,7 @@ pub fn keep_watchdog(context: &NodeContext, again: bool) {
         && context.view().lease.held
         && let Err(problem) = open_watchdog(context)
     {
-        context.warn_once(&format!("leads without its watchdog: {problem}"));
+        context.warn_once(&format!("running as leader without a watchdog: {problem}"));
     }
 }
 
@@ -143,7 +143,7 @@ mod tests {
             (shared.guard, shared.deadline) = (Some(GuardHandle::unread()), Some(NEVER));
         }
         keep_watchdog(&node.context, false);
-        assert_eq!(std::io::read_to_string(reader).expect("it reads"), "V");
+        assert_eq!(std::io::read_to_string(reader).expect("the FIFO is readable"), "V");
     }
 
     /// A device that is closed without the magic close character resets a healthy host.
@@ -155,10 +155,10 @@ mod tests {
         // The new ttl applies only once the lease has it.
         node.configure(&serde_json::json!({"ttl": 60}));
         lock(&node.context.guarding.deadline).guard = Some(GuardHandle::unread());
-        change_watchdog(&node.context).expect("it is read");
-        change_watchdog(&node.context).expect("it is read");
+        change_watchdog(&node.context).expect("the device has a reader");
+        change_watchdog(&node.context).expect("the device has a reader");
         drop(lock(&node.context.guarding.deadline).watchdog.take());
-        let said = std::io::read_to_string(reader).expect("it reads");
+        let said = std::io::read_to_string(reader).expect("the FIFO is readable");
         assert_eq!(said, "Ctimeout=25\nVCtimeout=25\n");
     }
 
@@ -177,18 +177,18 @@ mod tests {
         lock(&node.context.guarding.deadline).guard = Some(GuardHandle::unread());
         assert!(opens(false));
         node.lease(2);
-        assert!(!opens(true), "another one leads");
+        assert!(!opens(true), "another member is the leader");
         node.lease(1);
         drop(held);
-        assert!(!opens(false), "it cannot be used");
+        assert!(!opens(false), "the device is unusable");
         let _held = node.read_watchdog();
-        assert!(!opens(false) && opens(true), "only the housekeeping tries again");
-        assert!(opens(false), "that failure is over");
+        assert!(!opens(false) && opens(true), "only housekeeping retries");
+        assert!(opens(false), "the failure has been cleared");
         let changed = |armed: bool| {
             lock(&node.context.guarding.deadline).guard = armed.then(GuardHandle::unread);
-            change_watchdog(&node.context).expect("it can be used");
+            change_watchdog(&node.context).expect("the device is usable");
             lock(&node.context.guarding.deadline).watchdog.is_some()
         };
-        assert!(changed(true) && !changed(false), "another configuration");
+        assert!(changed(true) && !changed(false), "the configuration has changed");
     }
 }

@@ -31,7 +31,8 @@ fn bootstrap(context: &NodeContext) -> Bootstrap {
 }
 
 fn custom(context: &NodeContext, name: &str) -> Result<CustomMethod, Problem> {
-    let missing = || problem!("bootstrap.{name} is no longer in the file; put it back");
+    let missing =
+        || problem!("bootstrap.{name} is no longer in the configuration file; add it back");
     bootstrap(context).custom(name).cloned().ok_or_else(missing)
 }
 
@@ -58,7 +59,7 @@ pub async fn create_cluster(context: &Rc<NodeContext>, method: &str) -> Result<R
         .bootstrap_marker()?
         .filter(|known| known.is_of(&BootstrapMarker::of_method(&method)));
     if let Some(known) = known.filter(BootstrapMarker::is_worth_keeping) {
-        tracing::info!(mark = known.text(), "goes on with what was restored before");
+        tracing::info!(mark = known.text(), "continuing with the previously restored data");
         return Ok(Report::Done);
     }
     empty(context, &server).await?;
@@ -100,7 +101,8 @@ fn port_is_free(own: &Postgresql) -> Result<(), Problem> {
     let host = if matches!(host, "" | "*") { "0.0.0.0" } else { host };
     match std::net::TcpListener::bind((host, own.port)) {
         Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => Err(problem!(
-            "postgresql.listen: {host}:{} is in use by another process; stop it, or change the key",
+            "postgresql.listen: {host}:{} is in use by another process; stop that process or \
+             change the setting",
             own.port
         )),
         _ => Ok(()),
@@ -143,7 +145,10 @@ pub async fn verify_restored(context: &Rc<NodeContext>, method: &str) -> Result<
     let method = custom(context, method)?;
     let dir = server.data_dir.display().to_string();
     if !server.files().is_there(&server.data_dir.join("PG_VERSION"))? {
-        return Err(problem!("{} ended well, but left no cluster in {dir}", method.name));
+        return Err(problem!(
+            "{} exited successfully but did not create a cluster in {dir}",
+            method.name
+        ));
     }
     // The restore tool may have given the directory the mode that it had in the backup.
     make_data_dir(&server.data_dir, server.run_as.as_ref())?;
@@ -158,10 +163,12 @@ pub async fn verify_restored(context: &Rc<NodeContext>, method: &str) -> Result<
     }
     append_hba(context, &bootstrap(context).pg_hba).await?;
     if restored(&server, &method)?.action == Some("shutdown".into()) {
-        return Err("what was restored has recovery_target_action = shutdown: use promote".into());
+        return Err(
+            "the restored data has recovery_target_action = shutdown; use promote instead".into()
+        );
     }
     if server.files().is_there(&server.data_dir.join("patroni.dynamic.json"))? {
-        tracing::info!("patroni.dynamic.json was restored and is not read: bootstrap.dcs counts");
+        tracing::info!("ignoring the restored patroni.dynamic.json; bootstrap.dcs applies");
     }
     Ok(Report::Done)
 }
@@ -286,7 +293,9 @@ pub async fn post_bootstrap(context: &Rc<NodeContext>) -> Result<Report, Problem
         .as_ref()
         .is_some_and(|bootstrap_marker| bootstrap_marker.phase == Phase::Scripted)
     {
-        tracing::info!("post_bootstrap ended well before the daemon died; it is not run again");
+        tracing::info!(
+            "post_bootstrap already succeeded in a previous daemon run; not running it again"
+        );
         return Ok(Report::Done);
     }
     let to = server.certified(server.script_connection().await?, &passfile).await;

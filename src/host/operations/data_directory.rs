@@ -36,7 +36,7 @@ pub async fn clear(
     let server = context.server()?;
     let found = server.inspect().await?;
     if found.postmaster.is_some() {
-        return Err("PostgreSQL runs on the directory that is to be emptied".into());
+        return Err("could not empty the data directory: PostgreSQL is running on it".into());
     }
     match (&permission, &found.data) {
         (_, DataDirectory::Empty) => return Ok(Report::Done),
@@ -44,27 +44,26 @@ pub async fn clear(
             if found.unfinished.as_deref() == Some("rewind") =>
         {
             let aside = server.move_aside("rewind").await?;
-            tracing::warn!(to = %aside.display(), "moved aside what a failed pg_rewind left");
+            tracing::warn!(to = %aside.display(), "moved aside the data left by a failed pg_rewind");
             return Ok(Report::Done);
         }
         (WipePermission::OwnLeftovers, DataDirectory::Incomplete)
             if server.bootstrap_marker()?.is_some_and(|marker| marker.is_worth_keeping()) =>
         {
             let aside = server.move_aside("failed_bootstrap").await?;
-            tracing::warn!(to = %aside.display(), "moved aside what was restored here for a cluster \
-                 that another node has created since");
+            tracing::warn!(to = %aside.display(), "moved aside the locally restored data, because another node has since \
+                 bootstrapped the cluster");
             return Ok(Report::Done);
         }
         (WipePermission::OwnLeftovers, _) if server.holds_other_data()? => {
             let aside = server.move_aside("unknown").await?;
-            tracing::warn!(to = %aside.display(), "moved aside what was put here in the place of an \
-                 unfinished copy");
+            tracing::warn!(to = %aside.display(), "moved aside data that was put in place of an unfinished replica build");
             return Ok(Report::Done);
         }
         (WipePermission::OwnLeftovers, DataDirectory::Incomplete) => {}
         (WipePermission::OwnLeftovers, _) if found.unfinished.as_deref() == Some(STARTED) => {}
         (WipePermission::OwnLeftovers, found) => {
-            return Err(problem!("the data directory holds {found} and is not removed"));
+            return Err(problem!("the data directory contains {found} and will not be removed"));
         }
         (WipePermission::Operator { what }, _) if what == REINITIALIZE => {}
         (WipePermission::Operator { .. } | WipePermission::NewerCopyElsewhere { .. }, _) => {
@@ -79,7 +78,7 @@ pub async fn clear(
     // Check again, because archiving may have taken minutes and the leader may have failed in the
     // meantime.
     may_go()?;
-    tracing::warn!(because = ?permission, "empties the data directory");
+    tracing::warn!(because = ?permission, "emptying the data directory");
     context.seen.borrow_mut().local_copy.is_flushed = false;
     server.clear_data_directory().await?;
     context.seen.borrow_mut().server.data = DataDirectory::Empty;
@@ -109,11 +108,11 @@ fn must_be_replaceable(
     let place = server.data_dir.display();
     match permission {
         WipePermission::Operator { what } if is_taken_back(context, what) => {
-            Err(problem!("postgresql.{what} is no longer set: {place} is kept"))
+            Err(problem!("postgresql.{what} is no longer set; keeping {place}"))
         }
         _ => Err(problem!(
-            "a newer copy elsewhere is no longer attested: {place} is kept until another member \
-             leads"
+            "a newer copy of the data on another member is no longer confirmed; keeping {place} \
+             until another member is the leader"
         )),
     }
 }
@@ -162,11 +161,16 @@ pub async fn move_aside(context: &Rc<NodeContext>, suffix: &str) -> Result<Repor
     }
     must_have_its_disk(&server).await?;
     if suffix == FAILED && found.unfinished.is_none() {
-        tracing::warn!("leaves data that no attempt to create the cluster has put there");
+        tracing::warn!(
+            "leaving the data in place, because it was not created by a bootstrap attempt"
+        );
         return Ok(Report::Done);
     }
     if suffix == FAILED && server.kept_aside(suffix) >= FAILED_KEPT {
-        tracing::warn!("removes what this attempt left: enough failed ones are kept for a look");
+        tracing::warn!(
+            "removing the data of this bootstrap attempt; enough failed attempts are already kept \
+             for inspection"
+        );
         server.clear_data_directory().await?;
         context.seen.borrow_mut().server.data = DataDirectory::Empty;
         return Ok(Report::Done);
@@ -179,7 +183,7 @@ pub async fn move_aside(context: &Rc<NodeContext>, suffix: &str) -> Result<Repor
     let aside = server.move_aside(suffix).await?;
     if let Err(problem) = handed {
         let place = aside.join("pg_wal");
-        tracing::error!(%problem, place = %place.display(), "WAL that the archive lacks lies there");
+        tracing::error!(%problem, place = %place.display(), "could not archive some WAL; it remains in the given directory");
     }
     tracing::warn!(to = %aside.display(), "moved the data directory aside");
     context.seen.borrow_mut().server.data = DataDirectory::Empty;
@@ -230,8 +234,11 @@ mod tests {
             std::fs::write(node.dir.path().join("dead"), "").expect("written");
         };
         let (cleared, ()) = tokio::join!(clear(&node.context, permission.clone()), dies);
-        assert!(cleared.expect_err("nobody leads").says("no longer attested"));
-        assert!(version.exists() && wal.join(name).exists(), "it can lead with all it had");
+        assert!(cleared.expect_err("there is no leader").says("no longer confirmed"));
+        assert!(
+            version.exists() && wal.join(name).exists(),
+            "the node can still lead with all of its data"
+        );
         leads(&node, true);
         let promoted = async {
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -239,7 +246,7 @@ mod tests {
             leads(&node, false);
         };
         let (cleared, ()) = tokio::join!(clear(&node.context, permission), promoted);
-        cleared.expect("n2 leads, and the order still counts");
+        cleared.expect("n2 is the leader and the request still applies");
         assert!(!version.exists());
     }
 
@@ -253,13 +260,17 @@ mod tests {
             let permission = WipePermission::NewerCopyElsewhere { leader: "n2".into(), epoch };
             clear(&node.context, permission).await
         };
-        let refused = clears(2).await.expect_err("another lease is in force");
-        assert!(refused.says("no longer attested") && version.exists(), "{refused}");
-        clears(3).await.expect("n2 has a newer one");
+        let refused = clears(2).await.expect_err("a different lease is in effect");
+        assert!(refused.says("no longer confirmed") && version.exists(), "{refused}");
+        clears(3).await.expect("n2 has newer data");
         assert!(!version.exists());
         node.has_data();
-        node.context.server().expect("it has one").mark_unfinished(CLEARING).expect("marked");
-        clears(2).await.expect("its removal has begun: what is left is no copy any more");
+        node.context
+            .server()
+            .expect("the node has a server")
+            .mark_unfinished(CLEARING)
+            .expect("marked");
+        clears(2).await.expect("the removal has already started, so the remainder is unusable");
         assert!(!version.exists());
     }
 
@@ -276,10 +287,10 @@ mod tests {
         ] {
             let permission = || WipePermission::Operator { what: key.into() };
             node.configure(&json!({"postgresql": {key: false}}));
-            let refused = clear(&node.context, permission()).await.expect_err("it is not set");
+            let refused = clear(&node.context, permission()).await.expect_err("the key is not set");
             assert!(refused.says(key) && version.exists(), "{refused}");
             node.configure(&json!({"postgresql": {key: true}}));
-            clear(&node.context, permission()).await.expect("it is set");
+            clear(&node.context, permission()).await.expect("the key is set");
             assert!(!version.exists());
             node.has_data();
         }
@@ -303,11 +314,13 @@ mod tests {
             move_aside(&node.context, "diverged").await,
             move_aside(&node.context, FAILED).await,
         ] {
-            let refused = moved.expect_err("it was begun before a boot");
+            let refused = moved.expect_err("the operation was started before a reboot");
             assert!(refused.says("nothing is mounted at"), "{refused}");
         }
-        clear(&node.context, permitted(REINITIALIZE)).await.expect("a person wants a copy there");
-        let server = node.context.server().expect("it has one");
+        clear(&node.context, permitted(REINITIALIZE))
+            .await
+            .expect("an operator explicitly requested a reinitialize");
+        let server = node.context.server().expect("the node has a server");
         assert_eq!(server.refuse_missing_disk(), Ok(()));
     }
 
@@ -320,11 +333,11 @@ mod tests {
             std::fs::create_dir(kept(failed)).expect("mkdir");
         }
         let version = node.has_data();
-        move_aside(&node.context, FAILED).await.expect("nothing is to be done");
-        assert!(version.exists(), "it is adopted next");
-        let server = node.context.server().expect("it has one");
+        move_aside(&node.context, FAILED).await.expect("nothing needs to be done");
+        assert!(version.exists(), "the data is adopted next");
+        let server = node.context.server().expect("the node has a server");
         server.mark_unfinished("bootstrap restoring - initdb").expect("marked");
-        move_aside(&node.context, FAILED).await.expect("it is removed");
+        move_aside(&node.context, FAILED).await.expect("the data is removed");
         assert!(!version.exists() && !kept("data.failed.4").exists());
     }
 
@@ -334,7 +347,7 @@ mod tests {
     async fn data_in_the_place_of_leftovers_are_kept() {
         let node = MadeUp::new("");
         let version = node.has_data();
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         server.mark_unfinished("basebackup").expect("marked");
         std::fs::create_dir(server.data_dir.join("global")).expect("mkdir");
         for name in ["global/pg_control", "postmaster.opts"] {
@@ -342,7 +355,7 @@ mod tests {
         }
         let next_life = Server { held: Default::default(), ..server.clone() };
         *node.context.server.borrow_mut() = Some(next_life);
-        clear(&node.context, WipePermission::OwnLeftovers).await.expect("they are moved");
+        clear(&node.context, WipePermission::OwnLeftovers).await.expect("the data is moved aside");
         assert_eq!((version.exists(), server.kept_aside("unknown")), (false, 1));
     }
 
@@ -350,14 +363,17 @@ mod tests {
     async fn a_copy_that_once_started_is_removed_by_its_build_alone() {
         let node = MadeUp::new("");
         let version = node.has_data();
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let clears = async || clear(&node.context, WipePermission::OwnLeftovers).await;
-        clears().await.expect_err("nobody says whose it is");
+        clears().await.expect_err("no marker identifies the data as a build's");
         assert!(version.exists());
         server.mark_unfinished(STARTED).expect("marked");
         node.context.seen.borrow_mut().local_copy.is_flushed = true;
-        clears().await.expect("its build was not done");
+        clears().await.expect("the build was unfinished");
         assert_eq!((version.exists(), server.unfinished()), (false, Ok(None)));
-        assert!(!node.context.seen.borrow().local_copy.is_flushed, "the next copy may not be");
+        assert!(
+            !node.context.seen.borrow().local_copy.is_flushed,
+            "the next build may not be flushed"
+        );
     }
 }

@@ -36,7 +36,7 @@ pub async fn find_guard(context: &Rc<NodeContext>) {
         Err(problem) => {
             // A guard may be armed, so consensus must not assume that it knows the guard's
             // deadline.
-            tracing::warn!(%problem, "could not look for an earlier life's guard");
+            tracing::warn!(%problem, "could not search for the guard of a previous daemon run");
             return;
         }
     };
@@ -44,7 +44,7 @@ pub async fn find_guard(context: &Rc<NodeContext>) {
         && noted
         && let Err(problem) = ensure_guard(context).await
     {
-        tracing::warn!(%problem, "an earlier life's guard was not found");
+        tracing::warn!(%problem, "could not find the guard of a previous daemon run");
         return;
     }
     lock(&context.guarding.deadline).knows_guard = true;
@@ -69,7 +69,7 @@ async fn end_strays(context: &Rc<NodeContext>) {
     let ending = move || orphans::end_strays(&server.data_dir, known, program.as_deref());
     match blocking(ending).await {
         Ok(0) | Err(_) => {}
-        Ok(ended) => tracing::warn!(ended, "ended guards that an earlier life had left behind"),
+        Ok(ended) => tracing::warn!(ended, "terminated orphaned guards of a previous daemon run"),
     }
 }
 
@@ -93,7 +93,7 @@ async fn ensure_guard(context: &Rc<NodeContext>) -> Result<Rc<Guard>, Problem> {
     let ensure =
         move || (Guard::ensure(&server.data_dir, guard_home(&server), program.as_deref()), turn);
     let (guard, _turn) = blocking(ensure).await?;
-    let guard = guard.context("the guard could not be started")?;
+    let guard = guard.context("could not start the guard")?;
     let guard = Rc::new(guard);
     // The guard was found armed, or inherited the grant of a hung guard. Lease renewals apply to it
     // from now on.
@@ -133,13 +133,13 @@ async fn arm(context: &Rc<NodeContext>, epoch: u64) -> Result<(), Problem> {
     if let Some(held) = context.server()?.hold_postmaster().await? {
         guard.watch(held.pid)?;
     }
-    let not_armed = |error| format!("the guard was not armed: {error}");
+    let not_armed = |error| format!("could not arm the guard: {error}");
     {
         // Hold one lock throughout, so that a deadline that consensus sets concurrently is never
         // overwritten by an older one.
         let mut shared = lock(&context.guarding.deadline);
         // A lease that was released in the meantime may now belong to another node.
-        let ended = || problem!("the lease {epoch} ended before its guard was armed");
+        let ended = || problem!("lease {epoch} ended before its guard was armed");
         let latest = shared.deadline_of(epoch).ok_or_else(ended)?;
         guard.write_grant(epoch, latest).map_err(not_armed)?;
         (shared.guard, shared.knows_guard) = (Some(guard.handle()), true);
@@ -157,7 +157,7 @@ async fn make_room(server: &Server) -> Result<(), Problem> {
         server
             .files()
             .at(parent, || std::fs::create_dir_all(parent))
-            .context(format_args!("could not make {}", parent.display()))?;
+            .context(format_args!("could not create {}", parent.display()))?;
         if server.may_write(parent).await {
             return Ok(());
         }
@@ -206,7 +206,7 @@ pub async fn replace_dead_guard(context: &Rc<NodeContext>) {
     if !held || !(lacks && armed || !armed && is_unguarded(context)) {
         return;
     }
-    tracing::warn!("PostgreSQL writes without a guard: starts another");
+    tracing::warn!("PostgreSQL is accepting writes without a guard; starting a new guard");
     if dead {
         *context.guarding.process.borrow_mut() = None;
     }
@@ -220,7 +220,7 @@ pub async fn replace_dead_guard(context: &Rc<NodeContext>) {
     if context.guarding.disarmed.get() {
         disarm_guard(context).await.ok();
     } else if !is_armed {
-        tracing::error!("no guard could be armed");
+        tracing::error!("could not arm a guard");
         stop_unguarded(context).await;
     }
     context.publish();
@@ -243,10 +243,11 @@ async fn stop_unguarded(context: &NodeContext) {
     if now < since.unwrap_or(now) + UNGUARDED_MS_MAX {
         return;
     }
-    tracing::error!("stops PostgreSQL: it leads, and no guard can be had");
+    tracing::error!("stopping PostgreSQL because it is the primary and no guard can be started");
     let Ok(server) = context.server() else { return };
     if let Err(problem) = server.stop(StopMode::Immediate, None).await {
-        tracing::error!(%problem, "PostgreSQL writes without a guard, and does not stop: kill it");
+        tracing::error!(%problem, "could not stop PostgreSQL, which is accepting writes without a guard; kill it \
+             manually");
     }
 }
 
@@ -255,7 +256,7 @@ pub async fn keep_noted(context: &Rc<NodeContext>) {
     let Some(guard) = context.guarding.process.borrow().clone() else { return };
     if let Err(error) = guard.keep_noted() {
         context.warn_once(&format!(
-            "the guard cannot be noted: {error}; free the disk of raft.data_dir"
+            "could not write the guard's state file: {error}; free some space in raft.data_dir"
         ));
     }
 }
@@ -300,7 +301,7 @@ fn armed(context: &NodeContext) -> Option<(u64, Millis)> {
 pub async fn disarm_guard(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let Ok(server) = context.server() else { return Ok(Report::Done) };
     if !server.cannot_write().await? {
-        return Err("PostgreSQL still runs: the guard stays armed".into());
+        return Err("PostgreSQL is still running, so the guard stays armed".into());
     }
     let watchdog = {
         let mut shared = lock(&context.guarding.deadline);

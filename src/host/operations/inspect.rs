@@ -57,10 +57,10 @@ pub async fn look_around(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let server = context.server()?;
     let killed = server.kill_leftovers().await?;
     if killed > 0 {
-        tracing::warn!(killed, "ended programs that an earlier life had left running");
+        tracing::warn!(killed, "terminated orphaned processes of a previous daemon run");
     }
     if server.forget_initdb()? {
-        tracing::warn!("takes the data as they are that lie in the place of an interrupted initdb");
+        tracing::warn!("adopting the data that was put in place of an interrupted initdb");
     }
     let mut found = server.inspect().await?;
     if let Some(major) = found.major
@@ -134,7 +134,7 @@ mod tests {
     async fn a_look_tells_whether_a_server_runs_and_whose_it_is() {
         let node = MadeUp::new("");
         node.install("pg_controldata", "exit 1");
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let looks = async || {
             node.answer(SqlFacts::default());
             let found = match look_around(&node.context).await {
@@ -145,17 +145,20 @@ mod tests {
             (found.postmaster_alive, found.unmanaged, found.numbered, answers)
         };
         assert_eq!(looks().await, (false, false, false, false));
-        server.number_copy().await.expect("it gets a number");
+        server.number_copy().await.expect("a copy ID is assigned");
         let _running = Process::start(&server, "postgres", "");
         assert_eq!(looks().await, (true, true, true, true));
         let is_restored = || node.context.seen.borrow().creation.is_finished;
         assert!(!is_restored());
         server.mark_unfinished("bootstrap restored 0a0a0a0a pitr").expect("marked");
         looks().await;
-        assert!(is_restored(), "by that this node is chosen to create the cluster");
-        server.mark_finished().expect("the mark is removed");
+        assert!(
+            is_restored(),
+            "a completed restore gets this node chosen to bootstrap the cluster"
+        );
+        server.mark_finished().expect("the marker file is removed");
         looks().await;
-        assert!(!is_restored(), "another one may do it as well");
+        assert!(!is_restored(), "any node may now bootstrap the cluster");
     }
 
     /// Otherwise an empty cluster would be created in place of that data (P4).
@@ -163,7 +166,7 @@ mod tests {
     async fn data_in_the_place_of_an_interrupted_initdb_are_taken_as_they_are() {
         let node = MadeUp::new("");
         node.has_data();
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         server.mark_unfinished("bootstrap restoring - initdb").expect("marked");
         std::fs::create_dir(server.data_dir.join("global")).expect("mkdir");
         for name in ["global/pg_control", "postmaster.opts"] {
@@ -171,7 +174,7 @@ mod tests {
         }
         let next_life = Server { held: Default::default(), ..server.clone() };
         *node.context.server.borrow_mut() = Some(next_life);
-        look_around(&node.context).await.expect("it can be seen");
+        look_around(&node.context).await.expect("the inspection succeeds");
         assert_eq!(server.unfinished(), Ok(None));
     }
 
@@ -182,7 +185,7 @@ mod tests {
         let node = MadeUp::new("");
         node.has_data();
         node.install("pg_controldata", "kill -9 $$");
-        look_around(&node.context).await.expect_err("it cannot be read");
+        look_around(&node.context).await.expect_err("the control file is unreadable");
         assert!(lock(&node.context.guarding.deadline).knows_guard);
     }
 
@@ -191,13 +194,13 @@ mod tests {
     async fn programs_of_an_earlier_life_end_before_the_look() {
         let node = MadeUp::new("");
         node.install("pg_controldata", "exit 1");
-        let state_dir = node.context.server().expect("it has one").state_dir;
+        let state_dir = node.context.server().expect("the node has a server").state_dir;
         let mut left = Command::new("sleep");
         left.arg("600").env(procfs::MARK, state_dir).env(procfs::LIFE, "1-1");
-        let mut left = left.process_group(0).spawn().expect("it runs");
-        look_around(&node.context).await.expect("it can be seen");
-        let ended = left.try_wait().expect("it is ours");
-        left.kill().and_then(|()| left.wait()).expect("it ends now");
+        let mut left = left.process_group(0).spawn().expect("the process starts");
+        look_around(&node.context).await.expect("the inspection succeeds");
+        let ended = left.try_wait().expect("the process is a child of the test");
+        left.kill().and_then(|()| left.wait()).expect("the process exits");
         assert!(ended.is_some());
     }
 
@@ -211,8 +214,8 @@ mod tests {
         PROGRAMS.iter().for_each(|program| install(&old, program, "exit 1"));
         node.has_data();
         node.install("postgres", "echo 'postgres (PostgreSQL) 18.1'");
-        look_around(&node.context).await.expect("it can be seen");
-        assert_eq!(node.context.server().expect("it has one").bin_dir, old.join("bin"));
+        look_around(&node.context).await.expect("the inspection succeeds");
+        assert_eq!(node.context.server().expect("the node has a server").bin_dir, old.join("bin"));
     }
 
     /// A base backup contains the copy ID of its source.
@@ -220,14 +223,14 @@ mod tests {
     async fn only_a_number_that_this_node_gave_makes_data_its_own() {
         let node = MadeUp::new("");
         node.install("pg_controldata", "exit 1");
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let numbered = async || match inspect(&node.context).await {
             Ok(Report::Inspected(found)) => found.numbered,
             other => panic!("{other:?}"),
         };
         std::fs::write(server.data_dir.join("surus.copy"), "7\n").expect("written");
         assert!(!numbered().await);
-        server.number_copy().await.expect("it gets a number");
+        server.number_copy().await.expect("a copy ID is assigned");
         assert!(numbered().await);
     }
 
@@ -239,16 +242,20 @@ mod tests {
         node.install("pg_controldata", "exit 1");
         let told = String::from("postgres://127.0.0.1:5432/postgres");
         node.see(|view| view.cluster.members.entry(1).or_default().conn_url = told);
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let running = Process::start(&server, "postgres", "");
         let lock = format!("{}\n{}\n7\n5433\n", running.pid(), server.data_dir.display());
         std::fs::write(server.data_dir.join("postmaster.pid"), lock).expect("written");
         let port = async || {
-            look_around(&node.context).await.expect("it can be seen");
-            node.context.server().expect("it has one").connection.port
+            look_around(&node.context).await.expect("the inspection succeeds");
+            node.context.server().expect("the node has a server").connection.port
         };
-        assert_eq!(port().await, server.connection.port, "it may be of another installation");
-        server.number_copy().await.expect("it gets a number");
+        assert_eq!(
+            port().await,
+            server.connection.port,
+            "the server may belong to another installation"
+        );
+        server.number_copy().await.expect("a copy ID is assigned");
         assert_eq!(port().await, 5433);
         assert_eq!(node.context.member().conn_url, "postgres://127.0.0.1:5433/postgres");
     }

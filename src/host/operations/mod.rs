@@ -86,7 +86,7 @@ pub async fn execute(context: Rc<NodeContext>, operation: Op) -> Result<Report, 
         Op::AwaitReady { member, checkpoint } => {
             propose::await_ready(node, member.as_deref(), checkpoint).await
         }
-        Op::Run(_) => Err("a flow is run by its actor".into()),
+        Op::Run(_) => Err("a flow must be run by its actor, not as an operation".into()),
     }
 }
 

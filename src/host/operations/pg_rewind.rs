@@ -70,7 +70,11 @@ async fn try_rewind(context: &Rc<NodeContext>, source: Source) -> Result<Report,
     match prepare(context, &server, &source).await {
         Ok(None) => {}
         // pg_rewind relies on timeline IDs and WAL file names.
-        Ok(Some(because)) => return Err(problem!("pg_rewind would mix two histories: {because}")),
+        Ok(Some(because)) => {
+            return Err(problem!(
+                "pg_rewind would mix two different timeline histories: {because}"
+            ));
+        }
         Err(problem) => return Ok(later(&problem)),
     }
     let own = context.postgresql()?;
@@ -87,9 +91,9 @@ async fn try_rewind(context: &Rc<NodeContext>, source: Source) -> Result<Report,
             Ok(false) => {
                 tracing::error!(
                     %failure,
-                    "pg_rewind failed and left the data directory unusable; the node needs a new \
-                     copy; the directory is moved aside first, unless a remove_data_directory_on_* \
-                     setting or `surus ctl reinit` permits its removal"
+                    "pg_rewind failed and left the data directory unusable; the replica must be \
+                     rebuilt; the directory is moved aside first, unless a \
+                     remove_data_directory_on_* setting or `surus ctl reinit` permits its removal"
                 );
                 Err(failure)
             }
@@ -109,7 +113,7 @@ async fn try_rewind(context: &Rc<NodeContext>, source: Source) -> Result<Report,
 }
 
 fn later(problem: &Problem) -> Report {
-    Report::Diverged { yes: true, because: format!("cannot be rewound for now: {problem}") }
+    Report::Diverged { yes: true, because: format!("the rewind is postponed: {problem}") }
 }
 
 /// Archives pending WAL, writes a standby's configuration files and prepares the source. Returns a
@@ -156,7 +160,7 @@ async fn checkpoint_there(server: &Server, own: &Postgresql, (source, timeline):
     let connection = source::superuser_at(own, source);
     let there = Server { connection, ..server.clone() };
     if let Err(problem) = there.checkpoint_on(timeline).await {
-        tracing::warn!(%problem, "could not ask the leader for a checkpoint");
+        tracing::warn!(%problem, "could not request a checkpoint on the leader");
     }
 }
 
@@ -197,18 +201,18 @@ mod tests {
         let node = MadeUp::new("  parameters: {archive_mode: 'on', archive_command: 'true'}\n");
         node.install_programs();
         node.install("psql", "echo '7000000000000000007|1|0/3000060|'");
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let waits = "pg_wal/archive_status/000000010000000000000001.ready";
         std::fs::write(server.data_dir.join(waits), "").expect("written");
         let source = Source { member: "n2".into(), host: "127.0.0.1".into(), port: 1, slot: None };
-        let report = rewind(&node.context, source).await.expect("the data are as they were");
+        let report = rewind(&node.context, source).await.expect("the data is unchanged");
         assert!(matches!(report, Report::Diverged { yes: true, .. }), "{report:?}");
         assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
         let conf = server.data_dir.join("postgresql.conf");
-        assert!(conf.exists(), "pg_rewind fetches WAL by the restore_command there");
+        assert!(conf.exists(), "pg_rewind fetches WAL with the restore_command in that file");
         let signal = server.data_dir.join("standby.signal");
-        assert!(!signal.exists(), "its next start has to see that it was a primary");
-        assert_eq!(node.context.seen.borrow().rewind_pause, PAUSE_MIN, "it is not tried at once");
+        assert!(!signal.exists(), "the next start must see that the server was a primary");
+        assert_eq!(node.context.seen.borrow().rewind_pause, PAUSE_MIN, "the retry is delayed");
     }
 
     /// The disk is full of WAL retained by an unused slot. The node must not stay out of service
@@ -221,7 +225,7 @@ mod tests {
         let says = format!("case \"$*\" in *TIMELINE*) echo '{way}';; *) echo '{at}';; esac");
         node.install("psql", &says);
         node.context.seen.borrow_mut().node_state = Some(State::Rejoining);
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let old = server.data_dir.join("pg_wal/000000010000000000000001");
         std::fs::write(&old, "").expect("written");
         let to = answering(|_| vec![u64::MAX.to_string()]).await;
@@ -243,13 +247,13 @@ mod tests {
         assert!(early.is_err() && pause() == PAUSE_MAX);
         node.see(|view| view.cluster.lease = None);
         waits.await;
-        assert_eq!(pause(), Duration::ZERO, "the next leader is asked at once");
+        assert_eq!(pause(), Duration::ZERO, "the next leader is tried immediately");
 
         node.lease(2);
         node.context.seen.borrow_mut().rewind_pause = PAUSE_MAX;
         node.context.asked.requests.borrow_mut().reinitialize = true;
         back_off(&node.context, Some("n2")).await;
-        assert_eq!(pause(), Duration::ZERO, "a new copy was ordered");
+        assert_eq!(pause(), Duration::ZERO, "a reinitialize was requested");
     }
 
     /// This node may now have the only data that can lead, and must not back off first.
@@ -278,16 +282,17 @@ mod tests {
             while asked.borrow().len() < 9 {
                 let (mut client, _) = listener.accept().await.expect("a client");
                 let mut question = [0; 4096];
-                let length = client.read(&mut question).await.expect("it asks");
+                let length =
+                    client.read(&mut question).await.expect("the client sends a startup packet");
                 asked.borrow_mut().push(String::from_utf8_lossy(&question[..length]).into_owned());
-                client.write_all(&fatal("53300")).await.expect("it waits for that");
+                client.write_all(&fatal("53300")).await.expect("the client waits for the response");
             }
         };
         let host = place.display().to_string();
         let source = Source { member: "n2".into(), host, port: 5432, slot: None };
         let report = tokio::select! {
-            report = rewind(&node.context, source) => report.expect("the data are as they were"),
-            () = refuse => panic!("it does not stop asking"),
+            report = rewind(&node.context, source) => report.expect("the data is unchanged"),
+            () = refuse => panic!("the rewind keeps connecting"),
         };
         assert!(matches!(report, Report::Diverged { yes: true, .. }), "{report:?}");
         let is_login = |it: &String| it.contains("Surus rewind");
@@ -300,10 +305,10 @@ mod tests {
     async fn refuse(listener: TcpListener, gone: PathBuf, asked: Rc<RefCell<String>>) {
         while let Ok((mut client, _)) = listener.accept().await {
             let mut sent = [0; 1024];
-            let length = client.read(&mut sent).await.expect("it asks");
+            let length = client.read(&mut sent).await.expect("the client sends a startup packet");
             asked.borrow_mut().push_str(&String::from_utf8_lossy(&sent[..length]));
             let code = if gone.exists() { "57P01" } else { "28P01" };
-            client.write_all(&fatal(code)).await.expect("it waits for that");
+            client.write_all(&fatal(code)).await.expect("the client waits for the response");
         }
     }
 
@@ -329,7 +334,10 @@ mod tests {
             assert!(gone.exists(), "pg_rewind was tried: {report:?}");
             assert_eq!(report.is_ok(), is_whole, "{report:?}");
             let pauses = !node.context.seen.borrow().rewind_pause.is_zero();
-            assert_eq!(pauses, is_whole, "only attempts in a row are ever longer apart");
+            assert_eq!(
+                pauses, is_whole,
+                "the backoff grows only for consecutive postponed attempts"
+            );
             // Otherwise the source's control file may still contain the old timeline, and pg_rewind
             // finds nothing to do.
             assert!(asked.borrow().contains("Surus checkpoint"));
@@ -348,8 +356,8 @@ mod tests {
         let source = Source { member: "n2".into(), host: to.host, port: to.port, slot: None };
         let report = rewind(&node.context, source.clone()).await;
         assert!(matches!(report, Ok(Report::Diverged { yes: true, .. })), "{report:?}");
-        std::fs::remove_file(node.dir.path().join("bin/pg_rewind")).expect("it was there");
-        rewind(&node.context, source).await.expect_err("only a new copy helps");
+        std::fs::remove_file(node.dir.path().join("bin/pg_rewind")).expect("the binary exists");
+        rewind(&node.context, source).await.expect_err("the replica can only be rebuilt");
     }
 
     /// Otherwise PostgreSQL would flush every file again at its next start.
@@ -373,10 +381,11 @@ mod tests {
         let node = MadeUp::new("");
         node.install_programs();
         node.install("psql", "echo '7000000000000000007|1|0/3000060|'");
-        let version = node.context.server().expect("it has one").data_dir.join("PG_VERSION");
+        let version =
+            node.context.server().expect("the node has a server").data_dir.join("PG_VERSION");
         std::fs::write(version, "15").expect("written");
         let source = Source { member: "n2".into(), host: "127.0.0.1".into(), port: 1, slot: None };
-        let report = rewind(&node.context, source).await.expect("the data are as they were");
+        let report = rewind(&node.context, source).await.expect("the data is unchanged");
         let Report::Diverged { yes: true, because } = report else { panic!("{report:?}") };
         assert!(because.contains("bin_dir"), "{because}");
     }

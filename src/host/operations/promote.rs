@@ -55,7 +55,7 @@ pub async fn promote_patiently(
     tokio::select! {
         done = promote(context, timeline) => done,
         () = stands_still(&server, limit) => Err(problem!(
-            "PostgreSQL accepts no writes, and has replayed nothing for {} s", limit / 1000
+            "PostgreSQL is not accepting writes and has replayed nothing for {} s", limit / 1000
         )),
     }
 }
@@ -93,7 +93,8 @@ pub async fn promote(context: &Rc<NodeContext>, timeline: u32) -> Result<Report,
     start_stop::must_be_ours_by(context, &server, &control).await?;
     if has_led(context, timeline) {
         tracing::info!(
-            "this node has led under the same lease: it goes back, and a leader is chosen anew"
+            "this node has already led under the same lease; releasing the lease for a new \
+             election"
         );
         return Ok(Report::HasLed);
     }
@@ -163,8 +164,12 @@ async fn note_waiting(context: &Rc<NodeContext>, server: &Server, (timeline, fir
             let names = Some((timeline, STRICT_PLACEHOLDER.to_owned()));
             context.seen.borrow_mut().server.first_names = names;
         }
-        Ok(false) => tracing::info!("commits were acknowledged before they waited for a standby"),
-        Err(problem) => tracing::info!(%problem, "not seen after the promotion"),
+        Ok(false) => tracing::info!(
+            "some commits were acknowledged before synchronous replication took effect"
+        ),
+        Err(problem) => {
+            tracing::info!(%problem, "could not verify after the promotion that commits wait for a standby")
+        }
     }
 }
 
@@ -184,17 +189,17 @@ async fn leave_recovery(
             let log = server.log_path();
             tracing::warn!(
                 log = %log.display(),
-                "PostgreSQL ended while it was promoted: it is started again without its restore_command, and \
-                 promoted then; if its log names an archive file of the wrong size, replace that file by the one \
-                 in pg_wal"
+                "PostgreSQL exited during the promotion; restarting it without restore_command \
+                 and promoting it again; if its log reports an archive file of the wrong size, \
+                 replace that file with the copy in pg_wal"
             );
         }
         never = tell_waiting(context, server, TOLD_AFTER, patience) => match never {},
         child = server.restore_command_hangs(patience) => {
             tracing::warn!(
                 child,
-                "recovery waits for a restore_command that does not come back: PostgreSQL is started again \
-                 without it, and promoted then"
+                "recovery is blocked by a restore_command that does not return; restarting \
+                 PostgreSQL without it and promoting it again"
             );
         }
     }
@@ -212,8 +217,8 @@ async fn tell_waiting(
 ) -> Infallible {
     let child = server.restore_command_hangs(after).await;
     context.warn_once(&format!(
-        "the promotion waits for restore_command, process {child}, and goes on without the archive once one run \
-         has taken {patience:?}"
+        "the promotion is waiting for restore_command (PID {child}); it will continue without the \
+         archive if one run takes longer than {patience:?}"
     ));
     std::future::pending().await
 }
@@ -236,8 +241,9 @@ async fn end_recovery_with_archive(
             return Ok(None);
         }
         context.warn_once(&format!(
-            "PostgreSQL ended while it was promoted, and needs the archive of the other site: this is tried again for \
-             {patience:?}; if {} names an archive file of the wrong size, put the whole one there",
+            "PostgreSQL exited during the promotion and needs the other site's archive; retrying \
+             for {patience:?}; if {} reports an archive file of the wrong size, put the complete \
+             file into the archive",
             server.log_path().display()
         ));
         restart::restart_with_archive(context).await?;
@@ -274,8 +280,8 @@ async fn end_recovery(
         child = server.recovery_end_command_hangs(END_COMMAND_MAX) => {
             tracing::warn!(
                 child,
-                "recovery_end_command does not end within {END_COMMAND_MAX:?}: it is given up, and \
-                 PostgreSQL started again as the primary"
+                "recovery_end_command did not finish within {END_COMMAND_MAX:?}; abandoning it \
+                 and restarting PostgreSQL as the primary"
             );
             return go_on_as_primary(context).await;
         }
@@ -283,8 +289,8 @@ async fn end_recovery(
     if promoted.is_err() && server.ended_on_new_timeline(reserved).await.unwrap_or(false) {
         tracing::warn!(
             log = %server.log_path().display(),
-            "PostgreSQL ended on its new timeline before it accepted writes, as it does where a signal ends \
-             recovery_end_command: it is started again as the primary"
+            "PostgreSQL exited on its new timeline before accepting writes, possibly because \
+             recovery_end_command was killed by a signal; restarting it as the primary"
         );
         return go_on_as_primary(context).await;
     }
@@ -309,7 +315,7 @@ async fn pre_promote_within(context: &Rc<NodeContext>, limit: Duration) -> Resul
     let Some(command) = context.settings().pre_promote else { return Ok(Report::Done) };
     let script = context.server()?.script(&command)?.timeout(limit);
     if let Err(problem) = script.run().await {
-        tracing::warn!(%problem, "pre_promote said no: another member shall lead");
+        tracing::warn!(%problem, "pre_promote failed; leaving the promotion to another member");
         context.seen.borrow_mut().pre_promote_failed = Some((clock::now(), clock::wall()));
         // The arbiter must learn of the failure before the lease is released.
         monitor::poll(context, 0).await;

@@ -32,7 +32,7 @@ pub async fn propose(context: &Rc<NodeContext>, command: Command) -> Result<Repo
         match tokio::time::timeout(PROPOSE_MAX, answer).await {
             Ok(Ok(Ok(Outcome::Done))) => return Ok(Report::Applied),
             Ok(Ok(Ok(Outcome::Refused(why)))) => return Err(why),
-            Ok(Ok(Err(why))) => tracing::debug!(%why, "proposes again"),
+            Ok(Ok(Err(why))) => tracing::debug!(%why, "retrying the proposal"),
             Ok(Err(_)) | Err(_) => {}
         }
         tokio::time::sleep(STEP).await;
@@ -118,7 +118,10 @@ pub(crate) async fn await_ready(
 pub async fn give_up_vote(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let (reply, answer) = oneshot::channel();
     context.consensus.do_send(GiveUpVote(reply));
-    answer.await.map_err(|_| String::from("the consensus is gone"))?.map(|_| Report::Done)
+    answer
+        .await
+        .map_err(|_| String::from("the consensus thread has stopped"))?
+        .map(|_| Report::Done)
 }
 
 #[cfg(test)]
@@ -151,7 +154,7 @@ mod tests {
     #[actix::test]
     async fn a_vote_that_is_kept_is_not_told_as_given_up() {
         let node = MadeUp::new("");
-        assert!(give_up_vote(&node.context).await.is_err(), "there is no consensus");
+        assert!(give_up_vote(&node.context).await.is_err(), "consensus is not running");
     }
 
     #[test]

@@ -70,7 +70,7 @@ pub async fn await_recovery(context: &Rc<NodeContext>) -> Result<Report, Problem
     let (mut last, mut since) = (String::new(), Instant::now());
     loop {
         let Some(held) = server.hold_postmaster().await? else {
-            return Err(problem!("PostgreSQL ended while it recovered{}", server.last_words()));
+            return Err(problem!("PostgreSQL exited during recovery{}", server.last_words()));
         };
         match look(&server).await {
             Look::Ended => return Ok(Report::Done),
@@ -103,18 +103,22 @@ fn hint(server: &Server, progress: &RecoveryProgress, stands: bool) -> String {
     let Connection { host, port, user, .. } = &server.connection;
     if progress.paused {
         return format!(
-            "it is paused at its target: look at it, and when it is what you want run `SELECT \
-             pg_wal_replay_resume()` (host {host}, port {port}, user {user}, no password from here)"
+            "recovery is paused at its target; inspect the data and, if it is correct, run \
+             `SELECT pg_wal_replay_resume()` (host {host}, port {port}, user {user}; no password \
+             is needed from this host)"
         );
     }
     let file = progress.doing.strip_prefix("waiting for ");
     if let (true, Some(file)) = (stands, file) {
-        return format!("it waits for {file}: is it in the archive, does restore_command find it?");
+        return format!(
+            "recovery is waiting for {file}; check that it is in the archive and that \
+             restore_command finds it"
+        );
     }
     if stands && server.files().is_there(&server.data_dir.join("standby.signal")) == Ok(true) {
         let dir = server.data_dir.display();
         return format!(
-            "standby.signal is there, so only a promotion ends it: pg_ctl promote -D {dir}"
+            "standby.signal exists, so only a promotion ends recovery: pg_ctl promote -D {dir}"
         );
     }
     String::new()
@@ -181,8 +185,9 @@ async fn must_have_all(server: &Server, end: &RecoveryEnd) -> Result<(), Problem
         );
         if session.value(&question).await?.as_deref() == Some("t") {
             return Err(problem!(
-                "recovery went along the timeline of an earlier restore, where the commits of {since} and later are \
-                 missing: add recovery_target_timeline: {timeline} to the method's recovery_conf"
+                "recovery followed the timeline of an earlier restore, which lacks the commits \
+                 from {since} onward; add recovery_target_timeline: {timeline} to the method's \
+                 recovery_conf"
             ));
         }
     }
@@ -199,7 +204,7 @@ async fn recovery_end(server: &Server) -> Result<RecoveryEnd, Problem> {
          pg_catalog.pg_last_xact_replay_timestamp()::text, {asked}"
     );
     let rows = session.rows(&question).await?;
-    let row = rows.first().ok_or("PostgreSQL did not say where it is")?;
+    let row = rows.first().ok_or("PostgreSQL did not report its WAL position")?;
     let timeline: u32 = row.get(0).and_then(|text| text.parse().ok()).unwrap_or_default();
     let lsn = row.get(1).and_then(|text| text.parse().ok()).unwrap_or_default();
     let targets = PARAMETERS.iter().enumerate().filter_map(|(at, name)| {
@@ -230,10 +235,10 @@ mod tests {
         };
         let waits = "waiting for 000000010000000000000003";
         assert!(told(waits, true, false).contains("pg_wal_replay_resume()"));
-        assert!(told(waits, false, true).contains("is it in the archive"));
+        assert!(told(waits, false, true).contains("check that it is in the archive"));
         assert_eq!((told(waits, false, false), told("", false, true)), Default::default());
         std::fs::write(server.data_dir.join("standby.signal"), "").expect("written");
-        assert!(told("", false, true).contains("only a promotion ends it"));
+        assert!(told("", false, true).contains("only a promotion ends recovery"));
         assert_eq!(told("", false, false), "");
     }
 
@@ -242,7 +247,7 @@ mod tests {
     fn a_login_that_is_refused_again_and_again_is_an_error() {
         let mut denials = Denials::default();
         let mut ends = || denials.note("wrong password".into()).is_err();
-        assert!(!(0..DENIALS_MAX).any(|_| ends()), "the next one may be let in");
+        assert!(!(0..DENIALS_MAX).any(|_| ends()), "the next login may succeed");
         assert!(ends());
     }
 
@@ -256,9 +261,9 @@ mod tests {
             node.runs_at(answering(move |_| Vec::from(end.map(String::from))).await);
             check_target(&node.context).await
         };
-        judged("").await.expect("none was asked for");
-        let missed = judged("7").await.expect_err("it went on to the end of the WAL");
-        assert!(missed.says("not at the recovery_target_xid `7`"), "{missed}");
+        judged("").await.expect("no target was requested");
+        let missed = judged("7").await.expect_err("recovery continued to the end of WAL");
+        assert!(missed.says("not at the requested recovery_target_xid `7`"), "{missed}");
     }
 
     /// A restore to 10:00 was too early, and a second restore to 10:05 would contain no additional
@@ -266,7 +271,7 @@ mod tests {
     #[actix::test]
     async fn a_later_target_is_not_looked_for_behind_an_earlier_restore() {
         let node = MadeUp::new("");
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let way = "1\t0/3002108\tbefore 2026-12-23 10:00:01+00\n\
             2\t0/3004730\tbefore 2026-12-23 12:00:00+00\n";
         std::fs::write(server.data_dir.join("pg_wal/00000003.history"), way).expect("written");
@@ -280,7 +285,7 @@ mod tests {
             check_target(&node.context).await
         };
         judged("f").await.expect("the first restore had the same target");
-        let refused = judged("t").await.expect_err("five minutes are missing");
+        let refused = judged("t").await.expect_err("five minutes of commits are missing");
         assert!(refused.says("add recovery_target_timeline: 1 to"), "{refused}");
     }
 

@@ -48,7 +48,8 @@ pub async fn check_method(
         let program = server.script(custom_method::command(&custom))?;
         if let Some(shown) = program.missing() {
             return Err(problem!(
-                "postgresql.{name}: there is no program `{shown}` that can be run: correct `command`"
+                "postgresql.{name}: `{shown}` does not exist or is not executable; correct \
+                 `command`"
             ));
         }
         if !custom.keep_data || free_space::must_preserve(context, &server)? {
@@ -57,11 +58,11 @@ pub async fn check_method(
         return Ok(Report::Done);
     }
     server.check_basebackup(&CommandOption::arguments(&own.basebackup)).await?;
-    let source = source.ok_or("there is nobody to copy from")?;
+    let source = source.ok_or("there is no source to copy from")?;
     let lineage = server.lineage(&login(context, &source).await?).await?;
     match context.view().cluster.system_identifier() {
         Some(wanted) if wanted != lineage.system_identifier => Err(problem!(
-            "{} at {}:{} has the system identifier {}, this cluster has {wanted}: nothing is copied \
+            "{} at {}:{} has system identifier {}, but this cluster has {wanted}; not copying \
              from it",
             source.member,
             source.host,
@@ -90,7 +91,7 @@ async fn must_be_readable(context: &Rc<NodeContext>, source: &Source) -> Result<
     }
     inspect::choose_programs(context, major).await?;
     let unfit = context.server()?.unfit_for(major).await;
-    unfit.map_or(Ok(()), |why| Err(problem!("{} cannot be copied: {why}", source.member)))
+    unfit.map_or(Ok(()), |why| Err(problem!("could not copy from {}: {why}", source.member)))
 }
 
 /// Returns the configured method called `name`, or `None` for the built-in method.
@@ -102,7 +103,10 @@ fn custom(context: &NodeContext, name: &str) -> Result<Option<ReplicaMethod>, Pr
     let all = own.methods(context.dynamic().standby_cluster.as_ref());
     let found = all.into_iter().find(|method| method.name == name);
     found.map(Some).ok_or_else(|| {
-        problem!("`{name}` is no longer among postgresql.create_replica_methods: reinitialize")
+        problem!(
+            "`{name}` is no longer listed in postgresql.create_replica_methods; reinitialize the \
+             replica"
+        )
     })
 }
 
@@ -152,7 +156,7 @@ pub async fn copy_cluster(
 ) -> Result<Report, Problem> {
     let server = context.server()?;
     if server.kill_leftovers().await? > 0 {
-        tracing::warn!("ended a copy that an earlier life had left running");
+        tracing::warn!("terminated a replica method that a previous daemon run left running");
     }
     if !keep_data || free_space::must_preserve(context, &server)? {
         data_directory::clear(context, WipePermission::OwnLeftovers).await?;
@@ -179,7 +183,7 @@ pub async fn copy_cluster(
             server.keep_restore_command(None).await?;
             context.seen.borrow_mut().local_copy.is_flushed = true;
         }
-        (None, None) => return Err("there is nobody to copy from".into()),
+        (None, None) => return Err("there is no source to copy from".into()),
     }
     Ok(Report::Done)
 }
@@ -199,9 +203,9 @@ async fn keep_recovery(
     if left.is_some() && !named && !method.keep_existing_recovery_conf {
         tracing::warn!(
             method = method.name,
-            "the restore_command that the method wrote is left out: set \
-             postgresql.recovery_conf.restore_command, or keep_existing_recovery_conf: true in the \
-             method's section"
+            "discarding the restore_command that the replica method wrote; set \
+             postgresql.recovery_conf.restore_command, or keep_existing_recovery_conf: true in \
+             the method's section"
         );
     }
     server.keep_restore_command(left.filter(|_| method.keep_existing_recovery_conf)).await
@@ -260,7 +264,7 @@ pub async fn watch_replay(context: &Rc<NodeContext>) -> Result<Report, Problem> 
             return Ok(Report::Done);
         }
         if !alive {
-            return Err("PostgreSQL died before it streamed".into());
+            return Err("PostgreSQL exited before it started streaming".into());
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

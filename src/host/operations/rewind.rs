@@ -43,7 +43,8 @@ pub async fn check_divergence(
     if source.is_remote()
         && remote_monitor::must_be_same_cluster(context).await?.accepts_writes != Some(true)
     {
-        let because = String::from("the remote is a standby itself: nobody is mended by it");
+        let because =
+            String::from("the remote is itself a standby and is not used as a repair source");
         return Ok(Report::Diverged { yes: false, because });
     }
     leader_is_ready(context, &source).await?;
@@ -67,13 +68,13 @@ pub async fn check_divergence(
         divergence = Divergence { yes: true, because };
     } else if divergence.yes && streams_on(context, lineage.timeline).await {
         let timeline = lineage.timeline;
-        let because = format!("we stream the leader's timeline {timeline}");
+        let because = format!("this node is streaming the leader's timeline {timeline}");
         divergence = Divergence { yes: false, because };
     }
     tracing::info!(
         diverged = divergence.yes,
         because = divergence.because,
-        "compared with the leader"
+        "compared the local WAL with the leader's history"
     );
     if divergence.yes {
         if !follows && !source.is_remote() {
@@ -173,9 +174,11 @@ async fn report_loss(
     match tokio::time::timeout(limit, reporting).await {
         Ok(Ok(())) => {}
         Ok(Err(problem)) => {
-            context.warn_once(&format!("cannot tell how much the leader lacks: {problem}"));
+            context.warn_once(&format!(
+                "could not determine how much WAL the leader lacks: {problem}"
+            ));
         }
-        Err(_) => context.warn_once("cannot tell in time how much the leader lacks"),
+        Err(_) => context.warn_once("timed out determining how much WAL the leader lacks"),
     }
 }
 
@@ -250,7 +253,10 @@ fn wait_for_standby_leader(
     let polled = (remote, view.cluster.system_identifier());
     let section = dynamic.standby_cluster.as_ref();
     if !source.is_remote() && leader_lacks_timeline(section, polled, (theirs, ours)) {
-        return Err(problem!("{} is still on timeline {theirs}, we on {ours}", source.member));
+        return Err(problem!(
+            "{} is still on timeline {theirs}, but this node is on timeline {ours}",
+            source.member
+        ));
     }
     Ok(())
 }
@@ -272,7 +278,7 @@ async fn leader_is_ready(context: &NodeContext, source: &Source) -> Result<(), P
     }
     while !ready() {
         if !leads() {
-            return Err(problem!("{} no longer leads", source.member));
+            return Err(problem!("{} is no longer the leader", source.member));
         }
         context.until_view_changes(Duration::from_millis(500)).await;
     }

@@ -25,7 +25,7 @@ pub async fn point_upstream(
         return start_stop::start(context, StartAs::Standby { source }).await;
     }
     if !server.files().is_there(&server.data_dir.join("standby.signal"))? {
-        return Err("PostgreSQL runs as a primary: it has to be stopped first".into());
+        return Err("PostgreSQL is running as a primary and must be stopped first".into());
     }
     start_stop::must_be_ours(context, &server).await?;
     let config = context.postgresql()?;
@@ -48,7 +48,7 @@ pub async fn stop_streaming(context: &Rc<NodeContext>) -> Result<Report, Problem
     let server = context.server()?;
     let runs = server.hold_postmaster().await?.is_some();
     if !runs || !server.files().is_there(&server.data_dir.join("standby.signal"))? {
-        return Err("no standby runs".into());
+        return Err("no standby is running".into());
     }
     let files = config_files::files(context, &server, Some(&None)).await?;
     server.reload_with(&files).await?;
@@ -69,10 +69,11 @@ mod tests {
     #[actix::test]
     async fn a_running_primary_is_pointed_nowhere() {
         let node = MadeUp::new("");
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let _running = Process::start(&server, "postgres", "");
-        let refused = point_upstream(&node.context, None).await.expect_err("it is no standby");
-        assert!(refused.says("runs as a primary"), "{refused}");
+        let refused =
+            point_upstream(&node.context, None).await.expect_err("the server is not a standby");
+        assert!(refused.says("is running as a primary"), "{refused}");
     }
 
     /// Otherwise a callback that manages the standby leader's address would keep it while the next
@@ -81,11 +82,11 @@ mod tests {
     async fn a_standby_leader_that_follows_a_member_changes_its_role() {
         let node = MadeUp::new("");
         node.install_programs();
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         std::fs::write(server.data_dir.join("standby.signal"), "").expect("written");
         let _running = Process::start(&server, "postgres", "trap : HUP");
         node.context.seen.borrow_mut().called.role = Some(Role::StandbyLeader);
-        point_upstream(&node.context, None).await.expect("it reads its files");
+        point_upstream(&node.context, None).await.expect("the reload succeeds");
         assert_eq!(node.context.seen.borrow().called.role, Some(Role::Replica));
     }
 
@@ -95,7 +96,7 @@ mod tests {
     async fn a_last_position_is_asked_for_once_nothing_is_received() {
         let node = MadeUp::new("");
         node.install_programs();
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         std::fs::write(server.data_dir.join("standby.signal"), "").expect("written");
         let _running = Process::start(&server, "postgres", "trap : HUP");
         let (asks, asked) = std::sync::mpsc::channel();
@@ -107,10 +108,10 @@ mod tests {
             }
         });
         node.runs_at(login.await);
-        stop_streaming(&node.context).await.expect("it receives nothing");
+        stop_streaming(&node.context).await.expect("streaming stops");
         let asked: Vec<String> = asked.try_iter().collect();
         assert!(asked.iter().any(|question| question.contains("'walreceiver'")), "{asked:?}");
-        let last = asked.last().expect("it asks");
+        let last = asked.last().expect("a query was sent");
         assert!(last.contains("postmaster_start_time"), "{last}");
     }
 }

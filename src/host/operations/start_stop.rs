@@ -70,7 +70,7 @@ pub async fn start(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Repor
     };
     if !server.files().is_there(&server.data_dir.join("PG_VERSION"))? {
         // Surus's configuration files in an otherwise empty directory would look like foreign data.
-        return Err(problem!("{} holds no cluster to start", server.data_dir.display()));
+        return Err(problem!("{} contains no cluster to start", server.data_dir.display()));
     }
     must_be_ours(context, &server).await?;
     adoption::warn_before_start(context, &server).await?;
@@ -125,8 +125,8 @@ async fn until_ready<T>(
     tokio::select! {
         begun = begun => begun,
         segment = lacks, if builds => Err(problem!(
-            "the copy needs the WAL segment {segment}, which neither the upstream nor \
-             restore_command has"
+            "the new replica needs WAL segment {segment}, which neither the upstream nor \
+             restore_command provides"
         )),
     }
 }
@@ -190,7 +190,7 @@ pub async fn must_be_ours_by(
         return Ok(());
     }
     Err(problem!(
-        "{} holds data of the cluster {found}, this one is {cluster}: it is not started",
+        "{} contains data of cluster {found}, but this cluster is {cluster}; refusing to start it",
         server.data_dir.display()
     ))
 }
@@ -287,7 +287,7 @@ pub async fn checkpoint(context: &NodeContext) -> Result<Report, Problem> {
     let until = begun + Duration::from_millis(REPEAT_MS_MAX);
     let more = repeat_checkpoint(&server, begun.elapsed());
     if let Ok(Err(problem)) = tokio::time::timeout_at(until.into(), more).await {
-        tracing::info!(%problem, "a further checkpoint failed: the stop may take longer");
+        tracing::info!(%problem, "an additional checkpoint failed; the shutdown may take longer");
     }
     let control = server.control().await?;
     Ok(Report::At { timeline: control.timeline, lsn: control.checkpoint })
@@ -296,7 +296,7 @@ pub async fn checkpoint(context: &NodeContext) -> Result<Report, Problem> {
 async fn repeat_checkpoint(server: &Server, first: Duration) -> Result<(), Problem> {
     let mut took_ms = vec![first.as_millis() as u64];
     while is_worth_another(&took_ms) {
-        tracing::info!(?took_ms, "writes another checkpoint, so that the stop is short");
+        tracing::info!(?took_ms, "writing another checkpoint to shorten the shutdown");
         let begun = Instant::now();
         server.checkpoint().await?;
         took_ms.push(begun.elapsed().as_millis() as u64);
@@ -331,7 +331,7 @@ pub async fn ship_wal(
     let control = server.control().await?;
     let file = wal::file_name(timeline, lsn, control.wal_segment_bytes);
     server.archive(&command, &file, SHIP_MAX).await?;
-    tracing::info!(file, "the archive has the WAL file of the shutdown checkpoint");
+    tracing::info!(file, "archived the WAL file that contains the shutdown checkpoint");
     Ok(Report::Done)
 }
 

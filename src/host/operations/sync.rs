@@ -98,7 +98,7 @@ mod tests {
             tokio::time::timeout(at_most, leaving).await.is_ok()
         };
         assert!(!leaves("n1", Duration::from_millis(200)).await);
-        assert!(node.context.seen.borrow().serial > 0, "its leader is told of the restart");
+        assert!(node.context.seen.borrow().serial > 0, "the leader is notified of the restart");
         assert!(leaves("n2", Duration::from_secs(30)).await);
     }
 
@@ -107,7 +107,7 @@ mod tests {
     async fn names_that_no_server_took_over_are_not_set() {
         let node = MadeUp::new("");
         assert!(set_names(&node.context, "n2".into()).await.is_err());
-        assert!(node.context.seen.borrow().serial > 0, "it looks which names are in force now");
+        assert!(node.context.seen.borrow().serial > 0, "the effective names are polled");
     }
 
     /// After a change from n2 to n3 and back, n2 would otherwise be assumed to have every
@@ -116,7 +116,7 @@ mod tests {
     async fn names_that_were_replaced_are_no_longer_the_first() {
         let node = MadeUp::new("");
         node.context.seen.borrow_mut().server.first_names = Some((1, "n2".into()));
-        set_names(&node.context, "n3".into()).await.expect_err("no server takes them over");
+        set_names(&node.context, "n3".into()).await.expect_err("no server applies the names");
         assert_eq!(node.context.seen.borrow().server.first_names, None);
     }
 
@@ -126,7 +126,7 @@ mod tests {
     async fn commits_that_the_new_standbys_have_are_looked_for() {
         let node = MadeUp::new("");
         node.install_programs();
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let _running = Process::start(&server, "postgres", "trap : HUP");
         let (asks, asked) = std::sync::mpsc::channel();
         let login = serving(move |question| {

@@ -32,8 +32,9 @@ impl Account {
         let owner = std::fs::metadata(data_dir).map(|meta| meta.uid()).ok();
         match owner.filter(|uid| *uid != 0) {
             Some(uid) if link_of_another(data_dir, uid) => Err(problem!(
-                "postgresql.data_dir: {} leads to uid {uid}'s directory by a symbolic link of \
-                 another account: name the directory itself, or make the link as root",
+                "postgresql.data_dir: {} resolves to a directory owned by uid {uid} through a \
+                 symlink owned by another OS user; specify the directory itself, or create the \
+                 symlink as root",
                 data_dir.display()
             )),
             Some(uid) => Account::by_uid(uid).map(Some),
@@ -42,12 +43,17 @@ impl Account {
     }
 
     pub fn by_name(name: &str) -> Result<Account, Problem> {
-        let wanted = CString::new(name).map_err(|_| format!("`{name}` is not an account name"))?;
+        let wanted =
+            CString::new(name).map_err(|_| format!("`{name}` is not a valid OS user name"))?;
         // SAFETY: every pointer outlives the call.
         lookup(|entry, buffer, len, found| unsafe {
             libc::getpwnam_r(wanted.as_ptr(), entry, buffer, len, found)
         })
-        .ok_or_else(|| problem!("there is no account `{name}` to run PostgreSQL as: create it"))
+        .ok_or_else(|| {
+            problem!(
+                "OS user `{name}` does not exist; create it so that PostgreSQL can run as that user"
+            )
+        })
     }
 
     pub fn by_uid(uid: u32) -> Result<Account, Problem> {
@@ -55,7 +61,9 @@ impl Account {
         lookup(|entry, buffer, len, found| unsafe {
             libc::getpwuid_r(uid, entry, buffer, len, found)
         })
-        .ok_or_else(|| problem!("the data directory belongs to uid {uid}, which has no account"))
+        .ok_or_else(|| {
+            problem!("the data directory is owned by uid {uid}, but no OS user has that uid")
+        })
     }
 
     /// Switches permanently to this user. Call it in a forked child before exec.
@@ -178,11 +186,15 @@ mod tests {
         }
         let Ok(nobody) = Account::by_name("nobody") else { return };
         let user = |path: &Path| Account::for_data_dir(path).map(|found| found.map(|it| it.uid));
-        assert_ne!(user(&data), Ok(Some(0)), "the directory is root's");
+        assert_ne!(user(&data), Ok(Some(0)), "the directory is owned by root");
         nobody.own(&data).expect("chown");
         assert_eq!(user(&data), Ok(Some(nobody.uid)));
         symlink(&data, &link).and_then(|()| lchown(&link, Some(4321), None)).expect("a link");
-        assert!(user(&link).expect_err("its maker would choose").says("leads to uid"));
+        assert!(
+            user(&link)
+                .expect_err("the symlink's owner could choose the OS user")
+                .says("resolves to a directory owned by uid")
+        );
     }
 
     /// Any extra group would have been inherited from root.
@@ -199,9 +211,9 @@ mod tests {
             assert!(account.groups.contains(&account.gid));
             for word in ["-u", "-g", "-G"] {
                 let known = std::process::Command::new("id").args([word, name]).output();
-                let known = String::from_utf8(known.expect("it runs").stdout).expect("numbers");
+                let known = String::from_utf8(known.expect("id runs").stdout).expect("numbers");
                 let program = Program::new("id", Path::new("/"), Some(&account)).arg(word);
-                let seen = program.run().await.expect("it runs").stdout;
+                let seen = program.run().await.expect("id runs").stdout;
                 assert_eq!(numbers(&seen), numbers(&known), "{name} {word}");
             }
         }
@@ -216,7 +228,7 @@ mod tests {
             return;
         }
         let program = Program::new("setpriv", Path::new("/"), Some(&nobody)).arg("--dump");
-        let told = program.env("LC_ALL", "C").run().await.expect("it runs").stdout;
+        let told = program.env("LC_ALL", "C").run().await.expect("setpriv runs").stdout;
         assert!(told.contains("Parent death signal: KILL"), "{told}");
     }
 }

@@ -43,7 +43,7 @@ mod tests {
     /// Spec: HA-5.
     #[test]
     fn time_passes_while_the_host_sleeps() {
-        let test = std::env::current_exe().expect("a test has a file");
+        let test = std::env::current_exe().expect("the test executable has a path");
         let mut sleeper = Command::new("unshare");
         sleeper.args(["--time", "--fork", "--boottime", SLEPT]).arg(test).env(ROLE, "1");
         sleeper.args(crate::testing::only_test(module_path!(), "sleeper")).arg("--nocapture");

@@ -138,7 +138,7 @@ impl<'a> Files<'a> {
     /// Returns an error if existence cannot be determined.
     pub fn is_there(self, path: &Path) -> Result<bool, Problem> {
         self.at(path, || path.try_exists())
-            .context(format_args!("could not look at {}", path.display()))
+            .context(format_args!("could not stat {}", path.display()))
     }
 
     /// Creates an empty signal file for a running server. The file is not synced, because clients
@@ -205,7 +205,8 @@ impl<'a> Files<'a> {
         };
         match self.put_at(path, behind_link, text.as_bytes(), (readers, true)) {
             Err(problem) if path.is_symlink() => {
-                tracing::warn!(%problem, "a file takes the place of this link");
+                tracing::warn!(%problem, "could not write the target of a symlink; replacing the symlink with a \
+                     regular file");
                 self.write(path, text)?;
             }
             written => written?,
@@ -274,7 +275,7 @@ impl<'a> Files<'a> {
     pub fn sync_dir(self, dir: &Path) -> Result<(), Problem> {
         let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
         self.below(dir, || fs::File::open(dir)?.sync_all())
-            .context(format_args!("could not flush {}", dir.display()))
+            .context(format_args!("could not fsync directory {}", dir.display()))
     }
 
     /// Returns the sorted entries of a directory, without dot files and `lost+found`. The result is
@@ -322,13 +323,13 @@ fn read_regular(path: &Path) -> io::Result<Vec<u8>> {
         return Ok(Vec::new());
     }
     if !meta.is_file() {
-        return Err(io::Error::other("it is no regular file"));
+        return Err(io::Error::other("not a regular file"));
     }
     let mut bytes = Vec::new();
     // Limit the read itself, because the file may be growing.
     file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(io::Error::other("it is larger than any file that belongs there"));
+        return Err(io::Error::other("the file is implausibly large"));
     }
     Ok(bytes)
 }
@@ -341,7 +342,7 @@ fn behind_link(path: &Path) -> io::Result<PathBuf> {
     match fs::canonicalize(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(path.to_owned()),
         Ok(target) if !target.is_file() => {
-            Err(io::Error::other(format!("{} is no regular file", target.display())))
+            Err(io::Error::other(format!("{} is not a regular file", target.display())))
         }
         target => target,
     }

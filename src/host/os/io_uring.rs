@@ -82,7 +82,7 @@ mod tests {
         }
         let switch = std::fs::read_to_string("/proc/sys/kernel/io_uring_disabled");
         let is_off = switch.is_ok_and(|switch| switch.trim() == "2");
-        assert!(!is_off || is_refused(None).await, "no process gets one here");
+        assert!(!is_off || is_refused(None).await, "io_uring is disabled on this host");
     }
 
     fn ended_by_a_filter() -> io::Result<()> {

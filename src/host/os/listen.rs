@@ -38,8 +38,8 @@ fn bind(address: &HostPort) -> io::Result<Vec<TcpListener>> {
     if let Some(found) = only_here(address, &opened) {
         let host = &address.host;
         tracing::warn!(
-            "`{host}` is {found} on this host, where no other host reaches it: listen on \
-             `*:{}`, or correct /etc/hosts",
+            "`{host}` resolves to {found} on this host, which other hosts cannot reach; listen on \
+             `*:{}` or correct /etc/hosts",
             address.port
         );
     }
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     fn reached(listener: &TcpListener, host: &str) -> bool {
-        let port = listener.local_addr().expect("it listens").port();
+        let port = listener.local_addr().expect("the listener is bound").port();
         TcpStream::connect((host, port)).is_ok()
     }
 
@@ -133,7 +133,7 @@ mod tests {
         let is_alone = unsafe { libc::unshare(libc::CLONE_NEWNET) } == 0;
         let setting = "/proc/sys/net/ipv6/bindv6only";
         if !is_alone || std::fs::write(setting, "1").is_err() {
-            return eprintln!("SKIPPED: no network of its own here");
+            return eprintln!("SKIPPED: could not create a network namespace");
         }
         for host in ["*", "::"] {
             let opened = open(&HostPort { host: host.into(), port: 0 }).expect("a free port");
@@ -154,9 +154,9 @@ mod tests {
     #[test]
     fn an_address_that_is_in_use_is_not_left_out() {
         let other = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let taken = other.local_addr().expect("it is bound");
+        let taken = other.local_addr().expect("the listener is bound");
         let free = SocketAddr::from(([127, 0, 0, 2], taken.port()));
-        let error = open_all([free, taken].into_iter()).expect_err("one of them is in use");
+        let error = open_all([free, taken].into_iter()).expect_err("one address is in use");
         assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
     }
 

@@ -115,12 +115,12 @@ mod tests {
     #[test]
     fn a_file_that_another_account_owns_is_not_believed() {
         if !rustix::process::geteuid().is_root() {
-            return eprintln!("SKIPPED: only root gives files to another account");
+            return eprintln!("SKIPPED: only root can change the owner of a file");
         }
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("it.pid");
         write(&file, "4711").expect("written");
-        std::os::unix::fs::chown(&file, Some(65_534), None).expect("given away");
+        std::os::unix::fs::chown(&file, Some(65_534), None).expect("chown succeeds");
         assert_eq!(read(&file).expect("looked"), None);
     }
 }

@@ -124,7 +124,7 @@ impl Acting {
         if file_uid() == account.uid {
             return Ok(acting);
         }
-        Err(io::Error::other(format!("could not act as the account {}", account.name)))
+        Err(io::Error::other(format!("could not switch to OS user {}", account.name)))
     }
 }
 
@@ -136,8 +136,8 @@ impl Drop for Acting {
             libc::setfsuid(0);
             libc::setfsgid(before.gid);
         }
-        set_groups(&before.groups).expect("root takes its groups back");
-        assert_eq!(file_uid(), 0, "root takes its rights back");
+        set_groups(&before.groups).expect("root can restore its groups");
+        assert_eq!(file_uid(), 0, "root can restore its file system identity");
         // Changing the identity clears both settings, and the demo's daemons rely on the parent
         // death signal to exit.
         let _ = rustix::process::set_parent_process_death_signal(before.death_signal);
@@ -188,20 +188,20 @@ mod tests {
         symlink(at("own"), at("theirs/back")).expect("symlink");
         assert!(is_roots(&at("own"), true) && is_roots(&at("own/absent/more"), false));
         assert!(is_roots(&at("file"), true));
-        assert!(is_roots(&at("theirs"), false), "its name is ours");
+        assert!(is_roots(&at("theirs"), false), "root controls the directory entry");
         assert!(!is_roots(&at("theirs"), true) && !is_roots(&at("theirs/x"), false));
-        assert!(!is_roots(&at("link/x"), false), "a link of ours into theirs");
-        assert!(!is_roots(&at("theirs/back/x"), false), "a link of theirs into ours");
+        assert!(!is_roots(&at("link/x"), false), "root's symlink into a user's directory");
+        assert!(!is_roots(&at("theirs/back/x"), false), "a user's symlink into root's directory");
         fs::set_permissions(at("own"), fs::Permissions::from_mode(0o1777)).expect("chmod");
         fs::create_dir(at("own/inner")).expect("mkdir");
         for absent in ["own/absent", "own/inner/../absent"] {
-            assert!(!is_roots(&at(absent), false), "anybody may make {absent}");
+            assert!(!is_roots(&at(absent), false), "any user can create {absent}");
         }
         fs::write(at("own/made"), "").expect("write");
         assert!(is_roots(&at("own/made"), false));
         symlink(at("file"), at("own/link")).expect("symlink");
         lchown(at("own/link"), Some(65534), None).expect("chown");
-        assert!(!is_roots(&at("own/link"), false), "a link of theirs to a file of ours");
+        assert!(!is_roots(&at("own/link"), false), "a user's symlink to root's file");
         fs::set_permissions(at("own"), fs::Permissions::from_mode(0o777)).expect("chmod");
         assert!(!is_roots(&at("own/made"), false));
     }
@@ -226,7 +226,7 @@ mod tests {
         }
         assert!(is_roots(&at("whole/x"), false) && is_roots(&at("short/x"), false));
         assert!(!is_roots(&at("sly/x"), false) && !is_roots(&at("endless/x"), false));
-        assert!(!is_roots(&at(&"n".repeat(300)), false), "no such name can be looked at");
+        assert!(!is_roots(&at(&"n".repeat(300)), false), "the name is too long to stat");
         for (group, mode, expected) in
             [(0, 0o775, true), (4321, 0o775, false), (4321, 0o755, true), (4321, 0o1775, false)]
         {
@@ -238,7 +238,8 @@ mod tests {
 
     /// Returns this thread's user and group IDs, including the file system IDs.
     fn rights() -> Vec<String> {
-        let status = fs::read_to_string("/proc/thread-self/status").expect("it can be read");
+        let status =
+            fs::read_to_string("/proc/thread-self/status").expect("the status file is readable");
         let is_right = |line: &&str| ["Uid", "Gid", "Groups"].iter().any(|it| line.starts_with(it));
         status.lines().filter(is_right).map(str::to_owned).collect()
     }
@@ -264,7 +265,7 @@ mod tests {
             assert!(fs::read(&secret).is_err() && fs::write(&secret, "changed").is_err());
         }
         assert_eq!(fs::read(&secret).expect("root again"), b"canary");
-        assert_eq!(rights(), before, "with no group of that account");
+        assert_eq!(rights(), before, "none of the user's groups remain");
     }
 
     /// The kernel clears this signal on every identity change, and the demo's daemons would then
@@ -277,7 +278,7 @@ mod tests {
         }
         // Use a signal that does not terminate the test.
         let signal = Some(Signal::WINCH);
-        rustix::process::set_parent_process_death_signal(signal).expect("it is known");
+        rustix::process::set_parent_process_death_signal(signal).expect("the signal is valid");
         drop(Acting::begin(&account).expect("we are root"));
         assert_eq!(rustix::process::parent_process_death_signal(), Ok(signal));
     }

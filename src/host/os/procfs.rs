@@ -31,7 +31,7 @@ const PIECE: usize = 8 << 10;
 pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Problem> {
-    tokio::task::spawn_blocking(work).await.context("a helper thread died")
+    tokio::task::spawn_blocking(work).await.context("a blocking task failed")
 }
 
 /// Like [`blocking`], but starts only after all earlier work under `lock` has finished. Use it for
@@ -129,8 +129,8 @@ pub(crate) fn looked<T>(pid: i32, file: &str, found: io::Result<T>) -> Result<Op
             Ok(None)
         }
         Err(error) => Err(problem!(
-            "could not look at /proc/{pid}/{file}: {error}; nothing is taken for stopped until \
-             that works (file descriptors, memory, CAP_SYS_PTRACE)"
+            "could not read /proc/{pid}/{file}: {error}; no process is considered stopped until \
+             this succeeds (check file descriptors, memory and CAP_SYS_PTRACE)"
         )),
     }
 }
@@ -182,7 +182,7 @@ fn mask(process: &str, name: &str) -> Option<u64> {
 
 /// Returns the PIDs of all processes.
 pub(crate) fn pids() -> Result<Vec<i32>, Problem> {
-    let failed = |error: io::Error| format!("could not look at /proc: {error}");
+    let failed = |error: io::Error| format!("could not read /proc: {error}");
     let mut pids = Vec::new();
     for entry in fs::read_dir("/proc").map_err(failed)? {
         // Only numeric names are processes.
@@ -295,7 +295,8 @@ pub fn kill_all(
         if Instant::now() > deadline {
             let found = found?;
             return Err(problem!(
-                "processes {found:?} survive SIGKILL (a hanging disk?): nothing was changed"
+                "processes {found:?} survived SIGKILL, possibly because a disk is hung; nothing \
+                 was changed"
             ));
         }
         std::thread::sleep(Duration::from_millis(10));

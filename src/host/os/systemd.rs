@@ -22,7 +22,7 @@ impl Notifier {
         Notifier(named.and_then(|name| match open(&name) {
             Ok(open) => Some(open),
             Err(error) => {
-                tracing::warn!(%error, ?name, "{NOTIFY_SOCKET}: systemd cannot be told anything");
+                tracing::warn!(%error, ?name, "could not open {NOTIFY_SOCKET}; systemd will not be notified");
                 None
             }
         }))
@@ -70,7 +70,7 @@ impl Notifier {
     fn say(&self, what: &str) {
         let Some((socket, to)) = &self.0 else { return };
         if let Err(error) = socket.send_to_addr(what.as_bytes(), to) {
-            tracing::warn!(%error, what, "systemd could not be told");
+            tracing::warn!(%error, what, "could not notify systemd");
         }
     }
 }
@@ -102,7 +102,11 @@ fn open(name: &OsStr) -> io::Result<(UnixDatagram, SocketAddr)> {
     let to = match name.as_bytes() {
         [b'@', abstract_name @ ..] => SocketAddr::from_abstract_name(abstract_name)?,
         [b'/', ..] => SocketAddr::from_pathname(name)?,
-        _ => return Err(io::Error::other("it is neither a path nor an abstract name")),
+        _ => {
+            return Err(io::Error::other(
+                "the value is neither an absolute path nor an abstract socket name",
+            ));
+        }
     };
     let socket = UnixDatagram::unbound()?;
     socket.set_nonblocking(true)?;
@@ -115,7 +119,7 @@ mod tests {
 
     fn heard(at: &UnixDatagram) -> String {
         let mut buffer = [0; 200];
-        let length = at.recv(&mut buffer).expect("something was said");
+        let length = at.recv(&mut buffer).expect("a message was sent");
         String::from_utf8_lossy(&buffer[..length]).into_owned()
     }
 
@@ -170,13 +174,16 @@ mod tests {
         let limit = Duration::from_millis(80);
         for works in [true, false] {
             let reports = notifier.keep_alive(limit, || works);
-            assert!(tokio::time::timeout(limit / 2, reports).await.is_err(), "it goes on");
+            assert!(
+                tokio::time::timeout(limit / 2, reports).await.is_err(),
+                "the loop keeps running"
+            );
             let (mut count, mut buffer) = (0, [0; 20]);
             while let Ok(length) = at.recv(&mut buffer) {
                 assert_eq!(&buffer[..length], b"WATCHDOG=1");
                 count += 1;
             }
-            assert_eq!(count > 1, works, "{count} reports");
+            assert_eq!(count > 1, works, "{count} pings");
         }
     }
 

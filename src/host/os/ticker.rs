@@ -83,9 +83,9 @@ mod tests {
         }
         let took = began.elapsed();
         assert!(took >= Duration::from_millis(99), "{took:?}");
-        ticker.set(Duration::from_secs(3600)).expect("it is set");
+        ticker.set(Duration::from_secs(3600)).expect("the interval is set");
         let next = tokio::time::timeout(Duration::from_millis(100), ticker.tick()).await;
-        assert!(next.is_err(), "the old pace is over");
+        assert!(next.is_err(), "the old interval no longer applies");
     }
 
     #[tokio::test]
@@ -98,14 +98,17 @@ mod tests {
             ticker.tick().await.expect("a tick");
         }
         let took = began.elapsed();
-        assert!(took >= Duration::from_millis(19), "the missed ones are made up for: {took:?}");
+        assert!(
+            took >= Duration::from_millis(19),
+            "missed ticks were delivered separately: {took:?}"
+        );
     }
 
     /// A lowered ttl requires more frequent renewals immediately.
     #[tokio::test]
     async fn a_shorter_pace_counts_at_once() {
         let mut ticker = Ticker::new(Duration::from_secs(3600)).expect("a timer");
-        ticker.set(Duration::from_millis(1)).expect("it is set");
+        ticker.set(Duration::from_millis(1)).expect("the interval is set");
         let next = tokio::time::timeout(Duration::from_secs(60), ticker.tick()).await;
         assert!(next.is_ok_and(|tick| tick.is_ok()));
     }

@@ -98,7 +98,7 @@ pub async fn keep(listener: TcpListener, mut rule: watch::Receiver<Access>, arou
         let (stream, from) = match accepted {
             Ok(accepted) => accepted,
             Err(e) => {
-                let text = format!("cannot accept a connection of a peer: {e}");
+                let text = format!("could not accept a peer connection: {e}");
                 if errors.is_due(&text, Instant::now()) {
                     warn!("{text}");
                 }
@@ -153,10 +153,10 @@ fn make_room(places: &mut Vec<Place>, from: SocketAddr, known: bool) -> Result<(
 fn bound_by_address(places: &mut Vec<Place>, address: IpAddr) -> Result<(), Problem> {
     let at = |place: &Place| place.is_stranger().then(|| place.from.ip().to_canonical());
     let here = |place: &Place| at(place) == Some(address);
-    bound(places, STRANGERS_PER_ADDRESS_MAX, here, "strangers of this address")?;
+    bound(places, STRANGERS_PER_ADDRESS_MAX, here, "unknown clients from this address")?;
     let Some(network) = network_of(address) else { return Ok(()) };
     let near = |place: &Place| at(place).and_then(network_of) == Some(network);
-    bound(places, STRANGERS_PER_NETWORK_MAX, near, "strangers of this network")
+    bound(places, STRANGERS_PER_NETWORK_MAX, near, "unknown clients from this network")
 }
 
 /// Closes the oldest connections of a node that exceeds its limit. Confirmed connections are closed
@@ -191,7 +191,7 @@ fn bound(
         return Ok(());
     }
     let oldest = places.iter().position(|place| counts(place) && place.is_silent());
-    let oldest = oldest.ok_or_else(|| format!("{max} {what} are connected already"))?;
+    let oldest = oldest.ok_or_else(|| format!("{max} {what} are already connected"))?;
     places.remove(oldest).task.abort();
     Ok(())
 }
@@ -219,7 +219,7 @@ async fn serve(
     around.events.send(hello).await.ok()?;
     let name = live.hello.name.clone();
     let why = connection::run_accepted(live, inbound, around).await;
-    debug!(%from, %name, "an inbound connection ended: {why}");
+    debug!(%from, %name, "an inbound peer connection was closed: {why}");
     None
 }
 
@@ -237,7 +237,7 @@ fn note(complaints: &mut Complaints, from: SocketAddr, failure: Failure, around:
             (text, PeerEvent::Refused { addr, reason, is_partner: false })
         }
         Failure::TurnedAway { by, reason } => {
-            (format!("it refuses us: {reason}"), PeerEvent::TurnedAway { by, reason })
+            (format!("the peer refused this node: {reason}"), PeerEvent::TurnedAway { by, reason })
         }
     };
     if complaints.is_due(&text, Instant::now()) {

@@ -51,7 +51,7 @@ impl Key {
     /// # Errors
     /// Returns an error if there is not enough memory.
     pub fn stretch(password: &str, scope: &str) -> Result<Key, Problem> {
-        let wrong = |e: argon2::Error| format!("raft.password cannot be stretched into a key: {e}");
+        let wrong = |e: argon2::Error| format!("could not derive a key from raft.password: {e}");
         let params = argon2::Params::new(MEMORY_KIB, PASSES, 1, Some(KEY_BYTES)).map_err(wrong)?;
         let argon =
             argon2::Argon2::new(argon2::Algorithm::Argon2id, argon2::Version::V0x13, params);
@@ -153,8 +153,8 @@ impl Access {
             return Ok(Demand { keys, is_open, token });
         }
         Err(problem!(
-            "{ip} is not let in without a password; give every node of the cluster the same raft.password and \
-             restart it, or let it join by a token (`surus ctl token new`)"
+            "{ip} is not admitted without a password; set the same raft.password on every node of \
+             the cluster and restart it, or let the node join with a token (`surus ctl token new`)"
         ))
     }
 }
@@ -177,7 +177,8 @@ mod tests {
             "scope: s\nname: n\nrestapi: {{listen: '127.0.0.1:1'}}\n\
              raft: {{data_dir: /r, self_addr: '127.0.0.1:2', {keys}}}\n"
         );
-        let config = load("f".as_ref(), &text, &Default::default()).expect("it is sound");
+        let config =
+            load("f".as_ref(), &text, &Default::default()).expect("the configuration is valid");
         Access::of(&config, is_inside)
     }
 
@@ -185,7 +186,7 @@ mod tests {
     #[test]
     fn the_password_of_before_counts_as_long_as_the_file_has_it() {
         let rule = rule("password: robin, password_previous: batman", true);
-        let Ok(Access::Key(keys)) = rule else { panic!("it has a password") };
+        let Ok(Access::Key(keys)) = rule else { panic!("expected password authentication") };
         assert_eq!(keys.all().len(), 2);
     }
 
@@ -198,13 +199,13 @@ mod tests {
 
     #[test]
     fn keys_differ_by_password_and_scope_and_are_not_printed() {
-        let key = |password, scope| Key::stretch(password, scope).expect("there is memory");
+        let key = |password, scope| Key::stretch(password, scope).expect("key derivation succeeds");
         let one = key("batman", "service/a");
         assert_eq!(one, key("batman", "service/a"));
         assert!(one != key("robin", "service/a") && one != key("batman", "service/b"));
         assert_eq!(format!("{one:?}"), "<secret>");
         let known: [u8; 8] = [11, 156, 206, 204, 168, 212, 187, 222];
-        assert_eq!(one.bytes()[..8], known, "else nodes of two versions refuse each other");
+        assert_eq!(one.bytes()[..8], known, "the key must not change between versions");
     }
 
     #[test]

@@ -130,7 +130,7 @@ impl Peer {
         let certificate = self.shown.certificate.as_ref();
         if pki.is_asking() && certificate.is_none() {
             return Err(
-                "this connection began before raft.tls.cafile asked for certificates".into()
+                "this connection was opened before raft.tls.cafile required certificates".into()
             );
         }
         let known = around.known.borrow_and_update();
@@ -145,12 +145,16 @@ impl Peer {
         // The `Hello` must also fit into the next handshake, and each one is validated, reported
         // and stored.
         if bytes.len() > HANDSHAKE_BYTES_MAX {
-            return Err(problem!("its greeting has {} bytes", bytes.len()));
+            return Err(problem!(
+                "the peer's handshake message is too large ({} bytes)",
+                bytes.len()
+            ));
         }
-        let card: Card = serde_json::from_slice(bytes).context("its greeting cannot be read")?;
+        let card: Card = serde_json::from_slice(bytes)
+            .context("could not parse the peer's handshake message")?;
         let (before, now) = (self.hello.raft_id, card.hello.raft_id);
         if before != now {
-            return Err(problem!("its raft id changed from {before} to {now}"));
+            return Err(problem!("the peer's raft id changed from {before} to {now}"));
         }
         (self.shown.keys, self.hello) = (self.session.proved(&card.keys)?, card.hello);
         self.check(around)
@@ -188,7 +192,7 @@ async fn read(
             Err(why) => return why.into(),
         };
         if around.events.send(event).await.is_err() {
-            return "this node stops".to_owned();
+            return "this node is shutting down".to_owned();
         }
     }
 }
@@ -199,7 +203,7 @@ async fn changed(around: &mut Surroundings) -> Result<(), Problem> {
         changed = around.own.changed() => changed,
         changed = around.known.changed() => changed,
     };
-    changed.map_err(|_| "this node stops".into())
+    changed.map_err(|_| "this node is shutting down".into())
 }
 
 /// Converts a frame to an event. Returns `None` for a frame that concerns only the connection
@@ -223,9 +227,9 @@ fn take(
             peer.greeted(&bytes, around)?;
             Ok(Some(PeerEvent::Hello { hello: peer.hello.clone(), confirmed }))
         }
-        Wire::Refusal(why) => Err(problem!("it refuses us: {why}")),
+        Wire::Refusal(why) => Err(problem!("the peer refused this node: {why}")),
         Wire::Proof(_) | Wire::Welcome | Wire::Certificate(_) => {
-            Err("it repeats the handshake".into())
+            Err("the peer repeated the handshake".into())
         }
     }
 }
@@ -264,16 +268,16 @@ async fn write(
         let outcome = tokio::select! {
             changed = own.changed() => {
                 if changed.is_err() {
-                    return "this node stops".to_owned();
+                    return "this node is shutting down".to_owned();
                 }
                 let card = Card::new(&own.borrow_and_update(), session);
-                let card = serde_json::to_vec(&card).expect("a greeting is plain JSON");
+                let card = serde_json::to_vec(&card).expect("a Hello can be serialized");
                 writer.send(&Wire::Hello(card)).await
             }
             first = next(&queue) => write_all(&mut writer, first, &queue).await,
         };
         if let Err(e) = outcome {
-            return format!("the connection broke: {e}");
+            return format!("connection lost: {e}");
         }
     }
 }

@@ -91,9 +91,9 @@ async fn connect(dial: &Dial, access: &Access) -> Result<Live, Failure> {
     let HostPort { host, port } = &dial.addr;
     let addresses = timeout(CONNECT_TIMEOUT * 3, tokio::net::lookup_host((host.as_str(), *port)))
         .await
-        .map_err(|_| Failure::Unreachable("the name is not resolved in time".into()))?
-        .map_err(|e| Failure::Unreachable(problem!("the name cannot be resolved: {e}")))?;
-    let mut trouble = "the name has no address".to_owned();
+        .map_err(|_| Failure::Unreachable("timed out resolving the host name".into()))?
+        .map_err(|e| Failure::Unreachable(problem!("could not resolve the host name: {e}")))?;
+    let mut trouble = "the host name has no address".to_owned();
     for address in addresses {
         match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
             Ok(Ok(stream)) => {
@@ -105,8 +105,8 @@ async fn connect(dial: &Dial, access: &Access) -> Result<Live, Failure> {
                 let (side, limit) = ((around.own.clone(), &around.known), HANDSHAKE_TIMEOUT);
                 return handshake::shake(opened, End::Dialled, side, &demand, limit).await;
             }
-            Ok(Err(e)) => trouble = format!("cannot connect: {e}"),
-            Err(_) => trouble = "cannot connect: no answer".to_owned(),
+            Ok(Err(e)) => trouble = format!("could not connect: {e}"),
+            Err(_) => trouble = "could not connect: timed out".to_owned(),
         }
     }
     Err(Failure::Unreachable(trouble.into()))
@@ -141,9 +141,9 @@ async fn serve(
     dial.around.events.send(up).await.ok()?;
     let running = connection::run_dialled(live, dial.queue.clone(), dial.around.clone());
     let (why, go_on) = tokio::select! {
-        _ = stop => ("it is no longer a peer".to_owned(), None),
+        _ = stop => ("the node is no longer a peer".to_owned(), None),
         () = is_revoked(dial.access.clone(), access) => {
-            ("it has to prove the present raft.password".to_owned(), Some(()))
+            ("the peer must authenticate with the current raft.password".to_owned(), Some(()))
         }
         why = contain(SUBJECT, running) => (why.unwrap_or_else(|| PANICKED.to_owned()), Some(())),
     };
@@ -200,7 +200,7 @@ async fn complain(dial: &Dial, failure: Failure, last: &mut Told) {
             (reason.to_string(), PeerEvent::Refused { addr, reason, is_partner })
         }
         Failure::TurnedAway { by, reason } => {
-            (format!("it refuses us: {reason}"), PeerEvent::TurnedAway { by, reason })
+            (format!("the peer refused this node: {reason}"), PeerEvent::TurnedAway { by, reason })
         }
         Failure::LeftBehind { member, reason } => {
             let text = hello::left_behind_text(member, &reason);
@@ -238,9 +238,9 @@ mod tests {
     /// to be reached.
     #[tokio::test]
     async fn a_host_that_does_not_answer_is_given_up() {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("it binds");
-        rustix::net::listen(&listener, 0).expect("it listens already");
-        let at = listener.local_addr().expect("it is bound");
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("bind succeeds");
+        rustix::net::listen(&listener, 0).expect("listen succeeds");
+        let at = listener.local_addr().expect("the listener is bound");
         let knock = || std::net::TcpStream::connect_timeout(&at, Duration::from_millis(100)).ok();
         let _queue: Vec<_> = std::iter::from_fn(knock).collect();
         let dial = Dial {
@@ -251,7 +251,7 @@ mod tests {
             around: Surroundings::of_tests(),
         };
         let met = timeout(Duration::from_secs(20), connect(&dial, &Access::Loopback)).await;
-        assert!(matches!(met, Ok(Err(Failure::Unreachable(_)))), "its queue is full");
+        assert!(matches!(met, Ok(Err(Failure::Unreachable(_)))), "the listen backlog is full");
     }
 
     /// Otherwise a peer that was down for an hour would not be retried for another hour.
@@ -268,7 +268,9 @@ mod tests {
         let due = |told: &mut Told, text: &str, is_refusal| told.is_due(text.into(), is_refusal);
         assert!(due(&mut told, "no answer", false) && !due(&mut told, "no answer", false));
         assert!(due(&mut told, "another scope", true) && !due(&mut told, "another scope", true));
-        let past = Instant::now().checked_sub(REPEAT_AFTER).expect("this machine runs for longer");
+        let past = Instant::now()
+            .checked_sub(REPEAT_AFTER)
+            .expect("the uptime exceeds the repeat interval");
         told = Told(Some(("it is away".into(), past)));
         assert!(!due(&mut told, "it is away", false) && due(&mut told, "it is away", true));
     }

@@ -64,7 +64,7 @@ pub fn check_raft_message(bytes: &[u8], from: u64, to: u64) -> Result<Message, P
     }
     check_kind(bytes).map_err(|why| format!("a Raft message from {from} {why}"))?;
     let message = Message::parse_from_bytes(bytes)
-        .context(format_args!("a Raft message from {from} does not parse"))?;
+        .context(format_args!("could not parse a Raft message from {from}"))?;
     check_addresses(&message, from, to)?;
     check_terms(&message, from)?;
     check_entries(&message, from)?;
@@ -78,7 +78,7 @@ pub fn check_peer_message(bytes: &[u8], from: u64) -> Result<PeerMessage, Proble
     if bytes.len() > GOSSIP_BYTES_MAX {
         return Err(problem!("a message of {} bytes from {from} is too large", bytes.len()));
     }
-    serde_json::from_slice(bytes).context(format_args!("a message from {from} cannot be read"))
+    serde_json::from_slice(bytes).context(format_args!("could not parse a message from {from}"))
 }
 
 /// Validates the message type by scanning the raw top-level fields. A message of an unknown type
@@ -86,7 +86,7 @@ pub fn check_peer_message(bytes: &[u8], from: u64) -> Result<PeerMessage, Proble
 fn check_kind(bytes: &[u8]) -> Result<(), Problem> {
     use protobuf::wire_format::WireType;
     let mut stream = protobuf::CodedInputStream::from_bytes(bytes);
-    let garbage = |e| format!("does not parse: {e}");
+    let garbage = |e| format!("could not be parsed: {e}");
     let mut kind = 0;
     while !stream.eof().map_err(garbage)? {
         let (field, wire) = stream.read_tag_unpack().map_err(garbage)?;
@@ -96,7 +96,7 @@ fn check_kind(bytes: &[u8]) -> Result<(), Problem> {
             stream.skip_field(wire).map_err(garbage)?;
         }
     }
-    if is_from_the_network(kind) { Ok(()) } else { Err(problem!("has the type {kind}")) }
+    if is_from_the_network(kind) { Ok(()) } else { Err(problem!("has the invalid type {kind}")) }
 }
 
 /// Returns true if a peer may send this message type: it must be known and must not be a local
@@ -110,12 +110,15 @@ fn is_from_the_network(kind: u64) -> bool {
 fn check_addresses(message: &Message, from: u64, to: u64) -> Result<(), Problem> {
     if message.from != from {
         return Err(problem!(
-            "a Raft message on the connection of {from} names {} as its sender",
+            "a Raft message on the connection from {from} claims to be from {}",
             message.from
         ));
     }
     if message.to != to {
-        return Err(problem!("a Raft message from {from} is for {}, not for us", message.to));
+        return Err(problem!(
+            "a Raft message from {from} is addressed to {}, not to this node",
+            message.to
+        ));
     }
     Ok(())
 }
@@ -144,12 +147,15 @@ fn check_terms(message: &Message, from: u64) -> Result<(), Problem> {
 fn check_entries(message: &Message, from: u64) -> Result<(), Problem> {
     let entries = message.get_entries();
     if entries.len() > ENTRIES_MAX {
-        return Err(problem!("a Raft message from {from} has {} entries", entries.len()));
+        return Err(problem!(
+            "a Raft message from {from} has too many entries ({})",
+            entries.len()
+        ));
     }
     let newest = entries.iter().map(|entry| entry.term).max().unwrap_or(0);
     let metadata = message.get_snapshot().get_metadata();
     if message.term != 0 && newest.max(metadata.term) > message.term {
-        return Err(problem!("a Raft message from {from} has entries of terms yet to come"));
+        return Err(problem!("a Raft message from {from} has entries from a future term"));
     }
     if message.context.len() > CONTEXT_BYTES_MAX {
         return Err(problem!("a Raft message from {from} has an oversized context"));
@@ -191,7 +197,7 @@ mod tests {
     }
 
     fn check(message: &Message) -> Result<Message, Problem> {
-        check_raft_message(&message.write_to_bytes().expect("it serialises"), 2, 1)
+        check_raft_message(&message.write_to_bytes().expect("serialization succeeds"), 2, 1)
     }
 
     #[test]
@@ -201,7 +207,7 @@ mod tests {
 
     #[test]
     fn every_number_of_a_type_is_judged_without_a_panic() {
-        let rest = append().write_to_bytes().expect("it serialises");
+        let rest = append().write_to_bytes().expect("serialization succeeds");
         for kind in [0u8, 1, 10, 11, 12, 19, 20, 99, 127] {
             let bytes = [&rest[..], &[8, kind]].concat();
             assert!(check_raft_message(&bytes, 2, 1).is_err(), "type {kind}");
@@ -219,7 +225,9 @@ mod tests {
         assert_eq!(check_peer_message(&ask(1), 2), Ok(PeerMessage::Ask { round: 7 }));
         let told = check_peer_message(&ask(GOSSIP_BYTES_MAX), 2).expect_err("too long");
         assert!(told.says("is too large"), "{told}");
-        assert!(check_peer_message(b"{}", 2).is_err_and(|told| told.says("cannot be read")));
+        assert!(
+            check_peer_message(b"{}", 2).is_err_and(|told| told.says("could not parse a message"))
+        );
     }
 
     #[test]
@@ -239,7 +247,7 @@ mod tests {
         for (number, lie) in lies.iter().enumerate() {
             let mut message = append();
             lie(&mut message);
-            assert!(check(&message).is_err(), "lie {number}");
+            assert!(check(&message).is_err(), "corruption {number}");
         }
     }
 
@@ -253,7 +261,7 @@ mod tests {
 
         #[test]
         fn a_flipped_bit_never_panics(at in 0usize..400) {
-            let mut bytes = append().write_to_bytes().expect("it serialises");
+            let mut bytes = append().write_to_bytes().expect("serialization succeeds");
             let bit = at % (bytes.len() * 8);
             bytes[bit / 8] ^= 1 << (bit % 8);
             if let Ok(message) = check_raft_message(&bytes, 2, 1) {

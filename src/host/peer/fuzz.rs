@@ -24,9 +24,9 @@ use surus_pure::config::{HostPort, JoinToken};
 const BYTES_MAX: usize = 16 * 1024;
 
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
-    Builder::new_current_thread().enable_all().build().expect("descriptors are left for a runtime")
+    Builder::new_current_thread().enable_all().build().expect("the runtime can be created")
 });
-static TLS: LazyLock<Tls> = LazyLock::new(|| Tls::new().expect("the kernel gives randomness"));
+static TLS: LazyLock<Tls> = LazyLock::new(|| Tls::new().expect("a TLS key can be generated"));
 
 /// Fuzzes everything that the peer sends on a new connection. The first byte selects the side and
 /// whether a password is set. With a password the peer must never be admitted, because it cannot
@@ -41,19 +41,19 @@ pub fn handshake(bytes: &[u8]) {
     let member = Member { name: "n1".into(), ..Member::default() };
     let state = ClusterState { members: [(1, member)].into(), ..ClusterState::default() };
     let demand = access.admits(Ipv4Addr::LOCALHOST.into(), &state.known_keys());
-    let demand = demand.expect("a password and an open door let everybody try");
-    let keys = OwnKeys::new(&[PrivateKey([1; 32])]).expect("a key of any bytes");
+    let demand = demand.expect("both policies allow the handshake to start");
+    let keys = OwnKeys::new(&[PrivateKey([1; 32])]).expect("any bytes form a valid key");
     let hello = Hello::new("/service/batman", 1, "n1", "n1:2380");
     let own = Own { hello, keys, pki: Pki::default() };
     let (_own, own) = watch::channel(own);
     let (_known, known) = watch::channel(state.known_keys());
     let end = if dials { End::Dialled } else { End::Accepted };
     let is_in = RUNTIME.block_on(async {
-        let (stream, _other) = connected(said).expect("descriptors are left for a connection");
+        let (stream, _other) = connected(said).expect("the socket pair can be created");
         let open = opened(stream, dials, is_plain);
         shake(open, end, (own, &known), &demand, HANDSHAKE_TIMEOUT).await.is_ok()
     });
-    assert!(!(is_in && has_password), "without a proof of the password");
+    assert!(!(is_in && has_password), "a peer was admitted without proving the password");
 }
 
 /// Returns a connection on which the peer has sent these bytes and then shut down its sending side.
@@ -87,7 +87,7 @@ pub fn join_token(bytes: &[u8]) {
     match which % 3 {
         0 => {
             if let Ok(token) = JoinToken::parse(&text) {
-                assert_eq!(token.text(), text.trim(), "it is read as it was printed");
+                assert_eq!(token.text(), text.trim(), "a parsed token prints as its input");
             }
         }
         1 => made_token(rest),
@@ -113,11 +113,19 @@ fn made_token(parts: &[u8]) {
         return;
     }
     let token = JoinToken::new(*secret, &[*key], addrs);
-    assert_eq!(JoinToken::parse(&token.text()).as_ref(), Ok(&token), "it is read as it was made");
+    assert_eq!(
+        JoinToken::parse(&token.text()).as_ref(),
+        Ok(&token),
+        "a token survives printing and parsing"
+    );
     assert!(token.names(key));
-    let keys = OwnKeys::of_token(&token).expect("a key of any secret");
+    let keys = OwnKeys::of_token(&token).expect("any secret yields a valid key");
     let proofs = session(End::Dialled).prove(&keys);
     let proved = session(End::Accepted).proved(&proofs);
-    assert_eq!(proved, Ok(keys.present().into_iter().collect()), "who has it can prove it");
-    assert!(session(End::Dialled).proved(&proofs).is_err(), "and nobody by saying it again");
+    assert_eq!(
+        proved,
+        Ok(keys.present().into_iter().collect()),
+        "the holder of a token can prove it"
+    );
+    assert!(session(End::Dialled).proved(&proofs).is_err(), "a reflected proof is rejected");
 }

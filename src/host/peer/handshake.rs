@@ -141,9 +141,9 @@ pub async fn shake(
         let (hello, shown) = converse(&mut reader, &mut writer, &side, session).await?;
         Ok((hello, shown, session, reader, writer))
     };
-    let outcome = timeout(limit, steps)
-        .await
-        .unwrap_or_else(|_| Err(Failure::NoPeer(problem!("it did not greet within {limit:?}"))));
+    let outcome = timeout(limit, steps).await.unwrap_or_else(|_| {
+        Err(Failure::NoPeer(problem!("the peer did not complete the handshake within {limit:?}")))
+    });
     let (hello, shown, session, mut reader, writer) = outcome?;
     reader.admit_large();
     Ok(Live { hello, shown, session, reader, writer, own })
@@ -252,7 +252,8 @@ async fn take_proof(
     if let Some(key) = hello::proved(keys, end, exchange, &proofs) {
         return Ok(key.clone());
     }
-    let why = "the raft passwords of the two nodes differ, or somebody stands between them".into();
+    let why =
+        "the raft passwords of the two nodes differ, or the connection is being intercepted".into();
     Err(refuse(reader, writer, why).await)
 }
 
@@ -297,18 +298,19 @@ async fn greet(
     let asks_certificate = side.own.pki.is_asking();
     let greeting =
         Greeting { card, nonce: nonce.clone(), password, tls: true, asks_certificate, token };
-    let bytes = serde_json::to_vec(&greeting).expect("a greeting is plain JSON");
+    let bytes = serde_json::to_vec(&greeting).expect("a Hello can be serialized");
     if side.end == End::Dialled {
         writer.send(&Wire::Hello(bytes.clone())).await.map_err(broken)?;
     }
     let Wire::Hello(their_bytes) = receive(reader).await? else {
-        return Err(Failure::Refused("it did not begin with a greeting".into()));
+        return Err(Failure::Refused("the peer did not start with a handshake message".into()));
     };
     if side.end == End::Accepted {
         writer.send(&Wire::Hello(bytes.clone())).await.map_err(broken)?;
     }
-    let peer: Greeting = serde_json::from_slice(&their_bytes)
-        .map_err(|e| Failure::Refused(problem!("its greeting cannot be read: {e}")))?;
+    let peer: Greeting = serde_json::from_slice(&their_bytes).map_err(|e| {
+        Failure::Refused(problem!("could not parse the peer's handshake message: {e}"))
+    })?;
     let theirs = Opening { greeting: their_bytes, nonce: peer.nonce.clone() };
     Ok((Opening { greeting: bytes, nonce }, theirs, peer))
 }
@@ -326,7 +328,9 @@ async fn refuse(reader: &mut Reader, writer: &mut Writer, why: Problem) -> Failu
 
 async fn receive(reader: &mut Reader) -> Result<Wire, Failure> {
     match reader.next().await {
-        Ok(Wire::Refusal(why)) => Err(Failure::Refused(problem!("it refuses us: {why}"))),
+        Ok(Wire::Refusal(why)) => {
+            Err(Failure::Refused(problem!("the peer refused this node: {why}")))
+        }
         Ok(wire) => Ok(wire),
         Err(why) => Err(Failure::Unreachable(why)),
     }
@@ -334,18 +338,18 @@ async fn receive(reader: &mut Reader) -> Result<Wire, Failure> {
 
 fn unexpected(wire: &Wire) -> Failure {
     let what = match wire {
-        Wire::Hello(_) => "a greeting",
-        Wire::Proof(_) => "a proof of a password",
-        Wire::Welcome => "a welcome",
+        Wire::Hello(_) => "a handshake message",
+        Wire::Proof(_) => "a password proof",
+        Wire::Welcome => "a welcome message",
         Wire::Refusal(_) => "a refusal",
         Wire::Payload(_) => "a payload",
         Wire::Certificate(_) => "a certificate",
     };
-    Failure::Refused(problem!("it sent {what} out of turn"))
+    Failure::Refused(problem!("the peer sent {what} out of sequence"))
 }
 
 fn broken(e: impl std::fmt::Display) -> Failure {
-    Failure::Unreachable(problem!("the connection broke: {e}"))
+    Failure::Unreachable(problem!("connection lost: {e}"))
 }
 
 /// Generates a random nonce.
@@ -353,6 +357,6 @@ pub(super) fn nonce() -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; NONCE_BYTES];
     let filled = getrandom(&mut bytes[..], GetRandomFlags::empty())?;
     // getrandom(2) always fills requests of up to 256 bytes completely.
-    assert_eq!(filled, NONCE_BYTES, "the kernel gave too little randomness");
+    assert_eq!(filled, NONCE_BYTES, "getrandom returned too few bytes");
     Ok(bytes)
 }

@@ -83,16 +83,25 @@ impl Hello {
 /// nodes.
 pub fn check(own: &Hello, peer: &Hello) -> Result<(), Problem> {
     if peer.magic != MAGIC {
-        return Err(problem!("it speaks {}, and no protocol of Surus", clip(&peer.magic)));
+        return Err(problem!(
+            "the peer uses the protocol {}, which is not a Surus protocol",
+            clip(&peer.magic)
+        ));
     }
     check_versions(own, peer)?;
     if peer.scope != own.scope {
-        return Err(problem!("its scope is {}, ours is {}", clip(&peer.scope), own.scope));
+        return Err(problem!(
+            "the peer's scope is {}, but the local scope is {}",
+            clip(&peer.scope),
+            own.scope
+        ));
     }
     if peer.raft_id == own.raft_id {
         return Err(match is_itself(own, peer) {
-            true => "it is this node itself".into(),
-            false => problem!("{} has our raft id {}", clip(&peer.name), own.raft_id),
+            true => "the peer is this node itself".into(),
+            false => {
+                problem!("{} has the same raft id as this node ({})", clip(&peer.name), own.raft_id)
+            }
         });
     }
     Ok(())
@@ -120,7 +129,8 @@ fn check_versions(own: &Hello, peer: &Hello) -> Result<(), Problem> {
         ));
     }
     Err(problem!(
-        "{} speaks version {} of the protocol between nodes, and {} none before {}: upgrade surus on {}",
+        "{} uses version {} of the peer protocol, but {} requires at least version {}; upgrade \
+         surus on {}",
         clip(&older.name),
         older.version,
         clip(&newer.name),
@@ -142,9 +152,12 @@ pub fn is_left_behind(own: &Hello, peer: &Hello) -> bool {
 pub fn left_behind_text(member: Option<u64>, reason: &Problem) -> String {
     match member {
         Some(_) => reason.to_string(),
-        None => "it says that the cluster goes on there without this node, and has no key of a member: believe it \
-                 only after a `surus recover` or `surus snapshot restore` there"
-            .to_owned(),
+        None => {
+            "the peer claims that the cluster continues there without this node, but has no key \
+             of a member; trust this only if `surus recover` or `surus snapshot restore` was run \
+             there"
+                .to_owned()
+        }
     }
 }
 
@@ -153,14 +166,17 @@ pub fn left_behind_text(member: Option<u64>, reason: &Problem) -> String {
 pub fn check_cluster(own: &Hello, peer: &Hello) -> Result<(), Problem> {
     let (Some(ours), Some(theirs)) = (&own.cluster_id, &peer.cluster_id) else { return Ok(()) };
     if first_id(ours) != first_id(theirs) {
-        return Err(problem!("it belongs to cluster {}, this node to {ours}", clip(theirs)));
+        return Err(problem!(
+            "the peer belongs to cluster {}, but this node belongs to {ours}",
+            clip(theirs)
+        ));
     }
     let (ours_at, theirs_at) = (own.cluster_epoch, peer.cluster_epoch);
     let timeline_behind = |who: &str, behind: &Hello| {
         Err(problem!(
-            "{who} was left behind by `surus recover` or `surus snapshot restore` (epoch {ours_at} here, \
-             {theirs_at} there): stop {}, move its raft.data_dir away, start it again, and it joins as a new \
-             member",
+            "{who} was left behind by `surus recover` or `surus snapshot restore` (epoch \
+             {ours_at} here, {theirs_at} there): stop {}, move its raft.data_dir away, and start \
+             it again so that it joins as a new member",
             clip(&behind.name)
         ))
     };
@@ -168,8 +184,8 @@ pub fn check_cluster(own: &Hello, peer: &Hello) -> Result<(), Problem> {
         Ordering::Less => timeline_behind("it", peer),
         Ordering::Greater => timeline_behind("this node", own),
         Ordering::Equal if ours != theirs => Err(problem!(
-            "both {} and {} were recovered, each alone: stop the one with less data at once, move \
-             its raft.data_dir away, start it again, and it joins as a new member",
+            "{} and {} were recovered independently; immediately stop the node with less data, \
+             move its raft.data_dir away, and start it again so that it joins as a new member",
             own.name,
             clip(&peer.name)
         )),
@@ -243,7 +259,7 @@ fn verify(key: &Key, end: End, exchange: &Exchange, proof: &[u8]) -> bool {
 fn mac(key: &Key, end: End, exchange: &Exchange) -> Hmac<Sha256> {
     let Exchange { dialled, accepted, binding } = exchange;
     let mut mac =
-        Hmac::<Sha256>::new_from_slice(key.bytes()).expect("HMAC takes keys of every length");
+        Hmac::<Sha256>::new_from_slice(key.bytes()).expect("HMAC accepts keys of any length");
     mac.update(match end {
         End::Dialled => b"surus 2 dialled ",
         End::Accepted => b"surus 2 accepted",

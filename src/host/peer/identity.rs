@@ -45,9 +45,9 @@ impl OwnKeys {
     pub fn new(keys: &[PrivateKey]) -> Result<OwnKeys, Problem> {
         let pair = |key: &PrivateKey| Ed25519KeyPair::from_seed_unchecked(&key.0);
         let pairs: Result<Vec<_>, _> = keys.iter().take(KEYS_MAX).map(pair).collect();
-        let pairs = pairs.map_err(|why| problem!("the node's key cannot be used: {why}"))?;
+        let pairs = pairs.map_err(|why| problem!("could not load the node key: {why}"))?;
         let shown = keys.first().map(tls::certified).transpose();
-        let shown = shown.map_err(|why| problem!("the node's key cannot be used in TLS: {why}"))?;
+        let shown = shown.map_err(|why| problem!("could not use the node key for TLS: {why}"))?;
         Ok(OwnKeys { pairs: Arc::new(pairs), shown })
     }
 
@@ -66,7 +66,7 @@ impl OwnKeys {
     /// # Errors
     /// Returns an error if this node has no key or the kernel provides no random bytes.
     pub fn draw_snapshot_key(&self, cluster_id: &str) -> Result<SnapshotKey, Problem> {
-        let secret = PrivateKey::draw().context("no key can be drawn")?;
+        let secret = PrivateKey::draw().context("could not generate a key")?;
         let drawn = OwnKeys::new(std::slice::from_ref(&secret))?;
         let (own, key) = self.pairs.first().zip(drawn.present()).ok_or("this node has no key")?;
         let signature = BASE64_STANDARD.encode(own.sign(&vouched(cluster_id, key)));
@@ -156,7 +156,8 @@ impl Session {
     /// # Errors
     /// Returns an error if any proof is invalid.
     pub fn proved(&self, proofs: &[Proof]) -> Result<Vec<NodeKey>, Problem> {
-        let wrong = || Problem::from("it shows a key that it does not have");
+        let wrong =
+            || Problem::from("the peer could not prove possession of a key that it presented");
         if proofs.is_empty() {
             return Ok(Vec::new());
         }
@@ -189,7 +190,7 @@ mod tests {
     #[test]
     fn the_key_of_a_snapshot_is_signed_for_one_cluster_by_one_member() {
         let keys = |seed| OwnKeys::new(&[PrivateKey([seed; 32])]).expect("a key");
-        let drawn = keys(1).draw_snapshot_key("c+2.7").expect("there is randomness");
+        let drawn = keys(1).draw_snapshot_key("c+2.7").expect("key generation succeeds");
         let by = |seed| keys(seed).present().expect("one");
         let is_signed = |cluster_id, seed| is_signed(&drawn.voucher, cluster_id, by(seed));
         assert!(is_signed("c", 1) && !is_signed("d", 1) && !is_signed("c", 2));
@@ -206,8 +207,11 @@ mod tests {
         let theirs = Session { end: End::Accepted, ..ours };
         let proofs = ours.prove(&keys);
         let signed = |proof: &Proof| proof.signature.starts_with("Lg9YbiMc6D4u3BFB");
-        assert!(proofs.first().is_some_and(signed), "else two versions refuse each other");
-        let proved = theirs.proved(&proofs).expect("both are there");
+        assert!(
+            proofs.first().is_some_and(signed),
+            "the signature must not change between versions"
+        );
+        let proved = theirs.proved(&proofs).expect("both proofs are valid");
         assert_eq!((proved.len(), proved.first().copied()), (2, keys.present()));
         let other = Session { binding: Some([6; 32]), ..theirs };
         let plain = Session { binding: None, ..theirs };

@@ -117,7 +117,7 @@ impl Peers {
             TcpListener::from_std(listener)
         });
         let listener = opened.map_err(|e| {
-            let what = format!("raft.bind_addr: cannot listen on {bind}: {e}");
+            let what = format!("raft.bind_addr: could not listen on {bind}: {e}");
             io::Error::new(e.kind(), what)
         })?;
         let local_addr = listener.local_addr()?;
@@ -243,7 +243,7 @@ impl Drop for Peers {
 fn tune(stream: &TcpStream) {
     super::os::keepalive::enable(stream);
     if let Err(e) = sockopt::set_tcp_nodelay(stream, true) {
-        debug!("cannot tune a connection of a peer: {e}");
+        debug!("could not set TCP_NODELAY on a peer connection: {e}");
     }
 }
 
@@ -267,9 +267,9 @@ mod tests {
     /// A host that loses power does not close its connections.
     #[tokio::test]
     async fn a_connection_without_an_answer_lasts_ten_seconds() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("it binds");
-        let at = listener.local_addr().expect("it is bound");
-        let stream = TcpStream::connect(at).await.expect("it listens");
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind succeeds");
+        let at = listener.local_addr().expect("the listener is bound");
+        let stream = TcpStream::connect(at).await.expect("connect succeeds");
         tune(&stream);
         assert!(sockopt::tcp_nodelay(&stream).expect("an option"));
         assert!(sockopt::socket_keepalive(&stream).expect("an option"));

@@ -116,13 +116,15 @@ impl Pki {
         // The chain is sent in base64, together with a signature.
         if bytes * 4 / 3 > CERTIFICATE_BYTES_MAX - 2048 {
             return Err(
-                "it holds too much: leave only the certificates that lead to an authority".into()
+                "the file is too large; keep only the certificates that lead to a certificate \
+                 authority"
+                    .into(),
             );
         }
         if !chain.first().is_some_and(|own| has_uri(own, &uri)) {
             let uri = encoded(&uri);
             return Err(problem!(
-                "the certificate does not name this node: have it signed with the URI {uri} \
+                "the certificate does not identify this node; have it issued with the URI {uri} \
                  (subjectAltName=URI:{uri})"
             ));
         }
@@ -139,8 +141,8 @@ impl Pki {
     pub fn check_time(&self, now: UnixTime) -> Result<(), Problem> {
         match self.own.as_ref().map(|_| self.vouch(self.chain(), now)) {
             Some(Err(error)) if is_of_time(&error) => Err(problem!(
-                "{CERTFILE}: {}: nodes that ask for a certificate refuse this one; renew it, then let the node read \
-                 its files (`surus ctl reload`)",
+                "{CERTFILE}: {}; nodes that require a certificate will refuse it; renew it and \
+                 then run `surus ctl reload`",
                 reason(&error)
             )),
             _ => Ok(()),
@@ -166,11 +168,11 @@ impl Pki {
     pub fn prove(&self, end: End, binding: Option<[u8; 32]>) -> Result<Option<Vec<u8>>, Problem> {
         let Some((own, binding)) = self.own.as_ref().zip(binding) else { return Ok(None) };
         let signer = own.key.choose_scheme(&SCHEMES);
-        let signer = signer.ok_or("the key of raft.tls is of a kind that cannot be used")?;
+        let signer = signer.ok_or("the key type in raft.tls is not supported")?;
         let signature = signer.sign(&covered(end, &binding)).context(KEYFILE)?;
         let chain = own.cert.iter().map(|one| BASE64_STANDARD.encode(one)).collect();
         let proof = Proof { chain, signature: BASE64_STANDARD.encode(signature) };
-        Ok(Some(serde_json::to_vec(&proof).expect("texts are plain JSON")))
+        Ok(Some(serde_json::to_vec(&proof).expect("strings can be serialized")))
     }
 
     /// Validates a peer's certificate if one is required. The certificate must identify the member
@@ -194,19 +196,20 @@ impl Pki {
         let (name, named) = (clip(name), clip(&encoded(&uri)));
         let Some(shown) = shown else {
             return Err(problem!(
-                "{name} shows no certificate, and {CAFILE} asks for one: give it {CERTFILE} and {KEYFILE}, with the \
-                 URI {named} in the certificate"
+                "{name} presented no certificate, but {CAFILE} requires one; set {CERTFILE} and \
+                 {KEYFILE} on that node, with the URI {named} in the certificate"
             ));
         };
         if let Err(error) = self.vouch(&shown.chain, shown.shown_at) {
             let why = reason(&error);
             return Err(problem!(
-                "the certificate of {name} does not count: {why}: give it another one"
+                "the certificate of {name} is not valid: {why}; replace the certificate"
             ));
         }
         if !shown.chain.first().is_some_and(|own| has_uri(own, &uri)) {
             return Err(problem!(
-                "the certificate that {name} shows is not its own: have one signed for it with the URI {named}"
+                "the certificate that {name} presented was not issued for that node; have one \
+                 issued with the URI {named}"
             ));
         }
         Ok(())
@@ -242,9 +245,10 @@ impl Certificate {
         end: End,
         binding: Option<[u8; 32]>,
     ) -> Result<Certificate, Problem> {
-        let wrong = || Problem::from("it shows a certificate whose key it does not have");
+        let wrong =
+            || Problem::from("the peer could not prove possession of its certificate's key");
         let proof: Proof =
-            serde_json::from_slice(proof).context("its certificate cannot be read")?;
+            serde_json::from_slice(proof).context("could not parse the peer's certificate")?;
         let bytes = |text: &String| BASE64_STANDARD.decode(text).map_err(|_| wrong());
         let chain: Result<Vec<_>, _> =
             proof.chain.iter().map(|one| bytes(one).map(CertificateDer::from)).collect();
@@ -330,10 +334,11 @@ fn reason(error: &Error) -> String {
     use CertificateError::{BadSignature, UnknownIssuer};
     match error {
         error if is_of_time(error) => {
-            "its time is over, or has not begun by the clock of this host".to_owned()
+            "the certificate has expired or is not yet valid according to this host's clock"
+                .to_owned()
         }
         Error::InvalidCertificate(UnknownIssuer | BadSignature) => {
-            format!("no authority of {CAFILE} has signed it")
+            format!("the certificate is not signed by an authority in {CAFILE}")
         }
         Error::InvalidCertificate(error) => error.to_string(),
         error => error.to_string(),

@@ -154,7 +154,7 @@ mod tests {
         let queue = open();
         let large = |kind: fn(Vec<u8>) -> Frame| kind(vec![0; FRAME_BYTES_MAX - 1]);
         assert!((0..4).all(|_| queue.push(large(Frame::Peer))));
-        assert!((0..4).all(|_| queue.push(large(Frame::Raft))), "in place of gossip");
+        assert!((0..4).all(|_| queue.push(large(Frame::Raft))), "Raft frames replace gossip");
         assert!(!queue.push(raft(0)));
         assert!(queue.try_next().is_some() && queue.push(large(Frame::Raft)));
         assert!(!queue.push(raft(0)));

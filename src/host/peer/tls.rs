@@ -94,7 +94,7 @@ impl Tls {
     /// # Errors
     /// Use [`is_before_tls`] to recognize the errors from a node that does not support TLS.
     pub async fn connect(&self, stream: TcpStream) -> io::Result<Opened> {
-        let name = ServerName::try_from("surus").expect("a name of letters");
+        let name = ServerName::try_from("surus").expect("the constant is a valid server name");
         let stream = self.connector.connect(name, stream).await?;
         let binding = stream.get_ref().1.export_keying_material([0; 32], EXPORTER, None);
         let binding = Some(binding.map_err(io::Error::other)?);
@@ -123,7 +123,7 @@ impl Tls {
 pub fn certified(key: &PrivateKey) -> Result<Arc<CertifiedKey>, Error> {
     let key = PrivatePkcs8KeyDer::from([&PRIVATE[..], &key.0].concat());
     let key = rustls::crypto::ring::sign::any_eddsa_type(&key)?;
-    let public = key.public_key().ok_or(Error::General("a key without a public half".into()))?;
+    let public = key.public_key().ok_or(Error::General("the key has no public part".into()))?;
     let shown = CertificateDer::from(public.to_vec());
     Ok(Arc::new(CertifiedKey::new(vec![shown], key)))
 }
@@ -231,14 +231,15 @@ mod tests {
     #[tokio::test]
     async fn a_key_is_shown_only_with_its_private_half() {
         let key = |seed| certified(&PrivateKey([seed; 32])).expect("a key");
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("it binds");
-        let at = listener.local_addr().expect("it is bound");
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind succeeds");
+        let at = listener.local_addr().expect("the listener is bound");
         for (signs, counts) in [(1, true), (2, false)] {
             let tls = Tls::new().expect("a key");
             tls.show(Arc::new(CertifiedKey::new(key(1).cert.clone(), key(signs).key.clone())));
             let accepts = async { tls.accept(listener.accept().await.expect("dialled").0).await };
-            let dials =
-                async { tls.connect(TcpStream::connect(at).await.expect("it listens")).await };
+            let dials = async {
+                tls.connect(TcpStream::connect(at).await.expect("connect succeeds")).await
+            };
             let (_, dialled) = tokio::join!(accepts, dials);
             assert_eq!(dialled.is_ok_and(|opened| opened.shown.is_some()), counts);
         }

@@ -53,9 +53,9 @@ impl Reader {
         match self.0.next().await {
             Some(Ok(bytes)) => parse(bytes),
             Some(Err(e)) if e.kind() != io::ErrorKind::UnexpectedEof => {
-                Err(problem!("the connection broke: {e}"))
+                Err(problem!("connection lost: {e}"))
             }
-            _ => Err("it closed the connection".into()),
+            _ => Err("the peer closed the connection".into()),
         }
     }
 
@@ -104,7 +104,7 @@ pub(crate) fn render(wire: &Wire) -> Bytes {
 
 pub(crate) fn parse(bytes: BytesMut) -> Result<Wire, Problem> {
     let Some((kind, payload)) = bytes.split_first() else {
-        return Err("it sent an empty frame".into());
+        return Err("the peer sent an empty frame".into());
     };
     match kind {
         1 => Ok(Wire::Hello(payload.to_vec())),
@@ -116,7 +116,7 @@ pub(crate) fn parse(bytes: BytesMut) -> Result<Wire, Problem> {
         7 => Ok(Wire::Payload(Frame::Challenge(payload.to_vec()))),
         8 => Ok(Wire::Payload(Frame::Echo(payload.to_vec()))),
         9 => Ok(Wire::Certificate(payload.to_vec())),
-        other => Err(problem!("it sent a frame of the unknown kind {other}")),
+        other => Err(problem!("the peer sent a frame of unknown kind {other}")),
     }
 }
 
@@ -144,8 +144,8 @@ mod tests {
     /// Memory per frame must be bounded before the sender is authenticated.
     #[tokio::test]
     async fn a_frame_that_is_too_long_is_refused_by_its_length() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("it binds");
-        let at = listener.local_addr().expect("it is bound");
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind succeeds");
+        let at = listener.local_addr().expect("the listener is bound");
         type Admit = fn(&mut Reader);
         let stages: [(Admit, usize); 3] = [
             (|_| {}, HANDSHAKE_BYTES_MAX),
@@ -153,13 +153,13 @@ mod tests {
             (Reader::admit_large, FRAME_BYTES_MAX),
         ];
         for (admit, max) in stages {
-            let mut other = TcpStream::connect(at).await.expect("it listens");
+            let mut other = TcpStream::connect(at).await.expect("connect succeeds");
             let (stream, _) = listener.accept().await.expect("dialled");
             let (mut reader, _writer) = split(Stream::Left(stream));
             admit(&mut reader);
-            other.write_u32(max as u32 + 1).await.expect("it is read");
+            other.write_u32(max as u32 + 1).await.expect("write succeeds");
             let read = timeout(Duration::from_secs(10), reader.next()).await;
-            assert!(read.expect("it does not wait for the rest").is_err(), "{max}");
+            assert!(read.expect("the reader does not wait for the payload").is_err(), "{max}");
         }
     }
 }

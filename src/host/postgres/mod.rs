@@ -130,7 +130,8 @@ impl Server {
                 Ok(dir)
             } else {
                 Err(problem!(
-                    "postgresql.bin_dir: {} holds no `postgres` and `pg_controldata`: correct it",
+                    "postgresql.bin_dir: could not find `postgres` and `pg_controldata` in {}; \
+                     correct the setting",
                     dir.display()
                 ))
             };
@@ -152,8 +153,8 @@ impl Server {
             dirs.append(&mut usual);
         }
         dirs.into_iter().find(has_all).ok_or_else(|| {
-            "PostgreSQL's binaries are neither on PATH nor in the usual places: \
-             set postgresql.bin_dir"
+            "could not find the PostgreSQL binaries on PATH or in the standard locations; set \
+             postgresql.bin_dir"
                 .into()
         })
     }
@@ -216,8 +217,8 @@ impl Server {
     pub async fn unfit_for(&self, major: u32) -> Option<Problem> {
         let own = self.major().await.ok().filter(|own| *own != major)?;
         Some(problem!(
-            "it is of PostgreSQL {major}, and the programs in {} are of {own}: set \
-             postgresql.bin_dir to those of {major}, and start this node again",
+            "the data is from PostgreSQL {major}, but the binaries in {} are version {own}; set \
+             postgresql.bin_dir to the binaries of version {major} and restart this node",
             self.bin_dir.display()
         ))
     }
@@ -229,8 +230,9 @@ impl Server {
 
     async fn ask_major(&self) -> Result<u32, Problem> {
         let output = self.tool("postgres").arg("--version").timeout(TOOL_TIMEOUT).run().await?;
-        parse_major(&output.stdout)
-            .ok_or_else(|| problem!("`postgres --version` said `{}`", output.stdout.trim()))
+        parse_major(&output.stdout).ok_or_else(|| {
+            problem!("unexpected output from `postgres --version`: `{}`", output.stdout.trim())
+        })
     }
 
     /// Returns the directory of the server's configuration files.

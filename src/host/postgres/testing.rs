@@ -54,11 +54,16 @@ impl Process {
             });
         }
         shell.stdout(Stdio::piped()).stderr(Stdio::null());
-        let mut shell = shell.spawn().expect("it runs");
+        let mut shell = shell.spawn().expect("the shell starts");
         let words = format!("echo; exec > /dev/null\n{script}\n");
-        shell.stdin.as_mut().expect("a pipe").write_all(words.as_bytes()).expect("it reads");
+        shell
+            .stdin
+            .as_mut()
+            .expect("a pipe")
+            .write_all(words.as_bytes())
+            .expect("the shell reads the script");
         // The kernel may not report the name or the title until the process has produced output.
-        shell.stdout.take().expect("a pipe").read_exact(&mut [0]).expect("it begins");
+        shell.stdout.take().expect("a pipe").read_exact(&mut [0]).expect("the shell prints a line");
         Process(shell)
     }
 
@@ -72,16 +77,16 @@ impl Process {
 
     /// Waits for the process to exit. Returns false if it failed or was killed by a signal.
     pub fn ends_well(&mut self) -> bool {
-        self.0.wait().expect("it is our child").success()
+        self.0.wait().expect("the process is our child").success()
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
         if self.runs() {
-            kill_family(self.pid()).expect("it can be seen");
+            kill_family(self.pid()).expect("the process tree can be killed");
         }
-        self.0.wait().expect("it is our child");
+        self.0.wait().expect("the process is our child");
     }
 }
 
@@ -99,13 +104,13 @@ pub async fn comes_early<T>(
         file.exists()
     });
     let (seen, done) = tokio::join!(earlier, work);
-    (seen.expect("it ends"), done)
+    (seen.expect("the thread finishes"), done)
 }
 
 /// Returns a listener on a free local port, and the settings for connecting to it without TLS.
 pub async fn listening() -> (TcpListener, Connection) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let port = listener.local_addr().expect("it listens").port();
+    let port = listener.local_addr().expect("the listener has an address").port();
     let options = vec![("sslmode".into(), "disable".into())];
     let (host, user) = ("127.0.0.1".into(), "boss".into());
     (listener, Connection { host, port, user, options, ..Connection::default() })
@@ -117,8 +122,10 @@ pub async fn refusing(code: &str) -> Connection {
     let no = fatal(code);
     tokio::spawn(async move {
         while let Ok((mut client, _)) = listener.accept().await {
-            assert!(client.read(&mut [0; 1024]).await.expect("it asks") > 0);
-            client.write_all(&no).await.expect("it waits for that");
+            assert!(
+                client.read(&mut [0; 1024]).await.expect("the client sends a startup packet") > 0
+            );
+            client.write_all(&no).await.expect("the client waits for the reply");
         }
     });
     connection
@@ -153,7 +160,7 @@ async fn serve(
     while let Ok(length @ 1..) = client.read(&mut packet).await {
         let asked = String::from_utf8_lossy(&packet[..length]);
         let mut said = match is_in {
-            true => row(&answer.lock().expect("no answer panics")(&asked)),
+            true => row(&answer.lock().expect("no handler panics")(&asked)),
             false => message(b'R', &[0; 4]),
         };
         said.extend(message(b'Z', b"I"));

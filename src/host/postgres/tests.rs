@@ -21,7 +21,7 @@ async fn binaries_that_were_replaced_are_asked_again() {
     install(dir.path(), "postgres", &says(16));
     let later = SystemTime::now() + Duration::from_secs(9);
     let replaced = std::fs::File::open(dir.path().join("bin/postgres"));
-    replaced.and_then(|file| file.set_modified(later)).expect("it is ours");
+    replaced.and_then(|file| file.set_modified(later)).expect("the modification time is set");
     assert_eq!(server.major().await, Ok(16));
 }
 
@@ -44,10 +44,10 @@ async fn programs_run_by_the_names_that_they_have_here() {
 async fn postgres_is_told_where_its_configuration_file_is() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = with_programs(dir.path(), &[("postgres", "echo \"$*\"")]);
-    let asked = server.configured("port").await.expect("it answers");
+    let asked = server.configured("port").await.expect("postgres runs");
     assert!(!asked.contains("config_file"), "{asked}");
     let server = Server { conf_name: "main".into(), ..server };
-    let asked = server.configured("port").await.expect("it answers");
+    let asked = server.configured("port").await.expect("postgres runs");
     let file = dir.path().join("data/main.conf");
     assert!(asked.ends_with(&format!(" --config_file={}", file.display())), "{asked}");
 }

@@ -73,7 +73,7 @@ impl Body<'_> {
         };
         let length = header.to_str().ok().and_then(|text| text.trim().parse().ok());
         match length {
-            None => Err(Reply::error(400, "Bad Request: Content-Length is no number")),
+            None => Err(Reply::error(400, "Bad Request: Content-Length is not a number")),
             Some(length) if length > BODY_BYTES_MAX => Err(too_large()),
             Some(length) => Ok(Some(length)),
         }
@@ -83,12 +83,13 @@ impl Body<'_> {
         let Body { request, payload } = self;
         let whole = payload.to_bytes_limited(BODY_BYTES_MAX);
         let Ok(whole) = tokio::time::timeout(BODY_TIMEOUT, whole).await else {
-            let text = format!("Request Timeout: the body did not come within {BODY_TIMEOUT:?}");
+            let text =
+                format!("Request Timeout: the body was not received within {BODY_TIMEOUT:?}");
             return Err(Reply::error(408, &text));
         };
         let bytes = match whole {
             Ok(Ok(bytes)) => bytes,
-            Ok(Err(_)) => return Err(Reply::error(400, "Bad Request: the body ended early")),
+            Ok(Err(_)) => return Err(Reply::error(400, "Bad Request: the body is incomplete")),
             Err(_) => return Err(too_large()),
         };
         if bytes.is_empty() {
@@ -120,6 +121,6 @@ fn too_deep(depth: usize) -> Reply {
 }
 
 fn too_large() -> Reply {
-    let text = format!("Content Too Large: a body may have {BODY_BYTES_MAX} bytes");
+    let text = format!("Content Too Large: the body must not exceed {BODY_BYTES_MAX} bytes");
     Reply::error(413, &text)
 }

@@ -99,7 +99,9 @@ impl Handle {
     pub(crate) fn made_up(file: &str) -> Handle {
         let config = surus_pure::config::load("surus.yml".as_ref(), file, &Default::default());
         Handle {
-            config: Arc::new(std::sync::RwLock::new(Arc::new(config.expect("it is sound")))),
+            config: Arc::new(std::sync::RwLock::new(Arc::new(
+                config.expect("the configuration is valid"),
+            ))),
             view: watch::channel(Default::default()).1,
             local: watch::channel(Default::default()).1,
             dynamic: watch::channel(Default::default()).1,

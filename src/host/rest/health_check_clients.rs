@@ -128,9 +128,9 @@ mod tests {
             ask(9, s);
         }
         ask(8, 55);
-        assert_eq!(shown(&balancers, after(59)), None, "another may come yet");
+        assert_eq!(shown(&balancers, after(59)), None, "the first window is not complete");
         assert_eq!(shown(&balancers, after(60)), Some(vec!["\"10.0.0.9\" 2000".into()]));
-        assert_eq!(shown(&balancers, after(115)), Some(vec![]), "it is gone");
+        assert_eq!(shown(&balancers, after(115)), Some(vec![]), "the balancer has stopped polling");
     }
 
     /// Otherwise `doctor` would skip exactly the member that no load balancer checks (CON-18).

@@ -49,7 +49,8 @@ pub async fn serve(handle: Handle) -> io::Result<Server> {
 fn serve_at(handle: Handle, listen: &HostPort, tls: Arc<Tls>) -> io::Result<Server> {
     let told = |error: io::Error| {
         let text = format!(
-            "cannot listen on {listen} (restapi.listen): {error}; free the port or change the key"
+            "could not listen on {listen} (restapi.listen): {error}; free the port or change the \
+             setting"
         );
         io::Error::new(error.kind(), text)
     };

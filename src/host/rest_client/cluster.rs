@@ -46,7 +46,7 @@ impl Client {
                 doors.extend(self.remembered_doors());
             }
         }
-        best.ok_or_else(|| problem!("No member answers: {}", errors.join("; ")))
+        best.ok_or_else(|| problem!("No member responded: {}", errors.join("; ")))
     }
 
     /// Returns the body of `/cluster` from one endpoint. If another member has returned `known`
@@ -80,7 +80,7 @@ impl Client {
         let own = members[node]["api_url"].as_str().map(base);
         let doors = own.into_iter().chain(self.doors.clone()).chain(member_doors(members));
         let mut doors = doors.filter(|door| self.cluster_at(door, Some(&cluster)).is_ok());
-        doors.next().ok_or_else(|| "No member answers".into())
+        doors.next().ok_or_else(|| "No member responded".into())
     }
 }
 

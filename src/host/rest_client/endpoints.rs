@@ -28,7 +28,7 @@ pub(super) fn of_own_cluster(
     if own.is_empty() || its.is_empty() || own == its {
         return Ok(body);
     }
-    Err(problem!("{door} is a node of the cluster {its}, and the configuration is of {own}"))
+    Err(problem!("{door} is a node of the cluster {its}, but the configuration is for {own}"))
 }
 
 /// Returns the base URL (`http://host:port`) of an address or URL. Any scheme other than `https` is

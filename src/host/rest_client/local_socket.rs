@@ -63,9 +63,9 @@ mod tests {
     fn a_frozen_daemon_holds_up_nobody() {
         let place = tempfile::tempdir().expect("a directory");
         let path = place.path().join("ctl.sock");
-        let frozen = UnixListener::bind(&path).expect("it opens");
-        rustix::net::listen(&frozen, 0).expect("room for one");
+        let frozen = UnixListener::bind(&path).expect("bind succeeds");
+        rustix::net::listen(&frozen, 0).expect("listen succeeds");
         let held: Vec<_> = std::iter::from_fn(|| open(&path).ok()).take(10).collect();
-        assert_eq!(held.len(), 1, "the others ask at its address, where a time limit counts");
+        assert_eq!(held.len(), 1, "further clients fall back to TCP, which has a timeout");
     }
 }

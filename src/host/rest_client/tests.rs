@@ -33,7 +33,8 @@ fn a_client_that_asks_one_member_over_tls_asks_all_so() {
 fn a_password_leaves_this_host_over_tls_alone() {
     let text = "scope: s\nname: n\nraft: {data_dir: /r, self_addr: '127.0.0.1:2'}\nrestapi: {listen: \
                 '127.0.0.1:1', authentication: {username: a, password: b}}\n";
-    let config = load("surus.yml".as_ref(), text, &Default::default()).expect("it is sound");
+    let config =
+        load("surus.yml".as_ref(), text, &Default::default()).expect("the configuration is valid");
     let client = Client::new(Some(config), Vec::new());
     // No host has this address (RFC 5737).
     let (far, here) = ("http://198.51.100.7:1", "http://127.0.0.1:1");
@@ -57,7 +58,11 @@ fn a_password_leaves_this_host_over_tls_alone() {
     let url = format!("{far}/patroni");
     let members = json!({"n2": {"api_url": url, "certificate": "77"}});
     client.learn(here, &json!({"surus": {"members": members}}));
-    assert_eq!(way("GET", far, "/cluster"), (true, true), "it has told its certificate");
+    assert_eq!(
+        way("GET", far, "/cluster"),
+        (true, true),
+        "the member has published its certificate"
+    );
     let forged = json!({"n2": {"api_url": url, "certificate": "66"}});
     client.learn("http://198.51.100.8:1", &json!({"surus": {"members": forged}}));
     assert_eq!(client.pins.of("198.51.100.7:1").as_deref(), Some("77"));
@@ -67,7 +72,8 @@ fn a_password_leaves_this_host_over_tls_alone() {
 #[test]
 fn a_member_that_sees_a_majority_speaks_for_the_cluster() {
     let members = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
-    let [first, second] = members.each_ref().map(|it| it.local_addr().expect("it is bound"));
+    let [first, second] =
+        members.each_ref().map(|it| it.local_addr().expect("the listener is bound"));
     let others = json!({"n2": {"api_url": format!("http://{second}/patroni")}});
     let cut_off = json!({"surus": {"quorum": false, "members": others}});
     for (member, body) in members.into_iter().zip([cut_off, json!({"surus": {"quorum": true}})]) {
@@ -75,7 +81,7 @@ fn a_member_that_sees_a_majority_speaks_for_the_cluster() {
         thread::spawn(move || member.incoming().flatten().for_each(|it| answer(it, &body)));
     }
     let client = Client::new(None, vec![format!("http://{first}")]);
-    let told = client.cluster().expect("both answer");
+    let told = client.cluster().expect("both members respond");
     assert_eq!(told["surus"]["quorum"], true);
 }
 
@@ -83,7 +89,7 @@ fn a_member_that_sees_a_majority_speaks_for_the_cluster() {
 #[test]
 fn an_order_goes_to_no_node_of_another_cluster() {
     let nodes = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
-    let [other, own] = nodes.each_ref().map(|it| it.local_addr().expect("it is bound"));
+    let [other, own] = nodes.each_ref().map(|it| it.local_addr().expect("the listener is bound"));
     for (node, scope) in nodes.into_iter().zip(["other", "s"]) {
         // The member publishes an address that this host cannot reach.
         let n1 = json!({"api_url": "http://127.0.0.1:1/patroni"});
@@ -95,33 +101,40 @@ fn an_order_goes_to_no_node_of_another_cluster() {
         "scope: s\nname: n\nraft: {{data_dir: /r, self_addr: '127.0.0.1:2'}}\n\
          restapi: {{connect_address: '{other}', listen: '{own}'}}\n"
     );
-    let config = load("surus.yml".as_ref(), &text, &Default::default()).expect("it is sound");
-    let done = Client::of(config).change("POST", "/reload", None).expect("one is of this cluster");
+    let config =
+        load("surus.yml".as_ref(), &text, &Default::default()).expect("the configuration is valid");
+    let done = Client::of(config)
+        .change("POST", "/reload", None)
+        .expect("one node belongs to this cluster");
     assert!(done.body.contains("\"s\""), "{}", done.body);
 }
 
 fn answer(mut stream: impl Read + Write, word: &str) {
-    let asked = stream.read(&mut [0; 4096]).expect("it is open");
+    let asked = stream.read(&mut [0; 4096]).expect("read succeeds");
     assert!(asked > 0);
     let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close", word.len());
-    stream.write_all(format!("{head}\r\n\r\n{word}").as_bytes()).expect("it is read");
+    stream.write_all(format!("{head}\r\n\r\n{word}").as_bytes()).expect("write succeeds");
 }
 
 /// Otherwise a command for another member would be executed locally.
 #[test]
 fn the_socket_of_this_host_is_for_its_own_node_alone() {
     let place = tempfile::tempdir().expect("a directory");
-    let at_socket = UnixListener::bind(place.path().join(unix_socket::NAME)).expect("it opens");
+    let at_socket =
+        UnixListener::bind(place.path().join(unix_socket::NAME)).expect("bind succeeds");
     let [own, other] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
-    let [own_at, other_at] = [&own, &other].map(|it| it.local_addr().expect("it is bound"));
+    let [own_at, other_at] =
+        [&own, &other].map(|it| it.local_addr().expect("the listener is bound"));
     let text = format!(
         "scope: s\nname: n\nraft: {{data_dir: '{}', self_addr: '127.0.0.1:2'}}\nrestapi: {{listen: '{own_at}'}}\n",
         place.path().display()
     );
-    let config = load("surus.yml".as_ref(), &text, &Default::default()).expect("it is sound");
+    let config =
+        load("surus.yml".as_ref(), &text, &Default::default()).expect("the configuration is valid");
     let client = Client::new(Some(config), Vec::new());
     thread::spawn(move || at_socket.incoming().flatten().for_each(|it| answer(it, "socket")));
     thread::spawn(move || other.incoming().flatten().for_each(|it| answer(it, "address")));
-    let asked = |at| client.get(&format!("http://{at}"), "/liveness").expect("it answers").body;
+    let asked =
+        |at| client.get(&format!("http://{at}"), "/liveness").expect("the server responds").body;
     assert_eq!([own_at, other_at].map(asked), ["socket", "address"]);
 }

@@ -79,25 +79,30 @@ fn told(error: io::Error, is_given: bool) -> io::Error {
     io::Error::other(match cause {
         Some(InvalidCertificate(CertificateError::ApplicationVerificationFailure)) if is_given => {
             String::from(
-                "it shows another certificate than the one with the fingerprint behind #: compare that with the \
-                 certificate on the member's own host; if it is right, another host answers at the address",
+                "the server's certificate does not match the fingerprint after #; compare the \
+                 fingerprint with the certificate on the member's host; if it is correct, a \
+                 different host is responding at this address",
             )
         }
         Some(InvalidCertificate(CertificateError::ApplicationVerificationFailure)) => String::from(
-            "it shows another certificate than its daemon has told the cluster: try again if that was started just \
-             now; if not, another host answers at its address",
+            "the server's certificate does not match the one that its daemon published to the \
+             cluster; try again if that daemon has just started; otherwise a different host is \
+             responding at its address",
         ),
         Some(InvalidCertificate(
             CertificateError::Expired | CertificateError::ExpiredContext { .. },
         )) => String::from(
-            "its certificate has ended, if this host's clock is right: replace the file of restapi.certfile there, \
-             which counts at once, or leave certificates unchecked until then (-k)",
+            "the server's certificate has expired according to this host's clock; replace the \
+             file in restapi.certfile on that node, which takes effect immediately, or skip \
+             certificate verification until then (-k)",
         ),
         Some(InvalidCertificate(_)) => format!(
-            "{error}: name the certificates that sign those of the nodes as ctl.cacert, or leave them unchecked (-k)"
+            "{error}; set ctl.cacert to the CA certificates that sign the nodes' certificates, or \
+             skip certificate verification (-k)"
         ),
         Some(InvalidMessage(_)) => format!(
-            "it speaks no TLS ({error}), and a password is not sent to another host in clear: run the command there"
+            "the server does not support TLS ({error}), and a password is never sent to a remote \
+             host unencrypted; run the command on that host"
         ),
         _ => return error,
     })
@@ -194,7 +199,7 @@ mod tests {
             let error = rustls::Error::InvalidCertificate(why);
             told(io::Error::new(io::ErrorKind::InvalidData, error), false).to_string()
         };
-        assert!(said(CertificateError::Expired).contains("replace the file of restapi.certfile"));
+        assert!(said(CertificateError::Expired).contains("replace the file in restapi.certfile"));
         assert!(said(CertificateError::UnknownIssuer).contains("ctl.cacert"));
     }
 }

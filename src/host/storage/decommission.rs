@@ -46,7 +46,7 @@ pub fn is_there(state_dir: &Path) -> Result<bool, Problem> {
 pub fn move_aside(state_dir: &Path, data_dir: Option<&Path>) -> Result<PathBuf, Problem> {
     let log = state_dir.join(LOG);
     if !is_there(state_dir)? {
-        return Err(problem!("{}: there is no state of a cluster to remove", state_dir.display()));
+        return Err(problem!("{}: there is no cluster state to remove", state_dir.display()));
     }
     let _held = durable::lock(&log).map_err(|error| match error.kind() {
         io::ErrorKind::WouldBlock => {
@@ -57,7 +57,7 @@ pub fn move_aside(state_dir: &Path, data_dir: Option<&Path>) -> Result<PathBuf, 
     let name = format!("{ASIDE}{}", Timestamp::now().strftime("%Y%m%dT%H%M%SZ"));
     let data = data_dir.map_or(Ok(Vec::new()), places_of)?;
     let aside = move_into(state_dir, &data, &name)
-        .context(format_args!("{} cannot be moved aside", state_dir.display()))?;
+        .context(format_args!("could not move {} aside", state_dir.display()))?;
     Ok(state_dir.join(aside))
 }
 
@@ -159,22 +159,26 @@ mod tests {
     #[test]
     fn a_state_in_use_is_not_touched_and_a_stopped_one_is_moved_whole() {
         let home = tempfile::tempdir().expect("a directory");
-        let said =
-            |outcome: Result<PathBuf, Problem>| outcome.expect_err("it is refused").to_string();
-        assert!(said(move_aside(home.path(), None)).contains("no state of a cluster"));
+        let said = |outcome: Result<PathBuf, Problem>| {
+            outcome.expect_err("the move is refused").to_string()
+        };
+        assert!(said(move_aside(home.path(), None)).contains("no cluster state to remove"));
         assert_eq!(is_there(&home.path().join("absent")), Ok(false));
         std::fs::write(home.path().join("file"), "").expect("written");
-        assert!(is_there(&home.path().join("file")).is_err(), "cannot look is not: is not there");
+        assert!(
+            is_there(&home.path().join("file")).is_err(),
+            "a failed stat must not be reported as absent"
+        );
         std::fs::create_dir_all(home.path().join("postgresql")).expect("made");
         std::fs::create_dir(home.path().join(LOG)).expect("made");
         let daemon = durable::lock(&home.path().join(LOG)).expect("free");
         assert!(said(move_aside(home.path(), None)).contains("stop Surus on this node first"));
         assert!(home.path().join("postgresql").exists());
         drop(daemon);
-        let aside = move_aside(home.path(), None).expect("no daemon uses it");
+        let aside = move_aside(home.path(), None).expect("the state is not locked");
         assert!(aside.join("postgresql").exists() && aside.join(LOG).exists());
         let left: Vec<_> = std::fs::read_dir(home.path()).expect("readable").collect();
-        assert_eq!(left.len(), 1, "an empty place for the next cluster: {left:?}");
+        assert_eq!(left.len(), 1, "only the moved-aside directory remains: {left:?}");
     }
 
     /// Otherwise, after `sudo surus rejoin`, the next daemon started by root would not drop its
@@ -182,13 +186,13 @@ mod tests {
     #[test]
     fn what_root_moves_aside_belongs_to_the_daemons_account() {
         if !rustix::process::geteuid().is_root() {
-            return eprintln!("SKIPPED: only root gives files to another account");
+            return eprintln!("SKIPPED: only root can change the owner of a file");
         }
         let home = tempfile::tempdir().expect("a directory");
         std::fs::create_dir(home.path().join(LOG)).expect("made");
         std::os::unix::fs::chown(home.path(), Some(65_534), None).expect("given");
-        let aside = move_aside(home.path(), None).expect("no daemon uses it");
-        assert_eq!(std::fs::metadata(aside).expect("it is there").uid(), 65_534);
+        let aside = move_aside(home.path(), None).expect("the state is not locked");
+        assert_eq!(std::fs::metadata(aside).expect("the directory exists").uid(), 65_534);
     }
 
     /// Otherwise the next daemon would find no data and create another cluster. Promise P4.
@@ -205,10 +209,11 @@ mod tests {
             std::os::unix::fs::symlink(state.join("wal"), link).expect("a link");
             let mark = state.join(format!("{data}.surus-incomplete"));
             std::fs::write(&mark, "basebackup").expect("written");
-            let aside = move_aside(&state, Some(&state.join(data))).expect("no daemon uses it");
+            let aside =
+                move_aside(&state, Some(&state.join(data))).expect("the state is not locked");
             assert!(aside.join("journal").exists() && state.join(data).exists(), "{data}");
-            assert!(mark.exists(), "half a copy would count as a whole one");
-            assert!(state.join("wal").exists(), "a server may write there");
+            assert!(mark.exists(), "an incomplete base backup would be treated as complete");
+            assert!(state.join("wal").exists(), "a server may be writing WAL there");
         }
     }
 
@@ -234,17 +239,17 @@ mod tests {
             let mut dirs = names.iter().map(|name| home.path().join(name));
             dirs.try_for_each(std::fs::create_dir_all).expect("made");
         };
-        let moved = |name: &str| move_into(home.path(), &[], name).expect("no daemon uses it");
+        let moved = |name: &str| move_into(home.path(), &[], name).expect("the move succeeds");
         make(&["removed-1/journal", "postgresql", LOG]);
         assert_eq!(moved("removed-2"), "removed-1");
         for part in ["journal", "postgresql", LOG] {
             assert!(home.path().join("removed-1").join(part).exists(), "{part}");
         }
         make(&[LOG]);
-        assert_eq!(moved("removed-1"), "removed-1-2", "that one is whole");
+        assert_eq!(moved("removed-1"), "removed-1-2", "a completed directory is not reused");
         make(&["removed-3/journal", "journal", LOG]);
         assert_eq!(moved("removed-4"), "removed-4", "a daemon has run since");
         make(&["removed-5/journal", "postgresql", LOG]);
-        assert_eq!(moved("removed-6"), "removed-5", "the last of several");
+        assert_eq!(moved("removed-6"), "removed-5", "the newest directory is resumed");
     }
 }

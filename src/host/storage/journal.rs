@@ -43,7 +43,8 @@ impl Journal {
         let mut journal = Journal { database, machines: BTreeMap::new() };
         for name in journal.database.tree_names() {
             journal.check(&name).map_err(|e| {
-                let what = format!("the journal {} of {name} is damaged: {e}", path.display());
+                let what =
+                    format!("journal {} is damaged in the records of {name}: {e}", path.display());
                 io::Error::new(e.kind(), what)
             })?;
         }
@@ -57,7 +58,8 @@ impl Journal {
             Ok(journal) => Ok((journal, None)),
             Err(e) if e.kind() == ErrorKind::InvalidData => {
                 let aside = move_aside(path, "damaged")?;
-                let what = format!("{e}; moved to {}, a new one begins", aside.display());
+                let what =
+                    format!("{e}; moved it to {} and started a new journal", aside.display());
                 Ok((Journal::open(path)?, Some(what)))
             }
             Err(e) => Err(e),
@@ -86,7 +88,7 @@ impl Journal {
             let range = (Included(BEGIN), Included(&key(oldest)[..]));
             record::remove(&tree, &mut batch, range)?;
         }
-        let json = serde_json::to_vec(record).expect("a value is plain JSON");
+        let json = serde_json::to_vec(record).expect("a JSON value can be serialized");
         record::put_fresh(&mut batch, &key(number), &[&seq.to_be_bytes()[..], &json].concat());
         self.database.commit(&tree, batch)?;
         self.machine(machine)?.next = number + 1;
@@ -133,7 +135,7 @@ impl Journal {
             };
             self.machines.insert(name.to_owned(), Machine { tree, next });
         }
-        Ok(self.machines.get_mut(name).expect("it was put there above"))
+        Ok(self.machines.get_mut(name).expect("the machine was inserted above"))
     }
 
     /// Checks that every record is readable and none is missing in between.
@@ -173,8 +175,8 @@ fn number(key: &[u8]) -> io::Result<u64> {
 
 fn parse(body: &[u8]) -> io::Result<JournalRecord> {
     let (seq, json) = body.split_first_chunk().ok_or_else(|| damaged("a record is too short"))?;
-    let record =
-        serde_json::from_slice(json).map_err(|e| damaged(format!("a record is no JSON: {e}")))?;
+    let record = serde_json::from_slice(json)
+        .map_err(|e| damaged(format!("a record is not valid JSON: {e}")))?;
     Ok((u64::from_be_bytes(*seq), record))
 }
 
@@ -185,19 +187,19 @@ mod tests {
     #[test]
     fn a_journal_without_one_of_its_records_is_damaged() {
         let home = tempfile::tempdir().expect("a directory");
-        let mut journal = Journal::open(home.path()).expect("it opens");
+        let mut journal = Journal::open(home.path()).expect("open succeeds");
         for seq in 1..=3 {
-            journal.append("node", seq, &Value::Null).expect("it writes");
+            journal.append("node", seq, &Value::Null).expect("append succeeds");
         }
         let (tree, second) = (journal.machines["node"].tree.clone(), key(1));
         let mut batch = Batch::default();
         let range = (Included(&second[..]), Included(&second[..]));
-        record::remove(&tree, &mut batch, range).expect("it is there");
-        journal.database.commit(&tree, batch).expect("it writes");
+        record::remove(&tree, &mut batch, range).expect("the record exists");
+        journal.database.commit(&tree, batch).expect("commit succeeds");
         drop((journal, tree));
-        let error = Journal::open(home.path()).err().expect("a hole");
+        let error = Journal::open(home.path()).err().expect("a record is missing");
         assert!(error.to_string().contains("record 1 is missing"), "{error}");
-        assert_eq!(error.kind(), ErrorKind::InvalidData, "else no new one is begun");
+        assert_eq!(error.kind(), ErrorKind::InvalidData, "only InvalidData starts a new journal");
     }
 
     /// The journal may be damaged, or the disk may have had no space for the temporary copy. Its
@@ -206,24 +208,26 @@ mod tests {
     fn a_journal_that_cannot_be_read_is_left_behind_too() {
         let home = tempfile::tempdir().expect("a directory");
         let path = home.path().join("journal");
-        std::fs::create_dir(&path).expect("it is new");
-        std::fs::write(path.join("db"), "").expect("it writes");
-        let aside = Journal::leave_behind(&path).expect("it can be moved");
-        assert!(aside.expect("something may be in it").join("db").exists() && !path.exists());
+        std::fs::create_dir(&path).expect("mkdir succeeds");
+        std::fs::write(path.join("db"), "").expect("write succeeds");
+        let aside = Journal::leave_behind(&path).expect("the journal can be moved");
+        assert!(
+            aside.expect("the journal may contain records").join("db").exists() && !path.exists()
+        );
     }
 
     #[test]
     fn each_life_goes_on_behind_the_records_of_the_last_one() {
         let home = tempfile::tempdir().expect("a directory");
         for seq in 1..=3 {
-            let mut journal = Journal::open(home.path()).expect("it opens");
-            journal.append("node", seq, &Value::from(seq)).expect("it writes");
+            let mut journal = Journal::open(home.path()).expect("open succeeds");
+            journal.append("node", seq, &Value::from(seq)).expect("append succeeds");
         }
-        let journal = Journal::open(home.path()).expect("it opens");
-        let records = journal.last_n("node", 9).expect("it reads");
+        let journal = Journal::open(home.path()).expect("open succeeds");
+        let records = journal.last_n("node", 9).expect("read succeeds");
         assert_eq!(records, [1, 2, 3].map(|seq: u64| (seq, Value::from(seq))));
-        assert_eq!(journal.last("node").expect("it reads").map(|(seq, _)| seq), Some(3));
-        assert_eq!(journal.last("restart").expect("it reads"), None);
+        assert_eq!(journal.last("node").expect("read succeeds").map(|(seq, _)| seq), Some(3));
+        assert_eq!(journal.last("restart").expect("read succeeds"), None);
         assert_eq!(journal.machines(), ["node"]);
     }
 }

@@ -17,9 +17,8 @@ use surus_pure::consensus::raft::log::MemoryLog;
 use surus_pure::consensus::raft::message_filter::{PLACE_MAX, can_be};
 use surus_pure::problem::{Problem, problem};
 
-const WAY_OUT: &str = "start the version that wrote it; if it was damaged, raft.data_dir may be moved \
-                       aside only while the other nodes have a majority without this one (`surus ctl \
-                       members` there says so)";
+const WAY_OUT: &str = "start the version that wrote it; if the log is damaged, move raft.data_dir aside only while \
+     the other nodes have a majority without this node (check `surus ctl members` on one of them)";
 
 /// Returns this node's cluster formation record (its promises and its cluster) as stored on disk.
 ///
@@ -27,7 +26,8 @@ const WAY_OUT: &str = "start the version that wrote it; if it was damaged, raft.
 /// Returns an error if the record cannot be parsed.
 pub fn founding_record_of(loaded: &Loaded) -> Result<FoundingRecord, Problem> {
     let Some(stored) = loaded.genesis.clone() else { return Ok(FoundingRecord::default()) };
-    serde_json::from_value(stored).map_err(|error| unreadable("the record of its founding", &error))
+    serde_json::from_value(stored)
+        .map_err(|error| unreadable("the cluster formation record", &error))
 }
 
 /// Returns the log in the form that raft-rs reads.
@@ -36,7 +36,7 @@ pub fn founding_record_of(loaded: &Loaded) -> Result<FoundingRecord, Problem> {
 /// Returns an error if a part cannot be parsed or is inconsistent with the rest.
 pub fn restored(loaded: &Loaded) -> Result<MemoryLog, Problem> {
     let hard_state: HardState = match &loaded.hard_state {
-        Some(bytes) => parsed(bytes, "the record of its votes")?,
+        Some(bytes) => parsed(bytes, "the hard state")?,
         None => HardState::default(),
     };
     let snapshot: Snapshot = match &loaded.snapshot {
@@ -45,7 +45,10 @@ pub fn restored(loaded: &Loaded) -> Result<MemoryLog, Problem> {
     };
     let membership = snapshot.get_metadata().get_conf_state();
     if *membership != Default::default() && !can_be(membership) {
-        let what = format!("{:?} vote and {:?} listen", membership.voters, membership.learners);
+        let what = format!(
+            "invalid voters {:?} and learners {:?}",
+            membership.voters, membership.learners
+        );
         return Err(unreadable("the membership in the snapshot", &what));
     }
     if !snapshot.data.is_empty() {
@@ -55,14 +58,14 @@ pub fn restored(loaded: &Loaded) -> Result<MemoryLog, Problem> {
     let place = snapshot.get_metadata().index;
     let furthest = place.max(snapshot.get_metadata().term);
     if furthest >= PLACE_MAX {
-        return Err(unreadable("the snapshot", &format!("its place {furthest} is implausible")));
+        return Err(unreadable(
+            "the snapshot",
+            &format!("index or term {furthest} is implausible"),
+        ));
     }
     let vote = hard_state.term.max(hard_state.commit);
     if vote >= PLACE_MAX {
-        return Err(unreadable(
-            "the record of its votes",
-            &format!("term or index {vote} is implausible"),
-        ));
+        return Err(unreadable("the hard state", &format!("term or index {vote} is implausible")));
     }
     let entries = entries(loaded, place)?;
     Ok(MemoryLog::restore(hard_state, snapshot, entries))
@@ -83,7 +86,7 @@ fn unknown_state(state: &[u8], error: &dyn std::fmt::Display) -> Problem {
             format!("{error}; this is surus {own}, and the members run {}", known.join(", "))
         }
     };
-    unreadable("the cluster's state in the snapshot", &told)
+    unreadable("the cluster state in the snapshot", &told)
 }
 
 fn parsed<M: Message>(bytes: &[u8], what: &str) -> Result<M, Problem> {
@@ -91,7 +94,7 @@ fn parsed<M: Message>(bytes: &[u8], what: &str) -> Result<M, Problem> {
 }
 
 fn unreadable(what: &str, error: &dyn std::fmt::Display) -> Problem {
-    problem!("the Raft log: {what} cannot be read: {error}; {WAY_OUT}")
+    problem!("could not read {what} of the Raft log: {error}; {WAY_OUT}")
 }
 
 /// Parses the entries after the snapshot and checks that none is missing.
@@ -105,14 +108,14 @@ fn entries(loaded: &Loaded, snapshot: u64) -> Result<Vec<Entry>, Problem> {
             || (*index).max(*term) >= PLACE_MAX
         {
             return Err(problem!(
-                "the Raft log: in the place of entry {index} is another; {WAY_OUT}"
+                "the Raft log contains an unexpected entry at index {index}; {WAY_OUT}"
             ));
         }
         entries.push(entry);
     }
     match entries.first() {
         Some(first) if first.index > snapshot + 1 => Err(problem!(
-            "the Raft log: entries {} to {} are missing behind the snapshot; {WAY_OUT}",
+            "the Raft log is missing entries {} to {} after the snapshot; {WAY_OUT}",
             snapshot + 1,
             first.index - 1
         )),
@@ -128,11 +131,11 @@ mod tests {
 
     fn entry(index: u64, term: u64) -> (u64, u64, Vec<u8>) {
         let entry = Entry { index, term, ..Entry::default() };
-        (index, term, entry.write_to_bytes().expect("it fits"))
+        (index, term, entry.write_to_bytes().expect("serialization succeeds"))
     }
 
     fn refused(loaded: &Loaded) -> String {
-        restored(loaded).err().expect("this must not be gone on from").to_string()
+        restored(loaded).err().expect("the log must be rejected").to_string()
     }
 
     #[test]
@@ -146,21 +149,23 @@ mod tests {
     fn a_place_that_no_log_reaches_is_refused() {
         let mut snapshot = Snapshot::default();
         snapshot.mut_metadata().index = u64::MAX;
-        let bytes = snapshot.write_to_bytes().expect("it fits");
+        let bytes = snapshot.write_to_bytes().expect("serialization succeeds");
         let (snapshot, entries) = (Some(bytes), vec![entry(1, 1)]);
         assert!(
             refused(&Loaded { snapshot, entries, ..Loaded::default() }).contains("is implausible")
         );
         let mut snapshot = Snapshot::default();
         snapshot.mut_metadata().term = u64::MAX;
-        let snapshot = Some(snapshot.write_to_bytes().expect("it fits"));
+        let snapshot = Some(snapshot.write_to_bytes().expect("serialization succeeds"));
         assert!(refused(&Loaded { snapshot, ..Loaded::default() }).contains("is implausible"));
         let last = Loaded { entries: vec![entry(u64::MAX, 1)], ..Loaded::default() };
-        assert!(refused(&last).contains("in the place of entry"));
+        assert!(refused(&last).contains("unexpected entry at index"));
         let vote = HardState { term: u64::MAX, ..HardState::default() };
-        let hard_state = Some(vote.write_to_bytes().expect("it fits"));
+        let hard_state = Some(vote.write_to_bytes().expect("serialization succeeds"));
         let said = refused(&Loaded { hard_state, ..Loaded::default() });
-        assert!(said.contains("its votes cannot be read: term or index 18446744073709551615"));
+        assert!(said.contains(
+            "could not read the hard state of the Raft log: term or index 18446744073709551615"
+        ));
     }
 
     /// Forgetting a vote, a promise or the state could elect two leaders or form the cluster twice.
@@ -168,22 +173,24 @@ mod tests {
     fn what_cannot_be_read_is_not_forgotten() {
         let garbage = || Some(vec![0xff; 3]);
         let said = refused(&Loaded { hard_state: garbage(), ..Loaded::default() });
-        assert!(said.contains("its votes cannot be read") && said.contains("start the version"));
+        assert!(
+            said.contains("could not read the hard state") && said.contains("start the version")
+        );
         let said = refused(&Loaded { snapshot: garbage(), ..Loaded::default() });
-        assert!(said.contains("the snapshot cannot be read"), "{said}");
+        assert!(said.contains("could not read the snapshot"), "{said}");
         let snapshot = Snapshot { data: b"{}".to_vec().into(), ..Snapshot::default() };
-        let snapshot = Some(snapshot.write_to_bytes().expect("it fits"));
+        let snapshot = Some(snapshot.write_to_bytes().expect("serialization succeeds"));
         let said = refused(&Loaded { snapshot, ..Loaded::default() });
-        assert!(said.contains("the cluster's state in the snapshot"), "{said}");
+        assert!(said.contains("the cluster state in the snapshot"), "{said}");
         let mut snapshot = Snapshot::default();
         snapshot.mut_metadata().mut_conf_state().set_learners(vec![1]);
-        let snapshot = Some(snapshot.write_to_bytes().expect("it fits"));
+        let snapshot = Some(snapshot.write_to_bytes().expect("serialization succeeds"));
         let said = refused(&Loaded { snapshot, ..Loaded::default() });
         assert!(said.contains("the membership in the snapshot"), "{said}");
         let genesis = Some(json!({"voted_for": "somebody"}));
-        let said =
-            founding_record_of(&Loaded { genesis, ..Loaded::default() }).expect_err("no promise");
-        assert!(said.says("the record of its founding"), "{said}");
+        let said = founding_record_of(&Loaded { genesis, ..Loaded::default() })
+            .expect_err("the record is invalid");
+        assert!(said.says("the cluster formation record"), "{said}");
     }
 
     /// Spec: CON-24.
@@ -193,7 +200,7 @@ mod tests {
         let state = json!({"applied": 9, "a_later_field": 1, "members": {"1": member("9.1.0")}});
         let data = state.to_string().into_bytes().into();
         let snapshot = Snapshot { data, ..Snapshot::default() };
-        let snapshot = Some(snapshot.write_to_bytes().expect("it fits"));
+        let snapshot = Some(snapshot.write_to_bytes().expect("serialization succeeds"));
         let said = refused(&Loaded { snapshot, ..Loaded::default() });
         assert!(said.contains("a_later_field") && said.contains("the members run 9.1.0"), "{said}");
         assert!(said.contains("start the version that wrote it"), "{said}");
@@ -204,10 +211,10 @@ mod tests {
         let of = |entries| refused(&Loaded { entries, ..Loaded::default() });
         let mut odd = entry(2, 1);
         odd.0 = 1;
-        assert!(of(vec![odd]).contains("in the place of entry 1 is another"));
-        assert!(of(vec![(1, 1, vec![0xff])]).contains("entry 1 cannot be read"));
-        assert!(of(vec![entry(3, 1)]).contains("entries 1 to 2 are missing"));
-        assert!(of(vec![entry(2, 1)]).contains("entries 1 to 1 are missing"));
-        assert!(of(vec![entry(1, 1), entry(3, 1)]).contains("in the place of entry 3"));
+        assert!(of(vec![odd]).contains("unexpected entry at index 1"));
+        assert!(of(vec![(1, 1, vec![0xff])]).contains("could not read entry 1"));
+        assert!(of(vec![entry(3, 1)]).contains("missing entries 1 to 2"));
+        assert!(of(vec![entry(2, 1)]).contains("missing entries 1 to 1"));
+        assert!(of(vec![entry(1, 1), entry(3, 1)]).contains("unexpected entry at index 3"));
     }
 }

@@ -17,12 +17,12 @@ pub fn from_state_dir(config: &Config) -> Result<Value, Problem> {
     let dir = &config.raft.data_dir;
     let log_path = dir.join("log");
     let loaded = SledLog::read_stopped(&log_path)
-        .context(format_args!("{} cannot be read", log_path.display()))?;
+        .context(format_args!("could not read {}", log_path.display()))?;
     let log = restored(&loaded)?;
     let cluster = last_state(&log)?;
     let journal_path = dir.join("journal");
     let machines = Journal::read_stopped(&journal_path)
-        .context(format_args!("{} cannot be read", journal_path.display()))?;
+        .context(format_args!("could not read {}", journal_path.display()))?;
     let machines: Vec<Value> = machines
         .iter()
         .map(|(flow, records)| {
@@ -63,19 +63,21 @@ mod tests {
     #[test]
     fn a_stopped_node_is_shown_with_its_last_transitions() {
         let place = tempfile::tempdir().expect("a directory");
-        let (mut log, _) = SledLog::open(&place.path().join("log")).expect("it opens");
-        log.write_identity(&Identity { raft_id: 7, ..Identity::default() }).expect("it writes");
-        let mut journal = Journal::open(&place.path().join("journal")).expect("it opens");
+        let (mut log, _) = SledLog::open(&place.path().join("log")).expect("the log opens");
+        log.write_identity(&Identity { raft_id: 7, ..Identity::default() })
+            .expect("the log is writable");
+        let mut journal = Journal::open(&place.path().join("journal")).expect("the journal opens");
         for seq in 1..=53 {
-            journal.append("node", seq, &json!({ "to": seq })).expect("it writes");
+            journal.append("node", seq, &json!({ "to": seq })).expect("the journal is writable");
         }
         drop((log, journal));
         let text = format!(
             "scope: s\nname: n\nraft: {{data_dir: '{}', self_addr: 'h:2'}}\nrestapi: {{listen: 'h:1'}}\n",
             place.path().display()
         );
-        let config = load("surus.yml".as_ref(), &text, &Default::default()).expect("it is sound");
-        let dump = from_state_dir(&config).expect("it reads");
+        let config = load("surus.yml".as_ref(), &text, &Default::default())
+            .expect("the configuration is valid");
+        let dump = from_state_dir(&config).expect("the dump succeeds");
         let node = &dump["machines"][0];
         assert_eq!((&node["flow"], &node["state"]), (&json!("node"), &json!(53)));
         assert_eq!(node["transitions"][0], json!({ "to": 4 }));

@@ -15,8 +15,8 @@ use super::libpq::certificates;
 use surus_pure::config::Secret;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-const OLD_FORM: &str = "its password protects it in an old form; convert it \
-                        (openssl pkcs8 -topk8 -v2 aes-256-cbc -in KEY -out NEW)";
+const OLD_FORM: &str = "the key is encrypted in an unsupported legacy format; convert it (openssl pkcs8 -topk8 -v2 \
+     aes-256-cbc -in KEY -out NEW)";
 
 /// Locations of a certificate and its private key.
 pub struct Files<'a> {
@@ -41,9 +41,8 @@ impl Files<'_> {
         // same file.
         let key = self.private_key()?;
         let chain = certificates(&format!("{section}.certfile"), &self.certfile.to_string_lossy())?;
-        CertifiedKey::from_der(chain, key, provider).context(format_args!(
-            "{section}.certfile and {section}.keyfile do not belong together"
-        ))
+        CertifiedKey::from_der(chain, key, provider)
+            .context(format_args!("{section}.certfile and {section}.keyfile do not match"))
     }
 
     /// Reads the private key.
@@ -59,7 +58,9 @@ impl Files<'_> {
             (Ok(key), _) => Ok(key),
             (Err(_), Some(key)) => self.decrypted(&key),
             (Err(_), None) if text.contains("Proc-Type: 4,ENCRYPTED") => Err(OLD_FORM.into()),
-            (Err(error), None) => Err(format!("{error}; it must hold a private key in PEM")),
+            (Err(error), None) => {
+                Err(format!("{error}; the file must contain a private key in PEM format"))
+            }
         };
         key.map_err(|what| problem!("{section}.{name}: {at}: {what}"))
     }
@@ -68,7 +69,9 @@ impl Files<'_> {
     fn decrypted(&self, key: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
         let Some(password) = self.password else {
             let section = self.section;
-            return Err(format!("it has a password: give that as {section}.keyfile_password"));
+            return Err(format!(
+                "the key is encrypted; specify its password in {section}.keyfile_password"
+            ));
         };
         let key = EncryptedPrivateKeyInfoRef::try_from(key).map_err(|_| OLD_FORM)?;
         match key.decrypt(password.0.as_bytes()) {
@@ -76,7 +79,7 @@ impl Files<'_> {
             // Decryption with a wrong password may appear to succeed and yield data that is not a
             // key.
             Err(Error::Asn1(_) | Error::EncryptedPrivateKey(pkcs5::Error::DecryptFailed)) => {
-                Err(format!("{}.keyfile_password is not its password", self.section))
+                Err(format!("{}.keyfile_password is not the password of this key", self.section))
             }
             Err(_) => Err(OLD_FORM.into()),
         }
@@ -127,19 +130,19 @@ mod tests {
         };
         for key in ["req", "aes", "sha1"] {
             read(key, Some("geheim")).expect(key);
-            let wrong = read(key, Some("verraten")).expect_err("another password");
+            let wrong = read(key, Some("verraten")).expect_err("a wrong password");
             assert!(wrong.says("restapi.keyfile: ") && wrong.says(key), "{wrong}");
             assert!(
-                wrong.says("keyfile_password is not its") && !wrong.says("verraten"),
+                wrong.says("keyfile_password is not the password") && !wrong.says("verraten"),
                 "{wrong}"
             );
             let none = read(key, None).expect_err("no password");
-            assert!(none.says("give that as restapi.keyfile_password"), "{none}");
+            assert!(none.says("specify its password in restapi.keyfile_password"), "{none}");
         }
         for key in ["pkcs12", "traditional"] {
-            let old = read(key, Some("geheim")).expect_err("an old form");
+            let old = read(key, Some("geheim")).expect_err("a legacy format");
             assert!(old.says("openssl pkcs8 -topk8") && !old.says("geheim"), "{old}");
         }
-        assert!(read("cert", None).expect_err("no key").says("must hold a private key"));
+        assert!(read("cert", None).expect_err("no key").says("must contain a private key"));
     }
 }

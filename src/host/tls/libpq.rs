@@ -58,7 +58,8 @@ impl SslMode {
             "verify-full" => SslMode::VerifyFull,
             other => {
                 return Err(problem!(
-                    "sslmode `{other}` is none of disable, allow, prefer, require, verify-ca, verify-full"
+                    "invalid sslmode `{other}`; valid values are disable, allow, prefer, require, \
+                     verify-ca and verify-full"
                 ));
             }
         })
@@ -129,11 +130,13 @@ fn client_with(
     let chain = certificates("sslcert", path)?;
     let at = keyword(options, "sslkey").unwrap_or(path);
     let key = PrivateKeyDer::from_pem_file(at).map_err(|error| {
-        format!("sslkey: {at}: {error}; it must be a private key in PEM without a password")
+        format!(
+            "sslkey: {at}: {error}; the file must contain an unencrypted private key in PEM format"
+        )
     })?;
     builder
         .with_client_auth_cert(chain, key)
-        .context(format_args!("sslcert {path} and sslkey {at} do not belong together"))
+        .context(format_args!("sslcert {path} and sslkey {at} do not match"))
 }
 
 /// Reads the certificates in a file. `keyword` is the option name used in error messages.
@@ -145,7 +148,7 @@ pub fn certificates(keyword: &str, path: &str) -> Result<Vec<CertificateDer<'sta
         CertificateDer::pem_file_iter(Path::new(path)).and_then(|found| found.collect());
     let found = read.context(format_args!("{keyword}: {path}"))?;
     if found.is_empty() {
-        return Err(problem!("{keyword}: {path} holds no certificate in PEM"));
+        return Err(problem!("{keyword}: {path} contains no certificate in PEM format"));
     }
     Ok(found)
 }
@@ -182,8 +185,8 @@ impl Verifier {
         let roots = match given {
             None if must => {
                 return Err(
-                    "sslmode verify-ca and verify-full need sslrootcert: name the file with \
-                            the root certificates, or `system`"
+                    "sslmode verify-ca and verify-full need sslrootcert; specify a file with the \
+                     root certificates, or `system`"
                         .into(),
                 );
             }
@@ -218,7 +221,7 @@ impl Roots {
         let mut found = rustls_native_certs::load_native_certs().certs;
         found.extend(own.iter().cloned());
         if found.is_empty() {
-            return Err("sslrootcert: the system has no root certificates: install them".into());
+            return Err("sslrootcert: the system has no root certificates; install them".into());
         }
         Roots::new(found, Vec::new(), provider).context("sslrootcert")
     }
@@ -236,8 +239,9 @@ impl Roots {
             .build();
         let chains = chains.map_err(|error| match error {
             VerifierBuilderError::InvalidCrl(why) => problem!(
-                "a list of sslcrl or sslcrldir cannot be used ({why:?}): write it as version 2, which \
-                 `crlnumber` in the configuration of `openssl ca` does"
+                "could not use a certificate revocation list from sslcrl or sslcrldir ({why:?}); \
+                 generate it as a version 2 CRL by setting `crlnumber` in the configuration of \
+                 `openssl ca`"
             ),
             other => other.to_string().into(),
         })?;

@@ -150,10 +150,18 @@ mod tests {
         assert_eq!(next(&at(20), Some(50)), Some(Step::Advance(Lsn(50))));
         assert_eq!(next(&at(50), Some(50)), None);
         assert_eq!(next(&at(20), Some(70)), Some(Step::Advance(Lsn(60))), "not beyond replay");
-        assert_eq!(next(&at(55), Some(50)), Some(Step::Remake), "a leftover of our own lead");
-        assert_eq!(next(&at(20), Some(10)), None, "nothing older is here");
-        assert_eq!(next(&at(0), Some(50)), Some(Step::Remake), "it holds nothing");
-        assert_eq!(next(&at(10), None), Some(Step::Advance(Lsn(20))), "the leader has none");
+        assert_eq!(
+            next(&at(55), Some(50)),
+            Some(Step::Remake),
+            "a stale slot from when this node was the leader"
+        );
+        assert_eq!(next(&at(20), Some(10)), None, "no older WAL is available here");
+        assert_eq!(next(&at(0), Some(50)), Some(Step::Remake), "the slot retains no WAL");
+        assert_eq!(
+            next(&at(10), None),
+            Some(Step::Advance(Lsn(20))),
+            "the leader has no such slot"
+        );
         assert_eq!(next(&Slot { active: true, ..at(20) }, Some(50)), None);
         assert_eq!(next(&Slot { lost: true, ..at(20) }, Some(50)), Some(Step::Remake));
         let logical = Slot { physical: false, ..at(20) };
@@ -169,10 +177,14 @@ mod tests {
         assert_eq!(leaders_step(Some(&at(20)), Some(Lsn(50))), Some(Step::Advance(Lsn(50))));
         assert_eq!(leaders_step(Some(&at(50)), Some(Lsn(50))), None);
         assert_eq!(leaders_step(Some(&at(60)), Some(Lsn(50))), None, "never backwards");
-        assert_eq!(leaders_step(Some(&at(20)), None), None, "it is away, and will need it");
+        assert_eq!(
+            leaders_step(Some(&at(20)), None),
+            None,
+            "the member is down and will need the WAL"
+        );
         assert_eq!(leaders_step(Some(&Slot { active: true, ..at(20) }), Some(Lsn(50))), None);
         assert_eq!(leaders_step(Some(&Slot { lost: true, ..at(20) }), None), Some(Step::Remake));
-        assert_eq!(leaders_step(Some(&at(0)), None), Some(Step::Remake), "it holds nothing");
+        assert_eq!(leaders_step(Some(&at(0)), None), Some(Step::Remake), "the slot retains no WAL");
     }
 
     #[test]
@@ -210,13 +222,21 @@ mod tests {
         let mut look = |active: bool, now: Millis| look_in(false, active, now);
         assert_eq!(look(true, 0), ("x old gone".into(), "".into()));
         assert_eq!(look(true, 29_999), ("".into(), "".into()));
-        assert_eq!(look(true, 30_000), ("gone old x".into(), "".into()), "half of their time");
+        assert_eq!(
+            look(true, 30_000),
+            ("gone old x".into(), "".into()),
+            "half of the ttl has elapsed"
+        );
         assert_eq!(look(false, 59_000), ("tool".into(), "".into()));
         assert_eq!(look(true, 60_000), ("".into(), "gone old x".into()));
-        assert_eq!(look(false, 70_000), ("tool".into(), "gone old x".into()), "counted anew");
+        assert_eq!(
+            look(false, 70_000),
+            ("tool".into(), "gone old x".into()),
+            "the timer restarted"
+        );
         assert_eq!(look_in(true, false, 80_000), ("".into(), "".into()), "paused");
         let after = ("x old gone tool".into(), "".into());
-        assert_eq!(look_in(false, false, 90_000), after, "the time begins anew");
+        assert_eq!(look_in(false, false, 90_000), after, "the timers restart after a pause");
         assert_eq!(orphans.left_ms("old", &dynamic, 110_000), 40_000);
     }
 

@@ -85,10 +85,10 @@ impl ClusterState {
         judged_under: Option<u64>,
     ) -> Outcome {
         if section(self.config.as_ref()).is_some() {
-            return Outcome::refused("the configuration says again that this is a standby cluster");
+            return Outcome::refused("the configuration defines a standby cluster again");
         }
         if judged_under.is_some_and(|version| version != self.config_version) {
-            return Outcome::refused("the configuration has changed since the remote was judged");
+            return Outcome::refused("the configuration has changed since the remote was checked");
         }
         self.with_lease(epoch, |s| {
             s.standby = None;
@@ -152,9 +152,9 @@ impl ClusterState {
         match self.handover.as_ref().filter(|left| !holds(left)) {
             None => Ok(()),
             Some(left) => Err(problem!(
-                "this cluster was demoted on timeline {} at {}, and its leader has replayed only {} on \
-                 timeline {}: start the member that holds the rest, or give it up with promote-cluster \
-                 --even-if-remote-writes",
+                "this cluster was demoted on timeline {} at {}, but its leader has replayed only \
+                 up to {} on timeline {}; start the member that has the remaining WAL, or discard \
+                 that WAL with promote-cluster --even-if-remote-writes",
                 left.timeline,
                 left.lsn,
                 own.replay_lsn,
@@ -178,7 +178,7 @@ impl ClusterState {
             return Err("the cluster is paused".into());
         }
         let order = self.standby.as_ref().and_then(|s| s.order.clone()).unwrap_or_default();
-        let own = leader.ok_or("the standby leader's PostgreSQL does not answer")?;
+        let own = leader.ok_or("the standby leader's PostgreSQL does not respond")?;
         if let Some(token) = &order.token {
             token.is_replayed(&own.system_identifier, own.timeline, own.replay_lsn)?;
         }
@@ -190,11 +190,13 @@ impl ClusterState {
         }
         let fresh = remote.filter(|facts| facts.config_version == self.config_version);
         match (standing(section, fresh, self.system_identifier()), fresh) {
-            (RemoteRelation::Unknown, _) => Err("the remote is being asked".into()),
+            (RemoteRelation::Unknown, _) => {
+                Err("waiting for the result of polling the remote".into())
+            }
             (RemoteRelation::Same, Some(facts)) if facts.accepts_writes != Some(false) => {
                 Err(problem!(
-                    "the remote {} still accepts writes: stop or demote it first, or order it with \
-                     promote-cluster --even-if-remote-writes",
+                    "the remote {} still accepts writes; stop or demote it first, or force the \
+                     promotion with promote-cluster --even-if-remote-writes",
                     section.address()
                 ))
             }

@@ -253,8 +253,8 @@ impl ClusterState {
         let request = self.failover.as_ref().filter(|_| self.order_in_force().is_none())?;
         let named = request.candidate.as_deref() == Some(name);
         named.then(|| match &request.scheduled_at {
-            Some(at) => format!("it waits for {at}"),
-            None => String::from("its leader did not hand over"),
+            Some(at) => format!("scheduled for {at}"),
+            None => String::from("the leader did not hand over"),
         })
     }
 

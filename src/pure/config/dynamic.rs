@@ -186,7 +186,7 @@ fn max_timelines_history(top: &Section) -> usize {
 fn voters_max(top: &Section) -> Option<usize> {
     let number = top.integer("voters_max", None, 1).and_then(|max| usize::try_from(max).ok())?;
     if number.is_multiple_of(2) {
-        let message = format!("{number} voters bear no more failures than {}", number - 1);
+        let message = format!("{number} voters tolerate no more failures than {}", number - 1);
         top.warn("voters_max", message);
     }
     Some(number)
@@ -273,7 +273,8 @@ fn name_strangers(top: &Section) {
         top.warn(key, unknown_keys::at_the_top(key, KEYS.iter().copied()));
     }
     if top.truthy("primary_race_backoff") {
-        let message = "is Patroni's and has no effect in Surus: a leader that was overtaken has been stopped by its guard";
+        let message = "is a Patroni setting and has no effect in Surus, because a superseded leader has \
+             already been stopped by its guard";
         top.warn("primary_race_backoff", message);
     }
     unknown_keys::check_dynamic(&top.child("postgresql"));

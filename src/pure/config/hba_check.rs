@@ -21,7 +21,7 @@ pub struct ShutOut {
 
 impl fmt::Display for ShutOut {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}; put `{}` at its top", self.what, self.rule)
+        write!(f, "{}; add `{}` as the first rule", self.what, self.rule)
     }
 }
 
@@ -72,8 +72,8 @@ pub(super) fn warn(top: &Section, own: &Postgresql) {
     let settings = effective(own, &Dynamic::from_value(first.as_ref()));
     let section = top.child("postgresql");
     if settings.parameter("hba_file").is_some() && section.get("pg_hba").is_some() {
-        let message = "has no effect: the parameter `hba_file` names another file, which PostgreSQL reads \
-                       instead; remove one of the two";
+        let message = "has no effect because the parameter `hba_file` names another file, which PostgreSQL \
+             reads instead; remove one of them";
         section.warn("pg_hba", message);
     }
     let warn = |key: &str, what: String| match section.get(key) {
@@ -83,7 +83,7 @@ pub(super) fn warn(top: &Section, own: &Postgresql) {
     for (key, rules) in written(&settings) {
         if let Some(line) = unreadable(rules).first() {
             let line = redacted_text(line);
-            warn(key, format!("has a line that no PostgreSQL can read: correct `{line}`"));
+            warn(key, format!("has a line that PostgreSQL cannot parse; fix `{line}`"));
         }
     }
     let others = shut_out_others(own, &settings, Way::Elsewhere);
@@ -115,7 +115,7 @@ fn judged(
 ) -> Option<ShutOut> {
     let reason = refusal(rules, login)?;
     let from = match login.way {
-        Way::Socket => String::from(" by the Unix socket"),
+        Way::Socket => String::from(" over the Unix socket"),
         Way::Address(ip) => format!(" from {ip}"),
         Way::Elsewhere => String::new(),
     };
@@ -123,7 +123,7 @@ fn judged(
     let rule = login.rule(if by_account { "peer" } else { "scram-sha-256" });
     Some(ShutOut {
         key,
-        what: format!("keeps {who} out ({}{from}): {reason}", user.username),
+        what: format!("locks {who} out ({}{from}): {reason}", user.username),
         rule,
     })
 }

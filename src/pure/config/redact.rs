@@ -131,7 +131,7 @@ fn name_pattern() -> String {
 }
 
 fn compiled(pattern: &str) -> Regex {
-    Regex::new(&format!("(?is){pattern}")).expect("a fixed pattern, which the tests use")
+    Regex::new(&format!("(?is){pattern}")).expect("the pattern is a constant that the tests cover")
 }
 
 fn may_tell(text: &str) -> bool {

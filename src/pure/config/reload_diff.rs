@@ -63,7 +63,10 @@ impl Change {
         for (effect, what) in [
             (Effect::RestartSurus, "needs a restart of Surus"),
             (Effect::RestartPostgresql, "needs a restart of PostgreSQL"),
-            (Effect::AtCreation, "changes no cluster that exists (`surus ctl edit-config` does)"),
+            (
+                Effect::AtCreation,
+                "has no effect on an existing cluster (use `surus ctl edit-config`)",
+            ),
         ] {
             let keys = self.keys(&effect);
             if !keys.is_empty() {
@@ -82,10 +85,10 @@ impl Change {
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.0.is_empty() {
-            return f.write_str("nothing in it has changed");
+            return f.write_str("no settings changed");
         }
         let now = self.keys(&Effect::Now);
-        let now = (!now.is_empty()).then(|| format!("in force: {}", now.join(", ")));
+        let now = (!now.is_empty()).then(|| format!("applied: {}", now.join(", ")));
         let all: Vec<String> = now.into_iter().chain(self.pending()).collect();
         f.write_str(&all.join("; "))
     }

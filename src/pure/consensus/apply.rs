@@ -87,7 +87,7 @@ impl Agreed {
                 Ok(())
             }
             Err(_) if log.snapshot.data.is_empty() => Ok(()),
-            Err(error) => Err(Unknown::new("the snapshot in this node's log", error)),
+            Err(error) => Err(Unknown::new("the snapshot in this node's Raft log", error)),
         };
         self.refresh_dynamic();
         known
@@ -120,7 +120,9 @@ impl Agreed {
         self.proposed.retain(|ticket, proposed| {
             let is_lost = *proposed < term;
             if is_lost {
-                let outcome = Err("the arbiter changed before a majority had it".into());
+                let outcome =
+                    Err("the arbiter changed before the request was replicated to a majority"
+                        .into());
                 out.push(Output::Receipt { ticket: *ticket, outcome });
             }
             !is_lost
@@ -140,8 +142,9 @@ impl Agreed {
         self.lose_before(out, entry.term);
         // An arbiter's first entry is empty.
         let Some(bytes) = payload(entry) else { return Ok(Consequence::default()) };
-        let decoded = decode(bytes)
-            .map_err(|error| Unknown::new(format!("entry {} of the log", entry.index), error))?;
+        let decoded = decode(bytes).map_err(|error| {
+            Unknown::new(format!("entry {} of the Raft log", entry.index), error)
+        })?;
         let Proposal { origin, ticket, command } = match decoded {
             Decoded::Whole(proposal) => proposal,
             Decoded::TooDeep(Proposal { command, .. }) => {

@@ -156,11 +156,15 @@ mod tests {
             let ctx = example.at(0);
             (ctx.ttl_ms(), ctx.tick_every(), ctx.answer_ms_max(), ctx.stuck_ms())
         };
-        assert_eq!(times(None, None), (6_000, 240, 1_200, 12_000), "by its file");
+        assert_eq!(
+            times(None, None),
+            (6_000, 240, 1_200, 12_000),
+            "the ttl comes from the local file"
+        );
         assert_eq!(times(None, Some(4)), (4_000, 160, 800, 8_000));
         assert_eq!(times(Some(3_000), Some(4)), (3_000, 120, 600, 6_000));
         assert_eq!(times(Some(2_000), None), (2_000, 80, 400, 5_000));
-        assert_eq!(times(Some(30_000), None).1, 500, "no election takes longer");
+        assert_eq!(times(Some(30_000), None).1, 500, "the tick interval is capped");
     }
 
     /// The arbiter may fail while a node is shutting down, and so may its successor. Promise P7.
@@ -179,7 +183,7 @@ mod tests {
         let mut example = Example::of(ClusterState { lease, ..ClusterState::default() });
         let ctx = example.at(0);
         assert!(ctx.lease_is(2, 4) && !ctx.lease_is(1, 4) && !ctx.lease_is(2, 3));
-        assert_eq!(ctx.voters_max(), 5, "by its file");
+        assert_eq!(ctx.voters_max(), 5, "the limit comes from the local file");
         example.dynamic.voters_max = Some(3);
         assert_eq!(example.at(0).voters_max(), 3);
     }

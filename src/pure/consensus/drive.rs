@@ -57,7 +57,7 @@ impl Consensus {
         }
         self.watch_arbiter();
         let cluster = self.agreed.cluster();
-        let state = || serde_json::to_vec(cluster).expect("a state is plain data");
+        let state = || serde_json::to_vec(cluster).expect("the cluster state is serializable");
         if let Some(write) = self.raft.compact(cluster.applied, state) {
             self.out.push(Output::Write(write));
         }

@@ -79,48 +79,49 @@ impl fmt::Display for ConsensusEvent {
         use ConsensusEvent::*;
         match self {
             FoundingBlocked { waits_for } => {
-                write!(f, "does not found a cluster, and waits for {waits_for}")
+                write!(f, "could not form the Raft cluster; waiting for {waits_for}")
             }
-            Founded => f.write_str("the cluster is founded"),
+            Founded => f.write_str("formed the Raft cluster"),
             JoinRequested { addr, cluster_id } => {
-                write!(f, "asks {addr} to be let into the cluster {cluster_id}")
+                write!(f, "asking {addr} for admission to the cluster {cluster_id}")
             }
-            Joined => f.write_str("was let into the cluster"),
-            JoinRefused { reason } => write!(f, "was not let into the cluster: {reason}"),
+            Joined => f.write_str("joined the cluster"),
+            JoinRefused { reason } => write!(f, "could not join the cluster: {reason}"),
             NameRefused { reason } => f.write_str(reason),
             MessageRejected { rejection } => write!(f, "{rejection}"),
-            BecameArbiter { term } => write!(f, "is the arbiter of term {term}"),
+            BecameArbiter { term } => write!(f, "became the arbiter of term {term}"),
             SteppedDown => {
-                f.write_str("stops being the arbiter: its log has not been written for too long")
+                f.write_str("stepping down as the arbiter: a write to the Raft log has been pending for \
+                     too long")
             }
             LinkFailed { member, successor } => write!(
                 f,
                 "cannot reach {member}, but {successor} can; transferring the arbiter role to \
                  {successor}; check the network between this node and {member}"
             ),
-            Replayed { index } => write!(f, "knows again what was agreed on up to entry {index}"),
+            Replayed { index } => write!(f, "replayed the Raft log up to entry {index}"),
             Applied { index, command } => write!(f, "entry {index} applied: {}", Summary(command)),
             Refused { index, command, why } => {
-                write!(f, "entry {index} ({}) changed nothing: {why}", Summary(command))
+                write!(f, "entry {index} ({}) was rejected: {why}", Summary(command))
             }
             LossKnown { loss } => write!(f, "{loss}"),
             RemovalProposed { name, id } => {
-                write!(f, "removes {name} ({id:016x}), as the operator ordered")
+                write!(f, "removing {name} ({id:016x}) at the operator's request")
             }
             ForgottenRemovalProposed { id } => {
-                write!(f, "removes {id:016x}, whose state directory is gone")
+                write!(f, "removing {id:016x}, which has lost its state directory")
             }
             DeadVoterDemotionProposed { id } => write!(
                 f,
-                "takes the vote of {id:016x}, which has not answered for long: the next failure can be \
-                 borne again; it votes again when it is back"
+                "demoting voter {id:016x}, which has been unreachable for a long time, so that \
+                 the cluster can tolerate another failure; it regains its vote when it returns"
             ),
             MemberRemoved { name, id } => write!(f, "{name} ({id:016x}) is no longer a member"),
             FailsafeBegan => f.write_str(
                 "continue to run as a leader because failsafe mode is enabled and all members are accessible",
             ),
             FailsafeEnded { ms } => {
-                write!(f, "a majority answers again: failsafe mode was active for {ms} ms")
+                write!(f, "a majority is reachable again; failsafe mode was active for {ms} ms")
             }
             VoteChanged { name, votes } => {
                 write!(f, "{name} is now a {}", if *votes { "voter" } else { "learner" })
@@ -138,30 +139,32 @@ impl fmt::Display for Summary<'_> {
         match self.0 {
             SetMember { id, member } => write!(f, "set member {} {id:016x}", member.name),
             SetVote { id, vote } => {
-                write!(f, "member {id:016x} is to have {} vote", if *vote { "a" } else { "no" })
+                write!(f, "member {id:016x} is set to have {} vote", if *vote { "a" } else { "no" })
             }
             IssueToken { token } => write!(f, "token {} issued", token.id()),
             RevokeToken { key } => write!(f, "token with the key {key} revoked"),
             RemoveMember { id, .. } => write!(f, "remove member {id:016x}"),
-            KeepMember { id, reason } => write!(f, "member {id:016x} stays: {reason}"),
+            KeepMember { id, reason } => write!(f, "member {id:016x} was not removed: {reason}"),
             Grant { epoch, decision, .. } => grant(f, *epoch, decision),
-            LeaseOver { epoch, reason, .. } => write!(f, "lease of epoch {epoch} over: {reason}"),
+            LeaseOver { epoch, reason, .. } => {
+                write!(f, "lease of epoch {epoch} expired: {reason}")
+            }
             Release { epoch, reason, .. } => {
                 write!(f, "lease of epoch {epoch} released: {reason}")
             }
             Retime { epoch, ttl_ms, .. } => write!(f, "ttl of epoch {epoch} is {ttl_ms} ms"),
             EndPause { .. } => {
-                f.write_str("the pause is over: the leader's guard has a deadline again")
+                f.write_str("the pause has ended: the leader's guard has a deadline again")
             }
             LeaderIsDown { epoch } => {
                 write!(
                     f,
-                    "the operator says that the leader of epoch {epoch} is down: the pause is over"
+                    "the operator declared the leader of epoch {epoch} down; the pause has ended"
                 )
             }
             ReplaceLeader { epoch, candidate } => replacement(f, *epoch, candidate),
             Initialised { system_identifier, .. } => {
-                write!(f, "cluster initialised, system identifier {system_identifier}")
+                write!(f, "cluster initialized, system identifier {system_identifier}")
             }
             InitialiseFailed { node, reason, .. } => {
                 write!(f, "{node} failed to create the cluster: {reason}")
@@ -175,10 +178,14 @@ impl fmt::Display for Summary<'_> {
             SetSync { sync: Some(sync), .. } => synchronous(f, sync),
             SetFailsafe { members: None, .. } => f.write_str("failsafe mode is off"),
             SetFailsafe { members: Some(members), .. } => {
-                write!(f, "failsafe mode: {} members may lead next", members.len())
+                write!(f, "failsafe mode: {} members may become the next leader", members.len())
             }
             AddHistory { row, timeline, .. } => {
-                write!(f, "timeline {timeline} began on {} at {}", row.timeline, row.lsn)
+                write!(
+                    f,
+                    "timeline {timeline} branched off timeline {} at {}",
+                    row.timeline, row.lsn
+                )
             }
             NotePhases { change } => phases(f, change),
             NoteLoss { loss } => {
@@ -190,11 +197,11 @@ impl fmt::Display for Summary<'_> {
                 write!(f, "{} by {by}", event.what)
             }
             NoteDeadVoter { id, silent_s } => {
-                write!(f, "member {id:016x} was silent for {silent_s} s and loses its vote")
+                write!(f, "member {id:016x} was unreachable for {silent_s} s and loses its vote")
             }
-            DateEvents { at } => write!(f, "members came or went at {at}"),
+            DateEvents { at } => write!(f, "membership changed at {at}"),
             PromoteCluster { order } => promotion(f, order),
-            LeaveStandby { .. } => f.write_str("this is a primary cluster from now on"),
+            LeaveStandby { .. } => f.write_str("this cluster is now a primary cluster"),
             Demoted { shutdown, .. } => {
                 let (timeline, lsn) = (shutdown.timeline, shutdown.optime);
                 write!(f, "the cluster was demoted on timeline {timeline} at {lsn}")
@@ -212,7 +219,7 @@ fn grant(f: &mut fmt::Formatter<'_>, epoch: u64, decision: &Decision) -> fmt::Re
 
 fn nobody_eligible(f: &mut fmt::Formatter<'_>, decision: &Decision) -> fmt::Result {
     let why = decision.verdicts.iter().map(|v| format!("{} {}", v.member, v.rule));
-    write!(f, "nobody may lead: {}", why.collect::<Vec<_>>().join(", "))
+    write!(f, "no member is eligible to lead: {}", why.collect::<Vec<_>>().join(", "))
 }
 
 /// Formats the standbys from which the next leader may be chosen. The set is briefly empty while a
@@ -222,7 +229,8 @@ fn synchronous(f: &mut fmt::Formatter<'_>, sync: &Sync) -> fmt::Result {
     match sync.quorum {
         _ if standbys.is_empty() => write!(
             f,
-            "no standby is known to hold all that {leader} acknowledged: none leads next by itself"
+            "no standby is known to have all commits that {leader} acknowledged, so none is \
+             eligible for automatic failover"
         ),
         0 => write!(f, "synchronous with {leader}: {standbys}"),
         lacking => write!(f, "synchronous with {leader}: all but {lacking} of {standbys}"),
@@ -230,24 +238,28 @@ fn synchronous(f: &mut fmt::Formatter<'_>, sync: &Sync) -> fmt::Result {
 }
 
 fn phases(f: &mut fmt::Formatter<'_>, change: &LeaderChange) -> fmt::Result {
-    write!(f, "{} leads; ms since the leader before was last heard:", change.leader)?;
+    write!(f, "{} is the leader; ms since the previous leader's last heartbeat:", change.leader)?;
     let seen = change.phases.named().into_iter().filter_map(|(name, at)| Some((name, at?)));
     seen.into_iter().try_for_each(|(name, at)| write!(f, " {name}={at}"))
 }
 
 fn failover(f: &mut fmt::Formatter<'_>, request: &FailoverRequest) -> fmt::Result {
-    let from = request.leader.as_deref().unwrap_or("whoever leads");
-    let to = request.candidate.as_deref().unwrap_or("the best");
+    let from = request.leader.as_deref().unwrap_or("the current leader");
+    let to = request.candidate.as_deref().unwrap_or("the best candidate");
     write!(f, "failover requested from {from} to {to}")
 }
 
 fn replacement(f: &mut fmt::Formatter<'_>, epoch: u64, candidate: &str) -> fmt::Result {
-    write!(f, "the operator says that the leader of epoch {epoch} is down: {candidate} is to lead")
+    write!(
+        f,
+        "the operator declared the leader of epoch {epoch} down and named {candidate} as its \
+         successor"
+    )
 }
 
 fn promotion(f: &mut fmt::Formatter<'_>, order: &Order) -> fmt::Result {
-    f.write_str("promotion of the cluster ordered")?;
-    order.token.as_ref().map_or(Ok(()), |token| write!(f, ", not before {token}"))
+    f.write_str("promotion of the cluster requested")?;
+    order.token.as_ref().map_or(Ok(()), |token| write!(f, ", after replaying up to {token}"))
 }
 
 #[cfg(test)]

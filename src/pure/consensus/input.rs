@@ -215,10 +215,10 @@ impl Consensus {
             return self.halt(reason.to_string());
         }
         let rejection = problem!(
-            "the node at {addr} says that the cluster goes on there without this one, and has no key of a \
-             member: while a majority is here that does not count; if the cluster was restored from a \
-             snapshot, stop the nodes that are still here; if not, somebody who knows raft.password \
-             answers there: change it"
+            "the node at {addr} reports that its cluster has superseded this one, but it has no \
+             member key; the report is ignored while this cluster has a majority; if the cluster \
+             was restored from a snapshot, stop the remaining old nodes; otherwise someone who \
+             knows raft.password is responding at that address, so change the password"
         );
         self.out.note_once(ConsensusEvent::MessageRejected { rejection });
     }

@@ -146,7 +146,7 @@ pub struct Proposal {
 }
 
 /// The result of handling one input.
-#[must_use = "a founding record that is not written down must not have been given"]
+#[must_use = "the founding record must be persisted before the step takes effect"]
 #[derive(Debug)]
 pub struct Step {
     record: Option<Box<FoundingRecord>>,
@@ -245,7 +245,7 @@ mod tests {
     #[test]
     fn the_first_four_outputs_fit_into_a_kilobyte() {
         let bytes = 4 * size_of::<Output>();
-        assert!(bytes <= 1024, "{bytes}: put what is large into a box");
+        assert!(bytes <= 1024, "{bytes} bytes; box the large variants");
     }
 
     #[test]
@@ -254,7 +254,10 @@ mod tests {
         for term in [1, 1, 2, 1] {
             out.note_once(ConsensusEvent::BecameArbiter { term });
         }
-        let outputs = out.take().persist(|_| Err("nothing is written")).expect("nothing was kept");
+        let outputs = out
+            .take()
+            .persist(|_| Err("unexpected write"))
+            .expect("no record needs to be persisted");
         assert_eq!(outputs.len(), 3);
         assert!(!out.is_halted());
         out.halt(String::from("it ends"));

@@ -219,8 +219,8 @@ mod tests {
         let mut raft = Raft::example(3);
         assert!(raft.round(1).is_some() && !raft.is_ready());
         raft.tick(&Example::of(ClusterState::default()).at(1));
-        assert!(!raft.is_ready(), "there is time until an election");
-        raft.group_mut().expect("it is in").campaign();
+        assert!(!raft.is_ready(), "the election timeout has not expired");
+        raft.group_mut().expect("the node is in a group").campaign();
         assert!(raft.is_ready() && raft.round(1).is_some_and(|round| !round.messages.is_empty()));
         assert!(!raft.is_ready());
     }
@@ -228,7 +228,7 @@ mod tests {
     #[test]
     fn a_majority_is_there_for_a_while_after_it_was_seen() {
         let mut raft = Raft::default();
-        assert!(!raft.has_quorum(1, 2_000), "none was there in this life");
+        assert!(!raft.has_quorum(1, 2_000), "no majority was observed since startup");
         raft.note_quorum(1_000);
         assert!(raft.has_quorum(2_999, 2_000) && !raft.has_quorum(3_000, 2_000));
     }
@@ -241,7 +241,7 @@ mod tests {
         heartbeat.set_msg_type(MessageType::MsgHeartbeat);
         (heartbeat.from, heartbeat.to, heartbeat.term) = (2, 1, 1);
         assert_eq!(raft.step(1_000, 2, heartbeat.clone()), Ok(()));
-        assert!(!raft.has_quorum(1_000, 2_000), "no arbiter was known when it came");
+        assert!(!raft.has_quorum(1_000, 2_000), "no arbiter was known when the heartbeat arrived");
         assert_eq!(raft.step(1_100, 2, heartbeat), Ok(()));
         assert!(raft.has_quorum(1_100, 2_000));
     }
@@ -254,12 +254,16 @@ mod tests {
             let members = [(1, member)].into();
             let example = Example::of(ClusterState { members, ..ClusterState::default() });
             let mut raft = Raft::example(1);
-            raft.group_mut().expect("it is in").campaign();
+            raft.group_mut().expect("the node is in a group").campaign();
             raft.put(&example.at(1), Command::NoteDeadVoter { id: 2, silent_s: 120 });
-            raft.round(1).expect("it is in");
-            raft.group().expect("it is in").log().last().0
+            raft.round(1).expect("the node is in a group");
+            raft.group().expect("the node is in a group").log().last().0
         };
-        assert_eq!(end(Some(NodeKey([7; 32]))), end(None) + 1, "an upgrade can be taken back");
+        assert_eq!(
+            end(Some(NodeKey([7; 32]))),
+            end(None) + 1,
+            "the upgrade can still be rolled back"
+        );
     }
 
     /// The node could not persist its vote either. Its pending write started at 1 s.

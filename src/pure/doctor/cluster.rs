@@ -31,8 +31,9 @@ pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
 }
 
 fn quorum(snapshot: &Snapshot) -> Option<Finding> {
-    let text = "no majority of the voters answers: nothing can be decided, and a leader that is lost is not replaced";
-    let remedy = "start the other members; `surus recover` if they are lost for good";
+    let text = "a majority of the voters is unreachable: no changes can be committed, and a failed \
+         leader will not be replaced";
+    let remedy = "start the other members, or run `surus recover` if they are permanently lost";
     (!snapshot.fresh()).then(|| critical("no_quorum", text, remedy))
 }
 
@@ -42,16 +43,19 @@ fn leader(snapshot: &Snapshot) -> Option<Finding> {
         return None;
     }
     if let Some(failure) = &cluster.initialize_failure {
-        let text = format!("creating the cluster failed on {}", failure.node);
+        let text = format!("could not create the cluster on {}", failure.node);
         return Some(critical(
             "no_cluster",
             text,
-            "`surus ctl list` says why; mend that, it is tried again",
+            "run `surus ctl list` to see the cause and fix it; the creation is retried \
+             automatically",
         ));
     }
     let why = cluster.decisions.last().map(|decision| decision.reason.as_str());
-    let text = format!("nobody leads: {}", why.unwrap_or("no member is known that could"));
-    let remedy = "start the members that hold more; `surus ctl failover --candidate NAME` promotes one that lags";
+    let text =
+        format!("the cluster has no leader: {}", why.unwrap_or("no eligible member is known"));
+    let remedy = "start the members that have more WAL, or promote a lagging member with `surus ctl \
+         failover --candidate NAME`";
     Some(critical("no_leader", text, remedy))
 }
 
@@ -66,14 +70,15 @@ fn voters(snapshot: &Snapshot) -> Option<Finding> {
         _ if dead => Severity::Warning,
         _ => return None,
     };
-    let remedy =
-        "`surus ctl members` shows who votes; a witness is a third voter without PostgreSQL";
+    let remedy = "`surus ctl members` lists the voters; a witness can serve as a third voter without \
+         PostgreSQL";
     Some(Finding::new(severity, "voters", text.into(), remedy))
 }
 
 fn even_voters(snapshot: &Snapshot) -> Option<Finding> {
     let voters = snapshot.view.raft.voters.len();
-    let text = format!("{voters} voters bear no more failures than {}", voters.saturating_sub(1));
+    let text =
+        format!("{voters} voters tolerate no more failures than {}", voters.saturating_sub(1));
     let remedy = "add a member or a witness";
     let even = voters > 2 && voters.is_multiple_of(2);
     even.then(|| Finding::new(Severity::Info, "even_voters", text, remedy))
@@ -86,9 +91,9 @@ fn one_zone(snapshot: &Snapshot) -> Option<Finding> {
     let voters = &snapshot.view.raft.voters;
     let first = zone(voters.first()?)?;
     let alone = voters.len() > 1 && voters.iter().all(|id| zone(id).as_ref() == Some(&first));
-    let text = format!("all voters are in the zone {first}: without it nothing is decided");
-    let remedy =
-        "put one into another zone; a witness there is enough (`surus ctl members add --witness`)";
+    let text = format!("all voters are in zone {first}: losing that zone loses the quorum");
+    let remedy = "place a voter in another zone; a witness is sufficient (`surus ctl members add \
+         --witness`)";
     alone.then(|| warning("one_zone", text, remedy))
 }
 
@@ -99,11 +104,11 @@ fn trailing(snapshot: &Snapshot) -> Option<Finding> {
     let told = raft.peers.iter().filter(|peer| peer.connected).filter_map(|peer| {
         let lacks = raft.last_index.saturating_sub(peer.matched?);
         let name = cluster.name_of(peer.id).filter(|_| lacks > TRAILS_MAX)?;
-        Some(format!("{name} lacks {lacks} entries"))
+        Some(format!("{name} is {lacks} entries behind"))
     });
     let told: Vec<String> = told.collect();
-    let text = format!("not every member has the whole Raft log: {}", told.join(", "));
-    let remedy = "look at its network, and at the disk of its raft.data_dir";
+    let text = format!("Raft log replication is lagging: {}", told.join(", "));
+    let remedy = "check the lagging member's network and the disk of its raft.data_dir";
     (!told.is_empty()).then(|| warning("log_trails", text, remedy))
 }
 
@@ -116,13 +121,13 @@ fn successor(snapshot: &Snapshot) -> Option<Finding> {
     }
     let reasons = verdicts.into_iter().filter_map(|(name, verdict)| Some((name, verdict.err()?)));
     let reasons: Vec<String> = reasons.map(|(name, why)| format!("{name} {why}")).collect();
-    let text = format!("nobody could take over from {leader}: {}", reasons.join("; "));
-    Some(critical("no_successor", text, "mend one of the reasons; `surus ctl list` shows the lag"))
+    let text = format!("no member could take over from {leader}: {}", reasons.join("; "));
+    Some(critical("no_successor", text, "fix one of these causes; `surus ctl list` shows the lag"))
 }
 
 fn synchronous(snapshot: &Snapshot) -> Option<Finding> {
     let text = snapshot.without_synchronous()?;
-    let remedy = "start a replica, or see in `surus ctl list` why none streams";
+    let remedy = "start a replica, or run `surus ctl list` to see why no replica is streaming";
     Some(match snapshot.dynamic.synchronous_mode_strict {
         true => critical("no_synchronous", text, remedy),
         false => warning("no_synchronous", text, remedy),
@@ -137,10 +142,11 @@ fn namesakes(snapshot: &Snapshot) -> Option<Finding> {
     let members = snapshot.members().into_iter().map(|(_, member, _)| member.name.as_str());
     let shared: Vec<&str> = members.filter(|name| sql.has_namesake(name)).collect();
     let text = format!(
-        "another server streams from the leader as {}: synchronous commits cannot wait for the member of that name",
+        "another server streams from the leader as {}: synchronous commits cannot wait for the \
+         member with that name",
         shared.join(" and as ")
     );
-    let remedy = "give that server another name (application_name in its primary_conninfo)";
+    let remedy = "give that server a different name (application_name in its primary_conninfo)";
     (!shared.is_empty()).then(|| warning("namesake", text, remedy))
 }
 
@@ -151,12 +157,13 @@ fn versions(snapshot: &Snapshot) -> Option<Finding> {
         let versions: Vec<&str> = versions.iter().copied().collect();
         format!("the members run different versions of Surus: {}", versions.join(", "))
     };
-    let remedy = "finish the upgrade, one node after the other";
+    let remedy = "finish the upgrade, one node at a time";
     (versions.len() > 1).then(|| warning("versions", text(), remedy))
 }
 
 fn pause(snapshot: &Snapshot) -> Option<Finding> {
-    let text = "the cluster is paused: a leader that is lost is not replaced";
+    let text = "the cluster is paused: a failed leader will not be replaced";
     let paused = snapshot.view.cluster.is_paused();
-    paused.then(|| warning("paused", text, "`surus ctl resume` when the work is done"))
+    paused
+        .then(|| warning("paused", text, "run `surus ctl resume` when the maintenance is finished"))
 }

@@ -13,9 +13,10 @@ pub fn findings(snapshot: &Snapshot, host: &HostFacts) -> Vec<Finding> {
 /// different server.
 fn managers(host: &HostFacts) -> Option<Finding> {
     let names = host.other_managers.join(" and ");
-    let text = format!("{names} runs on its host as well, and knows nothing of the leader's lease");
-    let remedy =
-        "see which data directory it manages; if it is this one, stop it and disable its service";
+    let text =
+        format!("{names} is also running on this host and is not aware of the leader's lease");
+    let remedy = "check which data directory it manages; if it is this member's, stop it and disable its \
+         service";
     let found = || Finding::new(Severity::Info, "other_manager", text, remedy);
     (!names.is_empty()).then(found)
 }
@@ -23,9 +24,10 @@ fn managers(host: &HostFacts) -> Option<Finding> {
 fn start_conf(host: &HostFacts) -> Option<Finding> {
     let file = host.start_conf.as_ref()?;
     let text = format!(
-        "the distribution starts its PostgreSQL when the host boots, before Surus knows who leads ({file})"
+        "the distribution starts PostgreSQL at boot, before Surus knows which member is the \
+         leader ({file})"
     );
-    Some(warning("starts_at_boot", text, format!("write `manual` into {file}")))
+    Some(warning("starts_at_boot", text, format!("write `manual` to {file}")))
 }
 
 /// Reports a collation version mismatch. PostgreSQL detects it only when a client connects to the
@@ -33,20 +35,21 @@ fn start_conf(host: &HostFacts) -> Option<Finding> {
 fn collations(host: &HostFacts) -> Option<Finding> {
     let names = host.other_collations.as_ref()?;
     let text = format!(
-        "its host sorts text in another way than the one on which {names} was made: indexes on text miss rows there"
+        "the collation version of this host differs from the one used to create {names}: indexes \
+         on text columns may miss rows on this member"
     );
-    let remedy = "bring all hosts to one version of the C library or ICU; then, on the leader, `REINDEX DATABASE NAME` \
-                  and `ALTER DATABASE NAME REFRESH COLLATION VERSION`";
+    let remedy = "use the same version of the C library or ICU on all hosts; then run `REINDEX DATABASE \
+         NAME` and `ALTER DATABASE NAME REFRESH COLLATION VERSION` on the leader";
     Some(warning("collations", text, remedy))
 }
 
 fn overridden(host: &HostFacts) -> Option<Finding> {
     let text = format!(
-        "here other values than those of the dynamic configuration count: {}",
+        "parameters of the dynamic configuration are overridden on this member: {}",
         host.overridden.join(", ")
     );
-    let remedy = "if that is not meant: `ALTER SYSTEM RESET NAME` there, or take them out of the node's own file; then \
-                  `surus ctl reload`";
+    let remedy = "if this is unintended, run `ALTER SYSTEM RESET NAME` on this member or remove them from \
+         its configuration file; then run `surus ctl reload`";
     let found = || Finding::new(Severity::Info, "overridden", text, remedy);
     (!host.overridden.is_empty()).then(found)
 }
@@ -54,9 +57,9 @@ fn overridden(host: &HostFacts) -> Option<Finding> {
 /// Reports a daemon that runs as root, but only as a service. A manually started daemon, such as
 /// that of `surus demo`, is assumed to be a trial.
 fn root(host: &HostFacts) -> Option<Finding> {
-    let text = String::from("its daemon runs as root");
-    let remedy = "start it as PostgreSQL's account, as docs/surus.service does; or give that account raft.data_dir with \
-                  all that lies there while the daemon is stopped";
+    let text = String::from("the daemon runs as root");
+    let remedy = "start the daemon as PostgreSQL's OS user, as docs/surus.service does; or, while the \
+         daemon is stopped, make that user the owner of raft.data_dir and its contents";
     let is_told = host.is_root && host.service.is_some();
     is_told.then(|| Finding::new(Severity::Info, "root", text, remedy))
 }
@@ -66,8 +69,8 @@ fn root(host: &HostFacts) -> Option<Finding> {
 fn raft_disk(snapshot: &Snapshot, host: &HostFacts) -> Option<Finding> {
     let is_shared = |holds: &Vec<&str>| holds.len() > 1 && holds.contains(&"raft.data_dir");
     let shared = host.disks.iter().any(|disk| is_shared(&disk.holds));
-    let text = String::from("its Raft log shares a disk with PostgreSQL's data");
-    let remedy = "where commits keep the disk busy, give raft.data_dir one of its own";
+    let text = String::from("the Raft log shares a disk with PostgreSQL's data");
+    let remedy = "if commits keep the disk busy, move raft.data_dir to a separate disk";
     let is_told = shared && slow_log(snapshot).is_some();
     is_told.then(|| Finding::new(Severity::Info, "raft_disk", text, remedy))
 }

@@ -17,17 +17,19 @@ pub fn findings(guard: GuardFacts) -> Vec<Finding> {
 }
 
 fn resume_timer(guard: GuardFacts) -> Option<Finding> {
-    let text = "its guard has no timer: after `pkill -STOP surus` PostgreSQL would write on beyond its lease";
-    let remedy = "raise LimitSIGPENDING (`ulimit -i`) and allow the system call timer_create; it counts from the \
-                  daemon's next orderly stop and start";
+    let text = "the guard has no resume timer: after `pkill -STOP surus`, PostgreSQL would keep \
+         accepting writes after the lease expires";
+    let remedy = "raise LimitSIGPENDING (`ulimit -i`) and allow the timer_create system call; the change \
+         takes effect after the next clean stop and start of the daemon";
     guard.lacks_resume_timer.then(|| warning("guard_without_timer", text, remedy))
 }
 
 /// This finding is only informational, because distributions with older kernels are still in use.
 fn exit_signal(guard: GuardFacts) -> Option<Finding> {
-    let text = "its kernel does not stop PostgreSQL when both the daemon and the guard are killed: after \
-                `pkill -9 surus` it would write on beyond its lease";
-    let remedy = "use Linux 5.6 or later, and allow the system call fcntl; or give the node a watchdog device";
+    let text = "the kernel does not stop PostgreSQL when both the daemon and the guard are killed: after \
+         `pkill -9 surus`, PostgreSQL would keep accepting writes after the lease expires";
+    let remedy = "use Linux 5.6 or later and allow the fcntl system call, or give the node a watchdog \
+         device";
     let found = || Finding::new(Severity::Info, "guard_without_exit_signal", text.into(), remedy);
     guard.lacks_exit_signal.then(found)
 }

@@ -114,8 +114,8 @@ pub struct Postmaster {
 /// Returns the findings about a host. `host` is `None` if its facts could not be collected in time.
 pub fn findings(host: Option<&HostFacts>) -> Vec<Finding> {
     let Some(host) = host else {
-        let text = "its host could not be looked at in time";
-        return vec![warning("host_unseen", text, "see whether a disk hangs (`dmesg`)")];
+        let text = "could not inspect the host in time";
+        return vec![warning("host_unseen", text, "check whether a disk is hung (`dmesg`)")];
     };
     let found = [disk_space(host), certificate(host), raft_certificate(host), archive(host)];
     let found = found.into_iter().chain([kill_mode(host), oom_policy(host), service_type(host)]);
@@ -127,30 +127,34 @@ pub fn findings(host: Option<&HostFacts>) -> Vec<Finding> {
 /// Reports configuration files with weak permissions. Only administrators may see these findings.
 pub fn exposed(host: Option<&HostFacts>) -> Vec<Finding> {
     let told = host.into_iter().flat_map(|host| &host.exposed);
-    let told = told.map(|text| text.rsplit_once(": ").unwrap_or((text.as_str(), "see its mode")));
+    let told = told.map(|text| {
+        text.rsplit_once(": ").unwrap_or((text.as_str(), "check the file's permissions"))
+    });
     told.map(|(text, remedy)| warning("exposed_file", text, remedy)).collect()
 }
 
 /// Names only the keys, because the values may be secret.
 fn refused_settings(host: &HostFacts) -> Option<Finding> {
     let keys = host.refused_settings.join(", ");
-    let text = format!("PostgreSQL refuses these settings, so they are not in effect: {keys}");
-    let remedy = "correct or remove them (`surus ctl edit-config`, or the member's file); the \
-                  member's log gives the reasons";
+    let text = format!("PostgreSQL rejects these settings, so they are not in effect: {keys}");
+    let remedy = "correct or remove them (with `surus ctl edit-config` or in the member's configuration \
+         file); the member's log gives the reasons";
     (!keys.is_empty()).then(|| warning("refused_settings", text, remedy))
 }
 
 fn unchecked_settings(host: &HostFacts) -> Option<Finding> {
-    let text = "its settings could not be checked with PostgreSQL, so changes are not applied";
-    let remedy = "the member's log gives the reason; then run `surus ctl reload`";
+    let text = "could not check the settings with PostgreSQL, so changes are not applied";
+    let remedy = "fix the cause shown in the member's log, then run `surus ctl reload`";
     host.has_unchecked_settings.then(|| warning("unchecked_settings", text, remedy))
 }
 
 fn listening(host: &HostFacts) -> Option<Finding> {
-    let text =
-        format!("PostgreSQL runs and does not listen at {}", host.not_listening_at.join(" and "));
-    let remedy = "restart PostgreSQL if this host got the address after its start (`surus ctl restart`); else correct \
-                  postgresql.listen or postgresql.connect_address";
+    let text = format!(
+        "PostgreSQL is running but does not listen on {}",
+        host.not_listening_at.join(" and ")
+    );
+    let remedy = "restart PostgreSQL (`surus ctl restart`) if the address was added to this host after \
+         PostgreSQL started; otherwise correct postgresql.listen or postgresql.connect_address";
     (!host.not_listening_at.is_empty()).then(|| warning("not_listening", text, remedy))
 }
 
@@ -170,9 +174,9 @@ fn disk_space(host: &HostFacts) -> Option<Finding> {
         .collect();
     let full = host.disks.iter().any(|disk| disk.percent_free() < FREE_LEAST);
     let severity = if full { Severity::Critical } else { Severity::Warning };
-    let text = format!("little room is left: {}", told.join(", "));
-    let remedy = "enlarge the disk, or make room before PostgreSQL stops, and never by deleting files of pg_wal; what \
-                  holds WAL is a finding of its own";
+    let text = format!("free disk space is low: {}", told.join(", "));
+    let remedy = "enlarge the disk or free some space before PostgreSQL stops, but never by deleting files \
+         in pg_wal; anything that retains WAL is reported separately";
     (!told.is_empty()).then(|| Finding::new(severity, "disk_space", text, remedy))
 }
 
@@ -184,9 +188,9 @@ fn filling(host: &HostFacts) -> Option<Finding> {
     });
     let told: Vec<String> = told.collect();
     let text =
-        format!("if it goes on as in the last ten minutes, no room is left {}", told.join(", "));
-    let remedy = "see what grows (`du`, log files, a slot or an archive that holds WAL), and enlarge the disk; never \
-                  delete files of pg_wal";
+        format!("at the rate of the last ten minutes, disk space will run out {}", told.join(", "));
+    let remedy = "find out what is growing (`du`, log files, or a slot or failing archive that retains \
+         WAL) and enlarge the disk; never delete files in pg_wal";
     (!told.is_empty()).then(|| warning("disk_fills", text, remedy))
 }
 
@@ -194,11 +198,13 @@ fn certificate(host: &HostFacts) -> Option<Finding> {
     let days = host.certificate_left_s?.div_euclid(DAY_S);
     let text = match days {
         ..0 => String::from(
-            "the certificate of its REST interface has ended: who checks it takes the member for down",
+            "the REST API certificate has expired: clients that verify it will consider the \
+             member down",
         ),
-        _ => format!("the certificate of its REST interface ends in {days} days"),
+        _ => format!("the REST API certificate expires in {days} days"),
     };
-    let remedy = "replace the files of restapi.certfile and restapi.keyfile; they count at once";
+    let remedy = "replace the files named by restapi.certfile and restapi.keyfile; they take effect \
+         immediately";
     (days < CERTIFICATE_DAYS_MIN).then(|| warning("certificate", text, remedy))
 }
 
@@ -208,38 +214,44 @@ fn raft_certificate(host: &HostFacts) -> Option<Finding> {
         ..0 => (
             Severity::Critical,
             String::from(
-                "its certificate between nodes has ended: once a connection is lost, nodes that ask for one refuse it",
+                "the peer certificate has expired: nodes that require a certificate will refuse \
+                 new connections from this member",
             ),
         ),
-        _ => (Severity::Warning, format!("its certificate between nodes ends in {days} days")),
+        _ => (Severity::Warning, format!("the peer certificate expires in {days} days")),
     };
-    let remedy =
-        "replace the files of raft.tls.certfile and raft.tls.keyfile, then `surus ctl reload`";
+    let remedy = "replace the files named by raft.tls.certfile and raft.tls.keyfile, then run `surus ctl \
+         reload`";
     let is_near = days < CERTIFICATE_DAYS_MIN;
     is_near.then(|| Finding::new(severity, "raft_certificate", text, remedy))
 }
 
 fn waiting_certificates(host: &HostFacts) -> Option<Finding> {
     let keys = host.waiting_certificates.join(" and ");
-    let text = format!("it still shows another certificate than the one in the file of {keys}");
-    let remedy = "`surus ctl reload`: the member takes the file, or says what is wrong with it";
+    let text = format!("the certificate in use differs from the one in the file named by {keys}");
+    let remedy =
+        "run `surus ctl reload`; the member will load the file or report what is wrong with it";
     (!keys.is_empty()).then(|| warning("certificate_waits", text, remedy))
 }
 
 fn archive(host: &HostFacts) -> Option<Finding> {
     let name = host.refused_wal.as_ref()?;
-    let text =
-        format!("its archive refuses {name}: WAL fills the disk, and no restore gets beyond it");
-    let remedy = "mend what PostgreSQL's log says of archive_command; it is tried again by itself";
+    let text = format!(
+        "could not archive {name}: WAL will fill the disk, and no restore can proceed beyond \
+             this file"
+    );
+    let remedy = "fix the archive_command error shown in the PostgreSQL log; archiving is retried \
+         automatically";
     Some(warning("archive_fails", text, remedy))
 }
 
 fn kill_mode(host: &HostFacts) -> Option<Finding> {
     let Service { name, kill_mode, .. } = host.service.as_ref()?;
     let text = format!(
-        "systemd kills PostgreSQL whenever the daemon ends (KillMode={kill_mode} in {name})"
+        "systemd kills PostgreSQL whenever the daemon exits (KillMode={kill_mode} in {name})"
     );
-    let remedy = format!("`systemctl edit {name}`: KillMode=process below [Service]");
+    let remedy =
+        format!("run `systemctl edit {name}` and set KillMode=process in the [Service] section");
     let kills = ["control-group", "mixed"].contains(&kill_mode.as_str());
     kills.then(|| warning("kill_mode", text, remedy))
 }
@@ -248,19 +260,22 @@ fn kill_mode(host: &HostFacts) -> Option<Finding> {
 fn oom_policy(host: &HostFacts) -> Option<Finding> {
     let Service { name, oom_policy, .. } = host.service.as_ref()?;
     let text = format!(
-        "systemd stops the daemon, and PostgreSQL with it, when one session runs out of memory \
+        "systemd stops the daemon and PostgreSQL when a single session runs out of memory \
          (OOMPolicy={oom_policy} in {name})"
     );
-    let remedy = format!("`systemctl edit {name}`: OOMPolicy=continue below [Service]");
+    let remedy =
+        format!("run `systemctl edit {name}` and set OOMPolicy=continue in the [Service] section");
     let stops = ["stop", "kill"].contains(&oom_policy.as_str());
     stops.then(|| warning("oom_policy", text, remedy))
 }
 
 fn service_type(host: &HostFacts) -> Option<Finding> {
     let Service { name, kind, .. } = host.service.as_ref()?;
-    let text = format!("systemd takes it for started before it runs (Type={kind} in {name})");
+    let text =
+        format!("systemd considers the daemon started before it is ready (Type={kind} in {name})");
     let remedy = format!(
-        "`systemctl edit {name}`: Type=notify below [Service]; it counts from the next start"
+        "run `systemctl edit {name}` and set Type=notify in the [Service] section; the change \
+         takes effect at the next start"
     );
     let early = !kind.starts_with("notify");
     early.then(|| Finding::new(Severity::Info, "service_type", text, remedy))
@@ -272,19 +287,20 @@ fn postmaster(host: &HostFacts) -> Option<Finding> {
     let Postmaster { pid, oom_score_adj } =
         host.postmaster.as_ref().filter(|_| host.service.is_some())?;
     let text = format!(
-        "where memory runs out the kernel may kill its postmaster, and with it all sessions (oom_score_adj \
-         {oom_score_adj})"
+        "the kernel may kill the postmaster, and with it all sessions, when memory runs out \
+         (oom_score_adj {oom_score_adj})"
     );
     let remedy = format!(
-        "`choom -n -900 -p {pid}` as root, and OOMScoreAdjust=-900 in the daemon's unit for the next start"
+        "run `choom -n -900 -p {pid}` as root, and set OOMScoreAdjust=-900 in the daemon's unit \
+         for the next start"
     );
     (*oom_score_adj >= 0).then(|| Finding::new(Severity::Info, "oom_score", text, remedy))
 }
 
 fn huge_pages(host: &HostFacts) -> Option<Finding> {
-    let text = "its kernel makes transparent huge pages for every program, and may hold up PostgreSQL for it";
-    let remedy = "`echo madvise >/sys/kernel/mm/transparent_hugepage/enabled`, and transparent_hugepage=madvise \
-                  for the kernel's next start";
+    let text = "transparent huge pages are enabled for all processes, which can stall PostgreSQL";
+    let remedy = "run `echo madvise >/sys/kernel/mm/transparent_hugepage/enabled`, and add \
+         transparent_hugepage=madvise to the kernel command line for the next boot";
     let found = || Finding::new(Severity::Info, "huge_pages", text.into(), remedy);
     host.huge_pages_always.then(found)
 }

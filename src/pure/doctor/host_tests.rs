@@ -18,13 +18,13 @@ fn a_disk_is_told_before_it_is_full() {
     };
     let with = |free| told(HostFacts { disks: vec![disk(50), disk(free)], ..HostFacts::default() });
     assert_eq!(with(10), None);
-    let text = "little room is left: 9 % (9216 MB) for its data and pg_wal";
+    let text = "free disk space is low: 9 % (9216 MB) for its data and pg_wal";
     assert_eq!(with(9), Some((Severity::Warning, "disk_space".into(), text.into())));
     assert_eq!(with(1).map(|told| told.0), Some(Severity::Critical));
     assert_eq!(told(HostFacts { disks: vec![Disk::default()], ..HostFacts::default() }), None);
     let host = HostFacts { disks: vec![disk(1)], ..HostFacts::default() };
     let remedy = found(&Made { host, ..made() }).remove(0).remedy;
-    assert!(remedy.contains("never by deleting files of pg_wal"), "{remedy}");
+    assert!(remedy.contains("never by deleting files in pg_wal"), "{remedy}");
 }
 
 /// Spec: CON-18.
@@ -39,7 +39,7 @@ fn a_disk_that_is_full_within_the_hour_is_told() {
     let (severity, id, sentence) = with(5_999, 100).expect("a finding");
     assert_eq!((severity, id.as_str()), (Severity::Warning, "disk_fills"));
     assert!(
-        sentence.ends_with("no room is left for its data and pg_wal in 59 minutes"),
+        sentence.ends_with("disk space will run out for its data and pg_wal in 59 minutes"),
         "{sentence}"
     );
 }
@@ -66,8 +66,8 @@ fn a_certificate_is_told_two_weeks_before_its_end() {
         told(HostFacts { certificate_left_s, ..HostFacts::default() }).map(|told| told.2)
     };
     assert_eq!(with(14), None);
-    assert!(with(13).is_some_and(|text| text.ends_with("ends in 13 days")));
-    assert!(with(-1).is_some_and(|text| text.contains("has ended")));
+    assert!(with(13).is_some_and(|text| text.ends_with("expires in 13 days")));
+    assert!(with(-1).is_some_and(|text| text.contains("has expired")));
 }
 
 /// The certificate file was replaced, but the configuration was not reloaded.
@@ -77,7 +77,7 @@ fn a_certificate_that_waits_for_a_reload_is_told() {
     let (_, id, sentence) =
         told(HostFacts { waiting_certificates, ..HostFacts::default() }).expect("a finding");
     assert_eq!(id, "certificate_waits");
-    assert!(sentence.ends_with("the file of raft.tls.certfile"), "{sentence}");
+    assert!(sentence.ends_with("the file named by raft.tls.certfile"), "{sentence}");
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn an_archive_that_refuses_wal_is_told() {
     let (severity, id, sentence) =
         told(HostFacts { refused_wal, ..HostFacts::default() }).expect("a finding");
     assert_eq!((severity, id.as_str()), (Severity::Warning, "archive_fails"));
-    assert!(sentence.starts_with("its archive refuses 000000010000000000000007"), "{sentence}");
+    assert!(sentence.starts_with("could not archive 000000010000000000000007"), "{sentence}");
 }
 
 /// The unit that Patroni ships uses `Type=simple`, so that finding is only informational.
@@ -131,7 +131,7 @@ fn what_the_kernel_may_do_to_postgresql_is_worth_knowing() {
     };
     assert_eq!(with(-900, unit()), None);
     assert_eq!(with(0, unit()), Some((Severity::Info, "oom_score".into())));
-    assert_eq!(with(0, None), None, "`surus demo` begins with it");
+    assert_eq!(with(0, None), None, "`surus demo` runs with the default score");
     let pages = told(HostFacts { huge_pages_always: true, ..HostFacts::default() });
     assert_eq!(pages.map(|told| (told.0, told.1)), Some((Severity::Info, "huge_pages".into())));
 }
@@ -148,7 +148,7 @@ fn what_else_acts_on_postgresql_is_told() {
     assert_eq!(id(host), found(Severity::Info, "other_manager"));
     let as_root = |service| HostFacts { is_root: true, service, ..HostFacts::default() };
     assert_eq!(id(as_root(unit())), found(Severity::Info, "root"));
-    assert_eq!(id(as_root(None)), None, "`surus demo` may be, too");
+    assert_eq!(id(as_root(None)), None, "`surus demo` may run as root");
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn settings_and_collations_that_differ_here_are_told() {
     let (severity, _, sentence) =
         told(HostFacts { overridden, ..HostFacts::default() }).expect("a finding");
     assert_eq!(severity, Severity::Info);
-    assert!(sentence.ends_with("count: work_mem (ALTER SYSTEM)"), "{sentence}");
+    assert!(sentence.ends_with("overridden on this member: work_mem (ALTER SYSTEM)"), "{sentence}");
 }
 
 #[test]
@@ -206,13 +206,13 @@ fn an_address_at_which_postgresql_does_not_listen_is_told() {
     let (severity, id, sentence) =
         told(HostFacts { not_listening_at, ..HostFacts::default() }).expect("a finding");
     assert_eq!((severity, id.as_str()), (Severity::Warning, "not_listening"));
-    assert!(sentence.ends_with("does not listen at 10.0.0.9:5432"), "{sentence}");
+    assert!(sentence.ends_with("does not listen on 10.0.0.9:5432"), "{sentence}");
 }
 
 /// Spec: SEC-31, CON-18.
 #[test]
 fn a_file_that_others_can_use_is_told_to_an_admin_alone() {
-    let text = "every account of this host can read the passwords in /etc/surus.yml: chmod o-r";
+    let text = "every OS user on this host can read the passwords in /etc/surus.yml: chmod o-r";
     let host = HostFacts { exposed: vec![text.into()], ..HostFacts::default() };
     let Made { view, local, dynamic, config, .. } = &made();
     let snapshot = Snapshot { view, local, dynamic, config, now: NOW };

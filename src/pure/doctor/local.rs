@@ -21,38 +21,43 @@ pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
 fn shut_out(snapshot: &Snapshot) -> Vec<Finding> {
     let found = hba_check::shut_out(snapshot, snapshot.dynamic);
     let told = found.into_iter().map(|ShutOut { key, what, rule }| {
-        let remedy = format!("put `{rule}` at its top");
-        warning("shut_out", format!("its postgresql.{key} {what}"), remedy)
+        let remedy = format!("add `{rule}` as the first rule");
+        warning("shut_out", format!("postgresql.{key} {what}"), remedy)
     });
     told.collect()
 }
 
 fn guard(snapshot: &Snapshot) -> Option<Finding> {
     let alone = snapshot.is_writable() && snapshot.local.guard.pid.is_none();
-    let text = "it leads, and no guard would stop its PostgreSQL when the lease ends";
+    let text = "the member is the primary, but no guard is running to stop PostgreSQL when the lease \
+         expires";
     alone.then(|| {
-        critical("no_guard", text, "the daemon starts one by itself; its log says why it cannot")
+        critical(
+            "no_guard",
+            text,
+            "the daemon starts a guard automatically; its log shows why that failed",
+        )
     })
 }
 
 fn fenced(snapshot: &Snapshot) -> Option<Finding> {
     let times = snapshot.local.guard.fenced_count;
     let often = if times == 1 { "once".to_owned() } else { format!("{times} times") };
-    let text = format!("its guard had to stop PostgreSQL {often} since the daemon started");
-    let remedy =
-        "the log says why the lease was not renewed in time: network, disk, or a machine that hung";
+    let text = format!("the guard has fenced PostgreSQL {often} since the daemon started");
+    let remedy = "the log shows why the lease was not renewed in time: the network, the disk, or a stalled \
+         machine";
     (times > 0).then(|| warning("fenced", text, remedy))
 }
 
 fn watchdog(snapshot: &Snapshot) -> Option<Finding> {
     let watchdog = &snapshot.local.watchdog;
     let problem = watchdog.problem.as_ref().filter(|_| watchdog.mode == "automatic")?;
-    let text = format!("its watchdog cannot be used: {problem}");
+    let text = format!("could not use the watchdog: {problem}");
     Some(Finding::new(
         Severity::Info,
         "watchdog_unused",
         text,
-        "mend that, or set watchdog.mode: off",
+        "fix the problem, or set watchdog.mode: off",
     ))
 }
 
@@ -61,8 +66,8 @@ fn watchdog(snapshot: &Snapshot) -> Option<Finding> {
 pub(super) fn slow_log(snapshot: &Snapshot) -> Option<Finding> {
     let slowest_ms = snapshot.view.raft.fsync_max_us / 1000;
     let slow = slowest_ms > snapshot.dynamic.ttl_ms / 10;
-    let text = format!("a write of its Raft log took {slowest_ms} ms, more than a tenth of ttl");
-    let remedy = "put raft.data_dir onto a disk that PostgreSQL does not fill, or raise ttl";
+    let text = format!("a Raft log write took {slowest_ms} ms, more than a tenth of ttl");
+    let remedy = "move raft.data_dir to a disk that PostgreSQL does not saturate, or raise ttl";
     slow.then(|| warning("slow_log", text, remedy))
 }
 
@@ -75,13 +80,14 @@ pub fn secrets(config: &Config) -> Vec<Finding> {
 fn short_password(config: &Config) -> Option<Finding> {
     let password = config.raft.password.as_ref()?;
     let text = format!("raft.password has fewer than {PASSWORD_LENGTH} characters");
-    let remedy = "set a longer one, node by node, with the old one as raft.password_previous";
+    let remedy =
+        "set a longer password, one node at a time, and keep the old one as raft.password_previous";
     let short = password.0.chars().count() < PASSWORD_LENGTH;
     short.then(|| warning("short_password", text, remedy))
 }
 
 fn open_raft(config: &Config) -> Option<Finding> {
-    let text = "whoever reaches its Raft port is a member (raft.insecure)";
+    let text = "anyone who can reach the Raft port is accepted as a member (raft.insecure)";
     let open = config.raft.insecure && config.raft.password.is_none();
     open.then(|| critical("open_raft", text, "set raft.password on all nodes"))
 }
@@ -89,7 +95,8 @@ fn open_raft(config: &Config) -> Option<Finding> {
 fn plain_rest(config: &Config) -> Option<Finding> {
     let rest = &config.restapi;
     let plain = rest.asks_for_password() && rest.tls.is_none() && rest.plain_changes;
-    let text = "clients may send the password of its REST interface in clear";
-    let remedy = "set restapi.plain: reads (`surus ctl` speaks TLS by itself), or restapi.certfile";
+    let text = "clients may send the REST API password in cleartext";
+    let remedy =
+        "set restapi.plain: reads (`surus ctl` uses TLS automatically), or set restapi.certfile";
     (plain && !is_loopback(&rest.connect_address.host)).then(|| warning("plain_rest", text, remedy))
 }

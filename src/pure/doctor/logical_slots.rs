@@ -88,7 +88,8 @@ fn missing_copy(
         )
     };
     let text = format!(
-        "it has no usable copy of the logical slot {name}; a failover to it would lose the slot"
+        "this member has no usable copy of the logical slot {name}; a failover to it would lose \
+         the slot"
     );
     warning("slot_copy_missing", text, remedy)
 }

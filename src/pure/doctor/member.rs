@@ -26,11 +26,14 @@ pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
 fn silent(snapshot: &Snapshot, name: &str) -> Finding {
     let remedy = match snapshot.fresh() {
         true => {
-            format!("start its daemon, or `surus ctl members remove {name}` if it is lost for good")
+            format!(
+                "start the member's daemon, or run `surus ctl members remove {name}` if the \
+                 member is permanently lost"
+            )
         }
-        false => String::from("start its daemon"),
+        false => String::from("start the member's daemon"),
     };
-    warning("silent", "it does not answer", remedy)
+    warning("silent", "the member is not responding", remedy)
 }
 
 fn of_facts(snapshot: &Snapshot, facts: &Facts) -> Vec<Finding> {
@@ -51,34 +54,37 @@ fn of_facts(snapshot: &Snapshot, facts: &Facts) -> Vec<Finding> {
 fn data(snapshot: &Snapshot, facts: &Facts) -> Option<Finding> {
     let DataDirectory::Broken { problem } = &facts.data else { return None };
     let (scope, name) = (&snapshot.config.scope, &facts.name);
-    let remedy = format!("mend that, or `surus ctl reinit {scope} {name}` makes a new copy");
-    Some(critical("broken_data", format!("its data is broken: {problem}"), remedy))
+    let remedy = format!(
+        "fix the problem, or run `surus ctl reinit {scope} {name}` to take a new base backup"
+    );
+    Some(critical("broken_data", format!("the data directory is unusable: {problem}"), remedy))
 }
 
 fn watchdog(facts: &Facts) -> Option<Finding> {
-    let text = "it cannot lead: its watchdog is required and unusable";
-    let remedy = "load the kernel's module (`modprobe softdog`) and let PostgreSQL's account open the device";
+    let text = "the member cannot become leader because its watchdog is required but unusable";
+    let remedy = "load the kernel module (`modprobe softdog`) and allow PostgreSQL's OS user to open the \
+         device";
     facts.watchdog_failed.then(|| critical("watchdog", text, remedy))
 }
 
 fn disk(facts: &Facts) -> Option<Finding> {
-    let text = "the disk under its data directory takes no writes";
-    let remedy =
-        "make room if it is full (`df`), though not in pg_wal; else look at the storage (`dmesg`)";
+    let text = "the disk of the data directory does not accept writes";
+    let remedy = "free some space if the disk is full (`df`), but not in pg_wal; otherwise check the \
+         storage (`dmesg`)";
     facts.disk_hangs.then(|| critical("disk_hangs", text, remedy))
 }
 
 fn postmaster(facts: &Facts) -> Option<Finding> {
-    let text = "its postmaster answers no new client";
-    let remedy = "look for what it waits for, then restart PostgreSQL";
+    let text = "the postmaster does not respond to new connections";
+    let remedy = "find out what the postmaster is waiting for, then restart PostgreSQL";
     facts.postmaster_hangs.then(|| critical("postmaster_hangs", text, remedy))
 }
 
 fn denied(facts: &Facts) -> Option<Finding> {
     let failure = facts.sql_failure.as_ref()?;
-    let text = format!("its PostgreSQL does not answer Surus: {}", failure.text);
-    let remedy = "after a change of the password write it as postgresql.authentication.superuser, then \
-                  `surus ctl reload`; else mend pg_hba";
+    let text = format!("Surus could not query PostgreSQL: {}", failure.text);
+    let remedy = "if the password was changed, update postgresql.authentication.superuser and run `surus \
+         ctl reload`; otherwise fix pg_hba";
     Some(critical("no_answer", text, remedy))
 }
 
@@ -88,10 +94,11 @@ fn stopped(snapshot: &Snapshot, facts: &Facts) -> Option<Finding> {
     let leads = snapshot.leader() == Some(facts.name.as_str());
     let rests = !facts.postmaster_alive && facts.phase == Phase::Idle;
     let stays = leads && rests && snapshot.view.cluster.pause_is_in_force();
-    let text = "it leads, and its PostgreSQL is stopped: in a pause it stays so, and no other member leads";
+    let text = "PostgreSQL is stopped on the leader: while the cluster is paused, it is not started and \
+         no other member takes over";
     let remedy = format!(
-        "`surus ctl restart {} {}` starts it; if another shall lead, stop its daemon, then \
-         `surus ctl failover --candidate NAME`",
+        "run `surus ctl restart {} {}` to start it; to make another member the leader, stop this \
+         member's daemon, then run `surus ctl failover --candidate NAME`",
         snapshot.config.scope, facts.name
     );
     stays.then(|| critical("leader_stopped", text, remedy))
@@ -99,20 +106,20 @@ fn stopped(snapshot: &Snapshot, facts: &Facts) -> Option<Finding> {
 
 fn copying(facts: &Facts) -> Option<Finding> {
     let failed = facts.build.as_ref().is_some_and(|build| !build.problem.is_empty());
-    let remedy = "`surus ctl list` and its log say why";
-    failed.then(|| warning("copy_fails", "the copy of the data failed and is tried again", remedy))
+    let remedy = "see `surus ctl list` and the member's log for the cause";
+    failed.then(|| warning("copy_fails", "replica creation failed and is being retried", remedy))
 }
 
 fn restart(snapshot: &Snapshot, facts: &Facts) -> Option<Finding> {
     let names: Vec<&str> = facts.pending_restart.keys().map(String::as_str).collect();
-    let text = format!("settings wait for a restart: {}", names.join(", "));
-    let remedy = format!("`surus ctl restart {} {}`", snapshot.config.scope, facts.name);
+    let text = format!("these settings require a restart: {}", names.join(", "));
+    let remedy = format!("run `surus ctl restart {} {}`", snapshot.config.scope, facts.name);
     (!names.is_empty()).then(|| warning("pending_restart", text, remedy))
 }
 
 fn replay(sql: &SqlFacts) -> Option<Finding> {
-    let text = "its replay is paused: readers see old data, and WAL piles up";
-    let remedy = "SELECT pg_wal_replay_resume() there";
+    let text = "WAL replay is paused: queries see stale data, and WAL accumulates";
+    let remedy = "run SELECT pg_wal_replay_resume() on this member";
     (sql.in_recovery && sql.replay_paused).then(|| warning("replay_paused", text, remedy))
 }
 
@@ -121,12 +128,12 @@ fn upstream(snapshot: &Snapshot, facts: &Facts, sql: &SqlFacts) -> Option<Findin
     let alone =
         sql.in_recovery && (is_stalled || sql.replication_state.is_none() && facts.phase.serves());
     let text = match is_stalled {
-        true => "it is not streaming WAL although its source is ahead",
-        false => "it receives no WAL",
+        true => "the member is not streaming WAL although its source is ahead",
+        false => "the member is not receiving WAL",
     };
     let remedy = format!(
-        "its log says why, else PostgreSQL's own: a password, pg_hba, or WAL that is gone, which needs `surus ctl \
-         reinit {} {}`",
+        "see the member's log or the PostgreSQL log for the cause: a password, pg_hba, or missing \
+         WAL, which requires `surus ctl reinit {} {}`",
         snapshot.config.scope, facts.name
     );
     (alone && leader_runs(snapshot)).then(|| warning("no_wal", text, remedy))
@@ -147,16 +154,21 @@ fn slots(sql: &SqlFacts) -> Vec<Finding> {
 fn slot_at_risk(slot: &Slot, end: Lsn) -> Option<Finding> {
     let name = &slot.name;
     if slot.lost {
-        let text = format!("the replication slot {name} is lost: its client needs a new copy");
-        let remedy = format!("SELECT pg_drop_replication_slot('{name}') there, then begin anew");
+        let text =
+            format!("the replication slot {name} is lost: its client needs a new copy of the data");
+        let remedy = format!(
+            "run SELECT pg_drop_replication_slot('{name}') on this member, then set up the client \
+             again"
+        );
         return Some(warning("slot_lost", text, remedy));
     }
     let held = slot.held(end);
     let idle = !slot.active && held > HELD_MAX;
     let text =
-        format!("the replication slot {name} holds {} GB of WAL, and nobody reads it", held >> 30);
+        format!("the replication slot {name} is inactive and retains {} GB of WAL", held >> 30);
     let remedy = format!(
-        "start its client, or drop the slot before the disk is full: SELECT pg_drop_replication_slot('{name}') there"
+        "start the slot's client, or drop the slot before the disk fills up by running SELECT \
+         pg_drop_replication_slot('{name}') on this member"
     );
     idle.then(|| warning("slot_holds_wal", text, remedy))
 }

@@ -22,29 +22,31 @@ pub fn findings(memory: &Memory) -> Vec<Finding> {
 }
 
 fn guard(memory: &Memory) -> Option<Finding> {
-    let text = "its guard is not locked in memory: where it has to wait for swap or for a disk, it stops PostgreSQL late";
-    let remedy = "LimitMEMLOCK=64M in the daemon's unit, or `ulimit -l 65536` before a start by hand; it counts from \
-                  the daemon's next orderly stop and start";
+    let text = "the guard is not locked in memory: if it has to wait for swap or a disk, it will stop \
+         PostgreSQL late";
+    let remedy = "set LimitMEMLOCK=64M in the daemon's unit, or run `ulimit -l 65536` before starting it \
+         manually; the change takes effect after the next clean stop and start of the daemon";
     let found = || Finding::new(Severity::Info, "guard_unlocked", text.into(), remedy);
     memory.guard_is_unlocked.then(found)
 }
 
 fn shortage(memory: &Memory) -> Option<Finding> {
     let text = format!(
-        "its host is short of memory: for {} % of the time nothing goes on there until something is read back from swap \
-         or from a disk, and a lease may be renewed too late",
+        "the host is low on memory: for {} % of the time all tasks are stalled reading from swap \
+         or disk, so a lease may be renewed too late",
         memory.waits_percent
     );
-    let remedy = "lower shared_buffers, work_mem or max_connections, or move what else runs there; `vmstat 1` shows the \
-                  swapping";
+    let remedy = "lower shared_buffers, work_mem or max_connections, or move other workloads off the host; \
+         `vmstat 1` shows swap activity";
     (memory.waits_percent >= WAITS_MAX).then(|| warning("memory_short", text, remedy))
 }
 
 /// The kernel's default, 0, refuses allocations that could never be satisfied.
 fn overcommit(memory: &Memory) -> Option<Finding> {
-    let text = "its kernel refuses no program any memory (vm.overcommit_memory=1), and ends one when there is none left";
-    let remedy = "`sysctl vm.overcommit_memory=0`, and the same below /etc/sysctl.d; PostgreSQL's manual says when 2 is \
-                  better (Linux Memory Overcommit)";
+    let text = "the kernel never refuses a memory allocation (vm.overcommit_memory=1) and kills a \
+         process when memory runs out";
+    let remedy = "run `sysctl vm.overcommit_memory=0` and persist the setting in /etc/sysctl.d; the \
+         PostgreSQL manual explains when 2 is better (Linux Memory Overcommit)";
     let found = || Finding::new(Severity::Info, "overcommit", text.into(), remedy);
     memory.refuses_nothing.then(found)
 }

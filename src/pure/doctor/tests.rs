@@ -60,7 +60,8 @@ pub(super) fn made() -> Made {
     let text = "scope: s\nname: n1\n\
                 raft: {data_dir: /r, self_addr: 127.0.0.1:2380, password: sixteen-or-more-of-them}\n\
                 restapi: {listen: 127.0.0.1:8008, connect_address: 127.0.0.1:8008}\n";
-    let config = load("surus.yml".as_ref(), text, &Default::default()).expect("it is sound");
+    let config =
+        load("surus.yml".as_ref(), text, &Default::default()).expect("the configuration is valid");
     Made { view, local, dynamic: Dynamic::default(), config, host: HostFacts::default() }
 }
 
@@ -75,11 +76,11 @@ pub(super) fn found(made: &Made) -> Vec<Finding> {
 
 impl Made {
     fn facts(&mut self, id: u64) -> &mut Facts {
-        &mut self.view.facts.get_mut(&id).expect("it is there").facts
+        &mut self.view.facts.get_mut(&id).expect("the member has facts").facts
     }
 
     fn sql(&mut self, id: u64) -> &mut SqlFacts {
-        self.facts(id).sql.as_mut().expect("it answers")
+        self.facts(id).sql.as_mut().expect("the member has SQL facts")
     }
 }
 
@@ -126,7 +127,7 @@ fn a_dead_voter_and_who_cannot_take_over_are_critical() {
     let sentence = &found(&made)[0].sentence;
     assert_eq!(
         sentence,
-        "nobody could take over from n1: n2 is tagged nofailover; n3 was not heard in time"
+        "no member could take over from n1: n2 is tagged nofailover; n3 did not respond in time"
     );
 }
 
@@ -147,16 +148,19 @@ fn voters_of_one_zone_and_members_that_lack_the_log_are_told() {
     made.view.raft.peers[0].matched = Some(500);
     let zoned = |made: &mut Made, id: u64, zone: &str| {
         let tags = serde_json::from_value(json!({ "zone": zone })).expect("tags");
-        made.view.cluster.members.get_mut(&id).expect("it is there").tags = tags;
+        made.view.cluster.members.get_mut(&id).expect("the member exists").tags = tags;
     };
     (1..=2).for_each(|id| zoned(&mut made, id, "a"));
-    assert_eq!(ids(&made), Vec::<String>::new(), "one has no zone");
+    assert_eq!(ids(&made), Vec::<String>::new(), "one voter has no zone");
     zoned(&mut made, 3, "a");
     made.view.raft.peers[0].matched = Some(499);
     assert_eq!(ids(&made), ["log_trails", "one_zone"]);
     zoned(&mut made, 3, "b");
     made.view.raft.peers[0].connected = false;
-    assert!(!ids(&made).contains(&String::from("log_trails")), "it does not answer");
+    assert!(
+        !ids(&made).contains(&String::from("log_trails")),
+        "the lagging member is disconnected"
+    );
 }
 
 /// A standby without space for a WAL segment has the same symptom, and the kernel logs nothing in
@@ -166,8 +170,8 @@ fn a_disk_that_takes_no_writes_may_be_full() {
     let mut made = made();
     made.facts(2).disk_hangs = true;
     let disk = found(&made).into_iter().find(|one| one.id == "disk_hangs");
-    let remedy = disk.expect("it is found").remedy;
-    assert!(remedy.starts_with("make room if it is full"), "{remedy}");
+    let remedy = disk.expect("the finding is reported").remedy;
+    assert!(remedy.starts_with("free some space if the disk is full"), "{remedy}");
 }
 
 /// The removal request would be refused.
@@ -177,11 +181,11 @@ fn without_a_majority_no_removal_is_proposed() {
     made.view.facts.remove(&3);
     let remedy = |made: &Made| {
         let silent = found(made).into_iter().find(|one| one.id == "silent");
-        silent.expect("n3 does not answer").remedy
+        silent.expect("n3 is reported as unresponsive").remedy
     };
     assert!(remedy(&made).contains("`surus ctl members remove n3`"));
     made.view.raft.quorum_at = 1;
-    assert_eq!(remedy(&made), "start its daemon");
+    assert_eq!(remedy(&made), "start the member's daemon");
 }
 
 /// A standby cluster of this cluster often has members with the same names.
@@ -284,7 +288,7 @@ fn each_members_troubles_are_told_with_its_name() {
 fn broken_data_are_to_be_mended_before_they_are_replaced() {
     let mut made = made();
     made.facts(2).data = DataDirectory::Broken { problem: "nothing is mounted there".into() };
-    assert!(found(&made)[0].remedy.starts_with("mend that, or "));
+    assert!(found(&made)[0].remedy.starts_with("fix the problem, or "));
 }
 
 /// Existing sessions continue, and the member list looks normal.
@@ -302,12 +306,12 @@ fn a_leader_that_stays_stopped_in_a_pause_is_critical() {
     let facts = made.facts(1);
     (facts.state, facts.phase, facts.sql) = (PgState::Stopped, Phase::Idle, None);
     let told = |made: &Made| found(made).into_iter().find(|one| one.id == "leader_stopped");
-    assert_eq!(told(&made), None, "it is started by itself");
+    assert_eq!(told(&made), None, "PostgreSQL is started automatically");
     made.view.cluster.pause = Some(Pause::default());
-    let one = told(&made).expect("nothing starts it");
+    let one = told(&made).expect("nothing starts PostgreSQL during a pause");
     assert_eq!((one.severity, one.member.as_deref()), (Severity::Critical, Some("n1")));
     made.facts(1).phase = Phase::Restarting;
-    assert_eq!(told(&made), None, "the operator has seen to it");
+    assert_eq!(told(&made), None, "the operator has requested a restart");
 }
 
 #[test]
@@ -323,13 +327,10 @@ fn a_slot_that_nobody_reads_is_told_before_the_disk_is_full() {
     made.sql(1).slots = vec![slot("near", 8, false), slot("read", 2, true), slot("idle", 2, false)];
     let told = found(&made);
     assert_eq!(told.len(), 1, "{told:?}");
-    assert_eq!(
-        told[0].sentence,
-        "the replication slot idle holds 7 GB of WAL, and nobody reads it"
-    );
+    assert_eq!(told[0].sentence, "the replication slot idle is inactive and retains 7 GB of WAL");
     assert!(told[0].remedy.contains("pg_drop_replication_slot('idle')"), "{}", told[0].remedy);
     made.sql(2).slots = vec![slot("idle", 2, false)];
-    assert_eq!(found(&made).len(), 2, "it fills the disk of a standby, too");
+    assert_eq!(found(&made).len(), 2, "an inactive slot also fills the disk of a standby");
 }
 
 #[test]
@@ -363,11 +364,15 @@ fn a_password_that_others_could_read_is_told() {
     let mut made = made();
     let login = Credentials { username: "admin".into(), password: Some(Secret("secret".into())) };
     made.config.restapi.authentication = Some(login);
-    assert_eq!(ids(&made), Vec::<String>::new(), "it stays on this host");
+    assert_eq!(ids(&made), Vec::<String>::new(), "the password does not leave this host");
     made.config.restapi.connect_address.host = "10.0.0.1".into();
     assert_eq!(ids(&made), ["plain_rest"]);
     made.config.restapi.plain_changes = false;
-    assert_eq!(ids(&made), Vec::<String>::new(), "none is taken from other hosts");
+    assert_eq!(
+        ids(&made),
+        Vec::<String>::new(),
+        "cleartext passwords from other hosts are not accepted"
+    );
 }
 
 #[test]
@@ -378,8 +383,9 @@ fn rules_that_let_no_standby_in_are_told() {
         restapi: {listen: 127.0.0.1:8008}\n\
         postgresql: {listen: 127.0.0.1:5432, data_dir: /d, pg_hba: [host all all all md5], \
         authentication: {superuser: {username: a}, replication: {username: b}}}\n";
-    made.config = load("surus.yml".as_ref(), text, &Default::default()).expect("it is sound");
+    made.config =
+        load("surus.yml".as_ref(), text, &Default::default()).expect("the configuration is valid");
     let told = found(&made);
     assert_eq!(told.len(), 1, "{told:?}");
-    assert_eq!(told[0].sentence, "its postgresql.pg_hba keeps standbys out (b): no line fits");
+    assert_eq!(told[0].sentence, "postgresql.pg_hba locks standbys out (b): no rule matches");
 }

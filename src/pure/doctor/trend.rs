@@ -51,6 +51,6 @@ mod tests {
     fn the_last_ten_minutes_count() {
         let until = |last: u64| (0..=last).map(|minute| 1_000 - 5 * minute.min(30));
         assert_eq!([until(9), until(10), until(30), until(40)].map(falls), [0, 5, 5, 0]);
-        assert_eq!(falls((0..=10).map(|minute| 7 * minute)), 0, "it rises");
+        assert_eq!(falls((0..=10).map(|minute| 7 * minute)), 0, "the value is increasing");
     }
 }

@@ -82,11 +82,11 @@ fn waiting_for(look: &Snapshot) -> Vec<String> {
     let cluster = &look.view.cluster;
     let mut waits: Vec<String> = look.view.joining.iter().cloned().collect();
     if !look.fresh() {
-        waits.push("a quorum: no majority of the voters was heard within ttl".to_owned());
+        waits.push("a quorum: a majority of the voters has not responded within ttl".to_owned());
     }
     if let Some(failure) = &cluster.initialize_failure {
         waits.push(format!(
-            "a cluster: attempt {} to create it on {} failed: {}",
+            "cluster creation: attempt {} on {} failed: {}",
             failure.attempts, failure.node, failure.reason
         ));
     } else if cluster.system_identifier().is_none() {
@@ -103,7 +103,9 @@ fn waiting_for(look: &Snapshot) -> Vec<String> {
         let problems = remote["problems"].as_array().into_iter().flatten();
         waits.extend(problems.filter_map(Value::as_str).map(str::to_owned));
     }
-    waits.extend(standby::waits_for(look).map(|why| format!("its promotion: {why}")));
+    waits.extend(
+        standby::waits_for(look).map(|why| format!("promotion of the standby cluster: {why}")),
+    );
     if let Some(request) = &cluster.failover {
         let to = request.candidate.as_deref().unwrap_or("any candidate");
         let at = request.scheduled_at.as_deref().map(|at| format!(", at {at}"));

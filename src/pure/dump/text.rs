@@ -58,7 +58,7 @@ fn verdict(out: &mut String, dump: &Value) {
     let verdict = &dump["verdict"];
     put(out, format_args!("{}", word(&verdict["sentence"])));
     for wait in list(&verdict["waiting_for"]) {
-        put(out, format_args!("  waits for {}", word(wait)));
+        put(out, format_args!("  waiting for {}", word(wait)));
     }
     put(
         out,
@@ -85,7 +85,7 @@ fn members(out: &mut String, dump: &Value) {
         put(
             out,
             format_args!(
-                "  {} ({id}): {}, {}, node {}, timeline {}, heard {}",
+                "  {} ({id}): {}, {}, node {}, timeline {}, last seen {}",
                 word(&member["name"]),
                 word(&facts["role"]),
                 word(&facts["state"]),
@@ -117,8 +117,8 @@ fn machines(out: &mut String, dump: &Value) {
             Value::Null => String::new(),
             until => format!(", until {}", relative(dump, until)),
         };
-        put(out, format_args!("    waits for {}{until}", word(&machine["waiting_for"])));
-        put(out, format_args!("    knows {}", machine["knowledge"]));
+        put(out, format_args!("    waiting for {}{until}", word(&machine["waiting_for"])));
+        put(out, format_args!("    knowledge {}", machine["knowledge"]));
         for step in list(&machine["transitions"]) {
             put(
                 out,
@@ -167,7 +167,7 @@ fn raft(out: &mut String, dump: &Value) {
         put(
             out,
             format_args!(
-                "  peer {} ({}) at {}: {connected}, has {}, heard {}",
+                "  peer {} ({}) at {}: {connected}, match index {}, last seen {}",
                 word(&peer["name"]),
                 word(&peer["id"]),
                 word(&peer["addr"]),
@@ -184,7 +184,7 @@ fn lease(out: &mut String, dump: &Value) {
     put(
         out,
         format_args!(
-            "\nLease: {held}, epoch {}, deadline {}, not given on before {}",
+            "\nLease: {held}, epoch {}, deadline {}, earliest next grant {}",
             word(&lease["epoch"]),
             relative(dump, &lease["deadline"]),
             relative(dump, &lease["not_before"])

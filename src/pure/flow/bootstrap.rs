@@ -79,15 +79,15 @@ impl Bootstrap {
         let seconds = self.delay(delay) / SECOND_MS;
         match delay {
             Delay::CreateTimeout => {
-                format!("did not end within bootstrap.method_timeout, {seconds} s")
+                format!("did not end within bootstrap.method_timeout ({seconds} s)")
             }
             Delay::RecoveryTimeout => {
-                format!("recovery did not end within bootstrap.recovery_timeout, {seconds} s")
+                format!("recovery did not end within bootstrap.recovery_timeout ({seconds} s)")
             }
             Delay::ScriptTimeout => format!(
-                "post_bootstrap did not end within bootstrap.post_bootstrap_timeout, {seconds} s"
+                "post_bootstrap did not end within bootstrap.post_bootstrap_timeout ({seconds} s)"
             ),
-            Delay::StartTimeout => format!("PostgreSQL did not do it within {seconds} s"),
+            Delay::StartTimeout => format!("timed out after {seconds} s waiting for PostgreSQL"),
         }
     }
 }
@@ -204,7 +204,7 @@ mod tests {
         let report = Report::Recovered(end.clone());
         apply(Action::NoteRecovery, Input::Done { visit: 4, report });
         let wanted = "method restore: no backup; method initdb: did not end within \
-                      bootstrap.method_timeout, 90 s";
+             bootstrap.method_timeout (90 s)";
         assert_eq!((flow.problem(), flow.method_name()), (Some(wanted), INITDB));
         assert_eq!((flow.ran.as_slice(), flow.recovery), (&[ran(0)][..], Some(end)));
     }

@@ -75,7 +75,7 @@ impl Implementation<Names, Input<ClusterInit>> for ClusterInit {
             (Action::NameMissingMethod, _) => {
                 self.problem = String::from(
                     "standby_cluster has no host to copy from, and none of its \
-                     create_replica_methods has no_leader: add one of them",
+                     create_replica_methods has no_leader; specify a host or add such a method",
                 );
             }
             (Action::NoteIdentity | Action::NoteProblem, _) => {}

@@ -131,7 +131,7 @@ mod tests {
                 Ok(report) => Input::Done { visit, report },
                 Err(problem) => Input::Failed { visit, problem },
             };
-            visit = machine.handle(input).expect("it moves").record.visit;
+            visit = machine.handle(input).expect("a transition occurs").record.visit;
         }
         assert_eq!(machine.state(), State::MovingAside);
         machine.knowledge().operation(Activity::SetAside)
@@ -145,7 +145,11 @@ mod tests {
         let mut visit = step.record.visit;
         let diverged = |because: &str| Report::Diverged { yes: true, because: because.into() };
         for report in [Report::Done, diverged("alone"), diverged("it is gone")] {
-            visit = machine.handle(Input::Done { visit, report }).expect("it moves").record.visit;
+            visit = machine
+                .handle(Input::Done { visit, report })
+                .expect("a transition occurs")
+                .record
+                .visit;
         }
         assert_eq!(machine.state(), State::Failed);
         assert_eq!(machine.knowledge().problem(), Some("it is gone"));

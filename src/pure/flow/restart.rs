@@ -174,7 +174,11 @@ mod tests {
         assert_eq!(standby.state(), State::LeavingSynchronousSet);
         let visit = standby.visit();
         let late = Input::Elapsed { visit, delay: Delay::LeaveDelay };
-        assert_eq!(handle(&mut standby, late), State::Stopping, "nobody lets the last one go");
+        assert_eq!(
+            handle(&mut standby, late),
+            State::Stopping,
+            "the restart proceeds even if the last standby stays in the set"
+        );
     }
 
     /// Spec: PR-11.
@@ -182,12 +186,12 @@ mod tests {
     fn a_primary_that_starts_slowly_gives_way_only_to_whom_that_helps() {
         let mut alone = starting(StartAs::Primary { epoch: 3 });
         let visit = alone.visit();
-        assert_eq!(elapsed(&mut alone), State::Starting, "nobody else can lead");
+        assert_eq!(elapsed(&mut alone), State::Starting, "no other member can become leader");
         assert_eq!(told(&mut alone, false), State::Starting);
-        assert_eq!(alone.visit(), visit, "its start goes on");
+        assert_eq!(alone.visit(), visit, "the start continues");
         assert_eq!(told(&mut alone, true), State::Failed);
         let mut replaced = starting(StartAs::Primary { epoch: 3 });
-        assert_eq!(told(&mut replaced, true), State::Starting, "it has time");
+        assert_eq!(told(&mut replaced, true), State::Starting, "the start timeout has not expired");
         assert_eq!(elapsed(&mut replaced), State::Failed);
         let mut replica = starting(StartAs::Standby { source: None });
         assert_eq!(elapsed(&mut replica), State::Failed);

@@ -212,7 +212,9 @@ mod tests {
         let mut situation =
             Situation { standby, hand_over: Some(hands_over(Some("b"))), ..Situation::default() };
         (situation.local.timeline, situation.cluster.config_version) = (4, 9);
-        let event = flow.event_of(Occurrence::Situation(&situation)).expect("it takes them all");
+        let event = flow
+            .event_of(Occurrence::Situation(&situation))
+            .expect("every situation produces an event");
         let input = Input::Event(event);
         for (action, _) in Action::ALL {
             flow.apply(*action, &input);

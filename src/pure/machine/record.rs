@@ -77,7 +77,7 @@ pub enum Effect<F: Flow> {
 /// The result of a transition: a record to write, and effects that can be obtained only by writing
 /// it.
 #[derive(Debug)]
-#[must_use = "a step that is not persisted did not happen"]
+#[must_use = "a step has no effect unless it is persisted"]
 pub struct Step<F: Flow> {
     /// The record, which has not been written yet.
     pub record: Record<F>,

@@ -63,7 +63,7 @@ mod tests {
         }
         assert_eq!(after(State::Following, State::Rebuilding), (true, false, true));
         assert_eq!(after(State::Building, State::Building), (true, true, true));
-        assert!(after(State::Rebuilding, State::Building).2, "it is called off there");
+        assert!(after(State::Rebuilding, State::Building).2, "the build is canceled in that state");
         for copies in [State::Building, State::Initialising] {
             assert_eq!(after(copies, State::WaitingToRetry), (true, true, false), "{copies:?}");
         }

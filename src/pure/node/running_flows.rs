@@ -143,7 +143,7 @@ mod tests {
         let following = flows("following", node.clone());
         assert_eq!(following.upstream_in_use(), Some(Some(source("n1"))));
         let mut leads = flows("standby_leading", node);
-        assert_eq!(leads.upstream_in_use(), None, "its flow is not known yet");
+        assert_eq!(leads.upstream_in_use(), None, "the standby leader flow is not recorded yet");
         let remote = Remote { source: Some(source("remote")), ..Remote::default() };
         let mut under = |state: &str| {
             leads.note(&at(state, StandbyLeader::new(1, remote.clone())));

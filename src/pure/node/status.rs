@@ -131,10 +131,12 @@ impl Seen<'_> {
                 "continue to run as primary after failing to update leader lock in DCS",
             ),
             Some(State::Following) if !self.has_quorum => {
-                format!("no quorum: no majority is heard. I am ({own}), a secondary, and wait")
+                format!(
+                    "no quorum: a majority is unreachable. I am ({own}), a secondary, and waiting"
+                )
             }
             _ if !self.has_quorum && self.had_quorum => {
-                format!("{name}; no quorum: no majority is heard")
+                format!("{name}; no quorum: a majority is unreachable")
             }
             _ => return None,
         })
@@ -170,19 +172,19 @@ impl Seen<'_> {
         }
         if self.state == Some(State::Deciding) && !exists && self.postmaster_alive {
             return String::from(
-                "the PostgreSQL that runs here goes on; it is adopted when a majority of the \
-                 members is up",
+                "the running PostgreSQL server is left unchanged; it will be adopted when a \
+                 majority of the members is up",
             );
         }
         if let Some(obstacle) = self.joining.filter(|_| !exists) {
-            return format!("{name}; in no cluster yet, waits for {obstacle}");
+            return format!("{name}; not in a cluster yet, waiting for {obstacle}");
         }
         match &self.cluster.initialize_failure {
             Some(failure) if !exists => format!(
-                "{name}; creating the cluster failed on {} (attempt {}): {}",
+                "{name}; could not create the cluster on {} (attempt {}): {}",
                 failure.node, failure.attempts, failure.reason
             ),
-            _ => format!("{name}; nobody leads{}", self.last_failure()),
+            _ => format!("{name}; there is no leader{}", self.last_failure()),
         }
     }
 }
@@ -192,29 +194,30 @@ impl Seen<'_> {
 pub fn why_blocked(data: &DataDirectory, cluster: Option<&str>) -> String {
     match (data, cluster) {
         (DataDirectory::Broken { problem }, Some(_)) => format!(
-            "the data directory is broken ({problem}): mend it, move it away, or have it replaced \
-             by a copy (surus ctl reinit)"
+            "the data directory is broken ({problem}); fix it, move it away, or replace it with a \
+             new base backup (surus ctl reinit)"
         ),
         (DataDirectory::Broken { problem }, None) => {
-            format!("the data directory is broken ({problem}): mend it, or move it away")
+            format!("the data directory is broken ({problem}); fix it or move it away")
         }
         (DataDirectory::Present { system_identifier, .. }, Some(cluster))
             if system_identifier != cluster =>
         {
             format!(
-                "the data directory has the system identifier {system_identifier}, the cluster has \
-                 {cluster}: move it away if it may go, or correct postgresql.data_dir"
+                "the data directory has system identifier {system_identifier}, but the cluster \
+                 has {cluster}; move the directory away if it is not needed, or correct \
+                 postgresql.data_dir"
             )
         }
         (DataDirectory::Present { was_primary: false, .. }, None) => String::from(
-            "a PostgreSQL that Surus did not start runs here as a standby, and no cluster exists \
-             that it belongs to: start Surus on its primary's node first; a standby is never made \
-             a primary by itself",
+            "a PostgreSQL server that Surus did not start is running here as a standby, and its \
+             cluster does not exist in Surus yet; start Surus on its primary's node first, \
+             because a standby is never promoted automatically in this case",
         ),
         _ => String::from(
-            "a PostgreSQL that Surus did not start runs on the data directory, for no cluster that \
-             exists or where postgresql.listen does not find it: stop it, and Surus takes the \
-             directory over, or correct postgresql.data_dir",
+            "a PostgreSQL server that Surus did not start is running on the data directory, and \
+             it belongs to no existing cluster or is unreachable at postgresql.listen; stop it so \
+             that Surus can take over the directory, or correct postgresql.data_dir",
         ),
     }
 }

@@ -103,9 +103,13 @@ mod tests {
     #[test]
     fn a_copy_goes_once_another_member_accepts_writes() {
         assert_eq!(judged(&leads(2, false), 50_001), Clearing::Permitted);
-        assert_eq!(judged(&leads(2, true), 50_001), Clearing::Awaited, "it is being promoted");
-        assert_eq!(judged(&leads(1, false), 50_001), Clearing::Refused, "it is the leader's own");
-        assert_eq!(judged(&View::default(), 50_001), Clearing::Refused, "no member leads");
+        assert_eq!(
+            judged(&leads(2, true), 50_001),
+            Clearing::Awaited,
+            "the leader is being promoted"
+        );
+        assert_eq!(judged(&leads(1, false), 50_001), Clearing::Refused, "the data is the leader's");
+        assert_eq!(judged(&View::default(), 50_001), Clearing::Refused, "there is no leader");
     }
 
     /// The leader may be permanently lost, and with it the only other copy.
@@ -132,6 +136,10 @@ mod tests {
         let permission = WipePermission::Operator { what: "reinitialize".into() };
         let judged = |view: &View| Clearing::of(&permission, view, &dynamic, 50_001);
         assert_eq!(judged(&leads(1, true)), Clearing::Permitted);
-        assert_eq!(judged(&leads(2, true)), Clearing::Permitted, "it never accepts writes");
+        assert_eq!(
+            judged(&leads(2, true)),
+            Clearing::Permitted,
+            "a standby leader never accepts writes"
+        );
     }
 }

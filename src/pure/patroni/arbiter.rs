@@ -11,17 +11,24 @@ const TRAILS_MAX: u64 = 20;
 pub fn sentence(snapshot: &Snapshot) -> String {
     let view = snapshot.view;
     let Some(name) = view.cluster.name_of(view.raft.leader).filter(|_| snapshot.fresh()) else {
-        return String::from("no arbiter is known here: without a majority there is none");
+        return String::from("this node knows of no arbiter; an arbiter requires a majority");
     };
     match snapshot.leader() {
         Some(leader) if leader != name => format!(
-            "{name} is the arbiter: not {leader}, which leads, so that no single loss costs both"
+            "{name} is the arbiter rather than the leader {leader}, so that a single failure \
+             cannot take out both roles"
         ),
         Some(_) if view.raft.voters.len() > 2 => {
-            format!("{name} is the arbiter, and leads: another voter takes over as soon as one can")
+            format!(
+                "{name} is both the arbiter and the leader; another voter will become the arbiter \
+                 as soon as possible"
+            )
         }
         Some(_) => {
-            format!("{name} is the arbiter, and leads: of fewer than three voters any may be")
+            format!(
+                "{name} is both the arbiter and the leader; with fewer than three voters, any \
+                 voter may be the arbiter"
+            )
         }
         None => format!("{name} is the arbiter"),
     }
@@ -45,13 +52,13 @@ pub fn successor(snapshot: &Snapshot, name: &str) -> Result<RaftId, Answer> {
     let trails_by = last.saturating_sub(matched.unwrap_or(0));
     let why = match () {
         () if id == view.own_id => return Err(Answer::new(200, format!("{name} is the arbiter"))),
-        () if !view.raft.voters.contains(&id) => "has no vote".to_owned(),
-        () if !snapshot.answers(id) => "does not answer".to_owned(),
-        () if trails_by > TRAILS_MAX => format!("trails by {trails_by} entries of the log"),
+        () if !view.raft.voters.contains(&id) => "is not a voter".to_owned(),
+        () if !snapshot.answers(id) => "is not responding".to_owned(),
+        () if trails_by > TRAILS_MAX => format!("is {trails_by} entries behind in the Raft log"),
         () if snapshot.leader() == Some(name) && view.raft.voters.len() > 2 => {
-            "leads, and its loss would cost both".to_owned()
+            "is the leader, and its failure would take out both roles".to_owned()
         }
         () => return Ok(id),
     };
-    Err(Answer::new(409, format!("{name} does not become the arbiter: it {why}")))
+    Err(Answer::new(409, format!("{name} cannot become the arbiter: it {why}")))
 }

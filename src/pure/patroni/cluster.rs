@@ -224,15 +224,15 @@ fn own(snapshot: &Snapshot) -> Value {
 fn switchover_phase(snapshot: &Snapshot) -> Option<(String, Option<String>)> {
     let cluster = &snapshot.view.cluster;
     let Some(lease) = &cluster.lease else {
-        let chosen = || (String::from("the next leader is chosen"), None);
+        let chosen = || (String::from("the next leader is being chosen"), None);
         return cluster.failover_in_force.then(chosen);
     };
     let (name, heard) = (cluster.name_of(lease.holder)?, snapshot.heard(lease.holder)?);
     let step = match (heard.facts.phase, heard.facts.state) {
-        (Phase::Promoting, _) => "is promoted",
-        (Phase::Demoting, PgState::Running) => "waits until its successor has caught up",
-        (Phase::Demoting, PgState::Stopping) => "stops PostgreSQL",
-        (Phase::Demoting, _) => "gives the lease back",
+        (Phase::Promoting, _) => "is being promoted",
+        (Phase::Demoting, PgState::Running) => "is waiting for its successor to catch up",
+        (Phase::Demoting, PgState::Stopping) => "is stopping PostgreSQL",
+        (Phase::Demoting, _) => "is releasing the lease",
         _ => return None,
     };
     let told = Some(heard.facts.phase_ms).filter(|ms| *ms > 0);

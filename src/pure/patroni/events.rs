@@ -46,8 +46,8 @@ pub fn row(event: &Event) -> Value {
 
 fn decided(decision: &Decision) -> Value {
     let what = match &decision.winner {
-        Some(winner) => format!("{winner} is chosen: {}", decision.reason),
-        None => format!("nobody may lead: {}", decision.reason),
+        Some(winner) => format!("{winner} was elected: {}", decision.reason),
+        None => format!("no member is eligible to become leader: {}", decision.reason),
     };
     json!({"at": decision.at, "kind": "leader", "what": what})
 }

@@ -48,13 +48,13 @@ pub fn check(snapshot: &Snapshot, body: &Map<String, Value>) -> Result<PromiseRe
     let text = |key: &str| body.get(key).and_then(Value::as_str);
     let number = |key: &str| body.get(key).and_then(Value::as_u64);
     let (Some(name), Some(cluster_id)) = (text("name"), text("cluster_id")) else {
-        return Err(Answer::new(400, "a promise is asked for with name and cluster_id"));
+        return Err(Answer::new(400, "a failsafe request requires name and cluster_id"));
     };
     let (Some(epoch), Some(ttl_ms)) = (number("epoch"), number("ttl_ms")) else {
-        return Err(Answer::new(400, "a promise is asked for with epoch and ttl_ms"));
+        return Err(Answer::new(400, "a failsafe request requires epoch and ttl_ms"));
     };
     if cluster_id != snapshot.view.raft.cluster_id {
-        return Err(Answer::new(412, "this is a member of another cluster"));
+        return Err(Answer::new(412, "this node is a member of another cluster"));
     }
     if snapshot.lease() {
         return Err(Answer::new(500, "Running as a leader"));
@@ -82,10 +82,13 @@ pub fn promise(snapshot: &Snapshot, ttl_ms: Millis) -> Value {
 /// become leader.
 pub fn promised(from: RaftId, answer: &Value) -> Result<(Millis, Option<Box<Facts>>), Problem> {
     if answer["raft_id"].as_u64() != Some(from) {
-        let why = "another node answers there: correct restapi.connect_address in its file";
+        let why = "another node responds at this address; correct restapi.connect_address in the \
+             member's configuration file";
         return Err(why.into());
     }
-    let ttl_ms = answer["ttl_ms"].as_u64().ok_or("its answer does not say for how long")?;
+    let ttl_ms = answer["ttl_ms"]
+        .as_u64()
+        .ok_or("the response does not contain the duration of the promise")?;
     Ok((ttl_ms, facts_of(from, answer.get("facts"))))
 }
 

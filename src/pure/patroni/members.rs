@@ -81,8 +81,8 @@ fn without_vote(snapshot: &Snapshot, id: RaftId, member: &Member) -> Option<&'st
     let is_silent = vote(snapshot.view, id, member) == "learner" && !snapshot.answers(id);
     match snapshot.view.cluster.is_without_vote(id) {
         true if member.tags.novote() => Some("by its tag"),
-        true => Some("by order"),
-        false => is_silent.then_some("until it answers"),
+        true => Some("by operator request"),
+        false => is_silent.then_some("until it responds"),
     }
 }
 
@@ -127,26 +127,27 @@ fn sentence(snapshot: &Snapshot, alive: &[RaftId], majority: usize, dead: &[Stri
     let head = format!("{}, majority {majority}", counted(voters, "voter"));
     let mut text = match alive.len().checked_sub(majority) {
         None => format!(
-            "{head}: only {} of them answer here, and without a majority nothing is decided; start the \
-             others (`surus recover` if they are lost for good)",
+            "{head}: only {} of them reachable from this node, and nothing can be committed \
+             without a majority; start the other voters (or run `surus recover` if they are \
+             permanently lost)",
             alive.len()
         ),
         Some(0) if voters == 2 => {
-            format!("{head}: the loss of either stops writes, which a witness would prevent")
+            format!("{head}: losing either voter stops writes, which a witness would prevent")
         }
-        Some(0) if voters == 1 => format!("{head}: there is no other that could take over"),
-        Some(0) => format!("{head}: you can lose no further voter"),
+        Some(0) if voters == 1 => format!("{head}: there is no other voter that could take over"),
+        Some(0) => format!("{head}: you cannot lose another voter"),
         Some(more) => format!("{head}: you can lose {more} more"),
     };
     if let Some(only) = only_copy(snapshot, alive) {
-        text.push_str(&format!("; of those that answer only {only} holds data"));
+        text.push_str(&format!("; of the reachable members only {only} holds data"));
     }
     if !dead.is_empty() {
         text.push_str(&format!("; {}", about_dead(dead, alive.len() >= majority)));
         let after_s = snapshot.dynamic.dead_voter_timeout_ms / 1000;
         let is_in_the_way = voters.is_multiple_of(2) && alive.len() >= majority;
         if after_s > 0 && is_in_the_way && !snapshot.view.cluster.is_paused() {
-            text.push_str(&format!("; after {after_s} s of silence it loses its vote"));
+            text.push_str(&format!("; a dead voter loses its vote after {after_s} s"));
         }
     }
     text
@@ -160,10 +161,12 @@ fn about_dead(dead: &[String], has_majority: bool) -> String {
         (1, false) => format!("{names} is dead"),
         (_, false) => format!("{names} are dead"),
         (1, true) => format!(
-            "{names} is dead and still counts: start it, or remove it with `surus ctl members remove {names}`"
+            "{names} is dead but still a voter: start it, or remove it with `surus ctl members \
+             remove {names}`"
         ),
         (_, true) => format!(
-            "{names} are dead and still count: start them, or remove each with `surus ctl members remove NAME`"
+            "{names} are dead but still voters: start them, or remove each with `surus ctl \
+             members remove NAME`"
         ),
     }
 }
@@ -198,20 +201,24 @@ pub fn may_be_removed(
     ids.sort_by_key(|id| snapshot.answers(*id));
     let id = ids.first().copied().ok_or_else(|| Answer::no_member(name))?;
     if id == snapshot.view.own_id {
-        return Err(Answer::new(409, format!("{name} is this very node, which runs")));
+        return Err(Answer::new(
+            409,
+            format!("{name} is the node handling this request and is still running"),
+        ));
     }
     if let Some(rejection) = cluster.objection_to_order(id, even_if_alive) {
         return Err(Answer::new(409, rejection));
     }
     if snapshot.answers(id) && !even_if_alive {
         let text = format!(
-            "{name} answers: stop its daemon first, if it is to go; --even-if-alive is for one that you cannot stop"
+            "{name} is still responding: stop its daemon first to remove it, or use \
+             --even-if-alive if you cannot stop it"
         );
         return Err(Answer::new(409, text));
     }
     if !snapshot.fresh() {
-        let text = "no quorum: no majority of the voters answers, so nothing can be changed; start the \
-                    others (`surus recover` if they are lost for good)";
+        let text = "no quorum: a majority of the voters is unreachable, so nothing can be changed; start \
+             the other voters (or run `surus recover` if they are permanently lost)";
         return Err(Answer::new(503, text));
     }
     Ok(id)
@@ -225,15 +232,17 @@ pub fn may_be_removed(
 pub fn to_vote(snapshot: &Snapshot, name: &str, vote: bool) -> Result<RaftId, Answer> {
     let id = snapshot.id_of(name).ok_or_else(|| Answer::no_member(name))?;
     if !snapshot.view.cluster.has_keys() {
-        let text = "a member may still go back to a version that cannot read this: ten minutes after every member was \
-                    upgraded to 0.2.0 or later votes can be changed";
+        let text = "a member may still be downgraded to a version that cannot read this change; votes \
+             can be changed ten minutes after every member has been upgraded to 0.2.0 or later";
         return Err(Answer::new(409, text));
     }
     let others: Vec<RaftId> =
         snapshot.view.raft.voters.iter().copied().filter(|voter| *voter != id).collect();
     let answer = others.iter().filter(|other| snapshot.answers(**other)).count();
     if !vote && answer * 2 <= others.len() {
-        let text = format!("without the vote of {name} no majority would answer: it keeps it");
+        let text = format!(
+            "cannot demote {name}: without its vote, the reachable voters would not be a majority"
+        );
         return Err(Answer::new(409, text));
     }
     Ok(id)
@@ -254,7 +263,7 @@ pub fn to_dial(
     let addr = addr.map_err(|why| Answer::new(400, format!("`{address}` is {why}")))?;
     let id = snapshot.id_of(name).ok_or_else(|| Answer::no_member(name))?;
     if snapshot.is_connected(id) {
-        let text = format!("{name} is connected, and tells the cluster its address itself");
+        let text = format!("{name} is connected and announces its address to the cluster itself");
         return Err(Answer::new(409, text));
     }
     Ok((id, addr))

@@ -26,7 +26,7 @@ pub fn text(snapshot: &Snapshot) -> String {
 /// Returns the series that follows those of [`text`]. Only the REST server knows its value.
 pub fn wrong_passwords(snapshot: &Snapshot, count: u64) -> String {
     let mut page = Page::new(snapshot);
-    let help = "Requests to the REST interface with a wrong password.";
+    let help = "Number of REST API requests with a wrong password.";
     page.counter("surus_rest_wrong_passwords_total", help, count);
     page.text
 }
@@ -107,19 +107,23 @@ fn identity(page: &mut Page, snapshot: &Snapshot) {
     let role = snapshot.role();
     page.gauge(
         "patroni_version",
-        "Version of the Patroni interfaces, two digits per part.",
+        "Version of the implemented Patroni interfaces, two digits per part.",
         version_digits(PATRONI_VERSION),
     );
-    page.flag("patroni_postgres_running", "1 if PostgreSQL runs and answers.", running);
+    page.flag("patroni_postgres_running", "1 if PostgreSQL is running and responding.", running);
     page.gauge(
         "patroni_postmaster_start_time",
-        "When the postmaster started, in epoch seconds.",
+        "Start time of the postmaster, in seconds since the Unix epoch.",
         epoch(started),
     );
     page.flag("patroni_primary", "1 if PostgreSQL is a primary.", role == Role::Primary);
     // Patroni dropped this series in version 4. It is kept because an alert on a missing series
     // never fires.
-    page.flag("patroni_master", "The same, under its former name.", role == Role::Primary);
+    page.flag(
+        "patroni_master",
+        "1 if PostgreSQL is a primary (former name of the primary metric).",
+        role == Role::Primary,
+    );
     let location = snapshot.sql().filter(|sql| !sql.in_recovery).map(|sql| sql.flush_lsn.0);
     page.counter(
         "patroni_xlog_location",
@@ -127,19 +131,19 @@ fn identity(page: &mut Page, snapshot: &Snapshot) {
         location.unwrap_or(0),
     );
     let standby_leader = role == Role::StandbyLeader;
-    page.flag("patroni_standby_leader", "1 if this is a standby leader.", standby_leader);
+    page.flag("patroni_standby_leader", "1 if this node is a standby leader.", standby_leader);
     let trouble = snapshot.facts().and_then(|f| f.remote.as_ref()).map(|r| r.problems.len());
     page.gauge(
         "surus_remote_problems",
-        "Faults of the cluster that this standby leader follows.",
+        "Number of problems with the remote cluster that this standby leader follows.",
         trouble.unwrap_or(0),
     );
     page.flag("patroni_replica", "1 if PostgreSQL is a replica.", role == Role::Replica);
     let duty = snapshot.own_sync_duty();
     let sync = duty == Some(SyncDuty::Sync);
-    page.flag("patroni_sync_standby", "1 if commits wait for this replica.", sync);
+    page.flag("patroni_sync_standby", "1 if this replica is a synchronous standby.", sync);
     let quorum = duty == Some(SyncDuty::Quorum);
-    page.flag("patroni_quorum_standby", "1 if this replica counts in quorum commit.", quorum);
+    page.flag("patroni_quorum_standby", "1 if this replica participates in quorum commit.", quorum);
 }
 
 fn positions(page: &mut Page, snapshot: &Snapshot) {
@@ -159,17 +163,17 @@ fn positions(page: &mut Page, snapshot: &Snapshot) {
     );
     page.gauge(
         "patroni_xlog_replayed_timestamp",
-        "Commit time of the last replayed transaction, in epoch seconds.",
+        "Commit time of the last replayed transaction, in seconds since the Unix epoch.",
         epoch(replica.and_then(|sql| sql.replay_timestamp.as_deref())),
     );
     let paused = replica.is_some_and(|sql| sql.replay_paused);
-    page.flag("patroni_xlog_paused", "1 if replay is paused.", paused);
+    page.flag("patroni_xlog_paused", "1 if WAL replay is paused.", paused);
 }
 
 fn replication(page: &mut Page, snapshot: &Snapshot) {
     if let Some(sql) = snapshot.sql() {
         let is = |wanted| sql.replication_state.as_deref() == Some(wanted);
-        page.flag("patroni_postgres_streaming", "1 if the replica streams.", is("streaming"));
+        page.flag("patroni_postgres_streaming", "1 if the replica is streaming.", is("streaming"));
         page.flag(
             "patroni_postgres_in_archive_recovery",
             "1 if the replica reads WAL from the archive.",
@@ -178,7 +182,7 @@ fn replication(page: &mut Page, snapshot: &Snapshot) {
     }
     page.gauge(
         "patroni_postgres_server_version",
-        "Version number of PostgreSQL, 0 while it does not answer.",
+        "Version number of PostgreSQL, 0 while it is not responding.",
         snapshot.sql().map_or(0, |sql| sql.server_version),
     );
 }
@@ -186,7 +190,11 @@ fn replication(page: &mut Page, snapshot: &Snapshot) {
 fn cluster(page: &mut Page, snapshot: &Snapshot) {
     page.flag("patroni_cluster_unlocked", "1 if the cluster has no leader.", snapshot.unlocked());
     let active = snapshot.view.lease.failsafe;
-    page.flag("patroni_failsafe_mode_is_active", "1 if failsafe mode keeps a primary up.", active);
+    page.flag(
+        "patroni_failsafe_mode_is_active",
+        "1 if failsafe mode is keeping a primary running.",
+        active,
+    );
     let enabled = snapshot.dynamic.failsafe_mode;
     page.flag("patroni_failsafe_mode_enabled", "1 if failsafe_mode is configured.", enabled);
     let is_member =
@@ -196,7 +204,7 @@ fn cluster(page: &mut Page, snapshot: &Snapshot) {
     page.gauge("patroni_postgres_timeline", "Timeline of PostgreSQL, 0 if unknown.", timeline);
     page.gauge(
         "patroni_dcs_last_seen",
-        "When a quorum was last seen, in epoch seconds.",
+        "Time at which a quorum was last seen, in seconds since the Unix epoch.",
         snapshot.view.raft.quorum_at_epoch_s,
     );
     let pending = snapshot.facts().is_some_and(|facts| !facts.pending_restart.is_empty());
@@ -212,7 +220,11 @@ fn cluster(page: &mut Page, snapshot: &Snapshot) {
     let priority = snapshot
         .facts()
         .map_or(1, |facts| if facts.nofailover() { 0 } else { facts.failover_priority() });
-    page.gauge("patroni_failover_priority", "Failover priority, 0 if never promoted.", priority);
+    page.gauge(
+        "patroni_failover_priority",
+        "Failover priority, 0 if this node is never promoted.",
+        priority,
+    );
 }
 
 fn states() -> String {

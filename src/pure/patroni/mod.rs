@@ -38,6 +38,6 @@ impl Answer {
 
     /// Returns the response for an unknown member name.
     fn no_member(name: &str) -> Answer {
-        Answer::new(404, format!("{name} is no member of the cluster"))
+        Answer::new(404, format!("{name} is not a member of the cluster"))
     }
 }

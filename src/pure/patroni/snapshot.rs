@@ -210,8 +210,8 @@ impl<'a> Snapshot<'a> {
             return None;
         }
         Some(match self.dynamic.synchronous_mode_strict {
-            true => "commits wait: no synchronous standby is there",
-            false => "commits are on one machine only: no synchronous standby is there",
+            true => "commits are blocked: there is no synchronous standby",
+            false => "commits are stored on only one machine: there is no synchronous standby",
         })
     }
 

@@ -64,7 +64,10 @@ pub fn follows_a_stranger(snapshot: &Snapshot) -> bool {
 pub fn order(snapshot: &Snapshot, body: &Map<String, Value>) -> Result<Order, Answer> {
     let known = ["token", "even_if_remote_writes"];
     if let Some((key, _)) = body.iter().find(|(key, _)| !known.contains(&key.as_str())) {
-        return Err(Answer::new(400, format!("unknown key {key}; there are {}", known.join(", "))));
+        return Err(Answer::new(
+            400,
+            format!("unknown key {key}; valid keys are {}", known.join(", ")),
+        ));
     }
     if snapshot.view.cluster.standby.is_none() {
         return Err(Answer::new(409, "Cluster is already in the required state"));
@@ -74,13 +77,15 @@ pub fn order(snapshot: &Snapshot, body: &Map<String, Value>) -> Result<Order, An
         Some(Value::String(text)) => {
             Some(Token::from_str(text).map_err(|why| Answer::new(400, why))?)
         }
-        Some(other) => return Err(Answer::new(400, format!("token must be text, not {other}"))),
+        Some(other) => {
+            return Err(Answer::new(400, format!("token must be a string, not {other}")));
+        }
     };
     let identity = snapshot.view.cluster.system_identifier().unwrap_or_default();
     if let Some(token) = token.as_ref().filter(|token| token.system_identifier != identity) {
         let theirs = &token.system_identifier;
         let text =
-            format!("the token is of the system identifier {theirs}, this cluster is {identity}");
+            format!("the token is for system identifier {theirs}, but this cluster has {identity}");
         return Err(Answer::new(409, text));
     }
     let key = "even_if_remote_writes";

@@ -36,10 +36,10 @@ pub fn parse_conninfo(text: &str) -> Result<Vec<(String, String)>, Problem> {
     while !rest.is_empty() {
         let (key, after) = rest
             .split_once('=')
-            .ok_or_else(|| "the connection string has a word without `=`".to_string())?;
+            .ok_or_else(|| "missing `=` after a keyword in the connection string".to_string())?;
         let key = key.trim_matches(is_space);
         if key.is_empty() || key.contains(is_space) {
-            return Err("the connection string has a word without `=`".into());
+            return Err("missing `=` after a keyword in the connection string".into());
         }
         let (value, remaining) = value(after.trim_start_matches(is_space))?;
         pairs.push((key.to_string(), value));
@@ -67,7 +67,11 @@ fn value(text: &str) -> Result<(String, &str), Problem> {
             c => out.push(c),
         }
     }
-    if quoted { Err("the connection string has an open quote".into()) } else { Ok((out, "")) }
+    if quoted {
+        Err("unterminated quoted string in the connection string".into())
+    } else {
+        Ok((out, ""))
+    }
 }
 
 /// Returns the user's connection options that the libpq of `version` supports.

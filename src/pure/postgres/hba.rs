@@ -232,8 +232,12 @@ mod tests {
         let bad =
             lines("1|hosts all all all md5|host all all md5|local all trust|local all all trust");
         assert_eq!(unreadable(&bad), bad[..4].iter().map(String::as_str).collect::<Vec<_>>());
-        assert_eq!(unreadable(&lines("o\r\\")), ["o\r\\"], "named once");
-        assert_eq!(unreadable(&lines("local all all trust \\")), [""; 0], "nothing follows");
+        assert_eq!(unreadable(&lines("o\r\\")), ["o\r\\"], "the entry is reported once");
+        assert_eq!(
+            unreadable(&lines("local all all trust \\")),
+            [""; 0],
+            "a continuation at the end of the file is valid"
+        );
     }
 
     /// A server older than 16 fails to start with such a line.
@@ -245,7 +249,11 @@ mod tests {
         assert_eq!(unreadable(15), [lines[0].as_str(), lines[2].as_str()]);
         assert_eq!(unreadable(16), Vec::<&str>::new());
         let two = [String::from("include a.conf b.conf")];
-        assert_eq!(unreadable_to(&two, Version::major_release(16)), two, "no kind of rule");
+        assert_eq!(
+            unreadable_to(&two, Version::major_release(16)),
+            two,
+            "neither a directive nor a rule"
+        );
     }
 
     /// PostgreSQL 13 parses each of the two lines as a rule and fails to start.

@@ -28,14 +28,15 @@ pub fn slot_name(member: &str) -> String {
 pub fn unfit_name(member: &str) -> Option<String> {
     if member.len() > NAME_LENGTH_MAX {
         return Some(format!(
-            "has {} bytes, and PostgreSQL cuts names after {NAME_LENGTH_MAX}; choose a shorter one",
+            "is {} bytes long, but PostgreSQL truncates names to {NAME_LENGTH_MAX} bytes; choose \
+             a shorter name",
             member.len()
         ));
     }
     (!member.is_ascii()).then(|| {
         String::from(
-            "has characters that are not ASCII, which PostgreSQL replaces by `?` in application_name; \
-             choose another",
+            "contains characters that are not ASCII, which PostgreSQL replaces with `?` in \
+             application_name; choose another name",
         )
     })
 }
@@ -55,12 +56,18 @@ mod tests {
     #[test]
     fn what_postgresql_cuts_or_mangles_is_told_apart_or_refused() {
         assert_eq!(unfit_name(&"x".repeat(63)), None);
-        let said = unfit_name(&"x".repeat(64)).expect("it is cut");
-        assert!(said.starts_with("has 64 bytes, and PostgreSQL cuts names after 63"), "{said}");
+        let said = unfit_name(&"x".repeat(64)).expect("the name is too long");
+        assert!(
+            said.starts_with("is 64 bytes long, but PostgreSQL truncates names to 63 bytes"),
+            "{said}"
+        );
         assert!(unfit_name("n\u{fc}rnberg").is_some_and(|said| said.contains("not ASCII")));
         assert!(share_a_name("x-y", "x.y") && share_a_name("N1", "n1") && share_a_name("a", "a"));
         let long = |last: &str| format!("{}{last}", "a b".repeat(20));
-        assert!(share_a_name(&long("1"), &long("2")), "the slots are cut to one name");
+        assert!(
+            share_a_name(&long("1"), &long("2")),
+            "both slot names are truncated to the same name"
+        );
         assert!(!share_a_name("x-y", "xy"));
     }
 

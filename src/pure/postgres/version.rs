@@ -168,7 +168,10 @@ mod tests {
         assert_eq!(brought(17), ["failover slots"]);
         assert!(brought(18).is_empty() && MANAGED.contains(&18));
         assert!(all.iter().all(|(_, feature)| Version(180_004).has(*feature)));
-        assert!(!all.iter().any(|(_, feature)| Version::default().has(*feature)), "not known yet");
+        assert!(
+            !all.iter().any(|(_, feature)| Version::default().has(*feature)),
+            "the version is not known yet"
+        );
     }
 
     #[test]

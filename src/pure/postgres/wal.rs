@@ -172,7 +172,7 @@ mod tests {
     #[test]
     fn a_record_goes_on_behind_the_header_of_the_next_page() {
         let ends = |length| end(Lsn(0x151_7FF0), length).0;
-        assert_eq!(ends(16), 0x151_8000, "it fills its page");
+        assert_eq!(ends(16), 0x151_8000, "the record ends at the page boundary");
         assert_eq!(ends(34), 0x151_8030);
         assert_eq!(ends(16 + 8168 + 1), 0x151_A020);
     }
@@ -190,9 +190,9 @@ mod tests {
         let written = Some(Segment { timeline, begin, end });
         assert_eq!(read("000000020000000000000003", 0x300_0000), written);
         let files = written.map(|last| last.files_from(Lsn(0x2F0_0000)));
-        let files = files.expect("it is written");
+        let files = files.expect("the segment is written");
         assert_eq!(files, ["000000020000000000000002", "000000020000000000000003"]);
-        assert_eq!(read("000000020000000000000005", 0x300_0000), None, "used again");
+        assert_eq!(read("000000020000000000000005", 0x300_0000), None, "recycled");
         assert_eq!(Segment::read("000000020000000000000005", &[0; HEAD_BYTES]), None, "new");
     }
 

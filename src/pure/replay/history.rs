@@ -65,7 +65,7 @@ impl History {
     pub fn parse(text: &str) -> Result<History, Problem> {
         let value: Value = serde_json::from_str(text).map_err(|error| {
             let (line, column) = (error.line(), error.column());
-            format!("line {line}, column {column}: no JSON, or cut off: {error}")
+            format!("line {line}, column {column}: invalid or truncated JSON: {error}")
         })?;
         let mut history = History::default();
         if value.get("surus_history").is_some() {
@@ -76,7 +76,7 @@ impl History {
             history.take_dump(&value)?;
         }
         if history.transitions.is_empty() {
-            return Err("it holds no transitions".into());
+            return Err("the file contains no transitions".into());
         }
         // A node's transitions are listed machine by machine, so restore the chronological order.
         history.transitions.sort_by(|a, b| order(&a.at).cmp(&order(&b.at)));
@@ -87,9 +87,12 @@ impl History {
     fn take_run(&mut self, value: &Value) -> Result<(), Problem> {
         let schema = value["surus_history"].as_u64();
         if schema != Some(SCHEMA) {
-            return Err(problem!("surus_history is {schema:?}: this surus reads {SCHEMA}"));
+            return Err(problem!(
+                "unsupported surus_history version {schema:?}; this version of surus reads \
+                 {SCHEMA}"
+            ));
         }
-        let rows = value["transitions"].as_array().ok_or("`transitions` is no list")?;
+        let rows = value["transitions"].as_array().ok_or("`transitions` is not a list")?;
         for (at, row) in rows.iter().enumerate() {
             let text = |key: &str| {
                 let text = row.get(key).and_then(Value::as_str).map(str::to_owned);
@@ -103,10 +106,12 @@ impl History {
     }
 
     fn take_dump(&mut self, dump: &Value) -> Result<(), Problem> {
-        let node = dump["node"].as_str().ok_or("it is neither a dump nor a history: no `node`")?;
-        let machines = dump["machines"].as_array().ok_or("`machines` is no list")?;
+        let node = dump["node"]
+            .as_str()
+            .ok_or("the file is neither a dump nor a history: `node` is missing")?;
+        let machines = dump["machines"].as_array().ok_or("`machines` is not a list")?;
         for machine in machines {
-            let flow = machine["flow"].as_str().ok_or("a machine without `flow`")?;
+            let flow = machine["flow"].as_str().ok_or("a machine has no `flow`")?;
             for row in machine["transitions"].as_array().into_iter().flatten() {
                 // A running daemon nests the record inside the row. In a stopped daemon's journal,
                 // the row is the record.

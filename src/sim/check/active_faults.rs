@@ -93,7 +93,7 @@ mod tests {
     fn write(world: &mut World, leader: usize, (leads, follows): (usize, usize)) {
         for host in &mut world.hosts {
             let count = if host.at == leader { leads } else { follows };
-            let cluster = host.postgres.cluster_mut().expect("it has one");
+            let cluster = host.postgres.cluster_mut().expect("the host has a data directory");
             cluster.wal = Wal::default();
             (0..count as u64).for_each(|id| cluster.wal.push(1, id));
         }
@@ -114,7 +114,7 @@ mod tests {
         assert!(disturbs(&|world, begins| world.hosts[at].frozen = begins));
         assert!(disturbs(&|world, begins| world.hosts[at].operations_to_fail = begins.into()));
         assert!(disturbs(&|world, begins| {
-            let server = world.hosts[at].postgres.server.as_mut().expect("it runs");
+            let server = world.hosts[at].postgres.server.as_mut().expect("the server is running");
             server.hangs_until = if begins { world.ctx.now + 1 } else { 0 };
         }));
         assert!(disturbs(&|world, begins| match begins {
@@ -122,7 +122,7 @@ mod tests {
             false => world.network.mend(at),
         }));
         assert!(disturbs(&|world, begins| {
-            let daemon = world.hosts[at].daemon.as_mut().expect("it runs");
+            let daemon = world.hosts[at].daemon.as_mut().expect("the daemon is running");
             daemon.requests.restart = begins;
         }));
     }
@@ -154,6 +154,6 @@ mod tests {
             world.checks.calm.well_since
         };
         assert_eq!([since(0, (9, 7)), since(100, (10, 8))], [Some(30_500), Some(30_600)]);
-        assert_eq!(since(200, (11, 9)), Some(30_600), "clients write on");
+        assert_eq!(since(200, (11, 9)), Some(30_600), "later client writes are ignored");
     }
 }

@@ -64,7 +64,8 @@ pub struct SimArgs {
 }
 
 fn range(text: &str) -> Result<Range<u64>, Problem> {
-    let wrong = || problem!("`{text}` is no range of seeds: write 0..2000, or 2000..");
+    let wrong =
+        || problem!("`{text}` is not a range of seeds; use a form such as 0..2000 or 2000..");
     let (from, to) = text.split_once("..").ok_or_else(wrong)?;
     let from: u64 = from.trim().parse().map_err(|_| wrong())?;
     let to = if to.is_empty() { u64::MAX } else { to.trim().parse().map_err(|_| wrong())? };
@@ -74,7 +75,8 @@ fn range(text: &str) -> Result<Range<u64>, Problem> {
 /// Parses a duration such as 90s or 10m.
 pub fn duration(text: &str) -> Result<Duration, Problem> {
     let parsed = text.parse::<SignedDuration>().ok().and_then(|d| Duration::try_from(d).ok());
-    parsed.ok_or_else(|| problem!("`{text}` is no time: write 90s, 10m or 1h30m"))
+    parsed
+        .ok_or_else(|| problem!("`{text}` is not a duration; use a form such as 90s, 10m or 1h30m"))
 }
 
 /// Fault names of Surus 0.1.0, each with its current name.

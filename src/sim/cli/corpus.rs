@@ -39,10 +39,8 @@ impl Kept<'_> {
         let before = locked(&self.before).pop();
         let plan = before.unwrap_or_else(|| locked(&self.corpus).next(seed, wanted));
         // The seed alone does not reproduce this scenario.
-        AGAIN.set(Some(format!(
-            "surus sim --scenario FILE, with this as the file:\n{}",
-            text(&plan)
-        )));
+        AGAIN
+            .set(Some(format!("surus sim --scenario FILE, where FILE contains:\n{}", text(&plan))));
         let summary = run::run(plan.clone(), false)?;
         locked(&self.corpus).keep(&plan, &summary.met);
         Ok(summary)
@@ -53,14 +51,20 @@ impl Kept<'_> {
         let corpus = locked(&self.corpus);
         let untold = locked(&self.before).len();
         if untold > 0 {
-            print_line!("{untold} stories of the corpus were not told again: nothing is written");
+            print_line!(
+                "{untold} scenarios of the corpus were not rerun, so the corpus is not written"
+            );
             return 0;
         }
-        print_line!("{} stories are kept: they have met all {}", corpus.len(), corpus.met());
+        print_line!(
+            "{} scenarios kept, which cover all {} coverage points",
+            corpus.len(),
+            corpus.met()
+        );
         match corpus.write(self.folder) {
             Ok(()) => 0,
             Err(error) => {
-                eprintln!("{} cannot be written: {error}", self.folder.display());
+                eprintln!("could not write {}: {error}", self.folder.display());
                 2
             }
         }

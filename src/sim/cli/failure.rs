@@ -16,7 +16,7 @@ pub fn report(mut failure: Box<Failure>, args: &SimArgs) -> i32 {
     let seed = failure.plan.seed;
     failure.again = args.again(seed);
     print_line!("\n{failure}");
-    print_line!("looking for the shortest history that breaks the same promise …");
+    print_line!("searching for the shortest scenario that breaks the same promise …");
     let source = failure.again.clone();
     let short = shrink(failure, SHRINKING);
     let scenario = Scenario {
@@ -27,8 +27,8 @@ pub fn report(mut failure: Box<Failure>, args: &SimArgs) -> i32 {
     };
     print_line!("\n{}\n{}", short.violation, story(&short));
     match std::fs::write(&args.failure, scenario.text()) {
-        Ok(()) => print_line!("again: surus sim --scenario {}", args.failure.display()),
-        Err(error) => eprintln!("{} cannot be written: {error}", args.failure.display()),
+        Ok(()) => print_line!("to reproduce: surus sim --scenario {}", args.failure.display()),
+        Err(error) => eprintln!("could not write {}: {error}", args.failure.display()),
     }
     1
 }

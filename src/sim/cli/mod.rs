@@ -18,14 +18,17 @@ use super::plan::correlated;
 pub fn main(args: &SimArgs) -> i32 {
     match (&args.scenario, &args.history, args.seed) {
         (None, Some(_), None) => {
-            eprintln!("--history is one run's: say which with --seed or --scenario");
+            eprintln!("--history requires a single run; specify --seed or --scenario");
             2
         }
         (Some(path), ..) => scenarios::scenarios(path, args),
         (None, ..) => match missing_kind(args) {
             None => seeds::seeds(args),
             Some(kind) => {
-                eprintln!("--clustered never tells of {kind}: leave one of them out");
+                eprintln!(
+                    "--clustered never generates the fault {kind}; omit either the option or the \
+                     fault"
+                );
                 2
             }
         },

@@ -32,15 +32,15 @@ thread_local! {
 /// Prints the command that reproduces a failed assertion, before the panic terminates the process.
 pub fn tell_run_of_a_panic() {
     let Some(again) = AGAIN.take() else { return };
-    eprintln!("an assertion of the decision code failed\nagain: {again}");
+    eprintln!("an assertion in the decision code failed\nto reproduce: {again}");
 }
 
 /// Reruns a plan and writes its history. Runs are deterministic, so the rerun is identical.
 pub fn write_history(plan: Plan, args: &SimArgs) {
     let Some(file) = &args.history else { return };
     match std::fs::write(file, run::history(plan).to_string()) {
-        Ok(()) => print_line!("its history: surus replay {}", file.display()),
-        Err(error) => eprintln!("{} cannot be written: {error}", file.display()),
+        Ok(()) => print_line!("history written; view it with: surus replay {}", file.display()),
+        Err(error) => eprintln!("could not write {}: {error}", file.display()),
     }
 }
 
@@ -59,12 +59,13 @@ pub fn print_coverage(walked: BTreeSet<StepWalked>, args: &SimArgs) -> i32 {
         let (entered, stepped) = (reach.states_entered, reach.steps_walked);
         let (states, steps) = (reach.states, reach.steps);
         print_line!(
-            "all runs: {entered} of {states} states entered, {stepped} of {steps} steps walked"
+            "all runs: {entered} of {states} states entered, {stepped} of {steps} transitions \
+             covered"
         );
     }
     if args.unreached {
         reach.states_missing.iter().for_each(|state| print_line!("never entered: {state}"));
-        reach.steps_missing.iter().for_each(|step| print_line!("never walked: {step}"));
+        reach.steps_missing.iter().for_each(|step| print_line!("never covered: {step}"));
     }
     0
 }

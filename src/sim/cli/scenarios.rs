@@ -15,7 +15,7 @@ pub fn scenarios(path: &Path, args: &SimArgs) -> i32 {
     let files = match files(path) {
         Ok(files) => files,
         Err(error) => {
-            eprintln!("{} cannot be read: {error}", path.display());
+            eprintln!("could not read {}: {error}", path.display());
             return 2;
         }
     };
@@ -34,7 +34,7 @@ pub fn stories(path: &Path) -> Result<Vec<Plan>, Problem> {
     let plans: Vec<Plan> =
         files.iter().map(|file| read(file).map(|s| s.plan)).collect::<Result<_, _>>()?;
     match plans.is_empty() {
-        true => Err(problem!("{} holds no scenario: name a .yaml file", path.display())),
+        true => Err(problem!("{} contains no scenario; specify a .yaml file", path.display())),
         false => Ok(plans),
     }
 }
@@ -84,7 +84,7 @@ fn one_scenario(file: &Path, args: &SimArgs, walked: &mut BTreeSet<StepWalked>) 
 fn in_words(summary: &Summary) -> String {
     format!(
         "every promise held; {} simulated s, {} events, {} promotions, {} of {} acknowledged \
-         commits lost, well {} ms after the last fault",
+         commits lost, healthy {} ms after the last fault",
         summary.simulated_ms / 1000,
         summary.events,
         summary.promotions,

@@ -39,8 +39,8 @@ impl Tally {
         let ratio = self.simulated_ms as f64 / 1000.0 / took.as_secs_f64().max(0.001);
         let reach = reach(&self.edges);
         format!(
-            "{} seeds, {} events, {} of {} states entered, {} of {} steps walked, {:.0} times real \
-             time ({:.0} on each core), slowest recovery {:.1} s",
+            "{} seeds, {} events, {} of {} states entered, {} of {} transitions covered, {:.0} \
+             times real time ({:.0} on each core), slowest recovery {:.1} s",
             HumanCount(self.runs),
             HumanCount(self.events),
             reach.states_entered,
@@ -131,6 +131,7 @@ fn show(bar: &ProgressBar, line: String) {
 }
 
 fn bar() -> ProgressBar {
-    let style = ProgressStyle::with_template("{spinner} {wide_msg}").expect("it is a template");
+    let style =
+        ProgressStyle::with_template("{spinner} {wide_msg}").expect("the template is valid");
     ProgressBar::new_spinner().with_style(style)
 }

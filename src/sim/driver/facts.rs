@@ -169,7 +169,7 @@ pub fn of_remote(host: &Host, remote: &RemoteSite, ctx: &Context) -> Option<Remo
     core.live_lease(host.local(ctx)).filter(|(epoch, _)| *epoch == lease.epoch)?;
     let config_version = core.cluster().config_version;
     if !remote.up {
-        let problems = vec![String::from("it does not answer")];
+        let problems = vec![String::from("the remote server does not respond")];
         return Some(RemoteFacts { address, config_version, problems, ..Default::default() });
     }
     Some(RemoteFacts {

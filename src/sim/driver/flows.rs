@@ -78,7 +78,7 @@ impl FlowDriver<'_> {
     pub fn answer_late(&mut self, serial: u64, visit: u64) {
         let result = match visit % 2 {
             0 => Ok(Report::Done),
-            _ => Err("it was called off".into()),
+            _ => Err("the operation was canceled".into()),
         };
         self.answer(serial, Answer::of(visit, result));
     }
@@ -265,7 +265,7 @@ impl FlowDriver<'_> {
         let Some(level) = daemon.level(serial) else { return };
         if level == 0 {
             recovery::was_told_to_stop(self.checks, self.host);
-            self.host.kill_daemon("it was told to stop", self.network, self.ctx);
+            self.host.kill_daemon("a stop was requested", self.network, self.ctx);
             // The start is ignored if the daemon must stay down.
             return self.ctx.on_host(self.host.at, 100, HostEvent::StartDaemon);
         }
@@ -279,7 +279,7 @@ impl FlowDriver<'_> {
     /// of the step has been executed.
     fn fence(&mut self, problem: &io::Error) {
         if JournalFate::of(problem) == Some(JournalFate::Refuses) {
-            self.ctx.log(self.host.at, "the journal cannot be written: fences itself");
+            self.ctx.log(self.host.at, "could not write the journal; fencing this node");
             self.host.end_postgres(false, self.ctx);
         }
         self.host.kill_daemon(&problem.to_string(), self.network, self.ctx);

@@ -12,7 +12,7 @@ use surus_pure::view::LocalView;
 pub static CONFIG: LazyLock<Config> = LazyLock::new(|| {
     let text = "scope: s\nname: n0\nraft: {data_dir: /r, self_addr: 127.0.0.1:2380}\n\
                 restapi: {listen: 127.0.0.1:8008, connect_address: 127.0.0.1:8008}\n";
-    load("surus.yml".as_ref(), text, &Default::default()).expect("this file is sound")
+    load("surus.yml".as_ref(), text, &Default::default()).expect("the configuration is valid")
 });
 
 /// Returns the status code of a health check at `now` on the host's clock, or `None` if no daemon

@@ -119,8 +119,8 @@ mod tests {
         hosts[leader].kill_daemon("kill -9", network, ctx);
         start_daemon(&mut world, leader);
         let host = &world.hosts[leader];
-        let daemon = host.daemon.as_ref().expect("it runs again");
-        let now = basis(host, &world.ctx).expect("it runs again");
+        let daemon = host.daemon.as_ref().expect("the daemon has restarted");
+        let now = basis(host, &world.ctx).expect("the daemon has restarted");
         let situation = of(host, daemon, &world.ctx, &now);
         assert_eq!((situation.epoch(), situation.local.guarded), (None, true));
     }
@@ -138,6 +138,6 @@ mod tests {
         assert!(is_same(&mut world, leader) && is_same(&mut world, at));
         world.ctx.now += 2_000; // no WAL has arrived meanwhile
         is_same(&mut world, at);
-        assert!(!is_same(&mut world, at), "it may hold more than its leader");
+        assert!(!is_same(&mut world, at), "the standby may have more WAL than its leader");
     }
 }

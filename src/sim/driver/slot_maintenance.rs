@@ -101,7 +101,7 @@ mod tests {
         let (mut world, leader) = quiet_cluster();
         let at = (leader + 1) % 3;
         let host = &mut world.hosts[at];
-        let slots = &mut host.postgres.cluster_mut().expect("it has a copy").slots;
+        let slots = &mut host.postgres.cluster_mut().expect("the host has a data directory").slots;
         for name in ["cdc", "tool"] {
             let of = Decoding { database: "db".into(), plugin: "pgoutput".into() };
             slots.logical.insert(name.into(), LogicalSlot { of, confirmed: 1 });
@@ -113,7 +113,8 @@ mod tests {
             keep(&mut world.hosts[at], &BTreeMap::new(), &world.ctx);
             world.ctx.now += 4_000_000; // more than member_slots_ttl
         }
-        let slots = &world.hosts[at].postgres.cluster().expect("it has a copy").slots;
+        let slots =
+            &world.hosts[at].postgres.cluster().expect("the host has a data directory").slots;
         assert_eq!(slots.logical.keys().collect::<Vec<_>>(), ["tool"]);
     }
 }

@@ -89,7 +89,7 @@ fn watch(world: &mut World, node: usize) {
     let is_over = host.guard.watchdog.as_mut().is_some_and(|device| device.is_over(ctx));
     if is_over {
         world.checks.note("I-WD", watchdog_reset::reset(host, ctx));
-        ctx.log(node, "the watchdog resets the machine");
+        ctx.log(node, "the watchdog resets the host");
         host.cut_power(&mut world.network, ctx);
         ctx.after(BOOT_MS, Event::Fault(Box::new(Fault::PowerBack { node })));
     }
@@ -213,9 +213,9 @@ mod tests {
                 assert!(!is_idle || now == known, "seed {seed}, {} ms: {name}", world.ctx.now);
                 *(if is_idle { &mut idle } else { &mut others }) += 1;
                 known = now;
-                per_event::check(&mut world).expect("every promise is kept");
+                per_event::check(&mut world).expect("every promise holds");
             }
-            assert!(idle > others, "seed {seed}: {others} of {} events are judged", idle + others);
+            assert!(idle > others, "seed {seed}: {others} of {} events are checked", idle + others);
         }
     }
 
@@ -225,7 +225,7 @@ mod tests {
         let (mut world, leader) = quiet_cluster();
         let at = (leader + 1) % 3;
         assert!(monitor::poll_at_once(&mut world, at, 0));
-        let server = world.hosts[leader].postgres.server.as_mut().expect("it runs");
+        let server = world.hosts[leader].postgres.server.as_mut().expect("the server is running");
         server.by_hand = Some(ByHand { pause: 1, epoch: 1, node: 1 });
         assert!(!monitor::poll_at_once(&mut world, at, 0));
     }
@@ -237,7 +237,7 @@ mod tests {
         let mut basis = |change: &dyn Fn(&mut Host)| {
             world.ctx.now += 1;
             change(&mut world.hosts[leader]);
-            situation::basis(&world.hosts[leader], &world.ctx).expect("its daemon runs")
+            situation::basis(&world.hosts[leader], &world.ctx).expect("the daemon is running")
         };
         let known = basis(&|_| {});
         assert!(basis(&|_| {}) == known, "only time has passed");

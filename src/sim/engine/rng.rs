@@ -70,7 +70,9 @@ impl Clock {
     /// Returns the clock's reading at this real time, in ms.
     pub fn at(&self, real: Millis) -> Millis {
         let drift = real.cast_signed() * self.ppm / 1_000_000;
-        (self.offset + real).checked_add_signed(drift).expect("a clock starts well above its drift")
+        (self.offset + real)
+            .checked_add_signed(drift)
+            .expect("the clock's offset exceeds its drift")
     }
 
     /// Returns the first real time at which the clock reads at least `shown`.

@@ -151,7 +151,7 @@ impl Fault {
         match serde_json::to_value(self) {
             Ok(serde_json::Value::Object(fields)) => fields.keys().cloned().collect(),
             Ok(serde_json::Value::String(name)) => name,
-            other => unreachable!("a fault is a name with or without fields: {other:?}"),
+            other => unreachable!("a fault serializes as a name with optional fields: {other:?}"),
         }
     }
 

@@ -47,7 +47,10 @@ impl TryFrom<String> for Target {
             "leader" => Ok(Target::Holder),
             "arbiter" => Ok(Target::Arbiter),
             node => node.strip_prefix('n').and_then(number).map(Target::Node).ok_or_else(|| {
-                problem!("`{text}` is nobody: write leader, arbiter, or a node as n0, n1, …")
+                problem!(
+                    "`{text}` is not a valid target; use leader, arbiter, or a node name such as \
+                     n0, n1, …"
+                )
             }),
         }
     }

@@ -20,34 +20,34 @@ impl Fault {
     /// action.
     fn request(&self) -> Option<String> {
         Some(match self {
-            Fault::Switchover => "asks for a switchover".into(),
+            Fault::Switchover => "requests a switchover".into(),
             Fault::Order { target, failover, in_ms } => {
                 let what = if *failover { "failover" } else { "switchover" };
-                format!("orders a {what} to {target}, in {in_ms} ms")
+                format!("requests a {what} to {target} in {in_ms} ms")
             }
             Fault::Patch(settings) => {
                 format!("changes {}", serde_json::to_string(settings).unwrap_or_default())
             }
-            Fault::Tag { target, tag: Tag::Nothing } => format!("takes the tags of {target} out"),
+            Fault::Tag { target, tag: Tag::Nothing } => format!("removes the tags of {target}"),
             Fault::Tag { target, tag } => format!("tags {target} with {tag:?}"),
-            Fault::Pause { ms } => format!("pauses the cluster, and resumes {ms} ms later"),
+            Fault::Pause { ms } => format!("pauses the cluster and resumes it {ms} ms later"),
             Fault::Resume => "resumes".into(),
             Fault::PromoteByHand { target } => {
-                format!("promotes {target} by hand, or the next node where that leads")
+                format!("manually promotes {target}, or the next node if that is the leader")
             }
-            Fault::StartByHand { target } => format!("starts PostgreSQL of {target} by hand"),
+            Fault::StartByHand { target } => format!("manually starts PostgreSQL on {target}"),
             Fault::ReplaceLeader { target } => {
-                format!("says that the leader is down, and orders a failover to {target}")
+                format!("declares the leader down and requests a failover to {target}")
             }
             Fault::Stop { target, ms } => {
-                format!("stops {target}, and starts it again {ms} ms later")
+                format!("stops {target} and starts it again {ms} ms later")
             }
             Fault::Reinitialize { target } => format!("reinitializes {target}"),
-            Fault::CancelBuild { target } => format!("calls off the copy on {target}"),
-            Fault::Restart { target } => format!("restarts PostgreSQL of {target}"),
-            Fault::RemoveAlive { target, .. } => format!("removes {target}, which runs"),
+            Fault::CancelBuild { target } => format!("cancels the replica build on {target}"),
+            Fault::Restart { target } => format!("restarts PostgreSQL on {target}"),
+            Fault::RemoveAlive { target, .. } => format!("removes {target} while it is running"),
             Fault::MoveNode { target } => {
-                format!("gives {target} another address, and tells it to the others")
+                format!("gives {target} a new address and informs the other members")
             }
             _ => return None,
         })
@@ -56,32 +56,32 @@ impl Fault {
     fn of_process(&self) -> Option<String> {
         Some(match self {
             Fault::KillDaemon { target, back_ms } => {
-                format!("the daemon of {target} is killed, and started again {back_ms} ms later")
+                format!("the daemon of {target} is killed and restarted {back_ms} ms later")
             }
             Fault::Freeze { target, ms } => format!("the daemon of {target} is frozen for {ms} ms"),
-            Fault::KillPostgres { target } => format!("PostgreSQL of {target} is killed"),
+            Fault::KillPostgres { target } => format!("PostgreSQL on {target} is killed"),
             Fault::Journal { target, fate } => {
-                format!("the next record of {target}'s journal: {fate:?}")
+                format!("the next journal write on {target} has the fate {fate:?}")
             }
             Fault::TakePort { target, ms } => {
-                format!("another program has the port of PostgreSQL on {target} for {ms} ms")
+                format!("another process occupies PostgreSQL's port on {target} for {ms} ms")
             }
             Fault::DelayReplay { target, ms } => {
-                format!("a standby that is started on {target} replays nothing for {ms} ms")
+                format!("a standby that starts on {target} replays no WAL for {ms} ms")
             }
             Fault::FailOperations { target, count } => {
-                format!("whatever {target} begins next fails, {count} times")
+                format!("on {target}, the next {count} operations fail")
             }
             Fault::HangOperations { target, count } => {
-                format!("whatever {target} begins next hangs, {count} times")
+                format!("on {target}, the next {count} operations hang")
             }
             Fault::RemoveData { target } => {
-                format!("somebody removes the data under the server of {target}")
+                format!("the data directory of {target} is removed while its server is running")
             }
             Fault::MoveData { target, ms } => {
                 format!("the data directory of {target} is moved away for {ms} ms")
             }
-            Fault::LoseData { target } => format!("the data directory of {target} is gone"),
+            Fault::LoseData { target } => format!("the data directory of {target} is lost"),
             _ => return None,
         })
     }
@@ -92,20 +92,22 @@ impl Fault {
             Fault::StickDisk { target, ms } => format!("the disk of {target} is stuck for {ms} ms"),
             Fault::Sleep { target, ms } => format!("the host of {target} is suspended for {ms} ms"),
             Fault::WipeState { target, ms } => {
-                format!("{target} loses its state directory and its daemon, back in {ms} ms")
+                format!("{target} loses its state directory, and its daemon restarts after {ms} ms")
             }
             Fault::Replace { target, ms } => {
-                format!("another machine takes the place of {target} {ms} ms later")
+                format!("{target} is replaced by a new host {ms} ms later")
             }
-            Fault::RemoveMember { target, .. } => format!("{target} is lost for good and removed"),
+            Fault::RemoveMember { target, .. } => {
+                format!("{target} is lost permanently and removed")
+            }
             Fault::Stranger { target, runs: true } => {
-                format!("another cluster runs on the data directory of {target}")
+                format!("a foreign cluster runs in the data directory of {target}")
             }
             Fault::Stranger { target, .. } => {
-                format!("another cluster's data lies in the data directory of {target}")
+                format!("the data directory of {target} contains a foreign cluster")
             }
             Fault::ComesLate { node, ms } => {
-                format!("n{node} is switched on only {ms} ms after the others")
+                format!("n{node} is powered on {ms} ms after the other nodes")
             }
             _ => return None,
         })
@@ -115,19 +117,19 @@ impl Fault {
     fn elsewhere(&self) -> Option<String> {
         Some(match self {
             Fault::CutOneWay { from, to, ms } => {
-                format!("nothing gets from n{from} to n{to} for {ms} ms")
+                format!("messages from n{from} to n{to} are dropped for {ms} ms")
             }
-            Fault::Isolate { target, ms } => format!("{target} is cut off for {ms} ms"),
-            Fault::BothSitesWrite => "the other site is promoted by a mistake".into(),
-            Fault::RemoteDown { ms } => format!("the other site is away for {ms} ms"),
+            Fault::Isolate { target, ms } => format!("{target} is isolated for {ms} ms"),
+            Fault::BothSitesWrite => "the other site is promoted by mistake".into(),
+            Fault::RemoteDown { ms } => format!("the other site is unreachable for {ms} ms"),
             Fault::RemoteReplaced { ms } => {
-                format!("another cluster answers for the other site for {ms} ms")
+                format!("a different cluster responds at the other site's address for {ms} ms")
             }
             Fault::SectionSlips { ms } => {
-                format!("the section standby_cluster is taken out by a slip for {ms} ms")
+                format!("the standby_cluster section is removed by mistake for {ms} ms")
             }
             Fault::SitesChange { ms } => {
-                format!("the two sites change places, and back {ms} ms later")
+                format!("the two sites swap roles and swap back {ms} ms later")
             }
             _ => return None,
         })

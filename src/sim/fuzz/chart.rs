@@ -31,7 +31,7 @@ fn walk(chart: &Chart, rng: u64, choices: &mut Bytes) {
     let mut mind = Whim(rng);
     let mut place = step::enter(chart, &mut mind).state;
     for _ in 0..STEPS_MAX {
-        assert!(chart.states[place].initial.is_none(), "a walk ends in a state without states");
+        assert!(chart.states[place].initial.is_none(), "a step ends in a leaf state");
         let delays: Vec<usize> = chart.delays_of(place).collect();
         let trigger = match choices.below(4) {
             0 => Trigger::Done,

@@ -20,14 +20,14 @@ pub fn file(bytes: &[u8]) {
     match load("surus.yml".as_ref(), yaml, &env) {
         Ok(config) => use_it(&config),
         Err(faults) => {
-            assert!(!faults.is_empty(), "what is refused is refused for a reason");
+            assert!(!faults.is_empty(), "a rejected configuration has at least one error");
             faults.iter().for_each(|fault| drop(fault.to_string()));
         }
     }
 }
 
 fn use_it(config: &Config) {
-    serde_json::to_value(config).expect("a configuration can be shown");
+    serde_json::to_value(config).expect("a configuration is serializable");
     let dynamic = Dynamic::from_value(config.bootstrap.as_ref().map(|b| &b.dcs));
     if let Some(own) = &config.postgresql {
         render(&effective(own, &dynamic));
@@ -68,7 +68,7 @@ pub fn dynamic(bytes: &[u8]) {
     let mut parts = text.splitn(2, '\0').map(|part| serde_json::from_str::<Value>(part).ok());
     let Some(stored) = parts.next().flatten() else { return };
     let read = Dynamic::from_value(Some(&stored));
-    assert!(read.ttl_ms > 0 && read.loop_wait_ms > 0, "{read:?} would stand still");
+    assert!(read.ttl_ms > 0 && read.loop_wait_ms > 0, "{read:?} has a zero ttl or loop_wait");
     drop((render(&read.postgresql), serde_json::to_value(&read)));
     let Some(Value::Object(patch)) = parts.next().flatten() else { return };
     if config::check(&patch).is_err() {
@@ -80,6 +80,6 @@ pub fn dynamic(bytes: &[u8]) {
     merge(&mut merged, &patch);
     // As in Patroni, a null in a new object is stored by the first merge and deletes the key in the
     // second.
-    assert!(merged == once || has_null(&patch), "merged twice it changes more: {patch}");
+    assert!(merged == once || has_null(&patch), "merging the patch is not idempotent: {patch}");
     drop(Dynamic::from_value(Some(&merged)));
 }

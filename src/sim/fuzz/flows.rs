@@ -115,7 +115,7 @@ struct Run<F: Flow> {
 fn run<F: FollowsSituation>(known: F, b: &mut Bytes) {
     let (machine, step) = Machine::start(known);
     let mut disk = Memory(String::new());
-    let asked = step.persist(&mut disk).expect("memory takes everything");
+    let asked = step.persist(&mut disk).expect("the in-memory journal never fails");
     let mut run = Run { machine, disk, asked };
     run.stands();
     go_on(&mut run, b);
@@ -165,15 +165,19 @@ impl<F: Flow> Run<F> {
         let before = self.machine.clone();
         let waited = self.waits_for(&input);
         let Some(step) = self.machine.handle(input.clone()) else {
-            assert!(!waited, "{} took no notice of {input:?}", before.state());
-            assert_eq!(self.machine.state(), before.state(), "nothing moved");
-            assert_eq!(self.machine.knowledge(), before.knowledge(), "nothing was learned");
+            assert!(!waited, "{} ignored {input:?}", before.state());
+            assert_eq!(self.machine.state(), before.state(), "the state is unchanged");
+            assert_eq!(self.machine.knowledge(), before.knowledge(), "the knowledge is unchanged");
             return;
         };
-        assert!(!before.is_ended(), "{} is the end, and {input:?} moved it", before.state());
+        assert!(
+            !before.is_ended(),
+            "{} is final, but {input:?} caused a transition",
+            before.state()
+        );
         self.is_no_stale_answer(&before, &input);
         let record = step.record.clone();
-        let effects = step.persist(&mut self.disk).expect("memory takes everything");
+        let effects = step.persist(&mut self.disk).expect("the in-memory journal never fails");
         self.follows(&before, &record, effects);
     }
 
@@ -200,25 +204,38 @@ impl<F: Flow> Run<F> {
         else {
             return;
         };
-        assert_eq!(*visit, before.visit(), "an answer to another visit moved {}", before.state());
+        assert_eq!(
+            *visit,
+            before.visit(),
+            "a result for another visit caused a transition from {}",
+            before.state()
+        );
     }
 
     /// Checks that the record describes the step and that the effects match the new state.
     fn follows(&mut self, before: &Machine<F>, record: &Record<F>, effects: Vec<Effect<F>>) {
-        assert_eq!(record.seq, before.seq() + 1, "records are counted");
+        assert_eq!(record.seq, before.seq() + 1, "sequence numbers are consecutive");
         assert_eq!(record.from.as_deref(), Some(before.state().text()));
         assert_eq!(record.to, self.machine.state().text());
         assert_eq!(&record.knowledge, self.machine.knowledge());
         assert_eq!(record.visit, self.machine.visit());
         if record.visit == before.visit() {
-            assert!(effects.is_empty(), "whoever stays begins nothing");
-            assert_eq!(before.state(), self.machine.state(), "whoever stays is where it was");
+            assert!(effects.is_empty(), "a step within a visit has no effects");
+            assert_eq!(
+                before.state(),
+                self.machine.state(),
+                "a step within a visit keeps the state"
+            );
         } else {
-            assert_eq!(record.visit, before.visit() + 1, "arrivals are counted");
+            assert_eq!(record.visit, before.visit() + 1, "visit numbers are consecutive");
             let cancels = effects.iter().filter(|e| matches!(e, Effect::Cancel)).count();
             let busy = before.is_working()
                 || F::Names::CHART.delays_of(before.state().index()).next().is_some();
-            assert_eq!(cancels, usize::from(busy), "what was left is cancelled once");
+            assert_eq!(
+                cancels,
+                usize::from(busy),
+                "the work of the previous state is canceled once"
+            );
             self.asked = effects.into_iter().filter(|e| !matches!(e, Effect::Cancel)).collect();
         }
         self.stands();
@@ -228,21 +245,29 @@ impl<F: Flow> Run<F> {
     /// requested.
     fn stands(&self) {
         let (chart, place) = (F::Names::CHART, self.machine.state().index());
-        assert!(chart.states[place].initial.is_none(), "nobody is in a state with states");
+        assert!(chart.states[place].initial.is_none(), "the current state is a leaf state");
         let (mut begun, mut woken, mut ended) = (0, 0, 0);
         for effect in &self.asked {
             match effect {
-                Effect::Cancel => panic!("an arrival cancels nothing of its own"),
+                Effect::Cancel => panic!("entering a state must not cancel that state's work"),
                 Effect::Begin { visit, .. } => {
-                    assert_eq!(*visit, self.machine.visit(), "work runs under this visit");
+                    assert_eq!(
+                        *visit,
+                        self.machine.visit(),
+                        "the operation belongs to the current visit"
+                    );
                     begun += 1;
                 }
                 Effect::Wake { visit, .. } => {
-                    assert_eq!(*visit, self.machine.visit(), "delays run under this visit");
+                    assert_eq!(
+                        *visit,
+                        self.machine.visit(),
+                        "the delay belongs to the current visit"
+                    );
                     woken += 1;
                 }
                 Effect::End(state) => {
-                    assert_eq!(*state, self.machine.state(), "the end is where we are");
+                    assert_eq!(*state, self.machine.state(), "the flow ends in its current state");
                     ended += 1;
                 }
             }
@@ -252,18 +277,21 @@ impl<F: Flow> Run<F> {
         let delays = if self.machine.is_ended() { 0 } else { chart.delays_of(place).count() };
         assert_eq!(woken, delays, "{}", self.machine.state());
         let silent = self.machine.waiting_for().is_empty() && !self.machine.is_ended();
-        assert!(!silent, "{} does not say what it waits for", self.machine.state());
+        assert!(!silent, "{} does not report what it is waiting for", self.machine.state());
     }
 
     /// Simulates kill -9 and a restart. The machine must resume in the recorded state and request
     /// the same work.
     fn dies(&mut self) {
-        let record: Record<F> = serde_json::from_str(&self.disk.0).expect("it was written");
+        let record: Record<F> = serde_json::from_str(&self.disk.0).expect("a record was written");
         let old = self.machine.clone();
         let (machine, asked) = Machine::resume(record);
-        assert_eq!(machine.knowledge(), old.knowledge(), "nothing is forgotten");
-        assert_eq!(machine.state(), old.state(), "it stands where it stood");
-        assert!(machine.visit() > old.visit() || machine.is_ended(), "old answers are stale");
+        assert_eq!(machine.knowledge(), old.knowledge(), "the knowledge is preserved");
+        assert_eq!(machine.state(), old.state(), "the state is preserved");
+        assert!(
+            machine.visit() > old.visit() || machine.is_ended(),
+            "results from before the restart are stale"
+        );
         (self.machine, self.asked) = (machine, asked);
         self.settles();
     }
@@ -280,7 +308,7 @@ impl<F: Flow> Run<F> {
             knowledge: self.machine.knowledge().clone(),
             chart: String::new(),
         })
-        .expect("a record is plain data");
+        .expect("a record is serializable");
         self.stands();
     }
 }

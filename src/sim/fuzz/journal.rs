@@ -36,7 +36,7 @@ fn resume<F: FollowsSituation>(json: &[u8], then: &mut Bytes) {
     let Ok(record) = serde_json::from_slice::<Record<F>>(json) else { return };
     drop(record.sentence());
     if let Some(state) = record.state() {
-        assert_eq!(state.text(), record.to, "it goes on where it was");
+        assert_eq!(state.text(), record.to, "the flow resumes in the recorded state");
         assert!(F::Names::CHART.states[state.index()].initial.is_none());
     }
     resumed(record, then);

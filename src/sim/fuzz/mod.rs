@@ -44,10 +44,10 @@ impl<F: Flow> Journal<F> for Memory {
     fn append(&mut self, record: Record<F>, input: Input<F>) -> io::Result<()> {
         self.0 = serde_json::to_string(&record)?;
         let read: Record<F> = serde_json::from_str(&self.0)?;
-        assert_eq!(read, record, "a record comes back as it was written");
+        assert_eq!(read, record, "a record round-trips");
         let heard = serde_json::to_value(&input)?;
         let read: Input<F> = serde_json::from_value(heard.clone())?;
-        assert_eq!(serde_json::to_value(read)?, heard, "and so does what led to it");
+        assert_eq!(serde_json::to_value(read)?, heard, "the record's input round-trips");
         Ok(())
     }
 }

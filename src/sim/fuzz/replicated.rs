@@ -27,11 +27,11 @@ pub fn state(bytes: &[u8]) {
         index += 1;
         let before = state.epoch;
         let outcome = state.apply(index, command.clone());
-        assert_eq!(twin.apply(index, command), outcome, "every node answers alike");
-        assert_eq!(state, twin, "every node knows the same");
-        assert!(state.epoch >= before, "epochs only grow");
+        assert_eq!(twin.apply(index, command), outcome, "every node returns the same outcome");
+        assert_eq!(state, twin, "every node has the same state");
+        assert!(state.epoch >= before, "the epoch never decreases");
         if let Outcome::Refused(why) = outcome {
-            assert!(!why.to_string().is_empty(), "a refusal says why");
+            assert!(!why.to_string().is_empty(), "a refusal has a reason");
         }
         twin = again(&state);
     }
@@ -41,9 +41,9 @@ pub fn state(bytes: &[u8]) {
 
 /// Checks that a state survives a snapshot round trip, and returns the restored state.
 fn again(state: &ClusterState) -> ClusterState {
-    let bytes = serde_json::to_vec(state).expect("a state is plain data");
-    let read: ClusterState = serde_json::from_slice(&bytes).expect("what we write can be read");
-    assert_eq!(&read, state, "a snapshot holds all of it");
+    let bytes = serde_json::to_vec(state).expect("the cluster state is serializable");
+    let read: ClusterState = serde_json::from_slice(&bytes).expect("a serialized state parses");
+    assert_eq!(&read, state, "a snapshot preserves the complete state");
     read
 }
 
@@ -55,7 +55,7 @@ fn others(piece: &[u8]) {
         drop(founding_record.first_snapshot());
     }
     if let Ok(message) = serde_json::from_slice::<PeerMessage>(piece) {
-        drop(serde_json::to_vec(&message).expect("a message is plain data"));
+        drop(serde_json::to_vec(&message).expect("a message is serializable"));
     }
     drop(serde_json::from_slice::<BTreeMap<String, ClusterState>>(piece));
 }

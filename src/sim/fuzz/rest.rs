@@ -30,7 +30,7 @@ static CONFIG: LazyLock<Config> = LazyLock::new(|| {
         postgresql: {listen: 127.0.0.1:5432, connect_address: 127.0.0.1:5432, \
         data_dir: /tmp/data, authentication: {superuser: {username: s, password: p}, \
         replication: {username: r, password: p}}}\n";
-    load("surus.yml".as_ref(), text, &Default::default()).expect("this file is sound")
+    load("surus.yml".as_ref(), text, &Default::default()).expect("the configuration is valid")
 });
 
 /// The first byte selects the node. It is followed by a line `METHOD /path?query` and the body.
@@ -53,7 +53,7 @@ pub fn request(bytes: &[u8]) {
     }
     if let Some(credentials) = &CONFIG.restapi.authentication {
         let passes = basic::check(Some(body.as_bytes()), credentials).is_ok();
-        assert!(!passes || body == basic::header(credentials), "a wrong header passes");
+        assert!(!passes || body == basic::header(credentials), "an invalid header is accepted");
     }
     drop(dump::text::text(&value));
 }
@@ -63,7 +63,7 @@ fn read(look: &Snapshot, path: &str, query: &str) {
     let query: Vec<(String, String)> =
         pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
     let code = health::code(look, path, &query);
-    assert!([200, 503].contains(&code), "{path} answers {code}");
+    assert!([200, 503].contains(&code), "{path} responds with {code}");
     drop((probe::liveness(look), probe::readiness(look, &query), keys::value(look, path)));
     drop((python_json::dumps(&status::body(look)), python_json::dumps(&cluster::body(look))));
     drop(metrics::text(look));

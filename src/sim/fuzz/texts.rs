@@ -29,7 +29,7 @@ pub fn server_files(bytes: &[u8]) {
         0 => {
             if let Ok(control) = controldata::parse(&text) {
                 let (_, at) = control.position();
-                assert!(at >= control.checkpoint, "a position is not before the checkpoint");
+                assert!(at >= control.checkpoint, "the position is not before the checkpoint");
                 let _ = (control.clean(), control.out_of_recovery());
             }
         }
@@ -49,7 +49,7 @@ fn histories(text: &str, number: u64) {
         [Left::CleanPrimary { checkpoint: at }, Left::CrashedPrimary, Left::Standby { end: at }];
     for left in lefts {
         let divergence = timeline_history::divergence(timeline, None, left, &leader);
-        assert!(!divergence.because.is_empty(), "a verdict says why");
+        assert!(!divergence.because.is_empty(), "a divergence result has a reason");
     }
 }
 
@@ -95,7 +95,11 @@ pub fn settings(bytes: &[u8]) {
         7 => drop(wal::archive_words(&text, "pg_wal/1", "000000010000000000000001")),
         8 => {
             let clean = recovery::without_recovery(&text);
-            assert_eq!(recovery::without_recovery(&clean), clean, "nothing is left to take out");
+            assert_eq!(
+                recovery::without_recovery(&clean),
+                clean,
+                "removing recovery settings is idempotent"
+            );
         }
         _ => {
             let given: Vec<String> = text.lines().map(str::to_owned).collect();
@@ -110,8 +114,8 @@ fn conninfos(text: &str) {
     let Ok(pairs) = conninfo::parse_conninfo(text) else { return };
     let filled = pairs.iter().filter(|(_, value)| !value.is_empty());
     let shown = conninfo::conninfo(filled.clone().map(|(k, v)| (k.as_str(), v.as_str())));
-    let again = conninfo::parse_conninfo(&shown).expect("what we write can be read");
-    assert!(again.iter().eq(filled), "{shown:?} is not what was read");
+    let again = conninfo::parse_conninfo(&shown).expect("a generated connection string parses");
+    assert!(again.iter().eq(filled), "{shown:?} does not round-trip");
 }
 
 fn rules(text: &str) {
@@ -120,7 +124,7 @@ fn rules(text: &str) {
     drop(hba::file_text(&lines));
     drop(hba::trusting(text, "replicator", &lines));
     let own = hba::trust_lines("postgres", "replicator", &["10.0.0.1".to_owned()]);
-    assert!(hba::unreadable(&own).is_empty(), "our own lines can be read");
+    assert!(hba::unreadable(&own).is_empty(), "the generated rules are valid");
     let login = Login { way: Way::Socket, database: None, user: text };
     drop(login::refusal(&lines, &login));
 }

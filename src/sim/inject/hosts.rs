@@ -47,7 +47,7 @@ pub fn wipe_state(world: &mut World, at: usize, ms: Millis) -> bool {
         return false;
     }
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
-    host.kill_daemon("its state directory is lost", &mut world.network, ctx);
+    host.kill_daemon("the state directory was lost", &mut world.network, ctx);
     let recorded = host.disk.recorded.take();
     host.disk = Disk { recorded, stuck: host.disk.stuck, ..Disk::new() };
     host.raft_id += IDS_APART;

@@ -25,7 +25,7 @@ pub fn start(world: &mut World, at: usize) {
     let upstream = (!leads).then_some(leader);
     let Some(generation) = host.postgres.start(!leads, upstream) else { return };
     host.postgres.server.iter_mut().for_each(|server| server.unmanaged = true);
-    ctx.log(at, "the operator starts PostgreSQL by hand");
+    ctx.log(at, "the operator starts PostgreSQL manually");
     postmaster::ready(world, at, generation);
 }
 

@@ -36,7 +36,7 @@ pub fn move_node(world: &mut World, at: usize) {
     }
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
     host.member.raft_addr = next_addr_of(at);
-    host.kill_daemon("it gets another address", &mut world.network, ctx);
+    host.kill_daemon("the node moves to a new address", &mut world.network, ctx);
     ctx.on_host(at, STARTS_AGAIN_MS, HostEvent::StartDaemon);
     ctx.after(LOOKS_AGAIN_MS, Event::Fault(Box::new(Fault::MemberMoved { node: at })));
 }

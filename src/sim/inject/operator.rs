@@ -122,7 +122,7 @@ pub fn promote_by_hand(world: &mut World, target: usize) {
     };
     (server.by_hand, server.is_promoted) = (Some(ByHand { pause, epoch, node }), true);
     let generation = server.generation;
-    ctx.log(at, "the operator promotes PostgreSQL by hand");
+    ctx.log(at, "the operator promotes PostgreSQL manually");
     let takes = ctx.rng.between(50, 900);
     ctx.on_host(at, takes, HostEvent::PgPromoted { generation });
 }
@@ -165,7 +165,7 @@ fn let_lead(world: &mut World, to: usize) {
 fn end_leader(world: &mut World, at: usize, holder: RaftId) {
     let core = world.hosts[at].daemon.as_ref().map(|daemon| daemon.core.cluster());
     let name = core.and_then(|cluster| cluster.name_of(holder)).unwrap_or_default().to_owned();
-    world.ctx.log(at, &format!("the operator ends PostgreSQL on {name}, and says that it is down"));
+    world.ctx.log(at, &format!("the operator stops PostgreSQL on {name} and declares it down"));
     for host in world.hosts.iter_mut().filter(|host| host.name == name) {
         host.end_postgres(false, &mut world.ctx);
         host.guard.disarm();
@@ -212,7 +212,7 @@ pub fn check(world: &mut World) {
     // A requested pause may have taken effect only after the resume was requested.
     resume(world);
     for host in world.hosts.iter_mut().filter(|host| host.state() == Some(State::Blocked)) {
-        world.ctx.log(host.at, "the operator moves the data away");
+        world.ctx.log(host.at, "the operator moves the data aside");
         host.end_postgres(false, &mut world.ctx);
         host.postgres.move_aside();
     }
@@ -231,7 +231,7 @@ fn give_up_timeline(world: &mut World) {
     let leads = world.holder().is_some() || world.leader().is_some();
     let is_asked_for = newest(&world.hosts).is_some_and(|core| core.dynamic().check_timeline);
     let (Some(arbiter), true, false) = (world.arbiter(), is_asked_for, leads) else { return };
-    world.ctx.log(arbiter, "the operator takes check_timeline out");
+    world.ctx.log(arbiter, "the operator removes check_timeline");
     propose(world, arbiter, Command::PatchConfig { patch: json!({"check_timeline": null}) });
 }
 
@@ -253,7 +253,7 @@ fn fail_over(world: &mut World) {
     world.ctx.log(arbiter, &format!("the operator fails over to {candidate:?}"));
     world.client.protect_only(|commit| commit.is_in(wal));
     if let Some(is_down) = is_down {
-        world.ctx.log(arbiter, "the operator says that the last leader does not write");
+        world.ctx.log(arbiter, "the operator confirms that the last leader does not write");
         propose(world, arbiter, is_down);
     }
     let request = FailoverRequest { leader: None, candidate, scheduled_at: None };
@@ -265,7 +265,7 @@ fn fail_over(world: &mut World) {
 fn promote_cluster(world: &mut World) {
     let writes = world.leader().is_some() || world.remote.writable;
     let (Some(holder), false) = (world.holder(), writes) else { return };
-    world.ctx.log(holder, "the operator promotes the cluster, whatever it lacks");
+    world.ctx.log(holder, "the operator promotes the cluster despite missing commits");
     world.client.protect_nothing();
     let order = Order { token: None, even_if_remote_writes: true };
     propose(world, holder, Command::PromoteCluster { order });

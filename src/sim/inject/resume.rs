@@ -21,7 +21,10 @@ pub fn must_lead_first(world: &mut World, at: usize) -> Option<usize> {
     let names: Vec<&str> = second.iter().map(|one| one.name).collect();
     let next = json!({"pause": null});
     if dynamic.pause && !names.is_empty() && may_resume(&look, &next, &[]).is_ok() {
-        let what = format!("{} ends a pause beside {names:?} without a word", host.name);
+        let what = format!(
+            "{} accepts a resume that does not name the second primaries {names:?}",
+            host.name
+        );
         world.checks.broken("I-PA", what);
     }
     let first = names.first().filter(|_| may_resume(&look, &next, &names).is_err())?;

@@ -92,7 +92,7 @@ impl Disk {
     /// none.
     pub fn last_record(&self, flow: &str) -> Option<Value> {
         let entry = self.journal.get(flow)?;
-        Some(entry.value.read().expect("a record is plain data"))
+        Some(entry.value.read().expect("a record is serializable"))
     }
 
     /// Makes the oldest pending write durable and returns its number, or `None` if no write is
@@ -140,7 +140,8 @@ impl DurableLog {
         (meta.index, meta.term) = (state.applied, term);
         meta.mut_conf_state().set_voters(voters);
         meta.mut_conf_state().set_learners(learners);
-        snapshot.data = serde_json::to_vec(state).expect("a state is plain data").into();
+        snapshot.data =
+            serde_json::to_vec(state).expect("the cluster state is serializable").into();
         let hard_state = HardState { term, commit: state.applied, ..HardState::default() };
         DurableLog {
             hard_state: Some(hard_state),
@@ -183,7 +184,7 @@ impl DurableLog {
 
 fn parsed<M: protobuf::Message>(bytes: &[u8]) -> M {
     let mut message = M::new();
-    message.merge_from_bytes(bytes).expect("the core wrote it");
+    message.merge_from_bytes(bytes).expect("the consensus machine wrote a valid message");
     message
 }
 

@@ -223,7 +223,7 @@ impl Host {
         if self.daemon.is_none() {
             return;
         }
-        ctx.log(self.at, &format!("the daemon is gone: {why}"));
+        ctx.log(self.at, &format!("the daemon exited: {why}"));
         self.disk.crash(ctx.rng.below(4));
         self.daemon = None;
         self.frozen = false;
@@ -242,7 +242,7 @@ impl Host {
         }
         network.resume(self.at);
         self.sleeping.drain(..).for_each(|event| ctx.after(0, event));
-        self.kill_daemon("no power", network, ctx);
+        self.kill_daemon("power loss", network, ctx);
         self.disk.crash(0);
         self.powered = false;
         self.boot += 1;

@@ -26,7 +26,7 @@ pub fn next_addr_of(node: usize) -> String {
 pub fn node_of(addr: &str) -> usize {
     let number = addr.strip_prefix("10.0.0.").and_then(|rest| rest.split_once(':'));
     let number = number.and_then(|(number, _)| number.parse::<usize>().ok());
-    number.expect("addresses are made here") - 1
+    number.expect("the simulator generates all addresses") - 1
 }
 
 /// All links between hosts and the connections over them.

@@ -80,11 +80,11 @@ mod tests {
     /// are acknowledged at the times `answered_at`, each `took_ms` after it was sent.
     fn resets_at(answered_at: &[Millis], took_ms: Millis) -> Millis {
         let mut ctx = Context::new(Plan::quiet(1, 1));
-        let mut device = Watchdog::open(0, 10_000, &mut ctx).expect("there is time for one");
+        let mut device = Watchdog::open(0, 10_000, &mut ctx).expect("the ttl is long enough");
         for at in answered_at {
             while ctx.next_at() <= *at {
                 ctx.next_event();
-                assert!(!device.is_over(&mut ctx), "it was fed in time");
+                assert!(!device.is_over(&mut ctx), "the device was fed in time");
             }
             ctx.now = *at;
             let local = 1_000_000 + at;
@@ -102,14 +102,18 @@ mod tests {
     fn a_device_resets_its_machine_a_timeout_after_the_last_renewal() {
         assert_eq!(resets_at(&[], 0), 6_000);
         assert_eq!(resets_at(&[1_000, 5_999, 7_000], 0), 13_000);
-        assert_eq!(resets_at(&[1_000], 7_500), 3_000, "the lease is over soon after");
-        assert_eq!(resets_at(&[1_000], 9_500), 6_000, "too late: it was not fed");
+        assert_eq!(resets_at(&[1_000], 7_500), 3_000, "the lease expires soon afterwards");
+        assert_eq!(
+            resets_at(&[1_000], 9_500),
+            6_000,
+            "the acknowledgment was too late to feed the device"
+        );
     }
 
     #[test]
     fn a_device_follows_the_ttl_while_that_leaves_it_time() {
         let mut ctx = Context::new(Plan::quiet(1, 1));
-        let mut device = Watchdog::open(0, 10_000, &mut ctx).expect("there is time for one");
+        let mut device = Watchdog::open(0, 10_000, &mut ctx).expect("the ttl is long enough");
         assert!(device.follow_ttl(30_000));
         assert_eq!(device.countdown, Countdown { ttl_ms: 30_000, timeout_s: 25 });
         assert!(!device.follow_ttl(2_000));

@@ -17,11 +17,11 @@ pub fn create_cluster(host: &mut Host, work: &Work, method: &str, ctx: &mut Cont
     let restores = method != INITDB;
     match &host.postgres.data {
         Data::Present(cluster) if cluster.sealed => {
-            return Progress::failed("a cluster lies there");
+            return Progress::failed("the data directory already contains a cluster");
         }
         Data::Present(_) if restores => return Done(Report::Done),
         Data::Present(_) if host.postgres.runs() => {
-            return Progress::failed("PostgreSQL runs in it");
+            return Progress::failed("PostgreSQL is running in the data directory");
         }
         Data::Present(_) => {
             data_directory::move_aside(host);
@@ -55,7 +55,7 @@ pub fn verify_restored(host: &mut Host, ctx: &mut Context) -> Progress {
 pub fn create_roles(host: &mut Host, ctx: &mut Context) -> Progress {
     let id = ctx.fresh();
     if !host.postgres.takes_writes() {
-        return Progress::failed("PostgreSQL does not take writes");
+        return Progress::failed("PostgreSQL does not accept writes");
     }
     if let Some(cluster) = host.postgres.cluster_mut() {
         cluster.wal.push(cluster.wal.timeline(), id);
@@ -70,7 +70,7 @@ pub fn run_post_bootstrap(host: &mut Host, ctx: &mut Context) -> Progress {
         return Progress::failed("post_bootstrap ended with exit code 1");
     }
     if !host.postgres.takes_writes() {
-        return Progress::failed("PostgreSQL does not take writes");
+        return Progress::failed("PostgreSQL does not accept writes");
     }
     host.postgres.cluster_mut().into_iter().for_each(|cluster| cluster.scripted = true);
     Done(Report::Ran(Default::default()))

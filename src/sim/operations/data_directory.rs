@@ -16,14 +16,14 @@ const LEADER_LOOK_MS: Millis = 1_000;
 pub fn clear(world: &mut World, at: usize, work: &Work, permission: &WipePermission) -> Progress {
     let postgres = &world.hosts[at].postgres;
     if postgres.runs() {
-        return Progress::failed("PostgreSQL runs in it");
+        return Progress::failed("PostgreSQL is running in the data directory");
     }
     if postgres.cluster().is_some_and(|cluster| !cluster.sealed) {
         return move_aside(&mut world.hosts[at]);
     }
     let is_whole = postgres.cluster().is_some() && !postgres.is_its_builds();
     if is_whole && *permission == WipePermission::OwnLeftovers {
-        return Progress::failed("a complete data directory lies there");
+        return Progress::failed("the data directory contains a complete cluster");
     }
     let waited = Millis::from(work.polls) * LEADER_LOOK_MS;
     match judged(&world.hosts[at], permission, &world.ctx) {
@@ -31,7 +31,7 @@ pub fn clear(world: &mut World, at: usize, work: &Work, permission: &WipePermiss
         _ if matches!(postgres.data, Data::Empty) => {}
         Clearing::Awaited if waited <= LEADER_MS_MAX => return Progress::Again(LEADER_LOOK_MS),
         Clearing::Awaited | Clearing::Refused => {
-            return Progress::failed("no other copy leads: this one is kept");
+            return Progress::failed("no other copy is the leader, so this data directory is kept");
         }
     }
     if is_whole {
@@ -50,7 +50,7 @@ fn judged(host: &Host, permission: &WipePermission, ctx: &Context) -> Clearing {
 
 pub fn move_aside(host: &mut Host) -> Progress {
     if host.postgres.runs() {
-        return Progress::failed("PostgreSQL runs in it");
+        return Progress::failed("PostgreSQL is running in the data directory");
     }
     host.postgres.move_aside();
     Progress::Done(Report::Done)
@@ -87,7 +87,7 @@ mod tests {
             clear(&mut world, at, &Work { polls, ..Work::new(1, 1, None) }, &permission)
         };
         assert!(matches!(clears(1, 20_000), Progress::Again(_)), "the leader may come back");
-        assert!(matches!(clears(61, 20_000), Progress::Failed(_)), "it did not");
+        assert!(matches!(clears(61, 20_000), Progress::Failed(_)), "the leader did not come back");
         assert!(matches!(clears(1, 0), Progress::Done(_)));
     }
 }

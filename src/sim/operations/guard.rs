@@ -8,7 +8,7 @@ use surus_pure::operation::Report;
 
 pub fn arm(host: &mut Host, epoch: u64, ctx: &mut Context) -> Progress {
     let (local, life) = (host.local(ctx), ctx.fresh());
-    let Some(daemon) = &host.daemon else { return Progress::failed("the daemon is gone") };
+    let Some(daemon) = &host.daemon else { return Progress::failed("the daemon is not running") };
     let lease = daemon.core.live_lease(local).filter(|(of, _)| *of == epoch);
     // The daemon arms the guard with the deadline from an acknowledged renewal.
     let lease = lease.filter(|_| daemon.lease_epoch == epoch);
@@ -36,7 +36,7 @@ pub fn arm(host: &mut Host, epoch: u64, ctx: &mut Context) -> Progress {
 pub fn disarm(host: &mut Host) -> Progress {
     let promoted = host.postgres.server.as_ref().is_some_and(|server| server.is_promoted);
     if host.postgres.runs_as_primary() || promoted {
-        return Progress::failed("PostgreSQL still runs: the guard stays armed");
+        return Progress::failed("PostgreSQL is still running, so the guard stays armed");
     }
     host.guard.disarm();
     Done(Report::Done)

@@ -45,7 +45,7 @@ pub fn proceed(world: &mut World, at: usize, serial: u64, token: u64) {
     } else {
         work.polls += 1;
         match fails_at_once(host, &work) {
-            true => Progress::failed("it fails by chance"),
+            true => Progress::failed("injected failure"),
             false => poll(world, at, &mut work),
         }
     };
@@ -78,7 +78,9 @@ pub fn execute(world: &mut World, at: usize, operation: Operation) -> Result<Rep
         match poll(world, at, &mut work) {
             Done(report) => return Ok(report),
             Failed(problem) => return Err(problem),
-            Again(_) if world.now() > latest => return Err("it does not end".into()),
+            Again(_) if world.now() > latest => {
+                return Err("the operation did not finish in time".into());
+            }
             Again(wait) => {
                 let until = world.now() + wait;
                 while world.ctx.next_at() <= until {

@@ -13,12 +13,12 @@ fn without_source(source: &Source) -> Progress {
     if source.is_remote() {
         return Progress::failed("pg_rewind failed");
     }
-    Done(Report::Diverged { yes: true, because: String::from("the leader does not answer") })
+    Done(Report::Diverged { yes: true, because: String::from("the leader does not respond") })
 }
 
 pub fn rewind(world: &mut World, at: usize, work: &Work, source: &Source) -> Progress {
     if world.hosts[at].postgres.runs() {
-        return Progress::failed("PostgreSQL runs");
+        return Progress::failed("PostgreSQL is running");
     }
     if world.ctx.fails() {
         return Progress::failed("pg_rewind failed");
@@ -36,7 +36,7 @@ pub fn rewind(world: &mut World, at: usize, work: &Work, source: &Source) -> Pro
         return Progress::failed("there is no data to rewind");
     };
     if ours.system_identifier != source.system_identifier {
-        return Progress::failed("source and target are of different systems");
+        return Progress::failed("source and target clusters are from different systems");
     }
     if mixes {
         return Progress::failed("pg_rewind would mix two histories");
@@ -61,7 +61,7 @@ mod tests {
         let (own, other) = ((leader + 1) % 3, (leader + 2) % 3);
         let postgres = &mut world.hosts[own].postgres;
         postgres.end(true);
-        postgres.cluster_mut().expect("it has a copy").standby = false;
+        postgres.cluster_mut().expect("the host has a data directory").standby = false;
         let mut rewinds = |from: usize| {
             let host = format!("10.0.0.{}", from + 1);
             let work = Work { polls: 2, ..Work::new(1, 1, None) };

@@ -15,7 +15,7 @@ use surus_pure::operation::Report;
 pub fn promote(host: &mut Host, work: &mut Work, wanted: u32, ctx: &mut Context) -> Progress {
     let fails = ctx.fails();
     let Some(server) = &host.postgres.server else {
-        return Progress::failed("PostgreSQL does not run");
+        return Progress::failed("PostgreSQL is not running");
     };
     let (generation, writes) = (server.generation, server.accepts && !server.in_recovery);
     let begins = work.generation.is_none();
@@ -24,11 +24,11 @@ pub fn promote(host: &mut Host, work: &mut Work, wanted: u32, ctx: &mut Context)
     }
     work.generation.get_or_insert(generation);
     if (begins || writes) && !take_as_ours(host, ctx) {
-        return Progress::failed("it holds data of another cluster");
+        return Progress::failed("the data directory contains a different cluster");
     }
     if writes {
         let Some(cluster) = host.postgres.cluster() else {
-            return Progress::failed("the data directory is gone");
+            return Progress::failed("the data directory is missing");
         };
         let (timeline, way) = (cluster.wal.timeline(), cluster.wal.history());
         if !begins {
@@ -63,7 +63,7 @@ fn unless_guarded(host: &Host, ctx: &Context) -> Option<Progress> {
         return Some(Again(50));
     }
     let is_covered = covers(armed, epoch, now);
-    (!is_covered).then(|| Progress::failed("the guard is not armed for our lease"))
+    (!is_covered).then(|| Progress::failed("the guard is not armed for this node's lease"))
 }
 
 /// Returns true for a standby that has already been the leader under its current lease.

@@ -44,7 +44,7 @@ pub fn await_ready(
     (member, checkpoint): (Option<&str>, Option<(u32, Lsn)>),
     ctx: &Context,
 ) -> Progress {
-    let Some(daemon) = &host.daemon else { return Progress::failed("the daemon is gone") };
+    let Some(daemon) = &host.daemon else { return Progress::failed("the daemon is not running") };
     let (now, cluster) = (host.local(ctx), daemon.core.cluster());
     let reports = daemon.core.reports(now);
     let heard = |id: &RaftId| reports.get(*id);
@@ -56,7 +56,7 @@ pub fn await_ready(
 }
 
 pub fn await_received(host: &Host, member: Option<&str>, end: (u32, Lsn)) -> Progress {
-    let Some(daemon) = &host.daemon else { return Progress::failed("the daemon is gone") };
+    let Some(daemon) = &host.daemon else { return Progress::failed("the daemon is not running") };
     let heard = |id: &RaftId| daemon.core.heard().get(id).map(|heard| &*heard.facts);
     match receiver(daemon.core.cluster(), heard, member, end) {
         Some(by) => Done(Report::Received { by: by.to_owned() }),

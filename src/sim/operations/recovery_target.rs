@@ -10,7 +10,7 @@ use surus_pure::operation::Report;
 pub fn await_recovery(host: &mut Host, work: &mut Work, ctx: &mut Context) -> Progress {
     let fails = ctx.fails();
     let Some(server) = &host.postgres.server else {
-        return Progress::failed("PostgreSQL ended while it recovered");
+        return Progress::failed("PostgreSQL exited during recovery");
     };
     if server.accepts && !server.in_recovery {
         return Done(Report::Done);

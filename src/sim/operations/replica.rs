@@ -24,14 +24,14 @@ pub fn check_method(world: &World, at: usize, source: Option<&Source>) -> Progre
     };
     match source {
         Some(source) if !is_member(source) && !world.remote.is_source(source) => {
-            Progress::failed("the source does not answer, or is of another cluster")
+            Progress::failed("the source does not respond or belongs to a different cluster")
         }
         None | Some(_) => Done(Report::Done),
     }
 }
 
 pub fn copy(world: &mut World, at: usize, work: &Work, source: Option<&Source>) -> Progress {
-    let Some(source) = source else { return Progress::failed("there is nobody to copy from") };
+    let Some(source) = source else { return Progress::failed("there is no source to copy from") };
     let hangs = |from: usize| world.ctx.outages.copy_hangs(from, world.ctx.now);
     if work.polls > 1 && node_of(source, world.hosts.len()).is_some_and(hangs) {
         return Again(HANG_POLL_MS);
@@ -40,12 +40,12 @@ pub fn copy(world: &mut World, at: usize, work: &Work, source: Option<&Source>) 
     let fails = world.ctx.fails();
     let remote = world.remote.is_source(source).then_some(REMOTE);
     let Some(from) = from.or(remote) else {
-        return Progress::failed("the source does not answer");
+        return Progress::failed("the source does not respond");
     };
     if work.polls == 1 {
         let postgres = &mut world.hosts[at].postgres;
         if postgres.cluster().is_some() && !postgres.is_its_builds() {
-            return Progress::failed("a complete data directory lies there");
+            return Progress::failed("the data directory contains a complete cluster");
         }
         postgres.data = Data::Incomplete;
     }
@@ -84,20 +84,20 @@ pub fn verify_copy(host: &mut Host, ctx: &mut Context) -> Progress {
     let foreign = !runs && host.holds_known_cluster() == Some(false);
     match host.postgres.cluster_mut() {
         Some(_) if foreign => {
-            Progress::failed("the copy is of another cluster: correct the source")
+            Progress::failed("the copy belongs to a different cluster; correct the source")
         }
         Some(cluster) => {
             cluster.copy = if runs && cluster.copy == 0 { copy } else { cluster.copy };
             let system_identifier = cluster.system_identifier.to_string();
             Done(Report::Identified { system_identifier })
         }
-        None => Progress::failed("what lies there is not a complete cluster"),
+        None => Progress::failed("the data directory does not contain a complete cluster"),
     }
 }
 
 pub fn watch_replay(host: &Host, ctx: &Context) -> Progress {
     match &host.postgres.server {
-        None => Progress::failed("PostgreSQL died"),
+        None => Progress::failed("PostgreSQL exited unexpectedly"),
         // A primary does not stream, so there is nothing to wait for.
         Some(s) if s.accepts && !s.in_recovery => Done(Report::Done),
         Some(s) if s.streamed_at.is_some_and(|at| ctx.now < at + 1000) => Done(Report::Done),

@@ -24,18 +24,20 @@ pub fn check_divergence(world: &mut World, at: usize, source: &Source) -> Progre
     let from = answering(world, at, source);
     let from = from.filter(|from| follows || world.hosts[*from].postgres.is_writable());
     let Some(from) = from.or(world.remote.is_source(source).then_some(REMOTE)) else {
-        return Progress::failed("the leader does not answer");
+        return Progress::failed("the leader does not respond");
     };
     let (Some(ours), Some(theirs)) = (host.postgres.cluster(), copy_of(world, from)) else {
         return Progress::failed("there is no data to compare");
     };
     if ours.system_identifier != theirs.system_identifier {
-        return Progress::failed("our cluster and the leader's are not copies of each other");
+        return Progress::failed(
+            "the local cluster and the leader have different system identifiers",
+        );
     }
     let (mine, lineage) = (ours.wal.history(), theirs.lineage());
     let shown = sql(host, &world.ctx).map_or(0, |sql| sql.timeline);
     if from != REMOTE && leader_lacks(world, at, (lineage.timeline, shown)) {
-        return Progress::failed("the leader still gets our timeline");
+        return Progress::failed("the leader has not received the local timeline yet");
     }
     let mut found = divergence(ours.wal.timeline(), Some(&mine), ours.left(), &lineage);
     let other = other_history(world, at, from, &lineage);
@@ -124,11 +126,16 @@ mod tests {
         let (mut world, leader) = quiet_cluster();
         let (at, host) = ((leader + 1) % 3, format!("10.0.0.{}", leader + 1));
         let source = Source { host, ..Source::default() };
-        let common = world.hosts[leader].postgres.cluster().expect("it leads").wal.clone();
+        let common = world.hosts[leader]
+            .postgres
+            .cluster()
+            .expect("the leader has a data directory")
+            .wal
+            .clone();
         let begun = common.timeline() + 1;
         let mut write = |node: usize, timelines: &[u32]| {
             let postgres = &mut world.hosts[node].postgres;
-            let cluster = postgres.cluster_mut().expect("it has a copy");
+            let cluster = postgres.cluster_mut().expect("the host has a data directory");
             cluster.wal = common.clone();
             for timeline in timelines {
                 let id = 900_000_000 + 10 * node as u64 + cluster.wal.len() as u64;
@@ -145,8 +152,8 @@ mod tests {
             let compared = check_divergence(&mut world, at, &source);
             matches!(compared, Done(Report::Diverged { yes: true, .. }))
         };
-        assert!(!has_diverged(None), "it has streamed that");
-        assert!(!has_diverged(Some((copy + 1, begun))), "an earlier copy wrote it");
+        assert!(!has_diverged(None), "the WAL was streamed");
+        assert!(!has_diverged(Some((copy + 1, begun))), "an earlier copy wrote the WAL");
         assert!(has_diverged(Some((copy, begun))));
     }
 
@@ -157,7 +164,7 @@ mod tests {
         let (mut world, leader) = quiet_standby_cluster();
         let (at, host) = ((leader + 1) % 3, format!("10.0.0.{}", leader + 1));
         let source = Source { host, ..Source::default() };
-        let copy = world.hosts[at].postgres.cluster_mut().expect("it has a copy");
+        let copy = world.hosts[at].postgres.cluster_mut().expect("the host has a data directory");
         let timeline = copy.wal.timeline() + 1;
         copy.wal.push(timeline, 900_000_000);
         let has_diverged = |world: &mut World| {

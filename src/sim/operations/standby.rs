@@ -21,10 +21,10 @@ pub fn point_upstream(
     let host = &mut world.hosts[at];
     let ours = take_as_ours(host, &mut world.ctx);
     let Some(server) = host.postgres.server.as_mut().filter(|server| server.in_recovery) else {
-        return Progress::failed("PostgreSQL runs as a primary");
+        return Progress::failed("PostgreSQL is running as a primary");
     };
     if !ours {
-        return Progress::failed("it holds data of another cluster");
+        return Progress::failed("the data directory contains a different cluster");
     }
     (server.upstream, server.streamed_at, server.reported_at) = (upstream, None, 0);
     Progress::Done(Report::Done)
@@ -33,7 +33,7 @@ pub fn point_upstream(
 pub fn stop_streaming(world: &mut World, at: usize) -> Progress {
     let server = world.hosts[at].postgres.server.as_mut();
     let Some(server) = server.filter(|server| server.in_recovery && server.accepts) else {
-        return Progress::failed("no standby answers");
+        return Progress::failed("no standby is accepting connections");
     };
     (server.upstream, server.streamed_at, server.reported_at) = (None, None, 0);
     monitor::poll_at_once(world, at, 0); // supersedes the result of any earlier poll

@@ -30,7 +30,7 @@ pub fn start(world: &mut World, at: usize, work: &mut Work, start_as: &StartAs) 
     };
     let upstream = source.and_then(|source| node_of(source, nodes));
     if !take_as_ours(host, ctx) {
-        return Progress::failed("it holds data of another cluster");
+        return Progress::failed("the data directory contains a different cluster");
     }
     let Some(server) = &mut host.postgres.server else {
         return begin(host, work, start_as, (standby, upstream), ctx);
@@ -42,7 +42,7 @@ pub fn start(world: &mut World, at: usize, work: &mut Work, start_as: &StartAs) 
         return Done(Report::Done);
     }
     if server.in_recovery != standby {
-        return Progress::failed("PostgreSQL runs already, and not like that");
+        return Progress::failed("PostgreSQL is already running in a different role");
     }
     if source.is_some() {
         server.upstream = upstream;
@@ -54,7 +54,7 @@ pub fn start(world: &mut World, at: usize, work: &mut Work, start_as: &StartAs) 
     }
     let builds = host.daemon.as_ref().is_some_and(Daemon::builds);
     if work.polls > VAIN_POLLS && builds && needs_more_wal(world, at) {
-        return Progress::failed("PostgreSQL waits in vain for WAL that nobody sends");
+        return Progress::failed("PostgreSQL is waiting for WAL that no server sends");
     }
     Again(50)
 }
@@ -75,7 +75,7 @@ fn begin(
         return Progress::failed("the guard is not armed for this epoch");
     }
     if ctx.now < host.port_taken_until {
-        return Progress::failed("PostgreSQL did not start: another program has its port");
+        return Progress::failed("PostgreSQL did not start: its port is in use by another process");
     }
     if standby {
         install(host);
@@ -136,7 +136,7 @@ fn fast_stop_ms(host: &Host) -> u64 {
 
 pub fn checkpoint(host: &Host, work: &Work, ctx: &mut Context) -> Progress {
     match work.polls {
-        _ if !host.postgres.runs() => Progress::failed("PostgreSQL does not run"),
+        _ if !host.postgres.runs() => Progress::failed("PostgreSQL is not running"),
         _ if host.disk.stuck => Again(200),
         1 => Again(ctx.rng.between(20, 400)),
         _ => Done(position(&host.postgres)),
@@ -174,7 +174,7 @@ mod tests {
         let mut hangs_for = |operations_fail: u64| {
             ctx.plan.operations_fail = operations_fail;
             stop(host, &mut Work::new(1, 1, None), StopMode::Fast, ctx);
-            let server = host.postgres.server.as_ref().expect("it still runs");
+            let server = host.postgres.server.as_ref().expect("the server is still running");
             server.hangs_until.saturating_sub(ctx.now)
         };
         assert_eq!(hangs_for(0), 0);

@@ -22,7 +22,7 @@ const POLLS_MAX: u32 = 250;
 pub fn set_names(world: &mut World, at: usize, work: &Work, value: &str) -> Progress {
     let postgres = &world.hosts[at].postgres;
     if !postgres.answers() {
-        return Progress::failed("PostgreSQL does not answer");
+        return Progress::failed("PostgreSQL does not respond");
     }
     let names = postgres.cluster().map_or("", |cluster| &cluster.synchronous_standby_names);
     let waits = postgres.server.as_ref().is_some_and(|server| server.waits);
@@ -52,7 +52,7 @@ pub fn set_names(world: &mut World, at: usize, work: &Work, value: &str) -> Prog
 
 /// Finishes when commits no longer wait for this standby.
 pub fn leave_set(host: &Host, ctx: &Context) -> Progress {
-    let Some(daemon) = &host.daemon else { return Progress::failed("the daemon is gone") };
+    let Some(daemon) = &host.daemon else { return Progress::failed("the daemon is not running") };
     let heard = |id: &RaftId| daemon.core.reports(host.local(ctx)).get(*id);
     match commits_wait_for(&host.name, daemon.core.cluster(), heard) {
         true => Again(POLL_MS),
@@ -88,12 +88,12 @@ mod tests {
         let (mut world, at) = quiet_cluster();
         let knows = |has_seen: bool| {
             let host = &mut world.hosts[at];
-            let copy = host.postgres.cluster_mut().expect("it leads");
+            let copy = host.postgres.cluster_mut().expect("the leader has a data directory");
             STRICT_PLACEHOLDER.clone_into(&mut copy.synchronous_standby_names);
             let first = has_seen.then(|| (copy.wal.timeline(), STRICT_PLACEHOLDER.to_owned()));
-            let server = host.postgres.server.as_mut().expect("it runs");
+            let server = host.postgres.server.as_mut().expect("the server is running");
             (server.waits, server.has_acknowledged) = (true, false);
-            host.daemon.as_mut().expect("it runs").first_names = first;
+            host.daemon.as_mut().expect("the daemon is running").first_names = first;
             set_names(&mut world, at, &Work::new(1, 1, None), "n1");
             world.hosts[at].daemon.as_ref().is_some_and(|daemon| daemon.first_names.is_some())
         };

@@ -139,19 +139,19 @@ mod tests {
 
     /// The dynamic configuration keys that are not changed here, each with the reason.
     const OTHERS: [(&str, &str); 13] = [
-        ("pause", "a fault of its own"),
-        ("standby_cluster", "faults of their own: `sites_change` and `section_slips`"),
-        ("postgresql", "the plan has the settings of all servers"),
-        ("slots", "the permanent slots of a plan stay, so that each change of the leader has them"),
-        ("permanent_slots", "another name of `slots`"),
-        ("permanent_replication_slots", "another name of `slots`"),
-        ("slots_copy", "simulated replicas restart for their copies at once"),
-        ("ignore_slots", "no simulated tool makes slots"),
+        ("pause", "has a separate fault"),
+        ("standby_cluster", "has separate faults: `sites_change` and `section_slips`"),
+        ("postgresql", "the plan contains the settings of all servers"),
+        ("slots", "a plan's permanent slots are fixed, so that they exist at every leader change"),
+        ("permanent_slots", "alias of `slots`"),
+        ("permanent_replication_slots", "alias of `slots`"),
+        ("slots_copy", "simulated replicas restart immediately for their slot copies"),
+        ("ignore_slots", "no simulated tool creates slots"),
         ("join_requires_token", "the simulator writes no token"),
-        ("rekey_after", "a simulated member has another key only with another state directory"),
-        ("master_start_timeout", "another name of `primary_start_timeout`"),
-        ("master_stop_timeout", "another name of `primary_stop_timeout`"),
-        ("primary_race_backoff", "it has no effect"),
+        ("rekey_after", "a simulated member gets a new key only with a new state directory"),
+        ("master_start_timeout", "alias of `primary_start_timeout`"),
+        ("master_stop_timeout", "alias of `primary_stop_timeout`"),
+        ("primary_race_backoff", "has no effect"),
     ];
 
     /// Ensures that a new configuration key is not overlooked.

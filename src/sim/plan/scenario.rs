@@ -106,7 +106,10 @@ impl Scenario {
         let file: File = serde_saphyr::from_str(text).map_err(|error| plain(&error))?;
         let (mut plan, mut expects) = (file.cluster, Vec::new());
         if plan.nodes == 0 || plan.nodes > NODES_MAX {
-            return Err(problem!("cluster.nodes is {}: write 1 to {NODES_MAX}", plan.nodes));
+            return Err(problem!(
+                "cluster.nodes is {}, but must be from 1 to {NODES_MAX}",
+                plan.nodes
+            ));
         }
         plan.ppm.resize(plan.nodes, 0);
         for moment in file.story {
@@ -117,9 +120,12 @@ impl Scenario {
             };
             match &fault {
                 Some(fault) if fault.numbers().iter().any(|node| *node >= plan.nodes) => {
-                    return wrong(&format!("there are only n0 to n{}", plan.nodes - 1));
+                    return wrong(&format!(
+                        "the cluster has only the nodes n0 to n{}",
+                        plan.nodes - 1
+                    ));
                 }
-                None if expect.is_none() => return wrong("neither `fault` nor `expect`"),
+                None if expect.is_none() => return wrong("neither `fault` nor `expect` is given"),
                 _ => {}
             }
             plan.faults.extend(fault.map(|fault| (at_ms, fault)));
@@ -162,7 +168,7 @@ impl Scenario {
             while let Some((at, expect)) = next.filter(|(at, _)| *at < before) {
                 expect.judge(world, &mut led_by).map_err(|what| Violation {
                     promise: "expectation",
-                    what: format!("at {at} ms {what}"),
+                    what: format!("at {at} ms: {what}"),
                 })?;
                 next = expects.next();
             }
@@ -195,25 +201,25 @@ impl Expect {
             };
             if !holds {
                 let (now, old) = (name(leader), name(*led_by));
-                return Err(problem!("{now} leads, not {wanted} (last look: {old})"));
+                return Err(problem!("the leader is {now}, not {wanted} (previous check: {old})"));
             }
         }
         *led_by = leader.or(*led_by);
         let cluster = leader.and_then(|at| world.hosts[at].postgres.cluster());
         let voters = leader.and_then(|at| world.hosts[at].daemon.as_ref());
         let voters = voters.and_then(|d| d.core.group().map(|group| group.voters().len()));
-        same("the timeline", self.timeline, cluster.map(|c| c.wal.timeline()))?;
+        same("timeline", self.timeline, cluster.map(|c| c.wal.timeline()))?;
         same("promotions", self.promotions, Some(world.checks.promotions))?;
         same("copies", self.copies, Some(world.checks.copies))?;
         same("commits lost", self.lost, Some(world.checks.lost()))?;
         same("voters", self.voters, voters)?;
         same("slots", self.slots, cluster.map(|c| c.slots.all.len()))?;
         let begins = world.client.consumers.values().map(|consumer| consumer.begins).sum::<u64>();
-        same("beginnings of consumers", self.consumer_begins, Some(begins))?;
+        same("consumer starts", self.consumer_begins, Some(begins))?;
         same("initialized", self.initialized, Some(world.checks.identity.is_some()))?;
         match (self.well, world.missing()) {
             (Some(true), Some(missing)) => Err(missing.into()),
-            (Some(false), None) => Err("all is well".into()),
+            (Some(false), None) => Err("the cluster is unexpectedly healthy".into()),
             _ => Ok(()),
         }
     }
@@ -227,7 +233,7 @@ fn same<T: PartialEq + std::fmt::Debug>(
     if wanted.is_none() || wanted == found {
         return Ok(());
     }
-    Err(problem!("{what}: {found:?}, not {wanted:?}"))
+    Err(problem!("{what}: found {found:?}, expected {wanted:?}"))
 }
 
 #[cfg(test)]
@@ -239,7 +245,7 @@ mod tests {
     #[test]
     fn what_is_written_reads_as_it_was() {
         let text = format!("{WELL}  - {{at_ms: 12000, expect: {{leader: another, lost: 0}}}}\n");
-        let one = Scenario::parse(&text).expect("it reads");
+        let one = Scenario::parse(&text).expect("the scenario parses");
         let two = Scenario::parse(&one.text()).unwrap_or_else(|e| panic!("{e}\n{}", one.text()));
         assert_eq!((one.plan, one.expects), (two.plan, two.expects));
     }
@@ -255,7 +261,7 @@ mod tests {
             ),
             (
                 "scenario: x\nstory:\n  - {at_ms: 1, fault: {freeze: {target: me, ms: 4}}}\n",
-                "`me` is nobody",
+                "`me` is not a valid target",
             ),
             ("scenario: x\ncluster: {nods: 3}\nstory: []\n", "nods"),
             ("scenario: [\n", "line 1 column 11"),
@@ -270,7 +276,10 @@ mod tests {
     fn an_expectation_that_does_not_hold_is_told() {
         let text = format!("{WELL}  - {{at_ms: 20000, expect: {{leader: same}}}}\n");
         let text = text.replace("story:\n", "story:\n  - {at_ms: 9000, expect: {leader: some}}\n");
-        let failure = Scenario::parse(&text).expect("it reads").run(false).expect_err("it moved");
+        let failure = Scenario::parse(&text)
+            .expect("the scenario parses")
+            .run(false)
+            .expect_err("the leader changed");
         assert!(failure.violation.what.contains("not same"), "{failure}");
     }
 }

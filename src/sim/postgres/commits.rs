@@ -173,14 +173,14 @@ mod tests {
             let mut postgres = Postgres::new();
             postgres.data = Data::Present(Cluster::whole(7, Wal::default(), false));
             postgres.start(false, None);
-            let server = postgres.server.as_mut().expect("it was started");
-            assert!(!may_end_waiting(server), "none waits");
+            let server = postgres.server.as_mut().expect("the server was started");
+            assert!(!may_end_waiting(server), "no commit is waiting");
             server.waits = waits;
             server.waiting.extend([(2, 70), (3, 71)]);
             server.senders.insert(1, Sender { flushed, seen_at: 0 });
             may_end_waiting(server)
         };
-        assert!(may_end(false, 0), "it waits for no standby");
+        assert!(may_end(false, 0), "the commit does not wait for standbys");
         assert_eq!([may_end(true, 2), may_end(true, 3)], [false, true]);
     }
 
@@ -195,7 +195,7 @@ mod tests {
             (plan.one_disk, plan.wal_flush_ms_max) = (one_disk, flush_ms_max);
             let (before, until) = (world.client.commits.len(), world.ctx.now + 500);
             while world.ctx.now < until {
-                world.step().expect("every promise is kept");
+                world.step().expect("every promise holds");
             }
             let go_on = world.client.commits.len() > before;
             assert_eq!(go_on, !one_disk, "{flush_ms_max} ms");

@@ -160,7 +160,7 @@ mod tests {
         let at = |slots: &Slots| slots.all.get("n1").map(|slot| slot.restart_lsn);
         let advance = |records| Step::Advance(lsn_of(records));
         slots.take("n1", Step::Make, lsn_of(50));
-        assert_eq!(at(&slots), Some(lsn_of(10)), "from the last checkpoint on");
+        assert_eq!(at(&slots), Some(lsn_of(10)), "a new slot starts at the last checkpoint");
         for (to, found) in [(30, 30), (20, 30), (90, 50)] {
             slots.take("n1", advance(to), lsn_of(50));
             assert_eq!(at(&slots), Some(lsn_of(found)));

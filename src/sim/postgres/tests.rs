@@ -4,7 +4,7 @@ use crate::postgres::wal::Wal;
 #[test]
 fn a_standby_reports_news_at_once_and_the_rest_again() {
     let mut postgres = Postgres::new();
-    assert!(!postgres.reports(true, 1_000, 200), "no server runs");
+    assert!(!postgres.reports(true, 1_000, 200), "no server is running");
     postgres.data = Data::Present(Cluster::whole(7, Wal::default(), true));
     postgres.start(true, Some(0));
     let times = [(false, 1_000), (false, 1_199), (true, 1_199), (false, 1_398), (false, 1_399)];

@@ -150,9 +150,9 @@ mod tests {
         let mut corpus = Corpus::default();
         corpus.keep(&story(1, 3), &[10, 11].into());
         corpus.keep(&story(2, 3), &[10].into());
-        assert_eq!((corpus.len(), corpus.met()), (1, 2), "nothing new");
+        assert_eq!((corpus.len(), corpus.met()), (1, 2), "no new coverage");
         corpus.keep(&story(3, 1), &[10].into());
-        assert_eq!(corpus.len(), 2, "the first alone has met 11");
+        assert_eq!(corpus.len(), 2, "only the first scenario covers 11");
         corpus.keep(&story(4, 2), &[11, 12].into());
         let seeds: Vec<u64> = corpus.stories.values().map(|plan| plan.seed).collect();
         assert_eq!((seeds, corpus.met()), (vec![3, 4], 3));
@@ -174,9 +174,13 @@ mod tests {
         let folder = std::env::temp_dir().join(format!("corpus{}", std::process::id()));
         let mut corpus = Corpus::default();
         corpus.keep(&story(1, 2), &[10].into());
-        (0..2).for_each(|_| corpus.write(&folder).expect("it can be written"));
-        let kept = std::fs::read_to_string(folder.join("kept-00000.yaml")).expect("it is there");
-        assert_eq!(Scenario::parse(&kept).expect("it parses").plan.faults, story(1, 2).faults);
+        (0..2).for_each(|_| corpus.write(&folder).expect("the corpus is written"));
+        let kept =
+            std::fs::read_to_string(folder.join("kept-00000.yaml")).expect("the file exists");
+        assert_eq!(
+            Scenario::parse(&kept).expect("the scenario parses").plan.faults,
+            story(1, 2).faults
+        );
         assert_eq!(std::fs::read_dir(&folder).expect("a folder").count(), 1);
         std::fs::remove_dir_all(&folder).ok();
     }

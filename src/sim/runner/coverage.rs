@@ -55,7 +55,7 @@ pub struct Reach {
 pub fn reach(walked: &BTreeSet<StepWalked>) -> Reach {
     let mut all = Reach::default();
     for (id, json) in BUILT_IN {
-        let chart = Chart::parse(json).expect("the build has checked it");
+        let chart = Chart::parse(json).expect("the build script has validated the chart");
         states(id, &chart, walked, &mut all);
         steps(id, &chart, walked, &mut all);
     }

@@ -30,7 +30,7 @@ fn read(number: usize, line: &str) -> Result<StepWalked, Error> {
         [id, from, to] if known(id).is_some() => {
             Ok((known(id).unwrap_or_default(), from.to_owned(), to.to_owned()))
         }
-        _ => Err(Error::other(format!("line {number} is no step of a chart: `{line}`"))),
+        _ => Err(Error::other(format!("line {number} is not a chart step: `{line}`"))),
     }
 }
 
@@ -43,12 +43,12 @@ mod tests {
         let dir = std::env::temp_dir().join(format!("walked{}", std::process::id()));
         let step = |to: &str| ("node", String::from("deciding"), String::from(to));
         std::fs::remove_file(&dir).ok();
-        add(&dir, &[step("leading")].into()).expect("it is written");
-        let all = add(&dir, &[step("building")].into()).expect("it is written");
+        add(&dir, &[step("leading")].into()).expect("the file is written");
+        let all = add(&dir, &[step("building")].into()).expect("the file is written");
         assert_eq!(all, [step("leading"), step("building")].into());
         std::fs::write(&dir, "node\tdeciding\tleading\nsomething else").expect("written");
-        let error = add(&dir, &all).expect_err("it is no such file").to_string();
-        assert_eq!(error, "line 2 is no step of a chart: `something else`");
+        let error = add(&dir, &all).expect_err("the file is not a coverage file").to_string();
+        assert_eq!(error, "line 2 is not a chart step: `something else`");
         assert!(std::fs::read_to_string(&dir).is_ok_and(|text| text.ends_with("else")));
         std::fs::remove_file(&dir).ok();
     }

@@ -74,8 +74,8 @@ impl std::fmt::Display for Failure {
         for line in &self.lines {
             writeln!(f, "  {line}")?;
         }
-        writeln!(f, "where everything stands:\n{}", self.standing)?;
-        write!(f, "again: {}", self.again)
+        writeln!(f, "final state:\n{}", self.standing)?;
+        write!(f, "to reproduce: {}", self.again)
     }
 }
 
@@ -180,7 +180,9 @@ fn to_the_end(world: &mut World, mut watch: Option<Watch>) -> Result<Millis, Vio
             return Ok(recovered_in_ms);
         }
     }
-    let missing = world.missing().unwrap_or_else(|| String::from("it was never well for long"));
-    let what = format!("{RECOVERY_MS_MAX} ms after the last fault {missing}");
+    let missing = world
+        .missing()
+        .unwrap_or_else(|| String::from("the cluster never stayed healthy for long enough"));
+    let what = format!("{RECOVERY_MS_MAX} ms after the last fault, {missing}");
     Err(Violation { promise: "P7", what })
 }

@@ -115,7 +115,7 @@ mod tests {
         plan.faults.push((8_000, Fault::KillPostgres { target: Target::Holder }));
         plan.faults.insert(3, (7_500, frozen));
         plan.operations_fail = 50;
-        let short = shrunk(fails(plan).expect("it fails"), Duration::from_secs(60), &fails);
+        let short = shrunk(fails(plan).expect("the plan fails"), Duration::from_secs(60), &fails);
         assert_eq!(short.plan.faults, [(7_500, frozen)]);
         assert_eq!((short.plan.operations_fail, short.violation.promise), (0, "P1"));
     }

@@ -15,9 +15,9 @@ pub enum Action {
     Wait(Millis),
 }
 
-pub const GRAMMAR: &str = "write `kill NAME` (its machine), `kill daemon NAME`, \
-     `kill postgres NAME`, `freeze NAME`, `cut NAME` (from all), `cut NAME NAME`, `mend NAME`, \
-     `start NAME`, `stop NAME`, `stick disk NAME`, `switchover`, or `wait 10s`";
+pub const GRAMMAR: &str = "use `kill NAME` (the entire host), `kill daemon NAME`, `kill postgres NAME`, `freeze NAME`, \
+     `cut NAME` (from all members), `cut NAME NAME`, `mend NAME`, `start NAME`, `stop NAME`, \
+     `stick disk NAME`, `switchover`, or `wait 10s`";
 
 /// Parses one action.
 ///
@@ -29,7 +29,7 @@ pub fn parse(text: &str, dumped: &Dumped) -> Result<Action, Problem> {
         let known = || {
             let mut names = dumped.names();
             names.sort();
-            format!("`{text}`: there is no {name}, only {}", names.join(", "))
+            format!("`{text}`: member {name} does not exist; the members are {}", names.join(", "))
         };
         dumped.number_of(name).ok_or_else(known)
     };
@@ -60,6 +60,6 @@ pub fn parse(text: &str, dumped: &Dumped) -> Result<Action, Problem> {
         ["wait", time] => crate::cli::duration(time)
             .map(|time| Action::Wait(time.as_millis() as Millis))
             .context(format_args!("`{text}`")),
-        _ => Err(problem!("`{text}` is not understood: {GRAMMAR}")),
+        _ => Err(problem!("invalid action `{text}`; {GRAMMAR}")),
     }
 }

@@ -116,7 +116,7 @@ fn each_alone(dumped: &Dumped, args: &WhatIfArgs) -> Result<i32, Problem> {
         unborne.extend(is_unborne.then(|| failure.join(", ")));
     }
     match unborne.is_empty() {
-        true => print_line!("Whatever fails alone, there is a leader."),
+        true => print_line!("The cluster has a leader after any single failure."),
         false => print_line!("There may be no leader after: {}", unborne.join("; ")),
     }
     Ok(0)
@@ -144,7 +144,7 @@ fn settled(dumped: &Dumped, run: u64, verbose: bool) -> Result<World, Problem> {
             return Ok(world);
         }
     }
-    Err("the simulated cluster does not come to stand as the dumped one did".into())
+    Err("could not bring the simulated cluster into the state of the dumped cluster".into())
 }
 
 /// The result of one run.
@@ -189,7 +189,7 @@ fn play(world: &mut World, actions: &[Action]) -> Result<Answer, super::check::V
     let reason = if quorum { last.map(|d| d.reason.clone()) } else { None };
     Ok(Answer {
         leader,
-        reason: reason.unwrap_or_else(|| String::from("no majority of the voters is there")),
+        reason: reason.unwrap_or_else(|| String::from("a majority of the voters is unavailable")),
         not_writable_ms,
         lost: world.checks.lost() - lost,
         acknowledged: world.client.commits.len() as u64 + world.checks.lost(),
@@ -203,10 +203,10 @@ fn print(dumped: &Dumped, answers: &[Answer]) {
     for answer in answers {
         let who = match answer.leader {
             Some(at) if Some(at) == dumped.leader() => {
-                format!("{} leads, as before", dumped.members[at].name)
+                format!("{} remains the leader", dumped.members[at].name)
             }
-            Some(at) => format!("{} leads", dumped.members[at].name),
-            None => format!("nobody accepts writes: {}", answer.reason),
+            Some(at) => format!("{} becomes the leader", dumped.members[at].name),
+            None => format!("no server accepts writes: {}", answer.reason),
         };
         outcomes.entry(who).or_default().push(answer);
     }
@@ -221,7 +221,7 @@ fn print(dumped: &Dumped, answers: &[Answer]) {
         let count = |n: u64| n.to_string();
         let lost = span(answers, |a| a.lost, &count);
         let of = span(answers, |a| a.acknowledged, &count);
-        print_line!("  acknowledged commits lost: {lost} of {of} (of a made-up load)");
+        print_line!("  acknowledged commits lost: {lost} of {of} (simulated load)");
         print_line!("  replicas streaming: {}", span(answers, |a| a.streaming as u64, &count));
     }
 }
@@ -278,10 +278,10 @@ mod tests {
     }
 
     fn leader_after(questions: &[&str]) -> Option<usize> {
-        let dumped = Dumped::parse(&dump().to_string()).expect("it is a dump");
+        let dumped = Dumped::parse(&dump().to_string()).expect("the dump parses");
         let actions: Vec<Action> =
-            questions.iter().map(|q| parse(q, &dumped).expect("it is understood")).collect();
-        let mut world = settled(&dumped, 0, false).expect("it comes to stand");
+            questions.iter().map(|q| parse(q, &dumped).expect("the action parses")).collect();
+        let mut world = settled(&dumped, 0, false).expect("the simulated cluster settles");
         assert_eq!(world.leader(), Some(0));
         play(&mut world, &actions).expect("no promise is broken").leader
     }
@@ -306,7 +306,7 @@ mod tests {
         for (id, zone) in [("11", "a"), ("22", "b"), ("33", "b")] {
             dump["cluster"]["members"][id]["tags"] = json!({ "zone": zone });
         }
-        let dumped = Dumped::parse(&dump.to_string()).expect("it is a dump");
+        let dumped = Dumped::parse(&dump.to_string()).expect("the dump parses");
         let failures = single_failures(&dumped);
         let told: Vec<String> = failures.iter().map(|failure| failure.join(", ")).collect();
         let wanted = [
@@ -324,16 +324,18 @@ mod tests {
 
     #[test]
     fn questions_and_dumps_that_make_no_sense_are_told_so() {
-        let dumped = Dumped::parse(&dump().to_string()).expect("it is a dump");
-        for (text, words) in [("kill n7", "only n1, n2, n3"), ("dance", "write `kill NAME`")] {
+        let dumped = Dumped::parse(&dump().to_string()).expect("the dump parses");
+        for (text, words) in
+            [("kill n7", "the members are n1, n2, n3"), ("dance", "use `kill NAME`")]
+        {
             let error = parse(text, &dumped).expect_err(text);
             assert!(error.says(words), "{error}");
         }
-        let error = Dumped::parse("{").expect_err("it is cut off");
+        let error = Dumped::parse("{").expect_err("the JSON is truncated");
         assert!(error.to_string().starts_with("line 1, column 1"), "{error}");
         let mut unborn = dump();
         unborn["cluster"]["initialize"] = json!("Absent");
         let error = Dumped::parse(&unborn.to_string()).expect_err("no cluster");
-        assert!(error.says("not initialised"), "{error}");
+        assert!(error.says("not initialized"), "{error}");
     }
 }

@@ -68,19 +68,19 @@ impl Dumped {
     pub fn parse(text: &str) -> Result<Dumped, Problem> {
         let dump: Value = serde_json::from_str(text).map_err(|error| {
             format!(
-                "line {}, column {}: no JSON, or cut off: {error}",
+                "line {}, column {}: invalid or truncated JSON: {error}",
                 error.line(),
                 error.column()
             )
         })?;
         // The first of several dumps is from the queried node, which has the other nodes' facts.
         let dump = dump["dumps"].get(0).unwrap_or(&dump);
-        let missing = |what: &str| problem!("it is no dump of a node: {what}");
-        let cluster = dump.get("cluster").ok_or_else(|| missing("`cluster` is not there"))?;
+        let missing = |what: &str| problem!("the file is not a node's dump: {what}");
+        let cluster = dump.get("cluster").ok_or_else(|| missing("`cluster` is missing"))?;
         let cluster: ClusterState = serde_json::from_value(cluster.clone())
             .map_err(|error| missing(&format!("`cluster`: {error}")))?;
         if cluster.system_identifier().is_none() {
-            return Err("the dumped cluster was not initialised yet".into());
+            return Err("the dumped cluster is not initialized yet".into());
         }
         let heard: BTreeMap<RaftId, Facts> = facts(dump);
         let ids = |key: &str| -> Vec<RaftId> {
@@ -252,17 +252,22 @@ fn position(facts: &Facts) -> Option<u64> {
 fn left_out(dump: &Value, cluster: &ClusterState, members: &[DumpedMember]) -> Vec<String> {
     let mut left_out = Vec::new();
     if dump["facts"].as_object().is_none_or(serde_json::Map::is_empty) {
-        left_out.push(String::from("the dump is of a stopped node: every member counts as away"));
+        left_out.push(String::from(
+            "the dump is from a stopped node, so every member is treated as down",
+        ));
     }
     for member in members.iter().filter(|member| member.facts.is_none()) {
-        left_out.push(format!("{} was not heard of: it is away", member.name));
+        left_out
+            .push(format!("the dump has no report from {}, so it is treated as down", member.name));
     }
     let witnesses = cluster.members.values().filter(|member| member.witness);
     for witness in witnesses {
         left_out.push(format!("{} is a witness", witness.name));
     }
     if cluster.standby.is_some() {
-        left_out.push(String::from("the other site that this standby cluster follows is made up"));
+        left_out.push(String::from(
+            "the remote site that this standby cluster follows is a generic simulation",
+        ));
     }
     left_out
 }

@@ -32,13 +32,15 @@ fn compound(chart: &Chart, state: usize) -> Option<String> {
         || chart.edges_of(state).any(|edge| !matches!(edge.trigger, Trigger::Event(_)));
     if row.is_final && (row.initial.is_some() || busy || chart.edges_of(state).next().is_some()) {
         return Some(
-            "is final, so nothing can happen in it: remove its edges, work and states".into(),
+            "is final, so nothing can happen in it; remove its transitions, activity and child \
+             states"
+                .into(),
         );
     }
     if row.initial.is_some() && busy {
         return Some(
-            "contains states, so it can only have `on`: move `invoke`, `after` and `always` into \
-             the states in it"
+            "contains states, so it can only have `on`; move `invoke`, `after` and `always` into \
+             its child states"
                 .into(),
         );
     }
@@ -50,8 +52,11 @@ fn resting_for_ever(chart: &Chart, state: usize) -> Option<String> {
     let row = &chart.states[state];
     let leaves =
         |at| chart.edges_of(at).any(|edge| edge.target.is_some_and(|to| chart.leaf(to) != state));
-    (row.initial.is_none() && !row.is_final && !chart.ancestry(state).any(leaves))
-        .then(|| "no way out: add an edge to another state or `\"type\": \"final\"`".into())
+    (row.initial.is_none() && !row.is_final && !chart.ancestry(state).any(leaves)).then(|| {
+        "has no outgoing transition; add a transition to another state or `\"type\": \
+             \"final\"`"
+            .into()
+    })
 }
 
 /// Checks that a decision state has nothing else. It is left immediately, so nothing else could
@@ -72,8 +77,8 @@ fn work(chart: &Chart, state: usize) -> Option<String> {
     let timed = chart.delays_of(state).next().is_some();
     (!timed && !child_flow).then(|| {
         format!(
-            "works (`{activity}`) but has no `after`: say when to give up (only a child flow, an \
-             activity named `run_…_flow`, keeps its own time)"
+            "runs an activity (`{activity}`) but has no `after`; add a timeout (only a child \
+             flow, an activity named `run_…_flow`, needs none)"
         )
     })
 }
@@ -81,7 +86,7 @@ fn work(chart: &Chart, state: usize) -> Option<String> {
 fn no_way_in(chart: &Chart, state: usize, reached: &[bool]) -> Option<String> {
     let inside = |leaf: usize| chart.ancestry(leaf).any(|at| at == state);
     let entered = (0..chart.states.len()).any(|leaf| reached[leaf] && inside(leaf));
-    (!entered).then(|| "no way in: no edge that can be reached leads here".into())
+    (!entered).then(|| "is unreachable: no reachable transition leads here".into())
 }
 
 /// Returns the leaf states that a machine can reach, assuming that every guard can be true.
@@ -107,7 +112,7 @@ fn circle(chart: &Chart, state: usize) -> Option<String> {
     let mut todo: Vec<usize> = next(state).collect();
     while let Some(at) = todo.pop() {
         if at == state {
-            return Some("`always` goes in circles: some way round leads back here at once".into());
+            return Some("`always` forms a cycle that leads back to this state".into());
         }
         if !std::mem::replace(&mut seen[at], true) {
             todo.extend(next(at));
@@ -129,7 +134,7 @@ fn never_taken(chart: &Chart, state: usize) -> Vec<String> {
         .map(|(_, edge)| {
             let to = edge.target.map_or("nowhere", |to| &chart.states[to].name);
             let trigger = trigger_text(chart, edge.trigger);
-            format!("{trigger} can never lead to {to}: an edge before it is always taken first")
+            format!("{trigger} can never lead to {to}: an earlier transition is always taken first")
         })
         .collect()
 }
@@ -151,13 +156,14 @@ fn lost_trigger(chart: &Chart, state: usize, trigger: Trigger) -> Option<String>
     let edges = || chart.edges_of(state).filter(|edge| edge.trigger == trigger);
     let text = trigger_text(chart, trigger);
     if edges().all(|edge| edge.guard.is_some()) {
-        return Some(format!("{text} may match no edge and be lost: add a last one without guard"));
+        return Some(format!(
+            "{text} may match no transition and be lost; add a final transition without a guard"
+        ));
     }
     // The state's activity continues after the delay, and its result is still awaited.
     let works_on = matches!(trigger, Trigger::After(_)) && chart.states[state].activity.is_some();
-    (!works_on && edges().any(|edge| edge.target.is_none())).then(|| {
-        format!("{text} leads nowhere: nothing would be running and nothing awaited; add a target")
-    })
+    (!works_on && edges().any(|edge| edge.target.is_none()))
+        .then(|| format!("{text} has no target, so the machine would stall; add a target"))
 }
 
 fn trigger_text(chart: &Chart, trigger: Trigger) -> String {

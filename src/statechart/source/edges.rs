@@ -59,7 +59,7 @@ impl Reader {
             let found = self.target(place, target);
             if found.is_none() {
                 let problem = format!(
-                    "{} leads to no state: `{target}` (write a sibling's name, `.child`, or the \
+                    "{} has an unknown target: `{target}` (use a sibling's name, `.child`, or the \
                      full path `#{}.…`)",
                     self.chart.trigger_text(trigger),
                     self.chart.id

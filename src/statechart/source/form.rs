@@ -114,7 +114,7 @@ impl<'de> Visitor<'de> for EdgesVisitor {
     type Value = Edges;
 
     fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str("a target, an edge or a list of edges")
+        out.write_str("a target, a transition or a list of transitions")
     }
 
     fn visit_str<E>(self, target: &str) -> Result<Edges, E> {

@@ -50,7 +50,10 @@ pub fn ask(config: &Config) -> Vec<Survivor> {
 /// list.
 fn nameless(client: &Client, door: String) -> Survivor {
     let why = client.get(&door, "/cluster").and_then(parse).err();
-    Survivor { name: door, ends: Err(why.unwrap_or_else(|| "it names no members".into())) }
+    Survivor {
+        name: door,
+        ends: Err(why.unwrap_or_else(|| "the response lists no members".into())),
+    }
 }
 
 /// Queries one member. Returns `None` if its address does not accept connections.
@@ -67,7 +70,7 @@ fn ends(client: &Client, door: &str, name: &str) -> Result<Ends, Problem> {
     let last = own.filter_map(|row| {
         Some((row["log_index"].as_u64()?, row["log_term"].as_u64(), row["role"] == "witness"))
     });
-    let last = last.max().ok_or("it does not tell the end of its log")?;
+    let last = last.max().ok_or("the response does not contain the end of its Raft log")?;
     let (last_index, last_term, is_witness) = last;
     // Without a quorum the status code indicates an error, but the body is still valid.
     let status = client.get(door, "/patroni").ok();
@@ -104,20 +107,22 @@ pub fn check(survivors: &[Survivor], own: (u64, u64), given_up: &[String]) -> Re
             }
             Err(why) => {
                 return Err(problem!(
-                    "{name} listens, and what it has cannot be read: {why}; stop it and compare with `surus recover \
-                     --plan` there, or give up what only it has with `--give-up {name}`"
+                    "{name} accepts connections, but its state could not be read: {why}; stop it \
+                     and compare with `surus recover --plan` on that node, or discard the entries \
+                     that only it has with `--give-up {name}`"
                 ));
             }
         }
     }
     let Some((has_data, theirs, name)) = best else { return Ok(()) };
     let way = match has_data {
-        true => "recover there, or",
-        false => "it is a witness, which cannot be recovered:",
+        true => "recover on that node, or",
+        false => "it is a witness and cannot be recovered, so",
     };
     Err(problem!(
-        "{name} answers and knows more: its log ends with entry {} of term {}, this node's with entry {} of term \
-         {}; {way} give up what only it has with `--give-up {name}`",
+        "{name} is reachable and more up to date: its Raft log ends with entry {} of term {}, \
+         this node's with entry {} of term {}; {way} discard the entries that only it has with \
+         `--give-up {name}`",
         theirs.1,
         theirs.0,
         own.1,
@@ -133,15 +138,15 @@ pub fn lines(survivors: &[Survivor]) -> Vec<String> {
 fn line(Survivor { name, ends }: &Survivor) -> String {
     let Ends { last_index, last_term, timeline, position, is_witness } = match ends {
         Ok(ends) => ends,
-        Err(why) => return format!("{name} listens   what it has cannot be read: {why}"),
+        Err(why) => return format!("{name} listening   could not read its state: {why}"),
     };
     let of_term = last_term.map(|term| format!(" of term {term}")).unwrap_or_default();
     let data = match timeline {
         _ if *is_witness => String::from("a witness, without data"),
-        0 => String::from("its PostgreSQL does not answer"),
+        0 => String::from("PostgreSQL is not responding"),
         _ => format!("WAL up to {position} on timeline {timeline}"),
     };
-    format!("{name} answers   last index {last_index}{of_term}, {data}")
+    format!("{name} reachable   last index {last_index}{of_term}, {data}")
 }
 
 #[cfg(test)]
@@ -173,10 +178,13 @@ mod tests {
     fn the_survivor_that_knows_most_is_recovered_or_given_up_by_name() {
         let survivors = [survivor_with("n2", Some(7), 90), survivor_with("n3", Some(7), 120)];
         assert_eq!(check(&survivors, (7, 120), &[]), Ok(()));
-        let told = check(&survivors, (7, 100), &[]).expect_err("n3 knows more");
-        assert!(told.says("n3 answers and knows more") && told.says("--give-up n3"), "{told}");
+        let told = check(&survivors, (7, 100), &[]).expect_err("n3 is more up to date");
+        assert!(
+            told.says("n3 is reachable and more up to date") && told.says("--give-up n3"),
+            "{told}"
+        );
         assert_eq!(check(&survivors, (7, 100), &["n3".into()]), Ok(()));
-        let line = "n3 answers   last index 120 of term 7, WAL up to 0/5000148 on timeline 3";
+        let line = "n3 reachable   last index 120 of term 7, WAL up to 0/5000148 on timeline 3";
         assert_eq!(lines(&survivors)[1], line);
     }
 
@@ -184,10 +192,10 @@ mod tests {
     #[test]
     fn recovery_on_a_witness_is_not_advised() {
         let survivors = [witness_with("w", Some(7), 120), survivor_with("n2", Some(7), 110)];
-        let told = check(&survivors, (7, 100), &[]).expect_err("both know more");
-        assert!(told.says("n2 answers") && told.says("recover there"), "{told}");
-        let told = check(&survivors, (7, 110), &[]).expect_err("w knows more");
-        assert!(told.says("a witness") && !told.says("recover there"), "{told}");
+        let told = check(&survivors, (7, 100), &[]).expect_err("both are more up to date");
+        assert!(told.says("n2 is reachable") && told.says("recover on that node"), "{told}");
+        let told = check(&survivors, (7, 110), &[]).expect_err("w is more up to date");
+        assert!(told.says("a witness") && !told.says("recover on that node"), "{told}");
         assert!(told.says("--give-up w") && lines(&survivors)[0].ends_with("without data"));
         assert_eq!(check(&survivors, (7, 120), &[]), Ok(()));
     }
@@ -197,11 +205,16 @@ mod tests {
     #[test]
     fn a_higher_term_counts_before_a_longer_log() {
         let short = [survivor_with("n2", Some(8), 90)];
-        let told = check(&short, (7, 120), &[]).expect_err("it knows what was agreed on since");
+        let told =
+            check(&short, (7, 120), &[]).expect_err("n2 has the entries that were committed since");
         assert!(told.says("entry 90 of term 8, this node's with entry 120 of term 7"), "{told}");
         assert_eq!(check(&[survivor_with("n2", Some(7), 120)], (8, 90), &[]), Ok(()));
         let earlier = [survivor_with("n2", None, 100)];
-        assert_eq!(check(&earlier, (8, 100), &[]), Ok(()), "its version tells no term");
+        assert_eq!(
+            check(&earlier, (8, 100), &[]),
+            Ok(()),
+            "the survivor's version reports no term"
+        );
         assert!(check(&earlier, (8, 90), &[]).is_err());
     }
 
@@ -210,20 +223,22 @@ mod tests {
     #[test]
     fn a_survivor_that_cannot_be_read_is_given_up_by_name_too() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let at = listener.local_addr().expect("it listens").to_string();
+        let at = listener.local_addr().expect("the listener has an address").to_string();
         std::thread::spawn(move || listener.incoming().for_each(drop));
         let text = format!(
             "scope: s\nname: n1\nraft: {{data_dir: /absent, self_addr: '127.0.0.1:2380'}}\n\
              restapi: {{listen: '{at}'}}\n"
         );
-        let config = load("surus.yml".as_ref(), &text, &Default::default()).expect("it is sound");
+        let config = load("surus.yml".as_ref(), &text, &Default::default())
+            .expect("the configuration is valid");
         let client = Client::new(None, vec![]);
         let n2 = |at: &str| survivor(&client, "n2", &json!({"api_url": format!("http://{at}/")}));
         assert_eq!(n2("127.0.0.1:1"), None);
         let door = format!("http://{at}");
         for (survivors, name) in [(Vec::from_iter(n2(&at)), "n2"), (ask(&config), door.as_str())] {
             assert_eq!(survivors.len(), 1, "{survivors:?}");
-            let told = check(&survivors, (7, 100), &[]).expect_err("it may know more");
+            let told =
+                check(&survivors, (7, 100), &[]).expect_err("the survivor may be more up to date");
             assert!(told.says(&format!("`--give-up {name}`")), "{told}");
             assert_eq!(check(&survivors, (7, 100), &[name.into()]), Ok(()));
         }

@@ -15,7 +15,8 @@ fn a_snapshot_shows_its_newest_timeline() {
     let initialize = Initialize::Done { system_identifier: "77".into() };
     let mut state = ClusterState { initialize, ..ClusterState::default() };
     state.timelines.note(257, &[Switch { timeline: 255, at: Lsn(7) }]);
-    let saved = Saved::new(&state, Default::default(), String::new()).expect("it exists");
+    let saved =
+        Saved::new(&state, Default::default(), String::new()).expect("the cluster is initialized");
     assert_eq!(summary(&saved)["timeline"], 257);
 }
 
@@ -25,7 +26,7 @@ fn a_snapshot_is_for_its_owner_alone() {
     let place = tempfile::tempdir().expect("a directory");
     let file = place.path().join("saved.json");
     write(&file, "{}").expect("written");
-    assert_eq!(fs::metadata(&file).expect("it is there").mode() & 0o777, 0o600);
+    assert_eq!(fs::metadata(&file).expect("the file exists").mode() & 0o777, 0o600);
 }
 
 /// A briefly busy member returns no key. Without the key, the old majority would keep running
@@ -34,22 +35,24 @@ fn a_snapshot_is_for_its_owner_alone() {
 fn a_state_is_asked_for_again_until_it_has_its_key() {
     let initialize = Initialize::Done { system_identifier: "77".into() };
     let state = ClusterState { initialize, ..ClusterState::default() };
-    let saved = Saved::new(&state, Default::default(), String::new()).expect("it exists");
+    let saved =
+        Saved::new(&state, Default::default(), String::new()).expect("the cluster is initialized");
     let answer = |saved: &Saved| {
         let body = saved.sealed().to_string();
         Response { code: 200, body, etag: None }
     };
     let key = OwnKeys::new(&[PrivateKey([1; 32])]).and_then(|own| own.draw_snapshot_key(""));
     let without = answer(&saved);
-    let with = answer(&saved.with_key(Some(key.expect("there is randomness"))));
+    let with = answer(&saved.with_key(Some(key.expect("key generation succeeds"))));
     let asked = Cell::new(0);
     let again = || {
         asked.set(asked.get() + 1);
         Ok(if asked.get() == 2 { with.clone() } else { without.clone() })
     };
-    let read = with_key(without.clone(), again).expect("a state");
+    let read = with_key(without.clone(), again).expect("a snapshot");
     assert_eq!((read.has_key(), asked.get()), (true, 2));
-    let never = with_key(without.clone(), || Ok(without.clone())).expect("better than none");
+    let never = with_key(without.clone(), || Ok(without.clone()))
+        .expect("a snapshot without a key is still returned");
     assert!(!never.has_key());
 }
 
@@ -71,18 +74,23 @@ fn a_state_is_restored_beside_its_own_data_alone() {
         postgresql: {listen: 'h:3', data_dir: DIR/data, authentication: \
         {superuser: {username: a}, replication: {username: b}}}\n";
     let text = text.replace("DIR", &place.path().display().to_string());
-    let config = load("surus.yml".as_ref(), &text, &Default::default()).expect("it is sound");
+    let config =
+        load("surus.yml".as_ref(), &text, &Default::default()).expect("the configuration is valid");
     let checked = |scope: &str, system_identifier: &str| {
         let initialize = Initialize::Done { system_identifier: system_identifier.into() };
         let state = ClusterState { initialize, ..ClusterState::default() };
         let names = (scope.to_owned(), String::from("c"));
-        check(&Saved::new(&state, names, String::new()).expect("it exists"), &config)
+        check(
+            &Saved::new(&state, names, String::new()).expect("the cluster is initialized"),
+            &config,
+        )
     };
     assert_eq!(checked("service/s", "77"), Ok(()));
-    let told = checked("service/s", "78").expect_err("it is of another cluster");
-    assert!(told.says("it is of the PostgreSQL cluster 78"), "{told}");
-    let told = checked("service/t", "77").expect_err("a cluster was copied for tests");
-    assert!(told.says("it is of the cluster service/t"), "{told}");
+    let told = checked("service/s", "78").expect_err("the snapshot is from another cluster");
+    assert!(told.says("the snapshot has system identifier 78"), "{told}");
+    let told =
+        checked("service/t", "77").expect_err("the snapshot is from a test clone of the cluster");
+    assert!(told.says("the snapshot belongs to cluster service/t"), "{told}");
 }
 
 /// The member joined after this node's configuration file was written, and it would keep running
@@ -90,15 +98,19 @@ fn a_state_is_restored_beside_its_own_data_alone() {
 #[test]
 fn a_member_that_only_the_snapshot_names_is_seen_to_run() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let at = listener.local_addr().expect("it listens").to_string();
+    let at = listener.local_addr().expect("the listener has an address").to_string();
     let text = "scope: s\nname: n1\nrestapi: {listen: '127.0.0.1:1'}\n\
         raft: {data_dir: /absent, self_addr: '127.0.0.1:1'}\n";
-    let config = load("surus.yml".as_ref(), text, &Default::default()).expect("it is sound");
+    let config =
+        load("surus.yml".as_ref(), text, &Default::default()).expect("the configuration is valid");
     let seen = |member: Member| {
         let initialize = Initialize::Done { system_identifier: "77".into() };
         let members = [(7, member)].into();
         let state = ClusterState { initialize, members, ..ClusterState::default() };
-        running(&Saved::new(&state, Default::default(), "".into()).expect("it exists"), &config)
+        running(
+            &Saved::new(&state, Default::default(), "".into()).expect("the cluster is initialized"),
+            &config,
+        )
     };
     assert_eq!(seen(Member::default()), None);
     let api_url = format!("http://{at}/patroni");
@@ -114,12 +126,13 @@ fn a_restored_node_does_not_go_on_with_its_journal() {
     let place = tempfile::tempdir().expect("a directory");
     let path = place.path().join("journal");
     let written = Journal::open(&path).and_then(|mut old| old.append("node", 1, &json!({})));
-    written.expect("it writes");
+    written.expect("the journal is writable");
     let initialize = Initialize::Done { system_identifier: "77".into() };
     let state = ClusterState { initialize, ..ClusterState::default() };
-    let saved = Saved::new(&state, Default::default(), String::new()).expect("it exists");
+    let saved =
+        Saved::new(&state, Default::default(), String::new()).expect("the cluster is initialized");
     assert_eq!(begin(place.path(), 7, &saved.restore(7, Member::default(), "now")), Ok(()));
-    let known = Journal::read_stopped(&path).expect("it reads");
+    let known = Journal::read_stopped(&path).expect("the journal is readable");
     assert!(!known.is_empty() && !known.contains_key("node"), "{known:?}");
 }
 
@@ -129,9 +142,10 @@ fn a_log_that_is_there_by_now_is_not_written_to() {
     let place = tempfile::tempdir().expect("a directory");
     let initialize = Initialize::Done { system_identifier: "77".into() };
     let state = ClusterState { initialize, ..ClusterState::default() };
-    let saved = Saved::new(&state, Default::default(), String::new()).expect("it exists");
+    let saved =
+        Saved::new(&state, Default::default(), String::new()).expect("the cluster is initialized");
     let key = OwnKeys::new(&[PrivateKey([1; 32])]).and_then(|own| own.draw_snapshot_key(""));
-    let key = key.expect("there is randomness");
+    let key = key.expect("key generation succeeds");
     let saved = saved.with_key(Some(key.clone()));
     let made = saved.restore(7, Member::default(), "now");
     assert_eq!(begin(place.path(), 7, &made), Ok(()));

@@ -38,15 +38,15 @@ fn a_paused_leader_needs_neither_daemon_nor_majority() {
     let soon = (Timestamp::now() + SignedDuration::from_secs(15)).to_string();
     let scheduled = json!({"schedule": soon}).to_string();
     let answer = http::post(&cluster.nodes[others[1]].rest(), "/restart", &scheduled);
-    assert_eq!(answer.expect("an answer").0, 202);
+    assert_eq!(answer.expect("a response").0, 202);
     let untouched = cluster.nodes[others[1]].postmaster();
     orders(&cluster, leader, &["pause", "--wait"]);
-    assert_eq!(cluster.ctl(leader, &["pause"]).0, 1, "it is paused already");
+    assert_eq!(cluster.ctl(leader, &["pause"]).0, 1, "the cluster is already paused");
     assert!(cluster.ctl(leader, &["list"]).1.contains("Maintenance mode: on"));
     let writers = Writers::patient(&cluster.addresses());
     wait_until("some writes", 10, || writers.acked().len() > 50);
 
-    eprintln!("Surus is upgraded: stopped in order, and started again");
+    eprintln!("Surus is upgraded: stopped cleanly and started again");
     let begun = Instant::now();
     assert_eq!(cluster.nodes[leader].stop(20), Some(0));
     sleep(TTL);
@@ -54,41 +54,58 @@ fn a_paused_leader_needs_neither_daemon_nor_majority() {
     let primary = || http::get(&cluster.nodes[leader].rest(), "/primary").map(|(code, _)| code);
     wait_until("the leader to be back", 20, || primary() == Some(200));
 
-    eprintln!("a stopped replica rests until it is told to start");
+    eprintln!("a stopped replica stays stopped until a restart is requested");
     let replica = others[0];
-    process::signal(cluster.nodes[replica].postmaster().expect("it runs"), Signal::QUIT);
-    wait_until("the end", 10, || cluster.nodes[replica].postmaster().is_none());
+    process::signal(
+        cluster.nodes[replica].postmaster().expect("the postmaster is running"),
+        Signal::QUIT,
+    );
+    wait_until("the postmaster to exit", 10, || cluster.nodes[replica].postmaster().is_none());
     sleep(CYCLES);
-    assert!(cluster.nodes[replica].postmaster().is_none(), "it was stopped by hand");
+    assert!(
+        cluster.nodes[replica].postmaster().is_none(),
+        "a manually stopped server stays stopped"
+    );
     let shown = http::get_json(&cluster.nodes[replica].rest(), "/patroni").unwrap_or_default();
     assert_eq!(shown["state"], "stopped");
-    let answer = http::post(&cluster.nodes[replica].rest(), "/restart", "{}").expect("an answer");
+    let answer = http::post(&cluster.nodes[replica].rest(), "/restart", "{}").expect("a response");
     assert_eq!(answer.0, 200, "{}", answer.1);
     assert_eq!(cluster.wait_settled(30), leader);
 
-    let is_dropped = || cluster.nodes[others[1]].said("came due in a pause") == 1;
+    let is_dropped = || {
+        cluster.nodes[others[1]].said(
+            "became due while the cluster was \
+        paused",
+        ) == 1
+    };
     wait_until("the time of the scheduled restart", 30, is_dropped);
-    assert_eq!(cluster.nodes[others[1]].postmaster(), untouched, "its time came in a pause");
+    assert_eq!(
+        cluster.nodes[others[1]].postmaster(),
+        untouched,
+        "a restart that is due during a pause is dropped"
+    );
 
-    eprintln!("the majority is gone");
+    eprintln!("the quorum is lost");
     others.iter().for_each(|k| cluster.nodes[*k].kill_daemon());
     sleep(REPLACED);
     let primary = http::get(&cluster.nodes[leader].rest(), "/primary").map(|(code, _)| code);
-    assert_eq!(primary, Some(200), "load balancers go on to use it");
+    assert_eq!(primary, Some(200), "load balancers keep using the primary");
     others.iter().for_each(|k| cluster.start(*k));
     assert_eq!(cluster.wait_settled(30), leader);
-    assert_eq!(cluster.nodes[leader].postmaster(), postmaster, "nobody touched it");
+    assert_eq!(cluster.nodes[leader].postmaster(), postmaster, "PostgreSQL was not restarted");
     let failures = writers.failures(leader, begun);
     assert!(failures.is_empty(), "{} failed, first {:?}", failures.len(), failures[0]);
 
     orders(&cluster, leader, &["resume", "--wait"]);
     assert_eq!(cluster.timeline(leader), timeline);
     cluster.nodes[leader].signal(Signal::STOP);
-    wait_until("another to lead", 30, || cluster.writable().is_some_and(|k| k != leader));
+    wait_until("another node to become leader", 30, || {
+        cluster.writable().is_some_and(|k| k != leader)
+    });
     sleep(Duration::from_secs(1)); // time for a double write to show
     cluster.nodes[leader].signal(Signal::CONT);
     assert_ne!(cluster.wait_settled(60), leader);
-    assert_eq!(writers.stop().overlap_ms(), 0, "two nodes took writes");
+    assert_eq!(writers.stop().overlap_ms(), 0, "two nodes accepted writes");
 }
 
 /// Spec: PA-30, PA-40, PA-53.
@@ -101,16 +118,19 @@ fn a_leader_lost_in_a_pause_is_replaced_only_when_the_operator_says_so() {
     orders(&cluster, old, &["pause", "--wait"]);
     cluster.nodes[old].kill();
     sleep(REPLACED);
-    assert_eq!(cluster.writable(), None, "nobody is chosen in a pause");
+    assert_eq!(cluster.writable(), None, "no leader is elected during a pause");
     let wanted = json!({"candidate": cluster.nodes[others[0]].name}).to_string();
     let (code, said) =
-        http::post(&cluster.nodes[others[0]].rest(), "/failover", &wanted).expect("an answer");
+        http::post(&cluster.nodes[others[0]].rest(), "/failover", &wanted).expect("a response");
     assert!(code == 412 && said.contains("--leader-is-down"), "{code} {said}");
 
     orders(&cluster, others[0], &["resume"]);
     sleep(REPLACED);
-    assert_eq!(cluster.writable(), None, "its PostgreSQL may run on, for all that is known");
-    assert!(cluster.ctl(others[0], &["list"]).1.contains(&format!("Resume waits for {name}")));
+    assert_eq!(cluster.writable(), None, "the lost leader's PostgreSQL may still be running");
+    assert!(cluster.ctl(others[0], &["list"]).1.contains(&format!(
+        "Resume is waiting for \
+        leader {name}"
+    )));
     orders(&cluster, others[0], &["resume", "--leader-is-down", &name]);
     assert_ne!(cluster.wait_writable(30), old);
     cluster.start(old);
@@ -129,15 +149,17 @@ fn a_leader_that_is_not_down_as_it_was_said_follows_the_next() {
     orders(&cluster, old, &["pause", "--wait"]);
     assert_eq!(cluster.nodes[old].stop(20), Some(0));
     orders(&cluster, next, &["resume"]);
-    let waits = format!("Resume waits for {name}");
-    wait_until("the question", 20, || cluster.ctl(next, &["list"]).1.contains(&waits));
+    let waits = format!("Resume is waiting for leader {name}");
+    wait_until("the resume to wait for the old leader", 20, || {
+        cluster.ctl(next, &["list"]).1.contains(&waits)
+    });
     orders(&cluster, next, &["resume", "--leader-is-down", &name]);
     let leads = |k: &usize| {
         http::get(&cluster.nodes[*k].rest(), "/primary").is_some_and(|(code, _)| code == 200)
     };
-    wait_until("another to lead", 30, || cluster.others(old).iter().any(leads));
+    wait_until("another node to become leader", 30, || cluster.others(old).iter().any(leads));
     let wrote = cluster.nodes[old].sql("INSERT INTO acked VALUES (1) RETURNING id");
-    assert_eq!(wrote.as_deref(), Some("1"), "the old one writes on");
+    assert_eq!(wrote.as_deref(), Some("1"), "the old primary still accepts writes");
     cluster.start(old);
     assert_ne!(cluster.wait_settled(60), old);
 }
@@ -158,7 +180,9 @@ fn a_standby_promoted_in_place_of_a_lost_leader_leads_on() {
     assert_eq!(wrote.as_deref(), Some("7"));
     let postmaster = cluster.nodes[new].postmaster();
     let line = format!("Second primary: {name}");
-    wait_until("it to be named", 10, || cluster.ctl(third, &["list"]).1.contains(&line));
+    wait_until("the second primary to be listed", 10, || {
+        cluster.ctl(third, &["list"]).1.contains(&line)
+    });
 
     let order: &[&str] = &["failover", "--force", "--candidate", &name, "--leader-is-down", &lost];
     let (_, said) = cluster.ctl(third, order);
@@ -180,7 +204,8 @@ fn in_a_pause_what_is_ordered_works() {
     let names = |k: usize| cluster.nodes[k].name.clone();
     let (from, to) = (names(old), names(new));
     let ask = |body: Value| {
-        http::post(&cluster.nodes[old].rest(), "/switchover", &body.to_string()).expect("an answer")
+        http::post(&cluster.nodes[old].rest(), "/switchover", &body.to_string())
+            .expect("a response")
     };
     let (code, said) = ask(json!({"leader": from}));
     assert!(code == 400 && said.contains("specific candidate in a paused state"), "{said}");
@@ -191,17 +216,20 @@ fn in_a_pause_what_is_ordered_works() {
     assert_eq!(
         cluster.wait_settled(60),
         new,
-        "the old one is back as a replica, by the same order"
+        "the same request brings the old leader back as a replica"
     );
 
-    eprintln!("the leader's machine is switched off for maintenance, and does not come back");
-    process::signal(cluster.nodes[new].postmaster().expect("it runs"), Signal::INT);
-    wait_until("the end", 10, || cluster.nodes[new].postmaster().is_none());
+    eprintln!("the leader's machine is shut down for maintenance and does not return");
+    process::signal(
+        cluster.nodes[new].postmaster().expect("the postmaster is running"),
+        Signal::INT,
+    );
+    wait_until("the postmaster to exit", 10, || cluster.nodes[new].postmaster().is_none());
     sleep(CYCLES);
-    assert!(cluster.nodes[new].postmaster().is_none(), "it was stopped by hand");
+    assert!(cluster.nodes[new].postmaster().is_none(), "a manually stopped server stays stopped");
     assert_eq!(cluster.nodes[new].stop(20), Some(0));
     sleep(REPLACED);
-    assert_eq!(cluster.writable(), None, "nobody is chosen in a pause");
+    assert_eq!(cluster.writable(), None, "no leader is elected during a pause");
     orders(&cluster, old, &["resume", "--wait"]);
     assert_ne!(cluster.wait_writable(30), new);
 }
@@ -216,16 +244,18 @@ fn a_primary_that_is_started_by_hand_leads_on() {
     orders(&cluster, leader, &["pause", "--wait"]);
     cluster.nodes[leader].kill();
     cluster.start(leader);
-    wait_until("its daemon", 20, || cluster.nodes[leader].dump().is_some());
+    wait_until("the leader's daemon", 20, || cluster.nodes[leader].dump().is_some());
     sleep(TTL);
-    assert!(cluster.nodes[leader].postmaster().is_none(), "nobody asked for it");
+    assert!(cluster.nodes[leader].postmaster().is_none(), "no start was requested");
     start_by_hand(&cluster, leader);
     let armed = || cluster.nodes[leader].dump().unwrap_or_default()["guard"]["armed"] == true;
     wait_until("an armed guard", 20, armed);
     orders(&cluster, leader, &["resume", "--wait"]);
     assert_eq!(cluster.wait_settled(30), leader);
     cluster.nodes[leader].signal(Signal::STOP);
-    wait_until("another to lead", 30, || cluster.writable().is_some_and(|k| k != leader));
+    wait_until("another node to become leader", 30, || {
+        cluster.writable().is_some_and(|k| k != leader)
+    });
     cluster.nodes[leader].signal(Signal::CONT);
     assert_ne!(cluster.wait_settled(60), leader);
 }
@@ -240,7 +270,7 @@ fn promote_by_hand(cluster: &Cluster, k: usize) {
 
 fn start_by_hand(cluster: &Cluster, k: usize) {
     let (data, log) = (cluster.nodes[k].data(), cluster.nodes[k].dir.join("by_hand.log"));
-    let program = bin_dir().expect("found before").join("pg_ctl");
+    let program = bin_dir().expect("the PostgreSQL binaries were found earlier").join("pg_ctl");
     let mut command = Command::new(&program);
     if rustix::process::geteuid().is_root() {
         command = Command::new("setpriv");
@@ -248,7 +278,7 @@ fn start_by_hand(cluster: &Cluster, k: usize) {
     }
     let done =
         command.arg("-w").arg("-D").arg(data).arg("-l").arg(log).arg("start").current_dir("/");
-    assert!(done.status().expect("it runs").success());
+    assert!(done.status().expect("pg_ctl runs").success());
 }
 
 /// Spec: PA-46, PA-54.
@@ -261,15 +291,17 @@ fn a_second_primary_is_named_and_stopped_only_by_name() {
     orders(&cluster, leader, &["pause", "--wait"]);
     promote_by_hand(&cluster, other);
     let line = format!("Second primary: {name}");
-    wait_until("it to be named", 5, || cluster.ctl(leader, &["list"]).1.contains(&line));
-    let logged = || cluster.nodes[leader].said("runs as a primary beside the leader") > 0;
-    wait_until("the leader's log to name it", 5, logged);
+    wait_until("the second primary to be listed", 5, || {
+        cluster.ctl(leader, &["list"]).1.contains(&line)
+    });
+    let logged = || cluster.nodes[leader].said("other than the leader is running as a primary") > 0;
+    wait_until("the leader to log the second primary", 5, logged);
 
     let (_, said) = cluster.ctl(leader, &["resume"]);
     assert!(said.contains(&format!("--demote {name}")), "{said}");
     sleep(CYCLES);
     let recovers = |k: usize| cluster.nodes[k].sql("SELECT pg_is_in_recovery()");
-    assert_eq!(recovers(other).as_deref(), Some("f"), "nobody touches it");
+    assert_eq!(recovers(other).as_deref(), Some("f"), "the second primary is left running");
     orders(&cluster, leader, &["resume", "--wait", "--demote", &name]);
     assert_eq!(cluster.wait_settled(60), leader);
 }

@@ -13,7 +13,7 @@ impl Cluster {
     #[track_caller]
     pub fn configure(&self, k: usize, change: &Value) {
         let (rest, change) = (self.nodes[k].rest(), change.to_string());
-        wait_until(&format!("{change} to be agreed on"), 60, || {
+        wait_until(&format!("{change} to be committed"), 60, || {
             let answer = http::patch(&rest, "/config", &change);
             told("PATCH /config", matches!(answer, Some((200, _))), &answer)
         });
@@ -28,12 +28,12 @@ impl Cluster {
             order["candidate"] = json!(self.nodes[to].name);
         }
         let mut answer = None;
-        wait_until("a switchover to begin", 60, || {
+        wait_until("a switchover to start", 60, || {
             answer = http::post(&self.nodes[from].rest(), "/switchover", &order.to_string());
             let begins = |(code, said): &(u16, String)| *code != 412 && !said.contains("no quorum");
             told("POST /switchover", answer.as_ref().is_some_and(begins), &answer)
         });
-        answer.expect("it was given")
+        answer.expect("a response was received")
     }
 
     /// Switches over to any other node.

@@ -12,7 +12,7 @@ use crate::harness::cluster::{Cluster, Node, Spec, wait_until};
 
 /// Returns the output of a binary's `--version`.
 fn version(program: &Path) -> String {
-    let output = Command::new(program).arg("--version").output().expect("it runs");
+    let output = Command::new(program).arg("--version").output().expect("the binary runs");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
@@ -23,7 +23,7 @@ fn version(program: &Path) -> String {
 #[test]
 fn a_cluster_is_upgraded_node_by_node_while_it_takes_writes() {
     let Some(before) = std::env::var_os("SURUS_BEFORE") else {
-        eprintln!("SKIPPED: SURUS_BEFORE names no program");
+        eprintln!("SKIPPED: SURUS_BEFORE is not set");
         return;
     };
     assert_ne!(version(Path::new(&before)), version(&Node::program()));
@@ -42,12 +42,12 @@ fn a_cluster_is_upgraded_node_by_node_while_it_takes_writes() {
         cluster.start(k);
         cluster.wait_settled(60);
         let settled = Instant::now();
-        wait_until("writes in a cluster of both", 60, || writers.acked_since(settled) > 50);
+        wait_until("writes in the mixed-version cluster", 60, || writers.acked_since(settled) > 50);
         let (code, output) = cluster.ctl(k, &["members", "check"]);
         assert_eq!(code, 0, "{output}");
     }
     let seen = writers.stop();
-    assert_eq!(seen.overlap_ms(), 0, "two writers at once");
+    assert_eq!(seen.overlap_ms(), 0, "two concurrent writers");
     cluster.wait_holds_everywhere(&seen.acked());
     cluster.wait_same_rows();
 }
@@ -65,7 +65,7 @@ fn the_raft_password_is_changed_node_by_node_while_it_takes_writes() {
         json!({"raft": {"password_previous": null}}),
     ] {
         for (k, node) in cluster.nodes.iter().enumerate() {
-            let reloaded = "was reloaded: in force: raft.password";
+            let reloaded = "was reloaded: applied: raft.password";
             let before = node.said(reloaded);
             cluster.edit(k, &raft);
             node.signal(Signal::HUP);
@@ -77,7 +77,7 @@ fn the_raft_password_is_changed_node_by_node_while_it_takes_writes() {
         let said = greet(&HostPort { host: node.at.host.clone(), port: node.at.raft }, old);
         assert!(said.contains("passwords of the two nodes differ"), "{said}");
     }
-    assert_eq!(cluster.wait_settled(20), leader, "the leader stays");
+    assert_eq!(cluster.wait_settled(20), leader, "the leader is unchanged");
     let seen = writers.stop();
     assert!(seen.longest_gap().as_secs() < 2, "{:?}", seen.longest_gap());
 }
@@ -86,11 +86,11 @@ fn the_raft_password_is_changed_node_by_node_while_it_takes_writes() {
 fn greet(node: &HostPort, password: &str) -> String {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {
-        let key = Key::stretch(password, "service/e2e").expect("there is memory");
+        let key = Key::stretch(password, "service/e2e").expect("enough memory for key stretching");
         let own = HostPort { host: "127.0.0.1".into(), port: 0 };
         let hello = Hello::new("service/e2e", 7, "stranger", "127.0.0.1:1");
         let spawned = Peers::spawn(&own, hello, Access::Key(key.into())).await;
-        let (peers, mut events) = spawned.expect("it binds");
+        let (peers, mut events) = spawned.expect("bind the listener");
         peers.set_targets(vec![node.clone()]);
         format!("{:?}", events.recv().await)
     })

@@ -13,7 +13,7 @@ pub fn scripts() -> tempfile::TempDir {
 /// Writes a script that any OS user may execute, and returns its path.
 pub fn plain(dir: &Path, name: &str, body: &str) -> String {
     let path = dir.join(name);
-    fs::write(&path, format!("#!/bin/sh\n{body}\n")).expect("it can be written");
+    fs::write(&path, format!("#!/bin/sh\n{body}\n")).expect("write the script");
     fs::set_permissions(&path, fs::Permissions::from_mode(0o777)).expect("chmod");
     path.display().to_string()
 }

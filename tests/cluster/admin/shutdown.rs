@@ -37,9 +37,9 @@ fn stopped_and_started(cluster: &mut Cluster, writers: crate::harness::writers::
     cluster.configure(0, &json!({"maximum_lag_on_failover": 0}));
     cluster.nodes.iter().for_each(|node| node.signal(Signal::TERM));
     for node in &mut cluster.nodes {
-        assert_eq!(node.wait_exit(60), Some(0), "{} stops in order", node.name);
+        assert_eq!(node.wait_exit(60), Some(0), "{} shuts down cleanly", node.name);
         let left = process::left_by_daemon(&node.dir);
-        assert_eq!(left, Vec::<i32>::new(), "{} left something", node.name);
+        assert_eq!(left, Vec::<i32>::new(), "{} left processes behind", node.name);
     }
     let acked_before = Instant::now();
     (0..3).for_each(|k| cluster.start(k));
@@ -60,11 +60,13 @@ fn a_stopped_leader_hands_over_without_loss() {
 
     let told = Instant::now();
     assert_eq!(cluster.nodes[old].stop(60), Some(0));
-    wait_until("writes elsewhere", 20, || writers.acked_since(told + Duration::from_secs(1)) > 50);
+    wait_until("writes on another node", 20, || {
+        writers.acked_since(told + Duration::from_secs(1)) > 50
+    });
     let new = cluster.wait_settled(30);
     assert_ne!(new, old);
     cluster.assert_holds(new, &writers.acked());
-    wait_until("the vote of the stopped node to be gone", 20, || voters(&cluster, new) == 2);
+    wait_until("the stopped node to give up its vote", 20, || voters(&cluster, new) == 2);
 
     cluster.start(old);
     cluster.wait_settled(60);
@@ -112,7 +114,7 @@ fn two_stop_one_after_the_other(
     wait_until("one voter", 10, || voters(cluster, last) == 1);
     let alone = Instant::now();
     let later = Duration::from_secs(8);
-    wait_until("it to stay writable", 30, || writers.acked_since(alone + later) > 50);
+    wait_until("the last node to stay writable", 30, || writers.acked_since(alone + later) > 50);
     cluster.assert_holds(last, &writers.acked());
     // After a restart, the node knows from its local state that it is the only voter.
     assert_eq!(cluster.nodes[last].stop(60), Some(0));

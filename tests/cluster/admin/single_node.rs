@@ -17,7 +17,7 @@ pub fn alone(file: Value) -> Spec {
 }
 
 fn patch(cluster: &Cluster, change: &Value) -> (u16, String) {
-    http::patch(&cluster.nodes[0].rest(), "/config", &change.to_string()).expect("an answer")
+    http::patch(&cluster.nodes[0].rest(), "/config", &change.to_string()).expect("a response")
 }
 
 /// Returns true if node 0 passes the `/primary` check. Accepting writes is not enough, because
@@ -37,18 +37,19 @@ fn scripts_are_told_of_the_birth_and_of_a_restart() {
     let file = json!({"bootstrap": {"post_bootstrap": born}, "postgresql": {"callbacks":
         {"on_start": told, "on_stop": told, "on_restart": told, "on_role_change": told, "on_reload": told}}});
     let Some(cluster) = Cluster::start_all(alone(file)) else { return };
-    wait_until("the first word", 10, || !lines(&told).is_empty());
+    wait_until("the first callback", 10, || !lines(&told).is_empty());
     assert_eq!(lines(&told), ["on_start primary e2e"]);
     let born = lines(&born);
     assert!(born.len() == 1 && born[0].contains("dbname=postgres"), "{born:?}");
     assert!(!born[0].contains("password"), "{born:?}");
-    let (code, text) = http::post(&cluster.nodes[0].rest(), "/restart", "{}").expect("it answers");
+    let (code, text) =
+        http::post(&cluster.nodes[0].rest(), "/restart", "{}").expect("the node responds");
     assert_eq!((code, text.as_str()), (200, "restarted successfully"));
-    wait_until("the second word", 10, || lines(&told).len() > 1);
+    wait_until("the second callback", 10, || lines(&told).len() > 1);
     std::thread::sleep(Duration::from_secs(3));
     assert_eq!(lines(&told), ["on_start primary e2e", "on_restart primary e2e"]);
     assert_eq!(http::post(&cluster.nodes[0].rest(), "/reload", "{}").map(|said| said.0), Some(202));
-    wait_until("the third word", 10, || lines(&told).len() > 2);
+    wait_until("the third callback", 10, || lines(&told).len() > 2);
     assert_eq!(lines(&told)[2], "on_reload primary e2e");
 }
 
@@ -81,19 +82,21 @@ fn a_failing_post_bootstrap_is_told_and_tried_again() {
     cluster.start(0);
     wait_until("a first attempt", 60, || !lines(&born).is_empty());
     let state = || http::get_json(&cluster.nodes[0].rest(), "/patroni").map(|b| b["state"].clone());
-    wait_until("its failure to be shown", 20, || state() == Some(json!("initdb failed")));
+    wait_until("the failure to be reported", 20, || state() == Some(json!("initdb failed")));
     // On a busy machine the next attempt may already be running.
     let aside = cluster.nodes[0].dir.join("data.failed");
-    wait_until("the attempt to be kept", 20, || aside.join("PG_VERSION").exists());
+    wait_until("the attempt's data to be moved aside", 20, || aside.join("PG_VERSION").exists());
     let has_password =
         |path: &Path| fs::read_to_string(path).unwrap_or_default().contains(PASSWORD);
-    wait_until("the password to be lent", 20, || has_password(&had));
+    wait_until("the script to receive the password", 20, || has_password(&had));
     let passfile = cluster.nodes[0].dir.join("pgpass");
-    wait_until("the password to be taken back", 20, || !has_password(&passfile));
-    fs::write(&flag, "").expect("it can be written");
-    wait_until("the cluster", 60, || leads(&cluster));
+    wait_until("the password to be removed from the password file", 20, || {
+        !has_password(&passfile)
+    });
+    fs::write(&flag, "").expect("write the flag file");
+    wait_until("the node to become leader", 60, || leads(&cluster));
     assert!(lines(&born).len() > 1);
-    assert!(!has_password(&passfile), "it is left in the passfile");
+    assert!(!has_password(&passfile), "the password remains in the password file");
 }
 
 /// A failed initdb is reported with its last output. Its data is kept for inspection, and it is
@@ -105,29 +108,29 @@ fn a_failing_initdb_is_told_and_tried_again() {
     let flag = dir.path().join("now");
     let Some(mut cluster) = Cluster::plan(alone(json!({}))) else { return };
     let program = cluster.count_initdb().with_file_name("bin").join("initdb");
-    let text = fs::read_to_string(&program).expect("it was written");
+    let text = fs::read_to_string(&program).expect("read the wrapper script");
     let fails = format!(
         "test -e {} || {{ for to; do :; done; echo 15 > $to/PG_VERSION; \
          echo 'initdb: error: out of rng' >&2; exit 7; }}\necho begun",
         flag.display()
     );
-    fs::write(&program, text.replacen("echo begun", &fails, 1)).expect("it can be written");
+    fs::write(&program, text.replacen("echo begun", &fails, 1)).expect("write the wrapper script");
     cluster.start(0);
     let node = &cluster.nodes[0];
     let state = || http::get_json(&node.rest(), "/patroni").map(|b| b["state"].clone());
-    wait_until("its failure to be shown", 20, || state() == Some(json!("initdb failed")));
+    wait_until("the failure to be reported", 20, || state() == Some(json!("initdb failed")));
     let seen = http::get_json(&node.rest(), "/cluster").expect("a body");
     let failure = seen["surus"]["initialize_failure"]["reason"].as_str().unwrap_or_default();
     let said = "initdb ended with exit code 7: initdb: error: out of rng";
     assert!(failure.contains(said), "{seen}");
     let metric = "patroni_postgres_state{scope=\"e2e\",name=\"n1\"} 1\n";
-    wait_until("the metrics to show it", 20, || {
+    wait_until("the metrics to report the failure", 20, || {
         http::get(&node.rest(), "/metrics").is_some_and(|(_, metrics)| metrics.contains(metric))
     });
     let aside = node.dir.join("data.failed/PG_VERSION");
-    wait_until("the attempt to be kept", 20, || aside.exists());
-    fs::write(&flag, "").expect("it can be written");
-    wait_until("the cluster", 60, || leads(&cluster));
+    wait_until("the attempt's data to be moved aside", 20, || aside.exists());
+    fs::write(&flag, "").expect("write the flag file");
+    wait_until("the node to become leader", 60, || leads(&cluster));
 }
 
 /// Directories that PostgreSQL and its tools write to are created. If that is impossible, the
@@ -155,11 +158,11 @@ fn directories_that_are_missing_are_made_or_named() {
         let text = cluster.nodes[0].log_text();
         let said = text.lines().last().unwrap_or_default();
         assert!(said.contains(&format!("{key}: /")), "{said}");
-        assert!(fs::read_dir(&data).expect("it is there").next().is_none());
+        assert!(fs::read_dir(&data).expect("read the data directory").next().is_none());
     }
     cluster.edit(0, &with(&deep, &sockets));
     cluster.start(0);
-    wait_until("the cluster", 60, || leads(&cluster));
+    wait_until("the node to become leader", 60, || leads(&cluster));
     assert!(deep.parent().is_some_and(Path::is_dir));
     let socket = format!(".s.PGSQL.{}", cluster.nodes[0].at.postgresql);
     assert!(sockets.join(socket).exists());
@@ -171,7 +174,7 @@ fn what_postgresql_cannot_read_is_refused_or_left_out() {
     let file = json!({"postgresql": {"parameters": {"shared_bufers": "1GB", "work_mem": "banana",
         "data_directory": "/nowhere", "maintenance_work_mem": "20MB"}}});
     let Some(cluster) = Cluster::start_all(alone(file)) else { return };
-    wait_until("the cluster", 60, || leads(&cluster));
+    wait_until("the node to become leader", 60, || leads(&cluster));
     let node = &cluster.nodes[0];
     let show = |name: &str| node.sql(&format!("SHOW {name}"));
     assert_eq!(show("maintenance_work_mem").as_deref(), Some("20MB"));
@@ -197,7 +200,7 @@ fn what_postgresql_cannot_read_is_refused_or_left_out() {
     let pending = || http::get_json(&node.rest(), "/patroni").map(|b| b["pending_restart"].clone());
     wait_until("the pending restart", 10, || pending() == Some(json!(true)));
     let body = json!({"restart_pending": true}).to_string();
-    assert_eq!(http::post(&node.rest(), "/restart", &body).expect("an answer").0, 200);
+    assert_eq!(http::post(&node.rest(), "/restart", &body).expect("a response").0, 200);
     assert_eq!(show("max_connections").as_deref(), Some("50"));
 }
 
@@ -205,7 +208,7 @@ fn what_postgresql_cannot_read_is_refused_or_left_out() {
 #[test]
 fn a_scheduled_restart_keeps_its_conditions() {
     let Some(cluster) = Cluster::start_all(alone(json!({}))) else { return };
-    wait_until("the cluster", 60, || leads(&cluster));
+    wait_until("the node to become leader", 60, || leads(&cluster));
     let node = &cluster.nodes[0];
     let before = node.postmaster();
     let ask =
@@ -216,24 +219,26 @@ fn a_scheduled_restart_keeps_its_conditions() {
     let never = json!({"schedule": in_s(6), "role": "replica"});
     assert_eq!(ask(never.clone()), (202, "Restart scheduled".into()));
     assert_eq!(ask(never).0, 409);
-    wait_until("it to be shown", 3, || shown().is_some_and(|s| s["role"] == "replica"));
-    wait_until("it to be over", 15, || shown().is_some_and(|s| s.is_null()));
-    assert_eq!(node.postmaster(), before, "a primary is no replica");
+    wait_until("the schedule to be reported", 3, || {
+        shown().is_some_and(|s| s["role"] == "replica")
+    });
+    wait_until("the schedule to be cleared", 15, || shown().is_some_and(|s| s.is_null()));
+    assert_eq!(node.postmaster(), before, "the primary does not match the role condition");
     assert_eq!(ask(json!({"schedule": in_s(5), "role": "primary"})).0, 202);
     wait_until("the restart", 20, || {
         node.postmaster().is_some_and(|pid| Some(pid) != before) && node.sql("SELECT 1").is_some()
     });
-    wait_until("it to be over", 15, || shown().is_some_and(|s| s.is_null()));
+    wait_until("the schedule to be cleared", 15, || shown().is_some_and(|s| s.is_null()));
     // A schedule applies to the postmaster that is known when the schedule is created.
     wait_until("the new server", 15, || {
         begun().is_some_and(|at| at.is_string()) && begun() != first
     });
     assert_eq!(ask(json!({"schedule": in_s(12)})).0, 202);
-    wait_within("a restart before its time", 11, || ask(json!({})).0 == 200);
+    wait_within("a restart before the scheduled time", 11, || ask(json!({})).0 == 200);
     let since = node.postmaster();
-    let dropped = "PostgreSQL was started anew since: the scheduled restart is dropped";
+    let dropped = "PostgreSQL has been restarted in the meantime; dropping the scheduled restart";
     wait_until("the schedule to be dropped", 20, || node.said(dropped) == 1);
-    assert_eq!(node.postmaster(), since, "what it was for is done");
+    assert_eq!(node.postmaster(), since, "the earlier restart made the scheduled one unnecessary");
 }
 
 fn in_s(s: u64) -> String {
@@ -245,10 +250,10 @@ fn in_s(s: u64) -> String {
 #[test]
 fn a_scheduled_restart_outlives_the_daemon() {
     let Some(mut cluster) = Cluster::start_all(alone(json!({}))) else { return };
-    wait_until("the cluster", 60, || leads(&cluster));
+    wait_until("the node to become leader", 60, || leads(&cluster));
     let before = cluster.nodes[0].postmaster();
     let body = json!({"schedule": in_s(10)}).to_string();
-    let answer = http::post(&cluster.nodes[0].rest(), "/restart", &body).expect("an answer");
+    let answer = http::post(&cluster.nodes[0].rest(), "/restart", &body).expect("a response");
     assert_eq!(answer, (202, "Restart scheduled".into()));
     cluster.nodes[0].kill_daemon();
     cluster.start(0);
@@ -261,14 +266,14 @@ fn a_scheduled_restart_outlives_the_daemon() {
 #[test]
 fn a_daemon_killed_while_it_stops_lives_again() {
     let Some(mut cluster) = Cluster::start_all(alone(json!({}))) else { return };
-    wait_until("the cluster", 60, || leads(&cluster));
+    wait_until("the node to become leader", 60, || leads(&cluster));
     cluster.nodes[0].signal(Signal::TERM);
     std::thread::sleep(Duration::from_millis(30));
     cluster.nodes[0].kill_daemon();
     cluster.start(0);
     cluster.wait_writable(30);
     std::thread::sleep(Duration::from_secs(2));
-    assert!(cluster.nodes[0].is_running(), "it was told to run");
+    assert!(cluster.nodes[0].is_running(), "the restarted daemon does not resume the shutdown");
 }
 
 #[test]
@@ -284,7 +289,7 @@ fn an_idle_cluster_writes_nothing() {
     };
     // Retry, because on a busy machine the arbiter may change at any time, and each new arbiter
     // appends an entry.
-    assert!((0..4).any(|_| is_idle()), "it writes every 12 s");
+    assert!((0..4).any(|_| is_idle()), "the cluster appended entries in every 12 s interval");
 }
 
 /// Passwords appear only in the configuration file, and not in logs, dumps, REST responses or
@@ -295,7 +300,7 @@ fn no_password_gets_out() {
     let node = &cluster.nodes[0];
     let dump = node.dump().expect("a dump").to_string();
     let answers = ["/patroni", "/cluster", "/config", "/metrics"]
-        .map(|path| http::get(&node.rest(), path).expect("an answer").1);
+        .map(|path| http::get(&node.rest(), path).expect("a response").1);
     let argv: String = crate::harness::process::of(&node.dir)
         .into_iter()
         .filter_map(|pid| fs::read_to_string(format!("/proc/{pid}/cmdline")).ok())
@@ -314,7 +319,7 @@ fn a_dump_of_a_stopped_node_tells_no_secret() {
     let parameters = json!({"archive_command": "PGPASSWORD=archive-geheim true"});
     let file = json!({"bootstrap": {"dcs": {"postgresql": {"parameters": parameters}}}});
     let Some(mut cluster) = Cluster::start_all(alone(file)) else { return };
-    wait_until("the cluster", 60, || leads(&cluster));
+    wait_until("the node to become leader", 60, || leads(&cluster));
     assert_eq!(cluster.nodes[0].stop(30), Some(0));
     let (_, dump) = cluster.surus(&["dump", "--json", "-c"], 0);
     assert!(dump.contains("archive_command") && !dump.contains("archive-geheim"), "{dump}");
@@ -327,8 +332,8 @@ fn a_child_of_the_dead_postmaster_is_not_taken_for_one() {
     let Some(cluster) = Cluster::start_all(alone(json!({}))) else { return };
     let node = &cluster.nodes[0];
     for lives_s in ["0.05", "0.4", "1.2"] {
-        wait_until("the lead", 20, || leads(&cluster));
-        let postmaster = node.postmaster().expect("it runs");
+        wait_until("the node to become leader", 20, || leads(&cluster));
+        let postmaster = node.postmaster().expect("the postmaster is running");
         let mut child = looks_like_a_postmaster(&node.data(), &node.dir, lives_s);
         process::signal(postmaster, Signal::KILL);
         wait_until("another postmaster", 20, || {
@@ -337,7 +342,7 @@ fn a_child_of_the_dead_postmaster_is_not_taken_for_one() {
         wait_until("writes", 5, || {
             node.sql("INSERT INTO acked VALUES (1, 0) RETURNING id").is_some()
         });
-        child.wait().expect("it is ours");
+        child.wait().expect("wait for the child process");
     }
 }
 
@@ -345,9 +350,9 @@ fn a_child_of_the_dead_postmaster_is_not_taken_for_one() {
 /// process title.
 fn looks_like_a_postmaster(data: &Path, dir: &Path, lives_s: &str) -> Child {
     let program = dir.join("postgres");
-    fs::copy("/bin/sleep", &program).expect("it can be copied");
+    fs::copy("/bin/sleep", &program).expect("copy the binary");
     let mut command = Command::new(program);
-    command.arg(lives_s).current_dir(data).spawn().expect("it starts")
+    command.arg(lives_s).current_dir(data).spawn().expect("the process starts")
 }
 
 /// A second daemon would stop the server of the first one, which is the leader.
@@ -364,7 +369,7 @@ fn a_second_daemon_on_the_same_data_is_refused() {
     let postmaster = cluster.nodes[0].postmaster();
     cluster.start(1);
     assert_eq!(cluster.nodes[1].wait_exit(60), Some(1));
-    assert!(cluster.nodes[1].said("another Surus daemon works on") > 0);
+    assert!(cluster.nodes[1].said("another Surus daemon is using") > 0);
     assert!(leads(&cluster) && cluster.nodes[0].postmaster() == postmaster);
 }
 
@@ -377,7 +382,7 @@ fn query_asks_only_a_member_that_has_the_wanted_role() {
         let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
         command.args(["ctl", "-c"]).arg(cluster.nodes[0].config());
         command.args(["query", "-U", "postgres", "-c", "SELECT 6 * 7 AS answer", "-r", role]);
-        let output = command.env("PGPASSWORD", PASSWORD).output().expect("it runs");
+        let output = command.env("PGPASSWORD", PASSWORD).output().expect("the command runs");
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
     };
     assert_eq!(ask("primary"), "answer\n42\n");
@@ -386,7 +391,7 @@ fn query_asks_only_a_member_that_has_the_wanted_role() {
         let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
         command.args(["ctl", "--strict", "-c"]).arg(cluster.nodes[0].config());
         command.args(["query", "-U", "postgres", "-c", sql]).env("PGPASSWORD", PASSWORD);
-        let output = command.output().expect("it runs");
+        let output = command.output().expect("the command runs");
         (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
     };
     let leads = said("SELECT NOT pg_is_in_recovery() AS leads, 1::int8, null AS x");
@@ -403,6 +408,6 @@ fn query_asks_only_a_member_that_has_the_wanted_role() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
     command.args(["ctl", "-c"]).arg(cluster.nodes[0].config());
     command.args(["query", "-U", "app", "-d", "postgres", "-c", "SELECT * FROM mine"]);
-    let output = command.env("PGPASSWORD", PASSWORD).output().expect("it runs");
+    let output = command.env("PGPASSWORD", PASSWORD).output().expect("the command runs");
     assert_eq!(String::from_utf8_lossy(&output.stdout), "seven\n7\n");
 }

@@ -77,16 +77,16 @@ impl<S: Side> Teller<'_, S> {
     fn standing(&mut self) -> String {
         let leader = self.side.leader();
         let (before, lost) = (std::mem::replace(&mut self.leader, leader), self.side.lost());
-        let Some(leader) = leader else { return format!("nobody leads, {lost} lost") };
+        let Some(leader) = leader else { return format!("no leader, {lost} lost") };
         let streaming = self.side.streaming(leader, &self.present());
         let Some(before) = before else {
             // It is random which of the returning nodes becomes reachable first.
             self.first = self.side.timeline(leader);
-            return format!("a node leads again, {streaming} stream, {lost} lost");
+            return format!("a node leads again, {streaming} streaming, {lost} lost");
         };
         let who = if before == leader { "the same" } else { "another" };
         let later = self.side.timeline(leader) - self.first;
-        format!("{who} leads, {later} timelines later, {streaming} stream, {lost} lost")
+        format!("{who} node leads, {later} timelines later, {streaming} streaming, {lost} lost")
     }
 
     /// Advances time until nothing changes anymore, for at most `ms_max` milliseconds.
@@ -113,7 +113,7 @@ impl<S: Side> Teller<'_, S> {
 }
 
 fn histories() -> Vec<History> {
-    serde_json::from_str(include_str!("histories.json")).expect("the histories can be read")
+    serde_json::from_str(include_str!("histories.json")).expect("the histories are valid JSON")
 }
 
 /// Several simulator seeds must give the same result, which shows that the compared values do not
@@ -128,7 +128,8 @@ fn made_up_clusters_agree_with_each_other() {
 }
 
 #[test]
-#[ignore = "ten minutes, on a machine with nothing else to do: cargo test --test cluster -- --ignored made_up_and_real"]
+#[ignore = "takes ten minutes on an otherwise idle machine: cargo test --test cluster -- --ignored \
+     simulated_and_real"]
 fn made_up_and_real_clusters_agree() {
     let Some(mut real) = real::Real::new() else { return };
     let (mut made_up, watch) = (made_up::MadeUp::new(1), Stopwatch::start());
@@ -140,7 +141,7 @@ fn made_up_and_real_clusters_agree() {
         for (real, made_up) in there.iter().zip(&here) {
             println!("  {real}");
             if real != made_up {
-                println!("  BUT MADE UP  {made_up}");
+                println!("  BUT SIMULATED  {made_up}");
                 differences.push(format!("{}: {real} | {made_up}", history.name));
             }
         }
@@ -148,5 +149,5 @@ fn made_up_and_real_clusters_agree() {
     // A machine stall can cost the real cluster its lease, which is not a real difference between
     // the two.
     let still = watch.longest();
-    assert!(differences.is_empty(), "{differences:#?}\nthe machine stood still for {still:?}");
+    assert!(differences.is_empty(), "{differences:#?}\nthe machine stalled for {still:?}");
 }

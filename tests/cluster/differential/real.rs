@@ -31,7 +31,7 @@ impl Real {
             let id = self.written.get() + 1;
             let done = self.cluster.nodes[leader]
                 .column(&format!("INSERT INTO acked (id, node) VALUES ({id}, {leader})"));
-            assert!(done.is_some(), "the leader takes writes");
+            assert!(done.is_some(), "the leader accepts writes");
             self.written.set(id);
         }
     }
@@ -80,7 +80,7 @@ impl Side for Real {
             "kill leader" | "kill replica" => self.cluster.nodes[node].kill(),
             "kill all" => self.kill_all(),
             "kill postmaster" => {
-                let pid = self.cluster.nodes[node].postmaster().expect("it runs");
+                let pid = self.cluster.nodes[node].postmaster().expect("the postmaster is running");
                 process::signal(pid, Signal::KILL);
             }
             "restart daemon" => self.restart_daemon(node),
@@ -95,7 +95,7 @@ impl Side for Real {
             }
             "stop leader" => {
                 let code = self.cluster.nodes[node].stop(60);
-                assert_eq!(code, Some(0), "it stops in order");
+                assert_eq!(code, Some(0), "the daemon shuts down cleanly");
             }
             "revive" => self.revive(),
             other => panic!("unknown step `{other}`"),

@@ -12,13 +12,13 @@ fn signal_both(cluster: &Cluster, signal: Signal) -> (usize, [i32; 2]) {
     let old = cluster.leader();
     let writers = cluster.further_writers(old);
     wait_until("some writes", 10, || writers.acked().len() > 50);
-    let both = [cluster.nodes[old].daemon(), guard(cluster, old).expect("it is guarded")];
+    let both = [cluster.nodes[old].daemon(), guard(cluster, old).expect("the leader has a guard")];
     both.iter().for_each(|pid| process::signal(*pid, signal));
     let leads =
         |k: usize| cluster.nodes[k].sql("SELECT pg_is_in_recovery()").as_deref() == Some("f");
-    wait_until("another to lead", 40, || cluster.others(old).into_iter().any(leads));
+    wait_until("another node to become leader", 40, || cluster.others(old).into_iter().any(leads));
     assert!(!leads(old), "two primaries after {signal:?}");
-    assert_eq!(writers.stop().overlap_ms(), 0, "two writers at once");
+    assert_eq!(writers.stop().overlap_ms(), 0, "two concurrent writers");
     (old, both)
 }
 

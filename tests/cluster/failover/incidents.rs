@@ -19,8 +19,8 @@ fn data_disk(cluster: &Cluster, k: usize) -> Option<Loop> {
     let node = &cluster.nodes[k];
     let image = node.dir.join("disk");
     let disk = make_image(&image, 600).and_then(|()| Loop::attach(&image, node.data()));
-    let disk = or_skipped(disk, "no disk can be frozen here")?;
-    fs::remove_dir(disk.mount.join("lost+found")).expect("a new file system has it");
+    let disk = or_skipped(disk, "disks cannot be frozen in this environment")?;
+    fs::remove_dir(disk.mount.join("lost+found")).expect("a new file system has lost+found");
     cluster.give_away(&disk.mount);
     fs::set_permissions(&disk.mount, fs::Permissions::from_mode(0o700)).expect("chmod");
     Some(disk)
@@ -38,7 +38,7 @@ fn a_primary_whose_storage_is_dead_is_replaced_and_comes_back() {
     cluster.wait_settled(60);
     cluster.make_table();
     storage_dies(&mut cluster, &disks, true);
-    eprintln!("the daemon lives, and PostgreSQL answers its questions from memory");
+    eprintln!("now the daemon stays alive, and PostgreSQL answers its queries from memory");
     storage_dies(&mut cluster, &disks, false);
     drop(cluster);
     drop(disks);
@@ -49,24 +49,26 @@ fn storage_dies(cluster: &mut Cluster, disks: &[Loop], with_its_daemon: bool) {
     let writers = cluster.further_writers(old);
     wait_until("some writes", 10, || writers.acked().len() > 50);
     let died = Instant::now();
-    let frozen = disks[old].freeze().expect("it can be frozen");
+    let frozen = disks[old].freeze().expect("freeze the disk");
     if with_its_daemon {
         cluster.nodes[old].kill_daemon();
     }
     let others = cluster.others(old);
     let leads =
         |k: &usize| cluster.nodes[*k].sql("SELECT pg_is_in_recovery()").as_deref() == Some("f");
-    wait_until("another to lead", 30, || others.iter().any(leads));
-    let new = *others.iter().find(|k| leads(k)).expect("just seen");
-    eprintln!("another node takes writes after {:?}", died.elapsed());
-    wait_until("the replica to follow it", 30, || !cluster.streaming_from(new).is_empty());
+    wait_until("another node to become leader", 30, || others.iter().any(leads));
+    let new = *others.iter().find(|k| leads(k)).expect("the new leader was just observed");
+    eprintln!("another node accepts writes after {:?}", died.elapsed());
+    wait_until("the replica to follow the new leader", 30, || {
+        !cluster.streaming_from(new).is_empty()
+    });
     drop(frozen);
     if with_its_daemon {
         cluster.start(old);
     }
     assert_ne!(cluster.wait_settled(60), old);
     let seen = writers.stop();
-    assert_eq!(seen.overlap_ms(), 0, "two nodes took writes");
+    assert_eq!(seen.overlap_ms(), 0, "two nodes accepted writes");
     cluster.wait_same_rows();
 }
 
@@ -98,9 +100,11 @@ fn a_strict_leader_whose_only_standby_needs_a_rewind_gets_it_back() {
         }
     }
     let lonely = "SET synchronous_commit = local; INSERT INTO acked VALUES (1)";
-    cluster.nodes[old].column(lonely).expect("it takes writes");
+    cluster.nodes[old].column(lonely).expect("the leader accepts writes");
     cluster.nodes[old].kill();
-    wait_until("another to lead", 30, || cluster.writable().is_some_and(|k| k != old));
+    wait_until("another node to become leader", 30, || {
+        cluster.writable().is_some_and(|k| k != old)
+    });
     cluster.start(old);
     let new = cluster.wait_settled(60);
     wait_until("a commit", 20, || {

@@ -16,7 +16,10 @@ fn a_killed_postmaster_is_restarted_in_place() {
     wait_until("some writes", 10, || writers.acked().len() > 50);
 
     let killed = Instant::now();
-    process::signal(cluster.nodes[leader].postmaster().expect("it runs"), Signal::KILL);
+    process::signal(
+        cluster.nodes[leader].postmaster().expect("the postmaster is running"),
+        Signal::KILL,
+    );
     wait_until("writes after the kill", 20, || writers.acked_since(killed) > 50);
 
     let seen = writers.stop();
@@ -65,14 +68,16 @@ fn a_frozen_daemon_loses_the_lead_and_rejoins() {
 
     let frozen = Instant::now();
     cluster.nodes[leader].signal(Signal::STOP);
-    wait_until("another node to lead", 30, || cluster.writable().is_some_and(|k| k != leader));
-    eprintln!("another node takes writes after {:?}", frozen.elapsed());
+    wait_until("another node to become leader", 30, || {
+        cluster.writable().is_some_and(|k| k != leader)
+    });
+    eprintln!("another node accepts writes after {:?}", frozen.elapsed());
     wait_until("the guard to stop PostgreSQL", 10, || cluster.nodes[leader].postmaster().is_none());
     cluster.nodes[leader].signal(Signal::CONT);
 
     assert_ne!(cluster.wait_settled(60), leader);
     let seen = writers.stop();
-    assert_eq!(seen.overlap_ms(), 0, "two nodes took writes");
+    assert_eq!(seen.overlap_ms(), 0, "two nodes accepted writes");
     // Later writes may be lost, because the guard stops PostgreSQL abruptly and replication is
     // asynchronous.
     cluster.wait_holds_everywhere(&seen.acked_before(frozen));
@@ -89,7 +94,12 @@ fn the_phases_of_a_failover_are_recorded() {
     let Some(mut cluster) = Cluster::start_all(spec) else { return };
     let leader = cluster.wait_settled(30);
     // If the arbiter is lost together with the leader, no times are recorded.
-    let is_apart = || cluster.ctl(leader, &["arbiter"]).1.contains("no single loss costs both");
+    let is_apart = || {
+        cluster.ctl(leader, &["arbiter"]).1.contains(
+            "a single failure cannot \
+        take out both roles",
+        )
+    };
     wait_until("the arbiter to be another node", 60, is_apart);
     let killed = Instant::now();
     cluster.nodes[leader].kill();
@@ -101,7 +111,7 @@ fn the_phases_of_a_failover_are_recorded() {
         wait_until("the phases", 20, known);
     }
     let known = killed.elapsed().as_millis() as u64;
-    let change = changes(next).expect("an answer")[0].clone();
+    let change = changes(next).expect("a response")[0].clone();
     assert_eq!(change["leader"], *cluster.nodes[next].name, "{change}");
     let names = ["lease_over", "positions", "granted", "promoted", "writable"];
     let phases = names.map(|name| change["phases_ms"][name].as_u64().expect(name));

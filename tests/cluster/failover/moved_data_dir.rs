@@ -34,7 +34,7 @@ fn another_takes_over(cluster: &Cluster, freeze: bool, instead: Instead) {
     let old = cluster.leader();
     let writers = cluster.further_writers(old);
     wait_until("some writes", 10, || writers.acked().len() > 50);
-    let pid = cluster.nodes[old].postmaster().expect("it runs");
+    let pid = cluster.nodes[old].postmaster().expect("the postmaster is running");
     if freeze {
         cluster.nodes[old].signal(Signal::STOP);
     }
@@ -45,37 +45,37 @@ fn another_takes_over(cluster: &Cluster, freeze: bool, instead: Instead) {
         Command::new("cp").arg("-a").args([&data, &copy]).status().expect("cp");
         assert!(copy.join("global/pg_control").exists());
     }
-    fs::rename(&data, &aside).expect("it is moved");
+    fs::rename(&data, &aside).expect("move the data directory");
     if instead == Instead::LinkToCopy {
-        symlink(&copy, &data).expect("a link");
+        symlink(&copy, &data).expect("create the symlink");
     }
     let leads = |k: usize| {
         k != old && cluster.nodes[k].sql("SELECT pg_is_in_recovery()").as_deref() == Some("f")
     };
-    wait_until("another to lead", 40, || cluster.numbers().into_iter().any(leads));
-    assert!(!works(pid), "the old one could still write");
+    wait_until("another node to become leader", 40, || cluster.numbers().into_iter().any(leads));
+    assert!(!works(pid), "the old primary could still accept writes");
     if freeze {
         cluster.nodes[old].signal(Signal::CONT);
     }
     if instead == Instead::LinkToCopy {
         // A copy of a running server is not a valid backup, so an operator has to replace it.
-        assert_eq!(writers.stop().overlap_ms(), 0, "two writers at once");
+        assert_eq!(writers.stop().overlap_ms(), 0, "two concurrent writers");
         return;
     }
     let new = cluster.wait_settled(60);
-    assert_ne!(new, old, "it has no data");
-    assert_eq!(writers.stop().overlap_ms(), 0, "two writers at once");
+    assert_ne!(new, old, "the old leader has no data");
+    assert_eq!(writers.stop().overlap_ms(), 0, "two concurrent writers");
     cluster.wait_same_rows();
-    fs::remove_dir_all(aside).expect("no process works there");
+    fs::remove_dir_all(aside).expect("no process is using the moved directory");
 }
 
 #[test]
 fn a_leader_whose_directory_is_moved_is_stopped_first() {
     let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
     another_takes_over(&cluster, false, Instead::Nothing);
-    eprintln!("the guard alone finds it, too");
+    eprintln!("the guard also detects the move without its daemon");
     another_takes_over(&cluster, true, Instead::Nothing);
-    eprintln!("the path leads to other data than those that PostgreSQL works on");
+    eprintln!("the path points to different data than PostgreSQL is using");
     another_takes_over(&cluster, false, Instead::LinkToCopy);
 }
 
@@ -94,17 +94,17 @@ fn a_killed_guard_is_replaced_before_the_pulse() {
             status == 200
         })
     });
-    wait_until("the slow pulse", 10, || {
+    wait_until("the longer loop_wait", 10, || {
         http::get_json(&cluster.nodes[0].rest(), "/config").is_some_and(|c| c["loop_wait"] == 30)
     });
     std::thread::sleep(std::time::Duration::from_secs(2));
     let postmaster = cluster.nodes[0].postmaster();
     for _ in 0..3 {
-        let first = guard(&cluster, 0).expect("it is guarded");
+        let first = guard(&cluster, 0).expect("the node has a guard");
         process::signal(first, Signal::KILL);
         wait_within("the next guard", 20, || guard(&cluster, 0).is_some_and(|pid| pid != first));
     }
-    assert_eq!(cluster.nodes[0].postmaster(), postmaster, "PostgreSQL is left as it is");
+    assert_eq!(cluster.nodes[0].postmaster(), postmaster, "PostgreSQL was not restarted");
 }
 
 /// Only the next daemon can replace the guard and restart PostgreSQL, which was terminated together
@@ -113,10 +113,12 @@ fn a_killed_guard_is_replaced_before_the_pulse() {
 fn a_guard_that_died_with_its_daemon_is_replaced_by_the_next() {
     let spec = Spec { nodes: 1, ..Spec::default() };
     let Some(mut cluster) = Cluster::start_all(spec) else { return };
-    wait_until("it to lead", 20, || cluster.nodes[0].said("the leader with the lock") > 0);
+    wait_until("the node to become leader", 20, || {
+        cluster.nodes[0].said("the leader with the lock") > 0
+    });
     let first = guard(&cluster, 0);
     cluster.nodes[0].kill_daemon();
-    process::signal(first.expect("it is guarded"), Signal::KILL);
+    process::signal(first.expect("the node has a guard"), Signal::KILL);
     cluster.start(0);
     wait_until("PostgreSQL to be guarded again", 15, || {
         let dump = cluster.nodes[0].dump().unwrap_or_default();
@@ -132,13 +134,13 @@ fn data_that_are_put_back_lead_again() {
     let spec = Spec { nodes: 1, ..Spec::default() };
     let Some(cluster) = Cluster::start_all(spec) else { return };
     let node = &cluster.nodes[0];
-    wait_until("it to lead", 20, || node.said("the leader with the lock") > 0);
+    wait_until("the node to become leader", 20, || node.said("the leader with the lock") > 0);
     node.sql("CREATE TABLE kept AS SELECT 7 AS n");
     let aside = node.dir.join("aside");
-    fs::rename(node.data(), &aside).expect("it is moved");
-    wait_until("it to wait for a copy", 60, || node.said("flow=\"replica_build\"") > 0);
-    fs::rename(&aside, node.data()).expect("nothing else lies there");
-    wait_until("it to lead again", 60, || cluster.writable() == Some(0));
+    fs::rename(node.data(), &aside).expect("move the data directory");
+    wait_until("the node to start a replica build", 60, || node.said("flow=\"replica_build\"") > 0);
+    fs::rename(&aside, node.data()).expect("the original path is free");
+    wait_until("the node to become leader again", 60, || cluster.writable() == Some(0));
     assert_eq!(node.sql("SELECT n FROM kept").as_deref(), Some("7"));
 }
 
@@ -151,6 +153,6 @@ fn a_server_that_is_stopped_by_hand_has_stopped() {
     let data = cluster.nodes[0].data().display().to_string();
     let before = cluster.nodes[0].postmaster();
     tool("pg_ctl", &["stop", "-D", &data, "-m", "fast", "-t", "90"]);
-    wait_until("it to be back", 30, || cluster.writable() == Some(0));
+    wait_until("the server to be writable again", 30, || cluster.writable() == Some(0));
     assert_ne!(cluster.nodes[0].postmaster(), before);
 }

@@ -51,8 +51,10 @@ fn lose_leader(cluster: &mut Cluster, writers: &Writers) -> Loss {
     wait_until("writes that are not replicated", 10, || writers.acked_since(alone) > 5);
     let killed = Instant::now();
     cluster.nodes[old].kill();
-    wait_until("another node to lead", 30, || cluster.writable().is_some_and(|k| k != old));
-    eprintln!("another node takes writes after {:?}", killed.elapsed());
+    wait_until("another node to become leader", 30, || {
+        cluster.writable().is_some_and(|k| k != old)
+    });
+    eprintln!("another node accepts writes after {:?}", killed.elapsed());
     let new = cluster.leader();
     wait_until("new writes", 10, || writers.acked_since(killed) > 50);
     Loss { old, new, shared }
@@ -62,7 +64,7 @@ fn assert_returned(cluster: &mut Cluster, writers: Writers, loss: &Loss) {
     cluster.start(loss.old);
     assert_eq!(cluster.wait_settled(90), loss.new);
     let seen = writers.stop();
-    assert_eq!(seen.overlap_ms(), 0, "two nodes took writes");
+    assert_eq!(seen.overlap_ms(), 0, "two nodes accepted writes");
     cluster.wait_holds_everywhere(&loss.shared);
     cluster.wait_same_rows();
 }
@@ -78,7 +80,10 @@ fn a_dead_primary_returns_by_pg_rewind() {
     let writers = cluster.writers();
     let loss = lose_leader(&mut cluster, &writers);
     assert_returned(&mut cluster, writers, &loss);
-    assert!(cluster.nodes[loss.old].said("rewinding") > 0, "it diverged and was rewound");
+    assert!(
+        cluster.nodes[loss.old].said("rewinding") > 0,
+        "the old primary diverged and was rewound"
+    );
     assert_eq!(aside(&cluster, loss.old), 0, "nothing was moved aside");
 }
 
@@ -90,7 +95,7 @@ fn without_pg_rewind_its_data_is_moved_aside() {
     let loss = lose_leader(&mut cluster, &writers);
     assert_returned(&mut cluster, writers, &loss);
     assert_eq!(cluster.nodes[loss.old].said("rewinding"), 0);
-    assert_eq!(aside(&cluster, loss.old), 1, "what only it had is kept");
+    assert_eq!(aside(&cluster, loss.old), 1, "the data with the unreplicated writes is kept");
 }
 
 /// Freezes all processes of a node and returns their PIDs. The clock keeps running, as it does for
@@ -118,15 +123,19 @@ fn a_suspended_primary_acknowledges_nothing_more_and_follows() {
     let old = cluster.wait_settled(30);
     wait_until("a synchronous standby", 60, || synchronous(&cluster, old).len() == 1);
     let at = cluster.address(old);
-    let session = Sql::connect(&at.host, at.postgresql, Duration::from_secs(90)).expect("it runs");
+    let session = Sql::connect(&at.host, at.postgresql, Duration::from_secs(90))
+        .expect("connect to the primary");
     let writers = cluster.writers();
     wait_until("some writes", 30, || writers.acked().len() > 50);
 
-    let guard = Traced::stop(super::moved_data_dir::guard(&cluster, old).expect("it is guarded"));
+    let guard =
+        Traced::stop(super::moved_data_dir::guard(&cluster, old).expect("the leader has a guard"));
     let frozen = suspend(&cluster.nodes[old].dir);
     let suspended = Instant::now();
     let late = std::thread::spawn(move || session.value("INSERT INTO acked VALUES (-1, 0)"));
-    wait_until("another node to lead", 60, || cluster.writable().is_some_and(|k| k != old));
+    wait_until("another node to become leader", 60, || {
+        cluster.writable().is_some_and(|k| k != old)
+    });
     let new = cluster.leader();
     wait_until("new writes", 60, || writers.acked_since(suspended) > 50);
     let (server, rest): (Vec<i32>, Vec<i32>) =
@@ -137,18 +146,22 @@ fn a_suspended_primary_acknowledges_nothing_more_and_follows() {
     drop(guard);
     rest.iter().for_each(|pid| process::signal(*pid, Signal::CONT));
 
-    let late = late.join().expect("it ends");
-    assert!(late.is_err(), "a session from before was told that its write is done");
+    let late = late.join().expect("the session thread finishes");
+    assert!(late.is_err(), "a write in a session from before the suspend was acknowledged");
     assert_eq!(cluster.wait_settled(60), new);
     let seen = writers.stop();
-    assert_eq!(seen.nodes_since(suspended), BTreeSet::from([new]), "who acknowledged writes");
+    assert_eq!(
+        seen.nodes_since(suspended),
+        BTreeSet::from([new]),
+        "nodes that acknowledged writes"
+    );
     cluster.wait_holds_everywhere(&seen.acked());
     cluster.wait_same_rows();
 }
 
 /// Returns the number of complete data directories next to the node's data directory.
 fn aside(cluster: &Cluster, k: usize) -> usize {
-    let entries = fs::read_dir(&cluster.nodes[k].dir).expect("it is there").flatten();
+    let entries = fs::read_dir(&cluster.nodes[k].dir).expect("read the node directory").flatten();
     let beside = entries.map(|e| e.path()).filter(|path| *path != cluster.nodes[k].data());
     beside.filter(|path| path.join("global/pg_control").exists()).count()
 }

@@ -22,11 +22,11 @@ fn partitions_never_make_two_writers() {
     let writers = cluster.writers();
     wait_until("some writes", 10, || writers.acked().len() > 50);
 
-    eprintln!("the leader is cut off, both directions");
+    eprintln!("the leader is partitioned in both directions");
     leader_is_cut_off(&cluster, &network, |leader, _| network.cut_off(leader));
     eprintln!("the leader cannot send");
     leader_is_cut_off(&cluster, &network, |leader, other| network.cut(leader, other));
-    eprintln!("nobody can send to the leader");
+    eprintln!("the leader cannot receive");
     leader_is_cut_off(&cluster, &network, |leader, other| network.cut(other, leader));
 
     let leader = cluster.leader();
@@ -34,12 +34,16 @@ fn partitions_never_make_two_writers() {
     let replica = cluster.others(leader)[0];
     let cut = Instant::now();
     network.cut_off(replica);
-    wait_until("writes to go on", 60, || writers.acked_since(cut + OUTLIVES) > 20);
+    wait_until("writes to continue", 60, || writers.acked_since(cut + OUTLIVES) > 20);
     network.heal();
-    assert_eq!(cluster.wait_settled(60), leader, "a replica that was cut off changes nothing");
+    assert_eq!(
+        cluster.wait_settled(60),
+        leader,
+        "a partitioned replica does not change the leader"
+    );
 
     let seen = writers.stop();
-    assert_eq!(seen.overlap_ms(), 0, "two nodes took writes");
+    assert_eq!(seen.overlap_ms(), 0, "two nodes accepted writes");
     cluster.wait_same_rows();
 }
 
@@ -58,8 +62,10 @@ fn leader_is_cut_off(cluster: &Cluster, network: &Network, cut: impl Fn(usize, u
     let leader = cluster.leader();
     let began = Instant::now();
     cluster.others(leader).into_iter().for_each(|other| cut(leader, other));
-    wait_until("the other side to lead", 30, || cluster.writable().is_some_and(|k| k != leader));
-    eprintln!("the other side takes writes after {:?}", began.elapsed());
+    wait_until("the other side to elect a leader", 30, || {
+        cluster.writable().is_some_and(|k| k != leader)
+    });
+    eprintln!("the other side accepts writes after {:?}", began.elapsed());
     std::thread::sleep(Duration::from_secs(1)); // time for a double write to show
     network.heal();
     cluster.wait_settled(60);
@@ -81,29 +87,29 @@ fn a_leader_goes_on_where_only_the_raft_port_is_cut_off() {
     cluster.configure(leader, &json!({"failsafe_mode": true, "slots": slots}));
     let rest = cluster.nodes[leader].rest();
     let named = || http::get_json(&rest, "/failsafe").and_then(|map| Some(map.as_object()?.len()));
-    wait_until("both servers to be named", 20, || named() == Some(2));
+    wait_until("both members to be listed", 20, || named() == Some(2));
     let slot = |k: usize| {
         let at = "SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = 'archive'";
         cluster.nodes[k].sql(at)
     };
-    wait_until("the slot on both", 20, || slot(0).is_some() && slot(1).is_some());
+    wait_until("the slot on both members", 20, || slot(0).is_some() && slot(1).is_some());
 
     (0..2).for_each(|k| network.shut_port(k, cluster.address(1 - k).raft));
     let until = Instant::now() + GOES_ON;
     while Instant::now() < until {
         let wrote = cluster.nodes[leader].sql("INSERT INTO acked VALUES (1) RETURNING id");
-        assert_eq!(wrote.as_deref(), Some("1"), "it goes on");
+        assert_eq!(wrote.as_deref(), Some("1"), "the leader keeps accepting writes");
         std::thread::sleep(Duration::from_millis(50));
     }
     let reads = "SELECT pg_replication_slot_advance('archive', pg_current_wal_flush_lsn())";
     assert!(cluster.nodes[leader].sql(reads).is_some());
-    let moved = slot(leader).expect("it is there");
+    let moved = slot(leader).expect("the slot exists");
     let follows = || slot(1 - leader).as_ref() == Some(&moved);
-    wait_until("the other server's slot to follow", 20, follows);
+    wait_until("the other member's slot to advance", 20, follows);
 
     (0..2).for_each(|k| network.open_port(k, cluster.address(1 - k).raft));
     // The cluster appears settled even before the quorum is restored, so wait for the log message.
     let is_over = || cluster.nodes[leader].said("failsafe mode was active for") > 0;
-    wait_until("the end of the mode", 20, is_over);
+    wait_until("failsafe mode to be deactivated", 20, is_over);
     assert_eq!(cluster.wait_settled(60), leader);
 }

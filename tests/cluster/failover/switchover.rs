@@ -33,7 +33,7 @@ fn a_switchover_without_a_standby_that_follows_loses_no_commit() {
         Some("7"),
         "{answer:?}"
     );
-    wait_until("the row everywhere", 40, || {
+    wait_until("the row on all nodes", 40, || {
         (0..3).all(|k| cluster.nodes[k].sql("SELECT id FROM acked").as_deref() == Some("7"))
     });
 }
@@ -58,7 +58,7 @@ fn switchover_to_blocked_standby_leaves_primary_running() {
     let (code, text) = cluster.order_switchover(leader, Some(blocked));
     assert!(code == 503 && text.contains("recovery conflict"), "{code} {text}");
     let request = json!({"candidate": cluster.nodes[paused].name}).to_string();
-    let (code, text) = http::post(&primary.rest(), "/failover", &request).expect("an answer");
+    let (code, text) = http::post(&primary.rest(), "/failover", &request).expect("a response");
     assert!(code == 412 && text.contains("replay is paused"), "{code} {text}");
     assert_eq!(primary.postmaster(), postmaster);
 }

@@ -26,7 +26,7 @@ impl Device {
         rustix::fs::mkfifoat(rustix::fs::CWD, &device, 0o600.into()).expect("a pipe");
         let mut pipe = OpenOptions::new();
         let pipe = pipe.read(true).write(true).custom_flags(libc::O_NONBLOCK);
-        let pipe = pipe.open(&device).expect("it opens");
+        let pipe = pipe.open(&device).expect("open the FIFO");
         let watchdog = json!({"mode": "required", "driver": "testing", "device": device});
         // PostgreSQL is stopped long before the lease expires, so a restarting daemon needs a long
         // `ttl` to return in time.
@@ -34,7 +34,9 @@ impl Device {
         let mut cluster = Cluster::plan(spec)?;
         cluster.give_away(&device);
         cluster.start(0);
-        wait_until("it to lead", 30, || cluster.nodes[0].said("the leader with the lock") > 0);
+        wait_until("the node to become leader", 30, || {
+            cluster.nodes[0].said("the leader with the lock") > 0
+        });
         let mut device = Device { pipe, said: String::new(), _place: place };
         device.wait_fed("the device to be fed");
         Some((cluster, device))
@@ -72,11 +74,15 @@ fn a_daemon_that_comes_back_feeds_the_watchdog_of_the_last() {
     cluster.nodes[0].kill_daemon();
     device.forget();
     cluster.start(0);
-    device.wait_fed("the next daemon to feed it");
-    assert_eq!(cluster.nodes[0].postmaster(), server, "PostgreSQL ran on");
+    device.wait_fed("the restarted daemon to feed the device");
+    assert_eq!(cluster.nodes[0].postmaster(), server, "PostgreSQL kept running");
     assert_eq!(cluster.nodes[0].stop(20), Some(0));
     device.look();
-    assert!(device.said.ends_with('V'), "it stands down with PostgreSQL: {}", device.said);
+    assert!(
+        device.said.ends_with('V'),
+        "the device is disarmed when PostgreSQL stops: {}",
+        device.said
+    );
 }
 
 /// During a pause the watchdog must not reset a machine on which an operator is working. It is
@@ -91,16 +97,16 @@ fn in_a_pause_the_device_does_not_count() {
     };
     device.forget();
     set(r#"{"pause": true}"#);
-    wait_until("the device to stand down", 10, || {
+    wait_until("the device to be disarmed", 10, || {
         device.look();
         device.said.ends_with('V')
     });
     device.forget();
     std::thread::sleep(std::time::Duration::from_secs(3));
     device.look();
-    assert_eq!(device.said, "", "it is not fed meanwhile");
+    assert_eq!(device.said, "", "the device is not fed during the pause");
     set(r#"{"pause": null}"#);
-    device.wait_fed("the device to count again");
+    device.wait_fed("the device to be rearmed");
 }
 
 /// A clean shutdown closes the device only when no PostgreSQL process is left, because the watchdog
@@ -115,7 +121,7 @@ fn the_device_is_closed_when_nothing_can_write_any_more() {
     cluster.nodes[0].signal(rustix::process::Signal::TERM);
     std::thread::sleep(std::time::Duration::from_secs(2));
     device.look();
-    assert!(!device.said.contains('V'), "PostgreSQL has not ended: {}", device.said);
+    assert!(!device.said.contains('V'), "PostgreSQL has not exited yet: {}", device.said);
     process::signal(checkpointer, rustix::process::Signal::CONT);
     wait_until("the device to be closed", 20, || {
         device.look();

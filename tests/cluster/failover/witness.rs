@@ -35,19 +35,21 @@ fn witness_replaces_the_third_server() {
     cluster.configure(WITNESS, &json!({"synchronous_mode": true}));
     let set_work_mem = |value: &str| {
         let change = json!({"postgresql": {"parameters": {"work_mem": value}}}).to_string();
-        http::patch(&cluster.nodes[WITNESS].rest(), "/config", &change).expect("an answer")
+        http::patch(&cluster.nodes[WITNESS].rest(), "/config", &change).expect("a response")
     };
     let (refused, accepted) = (set_work_mem("banana"), set_work_mem("5MB"));
     assert_eq!((refused.0, accepted.0), (400, 200), "{refused:?} {accepted:?}");
     let leader = cluster.leader();
     let other = 1 - leader;
     let name = cluster.nodes[other].name.clone();
-    wait_until("the witness to show it", 20, || sync::synchronous(&cluster, WITNESS) == [&*name]);
+    wait_until("the witness to report the synchronous standby", 20, || {
+        sync::synchronous(&cluster, WITNESS) == [&*name]
+    });
 
     cluster.nodes[leader].kill();
-    wait_until("the other server to lead", 30, || cluster.writable() == Some(other));
+    wait_until("the other server to become leader", 30, || cluster.writable() == Some(other));
     cluster.start(leader);
-    wait_until("the first one to return", 60, || streams(&cluster));
+    wait_until("the former leader to rejoin", 60, || streams(&cluster));
     assert_eq!(cluster.leader(), other);
     assert_eq!(cluster.nodes[WITNESS].stop(60), Some(0));
     wait_until("two voters", 10, || shutdown::voters(&cluster, other) == 2);
@@ -67,31 +69,31 @@ fn leader_goes_on_without_its_witnesses_while_every_server_answers() {
     cluster.configure(leader, &json!({"failsafe_mode": true}));
     let rest = cluster.nodes[leader].rest();
     let named = || http::get_json(&rest, "/failsafe").and_then(|map| Some(map.as_object()?.len()));
-    wait_until("both servers to be named", 20, || named() == Some(2));
+    wait_until("both servers to be listed", 20, || named() == Some(2));
     cluster.make_table();
 
     (WITNESS..5).for_each(|k| cluster.nodes[k].signal(Signal::STOP));
     let until = Instant::now() + GOES_ON;
     while Instant::now() < until {
         let wrote = cluster.nodes[leader].sql("INSERT INTO acked VALUES (1) RETURNING id");
-        assert_eq!(wrote.as_deref(), Some("1"), "it goes on");
+        assert_eq!(wrote.as_deref(), Some("1"), "the leader keeps accepting writes");
         std::thread::sleep(Duration::from_millis(50));
     }
     for k in [leader, 1 - leader] {
-        let shown = http::get_json(&cluster.nodes[k].rest(), "/patroni").expect("an answer");
+        let shown = http::get_json(&cluster.nodes[k].rest(), "/patroni").expect("a response");
         assert_eq!(shown["failsafe_mode_is_active"], true, "{shown}");
     }
     let other = cluster.nodes[1 - leader].name.clone();
-    wait_until("its promise to be shown", 10, || {
+    wait_until("the other server's promise to be reported", 10, || {
         let shown = http::get_json(&rest, "/patroni").unwrap_or_default();
         shown["surus"]["failsafe"]["promised"][&other].is_string()
     });
     cluster.nodes[1 - leader].kill();
     wait_until("the leader to stop", 10, || cluster.writable().is_none());
     (WITNESS..5).for_each(|k| cluster.nodes[k].signal(Signal::CONT));
-    assert_eq!(cluster.wait_writable(30), leader, "it leads again");
+    assert_eq!(cluster.wait_writable(30), leader, "the same node leads again");
     let told = |text: &str| cluster.nodes[leader].said(text) > 0;
     assert!(told("because failsafe mode is enabled and all members are accessible"));
     // The leader may not have stopped at all, but only have been too busy to respond.
-    wait_until("the end of the mode", 20, || told("failsafe mode was active for"));
+    wait_until("failsafe mode to be deactivated", 20, || told("failsafe mode was active for"));
 }

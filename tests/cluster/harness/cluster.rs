@@ -103,7 +103,7 @@ impl Cluster {
         let place = tempfile::Builder::new().prefix("surus-e2e-").tempdir().expect("a directory");
         open_to_all(place.path());
         let ports = free_ports(3 * spec.nodes);
-        let root = place.path().canonicalize().expect("it is there");
+        let root = place.path().canonicalize().expect("the directory exists");
         let node = |k: usize| Node {
             name: format!("n{}", k + 1),
             at: Address {
@@ -137,14 +137,14 @@ impl Cluster {
 
     fn write_files(&self, k: usize, bin_dir: &Path) {
         let node = &self.nodes[k];
-        fs::create_dir(&node.dir).expect("it is new");
-        fs::create_dir(node.data()).expect("it is new");
+        fs::create_dir(&node.dir).expect("create the node directory");
+        fs::create_dir(node.data()).expect("create the data directory");
         fs::write(
             node.config(),
             serde_json::to_string_pretty(&self.file_of(k, bin_dir)).expect("JSON"),
         )
-        .expect("it can be written");
-        if let Some(account) = Account::for_data_dir(&node.data()).expect("an account") {
+        .expect("write the configuration file");
+        if let Some(account) = Account::for_data_dir(&node.data()).expect("an OS user") {
             for path in [node.dir.clone(), node.data(), node.config()] {
                 account.own(&path).expect("chown");
             }
@@ -155,7 +155,7 @@ impl Cluster {
 
     /// Changes the owner of `path` to the OS user that runs the daemons.
     pub fn give_away(&self, path: &Path) {
-        if let Some(account) = Account::for_data_dir(&self.nodes[0].data()).expect("an account") {
+        if let Some(account) = Account::for_data_dir(&self.nodes[0].data()).expect("an OS user") {
             account.own(path).expect("chown");
         }
     }
@@ -225,19 +225,19 @@ impl Cluster {
     /// Merges `change` into a node's configuration file for its next start.
     pub fn edit(&self, k: usize, change: &Value) {
         let path = self.nodes[k].config();
-        let text = fs::read_to_string(&path).expect("it was written");
+        let text = fs::read_to_string(&path).expect("read the configuration file");
         let mut file: Value = serde_json::from_str(&text).expect("JSON");
         merge(&mut file, change);
-        fs::write(path, file.to_string()).expect("it can be written");
+        fs::write(path, file.to_string()).expect("write the configuration file");
     }
 
     /// Removes a section from a node's configuration file for its next start.
     pub fn leave_out(&self, k: usize, section: &str) {
         let path = self.nodes[k].config();
-        let text = fs::read_to_string(&path).expect("it was written");
+        let text = fs::read_to_string(&path).expect("read the configuration file");
         let mut file: Value = serde_json::from_str(&text).expect("JSON");
-        file.as_object_mut().expect("a map").remove(section).expect("it was there");
-        fs::write(path, file.to_string()).expect("it can be written");
+        file.as_object_mut().expect("a map").remove(section).expect("the section exists");
+        fs::write(path, file.to_string()).expect("write the configuration file");
     }
 
     /// Wraps initdb so that every run appends the lines `begun` and `finished` to a file, and
@@ -245,9 +245,9 @@ impl Cluster {
     pub fn count_initdb(&self) -> PathBuf {
         let bin = self.place.path().join("bin");
         let log = self.place.path().join("initdb.log");
-        let real = bin_dir().expect("found before");
-        fs::create_dir(&bin).expect("it is new");
-        for entry in fs::read_dir(&real).expect("it is there").flatten() {
+        let real = bin_dir().expect("the PostgreSQL binaries were found earlier");
+        fs::create_dir(&bin).expect("create the directory");
+        for entry in fs::read_dir(&real).expect("read the binary directory").flatten() {
             if entry.file_name() != "initdb" {
                 std::os::unix::fs::symlink(entry.path(), bin.join(entry.file_name())).expect("new");
             }
@@ -257,9 +257,9 @@ impl Cluster {
             "#!/bin/sh\ncase \"$*\" in *--version*|*--help*) exec {real}/initdb \"$@\";; esac\n\
              echo begun >>{to}\n{real}/initdb \"$@\" || exit\necho finished >>{to}\n"
         );
-        fs::write(bin.join("initdb"), script).expect("it can be written");
+        fs::write(bin.join("initdb"), script).expect("write the script");
         open_to_all(&bin.join("initdb"));
-        fs::write(&log, "").expect("it can be written");
+        fs::write(&log, "").expect("create the log file");
         fs::set_permissions(&log, std::os::unix::fs::PermissionsExt::from_mode(0o666))
             .expect("chmod");
         (0..self.nodes.len()).for_each(|k| self.edit(k, &json!({"postgresql": {"bin_dir": bin}})));
@@ -285,7 +285,7 @@ impl Cluster {
 
     pub fn start_with(&mut self, k: usize, env: &[(&str, &str)]) {
         let node = &mut self.nodes[k];
-        assert!(!node.is_running(), "{} runs already", node.name);
+        assert!(!node.is_running(), "{} is already running", node.name);
         let log = File::options().create(true).append(true).open(node.log()).expect("a log");
         let mut words = node.prefix.clone();
         // Signal the daemon to stop if this test is killed and cannot clean up.
@@ -349,11 +349,11 @@ impl Cluster {
     #[track_caller]
     pub fn wait_writable(&self, seconds: u64) -> usize {
         let mut found = None;
-        wait_until("a node that takes writes", seconds, || {
+        wait_until("a node that accepts writes", seconds, || {
             found = self.writable();
             found.is_some()
         });
-        found.expect("it was seen")
+        found.expect("a writable node was found")
     }
 
     /// Returns the nodes that stream from the leader, according to its PostgreSQL.
@@ -372,7 +372,7 @@ impl Cluster {
             leader = self.settled();
             leader.is_some()
         });
-        leader.expect("it was seen")
+        leader.expect("a leader was found")
     }
 
     /// Returns the leader if every running node streams from it and the REST API agrees.
@@ -468,7 +468,7 @@ impl Cluster {
             .arg(self.nodes[k].config())
             .args(after)
             .output()
-            .expect("it runs");
+            .expect("the command runs");
         let text = [output.stdout, output.stderr].concat();
         (output.status.code().unwrap_or(-1), String::from_utf8_lossy(&text).into_owned())
     }

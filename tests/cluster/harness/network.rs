@@ -25,7 +25,10 @@ impl Network {
         let pid = std::process::id();
         let net = format!("10.{}.{}", 100 + pid / 250 % 100, pid % 250);
         let network = Network { tag: format!("su{pid}"), net, nodes };
-        or_skipped(network.build().map(|()| network), "no node has a network of its own here")
+        or_skipped(
+            network.build().map(|()| network),
+            "network namespaces are unavailable in this environment",
+        )
     }
 
     fn build(&self) -> Result<(), String> {
@@ -83,7 +86,7 @@ impl Network {
         let (space, host) = (self.space(from), self.host(to));
         let words =
             format!("-n {space} neigh replace {host} lladdr {NOBODY} dev eth0 nud permanent");
-        ip(&words).expect("the network was made");
+        ip(&words).expect("the network exists");
     }
 
     pub fn cut_off(&self, one: usize) {
@@ -101,7 +104,7 @@ impl Network {
     /// Drops the packets that `from` sends to this TCP port, whichever process listens on it.
     pub fn shut_port(&self, from: usize, port: u16) {
         let words = format!("-n {} rule add ipproto tcp dport {port} blackhole", self.space(from));
-        ip(&words).expect("the network was made");
+        ip(&words).expect("the network exists");
     }
 
     /// Restores the delivery of packets from `from` to this port.

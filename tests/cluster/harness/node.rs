@@ -104,7 +104,9 @@ impl Node {
 
     pub fn is_running(&mut self) -> bool {
         match &mut self.child {
-            Some(child) => child.try_wait().expect("it is our child").is_none(),
+            Some(child) => {
+                child.try_wait().expect("the daemon is a child of this process").is_none()
+            }
             None => false,
         }
     }
@@ -131,10 +133,10 @@ impl Node {
 
     /// Removes the contents of the data directory.
     pub fn wipe_data(&self) {
-        for entry in fs::read_dir(self.data()).expect("it is there").flatten() {
+        for entry in fs::read_dir(self.data()).expect("read the data directory").flatten() {
             let path = entry.path();
             let gone = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
-            gone.expect("nobody lives there");
+            gone.expect("no process is using the data directory");
         }
     }
 
@@ -153,7 +155,7 @@ impl Node {
 
     #[track_caller]
     pub fn wait_exit(&mut self, seconds: u64) -> Option<i32> {
-        wait_until(&format!("{}'s daemon to end", self.name), seconds, || !self.is_running());
+        wait_until(&format!("{}'s daemon to exit", self.name), seconds, || !self.is_running());
         self.child.take().and_then(|mut child| child.wait().ok()).and_then(|status| status.code())
     }
 }

@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 pub fn of(dir: &Path) -> Vec<i32> {
     let wanted = format!("{}/", dir.display());
     let own = std::process::id() as i32;
-    let entries = fs::read_dir("/proc").expect("/proc is there").flatten();
+    let entries = fs::read_dir("/proc").expect("read /proc").flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
     pids.filter(|pid| *pid != own && belongs(*pid, &wanted)).collect()
 }

@@ -16,7 +16,7 @@ pub fn state_disks(cluster: &Cluster) -> Option<Vec<Loop>> {
         Ok(disk)
     };
     let disks: Result<Vec<Loop>, String> = cluster.numbers().into_iter().map(attach).collect();
-    or_skipped(disks, "no disk can be frozen here")
+    or_skipped(disks, "disks cannot be frozen in this environment")
 }
 
 /// Mounts a separate disk on the entire directory of every node, except for the log file, which
@@ -25,7 +25,7 @@ pub fn state_disks(cluster: &Cluster) -> Option<Vec<Loop>> {
 pub fn node_disks(cluster: &Cluster) -> Option<Vec<Loop>> {
     let attach = |k: usize| attach_below(cluster, k);
     let disks = own_mounts().and_then(|()| cluster.numbers().into_iter().map(attach).collect());
-    or_skipped(disks, "no power can be cut here")
+    or_skipped(disks, "power failures cannot be simulated in this environment")
 }
 
 /// Copies the node's files to the disk. The originals remain under the mount point, so the log file

@@ -71,7 +71,7 @@ impl Writers {
     }
 
     pub fn log(&self) -> Vec<Attempt> {
-        self.log.lock().expect("no writer panics").clone()
+        self.log.lock().expect("the mutex is not poisoned").clone()
     }
 
     /// Returns the IDs acknowledged so far.
@@ -127,7 +127,7 @@ fn write(
         if attempt.refused.is_some() && !attempt.is_read_only() {
             connection = None;
         }
-        log.lock().expect("no writer panics").push(attempt);
+        log.lock().expect("the mutex is not poisoned").push(attempt);
         std::thread::sleep(nap);
     }
 }

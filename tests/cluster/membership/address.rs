@@ -40,10 +40,10 @@ fn a_node_with_another_raft_address_comes_back_by_itself() {
     cluster.nodes[moved].kill();
     let address = move_node(&cluster, moved);
     cluster.start(moved);
-    wait_until("the log to know the new address", 60, || {
+    wait_until("the new address in the replicated state", 60, || {
         cluster.nodes[leader].dump().is_some_and(|dump| dump.to_string().contains(&address))
     });
-    assert_eq!(cluster.wait_settled(40), leader, "the leader stays");
+    assert_eq!(cluster.wait_settled(40), leader, "the leader is unchanged");
 }
 
 /// The third node is lost, so without the moved node there is no quorum to commit its new address.
@@ -56,7 +56,7 @@ fn a_node_that_moves_while_another_is_lost_is_found_by_order() {
     others.iter().for_each(|k| cluster.nodes[*k].kill());
     let (name, address) = (cluster.nodes[others[0]].name.clone(), move_node(&cluster, others[0]));
     cluster.start(others[0]);
-    wait_until("the lease to end", 60, || cluster.writable().is_none());
+    wait_until("the lease to expire", 60, || cluster.writable().is_none());
     let (code, said) = cluster.ctl(leader, &["members", "move", &name, &address]);
     assert_eq!(code, 0, "{said}");
     cluster.wait_writable(60);
@@ -75,10 +75,10 @@ fn a_renamed_host_whose_old_name_still_works_comes_back() {
     cluster.nodes[renamed].kill();
     cluster.edit(renamed, &json!({"raft": {"self_addr": name, "bind_addr": bound}}));
     cluster.start(renamed);
-    wait_until("the log to know the new name", 60, || {
+    wait_until("the new name in the replicated state", 60, || {
         cluster.nodes[leader].dump().is_some_and(|dump| dump["cluster"].to_string().contains(&name))
     });
-    assert_eq!(cluster.wait_settled(60), leader, "the leader stays");
+    assert_eq!(cluster.wait_settled(60), leader, "the leader is unchanged");
 }
 
 /// The new port opens only after a restart, so a reload must not redirect the standbys to it.
@@ -93,8 +93,12 @@ fn standbys_follow_to_another_port_once_it_is_open() {
     let waits = "needs a restart of PostgreSQL: postgresql.listen";
     wait_until("the reload", 20, || cluster.nodes[leader].said(waits) > 0);
     std::thread::sleep(Duration::from_secs(3));
-    assert_eq!(cluster.streaming_from(leader).len(), 2, "they stay where they are");
-    let answer = http::post(&cluster.nodes[leader].rest(), "/restart", "{}").expect("an answer");
+    assert_eq!(
+        cluster.streaming_from(leader).len(),
+        2,
+        "the standbys keep streaming from the old port"
+    );
+    let answer = http::post(&cluster.nodes[leader].rest(), "/restart", "{}").expect("a response");
     assert_eq!(answer.0, 200, "{}", answer.1);
     cluster.nodes[leader].at.postgresql = port;
     assert_eq!(cluster.wait_settled(40), leader);

@@ -26,13 +26,20 @@ fn a_token_lets_one_node_in_and_no_second_one() {
     let secret = token.split('.').nth(1).expect("the second part");
     for k in 0..3 {
         let dumped = cluster.surus(&["dump", "--json", "-c"], k).1;
-        assert!(dumped.contains("cluster_id") && !dumped.contains(secret), "n{k} shows it");
-        assert_eq!(cluster.nodes[k].said(secret), 0, "the log of n{k} shows it");
+        assert!(
+            dumped.contains("cluster_id") && !dumped.contains(secret),
+            "the dump of n{k} contains the token's secret"
+        );
+        assert_eq!(
+            cluster.nodes[k].said(secret),
+            0,
+            "the log file of n{k} contains the token's secret"
+        );
     }
     cluster.start(3);
-    wait_until("the refusal", 20, || cluster.nodes[3].said("was used already") > 0);
+    wait_until("the refusal", 20, || cluster.nodes[3].said("was already used") > 0);
     let name = cluster.nodes[3].name.clone();
-    assert!(!cluster.ctl(leader, &["members"]).1.contains(&name), "it is a member");
+    assert!(!cluster.ctl(leader, &["members"]).1.contains(&name), "the second node was admitted");
     cluster.nodes[3].kill();
 
     // Members authenticate each other by their keys, regardless of their configuration files.
@@ -40,7 +47,7 @@ fn a_token_lets_one_node_in_and_no_second_one() {
     cluster.start(2);
     cluster.wait_settled(40);
     let votes = || cluster.ctl(2, &["members"]).1.contains("3 voters, majority 2");
-    wait_until("its vote", 30, votes);
+    wait_until("the new node to become a voter", 30, votes);
 }
 
 /// The new node's configuration needs only the token that `members add` prints. The node gets a
@@ -65,19 +72,21 @@ fn an_added_learner_takes_the_place_of_a_lost_voter() {
     cluster.start(3);
     cluster.wait_settled(60);
     let shown = |cluster: &Cluster| cluster.ctl(leader, &["members"]).1;
-    wait_until("a learner beside three voters", 30, || {
+    wait_until("a learner and three voters", 30, || {
         let said = shown(&cluster);
-        said.contains("learner, by order") && said.contains("3 voters")
+        said.contains("learner, by operator request") && said.contains("3 voters")
     });
 
     let lost = cluster.others(leader)[0];
     cluster.nodes[lost].kill();
     let (lost, new) = (cluster.nodes[lost].name.clone(), cluster.nodes[3].name.clone());
     let order = ["members", "replace", &lost, "--with", &new, "--force"];
-    wait_until("the lost one to be silent", 60, || cluster.ctl(leader, &order).0 == 0);
-    wait_until("three voters without the lost one", 30, || {
+    wait_until("the lost member to be reported as unreachable", 60, || {
+        cluster.ctl(leader, &order).0 == 0
+    });
+    wait_until("three voters without the lost member", 30, || {
         let said = shown(&cluster);
-        let is_gone = !said.contains(&lost) && !said.contains("by order");
+        let is_gone = !said.contains(&lost) && !said.contains("by operator request");
         is_gone && said.contains("3 voters, majority 2: you can lose 1 more")
     });
 }

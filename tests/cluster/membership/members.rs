@@ -30,16 +30,16 @@ fn a_lost_node_is_replaced_and_removed_and_the_next_failure_is_borne() {
     let (second, lost) = (cluster.others(leader)[0], cluster.others(leader)[1]);
     let lost_name = cluster.nodes[lost].name.clone();
     let (code, said) = cluster.ctl(leader, &["members", "remove", &lost_name, "--force"]);
-    assert!(code == 1 && said.contains("answers: stop its daemon first"), "{said}");
+    assert!(code == 1 && said.contains("is still responding: stop its daemon first"), "{said}");
     cluster.nodes[lost].kill();
     cluster.start(3);
     wait_until("the new node to vote", 60, || members(&cluster, leader)["voters"] == 4);
-    wait_until("the dead voter to be told", 20, || {
+    wait_until("the dead voter to be reported", 20, || {
         members(&cluster, leader)["dead"] == json!([lost_name])
     });
     let said = cluster.ctl(leader, &["members"]).1;
     let wanted = format!(
-        "4 voters, majority 3: you can lose no further voter; {lost_name} is dead and still counts"
+        "4 voters, majority 3: you cannot lose another voter; {lost_name} is dead but still a voter"
     );
     assert!(said.contains(&wanted), "{said}");
     let listed = cluster.ctl(leader, &["list"]).1;
@@ -53,8 +53,12 @@ fn a_lost_node_is_replaced_and_removed_and_the_next_failure_is_borne() {
     assert!(said.contains("3 voters, majority 2: you can lose 1 more"), "{said}");
     let own = rustix::process::geteuid().as_raw();
     let noted = format!("DELETE {path} by uid {own} from ctl.sock: 200");
-    assert_eq!(cluster.nodes[leader].said(&noted), 1, "who did it, and not who was refused");
-    wait_until("another member to tell of it", 10, || {
+    assert_eq!(
+        cluster.nodes[leader].said(&noted),
+        1,
+        "the log file names the user who removed the member, not the rejected client"
+    );
+    wait_until("another member to list the events", 10, || {
         let told = cluster.ctl(second, &["events", "--since", "1h", "-f", "tsv"]).1;
         let is_dated =
             |what: &str| told.lines().any(|line| line.starts_with("20") && line.contains(what));
@@ -70,7 +74,7 @@ fn a_lost_node_is_replaced_and_removed_and_the_next_failure_is_borne() {
     let writers = cluster.writers();
     wait_until("writes after the second loss", 20, || writers.acked().len() > 200);
     std::thread::sleep(std::time::Duration::from_secs(5));
-    assert_eq!(cluster.writable(), Some(leader), "the primary goes on");
+    assert_eq!(cluster.writable(), Some(leader), "the primary keeps running");
     let seen = writers.stop();
     assert_eq!(seen.overlap_ms(), 0);
     returns_by_the_book(&mut cluster, lost, leader);
@@ -81,13 +85,13 @@ fn a_lost_node_is_replaced_and_removed_and_the_next_failure_is_borne() {
 fn returns_by_the_book(cluster: &mut Cluster, lost: usize, leader: usize) {
     cluster.start(lost);
     let sentence = "was removed from the cluster: move its raft.data_dir aside";
-    wait_until("the sentence on the removed node", 20, || cluster.nodes[lost].said(sentence) > 0);
-    wait_until("the sentence on the leader", 20, || cluster.nodes[leader].said(sentence) > 0);
+    wait_until("the message on the removed node", 20, || cluster.nodes[lost].said(sentence) > 0);
+    wait_until("the message on the leader", 20, || cluster.nodes[leader].said(sentence) > 0);
     cluster.nodes[lost].kill();
     fs::rename(cluster.nodes[lost].state(), cluster.nodes[lost].dir.join("raft.old"))
         .expect("moved");
     cluster.start(lost);
-    wait_until("it to stream and vote", 60, || {
+    wait_until("the node to stream and vote", 60, || {
         let votes = members(cluster, leader);
         cluster.streaming_from(leader).contains(&lost) && votes["voters"] == 4
     });
@@ -109,31 +113,38 @@ fn state_moved_aside_on_two_of_three_founds_no_second_cluster() {
     let leader = cluster.leader();
     let identity = cluster.system_identifier(leader);
     let (one, two) = (cluster.others(leader)[0], cluster.others(leader)[1]);
-    cluster.nodes[leader].column("INSERT INTO acked VALUES (1, 0)").expect("it takes writes");
+    cluster.nodes[leader]
+        .column("INSERT INTO acked VALUES (1, 0)")
+        .expect("the leader accepts writes");
     cluster.nodes[one].kill();
-    fs::remove_file(cluster.nodes[one].state().join("log/acknowledged")).expect("it is there");
+    fs::remove_file(cluster.nodes[one].state().join("log/acknowledged"))
+        .expect("the count file exists");
     cluster.start(one);
     assert_eq!(cluster.nodes[one].wait_exit(30), Some(1));
     // The nodes of this test share one address, and this node's configuration does not contain the
     // other nodes' REST ports.
-    assert!(cluster.nodes[one].said("no other node answers at http://127.0.0.1") > 0);
+    assert!(cluster.nodes[one].said("no other node responds at http://127.0.0.1") > 0);
     [leader, two].into_iter().for_each(|k| cluster.nodes[k].kill());
     cluster.start(one);
     assert_eq!(cluster.nodes[one].wait_exit(60), Some(1));
-    assert!(cluster.nodes[one].said("no other node answers at http://127.0.0.1") > 1);
-    let founded = |cluster: &Cluster, k: usize| cluster.nodes[k].said("the cluster is founded");
+    assert!(cluster.nodes[one].said("no other node responds at http://127.0.0.1") > 1);
+    let founded = |cluster: &Cluster, k: usize| cluster.nodes[k].said("formed the Raft cluster");
     let before = [founded(&cluster, one), founded(&cluster, two)];
     for k in [one, two] {
         let aside = cluster.nodes[k].dir.join("raft.old");
         fs::rename(cluster.nodes[k].state(), aside).expect("moved");
         cluster.start(k);
     }
-    let sentence = "does not found a cluster, and waits for";
-    wait_until("the sentence", 30, || {
+    let sentence = "could not form the Raft cluster; waiting for";
+    wait_until("the message", 30, || {
         [one, two].iter().any(|k| cluster.nodes[*k].said(sentence) > 0)
     });
     std::thread::sleep(std::time::Duration::from_secs(6));
-    assert_eq!([founded(&cluster, one), founded(&cluster, two)], before, "a second cluster");
+    assert_eq!(
+        [founded(&cluster, one), founded(&cluster, two)],
+        before,
+        "a second cluster was formed"
+    );
     let (code, said) = cluster.surus(&["recover", "--yes", "-c"], leader);
     assert_eq!(code, 0, "{said}");
     cluster.start(leader);
@@ -153,19 +164,19 @@ fn two_of_three_that_the_third_refuses_found_no_second_cluster() {
     let leader = cluster.leader();
     let anew = cluster.others(leader);
     let founded = |cluster: &Cluster| {
-        anew.iter().map(|k| cluster.nodes[*k].said("the cluster is founded")).sum::<usize>()
+        anew.iter().map(|k| cluster.nodes[*k].said("formed the Raft cluster")).sum::<usize>()
     };
     let before = founded(&cluster);
     anew.iter().for_each(|k| cluster.nodes[*k].kill());
     for k in anew.iter().copied() {
-        fs::remove_dir_all(cluster.nodes[k].state()).expect("it is there");
+        fs::remove_dir_all(cluster.nodes[k].state()).expect("the state directory exists");
         cluster.nodes[k].wipe_data();
         cluster.edit(k, &json!({"raft": {"password": "another word, on these two"}}));
         cluster.start(k);
     }
     let third = raft_addr(&cluster, leader);
-    let sentence = format!("waits for {third}, which answers and may belong to a cluster");
-    wait_until("the sentence", 60, || anew.iter().all(|k| cluster.nodes[*k].said(&sentence) > 0));
+    let sentence = format!("waiting for {third}, which responds and may belong to a cluster");
+    wait_until("the message", 60, || anew.iter().all(|k| cluster.nodes[*k].said(&sentence) > 0));
     std::thread::sleep(std::time::Duration::from_secs(6));
-    assert_eq!(founded(&cluster), before, "a second cluster");
+    assert_eq!(founded(&cluster), before, "a second cluster was formed");
 }

@@ -12,7 +12,7 @@ fn recover(cluster: &Cluster, k: usize, words: &[&str]) -> (bool, String) {
         .args(words)
         .stdin(std::process::Stdio::null())
         .output()
-        .expect("it runs");
+        .expect("the command runs");
     let text = [output.stdout, output.stderr].concat();
     (output.status.success(), String::from_utf8_lossy(&text).into_owned())
 }
@@ -20,8 +20,8 @@ fn recover(cluster: &Cluster, k: usize, words: &[&str]) -> (bool, String) {
 fn dump_of_stopped(cluster: &Cluster, k: usize) -> serde_json::Value {
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
     command.args(["dump", "--json", "-c"]).arg(cluster.nodes[k].config());
-    let output = command.output().expect("it runs");
-    serde_json::from_slice(&output.stdout).expect("it is JSON")
+    let output = command.output().expect("the command runs");
+    serde_json::from_slice(&output.stdout).expect("the dump is JSON")
 }
 
 #[test]
@@ -44,9 +44,9 @@ fn two_of_three_are_lost_for_ever() {
     cluster.nodes[survivor].kill_daemon();
     let stopped = dump_of_stopped(&cluster, survivor);
     let known = &stopped["cluster"]["initialize"]["Done"]["system_identifier"];
-    assert_eq!(*known, json!(sysid), "the entries since the last snapshot count");
+    assert_eq!(*known, json!(sysid), "the dump includes the entries after the last snapshot");
     let (done, text) = recover(&cluster, survivor, &[]);
-    assert!(!done && text.contains("Aborted"), "nobody is there to say yes: {text}");
+    assert!(!done && text.contains("Aborted"), "there is no input to confirm the prompt: {text}");
     let (done, text) = recover(&cluster, survivor, &["--yes"]);
     assert!(done && text.contains("0 becomes 1"), "{text}");
     cluster.start(survivor);
@@ -65,7 +65,8 @@ fn two_of_three_are_lost_for_ever() {
     assert!(cluster.nodes[survivor].said("it was left behind by `surus recover`") > 0);
     assert_eq!(cluster.leader(), survivor);
     for k in [lost, other] {
-        std::fs::remove_dir_all(cluster.nodes[k].state()).expect("nobody lives there");
+        std::fs::remove_dir_all(cluster.nodes[k].state())
+            .expect("no process is using the directory");
         cluster.start(k);
     }
     assert_eq!(cluster.wait_settled(60), survivor);

@@ -18,10 +18,10 @@ fn remove(cluster: &Cluster, answers: &str) -> (Option<i32>, String) {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .expect("it runs");
+        .expect("the command starts");
     // Ignore write errors, because a command that refuses does not read its input.
     child.stdin.take().expect("a pipe").write_all(answers.as_bytes()).ok();
-    let output = child.wait_with_output().expect("it ends");
+    let output = child.wait_with_output().expect("the command exits");
     let text = [output.stdout, output.stderr].concat();
     (output.status.code(), String::from_utf8_lossy(&text).into_owned())
 }
@@ -47,6 +47,6 @@ fn a_cluster_is_given_up_while_postgresql_runs_on() {
     assert!(!cluster.nodes[0].state().join("log").exists());
 
     cluster.start(0);
-    wait_until("a new cluster around the old server", 30, || leads(&cluster));
+    wait_until("a new cluster to adopt the running server", 30, || leads(&cluster));
     assert!(postmaster.is_some() && cluster.nodes[0].postmaster() == postmaster);
 }

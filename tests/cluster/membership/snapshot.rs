@@ -12,7 +12,8 @@ fn snapshot(cluster: &Cluster, k: usize, task: &str, more: &[&str]) -> (bool, St
     if task != "show" {
         command.arg("-c").arg(cluster.nodes[k].config());
     }
-    let output = command.args(more).stdin(std::process::Stdio::null()).output().expect("it runs");
+    let output =
+        command.args(more).stdin(std::process::Stdio::null()).output().expect("the command runs");
     let text = [output.stdout, output.stderr].concat();
     (output.status.success(), String::from_utf8_lossy(&text).into_owned())
 }
@@ -22,10 +23,10 @@ fn snapshot(cluster: &Cluster, k: usize, task: &str, more: &[&str]) -> (bool, St
 fn a_cluster_without_any_raft_directory_begins_again_with_its_saved_state() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
     let first = cluster.leader();
-    let sysid = cluster.system_identifier(first).expect("it answers");
+    let sysid = cluster.system_identifier(first).expect("the leader responds");
     let others = cluster.others(first);
     cluster.nodes[first].column("CREATE TABLE kept AS SELECT 1 AS one").expect("written");
-    wait_until("the row everywhere", 30, || {
+    wait_until("the row on all nodes", 30, || {
         others.iter().all(|k| cluster.nodes[*k].sql("SELECT one FROM kept").as_deref() == Some("1"))
     });
     assert_eq!(
@@ -33,7 +34,7 @@ fn a_cluster_without_any_raft_directory_begins_again_with_its_saved_state() {
         0
     );
     let config = || http::get_json(&cluster.nodes[others[0]].rest(), "/config");
-    wait_until("the change there", 20, || {
+    wait_until("the change on the replica", 20, || {
         config().is_some_and(|config| config["maximum_lag_on_failover"] == 4711)
     });
     let (done, text) = snapshot(&cluster, others[0], "save", &[]);
@@ -44,8 +45,15 @@ fn a_cluster_without_any_raft_directory_begins_again_with_its_saved_state() {
         "{text}"
     );
     let (done, text) = snapshot(&cluster, first, "restore", &["--yes"]);
-    assert!(!done && text.contains("stop Surus on this node and move that aside"), "{text}");
-    wait_until("a snapshot of the day on every node", 30, || {
+    assert!(
+        !done
+            && text.contains(
+                "stop Surus on this node and move that directory \
+        aside"
+            ),
+        "{text}"
+    );
+    wait_until("the daily snapshot on every node", 30, || {
         let mut places = cluster.nodes.iter().map(|node| node.state().join("backup"));
         places.all(|place| std::fs::read_dir(place).is_ok_and(|files| files.count() > 0))
     });
@@ -54,15 +62,17 @@ fn a_cluster_without_any_raft_directory_begins_again_with_its_saved_state() {
     // One node keeps its Raft directory. It belongs to the old cluster and must not take part in
     // the new one.
     for k in [first, others[0]] {
-        std::fs::remove_dir_all(cluster.nodes[k].state()).expect("its daemon has ended");
+        std::fs::remove_dir_all(cluster.nodes[k].state()).expect("the node's daemon has exited");
     }
     cluster.start(others[1]);
-    wait_until("the last of the old cluster", 30, || cluster.nodes[others[1]].dump().is_some());
+    wait_until("the remaining node of the old cluster", 30, || {
+        cluster.nodes[others[1]].dump().is_some()
+    });
     let (done, text) = snapshot(&cluster, first, "restore", &["--yes"]);
-    assert!(!done && text.contains("answers: stop Surus on every node"), "{text}");
+    assert!(!done && text.contains("is responding; stop Surus on every node"), "{text}");
     cluster.nodes[others[1]].kill();
     let (done, text) = snapshot(&cluster, first, "restore", &[]);
-    assert!(!done && text.contains("Aborted"), "nobody is there to say yes: {text}");
+    assert!(!done && text.contains("Aborted"), "there is no input to confirm the prompt: {text}");
     let (done, text) = snapshot(&cluster, first, "restore", &["--yes"]);
     assert!(done, "{text}");
     cluster.give_away(&cluster.nodes[first].state());
@@ -72,7 +82,7 @@ fn a_cluster_without_any_raft_directory_begins_again_with_its_saved_state() {
     assert_eq!(cluster.system_identifier(first), Some(sysid));
     assert!(cluster.ctl(first, &["show-config"]).1.contains("maximum_lag_on_failover: 4711"));
     cluster.start(others[1]);
-    assert!(cluster.nodes[others[1]].wait_exit(60).is_some(), "it is of the old cluster");
+    assert!(cluster.nodes[others[1]].wait_exit(60).is_some(), "a node of the old cluster exits");
     assert!(cluster.nodes[others[1]].said("left behind by") > 0);
     cluster.start(others[0]);
     wait_until("the next member to vote", 60, || {
@@ -80,7 +90,7 @@ fn a_cluster_without_any_raft_directory_begins_again_with_its_saved_state() {
         dump["raft"]["voters"].as_array().is_some_and(|voters| voters.len() == 2)
     });
     let kept = || cluster.nodes[others[0]].sql("SELECT one FROM kept");
-    wait_until("its rows", 60, || kept().as_deref() == Some("1"));
+    wait_until("the rows on the new member", 60, || kept().as_deref() == Some("1"));
     assert_eq!(cluster.leader(), first);
 }
 
@@ -94,7 +104,7 @@ fn the_old_majority_ends_when_it_meets_the_restored_cluster() {
     let (done, text) = snapshot(&cluster, others[0], "save", &[]);
     assert!(done, "{text}");
     cluster.nodes.iter_mut().for_each(|node| node.kill());
-    std::fs::remove_dir_all(cluster.nodes[first].state()).expect("its daemon has ended");
+    std::fs::remove_dir_all(cluster.nodes[first].state()).expect("the node's daemon has exited");
     let (done, text) = snapshot(&cluster, first, "restore", &["--yes"]);
     assert!(done, "{text}");
     cluster.give_away(&cluster.nodes[first].state());
@@ -102,8 +112,10 @@ fn the_old_majority_ends_when_it_meets_the_restored_cluster() {
     assert!(others.contains(&cluster.wait_writable(60)));
     cluster.start(first);
     for k in others {
-        assert!(cluster.nodes[k].wait_exit(60).is_some(), "it is of the old cluster");
+        assert!(cluster.nodes[k].wait_exit(60).is_some(), "a node of the old cluster exits");
         assert!(cluster.nodes[k].said("left behind by") > 0);
     }
-    wait_until("the new cluster alone", 60, || cluster.writable() == Some(first));
+    wait_until("only the restored cluster to accept writes", 60, || {
+        cluster.writable() == Some(first)
+    });
 }

@@ -10,7 +10,7 @@ fn done(cluster: &Cluster, k: usize, words: &[&str]) {
 /// the members one at a time.
 #[track_caller]
 fn wait_said(cluster: &Cluster, k: usize, words: &[&str], (code, wanted): (i32, &str)) {
-    wait_until(&format!("{words:?} to say `{wanted}`"), 60, || {
+    wait_until(&format!("{words:?} to print `{wanted}`"), 60, || {
         let (ended, said) = cluster.ctl(k, words);
         ended == code && said.contains(wanted)
     });
@@ -24,19 +24,28 @@ fn votes_and_the_arbiter_move_by_order() {
     let writers = cluster.writers();
     let (one, other) = (cluster.others(leader)[0], cluster.others(leader)[1]);
     let name = |k: usize| cluster.nodes[k].name.clone();
-    wait_said(&cluster, leader, &["arbiter"], (0, "so that no single loss costs both"));
+    wait_said(
+        &cluster,
+        leader,
+        &["arbiter"],
+        (
+            0,
+            "so that a single failure cannot take out both \
+        roles",
+        ),
+    );
     for k in [one, other] {
         wait_said(&cluster, other, &["arbiter", "move", &name(k)], (0, "is the arbiter"));
     }
-    let refused = (1, "leads, and its loss would cost both");
+    let refused = (1, "is the leader, and its failure would take out both roles");
     wait_said(&cluster, one, &["arbiter", "move", &name(leader)], refused);
 
     done(&cluster, leader, &["members", "demote", &name(one)]);
     wait_said(&cluster, leader, &["members"], (0, "2 voters"));
-    wait_said(&cluster, leader, &["members"], (0, "learner, by order"));
+    wait_said(&cluster, leader, &["members"], (0, "learner, by operator request"));
     done(&cluster, leader, &["members", "promote", &name(one)]);
     wait_said(&cluster, leader, &["members"], (0, "3 voters"));
-    wait_until("the same state on all", 60, || {
+    wait_until("the same state on all nodes", 60, || {
         let (code, same) = cluster.ctl(leader, &["members", "check"]);
         assert!(!same.contains("DIFFER"), "{same}");
         code == 0 && (0..3).all(|k| same.contains(&name(k)))

@@ -15,7 +15,7 @@ use crate::harness::sql::PASSWORD;
 /// Creates an unmanaged database cluster at the node's address, without starting it.
 pub fn settle_in(cluster: &Cluster, k: usize) {
     let node = &cluster.nodes[k];
-    fs::remove_dir(node.data()).expect("it is empty");
+    fs::remove_dir(node.data()).expect("the data directory is empty");
     let data = node.data().display().to_string();
     tool("initdb", &["-D", &data, "-U", "postgres", "--auth=trust", "--no-sync"]);
     let own = "listen_addresses = '127.0.0.1'\nunix_socket_directories = ''\nfsync = off\n";
@@ -24,14 +24,14 @@ pub fn settle_in(cluster: &Cluster, k: usize) {
 
 fn configure(cluster: &Cluster, k: usize, more: &str) {
     let conf = cluster.nodes[k].data().join("postgresql.conf");
-    let text = fs::read_to_string(&conf).expect("it is there");
-    fs::write(conf, text + more).expect("it can be written");
+    let text = fs::read_to_string(&conf).expect("read postgresql.conf");
+    fs::write(conf, text + more).expect("write postgresql.conf");
 }
 
 /// Manually creates and starts a standby of node 0's primary.
 fn copy_of_the_primary(cluster: &Cluster, k: usize) {
     let node = &cluster.nodes[k];
-    fs::remove_dir(node.data()).expect("it is empty");
+    fs::remove_dir(node.data()).expect("the data directory is empty");
     let (data, port) = (node.data().display().to_string(), cluster.nodes[0].at.postgresql);
     let source = format!("host=127.0.0.1 port={port} user=postgres password={PASSWORD}");
     tool("pg_basebackup", &["-D", &data, "-d", &source, "-R", "--checkpoint=fast", "--no-sync"]);
@@ -76,23 +76,25 @@ fn a_running_primary_is_adopted_without_a_restart() {
     let (pid, identity) = (node.postmaster(), cluster.system_identifier(0));
     assert!(pid.is_some() && identity.is_some());
     cluster.start(0);
-    wait_until("the cluster", 30, || leads(&cluster));
+    wait_until("the node to become leader", 30, || leads(&cluster));
     let node = &cluster.nodes[0];
-    assert_eq!(node.postmaster(), pid, "it was not restarted");
+    assert_eq!(node.postmaster(), pid, "PostgreSQL was not restarted");
     assert_eq!(cluster.system_identifier(0), identity);
     assert_eq!(node.sql("SELECT x::text FROM treasure").as_deref(), Some("42"));
     let dump = node.dump().expect("a dump");
     let known = dump["cluster"]["initialize"].to_string();
     assert!(dump.to_string().contains(&identity.expect("known")), "{known}");
     let config = http::get_json(&node.rest(), "/config").expect("a configuration");
-    assert_eq!(config["ttl"], 6, "that of its file");
-    assert!(lines(&born).is_empty(), "nothing was created");
+    assert_eq!(config["ttl"], 6, "the value comes from the node's configuration file");
+    assert!(lines(&born).is_empty(), "post_bootstrap did not run");
     wait_until("on_start, once", 10, || lines(&told) == ["on_start primary e2e"]);
     let slots = || {
         node.sql("SELECT string_agg(slot_name, ' ' ORDER BY slot_name) FROM pg_replication_slots")
     };
-    wait_until("the slot of nobody to go", 20, || slots().as_deref() == Some("barman listed"));
-    wait_until("pg_hba to be in force", 10, || {
+    wait_until("the unclaimed slot to be dropped", 20, || {
+        slots().as_deref() == Some("barman listed")
+    });
+    wait_until("pg_hba to take effect", 10, || {
         node.sql("SELECT count(*)::text FROM pg_hba_file_rules").as_deref() == Some("2")
     });
 }
@@ -116,14 +118,18 @@ fn a_second_adoption_never_stops_the_primary() {
     assert!(pid.is_some());
     cluster.start(0);
     std::thread::sleep(Duration::from_secs(6));
-    assert_eq!(cluster.nodes[0].postmaster(), pid, "it was not stopped while nobody can decide");
+    assert_eq!(
+        cluster.nodes[0].postmaster(),
+        pid,
+        "PostgreSQL was not stopped while there was no quorum"
+    );
     cluster.numbers().into_iter().skip(1).for_each(|k| cluster.start(k));
     assert_eq!(cluster.wait_settled(60), 0);
     let node = &cluster.nodes[0];
-    assert_eq!(node.postmaster(), pid, "it was not restarted");
+    assert_eq!(node.postmaster(), pid, "PostgreSQL was not restarted");
     assert!(
-        !fs::read_to_string(&left).expect("it is there").contains("deadbeef"),
-        "it has its own"
+        !fs::read_to_string(&left).expect("the copy ID file exists").contains("deadbeef"),
+        "the copy ID was regenerated"
     );
     assert!(node.said("patronictl show-config") > 0 && node.said("ttl, synchronous_mode") > 0);
 }
@@ -138,14 +144,18 @@ fn stopped_data_is_adopted_with_a_warning() {
     let cache = "{\"ttl\": 77, \"postgresql\": {\"parameters\": {\"work_mem\": \"7MB\"}}}";
     fs::write(cluster.nodes[0].data().join("patroni.dynamic.json"), cache).expect("written");
     cluster.start(0);
-    wait_until("the cluster", 30, || leads(&cluster));
+    wait_until("the node to become leader", 30, || leads(&cluster));
     let node = &cluster.nodes[0];
     assert_eq!(node.said("patronictl show-config"), 1, "{}", node.log_text());
     assert_eq!(node.said("ttl, postgresql.parameters.work_mem"), 1, "{}", node.log_text());
     cluster.nodes[0].stop(20);
     cluster.start(0);
-    wait_until("the cluster", 30, || leads(&cluster));
-    assert_eq!(cluster.nodes[0].said("patronictl show-config"), 1, "it is its own now");
+    wait_until("the node to become leader", 30, || leads(&cluster));
+    assert_eq!(
+        cluster.nodes[0].said("patronictl show-config"),
+        1,
+        "the warning is not repeated once the data is adopted"
+    );
 }
 
 /// Three daemons are introduced to a running cluster one at a time. Its primary and standby keep
@@ -164,17 +174,21 @@ fn a_running_cluster_goes_on_until_a_majority_adopts_it_and_after_it() {
     let first = pids(&cluster);
     assert!(first.iter().all(Option::is_some));
     cluster.start(0);
-    wait_until("it to wait for a majority", 20, || {
+    wait_until("the node to report that it needs a quorum", 20, || {
         let dump = cluster.nodes[0].dump().unwrap_or_default().to_string();
-        dump.contains("it is adopted when a majority")
+        dump.contains("it will be adopted when a majority")
     });
     std::thread::sleep(Duration::from_secs(4));
-    assert_eq!(pids(&cluster), first, "it goes on without a majority");
+    assert_eq!(pids(&cluster), first, "the servers keep running without a quorum");
     cluster.nodes[0].stop(20);
-    assert_eq!(pids(&cluster), first, "nobody has adopted it: it is not ours to stop");
+    assert_eq!(
+        pids(&cluster),
+        first,
+        "the daemon does not stop a server that has not been adopted"
+    );
     cluster.numbers().into_iter().for_each(|k| cluster.start(k));
     assert_eq!(cluster.wait_settled(60), 0);
-    assert_eq!(pids(&cluster), first, "nobody was restarted");
+    assert_eq!(pids(&cluster), first, "no server was restarted");
 }
 
 /// An unmanaged standby, running or not, is never promoted, because its primary exists elsewhere.
@@ -188,21 +202,25 @@ fn somebodys_standby_is_never_promoted() {
     pg_ctl(&cluster, 0, &["start"]);
     let pid = cluster.nodes[0].postmaster();
     cluster.start(0);
-    let said = "a PostgreSQL that Surus did not start";
-    wait_until("the refusal to be said", 20, || {
+    let said = "a PostgreSQL server that Surus did not start";
+    wait_until("the refusal to be reported", 20, || {
         cluster.nodes[0].dump().is_some_and(|dump| dump.to_string().contains(said))
     });
     std::thread::sleep(Duration::from_secs(4));
-    assert_eq!(cluster.nodes[0].postmaster(), pid, "it was not touched");
+    assert_eq!(cluster.nodes[0].postmaster(), pid, "the server was not touched");
     let recovers = cluster.nodes[0].sql("SELECT pg_is_in_recovery()");
-    assert_eq!(recovers.as_deref(), Some("t"), "it was not promoted");
+    assert_eq!(recovers.as_deref(), Some("t"), "the server was not promoted");
     assert!(data.join("standby.signal").exists());
     cluster.nodes[0].stop(20);
-    assert_eq!(cluster.nodes[0].postmaster(), pid, "an orderly stop of the daemon leaves it, too");
+    assert_eq!(
+        cluster.nodes[0].postmaster(),
+        pid,
+        "a clean daemon shutdown also leaves the server running"
+    );
     pg_ctl(&cluster, 0, &["-m", "fast", "stop"]);
     cluster.start(0);
-    let why = "its data directory was a standby's: start the primary's node first";
-    wait_until("the refusal of what lies there", 20, || {
+    let why = "has the data directory of a standby; start the primary's node first";
+    wait_until("the stopped data directory to be refused", 20, || {
         cluster.nodes[0].dump().is_some_and(|dump| dump.to_string().contains(why))
     });
     assert!(!leads(&cluster) && data.join("standby.signal").exists());
@@ -214,20 +232,23 @@ fn somebodys_standby_is_never_promoted() {
 fn a_broken_directory_is_left_as_it_is() {
     let Some(mut cluster) = Cluster::plan(alone(json!({}))) else { return };
     let data = cluster.nodes[0].data();
-    fs::create_dir(data.join("global")).expect("it is new");
+    fs::create_dir(data.join("global")).expect("create the directory");
     for (name, text) in [("global/pg_control", "junk"), ("PG_VERSION", "15\n")] {
-        fs::write(data.join(name), text).expect("it can be written");
+        fs::write(data.join(name), text).expect("write the file");
     }
-    if let Some(account) = Account::for_data_dir(&data).expect("an account") {
+    if let Some(account) = Account::for_data_dir(&data).expect("an OS user") {
         for name in ["global", "global/pg_control", "PG_VERSION"] {
             account.own(&data.join(name)).expect("chown");
         }
     }
     cluster.start(0);
     let said = || cluster.nodes[0].dump().is_some_and(|d| d.to_string().contains("is broken"));
-    wait_until("the sentence", 20, said);
+    wait_until("the problem to be reported", 20, said);
     std::thread::sleep(Duration::from_secs(3));
-    assert_eq!(fs::read_to_string(data.join("global/pg_control")).expect("it is there"), "junk");
+    assert_eq!(
+        fs::read_to_string(data.join("global/pg_control")).expect("the control file exists"),
+        "junk"
+    );
     assert!(cluster.nodes[0].postmaster().is_none() && !leads(&cluster));
     assert!(!cluster.nodes[0].dir.join("data.failed").exists());
 }

@@ -16,7 +16,11 @@ use crate::harness::{http, process};
 /// its `post_bootstrap` script. `section` adds keys to the method's section.
 fn restoring(origin: &Origin, dir: &Path, more: &str, section: &Value) -> (Spec, String) {
     let command = origin.restore_script(dir, "restore", more);
-    let psql = bin_dir().expect("found before").join("psql").display().to_string();
+    let psql = bin_dir()
+        .expect("the PostgreSQL binaries were found earlier")
+        .join("psql")
+        .display()
+        .to_string();
     let roles = "SELECT string_agg(rolname, ',') FROM pg_roles WHERE rolname ~ '^(post|repl|rew)'";
     let born = script(dir, "born", &format!("{psql} -XAt -c \"{roles}\" \"$1\" >> $0.log"));
     let mut pitr = json!({"command": format!("{command} 'first word'")});
@@ -58,7 +62,7 @@ fn a_backup_is_restored_to_its_target() {
     spec.file["bootstrap"]["dcs"] = json!({"member_slots_ttl": 2, "synchronous_mode": true});
     let Some(mut cluster) = Cluster::plan(spec) else { return };
     cluster.start(0);
-    wait_until("the state of the method", 20, || {
+    wait_until("the custom bootstrap state", 20, || {
         own(&cluster)["state"] == "running custom bootstrap script"
     });
     let rest = cluster.nodes[0].rest();
@@ -73,8 +77,8 @@ fn a_backup_is_restored_to_its_target() {
         (Some(200), Some(503), Some(503))
     );
     assert_eq!(own(&cluster)["cluster_unlocked"], true);
-    fs::write(dir.path().join("restore.end"), "").expect("it can be written");
-    wait_until("the cluster", 60, || leads(&cluster));
+    fs::write(dir.path().join("restore.end"), "").expect("write the file");
+    wait_until("the node to become leader", 60, || leads(&cluster));
     let data = cluster.nodes[0].data();
     let arguments = lines(&dir.path().join("restore").display().to_string());
     let wanted =
@@ -85,18 +89,22 @@ fn a_backup_is_restored_to_its_target() {
     let told = lines(&born);
     assert_eq!(told.len(), 2, "{told:?}");
     assert!(told[0].contains("dbname=postgres user=postgres host=127.0.0.1 port="), "{told:?}");
-    assert_eq!(told[1], "postgres", "the script runs before the other roles are made");
+    assert_eq!(told[1], "postgres", "the script runs before the other roles are created");
     let node = &cluster.nodes[0];
     let show = |name: &str| node.sql(&format!("SHOW {name}")).unwrap_or_default();
     assert_eq!((show("max_connections"), show("hot_standby")), ("40".into(), "on".into()));
     assert_eq!(show("recovery_target_name"), "");
-    assert_eq!(show("synchronous_standby_names"), "", "another cluster's standbys");
+    assert_eq!(
+        show("synchronous_standby_names"),
+        "",
+        "the old cluster's standby names are removed"
+    );
     assert!(show("hba_file").ends_with("/pg_hba.conf"), "{}", show("hba_file"));
     let left = ["surus_recovery_hba.conf", "recovery.signal", "standby.signal"];
     assert!(left.iter().all(|name| !data.join(name).exists()));
     assert!(!node.dir.join("data.surus-incomplete").exists());
     let config = http::get_json(&rest, "/config").expect("a configuration");
-    assert_eq!(config["ttl"], 6, "bootstrap.dcs counts, not what was cached: {config}");
+    assert_eq!(config["ttl"], 6, "bootstrap.dcs overrides the cached configuration: {config}");
     assert!(
         node.said("at restore point \\\"here\\\"") + node.said("at restore point \"here\"") > 0
     );
@@ -108,14 +116,20 @@ fn a_backup_is_restored_to_its_target() {
 /// not retain WAL forever.
 fn what_it_does_not_know(cluster: &Cluster) {
     let node = &cluster.nodes[0];
-    let psql = bin_dir().expect("found before").join("psql").display().to_string();
+    let psql = bin_dir()
+        .expect("the PostgreSQL binaries were found earlier")
+        .join("psql")
+        .display()
+        .to_string();
     let enters = |password: &str| {
         let to = format!("host=127.0.0.1 port={} user=app dbname=postgres", node.at.postgresql);
         tried(&psql, &["-XAtc", "SELECT 1", &format!("{to} password='{password}'")])
     };
     assert!(enters("of the app") && !enters("another"));
     let slots = || node.sql("SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'old'");
-    wait_until("it to be said before", 20, || node.said("nobody uses this replication slot") > 0);
+    wait_until("the warning about the unused slot", 20, || {
+        node.said("this replication slot is unused") > 0
+    });
     wait_until("the old slot to be dropped", 20, || slots().as_deref() == Some("0"));
 }
 
@@ -145,15 +159,15 @@ fn a_missed_target_is_no_cluster() {
         let body = http::get_json(&cluster.nodes[k].rest(), "/patroni").unwrap_or_default();
         body["state"] == "custom bootstrap failed"
     };
-    wait_until("both to have tried", 60, || failed(0) && failed(1));
+    wait_until("both nodes to have failed", 60, || failed(0) && failed(1));
     let (code, text) = cluster.ctl(0, &["list"]);
-    assert!(code == 0 && text.contains("Creating the cluster failed on n"), "{text}");
+    assert!(code == 0 && text.contains("Bootstrap failed on n"), "{text}");
     for node in &mut cluster.nodes {
         let aside = node.dir.join("data.failed/PG_VERSION");
-        wait_until("its data to be moved aside", 20, || aside.exists());
+        wait_until("the node's data to be moved aside", 20, || aside.exists());
         assert!(node.is_running());
     }
-    assert!(lines(&born).is_empty(), "nothing ran on what is no cluster");
+    assert!(lines(&born).is_empty(), "post_bootstrap did not run after the failed recovery");
 }
 
 /// A recovery that is paused at its target waits for an operator and reports this. After a daemon
@@ -171,7 +185,7 @@ fn a_pause_at_the_target_outlives_the_daemon_and_the_machine() {
     let Some(mut cluster) = Cluster::plan(spec) else { return };
     cluster.start(0);
     let pauses = |cluster: &Cluster| {
-        wait_until("the pause to be shown", 40, || {
+        wait_until("the pause to be reported", 40, || {
             let own = own(cluster);
             let hint = own["surus"]["recovery"]["hint"].as_str().unwrap_or_default().to_owned();
             own["state"] == "starting after custom bootstrap"
@@ -185,9 +199,9 @@ fn a_pause_at_the_target_outlives_the_daemon_and_the_machine() {
     cluster.nodes[0].kill_daemon();
     cluster.start(0);
     pauses(&cluster);
-    assert_eq!(cluster.nodes[0].postmaster(), pid, "the same PostgreSQL");
+    assert_eq!(cluster.nodes[0].postmaster(), pid, "PostgreSQL was not restarted");
     cluster.nodes[0].stop(30);
-    assert_eq!(cluster.nodes[0].postmaster(), None, "an orderly stop stops it");
+    assert_eq!(cluster.nodes[0].postmaster(), None, "a clean daemon shutdown stops PostgreSQL");
     cluster.start(0);
     pauses(&cluster);
     cluster.nodes[0].kill();
@@ -195,10 +209,10 @@ fn a_pause_at_the_target_outlives_the_daemon_and_the_machine() {
     pauses(&cluster);
     assert_ne!(cluster.nodes[0].postmaster(), pid);
     let runs = lines(&dir.path().join("restore").display().to_string());
-    assert_eq!(runs.len(), 1, "what was restored is taken up again: {runs:?}");
+    assert_eq!(runs.len(), 1, "the restored data is reused: {runs:?}");
     assert!(lines(&born).is_empty() && !leads(&cluster));
     cluster.nodes[0].sql("SELECT pg_wal_replay_resume()");
-    wait_until("the cluster", 60, || leads(&cluster));
+    wait_until("the node to become leader", 60, || leads(&cluster));
     assert_eq!(rows(&cluster).as_deref(), Some("1,2"));
     assert_eq!(lines(&born).len(), 2);
 }
@@ -213,7 +227,9 @@ fn reloads_nothing(cluster: &Cluster) {
     assert!(!before[0].is_empty() && !before[2].is_empty());
     cluster.edit(0, &json!({"postgresql": {"parameters": {"work_mem": "7MB"}}}));
     node.signal(rustix::process::Signal::HUP);
-    wait_until("it to be said", 10, || node.said("its configuration is left alone until then") > 0);
+    wait_until("the deferred reload to be logged", 10, || {
+        node.said("configuration changes are deferred until that has finished") > 0
+    });
     assert_eq!(files(), before);
     assert_ne!(node.sql("SHOW work_mem").as_deref(), Some("7MB"));
 }
@@ -257,7 +273,7 @@ fn what_the_method_wrote_is_kept_and_every_phase_resumes() {
     ];
     for state in states {
         cluster.start_with(0, &[("SURUS_CRASH_AT", &format!("bootstrap:{state}"))]);
-        wait_until(&format!("the end at {state}"), 40, || {
+        wait_until(&format!("the crash at {state}"), 40, || {
             !cluster.nodes[0].is_running() || leads(&cluster)
         });
         if leads(&cluster) {
@@ -270,13 +286,17 @@ fn what_the_method_wrote_is_kept_and_every_phase_resumes() {
     if !cluster.nodes[0].is_running() {
         cluster.start(0);
     }
-    wait_until("the cluster", 60, || leads(&cluster));
+    wait_until("the node to become leader", 60, || leads(&cluster));
     assert_eq!(rows(&cluster).as_deref(), Some("1,2"));
-    assert_eq!(cluster.timeline(0), 2, "recovery was not begun anew");
-    assert_eq!(lines(&command), ["--stanza=x"], "one restore, and no_params is Python's truth");
+    assert_eq!(cluster.timeline(0), 2, "recovery was not restarted");
+    assert_eq!(
+        lines(&command),
+        ["--stanza=x"],
+        "the restore ran once, and no_params follows Python's truthiness"
+    );
     assert_eq!(lines(&born).len(), 1);
     let auto = fs::read_to_string(cluster.nodes[0].data().join("postgresql.auto.conf"));
-    assert!(!auto.expect("it is there").contains("recovery_target_name"));
+    assert!(!auto.expect("postgresql.auto.conf exists").contains("recovery_target_name"));
 }
 
 /// At each step the daemon restarts in time to keep its lease but finds the server dead, as if the
@@ -304,11 +324,11 @@ fn a_step_whose_server_died_meanwhile_goes_on() {
         node.wait_exit(60);
         if let Some(pid) = node.postmaster() {
             process::signal(pid, Signal::QUIT);
-            wait_until("the server's end", 5, || node.postmaster().is_none());
+            wait_until("the server to exit", 5, || node.postmaster().is_none());
         }
     }
     cluster.start(0);
-    wait_until("the cluster", 60, || leads(&cluster));
+    wait_until("the node to become leader", 60, || leads(&cluster));
     let runs = lines(&dir.path().join("restore").display().to_string());
     assert_eq!((runs.len(), lines(&born).len()), (1, 2), "{runs:?}");
     assert_eq!((rows(&cluster).as_deref(), cluster.timeline(0)), (Some("1,2"), 2));
@@ -343,10 +363,10 @@ fn methods_that_lie_die_flood_hang_and_leave_children() {
         "half": method(&half), "nobody": {"command": "/no/such/program"}}});
     let Some(mut cluster) = Cluster::plan(alone(file)) else { return };
     cluster.start(0);
-    wait_until("the cluster", 90, || leads(&cluster));
+    wait_until("the node to become leader", 90, || leads(&cluster));
     let log = cluster.nodes[0].log_text();
     let reasons = [
-        "lies ended well, but left no cluster",
+        "lies exited successfully but did not create a cluster",
         "ended with exit code 3: why it failed",
         "dies was killed by signal 9",
         "the last word",
@@ -356,12 +376,15 @@ fn methods_that_lie_die_flood_hang_and_leave_children() {
         "could not start /no/such/program",
     ];
     for reason in reasons {
-        assert!(log.contains(reason), "the log lacks: {reason}");
+        assert!(log.contains(reason), "the log file does not contain: {reason}");
     }
     let child: i32 =
         fs::read_to_string(dir_of("child")).expect("noted").trim().parse().expect("pid");
-    assert!(!process::title(child).contains("1007"), "its child went on");
-    assert!(cluster.nodes[0].dir.join("data.failed").exists(), "what half a method left is kept");
+    assert!(!process::title(child).contains("1007"), "the method's child is still running");
+    assert!(
+        cluster.nodes[0].dir.join("data.failed").exists(),
+        "the partial data of a failed method is kept"
+    );
 }
 
 /// A method sees the data directory in its original state: absent if it did not exist, and with its
@@ -379,23 +402,23 @@ fn a_method_finds_the_directory_as_it_was() {
         let mut cluster = Cluster::plan(alone(file.clone()))?;
         prepare(&cluster.nodes[0].data());
         cluster.start(0);
-        wait_until("the cluster", 60, || leads(&cluster));
+        wait_until("the node to become leader", 60, || leads(&cluster));
         let mut said = lines(&looks);
-        fs::remove_file(format!("{looks}.log")).expect("it was written");
+        fs::remove_file(format!("{looks}.log")).expect("the script wrote its log");
         said.remove(0); // the script's arguments
         Some(said)
     };
-    let absent = |data: &Path| fs::remove_dir(data).expect("it is empty");
+    let absent = |data: &Path| fs::remove_dir(data).expect("the data directory is empty");
     let Some(said) = found(&absent) else { return };
     assert_eq!(said, ["absent"]);
     let inode = std::cell::Cell::new(0);
     let furnished = |data: &Path| {
         fs::create_dir(data.join("lost+found")).expect("new");
         fs::write(data.join(".snapshot"), "").expect("new");
-        let meta = fs::metadata(data).expect("it is there");
+        let meta = fs::metadata(data).expect("the data directory exists");
         inode.set(std::os::unix::fs::MetadataExt::ino(&meta));
     };
-    let said = found(&furnished).expect("as before");
+    let said = found(&furnished).expect("PostgreSQL is still installed");
     assert_eq!(said, [inode.get().to_string(), ".snapshot".into(), "lost+found".into()]);
 }
 
@@ -428,7 +451,7 @@ fn a_plan_runs_nothing() {
     }
     assert!(!text.contains("geheim"), "{text}");
     assert!(lines(&command).is_empty() && lines(&born).is_empty());
-    let left = fs::read_dir(&data).expect("it is there").count();
+    let left = fs::read_dir(&data).expect("the data directory exists").count();
     assert_eq!((left, cluster.nodes[0].state().exists()), (0, false));
 }
 

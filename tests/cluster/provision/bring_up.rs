@@ -10,7 +10,7 @@ use crate::harness::http;
 fn three_fresh_nodes_become_a_cluster() {
     let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
     let leader = cluster.leader();
-    let identifier = cluster.system_identifier(leader).expect("the leader answers");
+    let identifier = cluster.system_identifier(leader).expect("the leader responds");
     for k in cluster.numbers() {
         assert_eq!(cluster.system_identifier(k).as_ref(), Some(&identifier));
         let (code, said) = cluster.ctl(k, &["dcs-get", "initialize"]);
@@ -85,12 +85,16 @@ fn nobody_creates_who_may_not() {
     let says = |cluster: &Cluster, text: &str| {
         cluster.nodes[0].dump().is_some_and(|dump| dump.to_string().contains(text))
     };
-    wait_until("the first to say whom it misses", 10, || says(&cluster, "partners to answer"));
+    wait_until("the first node to report its missing partners", 10, || {
+        says(&cluster, "partners to respond")
+    });
     std::thread::sleep(std::time::Duration::from_secs(2));
-    assert!(cluster.nodes[0].is_running() && says(&cluster, "partners to answer"));
+    assert!(cluster.nodes[0].is_running() && says(&cluster, "partners to respond"));
     cluster.start(1);
-    wait_until("the first's reason", 20, || says(&cluster, "is tagged nofailover"));
-    wait_until("the second's reason", 20, || says(&cluster, "its file has no bootstrap section"));
+    wait_until("the first node's reason", 20, || says(&cluster, "is tagged nofailover"));
+    wait_until("the second node's reason", 20, || {
+        says(&cluster, "has no bootstrap section in its configuration file")
+    });
     std::thread::sleep(std::time::Duration::from_secs(3));
     let empty = |k: usize| !cluster.nodes[k].data().join("PG_VERSION").exists();
     assert!(empty(0) && empty(1) && lines(&seed).is_empty(), "{:?}", lines(&seed));

@@ -17,14 +17,14 @@ fn an_upgraded_primary_begins_the_cluster_anew() {
     let Some(mut cluster) = Cluster::start_all(spec) else { return };
     let (leader, replica) = (cluster.leader(), cluster.others(cluster.leader())[0]);
     cluster.nodes[leader].column("INSERT INTO acked VALUES (1, 0), (2, 0)").expect("written");
-    let before = cluster.system_identifier(leader).expect("it answers");
+    let before = cluster.system_identifier(leader).expect("the server responds");
     assert_eq!(cluster.nodes[replica].stop(30), Some(0));
     assert_eq!(cluster.nodes[leader].stop(30), Some(0));
     upgrade(&cluster, leader);
 
     cluster.start(leader);
-    let aside = "the data directory has the system identifier";
-    wait_until("it to be left alone", 20, || {
+    let aside = "the data directory has system identifier";
+    wait_until("the system identifier mismatch to be reported", 20, || {
         cluster.nodes[leader].dump().is_some_and(|d| d.to_string().contains(aside))
     });
     assert!(cluster.nodes[leader].dump().expect("a dump").to_string().contains(&before));
@@ -32,14 +32,14 @@ fn an_upgraded_primary_begins_the_cluster_anew() {
     assert_eq!(cluster.nodes[leader].stop(20), Some(0));
 
     for k in cluster.numbers() {
-        fs::remove_dir_all(cluster.nodes[k].state()).expect("it is there");
+        fs::remove_dir_all(cluster.nodes[k].state()).expect("the state directory exists");
     }
     cluster.nodes[replica].wipe_data();
     cluster.edit(leader, &json!({"bootstrap": {"post_bootstrap": "false"}}));
     cluster.start(leader);
     cluster.start(replica);
     assert_eq!(cluster.wait_settled(60), leader);
-    let after = cluster.system_identifier(leader).expect("it answers");
+    let after = cluster.system_identifier(leader).expect("the server responds");
     assert_ne!(after, before);
     assert_eq!(cluster.system_identifier(replica), Some(after));
     assert_eq!(cluster.stored(replica).len(), 2);
@@ -49,14 +49,14 @@ fn an_upgraded_primary_begins_the_cluster_anew() {
 fn upgrade(cluster: &Cluster, k: usize) {
     let (dir, data) = (cluster.nodes[k].dir.clone(), cluster.nodes[k].data());
     let word = dir.join("word");
-    fs::write(&word, PASSWORD).expect("it can be written");
+    fs::write(&word, PASSWORD).expect("write the password file");
     cluster.give_away(&word);
     let (new, word) = (dir.join("new"), word.display().to_string());
     let shown = |path: &std::path::Path| path.display().to_string();
     let pwfile = format!("--pwfile={word}");
     let options = ["-U", "postgres", "-E", "UTF8", "--locale=C", "--data-checksums", "--no-sync"];
     tool("initdb", &[&["-D", &shown(&new), &pwfile][..], &options].concat());
-    let bin = bin_dir().expect("found before");
+    let bin = bin_dir().expect("the PostgreSQL binaries were found earlier");
     // pg_upgrade writes files to its working directory.
     let script = format!(
         "cd {} && {}/pg_upgrade -U postgres -b {} -B {} -d {} -D {} -p {} -P {}",

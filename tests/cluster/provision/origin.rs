@@ -25,7 +25,7 @@ fn run(program: &str, words: &[&str]) -> Output {
         Command::new(program)
     };
     let output = command.args(words).current_dir("/").stdin(Stdio::null()).output();
-    output.expect("it runs")
+    output.expect("the command runs")
 }
 
 /// Returns true if the tool is installed. Otherwise the test prints a notice and passes, unless the
@@ -59,7 +59,7 @@ pub fn as_postgres(program: &str, words: &[&str]) -> String {
 /// Runs one of the PostgreSQL binaries and returns its standard output.
 #[track_caller]
 pub fn tool(name: &str, words: &[&str]) -> String {
-    let program = bin_dir().expect("found before").join(name);
+    let program = bin_dir().expect("the PostgreSQL binaries were found earlier").join(name);
     as_postgres(&program.display().to_string(), words)
 }
 
@@ -78,8 +78,8 @@ impl Origin {
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).expect("chmod");
         let origin = Origin { dir, port };
         for path in [origin.data(), origin.archive(), origin.base(), origin.path("tool")] {
-            fs::create_dir(&path).expect("it is new");
-            if let Some(account) = Account::for_data_dir(&path).expect("an account") {
+            fs::create_dir(&path).expect("create the directory");
+            if let Some(account) = Account::for_data_dir(&path).expect("an OS user") {
                 account.own(&path).expect("chown");
             }
         }
@@ -93,11 +93,12 @@ impl Origin {
              archive_command = '{archive_command}'\n{conf}",
             origin.path("tool").display()
         );
-        fs::write(origin.data().join("postgresql.auto.conf"), own).expect("it can be written");
+        fs::write(origin.data().join("postgresql.auto.conf"), own)
+            .expect("write postgresql.auto.conf");
         // The source has a password that the new cluster does not know, and cached settings of
         // another cluster.
         fs::write(origin.data().join("patroni.dynamic.json"), "{\"ttl\": 77}").expect("written");
-        if let Some(account) = Account::for_data_dir(&origin.data()).expect("an account") {
+        if let Some(account) = Account::for_data_dir(&origin.data()).expect("an OS user") {
             account.own(&origin.data().join("patroni.dynamic.json")).expect("chown");
         }
         Some(origin)
@@ -170,7 +171,8 @@ impl Origin {
             let hba = "host all all 127.0.0.1/32 scram-sha-256\n\
                        host replication all 127.0.0.1/32 scram-sha-256\n";
             fs::write(origin.base().join("pg_hba.conf.backup"), hba).expect("written");
-            fs::remove_file(origin.base().join("pg_hba.conf")).expect("it was copied");
+            fs::remove_file(origin.base().join("pg_hba.conf"))
+                .expect("pg_hba.conf is in the backup");
         });
         Some(origin)
     }
@@ -186,7 +188,7 @@ impl Origin {
             path.display(),
             self.base().display()
         );
-        fs::write(&path, text).expect("it can be written");
+        fs::write(&path, text).expect("write the script");
         fs::set_permissions(&path, fs::Permissions::from_mode(0o777)).expect("chmod");
         path.display().to_string()
     }

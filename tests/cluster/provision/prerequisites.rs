@@ -22,7 +22,8 @@ fn missing_programs_nowayout_and_trust_rules_are_reported() {
     fs::create_dir(dir.join("bin")).expect("a directory");
     for program in fs::read_dir(bin_dir().expect("PostgreSQL")).expect("a directory").flatten() {
         if program.file_name() != "pg_waldump" && program.file_name() != "pg_rewind" {
-            symlink(program.path(), dir.join("bin").join(program.file_name())).expect("a link");
+            symlink(program.path(), dir.join("bin").join(program.file_name()))
+                .expect("create the symlink");
         }
     }
     fs::create_dir_all(dir.join("dog.notes/dog")).expect("a directory");

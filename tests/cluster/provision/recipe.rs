@@ -9,10 +9,10 @@ use crate::harness::cluster::{Cluster, wait_until};
 
 /// Returns a planned single-node cluster whose configuration file is the recipe.
 fn cooked(recipe: &str, own: &[(&str, String)]) -> Cluster {
-    let cluster = Cluster::plan(alone(serde_json::json!({}))).expect("PostgreSQL is there");
+    let cluster = Cluster::plan(alone(serde_json::json!({}))).expect("PostgreSQL is installed");
     let node = &cluster.nodes[0];
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/recipes").join(recipe);
-    let mut text = fs::read_to_string(path).expect("the recipe is there");
+    let mut text = fs::read_to_string(path).expect("read the recipe");
     let at = |port: u16| format!("127.0.0.1:{port}");
     let places = [
         ("/var/lib/surus/raft", node.state().display().to_string()),
@@ -27,7 +27,7 @@ fn cooked(recipe: &str, own: &[(&str, String)]) -> Cluster {
     for (from, to) in places.iter().chain(own) {
         text = text.replace(from, to);
     }
-    fs::write(node.config(), text).expect("it can be written");
+    fs::write(node.config(), text).expect("write the configuration file");
     cluster
 }
 
@@ -36,7 +36,7 @@ fn cooked(recipe: &str, own: &[(&str, String)]) -> Cluster {
 #[track_caller]
 fn is_served(mut cluster: Cluster) {
     cluster.start(0);
-    wait_until("the cluster", 90, || leads(&cluster));
+    wait_until("the node to become leader", 90, || leads(&cluster));
     let node = &cluster.nodes[0];
     let rows = node.sql("SELECT string_agg(x::text, ',' ORDER BY x) FROM t");
     assert_eq!(rows.as_deref(), Some("1,2"));
@@ -44,7 +44,7 @@ fn is_served(mut cluster: Cluster) {
     let roles = node.sql("SELECT count(*)::text FROM pg_roles WHERE rolname = 'replicator'");
     assert_eq!(roles.as_deref(), Some("1"));
     assert_eq!(node.sql("SHOW archive_mode").as_deref(), Some("on"));
-    assert!(node.said("at restore point") > 0, "where recovery stopped is said");
+    assert!(node.said("at restore point") > 0, "the log file shows where recovery stopped");
 }
 
 /// Spec: B-10, B-17, B-21, B-22, B-26, P-6, EX-28.
@@ -66,7 +66,7 @@ fn a_cluster_begins_as_a_pgbackrest_backup() {
     let conf = origin.path("tool/pgbackrest.conf");
     let source =
         format!("pg1-path={}\npg1-port={}\npg1-socket-path={}\n", dir("data"), 31_050, dir("tool"));
-    fs::write(&conf, repository.clone() + &source).expect("it can be written");
+    fs::write(&conf, repository.clone() + &source).expect("write pgbackrest.conf");
     let config = format!("--config={}", conf.display());
     origin.live(|_| {
         for what in ["stanza-create", "backup"] {
@@ -76,7 +76,7 @@ fn a_cluster_begins_as_a_pgbackrest_backup() {
     let own = [("/etc/pgbackrest.conf", conf.display().to_string())];
     let cluster = cooked("bootstrap-pgbackrest.yml", &own);
     let here = format!("pg1-path={}\n", cluster.nodes[0].data().display());
-    fs::write(&conf, repository + &here).expect("it can be written");
+    fs::write(&conf, repository + &here).expect("write pgbackrest.conf");
     is_served(cluster);
 }
 
@@ -97,7 +97,7 @@ fn a_cluster_begins_as_a_barman_backup() {
          conninfo = {words} dbname=postgres\nstreaming_conninfo = {words}\n\
          backup_method = postgres\narchiver = on\nimmediate_checkpoint = true\n"
     );
-    fs::write(&conf, text).expect("it can be written");
+    fs::write(&conf, text).expect("write barman.conf");
     let config = conf.display().to_string();
     let barman = |words: &[&str]| as_postgres("barman", &[&["-c", &config], words].concat());
     origin.live(|origin| {
@@ -106,7 +106,7 @@ fn a_cluster_begins_as_a_barman_backup() {
         let check = || tried("barman", &["-c", &config, "check", "pg"]);
         check();
         origin.sql("SELECT pg_switch_wal()");
-        wait_until("barman to be content", 30, || {
+        wait_until("the Barman check to pass", 30, || {
             barman(&["archive-wal", "pg"]);
             check()
         });

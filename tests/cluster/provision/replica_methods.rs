@@ -64,7 +64,7 @@ fn methods_that_lie_or_fail_are_followed_by_the_next() {
 fn seen_everywhere(cluster: &Cluster, leader: usize, replica: usize) {
     let (to, from) = (&cluster.nodes[replica].name, &cluster.nodes[leader].name);
     wait_until("the slow method", 60, || build(cluster, replica)["build"]["method"] == "slow");
-    wait_until("its output", 10, || {
+    wait_until("the method's output", 10, || {
         build(cluster, replica)["build"]["last_lines"] == json!(["waits"])
     });
     let shown = build(cluster, replica);
@@ -82,7 +82,7 @@ fn seen_everywhere(cluster: &Cluster, leader: usize, replica: usize) {
         .iter()
         .filter_map(|failure| failure["problem"].as_str())
         .collect();
-    assert!(problems[0].contains("no program `/nonexistent/tool`"), "{problems:?}");
+    assert!(problems[0].contains("`/nonexistent/tool` does not exist"), "{problems:?}");
     assert!(problems[1].contains("PG_VERSION"), "{problems:?}");
     wait_until("the listing", 10, || {
         cluster.ctl(leader, &["list"]).1.contains(&format!("slow (3 of 4) from {from}"))
@@ -91,7 +91,7 @@ fn seen_everywhere(cluster: &Cluster, leader: usize, replica: usize) {
         "SELECT restart_lsn IS NOT NULL FROM pg_replication_slots WHERE slot_name = '{to}'"
     );
     let held = cluster.nodes[leader].sql(&slot);
-    assert_eq!(held.as_deref(), Some("t"), "the leader keeps the WAL while the copy is made");
+    assert_eq!(held.as_deref(), Some("t"), "the leader retains WAL during the build");
     let status = http::get_json(&cluster.nodes[replica].rest(), "/patroni").expect("a status");
     assert_eq!(status["surus"]["build"]["phase"], "copying");
     let metrics = http::get(&cluster.nodes[replica].rest(), "/metrics").expect("metrics").1;
@@ -105,7 +105,7 @@ fn seen_everywhere(cluster: &Cluster, leader: usize, replica: usize) {
 /// after the running build has stopped.
 fn one_task_at_a_time(cluster: &Cluster, leader: usize, replica: usize) {
     let post = |path: &str, body: &str| {
-        http::post(&cluster.nodes[replica].rest(), path, body).expect("an answer")
+        http::post(&cluster.nodes[replica].rest(), path, body).expect("a response")
     };
     let busy = (503, String::from("reinitialize already in progress"));
     assert_eq!(post("/reinitialize", "{}"), busy);
@@ -115,9 +115,9 @@ fn one_task_at_a_time(cluster: &Cluster, leader: usize, replica: usize) {
         let all = process::of(&cluster.nodes[replica].dir).into_iter();
         all.filter(|pid| process::title(*pid).contains("slow.sh")).count()
     };
-    assert!(copies() > 0, "nothing was called off by that");
+    assert!(copies() > 0, "the refused requests did not cancel the build");
     let done = post("/reinitialize", "{\"force\": true, \"from_leader\": true}");
-    assert_eq!(copies(), 0, "the answer came before its end");
+    assert_eq!(copies(), 0, "the response arrived before the running build stopped");
     assert_eq!(done, (200, String::from("reinitialize started")));
     assert_eq!(cluster.wait_settled(30), leader);
 }
@@ -145,7 +145,7 @@ fn asked_for_until_called_off(cluster: &mut Cluster, leader: usize, replica: usi
     for bad in [json!({"method": "nosuch"}), json!({"source": to}), json!({"source": "n7"})] {
         let (code, said) =
             http::post(&cluster.nodes[replica].rest(), "/reinitialize", &bad.to_string())
-                .expect("an answer");
+                .expect("a response");
         assert_eq!(code, 400, "{bad}: {said}");
     }
     assert_eq!(force(cluster, leader, &["--method", "basebackup"]).0, 0);
@@ -160,19 +160,23 @@ fn a_copy_waits_for_a_port_that_is_in_use() {
     let port = cluster.nodes[replica].at.postgresql;
     let mut taken = None;
     anew(&mut cluster, replica, |_| {
-        taken = Some(TcpListener::bind(("127.0.0.1", port)).expect("it is free"));
+        taken = Some(TcpListener::bind(("127.0.0.1", port)).expect("the port is free"));
     });
     let waits = |cluster: &Cluster| build(cluster, replica)["build"]["phase"] == "waiting to start";
     wait_until("the copy", 60, || waits(&cluster));
     let number = cluster.nodes[replica].data().join("surus.copy");
-    let copy = fs::read_to_string(&number).expect("it has a number");
+    let copy = fs::read_to_string(&number).expect("read the copy ID");
     wait_until("the listing", 10, || {
         let said = cluster.ctl(leader, &["list"]).1;
-        said.contains("waiting to start") && said.contains("PostgreSQL did not start")
+        said.contains("waiting to start") && said.contains("could not start PostgreSQL")
     });
     drop(taken);
     cluster.wait_settled(60);
-    assert_eq!(fs::read_to_string(&number).expect("it has a number"), copy, "no other was made");
+    assert_eq!(
+        fs::read_to_string(&number).expect("read the copy ID"),
+        copy,
+        "the copy was not repeated"
+    );
 }
 
 /// A `restore_command` written by a tool is kept, even across a restart, if the method's section
@@ -203,12 +207,17 @@ fn the_restore_command_of_a_tool_is_kept_where_that_is_wanted() {
     cluster.start(replica);
     cluster.wait_settled(60);
     assert_eq!(shown(&cluster).as_deref(), Some(wanted));
-    let called = fs::read_to_string(format!("{tool}.log")).expect("it was called");
+    let called = fs::read_to_string(format!("{tool}.log")).expect("the tool was called");
     assert!(!called.contains("keep_existing"), "{called}");
     anew(&mut cluster, replica, |cluster| cluster.edit(replica, &file(false)));
     cluster.wait_settled(60);
     assert_eq!(shown(&cluster).as_deref(), Some(""));
-    assert!(cluster.nodes[replica].said("that the method wrote is left out") > 0);
+    assert!(
+        cluster.nodes[replica].said(
+            "discarding the restore_command that the replica method \
+        wrote"
+        ) > 0
+    );
 }
 
 // ---------------------------------------------------------------------------------------------
@@ -225,7 +234,7 @@ fn recipe(conf: &Path) -> Value {
 /// Creates one shared repository, and on every node a pgbackrest.conf that points to that node's
 /// data directory.
 fn with_repository(cluster: &Cluster, repo: &Path) {
-    fs::create_dir(repo).expect("it is new");
+    fs::create_dir(repo).expect("create the repository");
     cluster.give_away(repo);
     for node in &cluster.nodes {
         let (dir, repo, data) = (node.dir.display(), repo.display(), node.data());
@@ -236,7 +245,7 @@ fn with_repository(cluster: &Cluster, repo: &Path) {
             data.display(),
             node.at.postgresql
         );
-        fs::write(node.dir.join("pgbackrest.conf"), conf).expect("it can be written");
+        fs::write(node.dir.join("pgbackrest.conf"), conf).expect("write pgbackrest.conf");
         cluster.give_away(&node.dir.join("pgbackrest.conf"));
     }
     for k in cluster.numbers() {
@@ -255,7 +264,7 @@ fn pgbackrest_builds_a_replica_and_brings_only_what_differs() {
         return;
     }
     let Some(mut cluster) = Cluster::plan(pair(json!({}))) else { return };
-    let repo = cluster.nodes[0].dir.parent().expect("a place").join("repo");
+    let repo = cluster.nodes[0].dir.parent().expect("a parent directory").join("repo");
     with_repository(&cluster, &repo);
     cluster.numbers().into_iter().for_each(|k| cluster.start(k));
     // There is no backup yet, so the next method built the replica.
@@ -268,17 +277,17 @@ fn pgbackrest_builds_a_replica_and_brings_only_what_differs() {
         as_postgres("pgbackrest", &[&format!("--config={conf}"), "--stanza=main", what]);
     }
     let bulk = "CREATE TABLE bulk AS SELECT repeat('x', 1000) AS x FROM generate_series(1, 20000)";
-    cluster.nodes[leader].column(bulk).expect("it takes writes");
+    cluster.nodes[leader].column(bulk).expect("the leader accepts writes");
     anew(&mut cluster, replica, |_| {});
     cluster.wait_settled(60);
     assert!(
         build(&cluster, replica)["failures"].as_array().is_none_or(Vec::is_empty),
-        "pgBackRest did it"
+        "pgBackRest built the replica"
     );
     let rows = || cluster.nodes[replica].sql("SELECT count(*) FROM bulk");
-    wait_until("what came after the backup", 20, || rows().as_deref() == Some("20000"));
+    wait_until("the rows written after the backup", 20, || rows().as_deref() == Some("20000"));
     let restored = |k: usize| {
-        let logs = fs::read_dir(&cluster.nodes[k].dir).expect("it is there").flatten();
+        let logs = fs::read_dir(&cluster.nodes[k].dir).expect("read the node directory").flatten();
         let log = logs.map(|e| e.path()).find(|p| p.ends_with("main-restore.log")).expect("a log");
         fs::read_to_string(log).expect("readable")
     };
@@ -291,7 +300,7 @@ fn pgbackrest_builds_a_replica_and_brings_only_what_differs() {
     assert!(second.contains("--delta") && second.contains("remove invalid files"), "{second}");
     assert!(
         build(&cluster, replica)["failures"].as_array().is_none_or(Vec::is_empty),
-        "pgBackRest did it"
+        "pgBackRest built the replica"
     );
 
     // Without the repository, the next method is used.

@@ -14,14 +14,14 @@ use crate::harness::{http, process};
 /// of that log file.
 fn observed(dir: &Path) -> (PathBuf, PathBuf) {
     let (bin, log) = (dir.join("bin"), dir.join("rewind.log"));
-    let real = bin_dir().expect("found before");
-    fs::create_dir(&bin).expect("it is new");
-    for entry in fs::read_dir(&real).expect("it is there").flatten() {
+    let real = bin_dir().expect("the PostgreSQL binaries were found earlier");
+    fs::create_dir(&bin).expect("create the directory");
+    for entry in fs::read_dir(&real).expect("read the binary directory").flatten() {
         if entry.file_name() != "pg_rewind" {
-            symlink(entry.path(), bin.join(entry.file_name())).expect("it is new");
+            symlink(entry.path(), bin.join(entry.file_name())).expect("create the symlink");
         }
     }
-    fs::write(&log, "").expect("it can be written");
+    fs::write(&log, "").expect("create the log file");
     fs::set_permissions(&log, fs::Permissions::from_mode(0o666)).expect("chmod");
     let (to, real) = (log.display(), real.display());
     let body = format!(
@@ -34,7 +34,7 @@ fn observed(dir: &Path) -> (PathBuf, PathBuf) {
 
 fn run(cluster: &Cluster, k: usize, statements: &[&str]) {
     for statement in statements {
-        cluster.nodes[k].column(statement).expect("it takes writes");
+        cluster.nodes[k].column(statement).expect("the node accepts writes");
     }
 }
 
@@ -42,10 +42,10 @@ fn run(cluster: &Cluster, k: usize, statements: &[&str]) {
 /// checkpoint.
 fn forget_old_wal(cluster: &Cluster, k: usize, needed: &str) -> usize {
     let dir = cluster.nodes[k].data().join("pg_wal");
-    let names = fs::read_dir(&dir).expect("it is there").flatten().map(|e| e.file_name());
+    let names = fs::read_dir(&dir).expect("read pg_wal").flatten().map(|e| e.file_name());
     let old = names.filter_map(|name| name.into_string().ok());
     let old: Vec<String> = old.filter(|n| n.len() == 24 && n.as_str() < needed).collect();
-    old.iter().for_each(|name| fs::remove_file(dir.join(name)).expect("it was there"));
+    old.iter().for_each(|name| fs::remove_file(dir.join(name)).expect("remove the segment"));
     old.len()
 }
 
@@ -90,17 +90,17 @@ fn what_a_new_leader_lacks_is_reported() {
     let old = cluster.leader();
     run(&cluster, old, &["INSERT INTO acked VALUES (1)"]);
     let shared = |k: &usize| cluster.stored(*k).len() == 1;
-    wait_until("the row everywhere", 30, || cluster.numbers().iter().all(shared));
+    wait_until("the row on all nodes", 30, || cluster.numbers().iter().all(shared));
     stop_sending(&cluster, old);
     run(&cluster, old, &["INSERT INTO acked VALUES (2)", "INSERT INTO acked VALUES (3)"]);
-    wait_until("its position at the others", 30, || is_known(&cluster, old));
+    wait_until("the other members to know the leader's LSN", 30, || is_known(&cluster, old));
     cluster.nodes[old].kill();
     let next = cluster.wait_writable(60);
     let at_least = || matches!(lacked(&cluster, next)[..], [(1.., None)]);
-    wait_until("a report by the last position", 30, at_least);
+    wait_until("a loss report based on the last LSN", 30, at_least);
     cluster.start(old);
     let counted = || matches!(lacked(&cluster, next)[..], [(1.., Some(2..))]);
-    wait_until("a report by the data", 60, counted);
+    wait_until("a loss report based on the old leader's WAL", 60, counted);
     cluster.wait_settled(60);
     assert_eq!(cluster.stored(old).into_iter().collect::<Vec<_>>(), [1]);
     assert_eq!(cluster.nodes[old].said("could not calculate the disk space"), 0);
@@ -129,23 +129,25 @@ fn missing_wal_is_fetched_from_the_archive() {
     // Put the last common checkpoint into a separate WAL segment.
     run(&cluster, old, &["CHECKPOINT", "SELECT pg_switch_wal()", "INSERT INTO acked VALUES (1)"]);
     let shared = |k: &usize| cluster.stored(*k).len() == 1;
-    wait_until("the row everywhere", 30, || cluster.numbers().iter().all(shared));
+    wait_until("the row on all nodes", 30, || cluster.numbers().iter().all(shared));
     stop_sending(&cluster, old);
     run(&cluster, old, &["INSERT INTO acked VALUES (2)", "SELECT pg_switch_wal()", "CHECKPOINT"]);
     let redo = "SELECT pg_walfile_name(redo_lsn) FROM pg_control_checkpoint()";
-    let needed = cluster.nodes[old].sql(redo).expect("it answers");
+    let needed = cluster.nodes[old].sql(redo).expect("the leader responds");
     let archived = "SELECT last_archived_wal >= last_failed_wal OR last_failed_wal IS NULL FROM \
                     pg_stat_archiver WHERE last_archived_wal IS NOT NULL";
     wait_until("the archive", 30, || cluster.nodes[old].sql(archived).as_deref() == Some("t"));
     cluster.nodes[old].kill();
-    wait_until("another to lead", 30, || cluster.writable().is_some_and(|k| k != old));
+    wait_until("another node to become leader", 30, || {
+        cluster.writable().is_some_and(|k| k != old)
+    });
     assert!(forget_old_wal(&cluster, old, &needed) > 0, "before {needed}");
     cluster.start(old);
     cluster.wait_settled(60);
     cluster.wait_same_rows();
-    let said = fs::read_to_string(log).expect("it was written");
+    let said = fs::read_to_string(log).expect("read the invocation log");
     let called = said.lines().filter(|line| line.contains("--target-pgdata=")).count();
-    assert_eq!(called, 1, "it succeeded at once: {said}");
+    assert_eq!(called, 1, "pg_rewind succeeded on the first attempt: {said}");
     let conf = cluster.nodes[old].data().join("postgresql.conf");
     let config = format!("--config-file={}", conf.display());
     let wanted = [

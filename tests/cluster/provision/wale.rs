@@ -22,16 +22,16 @@ fn recipe(envdir: &Path) -> Value {
 
 /// Creates WAL-E's envdir and a directory for its store. Returns the envdir.
 fn with_store(cluster: &Cluster) -> std::path::PathBuf {
-    let place = cluster.nodes[0].dir.parent().expect("a place").to_owned();
+    let place = cluster.nodes[0].dir.parent().expect("a parent directory").to_owned();
     let (envdir, store) = (place.join("env"), place.join("store"));
     for dir in [&envdir, &store] {
-        fs::create_dir(dir).expect("it is new");
+        fs::create_dir(dir).expect("create the directory");
         cluster.give_away(dir);
     }
     let prefix = format!("file://localhost{}", store.display());
     for (name, value) in [("WALE_FILE_PREFIX", prefix.as_str()), ("WALE_LOG_DESTINATION", "stderr")]
     {
-        fs::write(envdir.join(name), value).expect("it can be written");
+        fs::write(envdir.join(name), value).expect("write the variable");
     }
     envdir
 }
@@ -60,8 +60,8 @@ fn wal_e_builds_a_replica() {
     let said = failures(&cluster, second);
     assert!(said.contains("wal_e"), "no backup yet: {said}");
     cluster.make_table();
-    cluster.nodes[first].column("INSERT INTO acked VALUES (1)").expect("it takes writes");
-    cluster.nodes[first].column("SELECT pg_switch_wal()").expect("it takes writes");
+    cluster.nodes[first].column("INSERT INTO acked VALUES (1)").expect("the leader accepts writes");
+    cluster.nodes[first].column("SELECT pg_switch_wal()").expect("the leader accepts writes");
     assert_eq!(cluster.nodes[second].stop(30), Some(0));
     assert_eq!(cluster.nodes[first].stop(30), Some(0));
     let (env, data) = (envdir.display().to_string(), cluster.nodes[first].data());
@@ -71,9 +71,9 @@ fn wal_e_builds_a_replica() {
     cluster.start(first);
     cluster.start(second);
     cluster.wait_settled(60);
-    assert_eq!(failures(&cluster, second), "[]", "WAL-E did it");
+    assert_eq!(failures(&cluster, second), "[]", "WAL-E built the replica");
     let insert = "INSERT INTO acked VALUES (2)";
-    cluster.nodes[cluster.leader()].column(insert).expect("it takes writes");
+    cluster.nodes[cluster.leader()].column(insert).expect("the leader accepts writes");
     wait_until("both rows", 20, || cluster.stored(second).len() == 2);
     let fetched = envdir.with_file_name("store").join("wal_005");
     assert!(fs::read_dir(fetched).is_ok_and(|files| files.count() > 0), "wal-push was used");

@@ -17,7 +17,7 @@ fn wiped_directories_are_made_anew() {
 
     let old_id = raft(&cluster, replica)["id"].clone();
     cluster.nodes[replica].kill();
-    fs::remove_dir_all(cluster.nodes[replica].state()).expect("it is there");
+    fs::remove_dir_all(cluster.nodes[replica].state()).expect("the state directory exists");
     cluster.start(replica);
     assert_eq!(cluster.wait_settled(60), leader);
     votes_under_a_new_id(&cluster, leader, replica, &old_id);
@@ -34,17 +34,17 @@ fn wiped_directories_are_made_anew() {
 }
 
 fn raft(cluster: &Cluster, k: usize) -> Value {
-    cluster.nodes[k].dump().expect("it answers")["raft"].clone()
+    cluster.nodes[k].dump().expect("the node responds")["raft"].clone()
 }
 
 fn votes_under_a_new_id(cluster: &Cluster, leader: usize, replica: usize, old: &Value) {
     let new = raft(cluster, replica)["id"].clone();
-    assert_ne!(&new, old, "a wiped node is somebody else");
-    wait_until("the new id to vote, and the old one to go", 30, || {
+    assert_ne!(&new, old, "a wiped node gets a new Raft ID");
+    wait_until("the new ID to replace the old one as a voter", 30, || {
         let voters = raft(cluster, leader)["voters"].as_array().cloned().unwrap_or_default();
         voters.len() == 3 && voters.contains(&new) && !voters.contains(old)
     });
-    let dump = cluster.nodes[leader].dump().expect("it answers");
+    let dump = cluster.nodes[leader].dump().expect("the leader responds");
     let members = dump["cluster"]["members"].as_object().cloned().unwrap_or_default();
     assert!(!members.contains_key(&old.to_string()), "{members:?}");
 }
@@ -58,17 +58,17 @@ fn interrupted_copy(cluster: &mut Cluster, leader: usize, replica: usize) {
     cluster.start(replica);
     let dir = cluster.nodes[replica].dir.clone();
     let copies = || -> Vec<i32> { process::of(&dir).into_iter().filter(|p| is_copy(*p)).collect() };
-    wait_until("a copy under way", 30, || !copies().is_empty());
+    wait_until("a running base backup", 30, || !copies().is_empty());
     std::thread::sleep(Duration::from_secs(1));
     let old = copies();
-    assert!(!old.is_empty(), "the copy is slow");
+    assert!(!old.is_empty(), "the base backup is still running");
     cluster.nodes[replica].kill_daemon();
     cluster.edit(replica, &json!({"postgresql": {"basebackup": ["no-sync"]}}));
     cluster.start(replica);
     // pg_basebackup exits with its daemon. Its WAL streaming child is terminated at the daemon's
     // next start.
     let left = || copies().into_iter().filter(|pid| old.contains(pid)).count();
-    wait_until("the interrupted copy to be gone", 10, || left() == 0);
+    wait_until("the interrupted base backup to exit", 10, || left() == 0);
     assert_eq!(cluster.wait_settled(60), leader);
 }
 
@@ -90,13 +90,18 @@ fn a_leader_without_its_data_gives_way() {
     let Some(cluster) = Cluster::start_all(spec) else { return };
     let old = cluster.leader();
     let new = cluster.others(old)[0];
-    cluster.nodes[old].column("INSERT INTO acked VALUES (1, 0)").expect("it takes writes");
-    wait_until("the row there", 10, || cluster.stored(new).len() == 1);
+    cluster.nodes[old]
+        .column("INSERT INTO acked VALUES (1, 0)")
+        .expect("the leader accepts writes");
+    wait_until("the row on the replica", 10, || cluster.stored(new).len() == 1);
     let pid = cluster.nodes[old].postmaster();
     remove_under(&cluster, old);
-    wait_until("the other to lead", 60, || cluster.writable() == Some(new));
-    assert!(!process::title(pid.expect("it ran")).contains("postgres"), "it was stopped");
-    assert!(cluster.nodes[old].said("the data directory is gone") > 0);
+    wait_until("the other node to become leader", 60, || cluster.writable() == Some(new));
+    assert!(
+        !process::title(pid.expect("the postmaster was running")).contains("postgres"),
+        "the old primary was stopped"
+    );
+    assert!(cluster.nodes[old].said("the data directory has been removed") > 0);
     assert_eq!(cluster.wait_settled(40), new);
     assert_eq!(cluster.stored(old).len(), 1);
 }
@@ -107,8 +112,10 @@ fn remove_under(cluster: &Cluster, k: usize) {
     let data = cluster.nodes[k].data();
     // This can fail if a session writes there concurrently. The loop below removes the rest.
     fs::remove_dir_all(data.join("global")).ok();
-    let left = || fs::read_dir(&data).expect("it stays").flatten().map(|e| e.path());
-    wait_until("it to be empty", 20, || {
+    let left = || {
+        fs::read_dir(&data).expect("the data directory still exists").flatten().map(|e| e.path())
+    };
+    wait_until("the data directory to be empty", 20, || {
         for path in left() {
             if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }.ok();
         }
@@ -129,17 +136,17 @@ fn a_broken_replica_is_replaced_when_the_operator_says_so() {
         let name = &cluster.nodes[replica].name;
         seen["surus"]["members"][name.as_str()]["node_state"] == "following"
     };
-    wait_until("it to follow", 20, follows);
+    wait_until("the replica to follow", 20, follows);
     assert_eq!(cluster.nodes[replica].stop(30), Some(0));
     fs::write(cluster.nodes[replica].data().join("global/pg_control"), "junk").expect("written");
     cluster.start(replica);
     let says = |text: &str| {
         cluster.nodes[replica].dump().is_some_and(|dump| dump.to_string().contains(text))
     };
-    wait_until("the sentence", 20, || says("is broken") && says("surus ctl reinit"));
+    wait_until("the problem to be reported", 20, || says("is broken") && says("surus ctl reinit"));
     std::thread::sleep(Duration::from_secs(3));
     let control = cluster.nodes[replica].data().join("global/pg_control");
-    assert_eq!(fs::read_to_string(control).expect("it is there"), "junk");
+    assert_eq!(fs::read_to_string(control).expect("the control file exists"), "junk");
     let name = cluster.nodes[replica].name.clone();
     let (code, said) = cluster.ctl(leader, &["reinit", "e2e", &name, "--force", "--wait"]);
     assert_eq!(code, 0, "{said}");

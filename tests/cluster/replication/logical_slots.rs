@@ -19,8 +19,9 @@ fn consume(cluster: &Cluster, seen: &mut BTreeSet<u64>) {
     let at = cluster.address(cluster.leader());
     // Use a long timeout, because changes consumed by a query that timed out would be missing
     // later.
-    let leader = Sql::connect(&at.host, at.postgresql, Duration::from_secs(90)).expect("it leads");
-    let rows = leader.column(changes).expect("the slot is there");
+    let leader = Sql::connect(&at.host, at.postgresql, Duration::from_secs(90))
+        .expect("connect to the leader");
+    let rows = leader.column(changes).expect("the slot exists");
     seen.extend(rows.iter().flatten().filter_map(|id| id.parse::<u64>().ok()));
 }
 
@@ -31,7 +32,7 @@ fn is_ready(cluster: &Cluster, k: usize) -> bool {
 
 /// Returns true if PostgreSQL synchronizes the slot copies itself, which it does from version 17.
 pub fn kept_by_postgresql(node: &Node) -> bool {
-    let version = node.sql("SHOW server_version_num").expect("it answers");
+    let version = node.sql("SHOW server_version_num").expect("the server responds");
     version.parse::<u32>().expect("a number") >= 170_000
 }
 
@@ -41,7 +42,7 @@ fn assert_kept_by_postgresql(cluster: &Cluster, leader: usize) {
         cluster.nodes[k].sql(&slot).as_deref() == Some("t")
     };
     if kept_by_postgresql(&cluster.nodes[leader]) {
-        assert!(has(leader, "failover"), "it was made to follow a failover");
+        assert!(has(leader, "failover"), "the slot was created as a failover slot");
         wait_until("copies of the slot", 60, || {
             cluster.others(leader).into_iter().all(|k| has(k, "synced"))
         });
@@ -49,7 +50,7 @@ fn assert_kept_by_postgresql(cluster: &Cluster, leader: usize) {
         let mut awaited: Vec<String> = others.map(|k| cluster.nodes[k].name.clone()).collect();
         awaited.sort();
         let awaited = Some(awaited.join(", "));
-        wait_until("consumers to get nothing that a replica lacks", 60, || {
+        wait_until("consumers to be held back until the replicas have the WAL", 60, || {
             cluster.nodes[leader].sql("SHOW synchronized_standby_slots") == awaited
         });
     }
@@ -72,7 +73,7 @@ fn a_consumer_goes_on_at_the_next_leader() {
         let leader = cluster.leader();
         // A slot copy starts at its replica's WAL position, so it is not ready until the consumer
         // has reached that position.
-        wait_until("copies with which a consumer could go on", 90, || {
+        wait_until("the slot copies to be ready for a consumer", 90, || {
             cluster.nodes[leader].column("CHECKPOINT");
             consume(&cluster, &mut seen);
             cluster.others(leader).into_iter().all(|k| is_ready(&cluster, k))
@@ -94,7 +95,7 @@ fn a_consumer_goes_on_at_the_next_leader() {
         }
         cluster.wait_settled(60);
         consume(&cluster, &mut seen);
-        assert_eq!(seen, written, "round {round}: the consumer misses changes");
+        assert_eq!(seen, written, "round {round}: the consumer missed changes");
     }
 }
 
@@ -146,8 +147,8 @@ fn a_slot_that_cannot_be_made_keeps_no_other_waiting() {
     let Some(cluster) = Cluster::start_all(alone(file)) else { return };
     let node = &cluster.nodes[0];
     let names = "SELECT string_agg(slot_name, ' ') FROM pg_replication_slots";
-    wait_until("the third", 20, || node.sql(names).as_deref() == Some("c"));
-    for told in ["slots.a was not created: ", "slots.b was not created: "] {
+    wait_until("the third slot", 20, || node.sql(names).as_deref() == Some("c"));
+    for told in ["could not create slots.a: ", "could not create slots.b: "] {
         wait_until(told, 10, || node.said(told) > 0);
     }
 }
@@ -167,7 +168,9 @@ fn no_slot_holds_wal_that_nobody_needs() {
     let (code, said) = cluster.ctl(below, &["reload", "e2e", &name(below), "--force"]);
     assert_eq!(code, 0, "{said}");
     let streams = "SELECT string_agg(application_name, ' ') FROM pg_stat_replication";
-    wait_until("a cascade", 60, || cluster.nodes[above].sql(streams) == Some(name(below)));
+    wait_until("cascading replication", 60, || {
+        cluster.nodes[above].sql(streams) == Some(name(below))
+    });
     wait_until("one stream", 60, || cluster.nodes[leader].sql(streams) == Some(name(above)));
     for _ in 0..3 {
         cluster.nodes[leader].column("INSERT INTO acked SELECT generate_series(1, 1000)");
@@ -181,10 +184,10 @@ fn no_slot_holds_wal_that_nobody_needs() {
         text.and_then(|text| text.parse::<i64>().ok())
     };
     let member = name(below);
-    wait_until("the slot of the member below to move", 20, || {
+    wait_until("the downstream member's slot to advance", 20, || {
         held(&member).is_some_and(|n| n <= 0)
     });
-    assert!(held("tool").is_some_and(|n| n > 0), "it waits for its consumer");
+    assert!(held("tool").is_some_and(|n| n > 0), "the permanent slot retains WAL for its consumer");
     let names = "SELECT string_agg(slot_name, ' ' ORDER BY slot_name) FROM pg_replication_slots";
     for k in cluster.numbers() {
         let mut wanted: Vec<String> = cluster.others(k).into_iter().map(name).collect();

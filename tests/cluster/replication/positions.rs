@@ -16,15 +16,17 @@ fn who_received_most_takes_over_though_it_replays_late() {
     wait_until("the table", 10, || rows(&cluster, late) == "0");
     cluster.nodes[late].sql("SELECT pg_wal_replay_pause()");
     let pause = || cluster.nodes[late].sql("SELECT pg_get_wal_replay_pause_state()");
-    wait_until("replay to stand still", 20, || pause().as_deref() == Some("paused"));
+    wait_until("replay to pause", 20, || pause().as_deref() == Some("paused"));
     cluster.nodes[leader].sql("INSERT INTO acked VALUES (1, 1)");
-    wait_until("the first row where WAL is replayed", 10, || rows(&cluster, behind) == "1");
+    wait_until("the first row on the replaying standby", 10, || rows(&cluster, behind) == "1");
     let receiver = process_of(&cluster, behind, "walreceiver");
     process::signal(receiver, Signal::STOP);
     cluster.nodes[leader].sql("INSERT INTO acked SELECT n, 1 FROM generate_series(2, 500) n");
-    let end = cluster.nodes[leader].sql("SELECT pg_current_wal_flush_lsn()").expect("it leads");
+    let end = cluster.nodes[leader]
+        .sql("SELECT pg_current_wal_flush_lsn()")
+        .expect("the leader responds");
     let received = format!("SELECT pg_last_wal_receive_lsn() >= '{end}'");
-    wait_until("all WAL at the late one", 10, || {
+    wait_until("all WAL on the paused standby", 10, || {
         cluster.nodes[late].sql(&received).as_deref() == Some("t")
     });
     assert_eq!([late, behind].map(|k| rows(&cluster, k)), ["0", "1"].map(String::from));
@@ -33,7 +35,7 @@ fn who_received_most_takes_over_though_it_replays_late() {
     process::signal(receiver, Signal::CONT);
     cluster.start(leader);
     assert_eq!(cluster.wait_settled(60), late);
-    wait_until("all rows everywhere", 30, || (0..3).all(|k| rows(&cluster, k) == "500"));
+    wait_until("all rows on all nodes", 30, || (0..3).all(|k| rows(&cluster, k) == "500"));
 }
 
 fn rows(cluster: &Cluster, k: usize) -> String {
@@ -43,7 +45,7 @@ fn rows(cluster: &Cluster, k: usize) -> String {
 /// Waits until this standby has replayed `replayed` rows, then delays its replay of each commit by
 /// one hour.
 fn delay_replay(cluster: &Cluster, k: usize, replayed: &str) {
-    wait_until("the rows of before", 30, || rows(cluster, k) == replayed);
+    wait_until("the earlier rows", 30, || rows(cluster, k) == replayed);
     let delay = json!({"recovery_min_apply_delay": "1h"});
     cluster.edit(k, &json!({"postgresql": {"recovery_conf": delay}}));
     cluster.nodes[k].signal(Signal::HUP);
@@ -56,7 +58,7 @@ fn delay_replay(cluster: &Cluster, k: usize, replayed: &str) {
 fn write_for_all(cluster: &Cluster, leader: usize) {
     let sql = |k: usize, statement: &str| cluster.nodes[k].sql(statement);
     sql(leader, "INSERT INTO acked SELECT n, 1 FROM generate_series(1, 500) n");
-    wait_until("the same position everywhere", 60, || {
+    wait_until("the same LSN on all nodes", 60, || {
         let end = sql(leader, "SELECT pg_current_wal_flush_lsn()");
         let received = |k: &usize| sql(*k, "SELECT pg_last_wal_receive_lsn()") == end;
         end.is_some() && cluster.others(leader).iter().all(received)
@@ -72,7 +74,7 @@ fn a_replica_that_replays_late_takes_over_with_every_row() {
     let [first, second] = [0, 1].map(|nth| cluster.others(old)[nth]);
     delay_replay(&cluster, first, "0");
     write_for_all(&cluster, old);
-    wait_until("the rows where none is late", 30, || rows(&cluster, second) == "500");
+    wait_until("the rows on the standby without delay", 30, || rows(&cluster, second) == "500");
     assert_eq!(rows(&cluster, first), "0");
     cluster.nodes[old].kill();
     assert_eq!(cluster.wait_writable(60), first);

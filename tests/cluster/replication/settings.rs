@@ -16,7 +16,11 @@ fn a_standby_follows_a_primary_that_was_given_larger_settings() {
     let paused = || cluster.nodes[replica].sql("SELECT pg_is_wal_replay_paused()");
     cluster.nodes[replica].sql("SELECT pg_wal_replay_pause()");
     std::thread::sleep(std::time::Duration::from_secs(3));
-    assert_eq!(paused().as_deref(), Some("t"), "the operator wants it so");
+    assert_eq!(
+        paused().as_deref(),
+        Some("t"),
+        "a pause requested by the operator is left in place"
+    );
     cluster.nodes[replica].sql("SELECT pg_wal_replay_resume()");
     let parameters = json!({"max_connections": 177});
     cluster.configure(leader, &json!({"postgresql": {"parameters": parameters}}));
@@ -24,8 +28,8 @@ fn a_standby_follows_a_primary_that_was_given_larger_settings() {
         let seen = http::get_json(&cluster.nodes[k].rest(), "/patroni").unwrap_or_default();
         seen["pending_restart"] == true
     };
-    wait_until("both to wait for a restart", 20, || waits(leader) && waits(replica));
-    let answer = http::post(&cluster.nodes[leader].rest(), "/restart", "{}").expect("an answer");
+    wait_until("both nodes to report a pending restart", 20, || waits(leader) && waits(replica));
+    let answer = http::post(&cluster.nodes[leader].rest(), "/restart", "{}").expect("a response");
     assert_eq!(answer.0, 200, "{}", answer.1);
     assert_eq!(cluster.wait_writable(20), leader);
     cluster.nodes[leader].sql("INSERT INTO acked VALUES (1, 1)");

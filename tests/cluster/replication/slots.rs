@@ -21,25 +21,27 @@ fn a_members_slot_is_made_again() {
         let seen = http::get_json(&cluster.nodes[leader].rest(), "/cluster").unwrap_or_default();
         seen["surus"]["members"][&name]["node_state"] == "following"
     };
-    wait_until("it to follow", 20, follows);
+    wait_until("the replica to follow", 20, follows);
     assert_eq!(cluster.nodes[replica].stop(30), Some(0));
 
     let on = &cluster.nodes[leader];
     let slot = |what: &str| {
         on.sql(&format!("SELECT {what} FROM pg_replication_slots WHERE slot_name = '{name}'"))
     };
-    wait_until("the slot to be free", 10, || slot("active").as_deref() == Some("f"));
+    wait_until("the slot to become inactive", 10, || slot("active").as_deref() == Some("f"));
     on.sql(&format!("SELECT pg_drop_replication_slot('{name}')"));
     wait_until("another", 10, || slot("restart_lsn IS NOT NULL").as_deref() == Some("t"));
 
     let wal = "INSERT INTO acked SELECT generate_series(1, 50000)";
-    wait_until("the slot to be given up", 60, || {
+    wait_until("the slot to be invalidated", 60, || {
         on.column(wal);
         on.column("SELECT pg_switch_wal()");
         on.column("CHECKPOINT");
-        on.said("slots were given up by PostgreSQL") > 0
+        on.said("a slot that PostgreSQL has invalidated") > 0
     });
-    wait_until("another that holds", 10, || slot("wal_status").as_deref() == Some("reserved"));
+    wait_until("a new slot that reserves WAL", 10, || {
+        slot("wal_status").as_deref() == Some("reserved")
+    });
 
     cluster.start(replica);
     let state = || {
@@ -48,9 +50,13 @@ fn a_members_slot_is_made_again() {
         let row = members.iter().find(|member| member["name"] == *name).cloned();
         row.unwrap_or_default()["state"].clone()
     };
-    wait_until("it to run", 30, || state() == "running");
+    wait_until("the replica to run", 30, || state() == "running");
     std::thread::sleep(std::time::Duration::from_secs(3));
-    assert_eq!(state(), "running", "what it needs is gone");
+    assert_eq!(
+        state(),
+        "running",
+        "the replica cannot stream because the WAL it needs was removed"
+    );
     let (code, said) = cluster.ctl(leader, &["reinit", "e2e", &name, "--force", "--wait"]);
     assert_eq!(code, 0, "{said}");
     assert_eq!(cluster.wait_settled(30), leader);

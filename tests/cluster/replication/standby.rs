@@ -29,10 +29,11 @@ fn primary(file: Value) -> Option<Cluster> {
 /// callbacks. `dcs` adds lines to `bootstrap.dcs`.
 fn standby(nodes: usize, remote: &Cluster, dcs: &str) -> Cluster {
     let spec = Spec { nodes, ..Spec::default() };
-    let mut cluster = Cluster::plan(spec).expect("the other one was planned");
+    let mut cluster =
+        Cluster::plan(spec).expect("the primary cluster has already found PostgreSQL");
     for k in cluster.numbers() {
         let text = recipe(&cluster, k, remote, dcs);
-        fs::write(cluster.nodes[k].config(), text).expect("it can be written");
+        fs::write(cluster.nodes[k].config(), text).expect("write the configuration file");
     }
     (0..nodes).for_each(|k| cluster.start(k));
     cluster
@@ -115,7 +116,7 @@ fn wait_standby_leader(cluster: &Cluster, seconds: u64) -> usize {
         found = standby_leader(cluster);
         found.is_some()
     });
-    found.expect("just found")
+    found.expect("a standby leader was found")
 }
 
 fn waits_for(cluster: &Cluster, k: usize) -> Option<String> {
@@ -128,7 +129,7 @@ fn problems(cluster: &Cluster, k: usize) -> String {
 }
 
 fn patch(cluster: &Cluster, k: usize, change: Value) -> (u16, String) {
-    http::patch(&cluster.nodes[k].rest(), "/config", &change.to_string()).expect("an answer")
+    http::patch(&cluster.nodes[k].rest(), "/config", &change.to_string()).expect("a response")
 }
 
 fn rows(cluster: &Cluster, k: usize) -> usize {
@@ -138,7 +139,7 @@ fn rows(cluster: &Cluster, k: usize) -> usize {
 fn write(cluster: &Cluster, k: usize, ids: std::ops::Range<u64>) {
     let (from, to) = (ids.start, ids.end - 1);
     let insert = format!("INSERT INTO acked SELECT generate_series({from}, {to})");
-    cluster.nodes[k].column(&insert).expect("the leader takes writes");
+    cluster.nodes[k].column(&insert).expect("the leader accepts writes");
 }
 
 /// Spec: SC-3, SC-6, SC-10, SC-12, SC-13, SC-20, SC-21, SC-22, SC-26, EX-90, EX-94, EX-95, SW-11.
@@ -151,7 +152,11 @@ fn a_standby_cluster_follows_and_is_not_promoted_by_a_slip() {
     assert_eq!(here.system_identifier(first), there.system_identifier(0));
     wait_trace(&here, first, &["on_start standby_leader"]);
     let slots = "SELECT active FROM pg_replication_slots WHERE slot_name = 'site_b'";
-    assert_eq!(there.nodes[0].sql(slots).as_deref(), Some("t"), "made there, and used");
+    assert_eq!(
+        there.nodes[0].sql(slots).as_deref(),
+        Some("t"),
+        "the slot was created on the remote and is in use"
+    );
     let codes = |k: usize| {
         [
             "/standby_leader",
@@ -171,7 +176,7 @@ fn a_standby_cluster_follows_and_is_not_promoted_by_a_slip() {
     assert_eq!(codes(second)[..4], [503, 503, 503, 200]);
     assert_eq!(code(&here, second, "/replica"), 200);
     write(&there, 0, 0..10);
-    wait_until("the rows here", 10, || rows(&here, second) == 10);
+    wait_until("the rows on the standby site", 10, || rows(&here, second) == 10);
 
     an_edit_waits(&there, &here, first);
     let third = the_lease_changes_hands(&mut here, first);
@@ -185,19 +190,19 @@ fn an_edit_waits(there: &Cluster, here: &Cluster, leader: usize) {
         http::get_json(&here.nodes[leader].rest(), "/config").expect("one")["standby_cluster"]
             .clone();
     assert_eq!(patch(here, 1 - leader, json!({"standby_cluster": null})).0, 200);
-    wait_until("the sentence", 10, || {
+    wait_until("the reason for the waiting promotion", 10, || {
         waits_for(here, 1 - leader).is_some_and(|why| why.contains("still accepts writes"))
     });
     write(there, 0, 10..20);
-    wait_until("the rows here", 10, || rows(here, leader) == 20);
+    wait_until("the rows on the standby site", 10, || rows(here, leader) == 20);
     assert_eq!(code(here, leader, "/standby_leader"), 200);
     assert_eq!(here.writable(), None);
     let (failed, said) =
         here.ctl(leader, &["promote-cluster", "site-b", "--force", "--timeout", "2"]);
-    assert!(failed == 1 && said.contains("the order stands"), "{said}");
-    assert!(here.ctl(leader, &["list"]).1.contains("Promotion waits: the remote"));
+    assert!(failed == 1 && said.contains("the request remains active"), "{said}");
+    assert!(here.ctl(leader, &["list"]).1.contains("Promotion pending: the remote"));
     assert_eq!(patch(here, leader, json!({"standby_cluster": section})).0, 200);
-    wait_until("nothing to wait for", 10, || waits_for(here, leader).is_none());
+    wait_until("the pending promotion to be withdrawn", 10, || waits_for(here, leader).is_none());
     wait_standby_leader(here, 20);
 }
 
@@ -207,14 +212,18 @@ fn the_lease_changes_hands(here: &mut Cluster, first: usize) -> usize {
     let names = [here.nodes[first].name.clone(), here.nodes[second].name.clone()];
     let body = json!({"leader": names[0], "candidate": names[1]}).to_string();
     let pid = here.nodes[first].postmaster();
-    let answer = http::post(&here.nodes[first].rest(), "/switchover", &body).expect("an answer");
+    let answer = http::post(&here.nodes[first].rest(), "/switchover", &body).expect("a response");
     assert_eq!(answer, (200, format!("Successfully switched over to \"{}\"", names[1])));
-    wait_until("the other one to lead", 20, || standby_leader(here) == Some(second));
-    assert_eq!(here.nodes[first].postmaster(), pid, "nothing had to be restarted for that");
+    wait_until("the other node to become standby leader", 20, || {
+        standby_leader(here) == Some(second)
+    });
+    assert_eq!(here.nodes[first].postmaster(), pid, "the switchover required no restart");
     wait_trace(here, first, &["on_start standby_leader", "on_role_change replica"]);
     wait_trace(here, second, &["on_start replica", "on_role_change standby_leader"]);
     here.nodes[second].stop(30);
-    wait_until("the first one to lead again", 30, || code(here, first, "/standby_leader") == 200);
+    wait_until("the first node to become standby leader again", 30, || {
+        code(here, first, "/standby_leader") == 200
+    });
     here.start(second);
     assert_eq!(wait_standby_leader(here, 40), first);
     assert_eq!(
@@ -228,8 +237,10 @@ fn the_lease_changes_hands(here: &mut Cluster, first: usize) -> usize {
 /// reports the problem.
 fn the_remote_comes_and_goes(there: &mut Cluster, here: &Cluster, leader: usize) {
     there.nodes[0].stop(30);
-    wait_until("the list to show it", 20, || problems(here, leader).contains("does not answer"));
-    wait_until("streaming to be over", 20, || {
+    wait_until("the list to report the problem", 20, || {
+        problems(here, leader).contains("does not respond")
+    });
+    wait_until("streaming to stop", 20, || {
         listed(here, leader)["members"][leader]["state"] == "running"
     });
     assert_eq!(code(here, leader, "/standby_leader"), 200);
@@ -237,7 +248,7 @@ fn the_remote_comes_and_goes(there: &mut Cluster, here: &Cluster, leader: usize)
     there.start(0);
     wait_until("the remote", 30, || code(there, 0, "/primary") == 200);
     assert_eq!(wait_standby_leader(here, 30), leader);
-    wait_until("no complaint", 20, || problems(here, leader) == "[]");
+    wait_until("the problem to clear", 20, || problems(here, leader) == "[]");
 }
 
 /// Spec: SC-7, SC-30, SC-31, SC-32, SC-34, EX-92.
@@ -258,7 +269,7 @@ fn two_sites_change_places_without_a_loss() {
     assert_eq!(code_, 0, "{said}");
     let token = said.split("Handover token: ").nth(1).and_then(|t| t.split_whitespace().next());
     let token = token.unwrap_or_else(|| panic!("no token in: {said}"));
-    assert!(token.starts_with(&there.system_identifier(0).expect("it answers")));
+    assert!(token.starts_with(&there.system_identifier(0).expect("the server responds")));
     wait_until("the standby leader", 60, || code(&there, 0, "/standby_leader") == 200);
     let file = wal_file_of(&there);
     assert!(archive.path().join(&file).exists(), "{file} is not in the archive");
@@ -274,7 +285,7 @@ fn two_sites_change_places_without_a_loss() {
     assert_eq!(code_, 0, "{said}");
     assert_eq!(here.wait_writable(60), 0);
     write(&here, 0, 10..20);
-    wait_until("the rows there", 60, || rows(&there, 0) == 20);
+    wait_until("the rows on the demoted site", 60, || rows(&there, 0) == 20);
     // The control file shows the new timeline only after the checkpoint that follows a promotion.
     wait_until("the second timeline", 30, || here.timeline(0) == 2);
     assert_eq!(there.nodes[0].said("pg_rewind"), 0);
@@ -300,7 +311,7 @@ fn both_wrote_and_one_of_them_is_rewound() {
     let here = standby(2, &there, "");
     let leader = wait_standby_leader(&here, 60);
     write(&there, 0, 0..10);
-    wait_until("the rows here", 10, || rows(&here, leader) == 10);
+    wait_until("the rows on the standby site", 10, || rows(&here, leader) == 10);
     let words = ["promote-cluster", "--even-if-remote-writes", "--force"];
     let (code_, said) = here.ctl(leader, &words);
     assert_eq!(code_, 0, "{said}");
@@ -320,14 +331,16 @@ fn both_wrote_and_one_of_them_is_rewound() {
     let (host, port) = ("127.0.0.1", at);
     drop(here);
     let spec = Spec { nodes: 1, ttl_s: 4, ..Spec::default() };
-    let mut stranger = Cluster::plan(spec).expect("the first one was planned");
+    let mut stranger = Cluster::plan(spec).expect("the first cluster has already found PostgreSQL");
     stranger.nodes[0].at.postgresql = port;
     let at = format!("{host}:{port}");
     stranger.edit(0, &json!({"postgresql": {"listen": at, "connect_address": at}}));
     stranger.start(0);
-    wait_until("the list to name it", 30, || problems(&there, 0).contains("it is another cluster"));
-    wait_until("readiness to be over", 10, || code(&there, 0, "/readiness") == 503);
-    wait_until("nobody to be followed", 10, || {
+    wait_until("the list to report the other cluster", 30, || {
+        problems(&there, 0).contains("it is a different cluster")
+    });
+    wait_until("the readiness check to fail", 10, || code(&there, 0, "/readiness") == 503);
+    wait_until("primary_conninfo to be cleared", 10, || {
         there.nodes[0].sql("SHOW primary_conninfo").as_deref() == Some("")
     });
     assert_eq!((there.system_identifier(0), rows(&there, 0)), (before, 20));
@@ -338,7 +351,9 @@ fn both_wrote_and_one_of_them_is_rewound() {
     assert!(code_ == 400 && said.contains("nothing was changed"), "{code_}: {said}");
     there.nodes[0].kill_daemon();
     there.start(0);
-    wait_until("the same complaint", 30, || problems(&there, 0).contains("it is another cluster"));
+    wait_until("the same problem after the restart", 30, || {
+        problems(&there, 0).contains("it is a different cluster")
+    });
     assert_eq!(rows(&there, 0), 20);
 }
 
@@ -351,15 +366,16 @@ fn data_that_is_there_is_followed_up_and_not_copied() {
     write(&there, 0, 0..10);
     for was_standby in [false, true] {
         let spec = Spec { nodes: 1, ttl_s: 4, ..Spec::default() };
-        let mut here = Cluster::plan(spec).expect("the other one was planned");
+        let mut here =
+            Cluster::plan(spec).expect("the primary cluster has already found PostgreSQL");
         let text = recipe(&here, 0, &there, "").replace("site_b", "site_c");
-        fs::write(here.nodes[0].config(), text).expect("it can be written");
+        fs::write(here.nodes[0].config(), text).expect("write the configuration file");
         let data = here.nodes[0].data();
         let to = format!(
             "host=127.0.0.1 port={} user=replicator password=repl-geheim",
             there.address(0).postgresql
         );
-        fs::remove_dir(&data).expect("it is empty");
+        fs::remove_dir(&data).expect("the data directory is empty");
         let data_dir = data.display().to_string();
         tool("pg_basebackup", &["-D", &data_dir, "-d", &to, "-c", "fast", "--no-sync"]);
         if was_standby {
@@ -368,9 +384,9 @@ fn data_that_is_there_is_followed_up_and_not_copied() {
         fs::write(data.join("a_mark"), "").expect("written");
         here.start(0);
         wait_standby_leader(&here, 40);
-        assert!(data.join("a_mark").exists(), "it was not copied");
+        assert!(data.join("a_mark").exists(), "the data was not replaced");
         assert_eq!(here.system_identifier(0), there.system_identifier(0));
-        wait_until("the rows here", 10, || rows(&here, 0) == 10);
+        wait_until("the rows on the standby site", 10, || rows(&here, 0) == 10);
         assert_eq!((here.timeline(0), here.nodes[0].said("pg_basebackup")), (1, 0));
     }
 }
@@ -388,7 +404,7 @@ fn a_demoted_site_without_rewind_is_copied_anew() {
     let here = standby(1, &there, "");
     wait_standby_leader(&here, 60);
     write(&there, 0, 0..10);
-    wait_until("the rows here", 10, || rows(&here, 0) == 10);
+    wait_until("the rows on the standby site", 10, || rows(&here, 0) == 10);
     let words = ["promote-cluster", "--even-if-remote-writes", "--force"];
     let (code_, said) = here.ctl(0, &words);
     assert_eq!(code_, 0, "{said}");
@@ -401,7 +417,7 @@ fn a_demoted_site_without_rewind_is_copied_anew() {
     wait_until("the same rows", 20, || there.stored(0) == here.stored(0));
     assert_eq!(there.nodes[0].said("pg_rewind"), 0);
     let aside = there.nodes[0].dir.join("data.diverged/global/pg_control");
-    assert!(aside.exists(), "what only it had is kept");
+    assert!(aside.exists(), "the data with the diverged writes is kept");
 }
 
 /// Only the standby leader's daemon dies, and its PostgreSQL keeps using the slot on the remote.
@@ -421,18 +437,24 @@ fn a_slot_that_another_keeps_is_done_without() {
     here.nodes[first].kill_daemon();
     let next =
         || here.others(first).into_iter().find(|k| code(&here, *k, "/standby_leader") == 200);
-    wait_until("another to lead", 20, || next().is_some());
-    let next = next().expect("just found");
-    wait_until("the sentence", 20, || problems(&here, next).contains("in use by another server"));
+    wait_until("another node to become standby leader", 20, || next().is_some());
+    let next = next().expect("the new standby leader was just observed");
+    wait_until("the slot problem to be reported", 20, || {
+        problems(&here, next).contains("in use by another server")
+    });
     write(&there, 0, 0..10);
     for k in here.others(first) {
         wait_until("the rows", 10, || rows(&here, k) == 10);
     }
-    assert_eq!(uses(&there), Some(old), "reads go on there");
+    assert_eq!(
+        uses(&there),
+        Some(old),
+        "the old leader's PostgreSQL keeps streaming and serving reads"
+    );
     assert_eq!(rows(&here, first), 10);
     here.start(first);
     let name = here.nodes[next].name.clone();
     wait_until("the slot to be taken over", 30, || uses(&there).as_ref() == Some(&name));
     assert_eq!(wait_standby_leader(&here, 20), next);
-    wait_until("nothing to complain of", 20, || problems(&here, next) == "[]");
+    wait_until("the problem to clear", 20, || problems(&here, next) == "[]");
 }

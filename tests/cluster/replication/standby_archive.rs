@@ -32,7 +32,7 @@ fn state(cluster: &Cluster) -> Value {
 fn an_archive_alone_is_followed_and_left() {
     let place = scripts();
     let archive = place.path().join("wal");
-    fs::create_dir(&archive).expect("it is new");
+    fs::create_dir(&archive).expect("create the archive");
     fs::set_permissions(&archive, fs::Permissions::from_mode(0o777)).expect("chmod");
     let keep = format!("cp %p {}/%f", archive.display());
     let file = json!({"bootstrap": {"dcs": {"postgresql": {"parameters": {
@@ -41,7 +41,7 @@ fn an_archive_alone_is_followed_and_left() {
     wait_until("the primary cluster", 60, || code(&there, "/primary") == 200);
     there.make_table();
     let at = there.address(0).postgresql;
-    let bin = bin_dir().expect("found before");
+    let bin = bin_dir().expect("the PostgreSQL binaries were found earlier");
     let copy = format!(
         "for a in \"$@\"; do case $a in --datadir=*) to=${{a#*=}};; --connstring=?*) exit 9;; esac; \
          done\nPGPASSWORD=repl-geheim {}/pg_basebackup -h 127.0.0.1 -p {at} -U replicator -X none \
@@ -55,19 +55,21 @@ fn an_archive_alone_is_followed_and_left() {
     let method = json!({"command": restore, "no_leader": true});
     let file = json!({"bootstrap": {"dcs": {"standby_cluster": section}},
         "postgresql": {"from_backup": method}});
-    let here = one_node("site-b", file).expect("the other one was planned");
+    let here = one_node("site-b", file).expect("the primary cluster has already found PostgreSQL");
     wait_until("the standby leader", 60, || code(&here, "/standby_leader") == 200);
     wait_until("replay from the archive", 20, || state(&here) == "in archive recovery");
     assert_eq!(here.nodes[0].sql("SHOW archive_cleanup_command").as_deref(), Some("/bin/true"));
     assert_eq!(here.nodes[0].sql("SHOW primary_conninfo").as_deref(), Some(""));
     there.nodes[0].column("INSERT INTO acked VALUES (1), (2)").expect("written");
     there.nodes[0].sql("SELECT pg_switch_wal()").expect("switched");
-    wait_until("the rows here", 30, || here.stored(0).len() == 2);
+    wait_until("the rows on the standby site", 30, || here.stored(0).len() == 2);
     let change = json!({"standby_cluster": null}).to_string();
-    let answer = http::patch(&here.nodes[0].rest(), "/config", &change).expect("an answer");
+    let answer = http::patch(&here.nodes[0].rest(), "/config", &change).expect("a response");
     assert_eq!(answer.0, 200);
-    wait_until("the promotion: nobody can be asked", 20, || code(&here, "/primary") == 200);
-    wait_until("a timeline of its own", 10, || here.timeline(0) == 2);
+    wait_until("the promotion, which has no remote to check", 20, || {
+        code(&here, "/primary") == 200
+    });
+    wait_until("a new timeline", 10, || here.timeline(0) == 2);
 }
 
 /// Spec: SC-1, SC-11, EX-93.
@@ -85,7 +87,7 @@ fn what_cannot_be_followed_is_said() {
     drop(here);
     let port = json!({"port": 1});
     let file = json!({"bootstrap": {"dcs": {"standby_cluster": port}}});
-    let here = one_node("site-b", file).expect("the other one was planned");
+    let here = one_node("site-b", file).expect("the first cluster has already found PostgreSQL");
     wait_until("the reason", 40, || failure(&here).contains("has no host to copy from"));
     assert_eq!(here.writable(), None);
 }

@@ -116,7 +116,7 @@ impl<'a> Messages<'a> {
                 self.take(8)?;
                 done.push(Transaction { end, rows: std::mem::take(rows) });
             }
-            other => panic!("an unknown message `{}`", other as char),
+            other => panic!("unknown message type `{}`", other as char),
         }
         self.take(1).map(|_| ())
     }
@@ -155,7 +155,8 @@ impl Drop for Receiver {
 }
 
 fn receive(conninfo: &str, file: &Path, stop: &AtomicBool) {
-    let program = bin_dir().expect("found before").join("pg_recvlogical");
+    let program =
+        bin_dir().expect("the PostgreSQL binaries were found earlier").join("pg_recvlogical");
     let fixed = "--start --no-loop --slot=received --status-interval=1 --fsync-interval=1 \
                  --option=proto_version=1 --option=publication_names=everything";
     while !stop.load(SeqCst) {
@@ -164,8 +165,8 @@ fn receive(conninfo: &str, file: &Path, stop: &AtomicBool) {
         command.args(fixed.split_whitespace()).arg(format!("--dbname={conninfo}"));
         command.arg(format!("--startpos={:X}/{:X}", end >> 32, end & 0xFFFF_FFFF));
         command.arg("--file").arg(file).env("PGPASSWORD", PASSWORD).stdin(Stdio::null());
-        let mut child = command.spawn().expect("it starts");
-        while child.try_wait().expect("it is our child").is_none() {
+        let mut child = command.spawn().expect("pg_recvlogical starts");
+        while child.try_wait().expect("poll the child process").is_none() {
             if stop.load(SeqCst) {
                 child.kill().ok();
             }
@@ -182,12 +183,15 @@ fn assert_seen_once(what: &str, acked: &BTreeSet<u64>, look: impl Fn() -> Vec<u6
     loop {
         let ids = look();
         let seen: BTreeSet<u64> = ids.iter().copied().collect();
-        assert_eq!(seen.len(), ids.len(), "{what}: rows were seen twice");
+        assert_eq!(seen.len(), ids.len(), "{what}: rows were received twice");
         let missing: Vec<u64> = acked.difference(&seen).copied().collect();
         if missing.is_empty() {
             return;
         }
-        assert!(began.elapsed().as_secs() < 120, "{what}: acknowledged rows miss: {missing:?}");
+        assert!(
+            began.elapsed().as_secs() < 120,
+            "{what}: acknowledged rows are missing: {missing:?}"
+        );
         sleep(Duration::from_millis(200));
     }
 }
@@ -205,7 +209,7 @@ fn is_ready(cluster: &Cluster, k: usize, by_postgresql: bool) -> bool {
 /// Waits until both consumers could resume on every replica.
 #[track_caller]
 fn wait_ready(cluster: &Cluster, by_postgresql: bool) {
-    wait_until("copies with which the consumers could go on", 120, || {
+    wait_until("the slot copies to be ready for the consumers", 120, || {
         let Some(leader) = cluster.writable() else { return false };
         // A slot releases old transactions only after a checkpoint.
         cluster.nodes[leader].column("CHECKPOINT");
@@ -278,7 +282,7 @@ fn consumers_see_each_row_once_over_failovers() {
 /// Asserts that the transactions arrived in commit order. Each writer waits for one commit before
 /// it starts the next.
 fn assert_in_order(transactions: &[Transaction], acked: &BTreeSet<u64>) {
-    assert!(transactions.is_sorted_by(|one, next| one.end < next.end), "one came again");
+    assert!(transactions.is_sorted_by(|one, next| one.end < next.end), "a transaction was resent");
     let rows = transactions.iter().flat_map(|transaction| &transaction.rows);
     let rows: Vec<&Vec<u64>> = rows.filter(|row| acked.contains(&row[0])).collect();
     for node in 0..3 {

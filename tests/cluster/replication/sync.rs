@@ -34,7 +34,7 @@ pub fn process_of(cluster: &Cluster, k: usize, kind: &str) -> i32 {
         found = cluster.nodes[k].sql(&asked).and_then(|pid| pid.parse().ok());
         found.is_some()
     });
-    found.expect("it was seen")
+    found.expect("the process was found")
 }
 
 /// A value that `SHOW` reports is not yet effective: commits do not wait until the checkpointer has
@@ -52,11 +52,11 @@ fn nobody_is_counted_on_before_commits_wait() {
     while Instant::now() < until {
         assert_eq!(synchronous(&cluster, leader), Vec::<String>::new());
         let wrote = cluster.nodes[leader].sql("INSERT INTO acked VALUES (-1) RETURNING id");
-        assert_eq!(wrote.as_deref(), Some("-1"), "nobody has to wait meanwhile");
+        assert_eq!(wrote.as_deref(), Some("-1"), "commits do not wait in the meantime");
         std::thread::sleep(Duration::from_millis(100));
     }
     process::signal(frozen, Signal::CONT);
-    wait_until("somebody to be counted on", 20, || synchronous(&cluster, leader).len() == 1);
+    wait_until("a synchronous standby", 20, || synchronous(&cluster, leader).len() == 1);
     assert_eq!(cluster.nodes[leader].sql(NAMES), Some(synchronous(&cluster, leader).concat()));
 }
 
@@ -72,14 +72,14 @@ fn a_daemon_that_comes_back_leaves_commits_waiting() {
     let own = json!({"synchronous_standby_names": "ANY 1 (nobody, n1, n2, n3)"});
     cluster
         .configure(leader, &json!({"synchronous_mode": true, "postgresql": {"parameters": own}}));
-    wait_until("somebody to be counted on", 20, || synchronous(&cluster, leader).len() == 1);
+    wait_until("a synchronous standby", 20, || synchronous(&cluster, leader).len() == 1);
     let names = cluster.nodes[leader].sql(NAMES);
 
     cluster.nodes[leader].kill_daemon();
     cluster.start(leader);
     let (began, rest) = (Instant::now(), cluster.nodes[leader].rest());
-    wait_until("its next daemon to lead", 60, || {
-        assert_eq!(cluster.nodes[leader].sql(NAMES), names, "commits wait no longer");
+    wait_until("the restarted daemon to lead", 60, || {
+        assert_eq!(cluster.nodes[leader].sql(NAMES), names, "synchronous_standby_names changed");
         let leads = || http::get(&rest, "/primary").is_some_and(|(code, _)| code == 200);
         began.elapsed() > Duration::from_secs(6) && leads()
     });
@@ -91,7 +91,7 @@ fn a_daemon_that_comes_back_leaves_commits_waiting() {
 
     cluster.configure(leader, &json!({"synchronous_mode": false}));
     let users = || cluster.nodes[leader].sql(NAMES).is_some_and(|names| names.contains("nobody"));
-    wait_until("the operator's own names", 10, users);
+    wait_until("the operator's value to be restored", 10, users);
     assert_eq!(synchronous(&cluster, leader), Vec::<String>::new());
 }
 
@@ -104,7 +104,7 @@ fn switched_off_nobody_waits() {
     let leader = cluster.wait_settled(30);
     let strict = json!({"synchronous_mode": true, "synchronous_mode_strict": true});
     cluster.configure(leader, &strict);
-    wait_until("somebody to be counted on", 20, || synchronous(&cluster, leader).len() == 1);
+    wait_until("a synchronous standby", 20, || synchronous(&cluster, leader).len() == 1);
     let other = cluster.others(leader)[0];
     assert_eq!(cluster.nodes[other].stop(30), Some(0));
     let at = cluster.address(leader).clone();
@@ -115,10 +115,10 @@ fn switched_off_nobody_waits() {
     let waiting = "SELECT count(*) FROM pg_stat_activity \
         WHERE wait_event = 'SyncRep' AND query LIKE 'INSERT INTO acked%'";
     let seen = || cluster.nodes[leader].sql(waiting);
-    wait_until("a commit that waits", 20, || seen().as_deref() == Some("1"));
+    wait_until("a waiting commit", 20, || seen().as_deref() == Some("1"));
     std::thread::sleep(Duration::from_secs(3));
-    assert!(!waits.is_finished(), "it waits for the one that is away");
-    assert_eq!(synchronous(&cluster, leader).len(), 1, "it stays in the set");
+    assert!(!waits.is_finished(), "the commit waits for the standby that is down");
+    assert_eq!(synchronous(&cluster, leader).len(), 1, "the standby stays in the synchronous set");
     assert_eq!(cluster.nodes[leader].sql(NAMES).as_ref(), Some(&cluster.nodes[other].name));
     cluster.configure(leader, &json!({"synchronous_mode": false, "synchronous_mode_strict": null}));
     let write = || cluster.nodes[leader].sql("INSERT INTO acked VALUES (-1) RETURNING id");
@@ -136,26 +136,26 @@ fn a_copy_without_a_number_gets_one_and_is_counted_on_again() {
     let standby = cluster.others(leader)[0];
     let file = cluster.nodes[standby].data().join("surus.copy");
     cluster.configure(leader, &json!({"synchronous_mode": true, "synchronous_node_count": 2}));
-    wait_until("both to be counted on", 20, || synchronous(&cluster, leader).len() == 2);
+    wait_until("both standbys to be synchronous", 20, || synchronous(&cluster, leader).len() == 2);
 
-    let first = fs::read_to_string(&file).expect("each copy has a number");
+    let first = fs::read_to_string(&file).expect("each copy has an ID");
     cluster.nodes[standby].stop(30);
-    fs::remove_file(&file).expect("it is there");
+    fs::remove_file(&file).expect("the copy ID file exists");
     cluster.start(standby);
     let second = another_number(&cluster, leader, &file, &first);
 
     cluster.nodes[standby].kill_daemon();
-    fs::remove_dir_all(cluster.nodes[standby].state()).expect("it is there");
-    fs::remove_file(&file).expect("it is there");
+    fs::remove_dir_all(cluster.nodes[standby].state()).expect("the state directory exists");
+    fs::remove_file(&file).expect("the copy ID file exists");
     cluster.start(standby);
     another_number(&cluster, leader, &file, &second);
 }
 
 fn another_number(cluster: &Cluster, leader: usize, file: &Path, known: &str) -> String {
     let read = || fs::read_to_string(file).ok().filter(|number| number != known);
-    wait_until("another number", 30, || read().is_some());
-    wait_until("both to be counted on", 30, || synchronous(cluster, leader).len() == 2);
-    read().expect("it stays")
+    wait_until("a new copy ID", 30, || read().is_some());
+    wait_until("both standbys to be synchronous", 30, || synchronous(cluster, leader).len() == 2);
+    read().expect("the new copy ID persists")
 }
 
 /// With quorum commit, the slower standby blocks no commit. The standby that lacks commits does not
@@ -167,17 +167,21 @@ fn any_standby_confirms_and_the_furthest_takes_over() {
     let Some(mut cluster) = Cluster::start_all(Spec { file, ..Spec::default() }) else { return };
     let leader = cluster.wait_settled(30);
     let voters = |k: usize| in_role(&cluster, k, "quorum_standby").len();
-    wait_until("both to be counted on", 20, || voters(leader) == 2);
+    wait_until("both standbys to be in the quorum", 20, || voters(leader) == 2);
     let others = cluster.others(leader);
     let names = others.iter().map(|k| cluster.nodes[*k].name.clone()).collect::<Vec<_>>().join(",");
     let wanted = Some(format!("ANY 1 ({names})"));
-    wait_until("commits to wait for any", 20, || cluster.nodes[leader].sql(NAMES) == wanted);
+    wait_until("commits to wait for any one standby", 20, || {
+        cluster.nodes[leader].sql(NAMES) == wanted
+    });
 
     let (slow, fast) = (others[0], others[1]);
     let receiver = process_of(&cluster, slow, "walreceiver");
     process::signal(receiver, Signal::STOP);
     let writers = cluster.writers();
-    wait_until("commits that do not wait for the slower one", 20, || writers.acked().len() > 20);
+    wait_until("commits that do not wait for the slower standby", 20, || {
+        writers.acked().len() > 20
+    });
     cluster.nodes[leader].kill();
     assert_eq!(cluster.wait_writable(30), fast);
     let acked = writers.stop().acked();
@@ -187,7 +191,7 @@ fn any_standby_confirms_and_the_furthest_takes_over() {
     cluster.wait_settled(60);
 
     cluster.configure(fast, &json!({"synchronous_mode": true}));
-    wait_until("one certain standby to be waited for", 20, || {
+    wait_until("commits to wait for one specific standby", 20, || {
         let counted = synchronous(&cluster, fast);
         counted.len() == 1 && cluster.nodes[fast].sql(NAMES) == Some(counted.concat())
     });
@@ -214,7 +218,7 @@ fn the_former_leader_returns_when_the_next_one_is_lost_as_well() {
     wait_until("some writes", 20, || writers.acked().len() > 20);
     cluster.nodes[first].kill();
     let former = cluster.nodes[first].name.clone();
-    wait_until("the former leader to be counted on", 30, || {
+    wait_until("the former leader to be recorded as synchronous", 30, || {
         synchronous(&cluster, next) == [&*former]
     });
     assert_eq!(cluster.nodes[next].sql(NAMES).as_ref(), Some(&former));
@@ -226,7 +230,7 @@ fn the_former_leader_returns_when_the_next_one_is_lost_as_well() {
     cluster.assert_holds(first, &acked);
     cluster.start(next);
     // The node may be listed as synchronous by name before it streams.
-    wait_until("the other one to follow", 60, || {
+    wait_until("the other node to follow", 60, || {
         synchronous(&cluster, first).len() == 1 && cluster.streaming_from(first).contains(&next)
     });
     let wrote = cluster.nodes[first].sql("INSERT INTO acked VALUES (-1) RETURNING id");

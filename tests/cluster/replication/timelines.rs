@@ -28,7 +28,7 @@ fn adopted_on(timeline: u32) -> Option<Cluster> {
     // A standby requests the history file of its timeline, and pg_resetwal does not write one.
     let history = data.join(format!("pg_wal/{timeline:08X}.history"));
     let text = format!("{}\t0/10000000\tno recovery target specified\n", timeline - 1);
-    fs::write(&history, text).expect("it can be written");
+    fs::write(&history, text).expect("write the history file");
     cluster.give_away(&history);
     cluster.numbers().into_iter().for_each(|k| cluster.start(k));
     assert_eq!(cluster.wait_settled(60), 0);
@@ -55,18 +55,22 @@ fn later_than(cluster: &Cluster, before: u32) -> u32 {
     wait_until("a later timeline", 30, || cluster.timeline(leader) > before);
     let now = cluster.timeline(leader);
     let all = vec![json!(now); cluster.nodes.len()];
-    wait_until("all nodes on it", 30, || column(cluster, leader, "list", "TL") == all);
+    wait_until("all nodes to be on the new timeline", 30, || {
+        column(cluster, leader, "list", "TL") == all
+    });
 
     let file = cluster.nodes[leader].data().join(format!("pg_wal/{now:08X}.history"));
-    let text = fs::read_to_string(file).expect("PostgreSQL has written it");
-    let way = timeline_history::parse(&text).expect("it is whole");
+    let text = fs::read_to_string(file).expect("PostgreSQL wrote the history file");
+    let way = timeline_history::parse(&text).expect("the history file is valid");
     assert!(way.iter().any(|left| left.timeline == before), "{text}");
     // The first timeline switch happened before the cluster was adopted.
     let led = &way[1..];
     let last = led.iter().skip(led.len().saturating_sub(KEPT));
     let (timelines, positions): (Vec<Value>, Vec<Value>) =
         last.map(|left| (json!(left.timeline), json!(left.at.0))).unzip();
-    wait_until("its history", 30, || column(cluster, leader, "history", "TL") == timelines);
+    wait_until("the timeline history", 30, || {
+        column(cluster, leader, "history", "TL") == timelines
+    });
     assert_eq!(column(cluster, leader, "history", "LSN"), positions);
     now
 }
@@ -74,7 +78,7 @@ fn later_than(cluster: &Cluster, before: u32) -> u32 {
 #[track_caller]
 fn insert(cluster: &Cluster, k: usize, id: u32) {
     let statement = format!("INSERT INTO acked VALUES ({id})");
-    cluster.nodes[k].column(&statement).expect("it takes writes");
+    cluster.nodes[k].column(&statement).expect("the node accepts writes");
 }
 
 /// Fails the leader's machine while it has two unreplicated rows. The node rejoins with pg_rewind,
@@ -83,7 +87,7 @@ fn insert(cluster: &Cluster, k: usize, id: u32) {
 fn lose_leader(cluster: &mut Cluster) {
     let old = cluster.leader();
     insert(cluster, old, 1);
-    wait_until("the row everywhere", 30, || {
+    wait_until("the row on all nodes", 30, || {
         cluster.numbers().into_iter().all(|k| cluster.stored(k).len() == 1)
     });
     stop_sending(cluster, old);
@@ -93,9 +97,9 @@ fn lose_leader(cluster: &mut Cluster) {
     let next = cluster.wait_writable(60);
     cluster.start(old);
     assert_eq!(cluster.wait_settled(90), next);
-    assert!(cluster.nodes[old].said("rewinding") > 0, "it diverged and was rewound");
+    assert!(cluster.nodes[old].said("rewinding") > 0, "the old leader diverged and was rewound");
     assert_eq!(cluster.stored(old).into_iter().collect::<Vec<_>>(), [1]);
-    wait_until("the count of what was lost", 30, || {
+    wait_until("the count of lost commits", 30, || {
         lacked(cluster, next).iter().any(|(_, commits)| *commits >= Some(2))
     });
 }

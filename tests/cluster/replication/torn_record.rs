@@ -35,7 +35,9 @@ fn standby_waiting_for_torn_record_follows_new_primary() {
 
     let new = cluster.wait_writable(60);
     let other = *standbys.iter().find(|k| **k != new).expect("there are two standbys");
-    cluster.nodes[new].column("INSERT INTO acked VALUES (1)").expect("it accepts writes");
+    cluster.nodes[new]
+        .column("INSERT INTO acked VALUES (1)")
+        .expect("the new primary accepts writes");
     wait_until("the row on the other standby", 60, || cluster.stored(other).contains(&1));
     assert_eq!(cluster.nodes[other].said("waiting for an incomplete record"), 1);
 }

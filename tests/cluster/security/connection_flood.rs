@@ -70,13 +70,13 @@ impl Load {
 
     /// Returns the status code of the last check of this node.
     fn latest(&self, node: usize) -> Option<u16> {
-        let checks = self.checks.lock().expect("no thread panics");
+        let checks = self.checks.lock().expect("the mutex is not poisoned");
         checks.iter().rev().find(|it| it.node == node)?.code
     }
 
     /// Returns the checks of this node that completed or failed after `since`.
     fn since(&self, node: usize, since: Instant) -> Vec<Check> {
-        let checks = self.checks.lock().expect("no thread panics");
+        let checks = self.checks.lock().expect("the mutex is not poisoned");
         checks.iter().filter(|it| it.node == node && it.answered > since).copied().collect()
     }
 }
@@ -128,7 +128,7 @@ fn ask(node: usize, at: &str, checks: &Mutex<Vec<Check>>, over: &AtomicBool) {
             let sent = Instant::now();
             let code = http::ask(agent.get(url.as_str()).call()).map(|(code, _)| code);
             let check = Check { node, answered: Instant::now(), took: sent.elapsed(), code };
-            checks.lock().expect("no thread panics").push(check);
+            checks.lock().expect("the mutex is not poisoned").push(check);
             if code.is_none() {
                 std::thread::sleep(Duration::from_millis(50));
                 break;
@@ -146,7 +146,8 @@ fn raise_limit() {
     let more = Rlimit { current: Some(DESCRIPTORS), maximum: Some(DESCRIPTORS) };
     assert!(
         limit >= DESCRIPTORS || setrlimit(Resource::Nofile, more).is_ok(),
-        "this test opens {DESCRIPTORS} files and may open {limit}: raise the hard limit (`ulimit -Hn`)"
+        "this test opens {DESCRIPTORS} files, but the limit is {limit}; raise the hard limit \
+         (`ulimit -Hn`)"
     );
 }
 
@@ -164,11 +165,12 @@ fn report(what: &str, checks: &[Check], codes: &[u16], watch: &Stopwatch) {
     );
     let mut took: Vec<Duration> = checks.iter().map(|check| check.took).collect();
     took.sort();
-    let at = |percent: usize| *took.get(took.len() * percent / 100).expect("there were some");
+    let at =
+        |percent: usize| *took.get(took.len() * percent / 100).expect("at least one check ran");
     eprintln!("{what}: {} checks, p50 {:?}, p99 {:?}", took.len(), at(50), at(99));
     let still = watch.longest();
-    let told = format!("{what}: one in a hundred waits for {:?}", at(99));
-    assert!(at(99) <= ANSWER_MAX + still, "{told}, and the machine stood still for {still:?}");
+    let told = format!("{what}: the 99th percentile is {:?}", at(99));
+    assert!(at(99) <= ANSWER_MAX + still, "{told}, and the machine stalled for {still:?}");
 }
 
 /// Spec: SEC-43.
@@ -199,7 +201,7 @@ fn a_crowd_costs_no_leader_and_no_health_check() {
     let killed = Instant::now();
     cluster.nodes[leader].kill();
     let leads = |k: &usize| load.latest(*k) == Some(200);
-    wait_until("the next leader to answer as one", 60, || others.iter().any(leads));
+    wait_until("the next leader to pass its health check", 60, || others.iter().any(leads));
     eprintln!("balancers find the next leader after {:?}", killed.elapsed());
     std::thread::sleep(Duration::from_secs(2));
     let seen = |k: usize| load.since(k, killed);

@@ -27,10 +27,11 @@ fn certified(cluster: &Cluster, k: usize, by: &Authority, asks: bool) -> Value {
 /// Returns a node's response to a process that knows the password and sends `hello`.
 fn answer(cluster: &Cluster, by: usize, hello: Hello, keys: &[PrivateKey], pki: Pki) -> String {
     run(async {
-        let key = Key::stretch("raft-geheim", "service/e2e").expect("there is memory");
+        let key =
+            Key::stretch("raft-geheim", "service/e2e").expect("enough memory for key stretching");
         let any = HostPort { host: "127.0.0.1".into(), port: 0 };
         let spawned = Peers::spawn(&any, hello, Access::Key(key.into())).await;
-        let (peers, mut events) = spawned.expect("it binds");
+        let (peers, mut events) = spawned.expect("bind the listener");
         peers.set_keys(OwnKeys::new(keys).expect("keys"));
         peers.set_pki(pki);
         peers.set_targets(vec![raft_addr(cluster, by)]);
@@ -38,13 +39,13 @@ fn answer(cluster: &Cluster, by: usize, hello: Hello, keys: &[PrivateKey], pki: 
             while let Some(event) = events.recv().await {
                 match event {
                     PeerEvent::TurnedAway { reason, .. } => return reason.to_string(),
-                    PeerEvent::Up { .. } => return "it is let in".to_owned(),
+                    PeerEvent::Up { .. } => return "the peer was admitted".to_owned(),
                     _ => {}
                 }
             }
-            "it is gone".to_owned()
+            "the event channel closed".to_owned()
         };
-        tokio::time::timeout(Duration::from_secs(20), answered).await.expect("an answer")
+        tokio::time::timeout(Duration::from_secs(20), answered).await.expect("a response")
     })
 }
 
@@ -68,11 +69,11 @@ fn neither_a_certificate_nor_a_key_is_enough_alone() {
     let name = cluster.nodes[away].name.clone();
     for (keys, by, wanted) in [
         (&drawn[..], &ours, "has the key"),
-        (&known[..], &foreign, "no authority of raft.tls.cafile has signed it"),
+        (&known[..], &foreign, "is not signed by an authority in raft.tls.cafile"),
     ] {
         cluster.edit(away, &certified(&cluster, away, by, false));
-        let config = load_file(&cluster.nodes[away].config()).expect("a good file");
-        let pki = Pki::of(&config).expect("good files");
+        let config = load_file(&cluster.nodes[away].config()).expect("a valid configuration file");
+        let pki = Pki::of(&config).expect("valid certificate files");
         let hello = Hello::new("service/e2e", id, &name, "127.0.0.1:1");
         let told = answer(&cluster, leader, hello, keys, pki);
         assert!(told.contains(wanted), "{told}");
@@ -96,7 +97,7 @@ fn certificates_are_introduced_and_renewed_while_it_takes_writes() {
     for asks in [false, true, true] {
         before = lost();
         for (k, node) in cluster.nodes.iter().enumerate() {
-            let reloaded = "was reloaded: in force: raft.tls";
+            let reloaded = "was reloaded: applied: raft.tls";
             let count = node.said(reloaded);
             cluster.edit(k, &certified(&cluster, k, &ours, asks));
             node.signal(Signal::HUP);
@@ -104,11 +105,11 @@ fn certificates_are_introduced_and_renewed_while_it_takes_writes() {
             std::thread::sleep(Duration::from_secs(1));
         }
     }
-    assert_eq!(lost(), before, "the renewal has ended a connection");
-    assert!(before > 0, "no connection began anew when certificates were asked for");
-    let refused = "shows no certificate";
+    assert_eq!(lost(), before, "the renewal closed a connection");
+    assert!(before > 0, "no connection was reopened when certificates became required");
+    let refused = "presented no certificate";
     assert!(cluster.nodes.iter().all(|node| node.said(refused) == 0), "{refused}");
-    assert_eq!(cluster.wait_settled(20), leader, "the leader stays");
+    assert_eq!(cluster.wait_settled(20), leader, "the leader is unchanged");
     let seen = writers.stop();
     assert!(seen.longest_gap() < Duration::from_secs(2), "{:?}", seen.longest_gap());
 }

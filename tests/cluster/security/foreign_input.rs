@@ -77,7 +77,7 @@ fn odd_requests(rest: &str) {
     assert!(raw(rest, "BREW", "/coffee", "").starts_with("HTTP/1.1 5"));
     let long = raw(rest, "GET", &format!("/{}", "x".repeat(1 << 20)), "");
     assert!(!long.starts_with("HTTP/1.1 2"), "{long}");
-    let config = http::get_json(rest, "/config").expect("it still answers");
+    let config = http::get_json(rest, "/config").expect("the node still responds");
     assert_eq!(config["ttl"], Spec::steady().ttl_s, "{config}");
 }
 
@@ -96,26 +96,30 @@ fn raw(rest: &str, method: &str, path: &str, body: &str) -> String {
 }
 
 fn only_three_belong(cluster: &Cluster, leader: usize) {
-    let dump = cluster.nodes[leader].dump().expect("it answers");
+    let dump = cluster.nodes[leader].dump().expect("the leader responds");
     let members = dump["cluster"]["members"].as_object().cloned().unwrap_or_default();
     assert_eq!(members.len(), 3, "{members:?}");
     assert_eq!(dump["raft"]["voters"].as_array().map(Vec::len), Some(3));
     for k in [3, 4] {
-        assert_eq!(cluster.nodes[k].postmaster(), None, "{k} may not start anything");
+        assert_eq!(cluster.nodes[k].postmaster(), None, "node {k} must not start PostgreSQL");
     }
 }
 
 fn a_port_in_use_is_named(cluster: &mut Cluster) {
-    let _taken = TcpListener::bind(("127.0.0.1", cluster.nodes[3].at.rest)).expect("it is free");
+    let _taken =
+        TcpListener::bind(("127.0.0.1", cluster.nodes[3].at.rest)).expect("the port is free");
     cluster.start(3);
     assert_eq!(cluster.nodes[3].wait_exit(10), Some(1));
-    assert!(cluster.nodes[3].said("restapi.listen") > 0, "the sentence names the key");
+    assert!(
+        cluster.nodes[3].said("restapi.listen") > 0,
+        "the error message names the configuration key"
+    );
 }
 
 /// Creates a foreign data directory, owned by PostgreSQL's OS user.
 fn foreign_data(cluster: &Cluster, k: usize) {
     let data = cluster.nodes[k].data();
-    fs::remove_dir(&data).expect("it is empty");
+    fs::remove_dir(&data).expect("the data directory is empty");
     tool("initdb", &["-D", &data.display().to_string(), "--auth=trust", "--no-sync"]);
 }
 
@@ -129,19 +133,23 @@ fn data_of_another_cluster_is_left_alone() {
     cluster.wait_settled(60);
     cluster.start(2);
     let control = cluster.nodes[2].data().join("global/pg_control");
-    let before = fs::read(&control).expect("it is there");
+    let before = fs::read(&control).expect("read the control file");
     // The node inspects the data again every two seconds, and is in a different state while it
     // does.
     let stands_aside = || {
         let dump = cluster.nodes[2].dump().unwrap_or_default();
         let node = dump["machines"].as_array().cloned().unwrap_or_default();
         let is_blocked = node.iter().any(|m| m["flow"] == "node" && m["state"] == "blocked");
-        is_blocked && dump.to_string().contains("the data directory has the system identifier")
+        is_blocked && dump.to_string().contains("the data directory has system identifier")
     };
-    wait_until("the node to stand aside, and to say what is wrong", 20, stands_aside);
+    wait_until("the node to be blocked and report the reason", 20, stands_aside);
     std::thread::sleep(Duration::from_secs(3));
-    wait_until("the same after another look", 20, stands_aside);
-    assert_eq!(fs::read(&control).expect("it is there"), before, "nothing was touched");
+    wait_until("the same state after another inspection", 20, stands_aside);
+    assert_eq!(
+        fs::read(&control).expect("read the control file"),
+        before,
+        "the control file is unchanged"
+    );
     assert_eq!(cluster.nodes[2].postmaster(), None);
 }
 
@@ -153,23 +161,28 @@ fn a_postgresql_of_somebody_else_is_left_alone() {
     let data = cluster.nodes[0].data().display().to_string();
     // The server rejects all logins, so Surus cannot determine what it is.
     let hba = "local all all reject\nhost all all all reject\n";
-    fs::write(cluster.nodes[0].data().join("pg_hba.conf"), hba).expect("it can be written");
+    fs::write(cluster.nodes[0].data().join("pg_hba.conf"), hba).expect("write pg_hba.conf");
     let options = format!(
         "-c port={} -c listen_addresses=127.0.0.1 -c unix_socket_directories=",
         cluster.nodes[0].at.postgresql
     );
     let log = cluster.nodes[0].dir.join("foreign.log").display().to_string();
     tool("pg_ctl", &["-D", &data, "-o", &options, "-l", &log, "-W", "start"]);
-    wait_until("it to start", 20, || cluster.nodes[0].postmaster().is_some());
-    let pid = cluster.nodes[0].postmaster().expect("it was started");
-    let conf = fs::read(cluster.nodes[0].data().join("postgresql.conf")).expect("it is there");
+    wait_until("the server to start", 20, || cluster.nodes[0].postmaster().is_some());
+    let pid = cluster.nodes[0].postmaster().expect("the server was started");
+    let conf =
+        fs::read(cluster.nodes[0].data().join("postgresql.conf")).expect("read postgresql.conf");
 
     cluster.start(0);
-    wait_until("the daemon to answer", 20, || cluster.nodes[0].dump().is_some());
+    wait_until("the daemon to respond", 20, || cluster.nodes[0].dump().is_some());
     std::thread::sleep(Duration::from_secs(5));
-    assert_eq!(cluster.nodes[0].postmaster(), Some(pid), "it was not stopped");
-    let now = fs::read(cluster.nodes[0].data().join("postgresql.conf")).expect("it is there");
-    assert_eq!(now, conf, "its files were not touched");
+    assert_eq!(cluster.nodes[0].postmaster(), Some(pid), "the server was not stopped");
+    let now =
+        fs::read(cluster.nodes[0].data().join("postgresql.conf")).expect("read postgresql.conf");
+    assert_eq!(now, conf, "the server's files were not changed");
     cluster.nodes[0].stop(20);
-    assert!(process::title(pid).contains("postgres"), "nor by an orderly stop of the daemon");
+    assert!(
+        process::title(pid).contains("postgres"),
+        "a clean daemon shutdown does not stop the server either"
+    );
 }

@@ -21,17 +21,17 @@ fn forged_answers_keep_no_primary_alive() {
     let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
     let leader = cluster.wait_settled(60);
     let number = |key: &str| cluster.nodes[leader].dump().and_then(|d| d["raft"][key].as_u64());
-    wait_until("another to arbitrate", 20, || {
+    wait_until("another node to become the arbiter", 20, || {
         number("leader").is_some_and(|id| id != 0 && Some(id) != number("id"))
     });
-    let arbiter = number("leader").expect("it was there");
+    let arbiter = number("leader").expect("there is an arbiter");
     let is_arbiter = |k: &usize| {
         cluster.nodes[*k].dump().is_some_and(|dump| dump["raft"]["id"].as_u64() == Some(arbiter))
     };
-    let stolen = cluster.others(leader).into_iter().find(is_arbiter).expect("it answers");
+    let stolen = cluster.others(leader).into_iter().find(is_arbiter).expect("the arbiter responds");
     let stolen = SledLog::read_stopped(&cluster.nodes[stolen].state().join("log"));
-    let stolen = stolen.expect("it can be read").keys;
-    let primary = cluster.nodes[leader].postmaster().expect("it runs");
+    let stolen = stolen.expect("read the Raft log").keys;
+    let primary = cluster.nodes[leader].postmaster().expect("the postmaster is running");
     for k in cluster.others(leader) {
         cluster.nodes[k].signal(Signal::STOP);
     }
@@ -44,7 +44,7 @@ fn forged_answers_keep_no_primary_alive() {
     let is_gone = || cluster.nodes[leader].postmaster() != Some(primary);
     wait_until("the guard to stop PostgreSQL", 15, is_gone);
     over.store(true, SeqCst);
-    assert!(forging.join().expect("the forger ends"), "the forger was not let in");
+    assert!(forging.join().expect("the forger thread finishes"), "the forger was not admitted");
     for k in cluster.others(leader) {
         cluster.nodes[k].signal(Signal::CONT);
     }
@@ -57,7 +57,8 @@ fn forged_answers_keep_no_primary_alive() {
 fn forge(holder: &HostPort, arbiter: u64, stolen: &[PrivateKey], over: &AtomicBool) -> bool {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {
-        let key = Key::stretch("raft-geheim", "service/e2e").expect("there is memory");
+        let key =
+            Key::stretch("raft-geheim", "service/e2e").expect("enough memory for key stretching");
         let own = HostPort { host: "127.0.0.1".into(), port: 0 };
         let hello = Hello::new("service/e2e", arbiter, "forger", "127.0.0.1:1");
         let (peers, _events) =
@@ -74,7 +75,7 @@ fn forge(holder: &HostPort, arbiter: u64, stolen: &[PrivateKey], over: &AtomicBo
                 let nonce = Nonce::default();
                 let answer =
                     PeerMessage::RenewAck { epoch, serial, applied: 1, nonce, ttl_ms: None };
-                let answer = serde_json::to_vec(&answer).expect("plain data");
+                let answer = serde_json::to_vec(&answer).expect("the message serializes");
                 sent |= peers.send(holder, Frame::Peer(answer));
             }
         }

@@ -35,7 +35,7 @@ fn looked(account: &Account, root: &Path) -> (String, String) {
     let run = |script: &str, words: Vec<String>| {
         let mut shell = Program::new("sh");
         shell.args(["-c", script]).arg(root).args(words).current_dir("/");
-        let output = shell.uid(account.uid).gid(account.gid).output().expect("it runs");
+        let output = shell.uid(account.uid).gid(account.gid).output().expect("the shell runs");
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
     let of_process = |pid: i32| ["cmdline", "environ"].map(|name| format!("/proc/{pid}/{name}"));
@@ -67,9 +67,9 @@ fn an_account_without_rights_finds_no_secret_and_no_way_in() {
     });
     assert_eq!(found, BTreeSet::new());
     let (read, changes) = looked(&nobody, &root);
-    assert!(read.contains("surus"), "it sees the daemons, and nothing of theirs");
-    assert_eq!(changes, "", "and connects to no socket");
-    let dump = cluster.nodes[0].dump().expect("it takes no password").to_string();
+    assert!(read.contains("surus"), "the user can see the daemons' command lines");
+    assert_eq!(changes, "", "the user can write to no file or socket");
+    let dump = cluster.nodes[0].dump().expect("the dump requires no password").to_string();
     assert!(!SECRETS.iter().any(|secret| dump.contains(secret)));
 }
 
@@ -82,18 +82,18 @@ fn raft_message(
     message.set_msg_type(kind);
     (message.from, message.to) = (from, to);
     change(&mut message);
-    Frame::Raft(message.write_to_bytes().expect("it fits"))
+    Frame::Raft(message.write_to_bytes().expect("the message serializes"))
 }
 
 fn peer_message(message: &PeerMessage) -> Frame {
-    Frame::Peer(serde_json::to_vec(message).expect("plain data"))
+    Frame::Peer(serde_json::to_vec(message).expect("the message serializes"))
 }
 
 /// Frames that an attacker with the key of the member `own` sends to the member `to`.
 fn attacks(own: u64, to: u64) -> Vec<Frame> {
     let command = Command::PatchConfig { patch: json!({"x": "x".repeat(5 << 20)}) };
     let proposal = Proposal { origin: own, ticket: 0, command };
-    let data = serde_json::to_vec(&proposal).expect("plain data");
+    let data = serde_json::to_vec(&proposal).expect("the proposal serializes");
     let whole_host = (1..20_000).map(|port| (port, Named::At(format!("127.0.0.1:{port}"))));
     vec![
         // The highest possible term, after which no member could be elected.
@@ -116,8 +116,9 @@ fn attacks(own: u64, to: u64) -> Vec<Frame> {
 fn floods(at: HostPort, name: &str, stolen: &Loaded, others: &[(HostPort, u64)]) -> bool {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {
-        let identity = stolen.identity.clone().expect("it was a member");
-        let key = Key::stretch("raft-geheim", "service/e2e").expect("there is memory");
+        let identity = stolen.identity.clone().expect("the node was a member");
+        let key =
+            Key::stretch("raft-geheim", "service/e2e").expect("enough memory for key stretching");
         let (id, cluster_id) = (identity.raft_id, identity.cluster_id);
         let hello = Hello::new("service/e2e", id, name, &at.to_string());
         let hello = Hello { cluster_id, cluster_epoch: identity.cluster_epoch, ..hello };
@@ -140,7 +141,7 @@ fn floods(at: HostPort, name: &str, stolen: &Loaded, others: &[(HostPort, u64)])
 
 /// Returns the resident memory of a process in MiB.
 fn memory(pid: i32) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("the process is running");
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("a size");
     line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") / 1024
 }
@@ -163,7 +164,7 @@ fn a_member_with_a_good_key_that_floods_costs_no_leader() {
         HostPort { host: at.host.clone(), port: at.raft }
     };
     let number = |k: usize| cluster.nodes[k].dump().and_then(|dump| dump["raft"]["id"].as_u64());
-    let others = [leader, other].map(|k| (raft_addr(k), number(k).expect("it answers")));
+    let others = [leader, other].map(|k| (raft_addr(k), number(k).expect("the node responds")));
     let (at, name) = (raft_addr(stolen), cluster.nodes[stolen].name.clone());
     cluster.nodes[stolen].kill();
     let keys = SledLog::read_stopped(&cluster.nodes[stolen].state().join("log")).expect("readable");
@@ -172,15 +173,15 @@ fn a_member_with_a_good_key_that_floods_costs_no_leader() {
         let answer = http::patch(&cluster.nodes[leader].rest(), "/config", &change);
         answer.is_some_and(|(code, _)| code == 200)
     };
-    wait_until("the other two to agree on something", 60, || agrees(&cluster, 2));
+    wait_until("the other two nodes to commit a change", 60, || agrees(&cluster, 2));
     let before = (cluster.timeline(leader), lease(&cluster).expect("a dump"));
     let daemons = [leader, other].map(|k| cluster.nodes[k].daemon());
     let memory_before = daemons.map(memory);
 
     let flood = std::thread::spawn(move || floods(at, &name, &keys, &others));
     std::thread::sleep(FLOOD / 2);
-    wait_until("them to agree all the same", 60, || agrees(&cluster, 1));
-    assert!(flood.join().expect("it ends"), "it was not let in");
+    wait_until("a change to commit during the flood", 60, || agrees(&cluster, 1));
+    assert!(flood.join().expect("the flood thread finishes"), "the attacker was not admitted");
     let grown = [0, 1].map(|k| memory(daemons[k]).saturating_sub(memory_before[k]));
     eprintln!("the daemons have grown by {grown:?} MiB");
     assert!(grown.iter().all(|grown| *grown < 256), "{grown:?} MiB");

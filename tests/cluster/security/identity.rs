@@ -12,7 +12,7 @@ use crate::harness::cluster::{Cluster, Spec, wait_until};
 /// Returns the Raft ID and member record of node `of`, according to the replicated state on node
 /// `by`.
 pub fn described(cluster: &Cluster, by: usize, of: usize) -> (u64, Value) {
-    let dump = cluster.nodes[by].dump().expect("it answers");
+    let dump = cluster.nodes[by].dump().expect("the node responds");
     let members = dump["cluster"]["members"].as_object().expect("members").clone();
     let name = &cluster.nodes[of].name;
     let (id, member) = members.into_iter().find(|(_, m)| m["name"] == **name).expect("a member");
@@ -27,7 +27,7 @@ pub fn raft_addr(cluster: &Cluster, k: usize) -> HostPort {
 
 /// Returns the keys in the state directory of a node whose daemon is stopped.
 pub fn stored_keys(cluster: &Cluster, k: usize) -> Vec<PrivateKey> {
-    SledLog::read_stopped(&cluster.nodes[k].state().join("log")).expect("it can be read").keys
+    SledLog::read_stopped(&cluster.nodes[k].state().join("log")).expect("read the Raft log").keys
 }
 
 pub fn run<T>(work: impl Future<Output = T>) -> T {
@@ -38,11 +38,11 @@ pub fn run<T>(work: impl Future<Output = T>) -> T {
 /// Connects to the nodes in `to` as a peer that knows the password, using the given ID, name and
 /// keys. Returns the connections and the `Hello` that was sent.
 async fn greets(id: u64, name: &str, keys: &[PrivateKey], to: &[HostPort]) -> (Peers, Hello) {
-    let key = Key::stretch("raft-geheim", "service/e2e").expect("there is memory");
+    let key = Key::stretch("raft-geheim", "service/e2e").expect("enough memory for key stretching");
     let any = HostPort { host: "127.0.0.1".into(), port: 0 };
     let hello = Hello::new("service/e2e", id, name, "");
     let spawned = Peers::spawn(&any, hello.clone(), Access::Key(key.into())).await;
-    let (peers, mut events) = spawned.expect("it binds");
+    let (peers, mut events) = spawned.expect("bind the listener");
     tokio::spawn(async move { while events.recv().await.is_some() {} });
     peers.set_keys(OwnKeys::new(keys).expect("keys"));
     let hello = Hello { raft_addr: peers.local_addr().to_string(), ..hello };
@@ -98,7 +98,7 @@ fn the_password_alone_gives_nobody_the_place_of_a_member_that_is_away() {
     let own = [PrivateKey::draw().expect("a key")];
     assert!(
         !takes_the_place(&cluster, &cluster.others(away), member, &own),
-        "it is the member now"
+        "the impostor replaced the member"
     );
     cluster.start(away);
     assert_eq!(cluster.wait_settled(40), leader);
@@ -118,7 +118,7 @@ fn a_removed_member_does_not_come_back_under_its_old_id() {
         cluster.ctl(leader, &["members", "remove", &name, "--force"]).0 == 0
     });
     let (others, keys) = (cluster.others(lost), stored_keys(&cluster, lost));
-    assert!(!takes_the_place(&cluster, &others, member, &keys), "it is a member again");
+    assert!(!takes_the_place(&cluster, &others, member, &keys), "the removed member rejoined");
 }
 
 /// A node that asks to join under a name in use is dialed so that it can be rejected. It then
@@ -131,7 +131,8 @@ fn nobody_puts_a_member_aside_by_greeting_with_its_address() {
     let victim = cluster.others(leader)[0];
     let (id, mut member) = described(&cluster, leader, victim);
     let is_connected = || {
-        let peers = cluster.nodes[leader].dump().expect("it answers")["raft"]["peers"].clone();
+        let peers =
+            cluster.nodes[leader].dump().expect("the leader responds")["raft"]["peers"].clone();
         let mut peers = peers.as_array().cloned().unwrap_or_default().into_iter();
         peers.any(|peer| peer["id"] == id && peer["connected"] == true)
     };
@@ -146,7 +147,7 @@ fn nobody_puts_a_member_aside_by_greeting_with_its_address() {
         peers.set_hello(Hello { raft_addr: raft_addr(&cluster, victim).to_string(), ..hello });
         tokio::time::sleep(Duration::from_secs(2)).await;
     });
-    assert!(is_connected(), "the leader does not know it any more");
+    assert!(is_connected(), "the leader lost its connection to the member");
 }
 
 /// One node is down during the rotation and rejoins knowing only the others' old keys. It then gets
@@ -160,7 +161,9 @@ fn keys_change_under_load_and_no_connection_is_lost() {
     let names: Vec<String> = cluster.nodes.iter().map(|node| node.name.clone()).collect();
     let writers = cluster.writers();
     cluster.nodes[away].kill();
-    wait_until("the others to notice", 10, || cluster.nodes[leader].said("lost a peer") > 0);
+    wait_until("the other nodes to notice the loss", 10, || {
+        cluster.nodes[leader].said("lost a peer") > 0
+    });
     std::thread::sleep(Duration::from_secs(2));
     let lost = |cluster: &Cluster| [leader, other].map(|k| cluster.nodes[k].said("lost a peer"));
     let (before, (_, old)) = (lost(&cluster), described(&cluster, leader, leader));
@@ -168,11 +171,11 @@ fn keys_change_under_load_and_no_connection_is_lost() {
     assert!(code == 0 && said.contains(&format!("{} has the key", names[leader])), "{said}");
     assert_ne!(described(&cluster, other, leader).1["key"], old["key"]);
     std::thread::sleep(Duration::from_secs(2));
-    assert_eq!(lost(&cluster), before, "a connection ended");
+    assert_eq!(lost(&cluster), before, "a connection was closed");
     cluster.start(away);
     assert_eq!(cluster.wait_settled(40), leader);
     let (code, said) = cluster.ctl(leader, &["members", "rekey", &names[away]]);
     assert_eq!(code, 0, "{said}");
     assert!(writers.stop().longest_gap() < Duration::from_secs(2));
-    assert!(cluster.nodes.iter().all(|node| node.said("has the key") == 0), "nobody was refused");
+    assert!(cluster.nodes.iter().all(|node| node.said("has the key") == 0), "no node was rejected");
 }

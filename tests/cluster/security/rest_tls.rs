@@ -20,8 +20,8 @@ fn certificate(at: &Path) -> PathBuf {
         .output()
         .expect("openssl");
     assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
-    let both = [std::fs::read(&cert), std::fs::read(&key)].map(|text| text.expect("it is there"));
-    std::fs::write(&cert, both.concat()).expect("it can be written");
+    let both = [std::fs::read(&cert), std::fs::read(&key)].map(|text| text.expect("read the file"));
+    std::fs::write(&cert, both.concat()).expect("write the file");
     cert
 }
 
@@ -34,7 +34,7 @@ fn rest_interface_speaks_tls_and_changes_need_a_client_certificate() {
     let tls = json!({"certfile": cert, "cafile": cert, "verify_client": "optional"});
     cluster.edit(0, &json!({ "restapi": tls }));
     cluster.start(0);
-    wait_until("the leader, as ctl shows it", 60, || {
+    wait_until("ctl to list the leader", 60, || {
         let (code, said) = cluster.ctl(0, &["list"]);
         code == 0 && said.contains("Leader") && said.contains("running")
     });
@@ -43,7 +43,7 @@ fn rest_interface_speaks_tls_and_changes_need_a_client_certificate() {
     let (code, said) = cluster.ctl(0, &set);
     assert_eq!(code, 0, "{said}");
     let cache = cluster.nodes[0].data().join("patroni.dynamic.json");
-    wait_until("the copy for Patroni", 20, || {
+    wait_until("patroni.dynamic.json to be updated", 20, || {
         let text = std::fs::read_to_string(&cache).unwrap_or_default();
         serde_json::from_str::<serde_json::Value>(&text).is_ok_and(|it| it["loop_wait"] == 2)
     });
@@ -52,22 +52,26 @@ fn rest_interface_speaks_tls_and_changes_need_a_client_certificate() {
     let door = format!("https://{}", cluster.nodes[0].rest());
     let client = json!({"ctl": {"cacert": cert}, "restapi": null}).to_string();
     let file = cluster.root().join("client.yml");
-    std::fs::write(&file, client).expect("it can be written");
+    std::fs::write(&file, client).expect("write the file");
     let ask = |words: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
         let output = command.args(["ctl", "-d", &door, "-c"]).arg(&file).args(words).output();
-        let output = output.expect("it runs");
+        let output = output.expect("the command runs");
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
     };
-    assert!(ask(&["list"]).contains("Leader"), "reads need none: {}", ask(&["list"]));
+    assert!(
+        ask(&["list"]).contains("Leader"),
+        "reads need no client certificate: {}",
+        ask(&["list"])
+    );
     let refused = ask(&["edit-config", "-s", "loop_wait=3", "--force"]);
     assert!(refused.contains("client certificate required"), "{refused}");
 
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
     command.args(["ctl", "-d", &door, "list"]).env("HOME", cluster.root());
-    let output = command.env("PATRONI_CTL_CACERT", &cert).output().expect("it runs");
+    let output = command.env("PATRONI_CTL_CACERT", &cert).output().expect("the command runs");
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(said.contains("Leader"), "the environment alone says whom to trust: {output:?}");
+    assert!(said.contains("Leader"), "the CA can be set through the environment alone: {output:?}");
 }
 
 /// No certificate is configured, and all connections to the nodes are recorded. The client runs
@@ -88,7 +92,7 @@ fn no_password_of_the_rest_interface_travels_in_clear() {
     }
     cluster.wait_settled(60);
     for node in &cluster.nodes {
-        wait_until("the certificates of all", 20, || {
+        wait_until("the certificates of all members", 20, || {
             let body = http::get_json(&node.rest(), "/cluster").unwrap_or_default();
             let members = body["surus"]["members"].as_object().cloned().unwrap_or_default();
             members.len() == 3 && members.values().all(|member| member["certificate"].is_string())
@@ -101,10 +105,10 @@ fn no_password_of_the_rest_interface_travels_in_clear() {
 
     let client = json!({"ctl": {"authentication": login}, "restapi": null}).to_string();
     let file = cluster.root().join("client.yml");
-    std::fs::write(&file, client).expect("it can be written");
+    std::fs::write(&file, client).expect("write the file");
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
     command.args(["ctl", "-d", &ways[1], "-c"]).arg(&file).args(all);
-    let output = command.output().expect("it runs");
+    let output = command.output().expect("the command runs");
     let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert_eq!(reloaded(&said), 3, "{said}");
     for recorder in &recorders {

@@ -75,20 +75,21 @@ fn a_member_that_was_away_gets_a_snapshot_and_can_lead() {
     // Use a separate key, because an abandoned change may still be in flight.
     set(&rest, "maximum_lag_on_syncnode", CHANGES);
     cluster.start(away);
-    wait_until("one state everywhere", 60, || agree(&cluster, CHANGES));
+    wait_until("the same state on all nodes", 60, || agree(&cluster, CHANGES));
 
     // The restarts may have changed the leader.
     let leader = cluster.wait_settled(60);
-    let third = cluster.others(leader).into_iter().find(|k| *k != away).expect("there are three");
+    let third =
+        cluster.others(leader).into_iter().find(|k| *k != away).expect("there are three nodes");
     cluster.nodes[third].kill();
     cluster.nodes[leader].kill();
     cluster.start(third);
     assert_ne!(cluster.wait_writable(40), leader);
     cluster.nodes[away].kill();
-    let kept =
-        SledLog::read_stopped(&cluster.nodes[away].state().join("log")).expect("a whole log");
+    let kept = SledLog::read_stopped(&cluster.nodes[away].state().join("log"))
+        .expect("the Raft log is intact");
     assert!(
         kept.snapshot.is_some() && kept.entries.iter().all(|entry| entry.0 > 1_000),
-        "it has the snapshot"
+        "the member has the snapshot"
     );
 }

@@ -39,12 +39,12 @@ fn creation_survives(nodes: usize, records: &[&str]) {
         crashed = cluster.numbers().into_iter().find(|k| !cluster.nodes[*k].is_running());
         crashed.is_some()
     });
-    let founder = crashed.expect("just found");
+    let founder = crashed.expect("a crashed node was found");
     crashes(&mut cluster, founder, records[0]);
     crash_at_each(&mut cluster, founder, &records[1..]);
     cluster.wait_settled(60);
     let finished = fs::read_to_string(counted).expect("initdb was run").matches("finished").count();
-    assert_eq!(finished, 1, "after crashes at {records:?} the cluster was made {finished} times");
+    assert_eq!(finished, 1, "after crashes at {records:?}, initdb completed {finished} times");
     let first = cluster.system_identifier(0);
     assert!(first.is_some());
     for k in cluster.numbers() {
@@ -114,7 +114,7 @@ fn promote_resumes_after_a_crash_at_any_step() {
         cluster.wait_settled(60);
     }
     let seen = writers.stop();
-    assert_eq!(seen.overlap_ms(), 0, "two nodes took writes");
+    assert_eq!(seen.overlap_ms(), 0, "two nodes accepted writes");
     cluster.wait_holds_everywhere(&seen.acked());
     cluster.wait_same_rows();
 }
@@ -126,11 +126,14 @@ fn a_stop_is_not_resumed_after_a_crash_at_any_step() {
     let Some(mut cluster) = Cluster::plan(Spec { nodes: 1, ..Spec::default() }) else { return };
     for at in ["node:shutting_down", "demote:demoted", "node:giving_up_vote", "node:stopped"] {
         cluster.start_with(0, &[("SURUS_CRASH_AT", at)]);
-        wait_until("the lead", 60, || leads(&cluster));
+        wait_until("the node to become leader", 60, || leads(&cluster));
         assert_eq!(cluster.nodes[0].stop(60), None, "the daemon aborts at {at}");
         cluster.start(0);
-        wait_until("the lead", 60, || {
-            assert!(cluster.nodes[0].is_running(), "it ends by itself after a crash at {at}");
+        wait_until("the node to become leader", 60, || {
+            assert!(
+                cluster.nodes[0].is_running(),
+                "the restarted daemon exited after a crash at {at}"
+            );
             leads(&cluster)
         });
         assert_eq!(cluster.nodes[0].stop(60), Some(0));
@@ -142,7 +145,7 @@ fn a_stop_is_not_resumed_after_a_crash_at_any_step() {
 /// none does while the arbiter changes.
 fn switch_over_until_it_ends(cluster: &mut Cluster, to: usize) {
     let mut asked: Option<JoinHandle<()>> = None;
-    wait_until("the next leader's daemon to end", 180, || {
+    wait_until("the next leader's daemon to exit", 180, || {
         let waits = asked.as_ref().is_some_and(|asked| !asked.is_finished());
         if !waits && let Some(from) = cluster.settled().filter(|leader| *leader != to) {
             asked = Some(ask(cluster, from, to));

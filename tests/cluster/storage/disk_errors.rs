@@ -106,7 +106,7 @@ fn walk<const N: usize>(
     live: impl Fn(Option<Site>, [(i64, How); N]) -> Option<Site>,
 ) {
     eprintln!("{calls:?} calls");
-    assert!(calls[0] > 10, "the calls are not seen");
+    assert!(calls[0] > 10, "the calls are not intercepted");
     let how = |at: i64| hows[(at as u64).wrapping_add(seed()) as usize % hows.len()];
     let mut failures = 0;
     for round in rounds(calls, hows.len() > 1) {
@@ -115,7 +115,7 @@ fn walk<const N: usize>(
         failures += usize::from(lived.is_err());
         site = lived.unwrap_or_default();
     }
-    assert_eq!(failures, 0, "what was refused stands above each complaint");
+    assert_eq!(failures, 0, "the failed call is printed above each assertion failure");
 }
 
 fn seed() -> u64 {
@@ -211,10 +211,11 @@ impl Site {
             Part::Stop => false,
         };
         let (calls, what) = self.outlast(0, &format!("{part:?}"), (at, how), is_done);
-        let answer = asked.and_then(|asked| asked.join().expect("it does not panic"));
+        let answer =
+            asked.and_then(|asked| asked.join().expect("the request thread does not panic"));
         let is_promised = answer.is_some_and(|(code, _)| code == 200);
         if part == Part::Stop {
-            let ended = format!("the daemon to end after {what}");
+            let ended = format!("the daemon to exit after {what}");
             wait_until(&ended, 120, || !self.cluster.nodes[0].is_running());
         }
         if part != Part::Stop || at > 0 {
@@ -272,7 +273,10 @@ impl Site {
             let ended = node.child.as_mut().and_then(|child| child.wait().ok());
             let code = ended.and_then(|ended| ended.code());
             let is_told = code == Some(0) || said.contains("(os error ");
-            assert!(code.is_some() && is_told, "{ended:?} without a reason after {what}");
+            assert!(
+                code.is_some() && is_told,
+                "exit status {ended:?} without a logged reason after {what}"
+            );
         }
     }
 
@@ -280,16 +284,17 @@ impl Site {
     /// as systemd would do, and must not treat either of its stores as damaged.
     fn comes_back(&mut self, k: usize, what: &str, mut is_back: impl FnMut(&Cluster) -> bool) {
         let mut starts = 0;
-        wait_until(&format!("the node to come back after {what}"), 180, || {
+        wait_until(&format!("the node to recover after {what}"), 180, || {
             if !self.cluster.nodes[k].is_running() {
                 starts += 1;
-                assert_eq!(starts, 1, "it ends without a fault after {what}");
+                assert_eq!(starts, 1, "the daemon exited without an injected fault after {what}");
                 self.start(k);
             }
             is_back(&self.cluster)
         });
-        let mut stores =
-            fs::read_dir(self.cluster.nodes[k].state()).expect("it is there").flatten();
+        let mut stores = fs::read_dir(self.cluster.nodes[k].state())
+            .expect("read the state directory")
+            .flatten();
         let aside = stores.find(|at| at.file_name().to_string_lossy().contains(".damaged-"));
         assert!(aside.is_none(), "{aside:?} after {what}");
     }
@@ -335,7 +340,7 @@ impl Site {
             next = self.cluster.nodes.iter().position(|node| names.contains(&node.name));
             next.is_some()
         });
-        let both = [leader, next.expect("it was seen")];
+        let both = [leader, next.expect("a synchronous standby was found")];
         self.last += 1_000_000;
         let writers = Writers::start_at(&self.cluster.addresses(), self.last);
         both.iter().for_each(|k| self.disks[*k].refuse(0, how));
@@ -353,7 +358,7 @@ impl Site {
         let back = Instant::now();
         wait_until(&format!("writes after {what}"), 30, || writers.acked_since(back) > 20);
         let seen = writers.stop();
-        assert_eq!(seen.overlap_ms(), 0, "two nodes took writes after {what}");
+        assert_eq!(seen.overlap_ms(), 0, "two nodes accepted writes after {what}");
         self.acked.extend(seen.acked());
         self.cluster.wait_holds_everywhere(&self.acked);
         if of == 0 { [calls, others] } else { [others, calls] }
@@ -364,7 +369,7 @@ impl Site {
 /// directory.
 fn disk_of(cluster: &mut Cluster, k: usize) -> FailingDisk {
     let place = cluster.root().join(format!("disk{k}"));
-    fs::create_dir(&place).expect("it is new");
+    fs::create_dir(&place).expect("create the directory");
     let disk = FailingDisk::make(&place);
     let variables = disk.variables(&cluster.nodes[k].dir);
     let assigned = variables.iter().map(|(name, value)| format!("{name}={}", value.display()));

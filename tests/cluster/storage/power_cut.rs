@@ -83,14 +83,14 @@ impl Machines {
 
     /// Cuts the power of these nodes simultaneously.
     fn cut(&mut self, nodes: &[usize]) {
-        nodes.iter().for_each(|k| self.disks[*k].cut_power().expect("it has power"));
+        nodes.iter().for_each(|k| self.disks[*k].cut_power().expect("the disk is powered on"));
         nodes.iter().for_each(|k| self.cluster.nodes[*k].kill());
     }
 
     /// Restores the power of these nodes and starts their daemons.
     fn boot(&mut self, nodes: &[usize]) {
         for k in nodes {
-            self.disks[*k].restore_power().expect("no process uses it");
+            self.disks[*k].restore_power().expect("no process is using the disk");
             self.cluster.start(*k);
         }
     }
@@ -101,7 +101,7 @@ impl Machines {
     fn await_end(&mut self, nodes: &[usize], record: &str) {
         let began = Instant::now();
         while nodes.iter().all(|k| self.cluster.nodes[*k].is_running()) {
-            assert!(began.elapsed() < Duration::from_secs(120), "no daemon ends at {record}");
+            assert!(began.elapsed() < Duration::from_secs(120), "no daemon crashed at {record}");
             std::thread::sleep(Duration::from_millis(1));
         }
     }
@@ -141,7 +141,7 @@ impl Machines {
     #[track_caller]
     fn assert_whole(&self, writers: Writers) {
         let seen = writers.stop();
-        assert_eq!(seen.overlap_ms(), 0, "two nodes took writes");
+        assert_eq!(seen.overlap_ms(), 0, "two nodes accepted writes");
         self.cluster.wait_holds_everywhere(&seen.acked());
         self.cluster.wait_same_rows();
     }
@@ -216,12 +216,12 @@ fn creation_is_cut(record: &str, is_whole: bool) {
     machines.await_end(&[0], record);
     // Clients trust the node through this certificate file, so it must not change.
     let certificate = machines.cluster.nodes[0].state().join("rest.pem");
-    let shown = fs::read(&certificate).expect("each node makes one");
+    let shown = fs::read(&certificate).expect("each node generates a certificate");
     machines.cut(&[0]);
-    machines.disks[0].restore_power().expect("no process uses it");
+    machines.disks[0].restore_power().expect("no process is using the disk");
     assert!(
         fs::read(&certificate).is_ok_and(|kept| kept == shown),
-        "{record}: another certificate"
+        "{record}: the certificate changed"
     );
     let written = identifier_on_disk(&machines.cluster.nodes[0]);
     machines.cluster.start(0);

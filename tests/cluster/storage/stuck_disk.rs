@@ -27,12 +27,12 @@ fn a_stuck_disk_costs_no_write_and_the_log_goes_on() {
     wait_until("some writes", 10, || writers.acked().len() > 50);
 
     let (began, watch) = (Instant::now(), Stopwatch::start());
-    let frozen = disks[leader].freeze().expect("it can be frozen");
-    wait_until("a change that the majority wrote down", 30, || {
+    let frozen = disks[leader].freeze().expect("freeze the disk");
+    wait_until("a change committed by the other two nodes", 30, || {
         let answer = http::patch(&cluster.nodes[other].rest(), "/config", r#"{"loop_wait":2}"#);
         answer.is_some_and(|(status, _)| status == 200)
     });
-    eprintln!("the log goes on after {:?}", began.elapsed());
+    eprintln!("the Raft log advances after {:?}", began.elapsed());
     std::thread::sleep(2 * ttl);
     let late = Instant::now();
     wait_until("writes long after the disk hung", 10, || writers.acked_since(late) > 50);
@@ -40,9 +40,12 @@ fn a_stuck_disk_costs_no_write_and_the_log_goes_on() {
 
     let (now, still) = (cluster.wait_settled(60), watch.longest());
     let has_led_on = (now, cluster.timeline(now)) == (leader, timeline);
-    assert!(has_led_on || still > STILL_MAX, "the lease needs no disk ({still:?} without a run)");
+    assert!(
+        has_led_on || still > STILL_MAX,
+        "renewing the lease needs no disk (longest machine stall: {still:?})"
+    );
     let seen = writers.stop();
-    assert_eq!(seen.overlap_ms(), 0, "two nodes took writes");
+    assert_eq!(seen.overlap_ms(), 0, "two nodes accepted writes");
     eprintln!("no acknowledged write for {:?}", seen.longest_gap());
     cluster.wait_holds_everywhere(&seen.acked_before(began));
     cluster.wait_same_rows();

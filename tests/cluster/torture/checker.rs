@@ -55,11 +55,15 @@ impl fmt::Display for Report {
         let s = |micros: Micros| micros as f64 / 1e6;
         writeln!(f, "acknowledged   {} writes ({} more unknown)", self.acknowledged, self.unknown)?;
         writeln!(f, "lost           {} acknowledged, bytes {:?}", self.lost, self.lost_bytes)?;
-        writeln!(f, "reads          {}; {} saw what is gone", self.reads, self.withdrawn)?;
+        writeln!(
+            f,
+            "reads          {}; {} returned a value that was later lost",
+            self.reads, self.withdrawn
+        )?;
         let (count, silent) = (self.failovers, &self.silent);
         writeln!(f, "failovers      {count}; not in the history: timelines {silent:?}")?;
         let (all, most) = (s(self.not_writable), s(self.longest_pause));
-        writeln!(f, "not writable   {all:.1} s in all, {most:.1} s at most")?;
+        writeln!(f, "not writable   {all:.1} s in total, {most:.1} s at most")?;
         write!(f, "violations     {}", self.violations.len())?;
         self.violations.iter().try_for_each(|what| write!(f, "\n  {what}"))
     }
@@ -176,7 +180,7 @@ impl Checker<'_> {
             if entry.sent > began {
                 let ms = (entry.sent - began) / 1000;
                 let new = format!("n{} wrote on timeline {timeline}", node + 1);
-                late.push(format!("{ms} ms after {new}, still: {entry}"));
+                late.push(format!("{ms} ms after {new}, the old leader still accepted: {entry}"));
             }
         }
         late.into_iter().for_each(|what| self.broken("two writers", what));
@@ -283,7 +287,7 @@ impl Checker<'_> {
                 continue;
             };
             if let Some((earlier, _)) = before.get(&entry.client).filter(|(_, p)| *p > place) {
-                wrong.push(format!("client {}: {seq} lies before {earlier}", entry.client));
+                wrong.push(format!("client {}: {seq} is stored before {earlier}", entry.client));
             }
             before.insert(entry.client, (*seq, place));
         }
@@ -392,11 +396,11 @@ impl Checker<'_> {
             }
             for (client, seq) in &known {
                 if highest.get(client).is_none_or(|seen| seen < seq) {
-                    wrong.push(format!("{seq} of client {client} was promised before: {read}"));
+                    wrong.push(format!("{seq} of client {client} was acknowledged before: {read}"));
                 }
             }
         }
-        wrong.into_iter().for_each(|what| self.broken("read without what was promised", what));
+        wrong.into_iter().for_each(|what| self.broken("read missed an acknowledged write", what));
     }
 
     /// Checks that reads and surviving acknowledged changes agree on one order. See

@@ -148,7 +148,7 @@ fn reads_that_go_back_are_reported() {
     let mut history = self::history();
     let highest = BTreeMap::from([(7, 9)]);
     history.push(entry(9, 0, 1500, Act::ReadSet { highest }));
-    caught(&check(&history, &held(), rules(Mode::Sync)), "read without what was promised");
+    caught(&check(&history, &held(), rules(Mode::Sync)), "read missed an acknowledged write");
 }
 
 #[test]

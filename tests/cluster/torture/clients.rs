@@ -81,7 +81,7 @@ impl Clients {
 
     pub fn writes_since(&self, since: Instant) -> usize {
         let since = since.saturating_duration_since(self.common.began).as_micros() as Micros;
-        let history = self.common.history.lock().expect("no client panics");
+        let history = self.common.history.lock().expect("the mutex is not poisoned");
         let late = history.iter().rev().take_while(|e| e.answered > since);
         late.filter(|e| e.sent > since && e.written_at().is_some()).count()
     }
@@ -89,7 +89,8 @@ impl Clients {
     /// Stops all clients and returns their history, ordered by request time.
     pub fn stop(mut self) -> Vec<Entry> {
         self.end();
-        let mut history = std::mem::take(&mut *self.common.history.lock().expect("all ended"));
+        let mut history =
+            std::mem::take(&mut *self.common.history.lock().expect("the mutex is not poisoned"));
         history.sort_by_key(|e| e.sent);
         history
     }
@@ -167,11 +168,11 @@ impl Client {
         if entry.written_at().is_some() {
             self.common.writable.store(node, SeqCst);
         }
-        self.common.history.lock().expect("no client panics").push(entry);
+        self.common.history.lock().expect("the mutex is not poisoned").push(entry);
     }
 
     fn ask(&self, statement: &str) -> Result<Option<String>, Refusal> {
-        self.sql.as_ref().expect("it is connected").value(statement)
+        self.sql.as_ref().expect("the client is connected").value(statement)
     }
 
     /// Handles a failed statement, usually by dropping the connection. Returns true if the
@@ -219,7 +220,8 @@ impl Client {
         match self.ask(&statement) {
             Ok(None) => {} // another client won the race
             Ok(Some(text)) => {
-                let (version, at) = text.split_once(' ').expect("as it was asked for");
+                let (version, at) =
+                    text.split_once(' ').expect("the result has the requested format");
                 let version = version.parse().expect("a version is a number");
                 self.remember(sent, Act::Swapped { from, to, version, at: position(Some(at)) });
             }
@@ -274,5 +276,5 @@ impl Client {
 }
 
 fn position(text: Option<&str>) -> Position {
-    text.and_then(Position::parse).expect("a primary says where its WAL is")
+    text.and_then(Position::parse).expect("a primary returns its WAL position")
 }

@@ -169,7 +169,7 @@ fn the_same_seed_gives_the_same_faults() {
     assert_ne!(told(7), told(8));
     let all: Vec<Step> = (0..5).flat_map(|seed| schedule(seed, 3, 3000, 600_000)).collect();
     for (fault, _) in WEIGHTS {
-        assert!(all.iter().any(|step| step.fault == *fault), "{fault:?} never happens");
+        assert!(all.iter().any(|step| step.fault == *fault), "{fault:?} is never generated");
     }
 }
 

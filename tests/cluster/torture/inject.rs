@@ -88,7 +88,7 @@ impl<'a> Torturer<'a> {
     pub fn say(&mut self, what: &str) {
         let line = format!("{:8.3} {what}", self.began.elapsed().as_secs_f64());
         println!("{line}");
-        writeln!(self.log, "{line}").expect("the log can be written");
+        writeln!(self.log, "{line}").expect("write the torture log");
     }
 
     /// Runs until `then`, reverting faults that are due and restarting daemons that exited
@@ -112,7 +112,7 @@ impl<'a> Torturer<'a> {
     }
 
     fn undo(&mut self, undo: Undo) {
-        self.say(&format!("  over: {}", shown(&undo)));
+        self.say(&format!("  reverted: {}", shown(&undo)));
         match undo {
             Undo::Start(k) => self.start(k),
             Undo::Continue(pids) => pids.iter().for_each(|p| process::signal(*p, Signal::CONT)),
@@ -151,7 +151,7 @@ impl<'a> Torturer<'a> {
                 let child = self.cluster.nodes[k].child.take();
                 let status = child.and_then(|mut child| child.wait().ok());
                 self.ended += 1;
-                self.say(&format!("  n{} has ended by itself: {status:?}", k + 1));
+                self.say(&format!("  n{} exited unexpectedly: {status:?}", k + 1));
                 self.down.insert(k);
                 self.later(1000, Undo::Start(k));
             }
@@ -164,7 +164,7 @@ impl<'a> Torturer<'a> {
             Target::Node(k) => k,
         };
         let shown = Step { target: Target::Node(k), ..step.clone() };
-        let leads = if k == leader { " (leads)" } else { "" };
+        let leads = if k == leader { " (leader)" } else { "" };
         self.say(&format!("{shown}{leads}"));
         match step.fault {
             Fault::KillDaemon
@@ -225,7 +225,7 @@ impl<'a> Torturer<'a> {
     /// Sends SIGKILL to the daemon, or to all processes of the node, and schedules a restart.
     fn end(&mut self, k: usize, everything: bool, ms: u64) {
         if self.stalled.contains(&k) {
-            return self.say("  not while its disk hangs: nothing there can be killed");
+            return self.say("  skipped: processes cannot be killed while the node's disk hangs");
         }
         if everything {
             let all = process::of(&self.cluster.nodes[k].dir);
@@ -298,7 +298,9 @@ impl<'a> Torturer<'a> {
     /// detects concurrent writers.
     fn move_data(&mut self, k: usize, ms: u64) {
         if Instant::now() < self.paused_until {
-            return self.say("  not in a pause: what a leader wrote unheard would be gone");
+            return self.say(
+                "  skipped during a pause: the writes of an unreachable leader would be lost",
+            );
         }
         let node = &self.cluster.nodes[k];
         let (data, aside) = (node.data(), node.dir.join(ASIDE));
@@ -316,7 +318,7 @@ impl<'a> Torturer<'a> {
         if !made && fs::rename(&aside, &data).is_ok() {
             return;
         }
-        fs::remove_dir_all(aside).expect("nobody writes there any more");
+        fs::remove_dir_all(aside).expect("no process writes to the moved directory anymore");
     }
 
     fn set_clock(&mut self, k: usize, ms: u64) {
@@ -341,7 +343,7 @@ impl<'a> Torturer<'a> {
     /// back when it rejoins, so the bound on lost writes holds only while it keeps its data.
     fn pause(&mut self, k: usize, ms: u64) {
         if self.cluster.nodes.iter().any(|node| node.dir.join(ASIDE).exists()) {
-            return self.say("  not while data is away");
+            return self.say("  skipped: a data directory is moved aside");
         }
         self.paused_until = Instant::now() + Duration::from_millis(ms) + PAUSED_LONGER;
         let at = self.cluster.nodes[k].rest();
@@ -391,7 +393,7 @@ impl<'a> Torturer<'a> {
 
     /// Reverts all faults immediately.
     pub fn heal(&mut self) {
-        self.say("ALL FAULTS END");
+        self.say("REVERTING ALL FAULTS");
         for undo in std::mem::take(&mut self.due).into_values() {
             self.undo(undo);
         }
@@ -404,11 +406,11 @@ fn shown(undo: &Undo) -> String {
     match undo {
         Undo::Start(k) => format!("n{} starts", k + 1),
         Undo::Continue(pids) => format!("SIGCONT to {} processes", pids.len()),
-        Undo::Mend(pairs) => format!("{} directions work again", pairs.len()),
+        Undo::Mend(pairs) => format!("{} directions are unblocked", pairs.len()),
         Undo::Thaw(k) => format!("the disk of n{} works again", k + 1),
-        Undo::PutBack(k) => format!("the data of n{} comes back", k + 1),
-        Undo::UsualTimings(k) => format!("the usual timings, asked for at n{}", k + 1),
-        Undo::SetClock(k) => format!("the clock of n{} is right again", k + 1),
+        Undo::PutBack(k) => format!("the data directory of n{} is moved back", k + 1),
+        Undo::UsualTimings(k) => format!("the default timings are requested through n{}", k + 1),
+        Undo::SetClock(k) => format!("the clock of n{} is correct again", k + 1),
         Undo::Resume(done) if done.load(SeqCst) => String::from("the pause"),
         Undo::Resume(_) => String::from("the operator resumes"),
     }

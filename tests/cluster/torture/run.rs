@@ -47,7 +47,7 @@ impl Settings {
         let mode = SynchronousMode::Off;
         let mut settings = Settings { seconds: 60, nodes: 3, mode, seed: 1 };
         for word in text.split_whitespace() {
-            let (key, value) = word.split_once('=').ok_or(format!("{word}: not KEY=VALUE"))?;
+            let (key, value) = word.split_once('=').ok_or(format!("{word}: expected KEY=VALUE"))?;
             let number = || value.parse::<u64>().map_err(|_| format!("{word}: not a number"));
             match (key, value) {
                 ("minutes", _) => settings.seconds = 60 * number()?,
@@ -58,7 +58,7 @@ impl Settings {
                 ("mode", "sync") => settings.mode = SynchronousMode::On,
                 ("mode", "quorum") => settings.mode = SynchronousMode::Quorum,
                 _ => {
-                    let known = "nodes are 3 or 5, mode async, sync or quorum";
+                    let known = "nodes must be 3 or 5, and mode must be async, sync or quorum";
                     return Err(format!("{word}: unknown; {known}"));
                 }
             }
@@ -136,7 +136,7 @@ pub fn torture(settings: &Settings) -> Option<Outcome> {
         write_down(&dir, &history, &last);
         cluster.keep();
     }
-    println!("took {:.0?} in all", began.elapsed());
+    println!("took {:.0?} in total", began.elapsed());
     drop(cluster);
     drop(means);
     Some(Outcome { report, back, ended, dir })
@@ -147,7 +147,7 @@ pub fn torture(settings: &Settings) -> Option<Outcome> {
 fn make_tables(cluster: &Cluster, leader: usize) {
     let at = cluster.address(leader);
     let connect = Sql::connect(&at.host, at.postgresql, Duration::from_secs(20));
-    let sql = connect.unwrap_or_else(|why| panic!("nobody answers at {}: {why:?}", at.host));
+    let sql = connect.unwrap_or_else(|why| panic!("could not connect to {}: {why:?}", at.host));
     for statement in TABLES {
         sql.column(statement).unwrap_or_else(|why| panic!("{statement}: {why:?}"));
     }
@@ -157,7 +157,7 @@ fn make_tables(cluster: &Cluster, leader: usize) {
 /// separate disk.
 fn means(cluster: &mut Cluster, network: Network, clocks: &Clocks) -> Means {
     let wall = WallClocks::make(cluster.nodes.len(), &cluster.root())
-        .inspect_err(|why| eprintln!("no wall clock jumps: {why}"))
+        .inspect_err(|why| eprintln!("wall clock jumps are unavailable: {why}"))
         .ok();
     for k in cluster.numbers() {
         let words = wall.iter().flat_map(|wall| wall.prefix(k));
@@ -192,12 +192,12 @@ fn torment(
             torturer.run_until(Instant::now() + Duration::from_secs(1));
         } else if is_well(torturer.cluster) && clients.writes_since(healed) > 0 {
             let back = healed.elapsed();
-            torturer.say(&format!("all well {back:.1?} after the faults ended"));
+            torturer.say(&format!("healthy {back:.1?} after the faults were reverted"));
             torturer.run_until(Instant::now() + Duration::from_secs(3));
             return (Some(back), torturer.ended);
         }
     }
-    torturer.say("NOT WELL IN TIME");
+    torturer.say("NOT HEALTHY IN TIME");
     (None, torturer.ended)
 }
 
@@ -246,7 +246,7 @@ fn afterwards(cluster: &mut Cluster, back: Option<Duration>) -> Vec<String> {
 /// Returns the leader's final contents and a violation for each node whose contents differ.
 fn final_state(cluster: &Cluster) -> (Final, Vec<String>) {
     let Some(leader) = leader(cluster) else {
-        return (Final::default(), vec![String::from("nobody takes writes at the end")]);
+        return (Final::default(), vec![String::from("no node accepts writes at the end")]);
     };
     let mut unequal = Vec::new();
     let wanted = contents(cluster, leader);
@@ -256,7 +256,7 @@ fn final_state(cluster: &Cluster) -> (Final, Vec<String>) {
             std::thread::sleep(Duration::from_millis(300));
         }
         if contents(cluster, k) != wanted {
-            unequal.push(format!("n{} does not hold what n{} holds", k + 1, leader + 1));
+            unequal.push(format!("the contents of n{} differ from n{}", k + 1, leader + 1));
         }
     }
     (last_of(cluster, leader), unequal)
@@ -344,7 +344,7 @@ fn stop(cluster: &mut Cluster) -> Vec<String> {
 fn write_down(dir: &Path, history: &[Entry], last: &Final) {
     let mut text = String::new();
     for entry in history {
-        writeln!(text, "{entry}").expect("text takes text");
+        writeln!(text, "{entry}").expect("writing to a String cannot fail");
     }
     fs::write(dir.join("history.txt"), text).ok();
     fs::write(dir.join("final.txt"), format!("{last:#?}")).ok();
@@ -353,8 +353,8 @@ fn write_down(dir: &Path, history: &[Entry], last: &Final) {
 fn judged(settings: &Settings) {
     let Some(outcome) = torture(settings) else { return };
     println!("{}", outcome.report);
-    println!("back after     {:.1?}", outcome.back.unwrap_or_default());
-    println!("daemons that ended by themselves: {}", outcome.ended);
+    println!("recovered in   {:.1?}", outcome.back.unwrap_or_default());
+    println!("daemons that exited unexpectedly: {}", outcome.ended);
     let dir = outcome.dir.display();
     assert!(outcome.report.violations.is_empty(), "seed {}, kept in {dir}", settings.seed);
 }
@@ -369,7 +369,7 @@ fn half_a_minute_of_torture_breaks_no_promise() {
 /// Runs with the settings in SURUS_TORTURE, such as "minutes=10 mode=sync nodes=5 seed=7". See
 /// scripts/torture.
 #[test]
-#[ignore = "as long as scripts/torture says"]
+#[ignore = "run by scripts/torture, which sets the duration"]
 fn torture_as_told() {
     let told = std::env::var("SURUS_TORTURE").unwrap_or_default();
     judged(&Settings::parse(&told).unwrap_or_else(|why| panic!("SURUS_TORTURE: {why}")));
@@ -377,7 +377,8 @@ fn torture_as_told() {
 
 #[test]
 fn mistakes_in_settings_are_named() {
-    let settings = Settings::parse("minutes=2 mode=sync nodes=5 seed=9").expect("it is right");
+    let settings =
+        Settings::parse("minutes=2 mode=sync nodes=5 seed=9").expect("the settings are valid");
     assert_eq!((settings.seconds, settings.nodes, settings.seed), (120, 5, 9));
     for wrong in ["minutes", "nodes=4", "mode=strict", "seed=x"] {
         assert!(Settings::parse(wrong).is_err_and(|why| why.starts_with(wrong)), "{wrong}");
@@ -393,7 +394,7 @@ fn each_mode_runs_as_it_is_called_and_is_judged_by_its_promise() {
         ("sync", json!(true), Mode::Sync),
         ("quorum", json!("quorum"), Mode::Sync),
     ] {
-        let settings = Settings::parse(&format!("mode={word}")).expect("it is a mode");
+        let settings = Settings::parse(&format!("mode={word}")).expect("a valid mode");
         assert_eq!(settings.spec().file["bootstrap"]["dcs"]["synchronous_mode"], shown);
         assert_eq!(settings.rules().mode, judge, "{word}");
     }

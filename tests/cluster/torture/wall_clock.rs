@@ -49,15 +49,15 @@ impl WallClocks {
     /// Sets the offset of this node's clock from the machine's clock, in seconds.
     pub fn set(&self, k: usize, wrong_s: i64) {
         // Write in place, because the processes have this file mapped.
-        let file = File::options().write(true).open(&self.files[k]).expect("the clock's file");
-        file.write_all_at(&wrong_s.to_ne_bytes(), 0).expect("a clock is set");
+        let file = File::options().write(true).open(&self.files[k]).expect("open the clock file");
+        file.write_all_at(&wrong_s.to_ne_bytes(), 0).expect("write the clock offset");
     }
 }
 
 #[test]
 fn a_clock_jumps_under_a_running_process() {
     let dir = tempfile::tempdir().expect("a directory");
-    let clocks = WallClocks::make(2, dir.path()).expect("a C compiler is there");
+    let clocks = WallClocks::make(2, dir.path()).expect("a C compiler is installed");
     let words = clocks.prefix(1);
     let mut shell = Command::new(&words[0])
         .args(&words[1..])
@@ -69,16 +69,16 @@ fn a_clock_jumps_under_a_running_process() {
     let mut ask = shell.stdin.take().expect("piped");
     let mut answers = BufReader::new(shell.stdout.take().expect("piped")).lines();
     let mut told = || -> i64 {
-        writeln!(ask).expect("it reads");
-        answers.next().expect("it answers").expect("text").parse().expect("a number")
+        writeln!(ask).expect("the shell reads its input");
+        answers.next().expect("the shell responds").expect("text").parse().expect("a number")
     };
     let right = told();
     clocks.set(0, 86_400);
-    assert!((0..60).contains(&(told() - right)), "another node's clock");
+    assert!((0..60).contains(&(told() - right)), "another node's offset has no effect");
     clocks.set(1, -864_000);
     assert!((-864_000..-863_940).contains(&(told() - right)));
     clocks.set(1, 0);
     assert!((0..60).contains(&(told() - right)));
     drop(ask);
-    shell.wait().expect("it ends");
+    shell.wait().expect("the shell exits");
 }

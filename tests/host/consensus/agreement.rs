@@ -50,7 +50,8 @@ async fn node(dir: &Path, own: usize, raft: &[u16]) -> Rc<NodeContext> {
 /// Writes the configuration to `path` and starts a node with it.
 async fn node_by(path: &Path, file: &Value) -> Rc<NodeContext> {
     std::fs::write(path, file.to_string()).expect("written");
-    let built = build(load_file(path).expect("it is valid")).await.expect("it is built");
+    let built =
+        build(load_file(path).expect("the configuration is valid")).await.expect("the node starts");
     actix::spawn(monitor::keep_polling(built.context.clone(), built.words));
     built.context
 }
@@ -61,7 +62,9 @@ async fn until(what: &str, nodes: &[Rc<NodeContext>], holds: impl Fn(&View) -> b
             sleep(Duration::from_millis(20)).await;
         }
     };
-    timeout(LONG, waits).await.unwrap_or_else(|_| panic!("not all have {what}"));
+    timeout(LONG, waits)
+        .await
+        .unwrap_or_else(|_| panic!("timed out waiting for all nodes to have {what}"));
 }
 
 /// Retries a proposal until it is committed. Proposals fail while the first arbiter is being
@@ -87,12 +90,12 @@ async fn three_nodes_found_a_cluster_and_hear_of_each_other() {
         nodes.push(node(dir.path(), own, &raft).await);
     }
     until("three members", &nodes, |view| view.cluster.members.len() == 3).await;
-    until("the facts of all", &nodes, |view| view.facts.len() == 3).await;
+    until("the facts of all nodes", &nodes, |view| view.facts.len() == 3).await;
     let twice = nodes.iter().flat_map(|node| [20, 30].map(|ttl_s| (node.clone(), ttl_s)));
     let proposals: Vec<_> = twice.map(|(node, ttl_s)| actix::spawn(agreed(node, ttl_s))).collect();
     for proposal in proposals {
         let answered = timeout(LONG, proposal).await;
-        answered.expect("each is answered").expect("it ends well");
+        answered.expect("each proposal gets a response").expect("the task does not panic");
     }
     let applied = nodes[0].view().cluster.applied;
     until("the log", &nodes, |view| view.cluster.applied >= applied).await;
@@ -101,7 +104,7 @@ async fn three_nodes_found_a_cluster_and_hear_of_each_other() {
     };
     until("counted writes", &nodes, writes).await;
     let hears = |view: &View| clock::epoch_s().abs_diff(view.raft.quorum_at_epoch_s) <= 3;
-    until("a majority that answers", &nodes, hears).await;
+    until("a reachable majority", &nodes, hears).await;
 }
 
 /// Otherwise a leader would continue as if the cluster had recorded its action.
@@ -111,7 +114,8 @@ async fn a_command_that_the_log_refuses_is_an_error() {
     let node = node(dir.path(), 0, &free_ports(1)).await;
     let (system_identifier, config) = (String::from("7"), json!({}));
     let of_no_lease = Command::Initialised { epoch: 9, system_identifier, config };
-    let answer = timeout(LONG, propose(&node, of_no_lease)).await.expect("it is answered");
+    let answer =
+        timeout(LONG, propose(&node, of_no_lease)).await.expect("the proposal gets a response");
     assert!(answer.is_err());
 }
 
@@ -134,8 +138,8 @@ async fn a_change_is_shown_before_it_is_answered() {
     let applied = || node.view().cluster.applied;
     for _ in 0..40 {
         let before = applied();
-        timeout(LONG, agreed(node.clone(), 20)).await.expect("it is answered");
-        assert!(applied() > before, "it is not shown yet");
+        timeout(LONG, agreed(node.clone(), 20)).await.expect("the proposal gets a response");
+        assert!(applied() > before, "the change is not published yet");
     }
 }
 
@@ -147,8 +151,8 @@ async fn the_others_are_shown_what_a_reload_has_changed() {
     let nodes = [node(dir.path(), 0, &free_ports(1)).await];
     until("a member", &nodes, |view| !view.cluster.members.is_empty()).await;
     let path = nodes[0].config().path.clone();
-    let text = std::fs::read_to_string(&path).expect("it is there");
-    let mut file: Value = serde_json::from_str(&text).expect("it was written so");
+    let text = std::fs::read_to_string(&path).expect("the file exists");
+    let mut file: Value = serde_json::from_str(&text).expect("the file was written as JSON");
     file["restapi"]["connect_address"] = "10.9.9.9:8008".into();
     let authority = Authority::new(dir.path(), "ours");
     let Pair { certfile, keyfile } = authority.sign("node", "URI:surus:agreement/n0", KINDS[0]);
@@ -176,9 +180,10 @@ async fn a_password_that_a_reload_brings_is_asked_for_at_once() {
     assert_eq!(reload(&node).await, Ok(Vec::new()));
 
     let (config, scope) = (node.config(), node.config().whole_scope());
-    let access = Access::Key(Key::stretch("another", &scope).expect("there is memory").into());
+    let access =
+        Access::Key(Key::stretch("another", &scope).expect("key derivation succeeds").into());
     let spawned = Peers::spawn(&local(0), Hello::new(&scope, 8, "other", ""), access).await;
-    let (peers, events) = spawned.expect("it binds");
+    let (peers, events) = spawned.expect("the listener binds");
     let mut other = Node { addr: local(peers.local_addr().port()), peers, events };
     other.peers.set_keys(crate::consensus::keys::keys(&[9]));
     other.peers.set_targets(vec![config.raft.self_addr.clone()]);
@@ -196,7 +201,7 @@ async fn a_node_with_another_key_still_proves_the_old_one() {
     let known = nodes[0].view().cluster.known_keys();
     let (reply, answer) = oneshot::channel();
     nodes[0].consensus.do_send(Rekey(reply));
-    let new = answer.await.expect("an answer").expect("there is another key");
+    let new = answer.await.expect("an answer").expect("a new key is generated");
     let names_it = |view: &View| view.cluster.members.values().any(|it| it.key == Some(new));
     until("the new key", &nodes, names_it).await;
 

@@ -45,8 +45,8 @@ impl Place {
              tls: {{certfile: '{certfile}', keyfile: '{keyfile}', cafile: '{cafile}'}}\n",
             self.dir.path().display()
         );
-        let config = load("f".as_ref(), &text, &Default::default()).expect("a good file");
-        Pki::of(&config).expect("good files")
+        let config = load("f".as_ref(), &text, &Default::default()).expect("a valid configuration");
+        Pki::of(&config).expect("valid certificate files")
     }
 }
 
@@ -70,9 +70,9 @@ async fn is_lost(node: &mut Node) -> bool {
 async fn a_member_needs_its_key_and_its_certificate() {
     let place = Place::new();
     let cases = [
-        (2, Pki::default(), "node2 shows no certificate, and raft.tls.cafile asks for one"),
-        (2, place.pki(2, &place.foreign, false), "no authority of raft.tls.cafile has signed it"),
-        (2, place.pki(3, &place.ours, false), "the certificate that node2 shows is not its own"),
+        (2, Pki::default(), "node2 presented no certificate, but raft.tls.cafile requires one"),
+        (2, place.pki(2, &place.foreign, false), "not signed by an authority in raft.tls.cafile"),
+        (2, place.pki(3, &place.ours, false), "node2 presented was not issued for that node"),
         (9, place.pki(2, &place.ours, false), "has the key"),
     ];
     let own = place.pki(1, &place.ours, true);
@@ -111,7 +111,7 @@ async fn connections_that_stand_are_judged_by_other_authorities() {
     member.expect_up().await;
     other.peers.set_pki(place.pki(2, &place.ours, false));
     member.peers.set_pki(place.pki(1, &place.ours, true));
-    assert!(!is_lost(&mut member).await, "each has another certificate of the same authority");
+    assert!(!is_lost(&mut member).await, "both nodes have a renewed certificate from the same CA");
     // The previous CA's key may be compromised, so its certificates are no longer accepted.
     member.peers.set_pki(place.pki_for(1, &place.foreign, Some(&place.foreign)));
     member.expect(|event| matches!(event, PeerEvent::Down { .. }).then_some(())).await;
@@ -125,7 +125,7 @@ async fn a_token_does_not_take_the_place_of_a_certificate() {
     member.peers.set_pki(place.pki(1, &place.ours, true));
     let mut joiner = joiner(Some(token(7))).await;
     joiner.peers.set_targets(vec![member.addr.clone()]);
-    assert!(turned_away(&mut joiner).await.contains("node2 shows no certificate"));
+    assert!(turned_away(&mut joiner).await.contains("node2 presented no certificate"));
     joiner.peers.set_pki(place.pki(2, &place.ours, true));
     joiner.expect_up().await;
 }
@@ -141,8 +141,8 @@ fn a_file_that_cannot_be_used_is_told_with_its_line() {
          self_addr: 127.0.0.1:2380\n  tls:\n    certfile: {}\n    keyfile: /absent\n",
         pair.certfile.display()
     );
-    std::fs::write(&file, text).expect("it can be written");
-    let faults = check_host(&load_file(&file).expect("a good file"));
+    std::fs::write(&file, text).expect("the file is writable");
+    let faults = check_host(&load_file(&file).expect("a valid configuration"));
     let told: Vec<String> = faults.iter().map(ToString::to_string).collect();
     let wanted = format!("{}:9: raft.tls.keyfile: /absent: ", file.display());
     assert!(told.len() == 1 && told[0].starts_with(&wanted), "{told:?}");

@@ -13,7 +13,7 @@ use crate::stopwatch::Stopwatch;
 
 pub fn keys(seeds: &[u8]) -> OwnKeys {
     let seeds: Vec<PrivateKey> = seeds.iter().map(|seed| PrivateKey([*seed; 32])).collect();
-    OwnKeys::new(&seeds).expect("they are keys")
+    OwnKeys::new(&seeds).expect("the keys are valid")
 }
 
 pub fn public(seed: u8) -> NodeKey {
@@ -51,7 +51,7 @@ pub async fn turned_away(node: &mut Node) -> String {
 #[tokio::test]
 async fn another_key_under_a_members_id_is_refused_on_both_sides() {
     let both = format!("has the key {}, not {}", public(2), public(9));
-    for (seeds, wanted) in [(&[9][..], &*both), (&[], "shows no key")] {
+    for (seeds, wanted) in [(&[9][..], &*both), (&[], "presents no key")] {
         for dials in [true, false] {
             let (mut member, mut forger) = (node(1, &[1]).await, node(2, seeds).await);
             member.peers.set_known_keys(log(&[(1, 1), (2, 2)]).known_keys());
@@ -116,7 +116,7 @@ async fn left_behind_names_a_member_only_by_its_key() {
 #[tokio::test]
 async fn a_cluster_that_was_restored_is_believed_by_the_key_of_its_snapshot() {
     for (signer, has_key, proved) in [(2, true, Some(2)), (9, true, None), (2, false, None)] {
-        let drawn = keys(&[signer]).draw_snapshot_key("c").expect("there is randomness");
+        let drawn = keys(&[signer]).draw_snapshot_key("c").expect("key generation succeeds");
         let theirs = Hello {
             cluster_id: Some("c+1000.7".into()),
             cluster_epoch: 1000,
@@ -167,7 +167,7 @@ async fn a_key_changes_while_its_connections_stand() {
     sleep(Duration::from_millis(300)).await;
     member.peers.set_known_keys(log(&[(1, 1), (2, 3)]).known_keys());
     let ended = member.expect(|e| matches!(e, PeerEvent::Down { .. }).then_some(()));
-    assert!(timeout(Duration::from_secs(1), ended).await.is_err(), "a connection ended");
+    assert!(timeout(Duration::from_secs(1), ended).await.is_err(), "a connection was closed");
     assert!(changing.peers.send(&member.addr, Frame::Raft(vec![1])));
     assert_eq!(member.expect_frame().await, (2, Frame::Raft(vec![1])));
 
@@ -177,7 +177,10 @@ async fn a_key_changes_while_its_connections_stand() {
     was_away.expect_up().await;
     let mut old = node(2, &[2]).await;
     old.peers.set_targets(vec![member.addr.clone()]);
-    assert!(turned_away(&mut old).await.contains("has the key"), "the old key counts no more");
+    assert!(
+        turned_away(&mut old).await.contains("has the key"),
+        "the old key is no longer accepted"
+    );
 }
 
 /// Every handshake on a connection is validated like the first one.

@@ -35,14 +35,15 @@ pub async fn node_with(hello: Hello, password: Option<&str>, port: u16) -> Node 
 
 /// Starts a node that accepts all of these passwords. The first is the current password.
 async fn node_with_all(hello: Hello, passwords: &[&str], port: u16) -> Node {
-    let key = |text: &&str| Key::stretch(text, "service/batman").expect("there is memory");
+    let key = |text: &&str| Key::stretch(text, "service/batman").expect("key derivation succeeds");
     let mut keys = passwords.iter().map(key);
     let access = keys.next().map_or(Access::Loopback, |first| {
         let mut all = Keys::from(first);
         all.extend(keys);
         Access::Key(all)
     });
-    let (peers, events) = Peers::spawn(&local(port), hello, access).await.expect("it binds");
+    let (peers, events) =
+        Peers::spawn(&local(port), hello, access).await.expect("the listener binds");
     let addr = local(peers.local_addr().port());
     Node { peers, events, addr }
 }
@@ -57,13 +58,13 @@ impl Node {
     pub async fn expect<T>(&mut self, wanted: impl Fn(PeerEvent) -> Option<T>) -> T {
         let search = async {
             loop {
-                let event = self.events.recv().await.expect("the node lives");
+                let event = self.events.recv().await.expect("the node is running");
                 if let Some(found) = wanted(event) {
                     return found;
                 }
             }
         };
-        timeout(Duration::from_secs(60), search).await.expect("the event comes in time")
+        timeout(Duration::from_secs(60), search).await.expect("the event arrives in time")
     }
 
     pub async fn expect_up(&mut self) -> Hello {
@@ -199,10 +200,13 @@ async fn a_changed_greeting_is_told_and_judged() {
     a.expect(|e| (e == PeerEvent::Hello { hello: founded.clone(), confirmed: true }).then_some(()))
         .await;
     let again = a.expect(|e| matches!(e, PeerEvent::Hello { .. }).then_some(()));
-    assert!(timeout(Duration::from_millis(100), again).await.is_err(), "once is enough");
+    assert!(
+        timeout(Duration::from_millis(100), again).await.is_err(),
+        "the change is reported only once"
+    );
     a.peers.set_hello(Hello { cluster_id: Some("d".into()), ..hello(1) });
     a.expect(|e| matches!(e, PeerEvent::Down { .. }).then_some(())).await;
-    assert!(b.expect_refused().await.contains("it belongs to cluster d"));
+    assert!(b.expect_refused().await.contains("the peer belongs to cluster d"));
     assert!(a.expect_refused().await.contains("cluster"));
 }
 
@@ -266,7 +270,7 @@ async fn a_partner_that_refuses_is_told_from_this_node_itself() {
 
 /// Encodes a frame of the given type in wire format, with its length prefix.
 pub fn wire(kind: u8, payload: &[u8]) -> Vec<u8> {
-    let length = u32::try_from(payload.len() + 1).expect("it is small");
+    let length = u32::try_from(payload.len() + 1).expect("the payload is small");
     [&length.to_be_bytes()[..], &[kind], payload].concat()
 }
 
@@ -275,9 +279,9 @@ pub fn wire(kind: u8, payload: &[u8]) -> Vec<u8> {
 async fn a_node_listens_on_every_address() {
     let every = HostPort { host: "*".into(), port: 0 };
     let (peers, _events) =
-        Peers::spawn(&every, hello(1), Access::Loopback).await.expect("it binds");
+        Peers::spawn(&every, hello(1), Access::Loopback).await.expect("the listener binds");
     let at = (Ipv4Addr::LOCALHOST, peers.local_addr().port());
-    std::net::TcpStream::connect(at).expect("it listens there, too");
+    std::net::TcpStream::connect(at).expect("the node also listens on loopback");
 }
 
 #[tokio::test]

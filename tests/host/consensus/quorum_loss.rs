@@ -26,7 +26,7 @@ fn member(name: &str) -> Member {
 
 fn normal(index: u64, command: Change) -> Entry {
     let proposal = Proposal { origin: 1, ticket: 0, command };
-    let data = serde_json::to_vec(&proposal).expect("plain data").into();
+    let data = serde_json::to_vec(&proposal).expect("the proposal is serializable").into();
     Entry { index, term: 3, data, ..Entry::default() }
 }
 
@@ -36,8 +36,9 @@ fn learner(index: u64, id: u64, name: &str) -> Entry {
     single.node_id = id;
     let mut change = ConfChangeV2::default();
     change.set_changes(vec![single].into());
-    change.set_context(serde_json::to_vec(&member(name)).expect("plain data").into());
-    let data = change.write_to_bytes().expect("it fits").into();
+    change
+        .set_context(serde_json::to_vec(&member(name)).expect("the member is serializable").into());
+    let data = change.write_to_bytes().expect("encoding succeeds").into();
     let mut entry = Entry { index, term: 3, data, ..Entry::default() };
     entry.set_entry_type(EntryType::EntryConfChangeV2);
     entry
@@ -56,27 +57,29 @@ fn write_store(state_dir: &Path) {
     let meta = snapshot.mut_metadata();
     (meta.index, meta.term) = (1, 1);
     meta.mut_conf_state().set_voters(vec![1, 2, 3]);
-    snapshot.data = serde_json::to_vec(&state).expect("plain data").into();
+    snapshot.data = serde_json::to_vec(&state).expect("the state is serializable").into();
     let entries = [
         learner(2, 4, "d"),
         normal(3, Change::PatchConfig { patch: json!({"ttl": 9}) }),
         normal(4, Change::SetConfig { value: json!({"ttl": 8}), expected: None }),
     ];
-    let bytes = |entry: &Entry| (entry.index, entry.term, entry.write_to_bytes().expect("it fits"));
+    let bytes = |entry: &Entry| {
+        (entry.index, entry.term, entry.write_to_bytes().expect("encoding succeeds"))
+    };
     let hard_state = HardState { term: 5, vote: 2, commit: 2, ..HardState::default() };
     let founding_record =
         FoundingRecord { cluster_id: Some("cafe".into()), ..FoundingRecord::default() };
     let (mut log, _) = SledLog::open(&state_dir.join("log")).expect("a new log");
     log.write(LogWrite {
-        snapshot: Some(snapshot.write_to_bytes().expect("it fits")),
+        snapshot: Some(snapshot.write_to_bytes().expect("encoding succeeds")),
         entries: entries.iter().map(bytes).collect(),
-        hard_state: Some(hard_state.write_to_bytes().expect("it fits")),
+        hard_state: Some(hard_state.write_to_bytes().expect("encoding succeeds")),
         identity: Some(Identity {
             raft_id: 1,
             cluster_id: founding_record.cluster_id.clone(),
             ..Identity::default()
         }),
-        genesis: Some(serde_json::to_value(&founding_record).expect("plain data")),
+        genesis: Some(serde_json::to_value(&founding_record).expect("the record is serializable")),
         keys: Some(vec![PrivateKey([1; 32])]),
         ..LogWrite::default()
     })
@@ -87,28 +90,28 @@ fn write_store(state_dir: &Path) {
 fn the_survivors_log_becomes_a_cluster_of_one() {
     let dir = tempfile::tempdir().expect("a directory");
     assert!(prepare(dir.path()).is_err_and(|why| why.says("no Raft log")));
-    assert!(!dir.path().join("log").exists(), "looking creates nothing");
+    assert!(!dir.path().join("log").exists(), "a failed prepare creates no files");
     write_store(dir.path());
 
-    let prepared = prepare(dir.path()).expect("it can be recovered");
-    let busy = prepare(dir.path()).err().expect("its lock is held");
-    assert!(busy.says("daemon of this node runs: stop it first"), "{busy}");
+    let prepared = prepare(dir.path()).expect("the node can be recovered");
+    let busy = prepare(dir.path()).err().expect("the log is locked");
+    assert!(busy.says("daemon of this node is running; stop it first"), "{busy}");
     let text = prepared.text("a");
     for part in [
         "term           5, last index 4",
         "b (0000000000000002)",
         "d (0000000000000004)",
         "0 becomes 1",
-        "not synchronous (b, c were)",
+        "not a synchronous standby (synchronous: b, c)",
     ] {
         assert!(text.contains(part), "{part} is missing:\n{text}");
     }
     prepared.write().expect("written");
 
-    let (log, loaded) = SledLog::open(&dir.path().join("log")).expect("it opens");
+    let (log, loaded) = SledLog::open(&dir.path().join("log")).expect("the log opens");
     drop(log);
-    let memory = restored(&loaded).expect("the log is whole");
-    assert_eq!(memory.last(), (4, 3), "nothing that the survivor had is lost");
+    let memory = restored(&loaded).expect("the log is intact");
+    assert_eq!(memory.last(), (4, 3), "none of the survivor's entries is lost");
     assert_eq!(
         (memory.hard_state.term, memory.hard_state.vote, memory.hard_state.commit),
         (6, 0, 4)
@@ -119,7 +122,7 @@ fn the_survivors_log_becomes_a_cluster_of_one() {
     assert_eq!(state.members.keys().collect::<Vec<_>>(), [&1]);
     assert_eq!((state.applied, state.config, state.sync), (4, Some(json!({"ttl": 8})), None));
     assert!(state.decisions.last().is_some_and(|d| d.reason.contains("surus recover")));
-    let identity = loaded.identity.expect("it knows who it is");
+    let identity = loaded.identity.expect("the log has an identity");
     assert_eq!((identity.raft_id, identity.cluster_epoch), (1, 1));
     assert_eq!(identity.cluster_id.as_deref(), Some("cafe+1.1"));
     let journal = Journal::open(&dir.path().join("journal")).expect("a journal");
@@ -133,7 +136,7 @@ fn who_was_never_in_a_cluster_has_nothing_to_recover() {
     let (mut log, _) = SledLog::open(&dir.path().join("log")).expect("a new log");
     log.write_identity(&Identity { raft_id: 7, ..Identity::default() }).expect("written");
     drop(log);
-    assert!(prepare(dir.path()).is_err_and(|why| why.says("never belonged to a cluster")));
+    assert!(prepare(dir.path()).is_err_and(|why| why.says("never been part of a cluster")));
 }
 
 /// If no member responds, such a log is all that remains. Its last entries are not in any Raft
@@ -146,11 +149,14 @@ fn the_state_of_a_stopped_node_is_saved_whole_and_with_a_key() {
     let mut surus = Command::new(env!("CARGO_BIN_EXE_surus"));
     surus.args(["snapshot", "save"]).arg(&file);
     let said = surus.arg("-c").arg(configure(place.path(), "127.0.0.1:1")).output();
-    let said = said.expect("it runs");
+    let said = said.expect("surus runs");
     assert!(said.status.success(), "{said:?}");
-    let text = std::fs::read_to_string(&file).expect("it is there");
-    let saved = Saved::read(&text).expect("it is whole");
+    let text = std::fs::read_to_string(&file).expect("the file exists");
+    let saved = Saved::read(&text).expect("the snapshot is valid");
     let config = Some(json!({"ttl": 8}));
     assert_eq!((saved.scope.as_str(), &saved.state.config), ("service/s", &config));
-    assert!(saved.has_key(), "the old majority would go on beside the new cluster");
+    assert!(
+        saved.has_key(),
+        "without a key, the old majority would keep running alongside the new cluster"
+    );
 }

@@ -23,7 +23,9 @@ async fn relay(to: &Node, sent: Change, answered: Change) -> HostPort {
     let (listener, addr, to) = listen(to).await;
     tokio::spawn(async move {
         while let Ok((near, _)) = listener.accept().await {
-            let far = TcpStream::connect((to.host.as_str(), to.port)).await.expect("it listens");
+            let far = TcpStream::connect((to.host.as_str(), to.port))
+                .await
+                .expect("the node is listening");
             let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
             tokio::spawn(pass(near_in, far_out, sent.clone()));
             tokio::spawn(pass(far_in, near_out, answered.clone()));
@@ -33,8 +35,8 @@ async fn relay(to: &Node, sent: Change, answered: Change) -> HostPort {
 }
 
 async fn listen(to: &Node) -> (TcpListener, HostPort, HostPort) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("it binds");
-    let port = listener.local_addr().expect("it is bound").port();
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("the listener binds");
+    let port = listener.local_addr().expect("the listener is bound").port();
     (listener, local(port), to.addr.clone())
 }
 
@@ -111,7 +113,9 @@ async fn who_terminates_tls_between_two_nodes_is_refused() {
     tokio::spawn(async move {
         let tls = Tls::new().expect("a key");
         while let Ok((near, _)) = listener.accept().await {
-            let far = TcpStream::connect((to.host.as_str(), to.port)).await.expect("it listens");
+            let far = TcpStream::connect((to.host.as_str(), to.port))
+                .await
+                .expect("the node is listening");
             let mut near = tls.accept(near).await.expect("TLS").stream;
             let mut far = tls.connect(far).await.expect("TLS").stream;
             copy_bidirectional(&mut near, &mut far).await.ok();
@@ -120,7 +124,7 @@ async fn who_terminates_tls_between_two_nodes_is_refused() {
     a.peers.set_targets(vec![between]);
     for node in [&mut a, &mut b] {
         let reason = node.expect_refused().await;
-        assert!(reason.contains("somebody stands between them"), "{reason}");
+        assert!(reason.contains("connection is being intercepted"), "{reason}");
     }
 }
 
@@ -142,7 +146,7 @@ async fn a_recorded_handshake_opens_nothing() {
     assert_eq!(b.expect_frame().await.1, Frame::Raft(b"once".to_vec()));
     let record = record.lock().expect("no panic").clone();
     let mut again = TcpStream::connect((b.addr.host.as_str(), b.addr.port)).await.expect("open");
-    again.write_all(&record).await.expect("it reads");
+    again.write_all(&record).await.expect("the write succeeds");
     assert_eq!(frames(&mut b).await, []);
 }
 
@@ -164,7 +168,7 @@ async fn two_nodes_with_tls_are_not_brought_back_to_plain_text() {
         a.peers.set_targets(vec![between]);
         let reasons = [a.expect_refused().await, b.expect_refused().await];
         let known = |reason: &String| {
-            reason.contains("in plain text") || reason.contains("somebody stands between them")
+            reason.contains("in plain text") || reason.contains("connection is being intercepted")
         };
         assert!(reasons.iter().all(known), "{reasons:?}");
     }
@@ -181,11 +185,11 @@ fn without(mut bytes: Vec<u8>, pair: &[u8]) -> Vec<u8> {
 /// Sends the handshake of a pre-TLS node without a password, which is the same for dialer and
 /// acceptor.
 async fn greet_in_plain_text(socket: &mut TcpStream, id: u64) {
-    let mut greeting = serde_json::to_value(hello(id)).expect("plain data");
+    let mut greeting = serde_json::to_value(hello(id)).expect("the handshake is serializable");
     greeting["nonce"] = serde_json::json!(vec![7; 32]);
     greeting["password"] = false.into();
     let said = [wire(1, greeting.to_string().as_bytes()), wire(3, &[])].concat();
-    socket.write_all(&said).await.expect("it reads");
+    socket.write_all(&said).await.expect("the write succeeds");
 }
 
 /// During a rolling upgrade, pre-TLS nodes both dial and are dialed.
@@ -195,7 +199,7 @@ async fn nodes_before_tls_are_talked_to_in_plain_text() {
     let mut a = node_with(hello(1), None, 0).await;
     let mut old = TcpStream::connect((a.addr.host.as_str(), a.addr.port)).await.expect("open");
     greet_in_plain_text(&mut old, 2).await;
-    old.write_all(&wire(5, b"old")).await.expect("it reads");
+    old.write_all(&wire(5, b"old")).await.expect("the write succeeds");
     assert_eq!(a.expect_frame().await, (2, Frame::Raft(b"old".to_vec())));
 
     let (listener, addr, _) = listen(&a).await;
@@ -203,7 +207,7 @@ async fn nodes_before_tls_are_talked_to_in_plain_text() {
     let (mut dialled, _) = listener.accept().await.expect("dialled");
     assert_eq!(dialled.read_u8().await.expect("a first byte"), 0x16);
     drop(dialled);
-    let (mut dialled, _) = listener.accept().await.expect("dialled again");
+    let (mut dialled, _) = listener.accept().await.expect("dialed again");
     greet_in_plain_text(&mut dialled, 2).await;
     assert_eq!(a.expect_up().await, hello(2));
 }

@@ -44,7 +44,7 @@ pub async fn member(log: &ClusterState) -> Node {
 /// Starts node 2, which has no password.
 pub async fn joiner(token: Option<JoinToken>) -> Node {
     let spawned = Peers::spawn(&local(0), hello(2), Access::Members(token)).await;
-    let (peers, events) = spawned.expect("it binds");
+    let (peers, events) = spawned.expect("bind the listener");
     peers.set_keys(keys(&[2]));
     Node { addr: local(peers.local_addr().port()), peers, events }
 }
@@ -70,7 +70,7 @@ async fn a_token_lets_in_a_node_without_the_password_in_both_directions() {
     member.peers.set_known_keys(after.known_keys());
     joiner.peers.set_known_keys(after.known_keys());
     let ended = member.expect(|e| matches!(e, PeerEvent::Down { .. }).then_some(()));
-    assert!(timeout(Duration::from_millis(500), ended).await.is_err(), "a connection ended");
+    assert!(timeout(Duration::from_millis(500), ended).await.is_err(), "a connection was closed");
     after.forget_member(2);
     member.peers.set_known_keys(after.known_keys());
     assert!(turned_away(&mut joiner).await.contains("was removed from the cluster"));
@@ -84,7 +84,7 @@ async fn each_token_that_does_not_count_is_refused_with_its_reason() {
         (|token| token.until_s = 1000, "expired at 1970-01-01T00:16:40Z"),
         // This time is later than any time measured from this machine's boot.
         (|token| token.until_s = clock::epoch_s() - 60, "expired at 2"),
-        (|token| token.uses = 0, "was used already"),
+        (|token| token.uses = 0, "was already used"),
         (|token| token.revoked = true, "was revoked"),
         (|token| token.key = NodeKey([9; 32]), "this cluster does not know the token"),
     ];
@@ -107,14 +107,17 @@ async fn a_joining_node_greets_only_members() {
     let mut joiner = joiner(Some(token(7))).await;
     joiner.peers.set_targets(vec![other.addr.clone()]);
     let told = joiner.expect_refused().await;
-    assert!(told.contains("no member that raft.token names"), "{told}");
+    assert!(told.contains("not one of the members that raft.token names"), "{told}");
     let greeted = other.expect(|event| match event {
         PeerEvent::Hello { .. } | PeerEvent::Refused { .. } | PeerEvent::TurnedAway { .. } => {
             Some(event)
         }
         _ => None,
     });
-    assert!(timeout(Duration::from_millis(500), greeted).await.is_err(), "it was told something");
+    assert!(
+        timeout(Duration::from_millis(500), greeted).await.is_err(),
+        "the other cluster received a message"
+    );
     // The joining node does not admit a non-member that connects to it either.
     other.peers.set_targets(vec![joiner.addr.clone()]);
     assert!(turned_away(&mut other).await.contains("no raft.password in common"));
@@ -131,7 +134,7 @@ async fn a_token_of_a_cluster_with_another_scope_names_both() {
     let told = joiner.expect_refused().await;
     assert_eq!(
         told,
-        "raft.token is for the cluster /service/batman, and the scope here is /service/robin"
+        "raft.token is for the cluster /service/batman, but the local scope is /service/robin"
     );
 }
 
@@ -157,15 +160,17 @@ async fn members_know_each_other_by_their_keys_alone() {
 /// node of an older version.
 #[tokio::test]
 async fn a_joining_node_says_nothing_in_plain_text() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("it binds");
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind the listener");
     let joiner = joiner(Some(token(7))).await;
-    joiner.peers.set_targets(vec![local(listener.local_addr().expect("it is bound").port())]);
+    joiner
+        .peers
+        .set_targets(vec![local(listener.local_addr().expect("the listener is bound").port())]);
     let (mut dialled, _) = listener.accept().await.expect("dialled");
     assert_eq!(dialled.read_u8().await.expect("a first byte"), 0x16);
     drop(dialled);
     let (mut dialled, _) = listener.accept().await.expect("dialled again");
     let mut said = Vec::new();
-    dialled.read_to_end(&mut said).await.expect("it hangs up");
+    dialled.read_to_end(&mut said).await.expect("the joining node closes the connection");
     assert!(said.is_empty(), "{} bytes", said.len());
 }
 
@@ -179,7 +184,7 @@ async fn a_node_that_has_joined_goes_by_the_log_alone() {
     other.peers.set_targets(vec![joined.addr.clone()]);
     let told = other.expect(|event| match event {
         PeerEvent::TurnedAway { reason, .. } => Some(reason.to_string()),
-        PeerEvent::Up { .. } => Some(String::from("it was let in")),
+        PeerEvent::Up { .. } => Some(String::from("the node was admitted")),
         _ => None,
     });
     let told = told.await;

@@ -47,7 +47,7 @@ pub async fn until_within(what: &str, most: Duration, mut reached: impl FnMut() 
         }
         sleep(ms(STEP_MS)).await;
     }
-    panic!("{what} within {most:?}");
+    panic!("timed out after {most:?} waiting for {what}");
 }
 
 /// A temporary directory for a cluster and its guard. Any remaining processes are killed on drop.
@@ -56,8 +56,9 @@ pub struct Home(TempDir);
 impl Home {
     pub fn new() -> Home {
         let home = TempDir::new().expect("a directory");
-        fs::set_permissions(home.path(), fs::Permissions::from_mode(0o777)).expect("it is ours");
-        fs::create_dir(home.path().join("data")).expect("it is new");
+        fs::set_permissions(home.path(), fs::Permissions::from_mode(0o777))
+            .expect("chmod succeeds");
+        fs::create_dir(home.path().join("data")).expect("the directory is new");
         Home(home)
     }
 
@@ -68,7 +69,7 @@ impl Home {
     /// Returns every process whose working directory is the data directory.
     pub fn processes(&self) -> Vec<u32> {
         let Ok(data) = self.path().join("data").canonicalize() else { return Vec::new() };
-        let pids = fs::read_dir("/proc").expect("it is there").flatten();
+        let pids = fs::read_dir("/proc").expect("/proc is readable").flatten();
         pids.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
             .filter(|pid| fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| cwd == data))
             .collect()
@@ -136,7 +137,7 @@ fn remove_empty_locks(home: &Home) {
     for lock in ["data/postmaster.pid", ".s.PGSQL.5432.lock"] {
         let lock = home.path().join(lock);
         if fs::metadata(&lock).is_ok_and(|lock| lock.len() == 0) {
-            fs::remove_file(lock).expect("it is ours");
+            fs::remove_file(lock).expect("the lock file can be removed");
         }
     }
 }
@@ -163,8 +164,8 @@ impl Postgres<'_> {
             assert!(began.elapsed() < ms(90_000), "PostgreSQL starts");
             sleep(ms(20)).await;
         }
-        let client = postgres.connect().await.expect("it accepts");
-        client.batch_execute("CREATE TABLE t (n bigint)").await.expect("it writes");
+        let client = postgres.connect().await.expect("PostgreSQL accepts connections");
+        client.batch_execute("CREATE TABLE t (n bigint)").await.expect("the table is created");
         postgres
     }
 
@@ -180,7 +181,7 @@ impl Postgres<'_> {
     /// Commits continuously until a commit fails. Stores in `last` the time at which the last
     /// acknowledged commit was sent, because its response may be read much later.
     pub async fn write(&self, last: Arc<AtomicU64>) {
-        let client = self.connect().await.expect("it accepts");
+        let client = self.connect().await.expect("PostgreSQL accepts connections");
         tokio::spawn(async move {
             loop {
                 let sent = clock::now();
@@ -194,7 +195,7 @@ impl Postgres<'_> {
 
     /// Starts a backend that runs a CPU-bound query.
     pub async fn be_busy(&self) {
-        let client = self.connect().await.expect("it accepts");
+        let client = self.connect().await.expect("PostgreSQL accepts connections");
         tokio::spawn(async move {
             client
                 .execute("SELECT count(*) FROM generate_series(1, 1000000000000) n", &[])
@@ -215,15 +216,17 @@ impl Drop for Postgres<'_> {
 /// Starts a fake server: a process named `postgres` with the given working directory.
 pub fn made_up_server(home: &Home, dir: &Path) -> Child {
     let program = home.path().join("postgres");
-    fs::copy("/bin/sleep", &program).expect("it can be copied");
-    named(Command::new(program).arg("600").current_dir(dir).spawn().expect("it runs"))
+    fs::copy("/bin/sleep", &program).expect("the binary can be copied");
+    named(
+        Command::new(program).arg("600").current_dir(dir).spawn().expect("the fake server starts"),
+    )
 }
 
 /// Waits until the kernel reports the process name as `postgres`, which happens shortly after the
 /// process starts.
 pub fn named(server: Child) -> Child {
     let name = format!("/proc/{}/comm", server.id());
-    while fs::read_to_string(&name).expect("it runs") != "postgres\n" {
+    while fs::read_to_string(&name).expect("the process is running") != "postgres\n" {
         std::thread::yield_now();
     }
     server

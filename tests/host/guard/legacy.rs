@@ -28,7 +28,9 @@ impl OldGuard {
         set(80, &u32::try_from(path.len()).expect("a short path").to_le_bytes());
         set(84, path);
         let memfd = memfd_create(c"surus-guard", MemfdFlags::CLOEXEC).expect("a memfd");
-        let mut memfd = fs::File::from(rustix::io::fcntl_dupfd_cloexec(memfd, 4).expect("a copy"));
+        let mut memfd = fs::File::from(
+            rustix::io::fcntl_dupfd_cloexec(memfd, 4).expect("a duplicate descriptor"),
+        );
         memfd.write_all(&page).expect("written");
         fs::write(home.path().join("guard"), "echo; read line").expect("written");
         let mut command = Command::new("/bin/sh");

@@ -35,14 +35,14 @@ const LEASE_MS: u64 = 4_000;
 
 fn guard(home: &Path) -> Guard {
     let binary = Path::new(env!("CARGO_BIN_EXE_surus"));
-    Guard::ensure(&home.join("data"), home, Some(binary)).expect("a guard stands")
+    Guard::ensure(&home.join("data"), home, Some(binary)).expect("the guard starts")
 }
 
 /// Arms the guard with a deadline `lease_ms` from now. Retries if the machine stalled for that
 /// entire time.
 fn arm_for(guard: &Guard, lease_ms: u64) {
     let is_armed = (0..20).any(|_| guard.arm(1, clock::now() + lease_ms).is_ok());
-    assert!(is_armed, "it is never armed");
+    assert!(is_armed, "the guard could not be armed");
 }
 
 #[tokio::test]
@@ -66,13 +66,13 @@ async fn nothing_commits_half_a_second_after_the_deadline() {
         assert!(handle.set_deadline(1, clock::now() + LEASE_MS));
     }
     let (moved, watch) = (clock::now(), Stopwatch::urgent());
-    until("it to write on", || last.load(SeqCst) > moved).await;
-    let deadline = handle.deadline().expect("it is armed");
+    until("PostgreSQL to keep writing", || last.load(SeqCst) > moved).await;
+    let deadline = handle.deadline().expect("the guard is armed");
     // Read the fence count before the clock.
     until("the deadline", || {
         let fenced_count = guard.view().fenced_count;
         let is_over = clock::now() >= deadline;
-        assert!(is_over || fenced_count == 0, "it wrote until the deadline");
+        assert!(is_over || fenced_count == 0, "PostgreSQL is not fenced before the deadline");
         is_over
     })
     .await;
@@ -108,13 +108,13 @@ async fn a_server_that_hears_no_signal_is_killed() {
     processes.iter().for_each(|pid| signal(*pid, Signal::STOP));
     let watch = Stopwatch::start();
     arm_for(&guard, 100);
-    let deadline = guard.handle().deadline().expect("it is armed");
+    let deadline = guard.handle().deadline().expect("the guard is armed");
     until("SIGKILL", || processes.iter().all(|pid| is_killed(*pid))).await;
     let (late, most) = (clock::now() - deadline, 500 + watch.stood_still_ms());
     assert!(late <= most, "{late} ms, {most} are allowed");
     until("the fence", || guard.view().fenced_count == 1).await;
     assert_eq!(home.processes(), Vec::<u32>::new());
-    let took = guard.view().fence_last_ms.expect("it fenced");
+    let took = guard.view().fence_last_ms.expect("the guard has fenced");
     assert!(took >= 300, "{took} ms");
     guard.end();
 }
@@ -133,32 +133,32 @@ async fn a_server_that_starts_under_a_passed_deadline_is_killed() {
         let mut postgres = Postgres { home: &home, server: launch(&home) };
         let (began, watch) = (Instant::now(), Stopwatch::urgent());
         let mut open_since = None;
-        while postgres.server.try_wait().expect("it is our child").is_none() {
+        while postgres.server.try_wait().expect("the child can be polled").is_none() {
             if postgres.connect().await.is_ok() {
                 let since = *open_since.get_or_insert_with(Instant::now);
                 let late = ms(100 + watch.stood_still_ms());
-                assert!(since.elapsed() < late, "it accepts connections");
+                assert!(since.elapsed() < late, "the server accepts connections");
             }
-            assert!(began.elapsed() < ms(60_000), "it lives on");
+            assert!(began.elapsed() < ms(60_000), "the server is still running");
             sleep(ms(2)).await;
         }
-        until("the count", || guard.view().fenced_count == round).await;
+        until("the fence count", || guard.view().fenced_count == round).await;
     }
     guard.disarm();
     // A server cannot start while processes of the previous server remain.
-    until("the last one's end", || home.processes().is_empty()).await;
+    until("the previous server to exit", || home.processes().is_empty()).await;
     let mut postgres = Postgres { home: &home, server: launch(&home) };
     let began = Instant::now();
     while postgres.connect().await.is_err() {
-        assert!(began.elapsed() < ms(60_000), "disarmed, it may run");
+        assert!(began.elapsed() < ms(60_000), "the server must start once the guard is disarmed");
         // The kernel may not have released the previous server's shared memory yet, in which case
         // PostgreSQL refuses to start.
-        if postgres.server.try_wait().expect("it is our child").is_some() {
+        if postgres.server.try_wait().expect("the child can be polled").is_some() {
             postgres.server = launch(&home);
         }
         sleep(ms(20)).await;
     }
-    assert_eq!(guard.view().fenced_count, 3, "it was left alone");
+    assert_eq!(guard.view().fenced_count, 3, "the server was not fenced again");
     guard.end();
 }
 
@@ -168,19 +168,19 @@ fn daemon() {
     let Some(home) = std::env::var_os(ROLE).map(PathBuf::from) else { return };
     let guard = guard(&home);
     if let Ok(pid) = fs::read_to_string(home.join("server")) {
-        guard.watch(pid.parse().expect("a number")).expect("it is told");
+        guard.watch(pid.parse().expect("a number")).expect("the guard is given the postmaster");
     }
     if home.join("arm").exists() {
-        guard.arm(3, clock::now() + LEASE_MS).expect("it is armed");
+        guard.arm(3, clock::now() + LEASE_MS).expect("the guard is armed");
     }
-    fs::write(home.join("armed"), "").expect("it writes");
+    fs::write(home.join("armed"), "").expect("the file is writable");
     while !home.join("pause").exists() {
         guard.set_deadline(3, clock::now() + LEASE_MS);
         std::thread::sleep(ms(20));
     }
     guard.set_deadline(3, surus::pure::cluster::NEVER);
-    guard.is_seen().expect("it answers");
-    fs::write(home.join("paused"), "").expect("it writes");
+    guard.is_seen().expect("the guard responds");
+    fs::write(home.join("paused"), "").expect("the file is writable");
     loop {
         std::thread::park();
     }
@@ -188,9 +188,9 @@ fn daemon() {
 
 async fn start_daemon(home: &Home, arm: bool) -> Child {
     if arm {
-        fs::write(home.path().join("arm"), "").expect("it writes");
+        fs::write(home.path().join("arm"), "").expect("the file is writable");
     }
-    let daemon = Command::new(std::env::current_exe().expect("a test has a file"))
+    let daemon = Command::new(std::env::current_exe().expect("the test binary has a path"))
         .args(["guard::daemon", "--exact", "--nocapture"])
         .env(ROLE, home.path())
         .env("PATRONI_RAFT_PASSWORD", "a-secret")
@@ -202,8 +202,9 @@ async fn start_daemon(home: &Home, arm: bool) -> Child {
 }
 
 fn guard_pid(home: &Home) -> u32 {
-    let text = fs::read_to_string(home.path().join("guard.pid")).expect("there is a guard");
-    text.lines().next().expect("a line").parse().expect("it is a number")
+    let text =
+        fs::read_to_string(home.path().join("guard.pid")).expect("the guard's PID file exists");
+    text.lines().next().expect("a line").parse().expect("a PID")
 }
 
 #[tokio::test]
@@ -215,20 +216,20 @@ async fn a_daemon_that_comes_back_in_time_finds_postgresql_untouched() {
     let mut postgres = Postgres::start(&home).await;
     let mut daemon = start_daemon(&home, true).await;
     let before = guard_pid(&home);
-    daemon.kill().expect("it can be killed");
-    daemon.wait().expect("it ends");
+    daemon.kill().expect("kill succeeds");
+    daemon.wait().expect("the daemon exits");
     sleep(ms(500)).await;
     let guard = guard(home.path());
     assert_eq!((guard.view().pid, guard_pid(&home)), (Some(before), before));
-    let (epoch, _) = guard.armed().expect("it is still armed");
+    let (epoch, _) = guard.armed().expect("the guard is still armed");
     // Keep extending until the deadline set by the first daemon has passed.
     for _ in 0..LEASE_MS / 100 + 10 {
         assert!(guard.set_deadline(epoch, clock::now() + LEASE_MS));
         sleep(ms(100)).await;
     }
     assert_eq!(guard.view().fenced_count, 0);
-    assert_eq!(postgres.server.try_wait().expect("it is our child"), None);
-    postgres.connect().await.expect("it accepts");
+    assert_eq!(postgres.server.try_wait().expect("the child can be polled"), None);
+    postgres.connect().await.expect("PostgreSQL accepts connections");
     guard.end();
 }
 
@@ -245,19 +246,22 @@ async fn a_daemon_that_freezes_or_does_not_come_back_loses_postgresql() {
     let watch = Stopwatch::urgent();
     signal(daemon.id(), Signal::STOP);
     let frozen = clock::now();
-    until("the end", || home.processes().is_empty()).await;
+    until("PostgreSQL to exit", || home.processes().is_empty()).await;
     let ended = clock::now() - frozen;
-    assert!(ended + 1_500 > LEASE_MS, "it was stopped {ended} ms after the freeze");
+    assert!(ended + 1_500 > LEASE_MS, "PostgreSQL was stopped {ended} ms after the freeze");
     sleep(ms(100)).await;
     let (late, most) = (last.load(SeqCst).saturating_sub(frozen), watch.stood_still_ms() + 500);
     assert!(late <= LEASE_MS + most, "the last commit was {late} ms after the freeze");
-    daemon.kill().expect("it can be killed");
-    daemon.wait().expect("it ends");
+    daemon.kill().expect("kill succeeds");
+    daemon.wait().expect("the daemon exits");
     // An armed guard keeps running after its daemon has exited, and continues to kill servers.
     sleep(ms(300)).await;
     assert!(is_there(guard_pid(&home)));
     let mut again = launch(&home);
-    until("its end", || again.try_wait().expect("it is our child").is_some()).await;
+    until("the new server to exit", || {
+        again.try_wait().expect("the child can be polled").is_some()
+    })
+    .await;
     guard(home.path()).end();
 }
 
@@ -267,12 +271,15 @@ async fn a_guard_without_daemon_and_grant_ends_by_itself() {
     let mut daemon = start_daemon(&home, false).await;
     let pid = guard_pid(&home);
     assert!(is_there(pid));
-    let environment = fs::read(format!("/proc/{pid}/environ")).expect("it runs");
+    let environment = fs::read(format!("/proc/{pid}/environ")).expect("the guard is running");
     let environment = String::from_utf8_lossy(&environment);
-    assert!(environment.contains(ROLE) && !environment.contains("a-secret"), "it needs none");
-    daemon.kill().expect("it can be killed");
-    daemon.wait().expect("it ends");
-    until("its end", || !is_there(pid)).await;
+    assert!(
+        environment.contains(ROLE) && !environment.contains("a-secret"),
+        "the guard must not inherit secrets"
+    );
+    daemon.kill().expect("kill succeeds");
+    daemon.wait().expect("the daemon exits");
+    until("the guard to exit", || !is_there(pid)).await;
 }
 
 /// Otherwise the guard would exit when disarmed, because its original daemon is gone, and the log
@@ -281,8 +288,8 @@ async fn a_guard_without_daemon_and_grant_ends_by_itself() {
 async fn a_guard_stays_with_the_daemon_that_has_found_it() {
     let home = Home::new();
     let mut daemon = start_daemon(&home, true).await;
-    daemon.kill().expect("it can be killed");
-    daemon.wait().expect("it ends");
+    daemon.kill().expect("kill succeeds");
+    daemon.wait().expect("the daemon exits");
     let guard = guard(home.path());
     guard.disarm();
     sleep(ms(100)).await;
@@ -298,10 +305,10 @@ async fn a_guard_is_noted_as_soon_as_the_disk_takes_it() {
     let state = home.path().join("state");
     let binary = Path::new(env!("CARGO_BIN_EXE_surus"));
     let guard = Guard::ensure(&home.path().join("data"), &state, Some(binary));
-    let guard = guard.expect("it stands all the same");
-    assert!(guard.keep_noted().is_err(), "there is no directory");
+    let guard = guard.expect("the guard starts without its PID file");
+    assert!(guard.keep_noted().is_err(), "the directory does not exist");
     fs::create_dir(&state).expect("mkdir");
-    guard.keep_noted().expect("it can be written");
+    guard.keep_noted().expect("the PID file is writable");
     assert!(state.join("guard.pid").exists());
     guard.end();
 }
@@ -316,8 +323,8 @@ async fn a_guard_that_begins_too_late_is_ended() {
     fs::write(&program, script).expect("written");
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("ours");
     let started = Guard::ensure(&home.path().join("data"), home.path(), Some(&program));
-    assert!(started.is_err(), "it does not answer");
-    let pid = fs::read_to_string(note).expect("it has begun");
+    assert!(started.is_err(), "the guard does not respond");
+    let pid = fs::read_to_string(note).expect("the script has started");
     let pid = pid.trim().parse().expect("a number");
     let is_left = is_there(pid);
     signal(pid, Signal::KILL);
@@ -332,28 +339,33 @@ async fn a_dead_or_hung_guard_is_noticed_and_replaced() {
         signal(guard_pid(&home), ignored);
     }
     sleep(ms(50)).await;
-    until("it to live on", || first.is_alive()).await;
+    until("the guard to survive the signals", || first.is_alive()).await;
     let own = Pid::from_raw(first.pid() as i32);
-    assert_eq!(getsid(own).ok(), own, "what ends the daemon's group leaves it alone");
+    assert_eq!(
+        getsid(own).ok(),
+        own,
+        "the guard has a separate session, so signals to the daemon's group miss it"
+    );
     signal(guard_pid(&home), Signal::KILL);
     // A hung guard would be detected only after two seconds.
-    until_within("its end", ms(1_000), || !first.is_alive()).await;
+    until_within("the guard to exit", ms(1_000), || !first.is_alive()).await;
     assert_eq!(first.view().pid, None);
 
     let second = guard(home.path());
-    second.arm(5, clock::now() + 60_000).expect("it is armed");
+    second.arm(5, clock::now() + 60_000).expect("the guard is armed");
     let mut server = made_up_server(&home, Path::new("/"));
-    second.watch(server.id() as i32).expect("it is told");
+    second.watch(server.id() as i32).expect("the guard is given the postmaster");
     let hung = guard_pid(&home);
     let _stands_still = Traced::stop(hung.cast_signed());
-    until_within("it to count as hung", ms(10_000), || !second.is_alive()).await;
+    until_within("the guard to be detected as hung", ms(10_000), || !second.is_alive()).await;
     let third = guard(home.path());
     assert_ne!(third.view().pid, Some(hung));
     assert_eq!(third.armed(), second.armed());
-    until("the third to live", || third.is_alive()).await;
+    until("the third guard to respond", || third.is_alive()).await;
     assert!(!second.is_alive());
     assert!(!is_there(hung));
-    server.kill().and_then(|()| server.wait()).expect("it ends");
-    until("the held server's end", || third.is_postmaster_dead(server.id())).await;
+    server.kill().and_then(|()| server.wait()).expect("the server exits");
+    until("the watched server's exit to be reported", || third.is_postmaster_dead(server.id()))
+        .await;
     third.end();
 }

@@ -21,17 +21,17 @@ use crate::namespaces::or_skipped;
 /// deadline.
 async fn armed(home: &Home, server: u32) -> Guard {
     let guard = guard(home.path());
-    guard.watch(server as i32).expect("its start time can be read");
+    guard.watch(server as i32).expect("the postmaster's start time is readable");
     arm_for(&guard, LEASE_MS);
     guard
 }
 
 async fn is_fenced(guard: &Guard, running: &[u32]) {
     assert!(running.len() >= 4, "{running:?}");
-    assert!(is_there(running[0]), "it runs until the deadline");
+    assert!(is_there(running[0]), "the postmaster runs until the deadline");
     until("the fence", || guard.view().fenced_count == 1).await;
     let left: Vec<u32> = running.iter().copied().filter(|pid| is_there(*pid)).collect();
-    assert_eq!(left, Vec::<u32>::new(), "they could still commit");
+    assert_eq!(left, Vec::<u32>::new(), "these processes could still commit");
     assert!(guard.is_postmaster_dead(running[0]));
 }
 
@@ -50,10 +50,10 @@ async fn a_moved_directory_hides_nobody() {
     let mut postgres = Postgres::start(&home).await;
     let running = all(&postgres);
     let guard = armed(&home, postgres.server.id()).await;
-    fs::rename(home.path().join("data"), home.path().join("elsewhere")).expect("it is moved");
+    fs::rename(home.path().join("data"), home.path().join("elsewhere")).expect("rename succeeds");
     is_fenced(&guard, &running).await;
-    postgres.server.wait().expect("it ended");
-    fs::rename(home.path().join("elsewhere"), home.path().join("data")).expect("it is put back");
+    postgres.server.wait().expect("the postmaster has exited");
+    fs::rename(home.path().join("elsewhere"), home.path().join("data")).expect("rename succeeds");
     guard.end();
 }
 
@@ -63,12 +63,13 @@ async fn a_moved_directory_hides_nobody() {
 async fn a_server_behind_a_link_is_stopped() {
     let home = Home::new();
     let (data, link) = (home.path().join("data"), home.path().join("link"));
-    symlink(&data, &link).expect("a link");
+    symlink(&data, &link).expect("a symlink");
     let mut server = made_up_server(&home, &data);
     let binary = Path::new(env!("CARGO_BIN_EXE_surus"));
-    let guard = Guard::ensure(&link, home.path(), Some(binary)).expect("a guard stands");
+    let guard = Guard::ensure(&link, home.path(), Some(binary)).expect("the guard starts");
     arm_for(&guard, 50);
-    until("its end", || server.try_wait().expect("it is our child").is_some()).await;
+    until("the server to exit", || server.try_wait().expect("the child can be polled").is_some())
+        .await;
     guard.end();
 }
 
@@ -82,14 +83,14 @@ async fn orphans_in_a_moved_directory_are_killed() {
     let mut postgres = Postgres::start(&home).await;
     let running = all(&postgres);
     let guard = armed(&home, postgres.server.id()).await;
-    fs::rename(home.path().join("data"), home.path().join("elsewhere")).expect("it is moved");
+    fs::rename(home.path().join("data"), home.path().join("elsewhere")).expect("rename succeeds");
     running[1..].iter().for_each(|pid| signal(*pid, Signal::STOP));
     signal(running[0], Signal::KILL);
-    postgres.server.wait().expect("it ended");
+    postgres.server.wait().expect("the postmaster has exited");
     until("the fence", || guard.view().fenced_count == 1).await;
     // A killed process releases its working directory shortly before it disappears.
-    until("their end", || !running.iter().any(|pid| is_there(*pid))).await;
-    fs::create_dir(home.path().join("data")).expect("what the home expects");
+    until("the processes to exit", || !running.iter().any(|pid| is_there(*pid))).await;
+    fs::create_dir(home.path().join("data")).expect("the fixture needs a data directory");
     guard.end();
 }
 
@@ -106,10 +107,10 @@ async fn a_server_that_it_found_itself_is_held() {
     let guard = guard(home.path());
     arm_for(&guard, LEASE_MS);
     sleep(ms(300)).await;
-    fs::rename(home.path().join("data"), home.path().join("elsewhere")).expect("it is moved");
+    fs::rename(home.path().join("data"), home.path().join("elsewhere")).expect("rename succeeds");
     is_fenced(&guard, &running).await;
-    postgres.server.wait().expect("it ended");
-    fs::create_dir(home.path().join("data")).expect("what the home expects");
+    postgres.server.wait().expect("the postmaster has exited");
+    fs::create_dir(home.path().join("data")).expect("the fixture needs a data directory");
     guard.end();
 }
 
@@ -121,15 +122,15 @@ async fn a_detached_file_system_hides_nobody() {
     let home = Home::new();
     let data = home.path().join("data");
     let mounted = run("mount", &["-t", "tmpfs", "tmpfs", text(&data)]);
-    if or_skipped(mounted, "nothing can be mounted here").is_none() {
+    if or_skipped(mounted, "mounting is not possible on this host").is_none() {
         return;
     }
     let mut postgres = Postgres::start(&home).await;
     let running = all(&postgres);
     let guard = armed(&home, postgres.server.id()).await;
-    run("umount", &["-l", text(&data)]).expect("it is taken off the tree");
+    run("umount", &["-l", text(&data)]).expect("the lazy unmount succeeds");
     is_fenced(&guard, &running).await;
-    postgres.server.wait().expect("it ended");
+    postgres.server.wait().expect("the postmaster has exited");
     guard.end();
 }
 
@@ -149,8 +150,8 @@ async fn a_guard_without_descriptors_stops_it() {
     prlimit(Pid::from_raw(guard_pid(&home) as i32), Resource::Nofile, none).expect("lowered");
     running[1..].iter().for_each(|pid| signal(*pid, Signal::STOP));
     let stopped = || running.iter().all(|pid| !is_there(*pid));
-    until("all to be stopped", stopped).await;
-    postgres.server.wait().expect("it ended");
+    until("all processes to be stopped", stopped).await;
+    postgres.server.wait().expect("the postmaster has exited");
     // The guard cannot read process names, so it is never sure that no process remains and runs
     // until it is killed.
     signal(guard_pid(&home), Signal::KILL);
@@ -161,11 +162,11 @@ async fn a_guard_without_descriptors_stops_it() {
 #[tokio::test]
 async fn a_foreign_pid_file_is_not_believed() {
     let home = Home::new();
-    let mut other = Command::new("sleep").arg("600").spawn().expect("another program");
+    let mut other = Command::new("sleep").arg("600").spawn().expect("sleep starts");
     let file = home.path().join("guard.pid");
     let first = guard(home.path());
-    let text = fs::read_to_string(&file).expect("it was written");
-    let own = first.view().pid.expect("it runs").to_string();
+    let text = fs::read_to_string(&file).expect("the PID file exists");
+    let own = first.view().pid.expect("the guard is running").to_string();
     first.end();
     for forged in [format!("{}\n", other.id()), text.replace(&own, &other.id().to_string())] {
         fs::write(&file, forged).expect("planted");
@@ -173,7 +174,11 @@ async fn a_foreign_pid_file_is_not_believed() {
         assert_ne!(guard.view().pid, Some(other.id()));
         guard.end();
     }
-    assert_eq!(other.try_wait().expect("our child"), None, "it was left alone");
+    assert_eq!(
+        other.try_wait().expect("the child can be polled"),
+        None,
+        "the other process was not killed"
+    );
     other.kill().expect("ended");
     other.wait().expect("reaped");
 }
@@ -184,7 +189,7 @@ async fn a_pid_file_of_another_boot_is_not_believed() {
     let home = Home::new();
     let first = guard(home.path());
     let file = home.path().join("guard.pid");
-    let text = fs::read_to_string(&file).expect("it was written");
+    let text = fs::read_to_string(&file).expect("the PID file exists");
     let lines: Vec<String> = text.lines().map(String::from).collect();
     let others = [lines[1].replace(' ', " 1"), "1".into(), "/bin/false".into()];
     let mut guards = vec![first];
@@ -205,7 +210,7 @@ async fn a_pid_file_of_another_boot_is_not_believed() {
 async fn no_planted_link_makes_root_write() {
     let Some((uid, _)) = owner() else { return };
     let home = Home::new();
-    let canary = tempfile::NamedTempFile::new().expect("a file of root's");
+    let canary = tempfile::NamedTempFile::new().expect("a file owned by root");
     fs::write(canary.path(), "safe").expect("written");
     fs::set_permissions(canary.path(), fs::Permissions::from_mode(0o600)).expect("ours");
     std::os::unix::fs::chown(home.path(), Some(uid), None).expect("we are root");
@@ -213,9 +218,9 @@ async fn no_planted_link_makes_root_write() {
         symlink(canary.path(), home.path().join(name)).expect("planted");
     }
     let guard = guard(home.path());
-    assert_eq!(fs::read_to_string(canary.path()).expect("it is there"), "safe");
+    assert_eq!(fs::read_to_string(canary.path()).expect("the file exists"), "safe");
     guard.end();
-    assert_eq!(fs::read_to_string(canary.path()).expect("it is there"), "safe");
+    assert_eq!(fs::read_to_string(canary.path()).expect("the file exists"), "safe");
 }
 
 /// PostgreSQL's OS user could list root's processes in the file. None of them is signaled.
@@ -229,7 +234,7 @@ async fn a_pid_file_of_another_account_is_not_believed() {
     std::os::unix::fs::chown(&file, Some(uid), Some(gid)).expect("we are root");
     let second = guard(home.path());
     assert_ne!(first.view().pid, second.view().pid);
-    assert!(first.is_alive(), "whoever it is, it is not ended");
+    assert!(first.is_alive(), "the listed process is not killed");
     second.end();
     first.end();
 }
@@ -245,11 +250,11 @@ async fn a_server_elsewhere_is_left_alone() {
     let mut bystander = launch(&other);
     until("the bystander", || !other.processes().is_empty()).await;
     let mut version = as_postgres("postgres");
-    assert!(version.arg("--version").status().expect("it runs").success());
+    assert!(version.arg("--version").status().expect("postgres runs").success());
     let guard = guard(home.path());
     arm_for(&guard, 50);
     sleep(ms(600)).await;
-    assert_eq!(bystander.try_wait().expect("our child"), None);
+    assert_eq!(bystander.try_wait().expect("the child can be polled"), None);
     bystander.kill().expect("ended");
     bystander.wait().expect("reaped");
     guard.end();

@@ -16,9 +16,10 @@ async fn a_guard_stays_in_memory() {
     let home = Home::new();
     let guard = guard(home.path());
     let status = |process: &str, name: &str| {
-        let text = fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");
+        let text =
+            fs::read_to_string(format!("/proc/{process}/status")).expect("the process is running");
         let line = text.lines().find_map(|line| line.strip_prefix(name));
-        line.expect("the kernel shows it").trim().to_owned()
+        line.expect("the status field exists").trim().to_owned()
     };
     let rights = u64::from_str_radix(&status("self", "CapEff:"), 16).expect("a number");
     let locked = status(&guard.pid().to_string(), "VmLck:");
@@ -27,7 +28,7 @@ async fn a_guard_stays_in_memory() {
     let may_be_spared = fs::write("/proc/self/oom_score_adj", "-1000").is_ok();
     assert!(!may_be_spared || score.is_ok_and(|score| score.trim() == "-1000"));
     if rights & (1 << 14) == 0 {
-        return eprintln!("SKIPPED: no right to lock memory (CAP_IPC_LOCK)");
+        return eprintln!("SKIPPED: no privilege to lock memory (CAP_IPC_LOCK)");
     }
     assert_ne!(locked, "0 kB");
 }
@@ -42,13 +43,13 @@ async fn a_guard_goes_before_all_other_processes() {
     let session = fs::read_to_string(format!("/proc/{}/autogroup", guard.pid()));
     guard.end();
     if setpriority_process(None, -20).is_err() {
-        return eprintln!("SKIPPED: no right to raise a priority (CAP_SYS_NICE)");
+        return eprintln!("SKIPPED: no privilege to raise the priority (CAP_SYS_NICE)");
     }
-    setpriority_process(None, 0).expect("it may be lowered");
+    setpriority_process(None, 0).expect("the priority can be lowered");
     assert_eq!(priority.ok(), Some(-20));
     // The file does not exist if the kernel has no autogroup scheduling.
-    if fs::exists("/proc/self/autogroup").expect("it can be seen") {
-        let session = session.expect("it can be read");
+    if fs::exists("/proc/self/autogroup").expect("/proc is accessible") {
+        let session = session.expect("the autogroup file is readable");
         assert!(session.ends_with("nice -20\n"), "{session}");
     }
 }
@@ -70,8 +71,8 @@ async fn a_guard_lowers_its_oom_score() {
     fs::write(&program, script).expect("written");
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("ours");
     let guard = Guard::ensure(&home.path().join("data"), home.path(), Some(&program));
-    guard.expect("a guard stands").end();
-    let written = fs::read_to_string(notes).expect("it is there");
+    guard.expect("the guard starts").end();
+    let written = fs::read_to_string(notes).expect("the trace file exists");
     assert!(written.contains("/proc/self/oom_score_adj"), "{written}");
 }
 
@@ -81,13 +82,14 @@ async fn a_guard_lowers_its_oom_score() {
 async fn a_guard_of_another_version_is_replaced() {
     let home = Home::new();
     let first = guard(home.path());
-    first.arm(5, clock::now() + 60_000).expect("it is armed");
+    first.arm(5, clock::now() + 60_000).expect("the guard is armed");
     let old = first.pid();
     let page = fs::File::options().write(true).open(format!("/proc/{old}/fd/3"));
-    page.and_then(|page| page.write_at(&3_u32.to_ne_bytes(), 8)).expect("another layout");
+    page.and_then(|page| page.write_at(&3_u32.to_ne_bytes(), 8))
+        .expect("the layout version is overwritten");
     let (data, fails) = (home.path().join("data"), Path::new("/bin/false"));
     let replaced = Guard::ensure(&data, home.path(), Some(fails));
-    assert!(replaced.is_err() && is_there(old), "PostgreSQL is never without one");
+    assert!(replaced.is_err() && is_there(old), "PostgreSQL is never left without a guard");
     let second = guard(home.path());
     assert!(second.pid() != old && second.is_alive() && !is_there(old));
     assert_eq!(second.armed(), first.armed());
@@ -100,13 +102,13 @@ async fn a_guard_of_another_directory_is_replaced_once_disarmed() {
     let home = Home::new();
     let first = guard(home.path());
     assert_eq!(first.view().fence_last_ms, None);
-    first.arm(1, clock::now() + 60_000).expect("it is armed");
+    first.arm(1, clock::now() + 60_000).expect("the guard is armed");
     let binary = Path::new(env!("CARGO_BIN_EXE_surus"));
     let other = || Guard::ensure(&home.path().join("other"), home.path(), Some(binary));
-    let refused = other().map(|guard| guard.pid()).expect_err("it is armed");
-    assert!(refused.to_string().contains("still guards"), "{refused}");
+    let refused = other().map(|guard| guard.pid()).expect_err("the first guard is armed");
+    assert!(refused.to_string().contains("is still guarding"), "{refused}");
     first.disarm();
-    let second = other().expect("it guards nothing");
+    let second = other().expect("the first guard is disarmed");
     assert!(second.pid() != first.pid() && second.is_alive() && !first.is_alive());
     second.end();
     assert!(!is_there(second.pid()) && !home.path().join("guard.pid").exists());
@@ -116,24 +118,28 @@ async fn a_guard_of_another_directory_is_replaced_once_disarmed() {
 async fn an_armed_guard_costs_next_to_nothing_and_no_epoch_goes_back() {
     let home = Home::new();
     let guard = guard(home.path());
-    assert!(guard.arm(5, clock::now()).is_err(), "a passed deadline arms nothing");
-    guard.arm(5, clock::now() + 60_000).expect("it is armed");
-    assert!(guard.arm(4, clock::now() + 90_000).is_err(), "an earlier epoch arms nothing");
+    assert!(guard.arm(5, clock::now()).is_err(), "a deadline in the past is rejected");
+    guard.arm(5, clock::now() + 60_000).expect("the guard is armed");
+    assert!(guard.arm(4, clock::now() + 90_000).is_err(), "an earlier epoch is rejected");
     let before = guard.armed();
-    guard.arm(5, clock::now() + 30_000).expect("it is armed already");
+    guard.arm(5, clock::now() + 30_000).expect("the guard is already armed");
     let earlier = guard.armed();
-    assert!(earlier < before && earlier > Some((5, 0)), "a lowered ttl moves it back: {earlier:?}");
-    guard.arm(6, clock::now() + 50_000).expect("a later epoch replaces it");
+    assert!(
+        earlier < before && earlier > Some((5, 0)),
+        "a lowered ttl shortens the deadline: {earlier:?}"
+    );
+    guard.arm(6, clock::now() + 50_000).expect("a later epoch replaces the grant");
     assert!(guard.armed() < before.map(|(_, deadline)| (7, deadline)));
     let ticks = || -> u64 {
         let stat = fs::read_to_string(format!("/proc/{}/stat", guard_pid(&home))).expect("alive");
-        let fields: Vec<&str> = stat.rsplit(')').next().expect("it has").split(' ').collect();
+        let fields: Vec<&str> =
+            stat.rsplit(')').next().expect("the stat line has fields").split(' ').collect();
         fields[12..14].iter().map(|field| field.parse::<u64>().expect("a number")).sum()
     };
     let spent = ticks();
     sleep(ms(2_000)).await;
     let spent = ticks() - spent;
-    assert!(spent <= 20, "{spent} ticks in two seconds, in which there are 200");
+    assert!(spent <= 20, "the guard used {spent} of 200 ticks in two seconds");
     guard.end();
 }
 
@@ -145,7 +151,7 @@ async fn a_stop_whose_end_cannot_be_seen_goes_on() {
     let Some((uid, gid)) = owner() else { return };
     let home = Home::new();
     let (server, guard) = (home.path().join("postgres"), home.path().join("guard.sh"));
-    fs::copy("/bin/sleep", &server).expect("it can be copied");
+    fs::copy("/bin/sleep", &server).expect("the binary can be copied");
     let script = "#!/bin/sh\nexec setpriv --bounding-set=-sys_ptrace \"$SURUS\" \"$@\"\n";
     let script = script.replace("$SURUS", env!("CARGO_BIN_EXE_surus"));
     fs::write(&guard, script).expect("written");
@@ -154,12 +160,12 @@ async fn a_stop_whose_end_cannot_be_seen_goes_on() {
     let mut server = Command::new(&server);
     let server = server.arg("600").current_dir(&data).uid(uid).gid(gid).spawn();
     let mut server = named(server.expect("started"));
-    let guard = Guard::ensure(&data, home.path(), Some(&guard)).expect("a guard stands");
+    let guard = Guard::ensure(&data, home.path(), Some(&guard)).expect("the guard starts");
     arm_for(&guard, 50);
     sleep(ms(400)).await;
     let pid = guard.pid();
     guard.end();
-    assert!(is_there(pid), "it gave up");
+    assert!(is_there(pid), "the guard gave up");
     signal(pid, Signal::KILL);
-    server.kill().and_then(|()| server.wait()).expect("it ends");
+    server.kill().and_then(|()| server.wait()).expect("the server exits");
 }

@@ -19,13 +19,14 @@ async fn assert_runs(postgres: &Postgres<'_>, why: &str) {
 
 async fn kill(pid: u32) {
     signal(pid, Signal::KILL);
-    until("its end", || !is_there(pid)).await;
+    until("the process to exit", || !is_there(pid)).await;
 }
 
 /// Starts a daemon in another process that has given this server's PID to its guard.
 async fn daemon_of(postgres: &Postgres<'_>) -> Child {
     let home = postgres.home;
-    fs::write(home.path().join("server"), postgres.server.id().to_string()).expect("it writes");
+    fs::write(home.path().join("server"), postgres.server.id().to_string())
+        .expect("the file is writable");
     start_daemon(home, true).await
 }
 
@@ -33,7 +34,7 @@ async fn daemon_of(postgres: &Postgres<'_>) -> Child {
 /// PID.
 async fn next_daemon(home: &Home) -> Child {
     for file in ["arm", "armed", "server"] {
-        fs::remove_file(home.path().join(file)).expect("the first has had it");
+        fs::remove_file(home.path().join(file)).expect("the file exists from the first daemon");
     }
     start_daemon(home, false).await
 }
@@ -55,16 +56,16 @@ async fn the_end_of_the_last_of_the_two_shuts_postgresql_down() {
         let postgres = Postgres::start(&home).await;
         let mut daemon = daemon_of(&postgres).await;
         if last == Last::NextDaemon {
-            daemon.kill().and_then(|()| daemon.wait()).expect("it ends");
+            daemon.kill().and_then(|()| daemon.wait()).expect("the daemon exits");
             daemon = next_daemon(&home).await;
         }
         let mut order = [guard_pid(&home), daemon.id()];
         order.rotate_left(usize::from(last == Last::Guard));
         kill(order[0]).await;
-        assert_runs(&postgres, "one of the two is left").await;
+        assert_runs(&postgres, "either the daemon or the guard is still running").await;
         kill(order[1]).await;
-        until(&format!("its end after {last:?}"), || home.processes().is_empty()).await;
-        daemon.wait().expect("it has ended");
+        until(&format!("PostgreSQL to exit after {last:?}"), || home.processes().is_empty()).await;
+        daemon.wait().expect("the daemon has exited");
     }
 }
 
@@ -79,22 +80,22 @@ async fn in_a_pause_postgresql_outlives_both() {
         let home = Home::new();
         let postgres = Postgres::start(&home).await;
         let mut daemon = daemon_of(&postgres).await;
-        fs::write(home.path().join("pause"), "").expect("it writes");
+        fs::write(home.path().join("pause"), "").expect("the file is writable");
         until("the pause", || home.path().join("paused").exists()).await;
         let mut order = [guard_pid(&home), daemon.id()];
         order.rotate_left(usize::from(guard_is_last));
         kill(order[0]).await;
         kill(order[1]).await;
-        assert_runs(&postgres, "no lease ends in a pause").await;
-        daemon.wait().expect("it has ended");
+        assert_runs(&postgres, "no lease expires during a pause").await;
+        daemon.wait().expect("the daemon has exited");
     }
 }
 
 /// Returns a guard that watches this server, with a deadline that no test reaches.
 fn armed_guard(postgres: &Postgres<'_>) -> Guard {
     let guard = guard(postgres.home.path());
-    guard.watch(postgres.server.id().cast_signed()).expect("it is told");
-    guard.arm(1, NEVER - 1).expect("it is armed");
+    guard.watch(postgres.server.id().cast_signed()).expect("the guard is given the postmaster");
+    guard.arm(1, NEVER - 1).expect("the guard is armed");
     guard
 }
 
@@ -109,7 +110,7 @@ async fn a_daemon_that_lets_go_of_a_guard_stops_nothing() {
     let first = armed_guard(&postgres);
     kill(first.pid()).await;
     drop(first);
-    assert_runs(&postgres, "the daemon lives").await;
+    assert_runs(&postgres, "the daemon is running").await;
 }
 
 /// Duplicates the guard's descriptors, so that they stay open as if its exit were delayed in the
@@ -117,7 +118,9 @@ async fn a_daemon_that_lets_go_of_a_guard_stops_nothing() {
 fn descriptors_of(guard: &Guard) -> Vec<OwnedFd> {
     let held = guard.hold().expect("a descriptor");
     let all = (0..32).map(|number| pidfd_getfd(&held, number, PidfdGetfdFlags::empty()));
-    all.filter(|copy| !matches!(copy, Err(Errno::BADF))).map(|it| it.expect("a copy")).collect()
+    all.filter(|copy| !matches!(copy, Err(Errno::BADF)))
+        .map(|it| it.expect("a duplicate descriptor"))
+        .collect()
 }
 
 /// The replaced guard exits after the daemon has dropped it, and must not be treated as the last
@@ -136,7 +139,7 @@ async fn the_end_of_a_hung_guard_that_was_replaced_stops_nothing() {
     let second = guard(home.path());
     drop((hung, open));
     assert!(second.pid() != pid && second.armed().is_some());
-    assert_runs(&postgres, "the daemon and another guard live").await;
+    assert_runs(&postgres, "the daemon and a new guard are running").await;
     assert_eq!(second.facts(), GuardFacts::default());
     second.end();
 }
@@ -153,10 +156,10 @@ async fn a_guard_tells_what_the_kernel_does_not_give_it() {
         let home = Home::new();
         let script = home.path().join("wrapped");
         let text = format!("#!/bin/sh\nexec {wrapper} '{}' \"$@\"\n", env!("CARGO_BIN_EXE_surus"));
-        fs::write(&script, text).expect("it writes");
+        fs::write(&script, text).expect("the script is writable");
         fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).expect("chmod");
         let guard = Guard::ensure(&home.path().join("data"), home.path(), Some(&script));
-        let guard = guard.expect("a guard stands");
+        let guard = guard.expect("the guard starts");
         let facts = guard.facts();
         guard.end();
         assert_eq!([facts.lacks_resume_timer, facts.lacks_exit_signal], expected, "{wrapper}");
@@ -174,9 +177,10 @@ async fn a_guard_that_is_stopped_keeps_its_deadline() {
     postgres.write(last.clone()).await;
     let guard = guard(home.path());
     arm_for(&guard, 1_000);
-    let (deadline, watch) = (guard.handle().deadline().expect("it is armed"), Stopwatch::urgent());
+    let (deadline, watch) =
+        (guard.handle().deadline().expect("the guard is armed"), Stopwatch::urgent());
     // Send SIGSTOP repeatedly, so that resuming the guard once is not enough.
-    until("the end", || {
+    until("PostgreSQL to exit", || {
         signal(guard.pid(), Signal::STOP);
         home.processes().is_empty()
     })

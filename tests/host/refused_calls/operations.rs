@@ -131,7 +131,7 @@ pub const MOVE: Operation = Operation {
         let (wal, link) = (server.data_dir.with_file_name("wal"), server.data_dir.join("pg_wal"));
         fs::create_dir(&wal).expect("mkdir");
         fs::write(wal.join(WAITING), "on another disk").expect("written");
-        std::os::unix::fs::symlink(wal, link).expect("a link");
+        std::os::unix::fs::symlink(wal, link).expect("a symlink");
         put(server, "PG_VERSION", "15\n");
     },
     run: |server| block_on(server.move_aside("failed")).map(drop),
@@ -174,22 +174,26 @@ fn block_on<T>(work: impl Future<Output = T>) -> T {
 }
 
 fn mark(server: &Server) -> Parts {
-    let mark = server.unfinished().expect("it reads");
+    let mark = server.unfinished().expect("the marker is readable");
     mark.map(|mark| (String::from("mark"), mark)).into_iter().collect()
 }
 
 fn files(server: &Server) -> Parts {
-    let home = server.data_dir.parent().expect("it has one");
+    let home = server.data_dir.parent().expect("the data directory has a parent");
     let (mut parts, mut left) = (Parts::new(), vec![home.to_owned()]);
     while let Some(dir) = left.pop() {
-        for entry in fs::read_dir(dir).expect("it is there") {
-            let path = entry.expect("it reads").path();
+        for entry in fs::read_dir(dir).expect("the directory exists") {
+            let path = entry.expect("the directory entry is readable").path();
             if path.is_dir() {
                 left.push(path);
                 continue;
             }
-            let name = path.strip_prefix(home).expect("it is below").display().to_string();
-            parts.insert(name, fs::read_to_string(path).expect("it is a text"));
+            let name = path
+                .strip_prefix(home)
+                .expect("the path is inside the directory")
+                .display()
+                .to_string();
+            parts.insert(name, fs::read_to_string(path).expect("the file is UTF-8"));
         }
     }
     parts

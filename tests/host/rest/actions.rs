@@ -130,17 +130,20 @@ fn a_switchover_that_cuts_consumers_off_is_forced_or_refused() {
     node.dynamic.permanent_slots = Dynamic::from_value(Some(&slots)).permanent_slots;
     let to_pg1 = json!({"leader": "pg0", "candidate": "pg1"});
     let switch = |node: &Node, body: &Value| asked(node, Action::Switchover, body.clone());
-    assert!(switch(&node, &to_pg1).is_ok(), "the leader has none of them");
+    assert!(switch(&node, &to_pg1).is_ok(), "the leader has none of the slots");
     node.sql().slots = vec![Slot { name: "cdc".into(), ..Slot::default() }];
-    let refusal = switch(&node, &to_pg1).expect_err("pg1 has no copy");
-    let told = refusal.text.starts_with("consumers of 1 logical slots would have to begin anew");
+    let refusal = switch(&node, &to_pg1).expect_err("pg1 has no copy of the slot");
+    let told = refusal.text.starts_with(
+        "consumers of 1 logical slots would have to \
+        resynchronize from scratch",
+    );
     assert!(refusal.code == 412 && told, "{refusal:?}");
     let mut forced = to_pg1.clone();
     forced["force"] = true.into();
     assert!(switch(&node, &forced).is_ok());
     assert!(asked(&node, Action::Failover, json!({"candidate": "pg1"})).is_ok());
-    node.view.facts.get_mut(&3).expect("pg2 was heard").facts.logical_slots_ready = 1;
-    assert!(switch(&node, &json!({"leader": "pg0"})).is_ok(), "pg2 has one");
+    node.view.facts.get_mut(&3).expect("pg2 has reported facts").facts.logical_slots_ready = 1;
+    assert!(switch(&node, &json!({"leader": "pg0"})).is_ok(), "pg2 has a ready slot");
     assert!(switch(&node, &to_pg1).is_err());
 }
 
@@ -153,16 +156,22 @@ fn a_scheduled_switchover_gives_way_to_another_by_order_only() {
     let first = asked(&node, Action::Switchover, body(1)).expect("accepted").request;
     node.view.cluster.failover = Some(first);
     let (code, text) = refused(&node, Action::Switchover, body(2));
-    let stands = "a switchover from pg0 to pg1 is scheduled at 2030-01-01T01:00:00+00:00 already";
+    let stands = "a switchover from pg0 to pg1 is already scheduled at 2030-01-01T01:00:00+00:00";
     assert!(code == 409 && text.starts_with(stands), "{code} {text}");
-    assert!(asked(&node, Action::Switchover, body(1)).is_ok(), "said twice");
+    assert!(
+        asked(&node, Action::Switchover, body(1)).is_ok(),
+        "repeating the same request is accepted"
+    );
     let mut replacing = body(2);
     replacing["replace"] = false.into();
     assert_eq!(refused(&node, Action::Switchover, replacing.clone()).0, 409);
     replacing["replace"] = true.into();
     assert!(asked(&node, Action::Switchover, replacing).is_ok());
     let now = json!({"leader": "pg0", "candidate": "pg1"});
-    assert!(asked(&node, Action::Switchover, now).is_ok(), "the lead moves before its time");
+    assert!(
+        asked(&node, Action::Switchover, now).is_ok(),
+        "an immediate switchover is accepted before the scheduled one"
+    );
 }
 
 /// `surus ctl promote-cluster` always sends this field.
@@ -208,10 +217,10 @@ fn the_outcome_is_read_from_the_cluster() {
     assert_eq!(after(Some(3), true), Some(other));
     let why = "pg1 cannot take over quickly: it does not report a running standby";
     assert_eq!(after(Some(1), true), Some(Answer::new(503, format!("Switchover failed: {why}"))));
-    view.facts.get_mut(&2).expect("pg1 was heard").facts.sql = None;
+    view.facts.get_mut(&2).expect("pg1 has reported facts").facts.sql = None;
     view.cluster.lease.as_mut().expect("a lease").holder = 2;
     let promoting = outcome(&view, &accepted, Some("pg0"), true);
-    assert_eq!(promoting, None, "it does not take writes yet");
+    assert_eq!(promoting, None, "the new leader does not accept writes yet");
     let unknown = switchover::unknown(Action::Failover, 20).text;
     assert!(unknown.starts_with("Failover status unknown after 20 seconds;"));
     assert_eq!((switchover::patience_s(3000), switchover::patience_s(30_000)), (20, 60));
@@ -277,7 +286,7 @@ fn restart_conditions_are_compared_with_the_node() {
 
 /// Gives pg1 a problem that is visible while pg0 is still the running leader.
 fn wrong_with_pg1(fault: &str, node: &mut Node) {
-    let facts = &mut node.view.facts.get_mut(&2).expect("pg1 was heard").facts;
+    let facts = &mut node.view.facts.get_mut(&2).expect("pg1 has reported facts").facts;
     let sql = facts.sql.as_mut().expect("SQL facts");
     match fault {
         "nothing" => {}
@@ -369,7 +378,7 @@ fn whom_rest_accepts_the_arbiter_takes() {
         ("not synchronous", 2),
         ("nobody synchronous", 2),
     ];
-    assert_eq!(accepted, lenient, "a leader does not stop for one that lags");
+    assert_eq!(accepted, lenient, "a leader does not stop for a lagging candidate");
 }
 
 /// The leader's lease does not expire during a pause, so the request would wait forever.
@@ -392,11 +401,11 @@ fn only_for_a_leader_that_is_gone_the_operator_may_answer() {
         answer.map_err(|answer| answer.text)
     };
     let mut node = replica();
-    assert!(said(&node, "pg0").is_err_and(|text| text.contains("resume first")));
+    assert!(said(&node, "pg0").is_err_and(|text| text.contains("resume the cluster first")));
     node.view.cluster.pause = Some(Pause { resumed: Some(9), ..Pause::default() });
     assert!(said(&node, "pg0").is_err_and(|text| text.contains("is connected")));
     node.view.raft.peers = vec![PeerView { id: 1, ..PeerView::default() }];
-    assert!(said(&node, "pg2").is_err_and(|text| text.contains("waits for pg0")));
+    assert!(said(&node, "pg2").is_err_and(|text| text.contains("is waiting for pg0")));
     assert_eq!(said(&node, "pg0"), Ok(1));
 
     // The leader's lease has expired, but it may still be running under `failsafe_mode`.
@@ -410,7 +419,7 @@ fn only_for_a_leader_that_is_gone_the_operator_may_answer() {
     assert!(said(&node, "pg2").is_err_and(|text| text.contains("last leader was pg0")));
     assert_eq!(said(&node, "pg0"), Ok(1));
     node.view.raft.peers.clear();
-    assert!(said(&node, "pg0").is_err_and(|text| text.contains("can lead again")));
+    assert!(said(&node, "pg0").is_err_and(|text| text.contains("can become the leader again")));
 }
 
 /// Spec: PA-40.
@@ -423,11 +432,14 @@ fn in_a_pause_a_leader_that_is_said_to_be_down_is_replaced() {
     node.view.cluster.pause = Some(Pause::default());
     assert!(text(&node, body("pg0")).contains("is connected"));
     let mut ended = node.clone();
-    ended.view.facts.get_mut(&1).expect("pg0 was heard").facts.postmaster_alive = false;
+    ended.view.facts.get_mut(&1).expect("pg0 has reported facts").facts.postmaster_alive = false;
     let told = text(&ended, json!({"candidate": "pg2"}));
-    assert!(told.contains("stop its daemon"), "no server there would hand over: {told}");
+    assert!(
+        told.contains("stop the daemon"),
+        "the leader has no running server to hand over from: {told}"
+    );
     node.view.raft.peers = vec![PeerView { id: 1, ..PeerView::default() }];
-    assert!(text(&node, body("pg1")).contains("pg0 leads"));
+    assert!(text(&node, body("pg1")).contains("the leader is pg0"));
     assert!(text(&node, json!({"leader_is_down": "pg0"})).contains("specific candidate"));
     assert!(text(&node, json!({"candidate": "pg2"})).contains("--leader-is-down pg0"));
     let of_a_leader = json!({"leader": "pg0", "candidate": "pg2", "leader_is_down": "pg0"});
@@ -437,14 +449,15 @@ fn in_a_pause_a_leader_that_is_said_to_be_down_is_replaced() {
     assert_eq!(replaces(&node), Ok(Some(1)));
 
     let mut promoted_to = |timeline| {
-        let facts = &mut node.view.facts.get_mut(&3).expect("pg2 was heard").facts;
+        let facts = &mut node.view.facts.get_mut(&3).expect("pg2 has reported facts").facts;
         let sql = facts.sql.as_mut().expect("SQL facts");
         (sql.in_recovery, sql.timeline) = (false, timeline);
         replaces(&node)
     };
-    assert_eq!(promoted_to(2), Ok(Some(1)), "it leads on");
-    let told = promoted_to(1).expect_err("its rows would pass for those of pg0").text;
+    assert_eq!(promoted_to(2), Ok(Some(1)), "a candidate that was already promoted is accepted");
+    let told =
+        promoted_to(1).expect_err("the candidate's WAL would be mistaken for that of pg0").text;
     assert!(told.contains("was never promoted"), "{told}");
     node.view.cluster.lease = None;
-    assert_eq!(replaces(&node), Ok(None), "it has given its lease back");
+    assert_eq!(replaces(&node), Ok(None), "the leader has released its lease");
 }

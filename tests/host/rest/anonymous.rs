@@ -26,7 +26,7 @@ fn connections_count_before_their_tls_handshake() {
     let live = Live::start(node);
     let wanted = 200 - 128;
     let closed = (0..10).find_map(|_| closed_of(200, live.port, wanted));
-    assert_eq!(closed, Some(wanted), "one address has 128 slots, this host's included");
+    assert_eq!(closed, Some(wanted), "each address has 128 slots, including the loopback address");
 }
 
 /// Opens `count` idle connections, waits until the server has closed `wanted` of them, and returns
@@ -34,10 +34,11 @@ fn connections_count_before_their_tls_handshake() {
 /// server times out a handshake after three seconds.
 fn closed_of(count: usize, port: u16, wanted: usize) -> Option<usize> {
     let (began, limit) = (Instant::now(), Duration::from_millis(2_500));
-    let connect = |_| TcpStream::connect(("127.0.0.1", port)).expect("it listens");
+    let connect =
+        |_| TcpStream::connect(("127.0.0.1", port)).expect("the server accepts connections");
     let silent: Vec<TcpStream> = (0..count).map(connect).collect();
     let is_closed = |mut socket: &TcpStream| {
-        socket.set_nonblocking(true).expect("it does not wait");
+        socket.set_nonblocking(true).expect("set nonblocking mode");
         !socket.read(&mut [0]).is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
     };
     let closed = || silent.iter().filter(|socket| is_closed(socket)).count();
@@ -104,9 +105,13 @@ fn a_page_of_another_site_changes_nothing() {
     assert_eq!(
         reload("other.example", "other.example", "application/json"),
         421,
-        "its own name for us"
+        "a foreign host name that resolves to this node"
     );
-    assert_eq!(reload(&here, &here, "text/plain"), 415, "what a form can send");
+    assert_eq!(
+        reload(&here, &here, "text/plain"),
+        415,
+        "a content type that an HTML form can send"
+    );
     for site in ["cross-site", "same-site"] {
         let header = format!("Sec-Fetch-Site: {site}\r\n");
         assert_eq!(live.send("POST", "/reload", &header, "").0, 403, "{site}");
@@ -204,7 +209,7 @@ fn a_page_of_another_site_reads_no_secret() {
     };
     let here = format!("127.0.0.1:{}", live.port);
     assert_eq!(get("/config", &here), (200, true));
-    assert_eq!(get("/config", "LocalHost"), (200, true), "in any case");
+    assert_eq!(get("/config", "LocalHost"), (200, true), "host names are case-insensitive");
     assert_eq!(get("/config", "other.example"), (200, false));
     assert_ne!(get("/snapshot", &here).0, 421);
     assert_eq!(get("/snapshot", "other.example"), (421, false));
@@ -225,16 +230,26 @@ fn users_of_the_interface_have_their_rights() {
         vec![user("look", RestRole::Viewer), user("admin", RestRole::Operator)];
     node.view.cluster.config = Some(json!({"ttl": 30}));
     let live = Live::start(node);
-    assert_eq!(live.send("POST", "/restart", "", "{}").0, 401, "nobody in particular");
+    assert_eq!(live.send("POST", "/restart", "", "{}").0, 401, "anonymous request");
     let viewer = "Authorization: Basic bG9vazpzZWNyZXQ=\r\n";
     let (code, said) = live.send("POST", "/restart", viewer, "{}");
-    assert!(code == 403 && said.contains("role operator, yours is viewer"), "{code} {said}");
+    assert!(
+        code == 403
+            && said.contains(
+                "role operator, but your role is \
+        viewer"
+            ),
+        "{code} {said}"
+    );
     let (code, _, said) = live.raw(&format!("GET /snapshot HTTP/1.0\r\n{viewer}\r\n"));
-    assert!(code == 403 && said.contains("role admin, yours is viewer"), "it has secrets: {said}");
+    assert!(
+        code == 403 && said.contains("role admin, but your role is viewer"),
+        "the snapshot contains secrets: {said}"
+    );
     assert_eq!(live.get("/snapshot").0, 401);
     let operator = "Authorization: Basic YWRtaW46c2VjcmV0\r\n";
     let (code, said) = live.send("PATCH", "/config", operator, r#"{"ttl": 40}"#);
-    assert!(code == 403 && said.contains("`ttl` needs the role admin"), "{code} {said}");
+    assert!(code == 403 && said.contains("`ttl` requires the role admin"), "{code} {said}");
     let code = live.send("PATCH", "/config", operator, r#"{"pause": true}"#).0;
     assert!(code != 403 && code != 401, "{code}");
 }

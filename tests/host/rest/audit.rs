@@ -54,7 +54,10 @@ fn changes_are_kept_for_all_and_refusals_here() {
         [config, restart] => (config.clone(), restart.clone()),
         other => panic!("{other:?}"),
     };
-    assert_eq!(config["what"], "PUT /config {\"loop_wait\": 5}", "what is new in it");
+    assert_eq!(
+        config["what"], "PUT /config {\"loop_wait\": 5}",
+        "only the changed keys are recorded"
+    );
     for (key, value) in [("by", "admin"), ("from", "127.0.0.1"), ("member", "pg0")] {
         assert_eq!(config[key], value);
     }
@@ -98,9 +101,9 @@ fn an_answer_names_its_record() {
         let head = live.raw(&request).1.to_lowercase();
         head.lines().find_map(|line| line.strip_prefix("x-surus-request: ").map(str::to_owned))
     };
-    let done = id("POST /reload", LOGIN).expect("it changes something");
+    let done = id("POST /reload", LOGIN).expect("a mutating request has an ID");
     assert_eq!(events(&live, 1)[0]["request"], done);
-    let refused = id("POST /reload", "").expect("it would have");
+    let refused = id("POST /reload", "").expect("a rejected mutating request has an ID");
     assert_ne!(refused, done);
     assert_eq!(refusals(place.path(), 1)[0]["request"], refused);
     assert_eq!(id("GET /patroni", ""), None);
@@ -146,15 +149,16 @@ fn events_are_for_who_has_the_password() {
 #[test]
 fn a_change_is_kept_although_its_client_is_gone() {
     let live = Live::start(leader().with_password());
-    let mut socket = TcpStream::connect(("127.0.0.1", live.port)).expect("it listens");
+    let mut socket =
+        TcpStream::connect(("127.0.0.1", live.port)).expect("the server accepts connections");
     let body = r#"{"leader": "pg0", "candidate": "pg1"}"#;
     let head =
         format!("POST /switchover HTTP/1.1\r\n{LOGIN}Content-Length: {}\r\n\r\n", body.len());
-    socket.write_all(format!("{head}{body}").as_bytes()).expect("it reads");
+    socket.write_all(format!("{head}{body}").as_bytes()).expect("send the request");
     while live.asked().is_empty() {
         std::thread::sleep(Duration::from_millis(1));
     }
-    rustix::net::sockopt::set_socket_linger(&socket, Some(Duration::ZERO)).expect("an option");
+    rustix::net::sockopt::set_socket_linger(&socket, Some(Duration::ZERO)).expect("set SO_LINGER");
     drop(socket);
     let kept = events(&live, 1);
     assert!(kept[0]["what"].as_str().is_some_and(|what| what.starts_with("POST /switchover")));

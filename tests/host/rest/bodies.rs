@@ -180,7 +180,7 @@ fn store_keys_have_patronis_values() {
     let failover = r#"{"leader":"pg0","member":"pg1"}"#;
     assert_eq!(get(&node, "failover").as_deref(), Some(failover));
     let pool = String::from("postgres://127.0.0.1:6432/postgres");
-    node.view.facts.get_mut(&2).expect("pg1 was heard").facts.proxy_url = Some(pool);
+    node.view.facts.get_mut(&2).expect("pg1 has reported facts").facts.proxy_url = Some(pool);
     let member: Value =
         serde_json::from_str(&get(&node, "/members/pg1").expect("a key")).expect("JSON");
     assert_eq!(member["conn_url"], "postgres://127.0.0.1:15433/postgres");
@@ -202,7 +202,7 @@ fn what_a_member_says_of_itself_is_passed_on() {
     let said =
         |node: &Node| cluster::body(&node.snapshot())["surus"]["members"]["pg1"]["remarks"].clone();
     assert_eq!(said(&node), Value::Null);
-    node.view.facts.get_mut(&2).expect("pg1 was heard").facts.remarks = vec!["why".into()];
+    node.view.facts.get_mut(&2).expect("pg1 has reported facts").facts.remarks = vec!["why".into()];
     assert_eq!(said(&node), json!(["why"]));
 }
 
@@ -214,7 +214,7 @@ fn a_leader_that_is_not_promoted_yet_stands_alone_in_failsafe() {
     let members = node.view.cluster.members.keys().copied().collect();
     node.view.cluster.failsafe = Some(Failsafe { members, ..Failsafe::default() });
     let names = |node: &Node| {
-        let map = keys::failsafe(&node.snapshot()).expect("it has named them");
+        let map = keys::failsafe(&node.snapshot()).expect("the failsafe members are set");
         map.keys().cloned().collect::<Vec<_>>()
     };
     assert_eq!(names(&node), ["pg0", "pg1", "pg2"]);
@@ -227,7 +227,7 @@ fn a_leader_that_is_not_promoted_yet_stands_alone_in_failsafe() {
 fn a_leader_without_an_arbiter_names_who_lets_it_go_on() {
     let mut node = leader();
     let told = |node: &Node| status::body(&node.snapshot())["surus"]["failsafe"].clone();
-    assert_eq!(told(&node), Value::Null, "an arbiter answers");
+    assert_eq!(told(&node), Value::Null, "an arbiter is reachable");
     node.view.lease.promises = Some(Promises {
         since: Some(NOW - 3_250),
         until: [(2, NOW + 4_100)].into(),
@@ -237,7 +237,7 @@ fn a_leader_without_an_arbiter_names_who_lets_it_go_on() {
         "missing": ["pg2"]});
     assert_eq!(told(&node), wanted);
     node.view.lease.deadline = Some(NOW);
-    assert_eq!(told(&node)["active"], false, "its guard has stopped PostgreSQL");
+    assert_eq!(told(&node)["active"], false, "the guard has stopped PostgreSQL");
 }
 
 /// Spec: SL-5, SL-12.
@@ -250,7 +250,7 @@ fn status_names_the_leaders_slots_and_the_leader_itself() {
         restart_lsn: Lsn(lsn),
         ..Slot::default()
     };
-    let sql = node.facts().sql.as_mut().expect("it answers");
+    let sql = node.facts().sql.as_mut().expect("the node has SQL facts");
     let cdc = Slot { physical: false, confirmed_flush_lsn: Lsn(6), ..slot("cdc", 5) };
     sql.slots = vec![slot("pg1", 7), slot("pg0", 8), slot("ours", 9), cdc];
     let status = |node: &Node| keys::value(&node.snapshot(), "status").expect("a key");

@@ -53,13 +53,13 @@ fn a_body_in_pieces_counts_as_any_other() {
         live.raw(&format!("{request} {head}{body}0\r\n\r\n")).0
     };
     let later = [r#"{"schedule": "2230"#, r#"-01-01T00:00Z"}"#];
-    assert_eq!(send("POST /restart", &later), 202, "and not at once");
+    assert_eq!(send("POST /restart", &later), 202, "the restart is scheduled, not immediate");
     assert_eq!(send("PATCH /config", &[r#"{"loop_wait": 5}"#]), 200);
     assert_eq!(send("POST /restart", &["{"]), 400);
     assert_eq!(send("PATCH /config", &[]), 400);
     let asked = live.asked();
     assert!(!asked.iter().any(|asked| asked.starts_with("Restart")), "{asked:?}");
-    assert_eq!(send("POST /restart", &[]), 200, "it has no body");
+    assert_eq!(send("POST /restart", &[]), 200, "the request has no body");
 }
 
 /// A truncated request may mean the opposite of the complete one. Without a content length, only
@@ -71,11 +71,12 @@ fn a_body_in_pieces_that_is_too_long_or_cut_off_changes_nothing() {
     let long = " ".repeat((1 << 20) + 1);
     // Send the complete body. Otherwise the connection stays open for 30 seconds.
     assert_eq!(live.raw(&format!("{head}{:x}\r\n{long}\r\n0\r\n\r\n", long.len())).0, 413);
-    let mut socket = TcpStream::connect(("127.0.0.1", live.port)).expect("it listens");
+    let mut socket =
+        TcpStream::connect(("127.0.0.1", live.port)).expect("the server accepts connections");
     socket.set_read_timeout(Some(Duration::from_secs(30))).expect("a timeout");
-    socket.write_all(head.as_bytes()).expect("it reads");
-    socket.shutdown(Shutdown::Write).expect("it is open");
-    socket.read_to_end(&mut Vec::new()).expect("it answers and closes");
+    socket.write_all(head.as_bytes()).expect("send the request");
+    socket.shutdown(Shutdown::Write).expect("the socket is open");
+    socket.read_to_end(&mut Vec::new()).expect("the server responds and closes the connection");
     assert_eq!(live.asked(), Vec::<String>::new());
 }
 
@@ -86,13 +87,13 @@ fn rules_that_shut_surus_out_are_not_stored() {
         postgresql: {listen: '*:5432', connect_address: 'h:5432', data_dir: /p, authentication: \
         {superuser: {username: a}, replication: {username: b}}}\n";
     let mut node = leader();
-    let file = load("f".as_ref(), text, &Default::default()).expect("a good file");
+    let file = load("f".as_ref(), text, &Default::default()).expect("a valid configuration file");
     node.config.postgresql = file.postgresql;
     let live = Live::start(node);
     let closed = r#"{"postgresql": {"pg_hba": ["host all all 10.0.0.0/8 md5"]}}"#;
     for method in ["PATCH", "PUT"] {
         let (code, said) = live.send(method, "/config", "", closed);
-        assert!(code == 400 && said.contains("keeps Surus out"), "{method}: {code} {said}");
+        assert!(code == 400 && said.contains("locks Surus out"), "{method}: {code} {said}");
     }
     assert_eq!(live.asked(), Vec::<String>::new());
 }
@@ -148,7 +149,7 @@ fn changes_go_to_the_node() {
     let later = r#"{"schedule": "2230-01-01T00:00Z"}"#;
     assert_eq!(live.send("POST", "/restart", "", later), (202, "Restart scheduled".into()));
     let is_shown = || live.get("/patroni").2.contains("scheduled_restart");
-    assert!(is_shown(), "a client may ask for it at once");
+    assert!(is_shown(), "a client may query the schedule immediately");
     let second = (409, "Another restart is already scheduled".to_owned());
     assert_eq!(live.send("POST", "/restart", "", later), second);
     assert_eq!(live.send("DELETE", "/restart", "", ""), (200, "scheduled restart deleted".into()));
@@ -156,7 +157,11 @@ fn changes_go_to_the_node() {
     let gone = (404, "no restarts are scheduled".to_owned());
     assert_eq!(live.send("DELETE", "/restart", "", ""), gone);
     let told = "reload scheduled\npostgresql.listen needs a restart";
-    assert_eq!(live.send("POST", "/reload", "", ""), (202, told.into()), "what is not in force");
+    assert_eq!(
+        live.send("POST", "/reload", "", ""),
+        (202, told.into()),
+        "the response lists settings that did not take effect"
+    );
     let asked = live.asked();
     assert!(asked[0].starts_with("PatchConfig"), "{asked:?}");
     assert_eq!(asked[2], "Restart Some(60000)");
@@ -187,7 +192,10 @@ fn only_a_scheduled_switchover_can_be_taken_back() {
     };
     let (said, asked) = answer(Some("2230-01-01T00:00Z"));
     assert_eq!(said, (200, "scheduled switchover deleted".into()));
-    assert!(asked[0].contains("expected: Some("), "another may have come since: {asked:?}");
+    assert!(
+        asked[0].contains("expected: Some("),
+        "another request may have replaced the scheduled one: {asked:?}"
+    );
     assert_eq!(answer(None).0, (404, "no switchover is scheduled".into()));
 }
 

@@ -56,7 +56,7 @@ fn the_cluster_shows_pending_restarts() {
 fn who_is_silent_for_ttl_is_listed_apart_and_who_left_is_gone() {
     let mut node = leader();
     node.view.facts.get_mut(&3).expect("pg2").heard_at = 1;
-    assert_eq!(member(&node, 2), "null", "clients that count the members see it");
+    assert_eq!(member(&node, 2), "null", "clients that count the members notice the missing one");
     let silent = cluster::body(&node.snapshot())["surus"]["silent_members"][0].clone();
     assert_eq!(silent["name"], "pg2");
     assert_eq!((&silent["state"], &silent["lag"]), (&json!("unknown"), &json!("unknown")));
@@ -90,10 +90,10 @@ fn a_change_of_leader_shows_its_step() {
         shown["phase"].clone()
     };
     assert_eq!(step(PgState::Running, Phase::Leading), Value::Null);
-    assert_eq!(step(PgState::Stopping, Phase::Demoting), "pg0 stops PostgreSQL");
-    assert_eq!(step(PgState::Running, Phase::Promoting), "pg0 is promoted");
+    assert_eq!(step(PgState::Stopping, Phase::Demoting), "pg0 is stopping PostgreSQL");
+    assert_eq!(step(PgState::Running, Phase::Promoting), "pg0 is being promoted");
     let older = shown(PgState::Running, Phase::Promoting, 0);
-    assert_eq!(older["since"], Value::Null, "a version of before does not say");
+    assert_eq!(older["since"], Value::Null, "an older version does not report the duration");
 }
 
 #[test]
@@ -115,9 +115,12 @@ fn roles_and_schedules_follow_the_cluster() {
 fn a_standby_cluster_shows_its_remote() {
     let mut node = replica().standby_cluster();
     let body = cluster::body(&node.snapshot());
-    assert_eq!(body["members"][0]["role"], "leader", "it has not stopped writing yet");
+    assert_eq!(
+        body["members"][0]["role"], "leader",
+        "the leader has not stopped accepting writes yet"
+    );
     for heard in node.view.facts.values_mut() {
-        heard.facts.sql.as_mut().expect("it answers").in_recovery = true;
+        heard.facts.sql.as_mut().expect("the member has SQL facts").in_recovery = true;
         let remote = RemoteFacts {
             address: "remote:5432".into(),
             answered_by: Some("remote:5432".into()),
@@ -134,7 +137,7 @@ fn a_standby_cluster_shows_its_remote() {
     let own = &body["surus"]["standby"];
     assert_eq!((&own["remote"], &own["system_identifier"]), (&"remote:5432".into(), &"999".into()));
     assert_eq!(own["problems"][0], "it is another cluster");
-    assert_eq!(own["promotion_waits_for"], "the remote is being asked");
+    assert_eq!(own["promotion_waits_for"], "waiting for the result of polling the remote");
     let mut node = leader().standby_cluster();
     assert!(surus::pure::patroni::health::probe::readiness(&node.snapshot(), &Vec::new()));
     let remote = RemoteFacts {

@@ -11,7 +11,7 @@ use super::node::leader;
 
 fn surus(words: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
-    command.arg("ctl").args(words).env_remove("HOME").output().expect("it runs")
+    command.arg("ctl").args(words).env_remove("HOME").output().expect("the command runs")
 }
 
 fn text(bytes: &[u8]) -> String {
@@ -22,9 +22,10 @@ fn text(bytes: &[u8]) -> String {
 fn typed(words: &[&str], lines: &str) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
     command.arg("ctl").args(words).env_remove("HOME").stdin(Stdio::piped());
-    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it runs");
+    let mut child =
+        command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the command starts");
     child.stdin.take().expect("a pipe").write_all(lines.as_bytes()).ok();
-    child.wait_with_output().expect("it ends")
+    child.wait_with_output().expect("the command exits")
 }
 
 /// Containers and systemd units often set a variable to the empty string.
@@ -36,11 +37,11 @@ fn empty_variables_count_as_unset() {
     std::fs::create_dir(place.path().join("patroni")).expect("mkdir");
     let restapi = json!({"listen": format!("127.0.0.1:{}", live.port)});
     let config = json!({"scope": "batman", "restapi": restapi});
-    std::fs::write(&file, config.to_string()).expect("it is written");
+    std::fs::write(&file, config.to_string()).expect("write the file");
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
     command.args(["ctl", "list"]).env_remove("HOME").env("XDG_CONFIG_HOME", place.path());
     command.env("PATRONICTL_CONFIG_FILE", "").env("DCS_URL", "");
-    let said = command.output().expect("it runs");
+    let said = command.output().expect("the command runs");
     assert!(said.status.success() && text(&said.stdout).contains("| pg0 "), "{said:?}");
 }
 
@@ -51,12 +52,12 @@ fn a_variable_names_the_way_to_the_cluster() {
     let address = format!("127.0.0.1:{}", live.port);
     let file = tempfile::NamedTempFile::new().expect("a file");
     let config = json!({"scope": "batman", "restapi": {"listen": address}});
-    std::fs::write(file.path(), config.to_string()).expect("it is written");
+    std::fs::write(file.path(), config.to_string()).expect("write the file");
     let named = file.path().display().to_string();
     for (variable, value) in [("PATRONICTL_CONFIG_FILE", named), ("DCS_URL", address)] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
         command.args(["ctl", "list"]).env_remove("HOME").env(variable, value);
-        let said = command.output().expect("it runs");
+        let said = command.output().expect("the command runs");
         assert!(text(&said.stdout).contains("| pg0 "), "{variable}: {said:?}");
     }
 }
@@ -70,7 +71,7 @@ fn a_port_in_the_file_that_is_another_clusters_is_told() {
     let file = place.path().join("robin.yml");
     let list = |listen: &str, more: &[&str]| {
         let config = json!({"scope": "robin", "restapi": {"listen": listen}});
-        std::fs::write(&file, config.to_string()).expect("it is written");
+        std::fs::write(&file, config.to_string()).expect("write the file");
         let named = file.display().to_string();
         surus(&[&["-c", &named][..], more, &["list"][..]].concat())
     };
@@ -107,7 +108,7 @@ fn a_switchover_that_cuts_consumers_off_has_patronis_questions() {
     let live = Live::start(node);
     let address = format!("127.0.0.1:{}", live.port);
     let said = typed(&["-d", &address, "switchover", "batman"], "pg0\npg1\nnow\ny\n");
-    let told = "Consumers of 1 logical slots would have to begin anew at pg1\nAre you sure ";
+    let told = "Consumers of 1 logical slots would have to resynchronize on pg1\nAre you sure ";
     assert!(text(&said.stdout).contains(told), "{said:?}");
     assert!(live.asked().iter().any(|asked| asked.starts_with("SetFailover")), "{said:?}");
 }
@@ -118,7 +119,7 @@ fn a_patch_is_merged_once_its_operator_agrees() {
     let live = Live::start(leader());
     let address = format!("127.0.0.1:{}", live.port);
     let patch = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(patch.path(), "loop_wait: 5\n").expect("it is written");
+    std::fs::write(patch.path(), "loop_wait: 5\n").expect("write the file");
     let named = patch.path().display().to_string();
     let edit = |answer: &str| typed(&["-d", &address, "edit-config", "--apply", &named], answer);
     let said = edit("n\n");
@@ -171,7 +172,7 @@ fn a_list_begins_with_its_time_to_the_second_in_every_format() {
             text(&surus(&words).stdout)
         };
         let (plain, timed) = (list(&[]), list(&["-t"]));
-        let (time, rest) = timed.split_once('\n').expect("a line of its own");
+        let (time, rest) = timed.split_once('\n').expect("the timestamp is on its own line");
         assert!(time.len() == 19 && time.starts_with("20") && !time.contains('.'), "{time}");
         assert_eq!(rest, plain, "{format}");
     }
@@ -200,7 +201,7 @@ fn the_own_certificate_is_trusted_where_no_authority_is_named() {
         let file = place.path().join("node.yml");
         let restapi = json!({"listen": "127.0.0.1:1", "certfile": certfile});
         let config = json!({"scope": "batman", "restapi": restapi, "ctl": ctl});
-        std::fs::write(&file, config.to_string()).expect("it is written");
+        std::fs::write(&file, config.to_string()).expect("write the file");
         let door = format!("https://127.0.0.1:{}", live.port);
         surus(&["-d", &door, "-c", &file.display().to_string(), "list"])
     };
@@ -219,7 +220,7 @@ fn to_remove_a_cluster_that_is_not_there_is_done_at_once() {
     let file = place.path().join("node.yml");
     let data_dir = place.path().join("state");
     let config = json!({"scope": "batman", "restapi": {"listen": "127.0.0.1:1"}, "raft": {"data_dir": data_dir}});
-    std::fs::write(&file, config.to_string()).expect("it is written");
+    std::fs::write(&file, config.to_string()).expect("write the file");
     let said = surus(&["-c", &file.display().to_string(), "remove", "batman"]);
     assert_eq!(said.status.code(), Some(0), "{said:?}");
     assert!(text(&said.stdout).contains("Nothing to remove: "), "{said:?}");
@@ -241,7 +242,7 @@ fn data_beside_a_state_that_goes_aside_stay_where_they_are() {
             "postgresql": {"listen": "127.0.0.1:5432", "data_dir": state.join("main"),
                 "authentication": {"superuser": login, "replication": login}},
         });
-        std::fs::write(&file, config.to_string()).expect("it is written");
+        std::fs::write(&file, config.to_string()).expect("write the file");
         for dir in ["log", "main"] {
             std::fs::create_dir_all(state.join(dir)).expect("made");
         }
@@ -253,7 +254,7 @@ fn data_beside_a_state_that_goes_aside_stay_where_they_are() {
     make(live.port);
     let mut rejoin = Command::new(env!("CARGO_BIN_EXE_surus"));
     rejoin.args(["rejoin", "--new-identity", "-c"]).arg(&file);
-    stays(rejoin.output().expect("it runs"));
+    stays(rejoin.output().expect("the command runs"));
     make(1);
     stays(typed(&["-c", &file.display().to_string(), "remove"], "batman\nYes I am aware\n"));
 }
@@ -274,8 +275,9 @@ fn a_configuration_is_printed_as_one_without_its_secrets() {
     );
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
     command.args(["validate", "-i", "--print"]).arg(place.path()).env("PATRONI_SCOPE", "b");
-    let said = command.output().expect("it runs");
-    let shown = surus::pure::config::yaml_value(&text(&said.stdout)).expect("YAML alone");
+    let said = command.output().expect("the command runs");
+    let shown =
+        surus::pure::config::yaml_value(&text(&said.stdout)).expect("stdout contains only YAML");
     let raft = json!({"data_dir": data, "password": "<secret>", "self_addr": "127.0.0.1:2380"});
     assert_eq!((&shown["scope"], &shown["raft"]), (&json!("b"), &raft), "{said:?}");
     assert!(text(&said.stderr).contains("warning: "), "{said:?}");
@@ -302,9 +304,10 @@ fn the_dump_of_another_node_is_not_taken_for_the_own_one() {
     let restapi = json!({"listen": format!("127.0.0.1:{}", live.port)});
     let raft = json!({"data_dir": place.path().join("state")});
     let config = json!({"scope": "batman", "name": "pg1", "restapi": restapi, "raft": raft});
-    std::fs::write(&file, config.to_string()).expect("it is written");
+    std::fs::write(&file, config.to_string()).expect("write the file");
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
-    let said = command.args(["dump", "--json", "-c"]).arg(&file).output().expect("it runs");
+    let said =
+        command.args(["dump", "--json", "-c"]).arg(&file).output().expect("the command runs");
     assert_eq!(said.status.code(), Some(1), "{said:?}");
-    assert!(text(&said.stderr).contains(" is \"pg0\""), "{said:?}");
+    assert!(text(&said.stderr).contains(" belongs to node \"pg0\""), "{said:?}");
 }

@@ -80,12 +80,16 @@ fn the_operators_commands_reach_the_node() {
     assert_eq!(live.ctl(&["restart", "batman", "pg0", "--force"]), 0);
     assert_eq!(live.ctl(&["restart", "batman", "pg9", "--force"]), 1);
     let conditions = ["restart", "batman", "pg0", "--force", "--pg-version", "9.6.2"];
-    assert_eq!(live.ctl(&conditions), 0, "as patronictl: its message says that it failed");
+    assert_eq!(
+        live.ctl(&conditions),
+        0,
+        "as with patronictl, only the message reports the failure"
+    );
     assert_eq!(live.ctl(&[&["--strict"], &conditions[..]].concat()), 1);
     assert_eq!(live.ctl(&["restart", "nowhere", "--force"]), 1);
     assert_eq!(live.ctl(&["reload", "batman", "pg0", "--force"]), 0);
     assert_eq!(live.ctl(&["flush", "batman", "switchover"]), 0);
-    assert_eq!(live.ctl(&["flush", "batman", "pg0"]), 2, "wrong usage, as with patronictl");
+    assert_eq!(live.ctl(&["flush", "batman", "pg0"]), 2, "usage error, as with patronictl");
     assert_eq!(live.ctl(&["switchover", "--candidate", "pg9", "--force"]), 1);
     assert_eq!(live.ctl(&["switchover", "--leader", "pg0", "--candidate", "pg1", "--force"]), 0);
     let asked = live.asked();

@@ -27,7 +27,7 @@ fn a_promise_is_to_one_lease_and_for_one_time() {
         assert_eq!(live.asked(), Vec::<String>::new());
         answer
     };
-    assert_eq!(answer(replica(), &request()).0, 502, "the mode is off");
+    assert_eq!(answer(replica(), &request()).0, 502, "failsafe mode is off");
     let patronis = json!({"name": "pg0", "api_url": "http://h:1/patroni", "slots": {}});
     assert_eq!(answer(promising(replica()), &patronis).0, 400);
     for (key, value, code) in
@@ -52,8 +52,8 @@ fn a_promise_is_a_change_and_leaves_no_record() {
     let (code, body) = ask(LOGIN);
     let body: Value = serde_json::from_str(&body).expect("JSON");
     assert_eq!((code, &body["ttl_ms"]), (200, &json!(9_000)));
-    assert_eq!(body["raft_id"], 2, "it says who has promised");
-    assert_eq!(body["facts"]["name"], "pg1", "slots follow them");
+    assert_eq!(body["raft_id"], 2, "the response identifies the member that promised");
+    assert_eq!(body["facts"]["name"], "pg1", "slots are advanced based on these facts");
     assert_eq!(live.asked(), ["Promise 1 1"]);
     assert_eq!(live.send("POST", "/reload", LOGIN, "").0, 202);
     assert_eq!(events(&live, 1)[0]["what"], "POST /reload");

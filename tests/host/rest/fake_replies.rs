@@ -18,7 +18,7 @@ pub async fn answer(
     (view, outcome): (watch::Sender<Arc<View>>, Outcome),
     asked: Arc<Mutex<Vec<String>>>,
 ) {
-    let note = |text: String| asked.lock().expect("no thread panics with it").push(text);
+    let note = |text: String| asked.lock().expect("the mutex is not poisoned").push(text);
     let mut is_scheduled = false;
     while let Some(request) = queue.recv().await {
         match request {
@@ -99,13 +99,13 @@ async fn show(view: &watch::Sender<Arc<View>>, change: impl FnOnce(&mut View)) {
 /// Makes member 2 the leader.
 fn switch_over(view: &mut View) {
     view.cluster.lease.as_mut().expect("there is a leader").holder = 2;
-    let next = &mut view.facts.get_mut(&2).expect("it was heard").facts;
+    let next = &mut view.facts.get_mut(&2).expect("member 2 has reported facts").facts;
     next.state = PgState::Running;
     next.sql.get_or_insert_default().in_recovery = false;
 }
 
 fn schedule_restart(view: &mut View, schedule: Option<Value>) {
-    let own = view.facts.get_mut(&view.own_id).expect("its own facts");
+    let own = view.facts.get_mut(&view.own_id).expect("the node has its own facts");
     own.facts.scheduled_restart = schedule;
 }
 

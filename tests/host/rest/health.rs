@@ -65,16 +65,24 @@ fn the_matrix() {
         // impossible.
         row("leader, PostgreSQL down", &leader().down(state), "- + - - - - - - - +");
     }
-    row("leader, no answer", &leader().down(PgState::Running), "- + - - - - - - - +");
+    row(
+        "leader, PostgreSQL not responding",
+        &leader().down(PgState::Running),
+        "- + - - - - - - - +",
+    );
     let mut busy = leader().down(PgState::Running);
     let text = String::from("it did not answer in time");
     busy.facts().sql_failure = Some(SqlFailure { text, denied: false });
-    row("leader, too busy for our own question", &busy, "+ + - - . . - - - +");
+    row("leader, too busy to answer the status query", &busy, "+ + - - . . - - - +");
     row("standby leader", &standby_leader(), "- + + - + + - - - +");
     let mut granted = standby_leader();
     granted.facts().role = Role::Replica;
-    row("standby leader, not told yet", &granted, "- + + - + + - - - +");
-    row("leader that is to follow", &leader().standby_cluster(), "- + - - - + - - - +");
+    row("standby leader, role not updated yet", &granted, "- + + - + + - - - +");
+    row(
+        "leader that must become a standby leader",
+        &leader().standby_cluster(),
+        "- + - - - + - - - +",
+    );
     row("async replica", &replica(), "- - - + + + - + - +");
     let sync = replica().synchronous(SynchronousMode::On, &["pg1"]);
     row("sync standby", &sync, "- - - + + + + - - +");
@@ -85,7 +93,7 @@ fn the_matrix() {
     row("noloadbalance", &unbalanced, "- - - - - + - - - +");
     let mut waiting = replica();
     waiting.sql().replication_state = None;
-    row("walreceiver does not stream", &waiting, "- - - + + + . . . -");
+    row("walreceiver not streaming", &waiting, "- - - + + + . . . -");
     row("view older than ttl", &replica().stale(), "- - - + + + - - - +");
     let mut alone = replica().stale();
     alone.sql().latest_end_lsn = Default::default();
@@ -135,10 +143,10 @@ fn a_paused_primary_is_found_without_a_majority() {
     node.view.cluster.pause = Some(Pause::default());
     assert_eq!(code(&node, "/primary"), 200);
     node.view.cluster.pause = Some(Pause { resumed: Some(9), ..Pause::default() });
-    assert_eq!(code(&node, "/primary"), 503, "its end is on the way");
+    assert_eq!(code(&node, "/primary"), 503, "the pause is about to end");
     let mut other = replica().stale();
     other.view.cluster.pause = Some(Pause::default());
-    assert_eq!(code(&other, "/leader"), 503, "it holds nothing");
+    assert_eq!(code(&other, "/leader"), 503, "the replica does not hold the lease");
 }
 
 /// The operator declared the leader down, so its lease expires during the pause and another member
@@ -153,7 +161,7 @@ fn a_replaced_primary_is_not_found_without_a_majority() {
     };
     let epoch = leader().view.cluster.lease.map(|lease| lease.epoch);
     assert!(found(leader().stale(), None) && !found(leader().stale(), epoch));
-    assert!(found(leader(), epoch), "it is up after all, and has not handed over yet");
+    assert!(found(leader(), epoch), "the leader is actually up and has not handed over yet");
 }
 
 #[test]
@@ -204,11 +212,23 @@ fn lag_is_measured_against_the_furthest_position_known() {
     assert_eq!(asked(&leader(), "/primary", &[("lag", "-1")]), 200);
     // The leader reports its LSN more often than the local PostgreSQL is polled. The resulting
     // difference is not lag.
-    let told = node.view.facts.get_mut(&1).expect("pg0").facts.sql.as_mut().expect("it answers");
+    let told = node
+        .view
+        .facts
+        .get_mut(&1)
+        .expect("pg0")
+        .facts
+        .sql
+        .as_mut()
+        .expect("the leader has SQL facts");
     told.flush_lsn.0 += 1 << 30;
     assert_eq!(asked(&node, "/replica", &[("lag", "2048")]), 200);
     node.sql().replication_state = None;
-    assert_eq!(asked(&node, "/replica", &[("lag", "2048")]), 503, "nothing arrives any more");
+    assert_eq!(
+        asked(&node, "/replica", &[("lag", "2048")]),
+        503,
+        "the replica no longer receives WAL"
+    );
 }
 
 /// Otherwise a cascading replica would appear current when it has caught up with a lagging
@@ -221,18 +241,22 @@ fn behind_another_replica_the_lag_of_that_one_counts() {
     let at = Lsn(LEADER_LSN.0 - (5 << 20));
     for id in [2, 3] {
         let facts = &mut node.view.facts.get_mut(&id).expect("a member").facts;
-        let sql = facts.sql.as_mut().expect("it answers");
+        let sql = facts.sql.as_mut().expect("the member has SQL facts");
         (sql.receive_lsn, sql.replay_lsn) = (at, at);
     }
     node.sql().latest_end_lsn = at;
     let near = |node: &Node| ["1MB", "6MB"].map(|lag| asked(node, "/replica", &[("lag", lag)]));
     assert_eq!(near(&node), [503, 200]);
     let above = node.view.facts.get_mut(&3).expect("pg2").facts.sql.as_mut();
-    above.expect("it answers").replication_state = None;
-    assert_eq!(near(&node), [503, 200], "it receives nothing itself");
+    above.expect("the upstream has SQL facts").replication_state = None;
+    assert_eq!(near(&node), [503, 200], "the upstream receives no WAL itself");
     let above = node.view.facts.get_mut(&3).expect("pg2").facts.sql.as_mut();
-    above.expect("it answers").in_recovery = false;
-    assert_eq!(near(&node), [200, 200], "it was promoted by hand, and the leader is followed");
+    above.expect("the upstream has SQL facts").in_recovery = false;
+    assert_eq!(
+        near(&node),
+        [200, 200],
+        "the upstream was promoted manually, so the replica follows the leader"
+    );
 }
 
 /// Spec: TG-9.
@@ -249,7 +273,7 @@ fn replication_state_and_tags_must_match() {
     assert_eq!(ask(&[("tag_rack", "a")]), 503);
     assert_eq!(ask(&[("tag_missing", "x")]), 503);
     let empty = [("tag_missing", ""), ("replication_state", "")];
-    assert_eq!(ask(&empty), 200, "a template that leaves them out");
+    assert_eq!(ask(&empty), 200, "a template may leave the values empty");
     assert_eq!(asked(&node, "/health", &[("tag_rack", "B")]), 503);
     assert_eq!(asked(&leader(), "/primary", &[("tag_rack", "B")]), 200);
     assert_eq!(asked(&leader(), "/leader", &[("tag_rack", "B")]), 200);

@@ -68,7 +68,7 @@ impl Live {
                 actix_rt::spawn(answer(queue, (view, outcome), record));
                 let server = surus::host::rest::serve(handle).await.expect("the port is free");
                 let server = actix_rt::spawn(server);
-                ready.send(()).expect("the test waits");
+                ready.send(()).expect("the test is waiting");
                 let _ = server.await;
             });
         });
@@ -77,18 +77,20 @@ impl Live {
     }
 
     pub fn asked(&self) -> Vec<String> {
-        self.asked.lock().expect("no thread panics with it").clone()
+        self.asked.lock().expect("the mutex is not poisoned").clone()
     }
 
     /// Sends a raw request and returns the status code, headers and body of the response.
     pub fn raw(&self, request: &str) -> (u16, String, String) {
-        let mut socket = TcpStream::connect(("127.0.0.1", self.port)).expect("it listens");
+        let mut socket =
+            TcpStream::connect(("127.0.0.1", self.port)).expect("the server accepts connections");
         socket.set_read_timeout(Some(Duration::from_secs(30))).expect("a timeout");
-        socket.write_all(request.as_bytes()).expect("it reads");
+        socket.write_all(request.as_bytes()).expect("send the request");
         let mut text = String::new();
-        socket.read_to_string(&mut text).expect("it answers and closes");
-        let (head, body) = text.split_once("\r\n\r\n").expect("a head");
-        let code = head.split(' ').nth(1).and_then(|code| code.parse().ok()).expect("a code");
+        socket.read_to_string(&mut text).expect("the server responds and closes the connection");
+        let (head, body) = text.split_once("\r\n\r\n").expect("a header section");
+        let code =
+            head.split(' ').nth(1).and_then(|code| code.parse().ok()).expect("a status code");
         (code, head.to_owned(), body.to_owned())
     }
 
@@ -231,9 +233,9 @@ fn a_taken_port_is_a_sentence() {
             dynamic: watch::channel(Arc::new(node.dynamic)).1,
             requests: mpsc::channel(1).0,
         };
-        surus::host::rest::serve(handle).await.err().expect("the port is taken").to_string()
+        surus::host::rest::serve(handle).await.err().expect("the port is in use").to_string()
     });
-    let start = format!("cannot listen on 127.0.0.1:{} (restapi.listen): ", live.port);
+    let start = format!("could not listen on 127.0.0.1:{} (restapi.listen): ", live.port);
     assert!(error.starts_with(&start), "{error}");
 }
 
@@ -245,11 +247,12 @@ fn a_crowd_at_one_address_leaves_places_for_others() {
     let crowd: Vec<_> = (0..600).filter_map(|_| half_open(live.port)).collect();
     assert!(crowd.len() > 500, "only {} connected", crowd.len());
     let watch = Stopwatch::start();
-    let mut probe = TcpStream::connect(("127.0.0.1", live.port)).expect("it listens");
+    let mut probe =
+        TcpStream::connect(("127.0.0.1", live.port)).expect("the server accepts connections");
     probe.set_read_timeout(Some(Duration::from_secs(60))).expect("a timeout");
-    probe.write_all(b"GET /primary HTTP/1.1\r\nHost: x\r\n\r\n").expect("it reads");
+    probe.write_all(b"GET /primary HTTP/1.1\r\nHost: x\r\n\r\n").expect("send the request");
     let mut head = [0; 12];
-    probe.read_exact(&mut head).expect("it answers");
+    probe.read_exact(&mut head).expect("the server responds");
     assert_eq!(&head, b"HTTP/1.1 200");
     let took = watch.elapsed();
     assert!(took < Duration::from_secs(3), "{took:?}");

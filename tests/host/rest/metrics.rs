@@ -26,7 +26,7 @@ fn metrics_follow_the_node() {
     let node = leader();
     assert_eq!(value(&node, "patroni_version"), "040104");
     assert_eq!(value(&node, "patroni_primary"), "1");
-    assert_eq!(value(&node, "patroni_master"), "1", "for alerts from before Patroni 4");
+    assert_eq!(value(&node, "patroni_master"), "1", "for alerts written before Patroni 4");
     assert_eq!(value(&node, "patroni_xlog_location"), "67108960");
     assert_eq!(value(&node, "patroni_postmaster_start_time"), "1795332227.047734");
     assert_eq!(value(&node, "patroni_postgres_state"), "5");
@@ -138,7 +138,11 @@ fn metrics_of_neighbouring_facts_are_told_apart() {
     node.dynamic.failsafe_mode = true;
     assert_eq!(values(&node, failsafe), ["1", "0", "0"]);
     assert_eq!(values(&node.clone().leaderless(), failsafe), ["1", "0", "1"]);
-    assert_eq!(values(&node.clone().stale(), failsafe), ["1", "0", "1"], "another may lead by now");
+    assert_eq!(
+        values(&node.clone().stale(), failsafe),
+        ["1", "0", "1"],
+        "another member may be the leader by now"
+    );
     node.view.lease.failsafe = true;
     assert_eq!(values(&node, failsafe), ["1", "1", "0"]);
 
@@ -164,12 +168,12 @@ fn logical_slots_that_are_not_ready_on_a_replica_are_counted() {
     let logical = json!({"type": "logical", "database": "d", "plugin": "pgoutput"});
     let slots = json!({"slots": {"cdc": logical, "audit": logical, "backup": null}});
     node.dynamic = Dynamic::from_value(Some(&slots));
-    assert_eq!(count(&node), [None, Some(2)], "the leader has them");
+    assert_eq!(count(&node), [None, Some(2)], "the leader already has the slots");
     let restarts = |node: &Node| {
         let body = cluster::body(&node.snapshot());
         body["surus"]["members"]["pg1"]["slots_need_restart"].clone()
     };
-    assert_eq!(restarts(&node), json!([]), "by itself");
+    assert_eq!(restarts(&node), json!([]), "the replica restarts automatically");
     node.dynamic.restarts_for_slots = false;
     assert_eq!(restarts(&node), json!(["cdc", "audit"]));
     node.sql().slots = vec![Slot { name: "cdc".into(), ..Slot::default() }];
@@ -177,7 +181,7 @@ fn logical_slots_that_are_not_ready_on_a_replica_are_counted() {
     node.facts().logical_slots_ready = 1;
     assert_eq!(count(&node), [None, Some(1)]);
     node.tag("nofailover", json!(true));
-    assert_eq!(count(&node), [None, None], "no consumer will go on there");
+    assert_eq!(count(&node), [None, None], "no consumer will ever fail over to this member");
 }
 
 /// Without strict mode commits do not block, so only this report reveals the condition.
@@ -192,10 +196,10 @@ fn commits_that_only_the_leader_has_are_told() {
     assert_eq!(told(&leader()), (None, is("0")), "synchronous mode is off");
     assert_eq!(told(&leader().synchronous(SynchronousMode::On, &["pg1"])), (None, is("0")));
     let mut alone = leader().synchronous(SynchronousMode::On, &[]);
-    let text = "commits are on one machine only: no synchronous standby is there";
+    let text = "commits are stored on only one machine: there is no synchronous standby";
     assert_eq!(told(&alone), (is(text), is("1")));
     alone.dynamic.synchronous_mode_strict = true;
-    let text = "commits wait: no synchronous standby is there";
+    let text = "commits are blocked: there is no synchronous standby";
     assert_eq!(told(&alone), (is(text), is("0")));
 }
 

@@ -113,11 +113,19 @@ fn an_upgrade_is_final_at_once_where_the_operator_says_so() {
         members.for_each(|member| member.version = version.to_owned());
     };
     versions(&mut node, "0.1.0");
-    assert_eq!(Live::start(node.clone()).ctl(&["upgrade", "finalize"]), 1, "one could not read it");
+    assert_eq!(
+        Live::start(node.clone()).ctl(&["upgrade", "finalize"]),
+        1,
+        "a member could not read the command"
+    );
     versions(&mut node, "0.2.0");
     let live = Live::start(node);
     assert_eq!(live.ctl(&["upgrade"]), 0);
-    assert_eq!(live.asked(), Vec::<String>::new(), "that is a question");
+    assert_eq!(
+        live.asked(),
+        Vec::<String>::new(),
+        "without a subcommand, upgrade only reports the status"
+    );
     assert_eq!(live.ctl(&["upgrade", "finalize"]), 0);
     let again = live.send("POST", "/upgrade", "", "");
     assert!(again.0 == 200 && again.1.contains("is final"), "{again:?}");
@@ -144,5 +152,9 @@ fn a_member_that_has_moved_is_dialled_where_the_operator_says() {
     assert_eq!(live.asked(), Vec::<String>::new());
     assert_eq!(live.ctl(&["members", "move", "pg1", "10.0.0.9:2380"]), 0);
     assert_eq!(live.asked(), ["MoveMember 2 10.0.0.9:2380"]);
-    assert_eq!(live.ctl(&["members", "move", "pg1", "10.0.0.9:2380"]), 1, "it is connected");
+    assert_eq!(
+        live.ctl(&["members", "move", "pg1", "10.0.0.9:2380"]),
+        1,
+        "the member is already connected"
+    );
 }

@@ -49,11 +49,11 @@ fn list(place: &Path, live: &Live, ctl: &Value) -> String {
 fn run(place: &Path, live: &Live, ctl: &Value, words: &[&str]) -> String {
     let file = place.join("client.yml");
     let config = json!({"scope": "batman", "restapi": {"listen": "127.0.0.1:1"}, "ctl": ctl});
-    std::fs::write(&file, config.to_string()).expect("it is written");
+    std::fs::write(&file, config.to_string()).expect("write the file");
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
     let door = format!("https://127.0.0.1:{}", live.port);
     command.args(["ctl", "-d", &door, "-c"]).arg(&file).args(words).env_remove("HOME");
-    let said = command.output().expect("it runs");
+    let said = command.output().expect("the command runs");
     String::from_utf8_lossy(&[said.stdout, said.stderr].concat()).into_owned()
 }
 
@@ -72,7 +72,7 @@ fn keys_with_passwords_open_on_both_sides() {
     let said = with("geheim");
     assert!(said.contains("| pg0 "), "{said}");
     let said = with("verraten");
-    assert!(said.contains("ctl.keyfile_password is not its password"), "{said}");
+    assert!(said.contains("ctl.keyfile_password is not the password of this key"), "{said}");
     assert!(!said.contains("verraten"), "{said}");
 }
 
@@ -136,11 +136,11 @@ fn one_port_speaks_http_and_tls_by_the_nodes_own_certificate() {
     let elsewhere = tempfile::tempdir().expect("a directory");
     let (other, _) = certificate(elsewhere.path());
     let said = list(place.path(), &live, &json!({"cacert": other}));
-    assert!(!said.contains("| pg0 ") && said.contains("as ctl.cacert"), "{said}");
+    assert!(!said.contains("| pg0 ") && said.contains("set ctl.cacert"), "{said}");
 
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
     command.args(["ctl", "-k", "-d", &format!("https://127.0.0.1:{}", live.port), "list"]);
-    let said = command.env_remove("HOME").output().expect("it runs");
+    let said = command.env_remove("HOME").output().expect("the command runs");
     let said = String::from_utf8_lossy(&[said.stdout, said.stderr].concat()).into_owned();
     assert!(said.contains("| pg0 "), "-k needs no file: {said}");
 }
@@ -166,13 +166,13 @@ fn a_fingerprint_behind_the_address_stands_for_a_file() {
         let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
         let door = format!("https://127.0.0.1:{}#{pin}", live.port);
         command.args(["ctl", "-k", "-d", &door, "list"]).env_remove("HOME");
-        let said = command.output().expect("it runs");
+        let said = command.output().expect("the command runs");
         String::from_utf8_lossy(&[said.stdout, said.stderr].concat()).into_owned()
     };
     let said = list(&fingerprint(&place.path().join("rest.pem")));
     assert!(said.contains("| pg0 "), "{said}");
     let said = list(&"0".repeat(64));
-    assert!(!said.contains("| pg0 ") && said.contains("fingerprint behind #"), "{said}");
+    assert!(!said.contains("| pg0 ") && said.contains("fingerprint after #"), "{said}");
 }
 
 /// A client that presents a user's certificate has that user's privileges and needs no password.
@@ -204,13 +204,17 @@ fn a_user_is_known_by_its_certificate() {
     let said = pairs.each_ref().map(|pair| run(place.path(), &live, &ctl(pair), &change));
     assert_eq!(live.asked().len(), 1, "{said:?}");
     assert!(said[0].contains("Configuration changed"), "{}", said[0]);
-    assert!(said[1].contains("needs the role admin, yours is operator"), "{}", said[1]);
+    assert!(said[1].contains("requires the role admin, but your role is operator"), "{}", said[1]);
     assert!(said[2].contains("no auth header received"), "{}", said[2]);
-    assert!(said[2].contains(&fingerprint(&pairs[2].certfile)), "what to enter: {}", said[2]);
+    assert!(
+        said[2].contains(&fingerprint(&pairs[2].certfile)),
+        "the error contains the fingerprint to configure: {}",
+        said[2]
+    );
     let mut both = ctl(&pairs[1]);
     both["authentication"] = json!({"username": "admin", "password": "secret"});
     let said = run(place.path(), &live, &both, &change);
-    assert!(said.contains("Configuration changed"), "the password counts: {said}");
+    assert!(said.contains("Configuration changed"), "the password takes precedence: {said}");
 }
 
 /// Both other members are behind a recording proxy. One presents the certificate that its daemon
@@ -228,24 +232,25 @@ fn a_password_goes_encrypted_to_the_member_that_is_meant() {
     for (id, (recorder, pin)) in (2..).zip(recorders.iter().zip(pins)) {
         let member = node.view.cluster.members.get_mut(&id).expect("three members");
         member.api_url = format!("http://127.0.0.1:{}/patroni", recorder.port);
-        node.view.facts.get_mut(&id).expect("it was heard").facts.certificate = Some(pin);
+        node.view.facts.get_mut(&id).expect("the member has reported facts").facts.certificate =
+            Some(pin);
     }
     let pg0 = Live::start(node);
     let file = place.path().join("client.yml");
     let ctl = json!({"authentication": {"username": "admin", "password": "secret"}});
     let config = json!({"scope": "batman", "restapi": {"listen": "127.0.0.1:1"}, "ctl": ctl});
-    std::fs::write(&file, config.to_string()).expect("it is written");
+    std::fs::write(&file, config.to_string()).expect("write the file");
     let reload = |name: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
         command.args(["ctl", "-d", &format!("127.0.0.1:{}", pg0.port), "-c"]).arg(&file);
         command.args(["reload", "batman", name, "--force"]).env_remove("HOME");
-        let said = command.output().expect("it runs");
+        let said = command.output().expect("the command runs");
         String::from_utf8_lossy(&[said.stdout, said.stderr].concat()).into_owned()
     };
     let said = reload("pg1");
     assert_eq!(pg1.asked(), ["Reload"], "{said}");
     let said = reload("pg2");
-    assert!(said.contains("another certificate than its daemon has told"), "{said}");
+    assert!(said.contains("does not match the one that its daemon published"), "{said}");
     assert_eq!(pg1.asked(), ["Reload"], "{said}");
     for recorder in recorders {
         let sent = recorder.sent();

@@ -32,8 +32,8 @@ fn an_operator_on_this_host_needs_no_password() {
     assert_eq!(ctl(&restart), 0);
     assert_eq!(live.asked(), ["Restart None"]);
     assert_eq!(ctl(&["events", "--since", "1h", "-f", "json"]), 0);
-    std::fs::remove_file(place.path().join("ctl.sock")).expect("it was there");
-    assert_eq!((ctl(&restart), ctl(&["events"])), (1, 1), "the address asks for the password");
+    std::fs::remove_file(place.path().join("ctl.sock")).expect("the socket exists");
+    assert_eq!((ctl(&restart), ctl(&["events"])), (1, 1), "the TCP endpoint requires the password");
     let told = live.raw(&format!("GET /events HTTP/1.0\r\n{LOGIN}\r\n")).2;
     let told: Value = serde_json::from_str(&told).expect("a list");
     let own = format!("uid {}", rustix::process::geteuid().as_raw());

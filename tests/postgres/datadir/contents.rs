@@ -42,7 +42,7 @@ async fn a_cluster_moves_aside_with_wal_and_tablespace() {
     let aside = server.move_aside("failed").await.expect("moved");
     assert_eq!(server.inspect().await.expect("look").data, DataDirectory::Empty);
     assert!(space.join("precious").exists());
-    let moved_wal = std::fs::read_link(aside.join("pg_wal")).expect("a link");
+    let moved_wal = std::fs::read_link(aside.join("pg_wal")).expect("pg_wal is a symlink");
     assert_eq!(moved_wal, PathBuf::from(format!("{}.failed", wal.display())));
     // The moved-aside directory is still a complete database cluster.
     let old = Server { data_dir: aside.clone(), ..server.clone() };
@@ -66,7 +66,7 @@ async fn strangers_data_is_not_cleared() {
     std::fs::write(server.data_dir.join("thesis.txt"), "years").expect("write");
     own(&server, &server.data_dir);
     let error = server.clear_data_directory().await.expect_err("refused");
-    assert!(error.says("not PostgreSQL's"), "{error}");
+    assert!(error.says("do not belong to PostgreSQL"), "{error}");
     server.mark_unfinished("method").expect("marked");
     assert_eq!(server.inspect().await.expect("look").data, DataDirectory::Incomplete);
     server.clear_data_directory().await.expect("an unfinished copy may be cleared");
@@ -115,7 +115,7 @@ async fn divergence_is_told_from_the_leaders_history() {
     // more WAL than the leader has.
     let replayed = Some(Lsn(leader.history[0].at.0 + 1));
     let verdict = three.check_divergence(&leader, replayed).await.expect("verdict");
-    assert!(verdict.yes && verdict.because.contains("we reach"), "{verdict:?}");
+    assert!(verdict.yes && verdict.because.contains("the local WAL extends to"), "{verdict:?}");
 
     // A server that continued writing on the old timeline has diverged.
     one.start(&files(&one, None), LONG, Ready::ReadWrite).await.expect("start");
@@ -126,7 +126,7 @@ async fn divergence_is_told_from_the_leaders_history() {
     one.start(&files(&one, None), LONG, Ready::ReadWrite).await.expect("start");
     one.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     let verdict = one.check_divergence(&leader, None).await.expect("verdict");
-    assert!(verdict.yes && verdict.because.contains("before our end"), "{verdict:?}");
+    assert!(verdict.yes && verdict.because.contains("before the local WAL ends"), "{verdict:?}");
 
     three.connection.password = None;
     let wrong = Remote { passfile: String::new(), ..remote(&two, "replicator") };
@@ -142,9 +142,18 @@ async fn a_slot_on_another_server_is_made_once() {
     let asking = place.server("asking");
     assert_eq!(asking.ensure_remote_slot(&from, "upstream").await, Ok(true));
     let keeps = "SELECT restart_lsn IS NOT NULL FROM pg_replication_slots";
-    assert_eq!(sql(&primary, keeps).await.as_deref(), Some("t"), "WAL for its first client");
-    assert_eq!(asking.ensure_remote_slot(&from, "upstream").await, Ok(false), "it is there");
-    let refused = asking.ensure_remote_slot(&from, "Upstream").await.expect_err("no such name");
+    assert_eq!(
+        sql(&primary, keeps).await.as_deref(),
+        Some("t"),
+        "the slot reserves WAL for its first client"
+    );
+    assert_eq!(
+        asking.ensure_remote_slot(&from, "upstream").await,
+        Ok(false),
+        "the slot already exists"
+    );
+    let refused =
+        asking.ensure_remote_slot(&from, "Upstream").await.expect_err("the slot name is invalid");
     assert!(refused.says("psql ended with exit code 1: ERROR:  42602"), "{refused}");
 }
 
@@ -190,15 +199,19 @@ async fn a_logical_slot_is_seen_while_the_server_is_down() {
     for name in ["cdc", "gone"] {
         server.create_logical_slot(name, &of).await.expect("a slot");
     }
-    server.drop_slot("gone").await.expect("it is not in use");
+    server.drop_slot("gone").await.expect("the slot is not in use");
     sql(&server, "CREATE TABLE t AS SELECT 1 AS x").await;
     let end = facts(&server).await.flush_lsn;
-    server.advance_logical_slot("cdc", "postgres", end).await.expect("it has all WAL");
+    server.advance_logical_slot("cdc", "postgres", end).await.expect("the server has all the WAL");
     let stands = format!(
         "SELECT string_agg((confirmed_flush_lsn >= '{end}')::text, ' ') FROM pg_replication_slots"
     );
-    assert_eq!(sql(&server, &stands).await.as_deref(), Some("true"), "one slot, and there");
-    assert!(!server.is_busy().await.expect("an answer"));
+    assert_eq!(
+        sql(&server, &stands).await.as_deref(),
+        Some("true"),
+        "exactly one slot exists, and it has advanced"
+    );
+    assert!(!server.is_busy().await.expect("the query succeeds"));
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     assert_eq!(server.has_logical_slots(), Ok(true));
 }
@@ -210,8 +223,10 @@ async fn half_a_slot_is_not_put_into_place() {
     let server = place.primary("one").await;
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     std::fs::write(server.state_dir.join("slot.cdc"), "oRxRAQ==").expect("written");
-    let refused = server.install_slots(&["cdc".to_owned()], 10).expect_err("four bytes");
-    assert!(refused.says("no state of a replication slot"), "{refused}");
+    let refused = server
+        .install_slots(&["cdc".to_owned()], 10)
+        .expect_err("the state file has only four bytes");
+    assert!(refused.says("invalid replication slot state file"), "{refused}");
     assert!(!server.data_dir.join("pg_replslot/cdc").exists());
 }
 
@@ -224,8 +239,8 @@ async fn roles_are_mended_and_the_script_finishes_the_cluster() {
     // PostgreSQL also logs statements that fail.
     let mut reserved = roles();
     reserved.iter_mut().for_each(|role| role.name.insert_str(0, "pg_"));
-    server.create_roles(&reserved).await.expect_err("such names are PostgreSQL's own");
-    let log = || std::fs::read_to_string(server.log_path()).expect("a log");
+    server.create_roles(&reserved).await.expect_err("PostgreSQL reserves these role names");
+    let log = || std::fs::read_to_string(server.log_path()).expect("read the server log");
     assert!(!log().contains("SCRAM") && !log().contains("secret"), "{}", log());
     sql(&server, "ALTER DATABASE postgres SET default_transaction_read_only TO on").await;
     let script = place.dir.path().join("post.sh");
@@ -301,14 +316,19 @@ async fn what_a_standby_has_received_and_replayed_are_two_positions() {
     assert!(seen.replication[0].replay_lsn < end, "{seen:?}");
     let redo = sql(&replica, "SELECT redo_lsn FROM pg_control_checkpoint()").await;
     let redo = redo.and_then(|redo| redo.parse().ok());
-    assert_eq!(Some(late.redo_lsn), redo, "its slots must not go further");
+    assert_eq!(Some(late.redo_lsn), redo, "the standby's slots must not advance beyond this LSN");
     let recovery = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'";
     let recovery = sql(&replica, recovery).await.and_then(|pid| pid.parse().ok());
-    assert_eq!(Some(late.recovery_pid), recovery, "the next one may begin with more WAL");
+    assert_eq!(
+        Some(late.recovery_pid),
+        recovery,
+        "the next startup process may start with more WAL"
+    );
 
     // WAL that was sent may never reach the standby's disk.
     let receiver = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'walreceiver'";
-    let receiver = sql(&replica, receiver).await.expect("it streams").parse().expect("a pid");
+    let receiver =
+        sql(&replica, receiver).await.expect("the standby is streaming").parse().expect("a pid");
     kill(receiver, Unix::STOP);
     sql(&primary, "CREATE TABLE u AS SELECT 1 AS x").await;
     let end = facts(&primary).await.flush_lsn;
@@ -333,7 +353,10 @@ impl Mount {
         std::fs::create_dir(at).expect("mkdir");
         let size = format!("size={size}");
         let mounted = run("mount", &["-t", "tmpfs", "-o", &size, "none", text(at)]);
-        or_skipped(mounted.map(|_| Mount(at.to_owned())), "nothing can be mounted here")
+        or_skipped(
+            mounted.map(|_| Mount(at.to_owned())),
+            "mounting is not possible in this environment",
+        )
     }
 }
 
@@ -394,12 +417,16 @@ async fn what_was_set_aside_inside_is_neither_removed_nor_copied() {
     let third = place.server("three");
     let from = remote(&server, "replicator");
     third.basebackup(&from, &[no_sync()], &mut |_| {}).await.expect("copied");
-    assert_eq!(third.kept_aside("diverged"), 0, "no replica gets it");
+    assert_eq!(
+        third.kept_aside("diverged"),
+        0,
+        "the moved-aside directory is not copied to replicas"
+    );
     server.promote(LONG).await.expect("promoted");
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     let refused =
         server.rewind(&remote(&primary, "rewinder"), &[], LONG).await.expect_err("refused");
-    assert!(refused.says("data.diverged was set aside"), "{refused}");
+    assert!(refused.says("data.diverged was moved aside"), "{refused}");
     assert_eq!((server.kept_aside("diverged"), server.unfinished()), (1, Ok(None)));
 }
 
@@ -418,7 +445,10 @@ async fn an_interrupted_copy_leaves_its_wal_directory_free() {
     assert!(std::fs::read_dir(replica.state_dir.join("wal")).expect("there").count() > 0);
     assert_eq!(replica.inspect().await.expect("look").data, DataDirectory::Empty);
     let options = [waldir];
-    replica.check_basebackup(&options).await.expect("only the WAL of the copy that goes");
+    replica
+        .check_basebackup(&options)
+        .await
+        .expect("the directory contains only WAL of the copy being replaced");
     replica.basebackup(&from, &options, &mut |_| {}).await.expect("copied");
     assert!(!replica.data_dir.join(".surus-copy").exists());
 }

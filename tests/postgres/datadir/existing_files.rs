@@ -30,11 +30,11 @@ async fn the_data_is_the_configured_one_whatever_files_name() {
     server.initdb(&[no_sync()], "boss", server.connection.password.as_ref()).await.expect("initdb");
     server.start(&files(&server, None), LONG, Ready::ReadWrite).await.expect("start");
     let session = session(&server).await;
-    let named = session.value("SHOW data_directory").await.expect("an answer");
+    let named = session.value("SHOW data_directory").await.expect("the query succeeds");
     assert_eq!(named.as_deref(), server.data_dir.to_str());
     server.reload().await.expect("reload");
     let pending = "SELECT count(*) FROM pg_settings WHERE pending_restart";
-    assert_eq!(session.value(pending).await.expect("an answer").as_deref(), Some("0"));
+    assert_eq!(session.value(pending).await.expect("the query succeeds").as_deref(), Some("0"));
     // Other programs read the file without Surus's arguments, for example pg_rewind or an
     // operator's `postgres --single`.
     let conf = server.config_dir().join("postgresql.conf");
@@ -43,7 +43,7 @@ async fn the_data_is_the_configured_one_whatever_files_name() {
         .arg(&server.data_dir)
         .arg(format!("--config_file={}", conf.display()))
         .output();
-    let told = String::from_utf8_lossy(&asked.expect("it runs").stdout).trim().to_owned();
+    let told = String::from_utf8_lossy(&asked.expect("the command runs").stdout).trim().to_owned();
     // The output is empty under root, because PostgreSQL refuses to run as root even for `-C`.
     assert!(told.is_empty() || Some(told.as_str()) == server.data_dir.to_str(), "{told}");
 }
@@ -63,7 +63,7 @@ async fn a_new_cluster_has_the_locale_of_the_environment() {
     let session = session(&server).await;
     let locale = "SELECT datctype || ' ' || pg_encoding_to_char(encoding) FROM pg_database \
                   WHERE datname = 'postgres'";
-    let found = session.value(locale).await.expect("an answer");
+    let found = session.value(locale).await.expect("the query succeeds");
     assert_eq!(found.as_deref(), Some("C.UTF-8 UTF8"));
 }
 
@@ -78,11 +78,14 @@ async fn alter_system_does_not_win_over_the_synchronous_set() {
     let mut wanted = files(&server, None);
     wanted.postgresql_conf.get_or_insert_default().push_str("synchronous_standby_names = 'n2'\n");
     server.reload_with(&ConfFiles { owns_sync_names: true, ..wanted }).await.expect("reload");
-    server.await_setting("synchronous_standby_names", "n2", LONG).await.expect("in force");
+    server
+        .await_setting("synchronous_standby_names", "n2", LONG)
+        .await
+        .expect("the setting takes effect");
     server
         .await_setting("maintenance_work_mem", "7MB", LONG)
         .await
-        .expect("the operator's others stay");
+        .expect("the operator's other settings are kept");
 }
 
 /// Applications that log in as the superuser can leave no connection for Surus. A completed
@@ -92,7 +95,7 @@ async fn alter_system_does_not_win_over_the_synchronous_set() {
 async fn a_promotion_is_seen_without_a_free_connection() {
     let Some(mut place) = Place::new() else { return };
     let few = |files: ConfFiles| {
-        let conf = files.postgresql_conf.expect("a text");
+        let conf = files.postgresql_conf.expect("postgresql.conf is generated");
         let few = "max_connections = 6\nmax_wal_senders = 4\nsuperuser_reserved_connections = 1\n";
         ConfFiles { postgresql_conf: Some(conf + few), ..files }
     };
@@ -111,10 +114,10 @@ async fn a_promotion_is_seen_without_a_free_connection() {
         taken.push(session);
     }
     assert!(taken.len() >= 5, "{}", taken.len());
-    let (timeline, _) = replica.promote(LONG / 4).await.expect("it is done");
+    let (timeline, _) = replica.promote(LONG / 4).await.expect("the promotion completes");
     assert_eq!(timeline, 2);
-    replica.skip_timelines(2).await.expect("it is on the one that was set aside");
-    taken[0].run("CREATE TABLE public.t (i int)").await.expect("it accepts writes");
+    replica.skip_timelines(2).await.expect("the server is on the reserved timeline");
+    taken[0].run("CREATE TABLE public.t (i int)").await.expect("the server accepts writes");
 }
 
 /// Without a logging collector, PostgreSQL appends to this file for years, on the disk that holds
@@ -127,13 +130,14 @@ async fn a_long_log_of_a_running_server_is_put_away() {
     let log = server.log_path();
     let older = log.with_extension("log.1");
     assert!(!older.exists());
-    let mut file = std::fs::OpenOptions::new().append(true).open(&log).expect("it is there");
+    let mut file =
+        std::fs::OpenOptions::new().append(true).open(&log).expect("the log file exists");
     file.write_all(&vec![b'x'; 17 << 20]).expect("written");
-    server.shorten_log().expect("put away");
-    assert_eq!(older.metadata().expect("kept").len(), 16 << 20, "its end");
+    server.shorten_log().expect("rotate the log");
+    assert_eq!(older.metadata().expect("kept").len(), 16 << 20, "the tail of the log is kept");
     let session = session(&server).await;
     session.run("SELECT 'after it'::int").await.expect_err("an error is logged");
-    let text = std::fs::read_to_string(&log).expect("text, without a hole");
+    let text = std::fs::read_to_string(&log).expect("the log is text without a sparse hole");
     assert!(text.len() < 10_000 && text.contains("after it"), "{} bytes", text.len());
 }
 
@@ -146,6 +150,6 @@ async fn a_rewind_does_not_wait_for_a_hanging_archive() {
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     replace_pg_rewind(&mut server, "sh -c 'sleep 300; true'");
     let why = server.rewind(&remote(&server, "rewinder"), &[], LONG / 30).await;
-    assert!(why.expect_err("given up").says("restore_command does not end"));
-    assert_eq!(server.unfinished().expect("a look"), None, "nothing was changed");
+    assert!(why.expect_err("the rewind times out").says("restore_command did not finish"));
+    assert_eq!(server.unfinished().expect("read the marker"), None, "nothing was changed");
 }

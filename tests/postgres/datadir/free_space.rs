@@ -31,21 +31,27 @@ async fn a_repair_waits_for_room() {
     let disk = server.data_dir.with_file_name("disk");
     let Some(_mount) = Mount::tmpfs_of(&disk, "200m") else { return };
     let server = Server { data_dir: disk.join("data"), ..server };
-    server.has_room(None, false).await.expect("an empty disk, and no directory yet");
-    server.has_room(Some(100 * MB), false).await.expect("as large as that");
+    server
+        .has_room(None, false)
+        .await
+        .expect("the disk is empty and the data directory does not exist yet");
+    server.has_room(Some(100 * MB), false).await.expect("100 MB fits");
     let refused = server.has_room(Some(150 * MB), false).await.expect_err("larger");
-    assert!(refused.says("nothing was set aside"), "{refused}");
+    assert!(refused.says("no directories were moved aside"), "{refused}");
 
     fill(&server.data_dir, 30);
     let (aside, others) = (disk.join("data.diverged.2"), disk.join("data.old"));
     fill(&aside, 110);
     fill(&others, 1);
-    let refused = server.has_room(None, false).await.expect_err("59 MB are free");
+    let refused = server.has_room(None, false).await.expect_err("only 59 MB is free");
     assert!(refused.says(&format!("{} (110 MB)", aside.display())), "{refused}");
-    assert!(!refused.says("data.old"), "not ours to offer: {refused}");
-    server.has_room(None, true).await.expect("with the 30 MB that are replaced");
+    assert!(
+        !refused.says("data.old"),
+        "foreign directories are not suggested for removal: {refused}"
+    );
+    server.has_room(None, true).await.expect("there is enough space with the 30 MB being replaced");
     fs::remove_dir_all(&aside).expect("removed");
-    server.has_room(None, false).await.expect("there is room again");
+    server.has_room(None, false).await.expect("there is enough free space again");
 }
 
 /// The archive has been unavailable for days, and the pending WAL does not fit on the disk twice.
@@ -64,7 +70,7 @@ async fn waiting_wal_is_copied_where_there_is_room_and_else_moved_or_left() {
     fs::write(&ready, "").expect("written");
     let files = [name.clone()];
     let refused = server.keep_unarchived(&files, Originals::Stay).await.expect_err("70 MB left");
-    assert!(refused.says("room for 70 MB, and 94 MB are needed"), "{refused}");
+    assert!(refused.says("70 MB available, 94 MB required"), "{refused}");
     assert!(ready.exists() && !server.unarchived_dir().exists());
     let kept = server.keep_unarchived(&files, Originals::Go).await.expect("moved");
     assert_eq!(fs::metadata(kept.join(&name)).expect("there").len(), 30 * MB);
@@ -76,7 +82,7 @@ async fn waiting_wal_is_copied_where_there_is_room_and_else_moved_or_left() {
 async fn a_source_says_how_large_it_is() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
-    let bytes = size_of(&server.connection).await.expect("it answers");
+    let bytes = size_of(&server.connection).await.expect("the size query succeeds");
     assert!((MB..1024 * MB).contains(&bytes), "{bytes}");
     let wal = wal_of(&server.connection).await;
     assert!((16 * MB..1024 * MB).contains(&wal), "{wal}");
@@ -102,7 +108,7 @@ async fn a_node_looks_for_room_before_it_repairs_its_data() {
     }
     assert!(free_space::beside(&site.0, &server).await.is_err());
     let rewind = async || free_space::for_rewind(&site.0, &server).await.is_ok();
-    assert!(rewind().await, "none is due");
+    assert!(rewind().await, "no rewind is pending");
     site.0.seen.borrow_mut().node_state = Some(State::Rejoining);
     assert!(!rewind().await);
 
@@ -110,6 +116,9 @@ async fn a_node_looks_for_room_before_it_repairs_its_data() {
     // data until an operator frees some.
     *site.0.server.borrow_mut() = Some(server.clone());
     let aside = Operation::MoveDataDirectoryAside { suffix: "diverged".into() };
-    let refused = site.execute(aside).await.expect_err("a copy does not fit beside them");
-    assert!(refused.says("MB are needed") && server.data_dir.join("file").exists(), "{refused}");
+    let refused = site
+        .execute(aside)
+        .await
+        .expect_err("a base backup does not fit next to the existing data");
+    assert!(refused.says("MB required") && server.data_dir.join("file").exists(), "{refused}");
 }

@@ -20,7 +20,7 @@ const HOW: &str = "SURUS_MOVED_HOW";
 #[tokio::test]
 async fn mover() {
     let Some(home) = std::env::var_os(HOME).map(PathBuf::from) else { return };
-    let mut place = Place::new().expect("PostgreSQL is there");
+    let mut place = Place::new().expect("PostgreSQL is installed");
     at(&place.server("one"), &home).move_aside("failed").await.ok();
 }
 
@@ -29,15 +29,17 @@ async fn mover() {
 #[tokio::test]
 async fn survivor() {
     let Ok(told) = std::env::var(HOW) else { return };
-    let how = EVERY.into_iter().find(|how| format!("{how:?}") == told).expect("it is one of them");
-    let home = PathBuf::from(std::env::var_os(HOME).expect("it is told"));
-    let mut place = Place::new().expect("PostgreSQL is there");
+    let how =
+        EVERY.into_iter().find(|how| format!("{how:?}") == told).expect("a known failure mode");
+    let home = PathBuf::from(std::env::var_os(HOME).expect("the directory variable is set"));
+    let mut place = Place::new().expect("PostgreSQL is installed");
     refuse_each(&FailingDisk::present(), &at(&place.server("one"), &home), how).await;
 }
 
 /// Returns a command that runs one of the helper processes from this test binary.
 fn again(test: &str, home: &Path, disk: &FailingDisk) -> Command {
-    let mut process = Command::new(std::env::current_exe().expect("a test has a file"));
+    let mut process =
+        Command::new(std::env::current_exe().expect("the test executable has a path"));
     let test = format!("aside::{test}");
     process.args([test.as_str(), "--exact", "--nocapture"]).stdout(Stdio::null());
     process.env(HOME, home).envs(disk.variables(home));
@@ -52,7 +54,7 @@ fn at(server: &Server, home: &Path) -> Server {
 #[test]
 fn finisher() {
     let Some(home) = std::env::var_os(FINISHED).map(PathBuf::from) else { return };
-    let mut place = Place::new().expect("PostgreSQL is there");
+    let mut place = Place::new().expect("PostgreSQL is installed");
     at(&place.server("one"), &home).mark_finished().expect("removed");
 }
 
@@ -65,22 +67,26 @@ fn the_end_of_a_work_is_on_the_disk() {
     let server = place.server("one");
     server.mark_unfinished("bootstrap").expect("marked");
     disk.refuse(0, How::Fails);
-    let finisher = Command::new(std::env::current_exe().expect("a test has a file"))
+    let finisher = Command::new(std::env::current_exe().expect("the test executable has a path"))
         .args(["aside::finisher", "--exact"])
         .env(FINISHED, &server.state_dir)
         .envs(disk.variables(&server.state_dir))
         .stdout(Stdio::null())
         .status();
-    assert!(finisher.expect("it ends").success());
+    assert!(finisher.expect("the helper process exits").success());
     assert_eq!(server.unfinished(), Ok(None));
-    assert_eq!(disk.seen(), 3, "two places of a mark, and a flush behind the one that was there");
+    assert_eq!(
+        disk.seen(),
+        3,
+        "two possible marker paths, and one fsync for the marker that existed"
+    );
 }
 
 /// Not a test: the helper process that creates the marker file.
 #[test]
 fn beginner() {
     let Some(home) = std::env::var_os(BEGUN).map(PathBuf::from) else { return };
-    let mut place = Place::new().expect("PostgreSQL is there");
+    let mut place = Place::new().expect("PostgreSQL is installed");
     at(&place.server("one"), &home).mark_unfinished("rewind").expect("marked");
 }
 
@@ -92,13 +98,13 @@ fn the_begin_of_a_work_is_on_the_disk() {
     let disk = FailingDisk::make(place.dir.path());
     let server = place.server("one");
     disk.refuse(0, How::Fails);
-    let beginner = Command::new(std::env::current_exe().expect("a test has a file"))
+    let beginner = Command::new(std::env::current_exe().expect("the test executable has a path"))
         .args(["aside::beginner", "--exact"])
         .env(BEGUN, &server.state_dir)
         .envs(disk.variables(&server.state_dir))
         .stdout(Stdio::null())
         .status();
-    assert!(beginner.expect("it ends").success());
+    assert!(beginner.expect("the helper process exits").success());
     assert_eq!(server.unfinished(), Ok(Some("rewind".into())));
     // The seven calls: remove a stale temporary file; create, write, chmod and fsync the new one;
     // rename it; fsync the rename.
@@ -108,7 +114,7 @@ fn the_begin_of_a_work_is_on_the_disk() {
 /// Returns the files of a database cluster, including those behind its symlinks.
 fn listing(dir: &Path) -> BTreeSet<PathBuf> {
     fn add(dir: &Path, below: &Path, found: &mut BTreeSet<PathBuf>) {
-        for entry in fs::read_dir(dir).expect("it can be read").flatten() {
+        for entry in fs::read_dir(dir).expect("read the directory").flatten() {
             let (path, name) = (entry.path(), below.join(entry.file_name()));
             if path.is_dir() {
                 add(&path, &name, found);
@@ -127,18 +133,19 @@ async fn make_cluster(server: &Server) {
     let waldir = format!("--waldir={}", server.state_dir.join("wal").display());
     server.initdb(&[waldir, no_sync()], "boss", None).await.expect("initdb");
     let catalog = server.control().await.expect("control").catalog_version;
-    let major = fs::read_to_string(server.data_dir.join("PG_VERSION")).expect("it is there");
+    let major = fs::read_to_string(server.data_dir.join("PG_VERSION")).expect("PG_VERSION exists");
     let space = server.state_dir.join("space");
     let own_space = space.join(format!("PG_{}_{catalog}", major.trim()));
     fs::create_dir_all(own_space.join("5")).expect("mkdir");
-    fs::write(own_space.join("5/16385"), "rows").expect("it can be written");
-    std::os::unix::fs::symlink(&space, server.data_dir.join("pg_tblspc/16384")).expect("a link");
-    for entry in fs::read_dir(server.data_dir.join("base")).expect("it can be read").flatten() {
-        fs::remove_dir_all(entry.path()).expect("it can be removed");
+    fs::write(own_space.join("5/16385"), "rows").expect("write the file");
+    std::os::unix::fs::symlink(&space, server.data_dir.join("pg_tblspc/16384"))
+        .expect("create the symlink");
+    for entry in fs::read_dir(server.data_dir.join("base")).expect("read the directory").flatten() {
+        fs::remove_dir_all(entry.path()).expect("remove the directory");
     }
-    for entry in fs::read_dir(server.state_dir.join("wal")).expect("it can be read").flatten() {
+    for entry in fs::read_dir(server.state_dir.join("wal")).expect("read the directory").flatten() {
         if entry.path().is_file() {
-            fs::write(entry.path(), "wal").expect("it can be written");
+            fs::write(entry.path(), "wal").expect("write the file");
         }
     }
     let mut chown = Command::new("chown");
@@ -164,7 +171,10 @@ async fn a_move_aside_that_is_interrupted_is_finished() {
         }
         // Use one process for all attempts, because starting a process takes longer than the move.
         let ended = again("survivor", &home, &disk).env(HOW, format!("{how:?}")).status();
-        assert!(ended.expect("it starts").success(), "{how:?}: the reason stands above");
+        assert!(
+            ended.expect("the helper process starts").success(),
+            "{how:?}: see the output above for the reason"
+        );
     }
 }
 
@@ -202,21 +212,24 @@ async fn one_is_refused(
     copy(home);
     disk.refuse(call, how);
     if matches!(how, How::Ends) {
-        again("mover", home, disk).stderr(Stdio::null()).status().expect("it ends");
+        again("mover", home, disk)
+            .stderr(Stdio::null())
+            .status()
+            .expect("the helper process exits");
     } else {
         let mover = Server { held: Default::default(), ..server.clone() };
         mover.move_aside("failed").await.ok();
     }
     let calls = disk.seen();
     disk.refuse(0, how);
-    let data = async || server.inspect().await.expect("a look").data;
+    let data = async || server.inspect().await.expect("inspect").data;
     if data().await != DataDirectory::Empty {
-        server.move_aside("failed").await.expect("the next attempt ends it");
+        server.move_aside("failed").await.expect("the next attempt completes the move");
     }
     assert_eq!(data().await, DataDirectory::Empty);
     let aside: Vec<PathBuf> = fs::read_dir(home)
-        .expect("it can be read")
-        .map(|entry| entry.expect("it can be read").path())
+        .expect("read the directory")
+        .map(|entry| entry.expect("read the directory entry").path())
         .filter(|path| path.join("PG_VERSION").exists())
         .collect();
     assert_eq!(aside, [home.join("data.failed")], "{how:?} {call}");

@@ -18,7 +18,7 @@ use crate::harness::{LONG, Place, files, kill, no_sync, own};
 
 /// Returns the PIDs of the running postmaster and its children.
 fn all(server: &Server) -> Vec<i32> {
-    let found = server.presence().expect("a look");
+    let found = server.presence().expect("scan for processes");
     let all: Vec<i32> = found.postmaster.into_iter().chain(found.others).collect();
     assert!(all.len() >= 4, "{all:?}");
     all
@@ -31,16 +31,16 @@ fn alive(pids: &[i32]) -> Vec<i32> {
 
 fn aside(server: &Server) -> PathBuf {
     let to = server.data_dir.with_file_name("elsewhere");
-    fs::rename(&server.data_dir, &to).expect("it is moved");
+    fs::rename(&server.data_dir, &to).expect("move the data directory");
     to
 }
 
 /// Asserts that the server is treated as running until it has been stopped, and that stopping it
 /// succeeds.
 async fn is_seen_and_stopped(server: &Server, running: &[i32]) {
-    assert_eq!(server.presence().expect("a look").postmaster, Some(running[0]));
-    assert_eq!(server.cannot_write().await, Ok(false), "nothing is given away");
-    let stopped = server.stop(StopMode::Fast, Some(LONG)).await.expect("it is stopped");
+    assert_eq!(server.presence().expect("scan for processes").postmaster, Some(running[0]));
+    assert_eq!(server.cannot_write().await, Ok(false), "a running server is treated as writable");
+    let stopped = server.stop(StopMode::Fast, Some(LONG)).await.expect("the server stops");
     assert_eq!(stopped.by, StoppedBy::Fast);
     assert_eq!(alive(running), Vec::<i32>::new());
     assert_eq!(server.cannot_write().await, Ok(true));
@@ -69,7 +69,7 @@ async fn another_directory_in_its_place_hides_nobody() {
     fs::write(server.data_dir.join("standby.signal"), "").expect("made");
     fs::create_dir(server.data_dir.join("global")).expect("made");
     fs::write(server.data_dir.join("global/pg_control"), "").expect("made");
-    assert_eq!(server.data_is_in_place(), Ok(false), "another one is");
+    assert_eq!(server.data_is_in_place(), Ok(false), "the path now refers to another directory");
     is_seen_and_stopped(&server, &running).await;
 }
 
@@ -85,8 +85,12 @@ async fn orphans_in_a_moved_directory_are_ended() {
     while !alive(&running[..1]).is_empty() {
         tokio::task::yield_now().await;
     }
-    assert_eq!(server.cannot_write().await, Ok(false), "its children are left");
-    server.stop(StopMode::Fast, Some(LONG)).await.expect("they are ended");
+    assert_eq!(
+        server.cannot_write().await,
+        Ok(false),
+        "the postmaster's children are still running"
+    );
+    server.stop(StopMode::Fast, Some(LONG)).await.expect("the orphans are killed");
     assert_eq!(alive(&running), Vec::<i32>::new());
 }
 
@@ -118,7 +122,7 @@ async fn a_server_whose_file_system_was_detached_is_stopped() {
     server.initdb(&options, "boss", password.as_ref()).await.expect("initdb");
     server.start(&files(&server, None), LONG, Ready::ReadWrite).await.expect("start");
     let running = all(&server);
-    run("umount", &["-l", text(&server.data_dir)]).expect("it is taken off the tree");
+    run("umount", &["-l", text(&server.data_dir)]).expect("detach the file system");
     is_seen_and_stopped(&server, &running).await;
 }
 
@@ -158,10 +162,13 @@ async fn without_descriptors_nothing_counts_as_stopped() {
     }
     let next_life = Server { held: Held::default(), ..server.clone() };
     let taken = exhaust(0);
-    assert!(Hold::open(running[0]).is_err(), "it cannot be held now, and runs");
+    assert!(
+        Hold::open(running[0]).is_err(),
+        "no pidfd can be opened, although the postmaster is running"
+    );
     let looks = next_life.stop(StopMode::Fast, Some(LONG));
     let ended = tokio::time::timeout(std::time::Duration::from_millis(500), looks).await;
-    assert!(ended.is_err(), "it looks again: {ended:?}");
+    assert!(ended.is_err(), "the stop retries the scan: {ended:?}");
     drop(taken);
     let taken = exhaust(1);
     let stopping = server.stop(StopMode::Fast, Some(LONG));
@@ -172,7 +179,7 @@ async fn without_descriptors_nothing_counts_as_stopped() {
         drop(taken);
     };
     let (stopped, ()) = tokio::join!(stopping, freed);
-    assert_eq!(stopped.expect("the stop went on").by, StoppedBy::Fast);
+    assert_eq!(stopped.expect("the stop continued").by, StoppedBy::Fast);
     assert_eq!(alive(&running), Vec::<i32>::new());
 }
 
@@ -183,7 +190,7 @@ async fn a_lock_whose_pid_was_reused_blocks_nothing() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     server.stop(StopMode::Fast, None).await.expect("stop");
-    let mut other = Command::new("sleep").arg("600").spawn().expect("another program");
+    let mut other = Command::new("sleep").arg("600").spawn().expect("start an unrelated process");
     let lock =
         |pid: u32| format!("{pid}\n{}\n1\n{}\n", server.data_dir.display(), server.connection.port);
     fs::write(server.data_dir.join("postmaster.pid"), lock(other.id())).expect("written");
@@ -192,9 +199,13 @@ async fn a_lock_whose_pid_was_reused_blocks_nothing() {
     fs::write(home.join("postmaster.held"), format!("{} 1 x", other.id())).expect("written");
     let server = Server { held: Held::noted_in(&home), ..server };
     assert_eq!(server.presence(), Ok(Default::default()));
-    server.stop(StopMode::Fast, None).await.expect("nobody to stop");
+    server.stop(StopMode::Fast, None).await.expect("there is nothing to stop");
     server.start(&files(&server, None), LONG, Ready::ReadWrite).await.expect("start");
-    assert_eq!(other.try_wait().expect("our child"), None, "it was left alone");
+    assert_eq!(
+        other.try_wait().expect("poll the child process"),
+        None,
+        "the unrelated process was not killed"
+    );
     other.kill().expect("ended");
     other.wait().expect("reaped");
     server.stop(StopMode::Fast, None).await.expect("stop");

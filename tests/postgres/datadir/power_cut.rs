@@ -21,13 +21,13 @@ async fn a_finished_restore_outlives_a_power_cut() {
     let dir = server.data_dir.display();
     let command = format!("sh -c 'mkdir {dir} && echo 15 > {dir}/PG_VERSION'");
     let method = CustomMethod { command, ..CustomMethod::default() };
-    server.custom_bootstrap(&method, "demo").await.expect("it ends well");
-    disk.cut_power().expect("it has power");
-    disk.restore_power().expect("no process uses it");
-    let marker = server.bootstrap_marker().expect("it reads");
+    server.custom_bootstrap(&method, "demo").await.expect("the restore succeeds");
+    disk.cut_power().expect("cut the power");
+    disk.restore_power().expect("no process is using the disk");
+    let marker = server.bootstrap_marker().expect("read the marker");
     assert_eq!(marker.map(|marker| marker.phase), Some(Phase::Restored));
     let version = std::fs::read_to_string(server.data_dir.join("PG_VERSION"));
-    assert_eq!(version.expect("it is there"), "15\n");
+    assert_eq!(version.expect("the file exists"), "15\n");
 }
 
 /// The WAL may be on a separate disk, which syncing the data directory does not cover.
@@ -41,10 +41,10 @@ async fn wal_of_a_finished_restore_outlives_a_power_cut() {
     let at = wal.display();
     let command = format!("sh -c 'mkdir {dir} {at} && ln -s {at} {dir}/pg_wal && echo 1 > {at}/1'");
     let method = CustomMethod { command, ..CustomMethod::default() };
-    server.custom_bootstrap(&method, "demo").await.expect("it ends well");
-    disk.cut_power().expect("it has power");
-    disk.restore_power().expect("no process uses it");
-    assert_eq!(fs::read_to_string(wal.join("1")).expect("it is there"), "1\n");
+    server.custom_bootstrap(&method, "demo").await.expect("the restore succeeds");
+    disk.cut_power().expect("cut the power");
+    disk.restore_power().expect("no process is using the disk");
+    assert_eq!(fs::read_to_string(wal.join("1")).expect("the file exists"), "1\n");
 }
 
 /// pg_rewind does not fsync, while the marker of a rewind in progress is removed durably.
@@ -60,12 +60,12 @@ async fn rewound_data_outlive_a_power_cut() {
         &mut server,
         "echo 'pg_rewind: need to copy 5 MB' >&2\necho new > \"${1#*=}/copied\"",
     );
-    server.rewind(&remote(&server, "rewinder"), &[], LONG).await.expect("it ends well");
-    disk.cut_power().expect("it has power");
-    disk.restore_power().expect("no process uses it");
+    server.rewind(&remote(&server, "rewinder"), &[], LONG).await.expect("the rewind succeeds");
+    disk.cut_power().expect("cut the power");
+    disk.restore_power().expect("no process is using the disk");
     assert_eq!(server.unfinished(), Ok(None));
     let copied = fs::read_to_string(server.data_dir.join("copied"));
-    assert_eq!(copied.expect("it is there"), "new\n");
+    assert_eq!(copied.expect("the file exists"), "new\n");
 }
 
 /// PostgreSQL removes the original segment as soon as it is marked as archived.
@@ -84,8 +84,8 @@ async fn wal_that_is_kept_outlives_a_power_cut() {
     dirs.into_iter().chain(&files).for_each(|path| own(&server, path));
     let names = std::slice::from_ref(&name);
     server.keep_unarchived(names, Originals::Stay).await.expect("kept");
-    disk.cut_power().expect("it has power");
-    disk.restore_power().expect("no process uses it");
+    disk.cut_power().expect("cut the power");
+    disk.restore_power().expect("no process is using the disk");
     let kept = fs::read_to_string(server.unarchived_dir().join(&name));
-    assert_eq!(kept.expect("it is there"), "the only copy");
+    assert_eq!(kept.expect("the file exists"), "the only copy");
 }

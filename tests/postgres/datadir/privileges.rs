@@ -41,7 +41,7 @@ impl Canary {
 fn plant(server: &Server, target: &Path, link: &Path) {
     let _ = std::fs::remove_file(link);
     symlink(target, link).expect("symlink");
-    server.run_as.as_ref().expect("we are root").own(link).expect("lchown");
+    server.run_as.as_ref().expect("the test runs as root").own(link).expect("lchown");
 }
 
 fn root_place() -> Option<Place> {
@@ -55,7 +55,7 @@ fn tells_nothing(dir: &Path) {
         let is_file = entry.file_type().is_ok_and(|kind| kind.is_file());
         let text = if is_file { std::fs::read(entry.path()).expect("reads") } else { Vec::new() };
         let told = String::from_utf8_lossy(&text).contains(CANARY.trim());
-        assert!(!told, "{} holds root's words", entry.path().display());
+        assert!(!told, "{} contains the content of root's file", entry.path().display());
     }
 }
 
@@ -69,7 +69,7 @@ async fn links_of_the_account_lead_root_nowhere() {
     let wanted = files(&server, None);
     let log = server.log_path();
     plant(&server, &canary.file, &log);
-    server.start(&wanted, LONG, Ready::ReadWrite).await.expect_err("its log is a link");
+    server.start(&wanted, LONG, Ready::ReadWrite).await.expect_err("the log file is a symlink");
     canary.is_as_it_was();
     std::fs::remove_file(&log).expect("the link is removed");
     for name in [
@@ -115,8 +115,8 @@ async fn a_directory_of_roots_is_not_taken() {
     let canary = Canary::place(place.dir.path());
     let server = place.server("one");
     plant(&server, &canary.dir, &server.data_dir);
-    let why = server.initdb(&[], "boss", None).await.expect_err("it is root's");
-    assert!(why.says("another account"), "{why}");
+    let why = server.initdb(&[], "boss", None).await.expect_err("the directory is owned by root");
+    assert!(why.says("another OS user"), "{why}");
     assert!(make_data_dir(&server.data_dir, server.run_as.as_ref()).is_err());
     let _ = server.move_aside("failed").await;
     let _ = server.clear_data_directory().await;
@@ -129,14 +129,15 @@ async fn a_directory_of_roots_is_not_taken() {
 async fn an_empty_directory_that_root_made_is_given() {
     let Some(mut place) = root_place() else { return };
     let mut server = place.server("one");
-    let account = server.run_as.clone().expect("we are root");
+    let account = server.run_as.clone().expect("the test runs as root");
     server.data_dir = place.dir.path().join("prepared");
     std::fs::create_dir(&server.data_dir).expect("mkdir");
     make_data_dir(&server.data_dir, Some(&account)).expect("given");
     assert_eq!(std::fs::metadata(&server.data_dir).expect("there").uid(), account.uid);
     chown(&server.data_dir, Some(0), Some(0)).expect("chown");
     std::fs::write(server.data_dir.join("mine"), "").expect("write");
-    let why = make_data_dir(&server.data_dir, Some(&account)).expect_err("it is not empty");
+    let why =
+        make_data_dir(&server.data_dir, Some(&account)).expect_err("the directory is not empty");
     assert!(why.says("not empty"), "{why}");
 }
 
@@ -148,7 +149,8 @@ async fn files_of_a_group_readable_cluster_are_group_readable() {
     let server = place.server("one");
     let options = ["--allow-group-access".to_owned()];
     server.initdb(&options, "boss", server.connection.password.as_ref()).await.expect("initdb");
-    make_data_dir(&server.data_dir, server.run_as.as_ref()).expect("as it is");
+    make_data_dir(&server.data_dir, server.run_as.as_ref())
+        .expect("the existing directory is accepted");
     server.start(&files(&server, None), LONG, Ready::ReadWrite).await.expect("start");
     let mode = |path: &Path| std::fs::metadata(path).expect("there").mode() & 0o777;
     assert_eq!(mode(&server.data_dir), 0o750);
@@ -163,14 +165,14 @@ async fn files_of_a_group_readable_cluster_are_group_readable() {
 fn roots_rights_run_no_program_of_the_accounts() {
     let Some(mut place) = root_place() else { return };
     let server = place.server("one");
-    let account = server.run_as.clone().expect("we are root");
+    let account = server.run_as.clone().expect("the test runs as root");
     let (program, told) = (server.state_dir.join("postgres"), server.state_dir.join("told"));
     let script =
         format!("#!/bin/sh\nid -u > {}\necho 'postgres (PostgreSQL) 15.1'\n", told.display());
     std::fs::write(&program, script).expect("write");
     std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).expect("chmod");
     account.own(&program).expect("chown");
-    let version = program_version(&server.state_dir).expect("it says its version");
+    let version = program_version(&server.state_dir).expect("the binary reports its version");
     assert_eq!(version.major(), 15);
     assert_eq!(std::fs::read_to_string(told).expect("told").trim(), account.uid.to_string());
 }

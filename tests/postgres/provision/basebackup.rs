@@ -63,7 +63,7 @@ async fn a_replica_method_is_called_and_its_copy_judged() {
         replica.run_method(&call, &from, &mut |_| {}).await
     };
     run(&restore).await.expect("exit 0 without a copy");
-    assert!(replica.verify_copy(None).await.expect_err("nothing there").says("PG_VERSION"));
+    assert!(replica.verify_copy(None).await.expect_err("nothing was copied").says("PG_VERSION"));
     restore.extra.clear();
     run(&restore).await.expect("copied");
     let text = std::fs::read_to_string(&said).expect("said");
@@ -76,8 +76,14 @@ async fn a_replica_method_is_called_and_its_copy_judged() {
     assert_eq!(text, expected);
     assert!(!text.contains("secret"), "no password in the arguments");
     let primarys = primary.control().await.expect("control").system_identifier;
-    replica.verify_copy(Some(&primarys)).await.expect("a cluster, and the right one");
-    assert!(replica.verify_copy(Some("7")).await.expect_err("another's").says("this one is 7"));
+    replica
+        .verify_copy(Some(&primarys))
+        .await
+        .expect("a database cluster with the right system identifier");
+    assert!(replica.verify_copy(Some("7")).await.expect_err("another's").says(
+        "this cluster \
+        has 7"
+    ));
     // The copy is treated as incomplete until a server has been observed running on it.
     assert_eq!(replica.unfinished(), Ok(Some(COPIED.into())));
     assert_eq!(replica.inspect().await.expect("look").data, DataDirectory::Incomplete);
@@ -99,14 +105,14 @@ async fn every_copy_has_a_number_of_its_own() {
     let Some(mut place) = Place::new() else { return };
     let primary = place.primary("one").await;
     let replica = place.server("two");
-    assert_eq!(primary.copy_id().await, Ok(0), "nobody copied it");
+    assert_eq!(primary.copy_id().await, Ok(0), "the primary was not copied from another server");
     let first = primary.name_copy().await.expect("named");
     assert_eq!(primary.copy_id().await, Ok(first));
     primary.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     let cp = format!("cp -a {}/. {}", primary.data_dir.display(), replica.data_dir.display());
     let command = script(&place, "cp.sh", &cp);
     replica.run_method(&call(&command, false), &Remote::default(), &mut |_| {}).await.expect("0");
-    assert_eq!(replica.copy_id().await, Ok(first), "the file was copied, too");
+    assert_eq!(replica.copy_id().await, Ok(first), "the ID file was copied too");
     let second = replica.name_copy().await.expect("named");
     assert!(second != first && second != 0);
     assert_eq!((replica.copy_id().await, primary.copy_id().await), (Ok(second), Ok(first)));
@@ -120,10 +126,10 @@ async fn a_number_that_an_earlier_state_directory_gave_is_not_ours() {
     let server = place.primary("one").await;
     let first = server.number_copy().await.expect("drawn");
     assert_eq!(server.knows_copy(first).await, Ok(true));
-    assert_eq!(server.number_copy().await, Ok(first), "it keeps its own");
-    std::fs::remove_file(server.state_dir.join("copy")).expect("there is a note");
+    assert_eq!(server.number_copy().await, Ok(first), "a known ID is kept");
+    std::fs::remove_file(server.state_dir.join("copy")).expect("the state file exists");
     assert_eq!(server.knows_copy(first).await, Ok(false));
-    let second = server.number_copy().await.expect("drawn anew");
+    let second = server.number_copy().await.expect("generate a new ID");
     assert!(second != first && server.knows_copy(second).await == Ok(true));
 }
 
@@ -172,11 +178,12 @@ async fn a_copy_of_a_running_server_without_its_label_is_refused() {
     let command = script(&place, "cp.sh", &rsync);
     let from = Remote::default();
     replica.run_method(&call(&command, false), &from, &mut |_| {}).await.expect("exit 0");
-    std::fs::remove_file(replica.data_dir.join("postmaster.pid")).expect("copied too");
-    let error = replica.verify_copy(None).await.expect_err("it would be corrupt");
+    std::fs::remove_file(replica.data_dir.join("postmaster.pid"))
+        .expect("postmaster.pid was copied too");
+    let error = replica.verify_copy(None).await.expect_err("the copy would be corrupt");
     assert!(error.says("no backup_label") && error.says("in production"), "{error}");
     // The same copy of a stopped server is as good as a base backup.
-    replica.clear_data_directory().await.expect("our own copy");
+    replica.clear_data_directory().await.expect("the copy made by Surus can be removed");
     primary.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     replica.run_method(&call(&command, false), &from, &mut |_| {}).await.expect("exit 0");
     replica.verify_copy(None).await.expect("a cold copy");
@@ -202,7 +209,7 @@ async fn a_method_that_keeps_data_finds_it() {
     let error = server.run_method(&call(&command, true), &from, &mut hear).await;
     assert!(error.expect_err("exit 7").says("exit code 7: a restore that was cut off"));
     assert_eq!(lines, ["a restore that was cut off"]);
-    assert!(server.data_dir.join("half").exists(), "a failure does not remove it either");
+    assert!(server.data_dir.join("half").exists(), "a failure does not remove the data either");
 }
 
 /// Spec: T-2, T-3, EX-67.
@@ -233,7 +240,7 @@ async fn a_method_that_is_called_off_takes_its_children_along() {
     }
     let (began, mut before) = (Instant::now(), 0);
     while size() != before {
-        assert!(began.elapsed() < LONG, "it writes on");
+        assert!(began.elapsed() < LONG, "the child is still writing");
         before = size();
         tokio::time::sleep(Duration::from_millis(400)).await;
     }
@@ -248,7 +255,7 @@ async fn options_are_judged_before_anything_is_touched() {
     let replica = place.server("two");
     let check = async |option: &str| replica.check_basebackup(&[option.to_owned()]).await;
     let error = check("--max-rat=1M").await.expect_err("unknown");
-    assert!(error.says("knows no `--max-rat`"), "{error}");
+    assert!(error.says("has no option `--max-rat`"), "{error}");
     for known in ["--max-rate=1M", "--no-verify-checksums", "--format=tar", "--compress=9"] {
         check(known).await.expect(known);
     }
@@ -265,10 +272,13 @@ async fn options_are_judged_before_anything_is_touched() {
     // WAL that Surus itself left in the directory may be replaced.
     let from = remote(&primary, "replicator");
     let options = [waldir.clone(), "--compress=9".into(), "--format=tar".into()];
-    replica.basebackup(&from, &options, &mut |_| {}).await.expect("copied, without the forbidden");
-    check(&waldir).await.expect("only the WAL of the copy that goes");
-    replica.clear_data_directory().await.expect("our own copy");
-    assert_eq!(std::fs::read_dir(&wal).expect("it stays").count(), 0);
+    replica
+        .basebackup(&from, &options, &mut |_| {})
+        .await
+        .expect("the base backup succeeds without the forbidden options");
+    check(&waldir).await.expect("the directory contains only WAL of the copy being replaced");
+    replica.clear_data_directory().await.expect("the copy made by Surus can be removed");
+    assert_eq!(std::fs::read_dir(&wal).expect("the WAL directory is kept").count(), 0);
     let mut options = vec![waldir, "--max-rate=100M".into()];
     let version = sql(&primary, "SHOW server_version_num").await.and_then(|v| v.parse().ok());
     if version.is_some_and(|version: u32| version >= 150_000) {
@@ -280,7 +290,7 @@ async fn options_are_judged_before_anything_is_touched() {
     replica.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     replica.clear_data_directory().await.expect("cleared");
     replica.basebackup(&from, &[no_sync()], &mut |_| {}).await.expect("copied once more");
-    let real = |path: PathBuf| std::fs::canonicalize(path).expect("it is there");
+    let real = |path: PathBuf| std::fs::canonicalize(path).expect("the path exists");
     assert_eq!(real(replica.data_dir.join("pg_wal")), real(wal));
 }
 
@@ -307,10 +317,16 @@ async fn tablespaces_are_mapped_and_only_ours_removed() {
     sql(&primary, "CREATE TABLE t TABLESPACE s AS SELECT 42 AS x").await;
     let from = remote(&primary, "replicator");
     // On a single machine without a mapping, the target is the source's own tablespace directory.
-    let error = replica.basebackup(&from, &[], &mut |_| {}).await.expect_err("in the way");
+    let error = replica
+        .basebackup(&from, &[], &mut |_| {})
+        .await
+        .expect_err("the tablespace directory is in use");
     assert!(error.says("not empty"), "{error}");
     assert!(std::fs::read_dir(&there).expect("there").count() > 0);
-    replica.clear_data_directory().await.expect("our own leftovers");
+    replica
+        .clear_data_directory()
+        .await
+        .expect("the stale files of the failed copy can be removed");
     assert_eq!(sql(&primary, "SELECT x::text FROM t").await.as_deref(), Some("42"));
     let mapping = format!("--tablespace-mapping={}={}", there.display(), here.display());
     replica.basebackup(&from, &[mapping], &mut |_| {}).await.expect("copied");
@@ -319,8 +335,11 @@ async fn tablespaces_are_mapped_and_only_ours_removed() {
     replica.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     std::fs::write(here.join("precious"), "not ours").expect("write");
     replica.clear_data_directory().await.expect("cleared");
-    let left: Vec<PathBuf> =
-        std::fs::read_dir(&here).expect("it stays").flatten().map(|e| e.path()).collect();
+    let left: Vec<PathBuf> = std::fs::read_dir(&here)
+        .expect("the tablespace directory is kept")
+        .flatten()
+        .map(|e| e.path())
+        .collect();
     assert_eq!(left, [here.join("precious")]);
     assert_eq!(sql(&primary, "SELECT x::text FROM t").await.as_deref(), Some("42"));
 }
@@ -350,8 +369,8 @@ async fn a_copy_that_broke_off_leaves_no_tablespace_in_the_way() {
     }
     std::fs::write(here.join("precious"), "not ours").expect("write");
     replica.clear_data_directory().await.expect("cleared");
-    assert_eq!(count(), 1, "only what is not ours");
-    std::fs::remove_file(here.join("precious")).expect("it is there");
+    assert_eq!(count(), 1, "only the foreign file remains");
+    std::fs::remove_file(here.join("precious")).expect("the foreign file exists");
     replica.basebackup(&from, &[mapping], &mut |_| {}).await.expect("copied");
 }
 
@@ -376,10 +395,10 @@ async fn a_copy_that_lost_its_source_leaves_no_tablespace_in_the_way() {
     };
     let heard = &mut |_: News| {};
     let (copied, ()) = tokio::join!(replica.basebackup(&from, &slow, heard), death);
-    copied.expect_err("the source is gone");
+    copied.expect_err("the source has stopped");
     assert!(is_filled());
     if replica.inspect().await.expect("look").data != DataDirectory::Empty {
-        replica.clear_data_directory().await.expect("as the daemon does");
+        replica.clear_data_directory().await.expect("clear the directory as the daemon does");
     }
     primary.start(&files(&primary, None), LONG, Ready::ReadWrite).await.expect("start");
     replica.basebackup(&from, &[mapping], &mut |_| {}).await.expect("copied");
@@ -407,7 +426,7 @@ async fn links_and_mount_points_stay_what_they_are() {
     std::fs::create_dir(mounted.data_dir.join("lost+found")).expect("mkdir");
     for _ in 0..2 {
         mounted.basebackup(&from, &[no_sync()], &mut |_| {}).await.expect("copied");
-        mounted.verify_copy(None).await.expect("a cluster");
+        mounted.verify_copy(None).await.expect("a valid database cluster");
         assert!(mounted.data_dir.join("lost+found").exists());
         mounted.clear_data_directory().await.expect("cleared");
     }
@@ -453,11 +472,11 @@ async fn a_source_that_dies_or_refuses_is_said() {
     let copying = replica.basebackup(&from, &slow, &mut hear);
     let death = async {
         let is_begun = async { while !matches!(told.recv().await, Some(News::Bytes(_))) {} };
-        tokio::time::timeout(LONG, is_begun).await.expect("it tells how far it is");
+        tokio::time::timeout(LONG, is_begun).await.expect("the base backup reports progress");
         primary.stop(StopMode::Immediate, None).await.expect("stop");
     };
     let (copied, ()) = tokio::join!(copying, death);
-    let error = copied.expect_err("the source is gone");
+    let error = copied.expect_err("the source has stopped");
     assert!(error.says("pg_basebackup"), "{error}");
     assert_eq!(replica.presence(), Ok(Default::default()));
 }
@@ -471,8 +490,11 @@ async fn a_child_that_left_its_bootstrap_method_is_ended() {
     let body = format!("setsid sleep 600 > /dev/null 2>&1 & echo $! > {}; exit 5", note.display());
     let command = script(&place, "leaves.sh", &body);
     let method = CustomMethod { command, ..CustomMethod::default() };
-    let error = server.custom_bootstrap(&method, "demo").await.expect_err("it failed");
+    let error = server.custom_bootstrap(&method, "demo").await.expect_err("the method fails");
     assert!(error.says("exit code 5"), "{error}");
     let pid = std::fs::read_to_string(&note).expect("noted");
-    assert!(std::fs::read_link(format!("/proc/{}/cwd", pid.trim())).is_err(), "it lives");
+    assert!(
+        std::fs::read_link(format!("/proc/{}/cwd", pid.trim())).is_err(),
+        "the child is still running"
+    );
 }

@@ -62,7 +62,8 @@ async fn a_crashed_primary_with_its_files_elsewhere_is_rewound() {
     one.initdb(&options, "boss", password.as_ref()).await.expect("initdb");
     one.start(&files(&one, None), LONG, Ready::ReadWrite).await.expect("start");
     one.create_roles(&roles()).await.expect("roles");
-    std::fs::remove_file(one.data_dir.join("postgresql.conf")).expect("initdb wrote one");
+    std::fs::remove_file(one.data_dir.join("postgresql.conf"))
+        .expect("initdb created postgresql.conf");
     let two = place.replica("two", &one).await;
     part(&one, &two).await;
     one.stop(StopMode::Immediate, None).await.expect("stop");
@@ -118,7 +119,7 @@ async fn a_server_with_links_and_read_only_files_is_rewound() {
     for server in [&one, &two] {
         let (logs, key) = (server.state_dir.join("logs"), server.data_dir.join("server.key"));
         std::fs::create_dir(&logs).expect("mkdir");
-        symlink(&logs, server.data_dir.join("log")).expect("a link");
+        symlink(&logs, server.data_dir.join("log")).expect("create the symlink");
         std::fs::write(&key, "a key").expect("written");
         std::fs::set_permissions(&key, PermissionsExt::from_mode(0o400)).expect("chmod");
         own(server, &logs);
@@ -126,7 +127,7 @@ async fn a_server_with_links_and_read_only_files_is_rewound() {
     }
     one.stop(StopMode::Immediate, None).await.expect("stop");
     rewound(&one, &two).await;
-    let logs = std::fs::read_link(one.data_dir.join("log")).expect("it is a link again");
+    let logs = std::fs::read_link(one.data_dir.join("log")).expect("the symlink is restored");
     assert_eq!(logs, one.state_dir.join("logs"));
 }
 
@@ -138,8 +139,8 @@ async fn commits_that_the_next_leader_lacks_are_counted() {
     sql(&one, "INSERT INTO lost SELECT generate_series(1, 1000)").await;
     one.stop(StopMode::Immediate, None).await.expect("stop");
     let leader = one.lineage(&remote(&two, "replicator")).await.expect("lineage");
-    let left = parted(1, None, &leader, false).expect("it left timeline 1");
-    let (end, commits) = one.wal_from(1, left.at).await.expect("it lies there");
+    let left = parted(1, None, &leader, false).expect("the new leader branched off timeline 1");
+    let (end, commits) = one.wal_from(1, left.at).await.expect("the WAL is in pg_wal");
     // Each row has a separate WAL record. Autovacuum may also commit.
     assert!((2..500).contains(&commits) && end > left.at, "{commits} up to {end}");
     assert_eq!(one.wal_from(1, end).await, Ok((end, 0)));
@@ -158,14 +159,18 @@ async fn a_crashed_standby_is_rewound() {
     let end = facts(&one).await.flush_lsn;
     facts_when(&three, |facts| facts.replay_lsn >= end).await;
     three.stop(StopMode::Immediate, None).await.expect("stop");
-    three.mark_finished().expect("the copy has long run");
+    three.mark_finished().expect("mark the base backup as complete");
     rewound(&three, &two).await;
 
     // Crash recovery appends WAL that no other server has, even if nothing is rewound.
     three.stop(StopMode::Immediate, None).await.expect("stop");
     let nobody = Remote { conninfo: "host=127.0.0.1 port=1".into(), ..Remote::default() };
-    three.rewind(&nobody, &[], LONG).await.expect_err("nobody answers");
-    assert_eq!(three.unfinished(), Ok(Some("rewind".into())), "it can follow no one as it is");
+    three.rewind(&nobody, &[], LONG).await.expect_err("the source is unreachable");
+    assert_eq!(
+        three.unfinished(),
+        Ok(Some("rewind".into())),
+        "the server cannot follow any leader in this state"
+    );
 }
 
 /// Replaces the server's pg_rewind with a shell script.
@@ -191,9 +196,9 @@ async fn data_that_was_rewound_half_way_is_not_whole() {
     let mut server = place.primary("one").await;
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     replace_pg_rewind(&mut server, "echo 'pg_rewind: need to copy 5 MB' >&2; exit 1");
-    server.rewind(&remote(&server, "rewinder"), &[], LONG).await.expect_err("it broke off");
+    server.rewind(&remote(&server, "rewinder"), &[], LONG).await.expect_err("pg_rewind aborts");
     assert_eq!(server.unfinished(), Ok(Some("rewind".into())));
-    assert_eq!(server.inspect().await.expect("a look").data, DataDirectory::Incomplete);
+    assert_eq!(server.inspect().await.expect("inspect").data, DataDirectory::Incomplete);
 }
 
 pub fn source(of: &Server, host: &str) -> Source {
@@ -204,7 +209,7 @@ pub fn source(of: &Server, host: &str) -> Source {
 /// Returns a node that runs as the primary, and a replica that streams from it.
 async fn streaming_pair(place: &mut Place) -> (Real, Server) {
     let site = created(place.dir.path(), "").await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     server.create_roles(&roles()).await.expect("roles");
     let mut other = place.replica("other", &server).await;
     other.connection.password = server.connection.password.clone();
@@ -217,7 +222,7 @@ async fn streaming_pair(place: &mut Place) -> (Real, Server) {
 pub async fn former_leader(place: &mut Place) -> (Real, Source) {
     let (site, other) = streaming_pair(place).await;
     assert_eq!(other.promote(LONG).await.expect("promoted").0, 2);
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     sql(&server, "CREATE TABLE lost AS SELECT 1 AS x").await;
     (site, source(&other, "127.0.0.1"))
 }
@@ -235,8 +240,9 @@ async fn what_the_next_leader_lacks_is_noted_before_a_rewind() {
             site.0.until_view_changes(Duration::from_secs(1)).await;
         }
     };
-    tokio::time::timeout(LONG, noted).await.expect("the log has it");
-    let found = site.0.view().cluster.losses[0].found.clone().expect("its data were read");
+    tokio::time::timeout(LONG, noted).await.expect("the loss is in the replicated state");
+    let found =
+        site.0.view().cluster.losses[0].found.clone().expect("the former leader's WAL was read");
     assert!(found.member == "n1" && found.commits > 0, "{found:?}");
 }
 
@@ -248,9 +254,10 @@ async fn a_copy_stays_whole_where_the_next_leader_is_gone() {
     let (mut site, source) = former_leader(&mut place).await;
     must(&mut site, stop(StopMode::Immediate)).await;
     let gone = Source { port: 1, ..source };
-    let report = site.execute(Operation::Rewind { source: gone }).await.expect("nothing is tried");
+    let report =
+        site.execute(Operation::Rewind { source: gone }).await.expect("no rewind is attempted");
     assert!(matches!(report, Report::Diverged { yes: true, .. }), "{report:?}");
-    assert_eq!(site.0.server().expect("it has one").unfinished(), Ok(None));
+    assert_eq!(site.0.server().expect("the node has a server").unfinished(), Ok(None));
     must(&mut site, standby()).await;
 }
 
@@ -265,8 +272,9 @@ async fn two_histories_of_one_number_are_never_mixed() {
     {
         must(&mut site, operation).await;
     }
-    let refused = site.execute(Operation::Rewind { source }).await.expect_err("two histories");
-    assert!(refused.says("pg_rewind would mix two histories"), "{refused}");
+    let refused =
+        site.execute(Operation::Rewind { source }).await.expect_err("the histories differ");
+    assert!(refused.says("pg_rewind would mix two different timeline histories"), "{refused}");
 }
 
 /// A server was started without its `standby.signal` and accepted writes concurrently with the
@@ -275,16 +283,17 @@ async fn two_histories_of_one_number_are_never_mixed() {
 async fn what_was_written_beside_the_leader_is_not_followed() {
     let Some(mut place) = Place::new() else { return };
     let (mut site, other) = streaming_pair(&mut place).await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     other.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
-    other.start(&files(&other, None), LONG, Ready::ReadWrite).await.expect("as a primary");
+    other.start(&files(&other, None), LONG, Ready::ReadWrite).await.expect("start as a primary");
     sql(&server, "CREATE TABLE alone AS SELECT 1 AS x").await;
-    server.number_copy().await.expect("it ran here");
+    server.number_copy().await.expect("assign a copy ID");
     must(&mut site, stop(StopMode::Fast)).await;
     let source = source(&other, "127.0.0.1");
     let compare = Operation::CheckDivergence { source: source.clone() };
     let report = site.execute(compare).await.expect("compared");
     assert!(matches!(report, Report::Diverged { yes: true, .. }), "{report:?}");
-    let refused = site.execute(Operation::Rewind { source }).await.expect_err("two histories");
-    assert!(refused.says("pg_rewind would mix two histories"), "{refused}");
+    let refused =
+        site.execute(Operation::Rewind { source }).await.expect_err("the histories differ");
+    assert!(refused.says("pg_rewind would mix two different timeline histories"), "{refused}");
 }

@@ -48,19 +48,28 @@ async fn a_replica_is_built_pointed_elsewhere_and_stopped() {
     let command = format!("cp %p {}/%f", archive.display());
     let more = format!("  parameters: {{archive_mode: 'on', archive_command: '{command}'}}\n");
     let mut site = Real::new(place.dir.path(), &more).await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     let (from, method) = (source(&leader, "127.0.0.1"), String::from("basebackup"));
     let check = Operation::CheckMethod { method: method.clone(), source: Some(from.clone()) };
     must(&mut site, check.clone()).await;
     let copy = Operation::CopyCluster { method, source: Some(from.clone()), keep_data: false };
     server.keep_restore_command(Some("of a method before".into())).await.expect("kept");
     must(&mut site, copy).await;
-    assert_eq!(server.kept_restore_command(), Ok(None), "it may fetch WAL of another cluster");
+    assert_eq!(
+        server.kept_restore_command(),
+        Ok(None),
+        "a stale restore_command could fetch WAL of another cluster"
+    );
     let verified = must(&mut site, Operation::VerifyCopy { system_identifier: None }).await;
-    let system_identifier = leader.control().await.expect("it runs").system_identifier;
+    let system_identifier =
+        leader.control().await.expect("read the control file").system_identifier;
     assert_eq!(verified, Report::Identified { system_identifier });
     must(&mut site, follow(&from)).await;
-    assert_eq!(server.unfinished(), Ok(Some(STARTED.into())), "its build may still remove it");
+    assert_eq!(
+        server.unfinished(),
+        Ok(Some(STARTED.into())),
+        "the build may still remove the copy"
+    );
     must(&mut site, Operation::WatchReplay).await;
     must(&mut site, Operation::InspectNode).await;
     assert_eq!(server.unfinished(), Ok(None));
@@ -69,25 +78,29 @@ async fn a_replica_is_built_pointed_elsewhere_and_stopped() {
 
     stops_streaming(&mut site, &server).await;
     let conf = server.config_dir().join("postgresql.conf");
-    let names = |host: &str| std::fs::read_to_string(&conf).expect("it is there").contains(host);
+    let names =
+        |host: &str| std::fs::read_to_string(&conf).expect("read postgresql.conf").contains(host);
     assert!(!names("localhost"));
     let to = Some(source(&leader, "localhost"));
     must(&mut site, Operation::PointUpstream { source: to }).await;
     assert!(names("localhost"));
-    let passwords = std::fs::read_to_string(&server.pgpass).expect("it is there");
-    assert!(passwords.contains("localhost:"), "else that leader does not let it in");
+    let passwords = std::fs::read_to_string(&server.pgpass).expect("read the password file");
+    assert!(
+        passwords.contains("localhost:"),
+        "the new upstream would reject the login without this entry"
+    );
 
     belongs_to_another_cluster(&mut site).await;
     let elsewhere = Operation::PointUpstream { source: Some(source(&leader, "127.0.0.1")) };
-    is_refused(&mut site, elsewhere, "it is not started").await;
+    is_refused(&mut site, elsewhere, "refusing to start it").await;
     must(&mut site, stop(StopMode::Fast)).await;
-    let control = server.control().await.expect("it is readable");
+    let control = server.control().await.expect("read the control file");
     let (timeline, lsn) = (control.timeline, control.checkpoint);
     must(&mut site, Operation::ShipWal { timeline, lsn }).await;
     let file = wal::file_name(timeline, lsn, control.wal_segment_bytes);
     assert!(archive.join(&file).exists(), "{file}");
-    is_refused(&mut site, check, "nothing is copied").await;
-    is_refused(&mut site, standby(), "it is not started").await;
+    is_refused(&mut site, check, "not copying from it").await;
+    is_refused(&mut site, standby(), "refusing to start it").await;
 }
 
 /// Checks that streaming stops even while replay is paused, because the next leader may then be
@@ -96,13 +109,17 @@ async fn stops_streaming(site: &mut Real, server: &Server) {
     let session = session(server).await;
     let receivers = "SELECT count(pid) FROM pg_catalog.pg_stat_wal_receiver";
     assert_eq!(session.value(receivers).await, Ok(Some(String::from("1"))));
-    session.run("SELECT pg_catalog.pg_wal_replay_pause()").await.expect("it replays");
+    session.run("SELECT pg_catalog.pg_wal_replay_pause()").await.expect("pause replay");
     monitor::poll(&site.0, 0).await;
     must(site, Operation::StopStreaming).await;
-    let known = site.0.seen.borrow().server.sql.clone().expect("it answers");
-    assert_ne!(known.replication_state.as_deref(), Some("streaming"), "its last position counts");
+    let known = site.0.seen.borrow().server.sql.clone().expect("the server has SQL facts");
+    assert_ne!(
+        known.replication_state.as_deref(),
+        Some("streaming"),
+        "the facts reflect the final WAL position"
+    );
     assert_eq!(session.value(receivers).await, Ok(Some(String::from("0"))));
-    session.run("SELECT pg_catalog.pg_wal_replay_resume()").await.expect("it was paused");
+    session.run("SELECT pg_catalog.pg_wal_replay_resume()").await.expect("resume replay");
 }
 
 async fn belongs_to_another_cluster(site: &mut Real) {
@@ -116,7 +133,7 @@ async fn belongs_to_another_cluster(site: &mut Real) {
 
 /// Asserts that `operation` is refused for the data of another cluster (promise P3).
 async fn is_refused(site: &mut Real, operation: Operation, why: &str) {
-    let refused = site.execute(operation).await.expect_err("it is another cluster's");
+    let refused = site.execute(operation).await.expect_err("the data belongs to another cluster");
     assert!(refused.says(why), "{refused}");
 }
 
@@ -129,15 +146,19 @@ async fn a_former_leader_that_wrote_on_is_rewound_and_follows() {
     let compare = Operation::CheckDivergence { source: source.clone() };
     let compared = must(&mut site, compare).await;
     assert!(matches!(compared, Report::Diverged { yes: true, .. }), "{compared:?}");
-    let server = site.0.server().expect("it has one");
-    let before = server.copy_id().await.expect("it is readable");
+    let server = site.0.server().expect("the node has a server");
+    let before = server.copy_id().await.expect("read the copy ID");
     must(&mut site, Operation::Rewind { source: source.clone() }).await;
-    let copy = server.copy_id().await.expect("it is readable");
+    let copy = server.copy_id().await.expect("read the copy ID");
     let is_named = copy != before && server.knows_copy(copy).await == Ok(true);
-    assert!(is_named, "it lacks commits that the log may count on by the old number");
+    assert!(
+        is_named,
+        "rewound data needs a new copy ID, because it lacks commits that the old ID may be relied \
+         on to have"
+    );
     must(&mut site, follow(&source)).await;
     must(&mut site, Operation::WatchReplay).await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     let is_gone = sql(&server, "SELECT pg_catalog.to_regclass('lost') IS NULL").await;
     assert_eq!(is_gone.as_deref(), Some("t"));
     must(&mut site, stop(StopMode::Immediate)).await;
@@ -146,7 +167,8 @@ async fn a_former_leader_that_wrote_on_is_rewound_and_follows() {
 #[actix::test]
 async fn a_cluster_is_restored_recovered_and_completed() {
     let Some(place) = Place::new() else { return };
-    let programs = Server::find_bin_dir(None, None).expect("found before");
+    let programs =
+        Server::find_bin_dir(None, None).expect("the PostgreSQL binaries were found earlier");
     let body = format!(
         "for a; do case $a in --datadir=*) dir=${{a#*=}};; esac; done\n\
          exec {}/initdb -U boss --no-locale -D $dir",
@@ -182,9 +204,13 @@ async fn a_cluster_is_restored_recovered_and_completed() {
     let ran = must(&mut site, Operation::RunPostBootstrap).await;
     assert!(matches!(ran, Report::Ran(_)), "{ran:?}");
     let again = must(&mut site, Operation::RunPostBootstrap).await;
-    assert_eq!(again, Report::Done, "it may do no harm twice, or much");
+    assert_eq!(
+        again,
+        Report::Done,
+        "the script must not run twice, because it may not be idempotent"
+    );
     must(&mut site, Operation::SealCluster).await;
-    let server = site.0.server().expect("it has one");
+    let server = site.0.server().expect("the node has a server");
     assert_eq!(server.unfinished(), Ok(None));
     must(&mut site, stop(StopMode::Immediate)).await;
 }

@@ -8,7 +8,7 @@ use super::*;
 #[test]
 fn a_method_that_is_named_must_work() {
     let base = format!("{WITNESS}bootstrap:\n  method: pitr\n");
-    assert!(faults(&base)[0].starts_with("surus.yml:6: bootstrap.method: names the section"));
+    assert!(faults(&base)[0].starts_with("surus.yml:6: bootstrap.method: refers to the section"));
     let no_command = format!("{base}  pitr:\n    scope: x\n");
     assert!(faults(&no_command)[0].starts_with("surus.yml:7: bootstrap.pitr.command: is missing"));
     let whole = format!(
@@ -36,14 +36,14 @@ fn a_methods_flags_and_targets_are_read_as_patroni_reads_them() {
     let config = read(&file("    no_params: 'false'\n    n: null\n    t: true\n")).expect("valid");
     let bootstrap = config.bootstrap.expect("bootstrap");
     let method = bootstrap.custom("pitr").expect("a method");
-    assert!(method.no_params, "a text that is not empty is true");
+    assert!(method.no_params, "a non-empty string is true");
     let extra: Vec<String> = method.extra.iter().map(|(k, v)| format!("{k}={v}")).collect();
     assert_eq!(extra, ["n=None", "t=True"]);
     let conf = |text: &str| file(&format!("    recovery_conf: {{{text}}}\n"));
     let stops = faults(&conf("recovery_target_name: x, recovery_target_action: shutdown"));
-    assert!(stops[0].contains("after which there is no new cluster"), "{stops:?}");
+    assert!(stops[0].contains("which would leave no running cluster"), "{stops:?}");
     let two = faults(&conf("recovery_target_name: x, recovery_target_xid: 7"));
-    assert!(two[0].contains("takes one target"), "{two:?}");
+    assert!(two[0].contains("accepts only one recovery target"), "{two:?}");
     assert!(read(&conf("pause_at_recovery_target: false, recovery_target_name: x")).is_ok());
 }
 
@@ -86,11 +86,11 @@ fn methods_are_tried_in_the_order_of_the_file() {
     let names: Vec<&str> = config.methods.iter().map(CreateMethod::name).collect();
     assert_eq!(names, ["two", "one", "initdb"]);
     assert_eq!(config.method_timeout_s, Some(7));
-    assert!(faults(&file("[three]"))[0].contains("names the section bootstrap.three"));
+    assert!(faults(&file("[three]"))[0].contains("refers to the section bootstrap.three"));
     assert!(faults(&file("[one, one]"))[0].contains("twice"));
     assert!(faults(&file("[]"))[0].contains("is empty"));
     let both = format!("{}  method: one\n", file("[one]"));
-    assert!(faults(&both)[0].contains("keep one of the two"));
+    assert!(faults(&both)[0].contains("keep only one of them"));
 }
 
 /// Spec: B-4, EX-2.

@@ -34,15 +34,15 @@ postgresql:
   stream: {command: /copy.sh, retries: 2}
   authentication: {superuser: {username: p, password: p}, replication: {username: r, password: r}}
 ";
-    let config = read(text).expect("no fault");
+    let config = read(text).expect("the configuration is valid");
     assert_eq!((config.name.as_str(), config.restapi.listen.port), ("pod-0", 8008));
     let methods = config.postgresql.expect("a section").create_replica_methods;
     let known: Vec<_> = methods.iter().map(|one| (one.name.as_str(), one.no_leader)).collect();
     assert_eq!(known, [("backup", true), ("old", true), ("stream", false)]);
 
-    let both = read(&format!("name: n\n{text}")).expect("no fault");
+    let both = read(&format!("name: n\n{text}")).expect("the configuration is valid");
     assert_eq!(both.name, "n");
-    let told = "surus.yml:6: postgresql.name: has no effect beside `name`";
+    let told = "surus.yml:6: postgresql.name: has no effect because the top-level `name` is set";
     assert!(both.warnings.iter().any(|said| said.starts_with(told)), "{:?}", both.warnings);
     let wrong = faults(&text.replace("pod-0", "a/b"));
     assert!(wrong[0].starts_with("surus.yml:5: postgresql.name: "), "{wrong:?}");
@@ -56,7 +56,7 @@ fn a_slash_behind_the_data_directory_is_no_part_of_its_name() {
         "{WITNESS}postgresql: {{listen: '10.0.0.1:5432', data_dir: /d//p/, \
          authentication: {users}}}\n"
     );
-    let own = read(&text).expect("no fault").postgresql.expect("a section");
+    let own = read(&text).expect("the configuration is valid").postgresql.expect("a section");
     assert_eq!(own.data_dir.as_os_str(), "/d/p");
 }
 
@@ -67,7 +67,12 @@ fn its_bootstrap_and_postgresql_sections_mean_what_patroni_means() {
     let options: Vec<_> = bootstrap.initdb.iter().map(|option| option.argument()).collect();
     assert_eq!(options, ["--encoding=UTF8", "--data-checksums", "--wal-segsize=64"]);
     assert_eq!(bootstrap.methods, [CreateMethod::Initdb]);
-    assert!(bootstrap.post_bootstrap.expect("post_init counts").contains("setup_cluster"));
+    assert!(
+        bootstrap
+            .post_bootstrap
+            .expect("post_init is an alias of post_bootstrap")
+            .contains("setup_cluster")
+    );
     let postgresql = config.postgresql.expect("a postgresql section");
     assert_eq!(postgresql.listen_addresses, "10.0.0.10,127.0.0.1");
     assert_eq!((postgresql.port, postgresql.database.as_str()), (5432, "postgres"));
@@ -102,9 +107,9 @@ fn recovery_settings_without_effect_are_told() {
         "{WITNESS}postgresql: {{listen: '10.0.0.1:5432', data_dir: /p, \
          authentication: {users}, recovery_conf: {conf}}}\n"
     );
-    let mut told = read(&text).expect("no fault").warnings;
+    let mut told = read(&text).expect("the configuration is valid").warnings;
     told.retain(|said| said.contains("postgresql.recovery_conf."));
-    let wanted = ["Recovery_Target_Time: has no effect", "work_mem: is no recovery setting"];
+    let wanted = ["Recovery_Target_Time: has no effect", "work_mem: is not a recovery setting"];
     let is_told = |one: &str| told.iter().any(|said| said.contains(one));
     assert!(told.len() == 2 && wanted.into_iter().all(is_told), "{told:?}");
 }

@@ -23,10 +23,10 @@ fn members_tell_their_keys_ten_minutes_after_the_last_upgrade() {
     };
     (0..2).for_each(|i| upgrade(&mut net, i));
     net.run(700_000);
-    assert_eq!(told(&net), 0, "the last one could not read it");
+    assert_eq!(told(&net), 0, "the remaining old node could not read the keys");
     upgrade(&mut net, 2);
     net.run(590_000);
-    assert_eq!(told(&net), 0, "it may be taken back");
+    assert_eq!(told(&net), 0, "the upgrade can still be rolled back");
     net.run(20_000);
     assert_eq!(told(&net), 3);
 }
@@ -44,7 +44,7 @@ fn members_tell_their_keys_at_once_when_the_upgrade_is_ended() {
     (0..2).for_each(|i| upgrade(&mut net, i));
     net.queue.push_back((1, Input::EndUpgrade));
     net.run(10_000);
-    assert!(!net.cores[0].cluster().has_keys(), "the last one could not read it");
+    assert!(!net.cores[0].cluster().has_keys(), "the remaining old node could not read the keys");
     upgrade(&mut net, 2);
     net.run(10_000);
     assert!(has_keys(&net));
@@ -56,7 +56,8 @@ fn members_tell_their_keys_at_once_when_the_upgrade_is_ended() {
 fn a_member_that_still_asks_to_be_let_in_is_sent_the_book_again() {
     let mut net = Net::new(3);
     net.run(8000);
-    let arbiter = net.cores[0].group().expect("it is in").leader() as usize - 100;
+    let arbiter =
+        net.cores[0].group().expect("the node is in the Raft group").leader() as usize - 100;
     let (asked, asks) = ((arbiter + 1) % 3, (arbiter + 2) % 3);
     let id = 100 + asks as u64;
     let message = PeerMessage::join(id, net.cores[asked].cluster().members[&id].clone());
@@ -73,7 +74,10 @@ fn a_member_that_still_asks_to_be_let_in_is_sent_the_book_again() {
         Output::SendPeer { addr, message: PeerMessage::Join { .. } } => Net::index(addr) == arbiter,
         _ => false,
     };
-    assert!(outputs.iter().any(is_passed_on), "the arbiter decides: {outputs:?}");
+    assert!(
+        outputs.iter().any(is_passed_on),
+        "the request is forwarded to the arbiter: {outputs:?}"
+    );
 }
 
 /// The member has a new address that no member dials, and it cannot reach the arbiter, so any
@@ -97,7 +101,7 @@ fn a_member_whose_address_changed_is_dialled_there() {
     };
     let dials = |net: &Net, i: usize| net.cores[i].targets().contains(&member.raft_addr);
     (0..3).filter(|i| *i != moved).for_each(|i| asks(&mut net, i));
-    assert!(!dials(&net, holder), "it is connected where it is");
+    assert!(!dials(&net, holder), "the member is still connected at its old address");
     net.dies(moved);
     net.run(3000);
     let other = (0..3).find(|i| *i != holder && *i != moved).expect("three");
@@ -105,7 +109,7 @@ fn a_member_whose_address_changed_is_dialled_there() {
         asks(&mut net, by);
     }
     assert!(dials(&net, holder) && dials(&net, other));
-    assert_eq!(net.voters(holder), 3, "it keeps its vote");
+    assert_eq!(net.voters(holder), 3, "the member keeps its vote");
 }
 
 /// The other members need the moved member's vote for a majority and cannot learn its new address
@@ -191,5 +195,5 @@ fn of_a_node_and_its_copy_the_one_that_the_log_names_goes_on() {
     assert!(!ends(&mut net));
     let known = net.cores[0].cluster().members[&100].clone();
     net.cores[0].set_member(Member { raft_addr: "10.0.0.9:9000".into(), ..known });
-    assert!(ends(&mut net), "its file has another address than the log");
+    assert!(ends(&mut net), "the configured address differs from the address in the Raft log");
 }

@@ -9,13 +9,15 @@ use super::*;
 impl Net {
     pub(super) fn arbiter(&self) -> usize {
         let leads = |i: &usize| self.cores[*i].group().is_some_and(|group| group.is_leader());
-        (0..self.cores.len()).find(leads).expect("somebody arbitrates")
+        (0..self.cores.len()).find(leads).expect("there is an arbiter")
     }
 
     /// Returns the first node that is neither the given holder nor the arbiter.
     pub(super) fn third(&self, holder: usize) -> usize {
         let arbiter = self.arbiter();
-        (0..self.cores.len()).find(|i| *i != holder && *i != arbiter).expect("there are three")
+        (0..self.cores.len())
+            .find(|i| *i != holder && *i != arbiter)
+            .expect("there are three nodes")
     }
 
     /// Runs until the lease is renewed and returns the new deadline.
@@ -43,7 +45,7 @@ fn a_majority_is_seen_while_nobody_leads() {
     assert!(seen(&net) + 2000 > net.now);
     (0..3).filter(|i| *i != arbiter).for_each(|i| net.up[i] = false);
     net.run(5000);
-    assert!(seen(&net) + 2000 < net.now, "nobody answers");
+    assert!(seen(&net) + 2000 < net.now, "no other node responds");
 }
 
 /// The leader's death must not also require a Raft election. The transfer must succeed even if an
@@ -75,11 +77,11 @@ fn an_idle_cluster_writes_nothing_and_asks_for_no_promise() {
         let (before, deadline) = (applied(&net), net.deadlines[holder]);
         net.run(20_000);
         assert_eq!(applied(&net), before, "failsafe mode: {failsafe}");
-        assert!(net.deadlines[holder] > deadline, "its lease goes on");
+        assert!(net.deadlines[holder] > deadline, "the lease is renewed");
         assert_eq!(net.cores[holder].cluster().failsafe.is_some(), failsafe);
     }
     let began = |event: &ConsensusEvent| matches!(event, ConsensusEvent::FailsafeBegan);
-    assert!(!net.events.iter().any(|(_, event)| began(event)), "an arbiter answers");
+    assert!(!net.events.iter().any(|(_, event)| began(event)), "the arbiter is reachable");
 }
 
 /// Otherwise the operator would get a missing-majority error and could not know whether the request
@@ -95,7 +97,7 @@ fn what_a_dead_arbiter_was_asked_for_can_be_proposed_again() {
         let command = Command::PatchConfig { patch: serde_json::json!({ "loop_wait": 2 }) };
         net.queue.push_back((holder, Input::Propose { ticket, command }));
         net.run(3000);
-        net.receipts.last().cloned().expect("an answer")
+        net.receipts.last().cloned().expect("a receipt")
     };
     let (ticket, lost) = told(&mut net, 40);
     assert!(ticket == 40 && lost.starts_with("Err("), "{ticket} {lost}");
@@ -111,7 +113,7 @@ fn what_another_arbiter_was_asked_for_is_not_taken() {
     let arbiter = net.arbiter();
     assert_ne!(arbiter, holder);
     let (from, to) = (100 + holder as u64, 100 + arbiter as u64);
-    let term = net.cores[arbiter].group().expect("it is in").term();
+    let term = net.cores[arbiter].group().expect("the node is in the Raft group").term();
     for (log_term, key) in [(0, "unnamed"), (term, "present"), (term - 1, "earlier")] {
         let mut asked = proposal(from, to, key);
         if let Input::Raft { message, .. } = &mut asked {
@@ -120,7 +122,7 @@ fn what_another_arbiter_was_asked_for_is_not_taken() {
         net.queue.push_back((arbiter, asked));
     }
     net.run(500);
-    let config = net.cores[arbiter].cluster().config.as_ref().expect("it is initialised");
+    let config = net.cores[arbiter].cluster().config.as_ref().expect("the cluster is initialized");
     let has = ["unnamed", "present", "earlier"].map(|key| config[key] == 30);
     assert_eq!(has, [true, true, false]);
 }
@@ -135,8 +137,8 @@ fn a_configuration_that_is_too_long_is_refused_at_once() {
     let command = Command::PatchConfig { patch };
     net.queue.push_back((holder, Input::Propose { ticket: 40, command }));
     net.run(100);
-    let told = net.receipts.iter().find(|(ticket, _)| *ticket == 40).expect("an answer");
-    assert!(told.1.starts_with("Ok(Refused(\"the dynamic configuration would have"), "{}", told.1);
+    let told = net.receipts.iter().find(|(ticket, _)| *ticket == 40).expect("a receipt");
+    assert!(told.1.starts_with("Ok(Refused(\"the dynamic configuration would be"), "{}", told.1);
 }
 
 /// Without this rejection, the operator would get a missing-majority error instead of the name of
@@ -150,7 +152,11 @@ fn what_a_member_cannot_read_is_refused_at_once_by_its_name() {
     let mut net = Net::new(3);
     net.queue.push_front((0, order()));
     net.run(10);
-    assert!(net.receipts[0].1.starts_with("Err("), "it knows no member yet: {:?}", net.receipts);
+    assert!(
+        net.receipts[0].1.starts_with("Err("),
+        "the node knows no members yet: {:?}",
+        net.receipts
+    );
     net.receipts.clear();
     let holder = net.create_cluster();
     net.queue.push_back((holder, order()));
@@ -184,7 +190,10 @@ fn a_view_shows_the_group_and_whether_a_majority_is_there() {
     assert_eq!((view.raft.leader, view.raft.quorum), (100 + arbiter as u64, true));
     assert_eq!((view.raft.voters.len(), view.raft.peers.len()), (3, 2));
     assert!(view.raft.peers.iter().all(|peer| peer.connected && peer.last_heard.is_some()));
-    assert!(view.raft.peers.iter().all(|peer| peer.matched.is_none()), "the arbiter knows that");
+    assert!(
+        view.raft.peers.iter().all(|peer| peer.matched.is_none()),
+        "only the arbiter knows the match indexes"
+    );
     let until = view.raft.quorum_at + net.cores[holder].ttl_ms();
     let is_there = |now| net.cores[holder].view(now).raft.quorum;
     assert!(is_there(until - 1) && !is_there(until));
@@ -206,7 +215,7 @@ fn a_view_shows_the_group_and_whether_a_majority_is_there() {
 #[test]
 fn an_arbiter_that_leads_next_stays_until_its_promotion_is_timed() {
     let mut net = Net::of_this_version(3);
-    let (holder, arbiter) = (net.holder().expect("one leads"), net.arbiter());
+    let (holder, arbiter) = (net.holder().expect("there is a lease holder"), net.arbiter());
     net.hand_over(holder, arbiter);
     net.run(2000);
     assert_eq!((net.holder(), net.arbiter()), (Some(arbiter), arbiter));
@@ -239,7 +248,7 @@ fn a_lease_ends_for_its_holder_first_and_not_in_a_pause() {
     assert!(left(&net) > 800);
     net.cores[holder].reserve(500);
     net.run(1000);
-    assert!((1..=800).contains(&left(&net)), "a watchdog needs its time");
+    assert!((1..=800).contains(&left(&net)), "time is reserved for the watchdog");
     let command = Command::PatchConfig { patch: serde_json::json!({ "pause": true }) };
     net.queue.push_back((holder, Input::Propose { ticket: 40, command }));
     net.run(1000);
@@ -255,7 +264,7 @@ fn a_node_that_stops_gives_its_vote_up_until_it_goes_on() {
         let holder = net.create_cluster();
         let i = if is_arbiter { net.arbiter() } else { holder };
         let votes = |net: &Net| {
-            let group = net.cores[holder].group().expect("it is in");
+            let group = net.cores[holder].group().expect("the node is in the Raft group");
             group.voters().contains(&(100 + i as u64))
         };
         let leaves = Facts { serial: net.now, leaving: true, ..facts(i) };
@@ -298,7 +307,7 @@ fn a_member_speaks_for_itself_alone() {
         net.queue.push_back((arbiter, Input::Peer { from, message }));
     }
     net.run(3000);
-    assert!(net.halted.is_empty(), "it is in a cluster");
+    assert!(net.halted.is_empty(), "the node is already in a cluster");
     assert_eq!(net.cores[arbiter].heard()[&id].facts.name, format!("n{other}"));
     assert_eq!(net.cores[arbiter].group().map(|group| group.voters().len()), Some(3));
 }
@@ -328,7 +337,7 @@ fn a_leader_whose_disk_hangs_gives_way_to_one_that_can_lead() {
 fn a_replaced_leader_whose_disk_hangs_gives_way_in_a_pause() {
     for is_replaced in [false, true] {
         let mut net = Net::of_this_version(3);
-        let holder = net.holder().expect("one leads");
+        let holder = net.holder().expect("there is a lease holder");
         let epoch = net.cores[holder].cluster().epoch;
         let agree = |net: &mut Net, command| {
             net.queue.push_back((holder, Input::Propose { ticket: 10, command }));
@@ -376,7 +385,7 @@ fn a_standby_leader_without_postgresql_gives_way() {
         let down = Facts { phase, serial: net.now, ..facts(holder) };
         net.queue.push_back((holder, Input::Local(Box::new(down))));
         net.run(2500);
-        assert_eq!(net.cores[holder].cluster().epoch, epoch, "it may still start");
+        assert_eq!(net.cores[holder].cluster().epoch, epoch, "PostgreSQL may still start");
         net.run(5500);
         assert_eq!(net.cores[holder].cluster().epoch > epoch, gives_way, "{phase:?}");
     }

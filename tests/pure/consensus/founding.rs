@@ -26,7 +26,10 @@ fn the_founder_tells_the_first_voters_and_stands_at_once() {
         _ => None,
     });
     assert_eq!(told.collect::<Vec<_>>(), [1, 2]);
-    assert!(outputs.iter().any(|output| matches!(output, Output::SendRaft { .. })), "it stands");
+    assert!(
+        outputs.iter().any(|output| matches!(output, Output::SendRaft { .. })),
+        "the founder starts an election"
+    );
 }
 
 #[test]
@@ -167,8 +170,5 @@ fn a_member_of_a_cluster_that_was_heard_once_is_not_forgotten() {
     );
     assert!(net.cores.iter().all(|core| core.founding_record().cluster_id.is_none()));
     let waits = net.cores[0].view(net.now).joining.unwrap_or_default();
-    assert!(
-        waits.contains("n2 at 127.0.0.1:9002, a member of the cluster c that exists"),
-        "{waits}"
-    );
+    assert!(waits.contains("n2 at 127.0.0.1:9002, a member of the existing cluster c"), "{waits}");
 }

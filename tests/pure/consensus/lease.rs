@@ -7,10 +7,7 @@ use super::*;
 fn when_the_holder_dies_another_is_granted_the_lease_after_the_ttl() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
-    assert!(
-        !net.cores[holder].group().unwrap().is_leader(),
-        "the arbiter stands apart from the holder"
-    );
+    assert!(!net.cores[holder].group().unwrap().is_leader(), "the holder is not the arbiter");
     net.up[holder] = false;
     let died = net.now;
     let deadline = net.deadlines[holder].unwrap();
@@ -35,7 +32,7 @@ fn the_arbiter_looks_at_a_lease_when_it_ends() {
     let holder = net.create_cluster();
     let arbiter = net.arbiter();
     net.up[holder] = false;
-    let (_, end) = net.cores[arbiter].lease_not_before().expect("it respects the lease");
+    let (_, end) = net.cores[arbiter].lease_not_before().expect("the arbiter tracks the lease");
     let after_tick = |now: u64| {
         drop(net.cores[arbiter].handle(now, Input::Tick));
         net.cores[arbiter].tick_every()
@@ -98,7 +95,7 @@ fn a_slow_postgresql_leads_in_the_end() {
     while heir(&net).is_none() && net.now < until {
         net.run(100);
     }
-    assert!(heir(&net).is_some(), "no member was waited for");
+    assert!(heir(&net).is_some(), "the arbiter did not wait long enough for any member");
 }
 
 /// The arbiter dies after the leader has stopped writing. The next arbiter has also received the
@@ -108,7 +105,7 @@ fn the_lag_is_bounded_by_an_arbiter_that_was_none_when_the_leader_wrote() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let arbiter = net.arbiter();
-    assert_ne!(arbiter, holder, "it stands apart from the holder");
+    assert_ne!(arbiter, holder, "the holder is not the arbiter");
     let mut leads = net.replica(holder, 0);
     let flush_lsn = Lsn(500_000_000);
     leads.sql = leads.sql.map(|sql| SqlFacts { in_recovery: false, flush_lsn, ..sql });
@@ -124,7 +121,10 @@ fn the_lag_is_bounded_by_an_arbiter_that_was_none_when_the_leader_wrote() {
     let release = Command::Release { epoch, reason, shutdown, hand_over_to, carried_out: false };
     net.queue.push_back((holder, Input::Propose { ticket: 11, command: release }));
     net.run(10_000);
-    assert!(net.cores[holder].cluster().epoch == epoch && net.holder().is_none(), "who lags leads");
+    assert!(
+        net.cores[holder].cluster().epoch == epoch && net.holder().is_none(),
+        "a lagging member became the leader"
+    );
     let decisions = &net.cores[holder].cluster().decisions;
     let rules: Vec<_> = decisions.iter().flat_map(|d| &d.verdicts).map(|v| &v.rule).collect();
     assert!(rules.iter().any(|rule| rule.contains("maximum_lag_on_failover")), "{rules:?}");
@@ -145,17 +145,21 @@ fn a_shorter_ttl_is_told_to_the_log_when_the_guard_is_bound() {
     let agreed = |net: &Net| net.cores[holder].cluster().lease.clone().map(|l| (l.epoch, l.ttl_ms));
     patch(&mut net, 30);
     net.run(4_000);
-    assert_eq!(agreed(&net), Some((epoch, 30_000)), "it costs nothing");
+    assert_eq!(agreed(&net), Some((epoch, 30_000)), "a longer ttl is recorded immediately");
     assert_eq!(net.cores[holder].tick_every(), 500);
     assert!(net.deadlines[holder].is_some_and(|at| at > net.now + 20_000), "{:?}", net.deadlines);
     patch(&mut net, 2);
     net.run(4_000);
     assert!(net.deadlines[holder].is_some_and(|at| at < net.now + 2_000), "{:?}", net.deadlines);
-    assert_eq!(agreed(&net), Some((epoch, 30_000)), "it is not known what the guard's page says");
+    assert_eq!(
+        agreed(&net),
+        Some((epoch, 30_000)),
+        "the guard has not confirmed the shorter deadline"
+    );
     net.guards_are_bound = true;
     net.run(2_000);
     assert_eq!(agreed(&net), Some((epoch, 2_000)));
-    assert_eq!(net.cores[holder].tick_every(), 80, "elections have to fit into it");
+    assert_eq!(net.cores[holder].tick_every(), 80, "an election must fit within the ttl");
 }
 
 /// Both other nodes are frozen, and forged acknowledgments arrive in their names. The deadline must
@@ -167,7 +171,7 @@ fn forged_answers_do_not_prolong_a_lease() {
     let holder = net.create_cluster();
     (0..3).filter(|i| *i != holder).for_each(|i| net.up[i] = false);
     net.run(20);
-    let deadline = net.deadlines[holder].expect("it holds the lease");
+    let deadline = net.deadlines[holder].expect("the holder has a deadline");
     let epoch = net.cores[holder].cluster().epoch;
     while net.now < deadline + 1000 {
         for from in [100, 101, 102, 999] {
@@ -179,7 +183,7 @@ fn forged_answers_do_not_prolong_a_lease() {
             }
         }
         net.run(200);
-        assert!(net.deadlines[holder].is_none_or(|now| now == deadline), "it moved");
+        assert!(net.deadlines[holder].is_none_or(|now| now == deadline), "the deadline moved");
     }
 }
 
@@ -202,10 +206,17 @@ fn a_paused_holder_needs_no_answers_until_its_guard_has_a_deadline_again() {
         net.up[other] = false;
     }
     net.run(20_000);
-    assert_eq!(net.deadlines[holder], Some(NEVER), "no member answers, and nothing follows");
+    assert_eq!(
+        net.deadlines[holder],
+        Some(NEVER),
+        "the guard has no deadline although no member responds"
+    );
     net.up = vec![true; 3];
     net.run(3000);
     agree(&mut net, pause(None));
     assert!(net.deadlines[holder].is_some_and(|at| at < net.now + 2000), "{:?}", net.deadlines);
-    assert!(net.cores.iter().all(|core| !core.cluster().is_paused()), "the log says so after it");
+    assert!(
+        net.cores.iter().all(|core| !core.cluster().is_paused()),
+        "the Raft log then records the end of the pause"
+    );
 }

@@ -56,7 +56,11 @@ impl Net {
                 assert!(self.cores.iter().all(|core| core.cluster().applied > before));
                 self.cut.clear();
                 self.run_with_lease(holder, 5000);
-                assert_ne!(self.arbiter(), holder, "the holder hands over once the link works");
+                assert_ne!(
+                    self.arbiter(),
+                    holder,
+                    "the holder transfers the arbiter role once the link is restored"
+                );
             }
         }
     }

@@ -44,9 +44,9 @@ fn a_dead_voter_is_removed_and_the_next_failure_is_borne() {
     let holder = net.create_cluster();
     let others: Vec<usize> = (0..4).filter(|i| *i != holder).collect();
     net.order_removal(holder, others[0]);
-    assert_eq!(net.voters(holder), 4, "it is heard, and stays");
-    let kept = net.cores[holder].cluster().kept.clone().expect("it is said why");
-    assert!(kept.reason.contains("answers: stop its daemon first"), "{}", kept.reason);
+    assert_eq!(net.voters(holder), 4, "a reachable member is not removed");
+    let kept = net.cores[holder].cluster().kept.clone().expect("the reason is recorded");
+    assert!(kept.reason.contains("is still responding: stop its daemon first"), "{}", kept.reason);
     net.dies(others[0]);
     net.run(1000);
     net.order_removal(others[1], others[0]);
@@ -55,7 +55,10 @@ fn a_dead_voter_is_removed_and_the_next_failure_is_borne() {
     net.dies(others[1]);
     net.run(8000);
     assert_eq!(net.holder(), Some(holder));
-    assert!(net.deadlines[holder].is_some_and(|at| at > net.now), "two of three keep it writing");
+    assert!(
+        net.deadlines[holder].is_some_and(|at| at > net.now),
+        "two of three voters keep the leader writable"
+    );
 }
 
 /// Spec: CON-1, CON-7.
@@ -68,13 +71,13 @@ fn a_dead_voter_that_only_raises_the_majority_loses_its_vote() {
     let others: Vec<usize> = (0..4).filter(|i| *i != holder).collect();
     net.dies(others[0]);
     net.run(100_000);
-    assert_eq!(net.voters(holder), 4, "it may come back");
+    assert_eq!(net.voters(holder), 4, "the member may still return");
     net.run(30_000);
     assert_eq!(net.voters(holder), 3);
     net.up[others[0]] = true;
     (0..4).for_each(|i| net.greet(i));
     net.run(5_000);
-    assert_eq!(net.voters(holder), 4, "it is back");
+    assert_eq!(net.voters(holder), 4, "the member has returned");
     net.dies(others[0]);
     net.run(130_000);
     net.dies(others[1]);
@@ -82,9 +85,12 @@ fn a_dead_voter_that_only_raises_the_majority_loses_its_vote() {
     assert_eq!(
         (net.holder(), net.voters(holder)),
         (Some(holder), 3),
-        "one of three does not raise the majority"
+        "a dead voter among three does not raise the majority"
     );
-    assert!(net.deadlines[holder].is_some_and(|at| at > net.now), "two of three keep it writing");
+    assert!(
+        net.deadlines[holder].is_some_and(|at| at > net.now),
+        "two of three voters keep the leader writable"
+    );
 }
 
 /// `dead_voter_timeout` is a cluster-wide setting, and 0 disables the demotion. A demotion is
@@ -94,7 +100,7 @@ fn a_dead_voter_that_only_raises_the_majority_loses_its_vote() {
 fn the_vote_of_a_dead_member_is_taken_when_the_cluster_says() {
     for (timeout_s, voters) in [(20, 3), (0, 4)] {
         let mut net = Net::of_this_version(4);
-        let holder = net.holder().expect("one leads");
+        let holder = net.holder().expect("there is a lease holder");
         let patch = serde_json::json!({ "dead_voter_timeout": timeout_s });
         let command = Command::PatchConfig { patch };
         net.queue.push_back((holder, Input::Propose { ticket: 40, command }));
@@ -131,8 +137,9 @@ fn a_removal_never_costs_the_majority_and_the_removed_stays_out() {
     net.up[others[0]] = true;
     (0..3).for_each(|i| net.greet(i));
     net.run(6000);
-    assert_eq!(net.voters(others[1]), 2, "it stays out");
-    let waits = net.cores[others[0]].view(net.now).joining.expect("it is told why");
+    assert_eq!(net.voters(others[1]), 2, "the removed member is not readmitted");
+    let waits =
+        net.cores[others[0]].view(net.now).joining.expect("the removed member is given the reason");
     assert!(waits.contains("was removed from the cluster: move its raft.data_dir"), "{waits}");
 }
 
@@ -153,14 +160,14 @@ impl Net {
 #[test]
 fn a_node_that_a_recovery_left_behind_ends() {
     let mut net = Net::of_this_version(3);
-    let holder = net.holder().expect("one leads");
+    let holder = net.holder().expect("there is a lease holder");
     let command = Command::PatchConfig { patch: serde_json::json!({ "pause": true }) };
     net.queue.push_back((holder, Input::Propose { ticket: 40, command }));
     net.run(1000);
     assert_eq!(net.deadlines[holder], Some(NEVER));
     net.leave_behind(holder, 666, Some(100 + (holder as u64 + 1) % 3));
     assert_eq!(net.halted, [(holder, "left behind".to_owned())]);
-    assert_eq!(net.deadlines[holder], Some(0), "its guard stops PostgreSQL now");
+    assert_eq!(net.deadlines[holder], Some(0), "the guard stops PostgreSQL immediately");
 }
 
 /// A partner is down, and a node that has only the password responds at its address.
@@ -175,15 +182,18 @@ fn the_password_alone_ends_no_node_with_a_majority() {
         net.leave_behind(i, 9000 + other, None);
         net.leave_behind(i, 9000 + other, Some(100 + other as u64));
     }
-    assert!(net.halted.is_empty() && net.deadlines[holder].is_some(), "the log has no keys yet");
-    let told = |event: &ConsensusEvent| event.to_string().contains("goes on there without");
+    assert!(
+        net.halted.is_empty() && net.deadlines[holder].is_some(),
+        "the Raft log has no keys yet"
+    );
+    let told = |event: &ConsensusEvent| event.to_string().contains("has superseded this one");
     assert!(net.events.iter().any(|(i, event)| *i == holder && told(event)));
     // A restored cluster has none of the old keys, and the two nodes of the old cluster are not
     // connected yet.
     net.dies(one);
     net.run(10_000);
     net.leave_behind(holder, 666, None);
-    assert!(net.halted.is_empty(), "that is no member's address");
+    assert!(net.halted.is_empty(), "the address does not belong to a member");
     net.leave_behind(holder, 9000 + other, None);
     assert_eq!(net.halted, [(holder, "left behind".to_owned())]);
 }
@@ -205,20 +215,20 @@ fn the_second_of_a_name_is_refused_on_both_sides_while_the_first_counts() {
         net.up[3] = true;
         (0..4).for_each(|i| net.greet(i));
         net.run(3000);
-        assert_eq!(net.cores[0].cluster().members.len(), 3, "{name} is let in");
+        assert_eq!(net.cores[0].cluster().members.len(), 3, "{name} was admitted");
         let waits = net.cores[3].view(net.now).joining.unwrap_or_default();
-        assert!(waits.contains("is not let in; give it another name"), "{waits}");
+        assert!(waits.contains("is not admitted; give it another name"), "{waits}");
         let refused = |event: &ConsensusEvent| matches!(event, ConsensusEvent::NameRefused { .. });
         let members = net.events.iter().filter(|(i, event)| *i < 3 && refused(event));
-        assert!(members.count() > 0, "the members say nothing of {name}");
+        assert!(members.count() > 0, "no member reported the rejection of {name}");
         net.dies(2);
         net.run(8000);
-        assert_eq!(net.cores[0].cluster().members.len(), 3, "{name} is let in later");
+        assert_eq!(net.cores[0].cluster().members.len(), 3, "{name} was admitted later");
         net.order_removal(0, 2);
         net.run(3000);
         assert!(
             net.cores[0].cluster().members.values().any(|m| m.name == name),
-            "{name} may come now"
+            "{name} can join after the removal"
         );
     }
 }
@@ -232,7 +242,7 @@ fn who_has_the_name_of_a_node_that_runs_elsewhere_ends_with_patronis_sentence() 
     net.up[3] = true;
     (0..4).for_each(|i| net.greet(i));
     net.run(3000);
-    let (who, said) = net.halted.first().expect("it ends");
+    let (who, said) = net.halted.first().expect("the node halts");
     assert_eq!(*who, 3);
     assert!(said.starts_with("Can't start; there is already a node named 'n2' running"), "{said}");
     assert!(said.contains("a node named n2 is already running at 127.0.0.1:9002"), "{said}");

@@ -256,7 +256,7 @@ impl Net {
     /// Bootstraps the cluster and returns the index of the lease holder.
     fn create_cluster(&mut self) -> usize {
         self.run(4000);
-        let holder = self.holder().expect("somebody was granted the lease");
+        let holder = self.holder().expect("a node was granted the lease");
         let created = Command::Initialised {
             epoch: self.cores[holder].cluster().epoch,
             system_identifier: "7".into(),
@@ -308,8 +308,8 @@ fn three_fresh_nodes_found_one_cluster_and_one_of_them_may_create_it() {
     net.run(4000);
     let ids: Vec<_> = net.cores.iter().map(|c| c.founding_record().cluster_id.clone()).collect();
     assert!(ids[0].is_some() && ids.iter().all(|id| *id == ids[0]), "{ids:?}");
-    let holder = net.holder().expect("somebody was granted the lease");
-    assert!(net.deadlines[holder].is_some_and(|d| d > net.now), "the holder's deadline moves on");
+    let holder = net.holder().expect("a node was granted the lease");
+    assert!(net.deadlines[holder].is_some_and(|d| d > net.now), "the holder's deadline advances");
     assert_eq!(net.deadlines.iter().flatten().count(), 1);
 }
 
@@ -318,12 +318,15 @@ fn who_comes_after_the_founding_receives_the_whole_state_before_it_votes() {
     let mut net = Net::new(4);
     net.up[3] = false;
     net.run(8000);
-    assert!(net.cores[0].founding_record().cluster_id.is_some(), "three of four found it");
+    assert!(
+        net.cores[0].founding_record().cluster_id.is_some(),
+        "three of the four nodes form the cluster"
+    );
     net.up[3] = true;
     (0..4).for_each(|i| net.greet(i));
     net.run(4000);
     let (old, new) = (net.cores[0].cluster(), net.cores[3].cluster());
-    assert!(new.applied > 0, "the newcomer has nothing");
+    assert!(new.applied > 0, "the new node has applied no entries");
     assert_eq!((new.applied, &new.members), (old.applied, &old.members));
     assert_eq!(net.cores[0].group().map(|g| g.voters().len()), Some(4));
 }
@@ -334,7 +337,7 @@ fn who_comes_after_the_founding_receives_the_whole_state_before_it_votes() {
 fn a_word_more_after_the_answer_does_not_lose_the_leadership() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
-    let candidate = (0..3).find(|i| *i != holder).expect("there are three");
+    let candidate = (0..3).find(|i| *i != holder).expect("there are three nodes");
     (net.looks_ms[holder], net.talkative) = (60, Some(candidate));
     net.hand_over(holder, candidate);
     net.run(1000);
@@ -356,7 +359,8 @@ fn the_named_member_is_waited_for_while_it_reconnects() {
         net.greet(candidate);
         (0..3).filter(|i| *i != candidate).for_each(|i| net.greet(i));
         net.run(1500);
-        let next = net.holder().expect("somebody leads, whether it is back or not");
+        let next =
+            net.holder().expect("a node holds the lease whether or not the candidate is back");
         assert_eq!(next == candidate, leads, "away for {away_ms} ms");
     }
 }
@@ -404,7 +408,7 @@ fn proposal(from: u64, to: u64, key: &str) -> Input {
     let mut message = raft::eraftpb::Message::default();
     message.set_msg_type(raft::eraftpb::MessageType::MsgPropose);
     (message.from, message.to) = (from, to);
-    let data = serde_json::to_vec(&proposal).expect("plain data").into();
+    let data = serde_json::to_vec(&proposal).expect("the proposal is serializable").into();
     message.mut_entries().push(raft::eraftpb::Entry { data, ..Default::default() });
     Input::Raft { from, message: Box::new(message) }
 }
@@ -420,7 +424,7 @@ fn a_strangers_entry_is_not_applied() {
     net.queue.push_back((arbiter, proposal(999, to, "loop_wait")));
     net.queue.push_back((arbiter, proposal(100 + (arbiter as u64 + 1) % 3, to, "retry_timeout")));
     net.run(500);
-    let config = net.cores[arbiter].cluster().config.as_ref().expect("it is initialised");
+    let config = net.cores[arbiter].cluster().config.as_ref().expect("the cluster is initialized");
     assert_eq!((&config["loop_wait"], &config["retry_timeout"]), (&1.into(), &30.into()));
 }
 

@@ -21,13 +21,16 @@ fn a_leader_without_an_arbiter_goes_on_while_all_others_promise() {
     assert!(net.deadlines[holder].is_some_and(|at| at > net.now), "{:?}", net.deadlines);
     assert!(net.cores[holder].view(net.now).lease.failsafe);
     let counts_until = net.cores[holder].write_deadline(net.now).map(|(_, at)| at);
-    assert_eq!(counts_until, net.deadlines[holder], "its guard is told the same");
+    assert_eq!(counts_until, net.deadlines[holder], "the guard has the same deadline");
     for i in 0..3 {
         let (addr, reason) = (format!("127.0.0.1:{}", 9000 + (i + 1) % 3), "left behind".into());
         net.queue.push_back((i, Input::LeftBehind { addr, member: None, reason }));
     }
     net.run(100);
-    assert!(net.halted.is_empty(), "it leads, and the others have promised it to wait");
+    assert!(
+        net.halted.is_empty(),
+        "the holder is leading and the other members have promised to wait"
+    );
     net.raft_is_cut = false;
     net.run(5000);
     assert!(!net.cores[holder].view(net.now).lease.failsafe);
@@ -112,12 +115,12 @@ fn a_node_that_was_started_again_waits_for_a_majority_for_a_ttl() {
     assert!(is_returning(&net, 100) && is_returning(&net, 1999) && !is_returning(&net, 2000));
     net.up = vec![true; 3];
     net.run(1000);
-    assert!(!is_returning(&net, 1100), "it knows all that was agreed on");
+    assert!(!is_returning(&net, 1100), "the node has caught up with all committed entries");
 }
 
 /// Returns the same node after a restart, with its Raft log modified by the given function.
 fn started_again(core: &Consensus, bend: impl Fn(&mut MemoryLog), now: u64) -> Consensus {
-    let mut log = core.group().expect("it is in").log().clone();
+    let mut log = core.group().expect("the node is in the Raft group").log().clone();
     bend(&mut log);
     Consensus::new(Options {
         id: core.id(),
@@ -165,18 +168,23 @@ fn a_node_that_goes_on_alone_says_whether_it_may_lack_something() {
     net.run(1000);
     for i in 0..3 {
         let core = &net.cores[i];
-        let mut log = core.group().expect("it is in").log().clone();
+        let mut log = core.group().expect("the node is in the Raft group").log().clone();
         log.hard_state.term += 5;
-        let alone = recover(core.id(), &log, core.founding_record(), "").expect("it is a member");
+        let alone =
+            recover(core.id(), &log, core.founding_record(), "").expect("the node is a member");
         assert_eq!(alone.not_synchronous.is_some(), i == other, "n{i}");
-        let (told, now) = (last_state(&log).expect("it can be read"), core.cluster());
+        let (told, now) = (last_state(&log).expect("the state is readable"), core.cluster());
         assert_eq!((told.applied, told.epoch), (now.applied, now.epoch));
         assert!(
             core.founding_record().first_snapshot().is_some_and(|first| !first.data.is_empty())
         );
         assert_eq!(alone.voters_before.len(), 3);
         assert_eq!(alone.founding_record.cluster_epoch, 1);
-        assert_eq!(alone.hard_state.term, log.hard_state.term + 1, "it may have voted in the last");
+        assert_eq!(
+            alone.hard_state.term,
+            log.hard_state.term + 1,
+            "the node may have voted in the last term"
+        );
     }
 }
 
@@ -193,5 +201,8 @@ fn an_arbiter_without_a_majority_confirms_no_renewal() {
     net.run(300);
     assert_eq!(net.deadlines[holder], last);
     net.run(5000);
-    assert!(net.cores[arbiter].group().is_some_and(|group| !group.is_leader()), "it gives up");
+    assert!(
+        net.cores[arbiter].group().is_some_and(|group| !group.is_leader()),
+        "the arbiter steps down"
+    );
 }

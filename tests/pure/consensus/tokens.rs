@@ -88,18 +88,18 @@ fn is_member(net: &Net, id: u64) -> bool {
 fn the_entry_that_lets_a_node_in_spends_its_token() {
     let mut net = with_token(TokenRole::Any);
     asks(&mut net, 900, Some(8));
-    assert!(!is_member(&net, 900), "that one was not issued");
+    assert!(!is_member(&net, 900), "this token was not issued");
     asks(&mut net, 900, Some(7));
     assert!(is_member(&net, 900));
     assert!(net.cores.iter().all(|core| core.cluster().tokens[0].uses == 0));
     let is_told = |net: &Net| {
-        net.events.iter().any(|(_, event)| event.to_string().contains("was used already"))
+        net.events.iter().any(|(_, event)| event.to_string().contains("was already used"))
     };
     asks(&mut net, 900, Some(7));
-    assert!(!is_told(&net), "it is in, and does not know it yet");
+    assert!(!is_told(&net), "the node is already a member but does not know it yet");
     asks(&mut net, 901, Some(7));
     assert!(!is_member(&net, 901));
-    assert!(is_told(&net), "the log says why");
+    assert!(is_told(&net), "the reason is logged");
 }
 
 /// An entry that is too large for a message would block the Raft log. No later entry, including a
@@ -113,14 +113,13 @@ fn a_token_blocks_no_log() {
         let (raft_addr, version) = (String::from("127.0.0.1:9000"), "0.2.0".into());
         Member { name, api_url, raft_addr, version, ..Member::default() }
     };
-    let rest = 65_536 - serde_json::to_vec(&member(0)).expect("plain data").len();
+    let rest = 65_536 - serde_json::to_vec(&member(0)).expect("the member is serializable").len();
     asks_as(&mut net, 900, member(rest + 1), Some(7));
     assert!(!is_member(&net, 900));
-    let told =
-        net.events.iter().any(|(_, event)| event.to_string().contains("65536 are the limit"));
-    assert!(told, "the log says why");
+    let told = net.events.iter().any(|(_, event)| event.to_string().contains("the limit is 65536"));
+    assert!(told, "the reason is logged");
     asks_as(&mut net, 900, member(rest), Some(7));
-    assert!(is_member(&net, 900), "the token is not spent");
+    assert!(is_member(&net, 900), "the rejected request did not consume the token");
 }
 
 /// Spec: SEC-14.
@@ -129,7 +128,7 @@ fn a_token_ends_by_the_arbiters_clock_and_by_order() {
     let mut net = with_token(TokenRole::Any);
     net.cores.iter_mut().for_each(|core| core.set_wall("1970-01-01T00:16:40.000000+00:00".into()));
     asks(&mut net, 900, Some(7));
-    assert!(!is_member(&net, 900), "it has expired");
+    assert!(!is_member(&net, 900), "the token has expired");
     net.cores.iter_mut().for_each(|core| core.set_wall("1970-01-01T00:16:39.000000+00:00".into()));
     // When the node asks to join, the revocation is in the arbiter's log but has not been applied
     // yet.
@@ -137,7 +136,7 @@ fn a_token_ends_by_the_arbiters_clock_and_by_order() {
     let command = Command::RevokeToken { key: key(7) };
     net.queue.push_back((arbiter, Input::Propose { ticket: 41, command }));
     asks(&mut net, 900, Some(7));
-    assert!(!is_member(&net, 900), "it was revoked");
+    assert!(!is_member(&net, 900), "the token was revoked");
 }
 
 /// A member that was away may know none of the current members, so it trusts a node at a configured
@@ -158,7 +157,7 @@ fn an_address_makes_no_member_where_a_token_is_required() {
         (message.from, message.to, message.term) = (900, 100, 1_000_000);
         net.queue.push_back((0, Input::Raft { from: 900, message: Box::new(message) }));
         net.run(10);
-        let term = net.cores[0].group().expect("it is in").term();
+        let term = net.cores[0].group().expect("the node is in the Raft group").term();
         assert_eq!(term == 1_000_000, !are_required, "term {term}");
     }
 }
@@ -195,7 +194,7 @@ fn a_member_that_was_away_finds_new_ones_without_a_token() {
     net.up[away] = true;
     net.connect(away);
     net.run(3000);
-    assert!(is_member(&net, 103), "it has what was agreed on meanwhile");
+    assert!(is_member(&net, 103), "the returning member has the entries committed in the meantime");
     assert_eq!(net.cores[away].group().map(|group| group.leader()), Some(103));
 }
 
@@ -208,7 +207,7 @@ fn where_a_token_is_required_no_node_joins_without_one() {
     asks(&mut net, 900, None);
     assert!(!is_member(&net, 900));
     let told = net.events.iter().any(|(_, event)| event.to_string().contains("needs a token"));
-    assert!(told, "the log says what to do");
+    assert!(told, "the log message explains what to do");
     asks(&mut net, 900, Some(7));
     assert!(is_member(&net, 900));
 }

@@ -3,13 +3,13 @@ use super::*;
 
 /// Simulates an arbiter of another version that commits this entry and sends it to follower `to`.
 fn append_foreign(net: &mut Net, to: usize, data: &serde_json::Value) {
-    let group = net.cores[to].group().expect("it is in");
+    let group = net.cores[to].group().expect("the node is in the Raft group");
     let (from, term, (last, last_term)) = (group.leader(), group.term(), group.log().last());
     let mut message = raft::eraftpb::Message::default();
     message.set_msg_type(raft::eraftpb::MessageType::MsgAppend);
     (message.from, message.to, message.term) = (from, 100 + to as u64, term);
     (message.index, message.log_term, message.commit) = (last, last_term, last + 1);
-    let data = serde_json::to_vec(data).expect("plain data").into();
+    let data = serde_json::to_vec(data).expect("the entry is serializable").into();
     let entry = raft::eraftpb::Entry { index: last + 1, term, data, ..Default::default() };
     message.mut_entries().push(entry);
     net.queue.push_back((to, Input::Raft { from, message: Box::new(message) }));
@@ -32,10 +32,10 @@ fn an_entry_of_a_later_version_stops_a_member_and_is_never_skipped() {
         append_foreign(&mut net, holder, &entry);
         assert!(net.halted.len() == 1 && net.halted[0].0 == holder, "{:?}", net.halted);
         let said = &net.halted[0].1;
-        let wanted = format!("entry {} of the log was written by another version", before + 1);
+        let wanted = format!("entry {} of the Raft log was written by another version", before + 1);
         assert!(said.starts_with(&wanted) && said.contains("never skipped"), "{said}");
-        assert_eq!(net.cores[holder].cluster().applied, before, "nothing behind it is applied");
-        assert_eq!(net.deadlines[holder], None, "the lease is not counted on any more");
+        assert_eq!(net.cores[holder].cluster().applied, before, "no later entry is applied");
+        assert_eq!(net.deadlines[holder], None, "the member no longer relies on the lease");
     }
 }
 
@@ -44,11 +44,12 @@ fn an_entry_of_a_later_version_stops_a_member_and_is_never_skipped() {
 fn a_snapshot_of_a_later_version_stops_a_member() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
-    let mut state = serde_json::to_value(net.cores[holder].cluster()).expect("plain data");
+    let mut state =
+        serde_json::to_value(net.cores[holder].cluster()).expect("the state is serializable");
     state["quorum_rule"] = 3.into();
-    let leader = net.cores[holder].group().expect("it is in").leader();
-    let term = net.cores[holder].group().expect("it is in").term();
-    let data = serde_json::to_vec(&state).expect("plain data").into();
+    let leader = net.cores[holder].group().expect("the node is in the Raft group").leader();
+    let term = net.cores[holder].group().expect("the node is in the Raft group").term();
+    let data = serde_json::to_vec(&state).expect("the state is serializable").into();
     let mut snapshot = raft::eraftpb::Snapshot { data, ..Default::default() };
     let meta = snapshot.mut_metadata();
     (meta.index, meta.term) = (5000, term);
@@ -59,6 +60,6 @@ fn a_snapshot_of_a_later_version_stops_a_member() {
     message.set_snapshot(snapshot);
     net.queue.push_back((holder, Input::Raft { from: leader, message: Box::new(message) }));
     net.run(100);
-    let said = &net.halted.first().expect("it stops").1;
+    let said = &net.halted.first().expect("the member halts").1;
     assert!(said.contains("snapshot") && said.contains("quorum_rule"), "{said}");
 }

@@ -4,7 +4,7 @@ use super::*;
 
 impl Net {
     fn voting(&self, i: usize) -> bool {
-        let group = self.cores[self.arbiter()].group().expect("it is in");
+        let group = self.cores[self.arbiter()].group().expect("the node is in the Raft group");
         group.voters().contains(&(100 + i as u64))
     }
 
@@ -23,14 +23,17 @@ impl Net {
 fn a_vote_is_taken_by_order_and_stays_away_until_the_next() {
     for is_arbiter in [true, false] {
         let mut net = Net::of_this_version(4);
-        let holder = net.holder().expect("one leads");
+        let holder = net.holder().expect("there is a lease holder");
         let i = if is_arbiter { net.arbiter() } else { holder };
         net.order(Command::SetVote { id: 100 + i as u64, vote: false });
         assert!(!net.voting(i) && (0..4).filter(|i| net.voting(*i)).count() == 3);
         net.run(10_000);
-        assert!(!net.voting(i), "it has caught up, and gets none");
+        assert!(!net.voting(i), "the member has caught up but is not promoted");
         assert_eq!(net.holder(), Some(holder));
-        assert!(net.deadlines[holder].is_some_and(|at| at > net.now), "it leads on");
+        assert!(
+            net.deadlines[holder].is_some_and(|at| at > net.now),
+            "the holder remains the leader"
+        );
         net.order(Command::SetVote { id: 100 + i as u64, vote: true });
         assert!(net.voting(i));
     }
@@ -42,7 +45,9 @@ fn a_vote_is_taken_by_order_and_stays_away_until_the_next() {
 fn a_vote_that_makes_the_majority_is_not_taken() {
     let mut net = Net::of_this_version(3);
     let (holder, arbiter) = (net.holder(), net.arbiter());
-    let third = (0..3).find(|i| Some(*i) != holder && *i != arbiter).expect("it stands apart");
+    let third = (0..3)
+        .find(|i| Some(*i) != holder && *i != arbiter)
+        .expect("a node is neither holder nor arbiter");
     net.up[third] = false;
     net.run(1000);
     net.order(Command::SetVote { id: 100 + arbiter as u64, vote: false });
@@ -50,14 +55,14 @@ fn a_vote_that_makes_the_majority_is_not_taken() {
     net.up[third] = true;
     (0..3).for_each(|i| net.greet(i));
     net.run(5000);
-    assert!(!net.voting(arbiter), "now it can be spared");
+    assert!(!net.voting(arbiter), "the vote is no longer needed");
 }
 
 /// Spec: CON-13.
 #[test]
 fn the_number_of_voters_follows_the_clusters_configuration() {
     let mut net = Net::of_this_version(5);
-    let holder = net.holder().expect("one leads");
+    let holder = net.holder().expect("there is a lease holder");
     let voters = |net: &Net| (0..5).filter(|i| net.voting(*i)).count();
     assert_eq!(voters(&net), 5);
     net.order(Command::PatchConfig { patch: serde_json::json!({"voters_max": 3}) });
@@ -73,7 +78,7 @@ fn the_number_of_voters_follows_the_clusters_configuration() {
 fn a_member_that_answers_is_removed_where_the_operator_insists() {
     for is_arbiter in [true, false] {
         let mut net = Net::of_this_version(4);
-        let (holder, arbiter) = (net.holder().expect("one leads"), net.arbiter());
+        let (holder, arbiter) = (net.holder().expect("there is a lease holder"), net.arbiter());
         let gone = if is_arbiter { arbiter } else { net.third(holder) };
         let id = 100 + gone as u64;
         net.order(Command::RemoveMember { id, even_if_alive: true });
@@ -81,12 +86,15 @@ fn a_member_that_answers_is_removed_where_the_operator_insists() {
         let cluster = net.cores[holder].cluster();
         assert_eq!((cluster.members.len(), cluster.removed.as_slice()), (3, &[id][..]));
         assert_eq!(net.holder(), Some(holder));
-        assert!(net.deadlines[holder].is_some_and(|at| at > net.now), "it leads on");
+        assert!(
+            net.deadlines[holder].is_some_and(|at| at > net.now),
+            "the holder remains the leader"
+        );
         let to = net.arbiter();
         net.queue.push_back((to, proposal(id, 100 + to as u64, "retry_timeout")));
         net.run(500);
-        let config = net.cores[to].cluster().config.as_ref().expect("it is initialised");
-        assert_eq!(config["retry_timeout"], 1, "it has no say any more");
+        let config = net.cores[to].cluster().config.as_ref().expect("the cluster is initialized");
+        assert_eq!(config["retry_timeout"], 1, "proposals from the removed member are ignored");
     }
 }
 
@@ -95,13 +103,13 @@ fn a_member_that_answers_is_removed_where_the_operator_insists() {
 #[test]
 fn an_arbiter_that_cannot_be_spared_stays_and_says_why() {
     let mut net = Net::of_this_version(3);
-    let (holder, arbiter) = (net.holder().expect("one leads"), net.arbiter());
+    let (holder, arbiter) = (net.holder().expect("there is a lease holder"), net.arbiter());
     net.dies(net.third(holder));
     net.run(1000);
     net.order(Command::RemoveMember { id: 100 + arbiter as u64, even_if_alive: true });
     let cluster = net.cores[holder].cluster();
-    let kept = cluster.kept.as_ref().expect("it is said why");
-    assert!(kept.reason.contains("which is no majority"), "{}", kept.reason);
+    let kept = cluster.kept.as_ref().expect("the reason is recorded");
+    assert!(kept.reason.contains("which is not a majority"), "{}", kept.reason);
     assert!(cluster.removing.is_empty() && cluster.removing_alive.is_empty());
 }
 
@@ -110,7 +118,7 @@ fn an_arbiter_that_cannot_be_spared_stays_and_says_why() {
 fn the_arbiter_moves_by_order_and_stays_there() {
     let mut net = Net::of_this_version(5);
     let (holder, before) = (net.holder(), net.arbiter());
-    let to = (0..5).find(|i| *i != before && Some(*i) != holder).expect("there are five");
+    let to = (0..5).find(|i| *i != before && Some(*i) != holder).expect("there are five nodes");
     net.queue.push_back((before, Input::MoveArbiter { to: 100 + to as u64 }));
     net.run(1000);
     assert_eq!(net.arbiter(), to);
@@ -128,5 +136,8 @@ fn another_arbiter_gets_a_renewal_at_once() {
     net.queue.push_back((before, Input::MoveArbiter { to: 100 + next as u64 }));
     net.run(100);
     assert_eq!(net.arbiter(), next);
-    assert!(net.deadlines[holder] > last, "it would come a third of a second after the last one");
+    assert!(
+        net.deadlines[holder] > last,
+        "the renewal does not wait for the regular interval of a third of a second"
+    );
 }

@@ -8,7 +8,7 @@ fn base_backup_from_lost_leader_restarts_from_new_leader() {
     assert_eq!(build.copying(), ("basebackup".into(), from("lead")));
     let after_failover = [offer("other", OfferKind::Leader)];
     assert_eq!(build.situation_of(2, Some("other"), &after_failover), State::Waiting);
-    assert_eq!(build.operation, None, "pg_basebackup is cancelled");
+    assert_eq!(build.operation, None, "pg_basebackup is canceled");
     let problem = build.progress().problem;
     assert!(problem.starts_with("basebackup from lead: the source is unavailable"), "{problem}");
     build.situation_of(2, Some("other"), &after_failover);

@@ -20,8 +20,8 @@ type Walked = BTreeSet<StepWalked>;
 /// Returns the states of a flow in which the machine can rest: neither compound, final nor
 /// transient.
 fn places(flow: &str) -> Vec<String> {
-    let (_, json) = BUILT_IN.iter().find(|(id, _)| *id == flow).expect("it is built in");
-    let chart = Chart::parse(json).expect("the build has checked it");
+    let (_, json) = BUILT_IN.iter().find(|(id, _)| *id == flow).expect("the chart is built in");
+    let chart = Chart::parse(json).expect("the build script has validated the chart");
     let decides = |at: usize| chart.edges_of(at).any(|edge| edge.trigger == Trigger::Always);
     let states = chart.states.iter().enumerate();
     let rests = states.filter(|(at, s)| s.initial.is_none() && !s.is_final && !decides(*at));
@@ -71,13 +71,12 @@ fn every(
         }
         true
     });
-    eprintln!("{well} of {} come back, the slowest after {slowest} ms", chosen.len());
+    eprintln!("{well} of {} cases recovered, the slowest after {slowest} ms", chosen.len());
     failed.sort();
     let some: Vec<_> = failed.iter().take(5).cloned().collect();
     assert!(failed.is_empty(), "{} of {}:\n{}", failed.len(), chosen.len(), some.join("\n"));
     if let Some(file) = std::env::var_os("SURUS_WALKED") {
-        coverage_file::add(Path::new(&file), &walked)
-            .expect("the steps of earlier runs are added to");
+        coverage_file::add(Path::new(&file), &walked).expect("the coverage file can be updated");
     }
     walked
 }

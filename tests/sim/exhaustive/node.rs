@@ -243,8 +243,8 @@ fn arm(world: &mut World, at: usize, epoch: u64, ahead_ms: u64) {
 fn remember(world: &mut World, at: usize, place: &str, known: NodeFlow) {
     let (_, step) = Machine::start(known);
     let record = Record { to: place.to_owned(), ..step.record };
-    let mut value = serde_json::to_value(&record).expect("plain data");
-    value["run"] = serde_json::to_value(Run::default()).expect("plain data");
+    let mut value = serde_json::to_value(&record).expect("the record is serializable");
+    value["run"] = serde_json::to_value(Run::default()).expect("the run is serializable");
     let Record { seq, visit, from, to, cause, .. } = record;
     let value = value.into();
     let entry = JournalEntry { flow: NodeFlow::ID, seq, visit, from, to, cause, value };
@@ -268,7 +268,7 @@ fn place_own(world: &mut World, case: Case, place: &str) {
     if case.runs != Runs::Nothing {
         world.hosts[0].postgres.start(case.runs == Runs::Standby, upstream);
         accepts(world, 0);
-        let server = world.hosts[0].postgres.server.as_mut().expect("it was started");
+        let server = world.hosts[0].postgres.server.as_mut().expect("the server was started");
         server.unmanaged = case.unmanaged;
     }
     match case.armed {

@@ -90,9 +90,9 @@ fn standby_cluster(seed: u64) -> (World, usize) {
     plan.heal_at = HEAL_MS;
     let mut world = World::new(plan);
     while world.now() < READY_MS {
-        world.step().expect("nothing has happened");
+        world.step().expect("no fault has been injected");
     }
-    let holder = world.holder().expect("somebody leads");
+    let holder = world.holder().expect("there is a lease holder");
     assert_eq!(place(&world), "leading_standbys", "{}", world.standing());
     world.ctx.plan.operation_ms_max = 1_500;
     (world, holder)

@@ -68,10 +68,11 @@ fn unasked(member: &Asked, members: &[Asked]) -> Option<Finding> {
         member: Some(member.member.clone()),
         id: "balancer_unaware".into(),
         sentence: format!(
-            "load balancers ask others whether they lead, and not this member, which clients would not find: {}",
+            "these load balancers send leader health checks to other members but not to this one, \
+             so clients would not find it after a promotion: {}",
             names.join(", ")
         ),
-        remedy: "add it to their configuration".into(),
+        remedy: "add this member to the load balancer configuration".into(),
     })
 }
 
@@ -85,8 +86,14 @@ fn seldom(members: &[Asked]) -> Option<Finding> {
         severity: Severity::Info,
         member: None,
         id: "balancer_slow".into(),
-        sentence: format!("load balancers look for a new leader late: {}", told.join(", ")),
-        remedy: "let them ask every second or two (`inter 1s fall 2` in HAProxy)".into(),
+        sentence: format!(
+            "these load balancers have a long health check interval and detect a new leader late: \
+             {}",
+            told.join(", ")
+        ),
+        remedy:
+            "set the health check interval to one or two seconds (`inter 1s fall 2` in HAProxy)"
+                .into(),
     })
 }
 
@@ -111,7 +118,7 @@ mod tests {
         let rows: Vec<Value> = seen.iter().map(row).collect();
         let base = format!("http://10.0.0.{at}:8008");
         let member = Member { name: format!("n{at}"), base, row: json!({}) };
-        Asked::of(&member, &json!({ "balancers": rows })).expect("it may lead")
+        Asked::of(&member, &json!({ "balancers": rows })).expect("the member can become the leader")
     }
 
     /// n2 was added to the cluster but not to the HAProxy configuration.
@@ -127,10 +134,10 @@ mod tests {
         assert_eq!(
             found(&[&[balancer], &[balancer], &[("127.0.0.1", 9)]]),
             [],
-            "it is on its host"
+            "the load balancer is on the member's host"
         );
         let own = [("10.0.0.0", 30_000), ("10.0.0.1", 30_000)];
-        assert_eq!(found(&[&own[..1], &own[1..]]), [], "each is watched from its own host");
+        assert_eq!(found(&[&own[..1], &own[1..]]), [], "each member is checked from its own host");
         let slow = (Severity::Info, None, String::from("balancer_slow"));
         assert_eq!(found(&[&[("10.0.0.9", 30_000)]]), [slow]);
     }

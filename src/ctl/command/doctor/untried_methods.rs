@@ -28,11 +28,13 @@ pub fn finding(scope: &str, told: Vec<Untried>) -> Option<Finding> {
         member: None,
         id: "method_untried".into(),
         sentence: format!(
-            "no member was copied by {} in the last 30 days: it is not known whether that works",
-            names.join(" or by ")
+            "no replica was created with {} in the last 30 days, so it is not known whether that \
+             works",
+            names.join(" or ")
         ),
         remedy: format!(
-            "while another replica streams, `surus ctl reinit {scope} NAME --method {first}` tries it"
+            "test it with `surus ctl reinit {scope} NAME --method {first}` while another replica \
+             is streaming"
         ),
     })
 }
@@ -51,12 +53,17 @@ mod tests {
             finding("main", told.collect()).map(|one| (one.severity, one.sentence, one.remedy))
         };
         let [both, one, none] = [json!(["a", "b"]), json!(["b"]), json!([])];
-        let (severity, sentence, remedy) = told(&[both.clone(), one]).expect("b is left");
-        assert_eq!(severity, Severity::Info, "a new cluster has made no copy yet");
-        assert!(sentence.starts_with("no member was copied by b in the last"), "{sentence}");
+        let (severity, sentence, remedy) =
+            told(&[both.clone(), one]).expect("b is untried on both members");
+        assert_eq!(severity, Severity::Info, "a new cluster has not created a replica yet");
+        assert!(sentence.starts_with("no replica was created with b in the last"), "{sentence}");
         assert!(remedy.contains("`surus ctl reinit main NAME --method b`"), "{remedy}");
         assert_eq!(told(&[both.clone(), none]), None);
-        assert_eq!(told(&[both.clone(), Value::Null]), None, "one does not tell");
-        assert_eq!(told(&[both]), None, "there is nothing to copy");
+        assert_eq!(
+            told(&[both.clone(), Value::Null]),
+            None,
+            "one member does not report its methods"
+        );
+        assert_eq!(told(&[both]), None, "a single member creates no replicas");
     }
 }

@@ -28,14 +28,15 @@ pub fn add(client: &Client, order: &AddMember) -> Outcome {
     let (token, issuers) =
         tokens::issue(client, &NewToken { role, ttl: order.ttl.clone(), uses: 1 })?;
     let postgresql = match role {
-        JoinRole::Witness => "leave out its section `postgresql`",
-        _ => "take its section `postgresql` from another node",
+        JoinRole::Witness => "omit the `postgresql` section",
+        _ => "copy the `postgresql` section from another node",
     };
     line(&format!(
-        "# For the file of the new node, which also has its own `name` and `restapi`; {postgresql}.\n\
-         # Then start Surus there. This counts until {}, for one node.\n\
-         scope: {scope}\nraft:\n  data_dir: /var/lib/surus/raft\n  self_addr: ADDRESS-OF-THE-NEW-NODE\n  \
-         token: {}",
+        "# Add this to the new node's configuration file, which also needs `name` and `restapi`; \
+         {postgresql}.\n\
+         # Then start Surus on that node. The token is valid for one node until {}.\n\
+         scope: {scope}\n\
+         raft:\n  data_dir: /var/lib/surus/raft\n  self_addr: ADDRESS-OF-THE-NEW-NODE\n  token: {}",
         issuers.until,
         token.text()
     ));
@@ -65,7 +66,7 @@ fn wait(client: &Client, before: &[Value], role: JoinRole) -> Outcome {
         }
         sleep(LOOK_EVERY);
     }
-    Err("the new node has no vote yet: its log says why".into())
+    Err("the new node is not a voter yet; check its log for the reason".into())
 }
 
 #[cfg(test)]

@@ -39,7 +39,7 @@ pub fn set_vote(client: &Client, name: &str, vote: bool) -> Outcome {
 pub fn remove(client: &Client, order: &RemoveMember) -> Outcome {
     let rows = rows(client)?;
     let Some(member) = rows.iter().find(|member| member["name"] == *order.name) else {
-        let text = format!("{} is no member of the cluster", order.name);
+        let text = format!("{} is not a member of the cluster", order.name);
         if !order.if_exists {
             return Err(text.into());
         }
@@ -49,14 +49,18 @@ pub fn remove(client: &Client, order: &RemoveMember) -> Outcome {
     let (vote, heard) = (&member["vote"], &member["heard_s_ago"]);
     let vote = vote.as_str().unwrap_or("member");
     let heard = heard.as_u64().map_or(String::from("never"), |s| format!("{s} s ago"));
-    line(&format!("{} is a {vote}; last heard {heard}", order.name));
+    line(&format!("{} is a {vote}; last contact: {heard}", order.name));
     if order.dry_run && order.even_if_alive {
         return tell_removable(member);
     }
     if !order.force && !order.dry_run {
         let question = match order.even_if_alive {
-            true => "may still run, and the others will not talk to it again",
-            false => "has to be off for good, and must not start again with its raft.data_dir",
+            true => {
+                "may still be running, and the other members will no longer communicate with it"
+            }
+            false => {
+                "must be permanently shut down and must never start again with its raft.data_dir"
+            }
         };
         prompt::confirm(&format!("{} {question}. Remove it?", order.name))?;
     }
@@ -82,19 +86,19 @@ pub fn remove(client: &Client, order: &RemoveMember) -> Outcome {
 /// `dry_run` as a real removal.
 fn tell_removable(row: &Value) -> Outcome {
     let why = row.get("not_removable").ok_or(
-        "the member that was asked has an older version of Surus, which cannot tell: upgrade it, or ask another \
-         one (-d)",
+        "the queried member runs an older version of Surus that does not support this check; \
+         upgrade it or query another member (-d)",
     )?;
     if let Some(why) = why.as_str() {
         return Err(why.into());
     }
-    line(&format!("{} may be removed", row["name"].as_str().unwrap_or_default()));
+    line(&format!("{} can be removed", row["name"].as_str().unwrap_or_default()));
     Ok(())
 }
 
 fn member_row(client: &Client, name: &str) -> Outcome<Value> {
     let row = rows(client)?.into_iter().find(|row| row["name"] == *name);
-    row.ok_or_else(|| format!("{name} is no member of the cluster").into())
+    row.ok_or_else(|| format!("{name} is not a member of the cluster").into())
 }
 
 fn votes(row: &Value) -> bool {
@@ -112,7 +116,7 @@ fn was_removed(client: &Client, name: &str) -> bool {
 pub fn replace(client: &Client, order: &ReplaceMember) -> Outcome {
     let next = member_row(client, &order.with)?;
     if next["answers"] != true {
-        return Err(format!("{} does not answer: start it first", order.with).into());
+        return Err(format!("{} is unreachable; start it first", order.with).into());
     }
     let lost = RemoveMember {
         name: order.name.clone(),
@@ -128,7 +132,7 @@ pub fn replace(client: &Client, order: &ReplaceMember) -> Outcome {
         set_vote(client, &order.with, true)?;
     }
     await_vote(client, &order.with, VOTE_WAIT)?;
-    line(&format!("{} votes in its place", order.with));
+    line(&format!("{} has replaced it as a voter", order.with));
     Ok(())
 }
 
@@ -143,8 +147,10 @@ fn await_vote(client: &Client, name: &str, at_most: Duration) -> Outcome {
         }
         if began.elapsed() >= at_most {
             let why = match seen {
-                Err(Stop::Error(why)) => format!("whether {name} has a vote is not known: {why}"),
-                _ => format!("{name} has no vote yet: it gets one when it has caught up"),
+                Err(Stop::Error(why)) => {
+                    format!("could not determine whether {name} is a voter: {why}")
+                }
+                _ => format!("{name} is not a voter yet; it becomes one when it has caught up"),
             };
             return Err(why.into());
         }
@@ -157,8 +163,10 @@ fn await_vote(client: &Client, name: &str, at_most: Duration) -> Outcome {
 pub fn move_arbiter(client: &Client, to: &str) -> Outcome {
     let rows = rows(client)?;
     let now = rows.iter().find(|row| row["arbiter"] == true).and_then(|row| row["name"].as_str());
-    let now =
-        now.ok_or("no arbiter is known, as no majority answers: start the members that are down")?;
+    let now = now.ok_or(
+        "no arbiter is known because a majority of the voters is unreachable; start the \
+             members that are down",
+    )?;
     let cluster = client.cluster()?;
     let url = cluster["surus"]["members"][now]["api_url"].as_str();
     let url = url.ok_or_else(|| format!("the REST address of {now} is not known"))?;
@@ -194,7 +202,10 @@ mod tests {
     fn a_replacement_that_was_done_by_half_goes_on() {
         let order = ReplaceMember { name: "n2".into(), with: "n4".into(), force: true };
         assert_eq!(replace(&cluster(3), &order), Ok(()));
-        assert!(replace(&cluster(0), &order).is_err(), "nothing is left to do: a mistyped name");
+        assert!(
+            replace(&cluster(0), &order).is_err(),
+            "with nothing left to do, the name is treated as mistyped"
+        );
     }
 
     #[test]
@@ -208,7 +219,7 @@ mod tests {
         assert_eq!(await_vote(&restarts, "n4", VOTE_WAIT), Ok(()));
         let silent = testing::client(|_| None);
         let told = format!("{:?}", await_vote(&silent, "n4", Duration::ZERO));
-        assert!(told.contains(&format!("{} does not answer", silent.doors()[0])), "{told}");
+        assert!(told.contains(&format!("no response from {}", silent.doors()[0])), "{told}");
     }
 
     /// A version 0.1.0 member would remove the other member without confirmation.
@@ -237,7 +248,7 @@ mod tests {
     #[test]
     fn a_mistyped_name_replaces_no_member() {
         let order = ReplaceMember { name: "m2".into(), with: "n4".into(), force: true };
-        let told: Outcome = Err("m2 is no member of the cluster".into());
+        let told: Outcome = Err("m2 is not a member of the cluster".into());
         assert_eq!(replace(&cluster(3), &order), told);
     }
 
@@ -248,7 +259,7 @@ mod tests {
         let rows = json!([row("n2"), row("n4")]);
         let client = testing::client(move |_| Some(rows.clone()));
         let order = ReplaceMember { name: "n2".into(), with: "n4".into(), force: true };
-        let told: Outcome = Err("n4 does not answer: start it first".into());
+        let told: Outcome = Err("n4 is unreachable; start it first".into());
         assert_eq!(replace(&client, &order), told);
     }
 }

@@ -33,14 +33,16 @@ pub fn check(client: &Client) -> Outcome {
         }
         if let Some(judged) = judge(&states) {
             if !silent.is_empty() {
-                eprintln!("not asked, because they do not answer: {}", silent.join(", "));
+                eprintln!("not checked because they are unreachable: {}", silent.join(", "));
             }
             line(&judged?);
             return if silent.is_empty() { Ok(()) } else { Err(Stop::Code(1)) };
         }
         sleep(LOOK_EVERY);
     }
-    Err("the members never stood at the same entry, as so many are written now: try again when it is quieter".into())
+    Err("could not compare the members because new Raft log entries are being written too \
+         quickly; try again when the cluster is less busy"
+        .into())
 }
 
 fn state(client: &Client, member: &Value) -> Option<State> {
@@ -63,11 +65,12 @@ fn judge(states: &BTreeMap<String, State>) -> Option<Outcome<String>> {
     let names = |(digest, names): (&&str, &Vec<&str>)| format!("{digest} on {}", names.join(", "));
     let text = by_digest.iter().map(names).collect::<Vec<_>>().join("; ");
     Some(match by_digest.len() {
-        0 => Err("no member answers".into()),
-        1 => Ok(format!("the same state at entry {entry}: {text}")),
+        0 => Err("no member is reachable".into()),
+        1 => Ok(format!("identical state at entry {entry}: {text}")),
         _ => Err(format!(
-            "THE STATES DIFFER at entry {entry}: {text}. Stop the members that are fewer, move their \
-             raft.data_dir aside, and start them again; please report it with their dumps"
+            "THE STATES DIFFER at entry {entry}: {text}. Stop the members that are in the \
+             minority, move their raft.data_dir aside, and start them again; please report this \
+             bug with their dumps"
         )
         .into()),
     })
@@ -88,7 +91,7 @@ mod tests {
         };
         assert_eq!(judged(&[("n1", 7, "aa"), ("n2", 8, "aa")]), None);
         let same = judged(&[("n1", 7, "aa"), ("n2", 7, "aa")]);
-        assert_eq!(same, Some(Ok("the same state at entry 7: aa on n1, n2".into())));
+        assert_eq!(same, Some(Ok("identical state at entry 7: aa on n1, n2".into())));
         match judged(&[("n1", 7, "aa"), ("n2", 7, "bb"), ("n3", 7, "aa")]) {
             Some(Err(Stop::Error(said))) => {
                 assert!(said.contains("at entry 7: aa on n1, n3; bb on n2."), "{said}");

@@ -69,7 +69,7 @@ fn below(body: &Value) -> String {
     }
     let node = body["node"].as_str().unwrap_or("?");
     let age = body["quorum_age_s"].as_u64().map_or("?".to_owned(), |s| s.to_string());
-    format!(" No quorum: shown is what member {node} knew {age} s ago\n {sentence}")
+    format!(" No quorum: showing the state known to member {node} {age} s ago\n {sentence}")
 }
 
 fn row(member: &Value) -> Row {
@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn without_a_quorum_the_age_of_the_knowledge_is_said() {
         let body = json!({"quorum": false, "node": "n1", "quorum_age_s": 7, "sentence": "s"});
-        assert_eq!(below(&body), " No quorum: shown is what member n1 knew 7 s ago\n s");
+        assert_eq!(below(&body), " No quorum: showing the state known to member n1 7 s ago\n s");
         assert_eq!(below(&json!({"quorum": true, "sentence": "s"})), " s");
     }
 }

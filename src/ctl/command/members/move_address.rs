@@ -34,7 +34,7 @@ pub fn move_member(client: &Client, order: &MoveMember) -> Outcome {
     if is_dialled {
         return Ok(());
     }
-    Err(format!("no member dials {} there", order.name).into())
+    Err(format!("no member accepted the new address of {}", order.name).into())
 }
 
 /// Sends the new address to all other members concurrently, so that a frozen daemon does not delay
@@ -51,7 +51,9 @@ fn tell_others(client: &Client, order: &MoveMember, wait: Duration) -> Outcome<V
         (name, thread::spawn(call))
     });
     let calls: Vec<_> = calls.collect();
-    let answers = calls.into_iter().map(|(name, call)| (name, call.join().expect("it ends")));
+    let answers = calls
+        .into_iter()
+        .map(|(name, call)| (name, call.join().expect("the request thread does not panic")));
     Ok(answers.collect())
 }
 
@@ -70,12 +72,12 @@ mod tests {
     /// Notifies n1 and n2, which both use `listener`, that n3 has moved. Returns whether each
     /// member responded.
     fn told_at(listener: &TcpListener, wait: Duration) -> Vec<(String, bool)> {
-        let at = listener.local_addr().expect("it listens");
+        let at = listener.local_addr().expect("the listener has an address");
         let member = json!({"api_url": format!("http://{at}/patroni")});
         let members = json!({"n1": member, "n2": member, "n3": member});
         let client = testing::client(move |_| Some(json!({"surus": {"members": members}})));
         let order = MoveMember { name: "n3".into(), address: "10.0.0.9:2380".into() };
-        let answers = tell_others(&client, &order, wait).expect("a member names the others");
+        let answers = tell_others(&client, &order, wait).expect("the member list is available");
         answers.into_iter().map(|(name, answer)| (name, answer.is_ok())).collect()
     }
 

@@ -21,7 +21,7 @@ pub fn rekey(client: &Client, order: &RekeyMembers) -> Outcome {
 
 fn rekey_one(client: &Client, name: &str, member: &Value) -> Outcome {
     let url = member["api_url"].as_str();
-    let url = url.ok_or_else(|| format!("{name} is no member of the cluster"))?;
+    let url = url.ok_or_else(|| format!("{name} is not a member of the cluster"))?;
     let answer = client.call("POST", &base(url), "/rekey", None, ACTION_WAIT)?;
     match answer.code {
         200 | 202 => line(answer.body.trim()),

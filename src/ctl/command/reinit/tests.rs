@@ -14,7 +14,8 @@ fn build(state: &str, machine: &str, seq: u64, build: Value) -> Value {
 fn a_reinitialize_is_sent_with_what_was_said() {
     let sent = |words: &str| {
         let words = format!("ctl reinit c a {words}");
-        let task = Arguments::try_parse_from(words.split_whitespace()).expect("good words").task;
+        let task =
+            Arguments::try_parse_from(words.split_whitespace()).expect("valid arguments").task;
         let Task::Reinit(reinit) = task else { panic!("{words}") };
         request(&reinit, reinit.force)
     };
@@ -41,12 +42,16 @@ fn a_failed_build_says_why() {
     let before = build("running", "streaming", 7, Value::Null);
     let phase = json!({"phase": "backing off", "problem": "disk full", "next_attempt_s": 5});
     let failed = build("creating replica", "backing_off", 9, phase);
-    let Stage::Failed(why) = stage(&failed, Some(&before), true) else { panic!("it failed") };
-    assert!(why.starts_with("disk full; the member tries again in 5 s"), "{why}");
+    let Stage::Failed(why) = stage(&failed, Some(&before), true) else {
+        panic!("expected a failed stage")
+    };
+    assert!(why.starts_with("disk full; the member retries in 5 s"), "{why}");
     let phase = json!({"phase": "waiting to start", "problem": "port in use", "next_attempt_s": 5});
     let waits = build("stopped", "waiting_to_start", 9, phase);
-    let Stage::Failed(why) = stage(&waits, Some(&before), true) else { panic!("it failed") };
-    assert!(why.starts_with("port in use; the member tries again in 5 s"), "{why}");
+    let Stage::Failed(why) = stage(&waits, Some(&before), true) else {
+        panic!("expected a failed stage")
+    };
+    assert!(why.starts_with("port in use; the member retries in 5 s"), "{why}");
     let cancelled = build("stopped", "cancelled", 9, Value::Null);
     let why = Stage::Failed("it was cancelled".into());
     assert_eq!(stage(&cancelled, Some(&before), true), why);

@@ -41,13 +41,16 @@ async fn a_promise_over_rest_is_one_by_the_raft_port() {
         let facts = Some(Box::new(Facts { raft_id: 2, ..Facts::default() }));
         let request = PromiseRequest { from: 2, epoch, ttl_ms: 3_000, facts };
         node.handle(PromiseOverRest(request, reply), &mut Context::new());
-        answer.try_recv().expect("it is answered at once")
+        answer.try_recv().expect("the response is immediate")
     };
-    assert!(ask(3).is_err(), "that lease is over");
+    assert!(ask(3).is_err(), "that lease has ended");
     assert_eq!(ask(4), Ok(3_000));
-    let promise = node.core.founding_record().promise.expect("it is kept");
+    let promise = node.core.founding_record().promise.expect("the promise is persisted");
     assert_eq!((promise.epoch, promise.ttl_ms), (4, 3_000));
-    assert!(node.core.heard().contains_key(&2), "slots follow its facts");
+    assert!(
+        node.core.heard().contains_key(&2),
+        "the leader's facts are recorded for slot maintenance"
+    );
 }
 
 /// Otherwise another host's response would count as the member's, and there might be a second
@@ -74,7 +77,7 @@ async fn a_member_is_asked_by_a_certificate_alone() {
 #[actix::test]
 async fn who_does_not_answer_by_the_raft_port_is_asked_over_rest() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let at = listener.local_addr().expect("it is bound");
+    let at = listener.local_addr().expect("the listener is bound");
     let (mut node, other) = (node().await, MadeUp::new(""));
     node.core = core_of(&cluster(1, &format!("https://{at}/patroni")));
     node.handle(AskOverRest(other.context.config.clone()), &mut Context::new());
@@ -83,7 +86,7 @@ async fn who_does_not_answer_by_the_raft_port_is_asked_over_rest() {
     // The request is sent from a separate thread.
     tokio::time::sleep(Duration::from_secs(1)).await;
     listener.set_nonblocking(true).expect("an option");
-    assert!(listener.accept().is_err(), "it has answered the last request");
+    assert!(listener.accept().is_err(), "the member answered the last request on the Raft port");
     listener.set_nonblocking(false).expect("an option");
     node.ask_over_rest("n2:1", &PROMISE);
     let asked = tokio::task::spawn_blocking(move || listener.accept().is_ok());
@@ -102,7 +105,10 @@ async fn the_reason_for_a_missing_promise_is_told() {
     let facts = Facts { raft_id: 2, ..Facts::default() };
     let answer = json!({"raft_id": 2, "ttl_ms": 3_000, "facts": facts});
     node.handle(Answered(2, renewal, Ok(answer)), &mut Context::new());
-    assert!(node.core.heard().contains_key(&2), "slots follow its facts");
+    assert!(
+        node.core.heard().contains_key(&2),
+        "the member's facts are recorded for slot maintenance"
+    );
 }
 
 /// A configuration mistake can give two members the same address. The member that did not respond
@@ -111,6 +117,6 @@ async fn the_reason_for_a_missing_promise_is_told() {
 fn a_promise_is_that_of_the_member_which_answers() {
     let answer = json!({"raft_id": 3, "ttl_ms": 3_000, "facts": null});
     assert_eq!(failsafe::promised(3, &answer), Ok((3_000, None)));
-    let refused = failsafe::promised(2, &answer).expect_err("node 3 has answered");
-    assert!(refused.says("another node answers there"), "{refused}");
+    let refused = failsafe::promised(2, &answer).expect_err("the response is from node 3");
+    assert!(refused.says("another node responds at this address"), "{refused}");
 }

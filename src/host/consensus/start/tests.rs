@@ -10,7 +10,8 @@ use surus_pure::consensus::recovery::snapshot_file::Voucher;
 /// Returns the parts of a node with its Raft log in `dir`.
 fn parts(place: &Path) -> Parts {
     let text = "scope: s\nname: n\nraft: {data_dir: /r, self_addr: '127.0.0.1:1'}\nrestapi: {listen: 'h:1'}\n";
-    let config = load("surus.yml".as_ref(), text, &Default::default()).expect("it is sound");
+    let config =
+        load("surus.yml".as_ref(), text, &Default::default()).expect("the configuration is valid");
     Parts::made_up(9, config, place)
 }
 
@@ -19,14 +20,18 @@ fn parts(place: &Path) -> Parts {
 #[test]
 fn a_node_greets_with_the_voucher_on_its_disk() {
     let place = tempfile::tempdir().expect("a directory");
-    let (mut log, _) = SledLog::open(place.path()).expect("it opens");
+    let (mut log, _) = SledLog::open(place.path()).expect("the log opens");
     let voucher = Some(Voucher { key: NodeKey([5; 32]), signature: "by a member".into() });
     let identity = Identity { voucher: voucher.clone(), ..Identity::default() };
-    log.write_identity(&identity).expect("it writes");
+    log.write_identity(&identity).expect("the log is writable");
     drop(log);
     let record = FoundingRecord { cluster_epoch: 3, ..FoundingRecord::default() };
     let told = hello("s", &parts(place.path()), &Member::default(), &record);
-    assert_eq!((told.voucher, told.cluster_epoch), (voucher, 3), "else it was left behind");
+    assert_eq!(
+        (told.voucher, told.cluster_epoch),
+        (voucher, 3),
+        "otherwise the node would be considered left behind"
+    );
 }
 
 /// Otherwise a node would talk to the nodes of a different cluster, and a vote already cast for
@@ -38,7 +43,7 @@ fn a_node_greets_from_its_start_on_with_what_it_has_promised() {
     let told = |record: &FoundingRecord| {
         let told = hello("s", &parts, &Member::default(), record);
         let standing = serde_json::from_value::<FoundingStatus>(told.state);
-        (told.cluster_id, standing.expect("the others can read it"))
+        (told.cluster_id, standing.expect("peers can parse the status"))
     };
     let heard_of = Some(HeardOf { name: "n2".into(), ..HeardOf::default() });
     let outside =
@@ -62,7 +67,7 @@ fn a_new_cluster_has_the_ttl_and_the_voters_of_its_file() {
     let bootstrap = Bootstrap { dcs: json!({"ttl": 40}), ..Bootstrap::default() };
     (config.bootstrap, config.raft.voters_max) = (Some(bootstrap), 3);
     let options = options(&parts, Member::default(), FoundingRecord::default(), None);
-    let options = options.expect("there is no log yet");
+    let options = options.expect("there is no Raft log yet");
     assert_eq!((options.ttl_ms, options.voters_max), (40_000, 3));
 }
 
@@ -71,8 +76,8 @@ fn a_new_cluster_has_the_ttl_and_the_voters_of_its_file() {
 #[tokio::test]
 async fn only_founding_records_are_waited_for() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (log, _) = SledLog::open(dir.path()).expect("it opens");
-    let (writer, mut written, kept) = writer(log).expect("it starts");
+    let (log, _) = SledLog::open(dir.path()).expect("the log opens");
+    let (writer, mut written, kept) = writer(log).expect("the writer starts");
     for number in [1, KEYS_WRITTEN, KEEP_NUMBERS + 1] {
         writer.submit(number, LogWrite::default());
     }
@@ -89,7 +94,7 @@ fn a_node_with_a_token_knows_that_there_is_a_cluster() {
     let issuer = "10.0.0.1:2380".parse().expect("an address");
     let token = JoinToken::new([7; 16], &[[1; 32]], vec![issuer]);
     let record = aware_of_cluster(FoundingRecord::default(), Some(&token), "s");
-    let known = record.heard_of.expect("it founds none");
+    let known = record.heard_of.expect("the node does not form a new cluster");
     assert_eq!(known.addr, "10.0.0.1:2380");
 }
 
@@ -97,13 +102,14 @@ fn a_node_with_a_token_knows_that_there_is_a_cluster() {
 #[test]
 fn a_node_without_a_key_gets_one_and_keeps_its_id() {
     let place = tempfile::tempdir().expect("a directory");
-    let (mut log, _) = SledLog::open(place.path()).expect("it opens");
-    log.write_identity(&Identity { raft_id: 7, ..Identity::default() }).expect("it writes");
+    let (mut log, _) = SledLog::open(place.path()).expect("the log opens");
+    log.write_identity(&Identity { raft_id: 7, ..Identity::default() })
+        .expect("the log is writable");
     drop(log);
     let life = || {
         let mut parts = parts(place.path());
         let id = parts.loaded.identity.as_ref().map(|own| own.raft_id);
-        (id, identify(&mut parts, &FoundingRecord::default()).expect("it writes"))
+        (id, identify(&mut parts, &FoundingRecord::default()).expect("the log is writable"))
     };
     let (id, keys) = life();
     assert_eq!((id, keys.len()), (Some(7), 1));

@@ -52,7 +52,7 @@ fn contained_panic_is_logged_once_without_its_arguments() {
         }
     });
     assert!(status.success(), "{log}");
-    assert_eq!(log.matches("panicked at src/host/panics/tests.rs").count(), 1, "{log}");
+    assert_eq!(log.matches("panicked at src/host/daemon/panics/tests.rs").count(), 1, "{log}");
     assert!(!log.contains("hunter2"), "{log}");
 }
 

@@ -10,7 +10,7 @@ fn a_guard_that_cannot_be_held_may_be_alive() {
     let looks = |is_its_own: bool| {
         // The kernel refuses to open a pidfd for a thread other than the main thread.
         let pid = rustix::thread::gettid().as_raw_nonzero().get();
-        let own = identity(pid).expect("it can be read").expect("it runs");
+        let own = identity(pid).expect("the identity is readable").expect("the thread is running");
         let identity = if is_its_own { own } else { "of before".into() };
         // This is the format of 0.2.0, whose guard must be recognized after an upgrade.
         private_file::write(&file, &format!("{pid}\n{identity}\n7\nsurus\n")).expect("written");
@@ -20,9 +20,9 @@ fn a_guard_that_cannot_be_held_may_be_alive() {
         (found, is_tried)
     };
     let found = std::thread::scope(|scope| {
-        scope.spawn(|| [true, false].map(looks)).join().expect("it looks")
+        scope.spawn(|| [true, false].map(looks)).join().expect("the thread does not panic")
     });
-    assert_eq!(found, [(None, false), (Some(false), true)], "else a second one is started");
+    assert_eq!(found, [(None, false), (Some(false), true)], "a second guard must not be started");
 }
 
 /// Otherwise the guard would mistake the next server for the previous one and stop it.
@@ -48,7 +48,7 @@ async fn a_guard_that_is_late_holds_up_nothing_else() {
         guard.page.hear(guard.page.bell());
     };
     let (seen, ()) = tokio::join!(guard.until_seen(), others);
-    seen.expect("it is read after twenty other steps");
+    seen.expect("the page is acknowledged after twenty other steps");
 }
 
 /// Otherwise the daemon would start a second guard after an upgrade, and the first guard would stop
@@ -56,17 +56,17 @@ async fn a_guard_that_is_late_holds_up_nothing_else() {
 #[test]
 fn a_guard_is_known_after_its_program_was_replaced() {
     let dir = tempfile::tempdir().expect("a directory");
-    let program = dir.path().canonicalize().expect("it is there").join("surus");
+    let program = dir.path().canonicalize().expect("the directory exists").join("surus");
     // Copy in a separate process. A file that this process wrote may still be open in a child of
     // another test.
     let install = || Command::new("cp").arg("/bin/sleep").arg(&program).status();
     assert!(install().is_ok_and(|ended| ended.success()));
-    let mut guard = Command::new(&program).arg("60").spawn().expect("it runs");
+    let mut guard = Command::new(&program).arg("60").spawn().expect("the process starts");
     let pid = guard.id().cast_signed();
-    let noted = exe_of(pid).expect("it runs");
-    fs::remove_file(&program).expect("it was there");
+    let noted = exe_of(pid).expect("the process is running");
+    fs::remove_file(&program).expect("the file exists");
     assert!(install().is_ok_and(|ended| ended.success()));
     let is_known = is_ours(pid, &noted);
-    guard.kill().and_then(|()| guard.wait()).expect("it ends");
+    guard.kill().and_then(|()| guard.wait()).expect("the process exits");
     assert!(is_known.is_ok_and(|known| known), "{noted}");
 }

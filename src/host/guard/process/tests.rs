@@ -10,7 +10,7 @@ fn guard_of(data: &Path) -> Guard {
     let (bytes, mut path) = (data.as_os_str().as_bytes(), [0; PATH_BYTES_MAX]);
     path[..bytes.len()].copy_from_slice(bytes);
     let (page, _) = Memory::create(bytes).expect("a page");
-    let scan = Scan::new(path, bytes.len()).expect("there is /proc");
+    let scan = Scan::new(path, bytes.len()).expect("/proc is mounted");
     let (daemon, postmaster) = (Watched::default(), Watched::default());
     Guard {
         page,
@@ -39,7 +39,7 @@ fn a_deadline_ahead_is_looked_at_again_in_time() {
     let grant = Grant::new(7, 1_950);
     assert_eq!(guard.look(grant, 1_000), Duration::from_millis(ARMED_PAUSE_MS));
     assert_eq!(guard.look(grant, 1_920), Duration::from_millis(30));
-    assert_eq!(guard.search_at, 1_000 + SEARCH_MS, "it searches once a second");
+    assert_eq!(guard.search_at, 1_000 + SEARCH_MS, "the guard scans once a second");
     assert_eq!(noted(&guard), (0, 0, 0), "there was no server");
 }
 
@@ -50,7 +50,7 @@ fn a_deadline_that_moves_while_the_guard_stands_still_counts() {
     let guard = guard_of(home.path());
     guard.page.set_grant(Grant::new(7, 1_000));
     let stands_still = || {
-        assert!(guard.page.move_deadline(7, 9_000), "a renewal is answered");
+        assert!(guard.page.move_deadline(7, 9_000), "the lease is renewed");
         5_000
     };
     let (now, grant) = guard.time_and_grant(stands_still);
@@ -65,7 +65,7 @@ fn once_all_is_stopped_a_new_process_is_the_reason_to_search() {
     assert!(!quiet.lasts(Some(8), 1_000) && !quiet.lasts(None, 1_000));
 
     let home = tempfile::tempdir().expect("a directory");
-    let server = Server::example(&home.path().canonicalize().expect("it is there"));
+    let server = Server::example(&home.path().canonicalize().expect("the directory exists"));
     let mut guard = guard_of(&server.data_dir);
     assert_eq!(guard.fence(1, 2), FENCED_PAUSE);
     assert_eq!(noted(&guard), (0, 0, 0), "nothing had to be stopped");
@@ -74,11 +74,11 @@ fn once_all_is_stopped_a_new_process_is_the_reason_to_search() {
 
     let mut running = Process::start(&server, "postgres", "");
     guard.fence(1, 3);
-    assert!(!running.ends_well(), "it was killed");
+    assert!(!running.ends_well(), "the server was killed");
     guard.fence(1, 4);
-    assert_eq!(noted(&guard), (1, 0, 0), "its end was not waited for");
+    assert_eq!(noted(&guard), (1, 0, 0), "a later kill records no stop duration");
     guard.look(Grant::new(8, 1_000), 5);
-    assert!(guard.fence.is_none(), "under the next lease a server may end by itself again");
+    assert!(guard.fence.is_none(), "the next lease gets a new grace period");
 }
 
 #[test]
@@ -93,28 +93,30 @@ fn postgresql_may_end_by_itself_for_a_moment_once() {
 #[test]
 fn a_held_server_that_no_search_finds_is_stopped() {
     let home = tempfile::tempdir().expect("a directory");
-    let server = Server::example(&home.path().canonicalize().expect("it is there"));
+    let server = Server::example(&home.path().canonicalize().expect("the directory exists"));
     let mut running = Process::start(&server, "postgres", "");
     let mut guard = guard_of(Path::new("/moved"));
     guard.watch(Watched::new(running.pid().unsigned_abs()));
     guard.fence(1, 2);
-    assert!(!running.ends_well(), "a signal has ended it");
+    assert!(!running.ends_well(), "a signal terminated the server");
     guard.fence(1, 3);
     let (count, _, is_dead) = noted(&guard);
-    assert_eq!((count, is_dead), (1, 1), "it is told");
+    assert_eq!((count, is_dead), (1, 1), "the stop is recorded in the page");
     let next = Process::start(&server, "postgres", "");
     guard.watch(Watched::new(next.pid().unsigned_abs()));
-    assert_eq!(noted(&guard).2, 0, "the next one lives");
+    assert_eq!(noted(&guard).2, 0, "the next server is running");
 }
 
 /// By the time the guard reads the PID, it may belong to another process, which must not be killed.
 #[test]
 fn only_the_server_that_was_named_is_held() {
     let home = tempfile::tempdir().expect("a directory");
-    let server = Server::example(&home.path().canonicalize().expect("it is there"));
+    let server = Server::example(&home.path().canonicalize().expect("the directory exists"));
     let running = Process::start(&server, "postgres", "");
     let pid = running.pid().unsigned_abs();
-    let start = start_ticks(running.pid()).expect("it runs").expect("it runs");
+    let start = start_ticks(running.pid())
+        .expect("the start time is readable")
+        .expect("the process is running");
     let held = |named: u64| {
         let mut guard = guard_of(&server.data_dir);
         guard.page.set_server(pid, named);
@@ -129,13 +131,15 @@ fn only_the_server_that_was_named_is_held() {
 #[test]
 fn the_next_server_may_have_the_pid_of_the_last() {
     let home = tempfile::tempdir().expect("a directory");
-    let server = Server::example(&home.path().canonicalize().expect("it is there"));
+    let server = Server::example(&home.path().canonicalize().expect("the directory exists"));
     let running = Process::start(&server, "postgres", "");
-    let start = start_ticks(running.pid()).expect("it runs").expect("it runs");
+    let start = start_ticks(running.pid())
+        .expect("the start time is readable")
+        .expect("the process is running");
     let mut guard = guard_of(&server.data_dir);
     guard.postmaster = Watched::new(0);
     guard.postmaster.pid = running.pid().unsigned_abs();
-    assert!(guard.postmaster.is_gone(), "the last one");
+    assert!(guard.postmaster.is_gone(), "the previous server has exited");
     guard.page.set_server(guard.postmaster.pid, start);
     guard.follow_server();
     assert!(!guard.postmaster.is_gone());
@@ -145,7 +149,7 @@ fn the_next_server_may_have_the_pid_of_the_last() {
 #[test]
 fn a_stop_that_was_begun_is_finished() {
     let home = tempfile::tempdir().expect("a directory");
-    let server = Server::example(&home.path().canonicalize().expect("it is there"));
+    let server = Server::example(&home.path().canonicalize().expect("the directory exists"));
     let _running = Process::start(&server, "postgres", "");
     let mut guard = guard_of(&server.data_dir);
     guard.look(Grant::new(7, 1_000), 1_000);

@@ -3,14 +3,14 @@ use super::*;
 #[test]
 fn what_one_moves_the_other_sees() {
     let (memory, fd) = Memory::create(b"/data").expect("a memfd");
-    assert!(!memory.move_deadline(0, 100), "disarmed stays disarmed");
+    assert!(!memory.move_deadline(0, 100), "a disarmed page stays disarmed");
     memory.set_grant(Grant::new(7, 100));
     assert!(!memory.move_deadline(6, 200) && memory.move_deadline(7, 200));
     let bell = memory.bell();
     assert!(memory.move_deadline(7, 200) && memory.move_deadline(7, 201));
-    assert_eq!(memory.bell(), bell, "it has time");
+    assert_eq!(memory.bell(), bell, "a later deadline does not wake the guard");
     assert!(memory.move_deadline(7, 150), "the ttl was lowered");
-    assert_ne!(memory.bell(), bell, "the guard looks at once");
+    assert_ne!(memory.bell(), bell, "an earlier deadline wakes the guard");
     assert_eq!((memory.grant().deadline(), memory.grant().is_of(7)), (150, true));
     let other = Memory::open(&fd).expect("the same page");
     assert_eq!((other.grant(), other.path()), (memory.grant(), b"/data".to_vec()));
@@ -34,23 +34,23 @@ fn a_ring_is_heard_when_the_page_was_read_after_it() {
 
 #[test]
 fn what_is_not_a_page_is_refused() {
-    assert!(Memory::open(std::fs::File::open("/dev/null").expect("it is there")).is_err());
+    assert!(Memory::open(std::fs::File::open("/dev/null").expect("/dev/null exists")).is_err());
     let fd = memfd_create(c"other", MemfdFlags::CLOEXEC).expect("a memfd");
-    ftruncate(&fd, SIZE as u64).expect("it grows");
+    ftruncate(&fd, SIZE as u64).expect("ftruncate succeeds");
     assert!(Memory::open(&fd).is_err());
     let (memory, fd) = Memory::create(b"/data").expect("a memfd");
     for size in [0, 2 * SIZE] {
-        ftruncate(&fd, size as u64).expect_err("a guard would die from a missing page");
+        ftruncate(&fd, size as u64).expect_err("resizing must fail, or it could crash the guard");
     }
     memory.version.store(VERSION + 1, SeqCst);
-    assert!(Memory::open(&fd).is_err(), "of another layout");
-    assert!(Memory::open_any(&fd).is_ok(), "the next guard takes its grant over");
+    assert!(Memory::open(&fd).is_err(), "the page has another layout");
+    assert!(Memory::open_any(&fd).is_ok(), "the next guard must be able to inherit the grant");
 }
 
 #[test]
 fn a_path_that_would_be_cut_is_refused() {
     let longest = [b'a'; PATH_BYTES_MAX];
-    let (memory, _fd) = Memory::create(&longest).expect("it has room");
+    let (memory, _fd) = Memory::create(&longest).expect("the path fits");
     assert_eq!(memory.path(), longest);
     assert!(Memory::create(&[b'a'; PATH_BYTES_MAX + 1]).is_err());
 }

@@ -15,11 +15,11 @@ fn testing_driver_writes_to_a_pipe_what_a_device_is_told() {
     let device = dir.path().join("pipe");
     rustix::fs::mkfifoat(rustix::fs::CWD, &device, 0o600.into()).expect("a pipe");
     let config = config::Watchdog { driver: String::from("testing"), ..required(device) };
-    let refused = Watchdog::activate(&config, 20_000).err().expect("it has no reader");
+    let refused = Watchdog::activate(&config, 20_000).err().expect("the pipe has no reader");
     assert!(refused.says("watchdog.device"), "{refused}");
     let mut reader = OpenOptions::new();
     let reader = reader.read(true).custom_flags(libc::O_NONBLOCK).open(&config.device);
-    let mut watchdog = Watchdog::activate(&config, 21_000).expect("it is read");
+    let mut watchdog = Watchdog::activate(&config, 21_000).expect("the pipe has a reader");
     watchdog.fed_at = 0;
     watchdog.feed(clock::now() + 21_000);
     let shown = view(&config, Some(&watchdog), None);
@@ -28,7 +28,7 @@ fn testing_driver_writes_to_a_pipe_what_a_device_is_told() {
     assert!(watchdog.follow_ttl(20_000) && watchdog.follow_ttl(20_000));
     assert_eq!(view(&config, Some(&watchdog), None).timeout_s, Some(15));
     watchdog.stand_down();
-    let said = io::read_to_string(reader.expect("it opens")).expect("it reads");
+    let said = io::read_to_string(reader.expect("open succeeds")).expect("read succeeds");
     assert_eq!(said, "Ctimeout=16\n1Ctimeout=15\nV");
 }
 
@@ -42,18 +42,18 @@ fn a_late_answer_feeds_for_no_longer_than_the_lease() {
     let config = config::Watchdog { driver: String::from("testing"), ..required(device) };
     let mut reader = OpenOptions::new();
     let reader = reader.read(true).custom_flags(libc::O_NONBLOCK).open(&config.device);
-    let mut watchdog = Watchdog::activate(&config, 30_000).expect("it is read");
+    let mut watchdog = Watchdog::activate(&config, 30_000).expect("the pipe has a reader");
     for left_ms in [30_000, 9_900, 500, 30_000] {
         let lease_end = clock::now() + left_ms;
         watchdog.feed(lease_end - MARGIN_MS - watchdog.reserve_ms());
     }
     for took in [22, 24] {
-        let refused = watchdog.accept(20, took).expect_err("the lease may be over by then");
-        assert!(refused.says("write a longer ttl"), "{refused}");
-        assert_eq!(watchdog.countdown.timeout_s, 22, "the shorter one stays");
+        let refused = watchdog.accept(20, took).expect_err("the timeout would outlast the lease");
+        assert!(refused.says("increase ttl"), "{refused}");
+        assert_eq!(watchdog.countdown.timeout_s, 22, "the shorter timeout is kept");
     }
     drop(watchdog);
-    let said = io::read_to_string(reader.expect("it opens")).expect("it reads");
+    let said = io::read_to_string(reader.expect("open succeeds")).expect("read succeeds");
     assert_eq!(said, "Ctimeout=25\n1Ctimeout=9\n1Ctimeout=25\n1Ctimeout=22\n");
 }
 
@@ -68,7 +68,7 @@ fn a_ttl_without_time_for_a_device_closes_it_unless_required() {
     for (mode, stays) in [("automatic", false), ("required", true)] {
         let driver = String::from("testing");
         let config = config::Watchdog { driver, mode: mode.into(), ..required(device.clone()) };
-        let mut watchdog = Watchdog::activate(&config, 30_000).expect("it is read");
+        let mut watchdog = Watchdog::activate(&config, 30_000).expect("the pipe has a reader");
         assert!(watchdog.follow_ttl(20_000));
         assert_eq!(watchdog.follow_ttl(6_000), stays, "{mode}");
         assert_eq!(watchdog.countdown.timeout_s, 15);
@@ -99,10 +99,10 @@ fn a_device_that_an_earlier_life_has_left_counting_is_stopped() {
     let told = |state: &str| {
         std::fs::write(&device, "").expect("a file");
         std::fs::write(notes.join("watchdog0/state"), state).expect("written");
-        (stops(&device, &notes), std::fs::read_to_string(&device).expect("it reads"))
+        (stops(&device, &notes), std::fs::read_to_string(&device).expect("read succeeds"))
     };
     assert_eq!(told("active\n"), (true, String::from("V")));
-    assert_eq!(told("inactive\n"), (false, String::new()), "opening it would start it");
+    assert_eq!(told("inactive\n"), (false, String::new()), "opening the device would start it");
 }
 
 #[test]
@@ -111,12 +111,13 @@ fn a_device_that_is_no_watchdog_is_refused_and_named() {
     let device = dir.path().join("dog");
     std::fs::write(&device, "").expect("a file");
     let config = required(device);
-    let refused = Watchdog::activate(&config, 6_000).err().expect("one second is no slack");
+    let refused =
+        Watchdog::activate(&config, 6_000).err().expect("a timeout of one second is too short");
     assert!(refused.says("watchdog.safety_margin"), "{refused}");
-    assert_eq!(std::fs::read(&config.device).expect("it is there"), b"", "never opened");
+    assert_eq!(std::fs::read(&config.device).expect("the file exists"), b"", "never opened");
     let refused = Watchdog::activate(&config, 20_000).err().expect("no ioctl on a file");
     assert!(refused.says("watchdog.device") && refused.says("dog"), "{refused}");
-    assert_eq!(std::fs::read(&config.device).expect("it is there"), b"V", "stood down");
+    assert_eq!(std::fs::read(&config.device).expect("the file exists"), b"V", "disarmed");
 }
 
 /// Spec: WD-5.

@@ -36,11 +36,11 @@ pub async fn reload(context: &Rc<NodeContext>) -> Result<Vec<String>, Problem> {
     follow(context, &old, &mut changed).await;
     tracing::info!("the configuration was reloaded: {changed}");
     for (key, effect) in &changed.0 {
-        tracing::debug!(key, ?effect, "a key of the configuration changed");
+        tracing::debug!(key, ?effect, "a configuration key changed");
     }
     let mut told = changed.pending();
     if let Err(problem) = apply(context).await {
-        told.push(format!("PostgreSQL did not take it over: {problem}"));
+        told.push(format!("could not apply the configuration to PostgreSQL: {problem}"));
     } else if context.seen.borrow().server.postmaster_alive {
         told.extend(context.seen.borrow().settings.verdict.refusals().map(config_files::omission));
     }
@@ -96,7 +96,7 @@ async fn follow(context: &Rc<NodeContext>, old: &Config, changed: &mut Change) {
     let keys: Vec<_> = keys.into_iter().filter(|key| changed.touches(key)).collect();
     let access = if keys.is_empty() { Ok(None) } else { new_access(context).await.map(Some) };
     if let Err(why) = &access {
-        tracing::error!(problem = %why, "the raft password or token of before goes on");
+        tracing::error!(problem = %why, "could not apply the new raft password or token; keeping the previous one");
         keys.into_iter().for_each(|key| changed.refuse(key, why));
         let new = context.config();
         let raft = Raft { tls: new.raft.tls.clone(), ..old.raft.clone() };
@@ -111,7 +111,7 @@ async fn follow(context: &Rc<NodeContext>, old: &Config, changed: &mut Change) {
         let config = Config { watchdog: old.watchdog.clone(), ..(*context.config()).clone() };
         put(context, config);
         if let Err(problem) = watchdog::change_watchdog(context) {
-            tracing::error!(%problem, "the watchdog could not be opened again");
+            tracing::error!(%problem, "could not reopen the watchdog");
         }
     }
 }
@@ -139,7 +139,9 @@ fn reconnect(context: &NodeContext) {
             let server = Server { connection, pgpass: fresh.pgpass, ..server };
             *context.server.borrow_mut() = Some(server);
         }
-        Some(Err(problem)) => tracing::warn!(%problem, "goes on with the old users"),
+        Some(Err(problem)) => {
+            tracing::warn!(%problem, "could not apply the new PostgreSQL users; keeping the previous ones")
+        }
         None => {}
     }
 }
@@ -159,7 +161,7 @@ async fn apply(context: &Rc<NodeContext>) -> Result<(), Problem> {
     }
     let applied = config_files::apply_configuration(context, true).await;
     if let Err(problem) = &applied {
-        tracing::warn!(%problem, "the configuration could not be applied");
+        tracing::warn!(%problem, "could not apply the configuration");
     }
     applied
 }

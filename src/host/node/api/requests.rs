@@ -129,7 +129,7 @@ fn propose(
         let agreed = agree(&consensus, tidy);
         let outcome = match tokio::time::timeout(limit, agreed).await {
             Ok(outcome) => outcome,
-            Err(_) => Err("no quorum: the change was not agreed on in time".into()),
+            Err(_) => Err("no quorum: the change was not committed in time".into()),
         };
         reply.send(outcome).ok();
     });
@@ -148,8 +148,8 @@ async fn agree(consensus: &Addr<Consensus>, command: Command) -> Result<Outcome,
         consensus.do_send(Propose(command.clone(), sender));
         match answer.await {
             Ok(Ok(outcome)) => return Ok(outcome),
-            Ok(Err(why)) => tracing::debug!(%why, "proposes again"),
-            Err(_) => return Err("the consensus is gone".into()),
+            Ok(Err(why)) => tracing::debug!(%why, "retrying the proposal"),
+            Err(_) => return Err("the consensus thread has stopped".into()),
         }
         tokio::time::sleep(PROPOSE_AGAIN).await;
     }

@@ -22,7 +22,7 @@ impl ScheduledRestart {
     pub fn load(state_dir: &Path) -> ScheduledRestart {
         let file = state_dir.join(FILE);
         let value = read(&file).unwrap_or_else(|problem| {
-            tracing::warn!(%problem, "a restart that was scheduled is lost");
+            tracing::warn!(%problem, "could not read the scheduled restart; it is lost");
             None
         });
         ScheduledRestart { file, value }
@@ -37,8 +37,7 @@ impl ScheduledRestart {
     /// exits.
     pub fn set(&mut self, value: Value) {
         if let Err(error) = private_file::write_for_good(&self.file, &value.to_string()) {
-            tracing::error!(%error, file = %self.file.display(), "a daemon that is started again \
-                forgets the scheduled restart");
+            tracing::error!(%error, file = %self.file.display(), "could not save the scheduled restart; it will be lost if the daemon restarts");
         }
         self.value = Some(value);
     }
@@ -48,7 +47,7 @@ impl ScheduledRestart {
     pub fn take(&mut self) -> Option<Value> {
         let value = self.value.take()?;
         if let Err(error) = std::fs::remove_file(&self.file) {
-            tracing::warn!(%error, file = %self.file.display(), "a schedule that is over cannot be removed");
+            tracing::warn!(%error, file = %self.file.display(), "could not remove the file of a finished restart schedule");
         }
         Some(value)
     }

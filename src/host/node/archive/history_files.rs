@@ -57,8 +57,8 @@ fn note(context: &NodeContext, of: &(u32, String), outcome: Result<Passage, Prob
         Ok(Passage::Lost) => {
             tracing::error!(
                 file = name(of.0),
-                "pg_wal lacks the history of the leader's own timeline, and no replica can be copied \
-                 without it: put it back from the archive, or from pg_wal of another member"
+                "the history file of the leader's timeline is missing from pg_wal, so no replica \
+                 can be built; restore it from the archive or from pg_wal of another member"
             );
             return;
         }
@@ -68,15 +68,16 @@ fn note(context: &NodeContext, of: &(u32, String), outcome: Result<Passage, Prob
                 tracing::warn!(
                     files = names(&numbers),
                     problem,
-                    "the archive did not take these histories; unless it has all of them, a restore to \
-                     `latest` stops before them: see docs/operations.md"
+                    "could not archive these timeline history files; unless the archive has all \
+                     of them, a restore to `latest` stops before these timelines; see \
+                     docs/operations.md"
                 );
                 return;
             }
             progress.not_before = clock::now() + PAUSE_MS;
         }
         Err(problem) => {
-            tracing::warn!(%problem, "the histories of skipped timelines were not archived");
+            tracing::warn!(%problem, "could not archive the history files of skipped timelines");
             progress.not_before = clock::now() + PAUSE_MS;
         }
     }
@@ -105,11 +106,11 @@ mod tests {
             keep_histories(&node.context);
             node.context.seen.borrow().upkeep.histories.rests
         };
-        assert!(!offers(2, false, 0), "it does not lead");
+        assert!(!offers(2, false, 0), "the node is not the leader");
         node.lease(1);
         assert!(offers(2, false, 0) && offers(3, false, 0));
         assert!(!offers(1, false, 0) && !offers(2, true, 0));
-        assert!(!offers(2, false, clock::now() + 60_000), "the archive has just refused one");
+        assert!(!offers(2, false, clock::now() + 60_000), "the last attempt has just failed");
     }
 
     /// Otherwise a restore to `latest` stops at the second promotion.
@@ -146,12 +147,12 @@ mod tests {
             (progress.rests, soon.contains(&std::mem::take(&mut progress.not_before)))
         };
         let lacks = || Ok(Passage::Lacks(vec![3], String::new()));
-        assert_eq!(after(Ok(Passage::NotYet)), (false, false), "asked again soon");
+        assert_eq!(after(Ok(Passage::NotYet)), (false, false), "the next attempt is not delayed");
         assert_eq!((after(lacks()), after(lacks())), ((false, true), (false, true)));
         assert!(after(lacks()).0);
         assert_eq!(after(Err("it does not answer".into())), (false, true));
         assert!(after(Ok(Passage::Whole)).0, "nothing is left to do");
-        assert!(after(Ok(Passage::Lost)).0, "it is told once");
+        assert!(after(Ok(Passage::Lost)).0, "the loss is logged only once");
         note(&node.context, &(3, String::new()), Err("of another server".into()));
         assert!(node.context.seen.borrow().upkeep.histories.rests);
     }

@@ -87,11 +87,14 @@ pub async fn hand_over_all(
 pub async fn hand_over_alone(context: &NodeContext, server: &Server) {
     let handed =
         tokio::time::timeout(KEEP_ALONE_MAX, hand_over(context, server, HAND_OVER_ALONE_MAX));
-    let handed = handed.await.unwrap_or_else(|_| Err("much WAL waits for the archive".into()));
+    let handed = handed
+        .await
+        .unwrap_or_else(|_| Err("timed out because too much WAL is waiting to be archived".into()));
     if let Err(problem) = handed {
         tracing::error!(
             %problem,
-            "starts all the same, as nobody leads: should another node lead, the archive may lack this WAL"
+            "could not archive or retain pending WAL; starting anyway because there is no leader; \
+             if another node becomes leader, the archive may lack this WAL"
         );
     }
 }
@@ -105,7 +108,7 @@ async fn hand_over_or_keep(
 ) -> Result<(), Problem> {
     let lost = without_note(context, server).await?;
     if !lost.is_empty() {
-        tracing::info!(segments = lost.len(), "notes again which WAL waits for the archive");
+        tracing::info!(segments = lost.len(), "recreating missing archive status files");
         let notes = server.clone();
         server.held.changing(move || notes.note_waiting(&lost)).await??;
     }
@@ -118,7 +121,7 @@ async fn hand_over_or_keep(
         Archiving::Off => return Ok(()),
         Archiving::Command(command) => {
             let files = waiting.len();
-            tracing::info!(files, "archives what only this server has not archived yet");
+            tracing::info!(files, "archiving the WAL that this server has not archived yet");
             server.hand_to_archive(&command, waiting, at_most).await?
         }
         Archiving::Library | Archiving::Waiting => left_to_library(waiting),
@@ -132,8 +135,8 @@ async fn hand_over_or_keep(
         files = ?handed.left,
         place = %place.display(),
         problem = handed.problem,
-        "the archive did not take this WAL, which nobody else archives: it is kept there and offered \
-         again"
+        "could not archive this WAL, and no other node will archive it; it is retained in the \
+         given directory and will be retried"
     );
     let offer_at = &mut context.seen.borrow_mut().upkeep.offer_at;
     // A running attempt schedules the next one when it finishes.
@@ -147,7 +150,7 @@ async fn hand_over_or_keep(
 /// each leader archives those of its ancestor timelines.
 fn left_to_library(waiting: Vec<String>) -> Handed {
     let left = waiting.into_iter().filter(|name| !name.ends_with(".history")).collect();
-    let problem = String::from("archive_library takes it once this member leads");
+    let problem = String::from("archive_library will archive it once this member is the leader");
     Handed { left, problem, ..Handed::default() }
 }
 
@@ -159,7 +162,7 @@ async fn archive(context: &NodeContext, server: &Server) -> Archiving {
         Ok(archive) => archive,
         // The configuration is unknown, so retain the pending WAL rather than lose it.
         Err(problem) => {
-            tracing::warn!(%problem, "could not see how this server archives");
+            tracing::warn!(%problem, "could not determine this server's archiving configuration");
             Archiving::Command(String::from("false"))
         }
     }
@@ -200,7 +203,7 @@ pub fn keep_offering(context: &Rc<NodeContext>) {
     let context = context.clone();
     actix::spawn(async move {
         if let Err(problem) = offer(&context, &server).await {
-            let told = format!("WAL that is kept for the archive could not be offered: {problem}");
+            let told = format!("could not archive retained WAL: {problem}");
             context.warn_once(&told);
         }
         context.seen.borrow_mut().upkeep.offer_at = clock::now() + OFFER_PAUSE_MS;
@@ -217,8 +220,8 @@ async fn offer(context: &NodeContext, server: &Server) -> Result<(), Problem> {
         Archiving::Off => return Ok(()),
         Archiving::Library if !leads(context) => {
             return Err(problem!(
-                "archive_library takes what is in {} once this member leads; or put it into the \
-                 archive, and remove it there",
+                "archive_library will archive the files in {} once this member is the leader; \
+                 alternatively, copy them to the archive and remove them from that directory",
                 server.unarchived_dir().display()
             ));
         }
@@ -236,7 +239,7 @@ async fn offer(context: &NodeContext, server: &Server) -> Result<(), Problem> {
         context.seen.borrow_mut().upkeep.library_at = clock::now() + LIBRARY_PAUSE_MS;
     }
     if !handed.archived.is_empty() {
-        tracing::info!(files = ?handed.archived, "the archive took what had been kept for it");
+        tracing::info!(files = ?handed.archived, "archived retained WAL");
     }
     match handed.left.len() {
         0 => Ok(()),

@@ -44,13 +44,16 @@ pub async fn apply_as_primary(
 pub async fn apply_configuration(context: &Rc<NodeContext>, ordered: bool) -> Result<(), Problem> {
     let server = context.server()?;
     if let Err(problem) = renew_passwords(context, &server).await {
-        tracing::warn!(%problem, "old passwords may stay in the passfile");
+        tracing::warn!(%problem, "could not update the passfile; it may still contain old passwords");
     }
     if server.hold_postmaster().await?.is_none() {
         return Ok(());
     }
     if context.is_creating() {
-        tracing::info!("the cluster is being created: its configuration is left alone until then");
+        tracing::info!(
+            "the cluster is being bootstrapped; configuration changes are deferred until that has \
+             finished"
+        );
         return Ok(());
     }
     // If the server rejects the login (the password was changed), take the role from the signal
@@ -73,7 +76,7 @@ pub async fn apply_configuration(context: &Rc<NodeContext>, ordered: bool) -> Re
     let files = files(context, &server, standby.as_ref()).await?;
     // A running server can keep its current files until the check succeeds.
     if let Some(problem) = context.seen.borrow().settings.verdict.failure() {
-        return Err(problem!("could not check it with PostgreSQL: {problem}"));
+        return Err(problem!("could not check the configuration with PostgreSQL: {problem}"));
     }
     if let Some(Some(source)) = &standby {
         server.write_passfile(&source::passfile(&context.postgresql()?, source)).await?;
@@ -123,6 +126,8 @@ async fn name_overridden(context: &NodeContext, server: &Server) {
     let (Ok(auto_conf), Ok(own)) = (server.auto_conf().await, context.postgresql()) else { return };
     let found = overridden(&own, &context.dynamic(), &auto_conf).join(", ");
     if !found.is_empty() {
-        tracing::info!("here other values than those of the dynamic configuration count: {found}");
+        tracing::info!(
+            "these settings of the dynamic configuration are overridden on this node: {found}"
+        );
     }
 }

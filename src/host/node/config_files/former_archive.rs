@@ -62,10 +62,10 @@ mod tests {
         let leader = Facts { raft_id: 2, state: PgState::Running, sql, ..Facts::default() };
         assert!(!left_archive_is_over(&node.context));
         node.context.seen.borrow_mut().settings.keeps_left_archive = true;
-        assert!(!left_archive_is_over(&node.context), "nobody writes");
+        assert!(!left_archive_is_over(&node.context), "no member is writable");
         node.hear(leader);
         assert!(left_archive_is_over(&node.context));
         node.context.seen.borrow_mut().settings.keeps_left_archive = false;
-        assert!(!left_archive_is_over(&node.context), "the files do not name it");
+        assert!(!left_archive_is_over(&node.context), "the files do not refer to the archive");
     }
 }

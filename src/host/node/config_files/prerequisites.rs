@@ -8,9 +8,9 @@ use surus_pure::problem::{Problem, problem};
 
 /// Parameters that list libraries, each with the effect of a missing library on PostgreSQL.
 const PRELOADED: [(&str, &str); 3] = [
-    ("shared_preload_libraries", "would not start again"),
-    ("session_preload_libraries", "would let no client in"),
-    ("local_preload_libraries", "would let no client in"),
+    ("shared_preload_libraries", "would fail to restart"),
+    ("session_preload_libraries", "would reject all client connections"),
+    ("local_preload_libraries", "would reject all client connections"),
 ];
 
 /// Checks that this host meets the requirements of the `changed` parameters in section `key`.
@@ -33,15 +33,15 @@ pub(super) async fn check_needs(
         let Some((_, named)) = named.filter(|_| !moves) else { continue };
         if let Some(missing) = server.missing_library(name, named).await {
             return Err(problem!(
-                "postgresql.{key}.{name}: `{missing}` is not installed here, and PostgreSQL \
-                 {effect}: install it on every node first; nothing was changed"
+                "postgresql.{key}.{name}: `{missing}` is not installed on this node, so \
+                 PostgreSQL {effect}; install it on every node first; nothing was changed"
             ));
         }
     }
     match server.unmet_need(&changed).await {
         None => Ok(()),
         Some((name, lacks)) => Err(problem!(
-            "postgresql.{key}.{name}: {lacks}, and PostgreSQL would not start again: see to that on \
+            "postgresql.{key}.{name}: {lacks}, so PostgreSQL would fail to restart; fix this on \
              every node first; nothing was changed"
         )),
     }

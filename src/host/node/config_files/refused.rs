@@ -38,8 +38,8 @@ pub(in crate::node) fn omission(refusal: &Refusal) -> String {
     let (key, explanation) = (refusal.entry.key(), refusal.explanation());
     match refusal.entry.kind {
         Kind::Hba => format!(
-            "{key}: {explanation}; the rules written last stay in effect, or, if there are none, \
-             only the rules above this one"
+            "{key}: {explanation}; the previously written rules remain in effect, or, if there \
+             are none, only the rules above this one"
         ),
         Kind::Ident => format!("{key}: {explanation}; this rule is left out"),
         _ => format!("{key} is left out: {explanation}"),
@@ -89,13 +89,14 @@ pub(super) async fn name_refused_rule(context: &NodeContext, server: &Server) {
         Ok(Some(refused)) => {
             let refused = redact::shown(&refused).unwrap_or_default();
             context.warn_once(&format!(
-                "PostgreSQL cannot read its pg_hba.conf ({refused}): correct it before the next start, which \
-                 would fail; until then the rules of before stay in force"
+                "PostgreSQL could not load pg_hba.conf ({refused}); the previous rules remain in \
+                 effect; correct the file, or the next start will fail"
             ));
         }
         Ok(None) => {}
         Err(problem) => context.warn_once(&format!(
-            "cannot see whether PostgreSQL can read its pg_hba.conf, without which it does not start: {problem}"
+            "could not check whether PostgreSQL can load pg_hba.conf, which it requires to start: \
+             {problem}"
         )),
     }
 }
@@ -120,8 +121,8 @@ pub(super) async fn raise_to_data(
     let least = blocking(move || data.least_limits(version)).await??;
     for (name, given, needed) in raise(all, least) {
         context.warn_once(&format!(
-            "postgresql.parameters.{name}: {needed} is used in place of {given}, as PostgreSQL would not start: there \
-             are as many in its data directory"
+            "postgresql.parameters.{name}: using {needed} instead of {given}, because the data \
+             directory already contains that many and PostgreSQL would not start"
         ));
     }
     Ok(())
@@ -137,7 +138,7 @@ mod tests {
 
     async fn written(node: &MadeUp, lines: &[String]) -> Option<String> {
         node.install_programs();
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let entries = &of_rules(Kind::Hba, "postgresql.pg_hba", lines);
         let subject = Subject { entries, scope: Scope::Stored, segment_bytes: 0, base: None };
         hba_text(&server, entries, &check(&node.context, &server, subject).await)
@@ -147,7 +148,7 @@ mod tests {
     #[actix::test]
     async fn rules_behind_one_that_cannot_be_read_do_not_count() {
         let node = MadeUp::new("");
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let lines = ["local all all trust", "hots all all all reject", "host all all all trust"];
         let lines = lines.map(String::from);
         let above = file_text(&lines[..1]);
@@ -155,10 +156,10 @@ mod tests {
         assert_eq!(written(&node, &lines[..1]).await.as_ref(), Some(&above));
         let hba = server.data_dir.join("pg_hba.conf");
         std::fs::write(&hba, above).expect("written");
-        assert_eq!(written(&node, &lines).await, None, "the rules written last stay");
-        std::fs::remove_file(&hba).expect("it was written");
-        std::os::unix::fs::symlink(&hba, &hba).expect("a link that leads nowhere");
-        assert_eq!(written(&node, &lines).await, None, "what cannot be read is not replaced");
+        assert_eq!(written(&node, &lines).await, None, "the previously written rules are kept");
+        std::fs::remove_file(&hba).expect("the file exists");
+        std::os::unix::fs::symlink(&hba, &hba).expect("a symlink loop");
+        assert_eq!(written(&node, &lines).await, None, "an unreadable file is not replaced");
     }
 
     /// Otherwise the next start would fail without any prior warning.
@@ -170,7 +171,7 @@ mod tests {
             false => vec![String::new()],
         };
         node.runs_at(answering(answer).await);
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         name_refused_rule(&node.context, &server).await;
         assert!(node.context.seen.borrow().warned.contains("(line 3: no gss)"));
     }
@@ -179,17 +180,17 @@ mod tests {
     #[actix::test]
     async fn rules_that_cannot_be_looked_at_are_told() {
         let node = MadeUp::new("");
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         name_refused_rule(&node.context, &server).await;
         let warned = node.context.seen.borrow().warned.clone();
-        assert!(warned.starts_with("cannot see whether PostgreSQL can read its"), "{warned}");
+        assert!(warned.starts_with("could not check whether PostgreSQL can load"), "{warned}");
     }
 
     /// If a referenced file is missing, PostgreSQL rejects all rules and cannot restart.
     #[actix::test]
     async fn a_rule_counts_once_the_file_that_it_names_is_there() {
         let node = MadeUp::new("");
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let lines = ["local all all trust", "host all \"@a b\",@admins all md5", "# @nobody"];
         let lines = lines.map(String::from);
         assert_eq!(written(&node, &lines).await, Some(file_text(&lines[..1])));

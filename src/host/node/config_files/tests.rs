@@ -29,11 +29,14 @@ async fn names_are_the_operators_until_the_log_counts_on_ours() {
         });
         operator_sets_names(&node.context)
     };
-    assert!(theirs(false, false, true) && theirs(false, true, false), "there is no cluster");
+    assert!(
+        theirs(false, false, true) && theirs(false, true, false),
+        "the cluster does not exist yet"
+    );
     assert!(!theirs(true, true, false) && !theirs(true, false, true));
     assert!(theirs(true, false, false));
 
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let conf = "synchronous_standby_names = 'n2'\n";
     std::fs::write(server.data_dir.join("postgresql.conf"), conf).expect("written");
     assert_eq!(synchronous_standby_names(&node.context, &server), Ok(None));
@@ -51,7 +54,7 @@ fn the_operators_awaited_slots_win() {
         let postgresql_conf = Some(base.to_owned());
         let mut files = ConfFiles { postgresql_conf, ..ConfFiles::default() };
         name_awaited(&mut files, slots);
-        files.postgresql_conf.expect("it has a text")
+        files.postgresql_conf.expect("postgresql.conf is rendered")
     };
     let ours = format!("synchronized_standby_slots = 'n2, n3'\n{base}");
     assert_eq!(text(Some("n2, n3")), ours);
@@ -63,7 +66,7 @@ async fn rules_of_the_bootstrap_section_are_for_the_usual_file() {
     let rules = "bootstrap: {dcs: {ttl: 30}, pg_hba: [local all all trust]}\n";
     let node = MadeUp::new(rules);
     node.install_programs();
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let files = files(&node.context, &server, None).await.expect("files");
     assert_eq!(files.hba_where_missing, ["local all all trust"]);
     let lines = |settings: &PostgresSettings| bootstrap_hba(&node.context, settings);
@@ -79,7 +82,7 @@ async fn rules_of_the_bootstrap_section_are_for_the_usual_file() {
 async fn files_are_as_old_as_what_they_were_made_from() {
     let node = MadeUp::new("");
     node.install_programs();
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let later = async { server.held.begin_files() };
     let (files, later) = tokio::join!(files(&node.context, &server, None), later);
     assert!(files.expect("files").number < later);
@@ -93,12 +96,15 @@ async fn names_that_cannot_be_read_are_not_taken_for_none() {
     node.install_programs();
     node.configure(&json!({"synchronous_mode": true}));
     node.see(|view| view.cluster.config = Some(json!({})));
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let conf = server.data_dir.join("postgresql.conf");
-    std::os::unix::fs::symlink(&conf, &conf).expect("a link that leads nowhere");
+    std::os::unix::fs::symlink(&conf, &conf).expect("a symlink loop");
     assert!(files(&node.context, &server, None).await.is_err());
-    std::fs::remove_file(&conf).expect("it was there");
+    std::fs::remove_file(&conf).expect("the symlink exists");
     std::fs::write(&conf, "synchronous_standby_names = 'n2'\n").expect("written");
     let text = files(&node.context, &server, None).await.expect("files").postgresql_conf;
-    assert_eq!(setting_in(&text.expect("a text"), SETTING).as_deref(), Some("n2"));
+    assert_eq!(
+        setting_in(&text.expect("postgresql.conf is rendered"), SETTING).as_deref(),
+        Some("n2")
+    );
 }

@@ -29,9 +29,9 @@ fn install_postgres(node: &MadeUp, script: &str) {
 
 /// Returns postgresql.conf for a primary (`None`) or for a standby with the given upstream.
 async fn conf(node: &MadeUp, standby: Option<Option<Source>>) -> String {
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let files = files(&node.context, &server, standby.as_ref()).await.expect("files");
-    files.postgresql_conf.expect("a text")
+    files.postgresql_conf.expect("postgresql.conf is rendered")
 }
 
 /// Files written during a promotion are in effect when the server accepts its first write.
@@ -43,11 +43,11 @@ async fn a_promotion_begins_with_the_settings_of_a_primary() {
     assert_eq!(work_mem(None).await.as_deref(), Some("9MB"));
     assert_eq!(work_mem(Some(None)).await.as_deref(), Some("1MB"));
 
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let applied = apply_as_primary(&node.context, &server).await;
-    assert!(applied.is_err(), "no PostgreSQL is here to read them");
+    assert!(applied.is_err(), "no PostgreSQL is running to reload the files");
     let written = server.files().read(&server.data_dir.join("postgresql.conf"));
-    let written = written.expect("it can be read").expect("it is written");
+    let written = written.expect("the file is readable").expect("the file exists");
     assert_eq!(setting_in(&written, "work_mem").as_deref(), Some("9MB"));
 
     node.context.seen.borrow_mut().node_state = Some(State::Promoting);
@@ -59,13 +59,14 @@ async fn a_promotion_begins_with_the_settings_of_a_primary() {
 #[actix::test]
 async fn postgresql_conf_has_the_name_that_the_operator_gives_it() {
     let node = node("");
-    node.context.server.borrow_mut().as_mut().expect("it has one").conf_name = "main".into();
-    let server = node.context.server().expect("it has one");
+    node.context.server.borrow_mut().as_mut().expect("the node has a server").conf_name =
+        "main".into();
+    let server = node.context.server().expect("the node has a server");
     let at = |name: &str| server.data_dir.join(name);
     std::fs::write(at("main.conf"), "work_mem = 7MB\n").expect("written");
     let files = files(&node.context, &server, None).await.expect("files");
     server.write_conf_files(&files).expect("written");
-    let read = |name: &str| std::fs::read_to_string(at(name)).expect("it is there");
+    let read = |name: &str| std::fs::read_to_string(at(name)).expect("the file exists");
     assert_eq!(read("main.base.conf"), "work_mem = 7MB\n");
     assert_eq!(setting_in(&read("main.conf"), "include").as_deref(), Some("main.base.conf"));
     assert!(!at("postgresql.conf").exists());
@@ -81,7 +82,7 @@ async fn a_standby_leader_has_its_own_settings() {
     node.lease(1);
     assert_eq!(work_mem().await.as_deref(), Some("9MB"));
     node.lease(2);
-    assert_eq!(work_mem().await.as_deref(), Some("1MB"), "it follows n2");
+    assert_eq!(work_mem().await.as_deref(), Some("1MB"), "the node follows n2");
 }
 
 /// Otherwise PostgreSQL would run without any setting from the operator's file. Rule PR-6.
@@ -95,7 +96,7 @@ async fn a_file_of_the_operators_is_included() {
 #[actix::test]
 async fn settings_that_no_role_changes_are_left_alone_by_a_promotion() {
     let node = node("");
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     assert!(apply_as_primary(&node.context, &server).await.is_ok_and(|files| files.is_none()));
 }
 
@@ -103,7 +104,7 @@ async fn settings_that_no_role_changes_are_left_alone_by_a_promotion() {
 #[actix::test]
 async fn the_data_and_the_binary_have_a_say_in_the_settings() {
     let node = node("  parameters: {log_line_prefix: bad, work_mem: 1MB}\n");
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let standby = conf(&node, Some(None)).await;
     let shown = ["log_line_prefix", "work_mem", "max_connections"].map(|n| setting_in(&standby, n));
     assert_eq!(shown, [None, Some("1MB".into()), Some("300".into())]);
@@ -117,7 +118,7 @@ async fn the_data_and_the_binary_have_a_say_in_the_settings() {
     std::fs::create_dir(server.data_dir.join("global")).expect("mkdir");
     std::fs::write(server.data_dir.join("global/pg_control"), "").expect("written");
     let unknown = files(&node.context, &server, None).await;
-    assert!(unknown.is_err(), "there is a control file, and nobody knows what it says");
+    assert!(unknown.is_err(), "the control file exists but cannot be read");
 }
 
 /// Clients wait until the names take effect, and running the binary takes as long as half a
@@ -133,9 +134,9 @@ async fn names_of_synchronous_standbys_are_written_without_a_trial() {
 #[actix::test]
 async fn names_of_ours_win_over_those_of_alter_system() {
     let node = node("");
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let win = async || files(&node.context, &server, None).await.expect("files").owns_sync_names;
-    assert!(!win().await, "the operator's are in force");
+    assert!(!win().await, "the operator's value applies");
     *node.context.sync_names.borrow_mut() = Some("n2".into());
     assert!(win().await);
 }
@@ -157,7 +158,7 @@ async fn a_standby_names_no_slots_that_consumers_wait_for() {
 #[actix::test]
 async fn rules_and_maps_are_those_of_the_configuration() {
     let node = node("  pg_hba: [local all all peer map=ours]\n  pg_ident: [ours joe boss]\n");
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let files = files(&node.context, &server, None).await.expect("files");
     let text = |line: &str| Some(file_text(&[line.to_owned()]));
     assert_eq!(files.pg_hba, text("local all all peer map=ours"));
@@ -167,10 +168,11 @@ async fn rules_and_maps_are_those_of_the_configuration() {
 #[actix::test]
 async fn changed_settings_are_tried_before_they_are_needed() {
     let node = node("");
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let change = |value: &str| json!({"postgresql": {"parameters": {"log_line_prefix": value}}});
     assert_eq!(check_settings(&node.context, &change("good")).await, Ok(()));
-    let refused = check_settings(&node.context, &change("bad")).await.expect_err("it is refused");
+    let refused =
+        check_settings(&node.context, &change("bad")).await.expect_err("the change is rejected");
     assert!(refused.says("postgresql.parameters.log_line_prefix: "), "{refused}");
     let source = Source { member: "n2".into(), ..Source::default() };
     assert!(node.context.seen.borrow().settings.vetted.is_none());
@@ -185,7 +187,7 @@ async fn failed_check_blocks_only_new_values_and_reloads() {
     install_postgres(&node, "exit 127");
     let check = async |change: Value| check_settings(&node.context, &change).await;
     let work_mem = |value: Value| json!({"postgresql": {"parameters": {"work_mem": value}}});
-    let problem = check(work_mem("2MB".into())).await.expect_err("it is not checked");
+    let problem = check(work_mem("2MB".into())).await.expect_err("the check fails");
     assert!(problem.says("could not check the change"), "{problem}");
     node.see(|view| view.cluster.config = Some(work_mem("2MB".into())));
     assert_eq!(
@@ -195,8 +197,8 @@ async fn failed_check_blocks_only_new_values_and_reloads() {
 
     let text = conf(&node, None).await;
     let written = ["log_line_prefix", "work_mem"].map(|name| setting_in(&text, name));
-    assert_eq!(written, [None, Some("1MB".into())], "the earlier refusal still applies");
-    let server = node.context.server().expect("it has one");
+    assert_eq!(written, [None, Some("1MB".into())], "the earlier rejection still applies");
+    let server = node.context.server().expect("the node has a server");
     let _running = Process::start(&server, "postgres", "trap : HUP");
     apply_configuration(&node.context, true).await.expect_err("the files are kept");
     assert!(!server.conf_file().exists());
@@ -211,12 +213,13 @@ async fn a_rule_that_only_another_version_reads_is_refused() {
     };
     assert_eq!(check("include_if_exists more.conf").await, Ok(()));
     let old = "hostssl all all all md5 clientcert=1";
-    let refused = check(old).await.expect_err("PostgreSQL 13 was the last to read it");
-    assert!(refused.says("postgresql.pg_hba_replica: PostgreSQL cannot load `hostssl"));
+    let refused =
+        check(old).await.expect_err("PostgreSQL 13 is the last version that accepts this rule");
+    assert!(refused.says("postgresql.pg_hba_replica: PostgreSQL could not load `hostssl"));
     node.see(|view| {
         view.cluster.config = Some(json!({"postgresql": {"pg_hba_replica": [old]}}));
     });
-    assert_eq!(check(old).await, Ok(()), "it was there before");
+    assert_eq!(check(old).await, Ok(()), "the rule is already stored");
 }
 
 /// Otherwise the next restart would cause an outage on every node. Source: patroni/patroni#190.
@@ -230,15 +233,15 @@ async fn a_library_that_is_not_installed_is_refused() {
         let parameters = json!({"shared_preload_libraries": libraries});
         check_settings(&node.context, &json!({"postgresql": {"parameters": parameters}})).await
     };
-    assert_eq!(check("timescaledb").await, Ok(()), "the directory of libraries is not known");
+    assert_eq!(check("timescaledb").await, Ok(()), "the library directory is unknown");
     for name in ["libpqwalreceiver.so", "pg_cron.so"] {
         std::fs::write(lib.join(name), "").expect("written");
     }
     assert_eq!(check("pg_cron, \"$libdir/pg_cron.so\"").await, Ok(()));
-    let refused = check("pg_cron, timescaledb").await.expect_err("it is refused");
-    assert!(refused.says("`timescaledb` is not installed here"), "{refused}");
+    let refused = check("pg_cron, timescaledb").await.expect_err("the change is rejected");
+    assert!(refused.says("`timescaledb` is not installed on this node"), "{refused}");
     install_postgres(&node, "echo '/opt/lib:$libdir'");
-    assert_eq!(check("timescaledb").await, Ok(()), "it may lie there");
+    assert_eq!(check("timescaledb").await, Ok(()), "the library may be in the other directory");
 }
 
 /// Otherwise every new connection would fail immediately, while load balancers continued to route
@@ -259,12 +262,16 @@ async fn a_library_that_each_session_would_miss_is_refused() {
     let (session, local) = ("session_preload_libraries", "Local_Preload_Libraries");
     assert_eq!((check(session, "hints").await, check(local, "own").await), (Ok(()), Ok(())));
     for (setting, missing) in [(session, "own"), (local, "hints")] {
-        let refused = check(setting, missing).await.expect_err("it is refused");
-        assert!(refused.says("PostgreSQL would let no client in"), "{refused}");
+        let refused = check(setting, missing).await.expect_err("the change is rejected");
+        assert!(refused.says("PostgreSQL would reject all client connections"), "{refused}");
     }
     let parameters = json!({"dynamic_library_path": "/opt/lib:$libdir", session: "own"});
     let both = json!({"postgresql": {"parameters": parameters}});
-    assert_eq!(check_settings(&node.context, &both).await, Ok(()), "it may lie there");
+    assert_eq!(
+        check_settings(&node.context, &both).await,
+        Ok(()),
+        "the library may be in the other directory"
+    );
 }
 
 /// Otherwise running servers would continue, and the next restart of each would cause an outage.
@@ -278,9 +285,9 @@ async fn what_the_next_start_would_not_find_is_refused() {
         check_settings(&node.context, &json!({"postgresql": {"parameters": parameters}})).await
     };
     assert_eq!(check(json!({"ssl_key_file": "gone"})).await, Ok(()), "TLS is off");
-    let refused = check(json!({"ssl": true})).await.expect_err("it is refused");
-    assert!(refused.says("postgresql.parameters.ssl_cert_file: there is no file"), "{refused}");
-    let server = node.context.server().expect("it has one");
+    let refused = check(json!({"ssl": true})).await.expect_err("the change is rejected");
+    assert!(refused.says("postgresql.parameters.ssl_cert_file: file "), "{refused}");
+    let server = node.context.server().expect("the node has a server");
     std::fs::write(server.data_dir.join("server.crt"), "").expect("written");
     assert_eq!(check(json!({"ssl": "on"})).await, Ok(()));
     let key = node.dir.path().join("open.key");
@@ -291,23 +298,24 @@ async fn what_the_next_start_would_not_find_is_refused() {
         assert_eq!(check(with_key()).await.is_ok(), taken, "{mode:o}");
     }
     let own = json!({"ssl": true, "ssl_ca_file": "gone"});
-    assert_eq!(check(own).await, Ok(()), "the node's own file names none");
+    assert_eq!(check(own).await, Ok(()), "the node's local file clears the setting");
     let log = |place: &str| {
         let place = node.dir.path().join(place).display().to_string();
         json!({"logging_collector": "on", "log_directory": place})
     };
-    assert_eq!(check(log("new/log")).await, Ok(()), "it can be made");
-    let refused = check(log("surus.yml/log")).await.expect_err("that is a file");
-    assert!(refused.says("log_directory: PostgreSQL's account may not write to"), "{refused}");
+    assert_eq!(check(log("new/log")).await, Ok(()), "the directory can be created");
+    let refused = check(log("surus.yml/log")).await.expect_err("the parent is a file");
+    assert!(refused.says("log_directory: the PostgreSQL OS user cannot write to"), "{refused}");
     let sockets = |place: &str| {
         let place = node.dir.path().join(place).display().to_string();
         json!({"unix_socket_directories": format!("@abstract, {place}")})
     };
-    assert_eq!(check(sockets("new/run")).await, Ok(()), "it can be made");
-    let refused = check(sockets("surus.yml/run")).await.expect_err("that is a file");
-    assert!(refused.says("unix_socket_directories: PostgreSQL's account may not"), "{refused}");
-    let refused = check(json!({"shared_buffers": "9000TB"})).await.expect_err("it is refused");
-    assert!(refused.says("less memory than that"), "{refused}");
+    assert_eq!(check(sockets("new/run")).await, Ok(()), "the directory can be created");
+    let refused = check(sockets("surus.yml/run")).await.expect_err("the parent is a file");
+    assert!(refused.says("unix_socket_directories: the PostgreSQL OS user cannot"), "{refused}");
+    let refused =
+        check(json!({"shared_buffers": "9000TB"})).await.expect_err("the change is rejected");
+    assert!(refused.says("does not have that much memory"), "{refused}");
 }
 
 /// Otherwise running servers would accept the value, and the next restart of each would cause an
@@ -318,12 +326,18 @@ async fn what_only_a_start_finds_wrong_is_refused_or_left_out() {
     let check = async |parameters: Value| {
         check_settings(&node.context, &json!({"postgresql": {"parameters": parameters}})).await
     };
-    let refused = check(json!({"min_wal_size": "16MB"})).await.expect_err("it is refused");
-    assert!(refused.says("min_wal_size: 16MB is less than two files of WAL"), "{refused}");
+    let refused = check(json!({"min_wal_size": "16MB"})).await.expect_err("the change is rejected");
+    assert!(
+        refused.says(
+            "min_wal_size: 16MB is less than the size of two WAL \
+                          segments"
+        ),
+        "{refused}"
+    );
     assert_eq!(check(json!({"min_wal_size": "32MB", "max_connections": 30})).await, Ok(()));
     let full = json!({"superuser_reserved_connections": 30, "max_connections": 30});
-    let refused = check(full.clone()).await.expect_err("no connection is left for others");
-    assert!(refused.says("30 connections are reserved, and max_connections is 30"), "{refused}");
+    let refused = check(full.clone()).await.expect_err("no unreserved connection remains");
+    assert!(refused.says("30 connections are reserved, but max_connections is 30"), "{refused}");
     let store = |parameters: &Value| {
         let config = json!({"postgresql": {"parameters": parameters}});
         node.see(|view| view.cluster.config = Some(config));
@@ -331,11 +345,13 @@ async fn what_only_a_start_finds_wrong_is_refused_or_left_out() {
     store(&json!({"max_connections": 30}));
     let reserve =
         |max: Option<u8>| json!({"superuser_reserved_connections": 30, "max_connections": max});
-    check(json!({"superuser_reserved_connections": 30})).await.expect_err("the stored one counts");
-    assert_eq!(check(reserve(None)).await, Ok(()), "it is taken out");
+    check(json!({"superuser_reserved_connections": 30}))
+        .await
+        .expect_err("the stored max_connections applies");
+    assert_eq!(check(reserve(None)).await, Ok(()), "the stored max_connections is removed");
     assert_eq!(check(reserve(Some(40))).await, Ok(()));
     store(&full);
-    assert_eq!(check(full.clone()).await, Ok(()), "it was there before");
+    assert_eq!(check(full.clone()).await, Ok(()), "the values are already stored");
     let text = conf(&node, None).await;
     let written = ["max_wal_size", "work_mem"].map(|name| setting_in(&text, name));
     assert_eq!(written, [None, Some("1MB".into())]);
@@ -349,8 +365,12 @@ async fn wal_is_fit_for_decoding_where_a_logical_slot_is_wanted() {
     let slot = node.dir.path().join("data/pg_replslot/left");
     std::fs::create_dir_all(&slot).expect("mkdir");
     std::fs::write(slot.join("state"), slot_state::example()).expect("written");
-    assert_eq!(level().await.as_deref(), Some("logical"), "PostgreSQL would not start beside it");
-    std::fs::remove_dir_all(&slot).expect("it is there");
+    assert_eq!(
+        level().await.as_deref(),
+        Some("logical"),
+        "PostgreSQL would not start with the existing slot"
+    );
+    std::fs::remove_dir_all(&slot).expect("the slot directory exists");
     assert_ne!(level().await.as_deref(), Some("logical"));
     let logical = json!({"type": "logical", "database": "db", "plugin": "pgoutput"});
     node.configure(&json!({"slots": {"cdc": logical}}));
@@ -379,7 +399,7 @@ async fn limits_are_not_below_what_lies_in_the_data() {
     assert_eq!(limits(None).await, ["5", "1"]);
     assert_eq!(limits(Some(None)).await, ["5", "1"]);
     let warned = node.context.seen.borrow().warned.clone();
-    assert!(warned.contains("max_prepared_transactions: 1 is used in place of 0"), "{warned}");
+    assert!(warned.contains("max_prepared_transactions: using 1 instead of 0"), "{warned}");
 }
 
 /// While another server occupies the slot on the remote, a temporary slot retains the WAL.
@@ -397,7 +417,11 @@ async fn a_standby_leader_follows_as_its_section_says() {
         setting_in(&conf(&node, Some(Some(source))).await, name)
     };
     node.lease(2);
-    assert_eq!(of(None, "recovery_min_apply_delay").await, None, "it is late through its leader");
+    assert_eq!(
+        of(None, "recovery_min_apply_delay").await,
+        None,
+        "the replica inherits the delay from its leader"
+    );
     node.lease(1);
     assert_eq!(of(None, "recovery_min_apply_delay").await.as_deref(), Some("1h"));
     let temporary = "wal_receiver_create_temp_slot";
@@ -405,8 +429,11 @@ async fn a_standby_leader_follows_as_its_section_says() {
     assert_eq!(of(Some("site"), temporary).await, None);
     assert_eq!(of(Some("site"), "primary_slot_name").await.as_deref(), Some("site"));
     // Source: patroni/patroni#3548.
-    let conninfo = of(None, "primary_conninfo").await.expect("it streams");
-    assert!(conninfo.contains("application_name=demo/n1 "), "there may be an n1, too: {conninfo}");
+    let conninfo = of(None, "primary_conninfo").await.expect("primary_conninfo is set");
+    assert!(
+        conninfo.contains("application_name=demo/n1 "),
+        "the remote cluster may also have an n1: {conninfo}"
+    );
     configure(json!({"use_slots": false}));
     assert_eq!(of(None, temporary).await, None);
 }
@@ -426,25 +453,29 @@ async fn a_restore_command_that_hung_stays_out_of_the_files() {
 #[actix::test]
 async fn the_archive_of_another_site_stays_in_the_files_for_as_long() {
     let node = node("");
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let needs = async |command: &str| {
         let text = format!("restore_command = '{command}'\n");
         std::fs::write(server.data_dir.join("postgresql.conf"), text).expect("written");
         let restores = setting_in(&conf(&node, Some(None)).await, "restore_command");
         (needs_left_archive(&node.context, &server).await, restores)
     };
-    assert_eq!(needs("fetch").await, (Ok(false), None), "it never followed another one");
+    assert_eq!(needs("fetch").await, (Ok(false), None), "the cluster never followed another site");
     node.see(|view| view.cluster.binds_from = 2);
     assert_eq!(needs("fetch").await, (Ok(true), Some("fetch".into())));
     let keeps = || node.context.seen.borrow().settings.keeps_left_archive;
-    assert!(keeps(), "the files are written again once a member writes");
+    assert!(keeps(), "the files are rewritten once a member is writable");
     assert_eq!(needs("").await, (Ok(false), None));
     let sql = Some(SqlFacts::default());
     node.hear(Facts { raft_id: 2, state: PgState::Running, sql, ..Facts::default() });
-    assert_eq!(needs("fetch").await, (Ok(false), None), "n2 writes");
-    assert!(!keeps(), "they are written again once");
+    assert_eq!(needs("fetch").await, (Ok(false), None), "n2 is writable");
+    assert!(!keeps(), "the files are rewritten only once");
     server.keep_restore_command(Some("tool".into())).await.expect("kept");
-    assert_eq!(needs("fetch").await, (Ok(false), Some("tool".into())), "that of a copy's tool");
+    assert_eq!(
+        needs("fetch").await,
+        (Ok(false), Some("tool".into())),
+        "the replica method's restore_command is used"
+    );
 }
 
 /// A former upstream may become the upstream again, and no file may retain an old password.
@@ -453,10 +484,10 @@ async fn a_reload_renews_the_passwords_for_earlier_upstreams() {
     let more = "  authentication:\n    superuser: {username: boss}\n    \
         replication: {username: rep, password: new}\n";
     let node = node(more);
-    let pgpass = node.context.server().expect("it has one").pgpass;
+    let pgpass = node.context.server().expect("the node has a server").pgpass;
     let foreign = "10.0.9.9:5432:*:rep:theirs\n";
     std::fs::write(&pgpass, format!("10.0.0.2:5432:*:rep:old\n{foreign}")).expect("written");
-    apply_configuration(&node.context, true).await.expect("PostgreSQL does not run");
+    apply_configuration(&node.context, true).await.expect("PostgreSQL is not running");
     let passwords = std::fs::read_to_string(&pgpass).expect("there");
     assert_eq!(passwords, format!("10.0.0.2:5432:*:rep:new\n{foreign}"));
 }
@@ -465,11 +496,11 @@ async fn a_reload_renews_the_passwords_for_earlier_upstreams() {
 #[actix::test]
 async fn a_reload_asks_whether_the_rules_can_be_read() {
     let node = node("");
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let _running = Process::start(&server, "postgres", "trap : HUP");
-    apply_configuration(&node.context, false).await.expect("it reads its files");
+    apply_configuration(&node.context, false).await.expect("the reload succeeds");
     let warned = node.context.seen.borrow().warned.clone();
-    assert!(warned.starts_with("cannot see whether PostgreSQL can read its"), "{warned}");
+    assert!(warned.starts_with("could not check whether PostgreSQL can load"), "{warned}");
 }
 
 /// Otherwise PostgreSQL would lose its restore_command, and recovery of a restored cluster would
@@ -477,17 +508,17 @@ async fn a_reload_asks_whether_the_rules_can_be_read() {
 #[actix::test]
 async fn a_reload_leaves_the_files_of_a_cluster_that_is_created() {
     let node = node("");
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let _running = Process::start(&server, "postgres", "trap : HUP");
     let conf = server.data_dir.join("postgresql.conf");
     std::fs::write(&conf, "restore_command = 'fetch'\n").expect("written");
     let restores = async |state: State| {
         node.context.seen.borrow_mut().node_state = Some(state);
-        apply_configuration(&node.context, true).await.expect("it reads its files");
-        setting_in(&std::fs::read_to_string(&conf).expect("it is there"), "restore_command")
+        apply_configuration(&node.context, true).await.expect("the reload succeeds");
+        setting_in(&std::fs::read_to_string(&conf).expect("the file exists"), "restore_command")
     };
     assert_eq!(restores(State::Initialising).await.as_deref(), Some("fetch"));
-    assert_eq!(restores(State::Leading).await, None, "it is created");
+    assert_eq!(restores(State::Leading).await, None, "bootstrap has finished");
 }
 
 /// Otherwise streaming would stop: a primary's files contain no upstream, and the replication
@@ -499,19 +530,19 @@ async fn a_reload_leaves_a_standby_at_its_upstream() {
         replication: {username: rep, password: other}\n";
     let node = node(more);
     node.lease(2);
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     std::fs::write(server.data_dir.join("standby.signal"), "").expect("written");
     let _running = Process::start(&server, "postgres", "trap : HUP");
     let told = async |ordered: bool| {
-        apply_configuration(&node.context, ordered).await.expect("it reads its files");
+        apply_configuration(&node.context, ordered).await.expect("the reload succeeds");
         node.context.callbacks.borrow_mut().take_running().len()
     };
-    assert_eq!(told(true).await, 0, "its upstream is not known yet");
+    assert_eq!(told(true).await, 0, "the upstream is not known yet");
     let (member, host) = (String::from("n2"), String::from("10.0.0.2"));
     node.follow(&Source { member, host, port: 5432, slot: None });
     assert_eq!([told(false).await, told(false).await, told(true).await], [1, 0, 1]);
     let conf = std::fs::read_to_string(server.data_dir.join("postgresql.conf")).expect("written");
-    let upstream = setting_in(&conf, "primary_conninfo").expect("it has one");
+    let upstream = setting_in(&conf, "primary_conninfo").expect("primary_conninfo is set");
     assert!(upstream.contains("10.0.0.2"), "{upstream}");
     let passwords = std::fs::read_to_string(&server.pgpass).expect("written");
     assert!(passwords.contains("10.0.0.2:5432:*:rep:other"), "{passwords}");
@@ -523,18 +554,18 @@ async fn a_reload_leaves_a_standby_at_its_upstream() {
 async fn a_standby_streams_on_while_its_daemon_looks_for_a_leader() {
     let node = node("  parameters: {work_mem: 1MB}\n");
     node.lease(2);
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     std::fs::write(server.data_dir.join("standby.signal"), "").expect("written");
     let _running = Process::start(&server, "postgres", "trap : HUP");
     node.context.flows.borrow_mut().note(&Machine::start(Node::default()).0);
     let applied = async |upstream: &str| {
         let conf = server.data_dir.join("postgresql.conf");
         std::fs::write(&conf, format!("primary_conninfo = '{upstream}'\n")).expect("written");
-        apply_configuration(&node.context, false).await.expect("it reads its files");
-        let text = std::fs::read_to_string(conf).expect("it is there");
+        apply_configuration(&node.context, false).await.expect("the reload succeeds");
+        let text = std::fs::read_to_string(conf).expect("the file exists");
         ["primary_conninfo", "work_mem"].map(|name| setting_in(&text, name))
     };
     assert_eq!(applied("host=n2").await, [Some("host=n2".into()), None]);
     let alone = [Some(String::new()), Some("1MB".into())];
-    assert_eq!(applied("").await, alone, "it has no upstream");
+    assert_eq!(applied("").await, alone, "the standby has no upstream");
 }

@@ -13,10 +13,10 @@ use surus_pure::problem::Problem;
 const NAMES: &str = "synchronous_standby_names";
 /// Maximum number of differing keys listed in a warning.
 const NAMED_MAX: usize = 40;
-const ADOPTS: &str = "adopts a PostgreSQL that was here before: what stood only in its former \
-     manager's store (ttl, synchronous_mode, slots, ignore_slots, standby_cluster, parameters, pg_hba, …) cannot \
-     be seen; compare `patronictl show-config` with `surus ctl show-config`, and set what is \
-     missing with `surus ctl edit-config`";
+const ADOPTS: &str = "adopting an existing PostgreSQL cluster: Surus cannot read settings that were stored only in \
+     the previous manager's DCS (ttl, synchronous_mode, slots, ignore_slots, standby_cluster, \
+     parameters, pg_hba, …); compare `patronictl show-config` with `surus ctl show-config`, and \
+     set any missing values with `surus ctl edit-config`";
 
 /// Warns before a stopped server is adopted by starting it, which rewrites its configuration files.
 /// Data that is being bootstrapped here, or that has this node's copy ID, is not an adoption.
@@ -57,14 +57,18 @@ async fn set_in_patroni(server: &Server, ours: &Value) -> Option<String> {
     let (reader, at) = (server.clone(), path.clone());
     let theirs = match blocking(move || reader.files().read(&at)).await.and_then(|read| read) {
         Ok(text) => serde_json::from_str::<Value>(&text?),
-        Err(problem) => return Some(format!("what Patroni kept is not compared: {problem}")),
+        Err(problem) => {
+            return Some(format!(
+                "could not compare with Patroni's cached configuration: {problem}"
+            ));
+        }
     };
     let Ok(theirs) = theirs else {
-        return Some(format!("{} is no JSON: not compared", path.display()));
+        return Some(format!("could not compare with {}: invalid JSON", path.display()));
     };
     let names = differing(&theirs, ours);
     let first = names.get(..NAMED_MAX).unwrap_or(&names).join(", ");
-    (!names.is_empty()).then(|| format!("Patroni had set otherwise: {first}"))
+    (!names.is_empty()).then(|| format!("these settings had different values in Patroni: {first}"))
 }
 
 /// Returns a warning if the server uses synchronous standbys but `synchronous_mode` is off, because
@@ -74,8 +78,9 @@ async fn synchronous(server: &Server, ours: &Value) -> Option<String> {
     let is_off = Dynamic::from_value(Some(ours)).synchronous_mode == SynchronousMode::Off;
     is_off.then(|| {
         format!(
-            "the server waits for the standbys `{names}`, and bootstrap.dcs has no synchronous_mode: set it with \
-             `surus ctl edit-config` if commits shall wait on"
+            "the server waits for the synchronous standbys `{names}`, but bootstrap.dcs does not \
+             set synchronous_mode; set it with `surus ctl edit-config` to keep synchronous \
+             replication"
         )
     })
 }
@@ -140,18 +145,18 @@ mod tests {
     #[actix::test]
     async fn a_server_that_this_node_has_not_numbered_is_adopted() {
         let node = MadeUp::new("");
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let warned = async || {
             node.context.seen.borrow_mut().warned.clear();
-            warn_before_start(&node.context, &server).await.expect("its marks can be read");
+            warn_before_start(&node.context, &server).await.expect("the marker files are readable");
             !node.context.seen.borrow().warned.is_empty()
         };
         assert!(warned().await);
         node.lease(1);
-        assert!(!warned().await, "it is one of a cluster that exists");
+        assert!(!warned().await, "the cluster already exists");
         node.see(|view| view.cluster = Default::default());
         server.mark_unfinished("bootstrap restored 0123abcd backup").expect("marked");
-        assert!(!warned().await, "it is being created");
+        assert!(!warned().await, "the cluster is being bootstrapped");
         server.mark_finished().expect("unmarked");
         assert!(warned().await);
         server.name_copy().await.expect("numbered");
@@ -161,21 +166,24 @@ mod tests {
     #[actix::test]
     async fn what_an_adoption_does_not_carry_over_is_told() {
         let node = MadeUp::new("");
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let told = async |ours: Value| not_carried_over(&server, &ours).await.join("; ");
         let write = |name: &str, text: &str| {
             std::fs::write(server.data_dir.join(name), text).expect("written");
         };
         assert_eq!(told(json!({})).await, "");
         write(CACHE, "{\"ttl\": 20, \"loop_wait\": 5}");
-        assert_eq!(told(json!({"ttl": 20})).await, "Patroni had set otherwise: loop_wait");
+        assert_eq!(
+            told(json!({"ttl": 20})).await,
+            "these settings had different values in Patroni: loop_wait"
+        );
         assert_eq!(told(json!({"ttl": 20, "loop_wait": 5})).await, "");
         write(CACHE, "{");
-        assert!(told(json!({})).await.ends_with("is no JSON: not compared"));
-        std::fs::remove_file(server.data_dir.join(CACHE)).expect("it is there");
+        assert!(told(json!({})).await.ends_with(": invalid JSON"));
+        std::fs::remove_file(server.data_dir.join(CACHE)).expect("the file exists");
         write("postgresql.conf", "synchronous_standby_names = 'n2'\n");
         let waits = told(json!({})).await;
-        assert!(waits.starts_with("the server waits for the standbys `n2`"), "{waits}");
+        assert!(waits.starts_with("the server waits for the synchronous standbys `n2`"), "{waits}");
         assert_eq!(told(json!({"synchronous_mode": true})).await, "");
         write("postgresql.conf", "synchronous_standby_names = ''\n");
         assert_eq!(told(json!({})).await, "");

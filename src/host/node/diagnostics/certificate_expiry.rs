@@ -53,8 +53,8 @@ impl Warned {
         };
         let days = reached.filter(|_| reached != before)?;
         Some(match days {
-            0 => format!("the certificate of {file} has ended: replace it"),
-            _ => format!("the certificate of {file} ends within {days} days: replace it"),
+            0 => format!("the certificate of {file} has expired; replace it"),
+            _ => format!("the certificate of {file} expires within {days} days; replace it"),
         })
     }
 }
@@ -71,8 +71,9 @@ mod tests {
         let mut due = |hours: i64| warned.due("restapi.certfile", hours * 3600).is_some();
         let looks = (-2..=40_i64).rev().flat_map(|days| [days; 2]);
         assert_eq!(looks.filter(|days| due(days * 24)).collect::<Vec<_>>(), [30, 7, 1, 0]);
-        assert!(!due(40 * 24) && due(3 * 24), "the next one has an end, too");
-        let sentence = warned.due("raft.tls.certfile", -1).expect("each is told");
-        assert!(sentence.contains("raft.tls.certfile has ended"), "{sentence}");
+        assert!(!due(40 * 24) && due(3 * 24), "the replacement certificate also expires");
+        let sentence =
+            warned.due("raft.tls.certfile", -1).expect("each certificate is reported separately");
+        assert!(sentence.contains("raft.tls.certfile has expired"), "{sentence}");
     }
 }

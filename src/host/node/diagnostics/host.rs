@@ -215,8 +215,8 @@ mod tests {
         assert_eq!(seen.disks.len(), 1, "{seen:?}");
         assert_eq!(seen.disks[0].holds, ["its data", "pg_wal", "raft.data_dir"]);
         assert!(seen.disks[0].free > 0 && seen.disks[0].free <= seen.disks[0].size);
-        assert_eq!((seen.postmaster, seen.refused_wal), (None, None), "PostgreSQL does not run");
-        assert_eq!(seen.service, None, "a test is no service");
+        assert_eq!((seen.postmaster, seen.refused_wal), (None, None), "PostgreSQL is not running");
+        assert_eq!(seen.service, None, "a test does not run as a service");
         let kernel = fs::read("/sys/kernel/mm/transparent_hugepage/enabled").unwrap_or_default();
         assert_eq!(seen.huge_pages_always, kernel.starts_with(b"[always]"));
     }
@@ -224,7 +224,7 @@ mod tests {
     #[actix::test]
     async fn the_guard_is_asked_what_it_lacks() {
         let node = MadeUp::new("");
-        assert!(!look(&node.context).await.guard.lacks_resume_timer, "there is none");
+        assert!(!look(&node.context).await.guard.lacks_resume_timer, "there is no guard");
         let guard = crate::guard::Guard::unread(1, 1);
         *node.context.guarding.process.borrow_mut() = Some(guard.into());
         assert!(look(&node.context).await.guard.lacks_resume_timer);
@@ -234,8 +234,9 @@ mod tests {
     #[actix::test]
     async fn an_own_address_without_a_listener_is_found() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let port = listener.local_addr().expect("it listens").port();
-        let mut own = MadeUp::new("").context.postgresql().expect("its section");
+        let port = listener.local_addr().expect("the listener is bound").port();
+        let mut own =
+            MadeUp::new("").context.postgresql().expect("the node has a postgresql section");
         (own.port, own.connect_address.port) = (port, port);
         own.connect_address.host = String::from("127.0.0.1");
         own.listen_addresses = String::from("127.0.0.1,127.0.0.2,192.0.2.7,*");
@@ -257,7 +258,7 @@ mod tests {
             .arg(&tls.keyfile)
             .output();
         assert!(made.expect("openssl").status.success());
-        fs::read(&tls.certfile).expect("it is there")
+        fs::read(&tls.certfile).expect("the certificate file exists")
     }
 
     fn files_in(dir: &Path) -> ServerTls {
@@ -272,7 +273,7 @@ mod tests {
         // The issuer's certificate expires first.
         let chain = [certify(&tls, "9"), certify(&tls, "3")].concat();
         fs::write(&tls.certfile, chain).expect("written");
-        let end = end_of("restapi.certfile", &tls.certfile).expect("it is read");
+        let end = end_of("restapi.certfile", &tls.certfile).expect("the certificate is readable");
         let left_s = end - clock::epoch_s() as i64;
         assert!((3 * 86_400 - 600..=3 * 86_400).contains(&left_s), "{left_s}");
     }
@@ -284,15 +285,19 @@ mod tests {
         let (tls, mut config) = (files_in(node.dir.path()), (*node.context.config()).clone());
         certify(&tls, "9");
         config.restapi.tls = Some(tls.clone());
-        node.context.rest.encrypt(&config).expect("it is read");
-        *node.context.config.write().expect("it is whole") = Arc::new(config);
+        node.context.rest.encrypt(&config).expect("the certificate is loaded");
+        *node.context.config.write().expect("the lock is not poisoned") = Arc::new(config);
         let days_and_waiting = async || {
             let seen = look(&node.context).await;
             let days = seen.certificate_left_s.map(|left_s| (left_s + 3600) / 86_400);
             (days, seen.waiting_certificates)
         };
         certify(&tls, "90");
-        assert_eq!(days_and_waiting().await, (Some(90), Vec::new()), "the next client is shown it");
+        assert_eq!(
+            days_and_waiting().await,
+            (Some(90), Vec::new()),
+            "the next client gets the new certificate"
+        );
         certify(&tls, "30");
         fs::write(&tls.keyfile, "").expect("written");
         assert_eq!(days_and_waiting().await, (Some(90), vec!["restapi.certfile"]));
@@ -308,7 +313,7 @@ mod tests {
         assert_eq!((service_in(session), service_in("0::/\n")), (None, None));
 
         let shown = "Type=notify\nMainPID=7\nKillMode=process\n";
-        let service = service_of("surus.service", shown, 7).expect("it is the main process");
+        let service = service_of("surus.service", shown, 7).expect("the PID is the main process");
         assert_eq!((service.kind.as_str(), service.kill_mode.as_str()), ("notify", "process"));
         assert_eq!(service_of("surus.service", shown, 8), None);
         let newer = service_of("surus.service", &format!("{shown}OOMPolicy=stop\n"), 7);

@@ -45,7 +45,7 @@ mod tests {
     async fn a_guard_that_may_be_swapped_out_is_found() {
         let node = MadeUp::new("");
         let is_unlocked = async || host::look(&node.context).await.memory.guard_is_unlocked;
-        assert!(!is_unlocked().await, "there is none");
+        assert!(!is_unlocked().await, "there is no guard");
         // The test process stands in for the guard.
         let guard = Rc::new(Guard::unread(1, clock::now() + 60_000));
         *node.context.guarding.process.borrow_mut() = Some(guard);

@@ -76,7 +76,11 @@ mod tests {
         assert_eq!(of(&["/usr/bin/python3", "-u", "/usr/bin/patroni", "p.yml"]), Some("patroni"));
         assert_eq!(of(&["/usr/sbin/pacemakerd"]), Some("pacemakerd"));
         assert_eq!(of(&["vim", "/etc/patroni"]), None);
-        assert_eq!((of(&["python3"]), of(&[""])), (None, None), "the kernel's have no words");
+        assert_eq!(
+            (of(&["python3"]), of(&[""])),
+            (None, None),
+            "kernel threads have no command line"
+        );
     }
 
     /// Otherwise PostgreSQL would start before Surus after a boot, as a second primary. Source:

@@ -32,12 +32,12 @@ impl AnyJournal for Ledger<'_> {
 pub(super) fn last_record(context: &NodeContext, flow: &str) -> Option<Value> {
     match context.journal.borrow().last(flow) {
         Ok(last) => last.map(|(_, value)| value),
-        Err(error) => fence("the journal could not be read", &error),
+        Err(error) => fence("could not read the journal", &error),
     }
 }
 
 pub(super) fn refused(error: &io::Error) -> ! {
-    fence("the journal could not be written", error)
+    fence("could not write the journal", error)
 }
 
 /// Aborts the process after a record has been written and before its commands are executed. Enabled

@@ -36,12 +36,15 @@ async fn an_operation_ends_when_its_state_is_left() {
     actor.first.clear();
     let actor = actor.start();
     let users = || Rc::strong_count(&node.context);
-    actor.send(Works(false)).await.expect("it runs");
+    actor.send(Works(false)).await.expect("the actor is running");
     let idle = users();
-    actor.send(Works(true)).await.expect("it runs");
+    actor.send(Works(true)).await.expect("the actor is running");
     assert!(users() > idle);
-    actor.send(Works(false)).await.expect("it runs");
-    assert!(within(Duration::from_secs(30), || users() <= idle).await, "it goes on");
+    actor.send(Works(false)).await.expect("the actor is running");
+    assert!(
+        within(Duration::from_secs(30), || users() <= idle).await,
+        "the operation is still running"
+    );
 }
 
 /// The timeout applies only to the restart that the operator requested, not to later restarts.
@@ -76,7 +79,7 @@ async fn a_flow_that_begins_is_in_the_journal_and_shown() {
     let node = MadeUp::new("");
     assert!(last_record(&node.context, flows::NODE).is_none());
     let actor = FlowActor::node(node.context.clone(), Box::new(|_| ()));
-    let record = last_record(&node.context, flows::NODE).expect("it is written");
+    let record = last_record(&node.context, flows::NODE).expect("the record is written");
     assert_eq!(record["to"], actor.frame.machine().state());
     assert!(record["at_wall"].is_string());
     let shown = node.context.local.borrow().machines.clone();
@@ -95,13 +98,18 @@ async fn daemon() {
     match std::env::var(ROLE).as_deref() {
         Ok("reads") => {
             let deep = (0..200).fold(Value::Null, |inner, _| Value::Array(vec![inner]));
-            node.context.journal.borrow_mut().append(flows::NODE, 1, &deep).expect("it writes");
+            node.context
+                .journal
+                .borrow_mut()
+                .append(flows::NODE, 1, &deep)
+                .expect("the record is written");
             last_record(&node.context, flows::NODE);
         }
         Ok("writes") => {
             let actor = left_in(State::Following, &node).start();
             // A file that cannot be flushed.
-            symlink("absent", node.dir.path().join("journal/blobs/1")).expect("it is made");
+            symlink("absent", node.dir.path().join("journal/blobs/1"))
+                .expect("the symlink is created");
             let changed = SituationChanged(Arc::new(situation(&node.context)));
             actor.send(changed).await.ok();
         }
@@ -112,11 +120,11 @@ async fn daemon() {
 /// Runs the helper daemon in `role` and returns its exit code.
 fn end(role: &str) -> Option<i32> {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut daemon = Command::new(std::env::current_exe().expect("a test has a file"));
+    let mut daemon = Command::new(std::env::current_exe().expect("the test executable has a path"));
     daemon.args(crate::testing::only_test(module_path!(), "daemon"));
     daemon.env(ROLE, role).env("TMPDIR", dir.path());
     daemon.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    daemon.status().expect("it runs").code()
+    daemon.status().expect("the helper daemon runs").code()
 }
 
 /// Treating the journal as empty would repeat the flow's work.
@@ -160,8 +168,8 @@ async fn the_late_end_of_a_child_leaves_its_successor() {
     let earlier = actor.frame.machine().visit() - 1;
     let actor = actor.start();
     let ended = ChildEnded(Answer::of(earlier, Ok(Report::Done)));
-    actor.send(ended).await.expect("it runs");
-    assert!(actor.send(HasChild).await.expect("it runs"));
+    actor.send(ended).await.expect("the actor is running");
+    assert!(actor.send(HasChild).await.expect("the actor is running"));
 }
 
 async fn ends(flow: &Addr<FlowActor>) -> bool {
@@ -176,7 +184,7 @@ async fn the_child_of_a_child_ends_with_it() {
     let (mut child, mut actor) = (idle(&other), idle(&own));
     child.child = Some(grandchild.clone());
     actor.child = Some(child.start());
-    actor.start().send(Works(false)).await.expect("it runs");
+    actor.start().send(Works(false)).await.expect("the actor is running");
     assert!(ends(&grandchild).await);
 }
 
@@ -187,17 +195,21 @@ async fn a_child_ends_when_the_state_that_ran_it_is_left() {
     let child = idle(&other).start();
     let mut actor = idle(&own);
     actor.child = Some(child.clone());
-    actor.start().send(Works(false)).await.expect("it runs");
+    actor.start().send(Works(false)).await.expect("the actor is running");
     assert!(ends(&child).await);
-    assert!(other.context.local.borrow().machines.is_empty(), "it is not shown any more");
+    assert!(other.context.local.borrow().machines.is_empty(), "the child is no longer published");
 }
 
 /// Returns the `node` flow resumed in `state`, as if an earlier daemon run had left it there.
 fn left_in(state: State, node: &MadeUp) -> FlowActor {
     drop(idle(node));
-    let mut record = last_record(&node.context, flows::NODE).expect("it has begun");
+    let mut record = last_record(&node.context, flows::NODE).expect("the flow has started");
     record["to"] = state.name().into();
-    node.context.journal.borrow_mut().append(flows::NODE, 2, &record).expect("it writes");
+    node.context
+        .journal
+        .borrow_mut()
+        .append(flows::NODE, 2, &record)
+        .expect("the record is written");
     let actor = idle(node);
     assert_eq!(node.context.seen.borrow().node_state, Some(state));
     actor
@@ -223,7 +235,7 @@ async fn a_child_is_told_of_each_situation() {
     // No postmaster is running on that node, so the first situation leaves this state.
     let actor = with_child_in(State::Following, &nodes);
     let changed = SituationChanged(Arc::new(situation(&nodes[0].context)));
-    actor.send(changed).await.expect("it runs");
+    actor.send(changed).await.expect("the actor is running");
     assert!(leaves(State::Following, &nodes[1]).await);
 }
 
@@ -236,7 +248,7 @@ async fn a_child_is_told_of_the_end_of_postgresql() {
     while !nodes[1].is_woken().await {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    actor.send(PostgresDied).await.expect("it runs");
+    actor.send(PostgresDied).await.expect("the actor is running");
     assert!(leaves(State::Following, &nodes[1]).await);
-    assert!(nodes[1].is_woken().await, "the next state goes by the situation of now");
+    assert!(nodes[1].is_woken().await, "the next state gets a current situation");
 }

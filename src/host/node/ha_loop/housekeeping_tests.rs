@@ -42,19 +42,22 @@ async fn the_housekeeping_of_a_leader_leaves_nothing_out() {
     leads(&node);
     node.context.seen.borrow_mut().versions.dynamic = Some(3);
     node.context.seen.borrow_mut().settings.loaded = String::from("before");
-    node.context.guarding.program.set("/bin/false".into()).expect("it is new");
+    node.context.guarding.program.set("/bin/false".into()).expect("the program is not set yet");
     node.see(|view| view.raft.certificate_ends_at = Some(1));
     pulse(&node.context).await;
-    assert!(node.context.guarding.missing_since.get().is_some(), "it has no guard");
+    assert!(node.context.guarding.missing_since.get().is_some(), "the leader has no guard");
     let seen = node.context.seen.borrow();
-    assert!(seen.upkeep.certificates != Warned::default(), "one has ended");
-    assert!(seen.server.data_is_gone, "there are none");
+    assert!(seen.upkeep.certificates != Warned::default(), "a certificate has expired");
+    assert!(seen.server.data_is_gone, "the data directory has no data");
     assert_eq!(seen.versions.applied, Some(3));
-    assert_eq!(seen.settings.loaded, "", "it was asked for settings that wait, and is again");
-    assert!(seen.upkeep.orphans != Orphans::default(), "no member claims `old`");
-    assert!(seen.upkeep.histories.of.0 == 2 && seen.upkeep.offer_at > 0, "the archive");
+    assert_eq!(
+        seen.settings.loaded, "",
+        "pending-restart settings were queried and will be queried again"
+    );
+    assert!(seen.upkeep.orphans != Orphans::default(), "slot `old` belongs to no member");
+    assert!(seen.upkeep.histories.of.0 == 2 && seen.upkeep.offer_at > 0, "the archive tasks ran");
     let conf = std::fs::read_to_string(node.dir.path().join("data/postgresql.conf"));
-    let conf = conf.expect("it was written for the consumers of `cdc`");
+    let conf = conf.expect("the file was written for the consumers of `cdc`");
     assert!(conf.contains("synchronized_standby_slots = 'n2'"), "{conf}");
 }
 
@@ -67,18 +70,18 @@ async fn the_housekeeping_tries_again_to_note_a_guard() {
     *node.context.guarding.process.borrow_mut() = Some(guard);
     pulse(&node.context).await;
     let warned = node.context.seen.borrow().warned.clone();
-    assert!(warned.starts_with("the guard cannot be noted"), "{warned}");
+    assert!(warned.starts_with("could not write the guard's state file"), "{warned}");
 }
 
 #[actix::test]
 async fn the_housekeeping_tries_again_to_open_a_watchdog() {
     let node = MadeUp::with_watchdog();
     leads(&node);
-    node.context.guarding.program.set("/bin/false".into()).expect("it is new");
+    node.context.guarding.program.set("/bin/false".into()).expect("the program is not set yet");
     lock(&node.context.guarding.deadline).guard = Some(GuardHandle::unread());
     watchdog::keep_watchdog(&node.context, true);
     let is_open = || lock(&node.context.guarding.deadline).watchdog.is_some();
-    assert!(!is_open(), "nothing reads it");
+    assert!(!is_open(), "the device has no reader");
     let _held = node.read_watchdog();
     pulse(&node.context).await;
     assert!(is_open());
@@ -99,7 +102,7 @@ async fn a_new_leader_opens_its_watchdog_with_the_next_cycle() {
     actix::spawn(run_cycles(node.context.clone(), flow));
     let seen = &node.context.seen;
     let is_over = within(SOON, || !seen.borrow().shown.sentence.is_empty()).await;
-    assert!(is_over, "the housekeeping ends");
+    assert!(is_over, "housekeeping finishes");
     node.lease(1);
     assert!(within(SOON, || lock(&node.context.guarding.deadline).watchdog.is_some()).await);
 }
@@ -109,21 +112,24 @@ async fn the_housekeeping_of_a_standby_leaves_nothing_out() {
     let node = MadeUp::new("");
     node.lease(2);
     node.context.seen.borrow_mut().node_state = Some(State::Following);
-    let log = node.context.server().expect("it has one").log_path();
+    let log = node.context.server().expect("the node has a server").log_path();
     let file = std::fs::File::create(&log).expect("made");
-    file.set_len(1 << 30).expect("a file with a hole");
+    file.set_len(1 << 30).expect("a sparse file");
     let replication_state = Some(String::from("streaming"));
     let sql = SqlFacts { replication_state, in_recovery: true, ..SqlFacts::default() };
     node.answer(SqlFacts { replay_paused: true, ..sql });
     pulse(&node.context).await;
     let warned = node.context.seen.borrow().warned.clone();
-    assert!(warned.starts_with("cannot see why replay is paused"), "{warned}");
-    assert!(node.context.seen.borrow().upkeep.streamed, "its upstream is watched");
-    assert!(!node.context.local.borrow().sentence.is_empty(), "REST is told what is seen now");
+    assert!(warned.starts_with("could not determine why replay is paused"), "{warned}");
+    assert!(node.context.seen.borrow().upkeep.streamed, "the upstream is monitored");
+    assert!(
+        !node.context.local.borrow().sentence.is_empty(),
+        "the current status is published to the REST API"
+    );
     while node.context.seen.borrow().upkeep.shortens_log {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    assert_eq!(std::fs::metadata(log).expect("it is there").len(), 0);
+    assert_eq!(std::fs::metadata(log).expect("the log file exists").len(), 0);
 }
 
 /// Otherwise a callback that manages the leader's address would never release it, or never acquire
@@ -133,19 +139,19 @@ async fn each_cycle_sees_whether_scripts_know_the_role() {
     let node = MadeUp::new("");
     leads(&node);
     node.context.seen.borrow_mut().shown.role = Role::Primary;
-    node.context.guarding.program.set("/bin/false".into()).expect("it is new");
+    node.context.guarding.program.set("/bin/false".into()).expect("the program is not set yet");
     let flow = actix::Context::<FlowActor>::new().address();
     actix::spawn(run_cycles(node.context.clone(), flow));
     let seen = &node.context.seen;
     let knows = |role: Role| {
         within(Duration::from_secs(30), move || seen.borrow().called.role == Some(role))
     };
-    assert!(knows(Role::Primary).await, "it was here before the daemon");
+    assert!(knows(Role::Primary).await, "the primary was running before the daemon started");
     seen.borrow_mut().server = Default::default();
     node.lease(2);
     // A separate test checks that a change during housekeeping triggers the next iteration.
     node.context.wake.cycle.notify_one();
-    assert!(knows(Role::Demoted).await, "another one leads");
+    assert!(knows(Role::Demoted).await, "another member is the leader");
 }
 
 /// A subscription creates its slot without any change to the cluster's configuration.

@@ -26,21 +26,25 @@ async fn a_scheduled_restart_is_for_the_server_of_then() {
     };
     assert!(restarts(10, "now", false));
     assert_eq!(node.context.seen.borrow().restart_timeout_ms, Some(7_000));
-    assert!(!restarts(10, "now", true), "a pause");
-    assert!(!restarts(10, "before", false), "it was started since");
+    assert!(!restarts(10, "now", true), "the cluster is paused");
+    assert!(!restarts(10, "before", false), "PostgreSQL was restarted in the meantime");
     let told = || node.context.facts(0).remarks;
-    assert!(told()[0].ends_with("came due in a pause, and was dropped"), "{:?}", told());
-    assert!(!restarts(3_600_000, "now", false), "it is long overdue");
+    assert!(
+        told()[0].ends_with("became due while the cluster was paused, and was dropped"),
+        "{:?}",
+        told()
+    );
+    assert!(!restarts(3_600_000, "now", false), "the restart is long overdue");
     assert!(told()[0].ends_with("is long overdue, and was dropped"), "{:?}", told());
-    assert_eq!(restart_due_in_ms(&node.context), None, "it was dropped");
-    assert!(!restarts(-60_000, "now", false), "its time has not come");
-    let due = restart_due_in_ms(&node.context).expect("it waits");
+    assert_eq!(restart_due_in_ms(&node.context), None, "the restart was dropped");
+    assert!(!restarts(-60_000, "now", false), "the restart is not due yet");
+    let due = restart_due_in_ms(&node.context).expect("the restart is still scheduled");
     assert!((50_000..=60_000).contains(&due), "{due}");
     let for_replicas = json!({"schedule": Timestamp::now().to_string(), "role": "replica"});
     node.context.asked.scheduled_restart.borrow_mut().set(for_replicas);
     run_scheduled_restart(&node.context);
-    assert_eq!(restart_due_in_ms(&node.context), None, "its time has come");
-    assert!(!node.context.asked.requests.borrow().restart, "this node is none");
+    assert_eq!(restart_due_in_ms(&node.context), None, "the restart was due");
+    assert!(!node.context.asked.requests.borrow().restart, "this node is not a replica");
 }
 
 #[actix::test]
@@ -55,9 +59,17 @@ async fn a_scheduled_restart_waits_until_the_server_is_known() {
     assert_eq!(restart_due_in_ms(&node.context), Some(0));
     node.context.seen.borrow_mut().server.sql = None;
     node.context.seen.borrow_mut().server.sql_failure = Some(SqlFailure::default());
-    assert_eq!(restart_due_in_ms(&node.context), Some(0), "it runs, and refuses our login");
+    assert_eq!(
+        restart_due_in_ms(&node.context),
+        Some(0),
+        "the server is running but rejects the login"
+    );
     node.context.seen.borrow_mut().server.sql_failure = None;
     let old = json!({"schedule": "2020-01-01T00:00:00Z"});
     node.context.asked.scheduled_restart.borrow_mut().set(old);
-    assert_eq!(restart_due_in_ms(&node.context), Some(0), "it is dropped in any case");
+    assert_eq!(
+        restart_due_in_ms(&node.context),
+        Some(0),
+        "an overdue restart is dropped regardless"
+    );
 }

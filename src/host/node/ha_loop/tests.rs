@@ -31,16 +31,19 @@ async fn the_housekeeping_runs_once_in_loop_wait_and_when_it_is_due() {
     let flow = actix::Context::<FlowActor>::new().address();
     let cycles = actix::spawn(run_cycles(node.context.clone(), flow));
     // Without a trigger, housekeeping would run only after two minutes.
-    assert!(is_kept(&node, 60_000).await, "at once");
-    assert!(!is_kept(&node, 100).await, "only a cycle");
+    assert!(is_kept(&node, 60_000).await, "housekeeping runs immediately");
+    assert!(!is_kept(&node, 100).await, "only an HA loop iteration runs");
     node.context.wake.housekeeping.set(true);
     node.context.dynamic.send_modify(|all| Arc::make_mut(all).loop_wait_ms = 50);
-    assert!(is_kept(&node, 60_000).await, "it is due");
+    assert!(is_kept(&node, 60_000).await, "housekeeping was requested");
     assert!(!node.context.wake.housekeeping.get(), "once");
-    assert!(is_kept(&node, 60_000).await, "again and again");
+    assert!(is_kept(&node, 60_000).await, "housekeeping runs repeatedly");
     node.context.is_over.set(true);
     node.context.wake.cycle.notify_one();
-    tokio::time::timeout(Duration::from_secs(30), cycles).await.expect("it ends").expect("well");
+    tokio::time::timeout(Duration::from_secs(30), cycles)
+        .await
+        .expect("the loop exits")
+        .expect("well");
 }
 
 /// Otherwise a new leader or a pause would be noticed ten seconds late.
@@ -49,18 +52,21 @@ async fn a_view_that_comes_during_the_housekeeping_is_not_missed() {
     let node = MadeUp::new("");
     node.context.dynamic.send_modify(|all| Arc::make_mut(all).loop_wait_ms = 120_000);
     let (listener, login) = listening().await;
-    node.context.server.borrow_mut().as_mut().expect("it has one").connection = login;
+    node.context.server.borrow_mut().as_mut().expect("the node has a server").connection = login;
     node.answer(SqlFacts { conf_load_time: "then".into(), ..SqlFacts::default() });
     let flow = actix::Context::<FlowActor>::new().address();
     actix::spawn(run_cycles(node.context.clone(), flow));
-    let asked = listener.accept().await.expect("PostgreSQL is asked for its settings");
+    let asked = listener.accept().await.expect("housekeeping queries PostgreSQL's settings");
     node.see(|view| {
         view.cluster.config = Some(json!({"ttl": 40}));
         view.cluster.config_version = 7;
     });
     drop((asked, listener));
     let is_known = || node.context.dynamic().ttl_ms == 40_000;
-    assert!(within(Duration::from_secs(60), is_known).await, "it waits for the next housekeeping");
+    assert!(
+        within(Duration::from_secs(60), is_known).await,
+        "the view was ignored until the next housekeeping pass"
+    );
 }
 
 /// Records the reserved timeline of the most recent situation that it received.
@@ -82,19 +88,23 @@ impl actix::Handler<SituationChanged> for Flow {
 async fn a_grant_does_not_wait_for_the_housekeeping() {
     let node = MadeUp::new("");
     let (listener, login) = listening().await;
-    node.context.server.borrow_mut().as_mut().expect("it has one").connection = login;
+    node.context.server.borrow_mut().as_mut().expect("the node has a server").connection = login;
     node.answer(SqlFacts { conf_load_time: "then".into(), ..SqlFacts::default() });
     node.context.seen.borrow_mut().shown.sentence.clear();
     let told = Rc::<std::cell::Cell<u32>>::default();
     actix::spawn(run_cycles(node.context.clone(), actix::Actor::start(Flow(told.clone()))));
-    let _asked = listener.accept().await.expect("PostgreSQL is asked for its settings");
+    let _asked = listener.accept().await.expect("housekeeping queries PostgreSQL's settings");
     node.see(|view| view.cluster.timeline = 7);
     assert!(within(Duration::from_secs(60), || told.get() == 7).await);
     let is_kept = || !node.context.seen.borrow().shown.sentence.is_empty();
-    assert!(!is_kept(), "the housekeeping has ended first");
+    assert!(!is_kept(), "housekeeping finished first");
     node.see(|view| (view.cluster.timeline, view.cluster.config) = (8, Some(json!({"ttl": 40}))));
     assert!(within(Duration::from_secs(60), || told.get() == 8).await);
-    assert_eq!(node.context.dynamic().ttl_ms, 40_000, "it was judged by the one before");
+    assert_eq!(
+        node.context.dynamic().ttl_ms,
+        40_000,
+        "the situation was computed with the previous configuration"
+    );
 }
 
 #[actix::test]
@@ -109,7 +119,11 @@ async fn a_configuration_waits_until_the_cluster_is_created() {
     };
     assert_eq!(applied(State::Initialising).await, (None, false));
     assert_eq!(applied(State::Leading).await, (Some(3), true));
-    assert_eq!(applied(State::Leading).await, (Some(3), false), "it is in force");
+    assert_eq!(
+        applied(State::Leading).await,
+        (Some(3), false),
+        "the configuration is already applied"
+    );
 }
 
 /// The next housekeeping pass retries.
@@ -117,7 +131,7 @@ async fn a_configuration_waits_until_the_cluster_is_created() {
 async fn a_configuration_that_could_not_be_applied_still_waits() {
     let node = MadeUp::new("");
     node.install("postgres", "exit 1");
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let _running = Process::start(&server, "postgres", "");
     node.context.seen.borrow_mut().versions.dynamic = Some(3);
     node.context.seen.borrow_mut().node_state = Some(State::Leading);
@@ -136,15 +150,19 @@ async fn a_primary_beside_the_leader_is_told_once() {
         (raft_id, Heard { facts: facts.into(), heard_at: clock::now() })
     };
     node.see(|view| view.facts = [primary(1), primary(2)].into());
-    assert_eq!(new_second_primaries(&node.context), None, "it is stopped at once");
+    assert_eq!(
+        new_second_primaries(&node.context),
+        None,
+        "outside a pause a second primary is stopped immediately"
+    );
     node.see(|view| view.cluster.pause = Some(Pause::default()));
-    let told = new_second_primaries(&node.context).expect("there is one");
+    let told = new_second_primaries(&node.context).expect("there is a second primary");
     assert!(told.contains("n2") && !told.contains("n1"), "{told}");
-    assert_eq!(new_second_primaries(&node.context), None, "it is known");
+    assert_eq!(new_second_primaries(&node.context), None, "already reported");
     node.see(|view| view.cluster.pause = None);
     assert_eq!(new_second_primaries(&node.context), None);
     node.see(|view| view.cluster.pause = Some(Pause::default()));
-    assert!(new_second_primaries(&node.context).is_some(), "in the next pause it is news again");
+    assert!(new_second_primaries(&node.context).is_some(), "reported again in the next pause");
 }
 
 /// Otherwise every configuration change would close a leader's open watchdog.
@@ -158,7 +176,7 @@ async fn a_watchdog_is_opened_anew_at_the_end_of_a_pause_alone() {
     let config = config::Watchdog { driver, device, ..config::Watchdog::default() };
     let mut version = 0;
     let mut closes = |before: bool, after: bool| {
-        let watchdog = Watchdog::activate(&config, 30_000).expect("it is read");
+        let watchdog = Watchdog::activate(&config, 30_000).expect("the device has a reader");
         lock(&node.context.guarding.deadline).watchdog = Some(watchdog);
         node.configure(&json!({"pause": before}));
         version += 1;
@@ -182,9 +200,9 @@ async fn the_next_cycle_comes_with_whatever_is_first() {
         next_wake(&node.context, now + pulse_in_ms)
     };
     let long = 50_000..=60_000;
-    assert!(long.contains(&wakes(60_000, None)), "the housekeeping");
-    assert!(long.contains(&wakes(60_000, Some(now.saturating_sub(1)))), "a lease that is over");
-    assert!((1..=9_000).contains(&wakes(60_000, Some(now + 9_000))), "the end of the lease");
+    assert!(long.contains(&wakes(60_000, None)), "housekeeping");
+    assert!(long.contains(&wakes(60_000, Some(now.saturating_sub(1)))), "an expired lease");
+    assert!((1..=9_000).contains(&wakes(60_000, Some(now + 9_000))), "the lease deadline");
     assert!((1..=9_000).contains(&wakes(9_000, Some(now + 60_000))));
     assert_eq!(wakes(0, None), 1);
     let schedule = json!({"schedule": Timestamp::now().to_string()});
@@ -274,7 +292,7 @@ async fn the_flows_are_told_what_the_node_and_the_consensus_have_seen() {
     node.context.seen.borrow_mut().server.data_is_back = true;
     assert!(situation(&node.context).local.data_is_back);
     node.answer(SqlFacts { timeline: 3, ..SqlFacts::default() });
-    assert_eq!(situation(&node.context).local.timeline, 3, "by its own last poll");
+    assert_eq!(situation(&node.context).local.timeline, 3, "taken from the node's last poll");
 }
 
 #[actix::test]
@@ -304,7 +322,7 @@ async fn nothing_is_handed_to_a_member_that_is_not_heard() {
             view.facts = [(2, Heard { facts: facts.into(), heard_at })].into();
             view.raft.peers = vec![PeerView { id: 2, connected, ..PeerView::default() }];
         });
-        situation(&node.context).hand_over.expect("it is due").candidate
+        situation(&node.context).hand_over.expect("a handover is due").candidate
     };
     assert_eq!(candidate(true, clock::now()).as_deref(), Some("n2"));
     assert_eq!((candidate(false, clock::now()), candidate(true, 0)), (None, None));

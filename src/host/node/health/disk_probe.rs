@@ -46,7 +46,7 @@ fn write_block(server: &Server) -> Result<Child, Problem> {
     if let Some(account) = &server.run_as {
         command.uid(account.uid).gid(account.gid);
     }
-    command.spawn().context("could not try the disk under the data directory")
+    command.spawn().context("could not probe the disk of the data directory")
 }
 
 /// Returns the error message for a full, read-only or faulty disk, or `None` if the write
@@ -56,7 +56,7 @@ async fn refusal(writing: Child) -> Option<String> {
     let ended = writing.wait_with_output().await.ok()?;
     let said = String::from_utf8_lossy(&ended.stderr);
     let why = said.lines().next().map_or_else(|| ended.status.to_string(), str::to_owned);
-    let refuses = "the disk under the data directory refuses a write";
+    let refuses = "could not write to the disk of the data directory";
     (!ended.status.success()).then(|| format!("{refuses}: {why}"))
 }
 
@@ -74,11 +74,11 @@ mod tests {
     #[actix::test]
     async fn the_block_that_is_tried_is_flushed() {
         let node = MadeUp::new("");
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let probe = server.data_dir.join("pg_wal").join(DISK_PROBE);
         std::os::unix::fs::symlink("/dev/null", probe).expect("a link");
-        let mut writing = write_block(&server).expect("it runs");
-        assert!(!writing.wait().await.expect("it ends").success());
+        let mut writing = write_block(&server).expect("the probe starts");
+        assert!(!writing.wait().await.expect("the probe exits").success());
     }
 
     /// A disk that is full or was remounted read-only must not be treated as writable.
@@ -86,12 +86,13 @@ mod tests {
     async fn a_disk_that_refuses_the_block_is_named() {
         let node = MadeUp::new("");
         let probe = node.dir.path().join("data/pg_wal").join(DISK_PROBE);
-        std::fs::create_dir(probe).expect("a directory takes no block");
+        std::fs::create_dir(probe).expect("a directory makes the write fail");
         node.context.dynamic.send_modify(|dynamic| Arc::make_mut(dynamic).loop_wait_ms = 10);
         node.context.seen.borrow_mut().server.postmaster_alive = true;
         actix::spawn(watch_disk(node.context.clone()));
         let warned = || node.context.seen.borrow().warned.clone();
-        let is_named = || warned().contains("refuses a write") && warned().contains(DISK_PROBE);
+        let is_named =
+            || warned().contains("could not write to the disk") && warned().contains(DISK_PROBE);
         assert!(within(Duration::from_secs(30), is_named).await, "{}", warned());
     }
 
@@ -102,7 +103,7 @@ mod tests {
         let node = MadeUp::new("");
         let segment = node.dir.path().join("data/pg_wal/000000010000000000000001");
         let made = std::fs::File::create(&segment).and_then(|file| file.set_len(4 << 40));
-        made.expect("a file with a hole");
+        made.expect("a sparse file");
         node.context.dynamic.send_modify(|dynamic| Arc::make_mut(dynamic).loop_wait_ms = 10);
         let runs = |in_recovery: bool| {
             let mut seen = node.context.seen.borrow_mut();
@@ -112,12 +113,18 @@ mod tests {
         runs(true);
         actix::spawn(watch_disk(node.context.clone()));
         let is_told = || node.context.facts(0).disk_hangs;
-        assert!(within(Duration::from_secs(30), is_told).await, "it counts as one that may lead");
+        assert!(
+            within(Duration::from_secs(30), is_told).await,
+            "the standby is still eligible to lead"
+        );
         runs(false);
-        assert!(!is_told(), "a primary goes on in the segments that it has");
+        assert!(!is_told(), "a primary continues with its existing segments");
         runs(true);
-        std::fs::remove_file(&segment).expect("it is there");
-        assert!(within(Duration::from_secs(30), || !is_told()).await, "there is room again");
+        std::fs::remove_file(&segment).expect("the segment exists");
+        assert!(
+            within(Duration::from_secs(30), || !is_told()).await,
+            "free space is available again"
+        );
     }
 
     #[actix::test]
@@ -127,7 +134,7 @@ mod tests {
         node.context.dynamic.send_modify(|dynamic| Arc::make_mut(dynamic).loop_wait_ms = 10);
         actix::spawn(watch_disk(node.context.clone()));
         tokio::time::sleep(STEP).await;
-        assert!(!block.exists(), "none runs");
+        assert!(!block.exists(), "PostgreSQL is not running");
         node.context.seen.borrow_mut().server.postmaster_alive = true;
         assert!(within(Duration::from_secs(30), || block.exists()).await, "nothing was written");
     }

@@ -84,7 +84,11 @@ mod tests {
             note_room(&node.context).await;
             node.context.seen.borrow().room.len()
         };
-        assert_eq!([readings(true).await, readings(false).await], [1, 0], "a copy may be made");
+        assert_eq!(
+            [readings(true).await, readings(false).await],
+            [1, 0],
+            "a base backup may be running"
+        );
         assert_eq!(readings(true).await, 1);
         let mut trend = Trend::default();
         (0..=10).for_each(|minute| trend.note(1_000 - 7 * minute));

@@ -47,13 +47,17 @@ fn note(context: &NodeContext, part: Part, hangs: bool) {
         return;
     }
     match (part, hangs) {
-        (Part::Disk, true) => tracing::error!("the disk under the data directory takes no writes"),
-        (Part::Disk, false) => {
-            tracing::info!("the disk under the data directory answers again");
+        (Part::Disk, true) => {
+            tracing::error!("writes to the disk of the data directory are hanging")
         }
-        (Part::Postmaster, true) => tracing::error!("the postmaster answers no new client"),
+        (Part::Disk, false) => {
+            tracing::info!("the disk of the data directory is responding again");
+        }
+        (Part::Postmaster, true) => {
+            tracing::error!("the postmaster is not responding to new connections")
+        }
         (Part::Postmaster, false) => {
-            tracing::info!("no new client waits for the postmaster any more");
+            tracing::info!("new connections are no longer blocked by the postmaster");
         }
     }
     context.feed_consensus(Input::Local(Box::new(context.facts(0))));
@@ -81,9 +85,9 @@ mod tests {
                 assert!(watched.is_err() && hangs() == expected, "{part:?} {ttl_ms}");
             }
             watch(&node.context, part, std::future::ready(())).await;
-            assert_eq!(hangs(), (false, false), "{part:?} answers again");
+            assert_eq!(hangs(), (false, false), "{part:?} responds again");
             let told = node.context.seen.borrow().serial;
-            assert_eq!(told, 2, "each change is told, and nothing else");
+            assert_eq!(told, 2, "only state changes are reported");
         }
     }
 }

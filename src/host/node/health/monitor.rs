@@ -131,7 +131,7 @@ async fn left(context: &NodeContext, sql: &SqlFacts) -> Option<Switch> {
         Ok(way) => way.and_then(|way| way.last().copied()),
         Err(problem) => {
             context.warn_once(&format!(
-                "cannot read where timeline {} began: {problem}",
+                "could not read the switch point of timeline {}: {problem}",
                 sql.timeline
             ));
             return None;
@@ -160,13 +160,13 @@ fn note(context: &NodeContext, number: u64, answer: Answer) {
     let failure = answer.as_ref().err().and_then(|(failure, _)| failure.clone()).filter(|_| alive);
     match change(seen.server.sql_failure.as_ref(), failure.as_ref(), answer.is_ok()) {
         Some(Change::Denied(text)) => tracing::error!(
-            "PostgreSQL refuses Surus's own login: {text}; check postgresql.authentication.superuser and \
-             pg_hba.conf"
+            "PostgreSQL rejected Surus's login: {text}; check postgresql.authentication.superuser \
+             and pg_hba.conf"
         ),
         Some(Change::Failed(text)) => {
-            tracing::warn!("PostgreSQL answers Surus's own questions with an error: {text}");
+            tracing::warn!("Surus's monitoring query failed: {text}");
         }
-        Some(Change::Ended) => tracing::info!("PostgreSQL answers Surus's own questions again"),
+        Some(Change::Ended) => tracing::info!("Surus's monitoring query is succeeding again"),
         None => {}
     }
     seen.server.sql_failure = failure;
@@ -224,7 +224,7 @@ async fn query(context: &NodeContext) -> Answer {
             Err((Some(SqlFailure { text: problem.into(), denied: false }), None))
         }
         Err(Refusal::NotThere(problem)) => {
-            tracing::debug!(%problem, "PostgreSQL did not answer");
+            tracing::debug!(%problem, "PostgreSQL did not respond");
             Err((None, None))
         }
     }

@@ -45,14 +45,16 @@ mod tests {
     async fn an_attempt_ends_with_the_postmaster_that_it_was_for() {
         let node = MadeUp::new("");
         let (_never_accepts, connection) = listening().await;
-        let server = Server { connection, ..node.context.server().expect("it has one") };
+        let server = Server { connection, ..node.context.server().expect("the node has a server") };
         let postmaster = Process::start(&server, "postgres", "");
-        let hold = Hold::open(postmaster.pid()).expect("it can be held").expect("it runs");
+        let hold = Hold::open(postmaster.pid())
+            .expect("a process handle can be opened")
+            .expect("the process is running");
         server.held.set(Arc::new(hold));
         let mut trying = std::pin::pin!(try_postmaster(&node.context, &server));
         let early = tokio::time::timeout(Duration::from_millis(100), trying.as_mut()).await;
-        assert!(early.is_err(), "it has not answered");
+        assert!(early.is_err(), "the postmaster has not responded");
         drop(postmaster);
-        tokio::time::timeout(Duration::from_secs(30), trying).await.expect("it has ended");
+        tokio::time::timeout(Duration::from_secs(30), trying).await.expect("the probe finishes");
     }
 }

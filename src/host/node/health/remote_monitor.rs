@@ -22,9 +22,9 @@ pub use section::check_section;
 const CALM: Duration = Duration::from_secs(10);
 /// The problem reported while replay is paused. PostgreSQL pauses replay when the remote raises a
 /// parameter above the local value.
-const REPLAY_PAUSED: &str = "replay here is paused: where PostgreSQL's log names a parameter that \
-                             is lower than on the remote, raise it in the dynamic configuration \
-                             and restart, else resume it by pg_wal_replay_resume()";
+const REPLAY_PAUSED: &str = "replay is paused on this node; if PostgreSQL's log reports a parameter that is lower than on \
+     the remote, raise it in the dynamic configuration and restart; otherwise resume replay with \
+     pg_wal_replay_resume()";
 const IDLE: Duration = Duration::from_secs(3600);
 
 /// The inputs of an inspection. A change triggers the next inspection.
@@ -89,10 +89,10 @@ fn note(context: &NodeContext, facts: Option<RemoteFacts>) {
     if let Some(facts) = &facts {
         let old = before.as_ref().map(|f| f.problems.clone()).unwrap_or_default();
         for problem in facts.problems.iter().filter(|problem| !old.contains(problem)) {
-            tracing::warn!(problem, "the remote of this standby cluster");
+            tracing::warn!(problem, "problem with the remote server of this standby cluster");
         }
         if facts.problems.is_empty() && !old.is_empty() {
-            tracing::info!(remote = facts.address, "the remote is well again");
+            tracing::info!(remote = facts.address, "the remote server is healthy again");
         }
     }
     let changed = before != facts;
@@ -124,9 +124,9 @@ async fn look(context: &Rc<NodeContext>, duty: &Duty) -> Option<RemoteFacts> {
     if facts.slot_is_taken() {
         let slot = duty.section.primary_slot_name.as_deref().unwrap_or_default();
         facts.problems.push(format!(
-            "the slot `{slot}` on the remote {} is in use by another server, perhaps by a former \
-             standby leader whose daemon does not run: it is streamed without the slot until that \
-             is free",
+            "slot `{slot}` on the remote {} is in use by another server, possibly a former \
+             standby leader whose daemon is not running; streaming without the slot until it is \
+             free",
             facts.address
         ));
     }
@@ -162,7 +162,7 @@ async fn ask(context: &Rc<NodeContext>, server: &Server, section: &StandbyCluste
     }
     if facts.answered_by.is_none() && !silent.is_empty() {
         let why = silent.join("; ");
-        facts.problems.push(format!("the remote {} does not answer: {why}", facts.address));
+        facts.problems.push(format!("the remote {} does not respond: {why}", facts.address));
     }
     facts
 }
@@ -196,7 +196,8 @@ async fn judge(
     let address = &facts.address;
     if section.host.is_none() && section.restore_command.is_none() {
         facts.problems.push(String::from(
-            "standby_cluster has neither a host nor a restore_command: there is nothing to follow",
+            "standby_cluster has neither a host nor a restore_command, so there is nothing to \
+             follow",
         ));
     }
     if facts.answered_by.is_none() {
@@ -205,8 +206,8 @@ async fn judge(
     if facts.standing(identity) == RemoteRelation::Foreign {
         let own = identity.unwrap_or_default();
         facts.problems.push(format!(
-            "the remote {address} has the system identifier {}, this cluster has {own}: it is \
-             another cluster and is not followed; correct standby_cluster.host and port",
+            "the remote {address} has system identifier {}, but this cluster has {own}; it is a \
+             different cluster and is not followed; correct standby_cluster.host and port",
             facts.system_identifier
         ));
     }
@@ -215,13 +216,13 @@ async fn judge(
         && ours != theirs
     {
         facts.problems.push(format!(
-            "the remote {address} is PostgreSQL {theirs}, here is {ours}: only the same major \
-             version can be followed"
+            "the remote {address} runs PostgreSQL {theirs}, but this node runs {ours}; only the \
+             same major version can be followed"
         ));
     }
     if section.hosts().len() > 1 && facts.accepts_writes == Some(false) {
         facts.problems.push(format!(
-            "none of the hosts {address} accepts writes: PostgreSQL waits for one that does"
+            "none of the hosts {address} accepts writes; PostgreSQL is waiting for a writable host"
         ));
     }
 }
@@ -248,7 +249,7 @@ async fn see_to_slot(
         }
         Ok(false) => server.remote_slot_is_busy(&from, slot).await,
         Err(problem) => Err(problem!(
-            "the slot `{slot}` is missing on the remote {} and could not be created: {problem}",
+            "slot `{slot}` does not exist on the remote {} and could not be created: {problem}",
             facts.address
         )),
     }
@@ -265,10 +266,10 @@ fn answering_host(section: &StandbyCluster, facts: &RemoteFacts) -> Option<HostP
 /// Returns an error if the remote does not respond or is a different cluster.
 pub async fn must_be_same_cluster(context: &Rc<NodeContext>) -> Result<RemoteFacts, Problem> {
     let section = context.dynamic().standby_cluster.clone();
-    let section = section.ok_or("this is no standby cluster any more")?;
+    let section = section.ok_or("this cluster is no longer a standby cluster")?;
     let config_version = context.view().cluster.config_version;
     let facts = look(context, &Duty { section, config_version }).await;
-    let facts = facts.ok_or("a witness has no PostgreSQL")?;
+    let facts = facts.ok_or("a witness does not run PostgreSQL")?;
     note(context, Some(facts.clone()));
     let identity = context.view().cluster.system_identifier().map(str::to_string);
     match facts.standing(identity.as_deref()) {

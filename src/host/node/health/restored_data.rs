@@ -38,7 +38,7 @@ async fn look(context: &NodeContext, before: Option<u64>) -> Option<u64> {
     // A server is started on the data once it is complete.
     server.data_is_back = bytes.is_some() && (bytes == before || runs);
     if server.data_is_back {
-        tracing::info!("the data directory holds a cluster that this node has not copied there");
+        tracing::info!("the data directory contains a cluster that this node did not copy there");
         context.wake.cycle.notify_one();
     }
     bytes
@@ -60,8 +60,8 @@ fn bytes_of_others(server: &Server, runs: bool) -> Result<Option<u64>, Problem> 
     let is_others = is_cluster && server.unfinished()?.is_none();
     is_others.then(bytes).transpose().map_err(|problem| {
         problem!(
-            "the data that were put into the data directory are not used yet: {problem}; \
-             complete them, and give all of them to PostgreSQL's account"
+            "the data that was placed in the data directory cannot be used yet: {problem}; \
+             complete the data and make PostgreSQL's OS user the owner of all files"
         )
     })
 }
@@ -77,7 +77,7 @@ mod tests {
     /// Returns a node that is waiting for a build and has a control file in its data directory.
     fn waiting() -> (MadeUp, Server) {
         let node = MadeUp::new("");
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         fs::create_dir_all(server.data_dir.join("global")).expect("mkdir");
         fs::write(server.data_dir.join("global/pg_control"), "control").expect("written");
         node.context.seen.borrow_mut().node_state = Some(State::Building);
@@ -94,15 +94,15 @@ mod tests {
     async fn data_count_once_they_grow_no_more() {
         let (node, server) = waiting();
         let first = look(&node.context, None).await;
-        assert!(!is_back(&node), "it was seen once");
+        assert!(!is_back(&node), "the size has been measured only once");
         fs::write(server.data_dir.join("table"), "rows").expect("written");
         let second = look(&node.context, first).await;
-        assert!(!is_back(&node), "it has grown");
+        assert!(!is_back(&node), "the data has grown");
         look(&node.context, second).await;
         assert!(is_back(&node));
         node.context.seen.borrow_mut().server.postmaster_alive = true;
         look(&node.context, first).await;
-        assert!(is_back(&node), "a server that runs may write without end");
+        assert!(is_back(&node), "a running server may write indefinitely");
     }
 
     /// Unreadable files must not count as 0 bytes, which would look like a finished copy (P4).
@@ -110,7 +110,7 @@ mod tests {
     async fn data_of_which_a_part_cannot_be_seen_do_not_count() {
         let (node, server) = waiting();
         let wal = node.dir.path().join("wal");
-        fs::remove_dir_all(server.data_dir.join("pg_wal")).expect("it has one");
+        fs::remove_dir_all(server.data_dir.join("pg_wal")).expect("pg_wal exists");
         std::os::unix::fs::symlink(&wal, server.data_dir.join("pg_wal")).expect("symlink");
         let two_looks = async || look(&node.context, look(&node.context, None).await).await;
         two_looks().await;
@@ -130,6 +130,10 @@ mod tests {
         server.mark_finished().expect("unmarked");
         assert!(look(&node.context, None).await.is_some());
         node.context.seen.borrow_mut().node_state = Some(State::Following);
-        assert_eq!(look(&node.context, None).await, None, "no other node has its files counted");
+        assert_eq!(
+            look(&node.context, None).await,
+            None,
+            "only a node that waits for a build measures its files"
+        );
     }
 }

@@ -18,7 +18,8 @@ pub async fn note_writes(context: &NodeContext) {
     match noted.await {
         Ok(()) => keep(context, copy, Some(timeline)),
         Err(problem) => context.warn_once(&format!(
-            "this second primary is not noted: reinit it if you make it a standby: {problem}"
+            "could not record that this node is a second primary; reinitialize it if you make it \
+             a standby: {problem}"
         )),
     }
 }
@@ -29,7 +30,9 @@ pub async fn note_writes(context: &NodeContext) {
 /// readable.
 pub async fn beside_on(context: &NodeContext) -> u32 {
     read_note(context).await.unwrap_or_else(|problem| {
-        context.warn_once(&format!("cannot see whether this was a second primary: {problem}"));
+        context.warn_once(&format!(
+            "could not determine whether this node was a second primary: {problem}"
+        ));
         ANY_TIMELINE
     })
 }
@@ -78,7 +81,9 @@ async fn read_way(context: &NodeContext, (copy, timeline): (CopyId, u32)) -> Vec
     let way = match read.await {
         Ok(way) => way.unwrap_or_default(),
         Err(problem) => {
-            context.warn_once(&format!("cannot see whether this node has led: {problem}"));
+            context.warn_once(&format!(
+                "could not determine whether this node has been the leader: {problem}"
+            ));
             return Vec::new();
         }
     };
@@ -117,22 +122,26 @@ mod tests {
     #[actix::test]
     async fn a_primary_beside_the_leader_is_remembered() {
         let node = MadeUp::new("");
-        let server = node.context.server().expect("it has one");
-        let copy = server.name_copy().await.expect("it gets a number");
+        let server = node.context.server().expect("the node has a server");
+        let copy = server.name_copy().await.expect("a copy ID is assigned");
         let noted = async |holder, is_guarded: bool, in_recovery| {
             node.lease(holder);
             lock(&node.context.guarding.deadline).guard = is_guarded.then(GuardHandle::unread);
             node.answer(SqlFacts { timeline: 3, in_recovery, ..SqlFacts::default() });
             note_writes(&node.context).await;
-            server.beside_on(copy).await.expect("it reads")
+            server.beside_on(copy).await.expect("the record is readable")
         };
-        assert_eq!(noted(2, false, false).await, None, "its guard may not be found yet");
+        assert_eq!(noted(2, false, false).await, None, "the guard may not have been found yet");
         lock(&node.context.guarding.deadline).knows_guard = true;
-        assert_eq!(noted(1, false, false).await, None, "it leads");
-        assert_eq!(noted(2, true, false).await, None, "it has just lost its lease");
-        assert_eq!(noted(2, false, true).await, None, "it follows");
+        assert_eq!(noted(1, false, false).await, None, "the node is the leader");
+        assert_eq!(noted(2, true, false).await, None, "the node has just lost its lease");
+        assert_eq!(noted(2, false, true).await, None, "the node is a standby");
         assert_eq!(noted(2, false, false).await, Some(3));
-        assert_eq!(noted(2, false, true).await, Some(3), "it is a standby again");
+        assert_eq!(
+            noted(2, false, true).await,
+            Some(3),
+            "the record remains after the node becomes a standby again"
+        );
     }
 
     /// Otherwise its commits would be mistaken for the commits of a leader that started the same
@@ -140,8 +149,8 @@ mod tests {
     #[actix::test]
     async fn what_a_second_primary_wrote_is_known_until_it_leads() {
         let node = MadeUp::new("");
-        let server = node.context.server().expect("it has one");
-        let copy = server.name_copy().await.expect("it gets a number");
+        let server = node.context.server().expect("the node has a server");
+        let copy = server.name_copy().await.expect("a copy ID is assigned");
         server.note_beside(3).await.expect("noted");
         let wrote = async |copy, led_on| {
             node.context.seen.borrow_mut().local_copy.id = copy;
@@ -150,8 +159,8 @@ mod tests {
             beside_on(&node.context).await
         };
         assert_eq!(wrote(copy, 2).await, 3);
-        assert_eq!(wrote(copy, 3).await, 0, "it has led there since");
-        assert_eq!(wrote(copy ^ 1, 2).await, 0, "another copy lies there");
+        assert_eq!(wrote(copy, 3).await, 0, "the node has since led on that timeline");
+        assert_eq!(wrote(copy ^ 1, 2).await, 0, "the data directory has a different copy ID");
         assert_eq!(wrote(copy, 2).await, 3);
     }
 
@@ -161,8 +170,8 @@ mod tests {
         let node = MadeUp::new("");
         let file = node.dir.path().join("data/pg_wal/00000003.history");
         std::fs::write(&file, text).expect("written");
-        let server = node.context.server().expect("it has one");
-        let copy = server.name_copy().await.expect("it gets a number");
+        let server = node.context.server().expect("the node has a server");
+        let copy = server.name_copy().await.expect("a copy ID is assigned");
         server.note_beside(3).await.expect("noted");
         node.context.seen.borrow_mut().local_copy.id = copy;
         node.promoted("n1", 2, 0x500_0000);
@@ -173,16 +182,20 @@ mod tests {
     #[actix::test]
     async fn no_poll_reads_the_history_of_a_second_primary_again() {
         let (node, file) = took_over("2\t0/5000000\tx\n").await;
-        assert_eq!(beside_on(&node.context).await, 0, "it has led there");
+        assert_eq!(beside_on(&node.context).await, 0, "the node has led on that timeline");
         std::fs::remove_file(file).expect("removed");
-        assert_eq!(beside_on(&node.context).await, 0, "that is known");
+        assert_eq!(beside_on(&node.context).await, 0, "the history is cached");
     }
 
     /// Otherwise the node could not lead again until its daemon restarts.
     #[actix::test]
     async fn a_history_that_could_not_be_read_is_read_again() {
         let (node, file) = took_over("2\t").await;
-        assert_eq!(beside_on(&node.context).await, 3, "it is not known that it has led there");
+        assert_eq!(
+            beside_on(&node.context).await,
+            3,
+            "the node is not known to have led on that timeline"
+        );
         std::fs::write(file, "2\t0/5000000\tx\n").expect("written");
         assert_eq!(beside_on(&node.context).await, 0);
     }
@@ -191,10 +204,10 @@ mod tests {
     #[actix::test]
     async fn a_note_that_cannot_be_read_may_be_of_any_timeline() {
         let node = MadeUp::new("");
-        let note = node.context.server().expect("it has one").state_dir.join("beside");
-        std::os::unix::fs::symlink(&note, &note).expect("a link that cannot be followed");
+        let note = node.context.server().expect("the node has a server").state_dir.join("beside");
+        std::os::unix::fs::symlink(&note, &note).expect("a symlink loop");
         assert_eq!(beside_on(&node.context).await, ANY_TIMELINE);
-        std::fs::remove_file(note).expect("it was there");
+        std::fs::remove_file(note).expect("the symlink exists");
         assert_eq!(beside_on(&node.context).await, 0);
     }
 

@@ -21,15 +21,15 @@ pub async fn run(context: &NodeContext, server: &Server, mode: StopMode) {
     let is_ordered =
         mode == StopMode::Fast || context.seen.borrow().node_state == Some(State::Rebuilding);
     if !is_ordered {
-        tracing::info!("before_stop is not run: PostgreSQL has to stop at once");
+        tracing::info!("skipping before_stop because PostgreSQL must stop immediately");
         return;
     }
     let done = tokio::select! {
         done = run_script(server, &command) => done,
-        () = postmaster.ended() => Err("PostgreSQL ended before it".into()),
+        () = postmaster.ended() => Err("PostgreSQL exited before the script finished".into()),
     };
     if let Err(problem) = done {
-        tracing::warn!(%problem, "before_stop did not do its work: PostgreSQL is stopped all the same");
+        tracing::warn!(%problem, "before_stop failed; stopping PostgreSQL anyway");
     }
 }
 

@@ -181,7 +181,10 @@ pub async fn finish(context: &NodeContext) {
         }
     };
     if tokio::time::timeout(FINISH_MAX, ended).await.is_err() {
-        tracing::warn!("a callback still runs after {FINISH_MAX:?}, and ends with the daemon");
+        tracing::warn!(
+            "a callback is still running after {FINISH_MAX:?} and will be killed when the daemon \
+             exits"
+        );
     }
 }
 

@@ -43,12 +43,14 @@ pub async fn keep_daily(context: Rc<NodeContext>) {
         match key_rotation::renew(&context).await {
             Ok(true) => forget_today(&context).await,
             Ok(false) => {}
-            Err(problem) => tracing::debug!(%problem, "keeps its key for now"),
+            Err(problem) => {
+                tracing::debug!(%problem, "could not renew the node key; keeping the current key for now")
+            }
         }
         if let Err(problem) = keep(&context).await
             && told.replace(problem.clone()).as_ref() != Some(&problem)
         {
-            tracing::warn!(%problem, "there is no snapshot of the cluster's state for today");
+            tracing::warn!(%problem, "could not write today's snapshot of the cluster state");
         }
         sleep(LOOK_EVERY).await;
     }
@@ -110,7 +112,10 @@ async fn drawn(
 ) -> Result<Option<SnapshotKey>, Problem> {
     match timeout(at_most, key).await {
         Ok(answer) => Ok(answer.ok()),
-        Err(_) => Err("the consensus has not drawn a key for it in time: tried again soon".into()),
+        Err(_) => {
+            Err("timed out waiting for consensus to generate a snapshot key; will retry shortly"
+                .into())
+        }
     }
 }
 
@@ -153,10 +158,10 @@ mod tests {
         let node = MadeUp::new("");
         let place = node.dir.path().join("state").join(PLACE);
         keep(&node.context).await.expect("nothing to do");
-        assert!(!place.exists(), "there is no cluster yet");
+        assert!(!place.exists(), "the cluster does not exist yet");
         node.lease(1);
         keep(&node.context).await.expect("nothing to do");
-        assert!(!place.exists(), "much may have been agreed on while it was away");
+        assert!(!place.exists(), "the node may have missed many commits while it was away");
         node.see(|view| view.raft.quorum_at = clock::now());
         fs::create_dir_all(&place).expect("mkdir");
         let earlier = (1..=9).map(|day| format!("2020-01-0{day}.json"));
@@ -164,21 +169,25 @@ mod tests {
         for name in earlier.chain(theirs) {
             fs::write(place.join(name), "").expect("written");
         }
-        keep(&node.context).await.expect("it is written");
-        let found = fs::read_dir(&place).expect("it is there").flatten();
+        keep(&node.context).await.expect("the snapshot is written");
+        let found = fs::read_dir(&place).expect("the directory exists").flatten();
         let mut files: Vec<PathBuf> = found.map(|entry| entry.path()).collect();
         files.sort();
         assert_eq!(files.len(), KEPT + 2, "{files:?}");
-        assert!(files[0].ends_with("2020-01-01T10:00.json"), "that is an operator's");
+        assert!(files[0].ends_with("2020-01-01T10:00.json"), "the operator's file is kept");
         assert!(files[1].ends_with("2020-01-04.json") && files[KEPT + 1].ends_with("mine.json"));
         let today = &files[KEPT];
-        let text = fs::read_to_string(today).expect("it reads");
+        let text = fs::read_to_string(today).expect("the snapshot is readable");
         assert!(Saved::read(&text).is_ok(), "{text}");
-        let mode = fs::metadata(today).expect("it is there").permissions().mode();
-        assert_eq!(mode & 0o777, 0o600, "it has the secrets of the configuration");
+        let mode = fs::metadata(today).expect("the snapshot exists").permissions().mode();
+        assert_eq!(mode & 0o777, 0o600, "the snapshot contains the configuration's secrets");
         fs::write(today, "as it was").expect("written");
         keep(&node.context).await.expect("nothing to do");
-        assert_eq!(fs::read_to_string(today).expect("it reads"), "as it was", "one a day");
+        assert_eq!(
+            fs::read_to_string(today).expect("the snapshot is readable"),
+            "as it was",
+            "only one snapshot is written per day"
+        );
     }
 
     /// Members of the old cluster do not trust a node that was started from a snapshot without its
@@ -186,7 +195,7 @@ mod tests {
     #[tokio::test]
     async fn a_snapshot_waits_for_its_key() {
         let (reply, key) = oneshot::channel();
-        drawn(key, Duration::ZERO).await.expect_err("the consensus is busy");
+        drawn(key, Duration::ZERO).await.expect_err("consensus is busy");
         drop(reply);
         let (reply, key) = oneshot::channel();
         drop(reply);
@@ -202,7 +211,7 @@ mod tests {
         fs::create_dir(&place).expect("mkdir");
         (1..=KEPT)
             .for_each(|day| fs::write(file(&format!("2999-01-0{day}")), "").expect("written"));
-        put(&place, &file("2026-12-23"), "").expect("it is written");
+        put(&place, &file("2026-12-23"), "").expect("the snapshot is written");
         assert!(file("2026-12-23").exists() && !file("2999-01-01").exists());
     }
 }

@@ -46,8 +46,8 @@ pub async fn renew(context: &NodeContext) -> Result<bool, Problem> {
     }
     let (reply, drawn) = oneshot::channel();
     context.consensus.do_send(Rekey(reply));
-    let key = drawn.await.context("no key was drawn")??;
-    tracing::info!("has the key {key} from now on, as rekey_after says");
+    let key = drawn.await.context("could not generate a new key")??;
+    tracing::info!("rotated the node key as configured by rekey_after; the new key is {key}");
     Ok(true)
 }
 
@@ -81,10 +81,11 @@ mod tests {
     fn a_key_is_in_use_since_it_was_seen_first() {
         let place = tempfile::tempdir().expect("a directory");
         let note = place.path().join(NOTE);
-        let seen = |key: &str, now_s: u64| since(&note, key, now_s).expect("it can be noted");
+        let seen =
+            |key: &str, now_s: u64| since(&note, key, now_s).expect("the state file is writable");
         assert_eq!([seen("ab", 5), seen("ab", 9), seen("cd", 11), seen("cd", 12)], [5, 5, 11, 11]);
         std::fs::write(&note, "cd soon").expect("written");
-        assert_eq!(seen("cd", 20), 20, "it was damaged");
+        assert_eq!(seen("cd", 20), 20, "the state file was corrupt");
     }
 
     /// Two simultaneous rotations would disconnect a member that was away at the time from both
@@ -95,7 +96,7 @@ mod tests {
         let year_s = 365 * 86_400;
         let due = |place: u64| (0..).step_by(900).find(|more| is_due(year_s + more, year_s, place));
         assert_eq!([due(0), due(1), due(2)], [Some(0), Some(3_600), Some(7_200)]);
-        assert!(!is_due(86_399, 365, 0) && is_due(86_400, 365, 0), "days were meant");
+        assert!(!is_due(86_399, 365, 0) && is_due(86_400, 365, 0), "the operator meant days");
     }
 
     /// A snapshot saved before the rotation would no longer be trusted.
@@ -119,10 +120,10 @@ mod tests {
         node.see(|view| drop(view.cluster.members.insert(1, Member { key, ..Member::default() })));
         let place = node.dir.path().join("state");
         std::fs::create_dir_all(&place).expect("mkdir");
-        assert_eq!(renew(&node.context).await, Ok(false), "it was seen first just now");
-        let noted = std::fs::read_to_string(place.join(NOTE)).expect("it is noted");
-        let (key, _) = noted.split_once(' ').expect("with its time");
+        assert_eq!(renew(&node.context).await, Ok(false), "the key was first observed just now");
+        let noted = std::fs::read_to_string(place.join(NOTE)).expect("the state file exists");
+        let (key, _) = noted.split_once(' ').expect("the state file contains a time");
         std::fs::write(place.join(NOTE), format!("{key} 1\n")).expect("written");
-        renew(&node.context).await.expect_err("no consensus is here to draw the next one");
+        renew(&node.context).await.expect_err("no consensus is running to generate a new key");
     }
 }

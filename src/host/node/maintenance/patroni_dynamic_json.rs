@@ -35,13 +35,13 @@ mod tests {
     #[actix::test]
     async fn the_copy_for_patroni_lies_beside_data_alone() {
         let node = MadeUp::new("");
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let kept = || std::fs::read_to_string(server.data_dir.join(CACHE)).ok();
         node.see(|view| view.cluster.config = Some(json!({"ttl": 30})));
         keep(&node.context).await.expect("nothing to do");
         assert_eq!(kept(), None);
         std::fs::write(server.data_dir.join("PG_VERSION"), "16").expect("written");
-        keep(&node.context).await.expect("it is written");
+        keep(&node.context).await.expect("the file is written");
         assert_eq!(kept().as_deref(), Some("{\"ttl\":30}"));
     }
 }

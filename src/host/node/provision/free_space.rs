@@ -31,8 +31,8 @@ pub async fn for_copy(
     let checked = server.has_room(size(context, source).await, !stays).await;
     checked.map_err(|problem| match stays {
         true => problem!(
-            "{problem}; the present content of the data directory is preserved and needs its disk \
-             space, unless you discard it with `surus ctl reinit --force`"
+            "{problem}; the current contents of the data directory are preserved and keep their \
+             disk space, unless you discard them with `surus ctl reinit --force`"
         ),
         false => problem,
     })
@@ -181,9 +181,9 @@ mod tests {
         let node = MadeUp::new(LOGINS);
         node.has_full_disk();
         node.follow(&answers(1000 << 20).await);
-        let server = node.context.server().expect("it has one");
-        let refused = beside(&node.context, &server).await.expect_err("nothing is free");
-        assert!(refused.says("1064 MB are needed"), "{refused}");
+        let server = node.context.server().expect("the node has a server");
+        let refused = beside(&node.context, &server).await.expect_err("there is no free space");
+        assert!(refused.says("1064 MB required"), "{refused}");
     }
 
     /// A power failure can lose PostgreSQL's archive status files, and no other node archives this
@@ -195,7 +195,7 @@ mod tests {
         node.install_programs();
         node.install("pg_controldata", &control_data("in production"));
         node.context.seen.borrow_mut().node_state = Some(State::Rejoining);
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         std::fs::write(server.data_dir.join("PG_VERSION"), "16").expect("written");
         let names = [1, 2, 3].map(|number| write_segment(&server, number));
         let first = format!("pg_wal/archive_status/{}.done", names[0]);
@@ -203,7 +203,9 @@ mod tests {
         let history = vec![Switch { timeline: 1, at: Lsn(0x400_0000) }];
         let lineage = Lineage { timeline: 2, history, ..Lineage::default() };
         let source = answers(u64::MAX).await;
-        for_wal(&node.context, &server, (&source, &lineage)).await.expect("this disk has room");
+        for_wal(&node.context, &server, (&source, &lineage))
+            .await
+            .expect("the disk has enough free space");
         let left = names.map(|name| server.data_dir.join("pg_wal").join(name).exists());
         assert_eq!(left, [false, true, true]);
     }

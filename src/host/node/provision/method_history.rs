@@ -25,7 +25,7 @@ impl TriedMethods {
     pub fn load(state_dir: &Path) -> TriedMethods {
         let file = state_dir.join(FILE);
         let last = read(&file).unwrap_or_else(|problem| {
-            tracing::warn!(%problem, "it is forgotten which replica methods were tried");
+            tracing::warn!(%problem, "could not read the record of tested replica methods; it is lost");
             BTreeMap::new()
         });
         TriedMethods { file, last }
@@ -36,8 +36,8 @@ impl TriedMethods {
         self.last.insert(method.to_owned(), now_s);
         if let Err(error) = private_file::write_for_good(&self.file, &json!(self.last).to_string())
         {
-            tracing::warn!(%error, file = %self.file.display(), "it is forgotten with this life of \
-                the daemon which replica methods were tried");
+            tracing::warn!(%error, file = %self.file.display(), "could not save the record of tested replica methods; it will be lost if the \
+                 daemon restarts");
         }
     }
 

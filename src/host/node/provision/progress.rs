@@ -19,7 +19,7 @@ pub fn note(context: &NodeContext, news: News) {
             context.wake.poll.notify_one();
         }
         News::Said(line) => {
-            tracing::debug!(line, "the method says");
+            tracing::debug!(line, "replica method output");
             let live = &mut *context.copying.borrow_mut();
             live.lines.push(line.chars().take(LINE_CHARS_MAX).collect());
             let excess = live.lines.len().saturating_sub(LINES_SHOWN);
@@ -92,7 +92,11 @@ mod tests {
         let waits = "pg_basebackup: initiating base backup, waiting for checkpoint to complete";
         assert_eq!(shown(State::Copying, 0, 0, waits), (0, None, true));
         assert_eq!(shown(State::Copying, 100, 1100, waits), (100, Some(100), false));
-        assert_eq!(shown(State::Copying, 100, 0, ""), (100, None, false), "of an unknown size");
+        assert_eq!(
+            shown(State::Copying, 100, 0, ""),
+            (100, None, false),
+            "the total size is unknown"
+        );
         assert_eq!(shown(State::Verifying, 1100, 1100, ""), (1100, None, false));
         assert_eq!(shown(State::BackingOff, 100, 1100, ""), (0, None, false));
     }
@@ -112,7 +116,7 @@ mod tests {
             let until = Some(clock::now() + 9_000);
             let view = MachineView { until, ..MachineView::default() };
             node.context.machines.borrow_mut().insert(ReplicaBuild::ID.into(), (1, view));
-            progress(&node.context).expect("it runs").next_attempt_s
+            progress(&node.context).expect("a build is running").next_attempt_s
         };
         assert_eq!((next_attempt_s("backing_off"), next_attempt_s("copying")), (Some(9), None));
         assert_eq!(next_attempt_s("waiting_to_start"), Some(9));

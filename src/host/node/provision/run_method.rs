@@ -47,7 +47,7 @@ pub async fn basebackup(
             () = tokio::time::sleep(Duration::from_secs(5)) => {}
         }
         if last_byte.is_too_old(&context.copying.borrow().seen, Instant::now()) {
-            return Err(problem!("no byte came for {} s: given up", STALL.as_secs()));
+            return Err(problem!("aborted after receiving no data for {} s", STALL.as_secs()));
         }
     }
 }
@@ -139,7 +139,7 @@ mod tests {
         };
         assert!(hangs(5, false, STALL * 2) && !hangs(5, false, STALL / 2));
         assert!(!hangs(5, true, STALL * 20));
-        assert!(!hangs(0, false, STALL * 20), "the source writes a checkpoint");
+        assert!(!hangs(0, false, STALL * 20), "the source is writing a checkpoint");
     }
 
     /// Otherwise every base backup of a large cluster would be aborted after ten minutes and

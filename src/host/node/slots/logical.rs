@@ -68,7 +68,7 @@ pub fn known(context: &NodeContext) -> Result<Known, Problem> {
     let text = server.files().read(&note)?;
     let known: Known = text.map_or(Ok(Known::default()), |text| {
         serde_json::from_str(&text)
-            .context(format_args!("{} is damaged: remove it", note.display()))
+            .context(format_args!("{} is corrupt; remove it", note.display()))
     })?;
     context.seen.borrow_mut().upkeep.logical.known = Some(known.clone());
     Ok(known)
@@ -99,7 +99,7 @@ pub async fn follow_on(context: &NodeContext, server: &Server) {
         remember(context, server, known).await
     };
     if let Err(problem) = followed.await {
-        tracing::warn!(%problem, "it is not stored that copies of logical slots are not ready");
+        tracing::warn!(%problem, "could not record that the copies of logical slots are not ready");
     }
 }
 
@@ -117,7 +117,7 @@ pub fn keep_logical_slots(context: &Rc<NodeContext>) {
     let context = context.clone();
     actix::spawn(async move {
         if let Err(problem) = see_to_slots(&context).await {
-            context.warn_once(&format!("could not see to the logical slots: {problem}"));
+            context.warn_once(&format!("could not maintain the logical slots: {problem}"));
         }
         context.seen.borrow_mut().upkeep.logical.is_busy = false;
     });
@@ -135,8 +135,8 @@ async fn see_to_slots(context: &Rc<NodeContext>) -> Result<(), Problem> {
     for name in useless(context).iter().filter(|_| !context.view().cluster.is_paused()) {
         tracing::warn!(
             name,
-            "no consumer can go on with this logical slot on a standby: it is dropped; `slots` keeps one over a \
-             failover, `ignore_slots` leaves it alone"
+            "dropping a logical slot that no consumer can use on a standby; list a slot in \
+             `slots` to keep it across a failover, or in `ignore_slots` to leave it unmanaged"
         );
         server.drop_slot(name).await?;
     }
@@ -163,7 +163,7 @@ async fn lead(
                 tracing::info!(name, "created a logical slot");
                 monitor::poll(context, 0).await;
             }
-            Err(problem) => refused.push(format!("slots.{name} was not created: {problem}")),
+            Err(problem) => refused.push(format!("could not create slots.{name}: {problem}")),
         }
     }
     if refused.is_empty() { Ok(()) } else { Err(refused.join("; ").into()) }
@@ -188,7 +188,7 @@ async fn follow(
     for (name, _) in wanted.iter().filter(|(name, _)| is_new(name)) {
         tracing::info!(
             name,
-            "the copy of this logical slot is ready: its consumer could go on here"
+            "the copy of this logical slot is ready; its consumer could resume on this node"
         );
     }
     let steps = replica.steps(wanted, &now);
@@ -206,7 +206,7 @@ async fn follow(
                 let moved = server.advance_logical_slot(name, &decoding.database, to).await;
                 match moved {
                     Err(problem) if is_useless(&problem.to_string()) => {
-                        tracing::warn!(name, %problem, "this copy of a logical slot is of no use: it is dropped");
+                        tracing::warn!(name, %problem, "dropping an unusable copy of a logical slot");
                         drop_copy(context, server, name).await?;
                     }
                     moved => moved?,
@@ -257,8 +257,8 @@ pub async fn install(context: &NodeContext, server: &Server, files: &ConfFiles) 
     let work = server.held.changing(move || own.install_slots(&names, most)).await;
     match work.and_then(|installed| installed) {
         Ok(names) if names.is_empty() => {}
-        Ok(names) => tracing::info!(?names, "copied logical slots of the leader"),
-        Err(problem) => tracing::warn!(%problem, "logical slots were not copied"),
+        Ok(names) => tracing::info!(?names, "copied logical slots from the leader"),
+        Err(problem) => tracing::warn!(%problem, "could not copy logical slots"),
     }
     synchronization::set_synced_flags(context, server).await;
 }

@@ -30,22 +30,22 @@ pub async fn keep_slots(context: &Rc<NodeContext>) {
     for slot in
         slots.kept.iter().filter(|name| sql.slots.iter().any(|s| s.lost && s.name == **name))
     {
-        let hint = "its member may need a reinitialize";
-        tracing::warn!(slot, "slots were given up by PostgreSQL and are made anew; {hint}");
+        let hint = "the slot's member may need to be reinitialized";
+        tracing::warn!(slot, "recreating a slot that PostgreSQL has invalidated; {hint}");
     }
     let drop = to_drop(context, &slots, &sql);
     match server.change_slots(&slots.steps, &drop).await {
         Ok(changes) => {
             for problem in &changes.problems {
-                tracing::warn!(problem, "could not see to a slot");
+                tracing::warn!(problem, "could not update a replication slot");
             }
             if changes.created.len() + changes.dropped.len() > 0 {
                 let (created, dropped) = (changes.created, changes.dropped);
-                tracing::info!(?created, ?dropped, "saw to the slots");
+                tracing::info!(?created, ?dropped, "updated the replication slots");
                 monitor::poll(context, 0).await;
             }
         }
-        Err(problem) => tracing::warn!(%problem, "could not see to the slots"),
+        Err(problem) => tracing::warn!(%problem, "could not update the replication slots"),
     }
 }
 
@@ -71,13 +71,14 @@ fn to_drop(context: &NodeContext, slots: &Slots, sql: &SqlFacts) -> Vec<String> 
         tracing::warn!(
             name,
             after_ms,
-            "nobody uses this replication slot, and it holds WAL: it is dropped after that time by \
-             member_slots_ttl, unless the dynamic configuration names it (`slots`, `ignore_slots`)"
+            "this replication slot is unused and retains WAL; it will be dropped after the given \
+             time (member_slots_ttl) unless it is listed in `slots` or `ignore_slots` in the \
+             dynamic configuration"
         );
     }
     for slot in sql.slots.iter().filter(|slot| due.contains(&slot.name)) {
         let (name, held_bytes) = (&slot.name, slot.held(sql.position()));
-        tracing::warn!(name, held_bytes, "no client has used this replication slot: it is dropped");
+        tracing::warn!(name, held_bytes, "dropping a replication slot that no client has used");
     }
     [slots.idle.clone(), due].concat()
 }
@@ -127,9 +128,9 @@ mod tests {
             keep_slots(&node.context).await;
             node.context.seen.borrow().upkeep.orphans != Orphans::default()
         };
-        assert!(runs("n2", true, None).await, "no member hears n2");
+        assert!(runs("n2", true, None).await, "n2 is unreachable");
         assert!(!runs("n2", true, Some(Pause::default())).await);
-        assert!(!runs("theirs", false, None).await, "`slots` never had it made");
+        assert!(!runs("theirs", false, None).await, "the slot was not created through `slots`");
     }
 
     /// The slot retains WAL that no client needs.
@@ -140,13 +141,13 @@ mod tests {
         let sql = SqlFacts { slots: vec![slot("n2"), slot("old")], ..SqlFacts::default() };
         let kept = vec![String::from("n2")];
         let mut slots = Slots { kept: kept.clone(), ..Slots::default() };
-        assert!(to_drop(&node.context, &slots, &sql).is_empty(), "its time begins");
+        assert!(to_drop(&node.context, &slots, &sql).is_empty(), "the slot's ttl has just started");
         node.context.dynamic.send_modify(|all| Arc::make_mut(all).member_slots_ttl_ms = 0);
         assert_eq!(to_drop(&node.context, &slots, &sql), ["old"]);
         slots.unclaimed = kept;
-        assert_eq!(to_drop(&node.context, &slots, &sql), ["n2", "old"], "n2 is silent");
+        assert_eq!(to_drop(&node.context, &slots, &sql), ["n2", "old"], "n2 is unreachable");
         slots.idle = vec![String::from("n3")];
-        assert_eq!(to_drop(&node.context, &slots, &sql)[0], "n3", "n3 streams from another one");
+        assert_eq!(to_drop(&node.context, &slots, &sql)[0], "n3", "n3 streams from another member");
     }
 
     /// The other members rely on the facts, and would count on dropped slots until the next poll.
@@ -165,8 +166,8 @@ mod tests {
             keep_slots(&node.context).await;
             node.context.seen.borrow().server.sql.as_ref().is_some_and(|sql| sql.timeline == 1)
         };
-        assert!(are_renewed(&["old"]).await, "one was made, and one dropped");
-        assert!(are_renewed(&["n2", "old"]).await, "one was dropped");
-        assert!(!are_renewed(&["n2"]).await, "nothing was due");
+        assert!(are_renewed(&["old"]).await, "one slot was created and one was dropped");
+        assert!(are_renewed(&["n2", "old"]).await, "one slot was dropped");
+        assert!(!are_renewed(&["n2"]).await, "no change was needed");
     }
 }

@@ -20,12 +20,15 @@ pub async fn keep_awaited_slots(context: &NodeContext) {
     let Some(slots) = slots else { return };
     match put(context).await {
         Ok(()) => {
-            tracing::info!(slots, "set {AWAITED_SLOTS}, which any other value of it overrides")
+            tracing::info!(
+                slots,
+                "set {AWAITED_SLOTS}; any value configured elsewhere overrides it"
+            )
         }
         // The next periodic maintenance retries.
         Err(problem) => {
             context.seen.borrow_mut().settings.awaited_slots = before;
-            context.warn_once(&format!("{AWAITED_SLOTS} was not set: {problem}"));
+            context.warn_once(&format!("could not set {AWAITED_SLOTS}: {problem}"));
         }
     }
 }
@@ -68,19 +71,23 @@ mod tests {
         let (replication, slots) = (vec![sender], vec![n2, cdc]);
         node.answer(SqlFacts { replication, slots, ..SqlFacts::default() });
         node.hear(Facts { raft_id: 2, has_postgres: true, ..Facts::default() });
-        assert_eq!(wanted(&node.context), None, "another one leads");
+        assert_eq!(wanted(&node.context), None, "another member is the leader");
         node.lease(1);
         assert_eq!(wanted(&node.context).as_deref(), Some("n2"));
         keep_awaited_slots(&node.context).await;
         let kept = || {
             let seen = node.context.seen.borrow();
-            (seen.warned.contains("was not set"), seen.settings.awaited_slots.clone())
+            (seen.warned.contains("could not set"), seen.settings.awaited_slots.clone())
         };
-        assert_eq!(kept(), (true, None), "no PostgreSQL is here to read it: tried again");
+        assert_eq!(
+            kept(),
+            (true, None),
+            "there is no PostgreSQL to reload, so the change is retried"
+        );
         node.context.seen.borrow_mut().node_state = Some(State::Initialising);
         assert_eq!(wanted(&node.context), None, "the cluster is being created");
         node.context.seen.borrow_mut().node_state = None;
         node.see(|view| view.facts.values_mut().for_each(|heard| heard.heard_at = 0));
-        assert_eq!(wanted(&node.context).as_deref(), Some(""), "it is silent");
+        assert_eq!(wanted(&node.context).as_deref(), Some(""), "the standby is unreachable");
     }
 }

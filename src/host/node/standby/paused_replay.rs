@@ -20,7 +20,7 @@ pub async fn keep_replaying(context: &Rc<NodeContext>) {
         && !context.dynamic().pause
         && let Err(problem) = resume_below_settings(context).await
     {
-        context.warn_once(&format!("cannot see why replay is paused: {problem}"));
+        context.warn_once(&format!("could not determine why replay is paused: {problem}"));
     }
 }
 
@@ -33,8 +33,8 @@ async fn resume_below_settings(context: &NodeContext) -> Result<(), Problem> {
         let running = running.unwrap_or_default();
         if is_lower(&running, &needed) {
             tracing::warn!(
-                "replay stands still: {name} is {running} here and {needed} on the primary; PostgreSQL is \
-                 restarted with {needed}"
+                "replay is paused because {name} is {running} on this node but {needed} on the \
+                 primary; restarting PostgreSQL with {needed}"
             );
             return session.run("SELECT pg_catalog.pg_wal_replay_resume()").await;
         }
@@ -79,6 +79,6 @@ mod tests {
         assert!(!asks(State::Following, false, true).await);
         assert!(!asks(State::Leading, true, true).await);
         node.configure(&json!({"pause": true}));
-        assert!(!asks(State::Following, true, true).await, "a pause");
+        assert!(!asks(State::Following, true, true).await, "the cluster is paused");
     }
 }

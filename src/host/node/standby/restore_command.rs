@@ -59,13 +59,14 @@ pub async fn start(
             }
             tracing::warn!(
                 %problem,
-                "PostgreSQL ended while it started, as it does where a signal ends restore_command: it is \
-                 started again without that"
+                "PostgreSQL exited during startup, possibly because restore_command was killed by \
+                 a signal; restarting it without restore_command"
             );
         }
         child = server.restore_command_hangs(patience) => tracing::warn!(
             child,
-            "the start waits for a restore_command that does not come back: PostgreSQL is started again without it"
+            "startup is blocked by a restore_command that does not return; restarting PostgreSQL \
+             without it"
         ),
     }
     server.stop(StopMode::Fast, Some(Duration::from_millis(FAST_STOP_MS_MAX))).await?;
@@ -189,16 +190,18 @@ mod tests {
     async fn an_archive_is_left_only_where_the_members_have_all_wal() {
         let node = MadeUp::new("");
         node.install_programs();
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let limit = async |command: &str, has_upstream: bool| {
             let postgresql_conf = Some(format!("restore_command = '{command}'\n"));
             let files = ConfFiles { postgresql_conf, ..ConfFiles::default() };
-            patience(&node.context, &server, &files, has_upstream).await.expect("it can be seen")
+            patience(&node.context, &server, &files, has_upstream)
+                .await
+                .expect("the timeout can be determined")
         };
         assert_eq!(limit("", true).await, None);
         assert_eq!(limit("fetch %f %p", true).await, Some(RESTORE_MAX));
         let included = patience(&node.context, &server, &ConfFiles::default(), true).await;
-        assert_eq!(included, Ok(Some(RESTORE_MAX)), "a distribution's file may have one");
+        assert_eq!(included, Ok(Some(RESTORE_MAX)), "a distribution's file may set the command");
         assert_eq!(limit("fetch %f %p", false).await, Some(URGENT_RESTORE_MAX));
         node.context.seen.borrow_mut().upkeep.leaves_archive = true;
         assert_eq!(limit("fetch %f %p", true).await, Some(URGENT_RESTORE_MAX));
@@ -211,7 +214,11 @@ mod tests {
         node.see(|view| view.cluster.binds_from = 2);
         let conf = server.data_dir.join("postgresql.conf");
         std::fs::write(conf, "restore_command = 'fetch %f %p'\n").expect("written");
-        assert_eq!(limit("fetch %f %p", true).await, None, "the site that it followed has some");
+        assert_eq!(
+            limit("fetch %f %p", true).await,
+            None,
+            "the previously followed site has needed WAL"
+        );
     }
 
     /// An operator who follows the advice avoids the restarts, so the advised timeout must expire
@@ -221,7 +228,7 @@ mod tests {
         assert!(Duration::from_secs(ADVISED_LIMIT_S) < RESTORE_MAX);
         let page =
             Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../..")).join("docs/configuration.md");
-        let page = std::fs::read_to_string(page).expect("it is there");
+        let page = std::fs::read_to_string(page).expect("the page exists");
         assert!(page.contains(&format!("`timeout {ADVISED_LIMIT_S}`")));
     }
 
@@ -230,12 +237,12 @@ mod tests {
     async fn an_archive_is_not_left_where_no_reload_gives_it_back() {
         let node = MadeUp::new("");
         node.install("postgres", "echo 'postgres (PostgreSQL) 13.22'");
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let postgresql_conf = Some(String::from("restore_command = 'fetch'\n"));
         let files = ConfFiles { postgresql_conf, ..ConfFiles::default() };
         assert_eq!(patience(&node.context, &server, &files, true).await, Ok(None));
         let alone = patience(&node.context, &server, &files, false).await;
-        assert_eq!(alone, Ok(Some(URGENT_RESTORE_MAX)), "no member could lead");
+        assert_eq!(alone, Ok(Some(URGENT_RESTORE_MAX)), "otherwise no member could become leader");
     }
 
     /// The next server may also block on the archive, and would get the command back before it
@@ -269,7 +276,10 @@ mod tests {
             let doing = Some(format!("recovering {segment}"));
             assert!(!(0..polls).any(|_| stand_still.is_over(doing.clone())), "{segment}");
         }
-        assert!(stand_still.is_over(Some(String::from("recovering 3"))), "it lacks the next one");
+        assert!(
+            stand_still.is_over(Some(String::from("recovering 3"))),
+            "the next segment is missing"
+        );
     }
 
     #[actix::test]

@@ -112,7 +112,8 @@ mod tests {
         let (listener, to) = listening().await;
         let lets_in = async {
             let (mut client, _) = listener.accept().await.expect("a client");
-            let length = client.read(&mut [0; 4096]).await.expect("it asks");
+            let length =
+                client.read(&mut [0; 4096]).await.expect("the client sends a startup packet");
             tokio::time::sleep(CONNECT_TIMEOUT + CONNECT_TIMEOUT / 4).await;
             client.write_all(b"R\0\0\0\x08\0\0\0\0Z\0\0\0\x05I").await.ok();
             length

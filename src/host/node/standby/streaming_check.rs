@@ -28,7 +28,7 @@ pub fn ask_upstream(context: &Rc<NodeContext>) {
     actix::spawn(async move {
         if let Err(problem) = find_reason(&context, &source, RESTORE_MAX).await {
             let member = &source.member;
-            context.warn_once(&format!("this replica does not stream from {member}: {problem}"));
+            context.warn_once(&format!("this replica is not streaming from {member}: {problem}"));
         }
         context.seen.borrow_mut().upkeep.asks_upstream = false;
     });
@@ -80,7 +80,7 @@ fn leave_archive(context: &NodeContext) {
         return;
     }
     if !std::mem::replace(&mut context.seen.borrow_mut().upkeep.leaves_archive, true) {
-        tracing::warn!("PostgreSQL is restarted, to go on without its restore_command");
+        tracing::warn!("restarting PostgreSQL to continue without restore_command");
         context.asked.requests.borrow_mut().restart = true;
         context.wake.cycle.notify_one();
     }
@@ -121,8 +121,8 @@ async fn restores_in_time(context: &NodeContext, at_most: Duration) -> Result<()
     };
     tokio::select! {
         _ = server.restore_command_hangs(at_most) => Err(problem!(
-            "its restore_command has been running for {} s, and PostgreSQL streams only after its end: mend the \
-             archive, or limit the command (`timeout {ADVISED_LIMIT_S} …`)",
+            "restore_command has been running for {} s, and PostgreSQL cannot stream until it \
+             exits; fix the archive or give the command a timeout (`timeout {ADVISED_LIMIT_S} …`)",
             at_most.as_secs()
         )),
         () = streams => Ok(()),
@@ -150,7 +150,7 @@ mod tests {
             node.answer(SqlFacts { in_recovery, replication_state, ..SqlFacts::default() });
             silent_upstream(&node.context)
         };
-        assert_eq!(silent(true, None), None, "it follows nobody");
+        assert_eq!(silent(true, None), None, "the replica has no upstream");
         node.follow(&leader);
         assert_eq!(silent(true, None), Some(leader.clone()));
         assert_eq!(silent(true, Some("in archive recovery")), Some(leader.clone()));
@@ -159,14 +159,14 @@ mod tests {
         assert_eq!(silent(true, None), Some(leader.clone()));
         ask_upstream(&node.context);
         let asks = || node.context.seen.borrow().upkeep.asks_upstream;
-        assert!(asks(), "once at a time");
+        assert!(asks(), "only one probe runs at a time");
         while asks() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         let warned = node.context.seen.borrow().warned.clone();
-        assert!(warned.starts_with("this replica does not stream from n2: "), "{warned}");
+        assert!(warned.starts_with("this replica is not streaming from n2: "), "{warned}");
         node.follow(&Source::remote("10.1.0.1", 5432, None));
-        assert_eq!(silent(true, None), None, "its leader watches a remote");
+        assert_eq!(silent(true, None), None, "a remote is monitored by the standby leader");
     }
 
     /// Otherwise the replica would stall until the archive is back. It is bypassed only once,
@@ -184,13 +184,13 @@ mod tests {
             leave_archive(&node.context);
             std::mem::take(&mut node.context.asked.requests.borrow_mut().restart)
         };
-        assert!(!leaves(), "another flow works");
+        assert!(!leaves(), "another flow is running");
         node.context.seen.borrow_mut().node_state = Some(State::Following);
         node.configure(&serde_json::json!({"pause": true}));
         assert!(!leaves());
         node.configure(&serde_json::json!({}));
         answer(130_022, None);
-        assert!(!leaves(), "a reload would not give it back");
+        assert!(!leaves(), "a reload could not re-enable the command");
         answer(160_004, None);
         assert!(leaves() && !leaves());
         for (state, may_leave) in [
@@ -227,7 +227,7 @@ mod tests {
         node.context.seen.borrow_mut().node_state = Some(State::Following);
         let server_version = 160_001;
         node.answer(SqlFacts { in_recovery: true, server_version, ..SqlFacts::default() });
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         fs::write(server.data_dir.join("standby.signal"), "").expect("written");
         let title = "postgres: startup recovering 000000010000000000000003";
         let startup = Process::start(&server, title, "sleep 60 &");
@@ -239,8 +239,11 @@ mod tests {
             }
         }
         drop(startup);
-        assert!(told.is_err_and(|problem| problem.says("its restore_command has been running")));
-        assert!(node.context.asked.requests.borrow().restart, "it goes on without its archive");
+        assert!(told.is_err_and(|problem| problem.says("restore_command has been running")));
+        assert!(
+            node.context.asked.requests.borrow().restart,
+            "the replica restarts without its archive"
+        );
         let streams = Some(String::from("streaming"));
         node.answer(SqlFacts {
             in_recovery: true,

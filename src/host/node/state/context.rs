@@ -154,7 +154,7 @@ impl NodeContext {
     /// # Errors
     /// Returns an error on a witness, which has no server.
     pub fn server(&self) -> Result<Server, Problem> {
-        self.server.borrow().clone().ok_or_else(|| "a witness has no PostgreSQL".into())
+        self.server.borrow().clone().ok_or_else(|| "a witness does not run PostgreSQL".into())
     }
 
     /// Returns the server for a start, and connects to it at the configured address and port from
@@ -229,7 +229,7 @@ impl NodeContext {
     /// # Errors
     /// Returns an error on a witness, which has no such section.
     pub fn postgresql(&self) -> Result<Postgresql, Problem> {
-        self.config().postgresql.clone().ok_or_else(|| "a witness has no PostgreSQL".into())
+        self.config().postgresql.clone().ok_or_else(|| "a witness does not run PostgreSQL".into())
     }
 
     /// Returns the effective `postgresql` settings of this node.

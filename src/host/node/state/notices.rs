@@ -29,7 +29,7 @@ impl Remarks {
     /// `None` clears the notice.
     pub fn upstream_waits(&mut self, upstream: Option<(&str, &str)>) {
         self.upstream = upstream.map(|(name, because)| {
-            format!("it cannot follow {name} before the pause is over: {because}")
+            format!("cannot follow {name} until the cluster is resumed: {because}")
         });
     }
 

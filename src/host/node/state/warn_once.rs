@@ -28,7 +28,7 @@ mod tests {
         let (mut warnings, now) = (Warnings::default(), Instant::now());
         let mut is_new =
             |halves: u32| warnings.is_new("no room", now + FORGOTTEN_AFTER / 2 * halves);
-        assert!(is_new(0) && !is_new(1) && !is_new(2), "it lasts");
-        assert!(is_new(4), "it is back");
+        assert!(is_new(0) && !is_new(1) && !is_new(2), "the cause persists");
+        assert!(is_new(4), "the cause has returned");
     }
 }

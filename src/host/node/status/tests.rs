@@ -24,7 +24,7 @@ async fn a_leader_acts_as_paused_once_its_guard_has_no_deadline() {
         node.see(|view| view.lease.deadline = deadline);
         node.context.facts(0).paused
     };
-    assert!(!paused(2, None) && !paused(1, Some(NEVER)), "there is no pause");
+    assert!(!paused(2, None) && !paused(1, Some(NEVER)), "the cluster is not paused");
     node.see(|view| view.cluster.pause = Some(Pause::default()));
     assert!(paused(2, None) && paused(1, Some(NEVER)));
     assert!(!paused(1, Some(7)) && !paused(1, None));
@@ -39,7 +39,10 @@ async fn a_lost_quorum_is_told_by_a_node_that_had_one() {
         node.context.local.borrow().sentence.contains("no quorum")
     };
     assert!(told(1) && !told(clock::now()) && !told(0));
-    assert!(told(clock::now().saturating_sub(100_000).max(1)), "longer ago than a ttl");
+    assert!(
+        told(clock::now().saturating_sub(100_000).max(1)),
+        "the last quorum is older than the ttl"
+    );
 }
 
 /// A hang causes another member to be elected. A stop removes this member from the synchronous
@@ -118,7 +121,7 @@ async fn a_server_that_is_down_is_shown_with_the_reason() {
     assert_eq!(shown(PgState::Stopped, Some(State::Building)), PgState::CreatingReplica);
     assert!(!context.is_creating());
     node.see(|view| view.cluster.pause = Some(Pause::default()));
-    assert_eq!(shown(PgState::Crashed, None), PgState::Stopped, "somebody stopped it");
+    assert_eq!(shown(PgState::Crashed, None), PgState::Stopped, "an operator stopped the server");
     assert_eq!(shown(PgState::InitdbFailed, None), PgState::InitdbFailed);
     shown(PgState::Stopped, Some(State::Initialising));
     assert!(context.is_creating());
@@ -149,7 +152,7 @@ async fn data_of_another_cluster_is_told_from_ours() {
         };
         node.context.holds_foreign_data().is_some()
     };
-    assert!(!foreign("8"), "there is no cluster yet");
+    assert!(!foreign("8"), "the cluster does not exist yet");
     node.lease(2);
     assert!(foreign("8") && !foreign("7"));
 }
@@ -160,7 +163,7 @@ async fn the_view_of_a_flow_goes_with_the_actor_that_showed_it() {
     let view = MachineView { flow: "restart".into(), ..MachineView::default() };
     node.context.show((2, view));
     node.context.hide(1, "restart");
-    assert_eq!(node.context.local.borrow().machines.len(), 1, "its successor shows it");
+    assert_eq!(node.context.local.borrow().machines.len(), 1, "the successor's view remains");
     node.context.hide(2, "restart");
     assert!(node.context.local.borrow().machines.is_empty());
 
@@ -178,11 +181,12 @@ async fn the_view_of_a_flow_goes_with_the_actor_that_showed_it() {
 async fn the_others_are_told_the_certificate_of_the_rest_interface() {
     let node = MadeUp::new("");
     let config = node.context.config();
-    std::fs::create_dir_all(&config.raft.data_dir).expect("it can be made");
-    node.context.rest.encrypt(&config).expect("a certificate is made");
+    std::fs::create_dir_all(&config.raft.data_dir).expect("the directory is created");
+    node.context.rest.encrypt(&config).expect("a certificate is generated");
     let told = node.context.facts(0).certificate;
     assert!(told.as_ref().is_some_and(|digits| digits.len() == 64), "{told:?}");
     node.context.publish();
-    let end = node.context.local.borrow().rest_certificate_ends_at.expect("it has one");
+    let end =
+        node.context.local.borrow().rest_certificate_ends_at.expect("the node has a certificate");
     assert!(end > clock::epoch_s() as i64 + 9 * 365 * 24 * 3600, "{end}");
 }

@@ -57,7 +57,7 @@ where
         if failed_by_itself(context, fences) {
             return Err(problem);
         }
-        tracing::info!(%problem, "the guard stopped PostgreSQL; goes on when the lease is live");
+        tracing::info!(%problem, "the guard stopped PostgreSQL; bootstrap continues when the lease is live again");
     }
 }
 
@@ -75,7 +75,8 @@ async fn revive(context: &Rc<NodeContext>, needs: Needs) -> Result<Report, Probl
         return Ok(Report::Done);
     }
     let restart = async || {
-        let method = server.bootstrap_marker()?.ok_or("nothing was restored here")?.method;
+        let method =
+            server.bootstrap_marker()?.ok_or("no cluster has been restored on this node")?.method;
         bootstrap::start_restored(context, epoch, &method).await
     };
     match needs {
@@ -120,11 +121,17 @@ mod tests {
     #[actix::test]
     async fn no_step_of_the_creation_begins_without_a_guard() {
         let node = MadeUp::new("watchdog: {mode: off}\n");
-        node.context.guarding.program.set("/bin/false".into()).expect("it is new");
+        node.context
+            .guarding
+            .program
+            .set("/bin/false".into())
+            .expect("the guard program is not set yet");
         lock(&node.context.guarding.deadline).deadline = Some(clock::now() + 60_000);
         let step = || std::future::ready(Ok(Report::Done));
-        let refused = retried(&node.context, Needs::Nothing, step).await.expect_err("none starts");
-        assert!(refused.says("the guard could not be started"), "{refused}");
+        let refused = retried(&node.context, Needs::Nothing, step)
+            .await
+            .expect_err("the guard does not start");
+        assert!(refused.says("could not start the guard"), "{refused}");
     }
 
     /// The server exits first, and the guard records the stop a moment later. A later failure that
@@ -163,7 +170,7 @@ mod tests {
             is_live(&node.context)
         };
         assert!(!live(None) && !live(Some(clock::now())));
-        assert!(!failed_by_itself(&node.context, 0), "the guard stops the server just now");
+        assert!(!failed_by_itself(&node.context, 0), "the guard is stopping the server");
         assert!(live(Some(clock::now() + 60_000)));
         lock(&node.context.guarding.deadline).epoch = 5;
         assert_eq!(live_epoch(&node.context).await, 5);

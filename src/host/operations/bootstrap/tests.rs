@@ -25,8 +25,10 @@ async fn only_a_whole_restore_by_the_same_section_is_gone_on_with() {
     let node = restoring();
     let ran = node.dir.path().join("ran");
     node.install("restore", &format!("touch {}", ran.display()));
-    let server = node.context.server().expect("it has one");
-    let own = BootstrapMarker::of_method(&custom(&node.context, "pitr").expect("it is there"));
+    let server = node.context.server().expect("the node has a server");
+    let own = BootstrapMarker::of_method(
+        &custom(&node.context, "pitr").expect("the method is configured"),
+    );
     let other = CustomMethod { name: "pitr".into(), ..CustomMethod::default() };
     let other = BootstrapMarker::of_method(&other);
     for (found, runs) in [
@@ -36,7 +38,7 @@ async fn only_a_whole_restore_by_the_same_section_is_gone_on_with() {
     ] {
         std::fs::write(server.data_dir.join("PG_VERSION"), "15").expect("written");
         server.mark_unfinished(&found.text()).expect("marked");
-        create_cluster(&node.context, "pitr").await.expect("there is a restore");
+        create_cluster(&node.context, "pitr").await.expect("the restore succeeds");
         assert_eq!(std::fs::remove_file(&ran).is_ok(), runs, "{}", found.text());
     }
 }
@@ -51,9 +53,9 @@ async fn a_method_that_ended_well_and_left_nothing_runs_again() {
     let data = node.dir.path().join("data");
     std::fs::remove_dir_all(&data).and_then(|()| std::fs::create_dir(&data)).expect("emptied");
     for _ in 0..2 {
-        create_cluster(&node.context, "pitr").await.expect("it ends well");
+        create_cluster(&node.context, "pitr").await.expect("the method succeeds");
     }
-    assert_eq!(std::fs::read_to_string(&ran).expect("it ran").lines().count(), 2);
+    assert_eq!(std::fs::read_to_string(&ran).expect("the method ran").lines().count(), 2);
 }
 
 /// The restored server becomes a primary. The control file is read between the two guard checks
@@ -75,7 +77,7 @@ async fn nothing_restored_is_started_beside_a_guard_that_has_ended() {
         std::fs::write(&gone, "").expect("written");
     };
     let (started, ()) = tokio::join!(start_restored(&node.context, 3, "pitr"), ends);
-    let refused = started.expect_err("nothing guards it");
+    let refused = started.expect_err("there is no guard");
     assert!(refused.says("the guard is not armed"), "{refused}");
 }
 
@@ -86,11 +88,14 @@ async fn a_recovery_has_begun_once_its_files_are_written() {
     let node = restoring();
     let guard = Rc::new(Guard::unread(3, clock::now() + 60_000));
     *node.context.guarding.process.borrow_mut() = Some(guard);
-    let server = node.context.server().expect("it has one");
-    let own = BootstrapMarker::of_method(&custom(&node.context, "pitr").expect("it is there"));
+    let server = node.context.server().expect("the node has a server");
+    let own = BootstrapMarker::of_method(
+        &custom(&node.context, "pitr").expect("the method is configured"),
+    );
     server.mark_unfinished(&own.at(Phase::Restored).text()).expect("marked");
-    std::fs::create_dir(server.data_dir.join("recovery.signal")).expect("it is in the way");
-    start_restored(&node.context, 3, "pitr").await.expect_err("it cannot be written");
+    std::fs::create_dir(server.data_dir.join("recovery.signal"))
+        .expect("a directory blocks the signal file");
+    start_restored(&node.context, 3, "pitr").await.expect_err("the signal file cannot be written");
     assert_eq!(server.bootstrap_marker(), Ok(Some(own.at(Phase::Restored))));
 }
 
@@ -99,11 +104,11 @@ async fn a_recovery_has_begun_once_its_files_are_written() {
 #[actix::test]
 async fn a_recovery_has_its_own_rules_and_large_enough_settings() {
     let node = restoring();
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let files = recovery_files(&node.context, &server, &CustomMethod::default()).await;
-    let arguments = files.expect("they can be made").arguments;
+    let arguments = files.expect("the files are rendered").arguments;
     let rules = arguments.iter().find_map(|all| all.strip_prefix("--hba_file="));
-    let rules = std::fs::read_to_string(rules.expect("they are named")).expect("written");
+    let rules = std::fs::read_to_string(rules.expect("hba_file is set")).expect("written");
     assert!(rules.lines().all(|rule| rule.contains("\"boss\",\"rep\"")), "{rules}");
     assert!(arguments.iter().any(|all| all == "--max_connections=300"), "{arguments:?}");
 }
@@ -116,9 +121,9 @@ async fn a_finished_restore_of_another_method_is_always_kept() {
         std::fs::create_dir(node.dir.path().join(failed)).expect("mkdir");
     }
     let version = node.has_data();
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     server.mark_unfinished("bootstrap restored 0a0a0a0a pitr").expect("marked");
-    empty(&node.context, &server).await.expect("it is moved");
+    empty(&node.context, &server).await.expect("the data is moved aside");
     assert!(!version.exists());
     assert!(node.dir.path().join("data.failed_bootstrap/PG_VERSION").exists());
 }
@@ -127,13 +132,13 @@ async fn a_finished_restore_of_another_method_is_always_kept() {
 #[actix::test]
 async fn a_target_that_the_program_has_set_is_kept() {
     let node = MadeUp::new("");
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let put = |name: &str, text: &str| {
         std::fs::write(server.data_dir.join(name), text).expect("written");
     };
-    let how = || restored(&server, &CustomMethod::default()).expect("it can be read");
+    let how = || restored(&server, &CustomMethod::default()).expect("the settings are readable");
     put("postgresql.auto.conf", "recovery_target_name = 'here'\n");
-    assert_eq!(how(), Restored::default(), "an earlier restore has left it");
+    assert_eq!(how(), Restored::default(), "the target is left over from an earlier restore");
     put("recovery.signal", "");
     assert!(how().keeps_auto_conf && how().keeps_signals && how().recovers);
 }
@@ -143,15 +148,15 @@ async fn a_target_that_the_program_has_set_is_kept() {
 async fn beside_a_target_of_the_program_the_section_counts() {
     let node = MadeUp::new("");
     node.install_programs();
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let auto = server.data_dir.join("postgresql.auto.conf");
     let (target, command) = ("recovery_target_name = 'here'\n", "restore_command = 'its'\n");
     std::fs::write(&auto, format!("{command}{target}")).expect("written");
     std::fs::write(server.data_dir.join("recovery.signal"), "").expect("written");
     let recovery_conf = json!({"restore_command": "ours"}).as_object().cloned();
     let method = CustomMethod { recovery_conf, ..CustomMethod::default() };
-    recovery_files(&node.context, &server, &method).await.expect("they can be written");
-    assert_eq!(std::fs::read_to_string(auto).expect("it is there"), target);
+    recovery_files(&node.context, &server, &method).await.expect("the files are rendered");
+    assert_eq!(std::fs::read_to_string(auto).expect("the file exists"), target);
 }
 
 /// Trigger files would promote the restored server.
@@ -168,7 +173,7 @@ fn trigger_files_of_a_method_are_known() {
 async fn rules_for_a_restored_cluster_are_found_where_they_are() {
     let has = |more: &str, file: Option<&str>| {
         let node = MadeUp::new(more);
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let files = file.iter().map(|file| server.data_dir.join(file));
         files.for_each(|file| std::fs::write(file, "rules").expect("written"));
         has_rules(&node.context, &server)
@@ -190,9 +195,9 @@ async fn rules_of_the_file_follow_those_of_initdb() {
         let file = node.dir.path().join("data/pg_hba.conf");
         std::fs::write(&file, own).expect("written");
         for _ in 0..2 {
-            append_hba(&node.context, lines).await.expect("it can be written");
+            append_hba(&node.context, lines).await.expect("the file is writable");
         }
-        std::fs::read_to_string(&file).expect("it is there")
+        std::fs::read_to_string(&file).expect("the file exists")
     };
     assert_eq!(written("", &lines).await, format!("{own}\n{}\n", lines[0]));
     assert_eq!(written("", &[]).await, own);
@@ -207,7 +212,7 @@ async fn rules_of_the_file_follow_those_of_initdb() {
 async fn a_port_is_taken_where_the_server_would_listen() {
     let mut own = MadeUp::new("").context.postgresql().expect("the section");
     let taken = std::net::TcpListener::bind(("127.0.0.1", 0)).expect("a free port");
-    own.port = taken.local_addr().expect("it listens").port();
+    own.port = taken.local_addr().expect("the listener is bound").port();
     let places = [("127.0.0.1, ::1", false), ("*", false), ("", false), ("192.0.2.1", true)];
     for (listen_addresses, is_free) in places {
         own.listen_addresses = listen_addresses.into();
@@ -234,10 +239,11 @@ async fn initdb_is_given_the_options_of_the_file() {
     std::fs::remove_dir_all(&data).and_then(|()| std::fs::create_dir(&data)).expect("emptied");
     // This is not a local address, so the port counts as free.
     let mut config = (*node.context.config()).clone();
-    config.postgresql.as_mut().expect("its section").listen_addresses = "192.0.2.1".into();
-    *node.context.config.write().expect("it is whole") = Arc::new(config);
-    create_cluster(&node.context, INITDB).await.expect("it ends well");
-    let given = std::fs::read_to_string(given).expect("it ran");
+    config.postgresql.as_mut().expect("the node has a postgresql section").listen_addresses =
+        "192.0.2.1".into();
+    *node.context.config.write().expect("the lock is not poisoned") = Arc::new(config);
+    create_cluster(&node.context, INITDB).await.expect("initdb succeeds");
+    let given = std::fs::read_to_string(given).expect("initdb ran");
     assert!(given.contains("--data-checksums"), "{given}");
 }
 
@@ -254,13 +260,13 @@ async fn a_script_that_was_interrupted_is_run_again() {
     let script = "sh -c 'echo >> DIR/ran; test -e DIR/mended'";
     let more = format!("bootstrap:\n  dcs: {{ttl: 30}}\n  post_bootstrap: {script}\n");
     let node = MadeUp::new(&more);
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     server.mark_unfinished("bootstrap restoring - initdb").expect("marked");
-    post_bootstrap(&node.context).await.expect_err("it does not end well");
+    post_bootstrap(&node.context).await.expect_err("the script fails");
     std::fs::write(node.dir.path().join("mended"), "").expect("written");
     for _ in 0..2 {
-        post_bootstrap(&node.context).await.expect("it ends well");
+        post_bootstrap(&node.context).await.expect("the script succeeds");
     }
-    let ran = std::fs::read_to_string(node.dir.path().join("ran")).expect("it ran");
-    assert_eq!(ran.lines().count(), 2, "and never after it has ended well");
+    let ran = std::fs::read_to_string(node.dir.path().join("ran")).expect("the script ran");
+    assert_eq!(ran.lines().count(), 2, "the script is not run again after it has succeeded");
 }

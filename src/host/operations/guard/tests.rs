@@ -22,38 +22,41 @@ async fn only_a_leader_that_writes_lacks_its_guard() {
     assert!(lacks(true, false, State::Leading));
     assert!(!lacks(false, false, State::Leading) && !lacks(true, true, State::Leading));
     assert!(!lacks(true, false, State::Promoting));
-    assert!(must_be_armed(&node.context, 0).is_err(), "there is none");
+    assert!(must_be_armed(&node.context, 0).is_err(), "there is no guard");
 }
 
 /// Nothing else would fence the server at lease expiry if this daemon hangs (P1).
 #[actix::test]
 async fn a_leader_for_which_no_guard_can_be_had_is_stopped() {
     let node = MadeUp::new("");
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let mut running = Process::start(&server, "postgres", "trap '' INT");
     node.lease(1);
     node.answer(SqlFacts::default());
     node.context.seen.borrow_mut().server.postmaster_alive = true;
     node.context.seen.borrow_mut().node_state = Some(State::Leading);
-    node.context.guarding.program.set("/bin/false".into()).expect("it is new");
+    node.context.guarding.program.set("/bin/false".into()).expect("the program is not set yet");
 
     lock(&node.context.guarding.deadline).knows_guard = true;
     replace_dead_guard(&node.context).await;
     assert!(running.runs(), "the next attempt may succeed");
     let knows_guard = lock(&node.context.guarding.deadline).knows_guard;
-    assert!(!knows_guard, "a lower ttl waits: one may be armed until an earlier deadline");
+    assert!(
+        !knows_guard,
+        "a lower ttl must wait, because a guard may be armed with an earlier deadline"
+    );
     let long_ago = clock::now().saturating_sub(10_000);
     node.context.guarding.missing_since.set(Some(long_ago));
     node.see(|view| view.cluster.pause = Some(Pause::default()));
     replace_dead_guard(&node.context).await;
-    assert!(running.runs(), "nothing is stopped in a pause");
+    assert!(running.runs(), "nothing is stopped during a pause");
     node.see(|view| view.cluster.pause = None);
     node.context.guarding.missing_since.set(Some(long_ago));
     let stops = replace_dead_guard(&node.context);
     let stopped = tokio::time::timeout(Duration::from_secs(30), stops).await;
-    assert!(stopped.is_ok(), "no orderly shutdown is waited for");
-    assert!(!running.runs(), "ten seconds without a guard are enough");
-    assert!(!running.ends_well(), "it was ended by a signal");
+    assert!(stopped.is_ok(), "the stop does not wait for a clean shutdown");
+    assert!(!running.runs(), "the server is stopped after ten seconds without a guard");
+    assert!(!running.ends_well(), "the server was killed by a signal");
 }
 
 /// The flow disarmed the guard of an earlier server. The current server must not continue without a
@@ -65,19 +68,19 @@ async fn a_leader_misses_its_guard_though_an_earlier_one_was_disarmed() {
     node.answer(SqlFacts::default());
     node.context.seen.borrow_mut().server.postmaster_alive = true;
     node.context.seen.borrow_mut().node_state = Some(State::Leading);
-    node.context.guarding.program.set("/bin/false".into()).expect("it is new");
+    node.context.guarding.program.set("/bin/false".into()).expect("the program is not set yet");
     node.context.guarding.disarmed.set(true);
     replace_dead_guard(&node.context).await;
-    assert!(node.context.guarding.missing_since.get().is_some(), "none can be started");
+    assert!(node.context.guarding.missing_since.get().is_some(), "no guard can be started");
 }
 
 /// The guard may be armed with an unknown deadline, so a lower ttl must wait (P1).
 #[actix::test]
 async fn a_guard_that_was_noted_and_is_not_found_may_be_there() {
     let node = MadeUp::new("");
-    let home = node.context.server().expect("it has one").state_dir;
+    let home = node.context.server().expect("the node has a server").state_dir;
     std::fs::write(home.join("guard.pid"), "").expect("written");
-    node.context.guarding.program.set("/bin/false".into()).expect("it is new");
+    node.context.guarding.program.set("/bin/false".into()).expect("the program is not set yet");
     find_guard(&node.context).await;
     assert!(!lock(&node.context.guarding.deadline).knows_guard);
 }
@@ -165,12 +168,13 @@ async fn only_the_parent_of_a_missing_data_directory_is_made() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut server = Server::example(dir.path());
     std::fs::set_permissions(&server.data_dir, PermissionsExt::from_mode(0o755)).expect("chmod");
-    make_room(&server).await.expect("it is there");
-    let mode = std::fs::metadata(&server.data_dir).expect("it is there").permissions().mode();
+    make_room(&server).await.expect("the directory exists");
+    let mode =
+        std::fs::metadata(&server.data_dir).expect("the directory exists").permissions().mode();
     assert_eq!(mode & 0o777, 0o700);
     let parent = dir.path().join("far/away");
     server.data_dir = parent.join("data");
-    make_room(&server).await.expect("it can be made");
+    make_room(&server).await.expect("the parent can be created");
     assert!(parent.is_dir() && !server.data_dir.exists());
 }
 
@@ -181,12 +185,12 @@ async fn the_watchdog_stands_down_with_its_guard() {
     let node = MadeUp::with_watchdog();
     let reader = node.read_watchdog();
     node.lease(1);
-    open_watchdog(&node.context).expect("it can be used");
+    open_watchdog(&node.context).expect("the device is usable");
     lock(&node.context.guarding.deadline).guard = Some(GuardHandle::unread());
-    disarm_guard(&node.context).await.expect("nothing writes");
+    disarm_guard(&node.context).await.expect("no server accepts writes");
     keep_watchdog(&node.context, true);
-    assert!(lock(&node.context.guarding.deadline).watchdog.is_none(), "nothing is guarded");
-    let said = std::io::read_to_string(reader).expect("it reads");
+    assert!(lock(&node.context.guarding.deadline).watchdog.is_none(), "the guard is disarmed");
+    let said = std::io::read_to_string(reader).expect("the FIFO is readable");
     assert!(said.ends_with('V'), "{said}");
 }
 
@@ -200,8 +204,8 @@ async fn a_guard_that_is_late_leaves_no_watchdog_counting() {
     let late = Guard::unread(3, clock::now() + 60_000);
     late.hang();
     *node.context.guarding.process.borrow_mut() = Some(Rc::new(late));
-    disarm_guard(&node.context).await.expect("nothing writes");
-    assert_eq!(std::io::read_to_string(reader).expect("it reads"), "V");
+    disarm_guard(&node.context).await.expect("no server accepts writes");
+    assert_eq!(std::io::read_to_string(reader).expect("the FIFO is readable"), "V");
 }
 
 /// A guard with a past deadline would fence the server immediately, and a guard that has not read
@@ -217,11 +221,16 @@ async fn a_guard_has_read_a_deadline_that_is_ahead() {
         arm_guard(&node.context, 3)
     };
     let early = tokio::time::timeout(Duration::from_millis(100), arm_until(clock::now())).await;
-    assert!(early.is_err(), "it waits for the next renewal: {early:?}");
-    let running = Process::start(&node.context.server().expect("it has one"), "postgres", "");
-    let unheard = arm_until(clock::now() + 60_000).await.expect_err("no process reads it");
-    assert!(unheard.says("does not answer"), "{unheard}");
-    assert_eq!(unread.named(), running.pid().unsigned_abs(), "its directory may be moved");
+    assert!(early.is_err(), "arming waits for the next renewal: {early:?}");
+    let running =
+        Process::start(&node.context.server().expect("the node has a server"), "postgres", "");
+    let unheard = arm_until(clock::now() + 60_000).await.expect_err("no process reads the page");
+    assert!(unheard.says("is not responding"), "{unheard}");
+    assert_eq!(
+        unread.named(),
+        running.pid().unsigned_abs(),
+        "the guard needs the PID because the data directory may be moved"
+    );
 }
 
 /// A hung guard would not fence the server at its deadline (P1).
@@ -231,13 +240,13 @@ async fn a_guard_that_hangs_is_not_armed() {
     let hangs = Rc::new(Guard::unread(2, clock::now()));
     hangs.hang();
     *node.context.guarding.process.borrow_mut() = Some(hangs);
-    node.context.guarding.program.set("/bin/false".into()).expect("it is new");
+    node.context.guarding.program.set("/bin/false".into()).expect("the program is not set yet");
     {
         let mut shared = lock(&node.context.guarding.deadline);
         (shared.epoch, shared.deadline) = (3, Some(clock::now() + 60_000));
     }
-    let refused = arm_guard(&node.context, 3).await.expect_err("another one is tried");
-    assert!(refused.says("the guard could not be started"), "{refused}");
+    let refused = arm_guard(&node.context, 3).await.expect_err("a replacement guard is attempted");
+    assert!(refused.says("could not start the guard"), "{refused}");
 }
 
 /// On a busy host the guard may not be scheduled for a second. That must not abort a bootstrap,
@@ -252,7 +261,7 @@ async fn a_guard_that_is_late_is_waited_for() {
         let mut shared = lock(&node.context.guarding.deadline);
         (shared.epoch, shared.deadline) = (3, Some(clock::now() + 60_000));
     }
-    arm_guard(&node.context, 3).await.expect("it reads its page in the end");
+    arm_guard(&node.context, 3).await.expect("the guard eventually reads its page");
 }
 
 /// Otherwise the guard would fence a healthy server, or a lower ttl would not take effect under its
@@ -267,7 +276,7 @@ async fn a_guard_that_was_armed_is_bound_to_renewals() {
         let mut shared = lock(&node.context.guarding.deadline);
         (shared.epoch, shared.deadline) = (3, Some(clock::now() + 60_000));
     }
-    arm_guard(&node.context, 3).await.expect("it is read");
+    arm_guard(&node.context, 3).await.expect("the guard reads its page");
     let renewed = clock::now() + 50_000;
     assert!(lock(&node.context.guarding.deadline).binds_guard(3, renewed));
     assert_eq!(guard.armed(), Some((3, renewed)));
@@ -286,7 +295,7 @@ async fn no_guard_is_armed_without_a_watchdog_that_is_required() {
         let mut shared = lock(&node.context.guarding.deadline);
         (shared.epoch, shared.deadline) = (3, Some(deadline));
     }
-    let refused = arm_guard(&node.context, 3).await.expect_err("there is no device");
+    let refused = arm_guard(&node.context, 3).await.expect_err("the device does not exist");
     assert!(refused.says("watchdog.device"), "{refused}");
     assert_eq!(earlier.armed(), Some((2, deadline)));
 }
@@ -296,7 +305,8 @@ async fn no_guard_is_armed_without_a_watchdog_that_is_required() {
 #[actix::test]
 async fn a_guard_stays_armed_beside_a_server_that_may_write() {
     let node = MadeUp::new("");
-    let _running = Process::start(&node.context.server().expect("it has one"), "postgres", "");
+    let _running =
+        Process::start(&node.context.server().expect("the node has a server"), "postgres", "");
     let guard = Rc::new(Guard::unread(3, clock::now() + 60_000));
     lock(&node.context.guarding.deadline).guard = Some(guard.handle());
     *node.context.guarding.process.borrow_mut() = Some(guard.clone());
@@ -305,12 +315,13 @@ async fn a_guard_stays_armed_beside_a_server_that_may_write() {
     assert!(guard.armed().is_some() && is_followed);
     // This file would identify a standby, which accepts no writes.
     let signal = node.dir.path().join("data/standby.signal");
-    std::os::unix::fs::symlink(&signal, &signal).expect("a link that leads nowhere");
-    disarm_guard(&node.context).await.expect_err("it cannot be seen what it is");
+    std::os::unix::fs::symlink(&signal, &signal).expect("a symlink loop");
+    disarm_guard(&node.context).await.expect_err("the server's role cannot be determined");
     assert!(guard.armed().is_some());
     for title in ["postgres", "postgres: demo: boss"] {
         let node = MadeUp::new("");
-        let _running = Process::start(&node.context.server().expect("it has one"), title, "");
+        let _running =
+            Process::start(&node.context.server().expect("the node has a server"), title, "");
         let guard = Rc::new(Guard::unread(3, clock::now() + 60_000));
         lock(&node.context.guarding.deadline).guard = Some(guard.handle());
         *node.context.guarding.process.borrow_mut() = Some(guard.clone());

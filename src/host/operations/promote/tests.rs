@@ -22,17 +22,17 @@ async fn a_promotion_outlives_a_restart_of_the_daemon() {
         tokio::time::timeout(at_most, promoting).await.is_err()
     };
     let (short, long) = (Duration::from_millis(100), Duration::from_secs(30));
-    assert!(waits(clock::now() + 60_000, short).await, "no renewal was answered yet");
-    assert!(!waits(clock::now(), long).await, "its guard stops PostgreSQL");
+    assert!(waits(clock::now() + 60_000, short).await, "no renewal has been acknowledged yet");
+    assert!(!waits(clock::now(), long).await, "the guard's deadline has passed");
 }
 
 /// Otherwise the first writes would use a standby's settings.
 #[actix::test]
 async fn a_standby_has_the_settings_of_a_primary_before_the_order() {
     let node = MadeUp::armed("  parameters_primary: {work_mem: 9MB}\n");
-    promote(&node.context, 0).await.expect_err("no PostgreSQL is here");
+    promote(&node.context, 0).await.expect_err("no PostgreSQL is running");
     let conf = std::fs::read_to_string(node.dir.path().join("data/postgresql.conf"));
-    let conf = conf.expect("it is written");
+    let conf = conf.expect("the file is written");
     assert_eq!(setting_in(&conf, "work_mem").as_deref(), Some("9MB"));
 }
 
@@ -41,8 +41,9 @@ async fn a_standby_has_the_settings_of_a_primary_before_the_order() {
 async fn data_of_another_cluster_are_not_promoted() {
     let node = MadeUp::armed("");
     node.lease(1);
-    let refused = promote(&node.context, 0).await.expect_err("it is another cluster's");
-    assert!(refused.says("it is not started"), "{refused}");
+    let refused =
+        promote(&node.context, 0).await.expect_err("the data belongs to a different cluster");
+    assert!(refused.says("refusing to start it"), "{refused}");
 }
 
 /// The standbys would be considered synchronous but lack the first commits, which wait for no
@@ -57,7 +58,10 @@ async fn a_leader_is_not_promoted_again_while_its_standbys_count() {
     });
     assert_eq!(promote(&node.context, 0).await, Ok(Report::HasLed));
     node.answer(SqlFacts::default());
-    assert!(promote(&node.context, 0).await.is_err(), "it writes already: that is looked at");
+    assert!(
+        promote(&node.context, 0).await.is_err(),
+        "a server that is already writable is checked further"
+    );
 }
 
 /// Another leader may have started that timeline since. Reusing it would get PostgreSQL stopped and
@@ -77,18 +81,18 @@ async fn a_reserved_timeline_is_not_begun_again() {
 #[actix::test]
 async fn commits_that_were_not_seen_to_wait_may_not_have_waited() {
     let node = MadeUp::new("");
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let synchronous_standby_names = STRICT_PLACEHOLDER.to_owned();
     node.answer(SqlFacts { synchronous_standby_names, ..SqlFacts::default() });
     note_waiting(&node.context, &server, (3, 7)).await;
-    assert_eq!(node.context.seen.borrow().server.first_names, None, "it does not answer");
+    assert_eq!(node.context.seen.borrow().server.first_names, None, "the server does not respond");
 }
 
 /// Otherwise nothing would explain for five minutes why the cluster accepts no writes.
 #[actix::test]
 async fn a_promotion_says_that_it_waits_for_the_archive() {
     let node = MadeUp::new("");
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     std::fs::write(server.data_dir.join("standby.signal"), "").expect("written");
     let title = "postgres: demo: startup recovering 000000010000000000000003";
     let _startup = Process::start(&server, title, "sleep 60 &");
@@ -102,7 +106,7 @@ async fn a_promotion_says_that_it_waits_for_the_archive() {
         () = told => {}
     }
     let warned = node.context.seen.borrow().warned.clone();
-    assert!(warned.starts_with("the promotion waits for restore_command"), "{warned}");
+    assert!(warned.starts_with("the promotion is waiting for restore_command"), "{warned}");
 }
 
 /// The script may have failed to fence the former leader.
@@ -111,7 +115,7 @@ async fn a_node_leads_only_if_its_pre_promote_says_so() {
     let node = MadeUp::new("  pre_promote: test -e DIR/yes\n");
     assert!(pre_promote(&node.context).await.is_err());
     assert!(node.context.seen.borrow().pre_promote_failed.is_some());
-    assert!(node.context.seen.borrow().serial > 0, "the arbiter is told");
+    assert!(node.context.seen.borrow().serial > 0, "the arbiter is notified");
     std::fs::write(node.dir.path().join("yes"), "").expect("written");
     assert!(pre_promote(&node.context).await.is_ok());
 }
@@ -121,16 +125,19 @@ async fn a_node_leads_only_if_its_pre_promote_says_so() {
 async fn a_pre_promote_that_hangs_forbids_the_promotion_in_time() {
     let node = MadeUp::new("  pre_promote: sleep 600\n");
     let refused = pre_promote_within(&node.context, Duration::from_millis(300)).await;
-    let refused = refused.expect_err("it did not say yes");
+    let refused = refused.expect_err("the script did not succeed");
     assert!(refused.says("sleep did not end within"), "{refused}");
-    assert!(node.context.seen.borrow().pre_promote_failed.is_some(), "else it has the next turn");
+    assert!(
+        node.context.seen.borrow().pre_promote_failed.is_some(),
+        "otherwise the node would be chosen again"
+    );
 }
 
 /// PostgreSQL picks the first unused timeline ID, which another leader may also pick.
 #[actix::test]
 async fn a_promotion_leaves_out_timelines_before_its_own() {
     let node = MadeUp::armed("");
-    promote(&node.context, 4).await.expect_err("no PostgreSQL is here");
+    promote(&node.context, 4).await.expect_err("no PostgreSQL is running");
     let wal = node.dir.path().join("data/pg_wal");
     let is_left_out = |number: u32| wal.join(format!("{number:08X}.history")).exists();
     assert_eq!([2, 3, 4].map(is_left_out), [true, true, false]);
@@ -143,7 +150,7 @@ async fn until_asked(asked: std::sync::mpsc::Receiver<bool>) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), is_asked).await.expect("it is asked");
+    tokio::time::timeout(Duration::from_secs(30), is_asked).await.expect("the query is sent");
 }
 
 /// PostgreSQL's own checkpoint takes minutes, and a member that needs a rewind would have to wait
@@ -161,7 +168,8 @@ async fn a_checkpoint_follows_a_promotion_at_once() {
     });
     node.runs_at(login.await);
     node.answer(SqlFacts::default());
-    let _running = Process::start(&node.context.server().expect("it has one"), "postgres", "");
+    let _running =
+        Process::start(&node.context.server().expect("the node has a server"), "postgres", "");
     let promoted = promote(&node.context, 0).await;
     assert!(matches!(promoted, Ok(Report::Promoted { timeline: 5, .. })), "{promoted:?}");
     until_asked(asked).await;
@@ -178,14 +186,14 @@ async fn a_promotion_looks_for_clients_that_hold_it_up() {
         vec![String::from("t")]
     });
     node.runs_at(login.await);
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let recovers = "trap '' USR1; echo > ready; while :; do sleep 0.01; done";
     let _running = Process::start(&server, "postgres", recovers);
     while !server.data_dir.join("ready").exists() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     tokio::select! {
-        ended = end_recovery(&node.context, (&server, None), 2) => panic!("it recovers: {ended:?}"),
+        ended = end_recovery(&node.context, (&server, None), 2) => panic!("recovery must still be running: {ended:?}"),
         () = until_asked(asked) => {}
     }
 }
@@ -194,7 +202,7 @@ async fn a_promotion_looks_for_clients_that_hold_it_up() {
 #[actix::test]
 async fn a_promotion_ends_where_replay_stands_still() {
     let node = MadeUp::new("");
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let looks = AtomicU32::new(1);
     let moves = answering(move |_| vec![format!("0/{:X}", looks.fetch_add(1, SeqCst))]);
     let replays = Server { connection: moves.await, ..server.clone() };
@@ -202,7 +210,7 @@ async fn a_promotion_ends_where_replay_stands_still() {
     let limit = 1_500;
     let ends = tokio::time::timeout(Duration::from_secs(30), stands_still(&server, limit));
     tokio::select! {
-        ended = ends => assert!(ended.is_ok(), "it is waited for"),
-        () = stands_still(&replays, limit) => panic!("it gets on"),
+        ended = ends => assert!(ended.is_ok(), "the stall was not detected"),
+        () = stands_still(&replays, limit) => panic!("replay is making progress"),
     }
 }

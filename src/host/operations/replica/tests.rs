@@ -25,16 +25,16 @@ use surus_pure::operation::{Method, ReinitOptions};
 async fn each_host_of_a_remote_is_asked_for_its_tablespaces() {
     let own = MadeUp::new("").context.postgresql().expect("the section");
     let listener = TcpListener::bind(("0.0.0.0", 0)).await.expect("a free port");
-    let port = listener.local_addr().expect("it listens").port();
+    let port = listener.local_addr().expect("the listener is bound").port();
     let remote = Source::remote("127.0.0.1, 127.0.0.2", port, None);
     let mut asked = BTreeSet::new();
     let hangs_up = async {
         while let Ok((client, _)) = listener.accept().await {
-            asked.insert(client.local_addr().expect("it is connected").ip().to_string());
+            asked.insert(client.local_addr().expect("the client is connected").ip().to_string());
         }
     };
     tokio::select! {
-        found = tablespaces(&own, &remote) => assert!(found.is_empty(), "neither says"),
+        found = tablespaces(&own, &remote) => assert!(found.is_empty(), "neither host responds"),
         () = hangs_up => {}
     }
     assert_eq!(asked, BTreeSet::from(["127.0.0.1", "127.0.0.2"].map(String::from)));
@@ -48,13 +48,13 @@ async fn a_check_before_the_copy_asks_for_no_tablespaces() {
     node.install("pg_basebackup", "echo '  -D, --pgdata=DIRECTORY'");
     node.install("psql", "exit 2");
     let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
-    let port = listener.local_addr().expect("it listens").port();
+    let port = listener.local_addr().expect("the listener is bound").port();
     let source = Source { host: "127.0.0.1".into(), port, ..Source::default() };
     let checked = check_method(&node.context, BASEBACKUP, Some(source));
     let checked = tokio::time::timeout(Duration::from_secs(60), checked).await;
-    assert!(checked.is_ok_and(|checked| checked.is_err()), "psql says nothing");
+    assert!(checked.is_ok_and(|checked| checked.is_err()), "psql fails");
     let asked = tokio::time::timeout(Duration::from_millis(50), listener.accept()).await;
-    assert!(asked.is_err(), "only psql asks");
+    assert!(asked.is_err(), "only psql contacts the source");
 }
 
 /// Otherwise the copy would fill the disk and fail after hours.
@@ -71,8 +71,8 @@ async fn a_copy_that_does_not_fit_is_not_begun() {
     let source = Source { member: "n2".into(), host: to.host, port: to.port, slot: None };
     for method in ["tool", BASEBACKUP] {
         let refused = check_method(&node.context, method, Some(source.clone())).await;
-        let refused = refused.expect_err("there is no room");
-        assert!(refused.says("1064 MB are needed"), "{method}: {refused}");
+        let refused = refused.expect_err("there is no free space");
+        assert!(refused.says("1064 MB required"), "{method}: {refused}");
     }
 }
 
@@ -84,7 +84,7 @@ async fn a_tool_gets_the_password_for_replication_alone() {
     let node = MadeUp::new(more);
     node.install_programs();
     let source = Source { host: "h".into(), port: 5433, ..Source::default() };
-    let given = login(&node.context, &source).await.expect("its version is known");
+    let given = login(&node.context, &source).await.expect("the version is known");
     assert_eq!(given.passfile, "h:5433:*:rep:other\n");
 }
 
@@ -106,7 +106,7 @@ async fn a_new_node_takes_programs_of_the_clusters_version() {
     node.hear(Facts { raft_id: 2, name: "n2".into(), sql, ..Facts::default() });
     let source = Source { member: "n2".into(), ..Source::default() };
     assert_eq!(check_method(&node.context, "tool", Some(source)).await, Ok(Report::Done));
-    assert_eq!(node.context.server().expect("it has one").bin_dir, old.join("bin"));
+    assert_eq!(node.context.server().expect("the node has a server").bin_dir, old.join("bin"));
 }
 
 /// Otherwise the whole cluster would be copied first, and again after every backoff.
@@ -121,8 +121,8 @@ async fn a_source_of_another_version_is_not_copied() {
         let source = Source { member: "n2".into(), ..Source::default() };
         check_method(&node.context, "tool", Some(source)).await
     };
-    let refused = checked(150_018).await.expect_err("the programs here are of 16");
-    assert!(refused.says("n2 cannot be copied") && refused.says("bin_dir"), "{refused}");
+    let refused = checked(150_018).await.expect_err("the local binaries are version 16");
+    assert!(refused.says("could not copy from n2") && refused.says("bin_dir"), "{refused}");
     assert_eq!(checked(160_004).await, Ok(Report::Done));
 }
 
@@ -166,7 +166,7 @@ async fn a_copy_in_service_proves_its_method() {
 async fn a_copy_that_postgresql_has_not_read_is_not_to_blame() {
     let node = MadeUp::new("");
     node.install_programs();
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let write = |name: &str, text: &str| {
         std::fs::write(server.data_dir.join(name), text).expect("written");
     };
@@ -174,22 +174,22 @@ async fn a_copy_that_postgresql_has_not_read_is_not_to_blame() {
         Ok(Report::Examined(fault)) => fault,
         other => panic!("{other:?}"),
     };
-    assert_eq!(examined().await, StartFault::Copy, "there is none");
+    assert_eq!(examined().await, StartFault::Copy, "there is no data");
     write("PG_VERSION", "16");
     assert_eq!(examined().await, StartFault::Elsewhere);
     write("postmaster.opts", "");
     assert_eq!(examined().await, StartFault::Unclear);
-    assert_eq!(examined().await, StartFault::Elsewhere, "each end is judged once");
+    assert_eq!(examined().await, StartFault::Elsewhere, "each exit is evaluated only once");
     write("standby.signal", "");
     let postmaster = Process::start(&server, "postgres", "");
-    assert_eq!(examined().await, StartFault::Elsewhere, "it runs by now");
+    assert_eq!(examined().await, StartFault::Elsewhere, "the server is running now");
     let title = "postgres: demo: startup waiting for 000000010000000000000003";
     let startup = Process::start(&server, title, "");
     assert_eq!(examined().await, StartFault::Copy, "no member has that segment");
     drop((startup, postmaster));
     assert_eq!(examined().await, StartFault::Elsewhere);
     node.lease(2);
-    assert_eq!(examined().await, StartFault::Copy, "it is another cluster's");
+    assert_eq!(examined().await, StartFault::Copy, "the data belongs to a different cluster");
 }
 
 /// The data contains WAL that the next leader did not inherit. Otherwise PostgreSQL would reject it
@@ -198,7 +198,7 @@ async fn a_copy_that_postgresql_has_not_read_is_not_to_blame() {
 async fn a_copy_that_went_past_a_newer_timeline_is_to_blame() {
     let node = MadeUp::new("");
     node.install_programs();
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let examined = async |way: &str| {
         let files =
             [("PG_VERSION", "16"), ("postmaster.opts", ""), ("pg_wal/00000002.history", way)];
@@ -218,16 +218,22 @@ async fn a_copy_has_to_be_one_of_this_cluster() {
     let node = MadeUp::new("");
     node.install_programs();
     std::fs::write(node.dir.path().join("data/PG_VERSION"), "16").expect("written");
-    let server = node.context.server().expect("it has one");
-    let before = server.name_copy().await.expect("it gets a number");
+    let server = node.context.server().expect("the node has a server");
+    let before = server.name_copy().await.expect("a copy ID is assigned");
     let system_identifier = String::from("7000000000000000007");
     let found = verify_copy(&node.context, None).await;
-    assert_eq!(found, Ok(Report::Identified { system_identifier }), "there is no cluster yet");
+    assert_eq!(
+        found,
+        Ok(Report::Identified { system_identifier }),
+        "the cluster does not exist yet"
+    );
     let copy = node.context.seen.borrow().local_copy.id;
-    assert_ne!(copy, before, "the log may count on commits that the data had until then");
+    assert_ne!(copy, before, "the replicated state may rely on commits that the previous data had");
     node.lease(2);
-    let refused = verify_copy(&node.context, None).await.expect_err("it is of another one");
-    assert!(refused.says("this one is 7"), "{refused}");
+    let refused = verify_copy(&node.context, None)
+        .await
+        .expect_err("the data belongs to a different cluster");
+    assert!(refused.says("this cluster has 7"), "{refused}");
 }
 
 #[actix::test]
@@ -238,7 +244,7 @@ async fn a_method_that_left_the_file_is_not_the_built_in_one() {
         Ok::<_, String>(method.map(|method| method.name))
     };
     assert_eq!((found(BASEBACKUP), found("tool")), (Ok(None), Ok(Some("tool".into()))));
-    assert!(found("gone").is_err_and(|why| why.contains("is no longer among")));
+    assert!(found("gone").is_err_and(|why| why.contains("is no longer listed in")));
 }
 
 /// Otherwise every build would fail before it starts.
@@ -260,10 +266,12 @@ async fn a_tool_fills_the_directory_and_its_command_is_kept_if_wanted() {
         let more = format!("  create_replica_methods: [tool]\n  tool: {tool}\n");
         let node = MadeUp::new(&more);
         let check = check_method(&node.context, "tool", None).await;
-        assert!(check.expect_err("it is missing").says("there is no program"));
+        assert!(
+            check.expect_err("the command is missing").says("does not exist or is not executable")
+        );
         node.install("tool", script);
-        let server = node.context.server().expect("it has one");
-        std::fs::remove_dir_all(server.data_dir.join("pg_wal")).expect("it was made");
+        let server = node.context.server().expect("the node has a server");
+        std::fs::remove_dir_all(server.data_dir.join("pg_wal")).expect("pg_wal exists");
         let copied = copy_cluster(&node.context, "tool", None, false).await;
         assert_eq!(copied, Ok(Report::Done));
         assert_eq!(server.unfinished(), Ok(Some(COPIED.into())));
@@ -281,10 +289,10 @@ async fn pg_basebackup_is_given_the_options_of_the_file() {
     let notes = format!("echo $* > {}; exit 1", given.display());
     let script = format!("case $1 in --help) echo ' --max-rate=RATE';; *) {notes};; esac");
     node.install("pg_basebackup", &script);
-    std::fs::remove_dir_all(node.dir.path().join("data/pg_wal")).expect("it was made");
+    std::fs::remove_dir_all(node.dir.path().join("data/pg_wal")).expect("pg_wal exists");
     let source = Source { member: "n2".into(), host: "127.0.0.1".into(), port: 1, slot: None };
     let copied = copy_cluster(&node.context, BASEBACKUP, Some(source), false).await;
-    let given = std::fs::read_to_string(given).expect("it ran");
+    let given = std::fs::read_to_string(given).expect("pg_basebackup ran");
     assert!(copied.is_err() && given.contains("--max-rate=10M"), "{given}");
 }
 
@@ -301,19 +309,19 @@ async fn data_are_left_to_a_tool_once_nothing_else_needs_them() {
     let [pid, early] = ["pid", "early"].map(|name| node.dir.path().join(name));
     let (running, seen) = (format!("/proc/$(cat {})/cmdline", pid.display()), early.display());
     node.install("archive", &format!("grep -q 600 {running} && echo > {seen}; true"));
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let waits = "pg_wal/archive_status/000000010000000000000001.ready";
     std::fs::write(server.data_dir.join(waits), "").expect("written");
     let mut left = Command::new("sleep");
     left.arg("600").env(procfs::MARK, &server.state_dir).env(procfs::LIFE, "1-1");
-    let mut left = left.process_group(0).spawn().expect("it runs");
+    let mut left = left.process_group(0).spawn().expect("the process starts");
     std::fs::write(pid, left.id().to_string()).expect("written");
     let copied = copy_cluster(&node.context, "delta", None, true).await;
-    let ended = left.try_wait().expect("it is ours");
-    left.kill().and_then(|()| left.wait()).expect("it ends now");
+    let ended = left.try_wait().expect("the process is a child of the test");
+    left.kill().and_then(|()| left.wait()).expect("the process exits");
     assert_eq!((copied, ended.is_some()), (Ok(Report::Done), true));
     assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
-    assert!(!early.exists(), "it ended before anything was done with the data");
+    assert!(!early.exists(), "the orphan was killed before the data was touched");
 }
 
 /// Returns a node whose pg_rewind failed midway, and whose replica method deletes its files.
@@ -347,7 +355,7 @@ async fn delta_restore_after_failed_rewind_needs_space_unless_reinitialized() {
     let source = Source { member: "n2".into(), host: to.host, port: to.port, slot: None };
     let check = async || check_method(&node.context, "delta", Some(source.clone())).await;
     let problem = check().await.expect_err("no second copy fits");
-    assert!(problem.says("MB are needed") && problem.says("surus ctl reinit"), "{problem}");
+    assert!(problem.says("MB required") && problem.says("surus ctl reinit"), "{problem}");
 
     let permission = WipePermission::Operator { what: "reinitialize".into() };
     let build = ReplicaBuild::new("n1", permission, Vec::new(), ReinitOptions::default());
@@ -368,5 +376,5 @@ async fn delta_restore_with_data_set_aside_inside_is_refused() {
     let aside = server.data_dir.join(".surus-aside/pgsql_tmp.data.diverged");
     std::fs::create_dir_all(aside).expect("mkdir");
     let problem = copy_cluster(&node.context, "delta", None, true).await.expect_err("refused");
-    assert!(problem.says("was set aside") && server.data_dir.join("table").exists(), "{problem}");
+    assert!(problem.says("was moved aside") && server.data_dir.join("table").exists(), "{problem}");
 }

@@ -11,7 +11,7 @@ use surus_pure::postgres::wal::lsn::Lsn;
 async fn differs(node: &MadeUp, sql: SqlFacts, lineage: &Lineage) -> bool {
     node.hear(Facts { raft_id: 2, name: "n2".into(), sql: Some(sql), ..Facts::default() });
     node.hear_itself();
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let source = Source { member: "n2".into(), ..Source::default() };
     let found = namesake(&node.context, &server, (&source, lineage)).await;
     found.expect("compared").is_some()
@@ -22,22 +22,22 @@ async fn differs(node: &MadeUp, sql: SqlFacts, lineage: &Lineage) -> bool {
 async fn only_one_that_writes_beside_what_ran_here_has_another_history() {
     let node = MadeUp::new("");
     node.install_programs();
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let write = |name: &str| std::fs::write(server.data_dir.join(name), "16").expect("written");
     write("PG_VERSION");
     let lineage = Lineage { timeline: 1, ..Lineage::default() };
     let differs = async |in_recovery, timeline| {
         differs(&node, SqlFacts { in_recovery, timeline, ..SqlFacts::default() }, &lineage).await
     };
-    assert!(!differs(false, 1).await, "it is a copy of the stopped leader");
-    server.name_copy().await.expect("it gets a number");
+    assert!(!differs(false, 1).await, "the data is a copy of the stopped leader");
+    server.name_copy().await.expect("a copy ID is assigned");
     assert!(differs(false, 1).await);
-    assert!(!differs(true, 1).await, "it streams what was written here");
-    assert!(!differs(false, 2).await, "it was promoted since");
+    assert!(!differs(true, 1).await, "the source streams what this node wrote");
+    assert!(!differs(false, 2).await, "the source has been promoted since");
     write("standby.signal");
     assert!(!differs(false, 1).await, "the first start of such a copy failed");
     server.note_beside(1).await.expect("noted");
-    assert!(differs(false, 1).await, "it was a second primary, and is a standby again");
+    assert!(differs(false, 1).await, "the node was a second primary and is a standby again");
 }
 
 /// Two standbys were promoted manually at the same LSN. The other one has since become leader and
@@ -46,9 +46,9 @@ async fn only_one_that_writes_beside_what_ran_here_has_another_history() {
 async fn what_was_written_by_hand_is_not_the_leaders_past() {
     let node = MadeUp::new("");
     on_timeline_2(&node);
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     std::fs::write(server.data_dir.join("PG_VERSION"), "16").expect("written");
-    server.name_copy().await.expect("it gets a number");
+    server.name_copy().await.expect("a copy ID is assigned");
     let sql = SqlFacts { timeline: 3, ..SqlFacts::default() };
     let switch = |timeline, at| Switch { timeline, at: Lsn(at) };
     let history = vec![switch(1, 0x500_0000), switch(2, 0x700_0000)];
@@ -58,7 +58,7 @@ async fn what_was_written_by_hand_is_not_the_leaders_past() {
     server.note_beside(2).await.expect("noted");
     assert!(differs().await);
     node.promoted(&node.context.config().name, 1, 0x500_0000);
-    assert!(!differs().await, "it has led there since");
+    assert!(!differs().await, "the node has since led on that timeline");
 }
 
 /// pg_rewind relies on timeline IDs and would mix the two histories.
@@ -82,9 +82,9 @@ async fn a_leader_that_was_a_second_primary_has_another_history() {
 async fn an_old_leader_that_was_started_by_hand_is_rewound() {
     let node = MadeUp::new("");
     node.install_programs();
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     std::fs::write(server.data_dir.join("PG_VERSION"), "16").expect("written");
-    server.name_copy().await.expect("it gets a number");
+    server.name_copy().await.expect("a copy ID is assigned");
     server.note_beside(1).await.expect("noted");
     let sql = SqlFacts { timeline: 2, ..SqlFacts::default() };
     let history = vec![Switch { timeline: 1, at: Lsn(0x500_0000) }];
@@ -94,6 +94,6 @@ async fn an_old_leader_that_was_started_by_hand_is_rewound() {
         node.context.flows.borrow_mut().note(&Machine::start(known).0);
         differs(&node, sql.clone(), &lineage).await
     };
-    assert!(differs(0).await, "it was a standby until then");
+    assert!(differs(0).await, "the node was a standby until then");
     assert!(!differs(1).await);
 }

@@ -23,7 +23,7 @@ async fn only_a_standby_leader_that_can_get_our_timeline_is_waited_for() {
         node.hear_itself();
         wait_for_standby_leader(&node.context, source, (4, 5)).is_ok()
     };
-    assert!(compares(&member, 5), "it follows no remote");
+    assert!(compares(&member, 5), "this is not a standby cluster");
     node.configure(&json!({"standby_cluster": {"host": "r"}}));
     assert!(!compares(&member, 5) && compares(&site, 5));
     assert!(compares(&member, 4), "the remote has no timeline 5");
@@ -40,9 +40,9 @@ fn the_leader_of_a_standby_cluster_is_ready_though_it_never_writes() {
 /// Puts the node's data on timeline 2, which forked from timeline 1 at 0/5000000.
 pub(super) fn on_timeline_2(node: &MadeUp) {
     node.install_programs();
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let control = std::fs::read_to_string(server.bin_dir.join("pg_controldata"));
-    let control = control.expect("it is there").replace("TimeLineID: 1", "TimeLineID: 2");
+    let control = control.expect("the script exists").replace("TimeLineID: 1", "TimeLineID: 2");
     node.install("pg_controldata", &control);
     let way = server.data_dir.join("pg_wal/00000002.history");
     std::fs::write(way, "1\t0/5000000\ta\n").expect("written");
@@ -80,15 +80,15 @@ async fn a_leader_is_waited_for_until_it_writes() {
         let ready = leader_is_ready(&node.context, &source);
         tokio::time::timeout(Duration::from_millis(50), ready).await.is_err()
     };
-    assert!(!waits().await, "it does not lead");
+    assert!(!waits().await, "the source is not the leader");
     node.lease(2);
-    assert!(waits().await, "nothing was heard of it");
+    assert!(waits().await, "the leader has not reported yet");
     let sql = Some(SqlFacts::default());
     let writes = Facts { raft_id: 2, state: PgState::Running, sql, ..Facts::default() };
     node.hear(Facts { name: "n3".into(), ..writes.clone() });
-    assert!(waits().await, "another one writes");
+    assert!(waits().await, "a different member is writable");
     node.hear(Facts { name: "n2".into(), sql: None, ..writes.clone() });
-    assert!(waits().await, "it does not write yet");
+    assert!(waits().await, "the leader is not writable yet");
     node.hear(Facts { name: "n2".into(), ..writes });
     assert!(!waits().await);
 
@@ -97,7 +97,7 @@ async fn a_leader_is_waited_for_until_it_writes() {
     let is_lost = async { node.lease(1) };
     let both = async { tokio::join!(ready, is_lost).0 };
     let ends = tokio::time::timeout(Duration::from_secs(30), both).await;
-    assert!(ends.is_ok_and(|ready| ready.is_err()), "it is lost meanwhile");
+    assert!(ends.is_ok_and(|ready| ready.is_err()), "the source lost the lease in the meantime");
 }
 
 /// Returns a node that has more of timeline 1 than member n2, which has switched to timeline 2.
@@ -137,7 +137,7 @@ async fn a_pause_shows_the_upstream_that_has_to_wait() {
         node.context.facts(0).remarks
     };
     let waits = told(Some(Pause::default())).await;
-    assert!(waits[0].starts_with("it cannot follow n2 before the pause is over: "), "{waits:?}");
+    assert!(waits[0].starts_with("cannot follow n2 until the cluster is resumed: "), "{waits:?}");
     assert!(told(None).await.is_empty());
 }
 
@@ -148,7 +148,7 @@ async fn what_the_leader_lacks_is_counted_before_it_is_gone() {
     let node = diverged("");
     assert_eq!(compared(&node).await, Ok(true));
     let warned = node.context.seen.borrow().warned.clone();
-    assert!(warned.starts_with("cannot tell how much the leader lacks"), "{warned}");
+    assert!(warned.starts_with("could not determine how much WAL the leader lacks"), "{warned}");
 }
 
 /// A rewind that fails midway destroys the data.
@@ -157,8 +157,8 @@ async fn no_rewind_is_begun_that_does_not_fit() {
     let node = diverged("  use_pg_rewind: true\n");
     node.has_full_disk();
     node.context.seen.borrow_mut().node_state = Some(State::Rejoining);
-    let refused = compared(&node).await.expect_err("there is no room");
-    assert!(refused.says("MB are needed"), "{refused}");
+    let refused = compared(&node).await.expect_err("there is no free space");
+    assert!(refused.says("MB required"), "{refused}");
 }
 
 /// Otherwise, with one disk for data and WAL, a rewind that could have freed space would never
@@ -167,8 +167,8 @@ async fn no_rewind_is_begun_that_does_not_fit() {
 async fn old_wal_goes_before_room_is_asked_for() {
     let logins = "{superuser: {username: boss, sslmode: disable}, replication: {username: rep}}";
     let node = diverged(&format!("  authentication: {logins}\n"));
-    let server = node.context.server().expect("it has one");
-    let psql = std::fs::read_to_string(server.bin_dir.join("psql")).expect("it is there");
+    let server = node.context.server().expect("the node has a server");
+    let psql = std::fs::read_to_string(server.bin_dir.join("psql")).expect("the script exists");
     node.install("psql", &psql.replace("0/3000000", "0/4000000"));
     // A server that shut down before the leader left its timeline could follow without a rewind.
     node.install("pg_controldata", &control_data("in production"));
@@ -177,7 +177,7 @@ async fn old_wal_goes_before_room_is_asked_for() {
     std::fs::write(&old, "").expect("written");
     let to = answering(|_| vec![u64::MAX.to_string()]).await;
     let source = Source { member: "n2".into(), host: to.host, port: to.port, slot: None };
-    let report = check_divergence(&node.context, source).await.expect("it is compared");
+    let report = check_divergence(&node.context, source).await.expect("the comparison succeeds");
     assert!(matches!(report, Report::Diverged { yes: true, .. }) && !old.exists(), "{report:?}");
 }
 
@@ -186,7 +186,8 @@ async fn old_wal_goes_before_room_is_asked_for() {
 #[actix::test]
 async fn a_standby_that_replayed_more_than_the_leader_diverged() {
     let node = diverged("");
-    let psql = std::fs::read_to_string(node.dir.path().join("bin/psql")).expect("it is there");
+    let psql =
+        std::fs::read_to_string(node.dir.path().join("bin/psql")).expect("the script exists");
     node.install("psql", &psql.replace("0/3000000", "0/4000000"));
     node.install("pg_controldata", &control_data("in archive recovery"));
     let diverges = async |replayed: u64| {
@@ -223,8 +224,8 @@ async fn nothing_is_compared_with_a_standby_leader_that_is_behind() {
     let node = diverged("");
     node.configure(&json!({"standby_cluster": {"host": "10.1.0.1"}}));
     node.answer(SqlFacts { timeline: 3, ..SqlFacts::default() });
-    let refused = compared(&node).await.expect_err("n2 still gets that timeline");
-    assert!(refused.says("n2 is still on timeline 2, we on 3"), "{refused}");
+    let refused = compared(&node).await.expect_err("n2 will still receive that timeline");
+    assert!(refused.says("n2 is still on timeline 2, but this node is on timeline 3"), "{refused}");
 }
 
 /// A timeline's files contain no WAL from before its start.
@@ -232,7 +233,7 @@ async fn nothing_is_compared_with_a_standby_leader_that_is_behind() {
 async fn a_loss_is_counted_from_the_begin_of_our_timeline() {
     let node = MadeUp::new("");
     on_timeline_2(&node);
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let asked = node.dir.path().join("asked");
     node.install("pg_waldump", &format!("echo $* > {}; exit 1", asked.display()));
     let from = async |left: &[(u32, u64)], is_another| {
@@ -240,12 +241,13 @@ async fn a_loss_is_counted_from_the_begin_of_our_timeline() {
         let leader = Lineage { timeline: 3, history: left.collect(), ..Lineage::default() };
         let counted = try_report_loss(&node.context, &server, &leader, is_another).await;
         assert!(counted.is_err(), "there is no WAL");
-        let asked = std::fs::read_to_string(&asked).expect("pg_waldump was asked");
-        let (_, start) = asked.split_once("--timeline=2 --start=").expect("it says from where");
+        let asked = std::fs::read_to_string(&asked).expect("pg_waldump was run");
+        let (_, start) =
+            asked.split_once("--timeline=2 --start=").expect("the arguments include the start LSN");
         start.split_whitespace().next().unwrap_or_default().to_owned()
     };
     assert_eq!(from(&[(1, 0x300_0000)], false).await, "0/5000000");
     let way = [(1, 0x500_0000), (2, 0x600_0000)];
-    assert_eq!(from(&way, false).await, "0/6000000", "the leader has the rest");
-    assert_eq!(from(&way, true).await, "0/5000000", "it was a second primary");
+    assert_eq!(from(&way, false).await, "0/6000000", "the leader has the earlier WAL");
+    assert_eq!(from(&way, true).await, "0/5000000", "the leader was a second primary");
 }

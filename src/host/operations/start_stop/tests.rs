@@ -34,17 +34,17 @@ async fn primary_stop_timeout_is_for_a_synchronous_primary_that_fails() {
 #[actix::test]
 async fn a_start_waits_until_pg_ctl_has_seen_the_stop() {
     let node = MadeUp::new("");
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let see = async |died_at: tokio::time::Instant| {
         node.context.seen.borrow_mut().server.died_at = Some(died_at);
-        let_pg_ctl_see(&node.context, &server).await.expect("it looks");
+        let_pg_ctl_see(&node.context, &server).await.expect("the wait succeeds");
     };
     let died_at = tokio::time::Instant::now();
     see(died_at).await;
     assert!(died_at.elapsed() >= PG_CTL_LOOKS);
     std::fs::write(server.data_dir.join("postmaster.pid"), "7").expect("written");
     let at_once = tokio::time::timeout(Duration::ZERO, see(tokio::time::Instant::now())).await;
-    assert!(at_once.is_ok(), "it crashed: nobody has stopped it");
+    assert!(at_once.is_ok(), "after a crash there is no pg_ctl to wait for");
 }
 
 /// A busy host may delay pg_ctl's next check. It would then find the next server and report after a
@@ -52,14 +52,14 @@ async fn a_start_waits_until_pg_ctl_has_seen_the_stop() {
 #[actix::test]
 async fn a_start_waits_for_a_pg_ctl_that_looks_late() {
     let node = MadeUp::new("");
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let began = tokio::time::Instant::now();
     let mut pg_ctl = Command::new("sh");
     let mut pg_ctl = pg_ctl.arg0("pg_ctl").args(["-c", "sleep 1; :", "stop"]).spawn().expect("sh");
     node.context.seen.borrow_mut().server.died_at = Some(tokio::time::Instant::now());
-    let_pg_ctl_see(&node.context, &server).await.expect("it looks");
+    let_pg_ctl_see(&node.context, &server).await.expect("the wait succeeds");
     assert!(began.elapsed() >= Duration::from_secs(1));
-    assert!(pg_ctl.wait().expect("it ends").success());
+    assert!(pg_ctl.wait().expect("pg_ctl exits").success());
 }
 
 /// A reload changed the port. After the restart nothing responds on the old port, so the promotion
@@ -70,7 +70,7 @@ async fn a_restart_for_a_promotion_takes_the_configured_port() {
     node.install_programs();
     let restarted = restart_without_archive(&node.context).await;
     assert!(restarted.is_err(), "no guard is armed");
-    assert_eq!(node.context.server().expect("it has one").connection.port, 5432);
+    assert_eq!(node.context.server().expect("the node has a server").connection.port, 5432);
 }
 
 /// The next server, or pg_rewind, may need a restore_command that hung during an earlier start.
@@ -86,14 +86,14 @@ async fn only_the_server_that_waited_for_its_archive_goes_without() {
     assert!(started.is_err() && !lacks(true), "no guard is armed");
     let restarted = restart_with_archive(&node.context).await;
     assert!(restarted.is_err() && !lacks(true), "no guard is armed");
-    stop(&node.context, StopMode::Fast).await.expect("nothing runs");
+    stop(&node.context, StopMode::Fast).await.expect("no server is running");
     assert!(!lacks(false));
 }
 
 /// Simulates a standby that was started manually on port 2.
 fn started_by_hand(node: &MadeUp) -> Process {
     node.install_programs();
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let running = Process::start(&server, "postgres", "");
     let lock = format!("{}\n{}\n7\n2\n\n\n\nstandby\n", running.pid(), server.data_dir.display());
     std::fs::write(server.data_dir.join("postmaster.pid"), lock).expect("written");
@@ -107,7 +107,9 @@ async fn a_running_server_of_another_cluster_is_not_taken_over() {
     let _running = started_by_hand(&node);
     node.lease(2);
     let refused = start(&node.context, StartAs::Standby { source: None }).await;
-    assert!(refused.expect_err("it is another cluster's").says("it is not started"));
+    assert!(
+        refused.expect_err("the data belongs to a different cluster").says("refusing to start it")
+    );
 }
 
 /// The server was started manually during a pause, on the port that a reload had configured.
@@ -115,9 +117,13 @@ async fn a_running_server_of_another_cluster_is_not_taken_over() {
 async fn a_server_that_runs_already_is_asked_at_its_own_port() {
     let node = MadeUp::new("");
     let _running = started_by_hand(&node);
-    start(&node.context, StartAs::Standby { source: None }).await.expect("it runs");
-    assert_eq!(node.context.server().expect("it has one").connection.port, 2);
-    assert_eq!(node.context.seen.borrow().called.role, Some(Role::Replica), "scripts know it");
+    start(&node.context, StartAs::Standby { source: None }).await.expect("the server is running");
+    assert_eq!(node.context.server().expect("the node has a server").connection.port, 2);
+    assert_eq!(
+        node.context.seen.borrow().called.role,
+        Some(Role::Replica),
+        "the callbacks are notified"
+    );
 }
 
 /// The files may have been written manually, so housekeeping rewrites them.
@@ -126,11 +132,11 @@ async fn the_files_of_a_server_that_runs_already_are_not_known() {
     let node = MadeUp::new("");
     let running = started_by_hand(&node);
     node.context.seen.borrow_mut().versions.applied = Some(3);
-    start(&node.context, StartAs::Standby { source: None }).await.expect("it runs");
+    start(&node.context, StartAs::Standby { source: None }).await.expect("the server is running");
     assert_eq!(node.context.seen.borrow().versions.applied, None);
     drop(running);
     node.context.seen.borrow_mut().server.postmaster_alive = false;
-    assert_eq!(node.context.pg_state(), PgState::Crashed, "no stop was ordered");
+    assert_eq!(node.context.pg_state(), PgState::Crashed, "no stop was requested");
 }
 
 /// Load balancers rely on the role, and the next leader is chosen by LSN.
@@ -141,10 +147,13 @@ async fn a_primary_that_was_stopped_is_told_as_demoted() {
     node.answer(SqlFacts::default());
     node.context.seen.borrow_mut().shown.role = Role::Primary;
     node.context.seen.borrow_mut().shown.rest = PgState::Crashed;
-    stop(&node.context, StopMode::Fast).await.expect("nothing runs");
+    stop(&node.context, StopMode::Fast).await.expect("no server is running");
     let told = node.context.facts(0);
     assert_eq!((told.role, told.state, told.sql), (Role::Demoted, PgState::Stopped, None));
-    assert!(!node.context.seen.borrow().called.stop, "no script is told of a stop that was none");
+    assert!(
+        !node.context.seen.borrow().called.stop,
+        "on_stop does not run if no server was stopped"
+    );
 }
 
 /// Otherwise load balancers would route clients to the server until it is gone. During bootstrap
@@ -157,9 +166,9 @@ async fn before_stop_runs_ahead_of_an_ordered_stop() {
         if exists {
             node.lease(2);
         }
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let _running = Process::start(&server, "postgres", "");
-        stop(&node.context, StopMode::Fast).await.expect("it obeys");
+        stop(&node.context, StopMode::Fast).await.expect("the server stops");
         node.dir.path().join("ran").exists()
     };
     assert!(runs(true).await && !runs(false).await);
@@ -171,7 +180,7 @@ async fn before_stop_runs_ahead_of_an_ordered_stop() {
 async fn a_copy_is_noted_as_started_in_its_turn() {
     let node = MadeUp::new("");
     node.has_data();
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     server.mark_unfinished(COPIED).expect("marked");
     let looks = server.clone();
     let earlier = server.held.changing(move || {
@@ -191,7 +200,7 @@ async fn a_server_that_was_started_is_in_service_at_once() {
     let node = MadeUp::new("");
     node.install("postgres", "exec sleep 9");
     node.runs_at(telling(false, 1).await);
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let start_as = StartAs::Primary { epoch: 3 };
     let _doing = node.context.doing(PgState::Starting);
     let is_told = async {
@@ -203,7 +212,7 @@ async fn a_server_that_was_started_is_in_service_at_once() {
         () = is_told => true,
         _ = started(&node.context, &server, &start_as) => false,
     };
-    assert!(is_first, "its programs take their time");
+    assert!(is_first, "the state is published before the slow binaries finish");
     // Otherwise a standby leader's next HA loop iteration would also run on_start.
     assert_eq!(node.context.seen.borrow().called.role, Some(Role::Primary));
 }
@@ -254,17 +263,20 @@ async fn a_start_as_a_standby_sees_to_its_password_and_slots() {
         replication: {username: rep, password: other}\n";
     let node = MadeUp::new(more);
     node.install_programs();
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let staged = server.state_dir.join("slot.cdc");
     std::fs::write(&staged, "").expect("written");
     std::fs::write(server.data_dir.join("PG_VERSION"), "16").expect("written");
     let source = Source { member: "n2".into(), host: "10.0.0.2".into(), port: 5432, slot: None };
     let started = start(&node.context, StartAs::Standby { source: Some(source) }).await;
-    assert!(started.is_err(), "no PostgreSQL is here");
+    assert!(started.is_err(), "no PostgreSQL is installed");
     let passwords = std::fs::read_to_string(&server.pgpass).expect("written");
     assert!(passwords.contains("10.0.0.2:5432:*:rep:other"), "{passwords}");
-    assert!(server.state_dir.join("logical_slots").exists(), "its own are not ready any more");
-    assert!(!staged.exists(), "the copies that were read for this start are used up");
+    assert!(
+        server.state_dir.join("logical_slots").exists(),
+        "the node's own slots are marked as not ready"
+    );
+    assert!(!staged.exists(), "the slots staged for this start are consumed");
 }
 
 /// Otherwise a restore from the archive would end before this shutdown checkpoint.
@@ -278,7 +290,7 @@ async fn wal_that_the_archive_refuses_is_not_shipped() {
         ship_wal(&node.context, 1, Lsn(7)).await.is_ok()
     };
     assert!(is_shipped("true").await && !is_shipped("false").await);
-    assert!(is_shipped("").await, "archiving is paused: a switchover waits for nothing");
+    assert!(is_shipped("").await, "archiving is suspended, so a switchover does not wait");
 }
 
 /// Starts a server that writes the file `stops` when it is signalled to stop, and exits once the
@@ -303,7 +315,7 @@ async fn has_written(server: &Server, name: &str) {
 async fn a_server_is_shown_as_stopping_until_its_end() {
     let node = MadeUp::new("");
     node.install_programs();
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let _running = slow_to_stop(&server).await;
     let looks = async {
         has_written(&server, "stops").await;
@@ -329,11 +341,11 @@ async fn scripts_are_told_whether_a_leader_was_stopped() {
         node.lease(2);
         node.context.seen.borrow_mut().shown.role = shown;
         node.context.seen.borrow_mut().called.role = Some(told_last);
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let _running = Process::start(&server, "postgres", "");
-        stop(&node.context, StopMode::Fast).await.expect("it obeys");
+        stop(&node.context, StopMode::Fast).await.expect("the server stops");
         callbacks::finish(&node.context).await;
-        let told = std::fs::read_to_string(node.dir.path().join("told")).expect("it was called");
+        let told = std::fs::read_to_string(node.dir.path().join("told")).expect("the callback ran");
         assert_eq!(told.trim(), told_last.text());
     }
 }
@@ -346,20 +358,22 @@ async fn nothing_starts_again_whose_guard_ended_during_the_stop() {
     let armed = Rc::new(Guard::unread(3, clock::now() + 60_000));
     *node.context.guarding.process.borrow_mut() = Some(armed.clone());
     lock(&node.context.guarding.deadline).epoch = 3;
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let _running = slow_to_stop(&server).await;
     let lease_ends = async {
         has_written(&server, "stops").await;
-        assert!(armed.set_deadline(3, 1), "it was armed until then");
+        assert!(armed.set_deadline(3, 1), "the guard was armed until now");
         std::fs::write(server.data_dir.join("over"), "").expect("written");
     };
     let (restarted, ()) = tokio::join!(restart_with_archive(&node.context), lease_ends);
-    let refused = restarted.expect_err("nothing guards it");
+    let refused = restarted.expect_err("the guard's deadline has passed");
     assert!(refused.says("the guard is not armed"), "{refused}");
 
     node.lease(1);
-    let refused = restart_with_archive(&node.context).await.expect_err("it is another cluster's");
-    assert!(refused.says("it is not started"), "{refused}");
+    let refused = restart_with_archive(&node.context)
+        .await
+        .expect_err("the data belongs to a different cluster");
+    assert!(refused.says("refusing to start it"), "{refused}");
 }
 
 /// Returns the number of checkpoints requested from a server that takes `ms` milliseconds for each.
@@ -375,7 +389,7 @@ async fn checkpoints_of(ms: u64) -> usize {
         vec![String::new()]
     });
     node.runs_at(login.await);
-    checkpoint(&node.context).await.expect("they are written");
+    checkpoint(&node.context).await.expect("the checkpoints succeed");
     asked.try_iter().count()
 }
 
@@ -398,11 +412,11 @@ async fn a_long_checkpoint_is_followed_by_another() {
 async fn a_child_that_outlives_its_postmaster_is_no_server() {
     let node = MadeUp::new("");
     node.install_programs();
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let _child = Process::start(&server, "postgres", "sleep 0.2; exit");
     let started = start(&node.context, StartAs::Standby { source: None }).await;
-    let refused = started.expect_err("there are no data");
-    assert!(refused.says("holds no cluster to start"), "{refused}");
+    let refused = started.expect_err("there is no data");
+    assert!(refused.says("contains no cluster to start"), "{refused}");
 }
 
 /// Returns a node that has attempted to start a standby on flushed data. The start fails because no
@@ -415,7 +429,7 @@ async fn standby_begun() -> MadeUp {
     std::fs::write(data_dir.join("standby.signal"), "").expect("written");
     node.context.seen.borrow_mut().local_copy.is_flushed = true;
     let started = start(&node.context, StartAs::Standby { source: None }).await;
-    assert!(started.is_err(), "no PostgreSQL is here");
+    assert!(started.is_err(), "no PostgreSQL is installed");
     node
 }
 
@@ -431,7 +445,8 @@ async fn the_flush_of_a_copy_counts_for_one_start() {
 #[actix::test]
 async fn a_standby_that_starts_again_keeps_its_logical_slots() {
     let node = standby_begun().await;
-    let note = node.context.server().expect("it has one").state_dir.join("logical_slots");
+    let note =
+        node.context.server().expect("the node has a server").state_dir.join("logical_slots");
     assert!(!note.exists(), "nothing has changed");
 }
 
@@ -440,5 +455,5 @@ async fn a_standby_that_starts_again_keeps_its_logical_slots() {
 async fn data_of_another_manager_are_adopted_with_a_warning() {
     let node = standby_begun().await;
     let told = node.context.seen.borrow().warned.clone();
-    assert!(told.contains("former manager's store"), "{told}");
+    assert!(told.contains("previous manager's DCS"), "{told}");
 }

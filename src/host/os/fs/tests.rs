@@ -7,10 +7,10 @@ fn what_the_account_puts_in_the_place_of_a_file_is_not_read() {
     let dir = tempfile::tempdir().expect("a directory");
     let at = |name: &str| dir.path().join(name);
     let made = std::process::Command::new("mkfifo").arg(at("pipe")).status();
-    assert!(made.expect("it runs").success());
+    assert!(made.expect("mkfifo runs").success());
     std::os::unix::fs::symlink("/dev/zero", at("endless")).expect("a link");
     let hole = fs::File::create(at("hole")).expect("created");
-    hole.set_len(1 << 33).expect("a file with a hole");
+    hole.set_len(1 << 33).expect("a sparse file");
     for name in ["pipe", "endless", "hole"] {
         let told = Files::of(None).read(&at(name)).expect_err(name);
         assert!(told.says("could not read") && told.says(name), "{told}");
@@ -67,7 +67,7 @@ fn the_mode_of_a_file_goes_by_the_old_one_and_the_directory() {
             fs::set_permissions(&path, Permissions::from_mode(mode)).expect("chmod");
         }
         fs::set_permissions(&dir, Permissions::from_mode(directory)).expect("chmod");
-        let mode = mode_of(&path, &dir, Readers::AsBefore).expect("it can be seen");
+        let mode = mode_of(&path, &dir, Readers::AsBefore).expect("the mode can be determined");
         assert_eq!(mode, wanted, "{directory:o} {before:?}");
     }
 }
@@ -118,8 +118,11 @@ fn what_is_absent_is_told_from_what_cannot_be_read() {
     let (dir, files) = (tempfile::tempdir().expect("a directory"), Files::of(None));
     let (file, absent) = (dir.path().join("file"), dir.path().join("absent"));
     let largest = fs::File::create(&file).expect("created");
-    largest.set_len(FILE_BYTES_MAX).expect("a file with a hole");
-    let read = files.read_bytes(&file).expect("it is not too large").expect("it is there");
+    largest.set_len(FILE_BYTES_MAX).expect("a sparse file");
+    let read = files
+        .read_bytes(&file)
+        .expect("the file is within the size limit")
+        .expect("the file exists");
     assert_eq!(read.len() as u64, FILE_BYTES_MAX);
     assert_eq!((files.entries(&absent), files.remove(&absent)), (Ok(Vec::new()), Ok(())));
     assert!(files.entries(&file).is_err() && files.remove(dir.path()).is_err());
@@ -143,7 +146,7 @@ fn what_is_not_there_needs_no_removal_from_a_read_only_disk() {
     let mut mount = std::process::Command::new("mount");
     let mounted = mount.args(["-t", "tmpfs", "-o", "ro", "none"]).arg(dir.path()).output();
     if !mounted.is_ok_and(|output| output.status.success()) {
-        return eprintln!("SKIPPED: no right to mount");
+        return eprintln!("SKIPPED: no permission to mount");
     }
     let _mounted = Mounted(dir.path());
     let mark = dir.path().join("data.surus-incomplete");

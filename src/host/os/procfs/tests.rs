@@ -14,7 +14,7 @@ fn a_life_is_named_by_pid_and_start() {
 fn no_group_is_signalled_that_may_be_our_own() {
     assert_eq!(other_group(Some(7), Some(8)), Pid::from_raw(7));
     for (group, own) in [(Some(7), Some(7)), (Some(7), None), (Some(0), Some(8)), (None, Some(8))] {
-        assert_eq!(other_group(group, own), None, "{group:?} beside {own:?}");
+        assert_eq!(other_group(group, own), None, "group {group:?}, own group {own:?}");
     }
 }
 
@@ -22,15 +22,18 @@ fn no_group_is_signalled_that_may_be_our_own() {
 #[test]
 fn a_zombie_has_ended() {
     let denied = || Err::<(), _>(io::ErrorKind::PermissionDenied.into());
-    let mut child = std::process::Command::new("sleep").arg("60").spawn().expect("it runs");
+    let mut child = std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
     let pid = child.id() as i32;
-    assert!(looked(pid, "environ", denied()).is_err(), "it runs, and cannot be looked at");
-    child.kill().expect("it is ended");
+    assert!(
+        looked(pid, "environ", denied()).is_err(),
+        "the process is running but cannot be inspected"
+    );
+    child.kill().expect("the process is killed");
     while !is_zombie(pid) {
         std::thread::yield_now();
     }
     assert_eq!(looked(pid, "environ", denied()), Ok(None));
-    child.wait().expect("it is waited for");
+    child.wait().expect("the process is reaped");
 }
 
 /// The environment is briefly empty during exec. A process left by a method could then be missed,
@@ -42,7 +45,7 @@ fn a_process_that_begins_its_program_is_known_by_its_mark() {
     begins.args(["-c", again]).env_clear().env("AGAIN", again).env(MARK, "here");
     // Many variables make the kernel take longer.
     begins.envs((0..500).map(|number| (format!("V{number}"), "")));
-    let mut begins = begins.spawn().expect("it runs");
+    let mut begins = begins.spawn().expect("the shell starts");
     let (pid, begun) = (begins.id().cast_signed(), Instant::now());
     let is_marked = || environment(pid).is_ok_and(|found| has(&found, &format!("{MARK}=here")));
     let is_known = || is_marked() && (0..20).all(|_| has_environment(pid) == Ok(true));
@@ -50,7 +53,7 @@ fn a_process_that_begins_its_program_is_known_by_its_mark() {
     while stays && begun.elapsed() < Duration::from_millis(300) {
         stays = is_known();
     }
-    begins.kill().and_then(|()| begins.wait()).expect("it ends");
+    begins.kill().and_then(|()| begins.wait()).expect("the shell exits");
     assert!(stays);
 }
 
@@ -74,9 +77,9 @@ async fn work_that_was_given_up_ends_before_the_next_begins() {
     assert!(tokio::time::timeout(Duration::from_millis(50), hangs).await.is_err());
     let next = || blocking_in_turn(&TURN, || ());
     let begun = tokio::time::timeout(Duration::from_millis(50), next()).await;
-    assert!(begun.is_err(), "it ran beside the other");
-    end.send(()).expect("it still waits");
-    next().await.expect("its turn has come");
+    assert!(begun.is_err(), "the second call ran concurrently with the first");
+    end.send(()).expect("the first call is still waiting");
+    next().await.expect("the lock is free");
 }
 
 #[test]
@@ -88,16 +91,16 @@ fn names_beside_ignore_the_trailing_slash() {
 fn a_process_is_killed_with_all_that_descend_from_it() {
     let mut shell = std::process::Command::new("sh");
     shell.args(["-c", "setsid sleep 600 & echo $!; wait"]).stdout(std::process::Stdio::piped());
-    let mut shell = shell.spawn().expect("it runs");
+    let mut shell = shell.spawn().expect("the shell starts");
     let mut line = String::new();
     let mut said = io::BufReader::new(shell.stdout.take().expect("a pipe"));
     io::BufRead::read_line(&mut said, &mut line).expect("a line");
     let child: i32 = line.trim().parse().expect("a pid");
-    kill_family(shell.id() as i32).expect("they can be seen");
-    shell.wait().expect("it is waited for");
+    kill_family(shell.id() as i32).expect("the process tree is killed");
+    shell.wait().expect("the shell is reaped");
     let began = Instant::now();
     while start_ticks(child) != Ok(None) && !is_zombie(child) {
-        assert!(began.elapsed() < Duration::from_secs(10), "{child} lives on");
+        assert!(began.elapsed() < Duration::from_secs(10), "process {child} is still running");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -114,22 +117,28 @@ fn the_kernel_says_which_rights_a_process_has() {
 #[test]
 fn a_process_is_known_by_its_parent_and_its_start() {
     let own = std::process::id().cast_signed();
-    let mut child = std::process::Command::new("sleep").arg("60").spawn().expect("it runs");
+    let mut child = std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
     let pid = child.id().cast_signed();
     assert_eq!(parent(pid), Ok(Some(own)));
-    let [begun, later] = [own, pid].map(|pid| start_ticks(pid).expect("it can be read"));
+    let [begun, later] =
+        [own, pid].map(|pid| start_ticks(pid).expect("the start time is readable"));
     assert!(begun > Some(1) && begun <= later);
-    child.kill().and_then(|()| child.wait()).expect("it ends");
+    child.kill().and_then(|()| child.wait()).expect("sleep exits");
 }
 
 /// After a reboot, another process may have the same PID and the same start time since boot.
 #[test]
 fn a_process_of_an_earlier_boot_is_another_one() {
-    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").expect("it is there");
+    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").expect("boot_id exists");
     let pid = std::process::id().cast_signed();
-    let start = start_ticks(pid).expect("it can be read").expect("it runs");
+    let start =
+        start_ticks(pid).expect("the start time is readable").expect("the process is running");
     let noted = format!("{pid} {start} {}", boot.trim());
-    assert_eq!(identity(pid), Ok(Some(noted)), "an upgraded daemon knows its guard by these words");
+    assert_eq!(
+        identity(pid),
+        Ok(Some(noted)),
+        "an upgraded daemon recognizes its guard by this format"
+    );
 }
 
 /// A killed process does not exit while it is stuck on a hung disk, so waiting without a timeout
@@ -137,8 +146,9 @@ fn a_process_of_an_earlier_boot_is_another_one() {
 #[test]
 fn what_survives_its_end_is_given_up_and_said() {
     let survives = || Ok(vec![i32::MAX]);
-    let given_up = kill_all(survives, false, Duration::from_millis(50)).expect_err("it is there");
-    assert!(given_up.says("survive SIGKILL"), "{given_up}");
+    let given_up =
+        kill_all(survives, false, Duration::from_millis(50)).expect_err("the process still exists");
+    assert!(given_up.says("survived SIGKILL"), "{given_up}");
 }
 
 /// Root could have started a process of any other user, unless that process has more capabilities.
@@ -149,9 +159,9 @@ fn a_process_of_another_account_is_not_foreign_to_root() {
         return;
     }
     let mut child = std::process::Command::new("sleep");
-    let mut child = child.arg("60").uid(65534).spawn().expect("it runs");
+    let mut child = child.arg("60").uid(65534).spawn().expect("sleep starts");
     let is_foreign = is_foreign(child.id().cast_signed());
-    child.kill().and_then(|()| child.wait()).expect("it ends");
+    child.kill().and_then(|()| child.wait()).expect("sleep exits");
     assert!(!is_foreign);
 }
 
@@ -166,7 +176,7 @@ fn a_search_that_fails_is_repeated_and_never_the_end() {
     assert_eq!(kill_all(find, false, Duration::from_secs(60)), Ok(0));
     assert_eq!(looks.get(), 3);
     let blind = kill_all(|| Err("no descriptor".into()), false, Duration::ZERO);
-    assert!(blind.expect_err("it is unknown what runs").says("no descriptor"));
+    assert!(blind.expect_err("the running processes are unknown").says("no descriptor"));
 }
 
 /// A daemon that was started by a command of its previous run is in that command's process group.
@@ -174,7 +184,7 @@ fn a_search_that_fails_is_repeated_and_never_the_end() {
 fn the_own_group_does_not_go_with_a_leftover() {
     // Use a separate group, so that a failure does not kill tests that run concurrently.
     let _ = rustix::process::setpgid(None, None);
-    let mut left = std::process::Command::new("sleep").arg("60").spawn().expect("it runs");
+    let mut left = std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
     kill_one(left.id().cast_signed(), true);
     assert!(left.wait().is_ok_and(|status| !status.success()));
 }
@@ -193,11 +203,11 @@ fn daemon() {
 #[test]
 fn a_daemon_is_no_leftover_of_its_earlier_life() {
     let dir = tempfile::tempdir().expect("a directory");
-    let test = std::env::current_exe().expect("a test has a file");
+    let test = std::env::current_exe().expect("the test binary has a path");
     let mut daemon = std::process::Command::new(test);
     daemon.args(crate::testing::only_test(module_path!(), "daemon")).arg("--nocapture");
     daemon.env(ROLE, dir.path()).env(MARK, dir.path()).env(LIFE, "1-1");
-    let ended = daemon.output().expect("it runs");
+    let ended = daemon.output().expect("the test binary runs");
     let said = String::from_utf8_lossy(&ended.stderr);
     assert!(said.contains("left=Ok([])"), "{said}");
 }

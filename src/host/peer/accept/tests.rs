@@ -27,11 +27,16 @@ fn stranger(last: u8, greeted: u64) -> Place {
 async fn strangers_of_one_address_share_two_places() {
     let from = |last: u8| SocketAddr::from(([192, 0, 2, last], 6000));
     let mut places = vec![stranger(1, 7), stranger(1, 8)];
-    let refused = make_room(&mut places, from(1), false).expect_err("both have greeted");
-    assert!(refused.says("2 strangers of this address"), "{refused}");
+    let refused =
+        make_room(&mut places, from(1), false).expect_err("both have completed the handshake");
+    assert!(refused.says("2 unknown clients from this address"), "{refused}");
     assert_eq!(make_room(&mut places, from(2), false), Ok(()));
     places[0].state.confirmed.store(true, Ordering::Relaxed);
-    assert_eq!(make_room(&mut places, from(1), false), Ok(()), "that one is a peer");
+    assert_eq!(
+        make_room(&mut places, from(1), false),
+        Ok(()),
+        "a confirmed peer is not an unknown client"
+    );
     let mut dialled = vec![place(7), place(8)];
     assert_eq!(make_room(&mut dialled, from(1), false), Ok(()));
     let here = SocketAddr::from(([0, 0, 0, 0, 0, 0xffff, 0x7f00, 1], 5000));
@@ -54,7 +59,11 @@ async fn strangers_of_one_network_leave_places_for_others() {
     }
     assert_eq!(places.len(), STRANGERS_PER_NETWORK_MAX);
     assert_eq!(make_room(&mut places, at(2, 1), false), Ok(()));
-    assert_eq!(make_room(&mut places, at(1, 1), true), Ok(()), "a member's host there");
+    assert_eq!(
+        make_room(&mut places, at(1, 1), true),
+        Ok(()),
+        "a member's host in that network is admitted"
+    );
 }
 
 #[tokio::test]
@@ -88,7 +97,7 @@ async fn one_node_takes_no_more_than_its_share() {
     let kept = [0, 57, 58, 59, 60, 61, 62, 63].map(|at| places[at].task.id());
     assert_eq!(make_room(&mut places, from, true), Ok(()));
     let left: Vec<_> = places.iter().map(|place| place.task.id()).collect();
-    assert_eq!(left, kept, "the one that is confirmed, and the newest");
+    assert_eq!(left, kept, "the confirmed and the newest connections remain");
 }
 
 /// Without free descriptors, accept fails ten times a second, and logging every failure could fill
@@ -96,15 +105,18 @@ async fn one_node_takes_no_more_than_its_share() {
 #[tokio::test]
 async fn a_listener_that_goes_on_failing_is_told_of_once() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");
-    rustix::net::shutdown(&listener, rustix::net::Shutdown::Read).expect("it listens no more");
+    rustix::net::shutdown(&listener, rustix::net::Shutdown::Read).expect("shutdown succeeds");
     let log = tempfile::NamedTempFile::new().expect("a file");
     let lines = tracing_subscriber::fmt().with_writer(log.reopen().expect("opened")).finish();
     let _logs = tracing::subscriber::set_default(lines);
     let rule = watch::channel(Access::Everybody).1;
     let accepts = keep(listener, rule, Surroundings::of_tests());
-    assert!(timeout(Duration::from_millis(350), accepts).await.is_err(), "it goes on");
+    assert!(
+        timeout(Duration::from_millis(350), accepts).await.is_err(),
+        "the accept loop keeps running"
+    );
     let told = std::fs::read_to_string(log.path()).expect("read");
-    assert_eq!(told.matches("cannot accept a connection").count(), 1, "{told}");
+    assert_eq!(told.matches("could not accept a peer connection").count(), 1, "{told}");
 }
 
 /// Any process on a member's host connects from a known address.
@@ -112,7 +124,7 @@ async fn a_listener_that_goes_on_failing_is_told_of_once() {
 async fn silence_from_a_members_host_takes_no_place_for_good() {
     let from = SocketAddr::from(([192, 0, 2, 2], 5000));
     let mut places: Vec<Place> = (1..=INBOUND_MAX as u64).map(place).collect();
-    assert!(make_room(&mut places, from, true).is_err(), "all have greeted");
+    assert!(make_room(&mut places, from, true).is_err(), "all have completed the handshake");
     places[5] = place(0);
     assert_eq!(make_room(&mut places, from, true), Ok(()));
     assert_eq!(places.len(), INBOUND_MAX - 1);
@@ -123,7 +135,10 @@ async fn silence_from_a_members_host_takes_no_place_for_good() {
 async fn strangers_end_no_handshake_of_a_member() {
     let from = SocketAddr::from(([192, 0, 2, 1], 6000));
     let mut places = vec![place(0), stranger(1, 7), stranger(1, 8)];
-    assert!(make_room(&mut places, from, false).is_err(), "both strangers have greeted");
+    assert!(
+        make_room(&mut places, from, false).is_err(),
+        "both unknown clients have completed the handshake"
+    );
     assert_eq!(places.len(), 3);
 }
 
@@ -132,13 +147,13 @@ async fn strangers_end_no_handshake_of_a_member() {
 #[tokio::test]
 async fn a_peer_that_answers_where_it_is_dialled_is_confirmed() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");
-    let port = listener.local_addr().expect("it is bound").port();
+    let port = listener.local_addr().expect("the listener is bound").port();
     let at = |port| HostPort { host: "127.0.0.1".into(), port };
     let hello = Hello::new("s", 2, "n2", "n2:1");
     let spawned = Peers::spawn(&at(0), hello.clone(), Access::Everybody).await;
     let (other, _events) = spawned.expect("a free port");
     other.set_targets(vec![at(port)]);
-    let (stream, from) = listener.accept().await.expect("it is dialled");
+    let (stream, from) = listener.accept().await.expect("the peer connects");
 
     let (queue, state) = (Arc::new(Queue::default()), Arc::new(State::default()));
     let around = Surroundings::with_peer(&queue);
@@ -148,11 +163,11 @@ async fn a_peer_that_answers_where_it_is_dialled_is_confirmed() {
     let around = Surroundings { own, known, events, ..around };
     let demand = Demand { is_open: true, ..Demand::default() };
     tokio::spawn(serve(stream, (from, HANDSHAKE_TIMEOUT), demand, around, state.clone()));
-    let Frame::Challenge(nonce) = queue.next().await else { panic!("it is to answer first") };
+    let Frame::Challenge(nonce) = queue.next().await else { panic!("expected a challenge first") };
     while !other.send(&at(port), Frame::Echo(nonce.clone())) {
         sleep(Duration::from_millis(5)).await;
     }
     let confirmed = PeerEvent::Hello { hello, confirmed: true };
-    while told.recv().await.expect("it is served") != confirmed {}
+    while told.recv().await.expect("the connection stays open") != confirmed {}
     assert!(state.confirmed.load(Ordering::Relaxed));
 }

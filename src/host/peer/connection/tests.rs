@@ -6,7 +6,7 @@ use super::*;
 fn a_challenge_is_returned_where_its_sender_is_dialled() {
     let (queue, peer) = (Arc::new(Queue::default()), Hello::new("s", 2, "n2", "n2:1"));
     let around = Surroundings::with_peer(&queue);
-    let mut inbound = Inbound::new(Arc::default()).expect("the kernel has randomness");
+    let mut inbound = Inbound::new(Arc::default()).expect("getrandom succeeds");
     let mut returned = |bytes: usize, before: Option<Instant>| {
         inbound.echoed_at = before;
         let challenge = Frame::Challenge(vec![7; bytes]);
@@ -17,11 +17,11 @@ fn a_challenge_is_returned_where_its_sender_is_dialled() {
     assert_eq!(returned(NONCE_BYTES, None), echo);
     assert_eq!(returned(NONCE_BYTES, Instant::now().checked_sub(2 * ECHO_EVERY)), echo);
     let ahead = Instant::now() + Duration::from_secs(60);
-    assert_eq!(returned(NONCE_BYTES, Some(ahead)), None, "it has just been answered");
-    assert_eq!(returned(3, None), None, "others could fill the queue with theirs");
+    assert_eq!(returned(NONCE_BYTES, Some(ahead)), None, "echoes are rate-limited");
+    assert_eq!(returned(3, None), None, "a challenge of the wrong size is ignored");
 
     let mut says = |nonce: Vec<u8>| confirm(Frame::Echo(nonce), &peer, &mut inbound, &around);
-    assert_eq!(says(vec![7; NONCE_BYTES]), None, "that is not ours");
+    assert_eq!(says(vec![7; NONCE_BYTES]), None, "an echo of another nonce does not confirm");
     let nonce = inbound.nonce.clone();
     let mut says = |nonce: Vec<u8>| confirm(Frame::Echo(nonce), &peer, &mut inbound, &around);
     let confirmed = PeerEvent::Hello { hello: peer.clone(), confirmed: true };
@@ -46,7 +46,7 @@ fn a_change_of_this_node_is_judged_once() {
     known.send_modify(|_| {});
     assert_eq!(peer().check(&mut around), Ok(()));
     let changed = [around.own.has_changed(), around.known.has_changed()];
-    assert_eq!(changed.map(|changed| changed.expect("the node is there")), [false, false]);
+    assert_eq!(changed.map(|changed| changed.expect("the sender is alive")), [false, false]);
 }
 
 /// An oversized `Hello` would not fit into the next handshake, so the peer could never reconnect.
@@ -54,6 +54,6 @@ fn a_change_of_this_node_is_judged_once() {
 fn a_greeting_that_outgrows_the_handshake_is_refused() {
     let bytes = vec![b' '; HANDSHAKE_BYTES_MAX + 1];
     let mut around = Surroundings::with_peer(&Arc::default());
-    let told = peer().greeted(&bytes, &mut around).expect_err("it is too long");
-    assert!(told.says("its greeting has 4097 bytes"), "{told}");
+    let told = peer().greeted(&bytes, &mut around).expect_err("the Hello is too large");
+    assert!(told.says("handshake message is too large (4097 bytes)"), "{told}");
 }

@@ -23,8 +23,9 @@ impl Side<'_> {
         if shown.is_some_and(|key| token.names(&key.0) || known.is_of_member(key)) {
             return Ok(());
         }
-        Err("it is no member that raft.token names: the token is for another cluster, or older than the keys of \
-             this one; make one there with `surus ctl token new`"
+        Err("the peer is not one of the members that raft.token names: the token belongs to \
+             another cluster or predates this cluster's keys; create a token in this cluster with \
+             `surus ctl token new`"
             .into())
     }
 
@@ -32,7 +33,7 @@ impl Side<'_> {
         let (ours, theirs) = (&self.own.hello.scope, clip(&peer.scope));
         match self.token() {
             Some(_) if *ours != peer.scope => Err(problem!(
-                "raft.token is for the cluster {theirs}, and the scope here is {ours}"
+                "raft.token is for the cluster {theirs}, but the local scope is {ours}"
             )),
             _ => Ok(()),
         }
@@ -95,8 +96,9 @@ pub(super) fn same_id(
     let has_our_key = own.keys.present().is_some_and(|key| proved.contains(&key));
     (hello.raft_id == own.hello.raft_id && has_our_key).then(|| {
         Failure::Copied(problem!(
-            "{} has the raft id and the key of {}: one of the two machines was copied with its raft.data_dir, and both \
-             would have one vote; move that aside on the copy (`surus rejoin`), and it joins as a new member",
+            "{} has the raft id and the key of {}: one of the two machines was copied with its \
+             raft.data_dir, and both would share one vote; move that directory aside on the copy \
+             (`surus rejoin`) so that it joins as a new member",
             clip(&hello.name),
             own.hello.name
         ))
@@ -106,10 +108,10 @@ pub(super) fn same_id(
 pub(crate) fn judge(own: &Hello, peer: &Greeting, is_encrypted: bool) -> Result<(), Problem> {
     hello::check(own, &peer.card.hello)?;
     if peer.tls && !is_encrypted {
-        return Err("both nodes speak TLS, but this connection is in plain text".into());
+        return Err("both nodes support TLS, but this connection is in plain text".into());
     }
     if peer.nonce.len() != NONCE_BYTES {
-        return Err("its nonce has the wrong size".into());
+        return Err("the peer's nonce has the wrong size".into());
     }
     Ok(())
 }

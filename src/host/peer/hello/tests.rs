@@ -10,7 +10,10 @@ fn own() -> Hello {
 #[test]
 fn strangers_are_named() {
     assert_eq!(own().version_oldest.unwrap_or(VERSION), VERSION_OLDEST);
-    assert!(own().version_oldest != Some(VERSION), "it is absent where there is no older one");
+    assert!(
+        own().version_oldest != Some(VERSION),
+        "the field is absent if there is no older version"
+    );
     let check =
         |own: &Hello, peer: &Hello| check(own, peer).and_then(|()| check_cluster(own, peer));
     let changes: [fn(&mut Hello); 6] = [
@@ -45,8 +48,8 @@ fn versions_that_overlap_talk_and_the_older_side_is_named() {
     let (old, new) = (at("a", 3, None), at("b", 5, Some(3)));
     assert_eq!((told(&old, &new), told(&new, &old)), (Ok(()), Ok(())));
     let new = at("b", 5, Some(4));
-    let why =
-        "a speaks version 3 of the protocol between nodes, and b none before 4: upgrade surus on a";
+    let why = "a uses version 3 of the peer protocol, but b requires at least version 4; upgrade surus \
+         on a";
     assert_eq!((told(&old, &new), told(&new, &old)), (Err(why.into()), Err(why.into())));
 }
 
@@ -62,7 +65,7 @@ fn whom_a_recovery_left_behind_is_told_what_to_do() {
     };
     let new = at("c+1.2", 1);
     assert!(is_left_behind(&old, &new) && !is_left_behind(&new, &old));
-    assert!(!is_left_behind(&old, &at("d", 1)), "it is another cluster");
+    assert!(!is_left_behind(&old, &at("d", 1)), "the peer belongs to another cluster");
     let told = check_cluster(&old, &new).expect_err("another epoch");
     assert!(told.to_string().starts_with("this node was left behind by `surus recover`"), "{told}");
     assert!(told.says("stop a, move its raft.data_dir away"), "{told}");
@@ -71,7 +74,7 @@ fn whom_a_recovery_left_behind_is_told_what_to_do() {
     let twin = Hello { raft_id: 3, ..at("c+1.3", 1) };
     assert!(!is_left_behind(&new, &twin));
     let told = check_cluster(&new, &twin).expect_err("two recoveries");
-    assert!(told.says("each alone"), "{told}");
+    assert!(told.says("were recovered independently"), "{told}");
 }
 
 /// Otherwise any process with the password could make an operator stop a healthy node.
@@ -100,9 +103,10 @@ fn two_versions_greet_in_the_same_words() {
             "keys": [{{"key": "{key}", "signature": "AA=="}}], "nonce": [7], "password": true,
             "tls": true, "asks_certificate": true}}"#
     );
-    let read: Greeting = serde_json::from_str(&before).expect("it is understood");
-    let now = serde_json::to_value(read).expect("plain data");
-    let before: Map<String, Value> = serde_json::from_str(&before).expect("it is JSON");
+    let read: Greeting = serde_json::from_str(&before).expect("the old format parses");
+    let now = serde_json::to_value(read).expect("serialization succeeds");
+    let before: Map<String, Value> =
+        serde_json::from_str(&before).expect("the sample is valid JSON");
     for (name, value) in before {
         assert_eq!(now[&name], value, "{name}");
     }
@@ -116,7 +120,7 @@ fn a_proof_holds_for_one_end_one_password_and_one_exchange() {
     let secret = Key::from_bytes([3; 32]);
     let proof = prove(&secret, End::Dialled, &whole);
     let known: [u8; 8] = [215, 233, 81, 175, 222, 44, 152, 30];
-    assert_eq!(proof[..8], known, "else nodes of two versions refuse each other");
+    assert_eq!(proof[..8], known, "the proof must not change between versions");
     assert!(verify(&secret, End::Dialled, &whole, &proof));
     assert!(!verify(&secret, End::Accepted, &whole, &proof));
     assert!(!verify(&Key::from_bytes([4; 32]), End::Dialled, &whole, &proof));

@@ -20,7 +20,7 @@ fn config(Pair { certfile, keyfile }: &Pair, more: &str) -> Config {
         certfile.display(),
         keyfile.display()
     );
-    load("f".as_ref(), &text, &Default::default()).expect("a good file")
+    load("f".as_ref(), &text, &Default::default()).expect("the configuration is valid")
 }
 
 fn asking(authority: &Authority) -> String {
@@ -40,19 +40,20 @@ fn a_certificate_is_proved_by_its_key_for_one_session() {
     for (number, kind) in KINDS.into_iter().enumerate() {
         let pair = ours.sign(&format!("k{number}"), "URI:surus:s/n1", kind);
         let pki = Pki::of(&config(&pair, &asking(&ours))).expect(kind);
-        let proof = pki.prove(End::Dialled, SESSION).expect(kind).expect("it has one");
+        let proof =
+            pki.prove(End::Dialled, SESSION).expect(kind).expect("the node has a certificate");
         let shown = Certificate::proved(&proof, End::Dialled, SESSION).expect(kind);
         assert_eq!(pki.check(&KnownKeys::default(), &hello(1, "n1"), Some(&shown)), Ok(()));
         for (end, binding) in
             [(End::Accepted, SESSION), (End::Dialled, Some([6; 32])), (End::Dialled, None)]
         {
             let told = Certificate::proved(&proof, end, binding).expect_err(kind);
-            assert!(told.says("whose key it does not have"), "{told}");
+            assert!(told.says("could not prove possession of its certificate's key"), "{told}");
         }
-        let own: Proof = serde_json::from_slice(&proof).expect("it is one");
+        let own: Proof = serde_json::from_slice(&proof).expect("the proof parses");
         if let Some(Proof { chain, .. }) = before {
             let stolen = Proof { chain, signature: own.signature.clone() };
-            let stolen = serde_json::to_vec(&stolen).expect("plain data");
+            let stolen = serde_json::to_vec(&stolen).expect("serialization succeeds");
             assert!(Certificate::proved(&stolen, End::Dialled, SESSION).is_err(), "{kind}");
         }
         before = Some(own);
@@ -67,7 +68,7 @@ fn a_node_needs_a_certificate_for_the_member_that_it_is() {
     let (ours, foreign) =
         (Authority::new(place.path(), "ours"), Authority::new(place.path(), "foreign"));
     let own = ours.sign("own", "URI:surus:s/n1", KINDS[0]);
-    let pki = Pki::of(&config(&own, &asking(&ours))).expect("it is sound");
+    let pki = Pki::of(&config(&own, &asking(&ours))).expect("the files are valid");
     let shown = |authority: &Authority, names: &str| {
         let pair = authority.sign("other", names, KINDS[0]);
         let files = Files {
@@ -87,23 +88,19 @@ fn a_node_needs_a_certificate_for_the_member_that_it_is() {
     let members = [(2, Member { name: "n2".into(), ..Member::default() })].into();
     let log = ClusterState { members, ..ClusterState::default() }.known_keys();
     let renamed = pki.check(&log, &hello(2, "n4"), Some(&good));
-    assert_eq!(renamed, Ok(()), "the log has it under its name of before");
+    assert_eq!(renamed, Ok(()), "the Raft log has the member's previous name");
     let late = UnixTime::since_unix_epoch(Duration::from_secs(good.shown_at.as_secs()) + 40 * DAY);
     let late = Certificate { shown_at: late, ..good.clone() };
     let cases = [
-        ("n2", None, "n2 shows no certificate, and raft.tls.cafile asks for one"),
-        ("n4", Some(good), "have one signed for it with the URI surus:s/n4"),
-        ("n2", Some(late), "of n2 does not count: its time is over"),
+        ("n2", None, "n2 presented no certificate, but raft.tls.cafile requires one"),
+        ("n4", Some(good), "have one issued with the URI surus:s/n4"),
+        ("n2", Some(late), "of n2 is not valid: the certificate has expired"),
         (
             "n2",
             Some(shown(&foreign, "URI:surus:s/n2")),
-            "no authority of raft.tls.cafile has signed",
+            "not signed by an authority in raft.tls.cafile",
         ),
-        (
-            "n2",
-            Some(shown(&ours, "URI:surus:t/n2")),
-            "have one signed for it with the URI surus:s/n2",
-        ),
+        ("n2", Some(shown(&ours, "URI:surus:t/n2")), "have one issued with the URI surus:s/n2"),
     ];
     for (name, shown, wanted) in cases {
         let told = judged(name, shown.as_ref()).expect_err(wanted);
@@ -135,10 +132,18 @@ fn files_that_the_others_would_refuse_are_told_with_their_key() {
     };
     let absent = format!(", cafile: '{}'", place.path().join("absent").display());
     let cases = [
-        (with(&good.certfile, &other.keyfile, ""), CERTFILE, "do not belong together"),
-        (with(&good.certfile, &encrypted, ""), KEYFILE, "give that as raft.tls.keyfile_password"),
+        (with(&good.certfile, &other.keyfile, ""), CERTFILE, "do not match"),
+        (
+            with(&good.certfile, &encrypted, ""),
+            KEYFILE,
+            "specify its password in raft.tls.keyfile_password",
+        ),
         (with(&other.certfile, &other.keyfile, ""), CERTFILE, "(subjectAltName=URI:surus:s/n1)"),
-        (with(&good.certfile, &good.keyfile, &asking(&foreign)), CERTFILE, "no authority of"),
+        (
+            with(&good.certfile, &good.keyfile, &asking(&foreign)),
+            CERTFILE,
+            "not signed by an authority in",
+        ),
         (with(&good.certfile, &good.keyfile, &absent), CAFILE, "absent"),
     ];
     for (flaw, key, wanted) in cases {
@@ -146,13 +151,13 @@ fn files_that_the_others_would_refuse_are_told_with_their_key() {
         assert!(at == key && told.contains(key) && told.contains(wanted), "{at}: {told}");
     }
     let open = ", keyfile_password: geheim";
-    let pki = with(&good.certfile, &encrypted, open).expect("it has the password");
+    let pki = with(&good.certfile, &encrypted, open).expect("the password is correct");
     let now = UnixTime::now();
     assert_eq!(pki.check_time(now), Ok(()));
-    let ends_at = pki.ends_at().expect("it ends");
+    let ends_at = pki.ends_at().expect("the certificate has an expiry time");
     let end = UnixTime::since_unix_epoch(Duration::from_secs(ends_at as u64 + 1));
-    let told = pki.check_time(end).expect_err("it has ended");
-    assert!(told.says("raft.tls.certfile: its time is over"), "{told}");
+    let told = pki.check_time(end).expect_err("the certificate has expired");
+    assert!(told.says("raft.tls.certfile: the certificate has expired"), "{told}");
 }
 
 /// The whole chain becomes invalid at that time, and operators must be warned beforehand.
@@ -169,6 +174,6 @@ fn a_chain_ends_with_the_first_of_its_certificates() {
     let chain = [&pair.certfile, &short].map(|file| std::fs::read(file).expect("a certificate"));
     std::fs::write(&pair.certfile, chain.concat()).expect("written");
     let short = certificates(CERTFILE, &short.to_string_lossy()).expect("a certificate");
-    let pki = Pki::of(&config(&pair, "")).expect("it is sound");
+    let pki = Pki::of(&config(&pair, "")).expect("the files are valid");
     assert!(pki.ends_at().is_some() && pki.ends_at() == short.iter().find_map(ends_at));
 }

@@ -142,7 +142,7 @@ async fn by_network(to: &Connection, config: Config) -> Result<Open, Refusal> {
 async fn open_tcp(to: &Connection) -> std::io::Result<TcpStream> {
     let stream = TcpStream::connect((to.host.as_str(), to.port)).await?;
     if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!(%error, "no TCP_NODELAY");
+        tracing::debug!(%error, "could not set TCP_NODELAY");
     }
     keepalive::enable(&stream);
     Ok(stream)
@@ -325,11 +325,14 @@ mod tests {
                     let mut question = client.read(&mut [0; 1024]).await;
                     if matches!(question, Ok(8)) {
                         // The client requests TLS first, and disconnects if it requires TLS.
-                        client.write_all(b"N").await.expect("it waits for that");
+                        client.write_all(b"N").await.expect("the client waits for the reply");
                         question = client.read(&mut [0; 1024]).await;
                     }
                     if question.is_ok_and(|bytes| bytes > 0) {
-                        client.write_all(&fatal(code)).await.expect("it waits for that");
+                        client
+                            .write_all(&fatal(code))
+                            .await
+                            .expect("the client waits for the reply");
                     }
                 }
             };
@@ -338,11 +341,14 @@ mod tests {
             let mut config = Config::new();
             config.user("boss");
             let refused = tokio::select! {
-                opened = connect(&to, config) => opened.map(drop).expect_err("it is refused"),
-                () = refuse => panic!("it does not stop asking"),
+                opened = connect(&to, config) => opened.map(drop).expect_err("the login is refused"),
+                () = refuse => panic!("the client keeps retrying"),
             };
             assert_eq!(refused.is_denied(), code == refuses, "{refused:?}");
-            assert!(format!("{refused:?}").contains(code), "the first is the clearer: {refused:?}");
+            assert!(
+                format!("{refused:?}").contains(code),
+                "the first error is reported: {refused:?}"
+            );
             assert_eq!(asked.get(), expected, "{mode} {code}");
         }
     }
@@ -355,7 +361,7 @@ mod tests {
                 let (mut client, _) = listener.accept().await.expect("a client");
                 let asked = client.read(&mut [0; 1024]).await;
                 assert!(asked.is_ok_and(|bytes| bytes > 0));
-                client.write_all(b"N").await.expect("it waits for that");
+                client.write_all(b"N").await.expect("the client waits for the reply");
                 client.read(&mut [0; 1024]).await.is_ok_and(|bytes| bytes > 0)
             };
             let options = vec![("sslmode".into(), mode.into())];
@@ -365,7 +371,10 @@ mod tests {
             let connecting = tokio::time::timeout(Duration::from_secs(60), connect(&to, config));
             let (opened, went_on) = tokio::join!(connecting, declines);
             assert_eq!(went_on, goes_on, "{mode}");
-            let refused = opened.expect("it ends").map(drop).expect_err("it is not let in");
+            let refused = opened
+                .expect("the attempt finishes")
+                .map(drop)
+                .expect_err("the client is not admitted");
             assert_eq!(refused.is_denied(), !goes_on, "a server without TLS is up: {refused:?}");
         }
     }

@@ -107,7 +107,8 @@ mod tests {
         let (near, far) = tokio::io::duplex(64);
         drop(far);
         let config = tokio_postgres::Config::new();
-        let error = config.connect_raw(near, tokio_postgres::NoTls).await.err().expect("no answer");
+        let error =
+            config.connect_raw(near, tokio_postgres::NoTls).await.err().expect("no response");
         let refused = refusal("the host TLS-1", &error);
         assert!(matches!(refused, Refusal::NotThere(_)), "{refused:?}");
     }
@@ -121,7 +122,7 @@ mod tests {
         };
         assert!(denied("25006").is_after_login() && !denied("28000").is_after_login());
         let ours = Refusal::Denied("the file \"(SQLSTATE 25006)\" is not there".into());
-        assert!(!ours.is_after_login(), "no server was asked");
+        assert!(!ours.is_after_login(), "the error did not come from a server");
     }
 
     /// Otherwise Surus would keep waiting for a server that will never accept this login.
@@ -129,14 +130,14 @@ mod tests {
     async fn a_server_that_asks_for_more_than_a_password_is_up() {
         let (near, mut far) = tokio::io::duplex(1024);
         let ask = async {
-            assert!(far.read(&mut [0; 1024]).await.expect("it asks") > 0);
+            assert!(far.read(&mut [0; 1024]).await.expect("the client sends a startup packet") > 0);
             let gssapi = b"R\0\0\0\x08\0\0\0\x07";
-            far.write_all(gssapi).await.expect("it waits for that");
+            far.write_all(gssapi).await.expect("the client waits for the reply");
         };
         let mut config = tokio_postgres::Config::new();
         config.user("boss");
         let (opened, ()) = tokio::join!(config.connect_raw(near, tokio_postgres::NoTls), ask);
-        let refused = refusal("here", &opened.err().expect("it gives up"));
+        let refused = refusal("here", &opened.err().expect("the client gives up"));
         assert!(refused.is_denied() && !refused.is_transient(), "{refused:?}");
     }
 
@@ -154,14 +155,16 @@ mod tests {
         ] {
             let (near, mut far) = tokio::io::duplex(1024);
             let refuse = async {
-                assert!(far.read(&mut [0; 1024]).await.expect("it asks") > 0);
-                far.write_all(&fatal(code)).await.expect("it waits for that");
+                assert!(
+                    far.read(&mut [0; 1024]).await.expect("the client sends a startup packet") > 0
+                );
+                far.write_all(&fatal(code)).await.expect("the client waits for the reply");
             };
             let mut config = tokio_postgres::Config::new();
             config.user("boss");
             let (opened, ()) =
                 tokio::join!(config.connect_raw(near, tokio_postgres::NoTls), refuse);
-            let refused = refusal("here", &opened.err().expect("it is refused"));
+            let refused = refusal("here", &opened.err().expect("the login is refused"));
             let seen = (refused.is_denied(), refused.is_after_login(), refused.is_transient());
             assert_eq!(seen, (is_up, is_after_login, is_transient), "{code}");
         }

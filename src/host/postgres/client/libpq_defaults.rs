@@ -144,7 +144,7 @@ mod tests {
     #[test]
     fn what_lies_at_home_counts_where_the_configuration_has_nothing() {
         let home = tempfile::tempdir().expect("a directory");
-        let root = Account::by_uid(0).expect("every system has it");
+        let root = Account::by_uid(0).expect("every system has uid 0");
         let account = Account { home: home.path().to_owned(), ..root };
         let authority = home.path().join(".postgresql/root.crt");
         std::fs::create_dir(home.path().join(".postgresql")).expect("mkdir");

@@ -75,14 +75,17 @@ impl Drop for Lent {
         }
         let files = Files::of(self.owner.as_ref());
         if let Err(problem) = change(files, &self.path, |present| without(present, &self.lines)) {
-            tracing::warn!(%problem, "a password stays in the passfile");
+            tracing::warn!(%problem, "could not remove a temporary password from the password file");
         }
     }
 }
 
 /// Lock that serializes updates of a password file, which several daemons may share. The lock is
 /// taken on the file's directory. After one second, the update proceeds without it.
-struct Turn(#[expect(dead_code, reason = "the lock goes with the descriptor")] Option<File>);
+struct Turn(
+    #[expect(dead_code, reason = "the lock is released when the descriptor is closed")]
+    Option<File>,
+);
 
 impl Turn {
     fn take(files: Files<'_>, path: &Path) -> Turn {
@@ -207,7 +210,11 @@ mod tests {
         }
         let text = std::fs::read_to_string(path).expect("there");
         assert_eq!(text.lines().count(), 80);
-        assert_eq!(std::fs::read_dir(dir.path()).expect("there").count(), 1, "no draft is left");
+        assert_eq!(
+            std::fs::read_dir(dir.path()).expect("there").count(),
+            1,
+            "no temporary file is left"
+        );
     }
 
     #[test]
@@ -224,7 +231,7 @@ mod tests {
         let present = "a:5432:*:boss:one\n*:*:*:boss:two\n";
         assert_eq!(merge(present, "a:5432:*:boss:one\n"), present);
         let changed = merge(present, "a:5432:*:boss:three\n");
-        assert_eq!(changed, present.replace("one", "three"), "a new password counts");
+        assert_eq!(changed, present.replace("one", "three"), "a new password takes effect");
     }
 
     /// If `*:*:*:*:…` came first in the user's own .pgpass, every replica would fail to
@@ -236,7 +243,7 @@ mod tests {
         let for_one = "b\\:c:5432:replication:rep:old\n";
         assert_eq!(merge(for_one, new), format!("{new}{for_one}"), "a role has one password");
         let others = "b\\:c:*:*:boss:two\n\nb:5432:*:rep:x\n";
-        assert_eq!(merge(others, new), format!("{others}{new}"), "none of them fits");
+        assert_eq!(merge(others, new), format!("{others}{new}"), "no existing line matches");
     }
 
     #[test]
@@ -275,14 +282,14 @@ mod tests {
         let text = || std::fs::read_to_string(&pgpass).unwrap_or_default();
         let (kept, lent) = ("b:1:*:u:two\n", "a:1:*:u:one\n");
         drop(server.lend_passfile(lent).await.expect("lent"));
-        assert!(!pgpass.exists(), "nothing else is in it");
+        assert!(!pgpass.exists(), "the file has no other lines");
         server.write_passfile(kept).await.expect("written");
         let program = server.lend_passfile(lent).await.expect("lent");
         assert_eq!(text(), format!("{kept}{lent}"));
         drop(program);
         assert_eq!(text(), kept);
         drop(server.lend_passfile(kept).await.expect("lent"));
-        assert_eq!(text(), kept, "the operator's own line");
+        assert_eq!(text(), kept, "the operator's line is kept");
         let _hangs = Turn::take(Files::of(None), &pgpass);
         server.write_passfile(lent).await.expect("written");
         assert_eq!(text(), format!("{kept}{lent}"));

@@ -76,7 +76,7 @@ mod tests {
     #[tokio::test]
     async fn a_name_server_that_hangs_is_no_postmaster_that_does() {
         let looking = std::future::pending::<io::Result<std::vec::IntoIter<SocketAddr>>>();
-        tokio::time::timeout(10 * NAME_MAX, by_network(looking)).await.expect("nothing is known");
+        tokio::time::timeout(10 * NAME_MAX, by_network(looking)).await.expect("the probe gives up");
     }
 
     /// Every client that times out remains in the listen backlog.

@@ -124,7 +124,7 @@ impl Session {
         // A server that is starting or stopping reports that immediately, so a timeout means that
         // the server is up but busy.
         let (client, driver) = connecting.await.map_err(|_| {
-            Refusal::Failed(problem!("{}:{} did not answer in time", to.host, to.port))
+            Refusal::Failed(problem!("{}:{} did not respond in time", to.host, to.port))
         })??;
         Ok(Session { client, driver, limit })
     }
@@ -179,13 +179,13 @@ impl Session {
             None => asking.await,
             Some(limit) => tokio::time::timeout(limit, asking)
                 .await
-                .map_err(|_| format!("PostgreSQL did not answer within {limit:?}"))?,
+                .map_err(|_| format!("PostgreSQL did not respond within {limit:?}"))?,
         };
         let messages = messages.map_err(|error| told(&error))?;
         if let Some(column) = messages.iter().find_map(unreadable) {
             return Err(problem!(
-                "`{column}` in PostgreSQL's answer is not UTF-8: it has a text from a database \
-                 with another encoding"
+                "column `{column}` in the query result is not UTF-8; it contains text from a \
+                 database with a different encoding"
             ));
         }
         Ok(messages)
@@ -263,15 +263,18 @@ mod tests {
                 while asked.borrow().len() < 9 {
                     let (mut client, _) = listener.accept().await.expect("a client");
                     let mut question = [0; 4096];
-                    let length = client.read(&mut question).await.expect("it asks");
+                    let length = client
+                        .read(&mut question)
+                        .await
+                        .expect("the client sends a startup packet");
                     let text = String::from_utf8_lossy(&question[..length]).into_owned();
                     asked.borrow_mut().push(text.contains(NO_EVENT_TRIGGERS));
-                    client.write_all(&fatal(code)).await.expect("it waits for that");
+                    client.write_all(&fatal(code)).await.expect("the client waits for the reply");
                 }
             };
             let refused = tokio::select! {
-                opened = Session::open(&to, "test") => opened.err().expect("it is refused"),
-                () = refuse => panic!("it does not stop asking"),
+                opened = Session::open(&to, "test") => opened.err().expect("the login is refused"),
+                () = refuse => panic!("the client keeps retrying"),
             };
             assert!(refused.is_denied());
             assert_eq!(*asked.borrow(), tried, "{code}");
@@ -284,16 +287,17 @@ mod tests {
         let (listener, to) = listening().await;
         let freeze = async {
             let (mut client, _) = listener.accept().await.expect("a client");
-            let length = client.read(&mut [0; 4096]).await.expect("it asks");
+            let length =
+                client.read(&mut [0; 4096]).await.expect("the client sends a startup packet");
             let welcome = b"R\0\0\0\x08\0\0\0\0Z\0\0\0\x05I";
-            client.write_all(welcome).await.expect("it waits for that");
+            client.write_all(welcome).await.expect("the client waits for the reply");
             std::future::pending::<()>().await;
             length
         };
         let opening = tokio::time::timeout(Duration::from_secs(30), Session::open(&to, "test"));
         let opened = tokio::select! {
             opened = opening => opened,
-            _ = freeze => panic!("it does not end"),
+            _ = freeze => panic!("the frozen server never finishes"),
         };
         assert!(opened.is_ok_and(|opened| opened.is_err()));
     }
@@ -307,13 +311,13 @@ mod tests {
             let _unanswered = listener.accept().await.expect("a client");
             while let Ok((mut client, _)) = listener.accept().await {
                 let server = TcpStream::connect((busy.host.as_str(), busy.port)).await;
-                let mut server = server.expect("it listens");
+                let mut server = server.expect("the server is listening");
                 copy_bidirectional(&mut client, &mut server).await.ok();
             }
         };
         let opened = tokio::select! {
             opened = Session::open_with_retries(&to, "test") => opened,
-            () = serves => panic!("it takes more clients"),
+            () = serves => panic!("the proxy keeps accepting clients"),
         };
         assert_eq!(opened.map(drop), Ok(()));
     }
@@ -329,13 +333,13 @@ mod tests {
             let (mut client, _) = listener.accept().await.expect("a client");
             let welcome = b"R\0\0\0\x08\0\0\0\0Z\0\0\0\x05I";
             for said in [welcome.to_vec(), [&columns[..], row].concat()] {
-                assert!(client.read(&mut [0; 4096]).await.expect("it asks") > 0);
-                client.write_all(&said).await.expect("it waits for that");
+                assert!(client.read(&mut [0; 4096]).await.expect("the client sends a request") > 0);
+                client.write_all(&said).await.expect("the client waits for the reply");
             }
             client
         };
         let asks = async {
-            let session = Session::open_for_user(&to, "test").await.expect("it is let in");
+            let session = Session::open_for_user(&to, "test").await.expect("the login succeeds");
             session.value("SELECT datname FROM pg_database").await
         };
         let (answer, _server) = tokio::join!(asks, answers);
@@ -349,10 +353,10 @@ mod tests {
         let usual = answering(|_| vec![String::new()]).await;
         let longer = Connection { statement_ms: Some(5_000), ..usual.clone() };
         for (to, seconds) in [(&usual, 3), (&longer, 6)] {
-            let session = Session::open(to, "test").await.expect("it answers");
+            let session = Session::open(to, "test").await.expect("the server responds");
             assert_eq!(session.limit, Some(Duration::from_secs(seconds)));
         }
-        let patient = Session::open_patient(&longer, "test").await.expect("it answers");
+        let patient = Session::open_patient(&longer, "test").await.expect("the server responds");
         assert_eq!(patient.limit, None);
     }
 

@@ -145,7 +145,7 @@ impl Server {
             return Ok(());
         }
         let made = self.files().make_dir(dir);
-        made.context(format_args!("postgresql.config_dir: {} cannot be made", dir.display()))
+        made.context(format_args!("postgresql.config_dir: could not create {}", dir.display()))
     }
 
     /// Appends `data_directory` to a postgresql.conf that is not in the default location. An
@@ -238,7 +238,10 @@ impl Server {
         if owns_sync_names {
             let others = without(&wanted, |name| name.eq_ignore_ascii_case(SYNC_NAMES));
             if others != wanted {
-                tracing::warn!("{SYNC_NAMES} of ALTER SYSTEM is removed: synchronous_mode sets it");
+                tracing::warn!(
+                    "removing {SYNC_NAMES} set by ALTER SYSTEM, because synchronous_mode manages \
+                     it"
+                );
             }
             wanted = others;
         }
@@ -284,7 +287,7 @@ fn link_alike(files: Files<'_>, path: &Path, base: &Path) -> Result<bool, Proble
     let Ok(target) = files.at(path, || fs::read_link(path)) else { return Ok(false) };
     files.remove(base)?;
     let linked = files.at(base, || symlink(target, base));
-    linked.context(format_args!("could not link {}", base.display())).map(|()| true)
+    linked.context(format_args!("could not create symlink {}", base.display())).map(|()| true)
 }
 
 /// Returns `text` without the includes of files and directories that do not exist here, which would
@@ -295,7 +298,10 @@ pub(crate) fn without_missing(text: &str, dir: &Path, files: Files<'_>) -> Resul
     let mut left = String::new();
     for line in text.split_inclusive('\n') {
         let named = ["include", "include_dir"].iter().find_map(|word| setting_in(line, word));
-        if named.map_or(Ok(true), is_there).context("what postgresql.base.conf includes")? {
+        if named
+            .map_or(Ok(true), is_there)
+            .context("could not check the includes of postgresql.base.conf")?
+        {
             left.push_str(line);
         }
     }

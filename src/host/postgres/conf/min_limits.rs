@@ -48,7 +48,9 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let least = |major: u32| {
-            let limits = server.least_limits(Version::major_release(major)).expect("it is read");
+            let limits = server
+                .least_limits(Version::major_release(major))
+                .expect("the data directory is readable");
             limits.map(|(_, least)| least)
         };
         assert_eq!(least(17), [0, 0]);
@@ -59,6 +61,10 @@ mod tests {
         fs::write(server.data_dir.join("pg_twophase/000002E5"), "").expect("written");
         assert_eq!(least(17), [2, 1]);
         fs::write(server.data_dir.join(ORIGINS), [0_u8; 8 + 3 * 16]).expect("written");
-        assert_eq!([17, 18].map(least), [[3, 1], [2, 1]], "18 has a limit for subscriptions");
+        assert_eq!(
+            [17, 18].map(least),
+            [[3, 1], [2, 1]],
+            "PostgreSQL 18 has a separate limit for origins"
+        );
     }
 }

@@ -57,7 +57,7 @@ mod tests {
         fs::create_dir(&place).expect("mkdir");
         fs::write(place.join(OWN), "").expect("written");
         let hidden = place.join("hidden.so");
-        symlink(&hidden, &hidden).expect("a link that leads nowhere");
+        symlink(&hidden, &hidden).expect("a symlink loop");
         let missing = async |named: &str| {
             server.missing_library("shared_preload_libraries", named).await.unwrap_or_default()
         };

@@ -34,17 +34,17 @@ impl Server {
             log => log,
         };
         if let Some((name, dir)) = closed {
-            let lacks = format!("PostgreSQL's account may not write to {}", dir.display());
+            let lacks = format!("the PostgreSQL OS user cannot write to {}", dir.display());
             return Some((name, lacks));
         }
         let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
         let (name, lacks) =
             if given(changed, "shared_buffers").is_some_and(|size| is_too_much(size, &memory)) {
-                ("shared_buffers", "this machine has less memory than that")
+                ("shared_buffers", "this host does not have that much memory")
             } else if self.lacks_huge_pages(changed, &memory).await {
-                ("huge_pages", "this machine has none (vm.nr_hugepages)")
+                ("huge_pages", "this host has no huge pages (vm.nr_hugepages)")
             } else if self.lacks_io_uring(changed).await {
-                ("io_method", "this machine or its container refuses io_uring")
+                ("io_method", "io_uring is not available on this host or in its container")
             } else {
                 return None;
             };
@@ -124,14 +124,19 @@ impl Server {
             let path = self.data_dir.join(&named);
             let shown = path.display();
             if self.files().is_there(&path) == Ok(false) {
-                return Some((name, format!("there is no file {shown}")));
+                return Some((name, format!("file {shown} does not exist")));
             }
             if self.refuses(&path, "-r").await {
-                return Some((name, format!("PostgreSQL's account may not read {shown}")));
+                return Some((name, format!("the PostgreSQL OS user cannot read {shown}")));
             }
             // The mode of a key inside the data directory is fixed at startup.
             if name == KEY && inside(&self.data_dir, &named).is_none() && self.is_open_key(&path) {
-                return Some((name, format!("{shown} is not its account's alone (mode 0600)")));
+                return Some((
+                    name,
+                    format!(
+                        "{shown} must be accessible only to the PostgreSQL OS user (mode 0600)"
+                    ),
+                ));
             }
         }
         None
@@ -222,7 +227,7 @@ mod tests {
         {
             assert_eq!(is_too_much(size, meminfo), expected, "{size}");
         }
-        assert!(!is_too_much("9TB", ""), "it is not known");
+        assert!(!is_too_much("9TB", ""), "the memory size is unknown");
     }
 
     /// PostgreSQL starts with Debian's default key, which is owned by root and readable by a group.
@@ -245,6 +250,6 @@ mod tests {
             has_no_huge_pages(&format!("HugePages_Total:      {total}\n"), further)
         };
         assert!(none(0, "0\n") && !none(0, "64\n") && !none(8, "0\n"));
-        assert!(!has_no_huge_pages("", "0"), "it is not known");
+        assert!(!has_no_huge_pages("", "0"), "the number of huge pages is unknown");
     }
 }

@@ -63,7 +63,7 @@ mod tests {
         assert_eq!(server.restore_command_of_tool().await, Ok(None));
         let written = "restore_command = 'fetch %f'\n";
         std::fs::write(server.data_dir.join("postgresql.auto.conf"), written).expect("written");
-        let found = server.restore_command_of_tool().await.expect("it can be read");
+        let found = server.restore_command_of_tool().await.expect("the file is readable");
         assert_eq!(found.as_deref(), Some("fetch %f"));
         assert_eq!(server.keep_restore_command(found.clone()).await, Ok(()));
         assert_eq!(server.kept_restore_command(), Ok(found));

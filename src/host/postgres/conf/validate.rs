@@ -61,7 +61,7 @@ impl Refusal {
         match self.entry.is_rule() && !self.entry.is_blank() {
             true => {
                 let rule = redact::shown(&self.entry.text).unwrap_or_default();
-                format!("PostgreSQL cannot load `{rule}`: {}", self.reason)
+                format!("PostgreSQL could not load `{rule}`: {}", self.reason)
             }
             false => self.reason.clone(),
         }
@@ -174,7 +174,10 @@ impl Server {
         {
             // The cause is in a file that Surus does not write, such as postgresql.base.conf.
             if let Err(reason) = search(&trial, step, fixed, suspects, found).await? {
-                tracing::warn!(reason, "cannot test a start of PostgreSQL with its configuration");
+                tracing::warn!(
+                    reason,
+                    "could not test whether PostgreSQL starts with its configuration"
+                );
             }
         }
         Ok(())
@@ -261,7 +264,7 @@ mod tests {
     #[tokio::test]
     async fn broken_binary_is_an_error_and_refuses_no_setting() {
         let problem =
-            refused("echo 'no libssl' >&2; exit 127", &["a"]).await.expect_err("it fails");
+            refused("echo 'no libssl' >&2; exit 127", &["a"]).await.expect_err("the check fails");
         assert!(problem.says("no libssl"), "{problem}");
     }
 }

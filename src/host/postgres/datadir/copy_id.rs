@@ -127,12 +127,12 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         assert_eq!((server.copy_id().await, server.knows_copy(0).await), (Ok(0), Ok(false)));
-        let own = server.number_copy().await.expect("it gets one");
+        let own = server.number_copy().await.expect("an ID is assigned");
         assert_eq!((server.copy_id().await, server.knows_copy(own).await), (Ok(own), Ok(true)));
-        assert_eq!(server.number_copy().await, Ok(own), "it keeps it");
+        assert_eq!(server.number_copy().await, Ok(own), "the ID is kept");
         std::fs::write(server.data_dir.join(FILE), "7\n").expect("written");
         assert_eq!((server.copy_id().await, server.knows_copy(7).await), (Ok(7), Ok(false)));
-        let next = server.number_copy().await.expect("it gets another");
+        let next = server.number_copy().await.expect("a new ID is assigned");
         assert!(next != own && server.copy_id().await == Ok(next));
     }
 
@@ -141,7 +141,7 @@ mod tests {
     async fn it_is_noted_where_a_new_copy_lies() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        server.name_copy().await.expect("it gets a number");
+        server.name_copy().await.expect("an ID is assigned");
         assert!(dir.path().join("locations").exists());
     }
 
@@ -150,13 +150,13 @@ mod tests {
     async fn what_a_copy_wrote_beside_the_leader_goes_with_it() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        let first = server.name_copy().await.expect("it gets a number");
+        let first = server.name_copy().await.expect("an ID is assigned");
         assert_eq!(server.beside_on(first).await, Ok(None));
         for timeline in [3, 4, 4] {
             server.note_beside(timeline).await.expect("noted");
             assert_eq!(server.beside_on(first).await, Ok(Some(timeline)));
         }
-        let next = server.name_copy().await.expect("it gets another");
+        let next = server.name_copy().await.expect("a new ID is assigned");
         assert_eq!(server.beside_on(next).await, Ok(None));
     }
 }

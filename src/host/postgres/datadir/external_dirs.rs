@@ -78,7 +78,7 @@ fn linked(files: Files<'_>, link: &Path) -> Result<Option<PathBuf>, Problem> {
     });
     match target {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        target => target.context(format_args!("could not look behind {}", link.display())),
+        target => target.context(format_args!("could not resolve symlink {}", link.display())),
     }
 }
 
@@ -141,10 +141,11 @@ mod tests {
             assert_eq!(found.len(), 1);
             assert_eq!(found[0].ours.len(), 1);
             assert!(found[0].ours[0].ends_with("PG_15_202209061"));
-            fs::create_dir_all(data.join("pg_wal")).expect("it is no link then, and not outside");
+            fs::create_dir_all(data.join("pg_wal"))
+                .expect("a real pg_wal directory is not external");
         }
         let (endless, files) = (data.join("pg_tblspc/7"), Files::of(None));
         std::os::unix::fs::symlink(&endless, &endless).expect("symlink");
-        assert!(outside(files, &data, None).is_err(), "nobody knows what lies behind it");
+        assert!(outside(files, &data, None).is_err(), "the symlink cannot be resolved");
     }
 }

@@ -24,7 +24,7 @@ impl Server {
         let path = self.data_dir.join("global/pg_control");
         let seen = match self.files().at(&path, || fs::metadata(&path)) {
             Err(error) if is_absent(&error) => return Ok(String::new()),
-            seen => seen.context(format_args!("could not look at {}", path.display()))?,
+            seen => seen.context(format_args!("could not stat {}", path.display()))?,
         };
         let made = seen.created().ok().and_then(|made| made.duration_since(UNIX_EPOCH).ok());
         Ok(format!("{} {}", seen.ino(), made.unwrap_or_default().as_nanos()))
@@ -73,7 +73,8 @@ impl Server {
         match others_inside(self.files(), &self.data_dir)? {
             None => Ok(()),
             Some(other) => Err(problem!(
-                "{} is another cluster's, or another disk, and would go with {}: move it elsewhere",
+                "{} is another cluster or a mount point and would be removed or moved with {}; \
+                 move it elsewhere",
                 other.display(),
                 self.data_dir.display()
             )),
@@ -121,7 +122,7 @@ fn others_inside(files: Files<'_>, data_dir: &Path) -> Result<Option<PathBuf>, P
     for path in files.entries(data_dir)?.into_iter().filter(|path| !is_postgresqls(path)) {
         let look = || Ok((fs::symlink_metadata(&path)?, fs::metadata(data_dir)?.dev()));
         let seen = files.at(&path, look);
-        let (seen, disk) = seen.context(format_args!("could not look at {}", path.display()))?;
+        let (seen, disk) = seen.context(format_args!("could not stat {}", path.display()))?;
         if !seen.is_dir() {
             continue;
         }
@@ -148,7 +149,7 @@ pub(crate) fn is_cluster(files: Files<'_>, dir: &Path) -> Result<bool, Problem> 
     let control = dir.join("global/pg_control");
     match files.at(&control, || fs::symlink_metadata(&control)) {
         Err(error) if is_absent(&error) => Ok(false),
-        seen => seen.map(|_| true).context(format_args!("could not look at {}", control.display())),
+        seen => seen.map(|_| true).context(format_args!("could not stat {}", control.display())),
     }
 }
 

@@ -57,7 +57,7 @@ impl Server {
             Ok(found) => found,
             Err(error) => {
                 let dir = self.data_dir.display();
-                tracing::warn!("could not ask how much room there is for {dir}: {error}");
+                tracing::warn!("could not determine the free space for {dir}: {error}");
                 return Ok(());
             }
         };
@@ -82,7 +82,8 @@ impl Server {
         is_own: bool,
     ) -> Result<(), Problem> {
         let room = self.files().at(dir, || Ok(statvfs(dir)?));
-        let room = room.context(format_args!("could not see the room in {}", dir.display()))?;
+        let room =
+            room.context(format_args!("could not determine the free space in {}", dir.display()))?;
         let others = if is_own { 0 } else { room.f_blocks / 10 };
         let free = room.f_bavail.saturating_sub(others).saturating_mul(room.f_frsize);
         let needed = size.saturating_add(ROOM_MIN);
@@ -160,12 +161,12 @@ fn no_room(dir: &Path, free: u64, needed: u64, kept: &[Kept]) -> Problem {
     let listed = kept.iter().map(|one| format!("{} ({} MB)", one.path.display(), mb(one.bytes)));
     let listed: Vec<String> = listed.collect();
     let aside = match listed.as_slice() {
-        [] => String::from("nothing was set aside here"),
-        some => format!("what was set aside may go: {}", some.join(", ")),
+        [] => String::from("no directories were moved aside"),
+        some => format!("these moved-aside directories can be removed: {}", some.join(", ")),
     };
     problem!(
-        "{} has room for {} MB, and {} MB are needed: make room ({aside}); it goes on by itself \
-         when there is",
+        "not enough free space in {}: {} MB available, {} MB required ({aside}); free some space \
+         and Surus will retry",
         dir.display(),
         free / MB,
         mb(needed)
@@ -185,7 +186,7 @@ pub async fn size_of(to: &Connection) -> Option<u64> {
     match tokio::time::timeout(SIZE_MAX, ask).await {
         Ok(Ok(size)) => size?.parse().ok(),
         Ok(Err(problem)) => {
-            tracing::info!(%problem, "the source does not say how large it is");
+            tracing::info!(%problem, "could not query the size of the source server");
             None
         }
         Err(_) => None,
@@ -206,11 +207,11 @@ mod tests {
         let source = async {
             let (mut client, _) = listener.accept().await.expect("a client");
             let mut packet = [0; 4096];
-            let length = client.read(&mut packet).await.expect("it begins a session");
+            let length = client.read(&mut packet).await.expect("the client sends a startup packet");
             String::from_utf8_lossy(&packet[..length]).into_owned()
         };
         let (size, packet) = tokio::join!(size_of(&to), source);
-        assert_eq!(size, None, "the source went away");
+        assert_eq!(size, None, "the source closed the connection");
         assert!(packet.contains("-c statement_timeout=0"), "{packet}");
     }
 
@@ -220,11 +221,12 @@ mod tests {
         let said = no_room(Path::new("/d/data"), 3 * MB, 64 * MB, &[one]);
         assert_eq!(
             said.to_string(),
-            "/d/data has room for 3 MB, and 64 MB are needed: make room (what was set aside may go: \
-             /d/data.diverged (5 MB)); it goes on by itself when there is"
+            "not enough free space in /d/data: 3 MB available, 64 MB required (these moved-aside \
+             directories can be removed: /d/data.diverged (5 MB)); free some space and Surus will \
+             retry"
         );
         let said = no_room(Path::new("/d/data"), 3 * MB, 64 * MB, &[]);
-        assert!(said.says("nothing was set aside here"), "{said}");
+        assert!(said.says("no directories were moved aside"), "{said}");
     }
 
     #[test]
@@ -241,7 +243,7 @@ mod tests {
     fn of_a_disk_that_is_not_the_datas_own_a_tenth_stays_free() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        let room = statvfs(dir.path()).expect("it can be seen");
+        let room = statvfs(dir.path()).expect("statvfs succeeds");
         let tenth = room.f_blocks / 10 * room.f_frsize;
         let free = (room.f_bavail * room.f_frsize).saturating_sub(ROOM_MIN);
         if tenth < 16 * ROOM_MIN || free < 2 * tenth {
@@ -257,8 +259,8 @@ mod tests {
     #[test]
     fn free_room_is_counted_in_bytes() {
         let dir = tempfile::tempdir().expect("a directory");
-        let room = statvfs(dir.path()).expect("it can be seen");
-        let (free, _) = Server::example(dir.path()).free().expect("it can be seen");
+        let room = statvfs(dir.path()).expect("statvfs succeeds");
+        let (free, _) = Server::example(dir.path()).free().expect("statvfs succeeds");
         assert!(free / 8 > room.f_bavail, "{free} of {} blocks", room.f_bavail);
     }
 

@@ -102,8 +102,8 @@ impl Server {
                 DataDirectory::Broken { problem: unfit.unwrap_or(problem).into() }
             }
             (true, Ok(_)) if found.major.is_none() && found.postmaster.is_none() => {
-                let problem = "PG_VERSION is missing or cannot be read, so that PostgreSQL will \
-                               not start on it";
+                let problem = "PG_VERSION is missing or unreadable, so PostgreSQL cannot start on this data \
+                     directory";
                 DataDirectory::Broken { problem: problem.into() }
             }
             (true, Ok(control)) => present(&control, &found),
@@ -170,7 +170,7 @@ impl Server {
         let inhabitants = self.place(None)?.inhabitants()?;
         match inhabitants.iter().find(|one| one.is_alone()) {
             Some(one) => Err(problem!(
-                "process {} (`postgres --single`) works in {}: wait for its end, or end it",
+                "process {} (`postgres --single`) is using {}; wait for it to exit or terminate it",
                 one.pid,
                 self.data_dir.display()
             )),
@@ -192,7 +192,7 @@ impl Server {
         };
         let shown = self.data_dir.display();
         let named = self.files().at(&self.data_dir, || DirId::of(&self.data_dir));
-        Ok(named.context(format_args!("could not look at {shown}"))? == works_in)
+        Ok(named.context(format_args!("could not stat {shown}"))? == works_in)
     }
 
     /// Returns a matcher for the configured data directory and the working directory of the known
@@ -290,7 +290,7 @@ impl Server {
                 Err(problem) => last = problem.into(),
             }
         }
-        Err(problem!("could not note that the copy is unfinished: {last}"))
+        Err(problem!("could not mark the data directory as unfinished: {last}"))
     }
 
     /// Records that a server has run on the base backup, after which only the replica creation in
@@ -336,7 +336,7 @@ fn present(control: &Control, found: &Inspected) -> DataDirectory {
 /// # Errors
 /// Returns an error if existence cannot be determined.
 pub fn is_there(path: &Path) -> Result<bool, Problem> {
-    path.try_exists().context(format_args!("could not look at {}", path.display()))
+    path.try_exists().context(format_args!("could not stat {}", path.display()))
 }
 
 #[cfg(test)]

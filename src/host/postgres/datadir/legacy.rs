@@ -34,8 +34,8 @@ impl Server {
         ];
         for problem in results.into_iter().filter_map(Result::err) {
             tracing::warn!(
-                "could not convert a file of Surus 0.1.0: {problem}; make PostgreSQL's OS user \
-                 its owner"
+                "could not convert a file written by Surus 0.1.0: {problem}; make the PostgreSQL \
+                 OS user its owner"
             );
         }
     }

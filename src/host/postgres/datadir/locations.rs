@@ -43,14 +43,15 @@ impl Server {
             if is_known { Ok(()) } else { files.write_note(&note, &text) }
         });
         if let Err(problem) = noted {
-            tracing::warn!(%problem, "it is not noted where the cluster lies");
+            tracing::warn!(%problem, "could not record the locations of the cluster's directories");
         }
     }
 
     fn locations(&self) -> Result<String, Problem> {
         let (files, dir) = (self.files(), &self.data_dir);
         let mount = files.at(dir, || fs::canonicalize(dir)).and_then(|dir| mount_of(files, &dir));
-        let mount = mount.context(format_args!("could not look at {}", dir.display()))?;
+        let mount = mount
+            .context(format_args!("could not determine the mount point of {}", dir.display()))?;
         let mut found = vec![(DATA, dir.clone()), (MOUNT, mount)];
         for one in outside(files, dir, None)? {
             match one.wal {
@@ -82,10 +83,13 @@ impl Server {
             return Ok(None);
         }
         let (at, is_there) = (mount.display(), is_mounted(self.files(), &mount));
-        if is_there.context(format_args!("could not look at {at}"))? {
+        if is_there.context(format_args!("could not stat {at}"))? {
             return Ok(None);
         }
-        Ok(Some(format!("nothing is mounted at {at}, where its disk was: mount that disk again")))
+        Ok(Some(format!(
+            "nothing is mounted at {at}, where the data directory's file system used to be; mount \
+             it again"
+        )))
     }
 
     /// Fails if the data directory is empty and its file system is not mounted. An operation that
@@ -160,7 +164,7 @@ impl Server {
                 Ok(false)
             }
             seen => {
-                let seen = seen.context(format_args!("could not look at {}", path.display()))?;
+                let seen = seen.context(format_args!("could not stat {}", path.display()))?;
                 Ok(seen.is_dir() && seen.uid() == own)
             }
         }
@@ -172,7 +176,7 @@ impl Server {
     pub(crate) fn set_left_behind_aside(&self) {
         let mut by_dir = BTreeMap::<PathBuf, Vec<PathBuf>>::new();
         let left = self.left_behind().unwrap_or_else(|problem| {
-            tracing::warn!(%problem, "it is not known what the emptied cluster had elsewhere");
+            tracing::warn!(%problem, "could not determine the external files of the emptied data directory");
             Vec::new()
         });
         for path in left {
@@ -181,8 +185,13 @@ impl Server {
         }
         for (dir, entries) in by_dir {
             match self.set_entries_aside(&dir, &entries) {
-                Ok(to) => tracing::warn!(?to, "moved aside what the emptied cluster had elsewhere"),
-                Err(problem) => tracing::warn!(%problem, "the emptied cluster has left files"),
+                Ok(to) => tracing::warn!(
+                    ?to,
+                    "moved aside the external files of the emptied data directory"
+                ),
+                Err(problem) => {
+                    tracing::warn!(%problem, "could not move aside the external files of the emptied data directory")
+                }
             }
         }
     }

@@ -34,7 +34,8 @@ impl Server {
         match tokio::time::timeout(LOCK_MAX, locking).await {
             Ok(locked) => locked?,
             Err(_) => {
-                tracing::warn!(dir = %self.data_dir.display(), "the disk is slow: goes on without its lock");
+                tracing::warn!(dir = %self.data_dir.display(), "timed out locking the data directory because the disk is slow; continuing \
+                     without the lock");
                 Ok(())
             }
         }
@@ -48,7 +49,8 @@ impl Server {
             Err(error) if is_lasting(&error) => files.at(&dir, || File::open(&dir)),
             Err(error) => {
                 return Err(problem!(
-                    "postgresql.data_dir: the lock {} cannot be opened: {error}; mend that, then start again",
+                    "postgresql.data_dir: could not open lock file {}: {error}; fix the cause and \
+                     start Surus again",
                     path.display()
                 ));
             }
@@ -62,14 +64,14 @@ impl Server {
             Ok(file) => self.held.keep_lock(file),
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
                 return Err(problem!(
-                    "postgresql.data_dir: another Surus daemon works on {} and has locked {}: stop it, or give this \
-                     one a directory of its own",
+                    "postgresql.data_dir: another Surus daemon is using {} and has locked {}; \
+                     stop that daemon or configure a different data directory",
                     dir.display(),
                     path.display()
                 ));
             }
             Err(error) => {
-                tracing::warn!(%error, dir = %dir.display(), "cannot be locked: see that no other daemon uses it");
+                tracing::warn!(%error, dir = %dir.display(), "could not lock the data directory; make sure that no other daemon uses it");
             }
         }
         Ok(())
@@ -100,17 +102,19 @@ mod tests {
             let dir = tempfile::tempdir().expect("a directory");
             let daemon = || Server::example(dir.path());
             if !has_room_beside {
-                fs::create_dir(dir.path().join("data.surus-lock")).expect("it is in the way");
+                fs::create_dir(dir.path().join("data.surus-lock"))
+                    .expect("a directory blocks the lock file");
             }
             let (first, second) = (daemon(), daemon());
-            first.lock_data_dir().await.expect("it is free");
-            let refused = second.lock_data_dir().await.expect_err("the first one works there");
+            first.lock_data_dir().await.expect("the lock is free");
+            let refused =
+                second.lock_data_dir().await.expect_err("the first daemon holds the lock");
             assert!(refused.says("another Surus daemon"), "{refused}");
             if has_room_beside {
                 fs::rename(&first.data_dir, dir.path().join("data.failed")).expect("moved aside");
                 assert!(
                     second.lock_data_dir().await.is_err(),
-                    "the next copy is the first one's, too"
+                    "the lock also covers the next data directory"
                 );
             }
             drop(first);
@@ -122,7 +126,7 @@ mod tests {
                     locked = second.lock_data_dir().await;
                 }
             }
-            locked.expect("the first one has ended");
+            locked.expect("the first daemon has exited");
         }
     }
 
@@ -134,7 +138,7 @@ mod tests {
         let link = dir.path().join("link");
         std::os::unix::fs::symlink(&first.data_dir, &link).expect("a link");
         let second = Server { data_dir: link, ..Server::example(dir.path()) };
-        first.lock_data_dir().await.expect("it is free");
+        first.lock_data_dir().await.expect("the lock is free");
         assert!(second.lock_data_dir().await.is_err());
     }
 
@@ -145,6 +149,9 @@ mod tests {
         let lock = dir.path().join("data.surus-lock");
         std::os::unix::fs::symlink(&lock, &lock).expect("a link");
         let refused = Server::example(dir.path()).lock_data_dir().await;
-        assert!(refused.is_err_and(|why| why.says("data.surus-lock cannot be opened")));
+        assert!(
+            refused
+                .is_err_and(|why| why.says("data.surus-lock: Too many levels of symbolic links"))
+        );
     }
 }

@@ -75,8 +75,8 @@ impl Server {
         for dir in own.into_iter().chain(spaces) {
             if let Some(kept) = files.entries(&dir.join(INSIDE))?.first() {
                 return Err(problem!(
-                    "{} was set aside, and pg_rewind or a restore in place would remove it: move \
-                     it to another disk, or remove it",
+                    "{} was moved aside, and pg_rewind or an in-place restore would remove it; \
+                     move it to another disk or remove it",
                     kept.display()
                 ));
             }
@@ -97,7 +97,10 @@ impl Server {
         let files = self.files();
         let [beside, _] = places(dir, &free_tail(files, &[dir.to_owned()], "left")?);
         if !makes_beside(files, dir, &beside) {
-            return Err(problem!("nothing can be moved beside {}: empty it", dir.display()));
+            return Err(problem!(
+                "could not move the contents of {} to a sibling directory; empty it",
+                dir.display()
+            ));
         }
         move_entries(files, entries, &beside)?;
         files.sync_dir(&beside)?;
@@ -114,7 +117,8 @@ impl Server {
         let Some(mark) = mark else { return Ok(None) };
         Move::parse(&mark).map(Some).ok_or_else(|| {
             problem!(
-                "{}: another version began to move it aside (`{mark}`): move the rest there by hand",
+                "{}: another version of Surus started to move this directory aside (`{mark}`); \
+                 move the remaining files there manually",
                 self.data_dir.display()
             )
         })
@@ -174,7 +178,7 @@ fn move_data(files: Files<'_>, Move { tail, real }: &Move) -> Result<PathBuf, Pr
     let is_whole = is_first && files.at(real, || fs::rename(real, &beside)).is_ok();
     if is_whole || !files.is_there(real)? {
         make_like(files, &beside, real)
-            .context(format_args!("could not make {}", real.display()))?;
+            .context(format_args!("could not create {}", real.display()))?;
         real.parent().map_or(Ok(()), |parent| files.sync_dir(parent))?;
         return Ok(beside);
     }
@@ -228,7 +232,7 @@ fn room_for(files: Files<'_>, dir: &Path, tail: &str) -> Result<PathBuf, Problem
     }
     make_like(files, dir, &dir.join(INSIDE))
         .and_then(|()| make_like(files, dir, &inside))
-        .context(format_args!("could not make room in {}", dir.display()))?;
+        .context(format_args!("could not create a move-aside directory in {}", dir.display()))?;
     Ok(inside)
 }
 
@@ -257,7 +261,7 @@ fn free_tail(files: Files<'_>, dirs: &[PathBuf], suffix: &str) -> Result<String,
     let is_free = |path: &PathBuf| match files.at(path, || fs::symlink_metadata(path)) {
         Ok(_) => Ok(false),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(true),
-        Err(error) => Err(problem!("could not look at {}: {error}", path.display())),
+        Err(error) => Err(problem!("could not stat {}: {error}", path.display())),
     };
     let mut number = 1;
     loop {
@@ -302,7 +306,7 @@ fn point(files: Files<'_>, link: &Path, target: &Path) -> Result<(), Problem> {
     if pointed.is_err() {
         let _ = files.at(link, || fs::remove_file(&draft));
     }
-    pointed.context(format_args!("could not point {} elsewhere", link.display()))
+    pointed.context(format_args!("could not change the target of symlink {}", link.display()))
 }
 
 /// Creates a directory, unless it exists, and gives it the owner and mode of `model`.

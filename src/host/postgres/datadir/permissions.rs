@@ -42,8 +42,12 @@ impl Server {
         let close = || fs::set_permissions(path, Permissions::from_mode(mode & !refused));
         let (closed, path) = (self.files().at(path, close), path.display());
         match closed {
-            Ok(()) => tracing::info!(%path, "closed to others: PostgreSQL would not start"),
-            Err(error) => tracing::warn!(%path, %error, "PostgreSQL may refuse to start"),
+            Ok(()) => {
+                tracing::info!(%path, "removed permissions that would prevent PostgreSQL from starting")
+            }
+            Err(error) => {
+                tracing::warn!(%path, %error, "could not restrict permissions; PostgreSQL may refuse to start")
+            }
         }
     }
 }

@@ -54,7 +54,8 @@ impl Server {
             || files.is_there(&self.data_dir.join("global/pg_control"))?;
         if !is_cluster && self.unfinished()?.is_none() {
             return Err(problem!(
-                "{} holds files that are not PostgreSQL's: move them away or correct data_dir",
+                "{} contains files that do not belong to PostgreSQL; move them away or correct \
+                 data_dir",
                 self.data_dir.display()
             ));
         }
@@ -94,7 +95,7 @@ impl Server {
         let presence = self.presence()?;
         match presence.postmaster.or_else(|| presence.others.first().copied()) {
             Some(pid) => Err(problem!(
-                "process {pid} of PostgreSQL lives in {}: stop it first",
+                "PostgreSQL process {pid} is using {}; stop it first",
                 self.data_dir.display()
             )),
             None => self.ensure_exclusive_blocking(),
@@ -119,7 +120,7 @@ pub(crate) fn remove(files: Files<'_>, path: &Path) -> Result<(), Problem> {
 /// other users. Group read access from `initdb --allow-group-access` is preserved. This call
 /// blocks.
 pub fn make_data_dir(dir: &Path, owner: Option<&Account>) -> Result<(), Problem> {
-    let wrong = |error: io::Error| format!("could not make {}: {error}", dir.display());
+    let wrong = |error: io::Error| format!("could not create {}: {error}", dir.display());
     let files = Files::of(owner);
     if !files.at(dir, || fs::metadata(dir)).is_ok_and(|meta| meta.is_dir()) {
         let make = || {
@@ -145,7 +146,7 @@ fn give_away(files: Files<'_>, dir: &Path, account: &Account) -> Result<(), Prob
     let shown = dir.display();
     if !files.is_empty(dir)? {
         return Err(problem!(
-            "{shown} is another account's directory and not empty: correct data_dir, or run \
+            "{shown} is owned by another OS user and is not empty; correct data_dir, or run \
              `chown -R {}` on it",
             account.name
         ));
@@ -155,13 +156,14 @@ fn give_away(files: Files<'_>, dir: &Path, account: &Account) -> Result<(), Prob
     let flags = OFlags::DIRECTORY | OFlags::CLOEXEC;
     let held = openat2(CWD, dir, flags, Mode::empty(), way).map_err(|error| {
         format!(
-            "{shown} is another account's directory behind a symbolic link that not root alone can \
-             change ({error}): correct it, or run `chown {}` on the directory",
+            "{shown} is owned by another OS user and is reached through a symbolic link that \
+             users other than root can change ({error}); correct the path, or run `chown {}` on \
+             the directory",
             account.name
         )
     })?;
     std::os::unix::fs::fchown(held, Some(account.uid), Some(account.gid))
-        .context(format_args!("could not give {shown} to {}", account.name))
+        .context(format_args!("could not change the owner of {shown} to {}", account.name))
 }
 
 #[cfg(test)]
@@ -180,14 +182,19 @@ mod tests {
         fs::create_dir_all(server.data_dir.join(STAGING).join("base")).expect("mkdir");
         fs::write(server.data_dir.join("PG_VERSION"), "15").expect("written");
         let running = Process::start(&server, "postgres: demo: checkpointer", "");
-        let refused = server.clear_data_directory().await.expect_err("one lives there");
-        assert!(refused.says(&format!("process {} of PostgreSQL", running.pid())), "{refused}");
+        let refused =
+            server.clear_data_directory().await.expect_err("a process uses the directory");
+        assert!(refused.says(&format!("PostgreSQL process {}", running.pid())), "{refused}");
         drop(running);
         let note = format!("data {}\nwal /elsewhere\n", server.data_dir.display());
         fs::write(dir.path().join("locations"), note).expect("written");
         server.clear_data_directory().await.expect("cleared");
-        assert_eq!(fs::read_dir(&server.data_dir).expect("it stays").count(), 0);
-        assert_eq!(server.noted_waldir(), Ok(None), "others may use its directories now");
+        assert_eq!(fs::read_dir(&server.data_dir).expect("the directory remains").count(), 0);
+        assert_eq!(
+            server.noted_waldir(),
+            Ok(None),
+            "the cluster's directories are now free for other use"
+        );
     }
 
     #[test]
@@ -224,14 +231,14 @@ mod tests {
         };
         let clears = async {
             server.clear_data_directory().await.expect("cleared");
-            assert!(is_over.load(SeqCst), "it cleared beside the other");
+            assert!(is_over.load(SeqCst), "the removal ran concurrently with the earlier work");
         };
-        tokio::join!(earlier(), clears).0.expect("it ends");
+        tokio::join!(earlier(), clears).0.expect("the earlier work finishes");
         let fills = async {
             server.begin_fill("copy").await.expect("begun");
-            assert!(is_over.load(SeqCst), "it filled beside the other");
+            assert!(is_over.load(SeqCst), "the copy started concurrently with the earlier work");
         };
-        tokio::join!(earlier(), fills).0.expect("it ends");
+        tokio::join!(earlier(), fills).0.expect("the earlier work finishes");
     }
 
     /// A removal takes the lock twice, and other work may run in between.
@@ -247,9 +254,13 @@ mod tests {
                 let turn = server.held.changing(move || {
                     let before = wal.exists();
                     std::thread::sleep(Duration::from_millis(300));
-                    assert_eq!(wal.exists(), before, "it cleared beside the other");
+                    assert_eq!(
+                        wal.exists(),
+                        before,
+                        "the removal ran concurrently with other work"
+                    );
                 });
-                turn.await.expect("it ends");
+                turn.await.expect("the other work finishes");
             }
         };
         tokio::join!(others, async { server.clear_data_directory().await.expect("cleared") });
@@ -260,7 +271,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let (files, file) = (Files::of(None), dir.path().join("file"));
         fs::write(&file, "").expect("written");
-        assert!(remove(files, &file.join("below")).is_err(), "it is no directory");
+        assert!(remove(files, &file.join("below")).is_err(), "the parent is not a directory");
         assert_eq!((remove(files, &file), remove(files, &file)), (Ok(()), Ok(())));
         assert!(!file.exists());
     }
@@ -269,7 +280,7 @@ mod tests {
     #[tokio::test]
     async fn a_removal_finishes_a_move_that_was_begun() {
         let dir = tempfile::tempdir().expect("a directory");
-        let server = Server::example(&dir.path().canonicalize().expect("it is there"));
+        let server = Server::example(&dir.path().canonicalize().expect("the directory exists"));
         fs::write(server.data_dir.join("PG_VERSION"), "15").expect("written");
         let mark = format!("move-aside diverged {}", server.data_dir.display());
         server.mark_unfinished(&mark).expect("noted");
@@ -288,8 +299,8 @@ mod tests {
         let endless = server.data_dir.join("pg_tblspc/7");
         fs::create_dir(server.data_dir.join("pg_tblspc")).expect("mkdir");
         std::os::unix::fs::symlink(&endless, &endless).expect("a link");
-        server.clear_data_directory().await.expect_err("that link cannot be followed");
-        assert_eq!(server.unfinished(), Ok(None), "the cluster is whole");
+        server.clear_data_directory().await.expect_err("the symlink cannot be resolved");
+        assert_eq!(server.unfinished(), Ok(None), "the cluster is intact");
         assert!(server.data_dir.join("PG_VERSION").exists());
     }
 }

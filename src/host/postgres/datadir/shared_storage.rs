@@ -51,8 +51,8 @@ impl Server {
         let theirs = outside(self.files(), other, None)?;
         if let Some(inbound) = theirs.iter().find(|link| link.target.starts_with(real)) {
             return Err(problem!(
-                "{} leads to {}, inside the data directory: move that storage elsewhere, or remove \
-                 the link if the cluster in {} is no longer needed",
+                "{} points to {}, which is inside the data directory; move that storage \
+                 elsewhere, or remove the link if the cluster in {} is no longer needed",
                 inbound.link.display(),
                 inbound.target.display(),
                 other.display()
@@ -63,8 +63,8 @@ impl Server {
                 && self.files().is_there(&other.join("PG_VERSION"))?;
             if is_their_wal || theirs.iter().any(|link| is_shared(own, link)) {
                 return Err(problem!(
-                    "{} leads to {}, which also belongs to the cluster in {}: remove the link from \
-                     the data directory that does not own these files",
+                    "{} points to {}, which also belongs to the cluster in {}; remove the link \
+                     from the data directory that does not own these files",
                     own.link.display(),
                     own.target.display(),
                     other.display()

@@ -19,9 +19,11 @@ pub fn bytes_in(files: Files<'_>, dir: &Path) -> u64 {
 /// Returns an error if an entry cannot be read or a followed symlink is dangling.
 pub fn exact_bytes_in(files: Files<'_>, dir: &Path) -> Result<u64, Problem> {
     let size = files.below(dir, || Ok(weigh(dir)));
-    let Size { bytes, unread, .. } = size.context(format_args!("cannot read {}", dir.display()))?;
-    unread
-        .map_or(Ok(bytes), |(path, error)| Err(problem!("cannot read {}: {error}", path.display())))
+    let Size { bytes, unread, .. } =
+        size.context(format_args!("could not read {}", dir.display()))?;
+    unread.map_or(Ok(bytes), |(path, error)| {
+        Err(problem!("could not read {}: {error}", path.display()))
+    })
 }
 
 /// State of a directory walk.
@@ -90,7 +92,7 @@ mod tests {
         link(&space, "pg_tblspc/16400");
         assert_eq!(bytes_in(Files::of(None), &data), 15);
         link(dir.path(), "up");
-        assert_eq!(weigh(&data).bytes, 15, "a link of the user's is not followed");
+        assert_eq!(weigh(&data).bytes, 15, "other symlinks are not followed");
         assert_eq!(weigh(&dir.path().join("absent")).bytes, 0);
         assert_eq!(exact_bytes_in(Files::of(None), &data), Ok(15));
         fs::remove_dir_all(&space).expect("removed");
@@ -110,7 +112,7 @@ mod tests {
         close("lost+found").and_then(|()| close(".snapshot")).expect("mkdir");
         assert_eq!(exact_bytes_in(files, data), Ok(2));
         close("base").expect("mkdir");
-        let problem = exact_bytes_in(files, data).expect_err("it is closed");
+        let problem = exact_bytes_in(files, data).expect_err("the directory is unreadable");
         assert!(problem.to_string().contains("base: Permission denied"), "{problem}");
         assert_eq!(bytes_in(files, data), 2);
     }

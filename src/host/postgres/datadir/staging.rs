@@ -47,7 +47,9 @@ impl Server {
 
     pub(crate) fn refuse_running(&self) -> Result<(), Problem> {
         match self.presence()?.postmaster {
-            Some(pid) => Err(problem!("PostgreSQL runs as process {pid}: stop it before copying")),
+            Some(pid) => {
+                Err(problem!("PostgreSQL is running as process {pid}; stop it before copying"))
+            }
             None => self.refuse_alone(),
         }
     }
@@ -118,7 +120,7 @@ impl Server {
         };
         let made = self.held.changing(make).await.and_then(|made| made);
         if let Err(problem) = made {
-            tracing::warn!(%problem, "there is no data directory for the next attempt");
+            tracing::warn!(%problem, "could not create the data directory for the next attempt");
         }
     }
 
@@ -135,7 +137,8 @@ impl Server {
         for dir in std::iter::once(self.data_dir.clone()).chain(elsewhere) {
             if files.is_there(&dir)? {
                 let flushed = files.below(&dir, || Ok(syncfs(std::fs::File::open(&dir)?)?));
-                flushed.context(format_args!("could not flush {}", dir.display()))?;
+                flushed
+                    .context(format_args!("could not sync the file system of {}", dir.display()))?;
             }
         }
         Ok(())
@@ -194,11 +197,13 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let running = Process::start(&server, "postgres", "");
-        let hold = Hold::open(running.pid()).expect("it can be held").expect("it runs");
+        let hold = Hold::open(running.pid())
+            .expect("a pidfd can be opened")
+            .expect("the process is running");
         server.held.set(Arc::new(hold));
         std::fs::rename(&server.data_dir, dir.path().join("moved")).expect("moved");
         for begun in [server.begin_fill("copy").await, server.begin_restore("method").await] {
-            let refused = begun.err().expect("a server runs");
+            let refused = begun.err().expect("a server is running");
             assert!(refused.says("stop it before copying"), "{refused}");
         }
         assert_eq!(server.unfinished(), Ok(None));
@@ -216,8 +221,8 @@ mod tests {
     async fn a_copy_is_marked_while_it_is_made() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        std::fs::remove_dir_all(&server.data_dir).expect("it was made");
-        server.begin_fill("copy").await.expect("nothing is there");
+        std::fs::remove_dir_all(&server.data_dir).expect("the directory exists");
+        server.begin_fill("copy").await.expect("the directory is absent");
         assert_eq!(server.unfinished(), Ok(Some("copy".into())));
     }
 
@@ -228,13 +233,13 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let filling = server.begin_restore("method").await.expect("begun");
-        std::fs::remove_dir_all(&server.data_dir).expect("it was made");
+        std::fs::remove_dir_all(&server.data_dir).expect("the directory exists");
         for data in ["data", "old"].map(|name| dir.path().join(name)) {
             std::fs::create_dir(&data).expect("mkdir");
             std::os::unix::fs::symlink(dir.path(), data.join("pg_wal")).expect("a link");
         }
         let ended = server.restore_ended(filling, COPIED.to_owned()).await;
-        let refused = ended.expect_err("it is the other's");
+        let refused = ended.expect_err("the WAL belongs to another cluster");
         assert!(refused.says("belongs to the cluster in"), "{refused}");
         assert_eq!(server.unfinished(), Ok(Some("method".into())));
     }
@@ -251,7 +256,7 @@ mod tests {
             std::fs::write(server.data_dir.join(name), "").expect("written");
         }
         let next_life = Server { held: Default::default(), ..server.clone() };
-        assert_eq!(next_life.holds_other_data(), Ok(true), "a person may have restored it");
+        assert_eq!(next_life.holds_other_data(), Ok(true), "the data could be a manual restore");
         server.own_restored().await.expect("marked");
         assert_eq!(next_life.holds_other_data(), Ok(false));
     }
@@ -261,7 +266,7 @@ mod tests {
     async fn no_copy_is_made_over_what_lies_there() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        let refused = server.begin_fill("copy").await.err().expect("there is a pg_wal");
+        let refused = server.begin_fill("copy").await.err().expect("pg_wal exists");
         assert!(refused.says("is not empty"), "{refused}");
         assert_eq!(server.unfinished(), Ok(None));
     }

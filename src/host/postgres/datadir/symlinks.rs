@@ -37,7 +37,7 @@ impl Server {
         // Take the lock, because the thread of a canceled rewind may still be removing symlinks.
         let noted = self.held.changing(move || server.note_links()).await;
         if let Err(problem) = noted.and_then(|noted| noted) {
-            tracing::warn!(%problem, "links in the data directory may be lost");
+            tracing::warn!(%problem, "could not record the symlinks in the data directory; they may be lost");
         }
     }
 
@@ -60,7 +60,7 @@ impl Server {
     /// has run since they were recorded. A failure is only logged. This call blocks.
     pub(crate) fn return_links(&self) {
         if let Err(problem) = self.try_return_links() {
-            tracing::warn!(%problem, "a link is missing in the data directory");
+            tracing::warn!(%problem, "could not restore a symlink in the data directory");
         }
     }
 
@@ -90,7 +90,11 @@ impl Server {
         }
         // PostgreSQL would not start with a dangling symlink, but it starts with the current file.
         if !files.is_there(&self.data_dir.join(target))? {
-            return Err(problem!("{} led to {}, which is gone", path.display(), target.display()));
+            return Err(problem!(
+                "{} pointed to {}, which no longer exists",
+                path.display(),
+                target.display()
+            ));
         }
         if is_dir {
             remove(files, path)?;
@@ -101,7 +105,7 @@ impl Server {
             symlink(target, &draft)?;
             fs::rename(&draft, path)
         });
-        linked.context(format_args!("could not link {} again", path.display()))
+        linked.context(format_args!("could not recreate symlink {}", path.display()))
     }
 
     /// Replaces the recorded symlinks and read-only files with writable files, because pg_rewind
@@ -118,7 +122,7 @@ impl Server {
                 let content = files.read_bytes(path).map(Option::unwrap_or_default);
                 let written = content.and_then(|bytes| files.write_private_bytes(path, &bytes));
                 if let Err(problem) = written {
-                    tracing::warn!(%problem, "pg_rewind may break off at this file");
+                    tracing::warn!(%problem, "could not make a file writable; pg_rewind may fail on it");
                 }
             }
         }
@@ -164,7 +168,7 @@ impl Server {
             Some(free) => options.push(format!("--waldir={}", free.display())),
             None => {
                 let dir = dir.display();
-                tracing::warn!("{dir} cannot take the WAL again: it goes to the data directory");
+                tracing::warn!("could not reuse {dir} for WAL; storing WAL in the data directory");
             }
         }
         Ok(options)

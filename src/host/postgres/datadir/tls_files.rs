@@ -32,7 +32,7 @@ impl Server {
     /// only logged.
     pub(crate) async fn keep_tls_files(&self) {
         if let Err(problem) = self.try_keep_tls_files().await {
-            tracing::warn!(%problem, "this server's own certificate may be lost");
+            tracing::warn!(%problem, "could not save this server's certificate; it may be lost");
         }
     }
 
@@ -73,7 +73,10 @@ impl Server {
         if texts.is_empty() {
             return Ok(());
         }
-        files.write_note(&kept, &serde_json::to_string(&texts).expect("texts are plain JSON"))
+        files.write_note(
+            &kept,
+            &serde_json::to_string(&texts).expect("a string map serializes to JSON"),
+        )
     }
 
     /// Replaces the other server's files with the saved files, unless the certificate has expired
@@ -94,10 +97,10 @@ impl Server {
                 continue;
             }
             if let Some(dir) = path.parent() {
-                files.make_dir(dir).context(format_args!("could not make {}", dir.display()))?;
+                files.make_dir(dir).context(format_args!("could not create {}", dir.display()))?;
             }
             files.write_private(&path, own)?;
-            tracing::info!(path = %path.display(), "put this server's own file back");
+            tracing::info!(path = %path.display(), "restored this server's TLS file");
         }
         files.remove(&kept)
     }
@@ -150,8 +153,8 @@ mod tests {
 
     /// Returns the certificate that a start would use.
     fn found(server: &Server) -> String {
-        server.return_tls_files().expect("put back");
-        fs::read_to_string(server.data_dir.join("server.crt")).expect("it is there")
+        server.return_tls_files().expect("the files are restored");
+        fs::read_to_string(server.data_dir.join("server.crt")).expect("the certificate exists")
     }
 
     /// Source: hapostgres/pg_auto_failover#773.
@@ -168,12 +171,12 @@ mod tests {
         server.keep_tls_files().await;
         assert_eq!(found(&server), "its own\n");
         put("renewed");
-        assert_eq!(found(&server), "renewed", "it is put back once");
+        assert_eq!(found(&server), "renewed", "the certificate is restored only once");
 
         let command = format!("cp {} {}", dir.path().join("key").display(), path.display());
         let call = Call { name: "delta", command: &command, arguments: vec![], keep_data: true };
         let ended = server.run_method(&call, &Remote::default(), &mut |_| {}).await;
-        ended.expect("it replaces the certificate");
+        ended.expect("the method replaces the certificate");
         assert_eq!(found(&server), "renewed");
     }
 
@@ -196,9 +199,9 @@ mod tests {
     async fn an_unreadable_configuration_is_told() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = with_programs(dir.path(), &[("postgres", "echo 'syntax error' >&2; exit 1")]);
-        assert_eq!(server.try_keep_tls_files().await, Ok(()), "a new node has none");
+        assert_eq!(server.try_keep_tls_files().await, Ok(()), "a new node has no configuration");
         fs::write(server.data_dir.join("postgresql.conf"), "ssl_cert_file").expect("written");
-        let told = server.try_keep_tls_files().await.expect_err("the files are not known");
+        let told = server.try_keep_tls_files().await.expect_err("the file names are unknown");
         assert!(told.says("syntax error"), "{told}");
     }
 
@@ -223,7 +226,7 @@ mod tests {
             if has_run {
                 let started = SystemTime::now() + Duration::from_secs(9);
                 let opts = fs::File::create(&opts).expect("written");
-                opts.set_modified(started).expect("it is ours");
+                opts.set_modified(started).expect("the modification time is set");
             }
             let stays = found(&server) == "the source's";
             assert_eq!(stays, has_run || own == "ended", "{own} {has_run}");

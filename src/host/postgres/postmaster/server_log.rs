@@ -127,10 +127,10 @@ impl Server {
             return Ok(());
         }
         if let Err(error) = self.copy_log() {
-            tracing::warn!(%error, "a part of PostgreSQL's log is lost: it could not be copied");
+            tracing::warn!(%error, "could not copy the PostgreSQL log before truncating it; part of the log is lost");
         }
         let emptied = self.open_log(OpenOptions::new().write(true)).and_then(|log| log.set_len(0));
-        emptied.context(format_args!("could not empty {}", self.log_path().display()))
+        emptied.context(format_args!("could not truncate {}", self.log_path().display()))
     }
 
     /// Copies only the end of the log, which may have grown without bound while the daemon was not
@@ -211,7 +211,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let log = File::create(server.log_path()).expect("created");
-        log.set_len(3 * LOG_BYTES_MAX).expect("a file with a hole");
+        log.set_len(3 * LOG_BYTES_MAX).expect("a sparse file");
         let last = OpenOptions::new().append(true).open(server.log_path());
         io::Write::write_all(&mut last.expect("there"), b"the last line\n").expect("written");
         server.shorten_log().expect("shortened");
@@ -228,11 +228,11 @@ mod tests {
         let calm = lines(&"LOG:  redo\n".repeat(TAIL_LINES + 5));
         assert_eq!(telling(&calm).len(), TAIL_LINES);
         let at_once = lines("FATAL:  no directory\nHINT:  make it\nLOG:  startup process exited\n");
-        assert_eq!(telling(&at_once), &at_once[..2], "what follows it tells nothing");
+        assert_eq!(telling(&at_once), &at_once[..2], "later lines are irrelevant");
         let promoted = "FATAL:  terminating walreceiver process due to administrator command\n\
             LOG:  redo done\nPANIC:  no room\nLOG:  startup process exited\n";
         let promoted = lines(promoted);
-        assert_eq!(telling(&promoted), &promoted[..3], "it ends with the reason");
+        assert_eq!(telling(&promoted), &promoted[..3], "the excerpt ends with the cause");
         let long = lines(&format!("FATAL:  it\n{}", "DETAIL:  a\n".repeat(TAIL_LINES + 5)));
         assert_eq!(telling(&long).len(), TAIL_LINES);
         assert!(telling(&[]).is_empty());
@@ -245,7 +245,7 @@ mod tests {
         let (server, other) = (Server::example(dir.path()), dir.path().join("other"));
         fs::write(&other, "FATAL:  a secret\n").expect("written");
         std::os::unix::fs::symlink(&other, server.log_path()).expect("a link");
-        assert_eq!(server.last_words(), " and said nothing");
+        assert_eq!(server.last_words(), " and produced no output");
         fs::rename(&other, server.log_path()).expect("put in place");
         assert!(server.last_words().contains("a secret"));
     }
@@ -259,7 +259,11 @@ mod tests {
             fs::write(server.data_dir.join(name), text).expect("written");
         };
         fs::write(server.log_path(), "LOG:  redirecting log output\n").expect("written");
-        assert_eq!(server.last_words(), ": LOG:  redirecting log output", "it is not there yet");
+        assert_eq!(
+            server.last_words(),
+            ": LOG:  redirecting log output",
+            "the collector has no file yet"
+        );
         write(COLLECTED, "csvlog Tue.csv\nstderr Tue.log\n");
         let begins = "LOG:  starting PostgreSQL 15.18 on x86_64, compiled by gcc, 64-bit";
         write("Tue.log", &format!("{begins}\nFATAL:  of before\n{begins}\nFATAL:  of now\n"));
@@ -294,7 +298,7 @@ mod tests {
         }
         write("Tue.csv", &record("FATAL", "of a start that it does not show"));
         write(COLLECTED, "csvlog Tue.csv\n");
-        assert_eq!(server.last_words(), " and said nothing");
+        assert_eq!(server.last_words(), " and produced no output");
     }
 
     /// The log of an earlier failed start is irrelevant to the current start.
@@ -306,6 +310,9 @@ mod tests {
         fs::write(server.log_path(), format!("{before}FATAL:  of now\n")).expect("written");
         let start = before.len() as u64;
         assert_eq!(server.log_since(start), ": FATAL:  of now");
-        assert!(server.log_since(start * 100).contains("of before"), "it was put away meanwhile");
+        assert!(
+            server.log_since(start * 100).contains("of before"),
+            "the log was rotated in the meantime"
+        );
     }
 }

@@ -89,8 +89,8 @@ impl Server {
             if standstill.is_over(&walsenders, Instant::now()) {
                 tracing::warn!(
                     ?walsenders,
-                    "PostgreSQL has shut down by its control file, but its archiver or a walsender gets no \
-                     further: what is left of it is ended"
+                    "the control file shows that PostgreSQL has shut down, but the archiver or a \
+                     walsender makes no progress; terminating the remaining processes"
                 );
                 return false;
             }
@@ -129,7 +129,7 @@ impl Clients {
     fn end_receivers(&mut self) {
         for receiver in self.receivers.iter_mut().filter(|receiver| !receiver.held.is_ended()) {
             if receiver.stands_still(Instant::now()) {
-                end(&receiver.held, "a client that receives WAL");
+                end(&receiver.held, "a WAL streaming client");
             }
         }
     }
@@ -181,14 +181,17 @@ fn child(pid: &str, postmaster: &Hold) -> Option<Hold> {
 /// signal a walsender may block while sending its last message to a client that does not read.
 fn end_all(walsenders: &mut Vec<Hold>) {
     walsenders.retain(|walsender| !walsender.is_ended());
-    walsenders.iter().for_each(|walsender| end(walsender, "a client of logical decoding"));
+    walsenders.iter().for_each(|walsender| end(walsender, "a logical decoding client"));
 }
 
 fn end(walsender: &Hold, client: &str) {
     let pid = walsender.pid;
-    tracing::warn!(pid, "{client} takes nothing and holds up the shutdown: its walsender is ended");
+    tracing::warn!(
+        pid,
+        "{client} makes no progress and blocks the shutdown; terminating its walsender"
+    );
     if let Err(error) = walsender.signal(Signal::TERM) {
-        tracing::debug!(%error, pid, "could not end a walsender");
+        tracing::debug!(%error, pid, "could not terminate a walsender");
     }
 }
 

@@ -55,7 +55,7 @@ impl Server {
         tracing::info!(
             lock = %lock.display(),
             pid = file.pid,
-            "removes the lock of a socket: its server has ended, and its pid is another program's"
+            "removing a stale socket lock file whose PID has been reused by another process"
         );
         self.files().remove(&lock)?;
         self.files().remove(socket)
@@ -69,7 +69,7 @@ impl Server {
         if self.files().read(lock)?.is_none_or(|text| !text.is_empty()) {
             return Ok(());
         }
-        tracing::info!(lock = %lock.display(), "removes the empty lock of a socket");
+        tracing::info!(lock = %lock.display(), "removing an empty socket lock file");
         self.files().remove(lock)
     }
 }
@@ -91,14 +91,15 @@ mod tests {
         let stays = |pid: i32, data_dir: &Path| {
             std::fs::write(&socket, "").expect("written");
             std::fs::write(&lock, format!("{pid}\n{}\n", data_dir.display())).expect("written");
-            server.remove_stale_socket_locks(&files).expect("they can be seen");
+            server.remove_stale_socket_locks(&files).expect("the lock files are readable");
             assert_eq!(socket.exists(), lock.exists());
             lock.exists()
         };
         let running = Process::start(&server, "postgres", "");
-        let mut other = std::process::Command::new("sleep").arg("60").spawn().expect("it runs");
+        let mut other =
+            std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
         let (pid, own) = (other.id().cast_signed(), server.data_dir.as_path());
-        assert!(stays(pid, dir.path()), "another server's");
+        assert!(stays(pid, dir.path()), "the lock belongs to another server");
         assert!(stays(running.pid(), own) && stays(i32::MAX, own));
         assert!(!stays(pid, own));
         let files = ConfFiles {
@@ -107,9 +108,9 @@ mod tests {
         };
         let copied = own.join(".s.PGSQL.0.lock");
         std::fs::write(&copied, format!("{pid}\n/the/leaders\n")).expect("written");
-        server.remove_stale_socket_locks(&files).expect("they can be seen");
-        assert!(!copied.exists(), "a copy has brought it along");
-        other.kill().and_then(|()| other.wait()).expect("it ends");
+        server.remove_stale_socket_locks(&files).expect("the lock files are readable");
+        assert!(!copied.exists(), "the lock was copied from the leader");
+        other.kill().and_then(|()| other.wait()).expect("sleep exits");
     }
 
     /// A starting server writes its PID immediately. If its lock were removed, two servers could
@@ -121,12 +122,12 @@ mod tests {
         let stays = |text: &str| {
             let lock = dir.path().join(format!("lock{}", text.len()));
             std::fs::write(&lock, text).expect("written");
-            server.remove_empty_lock(&lock).expect("it can be seen");
+            server.remove_empty_lock(&lock).expect("the lock file is readable");
             lock.exists()
         };
         let seen = std::thread::scope(|scope| {
             let looks = ["", "7\n"].map(|text| scope.spawn(move || stays(text)));
-            looks.map(|look| look.join().expect("it ends"))
+            looks.map(|look| look.join().expect("the thread finishes"))
         });
         assert_eq!(seen, [false, true]);
     }
@@ -137,14 +138,17 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let connection = Connection { port: 9, ..Connection::default() };
         let server = Server { connection, ..Server::example(dir.path()) };
-        let mut other = std::process::Command::new("sleep").arg("60").spawn().expect("it runs");
+        let mut other =
+            std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
         let lock = Path::new("/tmp/.s.PGSQL.9.lock");
         let text = format!("{}\n{}\n", other.id(), server.data_dir.display());
-        std::fs::write(lock, text).expect("no server has that port");
-        server.remove_stale_socket_locks(&ConfFiles::default()).expect("they can be seen");
+        std::fs::write(lock, text).expect("no server uses that port");
+        server
+            .remove_stale_socket_locks(&ConfFiles::default())
+            .expect("the lock files are readable");
         let stays = lock.exists();
         std::fs::remove_file(lock).ok();
-        other.kill().and_then(|()| other.wait()).expect("it ends");
+        other.kill().and_then(|()| other.wait()).expect("sleep exits");
         assert!(!stays);
     }
 }

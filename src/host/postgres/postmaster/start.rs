@@ -70,7 +70,8 @@ impl Server {
             // Only warn, because the server is running and an error would imply that it is not.
             tracing::warn!(
                 %problem,
-                "the next life of this daemon takes this server for a foreign one"
+                "could not record that Surus started this server; after a restart the daemon will \
+                 treat it as started externally"
             );
         }
         loop {
@@ -78,7 +79,7 @@ impl Server {
             if let Some(code) = ended {
                 self.children_end().await;
                 return Err(problem!(
-                    "PostgreSQL did not start ({code}){}",
+                    "could not start PostgreSQL ({code}){}",
                     self.log_since(log_start)
                 ));
             }
@@ -88,7 +89,7 @@ impl Server {
             if begun.elapsed() > timeout {
                 let said = self.log_since(log_start);
                 return Err(problem!(
-                    "PostgreSQL is not ready after {timeout:?}, and goes on{said}"
+                    "PostgreSQL is not ready after {timeout:?} but is still running{said}"
                 ));
             }
             tokio::time::sleep(STEP).await;
@@ -118,12 +119,12 @@ impl Server {
         while !self.is_ready(held.pid, ready).await? {
             if held.is_ended() {
                 let log = self.log_path();
-                return Err(problem!("PostgreSQL ended while it started: see {}", log.display()));
+                return Err(problem!("PostgreSQL exited during startup; see {}", log.display()));
             }
             let (server, signal) = (self.clone(), self.data_dir.join("standby.signal"));
             let standby = blocking(move || server.files().is_there(&signal)).await??;
             if standby && ready == Ready::ReadWrite {
-                return Err("PostgreSQL runs already, as a standby".into());
+                return Err("PostgreSQL is already running as a standby".into());
             }
             tokio::time::sleep(STEP).await;
         }
@@ -133,7 +134,7 @@ impl Server {
     fn prepare_start(&self, files: &ConfFiles) -> Result<u64, Problem> {
         if let Some(pid) = self.presence()?.postmaster {
             return Err(problem!(
-                "PostgreSQL already runs as process {pid} on {}",
+                "PostgreSQL is already running as process {pid} on {}",
                 self.data_dir.display()
             ));
         }
@@ -150,14 +151,19 @@ impl Server {
         self.close_to_others(files.postgresql_conf.as_deref().unwrap_or_default());
         self.write_conf_files(files)?;
         if let Err(problem) = self.return_tls_files() {
-            tracing::warn!(%problem, "the certificate here may be another server's");
+            tracing::warn!(%problem, "could not restore the TLS files; the current certificate may belong to another \
+                 server");
         }
         let skipped = self.remove_skipped()?;
         if !skipped.is_empty() {
-            tracing::info!(?skipped, "takes back timelines of a promotion that did not come about");
+            tracing::info!(
+                ?skipped,
+                "removed the placeholder timeline history files of an incomplete promotion"
+            );
         }
         if let Err(problem) = self.withdraw_all() {
-            tracing::warn!(%problem, "PostgreSQL may archive no WAL until its archive takes a history");
+            tracing::warn!(%problem, "could not withdraw pending archive requests; WAL archiving may be blocked until \
+                 the archive accepts a history file");
         }
         self.shorten_log()?;
         // The file names the log of an earlier start. PostgreSQL removes it too, but not if it
@@ -174,7 +180,7 @@ impl Server {
         let tell = |name: &str, dir: &Path, made: io::Result<()>| {
             if let Err(error) = made {
                 let shown = dir.display();
-                tracing::warn!(%error, "postgresql.parameters.{name}: {shown} cannot be made");
+                tracing::warn!(%error, "postgresql.parameters.{name}: could not create {shown}");
             }
         };
         for name in [SOCKETS, "stats_temp_directory"] {
@@ -204,7 +210,7 @@ impl Server {
             let (server, place) = (self.clone(), dir.to_owned());
             let made = blocking(move || server.files().make_dir(&place)).await;
             if let Err(problem) = made.and_then(|made| made.context(dir.display())) {
-                tracing::warn!(%problem, "{SOCKETS}: a directory cannot be made");
+                tracing::warn!(%problem, "{SOCKETS}: could not create a socket directory");
             }
         }
     }
@@ -214,7 +220,7 @@ impl Server {
             .postmaster(files)?
             .spawn()
             .context(format_args!("could not start {}", self.bin_dir.display()))?;
-        let pid = child.id().ok_or("PostgreSQL ended before it began")? as i32;
+        let pid = child.id().ok_or("PostgreSQL exited immediately after it was started")? as i32;
         if let Err(problem) = self.hold_child(pid) {
             // Without a pidfd the server could not be stopped reliably, so kill it now.
             let _ = child.start_kill();
@@ -233,7 +239,7 @@ impl Server {
     /// Starts tracking a child that has not been reaped yet, so that its PID cannot have been
     /// reused.
     fn hold_child(&self, pid: i32) -> Result<(), Problem> {
-        let held = Hold::open(pid).context("could not hold PostgreSQL")?;
+        let held = Hold::open(pid).context("could not open a pidfd for PostgreSQL")?;
         held.into_iter().for_each(|hold| self.held.set(Arc::new(hold)));
         Ok(())
     }
@@ -242,7 +248,8 @@ impl Server {
         let log = self.open_log(OpenOptions::new().create(true).append(true).mode(0o600));
         let log = log
             .context(format_args!("could not open {} for PostgreSQL", self.log_path().display()))?;
-        let again = log.try_clone().context("no file descriptor")?;
+        let again =
+            log.try_clone().context("could not duplicate the file descriptor of the server log")?;
         let mut command = Command::new(self.program("postgres"));
         command.arg("-D").arg(&self.data_dir);
         // An included file may name a different data directory, such as the cluster that a

@@ -81,7 +81,10 @@ impl Server {
                 break;
             }
             if begun.elapsed() > escalate_after.unwrap_or_default() + LOOK_MAX {
-                return Err(problem!("PostgreSQL is started again and again: {left:?} live"));
+                return Err(problem!(
+                    "could not stop PostgreSQL because it keeps being restarted; still running: \
+                     {left:?}"
+                ));
             }
         }
         // If the cluster is broken there is no state to report, but the stop has succeeded.
@@ -112,7 +115,7 @@ impl Server {
         loop {
             match self.hold_postmaster().await {
                 Err(problem) if begun.elapsed() < LOOK_MAX => {
-                    tracing::debug!(%problem, "looks again for the server that is to be stopped");
+                    tracing::debug!(%problem, "could not find the server to stop; retrying");
                     tokio::time::sleep(LOOK_PAUSE).await;
                 }
                 seen => return seen,
@@ -250,7 +253,8 @@ impl Server {
             return Ok(Some(hold));
         }
         let Some(pid) = self.postmaster_pid().await? else { return Ok(None) };
-        let held = Hold::open(pid).context(format_args!("could not hold process {pid}"))?;
+        let held =
+            Hold::open(pid).context(format_args!("could not open a pidfd for process {pid}"))?;
         let Some(hold) = held else { return Ok(None) };
         // Check again, now that the pidfd prevents unnoticed PID reuse.
         let server = self.clone();

@@ -46,7 +46,7 @@ impl DirId {
     /// # Errors
     /// Returns an error if the working directory cannot be read.
     pub fn of_process(pid: i32) -> Result<Option<DirId>, Problem> {
-        let root = DirId::of(Path::new("/")).context("could not see /")?;
+        let root = DirId::of(Path::new("/")).context("could not stat /")?;
         let found = looked(pid, "cwd", DirId::of(Path::new(&format!("/proc/{pid}/cwd"))))?;
         Ok(found.filter(|found| *found != root))
     }
@@ -182,7 +182,7 @@ pub(crate) fn real_path(path: &Path) -> Result<PathBuf, Problem> {
     match (fs::canonicalize(path), path.parent(), path.file_name()) {
         (Ok(real), ..) => Ok(real),
         (Err(error), ..) if error.kind() != io::ErrorKind::NotFound => {
-            Err(problem!("could not look at {}: {error}", path.display()))
+            Err(problem!("could not resolve path {}: {error}", path.display()))
         }
         (_, Some(parent), Some(name)) => Ok(real_path(parent)?.join(name)),
         _ => Ok(path.to_owned()),
@@ -221,7 +221,7 @@ mod tests {
         let (running, data) = (Process::start(&server, "postgres", ""), &server.data_dir);
         let holds = |dir: &Path| Place::new(dir, None).and_then(|place| place.holds(running.pid()));
         let (before, elsewhere) = (holds(data), holds(home.path()));
-        fs::remove_dir_all(data).expect("it was made");
+        fs::remove_dir_all(data).expect("the directory exists");
         let after = holds(data);
         assert_eq!((before, elsewhere, after), (Ok(true), Ok(false), Ok(true)));
     }
@@ -233,9 +233,9 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let lives_in = |place: &Path| {
             let mut process = std::process::Command::new("sleep");
-            let mut process = process.arg("60").current_dir(place).spawn().expect("it starts");
+            let mut process = process.arg("60").current_dir(place).spawn().expect("sleep starts");
             let seen = DirId::of_process(process.id().cast_signed());
-            process.kill().and_then(|()| process.wait()).expect("it ends");
+            process.kill().and_then(|()| process.wait()).expect("sleep exits");
             seen
         };
         assert_eq!(lives_in(Path::new("/")), Ok(None));
@@ -252,11 +252,16 @@ mod tests {
             std::os::unix::fs::symlink("/bin/sh", &program).expect("a link");
             let mut shell = std::process::Command::new(program);
             shell.args(["-c", "echo; read line"]).stdin(Stdio::piped()).stdout(Stdio::piped());
-            let mut shell = shell.spawn().expect("it runs");
+            let mut shell = shell.spawn().expect("the shell starts");
             // The kernel may report a different name until the process has produced output.
-            shell.stdout.take().expect("a pipe").read_exact(&mut [0]).expect("it begins");
+            shell
+                .stdout
+                .take()
+                .expect("a pipe")
+                .read_exact(&mut [0])
+                .expect("the shell prints a line");
             let seen = is_server(shell.id().cast_signed());
-            shell.wait().expect("it ends with its input");
+            shell.wait().expect("the shell exits at the end of its input");
             seen
         };
         assert_eq!(SERVER_NAMES.map(counts), [Ok(true), Ok(true), Ok(true)]);

@@ -126,7 +126,7 @@ impl Callbacks {
                     self.replace(call.action, program);
                 }
             }
-            Err(error) => tracing::error!("callback {}: {error}", call.action.text()),
+            Err(error) => tracing::error!("could not run callback {}: {error}", call.action.text()),
         }
     }
 
@@ -202,7 +202,7 @@ async fn run_in_turn(action: Action, program: Program, patience: Duration, ends:
     let mut running = pin!(run(action, program, ends));
     if tokio::time::timeout(patience, running.as_mut()).await.is_err() {
         tracing::warn!(
-            "callback {} still runs after {patience:?}, and later ones wait for its end \
+            "callback {} is still running after {patience:?}; later callbacks wait until it exits \
              (postgresql.callbacks_mode: queue)",
             action.text()
         );
@@ -221,13 +221,13 @@ async fn run(action: Action, program: Program, ends: &Ends) {
         Ok(output) if output.code == 0 => {
             let said = Some(&output.tail[..]).filter(|tail| !tail.is_empty());
             let said = said.map(quoted).unwrap_or_default();
-            tracing::info!(?took, "callback {name} ended well{said}");
+            tracing::info!(?took, "callback {name} succeeded{said}");
         }
         Ok(output) => {
             let said = quoted(&output.tail);
             tracing::warn!(?took, "callback {name} ended with exit code {}{said}", output.code);
         }
-        Err(error) => tracing::warn!(?took, "callback {name}: {error}"),
+        Err(error) => tracing::warn!(?took, "could not run callback {name}: {error}"),
     }
 }
 
@@ -244,18 +244,22 @@ mod tests {
         let _logs = tracing::subscriber::set_default(lines);
         let mut callbacks = Callbacks::new(dir.path().to_owned(), None);
         callbacks.patience = Duration::from_millis(20);
-        let until_named = "until grep -q 'still runs'";
+        let until_named = "until grep -q 'still running'";
         let slow = format!("sh -c \"{until_named} {}; do sleep 0.01; done\"", log.path().display());
         for (action, command) in [(Action::OnStart, &*slow), (Action::OnStop, "echo moved #3")] {
             let (role, scope, leader) = ("replica", "demo", "n1");
             callbacks.call(&Call { action, command, role, scope, epoch: 1, leader, waits: true });
         }
         for running in callbacks.take_running() {
-            running.await.expect("all have had their turn");
+            running.await.expect("all callbacks have run");
         }
         let told = std::fs::read_to_string(log.path()).expect("read");
-        assert_eq!(told.matches("callback on_start still runs after 20ms").count(), 1, "{told}");
-        assert!(told.contains("callback on_stop ended well"), "{told}");
+        assert_eq!(
+            told.matches("callback on_start is still running after 20ms").count(),
+            1,
+            "{told}"
+        );
+        assert!(told.contains("callback on_stop succeeded"), "{told}");
         assert!(told.contains("moved #3 on_stop replica demo"), "{told}");
     }
 
@@ -277,7 +281,7 @@ mod tests {
             callbacks.call(&Call { action, command, role, scope, epoch: 1, leader, waits });
         }
         for running in callbacks.take_running() {
-            running.await.expect("all have had their turn");
+            running.await.expect("all callbacks have run");
         }
         assert_eq!(std::fs::read_to_string(&note).expect("written"), "three\nfour\n");
     }

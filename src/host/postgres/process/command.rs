@@ -72,10 +72,10 @@ impl Program {
     ) -> Result<Program, Problem> {
         let open_quote = || {
             let told = redact::shown(command).unwrap_or_default();
-            format!("`{told}` has an open quote: close it")
+            format!("`{told}` has an unterminated quote; add the closing quote")
         };
         let mut words = command_words(command).ok_or_else(open_quote)?.into_iter();
-        let first = words.next().ok_or("a command is empty: name a program")?;
+        let first = words.next().ok_or("the command is empty; specify a program")?;
         Ok(Program::new(first, mark, run_as).args(words))
     }
 
@@ -97,7 +97,8 @@ impl Program {
     /// Adds `--name=FILE`, where FILE is an in-memory file that contains `secret` and that only
     /// this command can open.
     pub fn secret_arg(self, name: &str, secret: &str) -> Result<Program, Problem> {
-        let fd = in_memory(secret).context(format_args!("no memory for --{name}"))?;
+        let fd = in_memory(secret)
+            .context(format_args!("could not create an in-memory file for --{name}"))?;
         let mut program = self.arg(format!("--{name}=/proc/self/fd/{}", fd.as_raw_fd()));
         program.secret = Some(Arc::new(fd));
         Ok(program)
@@ -177,7 +178,7 @@ impl Program {
                 }
             },
         };
-        let status = ended.context(format_args!("{name} was lost"))?;
+        let status = ended.context(format_args!("could not wait for {name}"))?;
         output.code = code(status);
         Ok(output)
     }

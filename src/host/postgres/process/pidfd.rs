@@ -66,7 +66,8 @@ impl Hold {
     /// # Errors
     /// Returns an error if this cannot be determined.
     pub fn child(&self, pid: i32) -> Result<Option<Hold>, Problem> {
-        let held = Hold::open(pid).context(format_args!("could not hold process {pid}"))?;
+        let held =
+            Hold::open(pid).context(format_args!("could not open a pidfd for process {pid}"))?;
         // Check the parent after opening the pidfd, so that PID reuse cannot go unnoticed.
         Ok(if parent(pid)? == Some(self.pid) { held } else { None })
     }
@@ -190,7 +191,7 @@ impl Held {
         self.known.send_replace(Some(Known { hold, dir: None }));
         self.note_dir();
         if let Err(problem) = self.write_note(pid) {
-            tracing::warn!(%problem, "the next life of this daemon is not told of the postmaster");
+            tracing::warn!(%problem, "could not record the postmaster's PID for the next daemon start");
         }
     }
 

@@ -131,8 +131,8 @@ impl Server {
         match strange {
             None => Ok(()),
             Some(path) => Err(problem!(
-                "postgresql.basebackup: waldir {} is not empty (it holds {}): empty it, or name \
-                 another directory",
+                "postgresql.basebackup: waldir {} is not empty (it contains {}); empty it or \
+                 specify another directory",
                 waldir.display(),
                 path.file_name().unwrap_or_default().to_string_lossy()
             )),
@@ -146,17 +146,20 @@ impl Server {
         for option in options {
             let name = option_name(option);
             if BASEBACKUP_FORBIDDEN.contains(&name) {
-                tracing::error!("postgresql.basebackup: `--{name}` is set by Surus and left out");
+                tracing::error!(
+                    "postgresql.basebackup: ignoring `--{name}`, because Surus sets this option"
+                );
             } else if name == "compress" && !(unpacks && option.contains("=server")) {
                 tracing::error!(
-                    "postgresql.basebackup: `{option}` is left out: a data directory is compressed \
-                     on its way only by the server (`compress: server-gzip`), from PostgreSQL 15 on"
+                    "postgresql.basebackup: ignoring `{option}`, because a data directory can \
+                     only be transferred with server-side compression (`compress: server-gzip`), \
+                     which requires PostgreSQL 15 or later"
                 );
             } else if known.contains(name) {
                 wanted.push(option.clone());
             } else {
                 return Err(problem!(
-                    "postgresql.basebackup: pg_basebackup knows no `--{name}`: remove it"
+                    "postgresql.basebackup: pg_basebackup has no option `--{name}`; remove it"
                 ));
             }
         }
@@ -239,7 +242,8 @@ impl Server {
     async fn take_over_made(&self, absent: bool) -> Result<(), Problem> {
         if absent && self.data_dir.is_symlink() {
             return Err(problem!(
-                "{} became a symbolic link: make the link before, so that Surus knows what it guards",
+                "{} became a symbolic link during replica creation; create the link beforehand so \
+                 that Surus knows which directory to guard",
                 self.data_dir.display()
             ));
         }
@@ -256,7 +260,7 @@ impl Server {
             Presence { postmaster: None, others } if others.is_empty() => {
                 self.files().remove(&self.data_dir.join("postmaster.pid"))
             }
-            _ => Err(problem!("PostgreSQL runs on {}", self.data_dir.display())),
+            _ => Err(problem!("PostgreSQL is running on {}", self.data_dir.display())),
         }
     }
 
@@ -279,7 +283,7 @@ impl Server {
         loop {
             match self.judge_copy(system_identifier).await {
                 Err(problem) if begun.elapsed() < LOOK_MAX => {
-                    tracing::warn!(%problem, "the copy cannot be checked yet");
+                    tracing::warn!(%problem, "could not verify the copy; retrying");
                     tokio::time::sleep(LOOK_PAUSE).await;
                 }
                 judged => return judged?,
@@ -302,7 +306,7 @@ impl Server {
         let version = blocking(read).await??.unwrap_or_default();
         if version.trim() != major.to_string() {
             return Ok(Err(problem!(
-                "the copy's PG_VERSION is `{}`, the binaries are {major}",
+                "the copy's PG_VERSION is `{}`, but the binaries are version {major}",
                 version.trim()
             )));
         }
@@ -315,7 +319,8 @@ impl Server {
         }
         Ok(match system_identifier {
             Some(wanted) if wanted != control.system_identifier => Err(problem!(
-                "the copy is of cluster {}, this one is {wanted}: correct the source",
+                "the copy has system identifier {}, but this cluster has {wanted}; correct the \
+                 source",
                 control.system_identifier
             )),
             _ => Ok(control.system_identifier),
@@ -338,8 +343,9 @@ impl Server {
             return Ok(Ok(()));
         }
         Ok(Err(problem!(
-            "the copy has no backup_label, and its server was `{}` when it was made: it would be \
-             corrupt; let the method take a backup (pg_backup_start), or copy a stopped server",
+            "the copy has no backup_label and its source was `{}` when it was copied, so it would \
+             be corrupt; make the method take a base backup (pg_backup_start), or copy a stopped \
+             server",
             control.state
         )))
     }

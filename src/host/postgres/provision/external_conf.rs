@@ -35,7 +35,7 @@ impl Server {
         }
         for path in left {
             let aside = beside(&path, ".failed");
-            tracing::info!(aside = %aside.display(), "keeps a file of the attempt that failed");
+            tracing::info!(aside = %aside.display(), "moving aside a configuration file from the failed bootstrap attempt");
             let moved = files.at(&path, || fs::rename(&path, &aside));
             moved.context(format_args!("could not rename {}", path.display()))?;
         }

@@ -36,7 +36,7 @@ impl Server {
             let name = option_name(option);
             if INITDB_FORBIDDEN.contains(&name) || !known.contains(name) {
                 return Err(problem!(
-                    "bootstrap.initdb: initdb cannot be given `--{name}`: remove it"
+                    "bootstrap.initdb: option `--{name}` cannot be given to initdb; remove it"
                 ));
             }
         }
@@ -96,7 +96,8 @@ impl Server {
         if absent && self.data_dir.is_symlink() {
             // The guard identifies the server by its working directory.
             return Err(problem!(
-                "{} became a symbolic link: make the link before, so that Surus knows what it guards",
+                "{} became a symbolic link during bootstrap; create the link beforehand so that \
+                 Surus knows which directory to guard",
                 self.data_dir.display()
             ));
         }

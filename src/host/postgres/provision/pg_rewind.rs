@@ -94,7 +94,7 @@ impl Server {
         let mut ended = tokio::select! {
             ended = program.run_with(&mut on_line) => ended.map(|_| ()),
             _ = self.hangs(restore_max, Server::child_of_rewind) => Err(problem!(
-                "pg_rewind needs WAL from the archive, and restore_command does not end within \
+                "pg_rewind needs WAL from the archive, but restore_command did not finish within \
                  {restore_max:?}"
             )),
         };
@@ -113,7 +113,9 @@ impl Server {
         for option in options {
             let name = option_name(option);
             if REWIND_FORBIDDEN.contains(&name) || !known.contains(name) {
-                return Err(problem!("postgresql.rewind: pg_rewind cannot be given `--{name}`"));
+                return Err(problem!(
+                    "postgresql.rewind: option `--{name}` cannot be given to pg_rewind"
+                ));
             }
         }
         Ok(())
@@ -155,16 +157,20 @@ impl Server {
 
     fn prepare_rewind(&self, crashed: bool, was_standby: bool) -> Result<(), Problem> {
         if let Some(pid) = self.presence()?.postmaster {
-            return Err(problem!("PostgreSQL runs as process {pid}: stop it before rewinding"));
+            return Err(problem!(
+                "PostgreSQL is running as process {pid}; stop it before rewinding"
+            ));
         }
         self.refuse_alone()?;
         if let Some(work) = self.unfinished()? {
-            return Err(problem!("an unfinished {work} cannot be rewound: copy the cluster anew"));
+            return Err(problem!(
+                "cannot rewind after an unfinished {work}; reinitialize this member"
+            ));
         }
         if self.files().is_there(&self.data_dir.join("backup_label"))? {
-            return Err("a backup_label lies here: this is a backup that has not been recovered \
-                        yet, which needs its primary's WAL and no crash recovery: copy the cluster \
-                        anew"
+            return Err("cannot rewind: the data directory contains a backup_label, so it is an \
+                 unrecovered backup that needs its primary's WAL instead of crash recovery; \
+                 reinitialize this member"
                 .into());
         }
         self.keeps_nothing_inside()?;
@@ -213,7 +219,7 @@ mod tests {
         let server = Server::example(dir.path());
         let open = Permissions::from_mode(0o770);
         std::fs::set_permissions(&server.data_dir, open).expect("chmod");
-        server.prepare_rewind(true, false).expect("it can be rewound");
+        server.prepare_rewind(true, false).expect("the directory can be rewound");
         let meta = std::fs::metadata(&server.data_dir).expect("there");
         assert_eq!(meta.permissions().mode() & 0o777, 0o750);
     }
@@ -224,7 +230,7 @@ mod tests {
     fn a_crashed_standby_is_marked_before_its_recovery() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        server.prepare_rewind(true, true).expect("it can be rewound");
+        server.prepare_rewind(true, true).expect("the directory can be rewound");
         assert_eq!(server.unfinished(), Ok(Some("rewind".into())));
     }
 
@@ -236,24 +242,24 @@ mod tests {
         let server = Server::example(dir.path());
         let prepared = || server.prepare_rewind(true, false);
         for (left, why) in [
-            ("data/backup_label", "a backup_label lies here"),
+            ("data/backup_label", "contains a backup_label"),
             ("data.surus-incomplete", "an unfinished copy"),
-            ("data/.surus-aside/pgsql_tmp.data.failed", "was set aside"),
-            ("data/second/global/pg_control", "is another cluster's"),
+            ("data/.surus-aside/pgsql_tmp.data.failed", "was moved aside"),
+            ("data/second/global/pg_control", "is another cluster or a mount point"),
         ] {
             let path = dir.path().join(left);
-            std::fs::create_dir_all(path.parent().expect("it has one")).expect("mkdir");
+            std::fs::create_dir_all(path.parent().expect("the path has a parent")).expect("mkdir");
             std::fs::write(&path, "copy\n").expect("written");
             let refused = prepared().expect_err(left);
             assert!(refused.says(why), "{refused}");
-            std::fs::remove_file(&path).expect("it was written");
+            std::fs::remove_file(&path).expect("the file exists");
         }
         let running = Process::start(&server, "postgres", "");
         assert!(prepared().is_err_and(|why| why.says("stop it before rewinding")));
         drop(running);
         let mut orphan = Process::start(&server, "postgres: demo: checkpointer", "");
         assert_eq!(prepared(), Ok(()));
-        assert!(!orphan.runs(), "it would write beside pg_rewind");
+        assert!(!orphan.runs(), "the orphan would write concurrently with pg_rewind");
     }
 
     /// WAL that is missing locally may be in the archive.
@@ -266,7 +272,10 @@ mod tests {
             );
             let server = with_programs(dir.path(), &[("postgres", script.as_str())]);
             let config_dir = is_elsewhere.then(|| dir.path().join("etc"));
-            let options = Server { config_dir, ..server }.missing_wal().await.expect("it answers");
+            let options = Server { config_dir, ..server }
+                .missing_wal()
+                .await
+                .expect("postgres reports the setting");
             let name = |option: &String| option_name(option).to_owned();
             options.iter().map(name).collect::<Vec<_>>()
         };
@@ -292,12 +301,12 @@ mod tests {
             ];
             let server = with_programs(dir.path(), &programs);
             let ended = server.rewind(&Remote::default(), &[], Duration::from_secs(60)).await;
-            let said = ended.expect_err("it fails");
+            let said = ended.expect_err("pg_rewind fails");
             assert!(said.says("-c statement_timeout=0"), "{said}");
             said.says(" -c idle_session_timeout=0")
         };
         assert!(is_told(14).await);
-        assert!(!is_told(13).await, "a server of 13 refuses a session that names it");
+        assert!(!is_told(13).await, "PostgreSQL 13 refuses a session that sets this parameter");
     }
 
     /// An unnecessary marker costs a full base backup, and a missing marker lets inconsistent data
@@ -321,7 +330,7 @@ mod tests {
             ];
             let server = with_programs(dir.path(), &programs);
             let ended = server.rewind(&Remote::default(), &[], Duration::from_secs(60)).await;
-            assert!(ended.expect_err("it fails").says(said), "{state}");
+            assert!(ended.expect_err("pg_rewind fails").says(said), "{state}");
             assert_eq!(server.unfinished(), Ok(left.map(str::to_owned)), "{state}: {said}");
         }
     }

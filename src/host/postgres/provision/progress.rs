@@ -60,7 +60,7 @@ mod tests {
         assert_eq!((first.bytes_done, first.bytes_total, first.bytes_per_second), (100, 0, 0));
         std::thread::sleep(Duration::from_millis(100));
         let next = meter.read(1_100, 500);
-        assert_eq!((next.bytes_done, next.bytes_total), (1_100, 1_100), "its source has grown");
+        assert_eq!((next.bytes_done, next.bytes_total), (1_100, 1_100), "the source has grown");
         assert!((1..=10_000).contains(&next.bytes_per_second), "{next:?}");
         assert_eq!(meter.read(1_100, 5_000).bytes_total, 5_000);
     }

@@ -54,7 +54,7 @@ pub(crate) async fn source_files(session: &Session) -> Result<Vec<SourceFile>, P
         let column = |index: usize| row.try_get(index).ok().flatten().unwrap_or_default();
         files.push(SourceFile {
             path: column(0).into(),
-            bytes: column(1).parse::<u64>().context("invalid file size from the source")?,
+            bytes: column(1).parse::<u64>().context("the source reported an invalid file size")?,
             tablespace: Some(PathBuf::from(column(2))).filter(|path| path.is_absolute()),
         });
     }

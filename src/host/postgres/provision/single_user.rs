@@ -44,8 +44,8 @@ mod tests {
             let notes = format!("echo \"$*\" > {}", told.display());
             let script = format!("test $1 = --version && echo '{version}' || {notes}");
             let server = with_programs(dir.path(), &[("postgres", script.as_str())]);
-            server.recover_alone().await.expect("it ends well");
-            let told = std::fs::read_to_string(told).expect("it was called");
+            server.recover_alone().await.expect("recovery succeeds");
+            let told = std::fs::read_to_string(told).expect("postgres was called");
             assert!(told.starts_with("--single") && told.ends_with(" template1\n"), "{told}");
             told.contains(FLUSH_AT_ONCE)
         };

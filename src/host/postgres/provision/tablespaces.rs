@@ -29,7 +29,7 @@ pub async fn tablespaces_of(to: &Connection) -> Vec<PathBuf> {
     match ask.await {
         Ok(said) => said.unwrap_or_default().lines().map(PathBuf::from).collect(),
         Err(problem) => {
-            tracing::info!(%problem, "the source does not name its tablespaces");
+            tracing::info!(%problem, "could not query the tablespaces of the source server");
             Vec::new()
         }
     }
@@ -84,7 +84,7 @@ impl Server {
                 wal: false,
             }])?;
             for path in ours {
-                tracing::warn!(path = %path.display(), "removes what a copy that broke off has left");
+                tracing::warn!(path = %path.display(), "removing tablespace files left by an interrupted base backup");
                 remove(self.files(), &path)?;
             }
         }
@@ -125,9 +125,12 @@ mod tests {
         server.clear_tablespaces().expect("cleared");
         assert!(!fresh.join("PG_15_2").exists());
         assert!(fresh.join("theirs").exists() && fresh.join("PG_14_1").exists());
-        assert!(used.join("PG_15_1").exists() && used.join("PG_15_2").exists(), "it was in use");
+        assert!(
+            used.join("PG_15_1").exists() && used.join("PG_15_2").exists(),
+            "the tablespace was in use"
+        );
         make(&fresh, "PG_15_3");
-        server.clear_tablespaces().expect("nothing is noted");
+        server.clear_tablespaces().expect("nothing is recorded");
         assert!(fresh.join("PG_15_3").exists());
     }
 
@@ -137,7 +140,7 @@ mod tests {
         for by_method in [false, true] {
             let dir = tempfile::tempdir().expect("a directory");
             let server = Server::example(dir.path());
-            fs::remove_dir_all(&server.data_dir).expect("pg_basebackup has emptied it");
+            fs::remove_dir_all(&server.data_dir).expect("the data directory is removed");
             let staging = server.data_dir.join(".surus-copy");
             fs::create_dir_all(staging.join("base")).expect("mkdir");
             let place = dir.path().join("tablespace");

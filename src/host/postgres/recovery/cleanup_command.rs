@@ -21,12 +21,12 @@ impl Server {
             let child = self.hangs(CLEANUP_MAX, |server| server.child_of(checkpoints)).await;
             tracing::warn!(
                 child,
-                "archive_cleanup_command does not come back and holds up the checkpointer: it is ended"
+                "archive_cleanup_command is hung and blocks the checkpointer; terminating it"
             );
             let server = self.clone();
             let ended = blocking(move || server.end_cleanup(child)).await.and_then(|ended| ended);
             if let Err(problem) = ended {
-                tracing::warn!(%problem, child, "could not end archive_cleanup_command");
+                tracing::warn!(%problem, child, "could not terminate archive_cleanup_command");
             }
         }
     }
@@ -68,19 +68,20 @@ mod tests {
         let server = Server::example(dir.path());
         let _checkpointer = Process::start(&server, "postgres: demo: checkpointer", "sleep 60 &");
         let child = loop {
-            if let Some((pid, _)) = server.child_of(checkpoints).expect("it can be seen") {
+            if let Some((pid, _)) = server.child_of(checkpoints).expect("processes can be listed") {
                 break pid;
             }
             std::thread::sleep(Duration::from_millis(5));
         };
-        let mut other = std::process::Command::new("sleep").arg("60").spawn().expect("it runs");
+        let mut other =
+            std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
         server.end_cleanup(other.id().cast_signed()).expect("there is nothing to do");
         assert_eq!(other.try_wait().expect("our child"), None);
         assert_eq!(is_working(child), Ok(true));
-        server.end_cleanup(child).expect("it is ended");
+        server.end_cleanup(child).expect("the child is killed");
         while is_working(child) != Ok(false) {
             std::thread::sleep(Duration::from_millis(5));
         }
-        other.kill().and_then(|()| other.wait()).expect("it ends");
+        other.kill().and_then(|()| other.wait()).expect("sleep exits");
     }
 }

@@ -51,8 +51,8 @@ impl Server {
             if let Some(ended) = ended.filter(|ended| ended != "0") {
                 tracing::warn!(
                     event,
-                    "replay waits for clients of this standby, and the promotion for replay: {ended} \
-                     sessions are ended"
+                    "terminated {ended} sessions on this standby that blocked WAL replay and \
+                     delayed the promotion"
                 );
             }
         }

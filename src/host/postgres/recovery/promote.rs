@@ -75,7 +75,7 @@ impl Server {
         while begun.elapsed() < timeout {
             if postmaster.ended_within(Duration::ZERO).await {
                 let said = self.reason_since(log_start);
-                return Err(problem!("PostgreSQL died while it was promoted{said}"));
+                return Err(problem!("PostgreSQL exited during promotion{said}"));
             }
             if session.as_deref().is_none_or(Session::is_closed) {
                 let opened = Session::open(&self.connection, "Surus promote").await;
@@ -97,7 +97,9 @@ impl Server {
             }
             tokio::time::sleep(STEP).await;
         }
-        Err(problem!("PostgreSQL does not accept writes {timeout:?} after the order{problem}"))
+        Err(problem!(
+            "PostgreSQL does not accept writes {timeout:?} after the promotion request{problem}"
+        ))
     }
 
     /// Returns the timeline and the last checkpoint of a primary from its files, for a server that
@@ -185,10 +187,10 @@ impl Server {
             session.run("ROLLBACK").await?;
         }
         let rows = rows?;
-        let row = rows.first().ok_or("PostgreSQL did not say where it is")?;
+        let row = rows.first().ok_or("PostgreSQL did not report its WAL position")?;
         let timeline = row.get(1).and_then(|text| text.parse().ok());
         let lsn = row.get(2).and_then(|text| text.parse().ok());
-        timeline.zip(lsn).ok_or_else(|| "PostgreSQL did not say where it is".into())
+        timeline.zip(lsn).ok_or_else(|| "PostgreSQL did not report its WAL position".into())
     }
 
     /// Makes the server reload its configuration files. Waits until a newly started server handles
@@ -196,7 +198,7 @@ impl Server {
     pub async fn reload(&self) -> Result<(), Problem> {
         let postmaster = self.running().await?;
         await_handler(&postmaster, BEGINS_MAX).await?;
-        postmaster.signal(Signal::HUP).context("could not reload")
+        postmaster.signal(Signal::HUP).context("could not reload PostgreSQL")
     }
 
     /// Writes new configuration files and reloads, leaving the signal files unchanged. Returns
@@ -271,7 +273,7 @@ impl Server {
     async fn running(&self) -> Result<Arc<Hold>, Problem> {
         self.hold_postmaster()
             .await?
-            .ok_or_else(|| problem!("PostgreSQL does not run on {}", self.data_dir.display()))
+            .ok_or_else(|| problem!("PostgreSQL is not running on {}", self.data_dir.display()))
     }
 }
 
@@ -281,7 +283,7 @@ async fn await_handler(postmaster: &Hold, limit: Duration) -> Result<(), Problem
     while !handles_hangup(postmaster.pid) && !postmaster.ended_within(STEP).await {
         if begun.elapsed() > limit {
             return Err(problem!(
-                "PostgreSQL, process {}, is still starting: it cannot be reloaded yet",
+                "PostgreSQL (process {}) is still starting and cannot be reloaded yet",
                 postmaster.pid
             ));
         }

@@ -201,7 +201,7 @@ mod tests {
         let mut wait = SegmentWait::default();
         assert!(!(0..10 * polls).any(|_| wait.is_over(Some("1"), true)));
         assert!(!(0..polls).any(|_| wait.is_over(Some("1"), false)));
-        assert!(!wait.is_over(Some("2"), false), "it goes on");
+        assert!(!wait.is_over(Some("2"), false), "recovery has advanced");
         assert!(!(1..polls).any(|_| wait.is_over(Some("2"), false)));
         assert!(wait.is_over(Some("2"), false));
         assert!(!(0..2 * polls).any(|_| wait.is_over(None, false)));
@@ -242,7 +242,7 @@ mod tests {
         assert!(recovers("postgres: demo: startup  \0"));
         assert!(
             !recovers("postgres: demo: startup postgres 127.0.0.1(5) idle"),
-            "a user of that name"
+            "a backend of a role named startup"
         );
         assert!(!recovers("postgres: demo: checkpointer "));
     }
@@ -259,7 +259,9 @@ mod tests {
         assert_eq!(server.replay_progress().await, (None, Some(segment.to_owned())));
         let restores = || server.restore_command_hangs(Duration::ZERO);
         let ends = || server.recovery_end_command_hangs(Duration::ZERO);
-        let name = |pid: i32| fs::read_to_string(format!("/proc/{pid}/comm")).expect("it lives");
+        let name = |pid: i32| {
+            fs::read_to_string(format!("/proc/{pid}/comm")).expect("the process is running")
+        };
         for signal in ["standby.signal", "recovery.signal"] {
             let signal = server.data_dir.join(signal);
             fs::write(&signal, "").expect("written");
@@ -291,7 +293,11 @@ mod tests {
             assert_eq!(server.ended_on_new_timeline(reserved).await, Ok(has_begun), "{reserved}");
         }
         fs::write(server.data_dir.join("standby.signal"), "").expect("written");
-        assert_eq!(server.ended_on_new_timeline(3).await, Ok(false), "it is still a standby");
+        assert_eq!(
+            server.ended_on_new_timeline(3).await,
+            Ok(false),
+            "the server is still a standby"
+        );
     }
 
     /// An archive that delivers one segment after another is not hung, and a PID may be reused.

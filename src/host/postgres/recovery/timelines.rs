@@ -60,8 +60,8 @@ pub(crate) fn skip(dir: &Path, own: u32, wanted: u32, files: Files<'_>) -> Resul
     }
     if next > wanted {
         return Err(problem!(
-            "timeline {wanted} was set aside for this lease, and {next} would be begun: another \
-             leader could begin it, too"
+            "timeline {wanted} was reserved for this lease, but promotion would start timeline \
+             {next}, which another leader could also start"
         ));
     }
     (next..wanted).try_for_each(|number| files.write(&file(dir, number), NO_WAY))
@@ -95,7 +95,7 @@ impl Server {
     /// Returns the archiving method of the running server according to its settings.
     pub async fn archiving(&self) -> Result<Archiving, Problem> {
         let rows = self.session("Surus archive").await?.rows(ARCHIVING).await?;
-        let row = rows.first().ok_or("PostgreSQL did not say how it archives")?;
+        let row = rows.first().ok_or("PostgreSQL did not report its archive settings")?;
         let text = |column: usize| row.get(column).unwrap_or_default();
         Ok(match (text(0), text(1), text(2)) {
             ("off", ..) => Archiving::Off,

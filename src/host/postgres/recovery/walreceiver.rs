@@ -38,7 +38,8 @@ impl Server {
         let (mut absent, mut ordered) = (0, None);
         loop {
             let rows = session.rows(RECEIVER).await?;
-            let row = rows.first().ok_or("PostgreSQL did not say whether it receives WAL")?;
+            let row =
+                rows.first().ok_or("PostgreSQL did not report whether it is receiving WAL")?;
             let is_pointed = row.get(0).is_some_and(|upstream| !upstream.is_empty());
             let receiver: Option<i32> = row.get(1).and_then(|pid| pid.parse().ok());
             absent = if is_pointed || receiver.is_some() { 0 } else { absent + 1 };
@@ -50,7 +51,7 @@ impl Server {
             }
             if ordered.unwrap_or(begun).elapsed() > END_MAX {
                 return Err(problem!(
-                    "the standby still receives WAL {END_MAX:?} after the reload"
+                    "the standby is still receiving WAL {END_MAX:?} after the reload"
                 ));
             }
             tokio::time::sleep(STEP).await;
@@ -98,8 +99,8 @@ mod tests {
             vec![upstream.to_owned(), String::new()]
         });
         let server = Server { connection: connection.await, ..Server::example(dir.path()) };
-        server.end_receiver().await.expect("nothing is received");
-        assert_eq!(seen.load(Ordering::SeqCst), 8, "three more looks find no such process");
+        server.end_receiver().await.expect("the standby stops receiving");
+        assert_eq!(seen.load(Ordering::SeqCst), 8, "three more polls find no WAL receiver");
     }
 
     /// SIGKILL terminates all sessions of a healthy standby, and makes it ineligible for leadership
@@ -109,7 +110,7 @@ mod tests {
         let mut ordered = None;
         assert!(next_order(&mut ordered) == Signal::TERM && ordered.is_some());
         let mut long_ago = Instant::now().checked_sub(REACTS_WITHIN);
-        assert!(long_ago.is_some(), "the machine runs for longer");
+        assert!(long_ago.is_some(), "the uptime exceeds the timeout");
         assert!(next_order(&mut long_ago) == Signal::KILL);
     }
 
@@ -119,12 +120,17 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let _postmaster = Process::start(&server, "postgres", "");
-        let mut other = std::process::Command::new("sleep").arg("60").spawn().expect("it runs");
+        let mut other =
+            std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
         server
             .end_child(other.id().cast_signed(), Signal::TERM)
             .await
             .expect("there is nothing to do");
-        let ended = other.kill().and_then(|()| other.wait()).expect("it ends");
-        assert_eq!(ended.signal(), Some(libc::SIGKILL), "not by the order to the receiver");
+        let ended = other.kill().and_then(|()| other.wait()).expect("sleep exits");
+        assert_eq!(
+            ended.signal(),
+            Some(libc::SIGKILL),
+            "the process must not have received SIGTERM"
+        );
     }
 }

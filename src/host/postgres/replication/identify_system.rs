@@ -37,7 +37,7 @@ impl Server {
         if lineage.timeline > 1 {
             let question = format!("TIMELINE_HISTORY {}", lineage.timeline);
             let answer = self.ask(from, &question).run().await?.stdout;
-            let (_, text) = answer.split_once('|').ok_or("the timeline history has no content")?;
+            let (_, text) = answer.split_once('|').ok_or("the timeline history is empty")?;
             lineage.history = timeline_history::parse(text)?;
         }
         Ok(lineage)
@@ -76,7 +76,7 @@ impl Server {
         let answer = program.run_any(&mut |_, _| true).await?;
         let said = quoted(&answer.tail);
         if answer.code == NO_CONNECTION || answer.code < 0 {
-            return Err(problem!("could not see whether the slot `{slot}` is in use{said}"));
+            return Err(problem!("could not determine whether slot `{slot}` is in use{said}"));
         }
         Ok(said.contains(OBJECT_IN_USE))
     }
@@ -92,7 +92,8 @@ impl Server {
         let control = found.control.ok_or("the data directory has no readable control file")?;
         if control.system_identifier != leader.system_identifier {
             return Err(problem!(
-                "our cluster is {}, the leader's is {}: they are not copies of each other",
+                "the local system identifier is {}, but the leader's is {}; the clusters are not \
+                 copies of each other",
                 control.system_identifier,
                 leader.system_identifier
             ));
@@ -193,14 +194,17 @@ pub(crate) fn probed(answer: &str) -> Result<Probe, Problem> {
     let lineage = identified(lines.next().unwrap_or_default())?;
     let version = lines.next().and_then(|text| text.parse().ok());
     let (Some(server_version), Some(read_only)) = (version, lines.next()) else {
-        return Err(problem!("the server did not say what it is: `{}`", answer.trim()));
+        return Err(problem!(
+            "could not parse the server's identity and version: `{}`",
+            answer.trim()
+        ));
     };
     Ok(Probe { lineage, server_version, accepts_writes: read_only == "off" })
 }
 
 /// Parses the result of IDENTIFY_SYSTEM: `system identifier|timeline|position|database`.
 fn identified(answer: &str) -> Result<Lineage, Problem> {
-    let wrong = || format!("IDENTIFY_SYSTEM was answered by `{}`", answer.trim());
+    let wrong = || format!("unexpected response to IDENTIFY_SYSTEM: `{}`", answer.trim());
     let mut fields = answer.trim().split('|');
     let mut next = || fields.next().ok_or_else(wrong);
     Ok(Lineage {
@@ -260,7 +264,11 @@ mod tests {
             server.check_divergence(&leader, None).await.map(|found| found.yes)
         };
         write("PG_VERSION", "15");
-        assert_eq!(diverges("7000000000000000007").await, Ok(true), "it crashed");
+        assert_eq!(
+            diverges("7000000000000000007").await,
+            Ok(true),
+            "the server crashed as a primary"
+        );
         write("backup_label", "START WAL LOCATION: 0/3000028\nCHECKPOINT LOCATION: 0/3000060\n");
         assert_eq!(diverges("7000000000000000007").await, Ok(false));
         let refused = diverges("7000000000000000008").await.expect_err("another cluster");

@@ -177,11 +177,11 @@ impl Server {
             }
             fs::create_dir(&draft)
         };
-        files.below(&dir, make).context(format_args!("could not make {}", draft.display()))?;
+        files.below(&dir, make).context(format_args!("could not create {}", draft.display()))?;
         files.write_bytes(&draft.join("state"), bytes)?;
         files.sync_dir(&draft)?;
         let put = || fs::rename(&draft, &place);
-        files.below(&dir, put).context(format_args!("could not make {}", place.display()))?;
+        files.below(&dir, put).context(format_args!("could not create {}", place.display()))?;
         files.sync_dir(&dir)
     }
 
@@ -228,7 +228,7 @@ impl Server {
             AND backend_type = 'client backend' AND application_name NOT LIKE 'Surus%'";
         let session = self.session(NAME).await?;
         let busy = tokio::time::timeout(TOOL_TIMEOUT, session.value(BUSY)).await;
-        Ok(busy.map_err(|_| "PostgreSQL did not answer")??.as_deref() != Some("0"))
+        Ok(busy.map_err(|_| "PostgreSQL did not respond")??.as_deref() != Some("0"))
     }
 }
 
@@ -246,7 +246,7 @@ async fn file_of(session: &Session, path: &str) -> Result<Option<String>, Proble
 
 fn bytes_of(text: &str) -> Result<Vec<u8>, Problem> {
     let text: String = text.split_whitespace().collect();
-    BASE64_STANDARD.decode(text).context("the state of a slot cannot be read")
+    BASE64_STANDARD.decode(text).context("could not decode the state of a replication slot")
 }
 
 #[cfg(test)]

@@ -62,7 +62,7 @@ impl Server {
 
 async fn create_or_alter(session: &Session, role: &Role, md5: bool) -> Result<(), Problem> {
     if role.name.is_empty() {
-        return Err("it has no name: set its username".into());
+        return Err("the name is empty; set its username".into());
     }
     let find = format!("SELECT 1 FROM pg_catalog.pg_roles WHERE rolname = {}", literal(&role.name));
     let verb = if session.value(&find).await?.is_some() { "ALTER" } else { "CREATE" };
@@ -112,11 +112,15 @@ mod tests {
         let server = Server { connection: connection.await, ..Server::example(dir.path()) };
         let (name, password) = (String::from("rep"), Some(Secret("hunter2".into())));
         let role = Role { name, password, kind: RoleKind::Replication };
-        server.create_roles(&[role]).await.expect("it answers");
+        server.create_roles(&[role]).await.expect("the server responds");
         let asked: Vec<String> = asked.try_iter().collect();
         let first = |text: &str| asked.iter().position(|question| question.contains(text));
-        let quiet = first("log_min_error_statement TO panic").expect("it says so");
-        assert!(first("synchronous_commit TO local").is_some(), "it would wait for a standby");
+        let quiet =
+            first("log_min_error_statement TO panic").expect("statement logging is disabled");
+        assert!(
+            first("synchronous_commit TO local").is_some(),
+            "the session would wait for a standby"
+        );
         assert!(first("PASSWORD").is_some_and(|sends| quiet < sends), "{asked:?}");
     }
 

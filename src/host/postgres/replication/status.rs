@@ -150,8 +150,8 @@ impl Monitor {
 
 async fn ask(session: &Session, question: &str) -> Result<SqlFacts, Problem> {
     let rows = session.rows(question).await?;
-    let row = rows.first().ok_or("PostgreSQL gave no facts")?;
-    facts(row).ok_or_else(|| "PostgreSQL gave facts that cannot be read".into())
+    let row = rows.first().ok_or("the monitoring query returned no rows")?;
+    facts(row).ok_or_else(|| "could not parse the result of the monitoring query".into())
 }
 
 fn facts(row: &SimpleQueryRow) -> Option<SqlFacts> {
@@ -294,7 +294,7 @@ mod tests {
              "wal_status": "reserved", "xmin": "6", "temporary": true},
             {"slot_name": "begun", "slot_type": "logical", "active": false, "restart_lsn": "0/7",
              "wal_status": "reserved", "temporary": true, "synced": true}]);
-        let slots = super::slots(Some(&slots.to_string())).expect("it is read");
+        let slots = super::slots(Some(&slots.to_string())).expect("the rows parse");
         let logical = Slot {
             name: "cdc".into(),
             restart_lsn: Lsn(7),
@@ -312,7 +312,8 @@ mod tests {
         assert_eq!(slots, [logical, physical]);
 
         let rows = json!([{"application_name": "n2", "flush_lsn": "1/0"}]).to_string();
-        let standbys: Vec<Walsender> = list(Some(&rows), WalsenderRow::into).expect("it is read");
+        let standbys: Vec<Walsender> =
+            list(Some(&rows), WalsenderRow::into).expect("the rows parse");
         let (application_name, flush_lsn) = (String::from("n2"), Lsn(1 << 32));
         assert_eq!(standbys, [Walsender { application_name, flush_lsn, ..Walsender::default() }]);
         let none: Option<Vec<Walsender>> = list(None, WalsenderRow::into);
@@ -326,7 +327,7 @@ mod tests {
         let mut pauses = Vec::new();
         for _ in 0..6 {
             assert!(monitor.open().await.is_err_and(|why| why.is_denied()));
-            let refused = monitor.refused.as_mut().expect("it is noted");
+            let refused = monitor.refused.as_mut().expect("the refusal is recorded");
             refused.until = Instant::now();
             pauses.push(refused.pause.as_millis());
         }

@@ -43,7 +43,7 @@ impl Server {
     /// Returns an error if the server does not respond or is not a standby.
     pub async fn next_transaction(&self) -> Result<u64, Problem> {
         let next = self.session("Surus promote").await?.value(NEXT_TRANSACTION).await?;
-        next.and_then(|next| next.parse().ok()).ok_or_else(|| "it is no standby".into())
+        next.and_then(|next| next.parse().ok()).ok_or_else(|| "the server is not a standby".into())
     }
 
     /// Releases waiting commits that the newly listed synchronous standbys have already received.
@@ -99,7 +99,9 @@ impl Server {
             tokio::time::sleep(pause).await;
             pause = PAUSE_MAX.min(pause * 2);
         }
-        Err(problem!("commits do not wait for synchronous standbys {timeout:?} after the reload"))
+        Err(problem!(
+            "commits are still not waiting for synchronous standbys {timeout:?} after the reload"
+        ))
     }
 }
 

@@ -210,7 +210,7 @@ impl Server {
                     false => self.copy_wal(&source, &dir, name).await,
                 };
                 kept.context(format_args!(
-                    "{name}, which is not in the archive, could not be kept in {}",
+                    "could not preserve the unarchived file {name} in {}",
                     dir.display()
                 ))?;
             }
@@ -240,7 +240,7 @@ impl Server {
         };
         files.at(kept, || fs::rename(kept, &spared)).context(kept.display())?;
         let spared = spared.display();
-        tracing::warn!("{spared} is WAL of an earlier cluster: remove it if it is not needed");
+        tracing::warn!("{spared} is WAL from an earlier cluster; remove it if it is not needed");
         Ok(())
     }
 
@@ -279,7 +279,7 @@ impl Server {
         let beside = dir.parent().unwrap_or(Path::new("/"));
         let is_own = self.shares_disk_with(&dir);
         self.has_room_beside(beside, names.iter().map(bytes).sum(), is_own).context(format_args!(
-            "{} WAL files are not in the archive, and cannot be kept: mend archive_command",
+            "could not preserve {} unarchived WAL files; fix archive_command",
             names.len()
         ))
     }

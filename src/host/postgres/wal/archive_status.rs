@@ -62,12 +62,12 @@ mod tests {
         let server = Server::example(dir.path());
         assert_eq!(server.segments_without_note(), Ok(Vec::new()), "there is no WAL");
         let names = [1, 2, 3, 4, 5].map(|number| write_segment(&server, number));
-        assert_eq!(server.segments_without_note(), Ok(Vec::new()), "it archives nothing");
+        assert_eq!(server.segments_without_note(), Ok(Vec::new()), "the server does not archive");
         for (name, end) in [(&names[1], "done"), (&names[2], "ready")] {
             fs::write(server.status_dir().join(format!("{name}.{end}")), "").expect("written");
         }
-        let found = server.segments_without_note().expect("it reads");
-        assert_eq!(found, names[3..4], "the last one is not finished");
+        let found = server.segments_without_note().expect("pg_wal is readable");
+        assert_eq!(found, names[3..4], "the last segment is not complete");
         server.note_waiting(&found).expect("noted");
         assert_eq!(server.segments_without_note(), Ok(Vec::new()));
         assert_eq!(server.waiting_for_archive(), Ok(names[2..4].to_vec()));

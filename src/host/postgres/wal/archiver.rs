@@ -77,7 +77,7 @@ impl Server {
         let written = self.session("Surus archive").await?.value(WRITTEN).await?;
         // PostgreSQL would mistake a later segment for one that it preallocated for future WAL.
         if file.ends_with(".history") || written.is_none_or(|written| *file >= *written) {
-            return Err(problem!("{file} is not of the WAL that this server has written"));
+            return Err(problem!("{file} is not part of the WAL that this server has written"));
         }
         let (server, name) = (self.clone(), file.to_owned());
         self.held.changing(move || server.return_kept(&name)).await??;
@@ -132,10 +132,14 @@ impl Server {
             match self.archive_state(file).await? {
                 ArchiveState::Archived => return Ok(()),
                 ArchiveState::Unknown => {
-                    return Err("its note is gone: PostgreSQL may have been started anew".into());
+                    return Err(
+                        "its archive status file has disappeared; PostgreSQL may have been \
+                         restarted"
+                            .into(),
+                    );
                 }
                 ArchiveState::Waiting if begun.elapsed() > at_most => {
-                    return Err("archive_library does not take it: see PostgreSQL's log".into());
+                    return Err("archive_library did not archive it; see the PostgreSQL log".into());
                 }
                 ArchiveState::Waiting => tokio::time::sleep(STEP).await,
             }
@@ -171,7 +175,9 @@ impl Server {
             // removed.
             return match self.are_equal(&kept, &place)? {
                 true => Ok(()),
-                false => Err(problem!("it waits until the other {file} in pg_wal is gone")),
+                false => Err(problem!(
+                    "waiting until the different file named {file} is removed from pg_wal"
+                )),
             };
         }
         let bytes = self.files().at(&kept, || fs::metadata(&kept)).map_or(0, |meta| meta.len());
@@ -180,7 +186,7 @@ impl Server {
             fs::copy(&kept, &draft)?;
             fs::rename(&draft, &place)
         });
-        copied.context(format_args!("{file} could not be put back into pg_wal"))
+        copied.context(format_args!("could not copy {file} back into pg_wal"))
     }
 }
 

@@ -69,7 +69,7 @@ impl Server {
         }
         match last.begin <= replayed {
             true => Ok(replayed),
-            false => Err(problem!("no record begins in its last segment, at {}", last.begin)),
+            false => Err(problem!("no WAL record starts in the last segment, at {}", last.begin)),
         }
     }
 
@@ -89,7 +89,9 @@ impl Server {
             }
             None if output.code == 0 => Ok(Some(last.end)),
             None if said.contains(NOTHING_FOLLOWS) => Ok(None),
-            None => Err(problem!("pg_waldump found no end of the WAL at {begin}{said}")),
+            None => {
+                Err(problem!("pg_waldump could not find the end of the WAL from {begin}{said}"))
+            }
         }
     }
 
@@ -175,6 +177,6 @@ mod tests {
         assert_eq!(found, Ok((Lsn(0x300_0088), 1)));
         let script = format!("{script}; kill -KILL $$");
         let server = with_programs(dir.path(), &[("pg_waldump", script.as_str())]);
-        assert!(server.wal_from(1, Lsn(0x300_0060)).await.is_err(), "there may be more of them");
+        assert!(server.wal_from(1, Lsn(0x300_0060)).await.is_err(), "there may be more commits");
     }
 }

@@ -30,7 +30,7 @@ pub async fn wal_of(to: &Connection) -> u64 {
     match ask.await {
         Ok(size) => size.and_then(|size| size.parse().ok()).unwrap_or(0),
         Err(problem) => {
-            tracing::info!(%problem, "the source does not say how much WAL it keeps");
+            tracing::info!(%problem, "could not query the WAL size of the source server");
             0
         }
     }
@@ -99,7 +99,8 @@ impl Server {
         if !old.is_empty() {
             tracing::warn!(
                 files = old.len(),
-                "the disk of pg_wal is short of room: WAL goes that neither recovery nor pg_rewind reads"
+                "pg_wal is low on space: removing segments that neither recovery nor pg_rewind \
+                 needs"
             );
         }
         old.into_iter().try_for_each(|path| self.files().remove(path))
@@ -136,14 +137,26 @@ mod tests {
         }
         let stays = async |wanted: u64, parted: u64, waiting: &[String]| {
             let made = server.make_room_for_wal(wanted, Lsn(parted), waiting.to_vec()).await;
-            made.expect("this disk has room");
+            made.expect("the disk has enough space");
             names.each_ref().map(|name| wal.join(name).exists())
         };
         let all = [true; 3];
         assert_eq!(stays(0, 0x400_0000, &[]).await, all);
-        assert_eq!(stays(u64::MAX, 0x300_0060, &[]).await, all, "pg_rewind begins earlier");
-        assert_eq!(stays(u64::MAX, 0x300_0061, &names[..1]).await, all, "neither is archived");
-        assert_eq!(stays(u64::MAX, 0x300_0061, &[]).await, [false, true, true], "one is not");
+        assert_eq!(
+            stays(u64::MAX, 0x300_0060, &[]).await,
+            all,
+            "pg_rewind starts at an earlier checkpoint"
+        );
+        assert_eq!(
+            stays(u64::MAX, 0x300_0061, &names[..1]).await,
+            all,
+            "neither old segment is archived"
+        );
+        assert_eq!(
+            stays(u64::MAX, 0x300_0061, &[]).await,
+            [false, true, true],
+            "the second segment is not archived"
+        );
         assert!(wal.join("00000002.history").exists());
     }
 
@@ -169,10 +182,10 @@ mod tests {
         };
 
         let running = Process::start(&server, "postgres", "");
-        make_room().await.expect_err("a server reads it");
+        make_room().await.expect_err("a server is running");
         assert_eq!(left(), [true; 3]);
         drop(running);
-        make_room().await.expect("this disk has room");
+        make_room().await.expect("the disk has enough space");
         assert_eq!(left(), [false, true, true]);
     }
 
@@ -180,10 +193,10 @@ mod tests {
     fn a_segment_fits_where_there_is_room_for_its_size() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        assert!(server.fits_a_segment(), "none is there to go by");
+        assert!(server.fits_a_segment(), "the default segment size is assumed");
         let path = server.data_dir.join("pg_wal/000000010000000000000001");
         let made = fs::File::create(path).and_then(|file| file.set_len(4 << 40));
-        made.expect("a file with a hole");
+        made.expect("a sparse file");
         assert!(!server.fits_a_segment());
     }
 }

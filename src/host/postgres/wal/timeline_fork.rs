@@ -123,7 +123,7 @@ mod tests {
             fs::write(file("00000003.history"), format!("1\t{at}\tpromoted\n")).expect("written");
             fs::write(file("00000004.history"), timeline_history::NO_WAY).expect("written");
             assert_eq!(server.switch_at(Lsn(at.0 - 8)), Ok(None));
-            let fork = server.switch_at(at).expect("it is readable").expect("a switch");
+            let fork = server.switch_at(at).expect("the history is readable").expect("a switch");
             assert_eq!(server.has_record_at(fork, SEGMENT_BYTES), Ok(false), "no segment");
 
             let mut content = vec![7; offset];
@@ -134,10 +134,13 @@ mod tests {
             assert_eq!(server.has_record_at(fork, SEGMENT_BYTES), Ok(true));
 
             assert_eq!(server.copy_to_switch(fork, SEGMENT_BYTES), Ok(()));
-            assert!(fs::read(&new).expect("it was created") == content && !file(DRAFT).exists());
+            assert!(
+                fs::read(&new).expect("the segment was created") == content
+                    && !file(DRAFT).exists()
+            );
             fs::write(&new, "streamed").expect("written");
             assert_eq!(server.copy_to_switch(fork, SEGMENT_BYTES), Ok(()));
-            assert_eq!(fs::read(&new).expect("it exists"), b"streamed");
+            assert_eq!(fs::read(&new).expect("the segment exists"), b"streamed");
         }
     }
 }

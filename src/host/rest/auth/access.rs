@@ -21,19 +21,19 @@ use surus_pure::config::value::cidr::Network;
 use surus_pure::config::{RestApi, RestRole, VerifyClient};
 use surus_pure::patroni::auth::basic::{self, Refusal};
 
-const FROM_AFAR: &str = "without restapi.authentication changes are taken from this host and the \
-    members alone, and through no proxy; set it, or restapi.allowlist";
+const FROM_AFAR: &str = "without restapi.authentication, changes are accepted only from this host and from members, \
+     and not through a proxy; set restapi.authentication or restapi.allowlist";
 
 /// Headers that a proxy adds to a forwarded request.
 const OF_PROXIES: [&str; 4] = ["forwarded", "via", "x-forwarded-for", "x-real-ip"];
 
-const ONLY_READS: &str = "over plain HTTP other hosts may only read here (restapi.plain): run the \
-    command on this member's own host, or ask by https";
+const ONLY_READS: &str = "remote hosts have read-only access over plain HTTP (restapi.plain); run the command on this \
+     member's host or use https";
 
 /// Timeout for the DNS lookups that authorize a read.
 const LOOKUP_MAX: Duration = Duration::from_secs(1);
-const NOT_LOOKED_UP: &str = "the names of the hosts that may ask could not be looked up in time: \
-    try again, or name their addresses in restapi.allowlist";
+const NOT_LOOKED_UP: &str = "timed out resolving the names of the allowed hosts; try again, or list their IP addresses in \
+     restapi.allowlist";
 
 /// The client that requests a change.
 pub struct Asker {
@@ -199,7 +199,7 @@ async fn prove(request: &HttpRequest, restapi: &RestApi, handle: &Handle) -> Res
         && let Some((guesses, client)) = counted
     {
         if let Some(count) = guesses.note(client, Instant::now()) {
-            tracing::warn!(%client, count, "wrong passwords for the REST interface");
+            tracing::warn!(%client, count, "password authentication failed repeatedly on the REST API");
         }
         tokio::time::sleep(lockout::DELAY).await;
     }

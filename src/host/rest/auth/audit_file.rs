@@ -38,7 +38,7 @@ impl Refused {
         let dir = Some(&config.raft.data_dir).filter(|dir| dir.is_dir());
         let file = dir.map(|dir| log::file(&dir.join(NAME), BYTES_MAX)).transpose();
         let file = file.unwrap_or_else(|problem| {
-            tracing::warn!(%problem, "refused changes are not recorded");
+            tracing::warn!(%problem, "could not open the audit file; refused changes will not be recorded");
             None
         });
         Refused { file, written: Mutex::default() }
@@ -94,16 +94,16 @@ mod tests {
     fn a_record_is_private_and_tells_what_is_missing_before_it() {
         let place = tempfile::tempdir().expect("a directory");
         let path = place.path().join(NAME);
-        let file = log::file(&path, BYTES_MAX).expect("it opens");
+        let file = log::file(&path, BYTES_MAX).expect("open succeeds");
         let written = Mutex::new(Written { window: None, left_out: 1 });
         let refused = Refused { file: Some(file.clone()), written };
         refused.note(&Event::default());
         refused.note(&Event::default());
         file.flush(Duration::from_secs(10));
-        let text = std::fs::read_to_string(&path).expect("it is there");
+        let text = std::fs::read_to_string(&path).expect("the file exists");
         let tells = |line: &str| line.contains("\"left_out_before\": 1");
         assert_eq!(text.lines().map(tells).collect::<Vec<_>>(), [true, false], "{text}");
-        let mode = std::fs::metadata(&path).expect("it is there").permissions().mode();
+        let mode = std::fs::metadata(&path).expect("the file exists").permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
     }
 }

@@ -12,7 +12,7 @@ use crate::rest::handle::Handle;
 use crate::rest::reply::Reply;
 
 const UNKNOWN_NAME: &str =
-    "this node is not known by that name; use the name of restapi.connect_address";
+    "the requested host name is not a name of this node; use the name in restapi.connect_address";
 
 /// Refuses a change that a page from another site requests.
 pub fn check(request: &HttpRequest, handle: &Handle) -> Result<(), Reply> {
@@ -25,7 +25,7 @@ pub fn check(request: &HttpRequest, handle: &Handle) -> Result<(), Reply> {
     let host = header(HOST.as_str()).unwrap_or_default();
     let own = origin.and_then(|origin| origin.split_once("://")).is_some_and(|(_, at)| at == host);
     if !own {
-        return Err(Reply::text(403, "a page of another site may not change anything here"));
+        return Err(Reply::text(403, "cross-site requests may not make changes"));
     }
     if !is_known(host_name(host), handle) {
         return Err(Reply::text(421, UNKNOWN_NAME));

@@ -109,13 +109,13 @@ mod tests {
         let at = |s: u64| begin + Duration::from_secs(s);
         let one = IpAddr::from([10, 0, 0, 1]);
         let told: Vec<_> = (0..10).filter_map(|n| guesses.note(one, at(n / 4))).collect();
-        assert_eq!(told, [1, 4, 4], "one line a second");
+        assert_eq!(told, [1, 4, 4], "one log line per second");
         let is_closed = |address, s| guesses.is_closed(address, true, at(s));
         assert!(is_closed(one, 50) && !is_closed([10, 0, 0, 2].into(), 3));
         assert!(!is_closed(one, 70));
         for n in 0..9 {
             guesses.note(one, at(70 + 10 * n));
-            assert!(!is_closed(one, 70 + 10 * n), "nine are not too many");
+            assert!(!is_closed(one, 70 + 10 * n), "nine failures do not block the address");
         }
     }
 

@@ -27,7 +27,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// (SEC-43).
 const DELAY: Duration = Duration::from_millis(40);
 const REFUSED: &str =
-    "more than 100 requests came from this address within a second: wait for one, then ask again";
+    "more than 100 requests came from this address within a second; wait one second and retry";
 
 /// First path segments that operators and monitoring systems read, but load balancers do not. Reads
 /// that depend on authentication are classified separately.
@@ -103,7 +103,11 @@ mod tests {
         };
         assert_eq!([late("10.0.0.1", 0), late("10.0.0.2", 999)], [50, 50]);
         assert_eq!([late("10.0.0.1", 999), late("10.0.0.1", 1000)], [150, 50]);
-        assert_eq!([late("fd00::1", 1000), late("fd00::2", 1000)], [50, 150], "one host has both");
+        assert_eq!(
+            [late("fd00::1", 1000), late("fd00::2", 1000)],
+            [50, 150],
+            "both addresses are in one network"
+        );
     }
 
     /// Returns the status code with which a request is refused after its address has made the given

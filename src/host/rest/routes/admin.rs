@@ -29,7 +29,7 @@ use surus_pure::view::View;
 const SHOWN_MAX: Duration = Duration::from_millis(500);
 
 /// The response once the daemon no longer accepts requests.
-pub const STOPPING: &str = "the daemon is stopping and takes no requests";
+pub const STOPPING: &str = "the daemon is stopping and no longer accepts requests";
 
 /// Sends a request to the node and waits for the reply.
 ///
@@ -51,7 +51,7 @@ pub async fn propose(handle: &Handle, command: Command) -> Result<Outcome, Probl
     match timeout(Duration::from_millis(wait_ms), asked).await {
         Ok(answer) => answer,
         Err(_) => Err(problem!(
-            "no quorum: no majority confirmed the change within {} s; it may still happen",
+            "no quorum: no majority confirmed the change within {} s; it may still take effect",
             wait_ms / 1000
         )),
     }
@@ -182,7 +182,7 @@ pub async fn leader_is_down(handle: &Handle, body: Body<'_>) -> Reply {
         Err(answer) => return answer.into(),
     };
     match propose(handle, Command::LeaderIsDown { epoch }).await {
-        Ok(Outcome::Done) => Reply::text(200, "the cluster chooses a leader"),
+        Ok(Outcome::Done) => Reply::text(200, "the cluster is choosing a leader"),
         Ok(Outcome::Refused(why)) => Reply::text(409, why),
         Err(why) => Reply::text(503, why),
     }
@@ -200,7 +200,7 @@ pub async fn promote_cluster(handle: &Handle, body: Body<'_>) -> Reply {
         Err(answer) => return answer.into(),
     };
     match propose(handle, Command::PromoteCluster { order }).await {
-        Ok(Outcome::Done) => Reply::text(202, "promotion of the cluster ordered"),
+        Ok(Outcome::Done) => Reply::text(202, "promotion of the cluster requested"),
         Ok(Outcome::Refused(why)) => Reply::text(409, why),
         Err(why) => Reply::text(503, why),
     }

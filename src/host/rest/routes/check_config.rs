@@ -45,7 +45,7 @@ pub async fn delegate(handle: &Handle, change: &Value) -> Result<(), Reply> {
             Ok(answer) if answer.code == 400 => {
                 return Err(Reply::error(400, format!("{} (checked by {name})", answer.body)));
             }
-            Ok(answer) => failures.push(format!("{name} answered with status {}", answer.code)),
+            Ok(answer) => failures.push(format!("{name} responded with status {}", answer.code)),
             Err(problem) => failures.push(format!("{name}: {problem}")),
         }
     }

@@ -32,7 +32,7 @@ const CARRIED_OUT_MAX: Duration = Duration::from_secs(10);
 pub async fn remove(handle: &Handle, path: &str, query: &str) -> Reply {
     let name = named(path);
     if name.is_empty() {
-        return Reply::text(400, "whom to remove is missing: DELETE /members/NAME");
+        return Reply::text(400, "the member name is missing; use DELETE /members/NAME");
     }
     let Removal { even_if_alive, dry_run } = match Removal::asked(query) {
         Ok(removal) => removal,
@@ -73,7 +73,7 @@ pub async fn change(handle: &Handle, path: &str, body: Body<'_>) -> Reply {
         (None, Some(Value::String(address))) => move_member(handle, name, address).await,
         _ => Reply::text(
             400,
-            "say whether it is to vote: {\"vote\": true} or {\"vote\": false}; or where it is: \
+            "specify either the vote, {\"vote\": true} or {\"vote\": false}, or the address, \
              {\"address\": \"HOST:PORT\"}",
         ),
     }
@@ -93,10 +93,12 @@ async fn move_member(handle: &Handle, name: String, address: &str) -> Reply {
     }
     let done = |view: &View| {
         let is_there = view.raft.peers.iter().any(|peer| peer.id == id && peer.connected);
-        is_there.then(|| Reply::text(200, format!("{name} answers at {addr}")))
+        is_there.then(|| Reply::text(200, format!("{name} is reachable at {addr}")))
     };
-    let late =
-        format!("{name} does not answer at {addr} yet: it is dialled there until this daemon ends");
+    let late = format!(
+        "{name} is not reachable at {addr} yet; this daemon keeps trying that address until \
+             it exits"
+    );
     awaited(handle, done).await.unwrap_or_else(|| Reply::text(202, late))
 }
 
@@ -117,9 +119,13 @@ async fn set_vote(handle: &Handle, name: String, vote: bool) -> Reply {
     };
     let late = match vote {
         true => {
-            "it gets a vote when it has caught up, and there are fewer voters than raft.voters_max"
+            "the member will get a vote once it has caught up and there are fewer voters than \
+             raft.voters_max"
         }
-        false => "it loses its vote when the others that answer are a majority without it",
+        false => {
+            "the member will lose its vote once the other reachable voters form a majority \
+             without it"
+        }
     };
     awaited(handle, done).await.unwrap_or_else(|| Reply::text(202, format!("{name}: {late}")))
 }
@@ -131,7 +137,7 @@ pub async fn move_arbiter(handle: &Handle, body: Body<'_>) -> Reply {
         Err(reply) => return reply,
     };
     let Some(name) = body.get("member").and_then(Value::as_str) else {
-        return Reply::text(400, "name the next arbiter: {\"member\": \"NAME\"}");
+        return Reply::text(400, "specify the next arbiter: {\"member\": \"NAME\"}");
     };
     let to = match snapshot(handle, |snapshot| arbiter::successor(snapshot, name)) {
         Ok(to) => to,
@@ -144,7 +150,7 @@ pub async fn move_arbiter(handle: &Handle, body: Body<'_>) -> Reply {
         (view.raft.leader == to).then(|| Reply::text(200, format!("{name} is the arbiter")))
     };
     let late = || {
-        let text = "this node goes on, or another voter (`surus ctl members` shows it)";
+        let text = "this node or another voter is the arbiter (see `surus ctl members`)";
         Reply::text(409, format!("{name} did not take over: {text}"))
     };
     awaited(handle, done).await.unwrap_or_else(late)
@@ -162,7 +168,7 @@ pub async fn rekey(handle: &Handle) -> Reply {
         let text = || Reply::text(200, format!("{} has the key {key}", member.name));
         (member.key == Some(key)).then(text)
     };
-    let late = "the node has another key; the log names it once a majority answers";
+    let late = "the node has a new key; the Raft log will record it once a majority is reachable";
     awaited(handle, is_named).await.unwrap_or_else(|| Reply::text(202, late))
 }
 
@@ -175,14 +181,14 @@ pub async fn end_upgrade(handle: &Handle) -> Reply {
         return Reply::text(503, STOPPING);
     }
     let is_final = |view: &View| view.cluster.has_keys().then(|| Reply::text(200, upgrade::FINAL));
-    let late = "the order stands, and is carried out once a majority answers";
+    let late = "the request is pending and will be carried out once a majority is reachable";
     awaited(handle, is_final).await.unwrap_or_else(|| Reply::text(202, late))
 }
 
 /// Waits for the outcome of a removal.
 async fn carried_out(handle: &Handle, id: RaftId, name: &str, since: u64) -> Reply {
     let outcome = |view: &View| members::outcome(view, id, name, since).map(Reply::from);
-    let late = "the removal is ordered and not carried out yet: `surus ctl members` shows it";
+    let late = "the removal was requested but is not complete yet; check `surus ctl members`";
     awaited(handle, outcome).await.unwrap_or_else(|| Reply::text(202, late))
 }
 

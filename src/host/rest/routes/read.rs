@@ -171,7 +171,7 @@ async fn dumped(handle: &Handle) -> Value {
     match timeout(DUMP_WAIT, made).await {
         Ok(Some(value)) => value,
         _ => {
-            let postgres = json!({"unknown": "the node's actor did not answer in time"});
+            let postgres = json!({"unknown": "the node's actor did not respond in time"});
             let mut value = snapshot(handle, |snapshot| {
                 dump::assemble(
                     snapshot.view,
@@ -222,7 +222,7 @@ mod tests {
             let dumps = join_all((0..40).map(|_| dumped(&handle))).await;
             assert!(dumps.iter().all(|dump| dump["schema"] == dump::SCHEMA));
         }
-        assert_eq!(queue.len(), 4, "the node owes so many");
+        assert_eq!(queue.len(), 4, "only four requests are outstanding");
         while queue.try_recv().is_ok() {}
     }
 }

@@ -145,7 +145,7 @@ mod tests {
         };
         let body = json!({"leader": "a"}).as_object().cloned().expect("an object");
         let (answer, ()) = tokio::join!(judged(&handle, Action::Switchover, &body), leads);
-        let refused = answer.map(|_| ()).expect_err("no other member is there");
+        let refused = answer.map(|_| ()).expect_err("there is no other member");
         assert!(refused.text.ends_with("does not have members except leader"), "{refused:?}");
     }
 }

@@ -20,7 +20,7 @@ pub async fn issue(handle: &Handle, body: Body<'_>) -> Reply {
         Ok(wanted) => wanted,
         Err(answer) => return answer.into(),
     };
-    let body = serde_json::to_value(issuers).expect("plain data");
+    let body = serde_json::to_value(issuers).expect("serialization succeeds");
     done(handle, Command::IssueToken { token }, Reply::json(200, &body)).await
 }
 
@@ -29,7 +29,7 @@ pub async fn revoke(handle: &Handle, path: &str) -> Reply {
     let id = path.trim_matches('/').rsplit('/').next().unwrap_or_default();
     match snapshot(handle, |snapshot| tokens::named(&snapshot.view.cluster, id)) {
         Ok(key) => {
-            let reply = Reply::text(200, format!("the token {id} lets nobody in any more"));
+            let reply = Reply::text(200, format!("the token {id} was revoked"));
             done(handle, Command::RevokeToken { key }, reply).await
         }
         Err(answer) => answer.into(),

@@ -120,7 +120,11 @@ mod tests {
         assert_eq!(held.len(), PER_NETWORK_MAX);
         held.extend(places.take(at(1, 1), true));
         held.extend(places.take(at(2, 1), false));
-        assert_eq!(held.len(), PER_NETWORK_MAX + 2, "a member there, and other networks");
+        assert_eq!(
+            held.len(),
+            PER_NETWORK_MAX + 2,
+            "a member in that network and another network still get slots"
+        );
         drop(held);
         assert!(places.lock().by_address.is_empty());
     }

@@ -99,7 +99,7 @@ impl Interface {
                     self.exchange(listen, server);
                     return;
                 }
-                Err(error) => tracing::error!(%error, "the REST interface"),
+                Err(error) => tracing::error!(%error, "could not open the REST API listener"),
             }
         }
     }
@@ -135,12 +135,13 @@ mod tests {
     #[actix::test]
     async fn an_interface_that_has_moved_leaves_its_old_address() {
         let free = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
-        let [first, second, third] = free.map(|it| it.local_addr().expect("it is bound").port());
+        let [first, second, third] =
+            free.map(|it| it.local_addr().expect("the listener is bound").port());
         let at = |port| HostPort { host: "127.0.0.1".into(), port };
-        let interface = Interface::open(handle(), &at(first)).expect("it opens");
+        let interface = Interface::open(handle(), &at(first)).expect("the server starts");
         let is_there = |port| TcpStream::connect(("127.0.0.1", port)).is_ok();
         for (old, new) in [(first, second), (second, third)] {
-            interface.move_to(&at(new)).expect("it moves");
+            interface.move_to(&at(new)).expect("the server moves");
             assert!(is_there(new));
             let left = async {
                 while is_there(old) {
@@ -156,9 +157,9 @@ mod tests {
     #[actix::test]
     async fn an_interface_that_cannot_move_is_back_where_it_was() {
         let in_the_way = TcpListener::bind("127.0.0.2:0").expect("a free port");
-        let port = in_the_way.local_addr().expect("it is bound").port();
+        let port = in_the_way.local_addr().expect("the listener is bound").port();
         let at = |host: &str| HostPort { host: host.into(), port };
-        let interface = Interface::open(handle(), &at("127.0.0.1")).expect("it opens");
+        let interface = Interface::open(handle(), &at("127.0.0.1")).expect("the server starts");
         interface.clone().widen(at("127.0.0.1"), at("*")).await;
         assert!(TcpStream::connect(("127.0.0.1", port)).is_ok());
         interface.close().await;
@@ -176,8 +177,12 @@ mod tests {
         *handle.config.write().expect("no thread panics") = Arc::new(config);
         let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let at = |port| HostPort { host: "127.0.0.1".into(), port };
-        let interface = Interface::open(handle, &at(0)).expect("it opens");
-        assert!(interface.move_to(&at(taken.local_addr().expect("it is bound").port())).is_err());
+        let interface = Interface::open(handle, &at(0)).expect("the server starts");
+        assert!(
+            interface
+                .move_to(&at(taken.local_addr().expect("the listener is bound").port()))
+                .is_err()
+        );
         assert!(UnixStream::connect(place.path().join(NAME)).is_ok());
         interface.close().await;
     }

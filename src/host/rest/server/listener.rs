@@ -220,27 +220,29 @@ mod tests {
     /// Spec: SEC-41.
     #[actix::test]
     async fn a_flood_from_one_address_is_refused() {
-        let app = door("/absent".as_ref()).app().new_service(()).await.expect("it begins");
+        let app = door("/absent".as_ref()).app().new_service(()).await.expect("the service starts");
         let from = SocketAddr::from(([10, 0, 0, 3], 5));
         for _ in 0..10_000 {
             let request = TestRequest::with_uri("/history").peer_addr(from).to_request();
-            if app.call(request).await.expect("an answer").status().as_u16() == 429 {
+            if app.call(request).await.expect("a response").status().as_u16() == 429 {
                 return;
             }
         }
-        panic!("all of them were answered");
+        panic!("no request was rate-limited");
     }
 
     /// A switchover may take a minute, and its client must still receive the result.
     /// Spec: SEC-41.
     #[actix::test]
     async fn a_request_that_takes_long_keeps_its_connection() {
-        let app = door("/absent".as_ref()).app().new_service(()).await.expect("it begins");
+        let app = door("/absent".as_ref()).app().new_service(()).await.expect("the service starts");
         let from = SocketAddr::from(([127, 0, 0, 1], 5));
         let wrong = TestRequest::with_uri("/events").peer_addr(from);
         let wrong = wrong.insert_header((AUTHORIZATION, "Basic eDp5")).to_request();
-        let answer = while_used(DELAY / 4, app.call(wrong)).await.expect("it is waited for");
-        assert_eq!(answer.expect("an answer").status().as_u16(), 401);
+        let answer = while_used(DELAY / 4, app.call(wrong))
+            .await
+            .expect("the request is not treated as idle");
+        assert_eq!(answer.expect("a response").status().as_u16(), 401);
     }
 
     /// Otherwise remote operators would have to log in to this host.
@@ -249,32 +251,34 @@ mod tests {
     async fn operators_elsewhere_change_something_by_tls() {
         let place = tempfile::tempdir().expect("a directory");
         let door = door(place.path());
-        let tls = Tls::of(&current(&door.handle)).expect("it has a certificate");
+        let tls = Tls::of(&current(&door.handle)).expect("the node has a certificate");
         let http = HttpService::build().on_connect_ext(mark).finish(door.app());
-        let http = http.new_service(()).await.expect("it begins");
+        let http = http.new_service(()).await.expect("the service starts");
         let ours = client(&[], SslMode::Prefer, None).expect("any server is trusted");
         let ours = TlsConnector::from(Arc::new(ours));
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let at = listener.local_addr().expect("it is bound");
+        let at = listener.local_addr().expect("the listener is bound");
         for (by_tls, wanted) in [(false, b"HTTP/1.1 426"), (true, b"HTTP/1.1 401")] {
-            let near = TcpStream::connect(at).await.expect("it listens");
-            let (far, _) = listener.accept().await.expect("it was connected");
+            let near = TcpStream::connect(at).await.expect("connect succeeds");
+            let (far, _) = listener.accept().await.expect("accept succeeds");
             let serves = async {
-                let opened = tls.open(far).await.expect("it speaks both");
+                let opened = tls.open(far).await.expect("the listener accepts TLS and plain text");
                 let from = SocketAddr::from(([10, 0, 0, 3], 5));
                 http.call((DefaultHost::new(opened), Protocol::Http1, Some(from))).await.ok();
             };
             let asks = async {
                 let name = ServerName::try_from("h").expect("a name");
                 let mut link = match by_tls {
-                    true => Either::Right(ours.connect(name, near).await.expect("it opens")),
+                    true => Either::Right(
+                        ours.connect(name, near).await.expect("the TLS handshake succeeds"),
+                    ),
                     false => Either::Left(near),
                 };
                 let request = b"POST /reload HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n";
-                link.write_all(request).await.expect("it reads");
+                link.write_all(request).await.expect("write succeeds");
                 let mut head = [0; 12];
-                link.read_exact(&mut head).await.expect("it answers");
-                assert_eq!(&head, wanted, "by TLS: {by_tls}");
+                link.read_exact(&mut head).await.expect("the server responds");
+                assert_eq!(&head, wanted, "TLS: {by_tls}");
             };
             tokio::join!(serves, asks);
         }

@@ -94,7 +94,7 @@ impl OwnCertificate {
                 fresh
             }
             Err(problem) => {
-                tracing::error!(%problem, "the certificate of before goes on");
+                tracing::error!(%problem, "could not renew the REST API certificate; keeping the previous one");
                 held
             }
         }
@@ -152,7 +152,10 @@ fn kept_or_new(
 fn kept(path: &Path) -> Result<Option<CertifiedKey>, Problem> {
     let text = private_file::read(path).map_err(|error| {
         let file = path.display();
-        problem!("{file}: {error}; make it readable, or move it aside for another certificate")
+        problem!(
+            "{file}: {error}; make it readable, or move it aside so that a new certificate is \
+             generated"
+        )
     })?;
     Ok(text.and_then(|text| pair(text.as_bytes())))
 }
@@ -166,7 +169,7 @@ fn pair(text: &[u8]) -> Option<CertifiedKey> {
 /// Generates a certificate and key and writes them to the file. If the write fails, they are used
 /// until the next start.
 fn draw(path: &Path, names: &[ServerName<'static>], now_s: u64) -> Result<CertifiedKey, Problem> {
-    const WHAT: &str = "a certificate for the REST interface cannot be made";
+    const WHAT: &str = "could not generate a certificate for the REST API";
     let drawn = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &SystemRandom::new());
     let key = PrivatePkcs8KeyDer::from(drawn.context(WHAT)?.as_ref().to_vec());
     // Also include the machine's host name. It differs in every new container, so a change does not
@@ -178,9 +181,9 @@ fn draw(path: &Path, names: &[ServerName<'static>], now_s: u64) -> Result<Certif
     let text = pem("CERTIFICATE", &certificate) + &pem("PRIVATE KEY", key.secret_pkcs8_der());
     let file = path.display();
     match private_file::write_for_good(path, &text) {
-        Ok(()) => tracing::info!(%file, "a new certificate for the REST interface"),
+        Ok(()) => tracing::info!(%file, "generated a new certificate for the REST API"),
         Err(error) => {
-            tracing::warn!(%file, %error, "the REST interface has another certificate after a restart");
+            tracing::warn!(%file, %error, "could not save the REST API certificate; it will change at the next restart");
         }
     }
     let chain = vec![CertificateDer::from(certificate)];
@@ -193,18 +196,21 @@ fn certificate(
     names: &[ServerName<'_>],
     now_s: u64,
 ) -> Result<Vec<u8>, Problem> {
-    let key = any_ecdsa_type(&PrivateKeyDer::from(key.clone_key())).context("its key")?;
-    let public = key.public_key().ok_or("its key has no public half")?;
-    let unsigned = unsigned(public.as_ref(), names, now_s).context("its names and dates")?;
+    let key = any_ecdsa_type(&PrivateKeyDer::from(key.clone_key())).context("loading the key")?;
+    let public = key.public_key().ok_or("the key has no public part")?;
+    let unsigned =
+        unsigned(public.as_ref(), names, now_s).context("encoding the names and dates")?;
     let signer = key.choose_scheme(&[SignatureScheme::ECDSA_NISTP256_SHA256]);
-    let signer = signer.ok_or("its key signs in another way")?;
-    let signed = signer.sign(&unsigned.to_der().context("its form")?).context("its signature")?;
+    let signer = signer.ok_or("the key does not support ECDSA P-256")?;
+    let signed = signer
+        .sign(&unsigned.to_der().context("encoding the certificate")?)
+        .context("signing the certificate")?;
     let whole = Certificate {
         signature_algorithm: unsigned.signature.clone(),
         tbs_certificate: unsigned,
-        signature: BitString::from_bytes(&signed).context("its signature")?,
+        signature: BitString::from_bytes(&signed).context("encoding the signature")?,
     };
-    whole.to_der().context("its form")
+    whole.to_der().context("encoding the certificate")
 }
 
 fn unsigned(public: &[u8], names: &[ServerName<'_>], now_s: u64) -> der::Result<TbsCertificate> {

@@ -68,7 +68,7 @@ impl Tls {
         let first = match Beginning::of(config) {
             // TLS was not configured, so the node runs even if it cannot offer TLS.
             Err(problem) if config.restapi.tls.is_none() => {
-                tracing::warn!(%problem, "the REST interface speaks plain HTTP only");
+                tracing::warn!(%problem, "could not enable TLS; the REST API accepts only plain HTTP");
                 Beginning { acceptor: None, plain: true, own: None, named: None }
             }
             first => first?,
@@ -216,7 +216,9 @@ impl Certificate {
                     self.ends_at.store(first_end(&fresh).unwrap_or_default(), Ordering::Relaxed);
                     known.1 = fresh;
                 }
-                Err(problem) => tracing::error!(%problem, "the certificate of before goes on"),
+                Err(problem) => {
+                    tracing::error!(%problem, "could not reload the REST API certificate; keeping the previous one")
+                }
             }
         }
         known.1.clone()

@@ -28,7 +28,8 @@ pub fn open(config: &Config) -> Option<UnixListener> {
     let told = |error: &io::Error| {
         let place = path.display();
         tracing::warn!(
-            "{place}: {error}; without it `surus ctl` on this host needs the REST password"
+            "{place}: {error}; without this socket, `surus ctl` on this host needs the REST \
+             password"
         );
     };
     open_at(&path).inspect_err(told).ok()
@@ -76,9 +77,9 @@ mod tests {
         std::fs::write(place.path().join("theirs"), "").expect("written");
         symlink(place.path().join("theirs"), &path).expect("planted");
         for life in 0..2 {
-            let _listener = open_at(&path).expect("it opens");
-            let meta = std::fs::symlink_metadata(&path).expect("it is there");
-            assert!(meta.file_type().is_socket(), "in life {life}");
+            let _listener = open_at(&path).expect("open succeeds");
+            let meta = std::fs::symlink_metadata(&path).expect("the socket exists");
+            assert!(meta.file_type().is_socket(), "in run {life}");
             assert_eq!(meta.permissions().mode() & 0o777, 0o600);
         }
         assert!(counts(0, 26) && counts(26, 26) && !counts(1000, 26) && !counts(26, 0));

@@ -38,14 +38,14 @@ impl Mark {
     pub fn open(path: &Path) -> io::Result<Mark> {
         let missing = |e: io::Error| match e.kind() {
             io::ErrorKind::NotFound => damaged(
-                "the file `acknowledged` is missing, so nobody can tell whether the rest is older \
-                 than it was",
+                "the file `acknowledged` is missing, so it is impossible to verify that no writes \
+                 were lost",
             ),
             _ => e,
         };
         let file = File::options().read(true).write(true).open(path).map_err(missing)?;
         if file.metadata()?.len() < SIZE as u64 {
-            return Err(damaged("the count of acknowledged writes is cut short"));
+            return Err(damaged("the count of acknowledged writes is truncated"));
         }
         let mut bytes = [0; SIZE];
         file.read_exact_at(&mut bytes, 0)?;
@@ -84,7 +84,7 @@ fn parse(bytes: &[u8; SIZE]) -> io::Result<u64> {
     value.copy_from_slice(&bytes[4..12]);
     let value = u64::from_be_bytes(value);
     if render(value) != *bytes {
-        return Err(damaged("the count of acknowledged writes is damaged"));
+        return Err(damaged("the count of acknowledged writes is corrupt"));
     }
     Ok(value)
 }
@@ -116,8 +116,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("acknowledged");
         for (found, noted) in [(0, 5), (5, 6)] {
-            Mark::create(&path).expect("it is there then");
-            let mut mark = Mark::open(&path).expect("it is whole");
+            Mark::create(&path).expect("the file exists afterwards");
+            let mut mark = Mark::open(&path).expect("the file is intact");
             assert_eq!(mark.value(), found);
             mark.write(noted).expect("written");
             assert_eq!(mark.value(), noted);

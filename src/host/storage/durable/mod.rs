@@ -58,7 +58,7 @@ impl Database {
     /// and `InvalidData` if it is corrupt. Any other error comes from the operating system.
     pub fn open(path: &Path) -> io::Result<Database> {
         open(path).map_err(|e| {
-            io::Error::new(e.kind(), format!("cannot open the database {}: {e}", path.display()))
+            io::Error::new(e.kind(), format!("could not open database {}: {e}", path.display()))
         })
     }
 
@@ -80,7 +80,7 @@ impl Database {
         }
         let began = Instant::now();
         self.try_commit(tree, batch).map_err(|e| {
-            let why = format!("cannot write to the database {}: {e}", self.path.display());
+            let why = format!("could not write to database {}: {e}", self.path.display());
             self.failed = Some(why.clone());
             io::Error::new(e.kind(), why)
         })?;
@@ -242,7 +242,7 @@ fn counts(db: &Db) -> io::Result<BTreeMap<Vec<u8>, u64>> {
         let count = match record::get(&tree, COUNT)? {
             None => 0,
             Some(bytes) => u64::from_be_bytes(
-                bytes.try_into().map_err(|_| damaged("the count of writes is malformed"))?,
+                bytes.try_into().map_err(|_| damaged("the commit count is malformed"))?,
             ),
         };
         counts.insert(name.to_vec(), count);

@@ -83,7 +83,7 @@ pub fn scan(tree: &Tree, range: (Bound<&[u8]>, Bound<&[u8]>)) -> io::Result<Vec<
         }
     }
     if missing > 0 {
-        return Err(damaged("the last record is not whole"));
+        return Err(damaged("the last record is incomplete"));
     }
     Ok(records)
 }
@@ -117,7 +117,7 @@ fn parse<'a>(key: &'a IVec, value: &'a IVec) -> io::Result<(&'a [u8], u32, u32, 
     let (name, number) = key.split_at(key.len() - 4);
     let (number, total) = (word(number), word(&value[4..8]));
     if number >= total {
-        return Err(damaged(format!("key {key:02x?} has too high a number")));
+        return Err(damaged(format!("key {key:02x?} has an out-of-range piece number")));
     }
     Ok((name, number, total, &value[HEAD_BYTES..]))
 }
@@ -144,8 +144,8 @@ mod tests {
         put_fresh(&mut batch, b"a", &[1; 3 * PIECE_BYTES]);
         put_fresh(&mut batch, b"b", &[2; 3 * PIECE_BYTES]);
         put_fresh(&mut batch, b"c", b"");
-        db.apply_batch(batch).expect("it writes");
-        db.open_tree("__sled__default").expect("it is there")
+        db.apply_batch(batch).expect("the write succeeds");
+        db.open_tree("__sled__default").expect("the default tree exists")
     }
 
     fn all(tree: &Tree) -> io::Result<Vec<Record>> {
@@ -155,38 +155,39 @@ mod tests {
     #[test]
     fn records_come_back_whole_and_shorter_ones_leave_nothing_behind() {
         let tree = stored();
-        let bodies: Vec<usize> = all(&tree).expect("it reads").iter().map(|r| r.1.len()).collect();
+        let bodies: Vec<usize> =
+            all(&tree).expect("the read succeeds").iter().map(|r| r.1.len()).collect();
         assert_eq!(bodies, [3 * PIECE_BYTES, 3 * PIECE_BYTES, 0]);
         let mut batch = Batch::default();
-        put(&tree, &mut batch, b"b", b"short").expect("it reads");
-        tree.apply_batch(batch).expect("it writes");
-        assert_eq!(get(&tree, b"b").expect("it reads"), Some(b"short".to_vec()));
-        assert_eq!((tree.len(), get(&tree, b"d").expect("it reads")), (5, None));
+        put(&tree, &mut batch, b"b", b"short").expect("the read succeeds");
+        tree.apply_batch(batch).expect("the write succeeds");
+        assert_eq!(get(&tree, b"b").expect("the read succeeds"), Some(b"short".to_vec()));
+        assert_eq!((tree.len(), get(&tree, b"d").expect("the read succeeds")), (5, None));
     }
 
     #[test]
     fn what_was_not_put_like_this_is_found() {
         let spoilings: [fn(&Tree, Vec<u8>); 4] = [
             |tree, key| {
-                let mut value = tree.get(&key).expect("reads").expect("is there").to_vec();
+                let mut value = tree.get(&key).expect("reads").expect("the piece exists").to_vec();
                 let at = value.len() - 1;
                 value[at] ^= 1;
-                tree.insert(key, value).expect("it writes");
+                tree.insert(key, value).expect("the write succeeds");
             },
             |tree, key| drop(tree.remove(key)),
             |tree, key| drop(tree.insert(key, b"no")),
             // Replace the piece with a valid piece of another record.
             |tree, key| {
                 let other = piece_key(if key[0] == b'a' { b"b" } else { b"a" }, 1);
-                let value = tree.get(other).expect("reads").expect("is there");
-                tree.insert(key, value).expect("it writes");
+                let value = tree.get(other).expect("reads").expect("the piece exists");
+                tree.insert(key, value).expect("the write succeeds");
             },
         ];
         for (number, spoil) in spoilings.iter().enumerate() {
             for (key, piece) in [(b"a", 0), (b"a", 1), (b"a", 2), (b"b", 0), (b"b", 2)] {
                 let tree = stored();
                 spoil(&tree, piece_key(key, piece));
-                let e = all(&tree).expect_err("it is found");
+                let e = all(&tree).expect_err("the corruption is detected");
                 assert_eq!(e.kind(), io::ErrorKind::InvalidData, "{number}, {piece} of {key:?}");
             }
         }
@@ -196,10 +197,13 @@ mod tests {
     fn a_last_record_that_is_not_whole_is_found() {
         let tree = stored();
         let mut batch = Batch::default();
-        put(&tree, &mut batch, b"z", &[7; 2 * PIECE_BYTES]).expect("it reads");
-        tree.apply_batch(batch).expect("it writes");
+        put(&tree, &mut batch, b"z", &[7; 2 * PIECE_BYTES]).expect("the read succeeds");
+        tree.apply_batch(batch).expect("the write succeeds");
         assert!(all(&tree).is_ok());
-        tree.remove(piece_key(b"z", 1)).expect("it writes");
-        assert_eq!(all(&tree).expect_err("it is found").kind(), io::ErrorKind::InvalidData);
+        tree.remove(piece_key(b"z", 1)).expect("the write succeeds");
+        assert_eq!(
+            all(&tree).expect_err("the corruption is detected").kind(),
+            io::ErrorKind::InvalidData
+        );
     }
 }

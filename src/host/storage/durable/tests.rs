@@ -22,15 +22,15 @@ fn a_copy_of_an_error_of_the_system_is_one() {
 #[test]
 fn files_of_large_values_are_synced() {
     let dir = tempfile::tempdir().expect("a directory");
-    let place = File::open(dir.path()).expect("it opens");
-    let mut blobs = Dir::new(place).expect("it is a directory");
-    sync_blobs(&mut blobs, dir.path()).expect("there are none");
+    let place = File::open(dir.path()).expect("the directory opens");
+    let mut blobs = Dir::new(place).expect("the path is a directory");
+    sync_blobs(&mut blobs, dir.path()).expect("there are no blobs");
     let blob = dir.path().join("1");
     fs::write(&blob, "large").expect("written");
-    sync_blobs(&mut blobs, dir.path()).expect("it is synced");
-    fs::remove_file(&blob).expect("it was there");
+    sync_blobs(&mut blobs, dir.path()).expect("the blob is synced");
+    fs::remove_file(&blob).expect("the blob exists");
     std::os::unix::fs::symlink("/nowhere", &blob).expect("a link");
-    sync_blobs(&mut blobs, dir.path()).expect_err("it cannot be opened");
+    sync_blobs(&mut blobs, dir.path()).expect_err("the blob cannot be opened");
 }
 
 /// sled reads the newest snapshot even if it is incomplete, so a full disk at one start would make
@@ -38,17 +38,17 @@ fn files_of_large_values_are_synced() {
 #[test]
 fn a_snapshot_that_was_only_begun_is_not_read() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut database = Database::open(dir.path()).expect("it opens");
-    let tree = database.tree("one").expect("it opens");
+    let mut database = Database::open(dir.path()).expect("the database opens");
+    let tree = database.tree("one").expect("the tree opens");
     let mut batch = Batch::default();
     batch.insert(b"key", b"value");
-    database.commit(&tree, batch).expect("it writes");
+    database.commit(&tree, batch).expect("the commit succeeds");
     drop((tree, database));
     let draft = dir.path().join("snap.7FFFFFFFFFFFFFFF.generating");
     fs::write(&draft, "half").expect("written");
-    let database = Database::open(dir.path()).expect("what is whole counts");
-    let tree = database.tree("one").expect("it opens");
-    assert_eq!(tree.get("key").expect("it reads").as_deref(), Some(&b"value"[..]));
+    let database = Database::open(dir.path()).expect("only complete data is read");
+    let tree = database.tree("one").expect("the tree opens");
+    assert_eq!(tree.get("key").expect("the read succeeds").as_deref(), Some(&b"value"[..]));
     assert!(!draft.exists());
 }
 
@@ -58,8 +58,8 @@ fn a_snapshot_that_was_only_begun_is_not_read() {
 fn a_directory_that_is_there_is_closed_to_others() {
     let dir = tempfile::tempdir().expect("a directory");
     fs::set_permissions(dir.path(), Permissions::from_mode(0o755)).expect("chmod");
-    Database::open(dir.path()).expect("it opens");
-    assert_eq!(fs::metadata(dir.path()).expect("it is there").mode() & 0o777, 0o700);
+    Database::open(dir.path()).expect("the database opens");
+    assert_eq!(fs::metadata(dir.path()).expect("the directory exists").mode() & 0o777, 0o700);
 }
 
 /// The files contain the node's keys and the configuration's secrets.
@@ -72,7 +72,11 @@ fn a_copy_for_reading_is_gone_afterwards() {
         let read = with_copy(place.path(), |copy| {
             copied = copy.to_owned();
             assert!(copy.join("db").exists());
-            assert_eq!(fs::metadata(copy)?.mode() & 0o077, 0, "meanwhile it is ours alone");
+            assert_eq!(
+                fs::metadata(copy)?.mode() & 0o077,
+                0,
+                "the copy is private while it exists"
+            );
             if is_sound { Ok(()) } else { Err(damaged("it is rotten")) }
         });
         assert_eq!((read.is_ok(), copied.exists()), (is_sound, false));
@@ -84,6 +88,6 @@ fn a_copy_for_reading_is_gone_afterwards() {
 fn a_database_is_closed_to_other_accounts() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("log");
-    drop(Database::open(&path).expect("it opens"));
-    assert_eq!(fs::metadata(&path).expect("it is there").mode() & 0o777, 0o700);
+    drop(Database::open(&path).expect("the database opens"));
+    assert_eq!(fs::metadata(&path).expect("the directory exists").mode() & 0o777, 0o700);
 }

@@ -130,7 +130,7 @@ impl Bounds {
         }
         if first < self.first || first > self.last + 1 {
             return Err(problem!(
-                "entry {first} does not continue a log of {} to {}",
+                "entry {first} is not contiguous with the stored entries {} to {}",
                 self.first,
                 self.last
             ));
@@ -161,7 +161,7 @@ fn load(tree: &Tree, bounds: Bounds) -> io::Result<Loaded> {
     };
     if found != bounds {
         return Err(damaged(format!(
-            "it should hold entries {} to {} and holds {} to {}",
+            "expected entries {} to {}, but found {} to {}",
             bounds.first, bounds.last, found.first, found.last
         )));
     }
@@ -180,7 +180,7 @@ fn load_keys(tree: &Tree) -> io::Result<Vec<PrivateKey>> {
     let (keys, rest) = stored.as_chunks();
     match rest {
         [] => Ok(keys.iter().copied().map(PrivateKey).collect()),
-        _ => Err(damaged("the node's keys are cut off")),
+        _ => Err(damaged("the node keys are truncated")),
     }
 }
 
@@ -197,7 +197,7 @@ fn check_entries(entries: &[LogEntry]) -> Result<(), Problem> {
         let ((index, term, _), (next, next_term, _)) = (&pair[0], &pair[1]);
         if Some(*next) != index.checked_add(1) || next_term < term {
             return Err(problem!(
-                "entry {next} of term {next_term} stands after entry {index} of term {term}"
+                "entry {next} of term {next_term} follows entry {index} of term {term}"
             ));
         }
     }
@@ -214,12 +214,13 @@ fn entry_key(index: u64) -> Vec<u8> {
 }
 
 fn json(value: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(value).expect("the stored values are plain JSON")
+    serde_json::to_vec(value).expect("the stored values can be serialized")
 }
 
 fn load_json<T: DeserializeOwned>(tree: &Tree, key: &[u8]) -> io::Result<Option<T>> {
     let parse = |bytes: Vec<u8>| {
-        serde_json::from_slice(&bytes).map_err(|e| damaged(format!("a record is no JSON: {e}")))
+        serde_json::from_slice(&bytes)
+            .map_err(|e| damaged(format!("a record is not valid JSON: {e}")))
     };
     record::get(tree, key)?.map(parse).transpose()
 }
@@ -236,15 +237,15 @@ mod tests {
     #[test]
     fn a_log_without_one_of_its_entries_is_damaged() {
         let home = tempfile::tempdir().expect("a directory");
-        let (mut log, _) = SledLog::open(home.path()).expect("it opens");
+        let (mut log, _) = SledLog::open(home.path()).expect("open succeeds");
         let entries = (1..=3).map(|index| (index, 1, Vec::new())).collect();
-        log.write(LogWrite { entries, ..LogWrite::default() }).expect("it writes");
+        log.write(LogWrite { entries, ..LogWrite::default() }).expect("write succeeds");
         let (last, mut batch) = (entry_key(3), Batch::default());
         let range = (Included(&last[..]), Included(&last[..]));
-        record::remove(&log.tree, &mut batch, range).expect("it is there");
-        log.database.commit(&log.tree, batch).expect("it writes");
+        record::remove(&log.tree, &mut batch, range).expect("the entry exists");
+        log.database.commit(&log.tree, batch).expect("commit succeeds");
         drop(log);
-        let error = SledLog::open(home.path()).err().expect("one is missing");
+        let error = SledLog::open(home.path()).err().expect("an entry is missing");
         assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{error}");
     }
 
@@ -263,17 +264,17 @@ mod tests {
             (b"i\0\0\0\0", &identity),
         ];
         let home = tempfile::tempdir().expect("a directory");
-        let (mut log, _) = SledLog::open(home.path()).expect("it opens");
+        let (mut log, _) = SledLog::open(home.path()).expect("open succeeds");
         let write = LogWrite {
             entries: vec![(3, 2, b"x".to_vec())],
             hard_state: Some(b"v".to_vec()),
             identity: Some(Identity { raft_id: 7, ..Identity::default() }),
             ..LogWrite::default()
         };
-        log.write(write).expect("it writes");
+        log.write(write).expect("write succeeds");
         assert_eq!((log.database.tree_names(), log.tree.len()), (vec!["raft".into()], form.len()));
         for (key, value) in form {
-            let found = log.tree.get(key).expect("it reads");
+            let found = log.tree.get(key).expect("read succeeds");
             assert_eq!(found.as_deref(), Some(value), "{}", key.escape_ascii());
         }
     }

@@ -39,8 +39,8 @@ impl LogWriter {
     /// Queues a write without blocking. The callback receives `number` together with the result.
     pub fn submit(&self, number: u64, write: LogWrite) {
         lock(&self.pending).push_back((number, Instant::now()));
-        let jobs = self.jobs.as_ref().expect("the channel is there until the drop");
-        jobs.send((number, write)).expect("the thread takes jobs until the drop");
+        let jobs = self.jobs.as_ref().expect("the channel exists until drop");
+        jobs.send((number, write)).expect("the writer thread runs until drop");
     }
 
     /// Returns the age of the oldest pending write, or `None` if there is none. An arbiter whose
@@ -73,7 +73,7 @@ fn work(
 }
 
 fn lock(pending: &Pending) -> MutexGuard<'_, VecDeque<(u64, Instant)>> {
-    pending.lock().expect("nobody panics while holding the list")
+    pending.lock().expect("the mutex is not poisoned")
 }
 
 #[cfg(test)]
@@ -86,7 +86,7 @@ mod tests {
 
     impl LogStore for Slow {
         fn write(&mut self, _: LogWrite) -> io::Result<Duration> {
-            self.0.recv().expect("the test lives").map(|()| Duration::from_millis(1))
+            self.0.recv().expect("the test is running").map(|()| Duration::from_millis(1))
         }
     }
 
@@ -95,7 +95,7 @@ mod tests {
         let (permit, wait) = channel();
         let (report, answers) = channel();
         let writer = LogWriter::start(Slow(wait), move |number, result| {
-            report.send((number, result.is_ok())).expect("the test lives");
+            report.send((number, result.is_ok())).expect("the test is running");
         })
         .expect("a thread starts");
         assert_eq!(writer.age_of_oldest_pending(), None);
@@ -104,11 +104,14 @@ mod tests {
         let second = Instant::now();
         writer.submit(2, LogWrite::default());
         assert!(writer.age_of_oldest_pending() >= Some(Duration::from_millis(30)));
-        permit.send(Ok(())).expect("the thread lives");
+        permit.send(Ok(())).expect("the writer thread is running");
         assert_eq!(answers.recv(), Ok((1, true)));
         let age = writer.age_of_oldest_pending();
-        assert!(age.is_some() && age <= Some(second.elapsed()), "it is that of the second");
-        permit.send(Err(io::Error::other("disk gone"))).expect("the thread lives");
+        assert!(
+            age.is_some() && age <= Some(second.elapsed()),
+            "the age is that of the second write"
+        );
+        permit.send(Err(io::Error::other("disk gone"))).expect("the writer thread is running");
         assert_eq!(answers.recv(), Ok((2, false)));
         assert_eq!(writer.age_of_oldest_pending(), None);
     }
@@ -119,13 +122,16 @@ mod tests {
     fn the_end_waits_for_all_that_was_submitted() {
         let (permit, wait) = channel();
         let (report, answers) = channel();
-        let answer = move |number, _| report.send(number).expect("the test lives");
+        let answer = move |number, _| report.send(number).expect("the test is running");
         let writer = LogWriter::start(Slow(wait), answer).expect("a thread starts");
         writer.submit(1, LogWrite::default());
         writer.submit(2, LogWrite::default());
         std::thread::spawn(move || {
             std::thread::sleep(Duration::from_millis(50));
-            permit.send(Ok(())).and_then(|()| permit.send(Ok(()))).expect("the thread lives");
+            permit
+                .send(Ok(()))
+                .and_then(|()| permit.send(Ok(())))
+                .expect("the writer thread is running");
         });
         drop(writer);
         assert_eq!(answers.try_iter().collect::<Vec<u64>>(), [1, 2]);

@@ -31,7 +31,7 @@ fn lists_in(keyword: &str, path: &Path) -> Result<Vec<List>, Problem> {
     match read {
         Err(Error::Io(error)) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
         Ok(found) if found.is_empty() => {
-            Err(problem!("{keyword}: {} holds no list of revoked certificates", path.display()))
+            Err(problem!("{keyword}: {} contains no certificate revocation list", path.display()))
         }
         read => read.context(format_args!("{keyword}: {}", path.display())),
     }

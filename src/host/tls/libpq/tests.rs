@@ -29,12 +29,15 @@ fn a_root_certificate_counts_where_the_mode_checks_by_it() {
         assert_eq!(made(mode, root), Ok(()), "{mode:?}");
     }
     for mode in [SslMode::Require, SslMode::VerifyCa, SslMode::VerifyFull] {
-        let refused = made(mode, absent).expect_err("it is missing");
+        let refused = made(mode, absent).expect_err("the file is missing");
         assert!(refused.says("sslrootcert: /no/such/root.crt"), "{refused}");
     }
     assert!(made(SslMode::VerifyCa, None).is_err_and(|why| why.says("need sslrootcert")));
     let system = made(SslMode::Require, Some("system"));
-    assert!(!system.is_err_and(|why| why.says("sslrootcert: system")), "it names no file");
+    assert!(
+        !system.is_err_and(|why| why.says("sslrootcert: system")),
+        "`system` is not a file name"
+    );
 }
 
 /// Creates a CA, a server certificate, and CRLs from before and after that certificate was revoked.
@@ -67,7 +70,7 @@ fn a_server_whose_certificate_was_revoked_is_refused() {
     let dir = tempfile::tempdir().expect("a directory");
     authority(dir.path());
     let at = |name: &str| dir.path().join(name).display().to_string();
-    let server = certificates("sslcert", &at("cert")).expect("it was made");
+    let server = certificates("sslcert", &at("cert")).expect("the certificate was generated");
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let name = ServerName::try_from("pg").expect("a name");
     let is_trusted = |keyword: &str, value: String| {
@@ -78,17 +81,22 @@ fn a_server_whose_certificate_was_revoked_is_refused() {
     };
     assert_eq!(is_trusted("sslcrl", at("before")), Ok(true));
     assert_eq!(is_trusted("sslcrl", at("after")), Ok(false));
-    assert_eq!(is_trusted("sslcrl", at("absent")), Ok(true), "as with libpq");
-    let refused = is_trusted("sslcrl", at("root")).expect_err("it holds a certificate");
-    assert!(refused.says("holds no list"), "{refused}");
+    assert_eq!(is_trusted("sslcrl", at("absent")), Ok(true), "libpq also ignores a missing file");
+    let refused =
+        is_trusted("sslcrl", at("root")).expect_err("the file contains a certificate, not a CRL");
+    assert!(refused.says("contains no certificate revocation list"), "{refused}");
     let lists = dir.path().join("lists");
     std::fs::create_dir(&lists).expect("mkdir");
     std::fs::copy(dir.path().join("after"), lists.join("after.pem")).expect("copied");
-    assert_eq!(is_trusted("sslcrldir", at("lists")), Ok(true), "OpenSSL does not read it");
+    assert_eq!(
+        is_trusted("sslcrldir", at("lists")),
+        Ok(true),
+        "OpenSSL ignores a file without a hashed name"
+    );
     std::fs::rename(lists.join("after.pem"), lists.join("0a1b2c3d.r0")).expect("renamed");
     assert_eq!(is_trusted("sslcrldir", at("lists")), Ok(false));
     std::fs::copy(dir.path().join("root"), lists.join("0a1b2c3d.r1")).expect("copied");
-    assert!(is_trusted("sslcrldir", at("lists")).is_err(), "the second one is no list");
+    assert!(is_trusted("sslcrldir", at("lists")).is_err(), "the second file is not a CRL");
 }
 
 /// If CRL updates stop arriving, a certificate that was revoked since would otherwise remain
@@ -98,12 +106,12 @@ fn a_list_of_revoked_certificates_counts_until_it_ends() {
     let dir = tempfile::tempdir().expect("a directory");
     authority(dir.path());
     let at = |name: &str| dir.path().join(name).display().to_string();
-    let server = certificates("sslcert", &at("cert")).expect("it was made");
+    let server = certificates("sslcert", &at("cert")).expect("the certificate was generated");
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let options = [("sslrootcert", "root"), ("sslcrl", "before")];
     let options = options.map(|(keyword, file)| (keyword.to_owned(), at(file)));
     let verifier = Verifier::new(Vec::new(), &options, SslMode::VerifyFull, &provider);
-    let verifier = verifier.expect("the files are good");
+    let verifier = verifier.expect("the files are valid");
     let name = ServerName::try_from("pg").expect("a name");
     let is_trusted = |after_days: u64| {
         let at = Duration::from_secs(UnixTime::now().as_secs() + after_days * 86_400);
@@ -126,7 +134,7 @@ fn a_common_name_counts_where_there_are_no_others() {
         let made = command.args(words.split(' ')).current_dir(dir.path()).output();
         assert!(made.is_ok_and(|made| made.status.success()), "{words}");
         let path = dir.path().join("cert").display().to_string();
-        let found = certificates("sslcert", &path).expect("it was made");
+        let found = certificates("sslcert", &path).expect("the certificate was generated");
         has_name(&found[0], &ServerName::try_from("pg").expect("a name")).is_ok()
     };
     assert!(is_pg("") && !is_pg(" -addext subjectAltName=DNS:other"));
@@ -138,11 +146,11 @@ fn a_root_is_trusted_until_it_ends() {
     let dir = tempfile::tempdir().expect("a directory");
     authority(dir.path());
     let root = dir.path().join("root").display().to_string();
-    let shown = certificates("sslcert", &root).expect("it was made");
+    let shown = certificates("sslcert", &root).expect("the certificate was generated");
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let options = [("sslrootcert".to_owned(), root)];
     let verifier = Verifier::new(Vec::new(), &options, SslMode::VerifyCa, &provider);
-    let verifier = verifier.expect("the file is good");
+    let verifier = verifier.expect("the file is valid");
     let name = ServerName::try_from("pg").expect("a name");
     let is_trusted = |after_s: u64| {
         let at = Duration::from_secs(UnixTime::now().as_secs() + after_s);
@@ -153,8 +161,8 @@ fn a_root_is_trusted_until_it_ends() {
 
     let system = [("sslrootcert".to_owned(), "system".to_owned())];
     let verifier = Verifier::new(shown.clone(), &system, SslMode::Require, &provider);
-    let verifier = verifier.expect("there is one at least");
-    assert!(verifier.checks_name, "the authorities of the system sign for any server");
+    let verifier = verifier.expect("there is at least one root");
+    assert!(verifier.checks_name, "system CAs sign certificates for any server");
 }
 
 /// A certificate is public, so a server that presents it without the private key is an impostor.
@@ -165,17 +173,18 @@ async fn a_certificate_counts_with_its_key_alone() {
     let at = |name: &str| dir.path().join(name).display().to_string();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let options = [("sslrootcert".to_owned(), at("root"))];
-    let ours = client(&options, SslMode::VerifyFull, None).expect("the file is good");
+    let ours = client(&options, SslMode::VerifyFull, None).expect("the file is valid");
     let ours = TlsConnector::from(Arc::new(ours));
     for version in [&TLS12, &TLS13] {
         for (key, is_its_own) in [("key", true), ("root.key", false)] {
-            let chain = certificates("sslcert", &at("cert")).expect("it was made");
-            let key = PrivateKeyDer::from_pem_file(at(key)).expect("it was made");
-            let key = provider.key_provider.load_private_key(key).expect("it can sign");
+            let chain =
+                certificates("sslcert", &at("cert")).expect("the certificate was generated");
+            let key = PrivateKeyDer::from_pem_file(at(key)).expect("the key was generated");
+            let key = provider.key_provider.load_private_key(key).expect("the key can sign");
             let shown = SingleCertAndKey::from(CertifiedKey::new(chain, key));
             let theirs = ServerConfig::builder_with_provider(provider.clone())
                 .with_protocol_versions(&[version])
-                .expect("it is known")
+                .expect("the protocol version is supported")
                 .with_no_client_auth()
                 .with_cert_resolver(Arc::new(shown));
             let theirs = TlsAcceptor::from(Arc::new(theirs));
@@ -195,21 +204,23 @@ async fn a_server_that_asks_for_a_certificate_is_shown_ours() {
     let at = |name: &str| dir.path().join(name).display().to_string();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(certificates("sslrootcert", &at("root")).expect("it was made"));
+    roots.add_parsable_certificates(
+        certificates("sslrootcert", &at("root")).expect("the root certificate was generated"),
+    );
     let asks = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone());
     let theirs = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
-        .expect("they are known")
-        .with_client_cert_verifier(asks.build().expect("it has a root"))
+        .expect("the protocol versions are supported")
+        .with_client_cert_verifier(asks.build().expect("the verifier has a root"))
         .with_single_cert(
-            certificates("sslcert", &at("cert")).expect("it was made"),
-            PrivateKeyDer::from_pem_file(at("key")).expect("it was made"),
+            certificates("sslcert", &at("cert")).expect("the certificate was generated"),
+            PrivateKeyDer::from_pem_file(at("key")).expect("the key was generated"),
         );
-    let theirs = TlsAcceptor::from(Arc::new(theirs.expect("they belong together")));
+    let theirs = TlsAcceptor::from(Arc::new(theirs.expect("the certificate and the key match")));
     let own = [("sslcert", "cert"), ("sslkey", "key")];
     let own = own.map(|(keyword, file)| (keyword.to_owned(), at(file)));
     for (options, is_let_in) in [(&own[..0], false), (&own[..], true)] {
-        let ours = client(options, SslMode::Require, None).expect("the files are good");
+        let ours = client(options, SslMode::Require, None).expect("the files are valid");
         let ours = TlsConnector::from(Arc::new(ours));
         let (near, far) = tokio::io::duplex(1 << 16);
         let name = ServerName::try_from("pg").expect("a name");

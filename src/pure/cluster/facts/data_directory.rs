@@ -34,10 +34,10 @@ pub enum DataDirectory {
 impl std::fmt::Display for DataDirectory {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            DataDirectory::Unknown => f.write_str("what nobody has looked at"),
+            DataDirectory::Unknown => f.write_str("contents that have not been inspected"),
             DataDirectory::Empty => f.write_str("nothing"),
-            DataDirectory::Incomplete => f.write_str("an unfinished copy"),
-            DataDirectory::Broken { problem } => write!(f, "broken data ({problem})"),
+            DataDirectory::Incomplete => f.write_str("incomplete data"),
+            DataDirectory::Broken { problem } => write!(f, "damaged data ({problem})"),
             DataDirectory::Present { system_identifier, timeline, lsn, was_primary, .. } => {
                 let of = if *was_primary { "primary" } else { "standby" };
                 write!(

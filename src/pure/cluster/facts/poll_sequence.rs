@@ -36,7 +36,10 @@ mod tests {
         let mut looks = PollSequence::default();
         let (slow, quick) = (looks.begin(), looks.begin());
         assert!(looks.is_news(quick));
-        assert!(!looks.is_news(slow) && !looks.is_news(quick), "each counts once");
+        assert!(
+            !looks.is_news(slow) && !looks.is_news(quick),
+            "each result is accepted at most once"
+        );
         let next = looks.begin();
         assert!(looks.is_news(next));
     }

@@ -7,7 +7,7 @@ use crate::postgres::wal::timeline_history::Switch;
 #[test]
 fn a_description_fits_into_a_kilobyte() {
     let bytes = size_of::<Facts>() + 16;
-    assert!(bytes <= 1024, "{bytes}: put what is large and rare into a box");
+    assert!(bytes <= 1024, "{bytes}: box large, rarely used fields");
 }
 
 /// Neither a password that was changed outside Surus nor one slow response may remove the primary
@@ -27,9 +27,9 @@ fn a_primary_that_has_no_answer_only_for_us_is_writable() {
     assert!(!facts.is_writable());
     facts.role = Role::Primary;
     facts.sql_failure.as_mut().expect("one").denied = false;
-    assert!(facts.is_writable(), "its lease and its guard say when it must not write");
+    assert!(facts.is_writable(), "the lease and the guard decide when it must stop writing");
     facts.sql_failure = None;
-    assert!(!facts.is_writable(), "it accepts no connections: it starts or stops");
+    assert!(!facts.is_writable(), "a starting or stopping server accepts no connections");
 }
 
 /// A concurrent restart or reinitialize request is refused with the name of the task in progress.
@@ -57,7 +57,7 @@ fn only_a_running_server_outside_recovery_is_writable() {
         sql_failure: failure,
         ..Facts::default()
     };
-    assert!(!silent.is_writable(), "its postmaster is gone");
+    assert!(!silent.is_writable(), "the postmaster has exited");
 }
 
 #[test]
@@ -84,10 +84,10 @@ fn the_content_of_a_data_directory_is_told_in_words() {
     };
     let broken = DataDirectory::Broken { problem: String::from("cut off") };
     for (data, words) in [
-        (DataDirectory::Unknown, "what nobody has looked at"),
+        (DataDirectory::Unknown, "contents that have not been inspected"),
         (DataDirectory::Empty, "nothing"),
-        (DataDirectory::Incomplete, "an unfinished copy"),
-        (broken, "broken data (cut off)"),
+        (DataDirectory::Incomplete, "incomplete data"),
+        (broken, "damaged data (cut off)"),
         (present(true), "a primary's data (system identifier 77, timeline 3, 0/10)"),
         (present(false), "a standby's data (system identifier 77, timeline 3, 0/10)"),
     ] {

@@ -59,13 +59,13 @@ impl fmt::Display for Loss {
         match &self.found {
             Some(Found { member, commits }) => write!(
                 f,
-                "the new leader lacks {commits} of {member}'s commits: {bytes} bytes of WAL behind {at} on timeline \
-                 {timeline}"
+                "the new leader lacks {commits} of {member}'s commits: {bytes} bytes of WAL after \
+                 {at} on timeline {timeline}"
             ),
             None => write!(
                 f,
-                "the new leader lacks at least {bytes} bytes of WAL behind {at} on timeline {timeline}, by the last \
-                 report of the one before"
+                "the new leader lacks at least {bytes} bytes of WAL after {at} on timeline \
+                 {timeline}, according to the previous leader's last report"
             ),
         }
     }
@@ -130,7 +130,7 @@ mod tests {
         assert_eq!(
             (parts(3, &[(1, 700)]), parts(4, &[(1, 700)])),
             (None, None),
-            "it lacks nothing"
+            "the leader lacks nothing"
         );
         assert_eq!(parted(1, None, &leader, false), parts(1, &[]), "timeline 1 has no history");
     }
@@ -141,7 +141,11 @@ mod tests {
         let history = way(&[(1, 700), (2, 900)]);
         let leader = Lineage { timeline: 3, history, ..Lineage::default() };
         let parts = |began, is_another| parted(2, Some(&way(&[(1, began)])), &leader, is_another);
-        assert_eq!(parts(700, false), Some(way(&[(2, 900)])[0]), "it is the leader's timeline 2");
+        assert_eq!(
+            parts(700, false),
+            Some(way(&[(2, 900)])[0]),
+            "the server is on the leader's timeline 2"
+        );
         assert_eq!(parts(700, true), Some(way(&[(1, 700)])[0]));
         assert_eq!(parts(600, false), Some(way(&[(1, 600)])[0]), "their histories differ");
         let leader = Lineage { timeline: 2, history: way(&[(1, 700)]), ..Lineage::default() };
@@ -158,7 +162,7 @@ mod tests {
         assert_eq!(parted(1, None, &leader, true), rest);
         assert_eq!(parted(1, Some(&[]), &leader, true), rest);
         let leader = Lineage { timeline: 1, ..Lineage::default() };
-        assert_eq!(parted(1, None, &leader, true), None, "it is not known where they parted");
+        assert_eq!(parted(1, None, &leader, true), None, "the point of divergence is unknown");
     }
 
     #[test]
@@ -169,9 +173,10 @@ mod tests {
         };
         assert_eq!(
             loss(312, found),
-            "the new leader lacks 3 of n1's commits: 312 bytes of WAL behind 0/5000000 on timeline 1"
+            "the new leader lacks 3 of n1's commits: 312 bytes of WAL after 0/5000000 on timeline \
+             1"
         );
-        assert!(loss(96, None).starts_with("the new leader lacks at least 96 bytes of WAL behind"));
+        assert!(loss(96, None).starts_with("the new leader lacks at least 96 bytes of WAL after"));
     }
 
     #[test]
@@ -182,8 +187,11 @@ mod tests {
         };
         let adds = |new: Loss, known: Loss| new.adds_to(&known);
         assert!(adds(loss(9, None), loss(8, None)) && !adds(loss(8, None), loss(8, None)));
-        assert!(adds(loss(8, Some(0)), loss(100, None)), "the end of a record was taken back");
-        assert!(!adds(loss(8, Some(1)), loss(90_000, None)), "a replica's, which had less");
+        assert!(adds(loss(8, Some(0)), loss(100, None)), "a partial record was discarded");
+        assert!(
+            !adds(loss(8, Some(1)), loss(90_000, None)),
+            "measured on a replica that had less WAL"
+        );
         assert!(!adds(loss(90_000, None), loss(8, Some(0))));
         assert!(
             adds(loss(9, Some(2)), loss(8, Some(1))) && !adds(loss(9, Some(1)), loss(8, Some(1)))

@@ -82,8 +82,16 @@ mod tests {
     fn only_a_quorums_leader_that_may_go_on_is_left() {
         let key = Some(NodeKey([7; 32]));
         assert_eq!(ended(1, key, by_time()).detaches_since(), 30);
-        assert_eq!(ended(0, key, by_time()).detaches_since(), 0, "the next leader was waited for");
-        assert_eq!(ended(1, None, by_time()).detaches_since(), 0, "a member may be too old");
+        assert_eq!(
+            ended(0, key, by_time()).detaches_since(),
+            0,
+            "every commit waited for the next leader"
+        );
+        assert_eq!(
+            ended(1, None, by_time()).detaches_since(),
+            0,
+            "a member may run an older version"
+        );
         let given_back = Command::Release {
             epoch: 4,
             reason: String::new(),
@@ -104,12 +112,15 @@ mod tests {
         let facts = |detached_at| Facts { detached_at, ..streams.clone() };
         assert!(cluster.is_to_detach(&facts(29)) && !cluster.is_to_detach(&facts(30)));
         let outside = Facts { name: "d".into(), ..facts(29) };
-        assert!(!cluster.is_to_detach(&outside), "no commit waits for it");
-        assert!(!cluster.is_to_detach(&Facts { sql: sql(false), ..facts(0) }), "it writes");
-        assert!(!cluster.is_to_detach(&Facts::default()), "it does not answer");
+        assert!(!cluster.is_to_detach(&outside), "no commit waits for this standby");
+        assert!(
+            !cluster.is_to_detach(&Facts { sql: sql(false), ..facts(0) }),
+            "the server is not a standby"
+        );
+        assert!(!cluster.is_to_detach(&Facts::default()), "the server is not responding");
         cluster.sync = cluster.sync.take().map(|sync| sync.granted("b".into(), None, 5));
         assert_eq!(cluster.detaches_since(), 30);
         cluster.lease = Some(Lease::new(2, 5, 2_000, Purpose::Lead));
-        assert!(!cluster.is_to_detach(&facts(0)), "it follows the next one");
+        assert!(!cluster.is_to_detach(&facts(0)), "the standby follows the new leader");
     }
 }

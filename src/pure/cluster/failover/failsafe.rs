@@ -48,7 +48,7 @@ impl ClusterState {
         expected: u64,
     ) -> Outcome {
         if self.failsafe.as_ref().map_or(0, |known| known.version) != expected {
-            return Outcome::refused("the failsafe members were changed meanwhile");
+            return Outcome::refused("the failsafe members were changed concurrently");
         }
         self.with_lease(epoch, |s| {
             s.failsafe = named.map(|(members, named_by)| {
@@ -127,7 +127,10 @@ mod tests {
         assert!(cluster.is_outside_failsafe(3, None));
         let back = cluster.members[&2].clone();
         cluster.members.insert(5, back);
-        assert!(!cluster.is_outside_failsafe(5, None), "n2 without its state directory");
+        assert!(
+            !cluster.is_outside_failsafe(5, None),
+            "n2 has returned without its state directory"
+        );
         assert_eq!(cluster.apply(12, grant(2)), Outcome::Done);
     }
 
@@ -139,7 +142,10 @@ mod tests {
         assert_eq!(cluster.apply(10, named(&[1], 0)), Outcome::Done);
         assert_eq!(cluster.apply(11, release()), Outcome::Done);
         cluster.members.insert(4, Member::default());
-        assert!(cluster.is_outside_failsafe(4, None), "it came later, perhaps from an old backup");
+        assert!(
+            cluster.is_outside_failsafe(4, None),
+            "the member joined later, possibly from an old backup"
+        );
         assert_eq!(cluster.apply(12, grant(3)), Outcome::Done);
     }
 

@@ -67,7 +67,7 @@ mod tests {
         assert_eq!(
             last.timelines(&known).kept(2, Lsn(900)),
             Some((2, Lsn(400))),
-            "the record is right"
+            "the recorded switch point takes precedence"
         );
         let mut known = ClusterState::default();
         known.timelines.note(2, &[Switch { timeline: 1, at: Lsn(100) }]);

@@ -18,7 +18,7 @@ impl ClusterState {
 
     pub(crate) fn note_phases(&mut self, change: LeaderChange) -> Outcome {
         if self.leader_changes.iter().any(|known| known.epoch == change.epoch) {
-            return Outcome::refused("these phases are known");
+            return Outcome::refused("the phases of this leader change are already recorded");
         }
         self.leader_changes.push(change);
         let excess = self.leader_changes.len().saturating_sub(CHANGES_MAX);
@@ -35,7 +35,7 @@ impl ClusterState {
         let known = self.losses.iter().find(|known| known.left == loss.left);
         match known.is_none_or(|known| loss.adds_to(known)) {
             true => Ok(()),
-            false => Err("as much is known of this loss".into()),
+            false => Err("this loss is already recorded in at least as much detail".into()),
         }
     }
 
@@ -126,7 +126,11 @@ mod tests {
         assert_eq!(known(&state), [(left, 950, Some(found("a", 3)))]);
         assert!(matches!(state.apply_of(2, 4, counted("b", 990, 1)), Outcome::Refused(_)));
         assert_eq!(state.apply(5, begun), Outcome::Done);
-        assert_eq!(known(&state), [(left, 950, Some(found("a", 3)))], "proposed once more");
+        assert_eq!(
+            known(&state),
+            [(left, 950, Some(found("a", 3)))],
+            "the history row was proposed again"
+        );
     }
 
     /// WAL that the new leader has is not lost. No loss is estimated for a leader that reported

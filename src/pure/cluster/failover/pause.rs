@@ -98,7 +98,12 @@ impl ClusterState {
         (timeline, way): (u32, &[Switch]),
     ) -> Option<String> {
         let is_another = beside_on == timeline && !self.has_led(member, way, true);
-        is_another.then(|| format!("{member} has another timeline {timeline} than a leader had"))
+        is_another.then(|| {
+            format!(
+                "{member} has a timeline {timeline} that differs from a leader's timeline with the \
+             same ID"
+            )
+        })
     }
 
     /// Updates the pause state. Called after every configuration change.
@@ -135,7 +140,9 @@ impl ClusterState {
     /// Ends the pause after the holder has reported that its guard has a deadline again.
     pub(crate) fn end_pause(&mut self, epoch: u64, resumed: u64) -> Outcome {
         if self.pause.as_ref().and_then(|pause| pause.resumed) != Some(resumed) {
-            return Outcome::refused("the cluster was paused again, or the pause is over");
+            return Outcome::refused(
+                "the cluster was paused again, or the pause has already ended",
+            );
         }
         self.with_lease(epoch, |s| s.pause = None)
     }
@@ -149,7 +156,9 @@ impl ClusterState {
             return Outcome::Done;
         }
         if self.resume_waits_for().is_none() {
-            return Outcome::refused("no pause waits for a leader to end: resume first");
+            return Outcome::refused(
+                "no resume is waiting for the leader; resume the cluster first",
+            );
         }
         self.with_lease(epoch, |s| s.pause = None)
     }

@@ -107,10 +107,18 @@ mod tests {
             assert_eq!(replay.note(minute * 60_000, at, None), 0, "minute {minute}");
         }
         let segment = |name: &str| Some(String::from(name));
-        assert_eq!(replay.note(3_600_000, None, segment("03")), 0, "it accepts no connections");
+        assert_eq!(
+            replay.note(3_600_000, None, segment("03")),
+            0,
+            "the server accepts no connections"
+        );
         assert_eq!(replay.note(3_700_000, None, segment("03")), 100_000);
-        assert_eq!(replay.note(3_710_000, None, None), 110_000, "nothing could be seen");
-        assert_eq!(replay.note(3_710_000, Some(Lsn(59)), None), 110_000, "where it was before");
+        assert_eq!(replay.note(3_710_000, None, None), 110_000, "nothing could be observed");
+        assert_eq!(
+            replay.note(3_710_000, Some(Lsn(59)), None),
+            110_000,
+            "the position is unchanged"
+        );
         assert_eq!(Replay::begin(5_000).note(5_500, None, None), 500);
     }
 

@@ -95,7 +95,8 @@ fn verdict(
                 }
                 None if score.wanted => ("chosen", "was named by the operator".to_owned(), inputs),
                 None if is_passed => {
-                    let rule = "another is further ahead, and its last promotion failed";
+                    let rule = "is preferred over a member that is further ahead but whose last \
+                         promotion failed";
                     ("chosen", rule.to_owned(), inputs)
                 }
                 None => ("chosen", "is furthest ahead".to_owned(), inputs),
@@ -115,10 +116,12 @@ fn verdict(
 /// Returns the reason why the winner is preferred, using Patroni's wording where it exists.
 fn why_not(own: &Score, winner: &Score, name: &str) -> String {
     if winner.wanted {
-        return format!("may lead, but {name} was named by the operator");
+        return format!("is eligible, but {name} was named by the operator");
     }
     if winner.failed != own.failed {
-        return format!("may lead after {name}, as the last promotion here failed");
+        return format!(
+            "is eligible, but ranks after {name} because its own last promotion failed"
+        );
     }
     if winner.place() != own.place() {
         return format!("Wal position of {name} is ahead of my wal position");
@@ -130,7 +133,7 @@ fn why_not(own: &Score, winner: &Score, name: &str) -> String {
         );
     }
     if winner.priority == own.priority {
-        return format!("may lead as well as {name}, whose name comes first");
+        return format!("ranks equally with {name}, whose name sorts first");
     }
     format!(
         "{name} has equally tolerable WAL position and priority {}, while this node has priority {}",

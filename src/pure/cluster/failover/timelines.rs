@@ -102,14 +102,22 @@ mod tests {
         assert_eq!(known.kept(2, Lsn(900)), Some((2, Lsn(900))), "nothing is recorded");
         known.note(5, &way(&[(1, 100), (2, 500)]));
         let kept = |known: &Timelines, on, at| known.kept(on, Lsn(at)).map(|(on, at)| (on, at.0));
-        assert_eq!(kept(&known, 2, 900), Some((2, 500)), "a tail on the parent");
+        assert_eq!(kept(&known, 2, 900), Some((2, 500)), "abandoned WAL on the parent timeline");
         assert_eq!(kept(&known, 2, 400), Some((2, 400)));
         assert_eq!(kept(&known, 1, 900), Some((1, 100)));
         assert_eq!(kept(&known, 5, 900), Some((5, 900)));
-        assert_eq!(kept(&known, 4, 900), None, "nobody knows where it began");
+        assert_eq!(kept(&known, 4, 900), None, "the switch point is unknown");
         known.note(6, &way(&[(1, 100), (2, 600)]));
-        assert_eq!(kept(&known, 5, 900), Some((2, 500)), "abandoned: it parted there");
-        assert_eq!(kept(&known, 5, 300), Some((2, 300)), "it had not got that far");
+        assert_eq!(
+            kept(&known, 5, 900),
+            Some((2, 500)),
+            "an abandoned timeline is capped at its switch point"
+        );
+        assert_eq!(
+            kept(&known, 5, 300),
+            Some((2, 300)),
+            "the server had not reached the switch point"
+        );
         assert_eq!(kept(&known, 2, 900), Some((2, 600)));
         assert!(known.began_between(2, 6) && known.began_between(4, 6));
         assert!(!known.began_between(2, 5) && !known.began_between(5, 6));
@@ -124,7 +132,11 @@ mod tests {
         assert_eq!(known.kept(3, Lsn(200)), Some((3, Lsn(200))));
         assert_eq!(known.kept(8, Lsn(900)), None);
         known.note(5, &way(&[(5, 100)]));
-        assert_eq!(known.kept(5, Lsn(900)), Some((5, Lsn(300))), "a record that leads to itself");
+        assert_eq!(
+            known.kept(5, Lsn(900)),
+            Some((5, Lsn(300))),
+            "a timeline recorded as its own parent"
+        );
     }
 
     #[test]

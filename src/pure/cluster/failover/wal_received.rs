@@ -72,9 +72,13 @@ mod tests {
         let cluster = ClusterState { sync, ..cluster.clone() };
         assert_eq!(receiver(&cluster, heard, None, (3, Lsn(9))), Some("a"));
         assert_eq!(receiver(&cluster, heard, None, (3, Lsn(10))), None, "b is asynchronous");
-        assert_eq!(receiver(&cluster, heard, Some("b"), (3, Lsn(10))), Some("b"), "it was ordered");
+        assert_eq!(
+            receiver(&cluster, heard, Some("b"), (3, Lsn(10))),
+            Some("b"),
+            "the operator named b"
+        );
         let cluster = ClusterState { sync: Some(Sync::default()), ..cluster.clone() };
         let found = receiver(&cluster, heard, None, (3, Lsn(10)));
-        assert_eq!(found, Some("b"), "commits wait for nobody");
+        assert_eq!(found, Some("b"), "the synchronous set is empty");
     }
 }

@@ -79,11 +79,11 @@ mod tests {
             let checked = state.check_token(key(number), &member("n8", false), now_s);
             checked.map_err(String::from)
         };
-        let again = "make another with `surus ctl token new`";
-        assert_eq!(told(1, 0), Err(format!("the token 01010101 was used already: {again}")));
-        assert_eq!(told(2, 0), Err(format!("the token 02020202 was revoked: {again}")));
+        let again = "create a new one with `surus ctl token new`";
+        assert_eq!(told(1, 0), Err(format!("the token 01010101 was already used; {again}")));
+        assert_eq!(told(2, 0), Err(format!("the token 02020202 was revoked; {again}")));
         assert_eq!(told(3, 999), Ok(()));
-        let expired = format!("the token 03030303 expired at 1970-01-01T00:16:40Z: {again}");
+        let expired = format!("the token 03030303 expired at 1970-01-01T00:16:40Z; {again}");
         assert_eq!(told(3, 1000), Err(expired));
         assert!(told(4, 0).is_err_and(|why| why.starts_with("this cluster does not know")));
     }
@@ -106,7 +106,10 @@ mod tests {
             (vec![true, true, true, false], vec![true, false, false, true])
         );
         state.admit(9, member("n9", false), Some(NodeKey([2; 32])));
-        assert!(state.without_vote.contains(&9), "it waits for an order");
+        assert!(
+            state.without_vote.contains(&9),
+            "a learner has no vote until the operator grants one"
+        );
     }
 
     #[test]

@@ -85,9 +85,12 @@ impl KnownKeys {
         match token {
             _ if self.is_proved(id, proved) => Ok(()),
             Some(token) => tokens::usable(&self.tokens, token, now_s).map(drop),
-            None => Err("the two nodes have no raft.password in common, and the log names no member with \
-                         this key: give it the password of the others, or a token (`surus ctl token new`)"
-                .into()),
+            None => Err(
+                "the two nodes have no raft.password in common, and no member in the Raft log has \
+                 this key; configure the cluster's password on the node, or give it a token \
+                 (`surus ctl token new`)"
+                    .into(),
+            ),
         }
     }
 
@@ -103,9 +106,9 @@ impl KnownKeys {
         let Some(shown) = proved.first() else { return self.check_without_key(name) };
         match self.members.get(&id) {
             Some((name, Some(known))) if !proved.contains(known) => Err(problem!(
-                "{name} ({id:016x}) has the key {known}, not {shown}: if its raft.data_dir was restored or \
-                 copied, move that aside and start it again, then it joins as a new member; if not, \
-                 somebody who knows raft.password greets in its name"
+                "{name} ({id:016x}) has the key {known}, not {shown}: if its raft.data_dir was \
+                 restored or copied, move that aside and restart the node so that it joins as a \
+                 new member; otherwise someone who knows raft.password is impersonating it"
             )),
             _ => Ok(()),
         }
@@ -115,8 +118,8 @@ impl KnownKeys {
     /// every member runs a version that presents its key.
     fn check_without_key(&self, name: &str) -> Result<(), Problem> {
         let in_use = self.members.values().any(|(_, key)| key.is_some());
-        let told =
-            "shows no key, as versions before 0.2.0 do: install the version that the others run";
+        let told = "presents no key, like versions before 0.2.0; install the version that the other \
+             members run";
         if in_use { Err(problem!("{name} {told}")) } else { Ok(()) }
     }
 }
@@ -124,8 +127,8 @@ impl KnownKeys {
 /// Returns the error for a removed member that has reconnected with its old state.
 pub fn removed(id: RaftId, name: &str) -> Problem {
     problem!(
-        "{name} ({id:016x}) was removed from the cluster: move its raft.data_dir aside and start it \
-         again, then it joins as a new member"
+        "{name} ({id:016x}) was removed from the cluster: move its raft.data_dir aside and \
+         restart it so that it joins as a new member"
     )
 }
 
@@ -180,14 +183,22 @@ mod tests {
     fn a_member_is_known_by_its_key_once_it_has_told_it() {
         let known = cluster([Some(key(1)), None, None]).known_keys();
         assert_eq!(known.check(1, "n1", &[key(1)]), Ok(()));
-        assert_eq!(known.check(1, "n1", &[key(9), key(1)]), Ok(()), "it had that one before");
+        assert_eq!(
+            known.check(1, "n1", &[key(9), key(1)]),
+            Ok(()),
+            "the registered key is a previous key of the node"
+        );
         let told = known.check(1, "x", &[key(9)]).expect_err("another").to_string();
         let both = format!("n1 (0000000000000001) has the key {}, not {}", key(1), key(9));
         assert!(told.starts_with(&both) && told.contains("move that aside"), "{told}");
-        assert_eq!(known.check(2, "n2", &[key(9)]), Ok(()), "the first that it shows");
+        assert_eq!(
+            known.check(2, "n2", &[key(9)]),
+            Ok(()),
+            "the first key that a member presents is accepted"
+        );
         assert!(known.is_proved(1, &[key(9), key(1)]) && !known.is_proved(1, &[key(9)]));
-        assert!(!known.is_proved(2, &[key(9)]), "it may be anybody's");
-        assert_eq!(known.check(7, "n7", &[key(9)]), Ok(()), "a stranger may ask to join");
+        assert!(!known.is_proved(2, &[key(9)]), "the member has no registered key");
+        assert_eq!(known.check(7, "n7", &[key(9)]), Ok(()), "an unknown node may ask to join");
     }
 
     /// Nodes without a key are admitted until every member presents one, and are rejected
@@ -198,7 +209,10 @@ mod tests {
         assert_eq!(cluster([None; 3]).known_keys().check(2, "n2", &[]), Ok(()));
         let known = cluster([Some(key(1)), None, None]).known_keys();
         for id in [1, 2, 7] {
-            assert!(known.check(id, "n", &[]).is_err_and(|told| told.says("shows no key")), "{id}");
+            assert!(
+                known.check(id, "n", &[]).is_err_and(|told| told.says("presents no key")),
+                "{id}"
+            );
         }
     }
 
@@ -209,13 +223,16 @@ mod tests {
         state.forget_member(3);
         let known = state.known_keys();
         for (id, shown) in [(3, key(3)), (3, key(9)), (7, key(3))] {
-            let told = known.check(id, "n3", &[shown]).expect_err("it was removed");
+            let told = known.check(id, "n3", &[shown]).expect_err("the member was removed");
             assert!(
                 told.says("was removed from the cluster: move its raft.data_dir aside"),
                 "{told}"
             );
         }
-        assert!(known.check(7, "n3", &[key(9), key(3)]).is_err(), "it had that one before");
+        assert!(
+            known.check(7, "n3", &[key(9), key(3)]).is_err(),
+            "a previous key of the node is revoked"
+        );
     }
 
     /// Spec: SEC-11, SEC-12.
@@ -238,11 +255,15 @@ mod tests {
             known.admit(id, &[key(shown)], token.map(key), now_s)
         };
         assert_eq!(admits(2, 2, None, 0), Ok(()));
-        assert_eq!(admits(2, 2, Some(6), 99), Ok(()), "the one by which it joined");
+        assert_eq!(
+            admits(2, 2, Some(6), 99),
+            Ok(()),
+            "a member may present the token that it joined with"
+        );
         assert!(admits(2, 9, None, 0).is_err() && admits(3, 3, None, 0).is_err());
         assert_eq!(admits(9, 9, Some(5), 9), Ok(()));
         assert!(admits(9, 9, Some(5), 10).is_err_and(|told| told.says("expired")));
-        assert!(admits(9, 9, Some(6), 0).is_err_and(|told| told.says("was used already")));
+        assert!(admits(9, 9, Some(6), 0).is_err_and(|told| told.says("was already used")));
         assert!(admits(9, 9, Some(7), 0).is_err_and(|told| told.says("does not know the token")));
     }
 
@@ -253,7 +274,7 @@ mod tests {
         known.add_named(9, "h:9", key(9));
         assert!(known.is_of_member(key(1)) && !known.is_of_member(key(8)));
         assert_eq!(known.admit(9, &[key(9)], None, 0), Ok(()));
-        assert_eq!((known.name(1), known.name(9)), (Some("n1"), None), "that is its address");
+        assert_eq!((known.name(1), known.name(9)), (Some("n1"), None), "an address is not a name");
     }
 
     /// Removing a member that claimed another member's key does not lock out the other member.
@@ -267,7 +288,7 @@ mod tests {
     #[test]
     fn a_key_lets_in_only_where_there_are_others_or_tokens() {
         let mut state = cluster([Some(key(1)), None, None]);
-        assert!(!state.known_keys().may_admit(), "that is its own");
+        assert!(!state.known_keys().may_admit(), "the only key is this node's own");
         let role = tokens::TokenRole::Any;
         let token = IssuedToken { key: key(5), role, until_s: 10, uses: 1, revoked: false };
         state.tokens.push(token);
@@ -275,6 +296,6 @@ mod tests {
         state.forget_member(3);
         let mut known = state.known_keys();
         known.add_named(3, "h:3", key(3));
-        assert!(known.is_member(2) && !known.is_member(3), "it was removed");
+        assert!(known.is_member(2) && !known.is_member(3), "the member was removed");
     }
 }

@@ -36,7 +36,7 @@ impl TryFrom<String> for NodeKey {
     type Error = Problem;
 
     fn try_from(text: String) -> Result<NodeKey, Problem> {
-        let wrong = || problem!("a node's key has 64 hexadecimal digits");
+        let wrong = || problem!("a node key must have 64 hexadecimal digits");
         if text.len() != 64 || !text.bytes().all(|digit| digit.is_ascii_hexdigit()) {
             return Err(wrong());
         }

@@ -9,13 +9,13 @@ impl ClusterState {
     /// `None` if it can be removed.
     pub fn objection_to_removal(&self, id: RaftId) -> Option<String> {
         let Some(member) = self.members.get(&id) else {
-            return Some(format!("{id:016x} is no member of the cluster"));
+            return Some(format!("{id:016x} is not a member of the cluster"));
         };
         let name = &member.name;
         if self.lease.as_ref().is_some_and(|lease| lease.holder == id) {
             return Some(format!(
-                "{name} holds the leader lease: hand it over first (`surus ctl switchover`), or wait \
-                 until another node leads"
+                "{name} holds the leader lease; run `surus ctl switchover` first, or wait until \
+                 another node is the leader"
             ));
         }
         let sync = self.sync.as_ref()?;
@@ -23,8 +23,8 @@ impl ClusterState {
         let other = self.members.iter().any(|(other, m)| *other != id && m.name == *name);
         (named && !other).then(|| {
             format!(
-                "{name} is in the synchronous set and may be the only one that holds all that was \
-                 acknowledged: wait until a leader has taken it out of the set"
+                "{name} is in the synchronous set and may be the only member that has all \
+                 acknowledged commits; wait until a leader has removed it from the set"
             )
         })
     }
@@ -61,7 +61,7 @@ impl ClusterState {
 
     pub(crate) fn keep_member(&mut self, id: RaftId, reason: String) -> Outcome {
         if self.removing.remove(&id).is_none() {
-            return Outcome::refused(format!("nobody wants {id:016x} removed"));
+            return Outcome::refused(format!("no removal of {id:016x} was requested"));
         }
         self.removing_alive.remove(&id);
         self.kept = Some(Kept { id, index: self.applied, reason });
@@ -114,7 +114,7 @@ mod tests {
     fn refused(state: &mut ClusterState, command: Command) -> String {
         match state.apply(9, command) {
             Outcome::Refused(why) => why.to_string(),
-            Outcome::Done => panic!("it was done"),
+            Outcome::Done => panic!("the command was accepted"),
         }
     }
 
@@ -125,7 +125,7 @@ mod tests {
         let said = refused(&mut state, remove(1));
         assert!(said.starts_with("n1 holds the leader lease"), "{said}");
         let said = refused(&mut state, remove(9));
-        assert!(said.ends_with("is no member of the cluster"), "{said}");
+        assert!(said.ends_with("is not a member of the cluster"), "{said}");
         let sync_standby = vec![String::from("n2")];
         state.sync = Some(Sync { leader: "n1".into(), sync_standby, ..Sync::default() });
         let said = refused(&mut state, remove(2));
@@ -167,7 +167,7 @@ mod tests {
         let keep = Command::KeepMember { id: 3, reason: "it answers".into() };
         assert_eq!(state.apply(6, keep.clone()), Outcome::Done);
         assert!(state.removing.is_empty() && state.members.contains_key(&3));
-        assert!(refused(&mut state, keep).starts_with("nobody wants"));
+        assert!(refused(&mut state, keep).starts_with("no removal of"));
         state.forget_member(3);
         assert_eq!((state.members.len(), state.removed.clone()), (2, vec![3]));
     }
@@ -182,7 +182,7 @@ mod tests {
             assert_eq!(state.apply(9, command), Outcome::Done);
             assert_eq!(state.removing_alive.len(), state.removing.len());
         }
-        assert!(state.is_without_vote(3), "it may be the arbiter");
+        assert!(state.is_without_vote(3), "the member may be the arbiter");
         state.forget_member(3);
         assert!(state.removing_alive.is_empty());
     }
@@ -197,7 +197,10 @@ mod tests {
         let sync = Some(Sync { leader: "n1".into(), sync_standby, ..Sync::default() });
         let mut state = ClusterState { sync, ..cluster() };
         assert_eq!(state.clone().apply(9, insists.clone()), Outcome::Done);
-        assert!(refused(&mut state, remove(2)).contains("synchronous set"), "it may come back");
+        assert!(
+            refused(&mut state, remove(2)).contains("synchronous set"),
+            "the member may return"
+        );
         state.lease = None;
         assert!(refused(&mut state, insists).contains("synchronous set"));
     }
@@ -221,6 +224,9 @@ mod tests {
         }
         [3, 2, 3].into_iter().for_each(|id| state.forget_member(id));
         assert_eq!((state.removed.as_slice(), state.members.len()), (&[2, 3][..], 1));
-        assert!(state.removing.is_empty() && state.without_vote.is_empty(), "it is carried out");
+        assert!(
+            state.removing.is_empty() && state.without_vote.is_empty(),
+            "the removal is complete"
+        );
     }
 }

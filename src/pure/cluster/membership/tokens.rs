@@ -56,11 +56,11 @@ impl IssuedToken {
     pub fn check(&self, now_s: u64) -> Result<(), Problem> {
         let how = match () {
             () if self.revoked => String::from("was revoked"),
-            () if self.uses == 0 => String::from("was used already"),
+            () if self.uses == 0 => String::from("was already used"),
             () if now_s >= self.until_s => format!("expired at {}", self.until()),
             () => return Ok(()),
         };
-        Err(problem!("the token {} {how}: make another with `surus ctl token new`", self.id()))
+        Err(problem!("the token {} {how}; create a new one with `surus ctl token new`", self.id()))
     }
 
     /// Returns the expiry time for display.
@@ -79,12 +79,12 @@ impl IssuedToken {
             (TokenRole::Any, _) | (TokenRole::Witness, true) => Ok(()),
             (TokenRole::Voter | TokenRole::Learner, false) => Ok(()),
             (TokenRole::Witness, false) => Err(problem!(
-                "the token {id} is for a witness, and {name} has a section `postgresql`: take that out, or make \
-                 another with `surus ctl token new`"
+                "the token {id} is for a witness, but {name} has a `postgresql` section; remove \
+                 the section, or create a new token with `surus ctl token new`"
             )),
             (_, true) => Err(problem!(
-                "the token {id} is for a node with PostgreSQL, and {name} has no section `postgresql`: make \
-                 another with `surus ctl token new --role witness`"
+                "the token {id} is for a node with PostgreSQL, but {name} has no `postgresql` \
+                 section; create a new token with `surus ctl token new --role witness`"
             )),
         }
     }
@@ -96,8 +96,8 @@ impl IssuedToken {
 /// Returns a message for the joining node.
 pub fn usable(tokens: &[IssuedToken], key: NodeKey, now_s: u64) -> Result<&IssuedToken, Problem> {
     let token = tokens.iter().find(|token| token.key == key).ok_or(
-        "this cluster does not know the token: it is for another one, or was issued long ago; make one with \
-         `surus ctl token new`",
+        "this cluster does not know the token: it is for another cluster or was issued long ago; \
+         create a new one with `surus ctl token new`",
     )?;
     token.check(now_s).map(|()| token)
 }

@@ -16,12 +16,12 @@ impl ClusterState {
     /// Grants or withdraws a member's vote. This is idempotent.
     pub(crate) fn set_vote(&mut self, id: RaftId, vote: bool) -> Outcome {
         let Some(member) = self.members.get(&id) else {
-            return Outcome::refused(format!("{id:016x} is no member of the cluster"));
+            return Outcome::refused(format!("{id:016x} is not a member of the cluster"));
         };
         if vote && member.tags.novote() {
             let name = &member.name;
             return Outcome::refused(format!(
-                "{name} has the tag novote in its file: take that out"
+                "{name} has the tag novote in its configuration file; remove the tag first"
             ));
         }
         match vote {
@@ -49,7 +49,7 @@ mod tests {
         assert_eq!(state.set_vote(1, false), Outcome::Done);
         assert!(state.is_without_vote(1));
         assert_eq!((state.set_vote(1, true), state.is_without_vote(1)), (Outcome::Done, false));
-        let tagged = "n2 has the tag novote in its file: take that out";
+        let tagged = "n2 has the tag novote in its configuration file; remove the tag first";
         assert_eq!(state.set_vote(2, true), Outcome::refused(tagged));
         assert!(matches!(state.set_vote(3, false), Outcome::Refused(_)));
     }

@@ -55,7 +55,7 @@ mod tests {
             way_to_the_leader(&cluster, own).iter().map(|m| m.name.clone()).collect::<Vec<_>>()
         };
         assert_eq!(names(3), ["n3", "n2"]);
-        assert_eq!(names(4), ["n4"], "without its leader");
-        assert_eq!(names(5).len(), 6, "they go round, and that ends");
+        assert_eq!(names(4), ["n4"], "the leader is excluded");
+        assert_eq!(names(5).len(), 6, "a cycle terminates");
     }
 }

@@ -144,7 +144,7 @@ mod tests {
         let leader = Facts { sql: Some(theirs), ..Facts::default() };
         let heard = |id: &RaftId| (*id == 1).then_some(&leader);
         let replica = Replica::beside_leader((2, never_leads), &cluster, sql, heard);
-        look(&replica.expect("the leader answers"))
+        look(&replica.expect("the leader has reported facts"))
     }
 
     fn standby(server_version: u32, slots: Vec<Slot>) -> SqlFacts {
@@ -234,17 +234,23 @@ mod tests {
             })
         };
         let never_leads = || json!({"nofailover": true});
-        assert!(!drops(never_leads(), &known, slot("cdc", 50)), "the operator made it");
+        assert!(!drops(never_leads(), &known, slot("cdc", 50)), "the operator created the slot");
         seen(json!({}), &copied, |replica| replica.look(&all, &mut known));
         assert!(!drops(json!({}), &known, slot("cdc", 50)));
         assert!(drops(never_leads(), &known, slot("cdc", 50)));
         assert!(drops(json!({"nostream": true}), &known, slot("cdc", 50)));
         let synced = Slot { synced: true, ..slot("cdc", 50) };
-        assert!(!drops(never_leads(), &known, synced), "PostgreSQL moves it, and does not drop it");
+        assert!(
+            !drops(never_leads(), &known, synced),
+            "PostgreSQL advances a synced slot and does not allow dropping it"
+        );
         known.drop_copy("cdc");
-        assert!(drops(never_leads(), &known, slot("cdc", 50)), "it is there still");
+        assert!(drops(never_leads(), &known, slot("cdc", 50)), "the copy still exists");
         known.note_dropped("cdc");
-        assert!(!drops(never_leads(), &known, slot("cdc", 50)), "the operator has made one since");
+        assert!(
+            !drops(never_leads(), &known, slot("cdc", 50)),
+            "the operator has since created a new slot"
+        );
     }
 
     /// A member that follows the archive may become the leader. A slot created there would start
@@ -256,14 +262,17 @@ mod tests {
         let mut sql = standby(150_000, vec![slot("cdc", 50)]);
         seen(json!({"nostream": true}), &sql, |replica| {
             replica.look(&all, &mut known);
-            assert!(replica.steps(&all, &known).is_empty(), "the operator made this one");
+            assert!(replica.steps(&all, &known).is_empty(), "the operator created the slot");
         });
         (sql.in_recovery, sql.slots) = (false, vec![]);
         known.judge(&["cdc"], &sql, &Timelines::default());
         assert!(known.is_lost("cdc") && !known.is_missing("cdc", &sql.slots));
         let synced = standby(170_000, vec![Slot { synced: true, ..slot("cdc", 50) }]);
         seen(json!({"nofailover": true}), &synced, |replica| replica.look(&all, &mut known));
-        assert!(known.is_ready("cdc"), "PostgreSQL has copied it, and the tag may go");
+        assert!(
+            known.is_ready("cdc"),
+            "PostgreSQL has synchronized the slot, and the tag may be removed"
+        );
     }
 
     /// The leader retains the rows through the physical slot that the replica streams from.

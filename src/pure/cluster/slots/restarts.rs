@@ -107,7 +107,7 @@ mod tests {
         assert!(!is_due(&[], false, 1_000) && !is_due(&["cdc"], true, 1_000));
         assert!(is_due(&["cdc"], false, 2_000));
         assert!(!is_due(&["cdc"], false, 1_999 + RESTART_AGAIN_MS));
-        assert!(is_due(&["cdc", "new"], false, 3_000), "another one waits");
+        assert!(is_due(&["cdc", "new"], false, 3_000), "another slot is waiting");
         assert!(is_due(&["cdc"], false, 3_000 + RESTART_AGAIN_MS));
     }
 }

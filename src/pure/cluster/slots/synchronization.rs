@@ -108,7 +108,11 @@ mod tests {
             let plan = of_n1(leader, &json!({}));
             assert!(plan.needs_worker());
             assert_eq!(plan.synced_flag("sub", true), Some(true));
-            assert_eq!(plan.synced_flag("sub", false), None, "it was created on this standby");
+            assert_eq!(
+                plan.synced_flag("sub", false),
+                None,
+                "the slot was created on this standby"
+            );
         }
     }
 

@@ -103,13 +103,17 @@ mod tests {
         let never_leads = Tags::from(&json!({"nofailover": true}));
         let tagged = awaited(|c| c.facts.get_mut(&3).expect("n3").tags = never_leads);
         assert_eq!(tagged, without_n3);
-        assert_eq!(awaited(|c| c.facts.retain(|id, _| *id != 3)), without_n3, "it is silent");
-        assert_eq!(awaited(|c| c.sql.slots[1].active = false), without_n3, "it is away");
+        assert_eq!(
+            awaited(|c| c.facts.retain(|id, _| *id != 3)),
+            without_n3,
+            "n3 reports no facts"
+        );
+        assert_eq!(awaited(|c| c.sql.slots[1].active = false), without_n3, "n3 is disconnected");
         assert_eq!(awaited(|c| c.sql.slots[1].lost = true), without_n3);
         assert_eq!(
             awaited(|c| c.sql.slots.retain(|slot| slot.name != "n3")),
             without_n3,
-            "it has no slot"
+            "n3 has no slot"
         );
         assert_eq!(awaited(|c| c.sql.replication[1].state = "catchup".into()), without_n3);
         assert_eq!(awaited(|c| c.sql.replication.clear()).as_deref(), Some(""));
@@ -124,7 +128,7 @@ mod tests {
             awaited(|c| c.cluster.sync = Some(sync))
         };
         assert_eq!(with(&["n3"]).as_deref(), Some("n3"));
-        assert_eq!(with(&[]).as_deref(), Some(""), "nobody else may lead");
+        assert_eq!(with(&[]).as_deref(), Some(""), "no other member is eligible");
     }
 
     #[test]

@@ -60,8 +60,8 @@ mod tests {
         assert_eq!(unusable(&standby, &primary), ["left"]);
         assert_eq!(unusable(&standby, &config(json!({"host": "a"}))), ["left", "cdc"]);
         let leads = SqlFacts { in_recovery: false, ..standby.clone() };
-        assert!(unusable(&leads, &primary).is_empty(), "its consumer may come back");
+        assert!(unusable(&leads, &primary).is_empty(), "the consumer may reconnect");
         let decodes = SqlFacts { server_version: 160_001, ..standby };
-        assert!(unusable(&decodes, &primary).is_empty(), "a consumer may read there");
+        assert!(unusable(&decodes, &primary).is_empty(), "a consumer may decode on this standby");
     }
 }

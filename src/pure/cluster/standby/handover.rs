@@ -30,21 +30,21 @@ impl Token {
     pub fn is_replayed(&self, identity: &str, timeline: u32, replayed: Lsn) -> Result<(), Problem> {
         if identity != self.system_identifier {
             return Err(problem!(
-                "the token is of the system identifier {}, this cluster is {identity}",
+                "the token has system identifier {}, but this cluster has {identity}",
                 self.system_identifier
             ));
         }
         if timeline > self.timeline {
             return Err(problem!(
-                "the token is of timeline {}, and the remote has gone on to timeline {timeline}: \
-                 it was promoted since",
+                "the token is for timeline {}, but the remote cluster has since been promoted to \
+                 timeline {timeline}",
                 self.timeline
             ));
         }
         if timeline < self.timeline || replayed <= self.lsn {
             return Err(problem!(
                 "replay is at {replayed} on timeline {timeline} and has not passed the token's \
-                 {} on timeline {}",
+                 LSN {} on timeline {}",
                 self.lsn,
                 self.timeline
             ));
@@ -65,8 +65,8 @@ impl FromStr for Token {
     fn from_str(text: &str) -> Result<Token, Problem> {
         let wrong = || {
             problem!(
-                "`{text}` is not a handover token such as 7575292331414216201:3:0/3000148, which \
-                 demote-cluster prints"
+                "`{text}` is not a handover token; specify the token that demote-cluster printed, \
+                 such as 7575292331414216201:3:0/3000148"
             )
         };
         let mut parts = text.trim().splitn(3, ':');
@@ -104,7 +104,7 @@ mod tests {
         let token: Token = "771:3:0/3000148".parse().expect("a token");
         assert_eq!(token.is_replayed("771", 3, Lsn(0x300_01C0)), Ok(()));
         let missing = |id: &str, timeline, lsn| token.is_replayed(id, timeline, Lsn(lsn)).is_err();
-        assert!(missing("771", 3, 0x300_0148), "the record begins there");
+        assert!(missing("771", 3, 0x300_0148), "the checkpoint record starts at this LSN");
         assert!(missing("771", 2, 0x400_0000) && missing("771", 4, 0x400_0000));
         assert!(missing("772", 3, 0x400_0000));
     }

@@ -133,7 +133,7 @@ mod tests {
         assert_eq!(at(Some(&facts(true, "771"))), RemoteRelation::Same);
         assert_eq!(at(Some(&facts(true, "772"))), RemoteRelation::Foreign);
         let old = RemoteFacts { address: "b:5432".into(), ..facts(true, "772") };
-        assert_eq!(at(Some(&old)), RemoteRelation::Unknown, "that was another remote");
+        assert_eq!(at(Some(&old)), RemoteRelation::Unknown, "the poll was of another remote");
         let archive = StandbyCluster { restore_command: Some("x".into()), ..Default::default() };
         assert_eq!(standing(&archive, None, Some("771")), RemoteRelation::Same);
     }
@@ -154,7 +154,10 @@ mod tests {
         let last = RemoteFacts { address: "b:5432".into(), ..writes(4) };
         let silent = RemoteFacts { answered_by: None, ..writes(0) };
         assert!([foreign, standby, last, silent].iter().all(|remote| lacks(remote, 5)));
-        assert!(!leader_lacks_timeline(None, (None, None), (4, 5)), "it follows no remote");
+        assert!(
+            !leader_lacks_timeline(None, (None, None), (4, 5)),
+            "the cluster follows no remote"
+        );
     }
 
     #[test]
@@ -172,7 +175,7 @@ mod tests {
         let standby = RemoteFacts { accepts_writes: Some(false), ..remote };
         assert!(
             !is_behind_remote(Some(&standby), Some(&own(None, 1))),
-            "nobody rewinds to a standby"
+            "a standby is never a rewind source"
         );
     }
 
@@ -183,7 +186,10 @@ mod tests {
         let own = |in_recovery| SqlFacts { in_recovery, timeline: 1, ..SqlFacts::default() };
         assert!(is_behind_remote(Some(&remote(2)), Some(&own(true))));
         assert!(!is_behind_remote(Some(&remote(2)), Some(&own(false))));
-        assert!(!is_behind_remote(Some(&remote(0)), Some(&own(true))), "it did not say");
+        assert!(
+            !is_behind_remote(Some(&remote(0)), Some(&own(true))),
+            "the remote reported no timeline"
+        );
         assert!(!is_behind_remote(Some(&remote(2)), None) && !is_behind_remote(None, None));
         let busy = |slot_busy_looks| RemoteFacts { slot_busy_looks, ..remote(1) }.slot_is_taken();
         assert!(!busy(1) && busy(2));

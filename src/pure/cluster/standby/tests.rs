@@ -45,7 +45,7 @@ fn seen(cluster: &ClusterState, accepts_writes: Option<bool>) -> RemoteFacts {
 }
 
 fn may(cluster: &ClusterState, remote: Option<&RemoteFacts>) -> Result<(), Problem> {
-    let section = cluster.dynamic().standby_cluster.expect("it still follows");
+    let section = cluster.dynamic().standby_cluster.expect("the cluster still follows a remote");
     cluster.may_be_promoted(&section, Some(&own(100)), remote)
 }
 
@@ -57,7 +57,7 @@ fn the_last_section_counts_of_a_replaced_configuration_too() {
         let command = Command::SetConfig { value, expected: None };
         assert_eq!(cluster.apply(11, command), Outcome::Done);
     }
-    let section = cluster.dynamic().standby_cluster.expect("it still follows");
+    let section = cluster.dynamic().standby_cluster.expect("the cluster still follows a remote");
     assert_eq!(section.host.as_deref(), Some("b"));
 }
 
@@ -68,15 +68,16 @@ fn an_edit_alone_does_not_promote_while_the_remote_writes() {
     assert!(!cluster.dynamic().leaves_standby);
     edit(&mut cluster);
     let dynamic = cluster.dynamic();
-    assert!(dynamic.leaves_standby, "it follows whom it followed");
+    assert!(dynamic.leaves_standby, "the cluster follows its previous remote");
     assert_eq!(dynamic.standby_cluster.and_then(|s| s.port), Some(5433));
-    let why = may(&cluster, Some(&seen(&cluster, Some(true)))).expect_err("it writes there");
+    let why =
+        may(&cluster, Some(&seen(&cluster, Some(true)))).expect_err("the remote accepts writes");
     assert!(why.says("a:5433 still accepts writes") && why.says("--even-if"), "{why}");
-    assert!(may(&cluster, None).is_err(), "nobody has asked it");
+    assert!(may(&cluster, None).is_err(), "the remote has not been polled");
     let old = RemoteFacts { config_version: 10, ..seen(&cluster, Some(false)) };
-    assert!(may(&cluster, Some(&old)).is_err(), "that was before the edit");
+    assert!(may(&cluster, Some(&old)).is_err(), "the poll predates the edit");
     assert_eq!(may(&cluster, Some(&seen(&cluster, Some(false)))), Ok(()), "read-only");
-    assert_eq!(may(&cluster, Some(&seen(&cluster, None))), Ok(()), "it is down");
+    assert_eq!(may(&cluster, Some(&seen(&cluster, None))), Ok(()), "the remote is down");
 }
 
 /// Spec: SC-30.
@@ -89,7 +90,11 @@ fn the_operator_may_overrule_and_may_set_a_term() {
     let token = Some("771:1:0/64".parse().expect("a token"));
     let order = Order { token, even_if_remote_writes: true };
     assert_eq!(cluster.apply(13, Command::PromoteCluster { order }), Outcome::Done);
-    assert!(may(&cluster, None).expect_err("0x64 begins there").says("has not passed"));
+    assert!(
+        may(&cluster, None)
+            .expect_err("the checkpoint record starts at 0x64")
+            .says("has not passed")
+    );
 }
 
 /// Spec: PA-45, SC-35.
@@ -99,7 +104,7 @@ fn a_promotion_waits_for_the_end_of_a_pause() {
     let order = Order { token: None, even_if_remote_writes: true };
     assert_eq!(cluster.apply(12, Command::PromoteCluster { order }), Outcome::Done);
     cluster.pause = Some(Pause::default());
-    assert!(may(&cluster, None).expect_err("it waits").says("the cluster is paused"));
+    assert!(may(&cluster, None).expect_err("the promotion waits").says("the cluster is paused"));
     cluster.pause = None;
     assert_eq!(may(&cluster, None), Ok(()));
 }
@@ -115,23 +120,23 @@ fn the_log_says_first_that_nobody_is_followed() {
     };
     let before = cluster.config_version;
     let refused = cluster.apply(11, leave(before));
-    assert!(matches!(refused, Outcome::Refused(_)), "the section stands");
+    assert!(matches!(refused, Outcome::Refused(_)), "the section is still present");
     edit(&mut cluster);
     let now = cluster.config_version;
     let (epoch, timeline, config_version) = (3, None, None);
     let other = cluster.apply(12, Command::LeaveStandby { epoch, timeline, config_version });
-    assert!(matches!(other, Outcome::Refused(_)), "another led then");
+    assert!(matches!(other, Outcome::Refused(_)), "another member led in that epoch");
     let late = cluster.apply(12, leave(before));
-    assert!(now != before && matches!(late, Outcome::Refused(_)), "it was judged before");
+    assert!(now != before && matches!(late, Outcome::Refused(_)), "the check predates the edit");
     assert_eq!(cluster.apply(13, leave(now)), Outcome::Done);
     assert_eq!((cluster.standby.clone(), cluster.config_version), (None, 13));
-    assert_eq!(cluster.timeline, 7, "set aside: whoever leads next takes another");
+    assert_eq!(cluster.timeline, 7, "the timeline is reserved, so the next leader uses another");
     assert_eq!(cluster.dynamic().standby_cluster, None);
-    assert!(cluster.needs_left_archive(6, false), "its leader is not promoted yet");
+    assert!(cluster.needs_left_archive(6, false), "the leader is not promoted yet");
     assert!(!cluster.needs_left_archive(6, true) && !cluster.needs_left_archive(7, false));
     let order = Order::default();
     let again = cluster.apply(14, Command::PromoteCluster { order });
-    assert!(matches!(again, Outcome::Refused(_)), "it is no standby cluster");
+    assert!(matches!(again, Outcome::Refused(_)), "the cluster is no longer a standby cluster");
 }
 
 /// Spec: SC-1, SC-2.
@@ -144,9 +149,9 @@ fn a_section_that_comes_back_takes_the_order_back() {
     cluster.apply(12, Command::PatchConfig { patch });
     assert!(!cluster.dynamic().leaves_standby);
     edit(&mut cluster);
-    assert!(may(&cluster, Some(&seen(&cluster, Some(true)))).is_err(), "the order is gone");
+    assert!(may(&cluster, Some(&seen(&cluster, Some(true)))).is_err(), "the request was canceled");
     let follows = |cluster: &ClusterState| {
-        let standby = cluster.standby.as_ref().expect("it follows");
+        let standby = cluster.standby.as_ref().expect("the cluster follows a remote");
         (standby.section["host"].clone(), standby.order.is_some())
     };
     let patch = json!({"standby_cluster": {"host": "b"}});
@@ -155,11 +160,15 @@ fn a_section_that_comes_back_takes_the_order_back() {
     cluster.apply(14, Command::PromoteCluster { order: Order::default() });
     assert_eq!(follows(&cluster), (json!("b"), true));
     cluster.apply(15, Command::PatchConfig { patch });
-    assert_eq!(follows(&cluster), (json!("b"), false), "the same section, after the order");
+    assert_eq!(
+        follows(&cluster),
+        (json!("b"), false),
+        "the same section was restored after the request"
+    );
     let idle = json!({"standby_cluster": {"primary_slot_name": "x"}});
     let mut primary = ClusterState { config: Some(json!({})), ..ClusterState::default() };
     primary.apply(1, Command::PatchConfig { patch: idle });
-    assert_eq!(primary.standby, None, "there is nothing to follow in it");
+    assert_eq!(primary.standby, None, "the section names nothing to follow");
 }
 
 /// Adding the section, whether by mistake or deliberately, does not discard commits that were
@@ -168,7 +177,7 @@ fn a_section_that_comes_back_takes_the_order_back() {
 fn what_was_acknowledged_binds_until_somebody_has_stood_down() {
     let follows = |cluster: &ClusterState| cluster.only_follows(&cluster.dynamic());
     let mut cluster = cluster();
-    assert!(!follows(&cluster), "nobody has stood down");
+    assert!(!follows(&cluster), "no leader has been demoted");
     let shutdown = Status { optime: Lsn(100), timeline: 1 };
     cluster.apply(11, Command::Demoted { epoch: 4, shutdown });
     assert!(follows(&cluster));
@@ -182,7 +191,7 @@ fn what_was_acknowledged_binds_until_somebody_has_stood_down() {
         config: json!({"standby_cluster": {"host": "a"}}),
     };
     assert_eq!(begun.apply(1, created), Outcome::Done);
-    assert!(follows(&begun), "it never was a primary cluster");
+    assert!(follows(&begun), "the cluster never was a primary cluster");
 }
 
 #[test]
@@ -199,13 +208,19 @@ fn what_was_written_before_it_followed_bounds_no_later_choice() {
     edit(&mut cluster);
     let leave = Command::LeaveStandby { epoch: 4, timeline: Some(7), config_version: None };
     assert_eq!(cluster.apply(12, leave), Outcome::Done);
-    assert!(!binds(&cluster, 7) && binds(&cluster, 8), "8 is the first that it begins itself");
+    assert!(
+        !binds(&cluster, 7) && binds(&cluster, 8),
+        "8 is the first timeline that the cluster starts itself"
+    );
     let patch = json!({"standby_cluster": {"host": "a", "port": 5433}});
     cluster.apply(13, Command::PatchConfig { patch });
     edit(&mut cluster);
     let forget = Command::LeaveStandby { epoch: 4, timeline: Some(0), config_version: None };
     assert_eq!(cluster.apply(14, forget), Outcome::Done);
-    assert!(binds(&cluster, 8), "a slip in the configuration: its leader wrote all the time");
+    assert!(
+        binds(&cluster, 8),
+        "the section was added by mistake, and the leader never stopped writing"
+    );
 }
 
 /// The standbys that the leader named before the demotion lack its first commits. Promise P2.
@@ -221,12 +236,12 @@ fn a_leader_that_has_followed_has_no_standby_at_first() {
         edit(&mut cluster);
         let leave = Command::LeaveStandby { epoch: 4, timeline: Some(on), config_version: None };
         assert_eq!(cluster.apply(12, leave), Outcome::Done);
-        (cluster.sync.expect("there is one"), cluster.sync_version)
+        (cluster.sync.expect("a synchronous set exists"), cluster.sync_version)
     };
     let alone = |timeline| old.clone().granted("a".into(), Some(3), timeline);
-    assert_eq!(left(&old, 6), (alone(7), 12), "what it proposed before is void");
-    assert_eq!(left(&alone(5), 6), (alone(5), 0), "it was granted the lease since");
-    assert_eq!(left(&old, 0), (old.clone(), 0), "it wrote all the time");
+    assert_eq!(left(&old, 6), (alone(7), 12), "earlier proposals are invalidated");
+    assert_eq!(left(&alone(5), 6), (alone(5), 0), "the leader was granted a new lease since");
+    assert_eq!(left(&old, 0), (old.clone(), 0), "the leader never stopped writing");
 }
 
 #[test]
@@ -240,13 +255,13 @@ fn who_was_demoted_is_promoted_with_all_that_it_had() {
     };
     let asked = |cluster: &ClusterState| may(cluster, Some(&seen(cluster, Some(false))));
     assert_eq!(asked(&demoted(1, 100)), Ok(()));
-    let why = asked(&demoted(1, 101)).expect_err("it lacks a byte");
+    let why = asked(&demoted(1, 101)).expect_err("the leader lacks one byte");
     assert!(why.says("demoted on timeline 1 at 0/65") && why.says("0/64"), "{why}");
-    assert!(asked(&demoted(2, 50)).is_err(), "it is on the timeline before");
+    assert!(asked(&demoted(2, 50)).is_err(), "the leader is on the previous timeline");
     let mut relinquished_epoch = demoted(2, 50);
     let order = Order { token: None, even_if_remote_writes: true };
     relinquished_epoch.apply(12, Command::PromoteCluster { order });
-    assert_eq!(asked(&relinquished_epoch), Ok(()), "the operator's word");
+    assert_eq!(asked(&relinquished_epoch), Ok(()), "the operator forces the promotion");
 }
 
 /// Spec: SC-32.

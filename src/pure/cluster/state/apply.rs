@@ -30,7 +30,9 @@ impl ClusterState {
             Command::Grant { config_version: Some(version), .. }
                 if self.config.is_some() && version != self.config_version =>
             {
-                Outcome::refused("the configuration that it was judged under was changed meanwhile")
+                Outcome::refused(
+                    "the configuration has changed since the candidates were evaluated",
+                )
             }
             Command::Grant { epoch, holder, ttl_ms, purpose, decision, timeline, copy, .. } => {
                 self.timeline = self.timeline.max(timeline);
@@ -38,7 +40,10 @@ impl ClusterState {
                 self.grant(index, lease, decision, (copy, timeline))
             }
             Command::LeaseOver { epoch, judged_at, .. } if self.is_void(epoch, judged_at) => {
-                Outcome::refused("the cluster is paused, or was since this was judged")
+                Outcome::refused(
+                    "the cluster is paused, or has been paused since the lease was found to be \
+                     expired",
+                )
             }
             Command::LeaseOver { epoch, last, .. } => self.end_lease(epoch, last),
             Command::EndPause { epoch, resumed } => self.end_pause(epoch, resumed),
@@ -90,7 +95,7 @@ impl ClusterState {
             return self.apply(index, command);
         }
         self.applied = index;
-        Outcome::refused(format!("{origin:016x} may not say this"))
+        Outcome::refused(format!("{origin:016x} is not authorized to propose this command"))
     }
 
     fn is_its_own(&self, origin: RaftId, command: &Command) -> bool {
@@ -126,16 +131,17 @@ impl ClusterState {
                 change(self);
                 Outcome::Done
             }
-            Some(lease) => {
-                Outcome::refused(format!("the lease is now of epoch {}, not {epoch}", lease.epoch))
-            }
-            None => Outcome::refused(format!("the lease of epoch {epoch} is over")),
+            Some(lease) => Outcome::refused(format!(
+                "the current lease has epoch {}, not {epoch}",
+                lease.epoch
+            )),
+            None => Outcome::refused(format!("the lease of epoch {epoch} has ended")),
         }
     }
 
     fn set_member(&mut self, id: RaftId, member: super::Member) -> Outcome {
         let Some(known) = self.members.get(&id) else {
-            return Outcome::refused(format!("{id:016x} is no member"));
+            return Outcome::refused(format!("{id:016x} is not a member"));
         };
         // A node that returns after losing its state has already been admitted under its name. A
         // member that later renames itself to an existing name would impersonate that member.
@@ -151,7 +157,7 @@ impl ClusterState {
         });
         if let Some((_, known)) = namesake {
             return Outcome::refused(format!(
-                "PostgreSQL cannot tell {} from the member {}",
+                "PostgreSQL cannot distinguish {} from the member {}",
                 member.name, known.name
             ));
         }
@@ -167,7 +173,7 @@ impl ClusterState {
         expected: Option<u64>,
     ) -> Outcome {
         if expected.is_some_and(|version| version != self.sync_version) {
-            return Outcome::refused("the synchronous set was changed meanwhile");
+            return Outcome::refused("the synchronous set was changed concurrently");
         }
         let leaves = |name: &String| self.removing.values().any(|other| other == name);
         if let Some(name) = sync.iter().flat_map(|s| &s.sync_standby).find(|n| leaves(n)) {
@@ -182,7 +188,7 @@ impl ClusterState {
             return self.with_lease(epoch, |_| {});
         }
         if self.initialize != Initialize::Absent {
-            return Outcome::refused("the cluster exists already");
+            return Outcome::refused("the cluster already exists");
         }
         self.with_lease(epoch, |s| {
             s.config = Some(config);
@@ -218,10 +224,12 @@ impl ClusterState {
 
     fn set_config(&mut self, index: u64, value: Value, expected: Option<u64>) -> Outcome {
         if self.initialize == Initialize::Absent {
-            return Outcome::refused("the cluster is not initialised yet");
+            return Outcome::refused("the cluster is not initialized yet");
         }
         if expected.is_some_and(|version| version != self.config_version) {
-            return Outcome::refused("the configuration was changed by somebody else meanwhile");
+            return Outcome::refused(
+                "the configuration was changed concurrently by another client",
+            );
         }
         self.config = Some(value);
         self.config_version = index;
@@ -233,7 +241,7 @@ impl ClusterState {
 
     fn patch_config(&mut self, index: u64, patch: Value) -> Outcome {
         let Some(config) = &mut self.config else {
-            return Outcome::refused("the cluster is not initialised yet");
+            return Outcome::refused("the cluster is not initialized yet");
         };
         merge(config, &patch);
         self.config_version = index;
@@ -245,7 +253,9 @@ impl ClusterState {
 
     fn add_history(&mut self, row: HistoryRow, timeline: u32, way: &[Switch]) -> Outcome {
         if way.last().is_none_or(|left| left.timeline != row.timeline || left.at != row.lsn) {
-            return Outcome::refused("the row is not the end of the history that was read");
+            return Outcome::refused(
+                "the row does not match the end of the timeline history that was read",
+            );
         }
         let is_late = self.timelines.newest().is_some_and(|newest| newest > timeline);
         self.timelines.note(timeline, way);

@@ -73,6 +73,10 @@ mod tests {
             assert_eq!(merged(before, slots.clone()), slots);
         }
         let two = json!({"slots": {"tool": {}, "cdc": {}}});
-        assert_eq!(merged(two, slots), json!({"slots": {"cdc": {}}}), "there it takes one out");
+        assert_eq!(
+            merged(two, slots),
+            json!({"slots": {"cdc": {}}}),
+            "in an existing section, null removes the slot"
+        );
     }
 }

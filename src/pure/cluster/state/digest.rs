@@ -10,7 +10,7 @@ const BYTES: usize = 8;
 impl ClusterState {
     /// Returns a hash of the complete state.
     pub fn digest(&self) -> String {
-        let bytes = serde_json::to_vec(self).expect("a state is plain data");
+        let bytes = serde_json::to_vec(self).expect("the state can be serialized");
         Sha256::digest(&bytes).iter().take(BYTES).map(|byte| format!("{byte:02x}")).collect()
     }
 }

@@ -36,7 +36,7 @@ impl ClusterState {
     /// reason.
     pub(crate) fn note_dead_voter(&mut self, id: RaftId, silent_s: u64) -> Outcome {
         let Some(name) = self.name_of(id) else {
-            return Outcome::refused(format!("{id:016x} is no member"));
+            return Outcome::refused(format!("{id:016x} is not a member"));
         };
         let what =
             format!("{name} has not answered for {silent_s} s, and has no vote until it does");
@@ -50,7 +50,7 @@ impl ClusterState {
 
     pub(crate) fn date_events(&mut self, at: &str) -> Outcome {
         if at.is_empty() || !self.has_undated_events() {
-            return Outcome::refused("every event has its time");
+            return Outcome::refused("all events already have a timestamp");
         }
         for event in self.events.iter_mut().filter(|event| event.at.is_empty()) {
             event.at = at.into();
@@ -104,9 +104,9 @@ mod tests {
         state.admit_member(3, known("c"));
         assert_eq!(state.date_events("later"), Outcome::Done);
         let since: Vec<&String> = state.member_since.values().collect();
-        assert_eq!(since, ["now", "later"], "that of b is gone");
+        assert_eq!(since, ["now", "later"], "the entry for b is removed");
         let at: Vec<String> = told(&state).into_iter().map(|(at, _)| at).collect();
-        assert_eq!(at, ["now", "now", "now", "later"], "each keeps its own");
+        assert_eq!(at, ["now", "now", "now", "later"], "existing timestamps are kept");
     }
 
     /// An older version halts at an entry or state that it cannot read. An upgrade can be rolled
@@ -121,7 +121,7 @@ mod tests {
         assert!(state.events.is_empty());
         assert_eq!(state.check_readable_by(&member("d", "0.1.0")), Ok(()));
         state.members.insert(2, member("b", "0.2.0"));
-        assert!(state.check_known(&noted("a", "x")).is_err_and(|why| why.says("taken back")));
+        assert!(state.check_known(&noted("a", "x")).is_err_and(|why| why.says("rolled back")));
         state.admit_member(4, member("d", "0.2.0"));
         assert!(state.events.is_empty());
         state.members.insert(1, known("a"));

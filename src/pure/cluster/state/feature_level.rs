@@ -122,7 +122,8 @@ impl ClusterState {
             return Ok(());
         }
         self.check_since(since)?;
-        Err("an upgrade can still be taken back: this counts once members have told their keys"
+        Err("the upgrade can still be rolled back; this feature becomes available once members \
+             have registered their keys"
             .into())
     }
 
@@ -147,8 +148,8 @@ impl ClusterState {
         let since = self.since().filter(|since| version(&member.version) < *since);
         let Some([major, minor, patch]) = since else { return Ok(()) };
         Err(problem!(
-            "{} runs surus {}, and this cluster needs {major}.{minor}.{patch}: install the version that \
-             its members run",
+            "{} runs surus {}, but this cluster requires {major}.{minor}.{patch}; install the \
+             version that the members run",
             member.name,
             member.version
         ))
@@ -176,8 +177,8 @@ impl ClusterState {
         let Some(member) = old else { return Ok(()) };
         let [major, minor, patch] = since;
         Err(problem!(
-            "{} runs surus {}, and this needs {major}.{minor}.{patch} on every member: upgrade it, or \
-             remove it if it is lost",
+            "{} runs surus {}, but this feature requires {major}.{minor}.{patch} on every member; \
+             upgrade that member, or remove it if it is lost",
             member.name,
             member.version
         ))
@@ -209,7 +210,7 @@ mod tests {
         let members = [(1, member("a", "0.10.0")), (2, member("b", "0.9.3-rc1"))].into();
         let mut state = ClusterState { members, ..ClusterState::default() };
         assert_eq!(state.check_since([0, 9, 3]), Ok(()));
-        let told = state.check_since([0, 10, 0]).expect_err("b does not know it");
+        let told = state.check_since([0, 10, 0]).expect_err("b does not support the command");
         assert!(told.says("b runs surus 0.9.3-rc1") && told.says("0.10.0 on every"), "{told}");
         state.members.insert(2, member("b", "1.0.0"));
         assert_eq!(state.check_since([0, 10, 0]), Ok(()));
@@ -231,11 +232,16 @@ mod tests {
         state.members.insert(2, member("0.2.0", None));
         assert_eq!((state.check_known(&tells), state.check_takes_keys()), (Ok(()), Ok(())));
         let times = Command::NotePhases { change: LeaderChange::default() };
-        assert!(state.check_known(&times).is_err(), "the upgrade can be taken back until then");
+        assert!(
+            state.check_known(&times).is_err(),
+            "a downgrade is possible until the first key is registered"
+        );
         state.apply(1, tells.clone());
         assert_eq!(state.check_known(&times), Ok(()));
-        let told = state.check_readable_by(&member("0.1.0", None)).expect_err("it cannot read it");
-        assert!(told.says("needs 0.2.0"), "{told}");
+        let told = state
+            .check_readable_by(&member("0.1.0", None))
+            .expect_err("0.1.0 cannot read the state");
+        assert!(told.says("requires 0.2.0"), "{told}");
         state.members.insert(2, member("0.1.0", None));
         assert_eq!((state.check_known(&tells), state.check_takes_keys()), (Ok(()), Ok(())));
     }

@@ -43,8 +43,8 @@ impl ClusterState {
             return Ok(());
         }
         Err(problem!(
-            "{name} would have {next} bytes, and {CONFIG_BYTES_MAX} are the limit, as each new \
-             member gets it whole: shorten it; nothing was changed"
+            "{name} would be {next} bytes, but the limit is {CONFIG_BYTES_MAX} because each new \
+             member receives it in one message; shorten it (nothing was changed)"
         ))
     }
 
@@ -55,8 +55,8 @@ impl ClusterState {
     pub fn check_room_for(&self, member: &Member) -> Result<(), Problem> {
         if self.members.len() >= MEMBERS_MAX {
             return Err(problem!(
-                "{} would be one member too many, as {MEMBERS_MAX} are the limit: remove those that are gone \
-                 (`surus ctl members remove`)",
+                "could not add {}: the limit of {MEMBERS_MAX} members is reached; remove members \
+                 that no longer exist (`surus ctl members remove`)",
                 member.name
             ));
         }
@@ -64,8 +64,8 @@ impl ClusterState {
             return Ok(());
         }
         Err(problem!(
-            "with {} the members would describe themselves in more than {MEMBERS_BYTES_MAX} bytes: remove those that \
-             are gone (`surus ctl members remove`)",
+            "could not add {}: the member descriptions would exceed {MEMBERS_BYTES_MAX} bytes; \
+             remove members that no longer exist (`surus ctl members remove`)",
             member.name
         ))
     }
@@ -99,16 +99,26 @@ mod tests {
         let small = state(json!({"ttl": 30}));
         assert_eq!(small.check_size(&patch("a")), Ok(()));
         let full = state(json!({"a": &half}));
-        assert_eq!(full.check_size(&patch("a")), Ok(()), "the same once more");
-        let told = full.check_size(&patch("b")).expect_err("it is too long");
-        assert!(told.says("and 1048576 are the limit"), "{told}");
+        assert_eq!(
+            full.check_size(&patch("a")),
+            Ok(()),
+            "repeating the patch does not grow the configuration"
+        );
+        let told = full.check_size(&patch("b")).expect_err("the configuration is too large");
+        assert!(told.says("but the limit is 1048576"), "{told}");
         assert!(small.check_size(&set(json!([&half, &half]))).is_err());
         let over = state(json!([&half, &half, &half]));
-        assert_eq!(over.check_size(&set(json!([&half, &half]))), Ok(()), "it was longer");
+        assert_eq!(
+            over.check_size(&set(json!([&half, &half]))),
+            Ok(()),
+            "the configuration shrinks"
+        );
         let (system_identifier, config) = (String::from("7"), json!([&half, &half]));
         let created = Command::Initialised { epoch: 1, system_identifier, config };
-        let told = ClusterState::default().check_size(&created).expect_err("it is too long");
-        assert!(told.says("in bootstrap.dcs would have"), "{told}");
+        let told = ClusterState::default()
+            .check_size(&created)
+            .expect_err("the configuration is too large");
+        assert!(told.says("in bootstrap.dcs would be"), "{told}");
     }
 
     #[test]

@@ -47,8 +47,8 @@ fn an_order_that_does_not_count_says_why() {
             ClusterState { failover, failover_in_force: in_force, ..ClusterState::default() };
         state.idle_order_to(name).unwrap_or_default()
     };
-    assert_eq!(why(None, false, "b"), "its leader did not hand over");
-    assert_eq!(why(Some("noon"), false, "b"), "it waits for noon");
+    assert_eq!(why(None, false, "b"), "the leader did not hand over");
+    assert_eq!(why(Some("noon"), false, "b"), "scheduled for noon");
     assert_eq!([why(None, true, "b"), why(None, false, "a")], [""; 2]);
 }
 
@@ -72,7 +72,8 @@ fn a_member_is_described_by_all_but_its_key_and_its_leaving() {
 /// Members that run earlier versions stop at an unknown JSON key.
 #[test]
 fn what_was_never_set_is_not_written_down() {
-    let written = |state: &ClusterState| serde_json::to_value(state).expect("plain data");
+    let written =
+        |state: &ClusterState| serde_json::to_value(state).expect("the state is serializable");
     let before = written(&ClusterState::default());
     for key in ["binds_from", "last_pause", "failsafe", "pause", "removing", "tokens", "events"] {
         assert_eq!(before.get(key), None, "{key}");

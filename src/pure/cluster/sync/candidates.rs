@@ -111,13 +111,21 @@ mod tests {
             let sql = SqlFacts { replication: vec![streams(state)], ..SqlFacts::default() };
             able("a", &Dynamic::default(), &sql, &[b]).len()
         };
-        assert_eq!(found("streaming", &member("b")), 1, "in any case of its name");
+        assert_eq!(found("streaming", &member("b")), 1, "names are compared case-insensitively");
         assert_eq!(found("catchup", &member("b")), 0);
         assert_eq!(found("streaming", &Facts { state: PgState::Starting, ..member("b") }), 0);
-        assert_eq!(found("streaming", &Facts { leaving: true, ..member("b") }), 0, "it stops");
+        assert_eq!(
+            found("streaming", &Facts { leaving: true, ..member("b") }),
+            0,
+            "the member is shutting down"
+        );
         let phase = Phase::Restarting;
-        assert_eq!(found("streaming", &Facts { phase, ..member("b") }), 0, "it restarts");
-        assert_eq!(found("streaming", &member("c")), 0, "nobody knows it");
+        assert_eq!(
+            found("streaming", &Facts { phase, ..member("b") }),
+            0,
+            "the member is restarting"
+        );
+        assert_eq!(found("streaming", &member("c")), 0, "the standby is not a member");
     }
 
     /// Either server could acknowledge a commit, so the member could become the leader without it.
@@ -136,8 +144,16 @@ mod tests {
             able("a", &Dynamic::default(), &sql, &[&member("b")]).len()
         };
         assert_eq!(able_beside(streams("B", "10.1.0.2", "streaming")), 0);
-        assert_eq!(able_beside(streams("b", "10.0.0.2", "streaming")), 1, "its stream of before");
-        assert_eq!(able_beside(streams("b", "10.1.0.2", "backup")), 1, "no commit waits for it");
+        assert_eq!(
+            able_beside(streams("b", "10.0.0.2", "streaming")),
+            1,
+            "the other row is the member's previous connection"
+        );
+        assert_eq!(
+            able_beside(streams("b", "10.1.0.2", "backup")),
+            1,
+            "no commit waits for a base backup"
+        );
         assert_eq!(able_beside(streams("s/b", "10.1.0.2", "streaming")), 1);
     }
 
@@ -165,7 +181,11 @@ mod tests {
         let (streaming, archive) = (Some("streaming"), Some("in archive recovery"));
         assert_eq!(able_beside(streaming, streaming), ["b", "c"]);
         assert_eq!(able_beside(archive, streaming), ["c"]);
-        assert_eq!(able_beside(None, archive), ["b", "c"], "they may have come back a moment ago");
+        assert_eq!(
+            able_beside(None, archive),
+            ["b", "c"],
+            "the standbys may have just reconnected"
+        );
     }
 
     /// Spec: QC-2, QC-3, QC-4.
@@ -194,23 +214,23 @@ mod tests {
         assert_eq!(names(&sql("remote_apply", hangs()), &[&b, &c]), ["c"], "b replays nothing");
         let mut settled = hangs();
         settled[1].sync_state = String::from("sync");
-        assert_eq!(names(&sql("on", settled), &[&b, &c]), ["c", "b"], "commits wait for c already");
+        assert_eq!(names(&sql("on", settled), &[&b, &c]), ["c", "b"], "commits already wait for c");
         let alone = |at| sql("on", vec![streams("b", at, at)]);
         assert_eq!(names(&alone(900), &[&b]), ["b"]);
-        assert_eq!(names(&alone(899), &[&b]), [""; 0], "it lags behind the leader");
+        assert_eq!(names(&alone(899), &[&b]), [""; 0], "b lags behind the leader");
         let behind = |tag: &str| Facts {
             tags: (&serde_json::json!({ "replicatefrom": tag })).into(),
             ..member("b")
         };
         let both = || sql("on", vec![streams("b", 1_000, 1_000), streams("c", 1_000, 1_000)]);
-        assert_eq!(names(&both(), &[&behind("c"), &c]), ["c"], "soon it streams from c");
+        assert_eq!(names(&both(), &[&behind("c"), &c]), ["c"], "b will soon stream from c");
         assert_eq!(names(&both(), &[&behind("a"), &c]), ["b", "c"]);
         let without_c = sql("on", vec![streams("b", 1_000, 1_000)]);
         assert_eq!(names(&without_c, &[&behind("c"), &c]), ["b"], "c does not stream");
         let c = Facts { name: String::from("c"), ..behind("d") };
         let with_d = sql("on", vec![streams("b", 1_000, 1_000), streams("d", 1_000, 1_000)]);
         let found = names(&with_d, &[&behind("c"), &c, &member("d")]);
-        assert_eq!(found, ["d"], "b is to stream from c, and c from d");
+        assert_eq!(found, ["d"], "b is configured to stream from c, and c from d");
     }
 
     #[test]

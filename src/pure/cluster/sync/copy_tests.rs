@@ -28,9 +28,9 @@ fn a_copy_that_was_made_anew_begins_again() {
     let (on, now) = (SynchronousMode::On, leading("b"));
     let anew = Facts { copy: 8, ..member("b", SqlFacts::default()) };
     let found = step_with(&with_standbys(&["b"]), on, &now, &anew);
-    assert_eq!(found, published(&[]), "the log counts on another copy");
+    assert_eq!(found, published(&[]), "the set records another copy ID");
     let found = step_with(&with_standbys(&[]), on, &now, &anew);
-    assert_eq!(found, None, "since when this one is waited for is not known yet");
+    assert_eq!(found, None, "the LSN from which commits wait for this copy is not known yet");
     let known = SqlFacts { waits_for: BTreeMap::from([(String::from("b"), 8)]), ..now };
     assert!(step_with(&with_standbys(&[]), on, &known, &anew).is_some());
 }

@@ -116,7 +116,7 @@ mod tests {
             assert_eq!(
                 named(step(&cluster, mode, names, false, &b)),
                 none,
-                "it acknowledged something"
+                "the new leader has acknowledged commits"
             );
 
             // The former leader is in the set, so it stays there and commits wait.
@@ -130,7 +130,7 @@ mod tests {
             };
             let alone = ClusterState { sync, ..cluster.clone() };
             let found = step(&alone, mode, names, false, &b);
-            assert_eq!(found, Some(SyncStep::Apply(placeholder)), "any standby will do");
+            assert_eq!(found, Some(SyncStep::Apply(placeholder)), "any standby is acceptable");
         }
     }
 
@@ -146,11 +146,11 @@ mod tests {
         let any = format!("ANY 1 ({STRICT_PLACEHOLDER})");
         assert_eq!(step(&cluster, SynchronousMode::Quorum, &any, true, &b), None);
 
-        let own = with_standbys(&["b"]).sync.expect("there is one");
+        let own = with_standbys(&["b"]).sync.expect("a synchronous set exists");
         cluster.sync = Some(own.granted(LEADER.into(), Some(copy_of(LEADER)), 2));
         cluster.members = [(1, Member { name: LEADER.into(), ..Member::default() })].into();
         let found = step(&cluster, SynchronousMode::On, STRICT_PLACEHOLDER, true, &b);
-        assert_eq!(named(found), [""; 0], "it is the former leader itself");
+        assert_eq!(named(found), [""; 0], "the leader is itself the former leader");
     }
 
     #[test]
@@ -163,12 +163,15 @@ mod tests {
         assert!(waits(&taken_over(serde_json::json!({})), &b));
         assert!(!waits(&taken_over(serde_json::json!({"nosync": true})), &b));
         let cluster = taken_over(serde_json::json!({}));
-        assert!(!waits(&cluster, &Facts { copy: 8, ..b.clone() }), "another copy lies there");
+        assert!(
+            !waits(&cluster, &Facts { copy: 8, ..b.clone() }),
+            "the member has a different copy"
+        );
         let removing = [(2, "b".to_owned())].into();
         assert!(!waits(&ClusterState { removing, ..cluster.clone() }, &b));
         assert!(!waits(&ClusterState { members: [].into(), ..cluster.clone() }, &b));
         let granted = |sync: Sync, name: &str| sync.granted(name.into(), Some(copy_of(name)), 2);
         let sync = cluster.sync.clone().map(|sync| granted(granted(sync, "b"), LEADER));
-        assert!(!waits(&ClusterState { sync, ..cluster }, &b), "who led last is not certain");
+        assert!(!waits(&ClusterState { sync, ..cluster }, &b), "the last leader is uncertain");
     }
 }

@@ -187,8 +187,14 @@ mod tests {
             promise("ab", 1).covers(&waits(1, "ab")) && !promise("ab", 0).covers(&waits(1, "ab"))
         );
         assert!(promise("ab", 0).covers(&waits(2, "ab")));
-        assert!(!promise("ab", 1).covers(&waits(1, "abc")), "c alone may have confirmed");
-        assert!(promise("ab", 1).covers(&waits(1, "a")), "a name less weakens nobody");
+        assert!(
+            !promise("ab", 1).covers(&waits(1, "abc")),
+            "only c may have acknowledged a commit"
+        );
+        assert!(
+            promise("ab", 1).covers(&waits(1, "a")),
+            "removing a name does not weaken the guarantee"
+        );
         assert!(promise("", 0).covers(&waits(0, "")) && !promise("a", 0).covers(&waits(0, "")));
     }
 
@@ -198,11 +204,15 @@ mod tests {
         assert_eq!(promise("ab", 1).weakened(&waits(1, "abc")), promise("abc", 2));
         assert_eq!(promise("ab", 0).weakened(&waits(1, "ab")), promise("ab", 1));
         assert_eq!(promise("a", 0).weakened(&waits(1, "ab")), promise("ab", 1));
-        assert_eq!(promise("ab", 1).weakened(&waits(2, "bc")), promise("abc", 2), "c may lack all");
+        assert_eq!(
+            promise("ab", 1).weakened(&waits(2, "bc")),
+            promise("abc", 2),
+            "c may lack all commits"
+        );
         assert_eq!(
             promise("ab", 1).weakened(&waits(0, "")),
             promise("", 0),
-            "nobody is waited for"
+            "commits wait for no standby"
         );
         for (before, next) in [("ab", "bcd"), ("abc", "a"), ("abcd", "bcde")] {
             for number in 1..=next.len() {

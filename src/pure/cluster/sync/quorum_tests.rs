@@ -96,11 +96,19 @@ fn a_quorum_counts_once_enough_standbys_have_all_from_before() {
     let found = |sql: &SqlFacts| step_of_two(&with_standbys(&[]), mode, 1, sql);
     let counted = Some(SyncStep::Publish(with_quorum(&["b", "c"], 1).sync));
     assert_eq!(found(&two_stream("", "async", &[])), Some(SyncStep::Apply(any.into())));
-    assert_eq!(found(&two_stream(any, "quorum", &[])), None, "since when is not known yet");
+    assert_eq!(
+        found(&two_stream(any, "quorum", &[])),
+        None,
+        "the LSN from which commits wait is not known yet"
+    );
     assert_eq!(found(&two_stream(any, "quorum", &["c"])), counted);
-    assert_eq!(found(&two_stream(any, "async", &["b", "c"])), None, "it waits for neither");
+    assert_eq!(
+        found(&two_stream(any, "async", &["b", "c"])),
+        None,
+        "commits wait for neither standby"
+    );
     let both = two_stream("ANY 2 (b,c)", "quorum", &["c"]);
-    assert_eq!(step_of_two(&with_standbys(&[]), mode, 2, &both), None, "one is missing");
+    assert_eq!(step_of_two(&with_standbys(&[]), mode, 2, &both), None, "one standby is missing");
     let both = two_stream("ANY 2 (b,c)", "quorum", &["b", "c"]);
     assert_eq!(
         step_of_two(&with_standbys(&[]), mode, 2, &both),
@@ -133,8 +141,8 @@ fn step_without_both(strict: bool) -> Option<SyncStep> {
 
 #[test]
 fn without_its_standbys_only_a_strict_quorum_is_waited_for() {
-    assert_eq!(step_without_both(true), None, "until one of them is back");
-    assert_eq!(step_without_both(false), published(&[]), "then no commit waits");
+    assert_eq!(step_without_both(true), None, "commits wait until a standby returns");
+    assert_eq!(step_without_both(false), published(&[]), "commits then stop waiting");
 }
 
 #[test]
@@ -146,7 +154,11 @@ fn with_a_quorum_only_the_copies_of_this_leader_count() {
     assert_eq!(step_with(&none, mode, &leading(""), &without_a_number), None);
     let anew = Facts { copy: 8, ..b };
     let now = leading("ANY 1 (b)");
-    assert_eq!(step_with(&known, mode, &now, &anew), published(&[]), "the log counts on another");
+    assert_eq!(
+        step_with(&known, mode, &now, &anew),
+        published(&[]),
+        "the set records another copy ID"
+    );
     let unset = ClusterState { sync: None, ..known };
-    assert_eq!(step(&unset, mode, &leading("")), published(&[]), "the log goes first");
+    assert_eq!(step(&unset, mode, &leading("")), published(&[]), "the set is published first");
 }

@@ -158,7 +158,7 @@ fn a_standby_is_counted_on_by_its_own_word_too() {
     let unfinished = Facts { data: DataDirectory::Empty, ..member("b", SqlFacts::default()) };
     let now = leading("b");
     let found = step_with(&with_standbys(&[]), SynchronousMode::On, &now, &unfinished);
-    assert_eq!(found, None, "its build is not over");
+    assert_eq!(found, None, "the base backup is not finished");
 }
 
 /// The standby's facts may be a second old when it reconnects, and no commit may bypass it in the
@@ -179,7 +179,7 @@ fn who_streams_by_the_leaders_word_alone_is_waited_for_and_not_counted_on() {
         };
         assert_eq!(found(&[], "", &archive), Some(SyncStep::Apply(names.to_owned())));
         assert_eq!(found(&[], names, &archive), None, "{names}");
-        assert_eq!(found(&["b"], names, &archive), published(&[]), "commits wait on");
+        assert_eq!(found(&["b"], names, &archive), published(&[]), "commits continue to wait");
         assert_eq!(found(&[], names, &streams), published(&["b"]));
     }
 }
@@ -264,9 +264,9 @@ fn in_strict_mode_a_standby_with_a_double_is_counted_on_no_longer() {
             let b = Facts { sql: Some(own), ..member("b", SqlFacts::default()) };
             next_step((LEADER, copy_of(LEADER)), &with_standbys(known), &dynamic, &sql, &[&a, &b])
         };
-        assert_eq!(found(&["b"], 50), None, "{names}: its old stream is not closed yet");
+        assert_eq!(found(&["b"], 50), None, "{names}: the old connection is not closed yet");
         assert_eq!(found(&["b"], 49), published(&[]), "{names}");
-        assert_eq!(found(&[], 49), None, "{names}: commits wait on");
+        assert_eq!(found(&[], 49), None, "{names}: commits continue to wait");
     }
 }
 
@@ -322,13 +322,17 @@ fn commits_wait_in_vain_only_for_standbys_that_are_not_there() {
 /// the commits that only the leader has. Promise P2.
 #[test]
 fn a_leader_that_leads_on_where_it_was_is_named_before_it_waits_for_fewer() {
-    let own = with_standbys(&["b"]).sync.expect("there is one");
+    let own = with_standbys(&["b"]).sync.expect("a synchronous set exists");
     let sync = Some(own.granted(LEADER.into(), Some(copy_of(LEADER)), 5));
     let cluster = ClusterState { sync, ..with_standbys(&[]) };
     for mode in [SynchronousMode::On, SynchronousMode::Quorum] {
         let without_b = |timeline| SqlFacts { timeline, replication: Vec::new(), ..leading("b") };
         assert_eq!(step(&cluster, mode, &without_b(4)), published(&[]));
         let apply = Some(SyncStep::Apply(String::new()));
-        assert_eq!(step(&cluster, mode, &without_b(5)), apply, "it has begun the one of its grant");
+        assert_eq!(
+            step(&cluster, mode, &without_b(5)),
+            apply,
+            "the leader has started the timeline of its grant"
+        );
     }
 }

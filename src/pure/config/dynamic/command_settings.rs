@@ -49,7 +49,8 @@ impl Dynamic {
         }
         if !refused.is_empty() {
             let keys = refused.join(", ");
-            self.warnings.push(format!("refused here by security.remote_commands: {keys}"));
+            self.warnings
+                .push(format!("ignored on this node because of security.remote_commands: {keys}"));
         }
     }
 }

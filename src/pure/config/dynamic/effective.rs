@@ -121,7 +121,7 @@ mod tests {
             "pg_ctl_timeout": 60, "use_pg_rewind": false, "pg_hba": ["local all all reject"],
             "pg_hba_replica": ["local all all reject"], "recovery_conf": {"restore_command": "all"},
             "callbacks_mode": "kill", "remove_data_directory_on_diverged_timelines": false}});
-        let own = config.expect("a good file").postgresql.expect("the section");
+        let own = config.expect("the file is valid").postgresql.expect("the section");
         let merged = effective(&own, &Dynamic::from_value(Some(&all)));
         assert_eq!(merged.pre_promote.as_deref(), Some("own"));
         assert_eq!(merged.before_stop.as_deref(), Some("all"));
@@ -145,11 +145,11 @@ mod tests {
                  {{username: a}}, replication: {{username: b}}}}, parameters: {{Hba_File: {hba_file}}}}}\n"
             );
             let config = crate::config::load("f".as_ref(), &file, &Default::default());
-            let config = config.expect("a good file");
+            let config = config.expect("the file is valid");
             let is_told = config.warnings.iter().any(|told| told.contains("names another file"));
             let own = config.postgresql.expect("the section");
             let is_left = effective(&own, &Dynamic::default()).parameter("hba_file").is_some();
-            assert_eq!(is_told, is_left, "pg_hba has no effect then");
+            assert_eq!(is_told, is_left, "the warning appears exactly when pg_hba has no effect");
             is_left
         };
         let etc = "config_dir: /etc/pg/,";
@@ -166,10 +166,10 @@ mod tests {
             postgresql: {listen: 'h:3', data_dir: /p, config_dir: /etc/pg, authentication: {superuser: \
             {username: a}, replication: {username: b}}, parameters: {hba_file: own.conf, ident_file: pg_ident.conf}}\n";
         let config = crate::config::load("f".as_ref(), file, &Default::default());
-        let own = config.expect("a good file").postgresql.expect("the section");
+        let own = config.expect("the file is valid").postgresql.expect("the section");
         let settings = effective(&own, &Dynamic::default());
         assert_eq!(settings.parameter("hba_file"), Some(&json!("/etc/pg/own.conf")));
-        assert_eq!(settings.parameter("ident_file"), None, "it is the usual one");
+        assert_eq!(settings.parameter("ident_file"), None, "the path names the default file");
     }
 
     #[test]

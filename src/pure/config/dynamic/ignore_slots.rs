@@ -46,8 +46,8 @@ pub fn covers_nothing(rule: &Value) -> bool {
 pub(crate) fn read(top: &Section) -> Vec<IgnoredSlot> {
     let list = top.get("ignore_slots").map(Node::value).unwrap_or_default();
     if list.as_array().into_iter().flatten().any(covers_nothing) {
-        let message = "has entries that are no rules and cover nothing; write {name: SLOT}, with type, database and \
-                       plugin where they are needed";
+        let message = "has invalid entries that match no slot; write {name: SLOT}, with type, database and \
+             plugin as needed";
         top.warn("ignore_slots", message);
     }
     let rules = list.as_array().into_iter().flatten().filter(|rule| !covers_nothing(rule));

@@ -15,7 +15,7 @@ pub fn overridden(own: &Postgresql, dynamic: &Dynamic, auto_conf: &str) -> Vec<S
         let own = || text_of_setting(name, own.settings.parameter(name)?);
         match (setting_in(auto_conf, name), own()) {
             (Some(other), _) => (other != wanted).then_some("ALTER SYSTEM"),
-            (None, Some(other)) => (other != wanted).then_some("the node's own file"),
+            (None, Some(other)) => (other != wanted).then_some("the node's configuration file"),
             (None, None) => None,
         }
     };
@@ -36,12 +36,15 @@ mod tests {
             postgresql: {listen: 'h:3', data_dir: /p, authentication: {superuser: {username: a}, \
             replication: {username: b}}, parameters: {Shared_Buffers: 8GB, work_mem: 1MB, jit: 'on'}}\n";
         let config = crate::config::load("f".as_ref(), file, &Default::default());
-        let own = config.expect("a good file").postgresql.expect("the section");
+        let own = config.expect("the file is valid").postgresql.expect("the section");
         let parameters = json!({"shared_buffers": "20GB", "work_mem": "1MB", "jit": true,
             "temp_buffers": "8MB", "autovacuum": true, "max_connections": 200});
         let all = Dynamic::from_value(Some(&json!({"postgresql": {"parameters": parameters}})));
         let auto_conf = "autovacuum = 'off'\nmax_connections = '100'\nwork_mem = '1MB'\n";
         let found = overridden(&own, &all, auto_conf);
-        assert_eq!(found, ["shared_buffers (the node's own file)", "autovacuum (ALTER SYSTEM)"]);
+        assert_eq!(
+            found,
+            ["shared_buffers (the node's configuration file)", "autovacuum (ALTER SYSTEM)"]
+        );
     }
 }

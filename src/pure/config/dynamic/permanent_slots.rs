@@ -31,7 +31,7 @@ pub(crate) fn read(top: &Section) -> Vec<PermanentSlot> {
     let mut filled = KEYS.into_iter().filter(|key| !top.child(key).entries().is_empty());
     let Some(first) = filled.next() else { return Vec::new() };
     for other in filled {
-        top.warn(other, format!("has no effect beside `{first}`: write all slots there"));
+        top.warn(other, format!("is ignored because `{first}` is set; list all slots there"));
     }
     let section = top.child(first);
     section.entries().iter().filter_map(|(name, _)| permanent_slot(&section, name)).collect()
@@ -40,7 +40,7 @@ pub(crate) fn read(top: &Section) -> Vec<PermanentSlot> {
 fn permanent_slot(section: &Section, name: &str) -> Option<PermanentSlot> {
     let slot = PermanentSlot { name: slot_name(name), ..PermanentSlot::default() };
     if slot.name != name {
-        let message = format!("is no name of a slot; it is created as `{}`", slot.name);
+        let message = format!("is not a valid slot name; the slot is created as `{}`", slot.name);
         section.warn(name, message);
     }
     if !postgresql_parse::is_map(section, name) {
@@ -59,12 +59,15 @@ fn permanent_slot(section: &Section, name: &str) -> Option<PermanentSlot> {
             Some(Decoding { database, plugin })
         }
         (Some("logical"), ..) => {
-            section.warn(name, "is a logical slot and needs `database` and `plugin`: not created");
+            section.warn(
+                name,
+                "is a logical slot and needs `database` and `plugin`; the slot is not created",
+            );
             return None;
         }
         (None | Some("physical"), ..) => None,
         (Some(_), ..) => {
-            own.warn("type", "must be physical or logical: the slot is not created");
+            own.warn("type", "must be physical or logical; the slot is not created");
             return None;
         }
     };
@@ -89,7 +92,8 @@ fn in_standby_cluster(slot: &Section) -> Option<bool> {
         Some("primary") => Some(false),
         Some("standby") => Some(true),
         Some(other) => {
-            let message = format!("is `{other}`; it must be primary or standby, and is ignored");
+            let message =
+                format!("must be primary or standby, but is `{other}`; the value is ignored");
             slot.warn("cluster_type", message);
             None
         }

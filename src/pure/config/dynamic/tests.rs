@@ -54,7 +54,7 @@ fn of_two_spellings_of_a_parameter_the_last_one_counts() {
     let read = Dynamic::from_value(Some(&json!({"postgresql": {"parameters": parameters}})));
     let left = json!({"jit": "on", "timezone": "CET"});
     assert_eq!(Value::Object(read.postgresql.parameters), left);
-    let told = "postgresql.parameters.TimeZone: has no effect beside `timezone`";
+    let told = "postgresql.parameters.TimeZone: is overridden by `timezone`";
     assert!(read.warnings.len() == 1 && read.warnings[0].contains(told), "{:?}", read.warnings);
 }
 
@@ -87,7 +87,7 @@ fn synchronous_mode_is_boolean_like_or_quorum() {
 fn each_key_sets_the_field_of_its_name_alone() {
     let read = |config: Value| {
         let read = Dynamic::from_value(Some(&config));
-        serde_json::to_value(read).expect("it is plain data")
+        serde_json::to_value(read).expect("the configuration is serializable")
     };
     let times = "loop_wait retry_timeout primary_start_timeout primary_stop_timeout \
         member_slots_ttl dead_voter_timeout rekey_after";
@@ -185,7 +185,10 @@ fn of_several_names_of_permanent_slots_patronis_first_counts() {
     let names: Vec<_> = read.permanent_slots.iter().map(|slot| slot.name.as_str()).collect();
     assert_eq!(names, ["old"]);
     let told = read.warnings.join("; ");
-    assert!(told.contains("slots: has no effect beside `permanent_replication_slots`"), "{told}");
+    assert!(
+        told.contains("slots: is ignored because `permanent_replication_slots` is set"),
+        "{told}"
+    );
 }
 
 #[test]

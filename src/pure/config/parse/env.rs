@@ -135,10 +135,10 @@ fn name_strangers(env: &BTreeMap<String, String>, report: &Report) {
         let message = match nearest {
             _ if registers => ignored_keys::REGISTERS_SERVICE.to_string(),
             _ if STORES.iter().any(|store| suffix.starts_with(store)) => {
-                "is accepted and unused: Surus keeps the cluster's state itself".to_string()
+                "is accepted and unused: Surus stores the cluster state itself".to_string()
             }
             Some((_, name)) => format!("has no effect; did you mean PATRONI_{name}?"),
-            None => "has no effect in Surus; it may stay or go".to_string(),
+            None => "has no effect in Surus and can be removed".to_string(),
         };
         report.warn(Fault::new(&Place::new(&source, None), "", message));
     }

@@ -163,7 +163,7 @@ fn merged(path: &Path, parts: &[(String, String)], report: &Report) -> Option<No
         }
     }
     if tree.is_none() {
-        let message = "there is no configuration here; a directory must hold *.yml files";
+        let message = "no configuration found; a configuration directory must contain *.yml files";
         report.fault(Fault::new(&Place::new(&whole, None), "", message));
     }
     tree
@@ -218,8 +218,8 @@ fn refuses_commands(security: &Section) -> bool {
 /// witness.
 fn name_witness(top: &Section) {
     if top.mentions("postgresql") && top.get("postgresql").is_none() {
-        let message = "is empty, so this node is a witness without PostgreSQL; remove the key if \
-                       that is meant";
+        let message = "is empty, so this node is a witness without PostgreSQL; remove the key if that is \
+             intended";
         top.warn("postgresql", message);
     }
 }
@@ -227,8 +227,8 @@ fn name_witness(top: &Section) {
 fn raft(top: &Section) -> crate::config::Raft {
     let section = top.child("raft");
     if !section.present() {
-        let message = "is missing; Surus keeps the cluster's state itself: add data_dir, \
-                       self_addr and partner_addrs below it";
+        let message = "is missing; Surus stores the cluster state itself, so add this section with \
+             data_dir, self_addr and partner_addrs";
         top.fault("raft", message);
         return crate::config::Raft::default();
     }
@@ -241,7 +241,7 @@ fn name(top: &Section, postgresql: &Section) -> String {
     let section = match (top.get("name"), postgresql.get("name")) {
         (None, Some(_)) => postgresql,
         (Some(_), Some(_)) => {
-            postgresql.warn("name", "has no effect beside `name` at the top; remove it");
+            postgresql.warn("name", "has no effect because the top-level `name` is set; remove it");
             top
         }
         _ => top,
@@ -285,7 +285,10 @@ mod tests {
             ("scope: [1]", "f:1: scope: must be text, but is a list"),
             ("restapi: 5", "f:1: restapi: must be a map"),
             ("raft: {partner_addrs: 'a:b'}", "f:1: raft.partner_addrs: `a:b` is not an address"),
-            ("restapi: {connect_address: '*:1'}", "f:1: restapi.connect_address: others cannot"),
+            (
+                "restapi: {connect_address: '*:1'}",
+                "f:1: restapi.connect_address: other hosts cannot",
+            ),
             ("scope: 'a", "f:1"),
         ] {
             let faults = client(text).expect_err(text);

@@ -117,7 +117,7 @@ impl<'a> Section<'a> {
             Kind::Scalar(Value::String(text)) => Some(text.clone()),
             Kind::Scalar(Value::Number(number)) => Some(number.to_string()),
             Kind::Scalar(Value::Bool(_)) => {
-                self.wrong(key, node, "text (put it between quotes if it is meant as a word)")
+                self.wrong(key, node, "text (put it in quotes if it is meant as a string)")
             }
             _ => self.wrong(key, node, "text"),
         }
@@ -171,7 +171,7 @@ impl<'a> Section<'a> {
                 self.fault(key, format!("must be at least {min}, but is {number}"));
                 None
             }
-            None => self.wrong(key, node, &format!("a whole number{}", unit_hint(base))),
+            None => self.wrong(key, node, &format!("an integer{}", unit_hint(base))),
         }
     }
 
@@ -182,7 +182,7 @@ impl<'a> Section<'a> {
         let found = allowed.iter().find(|word| word.eq_ignore_ascii_case(&text));
         if found.is_none() {
             // An unterminated quote absorbs the following text, which may include secrets.
-            let is = if text.len() > WORD_SHOWN { "a long text" } else { &format!("`{text}`") };
+            let is = if text.len() > WORD_SHOWN { "a long string" } else { &format!("`{text}`") };
             self.fault(key, format!("must be one of {}, but is {is}", allowed.join(", ")));
         }
         found.map(|word| word.to_string())
@@ -225,7 +225,9 @@ impl<'a> Section<'a> {
     pub fn items(&self, key: &str) -> Vec<Section<'a>> {
         let Some(node) = self.get(key) else { return Vec::new() };
         let Kind::List(items) = &node.kind else {
-            return self.wrong(key, node, "a list (one `- …` entry for each)").unwrap_or_default();
+            return self
+                .wrong(key, node, "a list (one `- …` item for each entry)")
+                .unwrap_or_default();
         };
         let path = |index: usize| format!("{}[{index}]", join(&self.path, key));
         let numbered = items.iter().enumerate();
@@ -280,7 +282,7 @@ fn is_port_alone(text: &str) -> bool {
 }
 
 fn unit_hint(base: Option<&str>) -> String {
-    base.map(|unit| format!(" (of {unit}, or with its unit)")).unwrap_or_default()
+    base.map(|unit| format!(" (in {unit}, or with a unit)")).unwrap_or_default()
 }
 
 /// Describes the type of a value without revealing its content, which may be secret.

@@ -132,7 +132,7 @@ pub fn check_dynamic(postgresql: &Section) {
     }
 }
 
-const LOCAL: &str = "belongs into each node's own file and is ignored here; remove it";
+const LOCAL: &str = "belongs in each node's configuration file and is ignored here; remove it";
 
 /// Warns about every key in `tree` that has no effect.
 pub fn check(tree: &Node, report: &Report) {
@@ -154,8 +154,8 @@ fn walk(node: &Node, path: &str, report: &Report) {
                 report.warn(Fault::new(&child.place, &here, ignored_keys::told(path, key)));
             }
             None if path.is_empty() && STORES.contains(&key.as_str()) => {
-                let message = "is accepted and unused: Surus keeps the cluster's state itself \
-                               (section raft)";
+                let message =
+                    "is accepted and unused: Surus stores the cluster state itself (section raft)";
                 report.warn(Fault::new(&child.place, &here, message));
                 name_lost_service(&here, child, report);
             }
@@ -198,7 +198,9 @@ fn unknown(path: &str, key: &str, known: &[(String, Use)]) -> String {
     let known = known.iter().map(|(name, _)| name.as_str());
     match path {
         "" => at_the_top(key, known),
-        "postgresql" => nearest(key, known, "put it below `parameters` if PostgreSQL has it"),
+        "postgresql" => {
+            nearest(key, known, "put it below `parameters` if it is a PostgreSQL parameter")
+        }
         _ => sentence(key, known),
     }
 }
@@ -243,8 +245,8 @@ mod tests {
         let found = warnings("scope: a\npostgresql:\n  data_dri: /x\n  xyzzy: 1\n");
         let expected = [
             "f:3: postgresql.data_dri: is unknown and has no effect; did you mean `data_dir`?",
-            "f:4: postgresql.xyzzy: is unknown and has no effect; \
-             put it below `parameters` if PostgreSQL has it",
+            "f:4: postgresql.xyzzy: is unknown and has no effect; put it below `parameters` if it \
+             is a PostgreSQL parameter",
         ];
         assert_eq!(found, expected);
     }
@@ -264,7 +266,7 @@ mod tests {
     fn other_stores_are_accepted_and_unused() {
         let found = warnings("etcd3:\n  hosts: [a]\nthread_pool_size: 7\n");
         assert!(found[0].starts_with("f:1: etcd3: is accepted and unused"));
-        assert!(found[1].starts_with("f:3: thread_pool_size: is Patroni's"));
+        assert!(found[1].starts_with("f:3: thread_pool_size: is a Patroni setting"));
     }
 
     /// Spec: CK-7.

@@ -21,7 +21,7 @@ pub fn parse(source: &Arc<str>, text: &str, report: &Report) -> Result<Node, Fau
         return Err(Fault::new(
             &whole,
             "",
-            "the configuration is empty; write at least scope, name, restapi and raft",
+            "the configuration is empty; specify at least scope, name, restapi and raft",
         ));
     }
     let options = serde_saphyr::options! {
@@ -42,7 +42,7 @@ pub fn parse(source: &Arc<str>, text: &str, report: &Report) -> Result<Node, Fau
             Err(Fault::new(
                 &Place::new(source, line.filter(|n| *n > 0)),
                 "",
-                format!("this is not YAML: {said}; mend it there or just above"),
+                format!("invalid YAML: {said}; check this line and the one before it"),
             ))
         }
     }
@@ -100,8 +100,8 @@ impl Placer<'_> {
             self.check_number(written, &node, &here);
             match entries.iter_mut().find(|(k, _)| *k == key.value) {
                 Some((_, old)) => {
-                    let message = "this key stands here a second time and the last one counts; \
-                                   remove one of the two";
+                    let message =
+                        "is a duplicate key, and the last value is used; remove one of them";
                     self.report.warn(Fault::new(&node.place, &here, message));
                     *old = node;
                 }
@@ -117,13 +117,12 @@ impl Placer<'_> {
         let Kind::Scalar(value) = &node.kind else { return };
         let is_tag = |text: &str| text.starts_with('!') && !text.starts_with("!!");
         if self.behind(key).is_some_and(is_tag) {
-            let message = "begins with `!`, which YAML takes for the type of what follows, and not for \
-                           text: put it between quotes (Surus decrypts no `!vault`)";
+            let message = "starts with `!`, which YAML treats as a type tag and not as text; put the value \
+                 in quotes (Surus does not decrypt `!vault`)";
             self.report.fault(Fault::new(&node.place, path, message));
         }
         if value.as_str().is_some_and(|text| text.contains(char::REPLACEMENT_CHARACTER)) {
-            let message =
-                "holds characters that are not UTF-8 and cannot be read: save the file as UTF-8";
+            let message = "contains characters that are not valid UTF-8; save the file as UTF-8";
             self.report.warn(Fault::new(&node.place, path, message));
         }
     }
@@ -134,7 +133,8 @@ impl Placer<'_> {
         let Kind::Scalar(Value::Number(number)) = &node.kind else { return };
         let is_text = path.contains("password") || path.ends_with("name") || path == "scope";
         if is_text && !written.is_empty() && number.to_string() != written {
-            let message = "is a number for YAML, and not what is written: put it between quotes";
+            let message =
+                "is parsed as a number by YAML, which changes it; put the value in quotes";
             self.report.warn(Fault::new(&node.place, path, message));
         }
     }
@@ -156,8 +156,8 @@ impl Placer<'_> {
         let is_cut = comment.is_some_and(|first| !first.is_whitespace())
             || left.is_empty() && behind.starts_with('&');
         if is_password && is_cut {
-            let message = "is only a part of what is written, or none: for YAML a comment begins at `#`, and a mark at \
-                           `&`; put it between quotes";
+            let message = "is truncated or empty, because in YAML `#` starts a comment and `&` starts an \
+                 anchor; put the value in quotes";
             self.report.warn(Fault::new(&node.place, path, message));
         }
     }

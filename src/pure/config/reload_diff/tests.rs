@@ -19,7 +19,7 @@ postgresql:
 ";
 
 fn read(text: &str) -> Config {
-    load(Path::new("f"), text, &BTreeMap::new()).expect("a good file")
+    load(Path::new("f"), text, &BTreeMap::new()).expect("the file is valid")
 }
 
 fn changed(from: &str, to: &str) -> (Config, Change) {
@@ -28,11 +28,11 @@ fn changed(from: &str, to: &str) -> (Config, Change) {
 
 #[test]
 fn a_reload_says_per_key_what_becomes_of_it() {
-    assert_eq!(changed("", "").1.to_string(), "nothing in it has changed");
+    assert_eq!(changed("", "").1.to_string(), "no settings changed");
     let told = |from: &str, to: &str| changed(from, to).1.to_string();
-    assert_eq!(told("INFO", "DEBUG"), "in force: log.level");
-    assert_eq!(told("old-super", "x"), "in force: postgresql.authentication.superuser");
-    assert_eq!(told("old-raft", "x"), "in force: raft.password");
+    assert_eq!(told("INFO", "DEBUG"), "applied: log.level");
+    assert_eq!(told("old-super", "x"), "applied: postgresql.authentication.superuser");
+    assert_eq!(told("old-raft", "x"), "applied: raft.password");
     assert_eq!(told(", password: old-raft", ""), "needs a restart of Surus: raft.password");
     assert_eq!(
         told("10.0.0.1:5432", "10.0.0.1:6432"),
@@ -41,7 +41,7 @@ fn a_reload_says_per_key_what_becomes_of_it() {
     // Source: patroni/patroni#404, patroni/patroni#1540.
     assert_eq!(
         told("name: n1", "name: n1\nbootstrap: {dcs: {ttl: 30}}"),
-        "changes no cluster that exists (`surus ctl edit-config` does): bootstrap"
+        "has no effect on an existing cluster (use `surus ctl edit-config`): bootstrap"
     );
 }
 
@@ -59,10 +59,10 @@ fn what_a_reload_can_bring_into_force_waits_for_no_restart() {
         ("  use_pg_rewind: true", "postgresql.use_pg_rewind"),
     ] {
         let (_, change) = change(&read(FILE), read(&format!("{FILE}{line}\n")));
-        assert_eq!(change.to_string(), format!("in force: {key}"));
+        assert_eq!(change.to_string(), format!("applied: {key}"));
     }
     let (config, change) = changed("8008'", "8008', allowlist: [10.0.0.9]");
-    assert_eq!(change.to_string(), "in force: restapi.allowlist");
+    assert_eq!(change.to_string(), "applied: restapi.allowlist");
     assert_eq!(config.restapi.allowlist, ["10.0.0.9"]);
 }
 
@@ -102,7 +102,7 @@ fn nothing_that_waits_for_a_restart_of_surus_is_new() {
         let (config, told) = changed(from, to);
         assert_eq!(told.to_string(), format!("needs a restart of Surus: {key}"));
         let left = change(&read(FILE), config).1;
-        assert_eq!(left.to_string(), "nothing in it has changed", "{key}");
+        assert_eq!(left.to_string(), "no settings changed", "{key}");
     }
 }
 

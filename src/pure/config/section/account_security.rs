@@ -23,8 +23,8 @@ pub(crate) fn check_superuser(account: &Section, user: &PgUser, uses_unix_socket
     if let Some(Unusable { keyword, reason }) = refused_in_own_sessions(&user.options) {
         account.fault(keyword, reason);
     } else if uses_unix_socket && requires_channel_binding(&user.options) {
-        let reason = "`require` needs TLS, which a Unix socket does not have; set \
-                      postgresql.use_unix_socket to false, or use `prefer`";
+        let reason = "`require` needs TLS, which is not available on a Unix socket; set \
+             postgresql.use_unix_socket to false, or use `prefer`";
         account.fault("channel_binding", reason);
     }
 }

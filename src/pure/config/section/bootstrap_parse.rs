@@ -21,14 +21,17 @@ const METHOD_KEYS: [&str; 6] =
 
 pub(crate) fn read(section: &Section) -> Bootstrap {
     if section.get("users").is_some() {
-        section.warn("users", "creates no users (Patroni dropped it too); use post_bootstrap");
+        section.warn(
+            "users",
+            "is not supported and creates no users (Patroni removed it too); use post_bootstrap",
+        );
     }
     if let Some(dcs) = section.get("dcs") {
         let (_, odd) = crate::config::dynamic::from_node(dcs, &format!("{}.dcs", section.path));
         odd.into_iter().for_each(|warning| section.pass_on(warning));
         if section.child("dcs").truthy("pause") {
-            let message = "cannot be on before there is a cluster: nobody would create it; remove it, and pause the \
-                           cluster when it runs (patronictl pause)";
+            let message = "cannot be enabled before the cluster exists, because no node would create it; \
+                 remove it, and pause the cluster once it is running (patronictl pause)";
             section.child("dcs").fault("pause", message);
         }
     }
@@ -51,7 +54,7 @@ fn pg_hba(section: &Section) -> Vec<String> {
     let lines = section.lines("pg_hba").unwrap_or_default();
     if let Some(line) = unreadable(&lines).first() {
         let line = redacted_text(line);
-        section.warn("pg_hba", format!("has a line that no PostgreSQL can read: correct `{line}`"));
+        section.warn("pg_hba", format!("has a line that PostgreSQL cannot parse; fix `{line}`"));
     }
     lines
 }
@@ -64,15 +67,18 @@ fn methods(section: &Section) -> Vec<CreateMethod> {
         return method(section, "method", &name).into_iter().collect();
     }
     if section.mentions("method") {
-        section.fault("method", "stands beside bootstrap.methods; keep one of the two");
+        section.fault("method", "conflicts with bootstrap.methods; keep only one of them");
     }
     let names = section.texts("methods").unwrap_or_default();
     if names.is_empty() {
-        section.fault("methods", "is empty; name the methods in the order of trying, or remove it");
+        section.fault(
+            "methods",
+            "is empty; list the methods in the order in which to try them, or remove the key",
+        );
     }
     for (at, name) in names.iter().enumerate() {
         if names[..at].contains(name) {
-            section.fault("methods", format!("names `{name}` twice; name it once"));
+            section.fault("methods", format!("lists `{name}` twice; remove the duplicate"));
         }
     }
     names.iter().filter_map(|name| method(section, "methods", name)).collect()
@@ -86,8 +92,8 @@ fn method(section: &Section, key: &str, name: &str) -> Option<CreateMethod> {
     }
     if !is_map(section, name) {
         let message = format!(
-            "names the section bootstrap.{name}, which is missing; add it with a `command`, or \
-             write `initdb`"
+            "refers to the section bootstrap.{name}, which is missing; add it with a `command`, \
+             or specify `initdb`"
         );
         section.fault(key, message);
         return None;
@@ -95,7 +101,7 @@ fn method(section: &Section, key: &str, name: &str) -> Option<CreateMethod> {
     let own = section.child(name);
     let recovery_conf = own.map("recovery_conf");
     if own.mentions("recovery_conf") && recovery_conf.is_none() {
-        own.fault("recovery_conf", "is empty; give its settings or remove it");
+        own.fault("recovery_conf", "is empty; specify its settings or remove it");
     }
     if let Some(conf) = &recovery_conf {
         check_recovery(&own, conf);
@@ -103,7 +109,7 @@ fn method(section: &Section, key: &str, name: &str) -> Option<CreateMethod> {
     let extra = own.entries().iter().filter(|(key, _)| !METHOD_KEYS.contains(&key.as_str()));
     let command = command(&own, "command");
     if command.is_none() {
-        own.fault("command", "is missing; say which program fills the data directory");
+        own.fault("command", "is missing; specify the command that populates the data directory");
     }
     Some(CreateMethod::Custom(CustomMethod {
         command: command.unwrap_or_default(),
@@ -120,17 +126,20 @@ fn method(section: &Section, key: &str, name: &str) -> Option<CreateMethod> {
 fn check_recovery(own: &Section, conf: &Map<String, Value>) {
     let (parameters, _) = target_parameters(conf);
     if target_action(&parameters) == "shutdown" {
-        let message = "has recovery_target_action: shutdown, after which there is no new cluster; \
-                       write promote, or pause to look at it first";
+        let message = "has recovery_target_action: shutdown, which would leave no running cluster; specify \
+             promote, or pause to inspect the data first";
         own.fault("recovery_conf", message);
     }
     let targets: Vec<&str> =
         TARGETS.into_iter().filter(|name| parameters.contains_key(*name)).collect();
     if targets.len() > 1 {
-        let message = format!("names {}; PostgreSQL takes one target", targets.join(" and "));
+        let message = format!(
+            "specifies {}; PostgreSQL accepts only one recovery target",
+            targets.join(" and ")
+        );
         own.fault("recovery_conf", message);
     }
     for key in conf.keys().filter(|key| !is_recovery(key)) {
-        own.warn("recovery_conf", format!("`{key}` is no recovery setting and is left out"));
+        own.warn("recovery_conf", format!("`{key}` is not a recovery setting and is ignored"));
     }
 }

@@ -47,7 +47,7 @@ pub(crate) fn read(section: &Section, suffix: &str) -> RoleSettings {
     parameters.retain(|name, _| {
         let counts = !is_owned(name);
         if !counts {
-            place.warn(name, "has no effect for one role alone; set it in `parameters`");
+            place.warn(name, "has no effect for one role only; set it in `parameters`");
         }
         counts
     });
@@ -123,16 +123,20 @@ mod tests {
         let settings = |role| dynamic.postgresql.clone().in_role(role);
         let primary = settings(Role::Primary);
         let expected = json!({"WORK_MEM": "9MB", "max_connections": 50});
-        assert_eq!(primary.parameter("work_mem"), Some(&json!("9MB")), "in any case");
+        assert_eq!(
+            primary.parameter("work_mem"),
+            Some(&json!("9MB")),
+            "names are case-insensitive"
+        );
         assert_eq!(primary.parameter("work"), None);
         assert_eq!(Value::Object(primary.parameters), expected);
-        assert_eq!(primary.pg_hba.expect("for all")[0], "local all all trust");
-        assert_eq!(primary.pg_ident.expect("its own")[0], "a b c");
+        assert_eq!(primary.pg_hba.expect("the common rules")[0], "local all all trust");
+        assert_eq!(primary.pg_ident.expect("the role's rules")[0], "a b c");
         let replica = settings(Role::Replica);
         assert_eq!(replica.parameters["work_mem"], "1MB");
-        assert_eq!(replica.pg_hba.expect("its own")[0], "local all all reject");
+        assert_eq!(replica.pg_hba.expect("the role's rules")[0], "local all all reject");
         let standby_leader = settings(Role::StandbyLeader);
-        assert_eq!(standby_leader.pg_hba.expect("for all")[0], "local all all trust");
+        assert_eq!(standby_leader.pg_hba.expect("the common rules")[0], "local all all trust");
         assert_eq!(standby_leader.pg_ident, None);
         for (role, like) in [(Role::Promoted, Role::Primary), (Role::Demoted, Role::Replica)] {
             assert_eq!(settings(role), settings(like), "{role:?}");

@@ -35,10 +35,13 @@ pub(crate) fn read(section: &Section) -> Option<BTreeSet<u16>> {
     let (suites, unknown) = chosen(&list);
     if suites.is_empty() {
         let known = TLS12.map(|(_, name, _)| name).join(":");
-        let message = format!("leaves no cipher that Surus speaks; choose from {known}");
+        let message = format!("selects no cipher that Surus supports; choose from {known}");
         section.fault("ciphers", message);
     } else if !unknown.is_empty() {
-        let message = format!("Surus does not speak {}: the others count", unknown.join(", "));
+        let message = format!(
+            "Surus does not support {}; the remaining ciphers are used",
+            unknown.join(", ")
+        );
         section.warn("ciphers", message);
     }
     Some(suites)

@@ -28,7 +28,7 @@ pub(crate) fn restapi(section: &Section) -> RestApi {
     match section.map("https_extra_headers") {
         Some(more) if tls.is_some() => headers.extend(more),
         Some(_) => {
-            section.warn("https_extra_headers", "counts only where `certfile` is given, too")
+            section.warn("https_extra_headers", "has no effect unless `certfile` is also set")
         }
         None => {}
     }
@@ -55,7 +55,8 @@ fn allowlist(section: &Section) -> Vec<String> {
     for entry in entries.iter().filter(|entry| entry.contains('/')) {
         if Network::parse(entry).is_none() {
             let message = format!(
-                "`{entry}` is no network; write 10.0.0.0/8, 10.0.0.0/255.0.0.0 or fd00::/8"
+                "`{entry}` is not a valid network; write 10.0.0.0/8, 10.0.0.0/255.0.0.0 or \
+                 fd00::/8"
             );
             section.fault("allowlist", message);
         }
@@ -79,8 +80,8 @@ pub(crate) fn reachable(
         section.fault(
             "connect_address",
             format!(
-                "others cannot connect to `{}`; give this host's own address, for example \
-                     `connect_address: {example}`",
+                "other hosts cannot connect to `{}`; specify an address of this host, for example \
+                 `connect_address: {example}`",
                 address.host
             ),
         );
@@ -115,8 +116,8 @@ pub(crate) fn raft(section: &Section) -> Raft {
     section.required_text("self_addr", "10.0.0.1:2380");
     let self_addr = section.address("self_addr", RAFT_PORT).unwrap_or_default();
     if is_wildcard(&self_addr.host) {
-        let message = "others cannot connect to a wildcard; give this host's own address here \
-                       and the wildcard as bind_addr";
+        let message = "other nodes cannot connect to a wildcard address; specify an address of this host \
+             here, and put the wildcard in bind_addr";
         section.fault("self_addr", message);
     }
     let voters_max = section.integer("voters_max", None, 1).unwrap_or(VOTERS_MAX);
@@ -151,7 +152,7 @@ fn partners(section: &Section, self_addr: &HostPort) -> Vec<HostPort> {
         match section.parsed_address("partner_addrs", &text, RAFT_PORT) {
             Some(address) if address.is_same(self_addr) => section.warn(
                 "partner_addrs",
-                format!("`{text}` is this node itself (self_addr) and is left out; remove it"),
+                format!("`{text}` is this node itself (self_addr) and is ignored; remove it"),
             ),
             Some(address) if !partners.iter().any(|known| known.is_same(&address)) => {
                 partners.push(address);
@@ -197,8 +198,8 @@ pub(crate) fn check_loopback(section: &Section, key: &str, host: &str, raft: &Ra
         section.warn(
             key,
             format!(
-                "`{host}` is reachable from this host only, but raft.partner_addrs names \
-                     {other}; give the address by which it can reach this node"
+                "`{host}` is reachable from this host only, but raft.partner_addrs contains \
+                 {other}; specify an address at which that host can reach this node"
             ),
         );
     }
@@ -227,8 +228,8 @@ fn earlier_host(section: &Section, key: &str, item: &str, port: u16) -> String {
     let Some(address) = section.parsed_address(key, item, port) else { return String::new() };
     if address.port != port {
         let message = format!(
-            "`{item}` has another port than {port}, that of the last address: PostgreSQL listens \
-             on one; write it once, at the end"
+            "the port of `{item}` differs from port {port} of the last address, but PostgreSQL \
+             listens on only one port; specify the port once, at the end"
         );
         section.fault(key, message);
     }
@@ -248,11 +249,17 @@ pub(crate) fn check_directories(postgresql: &Section, data_dir: &Path, raft_dir:
 /// state directory from which the daemon removes unknown files.
 pub fn overlap(data_dir: &Path, raft_dir: &Path) -> Option<&'static str> {
     if raft_dir.starts_with(data_dir) && !data_dir.as_os_str().is_empty() {
-        return Some("holds raft.data_dir, or is it; name a directory of its own for each");
+        return Some(
+            "contains raft.data_dir or is the same directory; specify a separate directory for \
+             each",
+        );
     }
     let is_in = |own: &str| data_dir.starts_with(raft_dir.join(own));
     let is_ours = ["backup", "journal", "log", "postgresql"].into_iter().any(is_in);
-    is_ours.then_some("is where Surus keeps its own files in raft.data_dir; name another directory")
+    is_ours.then_some(
+        "is inside a part of raft.data_dir that Surus uses for its files; specify another \
+         directory",
+    )
 }
 
 #[cfg(test)]

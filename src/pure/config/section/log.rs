@@ -40,7 +40,9 @@ fn log_format(section: &Section, counts: bool) -> LogFormat {
     };
     read.unwrap_or_else(|part| {
         if counts {
-            let message = format!("{part} is no field of a line: lines have Patroni's form");
+            let message = format!(
+                "{part} is not a valid log field; Patroni's default format is used instead"
+            );
             section.warn("format", message);
         }
         LogFormat::default()
@@ -52,7 +54,8 @@ fn json_fields(section: &Section, counts: bool) -> Vec<(String, LogField)> {
     let format = section.get("format").map(|node| node.value());
     log_format::json_fields(format.as_ref()).unwrap_or_else(|part| {
         if counts {
-            let message = format!("{part} is no field of a line: lines have Patroni's keys");
+            let message =
+                format!("{part} is not a valid log field; Patroni's default keys are used instead");
             section.warn("format", message);
         }
         log_format::json_fields(None).unwrap_or_default()
@@ -63,7 +66,8 @@ fn dateformat(section: &Section) -> Option<String> {
     let text = section.filled_text("dateformat")?;
     let any = Timestamp::UNIX_EPOCH.to_zoned(TimeZone::UTC);
     let usable = strtime::format(&text, &any).inspect_err(|error| {
-        section.warn("dateformat", format!("{error}: times have Patroni's form"));
+        section
+            .warn("dateformat", format!("{error}; Patroni's default time format is used instead"));
     });
     usable.is_ok().then_some(text)
 }

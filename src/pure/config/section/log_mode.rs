@@ -10,11 +10,11 @@ pub(crate) fn read(section: &Section) -> Option<u32> {
     let has_only = |digits: &str| written.len() == 3 && written.chars().all(|c| digits.contains(c));
     let is_octal = has_only("046") || bits > 0o777 && has_only("01234567");
     if is_octal && !written.starts_with('0') {
-        section.warn("mode", format!("is read as 0{written}: write the zero, too"));
+        section.warn("mode", format!("is interpreted as 0{written}; add the leading zero"));
         return u32::from_str_radix(&written, 8).ok();
     }
     if bits > 0o777 {
-        let message = format!("`{written}` is no set of permission bits; write 0640, for example");
+        let message = format!("`{written}` is not a valid file mode; write 0640, for example");
         section.fault("mode", message);
     }
     u32::try_from(bits & 0o777).ok()
@@ -52,7 +52,7 @@ mod tests {
         ] {
             assert_eq!(mode(text), (Some(bits), 0, warnings), "{text}");
         }
-        assert_eq!(mode("1640").1, 1, "it has a bit that no log needs");
-        assert_eq!(mode("4294967712").1, 1, "0640 and a bit that no mode has");
+        assert_eq!(mode("1640").1, 1, "the mode has a bit that a log file does not need");
+        assert_eq!(mode("4294967712").1, 1, "0640 plus a bit outside any file mode");
     }
 }

@@ -21,12 +21,13 @@ use crate::postgres::guc::recovery::without_effect;
 
 /// The error for `sslpassword`. The commands that copy data would need the password on their
 /// command line.
-const KEY_PASSWORD: &str = "a key with a password cannot be read: store it without one, readable by \
-                            Surus's account only (openssl pkey -in KEY -out KEY), and remove this";
+const KEY_PASSWORD: &str = "a password-protected key is not supported; store the key without a password (openssl pkey \
+     -in KEY -out KEY), make it readable only by the OS user that runs Surus, and remove this \
+     setting";
 
 /// The warning for `listen_addresses`, `port` and `cluster_name`, wherever they are set.
-pub(crate) const FROM_LOCAL: &str =
-    "has no effect: PostgreSQL gets it from `postgresql.listen` or `scope` of each node's own file";
+pub(crate) const FROM_LOCAL: &str = "has no effect because PostgreSQL gets this value from `postgresql.listen` or `scope` in each \
+     node's configuration file";
 
 pub(crate) fn read(section: &Section, env: &BTreeMap<String, String>) -> Postgresql {
     let example = "10.0.0.1:5432";
@@ -86,7 +87,7 @@ fn bin_names(section: &Section) -> BinNames {
     let names = BinNames(named.map(|(name, program)| (program, name)).collect());
     let server = names.of("postgres").rsplit('/').next().unwrap_or_default();
     if !SERVER_NAMES.contains(&server) {
-        let message = "Surus knows the server's processes by these names";
+        let message = "Surus identifies the server's processes by these names";
         let known = SERVER_NAMES.join(", ");
         section.fault("postgres", format!("must be one of {known}: {message}"));
     }
@@ -98,7 +99,7 @@ fn base_name(section: &Section) -> String {
     let key = "config_base_name";
     let name = section.filled_text(key).unwrap_or_else(|| "postgresql".into());
     if name.contains('/') {
-        section.fault(key, format!("`{name}` is a path; its directory belongs into `config_dir`"));
+        section.fault(key, format!("`{name}` is a path; specify the directory in `config_dir`"));
     }
     name
 }
@@ -107,8 +108,8 @@ fn base_name(section: &Section) -> String {
 /// local file.
 fn name_owned(parameters: &Section) {
     for (name, _) in parameters.entries().iter().filter(|(name, _)| is_owned(name)) {
-        let message = "has no effect here, because it must agree on all nodes; set it in the \
-                       dynamic configuration (bootstrap.dcs before the first start)";
+        let message = "has no effect here, because it must be the same on all nodes; set it in the dynamic \
+             configuration (bootstrap.dcs before the first start)";
         parameters.warn(name, if is_from_local(name) { FROM_LOCAL } else { message });
     }
 }
@@ -124,7 +125,7 @@ fn absolute(section: &Section, key: &str, required: bool) -> Option<PathBuf> {
     let path = section.filled_path(key)?;
     if !path.is_absolute() {
         let shown = path.display();
-        section.fault(key, format!("`{shown}` is a relative path; write it from the root"));
+        section.fault(key, format!("`{shown}` is a relative path; specify an absolute path"));
     }
     // Strips a trailing slash, with which a symlink would be mistaken for its target directory.
     Some(path.components().collect())
@@ -133,7 +134,10 @@ fn absolute(section: &Section, key: &str, required: bool) -> Option<PathBuf> {
 fn user(section: &Section, example: &str) -> PgUser {
     let keywords = crate::config::LIBPQ_KEYWORDS.into_iter();
     if section.text("password").is_some_and(|text| text.contains(['\n', '\r', '\0'])) {
-        section.fault("password", "must not hold line ends; the password file cannot carry them");
+        section.fault(
+            "password",
+            "must not contain line breaks, which the password file cannot represent",
+        );
     }
     if section.filled_text("sslpassword").is_some() {
         section.fault("sslpassword", KEY_PASSWORD);
@@ -202,7 +206,8 @@ fn parameters(section: &Section) -> Map<String, Value> {
     for (at, name) in names.iter().enumerate() {
         let later = names[at + 1..].iter().find(|later| later.eq_ignore_ascii_case(name));
         if let Some(later) = later {
-            let text = format!("has no effect beside `{later}`, the same name for PostgreSQL");
+            let text =
+                format!("is overridden by `{later}`, because parameter names are case-insensitive");
             section.child("parameters").warn(name, text);
             all.shift_remove(name);
         }
@@ -214,7 +219,7 @@ fn parameters(section: &Section) -> Map<String, Value> {
 pub(crate) fn command(section: &Section, key: &str) -> Option<String> {
     let text = section.text(key).filter(|text| !text.trim().is_empty())?;
     if crate::config::command_words(&text).is_none() {
-        section.fault(key, "is not a command line; close the quote that is open");
+        section.fault(key, "is not a valid command line; close the unterminated quote");
     }
     Some(text)
 }
@@ -243,7 +248,7 @@ fn method(section: &Section, name: String) -> ReplicaMethod {
         return ReplicaMethod { name, ..ReplicaMethod::default() };
     }
     if section.get(&name).is_some() && !is_map(section, &name) {
-        section.fault(&name, "must be a map: `command` and the method's own keys");
+        section.fault(&name, "must be a map with `command` and the method's other keys");
         return ReplicaMethod { name, ..ReplicaMethod::default() };
     }
     let own = section.child(&name);

@@ -45,42 +45,46 @@ impl Raft {
 pub(crate) fn check(section: &Section, raft: &Raft) {
     if raft.password.is_some() && raft.has_token() {
         let key = if raft.token.is_some() { "token" } else { "token_file" };
-        section.fault(key, "takes the place of raft.password: take one of the two out");
+        section.fault(key, "is an alternative to raft.password; remove one of them");
     }
     if raft.password.is_none() && raft.password_previous.is_some() {
-        section.warn("password_previous", "has no effect without raft.password; set that, too");
+        section.warn(
+            "password_previous",
+            "has no effect without raft.password; set raft.password as well",
+        );
     }
     match raft.access() {
         PeerAccess::Password => {
             let length = raft.password.as_ref().map_or(0, |secret| secret.0.chars().count());
             if length < PASSWORD_CHARS_MIN {
                 let message = format!(
-                    "is shorter than {PASSWORD_CHARS_MIN} characters and can be guessed; write a \
-                     long random word, the same on every node"
+                    "is shorter than {PASSWORD_CHARS_MIN} characters and can be guessed; use a \
+                     long random string that is the same on every node"
                 );
                 section.warn("password", message);
             }
             if raft.password_previous.is_some() {
-                let message = "is accepted as well as raft.password; take it out when all nodes \
-                               have the new one";
+                let message = "is accepted in addition to raft.password; remove it once all nodes have the \
+                     new password";
                 section.warn("password_previous", message);
             }
         }
         PeerAccess::Insecure => section.warn(
             "insecure",
-            "lets everybody who reaches raft.bind_addr change everything, and run commands as \
-             PostgreSQL's account; give every node the same raft.password instead",
+            "lets anyone who can reach raft.bind_addr change everything and run commands as \
+             PostgreSQL's OS user; set the same raft.password on every node instead",
         ),
         PeerAccess::Loopback => section.warn(
             "password",
-            "is missing: every account of this host can change everything; only connections from \
-             this host are accepted",
+            "is missing, so every OS user on this host can change everything; only connections \
+             from this host are accepted",
         ),
         PeerAccess::Members if !(raft.partner_addrs.is_empty() || raft.has_token()) => section
             .fault(
                 "password",
-                "is missing; whoever reaches raft.bind_addr could change everything: write a long \
-             random word, the same on every node, or join by a token (`surus ctl token new`)",
+                "is missing, so anyone who can reach raft.bind_addr could change everything; set \
+                 a long random string that is the same on every node, or join with a token \
+                 (`surus ctl token new`)",
             ),
         PeerAccess::Members => {}
     }

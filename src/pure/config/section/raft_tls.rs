@@ -26,7 +26,7 @@ pub(crate) fn read(section: &Section) -> Option<RaftTls> {
     let [certfile, keyfile, cafile] =
         ["certfile", "keyfile", "cafile"].map(|key| section.filled_path(key));
     if certfile.is_none() && (keyfile.is_some() || cafile.is_some()) {
-        let message = "is missing; name the certificate that this node shows to the others";
+        let message = "is missing; specify the certificate that this node presents to its peers";
         section.fault("certfile", message);
     }
     if certfile.is_none() && section.filled_text("keyfile_password").is_some() {
@@ -58,11 +58,11 @@ mod tests {
     /// Spec: SEC-18.
     #[test]
     fn a_node_that_asks_for_certificates_has_one() {
-        let tls = |text| read(text).expect("a good file").raft.tls;
-        let whole = tls("certfile: /c, cafile: /a").expect("it is there");
+        let tls = |text| read(text).expect("the file is valid").raft.tls;
+        let whole = tls("certfile: /c, cafile: /a").expect("TLS is configured");
         assert_eq!((whole.keyfile, whole.cafile), ("/c".into(), Some("/a".into())));
-        assert_eq!(tls("certfile: '', keyfile: ''"), None, "a template wrote it");
-        let told = read("cafile: /a").expect_err("it would be let in nowhere");
+        assert_eq!(tls("certfile: '', keyfile: ''"), None, "a template left the values empty");
+        let told = read("cafile: /a").expect_err("no peer would admit the node");
         assert!(told.contains("raft.tls.certfile") && told.contains("Some(7)"), "{told}");
     }
 
@@ -82,7 +82,7 @@ mod tests {
     /// Spec: SEC-18.
     #[test]
     fn certificates_name_a_node_by_its_cluster() {
-        let mut config = read("").expect("a good file");
+        let mut config = read("").expect("the file is valid");
         assert_eq!(config.uri_prefix(), "surus:s/");
         config.namespace = "/other/".into();
         assert_eq!(config.uri_prefix(), "surus:other/s/");

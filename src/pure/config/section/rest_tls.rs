@@ -77,15 +77,17 @@ pub(crate) fn server(section: &Section) -> Option<ServerTls> {
             section.warn(key, "has no effect without restapi.certfile");
         }
         if verify_client != VerifyClient::None {
-            section
-                .fault("verify_client", "needs restapi.certfile: without it no client is verified");
+            section.fault(
+                "verify_client",
+                "needs restapi.certfile; without it no client can be verified",
+            );
         }
         return None;
     };
     if verify_client != VerifyClient::None && cafile.is_none() {
         section.fault(
             "verify_client",
-            "needs restapi.cafile: the certificates that sign those of clients",
+            "needs restapi.cafile, which contains the CA certificates for verifying clients",
         );
     }
     Some(ServerTls {
@@ -102,7 +104,10 @@ pub(crate) fn server(section: &Section) -> Option<ServerTls> {
 pub(crate) fn plain_changes(section: &Section, server: Option<&ServerTls>) -> bool {
     let word = section.word("plain", &["all", "reads"]);
     if word.is_some() && server.is_some() {
-        section.warn("plain", "has no effect beside restapi.certfile: there is no plain HTTP");
+        section.warn(
+            "plain",
+            "has no effect when restapi.certfile is set, because plain HTTP is then disabled",
+        );
     }
     word.as_deref() != Some("reads")
 }

@@ -58,13 +58,13 @@ pub(crate) fn users(section: &Section, tls: Option<&ServerTls>) -> Vec<RestUser>
         has_admin |= user.role == RestRole::Admin;
         check_certificate(&entry, &user, &users, tls);
         if !names.insert(user.login.username.clone()) {
-            entry.fault("name", format!("`{}` is there twice", user.login.username));
+            entry.fault("name", format!("`{}` is listed twice", user.login.username));
         }
         users.push(user);
     }
     if !users.is_empty() && !has_admin {
-        let text = "has no admin, and restapi.authentication is not there: from other hosts no user can change the \
-                    configuration or the members; give one of them `role: admin`";
+        let text = "has no admin, and restapi.authentication is not set, so no user can change the \
+             configuration or the membership from another host; give one user `role: admin`";
         section.warn("users", text);
     }
     users
@@ -73,12 +73,18 @@ pub(crate) fn users(section: &Section, tls: Option<&ServerTls>) -> Vec<RestUser>
 fn user(entry: &Section) -> RestUser {
     for (key, _) in entry.entries() {
         if !["name", "password", "cert_sha256", "role"].contains(&key.as_str()) {
-            entry.fault(key, "is unknown here: a user has name, role, and password or cert_sha256");
+            entry.fault(
+                key,
+                "is unknown; the keys of a user are name, role, and either password or cert_sha256",
+            );
         }
     }
     let username = entry.required_text("name", "grafana");
     if username.contains(':') {
-        entry.fault("name", "must not hold a colon: HTTP ends the name there");
+        entry.fault(
+            "name",
+            "must not contain a colon, which ends the user name in HTTP basic authentication",
+        );
     }
     let cert_sha256 = certificate(entry);
     let has_certificate = entry.filled("cert_sha256").is_some();
@@ -102,22 +108,26 @@ fn check_certificate(
         return;
     }
     if tls.is_none_or(|tls| tls.verify_client == VerifyClient::None) {
-        let why = "needs restapi.verify_client: no client is asked for its certificate otherwise";
+        let why = "needs restapi.verify_client; otherwise clients are not asked for a certificate";
         entry.fault("cert_sha256", why);
     }
     if others.iter().any(|other| other.cert_sha256 == user.cert_sha256) {
-        entry.fault("cert_sha256", "is another user's, too");
+        entry.fault("cert_sha256", "is already used by another user");
     }
 }
 
 fn certificate(entry: &Section) -> Option<String> {
     let text = entry.filled_text("cert_sha256")?;
     if entry.filled("password").is_some() {
-        entry.fault("cert_sha256", "stands beside a password: a user has one of the two");
+        entry.fault(
+            "cert_sha256",
+            "is set together with a password; a user must have only one of them",
+        );
     }
     let found = fingerprint(&text);
     if found.is_none() {
-        let why = "must be 64 hexadecimal digits, as `openssl x509 -noout -fingerprint -sha256 -in FILE` prints them";
+        let why = "must be 64 hexadecimal digits, as printed by `openssl x509 -noout -fingerprint \
+             -sha256 -in FILE`";
         entry.fault("cert_sha256", why);
     }
     found
@@ -165,16 +175,19 @@ mod tests {
         let asked = "  certfile: /c\n  cafile: /ca\n  verify_client: optional\n";
         let printed = ["AB"; 32].join(":");
         let user = format!("    - {{name: oncall, cert_sha256: '{printed}', role: operator}}\n");
-        let restapi = read(&format!("{user}{asked}")).expect("it is sound");
+        let restapi = read(&format!("{user}{asked}")).expect("the file is valid");
         assert_eq!(restapi.users[0].cert_sha256, Some("ab".repeat(32)));
-        assert_eq!(restapi.logins().count(), 1, "that of restapi.authentication");
+        assert_eq!(restapi.logins().count(), 1, "only the user of restapi.authentication");
         assert!(RestApi { authentication: None, ..restapi }.asks_for_password());
         let other = user.replace("oncall", "other");
         let both = user.replace("role", "password: geheim, role");
         for (users, told) in [
             (user.clone(), "users[0].cert_sha256: needs restapi.verify_client"),
-            (format!("{user}{other}{asked}"), "users[1].cert_sha256: is another user's, too"),
-            (format!("{both}{asked}"), "a user has one of the two"),
+            (
+                format!("{user}{other}{asked}"),
+                "users[1].cert_sha256: is already used by another user",
+            ),
+            (format!("{both}{asked}"), "a user must have only one of them"),
             (format!("    - {{name: a, cert_sha256: 'AB:CD'}}\n{asked}"), "64 hexadecimal digits"),
         ] {
             let faults = read(&users).expect_err(told).join("\n");
@@ -193,7 +206,7 @@ mod tests {
                  listen: 127.0.0.1\n  {login}\n  users: [{{name: a, password: p, role: {role}}}]\n"
             );
             let config = load("surus.yml".as_ref(), &text, &Default::default());
-            let warnings = config.expect("it is sound").warnings;
+            let warnings = config.expect("the file is valid").warnings;
             warnings.iter().any(|warning| warning.contains("restapi.users: has no admin"))
         };
         assert!(warns("", "operator") && !warns("", "admin"));
@@ -205,7 +218,7 @@ mod tests {
         let users = "  - {name: boss, password: x}\n  - {name: a, role: king, password: x}\n  - {name: 'b:c'}\n";
         let faults = with(users).expect_err("five mistakes").join("\n");
         for part in [
-            "`boss` is there twice",
+            "`boss` is listed twice",
             "one of viewer, operator, admin",
             "a colon",
             "users[2].password",

@@ -22,7 +22,7 @@ pub struct NotAnAddress;
 
 impl fmt::Display for NotAnAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("not an address: write HOST:PORT, or [IPv6]:PORT")
+        f.write_str("not an address; write HOST:PORT or [IPv6]:PORT")
     }
 }
 

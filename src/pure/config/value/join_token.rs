@@ -44,8 +44,8 @@ impl JoinToken {
     pub fn parse(text: &str) -> Result<JoinToken, Problem> {
         let broken = || {
             problem!(
-                "is mistyped or cut off: copy the whole of what `surus ctl token new` printed, from \
-                 `{KIND}.` on"
+                "is mistyped or truncated; copy the complete token that `surus ctl token new` \
+                 printed, starting at `{KIND}.`"
             )
         };
         let mut parts = text.trim().splitn(4, '.');
@@ -107,11 +107,11 @@ mod tests {
         assert!(token.names(&[2; 32]) && !token.names(&[3; 32]));
         assert_eq!(format!("{token:?}"), "<secret>");
         for at in 0..text.len() {
-            assert!(JoinToken::parse(&text[..at]).is_err(), "cut off after {at}");
+            assert!(JoinToken::parse(&text[..at]).is_err(), "truncated after {at}");
             let other = if text.as_bytes()[at] == b'4' { "5" } else { "4" };
             let mistyped = format!("{}{other}{}", &text[..at], &text[at + 1..]);
             let told = JoinToken::parse(&mistyped).expect_err(&mistyped);
-            assert!(told.says("mistyped or cut off"), "{told}");
+            assert!(told.says("mistyped or truncated"), "{told}");
         }
     }
 }

@@ -41,8 +41,10 @@ pub(crate) fn apply(tree: &mut Node, env: &BTreeMap<String, String>, report: &Re
         let file = text(node).unwrap_or_default();
         let content = env.get(&variable(&file)).map(|text| text.trim_end_matches(['\n', '\r']));
         let why = match content {
-            _ if has_password => "is there beside the password itself; take one of them out".into(),
-            None => format!("`{file}` cannot be read; check the path and its permissions"),
+            _ if has_password => {
+                "is set together with the password itself; remove one of them".into()
+            }
+            None => format!("could not read `{file}`; check the path and its permissions"),
             Some("") => format!("`{file}` is empty; write the password into it"),
             Some(_) => String::new(),
         };
@@ -118,7 +120,7 @@ mod tests {
     fn passwords_come_from_the_files_that_are_named() {
         assert_eq!(named_password_files(&[("f".into(), TEXT.into())]), ["/a", "rest", "/b"]);
         let files = [("/a", "0123456789abcdef\n"), ("rest", " two words "), ("/b", "b\r\n")];
-        let config = read(TEXT, &files).expect("a sound file");
+        let config = read(TEXT, &files).expect("the file is valid");
         assert_eq!(config.warnings, Vec::<String>::new());
         assert_eq!(config.raft.password, Some(Secret("0123456789abcdef".into())));
         let logins: Vec<_> =
@@ -129,15 +131,18 @@ mod tests {
     /// Spec: SEC-35.
     #[test]
     fn a_file_that_gives_no_password_is_a_fault() {
-        let told = read(TEXT, &[("/a", "\n")]).expect_err("none is there");
+        let told = read(TEXT, &[("/a", "\n")]).expect_err("no password is available");
         assert!(told.contains("surus.yml:3: raft.password_file: `/a` is empty"), "{told}");
         assert!(
-            told.contains("restapi.authentication.password_file: `rest` cannot be read"),
+            told.contains("restapi.authentication.password_file: could not read `rest`"),
             "{told}"
         );
         let both = TEXT.replace("username: boss", "username: boss, password: geheim");
         let told =
-            read(&both, &[("/a", "x"), ("rest", "x"), ("/b", "x")]).expect_err("two of them");
-        assert!(told.contains("beside the password itself") && !told.contains("geheim"), "{told}");
+            read(&both, &[("/a", "x"), ("rest", "x"), ("/b", "x")]).expect_err("both keys are set");
+        assert!(
+            told.contains("together with the password itself") && !told.contains("geheim"),
+            "{told}"
+        );
     }
 }

@@ -80,10 +80,12 @@ fn of_item(item: &Node) -> Result<CommandOption, Problem> {
             [(name, value)] => of_pair(name, value)?
                 .ok_or_else(|| problem!("the option `{name}` has no value; write only its name")),
             _ => {
-                Err("an option of a list is one `name: value`; start each with its own `-`".into())
+                Err("each list item must contain a single `name: value`; start each option with a \
+                     separate `-`"
+                    .into())
             }
         },
-        _ => Err("an option of a list is its name, or `name: value`".into()),
+        _ => Err("each list item must be an option name or `name: value`".into()),
     }
 }
 
@@ -103,7 +105,7 @@ fn of_token(text: &str) -> CommandOption {
 fn of_pair(name: &str, value: &Node) -> Result<Option<CommandOption>, Problem> {
     let name = name.trim().trim_start_matches("--").to_string();
     let Kind::Scalar(value) = &value.kind else {
-        return Err(problem!("the option `{name}` must have one plain value"));
+        return Err(problem!("the option `{name}` must have a single scalar value"));
     };
     Ok(match value {
         Value::Null | Value::Bool(false) => None,
@@ -128,7 +130,7 @@ fn allowed(section: &Section, key: &str, option: &CommandOption, forbidden: &[&s
     let wrong = if option.name.is_empty() {
         Some("an option has no name; remove it".to_string())
     } else if !option.name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_') {
-        Some(format!("`{}` is not the name of an option; use its long name", option.name))
+        Some(format!("`{}` is not a valid option name; use the option's long name", option.name))
     } else if forbidden.contains(&option.name.replace('_', "-").as_str()) {
         Some(format!("the option `{}` is set by Surus itself; remove it", option.name))
     } else {

@@ -28,9 +28,9 @@ fn commit(
     command: Command,
 ) -> (Consequence, Vec<Output>) {
     let proposal = Proposal { origin, ticket, command };
-    let data = serde_json::to_vec(&proposal).expect("plain data").into();
+    let data = serde_json::to_vec(&proposal).expect("the proposal is serializable").into();
     let (entry, mut out) = (Entry { index, data, ..Entry::default() }, Outbox::default());
-    let consequence = agreed.commit_command(1, &mut out, &entry).expect("it is known");
+    let consequence = agreed.commit_command(1, &mut out, &entry).expect("the entry can be decoded");
     (consequence, outputs(&mut out))
 }
 
@@ -51,7 +51,7 @@ fn each_part_learns_of_the_commands_that_concern_it() {
     let (system_identifier, config) = (String::from("8"), serde_json::Value::Null);
     let created = Command::Initialised { epoch: 4, system_identifier, config };
     assert_eq!(follows(Initialize::Absent, 1, created.clone()), (true, false, false));
-    assert_eq!(follows(done(), 1, created), (false, false, false), "there is one");
+    assert_eq!(follows(done(), 1, created), (false, false, false), "the cluster already exists");
     let (node, reason, at) = (String::from("a"), String::new(), String::new());
     let failed = Command::InitialiseFailed { epoch: 4, node, reason, at };
     assert_eq!(follows(Initialize::Absent, 1, failed), (false, true, false));
@@ -67,7 +67,11 @@ fn each_part_learns_of_the_commands_that_concern_it() {
         config_version: None,
     };
     assert_eq!(follows(done(), 1, grant.clone()), (false, false, true), "the lease is held");
-    assert_eq!(follows(done(), 2, grant), (false, false, false), "of an earlier arbiter");
+    assert_eq!(
+        follows(done(), 2, grant),
+        (false, false, false),
+        "an earlier arbiter proposed the grant"
+    );
     let refused = Command::ClearFailover { expected: None };
     assert_eq!(follows(done(), 1, refused), (false, false, false));
 }
@@ -99,7 +103,7 @@ fn what_an_entry_did_is_told_once_and_answered_where_it_was_asked() {
     assert_eq!([10, 9].map(|index| told(index, (1, 0), lost())), ["applied loss", "replayed"]);
     let mut known = agreed(done());
     commit(&mut known, 10, (1, 0), lost());
-    assert_eq!(commit(&mut known, 11, (1, 0), vote()).1.len(), 1, "it is known already");
+    assert_eq!(commit(&mut known, 11, (1, 0), vote()).1.len(), 1, "the loss is already known");
 }
 
 #[test]
@@ -110,13 +114,13 @@ fn a_vote_that_is_taken_is_told_once_and_its_node_knows() {
         single.node_id = id;
         let mut change = ConfChangeV2::default();
         change.set_changes(vec![single].into());
-        let data = protobuf::Message::write_to_bytes(&change).expect("it fits into memory");
+        let data = protobuf::Message::write_to_bytes(&change).expect("the change can be encoded");
         let mut entry = Entry { index, data: data.into(), ..Entry::default() };
         entry.set_entry_type(EntryType::EntryConfChangeV2);
         let (mut raft, mut gossip, mut out) = (Raft::example(3), Gossip::new(1), Outbox::default());
         let own = agreed(done())
             .commit_membership((1, &entry), &mut raft, &mut gossip, &mut out)
-            .expect("it is known");
+            .expect("the entry can be decoded");
         (own, outputs(&mut out).len())
     };
     assert_eq!((takes(10, 1), takes(10, 2), takes(9, 2)), ((true, 1), (false, 1), (false, 0)));
@@ -134,17 +138,17 @@ fn only_what_is_in_no_log_is_told_as_lost() {
     let told_by_the_next_arbiter = |known: &mut Agreed| {
         let first = Entry { index: 20, term: 4, ..Entry::default() };
         let mut out = Outbox::default();
-        known.commit_command(1, &mut out, &first).expect("it is empty");
+        known.commit_command(1, &mut out, &first).expect("the entry is empty");
         outputs(&mut out).len()
     };
     assert_eq!(told_by_the_next_arbiter(&mut proposed()), 1);
     let mut answered = proposed();
     commit(&mut answered, 10, (1, 5), Command::SetVote { id: 2, vote: false });
-    assert_eq!(told_by_the_next_arbiter(&mut answered), 0, "it has its answer");
+    assert_eq!(told_by_the_next_arbiter(&mut answered), 0, "the proposal already has a receipt");
     let mut behind = proposed();
-    let snapshot = serde_json::to_vec(behind.cluster()).expect("plain data");
-    behind.install(&mut Outbox::default(), &snapshot).expect("it is known");
-    assert_eq!(told_by_the_next_arbiter(&mut behind), 0, "the snapshot may hold it");
+    let snapshot = serde_json::to_vec(behind.cluster()).expect("the state is serializable");
+    behind.install(&mut Outbox::default(), &snapshot).expect("the snapshot can be decoded");
+    assert_eq!(told_by_the_next_arbiter(&mut behind), 0, "the snapshot may include the proposal");
 }
 
 fn configured() -> Agreed {
@@ -174,7 +178,7 @@ fn deepest_entry_of_0_2_0_is_applied_and_can_be_saved_and_removed() {
 
     let saved = Saved::new(&agreed.cluster, Default::default(), String::new()).expect("a cluster");
     assert_eq!(Saved::read(&saved.sealed().to_string()), Ok(saved));
-    let snapshot = serde_json::to_vec(&agreed.cluster).expect("plain data");
+    let snapshot = serde_json::to_vec(&agreed.cluster).expect("the state is serializable");
     let mut restored = Agreed::default();
     restored.install(&mut Outbox::default(), &snapshot).expect("the snapshot can be decoded");
     assert_eq!(restored.cluster, agreed.cluster);

@@ -78,19 +78,19 @@ fn positions_are_asked_for_where_a_lease_may_be_granted() {
         next(&mut arbiter, cluster, LastLeader::default()).1
     };
     assert!(asks(&|_, _| {}));
-    assert!(!asks(&|_, cluster| cluster.pause = Some(Pause::default())), "it is paused");
+    assert!(!asks(&|_, cluster| cluster.pause = Some(Pause::default())), "the cluster is paused");
     let proposes = |arbiter: &mut Arbiter| assert!(arbiter.election.may_propose(8_500));
-    assert!(!asks(&|arbiter, _| proposes(arbiter)), "a grant is on its way");
+    assert!(!asks(&|arbiter, _| proposes(arbiter)), "a grant is in flight");
     let ended = |arbiter: &mut Arbiter, _: &mut ClusterState| {
         proposes(arbiter);
         arbiter.lease.end(4);
     };
-    assert!(asks(&ended), "that was the end of the last lease");
+    assert!(asks(&ended), "the proposal was the expiry of the last lease");
     let refused = |arbiter: &mut Arbiter, _: &mut ClusterState| {
         proposes(arbiter);
         arbiter.grant_refused();
     };
-    assert!(asks(&refused), "it came too late");
+    assert!(asks(&refused), "the grant was rejected");
 }
 
 #[test]

@@ -55,14 +55,14 @@ fn ranked<'a>(
 
 fn reason(ctx: &Context, winner: Option<&str>, wanted: Option<&str>) -> String {
     let mut reason = String::from(match (winner, wanted) {
-        (None, _) => "no member may lead",
+        (None, _) => "no member is eligible",
         (Some(name), Some(wanted)) if name == wanted => "named by the operator",
         (Some(_), _) => "the lease was free",
     });
     let idle = ctx.cluster.failover.as_ref().and_then(|f| f.candidate.as_deref());
     let why = idle.and_then(|named| Some((named, ctx.cluster.idle_order_to(named)?)));
     if let Some((named, why)) = why {
-        reason.push_str(&format!("; the order to {named} did not count: {why}"));
+        reason.push_str(&format!("; the request for {named} did not apply: {why}"));
     }
     reason
 }
@@ -138,12 +138,13 @@ mod tests {
             reason(&ctx, winner, wanted)
         };
         let mut cluster = ClusterState::default();
-        assert_eq!(said(&cluster, None, None), "no member may lead");
+        assert_eq!(said(&cluster, None, None), "no member is eligible");
         assert_eq!(said(&cluster, Some("a"), Some("a")), "named by the operator");
         assert_eq!(said(&cluster, Some("a"), Some("b")), "the lease was free");
         let candidate = Some(String::from("b"));
         cluster.failover = Some(FailoverRequest { candidate, ..FailoverRequest::default() });
-        let idle = "the lease was free; the order to b did not count: its leader did not hand over";
+        let idle =
+            "the lease was free; the request for b did not apply: the leader did not hand over";
         assert_eq!(said(&cluster, Some("a"), None), idle);
     }
 
@@ -168,7 +169,11 @@ mod tests {
         assert_eq!((bound(4), bound(5)), ((Some(3), 3), (None, 4)));
         let mut told = example(4, None);
         told.cluster.status.timeline = 6;
-        assert_eq!(election(&told.at(2), &seen, &timelines, None).timeline, 6, "by the log");
+        assert_eq!(
+            election(&told.at(2), &seen, &timelines, None).timeline,
+            6,
+            "the timeline comes from the replicated state"
+        );
     }
 
     /// Returns a cluster with members 1 and 2 and no leader.
@@ -209,7 +214,7 @@ mod tests {
             facts
         });
         let fresh = |id: RaftId| facts.iter().find(|it| it.raft_id == id);
-        assert_eq!(next_leader(&example.at(1), &seen, fresh), Some(1), "by its name");
+        assert_eq!(next_leader(&example.at(1), &seen, fresh), Some(1), "the name decides");
     }
 
     /// A switchover scheduled for next week does not determine today's candidate.
@@ -281,13 +286,16 @@ mod tests {
     #[test]
     fn only_a_holder_that_cannot_write_gives_way() {
         assert!(can_give_way(1, standby(1), true));
-        assert!(!can_give_way(1, standby(1), false), "the other may be gone");
-        assert!(!can_give_way(2, standby(1), true), "it holds nothing");
+        assert!(!can_give_way(1, standby(1), false), "the standby may be down");
+        assert!(!can_give_way(2, standby(1), true), "node 1 does not hold the lease");
         let sql = Some(SqlFacts { timeline: 1, ..SqlFacts::default() });
         let writes = Facts { sql, ..standby(1) };
         assert!(!can_give_way(1, writes.clone(), true));
         let hangs = Facts { postmaster_hangs: true, ..writes.clone() };
-        assert!(can_give_way(1, hangs, true), "for old sessions alone");
-        assert!(can_give_way(1, Facts { disk_hangs: true, ..writes }, true), "not for long");
+        assert!(can_give_way(1, hangs, true), "only existing sessions can write");
+        assert!(
+            can_give_way(1, Facts { disk_hangs: true, ..writes }, true),
+            "writes will soon block"
+        );
     }
 }

@@ -82,7 +82,7 @@ impl Survey<'_> {
             return Choice::Nobody(decision(None, "no member can create the cluster"));
         };
         let name = self.ctx.name_of(id).map(str::to_string);
-        let reason = if has_data { "adopts the data it has" } else { "creates the cluster" };
+        let reason = if has_data { "adopts its existing data" } else { "creates the cluster" };
         let ttl_ms = self.recent(id).and_then(|f| f.bootstrap_ttl_ms);
         let ttl_ms = ttl_ms.unwrap_or(self.ctx.own.first_ttl_ms);
         Choice::Creator(id, ttl_ms, decision(name, reason))
@@ -114,8 +114,11 @@ impl Survey<'_> {
             self.ctx.cluster.initialize_failure.as_ref().is_some_and(|f| f.node == name);
         if !self.backed_off() {
             return no(match failed_last {
-                true => "failed to create the cluster; the next attempt waits",
-                false => "waits: the last attempt to create the cluster failed on another node",
+                true => "failed to create the cluster; waiting before the next attempt",
+                false => {
+                    "is waiting because the last attempt to create the cluster failed on another \
+                     node"
+                }
             });
         }
         // After a failure the choice is randomized. Otherwise two members that cannot create the
@@ -135,8 +138,8 @@ impl Survey<'_> {
             outcome: "eligible".into(),
             rule: match (has_data, facts.restored) {
                 (true, _) => "has data",
-                (false, true) => "has restored a backup and may go on",
-                (false, false) => "is empty and may create",
+                (false, true) => "has restored a backup and can continue",
+                (false, false) => "is empty and can create the cluster",
             }
             .into(),
             inputs: format!("timeline={} lsn={}", at.0, at.1),
@@ -153,7 +156,7 @@ impl Survey<'_> {
         let no = |rule: &str| Err(rule.into());
         match &facts.data {
             DataDirectory::Present { .. } if facts.postmaster_alive && facts.sql.is_none() => {
-                no("PostgreSQL runs there and does not let Surus in: what it is, is unknown")
+                no("has a running PostgreSQL that Surus cannot connect to, so its role is unknown")
             }
             DataDirectory::Present { timeline, lsn, was_primary: true, .. } => {
                 Ok((true, (*timeline, *lsn)))
@@ -164,29 +167,29 @@ impl Survey<'_> {
                 Ok((true, (*timeline, *lsn)))
             }
             DataDirectory::Present { .. } => {
-                no("its data directory was a standby's: start the primary's node first")
+                no("has the data directory of a standby; start the primary's node first")
             }
             DataDirectory::Empty | DataDirectory::Incomplete
                 if facts.bootstrap_ttl_ms.is_some() =>
             {
                 if let Some(other) = self.has_not_looked() {
                     return Err(problem!(
-                        "is empty, and {other} has not seen yet what it holds: if its data directory \
-                         cannot be read, mend that, or stop its daemon"
+                        "is empty, and {other} has not inspected its data directory yet; if that \
+                         directory cannot be read, fix it or stop that daemon"
                     ));
                 }
                 self.holds_data().map_or(Ok((false, (0, Lsn(0)))), |other| {
                     Err(problem!(
-                        "is empty, and {other} holds data: start the node of its primary first, or \
-                         remove that data"
+                        "is empty, and {other} has data; start the node of that data's primary \
+                         first, or remove the data"
                     ))
                 })
             }
             DataDirectory::Empty | DataDirectory::Incomplete => {
-                no("its file has no bootstrap section")
+                no("has no bootstrap section in its configuration file")
             }
             DataDirectory::Broken { problem } => no(problem),
-            DataDirectory::Unknown => no("has not looked at its data directory yet"),
+            DataDirectory::Unknown => no("has not inspected its data directory yet"),
         }
     }
 

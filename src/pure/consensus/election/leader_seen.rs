@@ -93,16 +93,28 @@ mod tests {
             own.learn(theirs.last);
             (own.last.epoch, own.last.at.0)
         };
-        assert_eq!(learnt(LeaderSeen::default(), seen(3, 2, 500)), (3, 500), "it began again");
+        assert_eq!(
+            learnt(LeaderSeen::default(), seen(3, 2, 500)),
+            (3, 500),
+            "this node has restarted"
+        );
         assert_eq!(learnt(seen(3, 2, 400), seen(3, 2, 500)), (3, 500));
         assert_eq!(learnt(seen(3, 2, 500), seen(3, 2, 400)), (3, 500));
-        assert_eq!(learnt(seen(4, 3, 100), seen(3, 2, 500)), (4, 100), "given up since");
-        assert_eq!(learnt(seen(3, 4, 100), seen(3, 2, 500)), (3, 100), "it followed meanwhile");
+        assert_eq!(
+            learnt(seen(4, 3, 100), seen(3, 2, 500)),
+            (4, 100),
+            "the earlier leader's WAL was abandoned"
+        );
+        assert_eq!(
+            learnt(seen(3, 4, 100), seen(3, 2, 500)),
+            (3, 100),
+            "the leader followed a remote in the meantime"
+        );
         let left = Some(Switch { timeline: 1, at: Lsn(300) });
         let mut own = seen(3, 2, 500);
         own.last.left = left;
         own.learn(seen(3, 2, 500).last);
-        assert_eq!(own.last.left, left, "who knows as much adds nothing");
+        assert_eq!(own.last.left, left, "an equal record changes nothing");
     }
 
     #[test]
@@ -117,11 +129,11 @@ mod tests {
             own.note(&example.at(1), &Facts { raft_id, sql: Some(sql), ..Facts::default() });
             (own.last.epoch, own.last.on, own.last.at.0, own.timeline)
         };
-        assert_eq!(says(1, false, 7, 900), (0, 0, 0, 7), "it holds no lease");
-        assert_eq!(says(2, true, 2, 900), (0, 0, 0, 7), "it is not promoted yet");
+        assert_eq!(says(1, false, 7, 900), (0, 0, 0, 7), "the member holds no lease");
+        assert_eq!(says(2, true, 2, 900), (0, 0, 0, 7), "the holder is not promoted yet");
         assert_eq!(says(2, false, 3, 500), (4, 3, 500, 7));
-        assert_eq!(says(2, false, 3, 400), (4, 3, 500, 7), "an older word");
-        assert_eq!(says(2, false, 4, 450), (4, 4, 450, 7), "it has given that up");
+        assert_eq!(says(2, false, 3, 400), (4, 3, 500, 7), "an older report");
+        assert_eq!(says(2, false, 4, 450), (4, 4, 450, 7), "the holder has abandoned that WAL");
         assert_eq!(says(1, true, 9, 0), (4, 4, 450, 9), "a standby has seen a newer timeline");
     }
 

@@ -225,7 +225,7 @@ mod tests {
         desk.at(3050, Some(3041));
         desk.grant(2, 2);
         desk.at(3060, Some(3041));
-        assert_eq!(desk.at(3100, None), None, "it follows");
+        assert_eq!(desk.at(3100, None), None, "the new holder is still a standby");
         assert!(desk.timing.is_open(3100) && !desk.timing.is_open(8060));
         let waits = SqlFacts {
             timeline: 2,
@@ -241,18 +241,18 @@ mod tests {
         assert_eq!(
             desk.at(3400, None),
             None,
-            "members may still go back to a version that stops at it"
+            "members may still be downgraded to a version that halts at the record"
         );
         desk.cluster.members = members;
-        let change = desk.at(3400, None).expect("it is over");
+        let change = desk.at(3400, None).expect("the leader change is complete");
         let seen = change.phases.named().map(|(_, at)| at.expect("seen"));
         assert_eq!(seen, [20, 2030, 2041, 2060, 2300, 2400]);
         assert_eq!((change.leader.as_str(), change.left), ("b", Some(LEFT)));
-        assert_eq!(desk.at(3500, None), None, "it is on its way");
-        assert!(desk.at(4400, None).is_some(), "it may be lost");
+        assert_eq!(desk.at(3500, None), None, "the proposal is in flight");
+        assert!(desk.at(4400, None).is_some(), "the proposal may have been lost");
         desk.cluster.leader_changes.push(change);
         assert_eq!(desk.at(5500, None), None);
-        assert!(!desk.timing.is_open(5500), "it is in the log");
+        assert!(!desk.timing.is_open(5500), "the record is committed");
     }
 
     /// The arbiter died together with the leader. The next arbiter starts while there is no leader
@@ -290,7 +290,7 @@ mod tests {
         };
         desk.hear(3300, 2, waits);
         assert_eq!(desk.at(63_059, None), None);
-        let change = desk.at(63_060, None).expect("it is over");
+        let change = desk.at(63_060, None).expect("the leader change is complete");
         assert_eq!((change.left, change.phases.writable), (None, None));
         assert!(change.phases.promoted.is_some());
     }

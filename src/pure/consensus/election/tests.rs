@@ -54,7 +54,7 @@ fn what_the_log_says_already_is_not_written_again() {
     };
     assert!(!writes(decision(None, "lags"), "lags"));
     assert!(writes(decision(None, "lags"), "is not heard"));
-    assert!(writes(decision(Some("b"), "lags"), "lags"), "somebody has led since");
+    assert!(writes(decision(Some("b"), "lags"), "lags"), "a member has led since");
 }
 
 #[test]
@@ -80,16 +80,16 @@ fn positions_are_waited_for_longer_after_each_round_without_an_answer() {
     }
     election.rest();
     let next = [7_000, 7_399, 7_400].map(|now| is_over(&mut election, &mut gossip, now));
-    assert_eq!(next, [false, false, true], "the next change of leader is not held up by this one");
+    assert_eq!(next, [false, false, true], "the next election starts with the initial wait");
     election.stop_asking();
     assert!(!is_over(&mut election, &mut gossip, 9_000));
     for raft_id in [1, 2] {
-        assert!(!is_over(&mut election, &mut gossip, 9_001), "one is missing");
+        assert!(!is_over(&mut election, &mut gossip, 9_001), "a response is missing");
         let name = format!("n{raft_id}");
         let facts = Facts { raft_id, name, round: 5, ..Facts::default() };
         gossip.receive(&example.at(9_001), &mut out, facts.into());
     }
-    assert!(is_over(&mut election, &mut gossip, 9_002), "all have answered");
+    assert!(is_over(&mut election, &mut gossip, 9_002), "all members have responded");
 }
 
 /// On a busy machine, the standby may respond half a second late. Otherwise the next best standby
@@ -121,9 +121,9 @@ fn a_standby_that_was_furthest_is_waited_for_while_it_is_there() {
         };
         (1_000..9_000).step_by(100).find(has_collected)
     };
-    assert_eq!(decides_at(499, false), Some(1_400), "it is behind");
+    assert_eq!(decides_at(499, false), Some(1_400), "the standby is behind");
     assert_eq!(decides_at(500, false), Some(3_000));
-    assert_eq!(decides_at(500, true), Some(2_900), "it does nothing since 900");
+    assert_eq!(decides_at(500, true), Some(2_900), "the standby has sent nothing since 900");
 }
 
 /// The member's position may have changed since that arbiter's request.
@@ -134,7 +134,10 @@ fn an_answer_to_an_earlier_arbiter_does_not_count() {
     let counts = |round| {
         let (mut election, mut gossip) = (Election::new(5_000), Gossip::new(1));
         let (ctx, mut out) = (example.at(5_000), Outbox::default());
-        assert!(!election.has_collected(&ctx, &mut gossip, &mut out), "it is asked now");
+        assert!(
+            !election.has_collected(&ctx, &mut gossip, &mut out),
+            "the first call sends the request"
+        );
         gossip.receive(&ctx, &mut out, Facts { raft_id: 1, round, ..Facts::default() }.into());
         election.has_collected(&ctx, &mut gossip, &mut out)
     };
@@ -158,7 +161,7 @@ fn a_standby_that_still_streams_is_waited_for() {
         gossip.receive(&ctx, &mut out, facts.into());
         election.has_collected(&ctx, &mut gossip, &mut out)
     };
-    assert!(!is_over((1_000, 0)), "it is asked now");
+    assert!(!is_over((1_000, 0)), "the first call sends the request");
     assert_eq!([(1_001, 30), (1_999, 29), (2_000, 29)].map(is_over), [true, false, true]);
 }
 
@@ -218,5 +221,5 @@ fn an_election_rests_while_a_lease_is_held() {
     assert_eq!(election.collected_at(), None);
     assert!(election.may_propose(5_000) && !election.may_propose(5_001));
     election.clear_proposal();
-    assert!(election.may_propose(5_002), "nothing is on its way any more");
+    assert!(election.may_propose(5_002), "no proposal is in flight");
 }

@@ -39,7 +39,10 @@ fn a_request_is_told_with_both_names() {
         Summary(&Command::SetFailover { request }).to_string()
     };
     assert_eq!(text(Some("a"), Some("b")), "failover requested from a to b");
-    assert_eq!(text(None, None), "failover requested from whoever leads to the best");
+    assert_eq!(
+        text(None, None),
+        "failover requested from the current leader to the best candidate"
+    );
 }
 
 /// If the set is empty after a standby has left a quorum, the message must state the consequence.
@@ -52,7 +55,7 @@ fn the_log_says_which_standbys_may_lead_next() {
     };
     assert_eq!(text(&["b", "c"], 0), "synchronous with a: b, c");
     assert_eq!(text(&["b", "c"], 1), "synchronous with a: all but 1 of b, c");
-    assert!(text(&[], 0).ends_with("none leads next by itself"), "{}", text(&[], 0));
+    assert!(text(&[], 0).ends_with("none is eligible for automatic failover"), "{}", text(&[], 0));
 }
 
 #[test]
@@ -67,17 +70,17 @@ fn the_log_names_figures_and_reasons() {
     let (verdicts, reason, at) = (["a", "b"].map(verdict).into(), String::new(), String::new());
     let decision = Decision { epoch: 2, winner: None, reason, verdicts, at };
     let undecided = text(Command::NobodyEligible { decision });
-    assert_eq!(undecided, "nobody may lead: a lags, b lags");
+    assert_eq!(undecided, "no member is eligible to lead: a lags, b lags");
     let phases = Phases { noticed: Some(20), granted: Some(2_060), ..Phases::default() };
     let change = LeaderChange { leader: "b".into(), phases, ..LeaderChange::default() };
     assert_eq!(
         text(Command::NotePhases { change }),
-        "b leads; ms since the leader before was last heard: noticed=20 granted=2060"
+        "b is the leader; ms since the previous leader's last heartbeat: noticed=20 granted=2060"
     );
     let order = |token: Option<&str>| {
         let token = token.map(|token| token.parse().expect("a token"));
         text(Command::PromoteCluster { order: Order { token, ..Order::default() } })
     };
-    assert_eq!(order(None), "promotion of the cluster ordered");
-    assert!(order(Some("771:3:0/64")).ends_with(", not before 771:3:0/64"));
+    assert_eq!(order(None), "promotion of the cluster requested");
+    assert!(order(Some("771:3:0/64")).ends_with(", after replaying up to 771:3:0/64"));
 }

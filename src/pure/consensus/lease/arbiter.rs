@@ -183,12 +183,12 @@ mod tests {
         assert_ne!(one, Arbiter::new(3, 0).fresh_context(), "each term has its own rounds");
         arbiter.confirmed(9, one);
         arbiter.confirmed(10, three);
-        assert_eq!(answered(&mut arbiter), [1], "the third waits for an entry");
+        assert_eq!(answered(&mut arbiter), [1], "the third renewal waits for an unapplied entry");
         arbiter.confirmed(9, two);
         assert_eq!(answered(&mut arbiter), [2]);
         let another = arbiter.renewal(2, renewal(4));
         arbiter.confirmed(9, another);
-        assert!(answered(&mut arbiter).is_empty(), "that one does not hold the lease");
+        assert!(answered(&mut arbiter).is_empty(), "node 2 does not hold the lease");
     }
 
     /// Another member may become leader as soon as the expiry is committed (P1).
@@ -204,14 +204,18 @@ mod tests {
         arbiter.end(4);
         assert!(!is_answered(&mut arbiter, 2));
         arbiter.forget_end();
-        assert!(is_answered(&mut arbiter, 3), "the cluster is paused: that end is void");
+        assert!(is_answered(&mut arbiter, 3), "pausing the cluster cancels the proposed expiry");
     }
 
     #[test]
     fn a_lease_is_respected_from_its_last_renewal_or_the_election_on() {
         let mut arbiter = Arbiter::new(2, 5_000);
         assert_eq!((arbiter.term(), arbiter.won_at()), (2, 5_000));
-        assert_eq!(arbiter.not_before(4, 2_000), 7_020, "an earlier arbiter may have answered one");
+        assert_eq!(
+            arbiter.not_before(4, 2_000),
+            7_020,
+            "an earlier arbiter may have acknowledged a renewal"
+        );
         arbiter.granted(6_000, 4);
         assert_eq!((arbiter.not_before(4, 2_000), arbiter.not_before(5, 2_000)), (8_020, 7_020));
         let lease = Lease::new(1, 4, 2_000, Purpose::Lead);

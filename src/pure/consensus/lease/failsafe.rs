@@ -195,7 +195,7 @@ mod tests {
         };
         let able = Some(BTreeSet::from([1, 2]));
         assert_eq!((named(10_000), named(10_999)), (able.clone(), None));
-        assert_eq!(named(11_000), able, "the proposal may be lost");
+        assert_eq!(named(11_000), able, "the proposal may have been lost");
     }
 
     /// Returns a cluster in which node 1 is the leader and its daemon has registered all three
@@ -218,7 +218,7 @@ mod tests {
             bend(&mut example.cluster);
             Failsafe::default().propose(&example.at(5_000)).is_some()
         };
-        assert!(!asks(&|_| {}), "the log knows");
+        assert!(!asks(&|_| {}), "the member set is already committed");
         assert!(asks(&|cluster| cluster.failsafe = None));
         assert!(asks(&|cluster| cluster.failsafe.iter_mut().for_each(|known| known.named_by = 8)));
         assert!(asks(&|cluster| drop(cluster.members.insert(4, Member::default()))));
@@ -238,15 +238,18 @@ mod tests {
     #[test]
     fn the_members_are_asked_where_no_arbiter_has_answered_two_renewals() {
         let (mut example, mut failsafe) = (led(), Failsafe::default());
-        assert!(!failsafe.is_needed(&example.at(90_000), 6_000), "none was there in this life");
+        assert!(
+            !failsafe.is_needed(&example.at(90_000), 6_000),
+            "no arbiter has responded since the daemon started"
+        );
         assert_eq!(failsafe.arbiter_answered(10_000), None);
         let is_needed = |example: &Example, now| failsafe.is_needed(&example.at(now), 6_000);
         assert!(!is_needed(&example, 11_999) && is_needed(&example, 12_000));
         example.cluster.pause = Some(Pause::default());
-        assert!(!is_needed(&example, 12_000), "no lease ends in a pause");
+        assert!(!is_needed(&example, 12_000), "leases do not expire while the cluster is paused");
         example.cluster.pause = None;
         example.own.life = 8;
-        assert!(!is_needed(&example, 12_000), "an earlier daemon named them");
+        assert!(!is_needed(&example, 12_000), "an earlier daemon run registered the members");
     }
 
     /// The proposal may have taken effect in a partition that this leader cannot reach, and new
@@ -262,10 +265,16 @@ mod tests {
         assert!(failsafe.propose(&example.at(10_100)).is_some());
         assert!(!is_needed(&failsafe, &example));
         example.dynamic.failsafe_mode = true;
-        assert!(failsafe.propose(&example.at(10_200)).is_some(), "the first may still come");
+        assert!(
+            failsafe.propose(&example.at(10_200)).is_some(),
+            "the first proposal may still take effect"
+        );
         assert!(!is_needed(&failsafe, &example));
         example.cluster.failsafe.iter_mut().for_each(|known| known.version = 20);
-        assert!(failsafe.propose(&example.at(10_300)).is_none(), "the second is in force");
+        assert!(
+            failsafe.propose(&example.at(10_300)).is_none(),
+            "the second proposal has taken effect"
+        );
         assert!(is_needed(&failsafe, &example));
     }
 
@@ -279,10 +288,14 @@ mod tests {
         assert_eq!(asked, BTreeSet::from([2, 3]));
         let mut promised =
             |from, renewal, ttl_ms| failsafe.promised(&example.at(4_100), from, renewal, ttl_ms);
-        assert_eq!(promised(2, Renewal { nonce: [9, 9], ..renewal(1) }, 6_000), None, "made up");
-        assert_eq!(promised(3, renewal(1), 5_000), None, "one is missing");
+        assert_eq!(
+            promised(2, Renewal { nonce: [9, 9], ..renewal(1) }, 6_000),
+            None,
+            "the nonce is forged"
+        );
+        assert_eq!(promised(3, renewal(1), 5_000), None, "one promise is missing");
         assert_eq!(promised(2, renewal(1), 6_000), Some((4_000, 5_000)));
-        assert_eq!(promised(2, renewal(1), 6_000), None, "it has counted");
+        assert_eq!(promised(2, renewal(1), 6_000), None, "the round is already complete");
         assert!(failsafe.is_active());
         assert_eq!(failsafe.arbiter_answered(9_100), Some(5_000));
         assert!(!failsafe.is_active());

@@ -24,8 +24,8 @@ use crate::problem::{Problem, problem};
 const MEMBER_BYTES_MAX: usize = 64 * 1024;
 
 /// The response to a node that authenticated by password when joining requires a token.
-const TOKEN_REQUIRED: &str = "a new node needs a token here (join_requires_token): write what \
-    `surus ctl token new` prints into its file as raft.token, in place of raft.password";
+const TOKEN_REQUIRED: &str = "a new node needs a token to join this cluster (join_requires_token); set raft.token in its \
+     configuration file to the output of `surus ctl token new`, in place of raft.password";
 
 /// Handles a node's request to join, by forwarding it to the arbiter or deciding it.
 pub fn asked_to_join(
@@ -87,8 +87,8 @@ fn unfit(ctx: &Context, id: RaftId, member: &Member, token: Option<NodeKey>) -> 
     let bytes = json.len();
     if bytes > MEMBER_BYTES_MAX {
         return Some(problem!(
-            "a node that asks to join describes itself in {bytes} bytes, and {MEMBER_BYTES_MAX} are the limit: \
-             shorten its name, addresses and tags"
+            "the description of a joining node is {bytes} bytes, but the limit is \
+             {MEMBER_BYTES_MAX}; shorten its name, addresses and tags"
         ));
     }
     if let Err(why) = check_depth(&json) {
@@ -149,14 +149,16 @@ fn name_is_taken(
     let says = match (*name == member.name, is_there) {
         (true, true) => format!("a node named {name} is already running at {addr}"),
         (true, false) => format!(
-            "the member {name} at {addr} still counts (if it is lost for good, `surus ctl members \
-             remove {name}`)"
+            "{name} at {addr} is still a member (if it is permanently lost, run `surus ctl \
+             members remove {name}`)"
         ),
-        (false, _) => format!("PostgreSQL cannot tell {} from the member {name}", member.name),
+        (false, _) => {
+            format!("PostgreSQL cannot distinguish {} from the member {name}", member.name)
+        }
     };
     let is_running = is_there && *name == member.name && *addr != member.raft_addr;
     let reason =
-        format!("{says}: the node at {} is not let in; give it another name", member.raft_addr);
+        format!("{says}: the node at {} is not admitted; give it another name", member.raft_addr);
     Some((reason, is_running))
 }
 
@@ -174,11 +176,11 @@ mod tests {
 
     /// Returns the last entry that the arbiter appended to its log.
     fn last_entry(raft: &mut Raft) -> Entry {
-        raft.round(1).expect("it is in");
-        let log = raft.group().expect("it is in").log();
+        raft.round(1).expect("the node is in a Raft group");
+        let log = raft.group().expect("the node is in a Raft group").log();
         let last = log.last().0;
         let entries = log.entries(last, last + 1, None, GetEntriesContext::empty(false));
-        entries.expect("the log has it").remove(0)
+        entries.expect("the log contains the entry").remove(0)
     }
 
     /// Address books with more members are ignored, so members that were down would never learn of
@@ -192,9 +194,9 @@ mod tests {
             unfit(&example.at(1), id, &member(id), None)
         };
         assert_eq!(refused(MEMBERS_MAX - 1, 900), None);
-        let told = refused(MEMBERS_MAX, 900).expect("there is no room");
-        assert!(told.says("n900 would be one member too many, as 128 are the limit"), "{told}");
-        assert_eq!(refused(MEMBERS_MAX, 7), None, "it is a member");
+        let told = refused(MEMBERS_MAX, 900).expect("the cluster is full");
+        assert!(told.says("could not add n900: the limit of 128 members is reached"), "{told}");
+        assert_eq!(refused(MEMBERS_MAX, 7), None, "the node is already a member");
     }
 
     #[test]
@@ -221,7 +223,7 @@ mod tests {
         let example = Example::of(ClusterState { members, ..ClusterState::default() });
         let (mut gossip, mut out) = (Gossip::new(1), Outbox::default());
         let mut raft = Raft::example(1);
-        raft.group_mut().expect("it is in").campaign();
+        raft.group_mut().expect("the node is in a Raft group").campaign();
         let moved = Admission { member: member(2, "c:1", key(9)), token: None };
         asked_to_join(&example.at(1), &mut raft, &mut gossip, &mut out, (2, moved));
         let entry = last_entry(&mut raft);
@@ -248,11 +250,11 @@ mod tests {
             let example = Example::of(ClusterState { members, ..ClusterState::default() });
             let (mut gossip, mut out) = (Gossip::new(1), Outbox::default());
             let mut raft = Raft::example(1);
-            raft.group_mut().expect("it is in").campaign();
+            raft.group_mut().expect("the node is in a Raft group").campaign();
             let asks = Admission { member: member(2, key), token: None };
             asked_to_join(&example.at(1), &mut raft, &mut gossip, &mut out, (2, asks));
-            let change = change_of(&last_entry(&mut raft)).expect("a change of the members");
-            Admission::read(change.get_context()).expect("it lets n2 in").member.key
+            let change = change_of(&last_entry(&mut raft)).expect("a membership change");
+            Admission::read(change.get_context()).expect("the entry admits n2").member.key
         };
         assert_eq!((written(None), written(key)), (None, key));
     }

@@ -123,7 +123,7 @@ impl Founding {
             asked_at: None,
             asks: 0,
             waits: Waiting {
-                what: String::from("the first look at the partners"),
+                what: String::from("the first contact with the partners"),
                 is_blocked: false,
             },
             traces: Traces::None,
@@ -210,7 +210,7 @@ impl Founding {
             && self.founding_record.voted_for != Some(self.own)
         {
             self.waits.what = format!(
-                "{} to found the cluster (it has the lowest address)",
+                "{} to form the Raft cluster (it has the lowest address)",
                 self.lowest_visible()
             );
             return Vec::new();
@@ -219,7 +219,7 @@ impl Founding {
     }
 
     fn begin(&mut self, genesis: Genesis) -> Vec<FoundingOutput> {
-        self.waits.what = String::from("nothing: the cluster is founded");
+        self.waits.what = String::from("nothing: the Raft cluster has been formed");
         vec![FoundingOutput::Begin(genesis)]
     }
 
@@ -233,7 +233,7 @@ impl Founding {
     }
 
     fn join(&mut self, at: Greeting, now: Millis) -> Vec<FoundingOutput> {
-        self.waits.what = format!("{} to let this node in", at.name);
+        self.waits.what = format!("{} to admit this node", at.name);
         if !self.due(now) {
             return Vec::new();
         }
@@ -257,7 +257,10 @@ impl Founding {
 
     fn lowest_visible(&self) -> String {
         let peers = self.fresh_configured().map(|p| p.raft_addr.clone());
-        peers.chain([self.own_addr().to_owned()]).min().expect("our own address is there")
+        peers
+            .chain([self.own_addr().to_owned()])
+            .min()
+            .expect("this node's address is always included")
     }
 
     fn found(&mut self, now: Millis) -> Vec<FoundingOutput> {
@@ -266,14 +269,15 @@ impl Founding {
         if visible < self.majority() || (!all && now < self.since + GRACE_MS) {
             self.waits.what = match all {
                 true => String::from(
-                    "one address for each node in raft.partner_addrs: several lead to the same one",
+                    "exactly one address per node in raft.partner_addrs: several addresses lead \
+                     to the same node",
                 ),
-                false => format!("partners to answer: {}", self.missing()),
+                false => format!("partners to respond: {}", self.missing()),
             };
             return Vec::new();
         }
         if let (Traces::Unknown(name), false) = (&self.traces, all) {
-            self.waits.what = format!("{name} to say what lies in its data directory");
+            self.waits.what = format!("{name} to report the contents of its data directory");
             return Vec::new();
         }
         let mut outputs = Vec::new();
@@ -289,7 +293,8 @@ impl Founding {
             outputs.extend(self.ask_everybody());
         }
         self.waits.what = String::from(
-            "promises of a majority of the configured nodes (the log of one that gives none says why)",
+            "the votes of a majority of the configured nodes (a node that withholds its vote logs \
+             the reason)",
         );
         let everybody = self.granted.len() >= visible;
         let waited = now >= self.since + GRACE_MS;

@@ -196,7 +196,7 @@ mod tests {
         let mut out = Outbox::default();
         joining.promise_ended(&mut out);
         let without = FoundingRecord::default();
-        let outputs = out.take().persist(|_| Err("nothing waits"));
+        let outputs = out.take().persist(|_| Err("unexpected synchronous write"));
         assert_eq!(outputs, Ok(vec![Output::Record(without.into())]));
         joining.promise_ended(&mut out);
         joining.relinquished(&mut out, 7);
@@ -205,7 +205,7 @@ mod tests {
             written = Some(record);
             Ok::<_, ()>(())
         });
-        assert_eq!(outputs, Ok(vec![]), "an older record does not follow a newer one");
+        assert_eq!(outputs, Ok(vec![]), "an older record must not be written after a newer one");
         assert_eq!(written.and_then(|record| record.relinquished_epoch), Some(7));
     }
 

@@ -55,8 +55,8 @@ fn objection(
     let is_there = gossip.answers(ctx, id) || gossip.recent(ctx, id).is_some();
     if is_there && !ctx.cluster.removing_alive.contains(&id) {
         return Some(format!(
-            "{name} answers: stop its daemon first, if it is to go (a member that is heard is removed with \
-             --even-if-alive alone)"
+            "{name} is still responding: stop its daemon first to remove it (a reachable member \
+             can be removed only with --even-if-alive)"
         ));
     }
     let rest: Vec<RaftId> =
@@ -64,8 +64,8 @@ fn objection(
     let answer = rest.iter().filter(|voter| gossip.answers(ctx, **voter)).count();
     (answer * 2 <= rest.len()).then(|| {
         format!(
-            "without {name} only {answer} of {} voters would answer, which is no majority: start \
-             others first",
+            "without {name} only {answer} of {} voters would be reachable, which is not a \
+             majority; start the other voters first",
             rest.len()
         )
     })
@@ -90,8 +90,8 @@ mod tests {
             objection(&ctx, &Raft::example(3), &gossip, (3, "n3")).unwrap_or_default()
         };
         assert_eq!(why(&[2]), "");
-        assert!(why(&[2, 3]).starts_with("n3 answers: stop its daemon first"));
-        assert!(why(&[]).starts_with("without n3 only 1 of 2 voters would answer"));
+        assert!(why(&[2, 3]).starts_with("n3 is still responding: stop its daemon first"));
+        assert!(why(&[]).starts_with("without n3 only 1 of 2 voters would be reachable"));
     }
 
     #[test]
@@ -132,7 +132,11 @@ mod tests {
         assert_eq!(found(example(&["n3"], json!({}))), (false, false));
         assert_eq!(found(example(&["n1"], json!({}))), (true, true));
         let follows = json!({"standby_cluster": {"host": "10.1.0.1"}});
-        assert_eq!(found(example(&["n3"], follows)), (true, true), "its leader changes no set");
+        assert_eq!(
+            found(example(&["n3"], follows)),
+            (true, true),
+            "a standby leader does not change the synchronous set"
+        );
     }
 
     /// In raft-rs, a leader that has removed itself remains the leader although it is no longer in
@@ -164,6 +168,6 @@ mod tests {
         gossip.receive(&then, &mut Outbox::default(), facts.into());
         assert!(!gossip.answers(&now, 3));
         let why = objection(&now, &Raft::example(3), &gossip, (3, "n3")).unwrap_or_default();
-        assert!(why.starts_with("n3 answers: stop its daemon first"), "{why}");
+        assert!(why.starts_with("n3 is still responding: stop its daemon first"), "{why}");
     }
 }

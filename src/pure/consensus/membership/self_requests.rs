@@ -195,9 +195,17 @@ mod tests {
         requests.member_changed();
         assert_eq!(due(&mut requests, &example, [4_000, 4_999, 5_000]), ["put", "", "put"]);
         requests.member_changed();
-        assert_eq!(due(&mut requests, &example, [5_001, 5_002, 5_003]), ["put", "", ""], "at once");
+        assert_eq!(
+            due(&mut requests, &example, [5_001, 5_002, 5_003]),
+            ["put", "", ""],
+            "the request is due immediately"
+        );
         example.role.arbiter = 0;
-        assert_eq!(due(&mut requests, &example, [7_000, 8_000, 9_000]), [""; 3], "nobody decides");
+        assert_eq!(
+            due(&mut requests, &example, [7_000, 8_000, 9_000]),
+            [""; 3],
+            "there is no arbiter"
+        );
         example.own.member.raft_addr = "elsewhere".into();
         requests.member_changed();
         assert_eq!(due(&mut requests, &example, [10_000, 10_999, 11_000]), ["move", "", "move"]);

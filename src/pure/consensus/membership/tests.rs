@@ -107,7 +107,7 @@ impl State {
         };
         let mut nodes: BTreeMap<RaftId, Raft> =
             [1].into_iter().chain(self.answer.iter().copied()).map(node).collect();
-        nodes.get_mut(&1).and_then(Raft::group_mut).expect("it is in").campaign();
+        nodes.get_mut(&1).and_then(Raft::group_mut).expect("the node is in a group").campaign();
         deliver(&mut nodes);
         nodes
     }
@@ -125,7 +125,7 @@ impl State {
     /// Returns the responsive nodes after the next change.
     fn nodes_after(&self, cluster: ClusterState, answer: &[RaftId]) -> BTreeMap<RaftId, Raft> {
         let (example, mut nodes) = (Example::of(cluster), self.nodes());
-        let raft = nodes.get_mut(&1).expect("it answers");
+        let raft = nodes.get_mut(&1).expect("node 1 exists");
         assert!(raft.role().is_settled, "{self:?}");
         let (mut membership, mut lease) = (Membership::new(0), lease::Arbiter::new(2, 0));
         let mut out = Outbox::default();
@@ -151,13 +151,13 @@ fn deliver(nodes: &mut BTreeMap<RaftId, Raft>) {
     loop {
         let (mut sent, mut is_idle) = (Vec::new(), true);
         for raft in nodes.values_mut() {
-            let round = raft.round(0).expect("it is in");
+            let round = raft.round(0).expect("the node is in a group");
             is_idle &= round.writes.is_empty() && round.committed.is_empty();
             sent.extend(round.messages);
             round.writes.iter().for_each(|write| sent.extend(raft.persisted(write.number)));
             for entry in round.committed {
                 if entry.get_entry_type() != EntryType::EntryNormal {
-                    raft.group_mut().expect("it is in").apply_membership(&entry);
+                    raft.group_mut().expect("the node is in a group").apply_membership(&entry);
                 }
             }
         }
@@ -201,7 +201,7 @@ fn arbitrates<T>(
     does: impl FnOnce(&mut Tools) -> T,
 ) -> T {
     let (mut lease, mut out) = (lease::Arbiter::new(2, 0), Outbox::default());
-    let raft = nodes.get_mut(&1).expect("it answers");
+    let raft = nodes.get_mut(&1).expect("node 1 exists");
     does(&mut Tools { raft, gossip, lease: &mut lease, out: &mut out })
 }
 
@@ -224,8 +224,12 @@ fn each_step_of_housekeeping_waits_for_the_one_before() {
     assert_eq!(steps(299, true, true, "now"), (false, false));
     assert_eq!(steps(300, false, true, "now"), (false, false));
     assert_eq!(steps(300, true, true, "now"), (true, true));
-    assert_eq!(steps(300, true, false, "now"), (true, false), "every event has its time");
-    assert_eq!(steps(300, true, true, ""), (true, false), "nobody knows the time");
+    assert_eq!(
+        steps(300, true, false, "now"),
+        (true, false),
+        "every event already has a timestamp"
+    );
+    assert_eq!(steps(300, true, true, ""), (true, false), "the wall-clock time is unknown");
 }
 
 /// Otherwise a voter that was unresponsive for one second would eventually be demoted, even if it
@@ -258,20 +262,28 @@ fn an_arbiter_meets_a_request_to_leave_that_it_can_spare() {
         let gossip = Gossip::with_answers(&ctx, &voters[1..]);
         arbitrates(&mut nodes, &gossip, |tools| {
             membership.asked_to_leave(&ctx, tools, id);
-            let group = tools.raft.group().expect("it is in");
+            let group = tools.raft.group().expect("the node is in a group");
             let asks = !has_asked && membership.leaving.contains_key(&id);
             (group.has_pending_conf(), group.is_transferring(), asks)
         })
     };
     let all = &[1, 2, 3][..];
-    assert_eq!(follows(all, 3, false, true), (false, false, true), "do the others answer?");
+    assert_eq!(
+        follows(all, 3, false, true),
+        (false, false, true),
+        "the remaining voters are polled first"
+    );
     assert_eq!(follows(all, 3, true, true), (true, false, false));
     assert_eq!(follows(&[1, 2], 2, true, true), (true, false, false));
-    assert_eq!(follows(all, 1, true, true), (false, true, false), "another arbitrates first");
+    assert_eq!(
+        follows(all, 1, true, true),
+        (false, true, false),
+        "the arbiter role is transferred first"
+    );
     let nothing = (false, false, false);
-    assert_eq!(follows(all, 3, true, false), nothing, "it arbitrates no more");
-    assert_eq!(follows(all, 4, false, true), nothing, "it has no vote");
-    assert_eq!(follows(&[1], 1, false, true), nothing, "it is alone");
+    assert_eq!(follows(all, 3, true, false), nothing, "the node is no longer the arbiter");
+    assert_eq!(follows(all, 4, false, true), nothing, "the member is not a voter");
+    assert_eq!(follows(&[1], 1, false, true), nothing, "the member is the only voter");
 }
 
 /// Responses to an old request must not be used for the next request.
@@ -305,8 +317,8 @@ fn the_arbiter_moves_away_from_a_leader_that_has_led_for_a_while() {
         })
     };
     assert!(moves(3_000, Purpose::Lead, &[1, 2, 3]) && !moves(2_999, Purpose::Lead, &[1, 2, 3]));
-    assert!(!moves(3_000, Purpose::Initialise, &[1, 2, 3]), "it does not lead yet");
-    assert!(!moves(3_000, Purpose::Lead, &[1, 2]), "with either of them gone nothing is decided");
+    assert!(!moves(3_000, Purpose::Initialise, &[1, 2, 3]), "the holder is not the leader yet");
+    assert!(!moves(3_000, Purpose::Lead, &[1, 2]), "losing either of two voters loses the quorum");
 }
 
 /// A voter with a stalled disk cannot take over, and raft-rs drops all proposals while a transfer
@@ -332,7 +344,7 @@ fn the_arbitration_is_given_by_order_to_a_voter_alone() {
         let (mut example, mut nodes) =
             (Example::of(State::of(&[1, 2, 3]).cluster()), State::of(&[1, 2, 3]).nodes());
         example.role.is_settled = is_settled;
-        let raft = nodes.get_mut(&1).expect("it leads");
+        let raft = nodes.get_mut(&1).expect("node 1 exists");
         if is_busy {
             raft.change(ConfChangeType::AddLearnerNode, 4, Vec::new());
         }
@@ -351,10 +363,10 @@ fn an_arbiter_that_cannot_write_hands_over_and_then_steps_down() {
     let (example, mut nodes) =
         (Example::of(State::of(&[1, 2, 3]).cluster()), State::of(&[1, 2, 3]).nodes());
     let gossip = Gossip::with_answers(&example.at(1_000), &[2, 3]);
-    let raft = nodes.get_mut(&1).expect("it leads");
+    let raft = nodes.get_mut(&1).expect("node 1 exists");
     raft.put(&example.at(1_000), Command::PatchConfig { patch: serde_json::Value::Null });
-    for message in raft.round(1_000).expect("it is in").messages {
-        let to = nodes.get_mut(&message.to).expect("it answers");
+    for message in raft.round(1_000).expect("the node is in a group").messages {
+        let to = nodes.get_mut(&message.to).expect("the recipient exists");
         assert_eq!(to.step(1_000, 1, message), Ok(()));
     }
     deliver(&mut nodes);
@@ -377,9 +389,9 @@ fn next_arbiter(cluster: ClusterState, connected: &[RaftId], lags: bool) -> Opti
     let (example, mut nodes) = (Example::of(cluster), State::of(&[1, 2, 3]).nodes());
     let ctx = example.at(1_000);
     if lags {
-        let away = nodes.remove(&3).expect("it answers");
+        let away = nodes.remove(&3).expect("node 3 exists");
         let command = Command::PatchConfig { patch: serde_json::Value::Null };
-        nodes.get_mut(&1).expect("it leads").put(&ctx, command);
+        nodes.get_mut(&1).expect("node 1 exists").put(&ctx, command);
         deliver(&mut nodes);
         nodes.insert(3, away);
     }
@@ -414,9 +426,9 @@ fn a_member_that_is_back_under_another_id_replaces_its_former_self() {
         state.next_voters_in(cluster, answer)
     };
     assert_eq!(voters(&[2, 4], true), [1, 2]);
-    assert_eq!(voters(&[2], false), [1, 2, 3], "it may come back as it was");
-    assert_eq!(voters(&[2, 3, 4], true), [1, 2, 3], "it runs, as the other does");
-    assert_eq!(voters(&[4], true), [1, 2, 3], "the rest would decide nothing");
+    assert_eq!(voters(&[2], false), [1, 2, 3], "the member may return under its old ID");
+    assert_eq!(voters(&[2, 3, 4], true), [1, 2, 3], "both IDs are running");
+    assert_eq!(voters(&[4], true), [1, 2, 3], "the remaining voters would have no quorum");
 }
 
 /// An arbiter is demoted only by its successor.
@@ -427,7 +439,7 @@ fn a_dead_voter_makes_room_and_no_arbiter_takes_its_own_vote() {
     let three = State { without_vote: Some(1), ..State::of(&[1, 2, 3]) };
     assert_eq!(three.next_voters(&three.answer), [1, 2, 3]);
     let four = State::of(&[1, 2, 3, 4]);
-    assert_eq!(four.next_voters(&[2]), [1, 2, 3, 4], "half of them are no majority");
+    assert_eq!(four.next_voters(&[2]), [1, 2, 3, 4], "half of the voters are not a majority");
 }
 
 /// The operator may have shut the node down temporarily.
@@ -466,31 +478,38 @@ fn a_learner_can_vote_once_it_has_nearly_the_whole_log() {
     let gossip = Gossip::with_answers(&ctx, &[2, 3]);
     let candidate =
         |nodes: &BTreeMap<RaftId, Raft>| votes::learner_that_can_vote(&ctx, &nodes[&1], &gossip);
-    assert_eq!(candidate(&state(&[2]).nodes()), None, "it has answered nothing");
+    assert_eq!(candidate(&state(&[2]).nodes()), None, "the learner has never responded");
     let mut nodes = state(&[2, 3]).nodes();
     assert_eq!(candidate(&nodes), Some(3));
     nodes.remove(&3);
-    let raft = nodes.get_mut(&1).expect("it leads");
+    let raft = nodes.get_mut(&1).expect("node 1 exists");
     for _ in 0..30 {
         raft.put(&ctx, Command::PatchConfig { patch: serde_json::Value::Null });
     }
     deliver(&mut nodes);
-    assert_eq!(candidate(&nodes), None, "it is behind");
+    assert_eq!(candidate(&nodes), None, "the learner is behind");
     let mut nodes = State::of(&[1, 2]).nodes();
-    let raft = nodes.get_mut(&1).expect("it leads");
+    let raft = nodes.get_mut(&1).expect("node 1 exists");
     raft.change(ConfChangeType::AddLearnerNode, 3, Vec::new());
     deliver(&mut nodes);
-    assert_eq!(candidate(&nodes), None, "it was added just now, and counts as active");
+    assert_eq!(
+        candidate(&nodes),
+        None,
+        "the learner was just added and is only assumed to be active"
+    );
 }
 
 #[test]
 fn a_leader_hears_a_majority_while_enough_have_answered_lately() {
     for voters in [&[1, 2][..], &[1, 2, 3]] {
         let mut nodes = State::of(voters).nodes();
-        assert!(!nodes[&2].group().is_some_and(Group::hears_majority), "it does not lead");
-        let raft = nodes.get_mut(&1).expect("it leads");
+        assert!(
+            !nodes[&2].group().is_some_and(Group::hears_majority),
+            "node 2 is not the Raft leader"
+        );
+        let raft = nodes.get_mut(&1).expect("node 1 exists");
         assert!(raft.leader_has_changed() && !raft.leader_has_changed());
-        let group = raft.group_mut().expect("it is in");
+        let group = raft.group_mut().expect("the node is in a group");
         assert!(group.hears_majority());
         (0..ELECTION_TICKS).for_each(|_| group.tick(false));
         assert!(group.is_leader() && !group.hears_majority());
@@ -503,26 +522,33 @@ fn a_leader_hears_a_majority_while_enough_have_answered_lately() {
 fn a_snapshot_that_got_lost_is_sent_again() {
     let mut nodes = State { learners: vec![3], ..State::of(&[1, 2]) }.nodes();
     let brings = |nodes: &mut BTreeMap<RaftId, Raft>, kind| {
-        let raft = nodes.get_mut(&1).expect("it leads");
+        let raft = nodes.get_mut(&1).expect("node 1 exists");
         let mut answer = Message::default();
         answer.set_msg_type(kind);
         (answer.from, answer.to) = (3, 1);
-        answer.term = raft.group().expect("it is in").term();
+        answer.term = raft.group().expect("the node is in a group").term();
         // The log of node 3 is empty.
         (answer.index, answer.reject) = (1, kind == MessageType::MsgAppendResponse);
         assert_eq!(raft.step(0, 3, answer), Ok(()));
-        let sent = raft.round(0).expect("it is in").messages;
+        let sent = raft.round(0).expect("the node is in a group").messages;
         sent.iter().any(|message| message.get_msg_type() == MessageType::MsgSnapshot)
     };
     let pass = |nodes: &mut BTreeMap<RaftId, Raft>, ticks: u64| {
         for _ in 0..ticks {
-            nodes.get_mut(&1).and_then(Raft::group_mut).expect("it is in").tick(false);
+            nodes
+                .get_mut(&1)
+                .and_then(Raft::group_mut)
+                .expect("the node is in a group")
+                .tick(false);
             deliver(nodes);
         }
     };
     assert!(brings(&mut nodes, MessageType::MsgAppendResponse));
     pass(&mut nodes, 60);
-    assert!(!brings(&mut nodes, MessageType::MsgHeartbeatResponse), "it may be installed still");
+    assert!(
+        !brings(&mut nodes, MessageType::MsgHeartbeatResponse),
+        "the snapshot may still be installing"
+    );
     pass(&mut nodes, 1);
     assert!(brings(&mut nodes, MessageType::MsgHeartbeatResponse));
 }

@@ -90,8 +90,8 @@ mod tests {
         assert_eq!((loser(&[], None, 5), loser(&[], None, 3)), (None, Some(3)));
         assert_eq!((loser(&[2], None, 3), loser(&[2, 4], None, 3)), (Some(2), Some(2)));
         assert_eq!(loser(&[4], None, 3), Some(4));
-        assert_eq!(loser(&[], Some(2), 5), Some(2), "the operator's order");
-        assert_eq!(loser(&[2, 3, 4], None, 3), None, "the rest would decide nothing");
+        assert_eq!(loser(&[], Some(2), 5), Some(2), "the operator requested the demotion");
+        assert_eq!(loser(&[2, 3, 4], None, 3), None, "the remaining voters would have no quorum");
     }
 
     #[test]

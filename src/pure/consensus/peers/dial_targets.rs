@@ -101,7 +101,8 @@ mod tests {
         let mut dials = |gossip: &Gossip| {
             let mut out = Outbox::default();
             targets.update(&example.at(1), gossip, &mut out);
-            let outputs = out.take().persist(|_| Ok::<(), ()>(())).expect("nothing is written");
+            let outputs =
+                out.take().persist(|_| Ok::<(), ()>(())).expect("no record needs to be persisted");
             (outputs.len(), targets.addrs().join(" "))
         };
         assert_eq!(dials(&gossip), (2, "b:1 c:1".into()), "keys and addresses");
@@ -126,12 +127,12 @@ mod tests {
             targets.addrs().join(" ")
         };
         assert_eq!(dials(&example, None), "b:1");
-        assert_eq!(dials(&example, Some(9)), "b:1", "that is no member");
+        assert_eq!(dials(&example, Some(9)), "b:1", "node 9 is not a member");
         assert_eq!(dials(&example, Some(2)), "b:1 c:1");
         example.cluster.applied = 7;
         assert_eq!(dials(&example, None), "b:1 c:1");
         example.cluster.applied = 8;
         example.cluster.members.insert(2, member("d:1"));
-        assert_eq!(dials(&example, None), "d:1", "it has moved once more");
+        assert_eq!(dials(&example, None), "d:1", "the member has moved again");
     }
 }

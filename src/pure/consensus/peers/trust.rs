@@ -41,9 +41,10 @@ impl Gossip {
         let may_be_outdated = ctx.role.is_inside && ctx.role.arbiter == 0;
         may_be_outdated.then(|| {
             problem!(
-                "the node at {} is no member by the log of this node, and join_requires_token is on: if \
-                 every member was replaced while this node was away, move its raft.data_dir aside and give \
-                 it a token (`surus ctl token new`)",
+                "the node at {} is not a member according to this node's Raft log, and \
+                 join_requires_token is on; if every member was replaced while this node was \
+                 offline, move this node's raft.data_dir aside and give it a token (`surus ctl \
+                 token new`)",
                 greeting.addr
             )
         })

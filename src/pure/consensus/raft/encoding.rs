@@ -40,7 +40,7 @@ pub enum Decoded {
 /// # Errors
 /// The entry would be too large or too deep, or could not be decoded.
 pub fn encode(proposal: &Proposal) -> Result<Encoded, Problem> {
-    let data = serde_json::to_vec(proposal).context("the change cannot be encoded")?;
+    let data = serde_json::to_vec(proposal).context("could not encode the change")?;
     check(&data)?;
     Ok(Encoded(data))
 }
@@ -51,10 +51,10 @@ pub fn encode(proposal: &Proposal) -> Result<Encoded, Problem> {
 /// As for [`encode`].
 pub fn check(data: &[u8]) -> Result<Proposal, Problem> {
     if data.len() > ENTRY_BYTES_MAX {
-        return Err("the change is too large for one log entry; split it".into());
+        return Err("the change is too large for one Raft log entry; split it".into());
     }
     check_depth(data)?;
-    serde_json::from_slice(data).context("the change could not be decoded from the log")
+    serde_json::from_slice(data).context("could not decode the change as a Raft log entry")
 }
 
 /// Checks the nesting of JSON that is about to enter the log.

@@ -39,7 +39,7 @@ pub fn write_of(ready: &raft::Ready, known: &HardState) -> Option<LogWrite> {
     if !ready.must_sync() && !ready.committed_entries().iter().any(must_be_known) {
         return None;
     }
-    let bytes = |m: &dyn protobuf::Message| m.write_to_bytes().expect("it fits into memory");
+    let bytes = |m: &dyn protobuf::Message| m.write_to_bytes().expect("the message can be encoded");
     Some(LogWrite {
         number: ready.number(),
         snapshot: (!ready.snapshot().is_empty()).then(|| bytes(ready.snapshot())),
@@ -92,7 +92,7 @@ impl Admission {
             Some(_) => serde_json::to_vec(self),
             None => serde_json::to_vec(&self.member),
         };
-        bytes.expect("a member is plain data")
+        bytes.expect("a member is serializable")
     }
 
     /// Decodes an admission, with or without a token.
@@ -122,13 +122,13 @@ mod tests {
             let round = group.round(0);
             for entry in &round.committed {
                 if entry.get_entry_type() != EntryType::EntryNormal {
-                    group.apply_membership(entry).expect("a change of the members");
+                    group.apply_membership(entry).expect("a membership change");
                 }
             }
             let Some(last) = round.writes.last() else { return stored.commit };
-            assert_eq!(last.snapshot, None, "none came");
-            let bytes = last.hard_state.as_ref().expect("every round has one");
-            stored.merge_from_bytes(bytes).expect("it was just made");
+            assert_eq!(last.snapshot, None, "no snapshot was received");
+            let bytes = last.hard_state.as_ref().expect("every write includes the hard state");
+            stored.merge_from_bytes(bytes).expect("the hard state was just encoded");
             group.persisted(last.number);
         }
     }
@@ -160,7 +160,10 @@ mod tests {
         };
         assert!(is_known(r#"{"PatchConfig":{"patch":{"pause":true}}}"#));
         assert!(is_known(r#"{"EndPause":{"epoch":4,"resumed":9}}"#));
-        assert!(!is_known(r#"{"PatchConfig":{"patch":{"ttl":9}}}"#), "it is learned again");
+        assert!(
+            !is_known(r#"{"PatchConfig":{"patch":{"ttl":9}}}"#),
+            "the commit index can be learned again"
+        );
     }
 
     /// Every version can read a plain member. Only versions that support tokens can read an
@@ -169,7 +172,7 @@ mod tests {
     fn an_admission_is_read_back_with_and_without_a_token() {
         for token in [None, Some(NodeKey([7; 32]))] {
             let bytes = Admission { member: Member::default(), token }.bytes();
-            let read = Admission::read(&bytes).expect("it was just made");
+            let read = Admission::read(&bytes).expect("the admission was just encoded");
             assert_eq!((read.member, read.token), (Member::default(), token));
             assert_eq!(serde_json::from_slice::<Member>(&bytes).is_ok(), token.is_none());
         }

@@ -134,7 +134,11 @@ impl Storage for MemoryLog {
         if low < self.first() {
             return Err(Error::Store(StorageError::Compacted));
         }
-        assert!(high <= self.last().0 + 1, "asked for {high}, the log ends at {}", self.last().0);
+        assert!(
+            high <= self.last().0 + 1,
+            "requested entries up to {high}, but the log ends at {}",
+            self.last().0
+        );
         let from = (low - self.first()) as usize;
         let mut wanted = self.entries[from..(high - self.first()) as usize].to_vec();
         raft::util::limit_size(&mut wanted, max_size.into());
@@ -208,7 +212,7 @@ mod tests {
     #[test]
     fn a_compacted_log_keeps_what_a_slow_follower_needs() {
         let mut log = log_of(2_000);
-        assert_eq!(log.compact(snapshot_at(400)), 1, "all of it");
+        assert_eq!(log.compact(snapshot_at(400)), 1, "all entries are retained");
         assert_eq!(log.compact(snapshot_at(1_500)), 1_001);
         assert_eq!(log.last(), (2_000, 3));
         let term = |index| Storage::term(&log, index).ok();

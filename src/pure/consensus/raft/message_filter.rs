@@ -28,7 +28,7 @@ pub fn rejection(raft: &Raft<MemoryLog>, message: &Message) -> Option<String> {
     let what = implausible(message)
         .or_else(|| leaves_terms_out(raft, message))
         .or_else(|| misfit(raft, message));
-    what.map(|what| format!("a Raft message from {from:016x} was not believed: it {what}"))
+    what.map(|what| format!("rejected a Raft message from {from:016x}: it {what}"))
 }
 
 fn implausible(message: &Message) -> Option<String> {
@@ -44,7 +44,7 @@ fn implausible(message: &Message) -> Option<String> {
         .chain(entries)
         .map(|(index, term)| index.max(term).max(message.request_snapshot))
         .filter(|place| *place >= PLACE_MAX)
-        .map(|place| format!("is about index or term {place}, which is implausible"))
+        .map(|place| format!("refers to index or term {place}, which is implausible"))
         .next()
 }
 
@@ -52,7 +52,7 @@ fn implausible(message: &Message) -> Option<String> {
 fn leaves_terms_out(raft: &Raft<MemoryLog>, message: &Message) -> Option<String> {
     let (known, term) = (raft.term, message.term);
     let is_far = known > 0 && term > known.saturating_add(TERMS_MISSED_MAX);
-    is_far.then(|| format!("is of term {term}, and the last one that is known here is {known}"))
+    is_far.then(|| format!("has term {term}, but the last term known to this node is {known}"))
 }
 
 fn misfit(raft: &Raft<MemoryLog>, message: &Message) -> Option<String> {
@@ -80,14 +80,14 @@ fn misfit(raft: &Raft<MemoryLog>, message: &Message) -> Option<String> {
 }
 
 fn is_empty(message: &Message) -> Option<String> {
-    message.entries.is_empty().then(|| String::from("has nothing in it"))
+    message.entries.is_empty().then(|| String::from("contains no entries"))
 }
 
 /// Rejects a message that has a term although it must be forwarded to the leader. raft-rs panics
 /// when it forwards such a message.
 fn has_a_term(message: &Message) -> Option<String> {
     let term = message.term;
-    (term != 0).then(|| format!("is of term {term}, and what is passed on has none"))
+    (term != 0).then(|| format!("has term {term}, but a forwarded message must not have a term"))
 }
 
 fn is_too_large(message: &Message) -> Option<String> {
@@ -120,14 +120,19 @@ fn not_its_own(message: &Message) -> Option<String> {
         };
         !plain || proposal.is_none_or(|p| p.origin != from || decides(&p.command))
     };
-    message.entries.iter().any(wrong).then(|| String::from("proposes what is not its own to say"))
+    message
+        .entries
+        .iter()
+        .any(wrong)
+        .then(|| String::from("contains a proposal that the sender is not authorized to make"))
 }
 
 /// Rejects a transfer request unless this node is the leader in the message's term. Any other node
 /// would forward the request.
 fn asks_who_cannot(raft: &Raft<MemoryLog>, message: &Message) -> Option<String> {
     let leads = raft.state == StateRole::Leader && message.term <= raft.term;
-    (!leads).then(|| String::from("asks for a transfer of what is not held here"))
+    (!leads)
+        .then(|| String::from("requests a leadership transfer from a node that is not the leader"))
 }
 
 /// Rejects a message that could make this node leader before its log is persisted. A node requests
@@ -135,7 +140,7 @@ fn asks_who_cannot(raft: &Raft<MemoryLog>, message: &Message) -> Option<String> 
 /// exempt, because it receives the remaining responses while it writes its first entry.
 fn makes_leader_too_early(raft: &Raft<MemoryLog>) -> Option<String> {
     let too_early = raft.state != StateRole::Leader && is_unwritten(raft);
-    too_early.then(|| String::from("would make a leader of what is not written yet"))
+    too_early.then(|| String::from("would make this node the leader before its log is persisted"))
 }
 
 /// Returns true if the log has entries that are not persisted. raft-rs panics if such a node
@@ -146,7 +151,7 @@ pub fn is_unwritten(raft: &Raft<MemoryLog>) -> bool {
 
 fn beyond(raft: &Raft<MemoryLog>, index: u64) -> Option<String> {
     let last = raft.raft_log.last_index();
-    (index > last).then(|| format!("counts on entry {index}, and the log here ends at {last}"))
+    (index > last).then(|| format!("refers to entry {index}, but the local log ends at {last}"))
 }
 
 /// Rejects an append that would change a committed entry or that follows an entry of term 0.
@@ -154,14 +159,14 @@ fn beyond(raft: &Raft<MemoryLog>, index: u64) -> Option<String> {
 fn rewrites_history(raft: &Raft<MemoryLog>, message: &Message) -> Option<String> {
     let log = &raft.raft_log;
     if message.index > 0 && message.log_term == 0 {
-        return Some(format!("goes on after entry {}, of no term", message.index));
+        return Some(format!("appends after entry {}, which has no term", message.index));
     }
     let settled = message.entries.iter().filter(|entry| entry.index <= log.committed);
     let other = settled
         .filter(|entry| log.term(entry.index).is_ok_and(|term| term != 0 && term != entry.term))
         .map(|entry| entry.index)
         .next()?;
-    Some(format!("has another entry {other} than the one that is committed here"))
+    Some(format!("conflicts with committed entry {other}"))
 }
 
 /// Returns true if the configuration has a voter, has no duplicate or zero ID, and is not a joint
@@ -181,10 +186,13 @@ fn unfit_snapshot(message: &Message) -> Option<String> {
     let snapshot = message.get_snapshot();
     let meta = snapshot.get_metadata();
     if !can_be(meta.get_conf_state()) || meta.index == 0 || meta.term == 0 {
-        return Some(format!("has a snapshot for voters {:?}", meta.get_conf_state().voters));
+        return Some(format!(
+            "has an invalid snapshot for voters {:?}",
+            meta.get_conf_state().voters
+        ));
     }
     let state = serde_json::from_slice::<ClusterState>(&snapshot.data);
-    state.err().map(|error| format!("has a snapshot that is no cluster's state: {error}"))
+    state.err().map(|error| format!("has a snapshot that is not a valid cluster state: {error}"))
 }
 
 #[cfg(test)]

@@ -25,9 +25,10 @@ impl Unknown {
         let version = env!("CARGO_PKG_VERSION");
         let Unknown { what, why } = self;
         format!(
-            "{what} was written by another version of surus and is not known to this one ({version}: \
-             {why}); it is never skipped, so this node stops, and a PostgreSQL that leads here ends with \
-             its lease: install the version that the others run"
+            "{what} was written by another version of surus and cannot be read by this version \
+             ({version}: {why}); committed data is never skipped, so this node is stopping, and a \
+             primary on this node will be stopped when its lease expires; install the version \
+             that the other members run"
         )
     }
 
@@ -44,7 +45,7 @@ impl Unknown {
         let looks = || value().is_some_and(|v| v["applied"].is_u64() && v["members"].is_object());
         let error = serde_json::from_slice::<ClusterState>(&snapshot.data).err();
         let index = snapshot.get_metadata().index;
-        let what = format!("the snapshot of the cluster's state at entry {index}");
+        let what = format!("the cluster state snapshot at entry {index}");
         error.filter(|_| fits && looks()).map(|error| Unknown::new(what, error))
     }
 }
@@ -71,7 +72,7 @@ mod tests {
         let mut later = known.clone();
         later["quorum_rule"] = json!(3);
         assert!(is_later(&[1, 2], &later) && !is_later(&[1, 2], &known));
-        assert!(!is_later(&[], &later), "nobody votes there");
+        assert!(!is_later(&[], &later), "the snapshot has no voters");
         for odd in [json!({"applied": 9}), json!({"members": {}})] {
             assert!(!is_later(&[1], &odd), "{odd}");
         }

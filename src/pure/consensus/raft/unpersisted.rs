@@ -99,7 +99,7 @@ impl HeldBack {
             if front.number > number && front.wrote {
                 break;
             }
-            let front = self.pending.pop_front().expect("it was just looked at");
+            let front = self.pending.pop_front().expect("the queue is not empty");
             released.last = Some(front.number);
             released.installed = front.snapshot.or(released.installed);
             released.messages.extend(front.messages);
@@ -134,7 +134,11 @@ mod tests {
         };
         assert_eq!(leaves(false, false), (3, true, 0));
         assert_eq!(leaves(true, false), (2, false, 1));
-        assert_eq!(leaves(true, true), (0, false, 3), "another may be voted for elsewhere");
+        assert_eq!(
+            leaves(true, true),
+            (0, false, 3),
+            "an unpersisted vote could be cast again for another node"
+        );
     }
 
     #[test]

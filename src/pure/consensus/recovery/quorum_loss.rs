@@ -78,19 +78,23 @@ pub fn recover(
     wall: &str,
 ) -> Result<Recovery, Problem> {
     let cluster_id = founding_record.cluster_id.as_deref().ok_or(
-        "this node never belonged to a cluster: there is nothing to recover; start it as it is",
+        "this node has never been part of a cluster, so there is nothing to recover; start it \
+         normally",
     )?;
     let mut told = Told::of(log)?;
     let own = told.cluster.members.get(&id).cloned().ok_or(
-        "this node is no member of the cluster any more (it was removed); recover on another, or \
-         move its raft.data_dir aside and let it join as a new member",
+        "this node was removed and is no longer a member of the cluster; run the recovery on \
+         another node, or move this node's raft.data_dir aside and let it join as a new member",
     )?;
     let voters_before = told.named(&told.voters);
     let learners_before = told.named(&told.learners);
     let not_synchronous = not_synchronous(&told.cluster, &own);
     let (last_index, last_term) = log.last();
     let term = log.hard_state.term.max(last_term);
-    let reason = format!("`surus recover`: {} goes on alone, without the majority", own.name);
+    let reason = format!(
+        "`surus recover`: {} continues as the only member after the loss of the majority",
+        own.name
+    );
     alone(&mut told.cluster, (id, own), reason, wall);
     let epoch = founding_record.cluster_epoch + 1;
     Ok(Recovery {
@@ -162,7 +166,7 @@ pub(crate) fn snapshot(id: RaftId, index: u64, term: u64, cluster: &ClusterState
     let meta = snapshot.mut_metadata();
     (meta.index, meta.term) = (index, term);
     meta.set_conf_state(conf);
-    snapshot.data = serde_json::to_vec(cluster).expect("a state is plain data").into();
+    snapshot.data = serde_json::to_vec(cluster).expect("the cluster state is serializable").into();
     snapshot
 }
 
@@ -191,7 +195,7 @@ impl Told {
                 true => Ok(ClusterState::default()),
                 false => Err(error),
             })
-            .context("the snapshot of the Raft log cannot be read")?;
+            .context("could not read the snapshot of the Raft log")?;
         let conf = &log.conf_state;
         let mut told = Told {
             cluster,
@@ -202,7 +206,7 @@ impl Told {
         let context = GetEntriesContext::empty(false);
         let entries = log
             .entries(log.first(), log.last().0 + 1, None, context)
-            .context("the Raft log cannot be read")?;
+            .context("could not read the Raft log")?;
         entries.iter().try_for_each(|entry| told.hear(entry))?;
         Ok(told)
     }
@@ -210,8 +214,8 @@ impl Told {
     fn hear(&mut self, entry: &Entry) -> Result<(), Problem> {
         let unknown = |error: &dyn std::fmt::Display| {
             format!(
-                "entry {} of the Raft log was written by another version and is not known to this \
-                 one: {error}; use the version that wrote it",
+                "entry {} of the Raft log was written by another version and cannot be read by \
+                 this version: {error}; use the version that wrote it",
                 entry.index
             )
         };
@@ -286,7 +290,7 @@ mod tests {
         };
         assert_eq!([lacks("a", 0, &["b"]), lacks("b", 0, &["b"]), lacks("c", 0, &[])], [""; 3]);
         assert_eq!(lacks("c", 0, &["b"]), "a b");
-        assert_eq!(lacks("b", 1, &["b", "c"]), "a b c", "another may hold more");
+        assert_eq!(lacks("b", 1, &["b", "c"]), "a b c", "another standby may have more commits");
     }
 
     /// If replay ignored a join by token, the node would not be a member according to its log and
@@ -329,7 +333,7 @@ mod tests {
         let cluster_id = Some(genesis.cluster_id);
         let before =
             FoundingRecord { cluster_id, relinquished_epoch, promise, ..Default::default() };
-        let after = recover(1, &log, &before, "").expect("it is a member").founding_record;
+        let after = recover(1, &log, &before, "").expect("the node is a member").founding_record;
         assert_eq!((after.relinquished_epoch, after.promise), (relinquished_epoch, promise));
     }
 

@@ -90,7 +90,7 @@ impl Saved {
         wall: String,
     ) -> Result<Saved, Problem> {
         if cluster.initialize == Initialize::Absent {
-            return Err("the cluster is not initialised yet: there is nothing to save".into());
+            return Err("the cluster is not initialized yet, so there is nothing to save".into());
         }
         let mut state = cluster.clone();
         state.members.values_mut().for_each(|member| member.key = None);
@@ -114,7 +114,7 @@ impl Saved {
 
     /// Returns the snapshot as JSON, including its checksum.
     pub fn sealed(&self) -> Value {
-        let mut value = serde_json::to_value(self).expect("a state is plain data");
+        let mut value = serde_json::to_value(self).expect("the cluster state is serializable");
         value[SUM] = sum(&value).into();
         value
     }
@@ -127,23 +127,28 @@ impl Saved {
     pub fn read(text: &str) -> Result<Saved, Problem> {
         let mut value: Value =
             serde_json::from_str(text).map_err(|error| match error.is_eof() {
-                true => problem!("it is cut off: copy or save it again"),
-                false => problem!("it is no snapshot of a cluster: {error}"),
+                true => problem!("the snapshot is truncated; copy or save it again"),
+                false => problem!("not a cluster snapshot: {error}"),
             })?;
         let Some(format) = value["format"].as_u64().filter(|_| value["state"].is_object()) else {
-            return Err("it is no snapshot of a cluster".into());
+            return Err("not a cluster snapshot".into());
         };
         let own = env!("CARGO_PKG_VERSION");
-        let by = value["surus"].as_str().unwrap_or("a later version").to_owned();
-        let later =
-            || problem!("surus {by} wrote it, and this is {own}: use that version or a later one");
+        let by = value["surus"].as_str().unwrap_or("of a later version").to_owned();
+        let later = || {
+            problem!(
+                "the snapshot was written by surus {by}, but this is version {own}; use that \
+                 version or a later one"
+            )
+        };
         if format > FORMAT {
             return Err(later());
         }
         let told = value.as_object_mut().and_then(|object| object.shift_remove(SUM));
         if told != Some(sum(&value).into()) {
             return Err(
-                "its checksum is wrong, it was changed or damaged: take another copy".into()
+                "checksum mismatch: the snapshot was modified or corrupted; use another copy"
+                    .into(),
             );
         }
         serde_json::from_value(value).map_err(|_| later())
@@ -153,7 +158,7 @@ impl Saved {
     pub fn restore(&self, id: RaftId, own: Member, wall: &str) -> Restoration {
         let mut cluster = self.state.clone();
         let reason = format!(
-            "`surus snapshot restore`: {} begins anew with the state of {}",
+            "`surus snapshot restore`: {} starts a new cluster from the state saved at {}",
             own.name, self.at
         );
         alone(&mut cluster, (id, own), reason, wall);
@@ -222,7 +227,7 @@ mod tests {
             ..ClusterState::default()
         };
         let names = ("/service/batman".into(), "cafe+2.1".into());
-        Saved::new(&cluster, names, "then".into()).expect("it exists")
+        Saved::new(&cluster, names, "then".into()).expect("the cluster is initialized")
     }
 
     /// Tokens are not saved either. A token that was used or revoked after the snapshot would
@@ -244,18 +249,21 @@ mod tests {
     fn each_fault_of_a_snapshot_has_its_sentence() {
         let text = saved().sealed().to_string();
         let told = |text: &str| Saved::read(text).expect_err("refused").to_string();
-        assert!(told(&text[..text.len() / 2]).starts_with("it is cut off"));
-        assert!(told("scope: batman").starts_with("it is no snapshot"));
-        assert!(told("{\"format\": 1}").starts_with("it is no snapshot"));
-        assert!(told(&text.replace("\"ttl\":7", "\"ttl\":8")).starts_with("its checksum is wrong"));
+        assert!(told(&text[..text.len() / 2]).starts_with("the snapshot is truncated"));
+        assert!(told("scope: batman").starts_with("not a cluster snapshot"));
+        assert!(told("{\"format\": 1}").starts_with("not a cluster snapshot"));
+        assert!(told(&text.replace("\"ttl\":7", "\"ttl\":8")).starts_with("checksum mismatch"));
         let mut newer = saved().sealed();
         newer["format"] = json!(2);
         newer["surus"] = json!("0.9.0");
-        assert!(told(&newer.to_string()).starts_with("surus 0.9.0 wrote it, and this is"));
+        assert!(
+            told(&newer.to_string())
+                .starts_with("the snapshot was written by surus 0.9.0, but this is")
+        );
         let mut newer = serde_json::to_value(saved()).expect("plain data");
         newer["state"]["unheard_of"] = json!(1);
         newer[SUM] = sum(&newer).into();
-        assert!(told(&newer.to_string()).contains("wrote it, and this is"));
+        assert!(told(&newer.to_string()).contains("was written by surus"));
     }
 
     /// Spec: CON-14.
@@ -269,7 +277,7 @@ mod tests {
         let state: ClusterState = serde_json::from_slice(&made.snapshot.data).expect("a state");
         assert_eq!(state.members.values().map(|m| m.name.as_str()).collect::<Vec<_>>(), ["c"]);
         assert_eq!((state.epoch, &state.lease, &state.sync), (5 + EPOCHS_AHEAD, &None, &None));
-        assert_eq!((&state.failsafe, &state.failover), (&None, &None), "they name old members");
+        assert_eq!((&state.failsafe, &state.failover), (&None, &None), "both refer to old members");
         assert_eq!((&state.config, state.timeline), (&Some(json!({"ttl": 7, "x": 1.5e300})), 14));
         assert!(state.may_grant() && state.decisions[0].reason.contains("restore"));
     }

@@ -15,7 +15,7 @@ impl AnyJournal for Nowhere {
 
 /// Returns the knowledge of a flow that has just started from `input`.
 fn begun(input: FlowInput, local: Local) -> Value {
-    start(input, local, &mut Nowhere).expect("nowhere takes all").0.knowledge()
+    start(input, local, &mut Nowhere).expect("the null journal accepts every record").0.knowledge()
 }
 
 fn promotion(start_needed: bool) -> FlowInput {
@@ -23,7 +23,7 @@ fn promotion(start_needed: bool) -> FlowInput {
 }
 
 fn read<F: Flow>(knowledge: Value) -> F {
-    serde_json::from_value(knowledge).expect("knowledge is read back")
+    serde_json::from_value(knowledge).expect("the knowledge can be deserialized")
 }
 
 /// Returns the name and duration in seconds of each delay of `flow`.
@@ -134,7 +134,11 @@ fn a_start_has_the_time_of_its_role_unless_the_operator_said_otherwise() {
     assert_eq!(limit(primary.clone(), false, None), 5_000);
     assert_eq!(limit(standby, false, None), REPLICA_START_MS);
     assert_eq!(limit(primary.clone(), false, Some(7)), 7);
-    assert_eq!(limit(primary, true, Some(7)), 5_000, "nobody ordered that one");
+    assert_eq!(
+        limit(primary, true, Some(7)),
+        5_000,
+        "a restart after a crash was not requested by the operator"
+    );
 }
 
 #[test]

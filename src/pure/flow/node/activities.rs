@@ -62,12 +62,14 @@ pub fn operation(node: &Node, activity: Activity) -> Operation {
             epoch,
             candidate: node.hand_over.as_ref().and_then(|(_, c)| c.clone()),
         }),
-        Activity::RunReleaseFlow => demotion(node, StopMode::Immediate, "cannot serve its lease"),
+        Activity::RunReleaseFlow => {
+            demotion(node, StopMode::Immediate, "the holder cannot serve as the leader")
+        }
         Activity::RunDemotionFlow => {
             Operation::Run(FlowInput::Demote { mode: StopMode::Immediate, release: None })
         }
         Activity::RunShutdownFlow if node.led_when_stopped => {
-            demotion(node, StopMode::Fast, "the daemon stops")
+            demotion(node, StopMode::Fast, "the daemon is stopping")
         }
         Activity::RunShutdownFlow => {
             Operation::Run(FlowInput::Demote { mode: StopMode::Fast, release: None })
@@ -104,7 +106,7 @@ fn promotion(node: &Node) -> FlowInput {
 fn returns_lease(epoch: u64) -> Command {
     Command::Release {
         epoch,
-        reason: String::from("its holder may not be promoted under it"),
+        reason: String::from("the holder may not be promoted under this lease"),
         shutdown: None,
         hand_over_to: None,
         carried_out: false,
@@ -159,7 +161,7 @@ mod tests {
         let (permission, reinit) = (WipePermission::OwnLeftovers, ReinitOptions::default());
         let (methods, creates) = (Vec::new(), false);
         let build = FlowInput::ReplicaBuild { permission, methods, reinit, creates };
-        let reason = String::from("cannot serve its lease");
+        let reason = String::from("the holder cannot serve as the leader");
         let release = Some(Release { epoch: 4, reason, hand_over_to: None });
         let mode = StopMode::Immediate;
         for (activity, input) in [

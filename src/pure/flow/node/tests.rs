@@ -138,17 +138,17 @@ fn a_standby_leaves_a_leader_that_may_be_suspended() {
     let over = Situation { cluster, local, sync, ..Situation::default() };
     let ends = || Input::Event(Event::SituationChanged(Box::new(over.clone())));
     let mut node = following();
-    let visit = node.handle(ends()).expect("it leaves").record.visit;
+    let visit = node.handle(ends()).expect("the standby detaches").record.visit;
     let known = node.knowledge();
     assert_eq!((node.state(), &known.upstream), (State::Detaching, &None));
     assert_eq!(known.detached_at, 0);
     node.handle(Input::Done { visit, report: Report::Done });
     assert_eq!((node.state(), node.knowledge().detached_at), (State::Following, 30));
-    assert!(node.handle(ends()).is_none(), "once is enough");
+    assert!(node.handle(ends()).is_none(), "the standby detaches only once");
     let sync = SyncStatus { ended_at: 60, ..SyncStatus::default() };
     let next = Situation { sync, ..over.clone() };
     node.handle(Input::Event(Event::SituationChanged(Box::new(next))));
-    assert_eq!(node.state(), State::Detaching, "the next one may be suspended as well");
+    assert_eq!(node.state(), State::Detaching, "the next leader may be suspended as well");
 }
 
 /// The daemon has restarted and has not yet applied the Raft log as far as before (P2).
@@ -183,19 +183,19 @@ fn a_replica_that_is_left_behind_is_compared_again() {
     let left = |at| left_past(at, None);
     node.handle(left(None));
     assert_eq!(node.state(), State::Following);
-    let visit = node.handle(left(Some(2))).expect("it moves").record.visit;
+    let visit = node.handle(left(Some(2))).expect("a transition occurs").record.visit;
     assert_eq!(node.state(), State::Comparing);
     let report = Report::Diverged { yes: false, because: String::new() };
     node.handle(Input::Done { visit, report });
     node.handle(left(Some(2)));
     assert_eq!(node.state(), State::Following);
     // The replica was lagging, and has since replayed WAL that the leader never had.
-    let visit = node.handle(left_past(Some(2), Some(2))).expect("it moves").record.visit;
+    let visit = node.handle(left_past(Some(2), Some(2))).expect("a transition occurs").record.visit;
     assert_eq!(node.state(), State::Comparing);
     let report = Report::Diverged { yes: false, because: String::new() };
     node.handle(Input::Done { visit, report });
     node.handle(left_past(Some(2), Some(2)));
-    assert_eq!(node.state(), State::Following, "once is enough");
+    assert_eq!(node.state(), State::Following, "the replica is compared only once");
     node.handle(left(Some(3)));
     assert_eq!(node.state(), State::Comparing);
 }
@@ -302,7 +302,11 @@ fn the_present_set_is_written_once_more_before_fewer_are_waited_for() {
     node.take_sync_step(&situation);
     situation.sync.step = Some(SyncStep::Apply(String::new()));
     node.take_sync_step(&situation);
-    assert_eq!(node.sync_step, Some(SyncStep::Publish(Some(known))), "another one is on its way");
+    assert_eq!(
+        node.sync_step,
+        Some(SyncStep::Publish(Some(known))),
+        "another proposal is in flight"
+    );
 }
 
 /// A late proposal must not list a standby for which PostgreSQL no longer waits (P2).
@@ -343,23 +347,39 @@ fn a_paused_leader_is_left_as_it_is() {
     let leads = || Node { epoch: 4, ..Node::default() };
     let leading = |change: fn(&mut Situation)| paused("leading", leads(), change);
     assert_eq!(leading(|_| {}), State::Leading);
-    assert_eq!(leading(|s| s.local.data_is_gone = true), State::Leading, "it is only told");
-    assert_eq!(leading(|s| s.local.postmaster_alive = false), State::Inspecting, "not started");
-    assert_eq!(leading(|s| s.requests.stop = true), State::GivingUpVote, "the server runs on");
+    assert_eq!(
+        leading(|s| s.local.data_is_gone = true),
+        State::Leading,
+        "the problem is only reported"
+    );
+    assert_eq!(
+        leading(|s| s.local.postmaster_alive = false),
+        State::Inspecting,
+        "PostgreSQL is not restarted"
+    );
+    assert_eq!(
+        leading(|s| s.requests.stop = true),
+        State::GivingUpVote,
+        "the server keeps running"
+    );
     let resumed = |s: &mut Situation| (s.requests.stop, s.policy.pause_ends) = (true, true);
-    assert_eq!(leading(resumed), State::ShuttingDown, "its guard would end it");
+    assert_eq!(leading(resumed), State::ShuttingDown, "the guard would kill the server");
     let step = |s: &mut Situation| s.sync.step = Some(SyncStep::Apply(String::new()));
-    assert_eq!(leading(step), State::AdjustingSync, "else commits wait for who is gone");
+    assert_eq!(
+        leading(step),
+        State::AdjustingSync,
+        "otherwise commits would wait for a missing standby"
+    );
     let by_hand = |s: &mut Situation| (s.local.armed, s.local.guarded) = (None, false);
-    assert_eq!(leading(by_hand), State::Recovering, "its guard is armed");
+    assert_eq!(leading(by_hand), State::Recovering, "recovery arms the guard");
     let unheard = |s: &mut Situation| {
         (s.lease, s.local.armed, s.local.guarded) = (LeaseStatus::Nobody, None, false);
     };
-    assert_eq!(leading(unheard), State::Leading, "daemon and guard have just come back");
+    assert_eq!(leading(unheard), State::Leading, "the daemon and the guard have just restarted");
     let cut_off = |s: &mut Situation| (s.lease, s.local.guarded) = (LeaseStatus::Nobody, false);
-    assert_eq!(leading(cut_off), State::Demoting, "its guard never heard of the pause");
+    assert_eq!(leading(cut_off), State::Demoting, "the guard was never notified of the pause");
     let replaced = |s: &mut Situation| s.lease = LeaseStatus::Theirs { leader: None };
-    assert_eq!(leading(replaced), State::Demoting, "the operator chose another");
+    assert_eq!(leading(replaced), State::Demoting, "the operator chose another leader");
 }
 
 /// Spec: PA-42.
@@ -431,11 +451,15 @@ fn a_standby_in_comparison_learns_of_a_pause_and_its_end() {
         let (mut node, _) = Machine::resume(Record { to: place.text().into(), ..step.record });
         let visit = node.visit();
         let Input::Event(Event::SituationChanged(mut begins)) = situation_changed(None) else {
-            panic!("it is a situation")
+            panic!("expected a situation event")
         };
         begins.policy.paused = true;
         node.handle(Input::Event(Event::SituationChanged(begins)));
-        assert_eq!((node.visit(), node.knowledge().paused), (visit, true), "the work goes on");
+        assert_eq!(
+            (node.visit(), node.knowledge().paused),
+            (visit, true),
+            "the operation continues"
+        );
     }
 }
 
@@ -452,7 +476,7 @@ fn in_a_pause_a_standby_leader_follows_on_and_a_primary_writes_on() {
     assert_eq!(
         paused("leading", known(None), is_named),
         State::Leading,
-        "it steps down afterwards"
+        "the primary steps down only after the pause"
     );
     let resumed = |s: &mut Situation| (s.standby.remote, s.policy.paused) = (remote(), false);
     assert_eq!(paused("leading", known(None), resumed), State::SteppingDown);
@@ -476,9 +500,9 @@ fn data_are_an_attempt_only_of_the_node_that_began_it_there() {
         clean: true,
     };
     assert!(takes(false, DataDirectory::Empty, true));
-    assert!(takes(true, data(), true), "the daemon was started again");
-    assert!(!takes(false, data(), true), "it was there before");
-    assert!(!takes(true, DataDirectory::Empty, false), "there is a cluster");
+    assert!(takes(true, data(), true), "the daemon was restarted");
+    assert!(!takes(false, data(), true), "the data existed before");
+    assert!(!takes(true, DataDirectory::Empty, false), "the cluster already exists");
 }
 
 #[test]
@@ -499,7 +523,7 @@ fn what_was_noted_counts_for_the_work_that_follows() {
     let report = Report::Inspected(inspection.clone());
     node.apply(Action::NoteInspection, &Input::Done { visit: 1, report });
     assert_eq!((&node.inspection, &node.permission), (&inspection, &None));
-    assert!(!node.stopped_here, "it runs");
+    assert!(!node.stopped_here, "the server is running");
 }
 
 /// A guard that is armed on this node was armed for this node's lease.
@@ -517,7 +541,7 @@ fn the_lease_and_the_guard_tell_what_this_node_did() {
     assert!(led(4, |_| {}) && led(3, |local| local.guarded = true) && !led(3, |_| {}));
     let stopped = |bend: fn(&mut LocalServer)| after(Action::NoteOwnStop, 4, bend).1;
     assert!(stopped(|local| local.postmaster_alive = true) && !stopped(|_| {}));
-    assert!(stopped(|local| local.armed = Some(4)), "its guard has stopped the server");
+    assert!(stopped(|local| local.armed = Some(4)), "the guard has stopped the server");
 }
 
 /// The Raft log does not record which member was the leader on the timeline with which the cluster
@@ -534,8 +558,8 @@ fn a_node_remembers_the_timeline_on_which_it_led() {
     };
     let leads = || LeaseStatus::Mine { epoch: 4, creates: false };
     assert_eq!(led_on(leads(), false), 7);
-    assert_eq!(led_on(leads(), true), 2, "it is not promoted yet");
-    assert_eq!(led_on(LeaseStatus::Nobody, false), 2, "a person has started it");
+    assert_eq!(led_on(leads(), true), 2, "the node is not promoted yet");
+    assert_eq!(led_on(LeaseStatus::Nobody, false), 2, "the server was started manually");
 }
 
 /// Otherwise a server that exits during a later pause would be restarted.

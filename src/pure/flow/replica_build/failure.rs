@@ -37,7 +37,7 @@ impl ReplicaBuild {
     pub(super) fn note_failure(&mut self, input: &Input<Self>) {
         let problem = match input {
             Input::Failed { problem, .. } => format!("{problem:.PROBLEM_CHARS_MAX$}"),
-            Input::Elapsed { delay, .. } => format!("{} is over", delay.text()),
+            Input::Elapsed { delay, .. } => format!("{} expired", delay.text()),
             Input::Event(_) if self.source_is_lost(input) => {
                 "the source is unavailable, and another member has become the leader".into()
             }
@@ -89,8 +89,8 @@ mod tests {
             machine.state()
         };
         assert_eq!(after(true, 4, false), State::GivenUp);
-        assert_eq!(after(true, 3, false), State::Waiting, "it may work yet");
-        assert_eq!(after(false, 4, false), State::Waiting, "no other node makes its copy");
-        assert_eq!(after(true, 4, true), State::Waiting, "its data stay where they are");
+        assert_eq!(after(true, 3, false), State::Waiting, "the build may still succeed");
+        assert_eq!(after(false, 4, false), State::Waiting, "no other node can build this replica");
+        assert_eq!(after(true, 4, true), State::Waiting, "the kept data stays in place");
     }
 }

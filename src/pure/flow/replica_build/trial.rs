@@ -100,7 +100,7 @@ mod tests {
     fn waits(build: &mut Machine<ReplicaBuild>) {
         let (visit, delay) = (build.visit(), Delay::StartDelay);
         build.handle(Input::Elapsed { visit, delay });
-        assert_eq!(build.state(), State::Starting, "on the same copy");
+        assert_eq!(build.state(), State::Starting, "the start is retried on the same copy");
     }
 
     /// Otherwise the copy would be discarded and rebuilt for as long as the port is in use.
@@ -135,7 +135,11 @@ mod tests {
         let (visit, delay) = (build.visit(), Delay::RetryDelay);
         build.handle(Input::Elapsed { visit, delay });
         assert_eq!(build.state(), State::Waiting);
-        assert_eq!(build.knowledge().trial, Trial::default(), "the next copy is another one");
+        assert_eq!(
+            build.knowledge().trial,
+            Trial::default(),
+            "the counters are reset for the next copy"
+        );
     }
 
     /// Otherwise a copy that took hours would be discarded after its first failed start.
@@ -158,7 +162,7 @@ mod tests {
         let pause = |useless_copies| after(9, useless_copies);
         assert!((45_000..=75_000).contains(&pause(CHEAP_COPIES)));
         assert_eq!(pause(CHEAP_COPIES + 1), 4 * pause(0));
-        assert_eq!(pause(u32::MAX), 256 * pause(0), "hours, and no more");
+        assert_eq!(pause(u32::MAX), 256 * pause(0), "the backoff is capped at a few hours");
         assert_eq!(after(1, 12), after(1, 0), "two rounds of six sources each");
     }
 }

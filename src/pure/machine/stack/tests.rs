@@ -42,7 +42,7 @@ fn child_of(run: &str, resumes: bool) -> ChildOf {
 
 fn child(of: ChildOf, last: Option<Value>, journal: &mut Memory) -> (Frame, Vec<Order>) {
     let own = (String::from("fresh"), Local::default());
-    Frame::child((INPUT, of), last, own, journal).expect("it takes everything")
+    Frame::child((INPUT, of), last, own, journal).expect("the journal accepts the record")
 }
 
 fn stopped(visit: u64) -> Answer {
@@ -54,7 +54,8 @@ fn moved() -> (Memory, &'static str) {
     let mut journal = Memory::default();
     let (mut frame, orders) = child(child_of("parent 4", false), None, &mut journal);
     assert!(matches!(orders[0], Order::Begin { visit: 1, .. }));
-    let moved = frame.answer(stopped(1), &mut journal).expect("written").expect("it moves");
+    let moved =
+        frame.answer(stopped(1), &mut journal).expect("written").expect("a transition occurs");
     assert_eq!((moved.from, moved.orders[0].clone()), ("stopping", Order::Cancel));
     (journal, moved.to)
 }
@@ -93,10 +94,12 @@ fn ended_child_gives_its_result_again() {
     let (mut frame, _) = child(child_of("parent 4", false), None, &mut journal);
     let mut fail = || {
         let answer = Answer::of(frame.machine().visit(), Err("it would not stop".into()));
-        frame.answer(answer, &mut journal).expect("written").expect("it moves").orders
+        frame.answer(answer, &mut journal).expect("written").expect("a transition occurs").orders
     };
     let orders = [fail(), fail()].concat();
-    let Some(Order::End(first)) = orders.last().cloned() else { panic!("{orders:?} end not") };
+    let Some(Order::End(first)) = orders.last().cloned() else {
+        panic!("{orders:?} does not end with Order::End")
+    };
     assert!(first.as_ref().is_err_and(|why| why.says("it would not stop")), "{first:?}");
     let last = journal.last.clone();
     let (_, orders) = child(child_of("parent 4", true), last, &mut journal);
@@ -127,7 +130,8 @@ fn resumed_parent_names_the_arrival_of_its_record() {
     let record = Machine::start(Demote::new(StopMode::Fast, None, 0)).1.record;
     let mut value = serde_json::to_value(record).expect("plain data");
     value["run"] = serde_json::to_value(&run).expect("plain data");
-    let (frame, _) = Frame::resumed(Demote::ID, Some(value), "").expect("it is known");
+    let (frame, _) =
+        Frame::resumed(Demote::ID, Some(value), "").expect("the record can be resumed");
     assert_eq!((frame.machine().visit(), frame.run.child()), (2, String::from("a 3")));
 }
 
@@ -187,7 +191,7 @@ fn machine_of_any_flow_shows_what_it_does() {
     assert_eq!((machine.is_ended(), &machine.knowledge()["epoch"]), (false, &Value::from(3)));
     let failed = Answer::of(1, Err("no room".into()));
     assert_eq!(failed.visit(), 1);
-    frame.answer(failed, &mut journal).expect("written").expect("it moves");
+    frame.answer(failed, &mut journal).expect("written").expect("a transition occurs");
     assert_eq!(frame.machine().problem(), Some("no room"));
 }
 

@@ -170,10 +170,18 @@ fn an_old_primary_that_tells_nothing_is_stopped() {
     };
     for old in [(true, true), (true, false), (false, true)] {
         assert_eq!(judged(true, old, false), Assessment::WritableWithoutLease, "{old:?}");
-        assert_eq!(judged(true, old, true), Assessment::Settled, "a person may have started it");
+        assert_eq!(
+            judged(true, old, true),
+            Assessment::Settled,
+            "the server may have been started manually"
+        );
     }
-    assert_eq!(judged(true, (false, false), false), Assessment::Settled, "it is starting");
-    assert_eq!(judged(false, (true, true), false), Assessment::Unmanaged, "no other one leads");
+    assert_eq!(judged(true, (false, false), false), Assessment::Settled, "the server is starting");
+    assert_eq!(
+        judged(false, (true, true), false),
+        Assessment::Unmanaged,
+        "no other member is the leader"
+    );
 }
 
 /// Foreign data and servers are never used as a leader, overwritten by a build, or run as a

@@ -98,7 +98,7 @@ fn a_leader_that_does_not_answer_is_not_promoted_again() {
         };
         assess(&own_of(&inspection), &Situation { lease, cluster, local, ..Default::default() })
     };
-    assert_eq!(at(true), Assessment::LeaderUnguarded, "what runs is left as it is");
+    assert_eq!(at(true), Assessment::LeaderUnguarded, "the running server is left alone");
     assert_eq!(at(false), Assessment::LeaderToPromote);
 }
 
@@ -173,8 +173,8 @@ fn a_replica_that_refuses_our_login_is_not_stopped() {
         })
     };
     assert_eq!(accepts(true, false), Assessment::RunningReplica);
-    assert_eq!(accepts(false, false), Assessment::WaitingReplica, "it lacks WAL");
-    assert_eq!(accepts(true, true), Assessment::WritableWithoutLease, "it is a primary");
+    assert_eq!(accepts(false, false), Assessment::WaitingReplica, "the replica lacks WAL");
+    assert_eq!(accepts(true, true), Assessment::WritableWithoutLease, "the server is a primary");
 }
 
 /// The exhaustive test covers millions of combinations. These cases show directly which one is
@@ -189,13 +189,13 @@ fn a_member_without_the_lease_follows_waits_or_stops() {
         runs(s, Some(false));
         (s.local.armed, s.local.guarded) = (Some(4), true);
     };
-    assert_eq!(found(standby(), guarded), Settled, "its guard stops it in time");
+    assert_eq!(found(standby(), guarded), Settled, "the guard will stop the server in time");
     assert_eq!(found(standby(), |_, s| runs(s, None)), WaitingReplica);
     let primary = |i: &mut Inspection, s: &mut Situation| {
         runs(s, None);
         i.running_as_primary = true;
     };
-    assert_eq!(found(standby(), primary), Settled, "it starts by itself");
+    assert_eq!(found(standby(), primary), Settled, "the server is starting up");
     assert_eq!(found(standby(), |_, _| {}), StoppedReplica);
     assert_eq!(found(standby(), |_, s| s.upstream = None), StoppedWithoutUpstream);
     assert_eq!(found(DataDirectory::Empty, |_, _| {}), WithoutCopy);
@@ -236,7 +236,11 @@ fn a_holder_promotes_starts_or_goes_on() {
     };
     assert_eq!(lead(primary(), &writes(Some(4))), LeaderWritable);
     assert_eq!(lead(primary(), &writes(None)), LeaderUnguarded);
-    assert_eq!(lead(primary(), &writes(Some(3))), LeaderUnguarded, "of an earlier lease");
+    assert_eq!(
+        lead(primary(), &writes(Some(3))),
+        LeaderUnguarded,
+        "the guard is armed for an earlier lease"
+    );
     assert_eq!(found(standby(), |_, s| leads(s, true)), Creator);
     let remote = |s: &mut Situation| s.standby.remote = Some(Remote::default());
     assert_eq!(lead(standby(), &remote), StandbyLeader);
@@ -258,7 +262,10 @@ fn a_holder_promotes_starts_or_goes_on() {
         };
         assert_eq!(lead(standby(), &owes), wanted);
         let without_data = lead(DataDirectory::Empty, &owes);
-        assert_eq!(without_data, StandbyLeaderWithoutData, "whatever it owes");
+        assert_eq!(
+            without_data, StandbyLeaderWithoutData,
+            "the demotion state is irrelevant without data"
+        );
     }
 }
 
@@ -275,7 +282,7 @@ fn what_is_not_the_clusters_is_left_alone() {
         runs(s, Some(true));
         s.requests.reinitialize = true;
     };
-    assert_ne!(found(broken(), in_use), Replaceable, "PostgreSQL can read it");
+    assert_ne!(found(broken(), in_use), Replaceable, "PostgreSQL can read the data");
     let silent = |i: &mut Inspection, s: &mut Situation| {
         i.unmanaged = true;
         runs(s, None);
@@ -310,19 +317,27 @@ fn a_server_that_ran_before_its_daemon_is_adopted_or_left() {
     };
     let unknown = |s: &mut Situation| s.cluster.system_identifier = None;
     assert_eq!(ran(true, false, &|_| {}), RunningReplica);
-    assert_eq!(ran(true, false, &unknown), Unmanaged, "its primary is somewhere");
-    assert_eq!(ran(false, false, &unknown), Settled, "its clients go on");
-    assert_eq!(ran(false, true, &unknown), WritableWithoutLease, "it was a cluster's before");
+    assert_eq!(ran(true, false, &unknown), Unmanaged, "the standby's primary is elsewhere");
+    assert_eq!(ran(false, false, &unknown), Settled, "clients keep being served");
+    assert_eq!(
+        ran(false, true, &unknown),
+        WritableWithoutLease,
+        "the data belonged to a cluster before"
+    );
     let leads_and_stops = |s: &mut Situation| {
         leads(s, false);
         (s.cluster.system_identifier, s.requests.stop) = (None, true);
     };
-    assert_eq!(ran(false, false, &leads_and_stops), LeaderUnguarded, "it leads with it");
+    assert_eq!(
+        ran(false, false, &leads_and_stops),
+        LeaderUnguarded,
+        "the node is the leader with this server"
+    );
     let stops = |_: &mut Inspection, s: &mut Situation| {
         runs(s, Some(true));
         s.requests.stop = true;
     };
-    assert_eq!(found(present("other", true), stops), ForeignData, "Surus has started it");
+    assert_eq!(found(present("other", true), stops), ForeignData, "Surus started the server");
     let began_here = found_of(
         present("other", false),
         |own| own.created_here = true,
@@ -331,7 +346,7 @@ fn a_server_that_ran_before_its_daemon_is_adopted_or_left() {
             runs(s, Some(true));
         },
     );
-    assert_eq!(began_here, ForeignData, "a person has started it since");
+    assert_eq!(began_here, ForeignData, "the server was started manually since");
     let asked = |_: &mut Inspection, s: &mut Situation| s.requests.reinitialize = true;
     assert_eq!(found(DataDirectory::Empty, asked), ReplicaToRebuild, "nothing is replaced");
 }
@@ -360,7 +375,7 @@ fn in_a_pause_only_what_this_node_began_goes_on() {
         leads(s, false);
         s.policy.paused = true;
     };
-    assert_eq!(found(standby(), chosen), LeaderToPromote, "the operator has just done that");
+    assert_eq!(found(standby(), chosen), LeaderToPromote, "the operator has just chosen this node");
     let follow = |runs: bool, restart| {
         move |s: &mut Situation| {
             leads(s, false);
@@ -378,7 +393,11 @@ fn in_a_pause_only_what_this_node_began_goes_on() {
         restart(s);
         runs(s, Some(true));
     };
-    assert_eq!(at(false, standby(), &runs_on), RunningReplica, "it is asked of a running one");
+    assert_eq!(
+        at(false, standby(), &runs_on),
+        RunningReplica,
+        "the restart is handled for a running replica"
+    );
 }
 
 /// The server was started manually without `standby.signal`. A restart makes it a standby that can
@@ -404,8 +423,16 @@ fn in_a_pause_a_second_primary_is_restarted_by_order() {
         assert_eq!(at(in_recovery, leads_here, rests), Settled, "{in_recovery:?}");
         assert_eq!(at(in_recovery, leads_here, ordered), ReplicaToStart, "{in_recovery:?}");
     }
-    assert_eq!(at(Some(false), false, (false, true)), WritableWithoutLease, "it is stopped");
-    assert_eq!(at(Some(false), true, ordered), LeaderUnguarded, "the leader, as a primary");
+    assert_eq!(
+        at(Some(false), false, (false, true)),
+        WritableWithoutLease,
+        "the server is stopped"
+    );
+    assert_eq!(
+        at(Some(false), true, ordered),
+        LeaderUnguarded,
+        "the leader is running as a primary"
+    );
 }
 
 /// The host rebooted during a pause and there is no majority yet, or the server is being started
@@ -453,5 +480,5 @@ fn a_leader_that_was_not_down_as_it_was_said_is_stopped() {
         found(present(CLUSTER, true), runs_on)
     };
     assert_eq!(at(Some(3)), Assessment::WritableWithoutLease);
-    assert_eq!(at(None), Assessment::Settled, "a person has promoted or started it");
+    assert_eq!(at(None), Assessment::Settled, "the server was promoted or started manually");
 }

@@ -101,7 +101,7 @@ fn only_the_leader_of_a_standby_cluster_follows_the_remote() {
     let section = json!({"standby_cluster":
         {"host": "r", "port": 5433, "primary_slot_name": "My-slot"}});
     let own = seen_by_a(&cluster(section.clone(), Some(1)), json!({}), None);
-    let upstream = own.upstream.expect("the remote");
+    let upstream = own.upstream.expect("the upstream is the remote");
     assert!(upstream.is_remote() && upstream.host == "r" && upstream.port == 5433);
     assert_eq!(upstream.slot.as_deref(), Some("my_slot"));
     assert_eq!(own.standby.relation, RemoteRelation::Unknown);
@@ -110,12 +110,16 @@ fn only_the_leader_of_a_standby_cluster_follows_the_remote() {
         let own = seen_by_a(&cluster(section.clone(), Some(1)), json!({}), Some(looked));
         own.standby.remote.and_then(|remote| remote.source)?.slot
     };
-    assert_eq!((slot(1).as_deref(), slot(2)), (Some("my_slot"), None), "another has it");
+    assert_eq!(
+        (slot(1).as_deref(), slot(2)),
+        (Some("my_slot"), None),
+        "another client is using the slot"
+    );
     let theirs = seen_by_a(&cluster(section.clone(), Some(2)), json!({}), None);
     assert_eq!(theirs.upstream.map(|u| u.member).as_deref(), Some("b"));
     let archive = json!({"standby_cluster": {"restore_command": "cp %f %p"}});
     let own = seen_by_a(&cluster(archive, Some(1)), json!({}), None);
-    assert!(own.standby.remote.is_some(), "it follows the archive, and is not promoted");
+    assert!(own.standby.remote.is_some(), "the leader follows the archive and is not promoted");
     assert_eq!((own.upstream, own.standby.relation), (None, RemoteRelation::Same));
 }
 
@@ -131,7 +135,7 @@ fn a_pause_ends_for_all_or_for_a_leader_that_is_said_to_be_down() {
     let replaced = || Some(Pause { leader_is_down: Some(4), ..Pause::default() });
     assert!(!ends(1, None) && !ends(1, Some(Pause::default())));
     assert!(ends(1, resumed()) && ends(2, resumed()));
-    assert!(ends(1, replaced()) && !ends(2, replaced()), "the others are left as they are");
+    assert!(ends(1, replaced()) && !ends(2, replaced()), "the other members stay paused");
 }
 
 /// The operator has resumed the cluster, but the leader is lost. A standby stopped by its daemon
@@ -150,7 +154,7 @@ fn a_pause_goes_on_while_its_end_waits_for_a_lost_leader() {
         let sources = sources(&cluster, (&dynamic, &settings), &heard);
         Situation::compute(Sources { silent, disconnected, ..sources }).policy.pause_ends
     };
-    assert!(ends(&[], &[]) && ends(&[3], &[3]), "it is there");
+    assert!(ends(&[], &[]) && ends(&[3], &[3]), "the leader is reachable");
     assert!(!ends(&[2], &[]) && !ends(&[], &[2]));
 }
 
@@ -207,7 +211,7 @@ fn without_its_section_it_follows_until_it_may_be_promoted() {
     assert_eq!(due.standby.remote_timeline, 5);
     assert!(
         due.standby.remote.is_some() && due.standby.may_be_promoted,
-        "the log has to say so first"
+        "the Raft log must record the promotion first"
     );
     cluster.pause = Some(Pause::default());
     let paused = seen_by_a(&cluster, json!({}), Some(remote(false)));
@@ -249,15 +253,19 @@ fn a_hand_over_goes_to_whom_the_arbiter_takes() {
         let disconnected = disconnected.to_vec();
         let sources = sources(&cluster, (&dynamic, &settings), &heard);
         let situation = Situation::compute(Sources { disconnected, ..sources });
-        situation.hand_over.expect("it is due").candidate
+        situation.hand_over.expect("the switchover is due").candidate
     };
     let handed = |named: bool, disconnected: &[RaftId], bend: Bend| {
         handed_with(false, named, disconnected, bend)
     };
     for named in [true, false] {
-        assert_eq!(handed_with(true, named, &[], &|_| {}), None, "commits did not wait for it");
+        assert_eq!(
+            handed_with(true, named, &[], &|_| {}),
+            None,
+            "the candidate is not a synchronous standby"
+        );
         assert_eq!(handed(named, &[], &|_| {}).as_deref(), Some("b"));
-        assert_eq!(handed(named, &[2], &|_| {}), None, "its daemon has just died");
+        assert_eq!(handed(named, &[2], &|_| {}), None, "the candidate's daemon has just died");
         assert_eq!(handed(named, &[], &|b| b.watchdog_failed = true), None);
         assert_eq!(handed(named, &[], &|b| b.phase = Phase::Rebuilding), None);
         assert_eq!(handed(named, &[], &|b| b.leaving = true), None);
@@ -284,7 +292,7 @@ fn a_request_to_the_leader_before_moves_no_other() {
         let mut cluster = cluster(json!({}), Some(1));
         let (leader, candidate) = (Some(leader.to_owned()), Some(String::from("b")));
         cluster.failover = Some(FailoverRequest { leader, candidate, scheduled_at: None });
-        hand_over_in(&cluster).expect("it is due").candidate
+        hand_over_in(&cluster).expect("the switchover is due").candidate
     };
     assert_eq!((handed("a").as_deref(), handed("c")), (Some("b"), None));
 }
@@ -303,15 +311,23 @@ fn a_hand_over_whose_time_comes_in_a_pause_or_came_long_ago_is_dropped() {
         hand_over_in(&cluster)
     };
     let handed = |scheduled_at: Option<&str>, paused| {
-        found(scheduled_at, paused).expect("it is due").candidate
+        found(scheduled_at, paused).expect("the switchover is due").candidate
     };
-    assert_eq!(found(Some("1970-01-01T00:00:01Z"), false), None, "its time has not come");
+    assert_eq!(
+        found(Some("1970-01-01T00:00:01Z"), false),
+        None,
+        "the scheduled time is in the future"
+    );
     let due = Some("1970-01-01T00:00:00Z");
     assert_eq!(handed(due, false).as_deref(), Some("b"));
     assert_eq!(handed(due, true), None);
     assert_eq!(handed(Some("1969-12-31T23:59:50Z"), false).as_deref(), Some("b"));
     assert_eq!(handed(Some("1969-12-31T23:59:00Z"), false), None, "the cluster was down");
-    assert_eq!(handed(None, true).as_deref(), Some("b"), "ordered now");
+    assert_eq!(
+        handed(None, true).as_deref(),
+        Some("b"),
+        "an unscheduled request is executed during a pause"
+    );
 }
 
 #[test]
@@ -339,7 +355,7 @@ fn a_guard_without_a_deadline_does_not_outlive_its_lease() {
         let guard = Some((epoch, crate::cluster::NEVER));
         Situation::compute(Sources { guard, ..sources }).local.guarded
     };
-    assert!(!guarded(3) && guarded(4) && guarded(5), "the log knows of 4");
+    assert!(!guarded(3) && guarded(4) && guarded(5), "the Raft log is at epoch 4");
 }
 
 /// Returns the local server of node a with these facts, while b is the leader.
@@ -409,8 +425,8 @@ fn a_lease_is_ours_only_while_its_deadline_is_ahead() {
     assert_eq!((lease(Some(4), None), lease(Some(4), Some((4, 99)))), (ours.clone(), ours.clone()));
     assert_eq!(lease(None, None), LeaseStatus::Nobody);
     assert_eq!(lease(Some(3), None), LeaseStatus::Nobody);
-    assert_eq!(lease(Some(4), Some((5, 99))), LeaseStatus::Nobody, "a later one was granted");
-    assert_eq!(lease(Some(4), Some((5, 50))), ours, "that guard has acted");
+    assert_eq!(lease(Some(4), Some((5, 99))), LeaseStatus::Nobody, "a later lease was granted");
+    assert_eq!(lease(Some(4), Some((5, 50))), ours, "the guard's deadline has passed");
 }
 
 /// The daemon has just restarted, or there is no majority.
@@ -454,11 +470,15 @@ fn a_silent_remote_binds_no_member_once_its_section_is_out() {
         Some(RemoteFacts { address, config_version, ..RemoteFacts::default() })
     };
     let seen = |cluster: &ClusterState, at| seen_by_a(cluster, json!({}), silent(at)).standby;
-    assert_eq!(seen(&cluster, 9).demotion, Demotion::Unknown, "the section is in force");
+    assert_eq!(seen(&cluster, 9).demotion, Demotion::Unknown, "the section is still in effect");
     let patch = json!({"standby_cluster": null});
     cluster.apply(10, crate::cluster::state::command::Command::PatchConfig { patch });
-    assert_eq!(seen(&cluster, 9).demotion, Demotion::Unknown, "it was not asked since");
-    assert!(seen(&cluster, 10).is_primary_cluster(), "it is promoted");
+    assert_eq!(
+        seen(&cluster, 9).demotion,
+        Demotion::Unknown,
+        "the remote has not been polled since the change"
+    );
+    assert!(seen(&cluster, 10).is_primary_cluster(), "the cluster is promoted");
     cluster.pause = Some(Pause::default());
     assert_eq!(seen(&cluster, 10).demotion, Demotion::Unknown);
 }
@@ -512,7 +532,7 @@ fn a_standby_leader_that_lacks_what_was_acknowledged_gives_way() {
     };
     assert_eq!(handed(99, 100, false).as_deref(), Some("b"));
     assert_eq!((handed(100, 100, false), handed(99, 99, false)), (None, None));
-    assert_eq!(handed(99, 100, true), None, "in a pause nothing happens by itself");
+    assert_eq!(handed(99, 100, true), None, "nothing happens automatically during a pause");
 }
 
 /// Without the operator's script, the previous leader might not be fenced (P1).

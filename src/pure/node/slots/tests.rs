@@ -18,7 +18,7 @@ fn sql(in_recovery: bool, slots: &[Slot]) -> SqlFacts {
 /// Returns the slots of a node that has not received a report from n2.
 fn without_n2(own: RaftId, slots: &[Slot]) -> Slots {
     let silent = [2].into();
-    found(ClusterState::default(), own, false, true, slots, &silent).expect("it has some")
+    found(ClusterState::default(), own, false, true, slots, &silent).expect("the node has slots")
 }
 
 /// Spec: SL-5.
@@ -40,7 +40,7 @@ fn a_member_that_is_back_under_another_id_keeps_its_slot() {
     let former = Member { name: "n2".into(), ..Member::default() };
     let cluster = ClusterState { members: [(9, former)].into(), ..ClusterState::default() };
     let found = found(cluster, 1, false, true, &[slot("n2", 50)], &[9].into());
-    assert_eq!(found.expect("it leads").unclaimed, [""; 0]);
+    assert_eq!(found.expect("the node is the leader").unclaimed, [""; 0]);
 }
 
 /// Returns the slots of one of five members led by n1. n4 streams from n3, n5 reads an archive, and
@@ -96,13 +96,13 @@ fn found(
 #[test]
 fn a_leader_keeps_what_others_lack_and_nothing_for_itself() {
     let own = [slot("n2", 50), slot("n3", 90), slot("n5", 10), slot("abroad", 5), slot("n1", 5)];
-    let found = slots(1, false, true, &own).expect("it leads");
+    let found = slots(1, false, true, &own).expect("the node is the leader");
     assert_eq!(found.kept, ["n2", "n3", "n4", "tool"]);
     assert_eq!(found.idle, ["abroad", "n1", "n5"]);
     let due = [("n2", Step::Advance(Lsn(90))), ("n4", Step::Make), ("tool", Step::Make)];
     assert_eq!(found.steps, due.map(|(name, step)| (name.to_owned(), step)));
     let streams = Slot { active: true, ..slot("n5", 10) };
-    assert_eq!(slots(1, false, true, &[streams]).expect("it leads").idle, [""; 0]);
+    assert_eq!(slots(1, false, true, &[streams]).expect("the node is the leader").idle, [""; 0]);
 }
 
 /// A standby leader is the WAL source of its members, even though it is in recovery.
@@ -118,8 +118,8 @@ fn only_a_holder_of_the_lease_keeps_slots_as_a_leader() {
     };
     let primary = || json!({"slots": {"tool": 0}});
     assert_eq!(made(true, false, primary()), Some(1));
-    assert_eq!(made(false, false, primary()), None, "it is about to be stopped");
-    assert_eq!(made(true, true, primary()), Some(0), "it is not promoted yet");
+    assert_eq!(made(false, false, primary()), None, "the server is about to be stopped");
+    assert_eq!(made(true, true, primary()), Some(0), "the server is not promoted yet");
     let standby = json!({"slots": {"tool": 0}, "standby_cluster": {"host": "r"}});
     assert_eq!(made(true, true, standby), Some(1));
 }
@@ -140,7 +140,8 @@ fn a_silent_member_claims_no_slot() {
 #[test]
 fn in_a_pause_none_is_dropped() {
     let paused = ClusterState { pause: Some(Pause::default()), ..ClusterState::default() };
-    let found = slots_in(paused.clone(), 1, false, true, &[slot("n5", 10)]).expect("it leads");
+    let found = slots_in(paused.clone(), 1, false, true, &[slot("n5", 10)])
+        .expect("the node is the leader");
     assert_eq!((found.idle.len(), found.steps.len()), (0, 4));
     let old = Slot { xmin: 700, ..slot("n3", 80) };
     let found = slots_in(paused, 2, false, true, &[old]).expect("a replica");
@@ -154,7 +155,11 @@ fn a_replica_follows_the_leaders_slots() {
     let found = slots(2, false, true, &own).expect("a replica");
     assert_eq!(found.kept, ["n1", "n3", "n4", "tool"]);
     assert_eq!(found.steps, [("n3".to_owned(), Step::Advance(Lsn(80)))]);
-    assert_eq!(slots(2, false, false, &own).expect("a replica").steps, [], "nobody leads");
+    assert_eq!(
+        slots(2, false, false, &own).expect("a replica").steps,
+        [],
+        "no leader has reported"
+    );
 }
 
 /// On the leader, the slot of n3 is at 80 and the slot of n4 is at 39. This node's restartpoint is
@@ -171,7 +176,7 @@ fn a_slot_of_an_earlier_lead_keeps_no_deleted_rows() {
     assert_eq!(remade(&[old("n1", 40), old("n3", 80)]), ["n1", "n3"]);
     let streams = Slot { active: true, ..old("n3", 80) };
     assert_eq!(remade(&[slot("n1", 40), streams]), [""; 0]);
-    assert_eq!(remade(&[old("n4", 30)]), [""; 0], "it is away, and only this one holds its WAL");
+    assert_eq!(remade(&[old("n4", 30)]), [""; 0], "n4 is down, and only this slot retains its WAL");
 }
 
 /// WAL retained for any other member would never be released.

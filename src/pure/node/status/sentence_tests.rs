@@ -32,17 +32,17 @@ fn a_node_that_serves_says_in_which_role() {
     let failsafe = said(true, State::Leading, |seen| seen.failsafe = true);
     assert!(failsafe.starts_with("continue to run as a leader because failsafe"));
     let replica = said(true, State::Following, |seen| seen.failsafe = true);
-    assert_eq!(replica, secondary, "it has only promised something");
+    assert_eq!(replica, secondary, "the replica has only made a promise");
 }
 
 #[test]
 fn a_node_that_does_not_serve_says_what_it_waits_for() {
     assert_eq!(said(true, State::Building, |_| {}), "building; the leader is (n2)");
-    assert_eq!(said(false, State::Building, |_| {}), "building; nobody leads");
+    assert_eq!(said(false, State::Building, |_| {}), "building; there is no leader");
     let fresh = said(false, State::Building, |seen| {
         (seen.has_quorum, seen.had_quorum) = (false, false);
     });
-    assert_eq!(fresh, "building; nobody leads", "there never was a majority");
+    assert_eq!(fresh, "building; there is no leader", "there has never been a majority");
 }
 
 #[test]
@@ -55,13 +55,17 @@ fn the_creation_of_a_cluster_says_how_far_it_is_or_why_it_failed() {
     };
     let cluster = ClusterState { initialize_failure: Some(failure), ..ClusterState::default() };
     let failed = Seen { postmaster_alive: false, ..seen(State::WaitingToRetry, &cluster) };
-    let wanted = "waiting_to_retry; creating the cluster failed on n2 (attempt 3): no room";
+    let wanted = "waiting_to_retry; could not create the cluster on n2 (attempt 3): no room";
     assert_eq!(failed.sentence(), wanted);
     let progress = RecoveryProgress { lsn: Lsn(16), ..RecoveryProgress::default() };
     let initialize = Initialize::Done { system_identifier: String::from("7") };
     let later = ClusterState { initialize, ..cluster.clone() };
     let waits = Seen { cluster: &later, ..failed };
-    assert_eq!(waits.sentence(), "waiting_to_retry; nobody leads", "another node has done it");
+    assert_eq!(
+        waits.sentence(),
+        "waiting_to_retry; there is no leader",
+        "another node has created the cluster"
+    );
     let recovers = Seen { state: None, recovery: Some(&progress), ..failed };
     assert_eq!(recovers.sentence(), "starting; recovery, at 0/10");
 }

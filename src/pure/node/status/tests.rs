@@ -38,7 +38,7 @@ fn who_may_not_lead_says_so_while_nobody_does() {
     let waits =
         |never_leads| Seen { never_leads, ..seen(State::Following, &cluster, &data) }.sentence();
     assert!(waits(true).ends_with("because I am not allowed to promote"));
-    assert_eq!(waits(false), "following; nobody leads");
+    assert_eq!(waits(false), "following; there is no leader");
 }
 
 /// An operator who starts a single node and waits for it to become leader finds the reason in the
@@ -46,21 +46,21 @@ fn who_may_not_lead_says_so_while_nobody_does() {
 #[test]
 fn a_node_outside_every_cluster_says_what_it_waits_for() {
     let (cluster, data) = (ClusterState::default(), DataDirectory::Unknown);
-    let joining = Some("partners to answer: 10.0.0.2:2380");
+    let joining = Some("partners to respond: 10.0.0.2:2380");
     let fresh = Seen { joining, postmaster_alive: false, ..seen(State::Deciding, &cluster, &data) };
-    let wanted = "deciding; in no cluster yet, waits for partners to answer: 10.0.0.2:2380";
+    let wanted = "deciding; not in a cluster yet, waiting for partners to respond: 10.0.0.2:2380";
     assert_eq!(fresh.sentence(), wanted);
     let adopted = Seen { postmaster_alive: true, ..fresh };
-    assert!(adopted.sentence().starts_with("the PostgreSQL that runs here goes on"));
+    assert!(adopted.sentence().starts_with("the running PostgreSQL server is left unchanged"));
 }
 
 #[test]
 fn lost_quorum_is_said_before_anything_else_of_a_replica() {
     let (cluster, data) = (ClusterState::default(), DataDirectory::Unknown);
     let lost = Seen { has_quorum: false, ..seen(State::Following, &cluster, &data) };
-    assert!(lost.sentence().starts_with("no quorum: no majority is heard. I am (n1)"));
+    assert!(lost.sentence().starts_with("no quorum: a majority is unreachable. I am (n1)"));
     let lost = Seen { has_quorum: false, ..seen(State::Building, &cluster, &data) };
-    assert_eq!(lost.sentence(), "building; no quorum: no majority is heard");
+    assert_eq!(lost.sentence(), "building; no quorum: a majority is unreachable");
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn a_failure_is_said_until_the_node_serves() {
     let failure = "failed recover: could not write lock file: No space left on device";
     let waits =
         |cluster| Seen { failure, ..seen(State::WaitingToRetry, cluster, &data) }.sentence();
-    assert_eq!(waits(&leaderless), format!("waiting_to_retry; nobody leads; {failure}"));
+    assert_eq!(waits(&leaderless), format!("waiting_to_retry; there is no leader; {failure}"));
     assert_eq!(waits(&led), format!("waiting_to_retry; the leader is (n1); {failure}"));
 }
 
@@ -103,7 +103,7 @@ fn what_a_pause_leaves_as_it_is_has_patronis_words() {
     let (primary, standby, empty) = (data(true), data(false), DataDirectory::Empty);
     let runs = |data: &DataDirectory| seen(State::Deciding, &cluster, data).sentence();
     assert_eq!(runs(&primary), "PAUSE: continue to run as primary without lock");
-    assert_eq!(runs(&standby), "PAUSE: deciding; nobody leads");
+    assert_eq!(runs(&standby), "PAUSE: deciding; there is no leader");
     let rests = |data: &DataDirectory| {
         let stopped = seen(State::Deciding, &cluster, data);
         Seen { postmaster_alive: false, ..stopped }.sentence()
@@ -119,7 +119,7 @@ fn what_a_pause_leaves_as_it_is_has_patronis_words() {
 fn data_of_another_cluster_are_named_with_what_to_do() {
     let data = DataDirectory::Broken { problem: "no control file".into() };
     let sentence = seen(State::Blocked, &ClusterState::default(), &data).sentence();
-    assert!(sentence.contains("(no control file): mend it, or move it away"), "{sentence}");
+    assert!(sentence.contains("(no control file); fix it or move it away"), "{sentence}");
     let replaced = why_blocked(&data, Some("7"));
     assert!(replaced.ends_with("(surus ctl reinit)"), "{replaced}");
     let own = |was_primary| DataDirectory::Present {
@@ -131,6 +131,9 @@ fn data_of_another_cluster_are_named_with_what_to_do() {
     };
     let said = |id| why_blocked(&own(true), id);
     assert!(said(Some("8")).contains("the cluster has 8"));
-    assert!(said(Some("7")).contains("for no cluster") && said(None).contains("for no cluster"));
+    assert!(
+        said(Some("7")).contains("no existing cluster")
+            && said(None).contains("no existing cluster")
+    );
     assert!(why_blocked(&own(false), None).contains("its primary's node first"));
 }

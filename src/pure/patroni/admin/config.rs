@@ -62,8 +62,8 @@ pub fn warnings(before: Option<&Value>, after: &Value) -> Vec<String> {
 pub fn check(change: &Map<String, Value>) -> Result<(), Answer> {
     if let Some(key) = change.iter().find_map(|(key, value)| holds_hidden(value).then_some(key)) {
         let text = format!(
-            "{key} holds {HIDDEN} in place of a secret: read /config as an admin, by this node's own name \
-             or address, and change that; nothing was changed"
+            "{key} contains {HIDDEN} in place of a secret; read /config as an admin, using this \
+             node's own name or address, and edit that version; nothing was changed"
         );
         return Err(Answer::new(400, text));
     }
@@ -107,12 +107,10 @@ fn check_key(key: &str, value: &Value) -> Result<(), Answer> {
             long.ok_or("an integer of at least 2 (seconds)")
         }
         "loop_wait" | "retry_timeout" => at_least(1, value, Some("s"))
-            .ok_or("a positive integer (seconds), or with its unit (\"10s\")"),
-        "max_timelines_history" => {
-            at_least(0, value, None).ok_or("an integer that is not negative")
-        }
+            .ok_or("a positive integer (seconds) or a value with a unit (\"10s\")"),
+        "max_timelines_history" => at_least(0, value, None).ok_or("a non-negative integer"),
         "maximum_lag_on_failover" => at_least(0, value, Some("B"))
-            .ok_or("an integer that is not negative (bytes), or with its unit (\"1MB\")"),
+            .ok_or("a non-negative integer (bytes) or a value with a unit (\"1MB\")"),
         "primary_start_timeout"
         | "master_start_timeout"
         | "primary_stop_timeout"
@@ -121,7 +119,7 @@ fn check_key(key: &str, value: &Value) -> Result<(), Answer> {
         | "member_slots_ttl"
         | "dead_voter_timeout"
         | "rekey_after" => {
-            at_least(0, value, Some("s")).ok_or("a time such as 1800 (seconds) or \"30min\"")
+            at_least(0, value, Some("s")).ok_or("a duration such as 1800 (seconds) or \"30min\"")
         }
         "maximum_lag_on_syncnode" => at_least(i64::MIN, value, Some("B")).ok_or("an integer"),
         "synchronous_node_count" | "voters_max" => {
@@ -164,7 +162,7 @@ fn check_postgresql(key: &str, value: &Value) -> Result<(), Answer> {
             known.then_some(()).ok_or("kill or queue")
         }
         "pg_hba" => rules(value),
-        "pg_ident" => texts(value).map(|_| ()).ok_or("a list of texts"),
+        "pg_ident" => texts(value).map(|_| ()).ok_or("a list of strings"),
         "use_pg_rewind"
         | "use_slots"
         | "remove_data_directory_on_rewind_failure"
@@ -213,7 +211,8 @@ fn slots(value: &Value) -> Result<(), &'static str> {
     let fits = |(name, slot): (&String, &Value)| slot.is_null() || slot_name(name) == *name;
     let named = value.as_object().is_some_and(|slots| slots.iter().all(fits));
     named.then_some(()).ok_or(
-        "an object whose keys PostgreSQL takes as names of slots (at most 63 of a-z, 0-9 and _)",
+        "an object whose keys are valid replication slot names (at most 63 characters from a-z, \
+         0-9 and _)",
     )
 }
 
@@ -243,7 +242,7 @@ fn first_bad_rule(value: &Value) -> Value {
 fn ignored(value: &Value) -> Result<(), &'static str> {
     let good = value.as_array().is_some_and(|rules| !rules.iter().any(covers_nothing));
     good.then_some(()).ok_or(
-        "a list of rules such as {\"name\": \"barman\"}, with type, database and plugin if need be",
+        "a list of rules such as {\"name\": \"barman\"}, optionally with type, database and plugin",
     )
 }
 

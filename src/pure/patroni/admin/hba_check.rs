@@ -68,7 +68,8 @@ mod tests {
 
     /// Runs a check on n1 in a cluster with n2, with `stored` as the effective configuration.
     fn look<T>(stored: &Value, judge: impl FnOnce(&Snapshot) -> T) -> T {
-        let config = load("surus.yml".as_ref(), FILE, &Default::default()).expect("it is sound");
+        let config = load("surus.yml".as_ref(), FILE, &Default::default())
+            .expect("the configuration is valid");
         let (dynamic, local) = (Dynamic::from_value(Some(stored)), LocalView::default());
         let member = |id: u64| {
             let conn_url = format!("postgres://10.0.0.{id}:5432/postgres");
@@ -91,11 +92,16 @@ mod tests {
             rules(&["host all,replication all all md5"]),
         );
         let refused = look(&open, |look| may_write(look, &closed)).expect_err("refused");
-        let text = "postgresql.pg_hba keeps Surus out (boss from 127.0.0.1): no line fits; put `host all \
-                    \"boss\" 127.0.0.1/32 scram-sha-256` at its top; nothing was changed";
+        let text = "postgresql.pg_hba locks Surus out (boss from 127.0.0.1): no rule matches; add \
+                    `host all \"boss\" 127.0.0.1/32 scram-sha-256` as the first rule; nothing was \
+                    changed";
         assert_eq!((refused.code, refused.text.as_str()), (400, text));
         assert_eq!(look(&closed, |look| may_write(look, &open)), Ok(()));
-        assert_eq!(look(&closed, |look| may_write(look, &closed)), Ok(()), "it was so before");
+        assert_eq!(
+            look(&closed, |look| may_write(look, &closed)),
+            Ok(()),
+            "the rules are unchanged"
+        );
         assert_eq!(look(&open, |look| may_write(look, &json!({"ttl": 9}))), Ok(()));
     }
 
@@ -113,6 +119,6 @@ mod tests {
         assert!(all.len() == 1 && all[0].contains("standbys out (rep)"), "{all:?}");
         let known = rules(&[local]);
         let again = look(&known, |look| warnings(look, Some(&known), &known));
-        assert_eq!(again, [""; 0], "it was so before");
+        assert_eq!(again, [""; 0], "the rules are unchanged");
     }
 }

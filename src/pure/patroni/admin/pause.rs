@@ -26,16 +26,18 @@ pub fn leader_that_is_down(snapshot: &Snapshot, body: &Map<String, Value>) -> Re
         return last_leader_that_is_down(snapshot, named);
     }
     let Some((waited, lease)) = cluster.resume_waits_for().zip(cluster.lease.as_ref()) else {
-        let text = "no pause waits for its leader: resume first (patronictl resume)";
+        let text =
+            "no resume is waiting for the leader; resume the cluster first (patronictl resume)";
         return Err(Answer::new(409, text));
     };
     if named != waited {
-        let text = format!("the end of the pause waits for {waited}, not for \"{named}\"");
+        let text = format!("the resume is waiting for {waited}, not for \"{named}\"");
         return Err(Answer::new(409, text));
     }
     if snapshot.is_connected(lease.holder) {
         let text = format!(
-            "{waited} is connected, and ends the pause itself; if its daemon hangs, end that first (kill -9)"
+            "{waited} is connected and will end the pause itself; if its daemon is hung, kill it \
+             first (kill -9)"
         );
         return Err(Answer::new(409, text));
     }
@@ -55,7 +57,8 @@ fn last_leader_that_is_down(snapshot: &Snapshot, named: &str) -> Result<u64, Ans
     match cluster.member_named(last) {
         Some((id, _)) if snapshot.is_connected(id) => {
             let text = format!(
-                "{last} is connected, and can lead again; if it has lost its data, end its daemon first"
+                "{last} is connected and can become the leader again; if it has lost its data, \
+                 stop its daemon first"
             );
             Err(Answer::new(409, text))
         }
@@ -131,26 +134,27 @@ pub fn may_resume(snapshot: &Snapshot, next: &Value, demote: &[&str]) -> Result<
     let is_lost = lease.is_some_and(|lease| !snapshot.is_connected(lease.holder));
     let (beside, instead) = match cluster.leader() {
         Some(leader) if is_lost => (
-            format!("though {leader} leads, which is not heard"),
+            format!("although the leader is {leader}, which is unreachable"),
             format!(
-                "let it lead first: failover --candidate {} --leader-is-down {leader}",
+                "make it the leader first: failover --candidate {} --leader-is-down {leader}",
                 one.name
             ),
         ),
         Some(leader) => {
-            (format!("beside the leader, {leader}"), String::from("make it a standby first"))
+            (format!("in addition to the leader {leader}"), String::from("make it a standby first"))
         }
-        None => {
-            (String::from("though nobody leads"), String::from("let it lead by a failover first"))
-        }
+        None => (
+            String::from("although there is no leader"),
+            String::from("make it the leader with a failover first"),
+        ),
     };
     let all: Vec<_> = second.iter().map(|one| format!("--demote {}", one.name)).collect();
     let all = all.join(" ");
     Err(Answer::new(
         409,
         format!(
-            "{one} runs as a primary {beside}. The end of the pause stops it, and what was committed there alone is \
-             kept aside: resume with {all}, or {instead}"
+            "{one} is running as a primary {beside}. Resuming will stop it, and commits that \
+             exist only there will be moved aside; resume with {all}, or {instead}"
         ),
     ))
 }
@@ -174,8 +178,9 @@ fn can_be_told_apart(snapshot: &Snapshot, second: &[SecondPrimary]) -> Result<()
     Err(Answer::new(
         409,
         format!(
-            "{one} and {other} run as primaries on one timeline, and no leader is heard: as standbys they could not be \
-             told apart. Let one lead first: failover --candidate {}{}",
+            "{one} and {other} are running as primaries on the same timeline, and no leader is \
+             reachable; as standbys they could not be distinguished. Make one of them the leader \
+             first: failover --candidate {}{}",
             one.name,
             down.unwrap_or_default()
         ),

@@ -24,7 +24,7 @@ pub struct Reinit {
 /// Parses the request and performs the checks that need only the view.
 pub fn check(snapshot: &Snapshot, body: &Map<String, Value>) -> Result<Reinit, Answer> {
     if snapshot.facts().is_some_and(|facts| !facts.has_postgres) {
-        let text = "this node is a witness: it has no PostgreSQL to reinitialize";
+        let text = "this node is a witness and has no PostgreSQL to reinitialize";
         return Err(Answer::new(503, text));
     }
     let Some(leader) = snapshot.view.cluster.leader() else {
@@ -54,12 +54,13 @@ fn fault(snapshot: &Snapshot, wanted: &Reinit) -> Option<String> {
     let methods = methods.unwrap_or_default();
     let known = |name: &str| methods.iter().any(|m| m.name == name) || name == "basebackup";
     if let Some(name) = wanted.method.as_deref().filter(|name| !known(name)) {
-        return Some(format!("{name} is not among postgresql.create_replica_methods"));
+        return Some(format!("{name} is not listed in postgresql.create_replica_methods"));
     }
     let custom = wanted.method.as_deref().is_some_and(|name| name != "basebackup");
     if wanted.from_leader && (custom || wanted.source.is_some()) {
         return Some(
-            "from_leader means basebackup from the leader: name no method or source".into(),
+            "from_leader implies basebackup from the leader; do not specify a method or source"
+                .into(),
         );
     }
     let source = wanted.source.as_deref();
@@ -67,13 +68,13 @@ fn fault(snapshot: &Snapshot, wanted: &Reinit) -> Option<String> {
         return Some(format!("{} is not a member", source.unwrap_or_default()));
     }
     if source == Some(snapshot.config.name.as_str()) {
-        return Some("a member is not copied from itself".into());
+        return Some("a member cannot be copied from itself".into());
     }
     let keeps = |m: &&crate::config::ReplicaMethod| m.name != "basebackup";
     let none_keeps =
         if wanted.method.is_some() { !custom } else { !methods.iter().any(|m| keeps(&m)) };
     if wanted.keep_data == Some(true) && (none_keeps || wanted.from_leader) {
-        return Some("basebackup cannot keep data: name a method that can".into());
+        return Some("basebackup cannot keep data; specify a method that can".into());
     }
     None
 }

@@ -107,7 +107,11 @@ mod tests {
     fn a_time_alone_is_one_of_today() {
         let at = |text: &str| check(text, NOW, "restart").map_err(|answer| answer.code);
         assert_eq!(at("23:30Z"), Ok("2026-11-22T23:30:00+00:00".into()));
-        assert_eq!(at("23:30-08"), Ok("2026-11-21T23:30:00-08:00".into()), "yesterday there");
+        assert_eq!(
+            at("23:30-08"),
+            Ok("2026-11-21T23:30:00-08:00".into()),
+            "it is still the previous day at that offset"
+        );
         assert_eq!(at("8:30Z"), Ok("2026-11-22T08:30:00+00:00".into()));
         assert_eq!((at("01:00Z"), at("23:30"), at("23")), (Err(422), Err(400), Err(422)));
     }

@@ -63,7 +63,8 @@ pub fn check(
     now_epoch_s: u64,
 ) -> Result<Accepted, Answer> {
     if !snapshot.fresh() {
-        let text = "no quorum: no majority of the members is heard, so nothing can be agreed on";
+        let text =
+            "no quorum: a majority of the members is unreachable, so no change can be committed";
         return Err(Answer::new(503, text));
     }
     if let Some(down) = name(body, "leader_is_down")? {
@@ -190,7 +191,7 @@ fn none_stands(snapshot: &Snapshot, request: &FailoverRequest) -> Result<(), Ans
     };
     let (from, to) = (place("from", &standing.leader), place("to", &standing.candidate));
     let text = format!(
-        "a switchover{from}{to} is scheduled at {at} already: delete it, or send \"replace\": true"
+        "a switchover{from}{to} is already scheduled at {at}; delete it or send \"replace\": true"
     );
     Err(Answer::new(409, text))
 }
@@ -249,13 +250,14 @@ fn holder_can_hand_over(snapshot: &Snapshot) -> Result<(), Problem> {
     }
     if heard.is_some() {
         return Err(problem!(
-            "{name} leads, and its PostgreSQL was stopped in the pause: restart it, or stop its daemon, which gives \
-             the lease back, and repeat this"
+            "{name} is the leader, but its PostgreSQL was stopped during the pause; restart \
+             PostgreSQL, or stop the daemon to release the lease, and then repeat the request"
         ));
     }
     Err(problem!(
-        "{name} leads and is not heard, and its PostgreSQL may run on: the cluster is paused. Start its daemon, or \
-         make sure that PostgreSQL does not run there and order a failover with --leader-is-down {name}"
+        "leader {name} is unreachable, and its PostgreSQL may still be running because the \
+         cluster is paused. Start its daemon, or make sure that PostgreSQL is not running there \
+         and request a failover with --leader-is-down {name}"
     ))
 }
 

@@ -20,8 +20,8 @@ pub fn body(snapshot: &Snapshot) -> Value {
             (true, _) => FINAL.to_owned(),
             (false, Some(why)) => format!("the upgrade is not finished: {why}"),
             (false, None) => String::from(
-                "every member is upgraded, and can go back still: that ends by itself after ten minutes, or with \
-                 `surus ctl upgrade finalize`",
+                "every member is upgraded, and a downgrade is still possible; the upgrade is \
+                 finalized automatically after ten minutes, or by `surus ctl upgrade finalize`",
             ),
         },
     })
@@ -37,7 +37,7 @@ pub fn may_end(snapshot: &Snapshot) -> Result<(), Answer> {
         return Err(Answer::new(200, FINAL));
     }
     if !snapshot.fresh() {
-        return Err(Answer::new(503, "no quorum: no majority of the voters answers"));
+        return Err(Answer::new(503, "no quorum: a majority of the voters is unreachable"));
     }
     cluster.check_takes_keys().map_err(|why| Answer::new(409, why))
 }
@@ -62,7 +62,8 @@ mod tests {
         let (local, dynamic) = (LocalView::default(), Dynamic::default());
         let text = "scope: s\nname: n1\nraft: {data_dir: /r, self_addr: 127.0.0.1:2380}\n\
                     restapi: {listen: 127.0.0.1:8008}\n";
-        let config = load("surus.yml".as_ref(), text, &Default::default()).expect("it is sound");
+        let config = load("surus.yml".as_ref(), text, &Default::default())
+            .expect("the configuration is valid");
         let (view, local, dynamic, config) = (&view, &local, &dynamic, &config);
         let snapshot = Snapshot { view, local, dynamic, config, now: 9_000 };
         let body = body(&snapshot);

@@ -37,8 +37,11 @@ pub fn may(role: RestRole, method: &str, segment: &str) -> Result<(), Answer> {
     if role >= needed {
         return Ok(());
     }
-    let text =
-        format!("{method} /{segment} needs the role {}, yours is {}", word(needed), word(role));
+    let text = format!(
+        "{method} /{segment} requires the role {}, but your role is {}",
+        word(needed),
+        word(role)
+    );
     Err(Answer::new(403, text))
 }
 
@@ -46,7 +49,10 @@ pub fn may(role: RestRole, method: &str, segment: &str) -> Result<(), Answer> {
 pub fn may_patch(role: RestRole, patch: &Map<String, Value>) -> Result<(), Answer> {
     match patch.keys().find(|key| *key != "pause") {
         Some(key) if role < RestRole::Admin => {
-            let text = format!("changing `{key}` needs the role admin, yours is {}", word(role));
+            let text = format!(
+                "changing `{key}` requires the role admin, but your role is {}",
+                word(role)
+            );
             Err(Answer::new(403, text))
         }
         _ => Ok(()),
@@ -85,7 +91,7 @@ mod tests {
             }
         }
         let told = may(RestRole::Viewer, "POST", "restart").expect_err("a viewer").text;
-        assert_eq!(told, "POST /restart needs the role operator, yours is viewer");
+        assert_eq!(told, "POST /restart requires the role operator, but your role is viewer");
     }
 
     #[test]

@@ -55,8 +55,9 @@ pub fn wanted(
     };
     let (keys, addresses): (Vec<_>, Vec<_>) = view.cluster.members.iter().filter_map(votes).unzip();
     if keys.is_empty() {
-        let text = "the log names no keys yet, by which a node that joins could know the members: it does ten \
-                    minutes after every member was upgraded to 0.2.0 or later";
+        let text = "the Raft log has no member keys yet, so a joining node could not authenticate the \
+             members; the keys are recorded ten minutes after every member has been upgraded to \
+             0.2.0 or later";
         return Err(Answer::new(409, text));
     }
     let issuers = Issuers { id: token.id(), until: token.until(), keys, addresses };
@@ -78,5 +79,7 @@ pub fn body(cluster: &ClusterState, now_s: u64) -> Value {
 /// Returns a 404 response if no such token exists.
 pub fn named(cluster: &ClusterState, id: &str) -> Result<NodeKey, Answer> {
     let named = cluster.tokens.iter().find(|token| token.id() == id);
-    named.map(|token| token.key).ok_or_else(|| Answer::new(404, format!("there is no token {id}")))
+    named
+        .map(|token| token.key)
+        .ok_or_else(|| Answer::new(404, format!("token {id} does not exist")))
 }

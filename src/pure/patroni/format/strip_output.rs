@@ -41,7 +41,11 @@ mod tests {
         let whole = "post_bootstrap: post.sh ended with exit code 3: ERROR:  near \"x\" | more: y";
         assert_eq!(told(whole), "post_bootstrap: post.sh ended with exit code 3");
         let inner = "post.sh ended with exit code 3: psql did not end within 5 s: token x";
-        assert_eq!(told(inner), "post.sh ended with exit code 3", "its words are a failure, too");
+        assert_eq!(
+            told(inner),
+            "post.sh ended with exit code 3",
+            "the output itself contains a failure message"
+        );
         assert_eq!(told("initdb: is missing: install it"), "initdb: is missing: install it");
         let mut build = json!({"build": {"last_lines": ["token x"], "problem": whole, "eta_s": 1}});
         remove(&mut build);

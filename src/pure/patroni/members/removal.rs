@@ -28,8 +28,9 @@ impl Removal {
                 "even_if_alive" => &mut removal.even_if_alive,
                 "dry_run" => &mut removal.dry_run,
                 _ => {
-                    let text =
-                        format!("unknown parameter {name}; there are even_if_alive, dry_run");
+                    let text = format!(
+                        "unknown parameter {name}; valid parameters are even_if_alive, dry_run"
+                    );
                     return Err(Answer::new(400, text));
                 }
             };
@@ -61,7 +62,7 @@ mod tests {
             ("even_if_alive=flase", "even_if_alive must be true or false, not \"flase\""),
             ("even_if_alive=", "even_if_alive must be true or false, not \"\""),
             ("dry_run=ture", "dry_run must be true or false, not \"ture\""),
-            ("dryrun", "unknown parameter dryrun; there are even_if_alive, dry_run"),
+            ("dryrun", "unknown parameter dryrun; valid parameters are even_if_alive, dry_run"),
         ] {
             assert_eq!(asked(slip), Err((400, told.to_owned())), "{slip}");
         }

@@ -26,7 +26,8 @@ fn with<T>(view: &View, read: impl FnOnce(&Snapshot) -> T) -> T {
     let (local, dynamic) = (LocalView::default(), Dynamic::default());
     let text = "scope: s\nname: n1\nraft: {data_dir: /r, self_addr: 127.0.0.1:2380}\n\
                     restapi: {listen: 127.0.0.1:8008, connect_address: 127.0.0.1:8008}\n";
-    let config = load("surus.yml".as_ref(), text, &Default::default()).expect("it is sound");
+    let config =
+        load("surus.yml".as_ref(), text, &Default::default()).expect("the configuration is valid");
     let now = view.now;
     read(&Snapshot { view, local: &local, dynamic: &dynamic, config: &config, now })
 }
@@ -47,24 +48,24 @@ fn member_heard_through_the_arbiter_is_not_reported_dead() {
 fn a_dead_voter_is_named_and_what_may_still_fail_is_said() {
     let said = |view: &View| with(view, votes)["sentence"].as_str().unwrap_or_default().to_owned();
     assert_eq!(said(&view(0, true)), "4 voters, majority 3: you can lose 1 more");
-    let wanted = "4 voters, majority 3: you can lose no further voter; n4 is dead and still counts: \
-                      start it, or remove it with `surus ctl members remove n4`; after 120 s of silence it \
-                      loses its vote";
+    let wanted = "4 voters, majority 3: you cannot lose another voter; n4 is dead but still a voter: start \
+         it, or remove it with `surus ctl members remove n4`; a dead voter loses its vote after \
+         120 s";
     assert_eq!(said(&view(90_000, false)), wanted);
-    assert_eq!(said(&view(90_000, true)), wanted, "a connection outlives its other end");
+    assert_eq!(said(&view(90_000, true)), wanted, "a connection can outlive its peer");
     let mut alone = view(90_000, false);
     alone.raft.peers.clear();
-    assert!(said(&alone).contains("only 1 of them answer here"), "{}", said(&alone));
+    assert!(said(&alone).contains("only 1 of them reachable from this node"), "{}", said(&alone));
     assert!(
         said(&alone).ends_with("; n2, n3, n4 are dead"),
-        "none can be removed: {}",
+        "removal is not suggested without a majority: {}",
         said(&alone)
     );
     alone.raft.voters = vec![1];
     assert!(said(&alone).starts_with("1 voter, majority 1: there is no other"));
     let mut witnesses = view(0, true);
     for id in 2..=4 {
-        witnesses.cluster.members.get_mut(&id).expect("it is there").witness = true;
+        witnesses.cluster.members.get_mut(&id).expect("the member exists").witness = true;
     }
     assert!(said(&witnesses).ends_with("only n1 holds data"), "{}", said(&witnesses));
 }
@@ -76,7 +77,7 @@ fn a_dead_voter_is_named_and_what_may_still_fail_is_said() {
 fn the_slowest_write_of_each_log_is_shown() {
     let mut view = view(0, true);
     for (id, us) in [(1, 900), (2, 41_001)] {
-        view.facts.get_mut(&id).expect("it was heard").facts.log_write_us_max = us;
+        view.facts.get_mut(&id).expect("the member has facts").facts.log_write_us_max = us;
     }
     let body = with(&view, body);
     let shown = [0usize, 1, 2].map(|at| body["members"][at]["log_write_ms_max"].as_u64());
@@ -91,10 +92,10 @@ fn who_is_heard_is_not_removed_and_nothing_is_without_a_quorum() {
             .map_err(|answer| (answer.code, answer.text))
     };
     assert_eq!(asked(&view(90_000, false), "n4"), Ok(4));
-    let (code, said) = asked(&view(0, true), "n4").expect_err("it answers");
-    assert!(code == 409 && said.starts_with("n4 answers: stop its daemon"), "{said}");
+    let (code, said) = asked(&view(0, true), "n4").expect_err("the member is responding");
+    assert!(code == 409 && said.starts_with("n4 is still responding: stop its daemon"), "{said}");
     let insists = with(&view(0, true), |snapshot| may_be_removed(snapshot, "n4", true));
-    assert_eq!(insists, Ok(4), "it cannot be stopped");
+    assert_eq!(insists, Ok(4), "a forced removal is allowed");
     assert_eq!(asked(&view(0, true), "n9").map_err(|(code, _)| code), Err(404));
     assert_eq!(asked(&view(0, true), "n1").map_err(|(code, _)| code), Err(409));
     let mut alone = view(90_000, false);
@@ -110,9 +111,12 @@ fn a_member_shows_why_it_cannot_be_removed() {
     view.cluster.lease = Some(Lease::new(2, 1, 5_000, Purpose::Lead));
     let body = with(&view, body);
     let why = |at: usize| body["members"][at]["not_removable"].as_str().unwrap_or_default();
-    assert!(why(0).ends_with("is this very node, which runs"), "{body}");
+    assert!(why(0).ends_with("is the node handling this request and is still running"), "{body}");
     assert!(why(1).starts_with("n2 holds the leader lease"), "{body}");
-    assert!(body["members"][3]["not_removable"].is_null(), "it answers: {body}");
+    assert!(
+        body["members"][3]["not_removable"].is_null(),
+        "a responsive member can be removed by force: {body}"
+    );
 }
 
 /// Spec: CON-11.
@@ -128,14 +132,14 @@ fn a_vote_that_the_others_need_is_not_taken() {
     assert_eq!(asked(&two, "n2", false), Err(409), "n4 is dead");
     assert_eq!((asked(&two, "n4", false), asked(&two, "n2", true)), (Ok(4), Ok(2)));
     two.raft.voters = vec![1];
-    assert_eq!(asked(&two, "n1", false), Err(409), "the last one");
+    assert_eq!(asked(&two, "n1", false), Err(409), "n1 is the last voter");
 }
 
 /// The Raft log contains both members until the former one is removed.
 #[test]
 fn of_two_members_with_one_name_the_one_that_answers_counts() {
     let mut view = view(0, true);
-    view.cluster.members.get_mut(&2).expect("it is there").name = "n3".into();
+    view.cluster.members.get_mut(&2).expect("the member exists").name = "n3".into();
     view.facts.remove(&2);
     view.raft.leader = 1;
     let to_arbitrate = with(&view, |snapshot| arbiter::successor(snapshot, "n3"));
@@ -157,18 +161,23 @@ fn the_arbiter_moves_to_a_voter_that_can_decide_at_once() {
         moves(view, matched, name).is_err_and(|text| text.ends_with(why))
     };
     assert_eq!(moves(&view, 1, "n2"), Ok(2));
-    assert!(refused(&view, 0, "n2", "it trails by 21 entries of the log"));
-    assert!(refused(&view, 21, "n3", "it has no vote"));
-    assert!(refused(&view, 21, "n4", "it does not answer"));
+    assert!(refused(&view, 0, "n2", "it is 21 entries behind in the Raft log"));
+    assert!(refused(&view, 21, "n3", "it is not a voter"));
+    assert!(refused(&view, 21, "n4", "it is not responding"));
     view.cluster.lease = Some(Lease::new(2, 1, 5_000, Purpose::Lead));
-    assert!(refused(&view, 21, "n2", "it leads, and its loss would cost both"));
+    assert!(refused(
+        &view,
+        21,
+        "n2",
+        "it is the leader, and its failure would take out both roles"
+    ));
 }
 
 /// A node that lost its disk has rejoined under the same name.
 #[test]
 fn of_two_members_with_one_name_the_dead_one_is_removed() {
     let mut view = view(90_000, false);
-    view.cluster.members.get_mut(&3).expect("it is there").name = "n4".into();
+    view.cluster.members.get_mut(&3).expect("the member exists").name = "n4".into();
     assert_eq!(with(&view, |snapshot| may_be_removed(snapshot, "n4", false)), Ok(4));
 }
 

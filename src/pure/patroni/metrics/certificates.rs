@@ -17,7 +17,7 @@ pub fn shown(snapshot: &Snapshot) -> Vec<(&'static str, i64)> {
 pub(super) fn ends(page: &mut Page, snapshot: &Snapshot) {
     page.gauges(
         "surus_certificate_not_after",
-        "The last second at which a certificate of this node counts, in epoch seconds.",
+        "Expiry time of a certificate of this node, in seconds since the Unix epoch.",
         "file",
         shown(snapshot).into_iter().map(|(file, end)| (file, end.to_string())),
     );

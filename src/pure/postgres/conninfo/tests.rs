@@ -80,7 +80,7 @@ fn a_users_keywords_follow_the_servers_version() {
     assert_eq!(text, format!("user=u host=h port=5432 {LIMITS} sslmode=require"));
     let text = user_conninfo(&user, &address("h"), None, Version(180_000));
     let known = format!("user=u host=h port=5432 {LIMITS} sslmode=require channel_binding=require");
-    assert_eq!(text, known, "every user of the host may read a program's arguments");
+    assert_eq!(text, known, "command-line arguments are visible to every OS user");
 }
 
 /// Spec: M-15, EX-77.
@@ -123,7 +123,7 @@ proptest! {
     fn what_is_written_is_read_back(values in prop::collection::vec("\\PC{1,12}|[ '\\\\\t]{1,4}", 1..5)) {
         let keys = ["host", "user", "dbname", "port", "passfile"];
         let pairs: Vec<_> = keys.into_iter().zip(values.iter().map(String::as_str)).collect();
-        let read = parse_conninfo(&conninfo(pairs.clone())).expect("our own text");
+        let read = parse_conninfo(&conninfo(pairs.clone())).expect("the generated string parses");
         let read: Vec<_> = read.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect();
         prop_assert_eq!(read, pairs);
     }

@@ -74,7 +74,7 @@ pub fn parse(text: &str) -> Result<Control, Problem> {
         .collect();
     let get = |name: &str| {
         fields.get(name).copied().ok_or_else(|| {
-            format!("pg_controldata printed no `{name}`: is the control file whole?")
+            format!("pg_controldata output has no `{name}`; the control file may be damaged")
         })
     };
     let number = |name: &str| -> Result<u32, Problem> {
@@ -147,7 +147,7 @@ Data page checksum version:           0
 
     #[test]
     fn reads_a_stopped_standby() {
-        let control = parse(SAMPLE).expect("the sample is whole");
+        let control = parse(SAMPLE).expect("the sample parses");
         assert_eq!(control.system_identifier, "7575292331414216201");
         assert_eq!(control.position(), (3, Lsn(0x500_0110)));
         assert!(control.clean() && !control.out_of_recovery());

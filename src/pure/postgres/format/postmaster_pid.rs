@@ -39,12 +39,15 @@ pub enum Status {
 pub fn parse(text: &str) -> Result<PostmasterPid, Problem> {
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
     let line = |number: usize| lines.get(number).copied().filter(|text| !text.is_empty());
-    let first = line(0).ok_or("postmaster.pid is empty: a server is just starting, or crashed")?;
+    let first = line(0).ok_or("postmaster.pid is empty; a server is starting or has crashed")?;
     let pid: i32 = first
         .parse()
-        .map_err(|_| format!("postmaster.pid, line 1: `{first}` is not a process id"))?;
+        .map_err(|_| format!("postmaster.pid, line 1: `{first}` is not a process ID"))?;
     if pid <= 0 {
-        return Err(problem!("postmaster.pid names the stand-alone backend {}", -i64::from(pid)));
+        return Err(problem!(
+            "postmaster.pid belongs to the single-user backend with PID {}",
+            -i64::from(pid)
+        ));
     }
     let data_dir = line(1).unwrap_or_default().to_owned();
     // The directory appears as configured. A relative path is relative to the data directory, and
@@ -103,7 +106,10 @@ mod tests {
         let file = parse("4711\n/data/pg\n1795318965\n5433\n\n").expect("half");
         assert_eq!((file.status, file.socket_dir), (None, None));
         assert!(parse("").is_err());
-        assert!(parse("0\n/data\n").is_err(), "a signal to it would go to our own group");
+        assert!(
+            parse("0\n/data\n").is_err(),
+            "a signal to PID 0 would reach the daemon's own process group"
+        );
         assert!(parse("-12\n/data\n").expect_err("single user").says("12"));
     }
 

@@ -50,7 +50,7 @@ pub fn parse(bytes: &[u8]) -> Result<SlotState, Problem> {
             let restart_lsn = Lsn(u64::from_ne_bytes(lsn));
             Ok(SlotState { logical: database != 0, restart_lsn })
         }
-        _ => Err(problem!("{} bytes are no state of a replication slot", bytes.len())),
+        _ => Err(problem!("invalid replication slot state file of {} bytes", bytes.len())),
     }
 }
 
@@ -118,12 +118,12 @@ mod tests {
     #[test]
     fn synced_flag_is_changed_only_in_a_valid_file() {
         let mut file = written_by_postgresql();
-        assert_eq!(with_synced(&file, |_| Some(false)), None, "it is unchanged");
-        let synced = with_synced(&file, Some).expect("it has the failover property");
+        assert_eq!(with_synced(&file, |_| Some(false)), None, "the flag is unchanged");
+        let synced = with_synced(&file, Some).expect("the slot has the failover property");
         assert_eq!(synced[SYNCED_AT], 1);
         assert_eq!(with_synced(&synced, |_| Some(false)).as_ref(), Some(&file));
         assert_eq!(with_synced(&file[..199], Some), None);
         file[RESTART_LSN_AT] ^= 1;
-        assert_eq!(with_synced(&file, Some), None, "its checksum is wrong");
+        assert_eq!(with_synced(&file, Some), None, "the checksum is wrong");
     }
 }

@@ -67,7 +67,7 @@ pub fn owned_values<'a>(
         let fitting = value.map(|value| fitting(value, accepts));
         if fitting == Some(None) {
             warnings.push(format!(
-                "postgresql.parameters.{name}: the value does not fit; {default} is used instead"
+                "postgresql.parameters.{name}: invalid value; using {default} instead"
             ));
         }
         values.push((name, fitting.flatten().unwrap_or_else(|| default.to_string())));
@@ -107,8 +107,7 @@ fn wal_keep<'a>(
     let chosen = if by_size { size.or(segments) } else { segments.or(size) };
     if chosen == Some(None) {
         warnings.push(format!(
-            "postgresql.parameters.wal_keep_size: the value does not fit; {WAL_KEEP_MB}MB is used \
-             instead"
+            "postgresql.parameters.wal_keep_size: invalid value; using {WAL_KEEP_MB}MB instead"
         ));
     }
     let megabytes = chosen.flatten().unwrap_or(WAL_KEEP_MB);

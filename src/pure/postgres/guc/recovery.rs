@@ -121,17 +121,17 @@ pub fn without_effect(name: &str) -> Option<&'static str> {
         "pause_at_recovery_target" => Some(NO_TARGET),
         name if name.starts_with("recovery_target") => Some(NO_TARGET),
         name if name.starts_with("primary_") => {
-            Some("has no effect: Surus names the server that is followed")
+            Some("has no effect, because Surus chooses the upstream server")
         }
         name if !is_recovery(name) => {
-            Some("is no recovery setting and has no effect; put it below `parameters`")
+            Some("is not a recovery setting and has no effect; move it to `parameters`")
         }
         _ => None,
     }
 }
 
-const NO_TARGET: &str = "has no effect: a standby has no target. To go back to a moment, restore a backup by \
-                         `bootstrap.method`, and name the moment in its recovery_conf";
+const NO_TARGET: &str = "has no effect, because a standby has no recovery target. For point-in-time recovery, restore \
+     a backup with `bootstrap.method` and set the target in that method's recovery_conf";
 
 /// Returns true if `name` is still a parameter in the supported versions, unlike the switches and
 /// trigger files of recovery.conf.

@@ -40,8 +40,8 @@ impl RecoveryEnd {
         let reached = if self.reached.is_empty() { "no target" } else { self.reached.as_str() };
         let at = self.time.as_ref().map_or(String::new(), |time| format!(", last commit {time}"));
         Err(problem!(
-            "recovery stopped at {} of timeline {}{at} ({reached}), not at the {name} `{value}` that \
-             was asked for",
+            "recovery stopped at {} on timeline {}{at} ({reached}), not at the requested {name} \
+             `{value}`",
             self.lsn,
             self.timeline
         ))
@@ -155,7 +155,7 @@ mod tests {
                 );
             }
             let missed = end(asked, "no recovery target specified").judge().expect_err("missed");
-            assert!(missed.says("asked for"), "{missed}");
+            assert!(missed.says("not at the requested"), "{missed}");
         }
         assert_eq!(end("", "no recovery target specified").judge(), Ok(()));
         assert!(end("recovery_target_name = here", "at restore point \"there\"").judge().is_err());
@@ -176,8 +176,16 @@ mod tests {
         let text = "1\t0/3002108\tbefore 2026-11-22 10:00:01+00\n\n2\t0/4000000\tbefore transaction 9\n\
             3\t0/5000000\tno recovery target specified\n4\t0/6000000\tbefore 2026-11-22 12:00:00+00\n";
         let found = left_by_restores(text, Lsn(0x600_0000));
-        assert_eq!(found, [(1, String::from("2026-11-22 10:00:01+00"))], "the last one is our own");
-        assert_eq!(left_by_restores(text, Lsn(0x300_2108)), [], "it ended before that one");
+        assert_eq!(
+            found,
+            [(1, String::from("2026-11-22 10:00:01+00"))],
+            "the last switch belongs to this restore"
+        );
+        assert_eq!(
+            left_by_restores(text, Lsn(0x300_2108)),
+            [],
+            "recovery ended before that switch"
+        );
     }
 
     /// Recovery can take hours and can wait for a file that never arrives.

@@ -137,6 +137,6 @@ mod tests {
     fn tools_set_what_any_role_may_set() {
         let tool = tool_options();
         assert!(tool.contains("search_path") && !tool.contains("session_preload_libraries"));
-        assert!(tool.contains("-c jit=off"), "pg_rewind would wait for it");
+        assert!(tool.contains("-c jit=off"), "pg_rewind would wait for JIT compilation");
     }
 }

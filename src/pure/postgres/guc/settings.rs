@@ -90,19 +90,20 @@ pub fn parameters(server: &Server) -> Rendered {
 fn users_own(server: &Server, name: &str, value: &Value, rendered: &mut Rendered) {
     let Some(text) = parameter_text(name, value) else {
         if !value.is_null() {
-            let message = "must be a single value; it is left out";
+            let message = "must be a single value and is ignored";
             rendered.warnings.push(format!("postgresql.parameters.{name}: {message}"));
         }
         return;
     };
     let known = name.contains('.') || server.known.is_none_or(|known| has(known, name));
     if NEVER.iter().any(|never| never.eq_ignore_ascii_case(name)) {
-        let message = "would lead PostgreSQL away from postgresql.data_dir and is left out";
+        let message = "would point PostgreSQL away from postgresql.data_dir and is ignored";
         rendered.warnings.push(format!("postgresql.parameters.{name}: {message}"));
         return;
     }
     if !is_valid_name(name) || !known {
-        let message = "is not a parameter of this PostgreSQL and is left out; check its spelling";
+        let message =
+            "is not a parameter of this PostgreSQL version and is ignored; check its spelling";
         rendered.warnings.push(format!("postgresql.parameters.{name}: {message}"));
         return;
     }

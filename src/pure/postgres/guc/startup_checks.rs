@@ -23,7 +23,8 @@ pub fn unfit_for_a_start(all: &Parameters, segment_bytes: u64) -> Vec<(&'static 
     let least_mb = i64::try_from(2 * (segment_bytes / MIB)).unwrap_or(0);
     let sizes = WAL_SIZES.into_iter().filter_map(|name| {
         let size_mb = number(all, name, Some("MB"))?;
-        let why = || format!("{size_mb}MB is less than two files of WAL have here, {least_mb}MB");
+        let why = || format!("{size_mb}MB is less than the size of two WAL segments, which is {least_mb}MB in this \
+             cluster");
         (size_mb < least_mb).then(|| (name, why()))
     });
     sizes.chain(reserved(all)).collect()
@@ -35,7 +36,7 @@ fn reserved(all: &Parameters) -> Option<(&'static str, String)> {
     let for_superusers = number(all, FOR_SUPERUSERS, None).unwrap_or(FOR_SUPERUSERS_DEFAULT);
     let reserved = for_superusers.saturating_add(number(all, FOR_OTHERS, None).unwrap_or(0));
     let name = if for_superusers >= max { FOR_SUPERUSERS } else { FOR_OTHERS };
-    let why = || format!("{reserved} connections are reserved, and max_connections is {max}");
+    let why = || format!("{reserved} connections are reserved, but max_connections is {max}");
     (reserved >= max).then(|| (name, why()))
 }
 
@@ -62,7 +63,7 @@ mod tests {
         assert_eq!(unfit(&[("min_wal_size", "32MB"), ("max_wal_size", "1GB")], 16), [""; 0]);
         assert_eq!(unfit(&[("min_wal_size", "80MB")], 64), ["min_wal_size"]);
         assert_eq!(unfit(&[("min_wal_size", "2MB")], 1), [""; 0]);
-        assert_eq!(unfit(&[("min_wal_size", "2MB")], 0), [""; 0], "the size is not known");
+        assert_eq!(unfit(&[("min_wal_size", "2MB")], 0), [""; 0], "the segment size is unknown");
     }
 
     #[test]
@@ -70,7 +71,11 @@ mod tests {
         let max = ("max_connections", "30");
         assert_eq!(unfit(&[max, (FOR_SUPERUSERS, "30")], 16), [FOR_SUPERUSERS]);
         assert_eq!(unfit(&[max, (FOR_SUPERUSERS, "29")], 16), [""; 0]);
-        assert_eq!(unfit(&[max, (FOR_OTHERS, "27")], 16), [FOR_OTHERS], "3 are the superusers'");
-        assert_eq!(unfit(&[(FOR_SUPERUSERS, "200")], 16), [""; 0], "of how many is not known");
+        assert_eq!(
+            unfit(&[max, (FOR_OTHERS, "27")], 16),
+            [FOR_OTHERS],
+            "3 connections are reserved for superusers"
+        );
+        assert_eq!(unfit(&[(FOR_SUPERUSERS, "200")], 16), [""; 0], "max_connections is unknown");
     }
 }

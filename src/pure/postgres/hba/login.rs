@@ -84,11 +84,13 @@ pub fn refusal(rules: &[String], login: &Login) -> Option<String> {
         let (method, _) = method_and_options(&fields)?;
         match (fit(kind, &lists(line), login), method == "reject") {
             (Fit::No, _) | (Fit::Maybe, true) => {}
-            (Fit::Yes, true) => return Some(format!("`{}` refuses it", line.trim())),
+            (Fit::Yes, true) => {
+                return Some(format!("the rule `{}` rejects the connection", line.trim()));
+            }
             (Fit::Maybe | Fit::Yes, false) => return None,
         }
     }
-    Some(String::from("no line fits"))
+    Some(String::from("no rule matches"))
 }
 
 fn fit(kind: &str, rule: &[Vec<Word>], login: &Login) -> Fit {

@@ -279,7 +279,11 @@ mod tests {
         ] {
             let read = |major| reads_in(major, &format!("hostssl all all all {options}"));
             assert_eq!([13, 14].map(|major| read(Some(major))), are_good, "{options}");
-            assert_eq!(read(None), are_good.contains(&true), "{options}: one of them reads it");
+            assert_eq!(
+                read(None),
+                are_good.contains(&true),
+                "{options}: accepted if any version accepts it"
+            );
         }
     }
 }

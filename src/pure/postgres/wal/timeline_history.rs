@@ -38,7 +38,7 @@ pub fn parse(text: &str) -> Result<Vec<Switch>, Problem> {
         let at = words.next().ok_or_else(|| wrong("the switch point is missing"))?;
         let at = at.parse().map_err(|problem: Problem| wrong(&problem.to_string()))?;
         if switches.last().is_some_and(|last| last.timeline >= timeline) {
-            return Err(wrong("timelines must grow"));
+            return Err(wrong("timeline IDs must be in increasing order"));
         }
         switches.push(Switch { timeline, at });
     }
@@ -107,7 +107,8 @@ pub fn namesake(timeline: u32, ours: Option<&[Switch]>, leader: &Lineage) -> Opt
         parts.map(step).collect::<Vec<_>>().join(", ")
     };
     Some(format!(
-        "the leader's timeline {timeline} is another one: it came from {}, ours from {}",
+        "timeline ID {timeline} is in use twice: the leader's history has {}, but the local \
+         history has {}",
         way(&theirs),
         way(&ours)
     ))
@@ -122,7 +123,10 @@ pub fn wrote_beside(timeline: u32, left: Left, by_hand: bool, leader: &Lineage) 
     let was_primary = !matches!(left, Left::Standby { .. });
     let has_left = leader.history.iter().any(|switch| switch.timeline == timeline);
     (was_primary && timeline == leader.timeline || by_hand && has_left).then(|| {
-        format!("we accepted writes on timeline {timeline}, and so did the leader: they are two histories")
+        format!(
+            "both this server and the leader accepted writes on timeline {timeline}, so their \
+             histories differ"
+        )
     })
 }
 
@@ -144,11 +148,17 @@ pub fn divergence(
     if timeline > leader.timeline {
         return answer(
             true,
-            format!("we are on timeline {timeline}, the leader only on {}", leader.timeline),
+            format!(
+                "this server is on timeline {timeline}, but the leader is only on timeline {}",
+                leader.timeline
+            ),
         );
     }
     if timeline == leader.timeline {
-        return answer(false, format!("we and the leader are on timeline {timeline}"));
+        return answer(
+            false,
+            format!("this server and the leader are both on timeline {timeline}"),
+        );
     }
     let Some(switch) = leader.history.iter().find(|switch| switch.timeline == timeline) else {
         return answer(true, format!("timeline {timeline} is not in the leader's history"));
@@ -157,22 +167,34 @@ pub fn divergence(
     match left {
         Left::CrashedPrimary => answer(
             true,
-            format!("a crashed primary may have written more than timeline {timeline} kept, {at}"),
+            format!(
+                "a crashed primary may have written past the end of timeline {timeline} at {at}"
+            ),
         ),
         Left::CleanPrimary { checkpoint } if at > checkpoint => answer(
             false,
-            format!("our shutdown checkpoint {checkpoint} precedes the leader's switch at {at}"),
+            format!(
+                "the local shutdown checkpoint {checkpoint} precedes the leader's timeline switch \
+                 at {at}"
+            ),
         ),
         Left::CleanPrimary { checkpoint } => answer(
             true,
-            format!("the leader left timeline {timeline} at {at}, before our end at {checkpoint}"),
+            format!(
+                "the leader left timeline {timeline} at {at}, before the local WAL ends with the \
+                 shutdown checkpoint at {checkpoint}"
+            ),
         ),
-        Left::Standby { end } if end <= at => {
-            answer(false, format!("we reach {end}, the leader switched later, at {at}"))
-        }
-        Left::Standby { end } => {
-            answer(true, format!("the leader left timeline {timeline} at {at}, we reach {end}"))
-        }
+        Left::Standby { end } if end <= at => answer(
+            false,
+            format!("the local WAL ends at {end}, not past the leader's timeline switch at {at}"),
+        ),
+        Left::Standby { end } => answer(
+            true,
+            format!(
+                "the leader left timeline {timeline} at {at}, but the local WAL extends to {end}"
+            ),
+        ),
     }
 }
 
@@ -227,7 +249,7 @@ mod tests {
         assert!(!divergence(3, None, standby, &theirs).yes);
         assert!(!divergence(3, Some(&[switch(1, 100), switch(2, 200)]), standby, &theirs).yes);
         let answer = divergence(3, Some(&ours), standby, &theirs);
-        assert!(answer.yes && answer.because.contains("is another one"), "{answer:?}");
+        assert!(answer.yes && answer.because.contains("is in use twice"), "{answer:?}");
         let same_number = leader(3, &[(1, 100), (2, 200)]);
         assert!(divergence(3, Some(&ours), standby, &same_number).yes);
         assert!(divergence(3, Some(&ours), Left::CrashedPrimary, &same_number).yes);
@@ -240,9 +262,15 @@ mod tests {
         let (leader, checkpoint) = (leader(2, &[(1, 100)]), Lsn(90));
         let beside = |timeline, left| wrote_beside(timeline, left, false, &leader).is_some();
         assert!(beside(2, Left::CrashedPrimary) && beside(2, Left::CleanPrimary { checkpoint }));
-        assert!(!beside(2, Left::Standby { end: Lsn(90) }), "it streamed");
-        assert!(!beside(1, Left::CrashedPrimary), "an old leader, judged by where it was left");
-        assert!(wrote_beside(1, Left::CrashedPrimary, true, &leader).is_some(), "it never led");
+        assert!(!beside(2, Left::Standby { end: Lsn(90) }), "a standby only streamed");
+        assert!(
+            !beside(1, Left::CrashedPrimary),
+            "a former leader is evaluated by its switch point"
+        );
+        assert!(
+            wrote_beside(1, Left::CrashedPrimary, true, &leader).is_some(),
+            "the server never held the lease"
+        );
     }
 
     #[test]
@@ -252,9 +280,9 @@ mod tests {
         };
         let ours = leader(257, &way(0x1_0001)).history;
         let because = namesake(257, Some(&ours), &leader(258, &way(0x1_0002)));
-        let parts =
-            "it came from 255 at 0/FF00, 256 at 0/10002, ours from 255 at 0/FF00, 256 at 0/10001";
-        assert_eq!(because, Some(format!("the leader's timeline 257 is another one: {parts}")));
+        let parts = "the leader's history has 255 at 0/FF00, 256 at 0/10002, but the local history has \
+             255 at 0/FF00, 256 at 0/10001";
+        assert_eq!(because, Some(format!("timeline ID 257 is in use twice: {parts}")));
     }
 
     #[test]

@@ -47,7 +47,7 @@ pub fn parse(text: &str) -> Result<Backup, Fault> {
     let rows: Vec<&str> = lines.collect();
     let column = |name: &str| {
         let place = header.iter().position(|column| *column == name);
-        place.ok_or_else(|| Fault::Unreadable(format!("wal-e lists no column `{name}`")))
+        place.ok_or_else(|| Fault::Unreadable(format!("wal-e output has no column `{name}`")))
     };
     let bytes = column("expanded_size_bytes")?;
     let segment = column("wal_segment_backup_start")?;
@@ -56,7 +56,11 @@ pub fn parse(text: &str) -> Result<Backup, Fault> {
     let fields: Vec<&str> = row.split('\t').map(str::trim).collect();
     let field = |place: usize| fields.get(place).copied().unwrap_or_default();
     let wrong = |place: usize| {
-        Fault::Unreadable(format!("wal-e lists `{}` as {}", field(place), header[place]))
+        Fault::Unreadable(format!(
+            "wal-e output has the invalid value `{}` for {}",
+            field(place),
+            header[place]
+        ))
     };
     let size = Some(field(bytes)).filter(|text| !text.is_empty());
     Ok(Backup {

@@ -24,7 +24,7 @@ pub fn waits_in_vain(world: &mut World) -> Option<String> {
     let (id, since) = world.checks.first_waiting?;
     let is_settled = world.checks.calm.is_settled(now);
     let at_most = if is_settled { SETTLED_MS_MAX } else { DISTURBED_MS_MAX };
-    (now > since + at_most).then(|| format!("commit {id} waits for {} ms by now", now - since))
+    (now > since + at_most).then(|| format!("commit {id} has been waiting for {} ms", now - since))
 }
 
 /// Returns the oldest waiting commit on the leader, if the leader could release it.
@@ -79,16 +79,16 @@ mod tests {
     #[test]
     fn a_commit_that_nobody_lets_go_is_told() {
         let (mut world, leader) = quiet_cluster();
-        let server = world.hosts[leader].postgres.server.as_mut().expect("it runs");
+        let server = world.hosts[leader].postgres.server.as_mut().expect("the server is running");
         server.waiting = [(1, 77)].into();
-        assert_eq!(waits_in_vain(&mut world), None, "it has come just now");
+        assert_eq!(waits_in_vain(&mut world), None, "the commit has only just started waiting");
         assert_eq!(world.checks.first_waiting, Some((77, world.ctx.now)));
         world.checks.first_waiting = Some((77, 0));
         assert_eq!(waits_in_vain(&mut world), None, "a standby may be gone");
         world.checks.calm = Calm { disturbed_at: 0, well_since: Some(0) };
         assert!(waits_in_vain(&mut world).is_some());
         world.hosts[leader].disk.stuck = true;
-        assert_eq!(waits_in_vain(&mut world), None, "the leader can write nothing down");
+        assert_eq!(waits_in_vain(&mut world), None, "the leader cannot persist a change");
     }
 
     /// No standby will ever connect, and the operator has chosen strict mode.
@@ -98,7 +98,7 @@ mod tests {
         world.checks.calm = Calm { disturbed_at: 0, well_since: Some(0) };
         assert_eq!(first_waiting(&world), None);
         world.hosts[1].member.witness = false;
-        assert!(first_waiting(&world).is_some(), "a standby that streams could let it go");
+        assert!(first_waiting(&world).is_some(), "a streaming standby could release the commit");
     }
 
     #[test]
@@ -107,11 +107,13 @@ mod tests {
         let (standby, now) = ((leader + 1) % 3, world.ctx.now);
         let name = world.hosts[standby].name.clone();
         let postgres = &mut world.hosts[leader].postgres;
-        postgres.cluster_mut().expect("it has data").synchronous_standby_names = name;
-        postgres.server.as_mut().expect("it runs").waiting = [(1_000_000, 77)].into();
+        postgres.cluster_mut().expect("the host has a data directory").synchronous_standby_names =
+            name;
+        postgres.server.as_mut().expect("the server is running").waiting = [(1_000_000, 77)].into();
         world.checks.calm = Calm { disturbed_at: 0, well_since: Some(0) };
         let is_told = |streamed_at: Millis| {
-            let server = world.hosts[standby].postgres.server.as_mut().expect("it runs");
+            let server =
+                world.hosts[standby].postgres.server.as_mut().expect("the server is running");
             server.streamed_at = Some(streamed_at);
             world.checks.first_waiting = Some((77, 0));
             waits_in_vain(&mut world).is_some()

@@ -6,7 +6,9 @@ use crate::model::host::Host;
 pub fn answer_is_current(checks: &mut Checks, host: &Host, flow: &str, (asked, now): (u64, u64)) {
     if asked != now {
         let name = &host.name;
-        let what = format!("{flow} of {name} moved on an answer to visit {asked}, in visit {now}");
+        let what = format!(
+            "{flow} on {name} took a transition in visit {now} on a result for visit {asked}"
+        );
         checks.broken("P5", what);
     }
 }
@@ -25,7 +27,8 @@ pub fn something_works(hosts: &[Host]) -> Option<String> {
             let idle = machine.is_working() && work.is_none();
             if idle || runs_child != has_child || machine.is_ended() {
                 found = Some(format!(
-                    "{} of {} is {} and nothing works on it (child: {has_child})",
+                    "{} on {} is in state {} without a matching operation or child flow (child: \
+                     {has_child})",
                     machine.flow(),
                     host.name,
                     machine.state()

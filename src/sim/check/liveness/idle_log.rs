@@ -14,7 +14,7 @@ pub fn written(world: &mut World) -> Option<String> {
     let before = world.checks.idle_at.filter(|_| is_idle);
     world.checks.idle_at = is_idle.then_some(applied);
     let is_written = before.is_some_and(|before| before < applied);
-    is_written.then(|| format!("entry {applied} was written, and nothing had happened"))
+    is_written.then(|| format!("entry {applied} was written although the cluster was idle"))
 }
 
 #[cfg(test)]

@@ -20,7 +20,9 @@ pub fn is_kept_back(world: &mut World) -> Option<String> {
     let (now, next) = (world.ctx.now, next_leader(world));
     let lasts = world.checks.lasted("free lease", next.is_some(), now);
     let name = next.filter(|_| lasts > LOOKS_MS_MAX)?;
-    Some(format!("{name} may lead, and is not granted the lease, which is free for {lasts} ms"))
+    Some(format!(
+        "{name} is eligible but has not been granted the lease, which has been free for {lasts} ms"
+    ))
 }
 
 /// Returns the name of the member that the arbiter would choose from the current facts of all
@@ -64,9 +66,9 @@ mod tests {
     #[test]
     fn a_lease_that_nobody_is_granted_is_told() {
         let (mut world, _) = quiet_cluster();
-        assert_eq!(next_leader(&world), None, "it is not free");
+        assert_eq!(next_leader(&world), None, "the lease is not free");
         world.checks.state.iter_mut().for_each(|state| state.lease = None);
-        assert_eq!(is_kept_back(&mut world), None, "it may have been granted just now");
+        assert_eq!(is_kept_back(&mut world), None, "the lease has only just become free");
         world.ctx.now += LOOKS_MS_MAX + 1;
         assert!(is_kept_back(&mut world).is_some());
     }

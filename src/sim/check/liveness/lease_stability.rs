@@ -21,7 +21,8 @@ pub fn applied(world: &mut World, event: &ConsensusEvent) {
     // The lease of a lost holder is honored for one `ttl`, and by the next arbiter for another
     // `ttl`.
     if is_news && checks.calm.has_lasted(2 * lease.ttl_ms + SETTLES_MS, now) {
-        let what = format!("the lease of epoch {epoch} ran out, and nothing was wrong");
+        let what =
+            format!("the lease of epoch {epoch} expired although the cluster was undisturbed");
         world.checks.broken("P7", what);
     }
 }

@@ -10,7 +10,9 @@ pub fn operation_begins(checks: &mut Checks, host: &Host, operation: &Operation,
     let stops = matches!(operation, Operation::StopPostgres { .. }) && host.postgres.answers();
     if stops && checks.calm.is_settled(now) {
         let (name, state) = (&host.name, host.state());
-        let what = format!("{name} ({state:?}) stops its server without an order, and all is well");
+        let what = format!(
+            "{name} ({state:?}) stops its server without a request although the cluster is healthy"
+        );
         checks.broken("P7", what);
     }
 }

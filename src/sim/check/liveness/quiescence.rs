@@ -20,10 +20,12 @@ fn at_work(host: &Host, holder: RaftId) -> Option<String> {
     let rests_in = if leads { State::Leading } else { State::Following };
     let is_in = host.state().map_or("no state", State::name);
     if host.state() != Some(rests_in) {
-        return Some(format!("{name} is in {is_in}, not in {rests_in}, and nothing is left to do"));
+        return Some(format!(
+            "{name} is in {is_in} instead of {rests_in} although the cluster has settled"
+        ));
     }
     let is_left_over = host.guard.process.is_some() && !leads;
-    is_left_over.then(|| format!("{name} follows, and a guard is left over there"))
+    is_left_over.then(|| format!("{name} is following but has a leftover guard"))
 }
 
 #[cfg(test)]

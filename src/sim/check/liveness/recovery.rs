@@ -23,7 +23,7 @@ pub enum Missing<'a> {
 impl fmt::Display for Missing<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Missing::Leader => f.write_str("nobody accepts writes"),
+            Missing::Leader => f.write_str("no server accepts writes"),
             Missing::Stream(host, leader) => {
                 write!(f, "{} does not stream from {}", host.name, leader.name)
             }
@@ -59,7 +59,7 @@ pub fn another_can_lead(checks: &mut Checks, host: &Host, now: Millis) {
     let leads = core.filter(|core| core.live_lease(host.clock.at(now)).is_some());
     if leads.is_some_and(|core| !core.another_can_lead()) {
         let name = &host.name;
-        let what = format!("the leader {name} gave up its start though no other member can lead");
+        let what = format!("leader {name} abandoned its start although no other member can lead");
         checks.broken("P7", what);
     }
 }
@@ -68,7 +68,7 @@ pub fn another_can_lead(checks: &mut Checks, host: &Host, now: Millis) {
 /// it after a clean exit.
 pub fn was_told_to_stop(checks: &mut Checks, host: &Host) {
     if host.daemon.as_ref().is_some_and(|daemon| !daemon.requests.stop) {
-        checks.broken("P7", format!("the daemon of {} ended, and was not told to", host.name));
+        checks.broken("P7", format!("the daemon of {} exited without a stop request", host.name));
     }
 }
 
@@ -82,7 +82,10 @@ pub fn upstream_is_forgotten(checks: &mut Checks, host: &Host, (from, to): (Stat
     let upstream = record.as_ref().map(|record| &record["knowledge"]["upstream"]);
     if let Some(upstream) = upstream.filter(|upstream| !upstream.is_null()) {
         let name = &host.name;
-        checks.broken("P7", format!("{name} left a build, and takes {upstream} for its upstream"));
+        checks.broken(
+            "P7",
+            format!("{name} left a build but still records {upstream} as its upstream server"),
+        );
     }
 }
 
@@ -115,7 +118,7 @@ mod tests {
         };
         let upstream = || json!({"member": "n1"});
         assert!(breaks(upstream(), State::Inspecting) && breaks(upstream(), State::WaitingToRetry));
-        assert!(!breaks(upstream(), State::Rebuilding), "the next one is made of it");
+        assert!(!breaks(upstream(), State::Rebuilding), "the next build uses the upstream");
         assert!(!breaks(Value::Null, State::Inspecting));
     }
 }

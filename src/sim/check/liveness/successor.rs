@@ -32,7 +32,10 @@ pub fn is_missing(world: &World) -> Option<String> {
         let core = host.daemon.as_ref().map(|daemon| &daemon.core);
         core.is_some_and(|core| is_judged(core.dynamic()) && core.next_leader(fresh).is_none())
     })?;
-    Some(format!("without the present leader {} would find none that may lead", arbiter.name))
+    Some(format!(
+        "{} would find no eligible successor if the current leader were lost",
+        arbiter.name
+    ))
 }
 
 fn facts_of(world: &World, host: &Host) -> Facts {
@@ -59,7 +62,7 @@ mod tests {
         world.checks.calm = Calm { disturbed_at: 0, well_since: Some(0) };
         assert_eq!(is_missing(&world), None);
         for at in [1, 2].map(|next| (leader + next) % 3) {
-            assert_eq!(is_missing(&world), None, "one of them may lead still");
+            assert_eq!(is_missing(&world), None, "one replica is still eligible");
             world.hosts[at].member.tags = Tags::from(&json!({"nofailover": true}));
         }
         assert!(is_missing(&world).is_some());

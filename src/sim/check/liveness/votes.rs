@@ -10,7 +10,7 @@ pub fn wrong_vote(world: &World) -> Option<String> {
     let voters = core.group()?.voters();
     let is_there = |id: u64| world.hosts.iter().any(|host| host.raft_id == id);
     if let Some(id) = voters.iter().find(|id| !is_there(**id)) {
-        return Some(format!("member {id} is no more, and has a vote"));
+        return Some(format!("member {id} no longer exists but is still a voter"));
     }
     let most = core.dynamic().voters_max.unwrap_or(world.ctx.plan.voters_max);
     if voters.len() > most {
@@ -18,7 +18,11 @@ pub fn wrong_vote(world: &World) -> Option<String> {
     }
     let has_none = |host: &&Host| !voters.contains(&host.raft_id);
     let without = world.hosts.iter().find(has_none).filter(|_| voters.len() < most)?;
-    Some(format!("{} has no vote, and only {} of {most} are given", without.name, voters.len()))
+    Some(format!(
+        "{} is not a voter although there are only {} of {most} voters",
+        without.name,
+        voters.len()
+    ))
 }
 
 #[cfg(test)]

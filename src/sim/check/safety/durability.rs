@@ -27,7 +27,8 @@ pub fn synchronous_quorum(world: &mut World, names: Vec<(String, Option<u64>)>, 
     let lacks = |commit: &&Commit| commit.protected && held(commit) + gone < enough;
     if let Some(commit) = world.client.commits.iter().find(lacks) {
         let held = held(commit);
-        let what = format!("{held} of {names:?} hold {commit:?}, and all but {quorum} should");
+        let what =
+            format!("only {held} of {names:?} have {commit:?}, but at most {quorum} may lack it");
         world.checks.broken("P2", what);
     }
 }
@@ -46,7 +47,8 @@ pub fn synchronous_set(world: &mut World, names: Vec<(String, Option<u64>)>) {
         let lacks: Vec<_> = world.client.commits.iter().filter(lacks).collect();
         if let Some(first) = lacks.first() {
             let what = format!(
-                "{name} (at {}) may be chosen and lacks {} acknowledged commits: {first:?}",
+                "{name} (at {}) is eligible but lacks {} acknowledged commits, starting with \
+                 {first:?}",
                 wal.len(),
                 lacks.len()
             );
@@ -78,8 +80,8 @@ pub fn lag(world: &World, lease: &Lease) -> Option<String> {
     (lease.purpose == Purpose::Lead && gone > lag_max).then(|| {
         let epoch = lease.epoch;
         format!(
-            "epoch {epoch} went to a member that lacks {gone} bytes of acknowledged commits, and \
-             {lag_max} are allowed"
+            "epoch {epoch} was granted to a member that lacks {gone} bytes of acknowledged \
+             commits, but only {lag_max} are allowed"
         )
     })
 }
@@ -105,7 +107,7 @@ pub fn forgotten(core: &Consensus, heard: &LeaderHeard) -> Option<String> {
     let counts = is_taken && cluster.applied == heard.applied && leader.on >= cluster.binds_from;
     let is_same = (known.epoch, known.on) == (leader.epoch, leader.on);
     let lacks = known.epoch < leader.epoch || is_same && known.at < leader.at;
-    (counts && lacks).then(|| format!("{leader:?} was heard, and {known:?} is remembered"))
+    (counts && lacks).then(|| format!("{leader:?} was reported, but the node remembers {known:?}"))
 }
 
 /// Checks that no other node is already the leader without a protected commit that this node has
@@ -118,7 +120,7 @@ pub fn acknowledged(world: &World, at: usize) -> Option<String> {
     };
     let leader = world.hosts.iter().find(lacks)?;
     let (old, new) = (&world.hosts[at].name, &leader.name);
-    Some(format!("{old} acknowledged commit {} while {new} leads without it", last.id))
+    Some(format!("{old} acknowledged commit {} while {new} is the leader and lacks it", last.id))
 }
 
 /// Checks that a server that becomes writable has every acknowledged commit in its history. A
@@ -143,7 +145,7 @@ pub fn promoted(world: &mut World, at: usize) {
     if let Some(lost) = missing.iter().find(|commit| commit.protected) {
         let (name, old) = (&host.name, &world.hosts[lost.node].name);
         let what = format!(
-            "{name} leads without commit {}, which {old} acknowledged at {} under epoch {}",
+            "{name} is the leader but lacks commit {}, which {old} acknowledged at {} in epoch {}",
             lost.id, lost.at, lost.epoch
         );
         world.checks.broken("P2", what);
@@ -156,7 +158,7 @@ pub fn counted(world: &World, (ours, leader): (&Wal, &Wal), reported: u64) -> Op
     let is_there = |commit: &&Commit| commit.is_in(ours) && !commit.is_in(leader);
     let lost = world.checks.lost_commits.iter().filter(is_there).count() as u64;
     (reported < lost)
-        .then(|| format!("{lost} acknowledged commits are lost, and {reported} are reported"))
+        .then(|| format!("{lost} acknowledged commits are lost, but only {reported} are reported"))
 }
 
 /// Removes and returns the commits that are not in `wal`.

@@ -29,7 +29,8 @@ pub fn record_lies_there(checks: &mut Checks, host: &Host, record: &FoundingReco
     if local < until && !record.promise.as_ref().is_some_and(covers) {
         let (name, epoch, more) = (&host.name, given.epoch, until - local);
         let what = format!(
-            "the leader of epoch {epoch} counts on {name} for {more} ms, and a restart would forget that"
+            "the leader of epoch {epoch} relies on the promise of {name} for {more} ms, but a \
+             restart would lose it"
         );
         checks.broken("I-FS", what);
     }
@@ -52,7 +53,7 @@ mod tests {
         let mut checks = Checks::default();
         let message = PeerMessage::Promised { epoch: 4, serial: 1, nonce: [1, 2], ttl_ms: 2_000 };
         message_leaves(&mut checks, &host, &message, 1_000);
-        assert!(checks.end_event().is_err(), "nothing lies on the disk");
+        assert!(checks.end_event().is_err(), "no promise is on disk");
         host.disk.founding_record = kept(4, 2_000);
         message_leaves(&mut checks, &host, &message, 1_000);
         assert_eq!(checks.end_event(), Ok(()));
@@ -61,8 +62,8 @@ mod tests {
             checks.end_event().is_err()
         };
         let nothing = FoundingRecord::default();
-        assert!(breaks(&nothing, 2_999) && !breaks(&nothing, 3_000), "it is over");
+        assert!(breaks(&nothing, 2_999) && !breaks(&nothing, 3_000), "the promise has expired");
         assert!(breaks(&kept(4, 1_000), 1_500) && breaks(&kept(3, 2_000), 1_500));
-        assert!(!breaks(&kept(5, 1_000), 1_500), "another leads by now");
+        assert!(!breaks(&kept(5, 1_000), 1_500), "a later leader supersedes the promise");
     }
 }

@@ -20,7 +20,8 @@ pub fn two_primaries(world: &mut World) -> Option<String> {
     let names: Vec<String> = leaders.iter().map(|host| host.name.clone()).collect();
     let at_most = OUTDATED_MS + 2 * world.ctx.plan.look_ms_max;
     let lasts = world.checks.lasted("two primaries", are_two, now);
-    (lasts > at_most).then(|| format!("{names:?} answer GET /primary with 200 at once"))
+    (lasts > at_most)
+        .then(|| format!("{names:?} respond to GET /primary with 200 at the same time"))
 }
 
 /// Returns true if the node is the primary according to its Raft log and last poll. This check is
@@ -44,7 +45,10 @@ pub fn sends_clients_away(world: &World) -> Option<String> {
     hosts.find_map(|host| {
         let path = if host.raft_id == holder { "/primary" } else { "/replica" };
         let code = status(host, path, host.local(&world.ctx)).filter(|code| *code != 200)?;
-        Some(format!("{} answers GET {path} with {code}, and all is well", host.name))
+        Some(format!(
+            "{} responds to GET {path} with {code} although the cluster is healthy",
+            host.name
+        ))
     })
 }
 
@@ -62,7 +66,7 @@ mod tests {
         assert_eq!(two_primaries(&mut world), None);
         let other = quiet_cluster().0.hosts.remove(leader);
         world.hosts.push(other);
-        assert_eq!(two_primaries(&mut world), None, "the one may not know yet");
+        assert_eq!(two_primaries(&mut world), None, "the former primary may not have noticed yet");
         world.ctx.now += OUTDATED_MS + 1;
         assert!(two_primaries(&mut world).is_some());
     }

@@ -12,7 +12,7 @@ pub fn removal(world: &World, at: usize, permission: &WipePermission) -> Option<
         // The simulated configuration has no key that permits removal.
         let asked = what == REINITIALIZE && world.checks.reinitialized.contains(&at);
         return (!asked).then(|| {
-            format!("{name} removes its data because of `{what}`, which nobody asked for")
+            format!("{name} removes its data because of `{what}`, which was not requested")
         });
     }
     let others = world.hosts.iter().filter(|host| host.at != at);

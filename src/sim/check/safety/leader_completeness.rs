@@ -76,7 +76,9 @@ fn lacks_a_commit(world: &World) -> Option<String> {
         let (name, commit) = (&chosen.facts.name, chosen.lacks?.id);
         let others = (0..members.len()).filter(has_answered).map(|at| &members[at].facts.name);
         let others: Vec<&String> = others.collect();
-        Some(format!("{name} would lead if {others:?} answered, and lacks commit {commit}"))
+        Some(format!(
+            "{name} lacks commit {commit} but would become the leader if {others:?} responded"
+        ))
     })
 }
 

@@ -12,7 +12,7 @@ pub fn skipped(consumer: &Consumer, name: &str, slot: &LogicalSlot, wal: &Wal) -
     let is_missing = |at: &usize| wal.id(*at).is_some_and(|id| !consumer.has(id));
     let at = (0..slot.confirmed).find(is_missing)?;
     let confirmed = slot.confirmed;
-    Some(format!("the slot {name} begins behind record {confirmed}, and its consumer lacks {at}"))
+    Some(format!("slot {name} starts after record {confirmed}, but its consumer lacks record {at}"))
 }
 
 /// Reports a slot that is missing on the leader of this epoch, although no other member has held
@@ -20,7 +20,7 @@ pub fn skipped(consumer: &Consumer, name: &str, slot: &LogicalSlot, wal: &Wal) -
 pub fn given_up(consumer: &Consumer, name: &str, (host, epoch): (&Host, u64)) -> Option<String> {
     let (from, then) = consumer.served_by?;
     (from == host.at && epoch <= then + 1)
-        .then(|| format!("{} leads again, and has given its slot {name} up", host.name))
+        .then(|| format!("{} is the leader again but has dropped its slot {name}", host.name))
 }
 
 /// Reports a slot copy that a maintenance round left behind the leader's slot, although the replica
@@ -33,8 +33,12 @@ pub fn stands_still(host: &Host, replayed: Lsn) -> Option<String> {
     copies.iter().find_map(|(name, copy)| {
         let slot = theirs.slots.iter().find(|slot| slot.name == *name)?;
         let to = slot.confirmed_flush_lsn.min(replayed);
-        (lsn_of(copy.confirmed) < to)
-            .then(|| format!("{} leaves its copy of {name} at {copy:?}, before {to}", host.name))
+        (lsn_of(copy.confirmed) < to).then(|| {
+            format!(
+                "{} leaves its copy of slot {name} at {copy:?} instead of advancing it to {to}",
+                host.name
+            )
+        })
     })
 }
 
@@ -53,7 +57,7 @@ mod tests {
         consumer.begin(&at(3), &wal);
         consumer.read(&mut at(3), &wal, 5);
         let skips = |slot: LogicalSlot| skipped(&consumer, "cdc", &slot, &wal).is_some();
-        assert!(!skips(at(2)), "it gets some once more");
+        assert!(!skips(at(2)), "receiving changes twice is allowed");
         assert!(!skips(at(5)) && skips(at(6)));
     }
 }

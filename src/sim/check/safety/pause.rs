@@ -45,7 +45,7 @@ pub fn operation_begins(checks: &mut Checks, host: &Host, operation: &Operation)
     let stops = matches!(operation, Operation::StopPostgres { .. });
     if stops && is_known && !is_over && !is_ordered {
         let name = &host.name;
-        let what = format!("{name} stops the server that a person has promoted in this pause");
+        let what = format!("{name} stops a server that was promoted manually during this pause");
         checks.broken("I-PA", what);
     }
 }
@@ -85,7 +85,8 @@ fn nothing_is_ordered(checks: &mut Checks, host: &Host, operation: &Operation) {
     };
     if changes {
         let name = &host.name;
-        let what = format!("{name} begins {operation:?} in a pause, without an order");
+        let what =
+            format!("{name} starts {operation:?} during a pause without an operator request");
         checks.broken("I-PA", what);
     }
 }
@@ -105,7 +106,7 @@ pub fn deadline_moves(
     let lasts = checks.state.as_ref().is_some_and(ClusterState::no_lease_ends);
     if had_none && deadline != NEVER && knows && lasts {
         let name = &host.name;
-        checks.broken("I-PA", format!("{name} gives its guard a deadline in a pause"));
+        checks.broken("I-PA", format!("{name} gives its guard a deadline during a pause"));
     }
 }
 
@@ -131,7 +132,10 @@ fn leads_on(checks: &mut Checks, host: &Host, s: &Situation) {
     let is_its_own = s.local.armed == Some(epoch) && s.standby.remote.is_none();
     if writes && is_its_own && host.state() == Some(State::Deciding) {
         let name = &host.name;
-        checks.broken("I-PA", format!("{name} does not lead on with the server that runs there"));
+        checks.broken(
+            "I-PA",
+            format!("{name} holds the lease but does not continue to lead with its running server"),
+        );
     }
 }
 
@@ -152,7 +156,10 @@ pub fn rests(checks: &mut Checks, host: &Host, s: &Situation) {
     let looks_again = host.state() == Some(State::WaitingToRetry);
     if writes && !may_write && !is_busy && !looks_again && s.cluster.system_identifier.is_some() {
         let name = &host.name;
-        let what = format!("{name} rests beside the server that a person has promoted in a pause");
+        let what = format!(
+            "{name} is idle although a server that was promoted manually during a pause is still \
+             running"
+        );
         checks.broken("I-PA", what);
     }
 }

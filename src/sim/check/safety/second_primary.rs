@@ -25,7 +25,7 @@ pub fn is_named(world: &mut World) -> Option<String> {
     since.retain(|pair, _| unnamed.contains(pair));
     let (made, by) = unnamed.into_iter().find(|pair| *since.entry(*pair).or_insert(now) < late)?;
     let (made, by) = (&world.hosts[made].name, &world.hosts[by].name);
-    Some(format!("{by} does not name {made}, which a person has made a second primary"))
+    Some(format!("{by} does not report the manually promoted second primary {made}"))
 }
 
 /// Returns each manually promoted primary paired with each node that could report it but does not.

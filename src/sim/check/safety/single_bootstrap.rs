@@ -14,7 +14,7 @@ pub fn founding_record(world: &mut World, at: usize, record: &FoundingRecord) {
     let Some(id) = &record.cluster_id else { return };
     let known = world.checks.cluster_id.get_or_insert_with(|| id.clone()).clone();
     if known != *id {
-        let what = format!("n{at} belongs to the cluster {id}, others to {known}");
+        let what = format!("n{at} belongs to cluster {id}, but other nodes belong to {known}");
         world.checks.broken("P3", what);
     }
 }
@@ -25,7 +25,8 @@ fn moved_vote(hosts: &[Host], at: usize, record: &FoundingRecord) -> Option<Stri
     let founder = hosts.iter().find(|host| host.raft_id == before)?;
     let stands_for_itself =
         founder.at != at && founder.disk.founding_record.voted_for == Some(before);
-    stands_for_itself.then(|| format!("n{at} promised to let {before} found, and now {now}"))
+    stands_for_itself
+        .then(|| format!("n{at} voted for {before} to form the cluster and now votes for {now}"))
 }
 
 /// Checks that every data directory in a standby cluster is a copy of the other site.
@@ -38,7 +39,7 @@ pub fn copies_of_remote(world: &World) -> Option<String> {
         cluster.is_some_and(|cluster| cluster.system_identifier != world.remote.system_identifier)
     };
     let host = world.hosts.iter().find(is_foreign)?;
-    Some(format!("{} copied a stranger", host.name))
+    Some(format!("{} copied a foreign cluster", host.name))
 }
 
 /// Checks that every bootstrap step is complete before a node publishes the cluster that it
@@ -47,7 +48,7 @@ pub fn published(checks: &mut Checks, host: &Host) {
     let cluster = host.postgres.cluster();
     let whole = cluster.is_some_and(|c| c.sealed && c.scripted && !c.recovers);
     if !whole {
-        let what = format!("{} publishes {cluster:?}, which is not complete", host.name);
+        let what = format!("{} publishes the incomplete cluster {cluster:?}", host.name);
         checks.broken("P3", what);
     }
 }
@@ -58,7 +59,7 @@ pub fn identity(checks: &mut Checks, identity: Option<&str>) {
     match (checks.identity, identity) {
         (None, new) => checks.identity = new,
         (Some(old), new) if new != Some(old) => {
-            let what = format!("the cluster was {old} and is now {new:?}");
+            let what = format!("the system identifier changed from {old} to {new:?}");
             checks.broken("P3", what);
         }
         (Some(_), _) => {}

@@ -21,7 +21,7 @@ pub fn one_commits(world: &World) -> Option<String> {
         return Some(format!("{} and {} can both commit", one.name, other.name));
     }
     let unguarded = one.guard.process.is_none();
-    unguarded.then(|| format!("{} can commit and no guard is armed", one.name))
+    unguarded.then(|| format!("{} can commit without an armed guard", one.name))
 }
 
 /// Checks that no local PostgreSQL can commit while the other site accepts writes, provided that
@@ -33,7 +33,7 @@ pub fn one_site_commits(world: &World) -> Option<String> {
         return None;
     }
     let writer = world.hosts.iter().find(|host| world.may_commit(host))?;
-    Some(format!("{} can commit while the remote accepts writes", writer.name))
+    Some(format!("{} can commit while the remote site accepts writes", writer.name))
 }
 
 /// Checks that the arbiter of the newest term honors the lease for at least as long as the guard
@@ -59,7 +59,7 @@ pub fn lease_outlives_guard(world: &World) -> Option<String> {
         (more > ROUNDING_MS && !paused()).then(|| {
             let (name, arbiter) = (&host.name, &arbiter.name);
             format!(
-                "the guard of {name} may let it write {more} ms longer than {arbiter} respects \
+                "the guard of {name} may allow writes {more} ms longer than {arbiter} honors \
                  epoch {epoch}"
             )
         })
@@ -96,7 +96,7 @@ fn lease_over(world: &World, epoch: u64) -> Option<String> {
         let until = host.clock.when(deadline);
         (until > now).then(|| {
             let (name, more) = (&host.name, until - now);
-            format!("epoch {epoch} was ended while {name} counts on it for {more} ms")
+            format!("epoch {epoch} was ended while {name} still relies on it for {more} ms")
         })
     })
 }
@@ -110,7 +110,9 @@ pub fn lease_ended(world: &World, epoch: u64) -> Option<String> {
         let writes = host.postgres.runs_as_primary() && world.runs_this_cluster(host);
         (writes && until > now + ROUNDING_MS).then(|| {
             let (name, more) = (&host.name, until - now);
-            format!("the lease of epoch {epoch} ended, and {name} may write for {more} ms")
+            format!(
+                "the lease of epoch {epoch} has ended, but {name} may write for another {more} ms"
+            )
         })
     })
 }
@@ -124,8 +126,8 @@ pub fn granted(world: &World, holder: u64, epoch: u64) -> Option<String> {
         (host.raft_id != holder && old < epoch && until > now).then(|| {
             let (name, more) = (&host.name, until - now);
             format!(
-                "epoch {epoch} was granted while the guard of {name} (epoch {old}) may let it \
-                 write for another {more} ms"
+                "epoch {epoch} was granted while the guard of {name} (epoch {old}) may allow \
+                 writes for another {more} ms"
             )
         })
     })

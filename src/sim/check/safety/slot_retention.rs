@@ -106,8 +106,9 @@ pub fn broken(rules: &[(String, Rule)], slots: &Slots) -> Option<String> {
             Rule::Frees(until) => idle.is_none_or(|slot| slot.restart_lsn >= *until),
             Rule::Goes => idle.is_none(),
         };
-        (!holds)
-            .then(|| format!("a round has left its slot {name} as {slot:?}: {rule:?} is wanted"))
+        (!holds).then(|| {
+            format!("a maintenance round left slot {name} as {slot:?}, which violates {rule:?}")
+        })
     })
 }
 
@@ -230,6 +231,9 @@ mod tests {
         assert!(breaks(&slots, Rule::Holds(at(9))) && !breaks(&slots, Rule::Holds(at(10))));
         assert!(breaks(&slots, Rule::Frees(at(11))) && !breaks(&slots, Rule::Frees(at(10))));
         slots.confirm("n1", at(10));
-        assert!(!breaks(&slots, Rule::Frees(at(11))) && !breaks(&slots, Rule::Goes), "in use");
+        assert!(
+            !breaks(&slots, Rule::Frees(at(11))) && !breaks(&slots, Rule::Goes),
+            "the slot is active"
+        );
     }
 }

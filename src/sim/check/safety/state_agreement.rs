@@ -19,7 +19,10 @@ pub fn same_everywhere(world: &mut World) -> Option<String> {
         let state = daemon.core.cluster();
         let is_due = state.applied == checks.applied && checks.compared.insert(host.at);
         if is_due && state != first {
-            return Some(format!("{} has another state at entry {}", host.name, checks.applied));
+            return Some(format!(
+                "{} has a different state at entry {}",
+                host.name, checks.applied
+            ));
         }
     }
     None

@@ -19,7 +19,7 @@ pub fn acknowledged(world: &mut World, at: usize, is_held: bool) {
         checks.strict = now;
     } else if !is_held && checks.strict == now {
         let name = &host.name;
-        let what = format!("{name} acknowledges commits that no standby has, in strict mode");
+        let what = format!("{name} is in strict mode but acknowledges commits that no standby has");
         checks.broken("I-QC", what);
     }
 }

@@ -33,9 +33,8 @@ pub fn proposed(world: &World, at: usize, command: &Command) -> Option<String> {
         host.at != at && is_meant && theirs.is_some_and(|theirs| ours.is_prefix_of(theirs))
     };
     let name = &world.hosts[at].name;
-    (!world.hosts.iter().any(has_all)).then(|| {
-        format!("{name} hands over to {hand_over_to:?}, and what it wrote last is not there")
-    })
+    (!world.hosts.iter().any(has_all))
+        .then(|| format!("{name} hands over to {hand_over_to:?}, which lacks its latest WAL"))
 }
 
 /// Returns true in a standby cluster, after a disk loss or a reinitialization, and if this lease
@@ -65,15 +64,17 @@ fn stops(world: &World, at: usize) -> Option<String> {
     let (candidate, wanted) = (exchange.candidate.as_ref()?, exchange.checkpoint.as_ref()?.optime);
     let theirs = world.hosts.iter().find(|host| host.name == *candidate)?.postgres.cluster()?;
     let (name, has) = (&host.name, theirs.wal.lsn());
-    (host.postgres.runs() && has < wanted)
-        .then(|| format!("{name} stops for {candidate}, which is at {has}, not at {wanted}"))
+    (host.postgres.runs() && has < wanted).then(|| {
+        format!("{name} is stopping for {candidate}, which is at {has} instead of {wanted}")
+    })
 }
 
 /// Reports a leader that has stopped and is still waiting for another member to have all WAL.
 fn waits(host: &Host) -> Option<String> {
     let name = &host.name;
     let has_stopped = switchover(host)?.shutdown.is_some();
-    has_stopped.then(|| format!("{name} has stopped for a switchover, and lets writers wait"))
+    has_stopped
+        .then(|| format!("{name} has stopped for a switchover and keeps writers waiting too long"))
 }
 
 /// Returns the switchover that this node is performing.

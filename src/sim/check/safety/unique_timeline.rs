@@ -10,7 +10,7 @@ pub fn begins(world: &mut World, at: usize, timeline: u32) {
     let Some(cluster) = host.postgres.cluster().filter(|_| is_judged) else { return };
     let is_first = world.checks.timelines.insert((cluster.system_identifier, timeline));
     if !is_first {
-        let what = format!("{} begins timeline {timeline}, which has been begun before", host.name);
+        let what = format!("{} creates timeline {timeline}, which already exists", host.name);
         world.checks.broken("P2", what);
     }
 }

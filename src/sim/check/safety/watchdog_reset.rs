@@ -14,9 +14,7 @@ pub fn reset(host: &Host, ctx: &Context) -> Option<String> {
     let more = host.guard.process.as_ref()?.deadline().saturating_sub(host.local(ctx));
     let name = &host.name;
     (more > 0).then(|| {
-        format!(
-            "the watchdog resets {name}, and its guard lets PostgreSQL write for {more} ms more"
-        )
+        format!("the watchdog resets {name} although its guard allows writes for another {more} ms")
     })
 }
 
@@ -30,5 +28,5 @@ pub fn granted(world: &World, lease: &Lease) -> Option<String> {
         writes && device.is_some_and(|device| device.countdown.fits(lease.ttl_ms))
     })?;
     let (name, epoch) = (&host.name, lease.epoch);
-    Some(format!("epoch {epoch} was granted before the watchdog reset {name}, which stands still"))
+    Some(format!("epoch {epoch} was granted before the watchdog reset the stalled host {name}"))
 }

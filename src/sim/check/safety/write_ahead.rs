@@ -19,11 +19,15 @@ pub fn operation_is_recorded(
     let Some(machine) = flow.map(|flow| flow.frame.machine()) else { return };
     let (flow, state) = (machine.flow(), machine.state());
     let Some(kept) = host.disk.journal.get(flow) else {
-        return checks.broken("P6", format!("{flow} works and its journal is empty"));
+        return checks
+            .broken("P6", format!("{flow} runs an operation although its journal is empty"));
     };
     let ordered = kept.to == state && (kept.visit == visit || (resumed && kept.visit < visit));
     if !ordered {
-        let what = format!("{flow} works in {state}, visit {visit}; the journal says {}", kept.to);
+        let what = format!(
+            "{flow} runs an operation in {state}, visit {visit}, but the journal is at {}",
+            kept.to
+        );
         checks.broken("P6", what);
     }
 }
@@ -64,7 +68,7 @@ fn votes_once(checks: &mut Checks, host: &Host, message: &Message) {
     let given = *checks.votes.entry(of).or_insert(message.to);
     if given != message.to {
         let (at, to, term) = (host.at, message.to, message.term);
-        let what = format!("n{at} votes for {to} in term {term}, after it voted for {given}");
+        let what = format!("n{at} votes for {to} in term {term} after voting for {given}");
         checks.broken("P6", what);
     }
 }

@@ -45,7 +45,7 @@ async fn a_changed_password_ends_the_connections_of_the_old_one() {
         let b = node_with_all(hello(2), acceptor, 0).await;
         a.peers.set_targets(vec![b.addr.clone()]);
         a.expect_up().await;
-        let key = Key::stretch("robin", "service/batman").expect("there is memory");
+        let key = Key::stretch("robin", "service/batman").expect("key derivation succeeds");
         let changed = if is_changed_at_dialler { &a } else { &b };
         changed.peers.set_access(Access::Key(key.into()));
         a.expect(|e| matches!(e, PeerEvent::Down { .. }).then_some(())).await;
@@ -74,19 +74,26 @@ async fn an_acceptor_answers_only_a_right_proof() {
     let addr = b.peers.local_addr();
     let answers = |proof: Option<Vec<u8>>| {
         tokio::task::spawn_blocking(move || {
-            let mut socket = std::net::TcpStream::connect(addr).expect("it listens");
-            let mut greeting = serde_json::to_value(hello(1)).expect("plain data");
+            let mut socket = std::net::TcpStream::connect(addr).expect("the node is listening");
+            let mut greeting =
+                serde_json::to_value(hello(1)).expect("the handshake is serializable");
             greeting["nonce"] = serde_json::json!(vec![7; 32]);
             greeting["password"] = true.into();
-            socket.write_all(&wire(1, greeting.to_string().as_bytes())).expect("it reads");
+            socket
+                .write_all(&wire(1, greeting.to_string().as_bytes()))
+                .expect("the write succeeds");
             if let Some(proof) = proof {
-                socket.write_all(&wire(2, &proof)).expect("it reads");
+                socket.write_all(&wire(2, &proof)).expect("the write succeeds");
             }
             kinds(&mut socket)
         })
     };
-    assert_eq!(answers(None).await.expect("it ends"), [1], "a greeting and nothing else");
-    assert_eq!(answers(Some(vec![0; 32])).await.expect("it ends"), [1, 4], "then a refusal");
+    assert_eq!(answers(None).await.expect("the task finishes"), [1], "only a handshake is sent");
+    assert_eq!(
+        answers(Some(vec![0; 32])).await.expect("the task finishes"),
+        [1, 4],
+        "a handshake and then a rejection"
+    );
 }
 
 /// A node that knows the password can claim any ID in its handshake. Its messages are unconfirmed,
@@ -122,7 +129,7 @@ async fn only_who_answers_at_the_dialled_address_is_confirmed() {
 #[tokio::test]
 async fn without_a_password_a_node_alone_lets_nobody_in() {
     let (peers, events) =
-        Peers::spawn(&local(0), hello(2), Access::Members(None)).await.expect("it binds");
+        Peers::spawn(&local(0), hello(2), Access::Members(None)).await.expect("the listener binds");
     let mut b = Node { addr: local(peers.local_addr().port()), peers, events };
     let a = node(1).await;
     a.peers.set_targets(vec![b.addr.clone()]);

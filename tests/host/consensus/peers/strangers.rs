@@ -9,7 +9,7 @@ use super::*;
 /// Sends raw bytes over a plain socket and returns the time until the node closes the connection.
 fn knock(addr: SocketAddr, bytes: Vec<u8>) -> tokio::task::JoinHandle<Duration> {
     tokio::task::spawn_blocking(move || {
-        let mut socket = std::net::TcpStream::connect(addr).expect("it listens");
+        let mut socket = std::net::TcpStream::connect(addr).expect("the node is listening");
         socket.set_read_timeout(Some(Duration::from_secs(30))).expect("a timeout can be set");
         let watch = Stopwatch::start();
         socket.write_all(&bytes).ok();
@@ -38,11 +38,11 @@ async fn garbage_and_silence_end_in_time_and_disturb_nobody() {
     assert!(a.peers.send(&b.addr, Frame::Raft(vec![1])));
     assert_eq!(b.expect_frame().await, (1, Frame::Raft(vec![1])));
     for (number, stranger) in strangers.into_iter().enumerate() {
-        let took = stranger.await.expect("the stranger ends");
+        let took = stranger.await.expect("the client task finishes");
         // The same timeout applies to outgoing connections, where a hung daemon would delay the
         // next attempt.
         let limit = Duration::from_secs(if number == 0 { 3 } else { 0 });
-        assert!(took < limit + Duration::from_secs(2), "stranger {number}: {took:?}");
+        assert!(took < limit + Duration::from_secs(2), "client {number}: {took:?}");
     }
 }
 
@@ -52,7 +52,11 @@ async fn a_crowd_of_silent_strangers_does_not_shut_out_a_peer() {
     let (mut a, b) = (node(1).await, node(2).await);
     let mut crowd = Vec::new();
     for _ in 0..200 {
-        crowd.push(tokio::net::TcpStream::connect(b.peers.local_addr()).await.expect("it listens"));
+        crowd.push(
+            tokio::net::TcpStream::connect(b.peers.local_addr())
+                .await
+                .expect("the node is listening"),
+        );
     }
     let watch = Stopwatch::start();
     a.peers.set_targets(vec![b.addr.clone()]);

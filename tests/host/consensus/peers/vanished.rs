@@ -13,7 +13,7 @@ fn port_of(address: Option<SocketAddrAny>) -> Option<u16> {
 
 /// Returns this process's sockets for the connections to the listener on this port.
 fn ends(port: u16) -> Vec<BorrowedFd<'static>> {
-    let open = std::fs::read_dir("/proc/self/fd").expect("there is /proc").flatten();
+    let open = std::fs::read_dir("/proc/self/fd").expect("/proc is mounted").flatten();
     let numbers = open.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     // SAFETY: the descriptor is only queried. If it has been closed in the meantime, the query
     // returns an error.

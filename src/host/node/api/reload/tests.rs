@@ -18,7 +18,7 @@ use surus_pure::config::JoinToken;
 /// Replaces `old` with `new` in the node's configuration file.
 fn edit(node: &MadeUp, old: &str, new: &str) {
     let file = node.dir.path().join("surus.yml");
-    let text = std::fs::read_to_string(&file).expect("it is there");
+    let text = std::fs::read_to_string(&file).expect("the file exists");
     std::fs::write(&file, text.replace(old, new)).expect("written");
 }
 
@@ -26,7 +26,7 @@ fn edit(node: &MadeUp, old: &str, new: &str) {
 async fn a_file_that_was_changed_is_in_force_after_a_reload() {
     let node = MadeUp::new("  pg_ctl_timeout: 7\n");
     edit(&node, "timeout: 7", "timeout: 8");
-    reload(&node.context).await.expect("a good file");
+    reload(&node.context).await.expect("the file is valid");
     assert_eq!(node.context.settings().pg_ctl_timeout, Some(8));
 }
 
@@ -38,16 +38,19 @@ async fn a_reload_takes_the_new_user_and_not_the_new_port() {
     let open = PermissionsExt::from_mode(0o755);
     std::fs::set_permissions(node.dir.path(), open).expect("chmod");
     PROGRAMS.iter().for_each(|program| node.install(program, "true"));
-    let own = node.context.postgresql().expect("it has one");
+    let own = node.context.postgresql().expect("the node has a postgresql section");
     if let Err(problem) = local_member::server_of(&own, node.dir.path()) {
         return eprintln!("SKIPPED: {problem}");
     }
     edit(&node, "/pgpass", "/passwords");
-    reload(&node.context).await.expect("a good file");
-    let server = node.context.server().expect("it has one");
+    reload(&node.context).await.expect("the file is valid");
+    let server = node.context.server().expect("the node has a server");
     let to = server.connection;
     assert_eq!((to.user.as_str(), to.port, own.port), ("boss", 1, 5432));
-    assert!(server.pgpass.ends_with("passwords"), "the files of a standby name it from now on");
+    assert!(
+        server.pgpass.ends_with("passwords"),
+        "a standby's files use the new passfile from now on"
+    );
 }
 
 /// Otherwise standbys would switch to the new address immediately, where nothing listens until the
@@ -57,15 +60,23 @@ async fn others_are_sent_to_a_new_address_only_after_the_restart() {
     let node = MadeUp::new("");
     let moved = "listen: 127.0.0.1,10.0.0.9:5432\n  connect_address: 10.0.0.9:5432";
     edit(&node, "listen: 127.0.0.1:5432", moved);
-    node.context.listening_as_configured().expect("it has one");
+    node.context.listening_as_configured().expect("the node has a server");
     node.context.seen.borrow_mut().server.postmaster_alive = true;
     for _ in 0..2 {
-        reload(&node.context).await.expect("a good file"); // the second reload finds no change
+        reload(&node.context).await.expect("the file is valid"); // the second reload finds no change
     }
     let url = || node.context.member().conn_url;
-    assert_eq!(url(), "postgres://10.0.0.1:5432/postgres", "so the log has it");
-    node.context.listening_as_configured().expect("it has one");
-    assert_eq!(url(), "postgres://10.0.0.9:5432/postgres", "it is started there");
+    assert_eq!(
+        url(),
+        "postgres://10.0.0.1:5432/postgres",
+        "the URL from the replicated state is kept"
+    );
+    node.context.listening_as_configured().expect("the node has a server");
+    assert_eq!(
+        url(),
+        "postgres://10.0.0.9:5432/postgres",
+        "the server is started at the new address"
+    );
 }
 
 /// External commands may echo passwords in their output.
@@ -73,9 +84,10 @@ async fn others_are_sent_to_a_new_address_only_after_the_restart() {
 async fn a_password_that_a_reload_brings_is_hidden_from_then_on() {
     let node = MadeUp::new("");
     edit(&node, "username: boss", "username: boss, password: brought-by-reload");
-    let shown = || redact::shown("it said brought-by-reload").expect("no statement");
+    let shown =
+        || redact::shown("it said brought-by-reload").expect("the text is not an SQL statement");
     assert_eq!(shown(), "it said brought-by-reload");
-    reload(&node.context).await.expect("a good file");
+    reload(&node.context).await.expect("the file is valid");
     assert_eq!(shown(), "it said <secret>");
 }
 
@@ -84,10 +96,10 @@ async fn a_password_that_a_reload_brings_is_hidden_from_then_on() {
 async fn an_address_that_is_taken_changes_nothing() {
     let node = MadeUp::new("");
     let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let port = taken.local_addr().expect("it listens").port();
+    let port = taken.local_addr().expect("the listener is bound").port();
     edit(&node, ":8008", &format!(":{port}"));
     for _ in 0..2 {
-        let told = reload(&node.context).await.expect("a good file").join("; ");
+        let told = reload(&node.context).await.expect("the file is valid").join("; ");
         assert!(told.contains("refused: restapi.listen: "), "{told}");
         let restapi = node.context.config().restapi.clone();
         assert_eq!((restapi.listen.port, restapi.connect_address.port), (8008, 8008));
@@ -111,7 +123,10 @@ fn connect(port: u16) -> Link {
     let config = libpq::client(&[], SslMode::Prefer, None).expect("any server is trusted");
     let name = ServerName::try_from("localhost").expect("a name");
     let client = ClientConnection::new(Arc::new(config), name).expect("a client");
-    StreamOwned::new(client, TcpStream::connect(("127.0.0.1", port)).expect("it listens"))
+    StreamOwned::new(
+        client,
+        TcpStream::connect(("127.0.0.1", port)).expect("the REST API is listening"),
+    )
 }
 
 /// Sends a request and keeps the connection open. Returns the connection and the certificate that
@@ -119,7 +134,7 @@ fn connect(port: u16) -> Link {
 async fn ask(mut link: Link) -> (Link, Vec<u8>) {
     let asked = tokio::task::spawn_blocking(move || {
         let request = b"HEAD /liveness HTTP/1.1\r\nHost: localhost\r\n\r\n";
-        link.write_all(request).expect("it is open");
+        link.write_all(request).expect("the connection is open");
         let mut head = Vec::new();
         while !head.ends_with(b"\r\n\r\n") {
             let mut byte = [0];
@@ -129,7 +144,7 @@ async fn ask(mut link: Link) -> (Link, Vec<u8>) {
         let shown = link.conn.peer_certificates().expect("a certificate")[0].to_vec();
         (link, shown)
     });
-    asked.await.expect("it ends")
+    asked.await.expect("the request finishes")
 }
 
 /// Spec: SEC-29.
@@ -142,8 +157,8 @@ async fn a_reload_takes_a_certificate_that_can_be_used() {
     let free = tokio::net::TcpSocket::new_v4().expect("a socket");
     free.set_reuseaddr(true).expect("an option");
     free.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
-    let port = free.local_addr().expect("it is bound").port();
-    let text = std::fs::read_to_string(place.join("surus.yml")).expect("it is there");
+    let port = free.local_addr().expect("the socket is bound").port();
+    let text = std::fs::read_to_string(place.join("surus.yml")).expect("the file exists");
     let name = |certfile: &Path| {
         let restapi = format!("'127.0.0.1:{port}', certfile: {}", certfile.display());
         let text = text.replace("'127.0.0.1:8008'", &restapi);
@@ -160,9 +175,9 @@ async fn a_reload_takes_a_certificate_that_can_be_used() {
     ask(link).await;
 
     std::fs::write(&other, "").expect("written");
-    let told = reload(&node.context).await.expect("the file is as it was").join("; ");
+    let told = reload(&node.context).await.expect("the configuration file is unchanged").join("; ");
     assert!(told.contains("refused: restapi (TLS): restapi.certfile: "), "{told}");
-    assert_eq!(ask(connect(port)).await.1, second, "the one of before goes on");
+    assert_eq!(ask(connect(port)).await.1, second, "the previous certificate stays in use");
 }
 
 /// Other members derive from this setting how to connect to this node.
@@ -173,7 +188,7 @@ async fn a_certificate_that_cannot_be_used_is_not_in_force() {
     std::fs::write(&empty, "").expect("written");
     edit(&node, "'127.0.0.1:8008'", &format!("'127.0.0.1:8008', certfile: {}", empty.display()));
     let before = node.context.config().restapi.tls.clone();
-    let told = reload(&node.context).await.expect("a good file").join("; ");
+    let told = reload(&node.context).await.expect("the file is valid").join("; ");
     assert!(told.contains("refused: restapi (TLS): "), "{told}");
     assert_eq!(node.context.config().restapi.tls, before);
 }
@@ -181,8 +196,11 @@ async fn a_certificate_that_cannot_be_used_is_not_in_force() {
 /// A token only admits a new node. Members authenticate each other by their keys.
 #[actix::test]
 async fn a_token_that_was_changed_counts_until_the_node_is_a_member() {
-    let token =
-        JoinToken::new([7; 16], &[[1; 32]], vec!["10.0.0.2:2380".parse().expect("it is one")]);
+    let token = JoinToken::new(
+        [7; 16],
+        &[[1; 32]],
+        vec!["10.0.0.2:2380".parse().expect("a valid address")],
+    );
     let node = MadeUp::new("");
     std::fs::write(node.dir.path().join("token"), token.text()).expect("written");
     let mut config = (*node.context.config()).clone();
@@ -200,7 +218,7 @@ async fn a_token_that_cannot_be_read_is_not_in_force() {
     node.see(|view| view.cluster.members.clear());
     edit(&node, "self_addr:", "token_file: /absent, self_addr:");
     for _ in 0..2 {
-        let told = reload(&node.context).await.expect("a good file").join("; ");
+        let told = reload(&node.context).await.expect("the file is valid").join("; ");
         assert!(told.contains("refused: raft.token_file: "), "{told}");
         assert_eq!(node.context.config().raft.token_file, None);
     }
@@ -211,7 +229,7 @@ async fn a_token_that_cannot_be_read_is_not_in_force() {
 async fn a_raft_certificate_that_cannot_be_read_is_not_in_force() {
     let node = MadeUp::new("");
     edit(&node, "self_addr:", "tls: {certfile: /absent}, self_addr:");
-    let told = reload(&node.context).await.expect("a good file").join("; ");
+    let told = reload(&node.context).await.expect("the file is valid").join("; ");
     assert!(told.contains("refused: raft.tls: "), "{told}");
     assert_eq!(node.context.config().raft.tls, None);
 }
@@ -226,8 +244,11 @@ async fn a_watchdog_that_cannot_be_opened_leaves_the_old_one() {
     let before = node.context.config().watchdog.clone();
     edit(&node, "automatic", "required");
     edit(&node, "/pipe", "/absent");
-    let told = reload(&node.context).await.expect("a good file").join("; ");
+    let told = reload(&node.context).await.expect("the file is valid").join("; ");
     assert!(told.contains("refused: watchdog.device: "), "{told}");
     assert_eq!(node.context.config().watchdog, before);
-    assert!(lock(&node.context.guarding.deadline).watchdog.is_some(), "it is open again");
+    assert!(
+        lock(&node.context.guarding.deadline).watchdog.is_some(),
+        "the previous watchdog is open again"
+    );
 }

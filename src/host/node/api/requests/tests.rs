@@ -17,16 +17,16 @@ fn is_busy_with(node: &MadeUp, task: &str) {
 async fn a_new_copy_is_ordered_for_a_replica_that_is_free() {
     let node = MadeUp::new("");
     let order = |force| reinitialize(&node.context, force, ReinitOptions::default());
-    assert!(order(true).expect_err("nobody leads").says("no leader"));
+    assert!(order(true).expect_err("there is no leader").says("no leader"));
     node.lease(1);
-    assert!(order(true).expect_err("it leads").says("I am the leader"));
+    assert!(order(true).expect_err("the node is the leader").says("I am the leader"));
     node.lease(2);
     is_busy_with(&node, "restart");
-    assert!(order(false).expect_err("it is busy").says("restart already in progress"));
-    order(true).expect("it need not be free");
+    assert!(order(false).expect_err("the node is busy").says("restart already in progress"));
+    order(true).expect("force overrides a running task");
     assert_eq!(cancel_reinitialize(&node.context), Ok(true));
-    assert_eq!(cancel_reinitialize(&node.context), Ok(false), "there is none");
-    assert!(!node.context.asked.requests.borrow().cancel_build, "the next one may go on");
+    assert_eq!(cancel_reinitialize(&node.context), Ok(false), "no reinitialize is pending");
+    assert!(!node.context.asked.requests.borrow().cancel_build, "the next build is not cancelled");
     node.context.seen.borrow_mut().server.data = DataDirectory::Present {
         system_identifier: "8".into(),
         timeline: 1,
@@ -34,7 +34,7 @@ async fn a_new_copy_is_ordered_for_a_replica_that_is_free() {
         was_primary: true,
         clean: true,
     };
-    assert!(order(true).is_err(), "the data are those of another cluster");
+    assert!(order(true).is_err(), "the data belongs to a different cluster");
 }
 
 #[actix::test]
@@ -46,11 +46,11 @@ async fn a_restart_is_ordered_while_no_other_task_runs() {
         answer.try_recv().ok()
     };
     is_busy_with(&node, "reinitialize");
-    let refused = order().expect("an answer").expect_err("it is busy");
+    let refused = order().expect("an answer").expect_err("the node is busy");
     assert!(refused.says("reinitialize already in progress"), "{refused}");
     assert!(!node.context.asked.requests.borrow().restart);
     node.context.local.send_modify(|local| Arc::make_mut(local).busy = None);
-    assert_eq!(order(), None, "it goes on");
+    assert_eq!(order(), None, "the restart is pending");
     assert!(node.context.asked.requests.borrow().restart);
     assert_eq!(node.context.seen.borrow().restart_timeout_ms, Some(9));
 }
@@ -63,11 +63,11 @@ async fn one_restart_is_scheduled_at_a_time() {
     node.answer(SqlFacts { postmaster_start_time, ..SqlFacts::default() });
     let schedule = || Some(json!({"schedule": "2030-01-01T00:00:00+00:00"}));
     assert!(schedule_restart(&node.context, schedule()));
-    assert!(!schedule_restart(&node.context, schedule()), "there is one");
+    assert!(!schedule_restart(&node.context, schedule()), "a restart is already scheduled");
     let kept = node.context.asked.scheduled_restart.borrow().get().cloned();
-    assert_eq!(kept.expect("it is kept")[STARTED], "then");
+    assert_eq!(kept.expect("the schedule is stored")[STARTED], "then");
     assert!(schedule_restart(&node.context, None));
-    assert!(!schedule_restart(&node.context, None), "there is none");
+    assert!(!schedule_restart(&node.context, None), "no restart is scheduled");
 }
 
 /// Otherwise an operator's request would get a 503 while a failed arbiter is being replaced.
@@ -106,7 +106,7 @@ async fn a_dump_tells_how_the_last_callbacks_ended() {
     node.context.callbacks.borrow_mut().call(&call);
     let running = node.context.callbacks.borrow_mut().take_running();
     for callback in running {
-        callback.await.expect("it ends");
+        callback.await.expect("the callback finishes");
     }
     let told = dump(&node.context)["callbacks"]["on_stop"].clone();
     assert!(told["code"] == 3 && told["took_ms"].is_u64() && told["at"].is_string(), "{told}");
@@ -129,10 +129,13 @@ async fn a_forced_reinitialize_waits_for_the_build_before_it() {
     assert_eq!(tokio::time::timeout(in_time, answer).await, Ok(Ok(Ok(()))));
     let (order, mut answer) = new_copy(true);
     answer_to(&node, order).await;
-    assert!(tokio::time::timeout(soon, &mut answer).await.is_err(), "it is not taken up");
+    assert!(
+        tokio::time::timeout(soon, &mut answer).await.is_err(),
+        "the request has not been picked up"
+    );
     let build = node.context.doing(PgState::CreatingReplica);
     node.context.asked.requests.borrow_mut().reinitialize = false;
-    assert!(tokio::time::timeout(soon, &mut answer).await.is_err(), "one is under way");
+    assert!(tokio::time::timeout(soon, &mut answer).await.is_err(), "a build is still running");
     drop(build);
     let _other = node.context.doing(PgState::Stopping);
     assert_eq!(tokio::time::timeout(in_time, answer).await, Ok(Ok(Ok(()))));
@@ -153,7 +156,8 @@ async fn a_restart_is_given_pg_ctl_timeout_before_it_is_answered() {
     restart(&node.context, None, reply);
     let late = tokio::time::timeout(START_MAX / 2, answer).await;
     assert!(begun.elapsed() > Duration::from_millis(500), "{late:?}");
-    let told = late.expect("in time").expect("an answer").expect_err("it goes on");
+    let told =
+        late.expect("in time").expect("an answer").expect_err("the start is still in progress");
     assert!(told.says("postgres is still starting"), "{told}");
 }
 
@@ -173,8 +177,8 @@ async fn a_change_without_a_consensus_is_refused() {
     let (reply, outcome) = oneshot::channel();
     let command = Command::PatchConfig { patch: json!({"ttl": 30}) };
     answer_to(&node, Request::Propose { command, reply }).await;
-    let refused = outcome.await.expect("an answer").expect_err("nobody agrees");
-    assert!(refused.says("the consensus is gone"), "{refused}");
+    let refused = outcome.await.expect("an answer").expect_err("consensus is not running");
+    assert!(refused.says("the consensus thread has stopped"), "{refused}");
     let of_ours = json!({"standby_cluster": {"host": "10.0.0.2", "port": 5432}});
-    assert!(vet(&node.context, &of_ours).await.is_err(), "it is a member");
+    assert!(vet(&node.context, &of_ours).await.is_err(), "the remote is a member");
 }

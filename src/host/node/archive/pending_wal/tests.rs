@@ -18,11 +18,11 @@ async fn wal_that_is_kept_is_offered_again_after_a_pause() {
     let later = clock::now() + 60_000;
     node.context.seen.borrow_mut().upkeep.offer_at = later;
     keep_offering(&node.context);
-    assert_eq!(offer_at(), later, "its time has not come");
+    assert_eq!(offer_at(), later, "the next attempt is not due yet");
     node.context.seen.borrow_mut().upkeep.offer_at = 0;
     let begun = clock::now();
     keep_offering(&node.context);
-    assert_eq!(offer_at(), Millis::MAX, "an offer runs");
+    assert_eq!(offer_at(), Millis::MAX, "an attempt is running");
     while offer_at() == Millis::MAX {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
@@ -42,18 +42,18 @@ fn segment(server: &Server) -> &'static str {
 async fn wal_that_is_kept_is_gone_once_the_archive_has_it() {
     let archive = "archive_mode: 'on', archive_command: 'test -e DIR/mended'";
     let node = MadeUp::new(&format!("  parameters: {{{archive}}}\n"));
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let (name, begun) = (segment(&server), clock::now());
-    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("it is kept");
+    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("the WAL is retained");
     let next = begun + OFFER_PAUSE_MS..=clock::now() + OFFER_PAUSE_MS;
     assert!(next.contains(&node.context.seen.borrow().upkeep.offer_at));
-    let refused = offer(&node.context, &server).await.expect_err("it is not mended");
+    let refused = offer(&node.context, &server).await.expect_err("the archive is still failing");
     assert!(refused.says("1 files in"), "{refused}");
     assert_eq!(server.kept_for_archive(), Ok(vec![name.to_owned()]));
     std::fs::write(node.dir.path().join("mended"), "").expect("written");
     assert_eq!(offer(&node.context, &server).await, Ok(()));
     segment(&server);
-    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("it is taken");
+    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("the WAL is archived");
     let left = (server.kept_for_archive(), server.waiting_for_archive());
     assert_eq!(left, (Ok(Vec::new()), Ok(Vec::new())));
 }
@@ -67,14 +67,14 @@ async fn wal_without_its_note_is_archived_by_a_former_primary() {
         let node = MadeUp::new(&format!("  parameters: {{{archive}}}\n"));
         node.install_programs();
         node.install("pg_controldata", &control_data(state));
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         std::fs::write(server.data_dir.join("PG_VERSION"), "16\n").expect("written");
         let names = [1, 2, 3].map(|number| write_segment(&server, number));
         let first = format!("pg_wal/archive_status/{}.done", names[0]);
         std::fs::write(server.data_dir.join(first), "").expect("written");
-        hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("it is taken");
+        hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("the WAL is archived");
         let taken = names.map(|name| node.dir.path().join(name).exists());
-        assert_eq!(taken, [false, is_taken, false], "{state}: the last one is written still");
+        assert_eq!(taken, [false, is_taken, false], "{state}: the last segment is incomplete");
     }
 }
 
@@ -83,10 +83,10 @@ async fn wal_without_its_note_is_archived_by_a_former_primary() {
 async fn wal_that_is_kept_while_an_offer_runs_begins_no_second_one() {
     let archive = "archive_mode: 'on', archive_command: 'false'";
     let node = MadeUp::new(&format!("  parameters: {{{archive}}}\n"));
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     segment(&server);
     node.context.seen.borrow_mut().upkeep.offer_at = Millis::MAX;
-    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("it is kept");
+    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("the WAL is retained");
     assert_eq!(node.context.seen.borrow().upkeep.offer_at, Millis::MAX);
 }
 
@@ -96,9 +96,11 @@ async fn what_a_library_is_to_archive_is_kept() {
     for (library, kept) in [("basic_archive", 1), ("", 0)] {
         let archive = "archive_mode: 'on', archive_command: 'true', archive_library";
         let node = MadeUp::new(&format!("  parameters: {{{archive}: '{library}'}}\n"));
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         segment(&server);
-        hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("it is taken or kept");
+        hand_over(&node.context, &server, HAND_OVER_MAX)
+            .await
+            .expect("the WAL is archived or retained");
         assert_eq!(server.kept_for_archive().map(|kept| kept.len()), Ok(kept), "{library}");
     }
 }
@@ -109,11 +111,11 @@ async fn what_is_kept_for_a_library_is_archived_once_this_member_leads() {
     let archive = "archive_mode: 'on', archive_library: 'basic_archive'";
     let node = MadeUp::new(&format!("  parameters: {{{archive}}}\n"));
     node.runs_at(answering(|_| vec!["000000020000000000000005".into()]).await);
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let name = segment(&server);
-    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("it is kept");
+    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("the WAL is retained");
     let wal = server.data_dir.join("pg_wal").join(name);
-    std::fs::remove_file(&wal).expect("it was there"); // as a checkpoint would
+    std::fs::remove_file(&wal).expect("the segment exists"); // as a checkpoint would
     let takes =
         format!("cd pg_wal/archive_status; test -e ../{name} && mv {name}.ready {name}.done");
     let script = format!("trap '({takes})' HUP\nwhile :; do sleep 0.01; done");
@@ -131,16 +133,21 @@ async fn a_library_that_refuses_what_is_kept_is_left_alone_for_a_while() {
     let archive = "archive_mode: 'on', archive_library: 'basic_archive'";
     let node = MadeUp::new(&format!("  parameters: {{{archive}}}\n"));
     node.runs_at(answering(|_| vec!["000000010000000000000001".into()]).await);
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let name = segment(&server);
-    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("it is kept");
+    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("the WAL is retained");
     node.lease(1);
     node.answer(SqlFacts::default());
-    let refused = offer(&node.context, &server).await.expect_err("it is written still");
-    assert!(refused.says("not of the WAL"), "{refused}");
+    let refused =
+        offer(&node.context, &server).await.expect_err("the segment is still being written");
+    assert!(refused.says("not part of the WAL"), "{refused}");
     let last = node.context.seen.borrow().upkeep.refused_last.clone();
-    assert_eq!(last, name, "the next offer begins with others");
-    assert_eq!(offer(&node.context, &server).await, Ok(()), "it is not asked");
+    assert_eq!(last, name, "the next attempt starts with other files");
+    assert_eq!(
+        offer(&node.context, &server).await,
+        Ok(()),
+        "the library is not called during the backoff"
+    );
     assert_eq!(server.kept_for_archive().map(|kept| kept.len()), Ok(1));
 }
 
@@ -155,11 +162,13 @@ async fn wal_is_handed_to_the_command_that_the_primary_had() {
     {
         let all = "  parameters: {archive_mode: 'on', archive_command: 'true'}\n";
         let node = MadeUp::new(&format!("{all}  parameters_primary: {{{more}}}\n"));
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let name = segment(&server);
         let file = server.data_dir.join("postgresql.auto.conf");
         std::fs::write(file, auto_conf).expect("written");
-        hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("it is taken or kept");
+        hand_over(&node.context, &server, HAND_OVER_MAX)
+            .await
+            .expect("the WAL is archived or retained");
         let kept = if takes_it { Vec::new() } else { vec![name.to_owned()] };
         assert_eq!(server.kept_for_archive(), Ok(kept), "{more} {auto_conf}");
         assert_eq!(node.dir.path().join("asked").exists(), takes_it);
@@ -170,25 +179,29 @@ async fn wal_is_handed_to_the_command_that_the_primary_had() {
 #[actix::test]
 async fn wal_that_is_kept_during_an_offer_begins_no_second_one() {
     let node = MadeUp::new("  parameters: {Archive_Mode: 'on', ARCHIVE_COMMAND: 'false'}\n");
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let name = segment(&server);
     node.context.seen.borrow_mut().upkeep.offer_at = Millis::MAX;
-    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("it is kept");
+    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("the WAL is retained");
     assert_eq!(server.kept_for_archive(), Ok(vec![name.to_owned()]));
-    assert_eq!(node.context.seen.borrow().upkeep.offer_at, Millis::MAX, "the offer runs");
+    assert_eq!(
+        node.context.seen.borrow().upkeep.offer_at,
+        Millis::MAX,
+        "the attempt is still running"
+    );
 }
 
 /// A running PostgreSQL archives its own WAL and may be writing to that same file.
 #[actix::test]
 async fn wal_of_a_server_that_runs_is_left_to_it() {
     let node = MadeUp::new("  parameters: {archive_mode: 'on', archive_command: 'true'}\n");
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let waiting = Ok(vec![segment(&server).to_owned()]);
     let running = Process::start(&server, "postgres", "");
     hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("nothing is done");
     assert_eq!(server.waiting_for_archive(), waiting);
     drop(running);
-    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("it is taken");
+    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("the WAL is archived");
     assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
 }
 
@@ -197,9 +210,9 @@ async fn wal_of_a_server_that_runs_is_left_to_it() {
 async fn wal_is_kept_where_the_settings_cannot_be_read() {
     let node = MadeUp::new("");
     node.install("postgres", "exit 1");
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let name = segment(&server);
-    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("it is kept");
+    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("the WAL is retained");
     assert_eq!(server.kept_for_archive(), Ok(vec![name.to_owned()]));
 }
 
@@ -220,7 +233,7 @@ async fn data_stay_whose_wal_can_neither_be_archived_nor_kept() {
         node.install_programs();
         node.install("psql", "echo '7000000000000000007|1|0/3000060|'");
         node.install("delta", "echo > $0.ran");
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         segment(&server);
         std::fs::write(server.data_dir.join("PG_VERSION"), "16").expect("written");
         server.mark_unfinished("basebackup").expect("marked");

@@ -46,7 +46,7 @@ async fn count_within(context: &Rc<NodeContext>, sql: &mut SqlFacts, at_most: Du
 async fn search(context: Rc<NodeContext>, wanted: HeldWal, replayed: Lsn) {
     let found = find(&context, replayed).await;
     if let Err(problem) = &found {
-        context.warn_once(&format!("cannot see how much WAL this standby holds: {problem}"));
+        context.warn_once(&format!("could not determine the end of this standby's WAL: {problem}"));
     }
     let mut seen = context.seen.borrow_mut();
     // Another recovery may have started in the meantime.
@@ -110,7 +110,7 @@ mod tests {
         for (started, recovery_pid) in [("1", 7), ("1", 7), ("1", 8), ("2", 8)] {
             assert_eq!(shown(&node, started, recovery_pid).await, (0x300_0088, false));
         }
-        let asked = std::fs::read_to_string(asked).expect("pg_waldump was asked");
+        let asked = std::fs::read_to_string(asked).expect("pg_waldump was run");
         // Otherwise a stale record in a recycled file would be accepted without the preceding
         // record that it refers to.
         let range = "--start=0/2F00000 --quiet 000000010000000000000002 000000010000000000000003";
@@ -143,9 +143,11 @@ mod tests {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(30), is_found).await.expect("it goes on");
-        let asked = std::fs::read_to_string(asked).expect("pg_waldump was asked");
-        assert_eq!(asked.lines().count(), 1, "one search is enough");
+        tokio::time::timeout(Duration::from_secs(30), is_found)
+            .await
+            .expect("the search continues in the background");
+        let asked = std::fs::read_to_string(asked).expect("pg_waldump was run");
+        assert_eq!(asked.lines().count(), 1, "only one search runs");
     }
 
     /// Otherwise a leader that crashed right after a segment switch would rejoin as a standby five
@@ -154,11 +156,14 @@ mod tests {
     async fn no_commit_is_looked_for_behind_the_last_segment() {
         let node = node();
         node.install("pg_waldump", "exit 1");
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let end = Lsn(0x400_0000);
         assert_eq!(server.wal_from(1, end).await, Ok((end, 0)));
-        assert!(server.wal_from(1, Lsn(0x300_0000)).await.is_err(), "that segment is there");
-        assert!(server.wal_from(2, end).await.is_err(), "it is another timeline's end");
+        assert!(server.wal_from(1, Lsn(0x300_0000)).await.is_err(), "that segment exists");
+        assert!(
+            server.wal_from(2, end).await.is_err(),
+            "the LSN is the end of a different timeline"
+        );
     }
 
     #[actix::test]
@@ -168,6 +173,6 @@ mod tests {
         assert_eq!(shown(&node, "1", 7).await, (0, true));
         let nothing = "echo 'could not find a valid record after 0/3000060' >&2; exit 1";
         node.install("pg_waldump", nothing);
-        assert_eq!(shown(&node, "1", 7).await, (0, false), "all is replayed");
+        assert_eq!(shown(&node, "1", 7).await, (0, false), "all WAL is replayed");
     }
 }

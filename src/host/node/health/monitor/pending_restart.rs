@@ -71,7 +71,8 @@ async fn find_pending(context: &Rc<NodeContext>, server: &Server) {
         Err(problem) => {
             let seen = &mut *context.seen.borrow_mut();
             seen.settings.loaded.clear();
-            let text = format!("could not see which settings wait for a restart: {problem}");
+            let text =
+                format!("could not determine which settings are pending a restart: {problem}");
             if seen.complaints.is_due(&text, Instant::now()) {
                 tracing::warn!("{text}");
             }
@@ -106,7 +107,7 @@ async fn pending_on(server: &Server, arguments: &[String]) -> Result<Map<String,
     let session = server.session("Surus settings").await?;
     let told = session.value(CHANGED_IN_FILES).await?.unwrap_or_default();
     let mut pending: Map<String, Value> =
-        serde_json::from_str(&told).context("PostgreSQL gave no list of them")?;
+        serde_json::from_str(&told).context("could not parse the list of pending settings")?;
     let reads = session.value(READS).await?.unwrap_or_default();
     let (own, running) = (server.clone(), reads.clone());
     if blocking(move || own.is_read_elsewhere(&running)).await? {

@@ -46,7 +46,9 @@ pub async fn watch_postmaster(context: Rc<NodeContext>, node: Recipient<Postgres
                 died(&context, &node);
             }
             Err(problem) => {
-                context.warn_once(&format!("cannot see whether PostgreSQL runs: {problem}"));
+                context.warn_once(&format!(
+                    "could not determine whether PostgreSQL is running: {problem}"
+                ));
                 tokio::time::sleep(POLL_AGAIN).await;
             }
         }
@@ -60,7 +62,7 @@ fn name_to_guard(context: &NodeContext, pid: i32) -> bool {
     match guard.map_or(Ok(()), |guard| guard.watch(pid)) {
         Ok(()) => true,
         Err(problem) => {
-            context.warn_once(&format!("the guard cannot be told of process {pid}: {problem}"));
+            context.warn_once(&format!("could not pass PID {pid} to the guard: {problem}"));
             false
         }
     }
@@ -102,12 +104,12 @@ async fn look_at_data(context: &Rc<NodeContext>, at_most: Duration) {
         Err(_) => return,
         Ok(Ok(in_place)) => !in_place && context.seen.borrow().server.postmaster_alive,
         Ok(Err(problem)) => {
-            tracing::warn!(%problem, "nothing follows from that");
+            tracing::warn!(%problem, "could not check the data directory; taking no action");
             return;
         }
     };
     if gone && !context.seen.borrow().server.data_is_gone {
-        tracing::error!(dir = %dir.display(), "the data directory is gone, or is another one now");
+        tracing::error!(dir = %dir.display(), "the data directory has been removed or replaced");
         context.wake.cycle.notify_one();
     }
     context.seen.borrow_mut().server.data_is_gone = gone;
@@ -153,9 +155,9 @@ mod tests {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(30), is_told).await.expect("it is told");
+        tokio::time::timeout(Duration::from_secs(30), is_told).await.expect("the flow is notified");
         let others = tokio::time::timeout(Duration::ZERO, node.context.wake.poll.notified());
-        assert!(others.await.is_ok(), "so are the other members");
+        assert!(others.await.is_ok(), "the other members are notified too");
     }
 
     /// An operator may start the server during a pause. It must not be shown as stopped, and the
@@ -163,7 +165,7 @@ mod tests {
     #[actix::test]
     async fn a_server_that_is_found_counts_as_running() {
         let node = MadeUp::new("");
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let running = Process::start(&server, "postgres", "");
         let guard = Rc::new(Guard::unread(3, clock::now() + 60_000));
         *node.context.guarding.process.borrow_mut() = Some(guard.clone());
@@ -175,8 +177,8 @@ mod tests {
         };
         let is_seen = tokio::time::timeout(Duration::from_secs(30), is_seen);
         tokio::select! {
-            () = watching => panic!("it goes on"),
-            seen = is_seen => seen.expect("it is seen, and its guard is told"),
+            () = watching => panic!("the watcher must not return"),
+            seen = is_seen => seen.expect("the server is detected and its PID is passed to the guard"),
         }
         assert_eq!(guard.named(), running.pid().unsigned_abs());
     }
@@ -227,10 +229,10 @@ mod tests {
             node.context.seen.borrow().server.data_is_gone
         };
         assert!(gone(true).await && node.is_woken().await);
-        assert!(!gone(false).await, "no server needs them");
+        assert!(!gone(false).await, "no server is running");
         std::fs::create_dir(node.dir.path().join("data/global")).expect("mkdir");
-        std::os::unix::fs::symlink(&control, &control).expect("a link that leads nowhere");
-        assert!(!gone(true).await, "it cannot be seen");
+        std::os::unix::fs::symlink(&control, &control).expect("a symlink loop");
+        assert!(!gone(true).await, "the check is inconclusive");
         std::fs::remove_file(&control).and_then(|()| std::fs::write(&control, "")).expect("there");
         assert!(!gone(true).await && !node.is_woken().await);
     }
@@ -243,7 +245,7 @@ mod tests {
         node.context.seen.borrow_mut().server.postmaster_alive = true;
         let hangs = DATA_POLL.lock().await;
         look_at_data(&node.context, Duration::from_millis(50)).await;
-        assert!(!node.context.seen.borrow().server.data_is_gone, "nothing follows from silence");
+        assert!(!node.context.seen.borrow().server.data_is_gone, "a timeout is inconclusive");
         drop(hangs);
         watch_data(&node.context).await;
         assert!(node.context.seen.borrow().server.data_is_gone);

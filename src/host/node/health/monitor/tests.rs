@@ -15,7 +15,7 @@ fn questions_that_wait_are_answered_by_one_poll() {
     for round in [7, 7, 9, 7] {
         assert!(ask.send(Word::AskFresh(round)).is_ok(), "taken");
     }
-    let first = words.try_recv().expect("it waits");
+    let first = words.try_recv().expect("a request is pending");
     assert_eq!(rounds(first, &mut words), BTreeSet::from([7, 9]));
     assert!(words.try_recv().is_err());
 }
@@ -28,8 +28,8 @@ async fn a_long_loop_wait_makes_no_poll_rarer() {
     let (_ask, words) = mpsc::unbounded_channel();
     let is_told = || node.context.seen.borrow().serial > 0;
     tokio::select! {
-        () = keep_polling(node.context.clone(), words) => panic!("it goes on"),
-        soon = within(Duration::from_secs(20), is_told) => assert!(soon, "the others hear nothing"),
+        () = keep_polling(node.context.clone(), words) => panic!("the poller must not return"),
+        soon = within(Duration::from_secs(20), is_told) => assert!(soon, "no facts were published"),
     }
 }
 
@@ -45,7 +45,7 @@ async fn a_busy_server_may_take_half_of_retry_timeout() {
     let login = async {
         let (mut client, _) = listener.accept().await.expect("a client");
         let mut packet = [0; 4096];
-        let length = client.read(&mut packet).await.expect("it asks");
+        let length = client.read(&mut packet).await.expect("the client sends a startup packet");
         String::from_utf8_lossy(&packet[..length]).into_owned()
     };
     let (login, ()) = tokio::join!(login, poll(&node.context, 0));
@@ -64,14 +64,18 @@ async fn a_primary_says_where_its_timeline_began() {
     };
     let switch = Some(Switch { timeline: 2, at: Lsn(0x500_0000) });
     assert_eq!([began(3, false).await, began(1, false).await], [switch, None]);
-    assert_eq!(began(3, true).await, switch, "a standby, too; not that of the timeline read last");
+    assert_eq!(
+        began(3, true).await,
+        switch,
+        "a standby reports it too, and the cached value of another timeline is not used"
+    );
     let file = node.dir.path().join("data/pg_wal/00000003.history");
     std::fs::write(file, "2\t0/6000000\tb\n").expect("written");
-    assert_eq!(began(3, true).await, switch, "it is known");
+    assert_eq!(began(3, true).await, switch, "the value is cached");
     let postmaster_start_time = String::from("later");
     let sql = SqlFacts { timeline: 3, postmaster_start_time, ..SqlFacts::default() };
     let switch = Some(Switch { timeline: 2, at: Lsn(0x600_0000) });
-    assert_eq!(left(&node.context, &sql).await, switch, "another copy has another timeline 3");
+    assert_eq!(left(&node.context, &sql).await, switch, "rebuilt data has a different timeline 3");
 }
 
 /// Otherwise the hanging disk would not be reported to any member, and no other member would take
@@ -88,7 +92,7 @@ fn a_disk_that_hangs_does_not_hold_up_the_thread_that_polls() {
         tokio::task::spawn_blocking(move || disk.recv().ok()); // occupies the only blocking thread
         let sql = SqlFacts { timeline: 3, ..SqlFacts::default() };
         let looks = tokio::time::timeout(Duration::from_millis(20), left(&node.context, &sql));
-        assert!(looks.await.is_err(), "it read the file itself");
+        assert!(looks.await.is_err(), "the polling thread read the file itself");
         drop(answers);
     });
 }
@@ -114,36 +118,39 @@ async fn the_poll_that_began_last_says_what_postgresql_is() {
     assert_eq!(known(), (Role::Primary, false, true));
     node.context.seen.borrow_mut().server.postmaster_alive = false;
     note(&node.context, begin(), Ok(SqlFacts { in_recovery: true, ..SqlFacts::default() }));
-    assert_eq!(known(), (Role::Replica, false, false), "it has ended meanwhile");
+    assert_eq!(known(), (Role::Replica, false, false), "the server has exited in the meantime");
 }
 
 /// Otherwise, once it is a standby again, it would follow with rows that no other node has.
 #[actix::test]
 async fn a_poll_that_finds_a_second_primary_notes_it() {
     let node = MadeUp::new("");
-    let server = node.context.server().expect("it has one");
-    let copy = server.name_copy().await.expect("it gets a number");
+    let server = node.context.server().expect("the node has a server");
+    let copy = server.name_copy().await.expect("a copy ID is assigned");
     node.lease(2);
     node.see(|view| view.cluster.pause = Some(Pause::default()));
     lock(&node.context.guarding.deadline).knows_guard = true;
     node.runs_at(telling(false, 3).await);
     poll(&node.context, 0).await;
     assert_eq!(server.beside_on(copy).await, Ok(Some(3)));
-    let sql = node.context.seen.borrow().server.sql.clone().expect("it answers");
-    assert!(!sql.names_are_ours, "a person has set n9: the log counts on no such standby");
+    let sql = node.context.seen.borrow().server.sql.clone().expect("the server responds");
+    assert!(
+        !sql.names_are_ours,
+        "n9 was set manually, and the replicated state does not rely on it"
+    );
 }
 
 /// Otherwise the arbiter would mistake the standby's own writes for a leader's commits (P2).
 #[actix::test]
 async fn a_poll_tells_that_a_standby_was_a_second_primary() {
     let node = MadeUp::new("");
-    let server = node.context.server().expect("it has one");
-    let copy = server.name_copy().await.expect("it gets a number");
+    let server = node.context.server().expect("the node has a server");
+    let copy = server.name_copy().await.expect("a copy ID is assigned");
     node.context.seen.borrow_mut().local_copy.id = copy;
     server.note_beside(3).await.expect("noted");
     node.runs_at(telling(true, 3).await);
     poll(&node.context, 0).await;
-    let sql = node.context.seen.borrow().server.sql.clone().expect("it answers");
+    let sql = node.context.seen.borrow().server.sql.clone().expect("the server responds");
     assert!(sql.is_beside());
 }
 
@@ -167,7 +174,7 @@ fn a_failure_is_told_when_it_changes_and_when_it_ends() {
     assert_eq!(change(Some(&denied), Some(&failed), false), Some(Change::Failed("no")));
     assert_eq!(change(Some(&failed), Some(&failed), false), None);
     assert_eq!(change(Some(&failed), None, true), Some(Change::Ended));
-    assert_eq!(change(Some(&failed), None, false), None, "it may only have stopped");
+    assert_eq!(change(Some(&failed), None, false), None, "the server may merely have stopped");
     assert_eq!(change(None, None, true), None);
 }
 
@@ -183,9 +190,9 @@ async fn a_cycle_follows_at_once_where_the_server_has_changed() {
         assert_eq!(fingerprint(&node.context), (Some(in_recovery), true, true));
     }
     poll(&node.context, 0).await;
-    assert!(node.is_woken().await, "nothing listens at its address");
+    assert!(node.is_woken().await, "nothing listens at the server's address");
     poll(&node.context, 0).await;
-    assert!(!node.is_woken().await, "it is as before");
+    assert!(!node.is_woken().await, "the state is unchanged");
 }
 
 #[actix::test]

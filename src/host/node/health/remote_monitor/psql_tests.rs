@@ -45,16 +45,23 @@ const CREATE: &str = "CREATE_REPLICATION_SLOT";
 async fn the_host_that_accepts_writes_is_followed_by_the_slot() {
     let three = node("10.1.0.1,10.1.0.2,10.1.0.3");
     three.see(|view| view.cluster.config_version = 7);
-    let facts = must_be_same_cluster(&three.context).await.expect("it may be ours");
+    let facts =
+        must_be_same_cluster(&three.context).await.expect("the remote may be the same cluster");
     assert_eq!(facts.answered_by.as_deref(), Some("10.1.0.3:5432"));
     assert_eq!((facts.timeline, facts.accepts_writes), (3, Some(true)));
     assert_eq!(facts.config_version, 7, "the section may name another remote soon");
     assert_eq!((facts.problems.len(), asked(&three, CREATE)), (0, 1), "{facts:?}");
 
     for (hosts, problems) in [("10.1.0.1,10.1.0.2", 1), ("10.1.0.2", 0)] {
-        let facts = must_be_same_cluster(&node(hosts).context).await.expect("it may be ours");
+        let facts = must_be_same_cluster(&node(hosts).context)
+            .await
+            .expect("the remote may be the same cluster");
         assert_eq!(facts.answered_by.as_deref(), Some("10.1.0.2:5432"));
-        assert_eq!(facts.problems.len(), problems, "PostgreSQL waits for another: {facts:?}");
+        assert_eq!(
+            facts.problems.len(),
+            problems,
+            "PostgreSQL waits for a writable host: {facts:?}"
+        );
     }
 }
 
@@ -65,17 +72,18 @@ async fn a_slot_that_stays_in_use_is_told_until_it_is_free() {
     fs::write(&taken, "").expect("written");
     let look = async || {
         let before = asked(&node, CREATE);
-        let facts = must_be_same_cluster(&node.context).await.expect("it may be ours");
+        let facts =
+            must_be_same_cluster(&node.context).await.expect("the remote may be the same cluster");
         (facts.slot_busy_looks, facts.problems.len(), asked(&node, CREATE) - before)
     };
-    assert_eq!(look().await, (1, 0, 1), "it may be the member before us");
+    assert_eq!(look().await, (1, 0, 1), "the previous standby leader may still be using the slot");
     assert_eq!(look().await, (2, 1, 1));
-    assert_eq!(look().await, (2, 1, 1), "the count does not run over");
-    fs::remove_file(&taken).expect("it is there");
+    assert_eq!(look().await, (2, 1, 1), "the count saturates");
+    fs::remove_file(&taken).expect("the file exists");
     let replication_state = Some(String::from("streaming"));
     node.answer(SqlFacts { in_recovery: true, replication_state, ..SqlFacts::default() });
-    assert_eq!(look().await, (0, 0, 1), "it streams without the slot");
-    assert_eq!(look().await, (0, 0, 0), "it streams by the slot");
+    assert_eq!(look().await, (0, 0, 1), "the node streams without the slot");
+    assert_eq!(look().await, (0, 0, 0), "the node streams through the slot");
 }
 
 /// No standby would use the slot, and it would retain the other site's WAL until the disk is full.
@@ -85,7 +93,7 @@ async fn no_slot_is_made_on_the_remote_where_none_are_used() {
     let mut config = section("10.1.0.3");
     config["postgresql"] = json!({"use_slots": false});
     node.configure(&config);
-    must_be_same_cluster(&node.context).await.expect("it may be ours");
+    must_be_same_cluster(&node.context).await.expect("the remote may be the same cluster");
     assert_eq!(asked(&node, CREATE), 0);
 }
 
@@ -96,10 +104,12 @@ async fn another_cluster_is_never_followed() {
     let change = section("10.1.0.2");
     assert_eq!(check_section(&node.context, &change).await, Ok(()));
     node.lease(1);
-    let refused = check_section(&node.context, &change).await.expect_err("it is another one");
+    let refused =
+        check_section(&node.context, &change).await.expect_err("the remote is a different cluster");
     assert!(refused.says("it cannot be followed; nothing was changed"), "{refused}");
-    let refused = must_be_same_cluster(&node.context).await.expect_err("it is another one");
-    assert!(refused.says("it is another cluster and is not followed"), "{refused}");
+    let refused =
+        must_be_same_cluster(&node.context).await.expect_err("the remote is a different cluster");
+    assert!(refused.says("it is a different cluster and is not followed"), "{refused}");
     assert_eq!(asked(&node, CREATE), 0);
 }
 
@@ -118,7 +128,7 @@ async fn a_standby_leader_looks_at_its_remote_with_pauses() {
     tokio::time::sleep(Duration::from_millis(500)).await;
     assert_eq!(asked(&node, "IDENTIFY_SYSTEM"), 1);
     node.lease(2);
-    assert!(becomes(false).await, "another one leads");
+    assert!(becomes(false).await, "another member is the leader");
 }
 
 #[actix::test]

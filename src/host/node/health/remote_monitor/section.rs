@@ -31,15 +31,16 @@ pub async fn check_section(context: &Rc<NodeContext>, change: &Value) -> Result<
     let Some(section) = wanted.filter(|_| context.server().is_ok()) else { return Ok(()) };
     if let Some(name) = own_member(&view.cluster, &section) {
         return Err(problem!(
-            "standby_cluster names {name}, a member of this very cluster; nothing was changed"
+            "standby_cluster points to {name}, which is a member of this cluster; nothing was \
+             changed"
         ));
     }
     let facts = ask(context, &context.server()?, &section).await;
     let identity = view.cluster.system_identifier();
     if facts.standing(identity) == RemoteRelation::Foreign {
         return Err(problem!(
-            "standby_cluster: {} has the system identifier {}, this cluster has {}: it cannot be \
-             followed; nothing was changed",
+            "standby_cluster: {} has system identifier {}, but this cluster has {}, so it cannot \
+             be followed; nothing was changed",
             facts.address,
             facts.system_identifier,
             identity.unwrap_or_default()
@@ -85,10 +86,15 @@ mod tests {
     async fn a_section_that_names_a_member_is_refused_unless_it_is_there() {
         let node = MadeUp::new("");
         let section = json!({"standby_cluster": {"host": "10.0.0.2", "port": 5432}});
-        let refused = check_section(&node.context, &section).await.expect_err("it is n2");
-        assert!(refused.says("a member of this very cluster"), "{refused}");
+        let refused =
+            check_section(&node.context, &section).await.expect_err("the remote is the member n2");
+        assert!(refused.says("which is a member of this cluster"), "{refused}");
         node.see(|view| view.cluster.config = Some(section.clone()));
-        assert_eq!(check_section(&node.context, &section).await, Ok(()), "nothing changes");
+        assert_eq!(
+            check_section(&node.context, &section).await,
+            Ok(()),
+            "the section is unchanged"
+        );
         assert_eq!(check_section(&node.context, &json!({"ttl": 30})).await, Ok(()));
     }
 }

@@ -8,11 +8,11 @@ use surus_pure::cluster::facts::sql::SqlFacts;
 #[actix::test]
 async fn a_remote_that_does_not_answer_is_not_known_to_be_ours() {
     let node = MadeUp::new("");
-    let none = must_be_same_cluster(&node.context).await.expect_err("it follows nobody");
-    assert!(none.says("no standby cluster"), "{none}");
+    let none = must_be_same_cluster(&node.context).await.expect_err("no remote is configured");
+    assert!(none.says("no longer a standby cluster"), "{none}");
     node.configure(&json!({"standby_cluster": {"host": "127.0.0.1", "port": 1}}));
     let silent = must_be_same_cluster(&node.context).await.expect_err("nothing listens");
-    assert!(silent.says("127.0.0.1:1 does not answer"), "{silent}");
+    assert!(silent.says("127.0.0.1:1 does not respond"), "{silent}");
 }
 
 #[actix::test]
@@ -44,7 +44,7 @@ async fn only_a_leader_that_is_fed_watches_its_remote_calmly() {
     let node = MadeUp::new("");
     let standby = json!({"standby_cluster": {"host": "10.1.0.1", "port": 5432}});
     node.configure(&standby);
-    assert_eq!(duty(&node.context), None, "nobody leads");
+    assert_eq!(duty(&node.context), None, "there is no leader");
     node.lease(1);
     assert!(duty(&node.context).is_some());
     let well = RemoteFacts::default();

@@ -11,9 +11,12 @@ fn a_crashed_leader_that_lost_its_lease_is_told_once() {
     let (leads, stands) = (Some(Role::Primary), Some(Role::StandbyLeader));
     assert!(leads_no_more(leads, false, false, false));
     assert!(leads_no_more(stands, false, false, false));
-    assert!(!leads_no_more(leads, false, false, true), "it is being brought back");
-    assert!(!leads_no_more(leads, true, false, false), "on_stop said it");
-    assert!(!leads_no_more(leads, false, true, false), "it runs: on_stop comes");
+    assert!(!leads_no_more(leads, false, false, true), "the server is being restarted");
+    assert!(!leads_no_more(leads, true, false, false), "on_stop has already reported it");
+    assert!(
+        !leads_no_more(leads, false, true, false),
+        "the server is running, so on_stop will follow"
+    );
     for told in [None, Some(Role::Demoted), Some(Role::Replica)] {
         assert!(!leads_no_more(told, false, false, false), "{told:?}");
     }
@@ -60,9 +63,9 @@ async fn a_standby_that_begins_to_lead_is_told_while_it_serves() {
     };
     let replica = Some(Role::Replica);
     assert_eq!(told(true, replica, 1), Some(Role::StandbyLeader));
-    assert_eq!(told(false, replica, 1), replica, "its start will say it");
-    assert_eq!(told(true, None, 1), None, "nobody was told of its start");
-    assert_eq!(told(true, replica, 2), replica, "another one leads");
+    assert_eq!(told(false, replica, 1), replica, "the start will report the role");
+    assert_eq!(told(true, None, 1), None, "the start has not been reported");
+    assert_eq!(told(true, replica, 2), replica, "another member is the leader");
 }
 
 /// Runs `call` and returns the line that the callback script writes.
@@ -72,7 +75,7 @@ async fn words(node: &MadeUp, call: impl FnOnce(&Rc<NodeContext>)) -> String {
     for _ in 0..1000 {
         let text = std::fs::read_to_string(&note).unwrap_or_default();
         if let Some(words) = text.strip_suffix('\n') {
-            std::fs::remove_file(&note).expect("it is there");
+            std::fs::remove_file(&note).expect("the file exists");
             return words.to_owned();
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -98,7 +101,11 @@ async fn each_occasion_is_told_with_the_role_of_then() {
     assert_eq!(words(&node, |context| started(context, replica)).await, "on_start replica");
     after(Some(State::Restarting), replica);
     assert_eq!(words(&node, |context| started(context, replica)).await, "on_restart replica");
-    assert_eq!(words(&node, reloaded).await, "on_reload replica", "not that of the last poll");
+    assert_eq!(
+        words(&node, reloaded).await,
+        "on_reload replica",
+        "the role must not come from the last poll"
+    );
     assert_eq!(words(&node, |context| pointed(context, true)).await, "on_reload replica");
     after(None, Role::StandbyLeader);
     assert_eq!(words(&node, |context| pointed(context, false)).await, "on_role_change replica");
@@ -139,7 +146,7 @@ async fn callbacks_wait_for_their_turn_where_they_are_to() {
     started(&node.context, Role::Replica);
     stopped(&node.context, Role::Replica);
     finish(&node.context).await;
-    let told = std::fs::read_to_string(node.dir.path().join("told")).expect("they ran");
+    let told = std::fs::read_to_string(node.dir.path().join("told")).expect("the callbacks ran");
     assert_eq!(told, "on_start\non_stop\n");
 }
 
@@ -155,7 +162,7 @@ async fn callbacks_of_a_stop_are_waited_for() {
     stopped(&node.context, Role::Primary);
     node.context.seen.borrow_mut().server.postmaster_alive = true;
     finish(&node.context).await;
-    assert!(!is_told(), "PostgreSQL runs on: it is paused");
+    assert!(!is_told(), "PostgreSQL keeps running in pause mode");
     std::fs::write(node.dir.path().join("go"), "").expect("written");
     node.context.seen.borrow_mut().server.postmaster_alive = false;
     finish(&node.context).await;

@@ -32,7 +32,7 @@ pub async fn drop_unready(context: &NodeContext, server: &Server, timeline: u32)
     let dropping = async {
         for name in &useless {
             if let Err(problem) = drop_ahead(context, server, name).await {
-                tracing::warn!(name, %problem, "a logical slot that is not ready is still there");
+                tracing::warn!(name, %problem, "could not drop a logical slot that is not ready");
             }
         }
     };
@@ -43,7 +43,7 @@ pub async fn drop_unready(context: &NodeContext, server: &Server, timeline: u32)
 /// was therefore created by its consumer.
 async fn drop_ahead(context: &NodeContext, server: &Server, name: &str) -> Result<(), Problem> {
     if !server.drop_slot(name).await? {
-        return Err("a client uses it".into());
+        return Err("the slot is in use by a client".into());
     }
     tell_lost(name);
     let mut known = known(context)?;
@@ -54,8 +54,8 @@ async fn drop_ahead(context: &NodeContext, server: &Server, name: &str) -> Resul
 fn tell_lost(name: &str) {
     tracing::error!(
         name,
-        "this logical slot could not follow the change of the leader: its consumer has to begin anew; \
-         create the slot by hand, or take it out of `slots` and put it in again"
+        "this logical slot was lost in the leader change, so its consumer must resynchronize; \
+         create the slot manually, or remove it from `slots` and add it again"
     );
 }
 
@@ -89,7 +89,8 @@ pub async fn lead_on(context: &Rc<NodeContext>, server: &Server) {
         Err(problem) => Err(problem),
     };
     if let Err(problem) = judged {
-        tracing::error!(%problem, "a logical slot that must not be used may still be there");
+        tracing::error!(%problem, "could not check the logical slots after the promotion; a slot that must not be used \
+             may still exist");
         context.wake.housekeeping.set(true);
         context.wake.cycle.notify_one();
     }
@@ -104,7 +105,7 @@ async fn as_leader(context: &Rc<NodeContext>) -> Result<SqlFacts, Problem> {
         match sql.filter(|sql| !sql.in_recovery) {
             Some(sql) => return Ok(sql),
             None if clock::now() > begun + ANSWER_MS_MAX => {
-                return Err("PostgreSQL does not say which slots it has".into());
+                return Err("timed out waiting for PostgreSQL to report its slots".into());
             }
             None => tokio::time::sleep(ANSWER_PAUSE).await,
         }
@@ -131,8 +132,8 @@ pub(super) async fn judge(
         now.keep(name);
         tracing::error!(
             name,
-            "the copy of this logical slot was not ready, and is kept by `keep_unready`: where tables were altered \
-             lately, its consumer may get errors or wrong rows"
+            "the copy of this logical slot was not ready but is kept because of `keep_unready`; \
+             if tables were altered recently, its consumer may get errors or incorrect rows"
         );
     }
     for name in names.iter().filter(|name| now.is_lost(name) && !before.is_lost(name)) {
@@ -164,7 +165,7 @@ mod tests {
         node.configure(&json!({"slots": {"cdc": logical}}));
         let mut copied = Known::default();
         copied.look(&["cdc"], &[slot("cdc")], &[slot("cdc")], 0);
-        remember(&node.context, server, copied).await.expect("it is noted");
+        remember(&node.context, server, copied).await.expect("the slot state is stored");
     }
 
     /// PostgreSQL may be too busy for the first poll after a promotion, and a consumer connects
@@ -173,15 +174,18 @@ mod tests {
     async fn copies_are_judged_as_soon_as_the_new_leader_answers() {
         let node = MadeUp::new("");
         let context = &node.context;
-        let server = context.server().expect("it has one");
+        let server = context.server().expect("the node has a server");
         copy_unready(&node, &server).await;
         let answers = async {
             tokio::time::sleep(ANSWER_PAUSE).await;
             node.answer(SqlFacts { slots: vec![slot("cdc")], ..SqlFacts::default() });
         };
         tokio::join!(lead_on(context, &server), answers);
-        assert!(known(context).expect("it is noted").is_lost("cdc"), "it was not ready");
-        assert!(context.wake.housekeeping.get(), "no PostgreSQL is here to drop it");
+        assert!(
+            known(context).expect("the slot state is readable").is_lost("cdc"),
+            "the copy was not ready"
+        );
+        assert!(context.wake.housekeeping.get(), "no PostgreSQL is running to drop the slot");
     }
 
     /// Otherwise a consumer that searches for the writable server would resume from the copy.
@@ -196,7 +200,7 @@ mod tests {
             vec![String::new()]
         });
         node.runs_at(login.await);
-        let server = context.server().expect("it has one");
+        let server = context.server().expect("the node has a server");
         copy_unready(&node, &server).await;
         let dropped = async |in_recovery| {
             let slots = vec![slot("cdc")];
@@ -205,10 +209,16 @@ mod tests {
             asked.try_iter().filter(|asked| asked.contains("pg_drop_replication_slot")).count()
         };
         assert_eq!((dropped(false).await, dropped(true).await), (0, 1));
-        assert!(known(context).expect("it is noted").is_lost("cdc"), "it is not made anew");
+        assert!(
+            known(context).expect("the slot state is readable").is_lost("cdc"),
+            "the slot is not recreated"
+        );
         let anew = SqlFacts { timeline: 2, slots: vec![slot("cdc")], ..SqlFacts::default() };
         let judged = judge(context, &server, &wanted(&context.dynamic()), &anew).await;
-        assert!(!judged.expect("it is noted").is_lost("cdc"), "its consumer has made another one");
+        assert!(
+            !judged.expect("the slot state is stored").is_lost("cdc"),
+            "the consumer has created a new slot"
+        );
     }
 
     /// Spec: SL-48.
@@ -216,11 +226,11 @@ mod tests {
     async fn a_promotion_begins_with_the_copies_that_are_not_ready() {
         let node = MadeUp::armed("");
         node.runs_at(answering(|_| vec![String::new()]).await);
-        copy_unready(&node, &node.context.server().expect("it has one")).await;
+        copy_unready(&node, &node.context.server().expect("the node has a server")).await;
         let slots = vec![slot("cdc")];
         node.answer(SqlFacts { in_recovery: true, timeline: 1, slots, ..SqlFacts::default() });
-        promote(&node.context, 2).await.expect_err("no PostgreSQL is here");
-        assert!(known(&node.context).expect("it is noted").is_lost("cdc"));
+        promote(&node.context, 2).await.expect_err("no PostgreSQL is running");
+        assert!(known(&node.context).expect("the slot state is readable").is_lost("cdc"));
     }
 
     /// The copy must not be mistaken for a slot that the consumer created, and kept.
@@ -230,7 +240,7 @@ mod tests {
         let node = MadeUp::new("");
         let context = &node.context;
         node.runs_at(answering(|_| vec![String::from("cdc")]).await);
-        let server = context.server().expect("it has one");
+        let server = context.server().expect("the node has a server");
         copy_unready(&node, &server).await;
         let sql = SqlFacts { slots: vec![slot("cdc")], ..SqlFacts::default() };
         // Before the promotion, the active copy is left unchanged.
@@ -238,7 +248,10 @@ mod tests {
         drop_unready(context, &server, 2).await;
         for _ in 0..2 {
             let judged = judge(context, &server, &wanted(&context.dynamic()), &sql).await;
-            assert!(judged.expect("it is noted").is_lost("cdc"), "no consumer may go on with it");
+            assert!(
+                judged.expect("the slot state is stored").is_lost("cdc"),
+                "no consumer may resume from the copy"
+            );
         }
     }
 
@@ -248,7 +261,7 @@ mod tests {
     async fn a_copy_that_is_not_ready_stays_where_the_operator_wants_it() {
         let node = MadeUp::new("");
         let context = &node.context;
-        let server = context.server().expect("it has one");
+        let server = context.server().expect("the node has a server");
         let logical = json!({"type": "logical", "database": "db", "plugin": "pgoutput"});
         let mut kept = logical.clone();
         kept["keep_unready"] = true.into();
@@ -256,11 +269,11 @@ mod tests {
         let mut copied = Known::default();
         let slots = ["cdc", "kept"].map(slot);
         copied.look(&["cdc", "kept"], &slots, &slots, 0);
-        remember(context, &server, copied).await.expect("it is noted");
+        remember(context, &server, copied).await.expect("the slot state is stored");
         let sql = SqlFacts { slots: slots.to_vec(), ..SqlFacts::default() };
         let judged = judge(context, &server, &wanted(&context.dynamic()), &sql).await;
-        assert!(judged.is_err(), "no PostgreSQL is here to drop the other one");
-        let known = known(context).expect("it is noted");
+        assert!(judged.is_err(), "no PostgreSQL is running to drop the other slot");
+        let known = known(context).expect("the slot state is readable");
         assert!(known.is_lost("cdc") && known.is_ready("kept"));
     }
 

@@ -29,17 +29,18 @@ pub(super) async fn restart_for_slots(
     }
     if !context.dynamic().restarts_for_slots {
         context.warn_once(
-            "a logical slot waits for the next restart of this replica (slots_copy: wait)",
+            "a logical slot is waiting for the next restart of this replica (slots_copy: wait)",
         );
         return Ok(());
     }
     if server.is_busy().await? {
         context.warn_once(
-            "a logical slot waits for a restart of this replica, whose clients are busy",
+            "a logical slot is waiting for a restart of this replica, which is postponed while \
+             clients are active",
         );
         return Ok(());
     }
-    tracing::info!("restarts this replica: copies of logical slots take effect at a start");
+    tracing::info!("restarting this replica so that the copied logical slots take effect");
     order(context, waits, now);
     Ok(())
 }
@@ -65,26 +66,36 @@ mod tests {
     #[actix::test]
     async fn a_replica_restarts_for_its_slots_in_its_turn() {
         let node = MadeUp::new("");
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         let turn = async |raft_id: u64, phase: Phase, slots: Vec<Slot>| {
             node.hear(Facts { raft_id, phase, sql: Some(standby(slots)), ..Facts::default() });
             restart_for_slots(&node.context, &server, &["cdc"]).await.is_err()
         };
         assert!(turn(2, Phase::Following, vec![]).await);
-        assert!(!turn(0, Phase::Following, vec![]).await, "that one is first");
-        assert!(turn(0, Phase::Following, vec![slot("cdc")]).await, "that one has it");
-        assert!(!turn(2, Phase::Restarting, vec![]).await, "another one is away");
+        assert!(!turn(0, Phase::Following, vec![]).await, "the other replica is first");
+        assert!(
+            turn(0, Phase::Following, vec![slot("cdc")]).await,
+            "the other replica already has the slot"
+        );
+        assert!(!turn(2, Phase::Restarting, vec![]).await, "another replica is restarting");
         assert!(!turn(2, Phase::Promoting, vec![]).await);
         node.see(|view| view.facts.values_mut().for_each(|heard| heard.heard_at = 0));
         let waits = restart_for_slots(&node.context, &server, &["cdc"]).await;
-        assert!(waits.is_err(), "that one died meanwhile");
+        assert!(waits.is_err(), "the other replica has become unreachable");
         node.see(|view| view.cluster.pause = Some(Pause::default()));
-        assert!(!turn(2, Phase::Following, vec![]).await, "a pause");
+        assert!(!turn(2, Phase::Following, vec![]).await, "the cluster is paused");
         node.see(|view| view.cluster.pause = None);
         order(&node.context, &["cdc"], clock::now());
         assert!(node.context.asked.requests.borrow().restart);
-        assert!(!turn(2, Phase::Following, vec![]).await, "it was restarted for it just now");
-        assert_eq!(restart_for_slots(&node.context, &server, &[]).await, Ok(()), "none waits");
+        assert!(
+            !turn(2, Phase::Following, vec![]).await,
+            "the replica has just restarted for this slot"
+        );
+        assert_eq!(
+            restart_for_slots(&node.context, &server, &[]).await,
+            Ok(()),
+            "no slot is staged"
+        );
     }
 
     /// Existing slots are still advanced; copying a new slot can wait.
@@ -92,7 +103,7 @@ mod tests {
     #[actix::test]
     async fn no_replica_restarts_for_its_slots_without_a_majority() {
         let node = MadeUp::new("");
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         // A restart is preceded by a query for active clients, which fails in this test.
         let restarts = async |failsafe: bool| {
             node.see(|view| view.lease.failsafe = failsafe);
@@ -107,7 +118,7 @@ mod tests {
     #[actix::test]
     async fn copies_wait_for_the_operators_restart_where_they_are_to() {
         let node = MadeUp::new("");
-        let server = node.context.server().expect("it has one");
+        let server = node.context.server().expect("the node has a server");
         // A restart is preceded by a query for active clients, which fails in this test.
         let restarts = async |slots_copy: &str| {
             node.configure(&serde_json::json!({ "slots_copy": slots_copy }));

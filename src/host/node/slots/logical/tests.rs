@@ -23,7 +23,7 @@ pub(super) fn standby(slots: Vec<Slot>) -> SqlFacts {
 async fn a_slot_that_did_not_follow_the_leader_is_not_made_anew() {
     let node = MadeUp::new("");
     let context = &node.context;
-    let server = context.server().expect("it has one");
+    let server = context.server().expect("the node has a server");
     let logical = json!({"type": "logical", "database": "db", "plugin": "pgoutput"});
     let slots = json!({"copied": logical, "lost": logical, "new": logical});
     node.configure(&json!({"slots": slots}));
@@ -34,13 +34,13 @@ async fn a_slot_that_did_not_follow_the_leader_is_not_made_anew() {
     let sql = Some(SqlFacts { slots: leaders, ..SqlFacts::default() });
     node.hear(Facts { raft_id: 2, sql, ..Facts::default() });
     let own = standby(vec![slot("copied")]);
-    follow(context, &server, &wanted, &own).await.expect("it follows");
+    follow(context, &server, &wanted, &own).await.expect("the replica's slots are maintained");
     context.seen.borrow_mut().upkeep.logical = Upkeep::default();
-    let noted = known(context).expect("it is noted");
+    let noted = known(context).expect("the slot state is readable");
     assert!(noted.is_ready("copied") && !noted.is_ready("lost"));
     assert_eq!(count_ready(context), 1);
 
-    let now = judge(context, &server, &wanted, &own).await.expect("nothing is to be dropped");
+    let now = judge(context, &server, &wanted, &own).await.expect("no slot needs to be dropped");
     assert!(now.is_ready("copied") && now.is_lost("lost") && !now.is_lost("copied"));
     assert_eq!(known(context), Ok(now.clone()));
     let missing = ["copied", "lost", "new"].map(|name| now.is_missing(name, &own.slots));
@@ -57,7 +57,7 @@ async fn a_copy_that_is_dropped_is_not_ready() {
     enable_failover(&node);
     let own = SqlFacts { replay_lsn: Lsn(50), ..standby(vec![at(20)]) };
     let refused = follow(context, &server, &wanted, &own).await;
-    assert!(refused.is_err(), "no PostgreSQL is here to drop it");
+    assert!(refused.is_err(), "no PostgreSQL is running to drop the slot");
     assert_eq!(count_ready(context), 0);
 }
 
@@ -65,10 +65,12 @@ async fn a_copy_that_is_dropped_is_not_ready() {
 async fn with_ready_copy() -> (MadeUp, Server) {
     let node = MadeUp::new("");
     let context = &node.context;
-    let server = context.server().expect("it has one");
+    let server = context.server().expect("the node has a server");
     n2_leads(&node);
     let own = standby(vec![at(50)]);
-    follow(context, &server, &wanted(&context.dynamic()), &own).await.expect("it is stored");
+    follow(context, &server, &wanted(&context.dynamic()), &own)
+        .await
+        .expect("the slot state is stored");
     assert_eq!(count_ready(context), 1);
     (node, server)
 }
@@ -95,7 +97,7 @@ fn n2_leads(node: &MadeUp) {
 /// Gives the leader's slot `cdc` the `failover` property.
 fn enable_failover(node: &MadeUp) {
     let mut facts = Facts::clone(&node.context.view().facts[&2].facts);
-    facts.sql.as_mut().expect("n2 answers").slots[0].failover = true;
+    facts.sql.as_mut().expect("n2 has SQL facts").slots[0].failover = true;
     node.hear(facts);
 }
 
@@ -109,17 +111,17 @@ fn before_17(slots: Vec<Slot>) -> SqlFacts {
 async fn slots_are_copied_and_moved_where_postgresql_does_not() {
     let node = MadeUp::new("");
     let context = &node.context;
-    let server = context.server().expect("it has one");
+    let server = context.server().expect("the node has a server");
     n2_leads(&node);
     node.see(|view| view.cluster.pause = Some(Pause::default()));
     let wanted = wanted(&context.dynamic());
     let fails = async |own: SqlFacts| follow(context, &server, &wanted, &own).await.is_err();
     assert!(fails(before_17(vec![])).await && fails(standby(vec![])).await);
-    assert!(!fails(before_17(vec![at(50)])).await, "it stands where the leader's stands");
+    assert!(!fails(before_17(vec![at(50)])).await, "the copy is at the leader's LSN");
     assert!(fails(SqlFacts { replay_lsn: Lsn(50), ..before_17(vec![at(20)]) }).await);
-    assert_eq!(count_ready(context), 1, "it was not moved, and is not dropped for that");
+    assert_eq!(count_ready(context), 1, "a failed advance does not drop the copy");
     enable_failover(&node);
-    assert!(!fails(standby(vec![])).await, "PostgreSQL copies it");
+    assert!(!fails(standby(vec![])).await, "PostgreSQL copies the slot");
     assert!(is_useless("ERROR: requested WAL segment has already been removed (SQLSTATE 58P01)"));
     assert!(!is_useless("ERROR: replication slot \"cdc_55000\" is active (SQLSTATE 55006)"));
 }
@@ -135,10 +137,13 @@ async fn a_leader_makes_slots_and_a_replica_that_may_lead_copies_them() {
     let [replica, leader] = [(); 2].map(|()| MadeUp::new(""));
     n2_leads(&replica);
     assert!(is_due(&replica, before_17(vec![])).await);
-    assert!(!is_due(&replica, SqlFacts::default()).await, "it does not lead");
+    assert!(!is_due(&replica, SqlFacts::default()).await, "the node is not the leader");
     let never_leads = MadeUp::new("tags: {nofailover: true}\n");
     n2_leads(&never_leads);
-    assert!(!is_due(&never_leads, before_17(vec![])).await, "no consumer will go on there");
+    assert!(
+        !is_due(&never_leads, before_17(vec![])).await,
+        "no consumer will resume on a nofailover node"
+    );
     n2_leads(&leader);
     leader.lease(1);
     assert!(is_due(&leader, SqlFacts::default()).await);
@@ -160,13 +165,13 @@ async fn a_slot_of_a_former_leader_is_dropped_unless_there_is_a_pause() {
         tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     }
     let warned = node.context.seen.borrow().warned.clone();
-    assert!(warned.starts_with("could not see to the logical slots"), "{warned}");
+    assert!(warned.starts_with("could not maintain the logical slots"), "{warned}");
     node.see(|view| view.cluster.pause = Some(Pause::default()));
     assert!(!is_due(&node, before_17(vec![slot("left")])).await);
     node.answer(SqlFacts::default());
     n2_leads(&node);
     keep_logical_slots(&node.context);
-    assert!(is_busy(), "one is wanted");
+    assert!(is_busy(), "a slot is configured");
 }
 
 /// Otherwise the consumer would silently miss changes.
@@ -174,12 +179,14 @@ async fn a_slot_of_a_former_leader_is_dropped_unless_there_is_a_pause() {
 async fn a_new_leader_gives_up_the_slots_that_did_not_follow() {
     let node = MadeUp::new("");
     let context = &node.context;
-    let server = context.server().expect("it has one");
+    let server = context.server().expect("the node has a server");
     n2_leads(&node);
     enable_failover(&node);
-    follow(context, &server, &wanted(&context.dynamic()), &standby(vec![])).await.expect("so far");
-    let is_lost = || known(context).expect("it is noted").is_lost("cdc");
-    assert!(!is_lost(), "the leader has it");
+    follow(context, &server, &wanted(&context.dynamic()), &standby(vec![]))
+        .await
+        .expect("the replica's slots are maintained");
+    let is_lost = || known(context).expect("the slot state is readable").is_lost("cdc");
+    assert!(!is_lost(), "the leader has the slot");
     node.answer(SqlFacts::default());
     lead_on(context, &server).await;
     assert!(is_lost());
@@ -189,7 +196,7 @@ async fn a_new_leader_gives_up_the_slots_that_did_not_follow() {
 #[actix::test]
 async fn copies_that_wait_for_a_start_are_used_up_by_it() {
     let node = MadeUp::new("");
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     let staged = server.state_dir.join("slot.cdc");
     std::fs::write(&staged, "").expect("written");
     install(&node.context, &server, &ConfFiles::default()).await;
@@ -201,7 +208,9 @@ async fn copies_that_wait_for_a_start_are_used_up_by_it() {
 async fn what_cannot_be_stored_about_a_slot_counts_all_the_same() {
     let (node, server) = with_ready_copy().await;
     let note = server.state_dir.join(NOTE);
-    std::fs::remove_file(&note).and_then(|()| std::fs::create_dir(&note)).expect("in the way");
+    std::fs::remove_file(&note)
+        .and_then(|()| std::fs::create_dir(&note))
+        .expect("a directory blocks the state file");
     follow_on(&node.context, &server).await;
     assert_eq!(count_ready(&node.context), 0);
 }

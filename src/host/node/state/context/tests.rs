@@ -13,9 +13,13 @@ fn a_second_order_leaves_the_first_as_it_is() {
     assert!(asked.order_restart(first).is_ok());
     let second = asked.order_restart(oneshot::channel().0);
     assert!(second.is_err_and(|(_, why)| why.says("restart already in progress")));
-    assert_eq!(outcome.try_recv(), Err(oneshot::error::TryRecvError::Empty), "it still waits");
+    assert_eq!(
+        outcome.try_recv(),
+        Err(oneshot::error::TryRecvError::Empty),
+        "the first request is still pending"
+    );
     drop(outcome);
-    assert!(asked.order_restart(oneshot::channel().0).is_ok(), "the first client is gone");
+    assert!(asked.order_restart(oneshot::channel().0).is_ok(), "the first client has disconnected");
 
     let from_leader = ReinitOptions { from_leader: true, ..ReinitOptions::default() };
     assert!(asked.order_copy(false, from_leader.clone()).is_ok());
@@ -56,7 +60,7 @@ async fn a_pause_ends_with_the_next_view_and_not_with_the_last() {
         let changed = node.context.until_view_changes(Duration::from_secs(60));
         tokio::time::timeout(Duration::from_millis(50), changed)
     };
-    assert!(pause().await.is_err(), "this one is known");
+    assert!(pause().await.is_err(), "the current view is not a change");
     let (ended, ()) = tokio::join!(pause(), async { node.lease(1) });
     assert!(ended.is_ok());
 }
@@ -64,9 +68,9 @@ async fn a_pause_ends_with_the_next_view_and_not_with_the_last() {
 #[actix::test]
 async fn a_server_is_reached_at_the_address_of_its_last_start() {
     let node = MadeUp::new("");
-    let port = || node.context.server().expect("it has one").connection.port;
+    let port = || node.context.server().expect("the node has a server").connection.port;
     assert_ne!(port(), 5432);
-    let server = node.context.listening_as_configured().expect("it has one");
+    let server = node.context.listening_as_configured().expect("the node has a server");
     assert_eq!((server.connection.host.as_str(), server.connection.port), ("127.0.0.1", 5432));
     assert_eq!(port(), 5432);
 }
@@ -78,7 +82,11 @@ async fn others_reach_a_running_server_where_it_listens() {
     let node = MadeUp::new("");
     let url = || node.context.member().conn_url;
     node.context.seen.borrow_mut().server.postmaster_alive = true;
-    assert_eq!(url(), "postgres://10.0.0.1:5432/postgres", "so the log has it");
-    node.context.listening_as_configured().expect("it has one");
+    assert_eq!(
+        url(),
+        "postgres://10.0.0.1:5432/postgres",
+        "the URL from the replicated state is kept"
+    );
+    node.context.listening_as_configured().expect("the node has a server");
     assert_eq!(url(), "postgres://127.0.0.1:5432/postgres");
 }

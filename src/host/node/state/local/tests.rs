@@ -12,13 +12,13 @@ fn a_timeline_is_clean_while_commits_waited_for_no_standby() {
         let first_names = Some((3, first.to_owned()));
         let mut seen = Observed { sql: Some(sql), first_names, ..Observed::default() };
         let taken = seen.take_first_names();
-        assert_eq!(seen.first_names, None, "they are about to change");
+        assert_eq!(seen.first_names, None, "the names are about to change");
         taken
     };
     let strict = STRICT_PLACEHOLDER;
     assert_eq!(taken(strict, 3, strict, false), Some(3));
-    assert_eq!(taken(strict, 4, strict, false), None, "of another timeline");
-    assert_eq!(taken(strict, 3, "n2", false), None, "other names are in force");
-    assert_eq!(taken("n2", 3, "n2", false), None, "a standby was waited for");
-    assert_eq!(taken(strict, 3, strict, true), None, "a standby acknowledges nothing");
+    assert_eq!(taken(strict, 4, strict, false), None, "the record is for another timeline");
+    assert_eq!(taken(strict, 3, "n2", false), None, "different names are in effect");
+    assert_eq!(taken("n2", 3, "n2", false), None, "commits waited for a real standby");
+    assert_eq!(taken(strict, 3, strict, true), None, "a standby acknowledges no commits");
 }

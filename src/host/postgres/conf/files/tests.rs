@@ -19,7 +19,7 @@ fn a_missing_pg_hba_is_written_and_one_that_is_there_is_left() {
     server.fill_missing(&[]).expect("nothing to do");
     assert_eq!(written(), None);
 
-    let at_hand = server.hba_at_hand(&lines).expect("it can be read");
+    let at_hand = server.hba_at_hand(&lines).expect("the sources are readable");
     server.fill_missing(&lines).expect("written");
     assert_eq!(written().as_deref(), Some("\nhost all all all scram-sha-256\n"));
     assert_eq!(written(), at_hand);
@@ -90,13 +90,21 @@ fn links_to_an_operators_files_stay_in_force() {
     assert_eq!(server.write_conf_files(&files("# ours\n")), Ok(true));
     assert!(at("pg_hba.conf").is_symlink() && !at("postgresql.conf").is_symlink());
     assert_eq!(read(&etc.join("pg_hba.conf")), "# ours\n");
-    assert_eq!(read(&etc.join("postgresql.conf")), "# theirs\n", "it is included, and not written");
+    assert_eq!(
+        read(&etc.join("postgresql.conf")),
+        "# theirs\n",
+        "the original is included, not overwritten"
+    );
     fs::write(etc.join("postgresql.conf"), "port = 1\n").expect("write");
     assert_eq!(read(&at("postgresql.base.conf")), "port = 1\n");
 
     let rules = etc.join("pg_hba.conf");
     fs::remove_file(&rules).and_then(|()| fs::create_dir(&rules)).expect("a directory");
-    assert_eq!(server.write_conf_files(&files("# new\n")), Ok(true), "it leads to no file");
+    assert_eq!(
+        server.write_conf_files(&files("# new\n")),
+        Ok(true),
+        "the symlink does not point to a file"
+    );
     assert!(!at("pg_hba.conf").is_symlink() && rules.is_dir());
     assert_eq!(read(&at("pg_hba.conf")), "# new\n");
 }
@@ -111,7 +119,7 @@ fn an_original_that_was_removed_comes_back() {
     let text = String::from("# ours\ninclude 'postgresql.base.conf'\n");
     let files = ConfFiles { postgresql_conf: Some(text), ..ConfFiles::default() };
     server.write_conf_files(&files).expect("written");
-    fs::remove_file(at("postgresql.base.conf")).expect("it was kept");
+    fs::remove_file(at("postgresql.base.conf")).expect("the base file exists");
     server.write_conf_files(&files).expect("written");
     let base = fs::read_to_string(at("postgresql.base.conf")).expect("there");
     assert_eq!(base, "shared_buffers = 1GB\n");
@@ -149,7 +157,7 @@ fn what_stands_under_the_usual_name_counts_until_there_is_another() {
     server.write_conf_files(&files).expect("written");
     let base = fs::read_to_string(at("main.base.conf")).expect("there");
     assert_eq!(base, "timezone = 'UTC'\n");
-    let text = server.conf_text().expect("it can be read").expect("it is there");
+    let text = server.conf_text().expect("the file is readable").expect("the file exists");
     assert!(text.contains("include 'main.base.conf'"), "{text}");
 }
 
@@ -164,7 +172,7 @@ fn a_configuration_directory_within_the_data_is_created() {
     assert_eq!(server.write_conf_files(&files), Ok(true));
     fs::remove_dir_all(&server.data_dir).expect("removed");
     server.make_inner_config_dir().expect("nothing to do");
-    assert!(!server.data_dir.exists(), "it would look like a copy");
+    assert!(!server.data_dir.exists(), "the directory would be mistaken for replica data");
 }
 
 /// Otherwise a new cluster loses its time zone and the text search configuration of its locale.
@@ -236,7 +244,7 @@ fn copies_of_the_files_lie_in_the_data_directory() {
     assert_eq!(server.write_conf_files(&files), Ok(true));
     let spare = server.data_dir.join("pg_hba.conf.backup");
     assert_eq!(fs::read_to_string(spare).expect("there"), "rules");
-    assert_eq!(server.write_conf_files(&files), Ok(false), "nothing is new");
+    assert_eq!(server.write_conf_files(&files), Ok(false), "nothing changed");
 }
 
 /// Settings that ALTER SYSTEM or a backup tool wrote to postgresql.auto.conf override the generated
@@ -270,7 +278,7 @@ fn files_that_were_begun_earlier_are_old_once_newer_are_written() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let server = server_in(dir.path());
     let [earlier, later] = [server.held.begin_files(), server.held.begin_files()];
-    assert!(!server.held.has_newer_files(earlier), "none is written yet");
+    assert!(!server.held.has_newer_files(earlier), "no files have been written yet");
     server.write_conf_files(&ConfFiles { number: later, ..ConfFiles::default() }).expect("written");
     assert!(server.held.has_newer_files(earlier) && !server.held.has_newer_files(later));
 }

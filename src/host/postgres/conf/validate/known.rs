@@ -30,7 +30,7 @@ pub(super) fn refusals(
     let reason = |entry: &Entry| match entry.kind {
         Kind::Hba if !has_hba_rule => Some("PostgreSQL needs at least one rule".to_owned()),
         Kind::Hba if !unreadable_to(std::slice::from_ref(&entry.text), version).is_empty() => {
-            Some(format!("it is not a valid rule in PostgreSQL {}", version.major()))
+            Some(format!("this is not a valid rule in PostgreSQL {}", version.major()))
         }
         Kind::Hba | Kind::Ident => missing_file(server, entry),
         _ if !is_valid_name(&entry.name) => Some("this is not a valid parameter name".to_owned()),

@@ -132,7 +132,7 @@ impl<'a> Trial<'a> {
         if let Some(control) = control? {
             self.write(CONTROL_FILE, control)?;
         } else if let Err(problem) = self.create_control_file().await {
-            tracing::warn!(%problem, "cannot test a start of PostgreSQL before it has data");
+            tracing::warn!(%problem, "could not test whether PostgreSQL starts, because the node has no data yet");
             return Ok(false);
         }
         if self.scope == (Scope::Host { tls: true }) {
@@ -289,7 +289,7 @@ impl<'a> Trial<'a> {
         };
         let code = program.args(options).timeout(LIMIT).run_any(&mut collect).await?.code;
         match code == -libc::SIGKILL {
-            true => Err(problem!("postgres was killed while it checked the configuration")),
+            true => Err(problem!("postgres was killed while checking the configuration")),
             false => Ok((code, lines)),
         }
     }

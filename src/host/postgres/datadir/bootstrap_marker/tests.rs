@@ -5,12 +5,15 @@ use crate::postgres::testing::{answering, comes_early, with_programs};
 fn a_mark_says_how_far_which_method_came() {
     let method = CustomMethod { name: "my restore".into(), ..CustomMethod::default() };
     let bootstrap_marker = BootstrapMarker::of_method(&method).at(Phase::Recovering);
-    let read = BootstrapMarker::parse(&bootstrap_marker.text()).expect("it was written");
+    let read = BootstrapMarker::parse(&bootstrap_marker.text()).expect("the marker parses");
     assert_eq!(read, bootstrap_marker);
     assert!(read.is_worth_keeping() && read.is_of(&BootstrapMarker::of_method(&method)));
-    assert!(!BootstrapMarker::of_method(&method).is_worth_keeping(), "it was interrupted");
+    assert!(!BootstrapMarker::of_method(&method).is_worth_keeping(), "the restore was interrupted");
     let other = CustomMethod { command: "x".into(), ..method };
-    assert!(!read.is_of(&BootstrapMarker::of_method(&other)), "another command is another restore");
+    assert!(
+        !read.is_of(&BootstrapMarker::of_method(&other)),
+        "a different command is a different restore"
+    );
     assert!(!BootstrapMarker::of_initdb().at(Phase::Scripted).is_worth_keeping());
     assert_eq!(BootstrapMarker::parse("rewind"), None);
     assert_eq!(BootstrapMarker::parse("bootstrap"), None);
@@ -20,12 +23,12 @@ fn a_mark_says_how_far_which_method_came() {
 async fn the_log_begins_anew_where_there_is_one() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    assert_eq!(server.put_log_away().await, Ok(()), "nothing to put away");
+    assert_eq!(server.put_log_away().await, Ok(()), "there is no log to rotate");
     fs::write(server.log_path(), "of before").expect("written");
     assert_eq!(server.put_log_away().await, Ok(()));
     assert!(!server.log_path().exists());
     let older = dir.path().join("postgresql.log.1");
-    fs::remove_file(&older).and_then(|()| fs::create_dir(&older)).expect("it was put there");
+    fs::remove_file(&older).and_then(|()| fs::create_dir(&older)).expect("the rotated log exists");
     fs::write(server.log_path(), "of before").expect("written");
     assert!(server.put_log_away().await.is_err(), "a directory is in the way");
 }
@@ -41,11 +44,11 @@ async fn a_restored_cluster_gets_its_files_and_no_order_of_the_original() {
     let original = "include_dir = 'conf.d'\nport = 1\n";
     fs::write(at("postgresql.base.conf.backup"), original).expect("written");
     assert_eq!(server.complete_restored(vec![String::from("trigger")]).await, Ok(()));
-    let base = fs::read_to_string(at("postgresql.base.conf")).expect("it is back");
+    let base = fs::read_to_string(at("postgresql.base.conf")).expect("the file was restored");
     assert_eq!(base, "port = 1\n", "PostgreSQL would not start without that directory");
-    assert_eq!(fs::read_to_string(at("pg_hba.conf")).expect("it is back"), "rules");
+    assert_eq!(fs::read_to_string(at("pg_hba.conf")).expect("the file was restored"), "rules");
     assert!(!at("promote").exists() && !at("trigger").exists());
-    let maps = || fs::read_to_string(at("pg_ident.conf")).expect("it is there");
+    let maps = || fs::read_to_string(at("pg_ident.conf")).expect("the file exists");
     assert_eq!(maps(), "");
     fs::write(at("pg_ident.conf"), "a map").expect("written");
     assert_eq!(server.complete_restored(Vec::new()).await, Ok(()));
@@ -84,7 +87,7 @@ async fn a_creation_goes_on_and_never_back_until_it_is_sealed() {
     }
     let hba = server.write_trusting_hba("rules".into()).await.expect("written");
     assert_eq!(Path::new(&hba), trusting_hba(&server.data_dir));
-    assert_eq!(fs::read_to_string(&hba).expect("it is there"), "rules");
+    assert_eq!(fs::read_to_string(&hba).expect("the file exists"), "rules");
     server.seal().await.expect("sealed");
     assert_eq!((server.bootstrap_marker(), Path::new(&hba).exists()), (Ok(None), false));
 }

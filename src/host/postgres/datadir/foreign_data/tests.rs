@@ -12,7 +12,7 @@ use crate::postgres::testing::Process;
 /// Creates an empty file in the data directory, including its parent directories.
 fn put(server: &Server, name: &str) {
     let path = server.data_dir.join(name);
-    fs::create_dir_all(path.parent().expect("it has one")).expect("mkdir");
+    fs::create_dir_all(path.parent().expect("the path has a parent")).expect("mkdir");
     fs::write(path, "").expect("written");
 }
 
@@ -26,22 +26,26 @@ fn next_life(server: &Server) -> Server {
 fn other_data_in_the_place_of_unfinished_ones_are_known() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    let is_other = || next_life(&server).holds_other_data().expect("it reads");
+    let is_other = || next_life(&server).holds_other_data().expect("the directory is readable");
     server.mark_unfinished("basebackup").expect("marked");
     put(&server, "backup_label");
-    assert!(!is_other(), "half a copy has no control file");
+    assert!(!is_other(), "a partial base backup has no control file");
     put(&server, "global/pg_control");
     assert!(is_other(), "a backup was restored");
-    assert_eq!(server.holds_other_data(), Ok(false), "this life has begun the copy");
+    assert_eq!(
+        server.holds_other_data(),
+        Ok(false),
+        "this run of the daemon started the base backup"
+    );
     put(&server, "backup_manifest.tmp");
-    assert!(!is_other(), "pg_basebackup ended with the daemon, and some WAL is missing");
-    fs::remove_file(server.data_dir.join("backup_manifest.tmp")).expect("it is there");
+    assert!(!is_other(), "pg_basebackup exited with the daemon, and some WAL is missing");
+    fs::remove_file(server.data_dir.join("backup_manifest.tmp")).expect("the file exists");
     put(&server, "backup_manifest");
-    assert!(!is_other(), "pg_basebackup went on without the daemon");
+    assert!(!is_other(), "pg_basebackup outlived the daemon");
     put(&server, "postmaster.opts");
     assert!(is_other(), "a server has run here");
     server.mark_unfinished(COPIED).expect("marked");
-    assert!(!is_other(), "the mark is about this very copy");
+    assert!(!is_other(), "the marker refers to this copy");
     put(&server, "global/new");
     let [new, control] = ["global/new", "global/pg_control"].map(|name| server.data_dir.join(name));
     fs::rename(new, control).expect("replaced");
@@ -60,7 +64,9 @@ fn a_mark_that_cannot_be_written_makes_no_data_ours() {
     put(&server, "postmaster.opts");
     fs::write(beside(&server.data_dir, ".surus-incomplete"), "basebackup\n").expect("written");
     assert_eq!(server.holds_other_data(), Ok(true));
-    server.mark_unfinished("move-aside unknown /data").expect_err("its draft has no name");
+    server
+        .mark_unfinished("move-aside unknown /data")
+        .expect_err("the temporary file name is too long");
     assert_eq!(server.holds_other_data(), Ok(true));
 }
 
@@ -72,9 +78,9 @@ fn data_that_cannot_be_looked_at_are_no_leftovers() {
     server.mark_unfinished("basebackup").expect("marked");
     put(&server, "global/1262");
     let control = server.data_dir.join("global/pg_control");
-    symlink(&control, &control).expect("a link that cannot be followed");
+    symlink(&control, &control).expect("a symlink loop");
     assert!(next_life(&server).holds_other_data().is_err());
-    assert!(server.mark_unfinished("copy").is_err(), "it would be about no data");
+    assert!(server.mark_unfinished("copy").is_err(), "the marker would not identify the data");
 }
 
 /// Otherwise an empty cluster would be created in place of the data. Promise P4.
@@ -87,7 +93,11 @@ fn an_interrupted_initdb_has_no_claim_to_other_data() {
         put(&server, "global/pg_control");
         put(&server, file);
         assert_eq!(next_life(&server).forget_initdb(), Ok(is_void), "{file}");
-        assert_eq!(server.unfinished().expect("it reads").is_none(), is_void, "{file}");
+        assert_eq!(
+            server.unfinished().expect("the marker is readable").is_none(),
+            is_void,
+            "{file}"
+        );
     }
 }
 
@@ -102,7 +112,7 @@ async fn a_cluster_below_the_data_directory_is_not_taken_along() {
         put(&server, &format!("{place}/global/pg_control"));
         let moved = server.move_aside("failed").await.map(drop);
         for done in [moved, server.clear_data_directory().await] {
-            let refused = done.expect_err("there is another one");
+            let refused = done.expect_err("there is a nested cluster");
             assert!(refused.says("move it elsewhere"), "{refused}");
         }
     }
@@ -118,10 +128,10 @@ fn a_disk_below_the_data_directory_is_not_emptied() {
         let place = server.data_dir.join(name);
         let mounted = Command::new("mount").args(["-t", "tmpfs", "none"]).arg(&place).output();
         if !mounted.is_ok_and(|output| output.status.success()) {
-            return eprintln!("SKIPPED: no right to mount");
+            return eprintln!("SKIPPED: no permission to mount");
         }
         let refused = server.refuse_others_inside();
-        Command::new("umount").arg("-l").arg(&place).status().expect("it runs");
+        Command::new("umount").arg("-l").arg(&place).status().expect("umount runs");
         assert_eq!(refused.is_err(), is_others, "{name}");
     }
 }
@@ -141,11 +151,12 @@ async fn the_wal_of_another_cluster_is_not_taken_along() {
         fs::remove_dir_all(&link).and_then(|()| symlink(&wal, &link)).expect("a link");
     }
     let running = Process::start(&other, "postgres", "");
-    let moved = server.move_aside("failed").await.expect_err("a server writes there");
+    let moved =
+        server.move_aside("failed").await.expect_err("a server is writing to the WAL directory");
     assert!(moved.says("belongs to the cluster in"), "{moved}");
     drop(running);
     fs::rename(&other.data_dir, dir.path().join("one/old")).expect("renamed");
-    server.clear_data_directory().await.expect_err("it is stopped, and lies beside");
+    server.clear_data_directory().await.expect_err("the stopped cluster is in a sibling directory");
     assert!(segment.exists());
     fs::remove_file(dir.path().join("one/old/pg_wal")).expect("unlinked");
     server.clear_data_directory().await.expect("no other cluster uses the WAL");
@@ -166,7 +177,7 @@ fn a_directory_above_that_cannot_be_listed_is_in_order() {
     symlink(&wal, &link).expect("a link");
     let change = |mode| fs::set_permissions(dir.path(), Permissions::from_mode(mode));
     change(0o311).expect("chmod");
-    let links = outside(server.files(), &server.data_dir, None).expect("it reads");
+    let links = outside(server.files(), &server.data_dir, None).expect("the symlinks are readable");
     let refused = server.refuse_shared(&links);
     change(0o700).expect("chmod");
     assert_eq!((links.len(), refused), (1, Ok(())));
@@ -186,8 +197,11 @@ fn clusters_of_two_versions_may_have_one_tablespace() {
         fs::write(server.data_dir.join("PG_VERSION"), format!("{major}\n")).expect("written");
         fs::create_dir_all(space.join(format!("PG_{major}_202209061"))).expect("mkdir");
     }
-    let links = outside(server.files(), &server.data_dir, None).expect("it reads");
+    let links = outside(server.files(), &server.data_dir, None).expect("the symlinks are readable");
     assert_eq!(server.refuse_shared(&links), Ok(()));
     fs::write(old.data_dir.join("PG_VERSION"), "16\n").expect("written");
-    assert!(server.refuse_shared(&links).is_err(), "it is a copy with the other's links");
+    assert!(
+        server.refuse_shared(&links).is_err(),
+        "the cluster is a copy that shares the symlinks"
+    );
 }

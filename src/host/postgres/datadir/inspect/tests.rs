@@ -80,12 +80,12 @@ fn the_postmaster_is_as_the_lock_file_says_if_it_runs_there() {
     let [one, other] = ["one", "other"].map(|_| Process::start(&server, "postgres", ""));
     let seen = |named: i32| {
         fs::write(server.data_dir.join("postmaster.pid"), format!("{named}\n")).expect("written");
-        let found = server.look().expect("a look");
+        let found = server.look().expect("the inspection succeeds");
         (found.postmaster, found.pid_file.map(|file| file.pid))
     };
     for (named, left) in [(&one, &other), (&other, &one)] {
         assert_eq!(seen(named.pid()), (Some(named.pid()), Some(named.pid())));
-        let others = server.presence().expect("a look").others;
+        let others = server.presence().expect("the inspection succeeds").others;
         assert!(others.len() == 2 && others.contains(&backend.pid()), "{others:?}");
         assert!(others.contains(&left.pid()), "{others:?}");
     }
@@ -101,13 +101,13 @@ async fn a_server_that_recovers_does_not_run_as_a_primary() {
     let server = with_programs(dir.path(), &[]);
     let is_primary = async |state: &str| {
         install(dir.path(), "pg_controldata", &control_data(state));
-        server.inspect().await.expect("a look").running_as_primary
+        server.inspect().await.expect("the inspection succeeds").running_as_primary
     };
-    assert!(!is_primary("in production").await, "it has crashed");
+    assert!(!is_primary("in production").await, "the server has crashed");
     let _running = Process::start(&server, "postgres", "");
     assert!(is_primary("in production").await && !is_primary("in archive recovery").await);
     fs::write(server.data_dir.join("standby.signal"), "").expect("written");
-    assert!(!is_primary("in production").await, "it is about to follow");
+    assert!(!is_primary("in production").await, "the server is about to become a standby");
 }
 
 #[test]
@@ -135,7 +135,7 @@ async fn data_of_another_version_is_told_from_damaged_data() {
             other => panic!("{other:?}"),
         }
     };
-    assert!(found("15\n").await.contains("set postgresql.bin_dir to those of 15"));
+    assert!(found("15\n").await.contains("set postgresql.bin_dir to the binaries of version 15"));
     assert!(found("18\n").await.contains("exit code 1"));
 }
 

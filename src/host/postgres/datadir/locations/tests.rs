@@ -11,11 +11,11 @@ use surus_pure::cluster::facts::DataDirectory;
 async fn a_data_directory_whose_disk_is_away_is_not_empty() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    fs::remove_dir_all(&server.data_dir).expect("it was made");
+    fs::remove_dir_all(&server.data_dir).expect("the directory exists");
     fs::create_dir(&server.data_dir).expect("mkdir");
-    let found = async || server.inspect().await.expect("a look").data;
+    let found = async || server.inspect().await.expect("the inspection succeeds").data;
     server.note_locations();
-    assert_eq!(found().await, DataDirectory::Empty, "its disk is there");
+    assert_eq!(found().await, DataDirectory::Empty, "the file system is mounted");
     let wal = dir.path().join("wal");
     fs::create_dir(&wal).expect("mkdir");
     fs::write(wal.join("000000010000000000000001"), "").expect("written");
@@ -27,25 +27,29 @@ async fn a_data_directory_whose_disk_is_away_is_not_empty() {
     };
     let note = |data: &Path| note_at(data, &server.data_dir);
     note_at(&server.data_dir, dir.path());
-    assert_eq!(found().await, DataDirectory::Empty, "the note itself was on that disk");
+    assert_eq!(found().await, DataDirectory::Empty, "the state file was on the same file system");
     note_at(&server.data_dir, Path::new("/proc"));
     assert_eq!(found().await, DataDirectory::Empty, "something is mounted there");
     note(&server.data_dir);
     let away = found().await.to_string();
     assert!(away.contains("nothing is mounted at"), "{away}");
-    assert_eq!(server.left_behind(), Ok(Vec::new()), "the cluster there needs its WAL");
+    assert_eq!(server.left_behind(), Ok(Vec::new()), "the unmounted cluster needs its WAL");
     note(Path::new("/other"));
-    assert_eq!(found().await, DataDirectory::Empty, "postgresql.data_dir was changed since");
+    assert_eq!(found().await, DataDirectory::Empty, "postgresql.data_dir has changed");
     note(&server.data_dir);
     for begun in [server.begin_fill("copy").await, server.begin_restore("delta").await] {
-        let refused = begun.err().expect("it was begun before a boot");
+        let refused = begun.err().expect("the operation resumes after a reboot");
         assert!(refused.says("nothing is mounted at"), "{refused}");
     }
-    server.clear_data_directory().await.expect("the operator wants a copy there");
+    server.clear_data_directory().await.expect("the operator requests a new copy");
     assert_eq!(found().await, DataDirectory::Empty);
     fs::write(server.data_dir.join("PG_VERSION"), "15").expect("written");
-    server.clear_data_directory().await.expect("another one is to replace it");
-    assert_eq!(server.noted(MOUNT).map(|found| found.len()), Ok(1), "on the same disk");
+    server.clear_data_directory().await.expect("the cluster is removed for a new copy");
+    assert_eq!(
+        server.noted(MOUNT).map(|found| found.len()),
+        Ok(1),
+        "the mount point stays recorded"
+    );
 }
 
 /// Otherwise no base backup succeeds until the operator also empties the external directories.
@@ -56,7 +60,7 @@ async fn what_an_emptied_cluster_has_left_elsewhere_goes_aside() {
     let server = Server::example(dir.path());
     let [wal, space] = ["wal", "space"].map(|name| dir.path().join(name));
     let (segment, version) = ("000000010000000000000001", "PG_15_202209061");
-    fs::remove_dir_all(&server.data_dir).expect("it was made");
+    fs::remove_dir_all(&server.data_dir).expect("the directory exists");
     fs::create_dir_all(server.data_dir.join("pg_tblspc")).expect("mkdir");
     fs::create_dir(&wal).expect("mkdir");
     fs::create_dir_all(space.join(version)).expect("mkdir");
@@ -64,15 +68,15 @@ async fn what_an_emptied_cluster_has_left_elsewhere_goes_aside() {
     fs::write(server.data_dir.join("PG_VERSION"), "15\n").expect("written");
     symlink(&wal, server.data_dir.join("pg_wal")).expect("a link");
     symlink(&space, server.data_dir.join("pg_tblspc/16384")).expect("a link");
-    server.name_copy().await.expect("it gets a number");
-    assert_eq!(server.left_behind(), Ok(Vec::new()), "it is there");
+    server.name_copy().await.expect("an ID is assigned");
+    assert_eq!(server.left_behind(), Ok(Vec::new()), "the cluster is in place");
     let kept = dir.path().join("kept");
     fs::rename(&server.data_dir, &kept).expect("moved");
-    assert_eq!(server.left_behind(), Ok(Vec::new()), "it needs them there");
+    assert_eq!(server.left_behind(), Ok(Vec::new()), "the moved cluster still needs the files");
     fs::remove_dir_all(&kept).expect("removed");
-    server.clear_data_directory().await.expect("a copy is ordered, wherever its disk is");
-    server.begin_fill("basebackup").await.expect("the next copy begins");
-    let is_free = |dir: &Path| fs::read_dir(dir).expect("it stays").next().is_none();
+    server.clear_data_directory().await.expect("a new copy is requested, regardless of the mount");
+    server.begin_fill("basebackup").await.expect("the next base backup starts");
+    let is_free = |dir: &Path| fs::read_dir(dir).expect("the directory remains").next().is_none();
     assert!(is_free(&wal) && is_free(&space));
     assert!(dir.path().join("wal.left").join(segment).exists());
     assert!(dir.path().join("space.left").join(version).exists());
@@ -81,7 +85,7 @@ async fn what_an_emptied_cluster_has_left_elsewhere_goes_aside() {
 /// Moves the server's WAL to a new external directory, and returns the path of a segment in it.
 fn move_wal(server: &Server, wal: &Path) -> PathBuf {
     fs::create_dir(wal).expect("mkdir");
-    fs::remove_dir_all(server.data_dir.join("pg_wal")).expect("it was made");
+    fs::remove_dir_all(server.data_dir.join("pg_wal")).expect("the directory exists");
     symlink(wal, server.data_dir.join("pg_wal")).expect("a link");
     let segment = wal.join("000000010000000000000001");
     fs::write(&segment, "").expect("written");
@@ -98,7 +102,7 @@ async fn what_cannot_go_aside_keeps_no_copy_away() {
     let segment = move_wal(&server, &dir.path().join("w".repeat(252)));
     server.note_locations();
     fs::remove_dir_all(&server.data_dir).expect("removed");
-    server.begin_fill("basebackup").await.expect("its WAL may go elsewhere");
+    server.begin_fill("basebackup").await.expect("the WAL can be stored elsewhere");
     assert!(segment.exists());
 }
 
@@ -114,9 +118,9 @@ async fn a_directory_beside_that_cannot_be_read_may_need_the_wal() {
     let endless = kept.join("pg_tblspc/7");
     fs::create_dir(kept.join("pg_tblspc")).expect("mkdir");
     symlink(&endless, &endless).expect("a link");
-    let unknown = server.left_behind().expect_err("it is not known what lies behind that link");
-    assert!(unknown.says("could not look behind"), "{unknown}");
-    server.begin_fill("basebackup").await.expect("its WAL may go elsewhere");
+    let unknown = server.left_behind().expect_err("the symlink cannot be resolved");
+    assert!(unknown.says("could not resolve symlink"), "{unknown}");
+    server.begin_fill("basebackup").await.expect("the WAL can be stored elsewhere");
     assert!(segment.exists());
 }
 
@@ -166,7 +170,7 @@ fn the_wal_of_a_moved_server_stays_while_it_runs() {
     move_wal(&server, &dir.path().join("wal"));
     server.note_locations();
     let moved = Server::example(&dir.path().join("other/disk"));
-    fs::remove_dir_all(&moved.data_dir).expect("it was made");
+    fs::remove_dir_all(&moved.data_dir).expect("the directory exists");
     fs::rename(&server.data_dir, &moved.data_dir).expect("moved");
     fs::create_dir(&server.data_dir).expect("mkdir");
     let running = Process::start(&moved, "postgres", "");

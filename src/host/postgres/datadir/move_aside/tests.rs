@@ -4,7 +4,7 @@ use super::*;
 fn an_older_one_is_never_overwritten() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let places = [dir.path().join("data"), dir.path().join("wal")];
-    let tail = || free_tail(Files::of(None), &places, "failed").expect("it can look");
+    let tail = || free_tail(Files::of(None), &places, "failed").expect("the paths can be checked");
     assert_eq!(tail(), "failed");
     fs::create_dir(dir.path().join("data.failed")).expect("mkdir");
     fs::create_dir(dir.path().join("wal.failed.2")).expect("mkdir");
@@ -13,7 +13,7 @@ fn an_older_one_is_never_overwritten() {
     assert_eq!(free_tail(Files::of(None), &named, "failed"), Ok("failed.2".into()));
     fs::write(dir.path().join("file"), "").expect("written");
     let unseen = [dir.path().join("file/data")];
-    assert!(free_tail(Files::of(None), &unseen, "failed").is_err(), "one may be there");
+    assert!(free_tail(Files::of(None), &unseen, "failed").is_err(), "the destination might exist");
 }
 
 #[test]
@@ -49,7 +49,11 @@ fn a_move_is_read_from_its_mark() {
     for other in ["clear", "move-aside failed data", "move-aside a/b /data"] {
         assert_eq!(Move::parse(other), None, "{other}");
     }
-    assert_eq!(Move::parse("move-aside /srv/my data.failed"), None, "of another version");
+    assert_eq!(
+        Move::parse("move-aside /srv/my data.failed"),
+        None,
+        "the format of another version"
+    );
 }
 
 #[test]
@@ -68,7 +72,7 @@ fn tablespaces_that_were_moved_or_hold_nothing_of_ours_stay() {
         fs::remove_file(&link).expect("removed");
         stays
     };
-    assert!(stays("one.failed", &["PG_15_1"]), "it is there already");
+    assert!(stays("one.failed", &["PG_15_1"]), "the tablespace was already moved");
     assert!(stays("two", &[]) && !dir.path().join("two.failed").exists());
     assert!(!stays("three", &["PG_15_1"]));
     assert!(dir.path().join("three.failed/PG_15_1").exists());
@@ -99,7 +103,7 @@ fn a_directory_is_made_like_its_model_also_where_it_is() {
 #[tokio::test]
 async fn a_move_goes_on_where_it_was_begun() {
     let home = tempfile::tempdir().expect("a temporary directory");
-    let home = home.path().canonicalize().expect("it is there");
+    let home = home.path().canonicalize().expect("the directory exists");
     let server = Server::example(&home);
     let data = server.data_dir.clone();
     let begun = |tail: &str| {
@@ -111,7 +115,11 @@ async fn a_move_goes_on_where_it_was_begun() {
     let note = format!("data {}\nwal /elsewhere\n", data.display());
     fs::write(home.join("locations"), note).expect("written");
     assert_eq!(server.move_aside("failed").await, Ok(beside.clone()));
-    assert_eq!(server.noted_waldir(), Ok(None), "others may use its directories from now on");
+    assert_eq!(
+        server.noted_waldir(),
+        Ok(None),
+        "the cluster's directories are now free for other use"
+    );
     assert!(beside.join("PG_VERSION").exists() && !data.join("PG_VERSION").exists());
     for name in ["data.failed.2", "data.failed_bootstrap"] {
         fs::create_dir(home.join(name)).expect("mkdir");
@@ -125,10 +133,10 @@ async fn a_move_goes_on_where_it_was_begun() {
     assert_eq!(server.move_aside("other").await, Ok(inside.clone()));
     assert!(inside.join("PG_VERSION").exists() && server.unfinished() == Ok(None));
     let refused = server.keeps_nothing_inside().expect_err("pg_rewind would remove it");
-    assert!(refused.says("pgsql_tmp.data.half was set aside"), "{refused}");
+    assert!(refused.says("pgsql_tmp.data.half was moved aside"), "{refused}");
 
     let renamed = home.join("data.last");
-    fs::remove_dir_all(data.join(".surus-aside")).expect("it was there");
+    fs::remove_dir_all(data.join(".surus-aside")).expect("the directory existed");
     fs::rename(&data, &renamed).expect("renamed");
     fs::write(renamed.join("PG_VERSION"), "15").expect("written");
     begun("last");
@@ -146,7 +154,7 @@ fn nothing_is_rewound_over_what_was_set_aside_behind_a_link() {
         let kept = server.data_dir.join(place).join(".surus-aside");
         fs::create_dir_all(kept.join("pgsql_tmp.data.failed")).expect("mkdir");
         let refused = server.keeps_nothing_inside().expect_err(place);
-        assert!(refused.says("was set aside"), "{refused}");
-        fs::remove_dir_all(kept).expect("it was there");
+        assert!(refused.says("was moved aside"), "{refused}");
+        fs::remove_dir_all(kept).expect("the directory existed");
     }
 }

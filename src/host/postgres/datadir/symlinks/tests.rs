@@ -23,11 +23,14 @@ async fn links_give_way_to_a_rewind_and_come_back() {
         names.map(|name| at(name).is_symlink())
     };
     server.keep_links().await;
-    server.make_writable().expect("as pg_rewind needs it");
+    server.make_writable().expect("the directory is prepared for pg_rewind");
     assert_eq!(links(), [false, true, true, false]);
     assert_eq!(fs::read_to_string(at("postgresql.auto.conf")).expect("a file"), "");
-    OpenOptions::new().append(true).open(at("server.key")).expect("pg_rewind may write it");
-    fs::create_dir(at("log")).expect("the source has one");
+    OpenOptions::new()
+        .append(true)
+        .open(at("server.key"))
+        .expect("the key is writable for pg_rewind");
+    fs::create_dir(at("log")).expect("the source has a log directory");
     server.keep_links().await;
     server.return_links();
     assert_eq!((links(), server.links_note().exists()), ([true; 4], false));
@@ -49,8 +52,8 @@ async fn what_gives_way_to_a_rewind_is_not_damaged() {
         symlink(target, at(link)).expect("a link");
     }
     server.keep_links().await;
-    fs::remove_dir(&wal).expect("it is empty");
-    server.make_writable().expect("as pg_rewind needs it");
+    fs::remove_dir(&wal).expect("the directory is empty");
+    server.make_writable().expect("the directory is prepared for pg_rewind");
     assert!(at("pg_wal").is_symlink() && !at("krb5.keytab").is_symlink());
     assert_eq!(fs::read(at("krb5.keytab")).expect("a file"), bytes);
 }
@@ -67,14 +70,15 @@ async fn a_link_takes_the_place_of_nothing_that_is_in_use() {
         fs::create_dir_all(&logs).expect("mkdir");
         symlink(&logs, at("log")).expect("a link");
         server.keep_links().await;
-        server.make_writable().expect("as pg_rewind needs it");
-        fs::create_dir(at("log")).expect("the source has one");
+        server.make_writable().expect("the directory is prepared for pg_rewind");
+        fs::create_dir(at("log")).expect("the source has a log directory");
         if is_gone {
-            fs::remove_dir(&logs).expect("it is empty");
+            fs::remove_dir(&logs).expect("the directory is empty");
         }
         if has_run {
             let opts = fs::File::create(at("postmaster.opts")).expect("written");
-            opts.set_modified(SystemTime::now() + Duration::from_secs(9)).expect("it is ours");
+            opts.set_modified(SystemTime::now() + Duration::from_secs(9))
+                .expect("the modification time is set");
         }
         server.return_links();
         assert_eq!(at("log").is_symlink(), !is_gone && !has_run, "{is_gone} {has_run}");
@@ -86,7 +90,7 @@ async fn a_link_takes_the_place_of_nothing_that_is_in_use() {
     let note = format!("base {}\n", logs.display());
     server.files().write_note(&server.links_note(), &note).expect("written");
     server.return_links();
-    assert!(!at("base").is_symlink(), "a damaged note removes no data");
+    assert!(!at("base").is_symlink(), "a corrupt state file must not remove data");
 }
 
 #[tokio::test]
@@ -99,22 +103,22 @@ async fn a_new_copy_has_its_wal_where_it_was() {
     symlink(&wal, server.data_dir.join("pg_wal")).expect("a link");
     let options = async |given: Option<&str>| {
         let given = given.into_iter().map(str::to_owned).collect();
-        server.with_own_waldir(given).await.expect("the note can be read")
+        server.with_own_waldir(given).await.expect("the state file is readable")
     };
     assert!(options(None).await.is_empty());
     server.keep_links().await;
-    let wal = fs::canonicalize(wal).expect("it is there");
+    let wal = fs::canonicalize(wal).expect("the directory exists");
     assert_eq!(options(None).await, [format!("--waldir={}", wal.display())]);
     assert_eq!(options(Some("--waldir=/x")).await, ["--waldir=/x"]);
     let close = |mode: u32| fs::set_permissions(&wal, Permissions::from_mode(mode));
     close(0o555).expect("chmod");
     let is_root = rustix::process::geteuid().is_root();
-    assert_eq!(options(None).await.is_empty(), !is_root, "its disk is not mounted");
+    assert_eq!(options(None).await.is_empty(), !is_root, "the WAL disk is not mounted");
     close(0o755).expect("chmod");
     if let (true, Ok(nobody)) = (is_root, Account::by_name("nobody")) {
         let server = Server { run_as: Some(nobody), ..server.clone() };
-        let found = server.with_own_waldir(Vec::new()).await.expect("the note can be read");
-        assert!(found.is_empty(), "root may write there, and PostgreSQL may not");
+        let found = server.with_own_waldir(Vec::new()).await.expect("the state file is readable");
+        assert!(found.is_empty(), "root can write to the directory, but PostgreSQL cannot");
     }
     fs::create_dir(wal.join("lost+found")).expect("mkdir");
     assert_eq!(options(None).await, [format!("--waldir={}/pg_wal", wal.display())]);
@@ -131,7 +135,7 @@ async fn a_relative_link_comes_back() {
     fs::create_dir(dir.path().join("logs")).expect("mkdir");
     symlink("../logs", &log).expect("a link");
     server.keep_links().await;
-    fs::remove_file(&log).expect("a new copy has none");
+    fs::remove_file(&log).expect("a new base backup has no symlink");
     server.return_links();
     assert_eq!(fs::read_link(&log).expect("a link"), Path::new("../logs"));
 }

@@ -55,12 +55,14 @@ mod tests {
         let title = "postgres: demo: walsender boss 127.0.0.1(1) streaming 1/2";
         let walsender = Process::start(&server, title, "");
         let behind = |sent| {
-            let held = Hold::open(walsender.pid()).expect("it can be held").expect("it runs");
+            let held = Hold::open(walsender.pid())
+                .expect("a pidfd can be opened")
+                .expect("the process is running");
             Behind::new(held, sent)
         };
         assert!(behind("1/2").is_given_up(REPLICA_MAX));
-        assert!(!behind("1/2").is_given_up(REPLICA_MAX / 2), "it may be slow");
-        assert!(!behind("1/1").is_given_up(REPLICA_MAX), "it has sent more since");
+        assert!(!behind("1/2").is_given_up(REPLICA_MAX / 2), "the replica may just be slow");
+        assert!(!behind("1/1").is_given_up(REPLICA_MAX), "the walsender has made progress");
         let ended = behind("1/2");
         drop(walsender);
         assert!(!ended.is_given_up(REPLICA_MAX));

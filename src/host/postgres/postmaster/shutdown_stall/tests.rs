@@ -5,7 +5,7 @@ use crate::postgres::testing::{Process, answering, control_data, with_programs};
 const WALSENDER: &str = "postgres: demo: walsender boss 127.0.0.1(1) streaming 0/1";
 
 fn hold(process: &Process) -> Hold {
-    Hold::open(process.pid()).expect("it can be held").expect("it runs")
+    Hold::open(process.pid()).expect("a pidfd can be opened").expect("the process is running")
 }
 
 #[test]
@@ -19,7 +19,7 @@ fn only_what_is_seen_to_stand_still_is_given_up() {
     assert!(archiver.is_over(&[], at(3)));
     let mut replica = Standstill::default();
     assert!(!replica.is_over(&sender("streaming 0/1"), at(0)));
-    assert!(!replica.is_over(&sender("streaming 0/2"), at(9)), "it moves");
+    assert!(!replica.is_over(&sender("streaming 0/2"), at(9)), "the walsender makes progress");
     assert!(!replica.is_over(&sender("streaming 0/2"), at(18)));
     assert!(replica.is_over(&sender("streaming 0/2"), at(19)));
     let mut unseen = Standstill::default();
@@ -27,7 +27,7 @@ fn only_what_is_seen_to_stand_still_is_given_up() {
     assert!(!unseen.is_over(&sender("START_REPLICATION"), at(600)));
     let both = [sender("streaming 0/1"), sender("START_REPLICATION")].concat();
     assert!(!unseen.is_over(&both, at(700)));
-    assert!(!unseen.is_over(&both, at(1300)), "one of them may still catch up");
+    assert!(!unseen.is_over(&both, at(1300)), "one walsender may still catch up");
 }
 
 #[tokio::test]
@@ -39,7 +39,8 @@ async fn walsenders_are_ended_once_their_clients_take_nothing() {
         (Process::start(&server, WALSENDER, ""), Process::start(&server, WALSENDER, ""));
     assert_eq!(server.walsenders().await, Ok(vec![WALSENDER.to_owned(); 2]));
 
-    let long_ago = Instant::now().checked_sub(RECEIVER_MAX).expect("the machine runs for longer");
+    let long_ago =
+        Instant::now().checked_sub(RECEIVER_MAX).expect("the uptime exceeds the timeout");
     let mut receiver = Receiver::new(hold(&receives));
     assert!(!receiver.stands_still(long_ago));
     assert!(!receiver.stands_still(long_ago + RECEIVER_MAX / 2));
@@ -50,7 +51,7 @@ async fn walsenders_are_ended_once_their_clients_take_nothing() {
     clients.end_receivers();
     assert!(held.ended_within(Duration::from_secs(30)).await);
     clients.end_receivers();
-    assert!(!clients.logical[0].is_ended(), "it is another's turn");
+    assert!(!clients.logical[0].is_ended(), "logical walsenders are terminated separately");
     end_all(&mut clients.logical);
     clients.logical[0].ended().await;
     end_all(&mut clients.logical);
@@ -64,12 +65,12 @@ async fn only_walsenders_of_this_server_are_held() {
     let walsender = Process::start(&Server::example(dir.path()), WALSENDER, "");
     let pid = walsender.pid().to_string();
     let connection = answering(move |_| vec![pid.clone()]).await;
-    let session = Session::open(&connection, "test").await.expect("it lets us in");
-    let parent = Hold::open(std::process::id().cast_signed()).expect("it can be held");
-    let found = walsenders_of(&session, LOGICAL, &parent.expect("it runs")).await;
+    let session = Session::open(&connection, "test").await.expect("the login succeeds");
+    let parent = Hold::open(std::process::id().cast_signed()).expect("a pidfd can be opened");
+    let found = walsenders_of(&session, LOGICAL, &parent.expect("the process is running")).await;
     assert_eq!(found.len(), 1);
     let found = walsenders_of(&session, LOGICAL, &hold(&walsender)).await;
-    assert!(found.is_empty(), "it is no child of that one");
+    assert!(found.is_empty(), "the process is not a child of that postmaster");
 }
 
 /// Clients get a few seconds to receive the remaining WAL.
@@ -81,7 +82,10 @@ async fn no_client_is_ended_in_the_first_moment_of_a_stop() {
     let running = Process::start(&server, "postgres", "");
     let mut decodes = Process::start(&server, WALSENDER, "");
     let clients = || Clients { logical: vec![hold(&decodes)], ..Clients::default() };
-    assert!(server.shuts_down_within(&postmaster, clients(), 2 * STEP).await, "it has ended");
+    assert!(
+        server.shuts_down_within(&postmaster, clients(), 2 * STEP).await,
+        "the postmaster has exited"
+    );
     assert!(!server.shuts_down_within(&hold(&running), clients(), 2 * STEP).await);
     assert!(decodes.runs());
 }
@@ -98,7 +102,7 @@ async fn no_client_is_ended_for_the_time_of_the_last_checkpoint() {
         let receives = Process::start(&server, WALSENDER, "");
         let long_ago = Instant::now().checked_sub(RECEIVER_MAX);
         let mut receiver = Receiver::new(hold(&receives));
-        assert!(!receiver.stands_still(long_ago.expect("the machine runs for longer")));
+        assert!(!receiver.stands_still(long_ago.expect("the uptime exceeds the timeout")));
         let clients = Clients { receivers: vec![receiver], ..Clients::default() };
         let (postmaster, client) = (hold(&running), hold(&receives));
         tokio::select! {

@@ -21,10 +21,10 @@ fn directories_that_the_settings_name_are_there_at_a_start() {
     let files = ConfFiles { postgresql_conf: Some(conf), ..ConfFiles::default() };
     fs::write(server.log_path(), "of before").expect("written");
     fs::set_permissions(&server.data_dir, PermissionsExt::from_mode(0o750)).expect("ours");
-    assert_eq!(server.prepare_start(&files), Ok(9), "where the log of this start begins");
+    assert_eq!(server.prepare_start(&files), Ok(9), "the log offset of this start");
     assert!(named.iter().all(|path| path.is_dir()));
-    let mode = fs::metadata(&named[3]).expect("it is there").permissions().mode();
-    assert_eq!(mode & 0o777, 0o750, "statements of clients are in the log");
+    let mode = fs::metadata(&named[3]).expect("the directory exists").permissions().mode();
+    assert_eq!(mode & 0o777, 0o750, "the log contains clients' statements");
 }
 
 /// PostgreSQL does not start in a container without /run/postgresql. Source:
@@ -38,7 +38,7 @@ async fn a_built_in_directory_of_sockets_is_made_where_it_is_used() {
     let named = Some(String::from("unix_socket_directories = '/tmp'\n"));
     let named = ConfFiles { postgresql_conf: named, ..ConfFiles::default() };
     server.make_built_in_dir(&named, &used).await;
-    assert!(!used.exists(), "the operator has named others");
+    assert!(!used.exists(), "the operator has configured other directories");
     for built_in in [&used, &other] {
         server.make_built_in_dir(&ConfFiles::default(), built_in).await;
     }
@@ -50,7 +50,7 @@ async fn a_built_in_directory_of_sockets_is_made_where_it_is_used() {
 fn a_start_notes_where_the_cluster_lies() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    server.prepare_start(&ConfFiles::default()).expect("it can be started");
+    server.prepare_start(&ConfFiles::default()).expect("the start is prepared");
     assert!(dir.path().join("locations").exists());
 }
 
@@ -61,9 +61,9 @@ fn a_start_forgets_the_tablespaces_of_a_copy_that_broke_off() {
     let dir = tempfile::tempdir().expect("a directory");
     let (server, space) = (Server::example(dir.path()), dir.path().join("space"));
     server.note_tablespaces(std::slice::from_ref(&space), &[], 15).expect("noted");
-    server.prepare_start(&ConfFiles::default()).expect("it can be started");
+    server.prepare_start(&ConfFiles::default()).expect("the start is prepared");
     fs::create_dir_all(space.join("PG_15_1")).expect("mkdir");
-    server.clear_tablespaces().expect("nothing is noted");
+    server.clear_tablespaces().expect("nothing is recorded");
     assert!(space.join("PG_15_1").exists());
 }
 
@@ -74,7 +74,7 @@ fn a_start_closes_the_data_directory_to_others() {
     let server = Server::example(dir.path());
     let open = fs::Permissions::from_mode(0o770);
     fs::set_permissions(&server.data_dir, open).expect("chmod");
-    server.prepare_start(&ConfFiles::default()).expect("it can be started");
+    server.prepare_start(&ConfFiles::default()).expect("the start is prepared");
     let meta = fs::metadata(&server.data_dir).expect("there");
     assert_eq!(meta.permissions().mode() & 0o777, 0o750);
 }
@@ -86,7 +86,7 @@ fn a_start_takes_back_what_a_promotion_had_set_aside() {
     let server = Server::example(dir.path());
     let set_aside = server.data_dir.join("pg_wal/00000002.history");
     fs::write(&set_aside, NO_WAY).expect("written");
-    server.prepare_start(&ConfFiles::default()).expect("it can be started");
+    server.prepare_start(&ConfFiles::default()).expect("the start is prepared");
     assert!(!set_aside.exists());
 }
 
@@ -100,8 +100,12 @@ fn a_start_withdraws_what_a_daemon_had_left_to_the_archiver() {
         let waits = server.data_dir.join(format!("pg_wal/archive_status/{name}.ready"));
         fs::write(waits, note).expect("written");
     }
-    server.prepare_start(&ConfFiles::default()).expect("it can be started");
-    assert_eq!(server.waiting_for_archive(), Ok(vec![names[0].to_owned()]), "PostgreSQL's own");
+    server.prepare_start(&ConfFiles::default()).expect("the start is prepared");
+    assert_eq!(
+        server.waiting_for_archive(),
+        Ok(vec![names[0].to_owned()]),
+        "only PostgreSQL's own request remains"
+    );
     assert!(server.data_dir.join(format!("pg_wal/archive_status/{}.done", names[2])).exists());
 }
 
@@ -118,10 +122,10 @@ async fn a_start_puts_back_what_is_this_servers_own() {
     fs::create_dir(&logs).and_then(|()| symlink(&logs, &log)).expect("a link");
     server.keep_own().await;
     fs::write(&certificate, "the source's").expect("written");
-    fs::remove_file(&log).expect("it was made");
-    server.prepare_start(&ConfFiles::default()).expect("it can be started");
+    fs::remove_file(&log).expect("the symlink exists");
+    server.prepare_start(&ConfFiles::default()).expect("the start is prepared");
     assert!(log.is_symlink());
-    assert_eq!(fs::read_to_string(certificate).expect("it is there"), "its own");
+    assert_eq!(fs::read_to_string(certificate).expect("the certificate exists"), "its own");
 }
 
 /// Orphaned backends hold the server's shared memory and keep writing.
@@ -130,7 +134,7 @@ fn a_start_ends_what_a_killed_server_has_left() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let mut session = Process::start(&server, "postgres: demo: boss", "");
-    server.prepare_start(&ConfFiles::default()).expect("it can be started");
+    server.prepare_start(&ConfFiles::default()).expect("the start is prepared");
     assert!(!session.runs());
 }
 
@@ -141,7 +145,7 @@ fn a_start_removes_the_lock_that_a_killed_one_has_left_empty() {
     let server = Server::example(dir.path());
     let lock = server.data_dir.join("postmaster.pid");
     fs::write(&lock, "").expect("written");
-    server.prepare_start(&ConfFiles::default()).expect("it can be started");
+    server.prepare_start(&ConfFiles::default()).expect("the start is prepared");
     assert!(!lock.exists());
 }
 
@@ -189,10 +193,12 @@ async fn a_standby_is_not_waited_for_as_a_primary() {
     let server = Server::example(dir.path());
     fs::write(server.data_dir.join("standby.signal"), "").expect("written");
     let running = Process::start(&server, "postgres", "");
-    let held = Hold::open(running.pid()).expect("it can be held").expect("it runs");
+    let held =
+        Hold::open(running.pid()).expect("a pidfd can be opened").expect("the process is running");
     let waits = server.await_ready(&held, Ready::ReadWrite);
-    let ended = tokio::time::timeout(Duration::from_secs(30), waits).await.expect("it ends");
-    let refused = ended.expect_err("it is a standby");
+    let ended =
+        tokio::time::timeout(Duration::from_secs(30), waits).await.expect("the wait finishes");
+    let refused = ended.expect_err("the server is a standby");
     assert!(refused.says("as a standby"), "{refused}");
 }
 
@@ -204,13 +210,13 @@ fn only_a_lock_that_no_server_holds_is_removed() {
     let lock = server.data_dir.join("postmaster.pid");
     let stays = |text: String| {
         fs::write(&lock, text).expect("written");
-        server.remove_stale_lock().expect("it can be seen");
+        server.remove_stale_lock().expect("the lock file is readable");
         lock.exists()
     };
-    let mut other = std::process::Command::new("sleep").arg("60").spawn().expect("it runs");
+    let mut other = std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
     assert!(!stays(String::new()) && !stays(format!("{}\n", other.id())));
-    assert!(stays(format!("{}\n", i32::MAX)), "nobody has that pid");
-    other.kill().and_then(|()| other.wait()).expect("it ends");
+    assert!(stays(format!("{}\n", i32::MAX)), "no process has that PID");
+    other.kill().and_then(|()| other.wait()).expect("sleep exits");
     let running = Process::start(&server, "postgres: demo: checkpointer", "");
     assert!(stays(String::new()) && stays(format!("{}\n", running.pid())));
 }
@@ -237,7 +243,7 @@ fn orphans_may_end_in_order_and_a_server_keeps_its_children() {
     assert!(children.iter_mut().all(Process::runs));
     drop(postmaster);
     assert_eq!(server.end_orphans(), Ok(2));
-    assert!(children.iter_mut().all(Process::ends_well), "a signal has ended one");
+    assert!(children.iter_mut().all(Process::ends_well), "a child was killed by a signal");
 }
 
 #[test]
@@ -260,14 +266,14 @@ async fn a_server_is_ready_by_its_lock_and_its_answer() {
         fs::write(&lock, format!("7\n/data\n1\n5432\n\n\n\n{status}\n")).expect("written");
         let mut seen = Vec::new();
         for ready in [Ready::Accepting, Ready::ReadWrite, Ready::LeaseStatus] {
-            seen.push(server.is_ready(pid, ready).await.expect("a look"));
+            seen.push(server.is_ready(pid, ready).await.expect("the check succeeds"));
         }
         seen
     };
     assert_eq!(looks("standby", 7).await, [true, false, true]);
     assert_eq!(looks("ready", 7).await, [true, false, true]);
     assert_eq!(looks("starting", 7).await, [false, false, true]);
-    assert_eq!(looks("ready", 8).await, [false; 3], "the lock is another's");
+    assert_eq!(looks("ready", 8).await, [false; 3], "the lock file belongs to another process");
 }
 
 /// Otherwise the cause of an earlier failure would be reported for this start, and an oversized log
@@ -279,7 +285,7 @@ fn a_start_leaves_the_logs_of_earlier_ones_behind() {
     let collected = server.data_dir.join(COLLECTED);
     fs::write(&collected, "stderr log/of-before\n").expect("written");
     let log = fs::File::create(server.log_path()).expect("created");
-    log.set_len(17 << 20).expect("a file with a hole");
+    log.set_len(17 << 20).expect("a sparse file");
     assert_eq!(server.prepare_start(&ConfFiles::default()), Ok(0));
     assert!(!collected.exists());
 }
@@ -293,7 +299,7 @@ async fn the_place_of_a_server_that_has_ended_is_forgotten() {
     let running = Process::start(&server, "postgres", "");
     assert!(server.hold_postmaster().await.is_ok_and(|held| held.is_some()));
     drop(running);
-    assert!(server.held.dir().is_some(), "its children may still work there");
+    assert!(server.held.dir().is_some(), "its children may still use the directory");
     assert_eq!(server.end_orphans(), Ok(0));
     assert!(server.held.dir().is_none());
 }
@@ -305,6 +311,6 @@ async fn the_reason_of_a_failed_start_may_come_after_its_end() {
     let script = "cd \"$2\"; (sleep 1.5; echo 'FATAL:  the reason' >&2) & exit 1";
     let server = with_programs(dir.path(), &[("postgres", script)]);
     let (files, long) = (ConfFiles::default(), Duration::from_secs(30));
-    let failed = server.start(&files, long, Ready::Accepting).await.expect_err("it ended");
+    let failed = server.start(&files, long, Ready::Accepting).await.expect_err("the server exited");
     assert!(failed.says("the reason"), "{failed}");
 }

@@ -10,7 +10,7 @@ use crate::postgres::testing::Process;
 async fn a_search_that_failed_is_repeated() {
     let dir = tempfile::tempdir().expect("a directory");
     let link = dir.path().join("link");
-    std::os::unix::fs::symlink(&link, &link).expect("a link that leads nowhere");
+    std::os::unix::fs::symlink(&link, &link).expect("a symlink loop");
     let server = Server { data_dir: link.clone(), ..Server::example(dir.path()) };
     assert!(server.hold_postmaster().await.is_err());
     let mends = async {
@@ -23,9 +23,11 @@ async fn a_search_that_failed_is_repeated() {
 
 #[tokio::test]
 async fn a_server_that_has_ended_needs_no_signal() {
-    let mut ended = Command::new("sleep").arg("60").spawn().expect("it runs");
-    let hold = Hold::open(ended.id().cast_signed()).expect("it can be held").expect("it runs");
-    ended.kill().and_then(|()| ended.wait()).expect("it ends");
+    let mut ended = Command::new("sleep").arg("60").spawn().expect("sleep starts");
+    let hold = Hold::open(ended.id().cast_signed())
+        .expect("a pidfd can be opened")
+        .expect("the process is running");
+    ended.kill().and_then(|()| ended.wait()).expect("sleep exits");
     assert_eq!(signal(&hold, Signal::INT), Ok(()));
 }
 
@@ -43,7 +45,7 @@ async fn a_server_that_is_started_again_during_its_stop_is_stopped_too() {
     }
     let short = Some(Duration::from_millis(300));
     let stopped = server.stop(StopMode::Fast, short).await.expect("both are stopped");
-    assert_eq!(stopped.by, StoppedBy::Kill, "the second one takes no other signal");
+    assert_eq!(stopped.by, StoppedBy::Kill, "the second server ignores all other signals");
     assert_eq!(server.presence(), Ok(Presence::default()));
 }
 
@@ -54,7 +56,7 @@ async fn programs_of_an_earlier_life_are_ended_and_counted() {
     let mut left = ["one", "other"].map(|_| {
         let mut program = Command::new("sleep");
         program.arg("60").env(procfs::MARK, dir.path()).env(procfs::LIFE, "1-1");
-        program.process_group(0).spawn().expect("it runs")
+        program.process_group(0).spawn().expect("sleep starts")
     });
     let mark = format!("{}={}", procfs::MARK, dir.path().display());
     // The kernel reports no environment for a process during exec.
@@ -82,7 +84,7 @@ async fn a_fast_stop_waits_for_no_client() {
     let dir = tempfile::tempdir().expect("a directory");
     let (server, _postmaster) = running(dir.path(), "trap '' TERM; trap 'exit' INT").await;
     let long = Some(Duration::from_secs(30));
-    let stopped = server.stop(StopMode::Fast, long).await.expect("it obeys");
+    let stopped = server.stop(StopMode::Fast, long).await.expect("the server exits on SIGINT");
     assert_eq!(stopped.by, StoppedBy::Fast);
 }
 
@@ -93,7 +95,7 @@ async fn a_server_that_does_not_obey_is_killed_in_time() {
     let (server, _postmaster) = running(dir.path(), "trap '' QUIT").await;
     let begun = Instant::now();
     let short = Some(Duration::from_millis(100));
-    let stopped = server.stop(StopMode::Immediate, short).await.expect("it is killed");
+    let stopped = server.stop(StopMode::Immediate, short).await.expect("the server is killed");
     assert_eq!(stopped.by, StoppedBy::Kill);
     assert!(begun.elapsed() < IMMEDIATE_MAX);
 }
@@ -116,11 +118,13 @@ async fn a_command_that_heeds_no_signal_is_killed_with_its_server() {
     let dir = tempfile::tempdir().expect("a directory");
     let traps = "trap '' QUIT; sleep 60 & echo $! > command";
     let (server, _postmaster) = running(dir.path(), traps).await;
-    let text = std::fs::read_to_string(server.data_dir.join("command")).expect("it was begun");
-    let command = Hold::open(text.trim().parse().expect("a process")).expect("it can be held");
+    let text =
+        std::fs::read_to_string(server.data_dir.join("command")).expect("the command has started");
+    let command =
+        Hold::open(text.trim().parse().expect("a process")).expect("a pidfd can be opened");
     let short = Some(Duration::from_millis(100));
-    server.stop(StopMode::Immediate, short).await.expect("it is killed");
-    assert!(command.expect("it runs").ended_within(Duration::from_secs(30)).await);
+    server.stop(StopMode::Immediate, short).await.expect("the server is killed");
+    assert!(command.expect("the command is running").ended_within(Duration::from_secs(30)).await);
 }
 
 /// The command did not exist yet when the stop started.
@@ -129,10 +133,11 @@ async fn a_command_that_is_begun_during_the_stop_is_killed_with_its_server() {
     let dir = tempfile::tempdir().expect("a directory");
     let traps = "trap 'sleep 60 & echo $! > command' QUIT";
     let (server, _postmaster) = running(dir.path(), traps).await;
-    server.stop(StopMode::Immediate, None).await.expect("it is killed");
-    let text = std::fs::read_to_string(server.data_dir.join("command")).expect("it was begun");
+    server.stop(StopMode::Immediate, None).await.expect("the server is killed");
+    let text =
+        std::fs::read_to_string(server.data_dir.join("command")).expect("the command has started");
     let command =
-        Hold::open(text.trim().parse().expect("a process")).expect("it can be looked for");
+        Hold::open(text.trim().parse().expect("a process")).expect("the process can be looked up");
     if let Some(command) = command {
         assert!(command.ended_within(Duration::from_secs(20)).await);
     }
@@ -153,7 +158,8 @@ async fn a_command_in_another_group_is_killed_with_a_server_that_obeys() {
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     };
-    let stopped = server.stop(StopMode::Immediate, None).await.expect("it obeys");
+    let stopped =
+        server.stop(StopMode::Immediate, None).await.expect("the server exits on SIGQUIT");
     assert_eq!(stopped.by, StoppedBy::Immediate);
     while is_working(command) != Ok(false) {
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -180,7 +186,7 @@ async fn a_program_without_its_mark_is_ended_with_its_group() {
     let mut program = Command::new("sh");
     program.args(["-c", "env -i sleep 60 & echo $! > child; wait"]).current_dir(dir.path());
     program.env(procfs::MARK, dir.path()).env(procfs::LIFE, "1-1").process_group(0);
-    let mut program = program.spawn().expect("it runs");
+    let mut program = program.spawn().expect("the shell starts");
     let child = loop {
         let text = std::fs::read_to_string(dir.path().join("child")).unwrap_or_default();
         let name = std::fs::read_to_string(format!("/proc/{}/comm", text.trim()));
@@ -189,8 +195,8 @@ async fn a_program_without_its_mark_is_ended_with_its_group() {
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     };
-    let child = Hold::open(child).expect("it can be held").expect("it runs");
+    let child = Hold::open(child).expect("a pidfd can be opened").expect("the process is running");
     assert!(server.kill_leftovers().await.is_ok());
-    program.wait().expect("it is our child");
+    program.wait().expect("the process is our child");
     assert!(child.ended_within(Duration::from_secs(30)).await);
 }

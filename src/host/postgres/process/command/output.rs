@@ -155,7 +155,11 @@ fn ending(code: i32) -> String {
 
 /// Formats the tail as the suffix of a message.
 pub fn quoted(tail: &[String]) -> String {
-    if tail.is_empty() { " and said nothing".into() } else { format!(": {}", tail.join(" | ")) }
+    if tail.is_empty() {
+        " and produced no output".into()
+    } else {
+        format!(": {}", tail.join(" | "))
+    }
 }
 
 #[cfg(test)]
@@ -179,7 +183,7 @@ mod tests {
     /// Otherwise truncated output would be parsed as if it were complete.
     #[tokio::test]
     async fn a_pipe_that_cannot_be_read_has_not_ended() {
-        let directory = tokio::fs::File::open("/").await.expect("it opens");
+        let directory = tokio::fs::File::open("/").await.expect("the directory opens");
         let mut lines = Lines::new(Some(directory));
         assert!(lines.end_after_present().is_err());
         assert!(lines.next().await.is_err() && !lines.done);

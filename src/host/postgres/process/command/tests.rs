@@ -15,7 +15,8 @@ fn a_program_is_missing_where_nothing_can_be_run() {
 #[test]
 fn a_command_that_cannot_be_run_is_told_without_its_secrets() {
     let command = "restore.sh --token 'geheim";
-    let refused = Program::from_words(command, Path::new("/"), None).expect_err("an open quote");
+    let refused =
+        Program::from_words(command, Path::new("/"), None).expect_err("an unterminated quote");
     assert!(refused.says("restore.sh") && !refused.says("geheim"), "{refused}");
 }
 
@@ -30,7 +31,7 @@ async fn a_program_sees_its_uid_as_that_of_an_account() {
     let dir = tempfile::tempdir().expect("a directory");
     let uid_map = Some(format!("12 {} 1", rustix::process::geteuid().as_raw()));
     let program = Program { uid_map, ..Program::new("id", dir.path(), None).arg("-u") };
-    assert_eq!(program.run().await.expect("it runs").stdout.trim(), "12");
+    assert_eq!(program.run().await.expect("id runs").stdout.trim(), "12");
 }
 
 #[test]
@@ -56,8 +57,8 @@ async fn a_flood_of_output_leaves_other_work_its_turns() {
         longest = longest.max(in_a_row.fetch_add(1, SeqCst) + 1);
         false
     };
-    shell("yes | head -n 5000").run_with(&mut count).await.expect("it runs");
-    assert!((1..500).contains(&longest), "{longest} lines in one turn");
+    shell("yes | head -n 5000").run_with(&mut count).await.expect("the script runs");
+    assert!((1..500).contains(&longest), "{longest} lines without yielding");
 }
 
 /// On a busy host, the grace period for descendants may expire before the command's own lines are
@@ -68,7 +69,7 @@ async fn all_output_of_a_program_that_has_ended_is_read() {
         std::thread::sleep(Duration::from_millis(1));
         false
     };
-    let output = shell("seq 2000").run_with(&mut slowly).await.expect("it runs");
+    let output = shell("seq 2000").run_with(&mut slowly).await.expect("the script runs");
     assert_eq!(output.stdout.lines().last(), Some("2000"));
 }
 
@@ -76,7 +77,7 @@ async fn all_output_of_a_program_that_has_ended_is_read() {
 #[tokio::test]
 async fn a_descendant_that_floods_holds_up_no_end() {
     let program = shell("timeout 60 yes & echo started >&2").leaves_background();
-    let output = program.timeout(Duration::from_secs(50)).run().await.expect("it ends");
+    let output = program.timeout(Duration::from_secs(50)).run().await.expect("the script finishes");
     assert_eq!(output.tail.last().map(String::as_str), Some("started"));
 }
 

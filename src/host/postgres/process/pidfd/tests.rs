@@ -5,7 +5,7 @@ use crate::postgres::testing::Process;
 use crate::postgres::{Connection, Server};
 
 fn hold(pid: i32) -> Arc<Hold> {
-    Arc::new(Hold::open(pid).expect("it can be held").expect("it runs"))
+    Arc::new(Hold::open(pid).expect("a pidfd can be opened").expect("the process is running"))
 }
 
 /// The next run of the daemon tracks the same postmaster and never mistakes another process for it.
@@ -16,10 +16,10 @@ async fn a_postmaster_is_known_to_the_next_life_until_it_ends() {
     let next_life = || Held::noted_in(dir.path());
     let held = next_life();
     let postmaster = Process::start(&server, "postgres", "");
-    let mut other = std::process::Command::new("sleep").arg("60").spawn().expect("it runs");
+    let mut other = std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
     let (pid, unrelated) = (postmaster.pid(), other.id().cast_signed());
     held.set(hold(unrelated));
-    assert_eq!(next_life().noted(), Ok(None), "it is no server");
+    assert_eq!(next_life().noted(), Ok(None), "the process is not PostgreSQL");
     held.set(hold(pid));
     assert_eq!(next_life().noted(), Ok(Some(pid)));
     assert_eq!(held.dir(), DirId::of(&server.data_dir).ok());
@@ -28,14 +28,14 @@ async fn a_postmaster_is_known_to_the_next_life_until_it_ends() {
     held.note_promotion(pid).expect("noted");
     let promoted = [pid, unrelated].map(|pid| next_life().is_promoted(pid));
     assert_eq!(promoted, [Ok(true), Ok(false)]);
-    other.kill().and_then(|()| other.wait()).expect("it ends");
+    other.kill().and_then(|()| other.wait()).expect("sleep exits");
 
     held.forget_ended();
-    let last = held.alive().expect("it lives, and is held");
-    last.signal(Signal::KILL).expect("it can be ended");
+    let last = held.alive().expect("the postmaster is running and tracked");
+    last.signal(Signal::KILL).expect("the postmaster can be killed");
     last.ended().await;
     assert_eq!((held.alive().is_none(), next_life().noted()), (true, Ok(None)), "a zombie");
-    assert!(held.dir().is_some(), "its children stay there");
+    assert!(held.dir().is_some(), "its children may remain in the directory");
     held.forget_ended();
     assert_eq!(held.dir(), None);
 }
@@ -62,17 +62,17 @@ async fn late_work_of_a_cancelled_caller_ends_before_the_next_begins() {
     let (end, ended) = std::sync::mpsc::channel::<()>();
     let first = note("first");
     let slow = held.changing(move || {
-        ended.recv().expect("it is told to end");
+        ended.recv().expect("the signal to finish arrives");
         first();
     });
     let cancelled = tokio::time::timeout(Duration::from_millis(20), slow).await;
     assert!(cancelled.is_err());
     let ends = async {
         tokio::time::sleep(Duration::from_millis(100)).await;
-        end.send(()).expect("it still waits");
+        end.send(()).expect("the first thread is still waiting");
     };
     let (second, ()) = tokio::join!(held.changing(note("second")), ends);
-    second.expect("it ends");
+    second.expect("the second call finishes");
     assert_eq!(*done.lock().expect("not poisoned"), ["first", "second"]);
 }
 
@@ -85,7 +85,7 @@ fn files_that_were_begun_earlier_are_older() {
     held.note_files(second);
     held.note_files(first);
     assert!(held.has_newer_files(first) && !held.has_newer_files(second));
-    assert!(!held.has_newer_files(0), "files without a number are never old");
+    assert!(!held.has_newer_files(0), "files without a generation are never obsolete");
 }
 
 /// Otherwise the next run of the daemon would mistake the new primary for a standby and disarm its
@@ -96,11 +96,14 @@ async fn no_order_to_promote_is_given_that_cannot_be_noted() {
     let connection = Connection { host: "127.0.0.1".into(), port: 1, ..Connection::default() };
     let held = Held::noted_in(&dir.path().join("absent"));
     let server = Server { connection, held, ..Server::example(dir.path()) };
-    let mut running = std::process::Command::new("sleep").arg("60").spawn().expect("it runs");
+    let mut running = std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
     server.held.set(hold(running.id().cast_signed()));
-    let refused = server.promote(Duration::from_secs(30)).await.expect_err("it is not noted");
+    let refused = server
+        .promote(Duration::from_secs(30))
+        .await
+        .expect_err("the promotion cannot be recorded");
     let lives = running.try_wait().is_ok_and(|ended| ended.is_none());
-    running.kill().and_then(|()| running.wait()).expect("it ends");
+    running.kill().and_then(|()| running.wait()).expect("sleep exits");
     assert!(refused.says("could not write"), "{refused}");
     assert!(lives && !server.data_dir.join("promote").exists());
 }

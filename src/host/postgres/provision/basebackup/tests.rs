@@ -21,7 +21,7 @@ async fn only_a_fresh_copy_of_a_running_server_needs_its_label() {
     let label = server.data_dir.join("backup_label");
     let recovers = async |state: &str| {
         let control = Control { state: state.to_owned(), ..Control::default() };
-        server.recoverable(&control).await.expect("it can be seen").is_ok()
+        server.recoverable(&control).await.expect("the copy can be inspected").is_ok()
     };
     assert!(recovers("in production").await);
     server.mark_unfinished(COPIED).expect("marked");
@@ -42,14 +42,15 @@ async fn a_copy_that_could_not_be_looked_at_is_looked_at_again() {
     let server = with_programs(dir.path(), &programs);
     fs::write(server.data_dir.join("PG_VERSION"), "16\n").expect("written");
     assert_eq!(server.verify_copy(None).await, Ok("7000000000000000007".into()));
-    let refused = server.verify_copy(Some("7")).await.expect_err("another cluster's");
-    assert!(seen.exists() && refused.says("this one is 7"), "{refused}");
+    let refused =
+        server.verify_copy(Some("7")).await.expect_err("the copy belongs to another cluster");
+    assert!(seen.exists() && refused.says("this cluster has 7"), "{refused}");
 }
 
 #[test]
 fn a_waldir_with_wal_of_the_cluster_that_goes_is_free() {
     let dir = tempfile::tempdir().expect("a directory");
-    let home = dir.path().canonicalize().expect("it is there");
+    let home = dir.path().canonicalize().expect("the directory exists");
     let (server, segment) = (Server::example(&home), "000000010000000000000001");
     let [ours, theirs] = ["ours", "theirs"].map(|name| home.join(name));
     for place in [&ours, &theirs] {
@@ -59,11 +60,11 @@ fn a_waldir_with_wal_of_the_cluster_that_goes_is_free() {
     let link = server.data_dir.join("pg_wal");
     fs::remove_dir_all(&link).and_then(|()| symlink(&ours, &link)).expect("a link");
     assert_eq!(server.waldir_is_free(&ours), Ok(()));
-    let refused = server.waldir_is_free(&theirs).expect_err("another cluster's");
+    let refused = server.waldir_is_free(&theirs).expect_err("the WAL belongs to another cluster");
     assert!(refused.says(segment), "{refused}");
     server.note_locations();
-    fs::remove_dir_all(&server.data_dir).expect("it was made");
-    assert_eq!(server.waldir_is_free(&ours), Ok(()), "a person has emptied the data directory");
+    fs::remove_dir_all(&server.data_dir).expect("the directory exists");
+    assert_eq!(server.waldir_is_free(&ours), Ok(()), "the operator has emptied the data directory");
 }
 
 /// pgBackRest does not create the directory that it restores into, so it would fail and the next
@@ -75,7 +76,7 @@ async fn a_method_that_keeps_data_finds_its_directory() {
     let command = format!("test -d {}", server.data_dir.display());
     for (keep_data, finds_it) in [(true, true), (false, false), (false, true)] {
         if finds_it == keep_data {
-            fs::remove_dir_all(&server.data_dir).expect("it was made");
+            fs::remove_dir_all(&server.data_dir).expect("the directory exists");
         }
         let call = Call { name: "delta", command: &command, arguments: Vec::new(), keep_data };
         let ended = server.run_method(&call, &Remote::default(), &mut |_| {}).await;
@@ -90,7 +91,7 @@ async fn a_method_restores_over_no_cluster() {
     let server = Server::example(dir.path());
     let call = Call { name: "tool", command: "true", arguments: vec![], keep_data: false };
     let ended = server.run_method(&call, &Remote::default(), &mut |_| {}).await;
-    let refused = ended.expect_err("there is a pg_wal");
+    let refused = ended.expect_err("pg_wal exists");
     assert!(refused.says("is not empty"), "{refused}");
     assert_eq!(server.unfinished(), Ok(None));
 }
@@ -106,7 +107,7 @@ async fn options_that_would_leave_no_data_directory_are_left_out() {
         let server = with_programs(dir.path(), &programs);
         let packed = "--compress=server-gzip";
         let given = ["--format=t", "--compress=9", packed, "--max-rate=1M"].map(String::from);
-        let options = server.basebackup_options(&given).await.expect("they are known");
+        let options = server.basebackup_options(&given).await.expect("the options are supported");
         let mut wanted = vec!["--max-rate=1M", "--checkpoint=fast"];
         if unpacks {
             wanted.insert(0, packed);
@@ -131,16 +132,16 @@ async fn a_method_finds_no_lock_and_makes_no_link() {
     let looks = format!("test ! -e {}", lock.display());
     fs::write(&lock, "7").expect("written");
     let orphan = Process::start(&server, "postgres: demo: checkpointer", "");
-    let refused = run(looks.clone(), true).await.expect_err("it works there");
-    assert!(refused.says("PostgreSQL runs on") && lock.exists(), "{refused}");
+    let refused = run(looks.clone(), true).await.expect_err("a process uses the directory");
+    assert!(refused.says("PostgreSQL is running on") && lock.exists(), "{refused}");
     drop(orphan);
     assert_eq!(run(looks, true).await, Ok(()));
 
-    fs::remove_dir_all(&data).and_then(|()| fs::create_dir(&real)).expect("begun anew");
+    fs::remove_dir_all(&data).and_then(|()| fs::create_dir(&real)).expect("the directory is reset");
     let link = format!("ln -s {} {}", real.display(), data.display());
     let refused = run(link, false).await.expect_err("another directory would be guarded");
     assert!(refused.says("became a symbolic link"), "{refused}");
-    assert_eq!(run("true".into(), false).await, Ok(()), "it was one before");
+    assert_eq!(run("true".into(), false).await, Ok(()), "the symlink existed beforehand");
 }
 
 /// pg_basebackup reports this if the tablespace was populated after Surus checked it.
@@ -152,10 +153,10 @@ async fn a_tablespace_that_was_in_use_is_not_removed() {
         let version = "echo 'postgres (PostgreSQL) 15.1'";
         let programs = [("pg_basebackup", copies.as_str()), ("postgres", version)];
         let server = with_programs(dir.path(), &programs);
-        fs::remove_dir_all(&server.data_dir).expect("it was made");
+        fs::remove_dir_all(&server.data_dir).expect("the directory exists");
         let place = dir.path().join("tablespace");
         let from = Remote { tablespaces: vec![place.clone()], ..Remote::default() };
-        server.basebackup(&from, &[], &mut |_| {}).await.expect_err("it fails");
+        server.basebackup(&from, &[], &mut |_| {}).await.expect_err("pg_basebackup fails");
         fs::create_dir_all(place.join("PG_15_1")).expect("mkdir");
         server.clear_tablespaces().expect("cleared");
         assert_eq!(place.join("PG_15_1").exists(), stays, "{reason}");
@@ -172,7 +173,7 @@ async fn a_copy_that_cannot_be_flushed_is_not_whole() {
     let command = format!("sh -c 'mkdir {0} && ln -s 7 {0}/7'", spaces.display());
     let call = Call { name: "tool", command: &command, arguments: vec![], keep_data: true };
     let ended = server.run_method(&call, &Remote::default(), &mut |_| {}).await;
-    let refused = ended.expect_err("that link cannot be followed");
-    assert!(refused.says("could not look behind"), "{refused}");
+    let refused = ended.expect_err("the symlink cannot be resolved");
+    assert!(refused.says("could not resolve symlink"), "{refused}");
     assert_eq!(server.unfinished(), Ok(Some("tool".into())));
 }

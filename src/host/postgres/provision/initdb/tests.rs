@@ -54,7 +54,7 @@ async fn the_script_gets_the_name_that_the_certificate_has() {
         server.certified(to, |_| String::new()).await.host
     };
     assert_eq!(host("verify-full", "db.example.com").await, "db.example.com");
-    assert_eq!(host("verify-full", "other").await, "127.0.0.1", "the script says why");
+    assert_eq!(host("verify-full", "other").await, "127.0.0.1", "the script reports the error");
     assert_eq!(host("verify-ca", "db.example.com").await, "127.0.0.1");
 }
 
@@ -70,10 +70,10 @@ async fn what_a_method_leaves_running_is_ended() {
     std::fs::write(&script, text).expect("written");
     let command = format!("sh {}", script.display());
     let method = CustomMethod { command, ..CustomMethod::default() };
-    server.custom_bootstrap(&method, "demo").await.expect("it ends well");
-    let pid = std::fs::read_to_string(note).expect("it has begun");
+    server.custom_bootstrap(&method, "demo").await.expect("the method succeeds");
+    let pid = std::fs::read_to_string(note).expect("the process has started");
     let left = std::fs::read(format!("/proc/{}/cmdline", pid.trim())).unwrap_or_default();
-    assert!(left.is_empty(), "{pid} lives");
+    assert!(left.is_empty(), "process {pid} is still running");
 }
 
 /// Otherwise a power failure could leave empty files under a marker that declares the restore
@@ -86,8 +86,8 @@ async fn a_restore_that_cannot_be_flushed_is_not_done() {
     let command = format!("sh -c 'mkdir {0} && ln -s 7 {0}/7'", spaces.display());
     let method = CustomMethod { command, ..CustomMethod::default() };
     let refused = server.custom_bootstrap(&method, "demo").await;
-    assert!(refused.expect_err("that link leads nowhere").says("could not look behind"));
-    let marker = server.bootstrap_marker().expect("it reads");
+    assert!(refused.expect_err("the symlink cannot be resolved").says("could not resolve symlink"));
+    let marker = server.bootstrap_marker().expect("the marker is readable");
     assert_eq!(marker.map(|marker| marker.phase), Some(Phase::Restoring));
 }
 
@@ -96,11 +96,11 @@ async fn a_restore_that_cannot_be_flushed_is_not_done() {
 async fn a_method_that_needs_the_data_directory_finds_it_the_next_time() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    std::fs::remove_dir_all(&server.data_dir).expect("it was made");
+    std::fs::remove_dir_all(&server.data_dir).expect("the directory exists");
     let command = format!("sh -c 'test -d {}'", server.data_dir.display());
     let method = CustomMethod { command, ..CustomMethod::default() };
-    server.custom_bootstrap(&method, "demo").await.expect_err("it is absent, as it was");
-    server.custom_bootstrap(&method, "demo").await.expect("it is there by now");
+    server.custom_bootstrap(&method, "demo").await.expect_err("the directory is still absent");
+    server.custom_bootstrap(&method, "demo").await.expect("the directory exists now");
 }
 
 /// Debian's Patroni package creates clusters with pg_createcluster, which does not overwrite these
@@ -116,14 +116,14 @@ async fn a_method_makes_the_configuration_anew() {
         let method = CustomMethod { command, ..CustomMethod::default() };
         server.custom_bootstrap(&method, "demo").await.map(drop)
     };
-    run("exit 1").await.expect_err("this one fails");
+    run("exit 1").await.expect_err("the first attempt fails");
     std::fs::write(&conf, "").expect("written");
-    run("exit 0").await.expect_err("an operator has put it there since");
-    std::fs::remove_file(&conf).expect("it was left there");
-    assert_eq!(run("exit 0").await, Ok(()), "that of the first attempt is out of the way");
+    run("exit 0").await.expect_err("the operator has created the file since");
+    std::fs::remove_file(&conf).expect("the file was kept");
+    assert_eq!(run("exit 0").await, Ok(()), "the file of the first attempt was moved aside");
     assert!(dir.path().join("etc/postgresql.conf.failed").exists());
     server.seal().await.expect("sealed");
-    run("exit 0").await.expect_err("from here on it is the cluster's");
+    run("exit 0").await.expect_err("the file now belongs to the cluster");
     assert!(conf.exists());
 }
 
@@ -133,7 +133,7 @@ async fn a_method_makes_no_link_of_the_data_directory() {
     let dir = tempfile::tempdir().expect("a directory");
     let (server, real) = (Server::example(dir.path()), dir.path().join("real"));
     std::fs::create_dir(&real).expect("mkdir");
-    std::fs::remove_dir_all(&server.data_dir).expect("it was made");
+    std::fs::remove_dir_all(&server.data_dir).expect("the directory exists");
     let run = async |command: String| {
         let method = CustomMethod { command, ..CustomMethod::default() };
         server.custom_bootstrap(&method, "demo").await.map(drop)
@@ -142,7 +142,7 @@ async fn a_method_makes_no_link_of_the_data_directory() {
     let refused = run(link).await.expect_err("another directory would be guarded");
     assert!(refused.says("became a symbolic link"), "{refused}");
     let restore = format!("sh -c 'echo 15 > {}/PG_VERSION'", real.display());
-    assert_eq!(run(restore).await, Ok(()), "it was one before");
-    let marker = server.bootstrap_marker().expect("it reads");
+    assert_eq!(run(restore).await, Ok(()), "the symlink existed beforehand");
+    let marker = server.bootstrap_marker().expect("the marker is readable");
     assert_eq!(marker.map(|marker| marker.phase), Some(Phase::Restored));
 }

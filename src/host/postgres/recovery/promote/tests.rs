@@ -16,7 +16,7 @@ async fn a_checkpoint_has_no_time_limit() {
     let login = async {
         let (mut client, _) = listener.accept().await.expect("a client");
         let mut packet = [0; 4096];
-        let length = client.read(&mut packet).await.expect("it asks");
+        let length = client.read(&mut packet).await.expect("the client sends a startup packet");
         String::from_utf8_lossy(&packet[..length]).into_owned()
     };
     let login = tokio::select! {
@@ -38,7 +38,7 @@ async fn a_timeline_that_has_a_checkpoint_gets_no_other() {
     });
     let server = Server { connection: connection.await, ..Server::example(dir.path()) };
     let is_ordered = async |timeline| {
-        server.checkpoint_on(timeline).await.expect("it answers");
+        server.checkpoint_on(timeline).await.expect("the server responds");
         asked.try_iter().any(|is_order| is_order)
     };
     assert!(!is_ordered(2).await && is_ordered(3).await);
@@ -49,9 +49,9 @@ async fn a_timeline_that_has_a_checkpoint_gets_no_other() {
 fn that_ends_when_promoted(dir: &Path) -> (Server, std::process::Child) {
     let connection = Connection { host: "127.0.0.1".into(), port: 1, ..Connection::default() };
     let server = Server { connection, ..Server::example(dir) };
-    let running = std::process::Command::new("sleep").arg("60").spawn().expect("it runs");
-    let hold = Hold::open(running.id().cast_signed()).expect("it can be held");
-    server.held.set(Arc::new(hold.expect("it runs")));
+    let running = std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
+    let hold = Hold::open(running.id().cast_signed()).expect("a pidfd can be opened");
+    server.held.set(Arc::new(hold.expect("the process is running")));
     (server, running)
 }
 
@@ -68,9 +68,9 @@ async fn an_order_to_promote_is_written_in_its_turn() {
         order.exists()
     });
     let (is_there, promoted) = tokio::join!(earlier, server.promote(Duration::from_secs(30)));
-    running.wait().expect("the order has ended it");
+    running.wait().expect("the signal has terminated the process");
     assert_eq!((is_there, file.exists()), (Ok(false), true));
-    assert!(promoted.is_err_and(|why| why.says("died while it was promoted")));
+    assert!(promoted.is_err_and(|why| why.says("exited during promotion")));
 }
 
 /// Otherwise every member would try to promote on a full disk without reporting the cause.
@@ -87,10 +87,10 @@ async fn a_server_that_dies_in_its_promotion_says_why() {
         std::fs::write(&log, format!("{before}{begins}PANIC:  no room\nLOG:  it ended\n"))
     });
     let (written, promoted) = tokio::join!(dies, server.promote(Duration::from_secs(30)));
-    running.wait().expect("the order has ended it");
-    written.expect("it ends").expect("written");
-    let said = promoted.expect_err("it died").to_string();
-    assert_eq!(said, "PostgreSQL died while it was promoted: PANIC:  no room");
+    running.wait().expect("the signal has terminated the process");
+    written.expect("the thread finishes").expect("written");
+    let said = promoted.expect_err("the server exited").to_string();
+    assert_eq!(said, "PostgreSQL exited during promotion: PANIC:  no room");
 }
 
 /// Periodic maintenance may reload a server just as it starts, which would make the start fail.
@@ -98,15 +98,15 @@ async fn a_server_that_dies_in_its_promotion_says_why() {
 async fn a_process_that_is_becoming_a_server_is_not_ended_by_a_reload() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    let mut young = std::process::Command::new("sleep").arg("60").spawn().expect("it runs");
-    let held = Hold::open(young.id().cast_signed()).expect("it can be held");
-    let held = Arc::new(held.expect("it lives"));
+    let mut young = std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
+    let held = Hold::open(young.id().cast_signed()).expect("a pidfd can be opened");
+    let held = Arc::new(held.expect("the process is running"));
     server.held.set(held.clone());
     let reloading = tokio::time::timeout(Duration::from_millis(200), server.reload()).await;
-    let given_up = await_handler(&held, STEP).await.expect_err("nothing waits for ever");
+    let given_up = await_handler(&held, STEP).await.expect_err("the wait times out");
     assert!(given_up.says("is still starting"), "{given_up}");
     let lives = young.try_wait().is_ok_and(|ended| ended.is_none());
-    young.kill().and_then(|()| young.wait()).expect("it ends");
+    young.kill().and_then(|()| young.wait()).expect("sleep exits");
     assert!(lives && reloading.is_err(), "{reloading:?}");
 }
 
@@ -131,7 +131,7 @@ async fn a_reload_leaves_the_signal_files_as_they_are() {
     let server = Server::example(dir.path());
     let (pg_hba, signal) = (Some(String::from("rules")), files::Signal::Standby);
     let files = ConfFiles { pg_hba, signal, ..ConfFiles::default() };
-    server.reload_with(&files).await.expect_err("no server runs here");
+    server.reload_with(&files).await.expect_err("no server is running");
     let is_there = |name: &str| server.data_dir.join(name).exists();
     assert_eq!(["pg_hba.conf", "standby.signal"].map(is_there), [true, false]);
 }

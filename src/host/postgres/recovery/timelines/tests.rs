@@ -17,7 +17,7 @@ fn numbers_that_an_earlier_leader_may_have_used_are_skipped() {
     assert_eq!(timeline_history::parse(&set_aside), Ok(Vec::new()));
     skip(dir.path(), 2, 6, Files::of(None)).expect("again");
     assert!(skip(dir.path(), 6, 6, Files::of(None)).is_err_and(|why| why.says("timeline 6")));
-    skip(dir.path(), 6, 7, Files::of(None)).expect("the next is free");
+    skip(dir.path(), 6, 7, Files::of(None)).expect("the next ID is unused");
     assert!(!file(7).exists());
 }
 
@@ -33,10 +33,10 @@ fn leftovers_of_a_failed_promotion_go_and_a_way_stays() {
     assert_eq!(server.remove_skipped(), Ok(vec![5, 4]));
     assert!(file(&wal, 2).exists() && file(&wal, 3).exists() && !file(&wal, 4).exists());
     assert_eq!(server.remove_skipped(), Ok(Vec::new()));
-    std::fs::remove_dir_all(&wal).expect("it was there");
+    std::fs::remove_dir_all(&wal).expect("the directory exists");
     assert_eq!(server.remove_skipped(), Ok(Vec::new()));
     std::fs::write(&wal, "").expect("write");
-    assert!(server.remove_skipped().is_err(), "it is no directory");
+    assert!(server.remove_skipped().is_err(), "pg_wal is not a directory");
 }
 
 /// The archive receives the leader's history for each skipped ID, while pg_wal keeps the
@@ -55,7 +55,7 @@ async fn skipped_numbers_are_a_way_in_the_archive_and_none_in_pg_wal() {
     let ready = wal.join("archive_status/00000005.history.ready");
     std::fs::write(&ready, "").expect("write");
     let passage = server.archive_way_to(5, &by(&command)).await;
-    assert_eq!(passage, Ok(Passage::NotYet), "the end first");
+    assert_eq!(passage, Ok(Passage::NotYet), "the leader's history is archived first");
     std::fs::remove_file(&ready).expect("remove");
     let passage = server.archive_way_to(5, &by(&command)).await;
     assert_eq!(passage, Ok(Passage::Whole));
@@ -69,7 +69,10 @@ async fn skipped_numbers_are_a_way_in_the_archive_and_none_in_pg_wal() {
     let passage = server.archive_way_to(5, &by("false")).await;
     assert!(matches!(passage, Ok(Passage::Lacks(numbers, _)) if numbers == [4, 3]));
     let passage = server.archive_way_to(5, &Archiving::Library).await;
-    assert!(matches!(passage, Ok(Passage::Lacks(numbers, _)) if numbers == [4, 3]), "none runs");
+    assert!(
+        matches!(passage, Ok(Passage::Lacks(numbers, _)) if numbers == [4, 3]),
+        "no server is running"
+    );
 }
 
 /// The leader of timeline 5 failed after archiving only its own history, so a restore to `latest`
@@ -94,7 +97,7 @@ async fn what_an_earlier_leader_had_no_time_to_archive_is_archived_by_the_next()
     let no_way = Some(NO_WAY.to_owned());
     assert_eq!([text(&wal, 3), text(&wal, 4)], [no_way.clone(), no_way]);
     let again = server.archive_way_to(6, &by(&command)).await;
-    assert_eq!(again, Ok(Passage::Whole), "it has all of them: nobody is warned");
+    assert_eq!(again, Ok(Passage::Whole), "the archive is complete, so there is no warning");
 }
 
 /// PostgreSQL archives a history only at promotion, so a restore to that timeline would fail.
@@ -162,15 +165,15 @@ fn a_copy_recovers_only_on_the_way_to_the_newest_timeline() {
         let known = Control { timeline: 2, checkpoint, min_recovery_end, ..Control::default() };
         let control = Control { min_recovery_timeline: if end > 0 { 2 } else { 0 }, ..known };
         let label = label.map(|at| BackupLabel { checkpoint: Lsn(at), ..BackupLabel::default() });
-        server.is_off_the_newest_way(&control, label.as_ref()).expect("it can be read")
+        server.is_off_the_newest_way(&control, label.as_ref()).expect("the histories are readable")
     };
     std::fs::write(file(&server.wal_dir(), 2), "1\t0/100\ta\n").expect("write");
-    assert!(!is_off(0x900, 0x900, None), "no newer one is known");
+    assert!(!is_off(0x900, 0x900, None), "no newer timeline is known");
     std::fs::write(file(&server.wal_dir(), 4), "1\t0/100\ta\n2\t0/500\tb\n").expect("write");
     std::fs::write(file(&server.wal_dir(), 5), NO_WAY).expect("write");
     assert!(!is_off(0x4ff, 0, None) && is_off(0x500, 0, None));
     assert!(!is_off(0x4ff, 0x500, None) && is_off(0x4ff, 0x501, None));
-    assert!(!is_off(0x900, 0, Some(0x4ff)), "it recovers from where the copy was begun");
+    assert!(!is_off(0x900, 0, Some(0x4ff)), "recovery starts at the checkpoint in backup_label");
     assert!(is_off(0x900, 0, Some(0x500)));
 }
 

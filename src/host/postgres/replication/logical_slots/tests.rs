@@ -22,10 +22,10 @@ fn wanted_slots_are_put_into_place_while_there_is_room() {
     }
     let wanted = ["at_work", "b", "c"].map(String::from);
     assert_eq!(server.install_slots(&wanted, 2), Ok(vec!["b".into()]));
-    assert_eq!(fs::read(place.join("b/state")).expect("it is there"), state);
+    assert_eq!(fs::read(place.join("b/state")).expect("the slot is installed"), state);
     assert!(!place.join("a").exists() && !place.join("c").exists());
     assert_eq!(server.has_logical_slots(), Ok(true));
-    assert_eq!(server.install_slots(&wanted, 9), Ok(vec![]), "each is tried once");
+    assert_eq!(server.install_slots(&wanted, 9), Ok(vec![]), "each slot is tried only once");
 }
 
 /// The snapshot of such a slot has been removed, so a consumer of the copy would miss changes. A
@@ -78,7 +78,10 @@ fn the_snapshot_of_a_slot_is_put_into_place_with_it() {
     let text = [&slot[..], snapshot].map(|bytes| BASE64_STANDARD.encode(bytes)).join("\n:");
     fs::write(server.staged("a"), text).expect("staged");
     assert_eq!(server.install_slots(&["a".into()], 2), Ok(vec!["a".into()]));
-    assert_eq!(fs::read(snapshots.join("0-3000028.snap")).expect("it is there"), snapshot);
+    assert_eq!(
+        fs::read(snapshots.join("0-3000028.snap")).expect("the snapshot is installed"),
+        snapshot
+    );
 }
 
 /// If the daemon exits while it writes a slot, the remains must not block all later starts.
@@ -91,5 +94,5 @@ fn half_a_slot_of_an_earlier_attempt_is_not_in_the_way() {
     let state = BASE64_STANDARD.encode(slot_state::example());
     fs::write(server.staged("a"), state).expect("staged");
     assert_eq!(server.install_slots(&["a".into()], 9), Ok(vec!["a".into()]));
-    assert_eq!(fs::read_dir(place.join("a")).expect("it is there").count(), 1);
+    assert_eq!(fs::read_dir(place.join("a")).expect("the slot is installed").count(), 1);
 }

@@ -68,7 +68,7 @@ async fn an_archive_that_hangs_is_asked_once() {
     let (names, begun) = (vec![segment(&server, 1), segment(&server, 2)], Instant::now());
     let handed = server.hand_to_archive("exec sleep 60", names.clone(), MINUTE / 4).await;
     assert_eq!(handed.expect("handed").left, names);
-    assert!(begun.elapsed() < MINUTE / 6, "it took {:?}", begun.elapsed());
+    assert!(begun.elapsed() < MINUTE / 6, "took {:?}", begun.elapsed());
 }
 
 /// The command is the example from the PostgreSQL manual.

@@ -44,7 +44,7 @@ async fn after_ten_wrong_passwords_no_further_one_is_looked_at() {
     let request = TestRequest::default().peer_addr(from).app_data(web::Data::new(guesses));
     let request = request.insert_header((AUTHORIZATION, "Basic YWRtaW46c2VjcmV0"));
     let refused = check(&request.to_http_request(), &handle).await.err();
-    assert_eq!(refused.map(|reply| reply.code), Some(429), "though it is the right one");
+    assert_eq!(refused.map(|reply| reply.code), Some(429), "even the correct password is refused");
 }
 
 /// Otherwise an attacker with many addresses in the same network could lock out the operators.
@@ -91,9 +91,9 @@ fn a_read_does_not_wait_for_a_name_that_is_not_found() {
         let from: SocketAddr = "10.0.0.3:5".parse().expect("an address");
         let request = TestRequest::default().peer_addr(from).to_http_request();
         let saved = timeout(LOOKUP_MAX * 10, read_by_login(&request, &handle, "snapshot")).await;
-        assert_eq!(saved.expect("it does not wait").code, 503);
+        assert_eq!(saved.expect("the read does not block").code, 503);
         let is_admin = timeout(LOOKUP_MAX * 10, is_admin(&request, &handle)).await;
-        assert!(!is_admin.expect("it does not wait"));
+        assert!(!is_admin.expect("the read does not block"));
     });
     runtime.shutdown_background();
 }
@@ -127,7 +127,10 @@ async fn what_a_proxy_passes_on_does_not_come_from_this_host() {
         let from: SocketAddr = "127.0.0.1:5".parse().expect("an address");
         let request = TestRequest::default().peer_addr(from).insert_header((header, "x"));
         let refused = check(&request.to_http_request(), &handle).await.err().expect(header);
-        assert!(refused.code == 403 && refused.sentence().contains("no proxy"), "{refused:?}");
+        assert!(
+            refused.code == 403 && refused.sentence().contains("not through a proxy"),
+            "{refused:?}"
+        );
     }
 }
 

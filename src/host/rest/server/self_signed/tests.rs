@@ -17,26 +17,29 @@ fn a_certificate_stays_until_its_last_year_or_another_name() {
     let path = place.path().join(NAME);
     let names = named(&["pg1", "10.0.0.11", "::1"]);
     let shown = |names: &[ServerName<'static>], now_s| {
-        kept_or_new(&path, names, now_s).expect("one is made").cert.clone()
+        kept_or_new(&path, names, now_s).expect("a certificate is available").cert.clone()
     };
     let first = shown(&names, NOW_S);
     assert_eq!(shown(&names, NOW_S + 8 * 365 * DAY_S), first);
-    assert_eq!(shown(&names[..1], NOW_S), first, "a name less is no reason");
-    let mode = std::fs::metadata(&path).expect("it is there").permissions().mode();
+    assert_eq!(shown(&names[..1], NOW_S), first, "removing a name keeps the certificate");
+    let mode = std::fs::metadata(&path).expect("the file exists").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
 
-    let held = Mutex::new(kept_or_new(&path, &names, NOW_S).expect("the first"));
+    let held = Mutex::new(kept_or_new(&path, &names, NOW_S).expect("the first certificate loads"));
     let renewal = Mutex::default();
     let running = OwnCertificate { path: path.clone(), names: names.clone(), held, renewal };
     assert_eq!(running.current(NOW_S).cert, first);
     let second = std::thread::scope(|scope| {
         let current = || running.current(NOW_S + 3600 * DAY_S).cert.clone();
         let all = [(); 8].map(|()| scope.spawn(current));
-        let [second, others @ ..] = all.map(|one| one.join().expect("it is shown one"));
-        assert!(others.iter().all(|other| *other == second), "there is one for all");
+        let [second, others @ ..] = all.map(|one| one.join().expect("the thread does not panic"));
+        assert!(
+            others.iter().all(|other| *other == second),
+            "all threads get the same certificate"
+        );
         second
     });
-    assert_ne!(second, first, "it is replaced without a restart");
+    assert_ne!(second, first, "the certificate is renewed without a restart");
     assert_eq!(shown(&names, NOW_S + 3600 * DAY_S), second);
     assert_ne!(shown(&named(&["pg2"]), NOW_S + 3600 * DAY_S), second);
 }
@@ -49,9 +52,12 @@ fn a_certificate_names_the_addresses_of_its_node() {
     let place = tempfile::tempdir().expect("a directory");
     let text = "scope: s\nname: n1\nraft: {data_dir: /r, self_addr: 127.0.0.1:2380}\n\
                 restapi: {listen: '10.0.0.11:8008', connect_address: 'pg1.example.:8008'}\n";
-    let mut config = load("surus.yml".as_ref(), text, &Default::default()).expect("it is sound");
+    let mut config =
+        load("surus.yml".as_ref(), text, &Default::default()).expect("the configuration is valid");
     config.raft.data_dir = place.path().to_owned();
-    let own = OwnCertificate::of(&config).expect("one is made").expect("it has a directory");
+    let own = OwnCertificate::of(&config)
+        .expect("a certificate is generated")
+        .expect("the directory exists");
     for name in ["pg1.example", "10.0.0.11", "localhost", "127.0.0.1", "::1"] {
         assert!(has_names(&own.held(), &named(&[name])), "{name}");
     }
@@ -71,7 +77,7 @@ fn a_certificate_that_cannot_be_read_is_not_replaced() {
 fn others_read_the_certificate_as_it_is_meant() {
     let place = tempfile::tempdir().expect("a directory");
     let path = place.path().join(NAME);
-    draw(&path, &named(&["pg1", "10.0.0.11"]), NOW_S).expect("one is made");
+    draw(&path, &named(&["pg1", "10.0.0.11"]), NOW_S).expect("a certificate is generated");
     let mut openssl = std::process::Command::new("openssl");
     openssl.args(["x509", "-noout", "-ext", "subjectAltName", "-dates", "-in"]).arg(&path);
     let said = openssl.output().expect("openssl");

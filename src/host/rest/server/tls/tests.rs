@@ -33,14 +33,14 @@ fn lasting(at: &Path, name: &str, days: &str) -> ServerTls {
 /// Spec: SEC-29.
 #[test]
 fn a_certificate_that_is_replaced_before_its_key_counts_with_the_key() {
-    let at = tempfile::tempdir().expect("a folder");
+    let at = tempfile::tempdir().expect("a directory");
     let (used, next) = (pair(at.path(), "used"), pair(at.path(), "next"));
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let served = Certificate::of(&used, &provider).expect("a pair");
     let before = served.current().cert.clone();
-    fs::rename(&next.certfile, &used.certfile).expect("it can be replaced");
-    assert_eq!(served.current().cert, before, "its key is not there yet");
-    fs::rename(&next.keyfile, &used.keyfile).expect("it can be replaced");
+    fs::rename(&next.certfile, &used.certfile).expect("rename succeeds");
+    assert_eq!(served.current().cert, before, "the matching key is still missing");
+    fs::rename(&next.keyfile, &used.keyfile).expect("rename succeeds");
     assert_ne!(served.current().cert, before);
 }
 
@@ -48,16 +48,17 @@ fn a_certificate_that_is_replaced_before_its_key_counts_with_the_key() {
 /// Spec: SEC-29.
 #[test]
 fn the_end_that_is_told_is_that_of_the_certificate_in_use() {
-    let at = tempfile::tempdir().expect("a folder");
+    let at = tempfile::tempdir().expect("a directory");
     let (used, next) = (pair(at.path(), "used"), lasting(at.path(), "next", "90"));
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let served = Certificate::of(&used, &provider).expect("a pair");
-    let before = served.ends_at().expect("it has one");
-    fs::rename(&next.certfile, &used.certfile).expect("it can be replaced");
-    fs::rename(&next.keyfile, &used.keyfile).expect("it can be replaced");
-    assert_eq!(Some(before), served.ends_at(), "nothing was read");
+    let before = served.ends_at().expect("the certificate has an expiry time");
+    fs::rename(&next.certfile, &used.certfile).expect("rename succeeds");
+    fs::rename(&next.keyfile, &used.keyfile).expect("rename succeeds");
+    assert_eq!(Some(before), served.ends_at(), "the files have not been reloaded yet");
     served.current();
-    let days = (served.ends_at().expect("it has one") - before + 3600) / 86_400;
+    let days =
+        (served.ends_at().expect("the certificate has an expiry time") - before + 3600) / 86_400;
     assert_eq!(days, 60);
 }
 
@@ -66,7 +67,7 @@ fn the_end_that_is_told_is_that_of_the_certificate_in_use() {
 /// Spec: SEC-29.
 #[test]
 fn certificates_change_under_load_and_every_client_gets_a_whole_pair() {
-    let at = tempfile::tempdir().expect("a folder");
+    let at = tempfile::tempdir().expect("a directory");
     let (used, other) = (pair(at.path(), "used"), pair(at.path(), "other"));
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let texts = [&used, &other].map(|pair| {
@@ -104,11 +105,11 @@ fn certificates_change_under_load_and_every_client_gets_a_whole_pair() {
 
 #[test]
 fn a_client_certificate_that_is_listed_itself_expires_all_the_same() {
-    let at = tempfile::tempdir().expect("a folder");
+    let at = tempfile::tempdir().expect("a directory");
     let own = pair(at.path(), "client").certfile;
     let own = certificates("cafile", &own.display().to_string()).expect("a certificate");
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let clients = Clients::new(own.clone(), false, provider).expect("it can be read");
+    let clients = Clients::new(own.clone(), false, provider).expect("the verifier is created");
     let counts = |at| clients.verify_client_cert(&own[0], &[], at).is_ok();
     let now = UnixTime::now();
     assert!(counts(now));
@@ -121,7 +122,7 @@ fn a_client_certificate_that_is_listed_itself_expires_all_the_same() {
 /// Spec: SEC-20.
 #[tokio::test]
 async fn a_client_is_known_by_its_key_and_its_authority() {
-    let at = tempfile::tempdir().expect("a folder");
+    let at = tempfile::tempdir().expect("a directory");
     let (known, other) = (pair(at.path(), "known"), pair(at.path(), "other"));
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let chain = |of: &ServerTls| {
@@ -129,16 +130,17 @@ async fn a_client_is_known_by_its_key_and_its_authority() {
     };
     let shown = |of: &ServerTls, with: &ServerTls| {
         let key = PrivateKeyDer::from_pem_file(&with.keyfile).expect("a key");
-        let key = provider.key_provider.load_private_key(key).expect("it can sign");
+        let key = provider.key_provider.load_private_key(key).expect("the key is a signing key");
         Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain(of), key)))
     };
     let cases = [(&known, &known, true), (&known, &other, false), (&other, &other, false)];
     for version in [&TLS12, &TLS13] {
         for (of, with, counts) in cases {
-            let clients = Clients::new(chain(&known), false, provider.clone()).expect("it is read");
+            let clients = Clients::new(chain(&known), false, provider.clone())
+                .expect("the verifier is created");
             let ours = ServerConfig::builder_with_provider(provider.clone())
                 .with_protocol_versions(&[version])
-                .expect("it is known")
+                .expect("the TLS version is supported")
                 .with_client_cert_verifier(Arc::new(clients))
                 .with_cert_resolver(shown(&known, &known));
             let ours = TlsAcceptor::from(Arc::new(ours));
@@ -157,18 +159,19 @@ async fn a_client_is_known_by_its_key_and_its_authority() {
 /// text.
 #[test]
 fn a_reload_without_a_certificate_leaves_tls_as_it_was() {
-    let at = tempfile::tempdir().expect("a folder");
+    let at = tempfile::tempdir().expect("a directory");
     let text = "scope: s\nname: n1\nraft: {data_dir: /r, self_addr: 127.0.0.1:2380}\n\
                 restapi: {listen: 127.0.0.1:8008}\n";
-    let mut config = load("surus.yml".as_ref(), text, &Default::default()).expect("it is sound");
+    let mut config =
+        load("surus.yml".as_ref(), text, &Default::default()).expect("the configuration is valid");
     config.raft.data_dir = at.path().to_owned();
     let mut spoiled = config.clone();
     // No file system accepts a name of this length, so stat fails even for root.
     spoiled.raft.data_dir = at.path().join("x".repeat(300));
-    let offers_tls = |tls: &Tls| tls.0.read().expect("it is whole").acceptor.is_some();
-    let tls = Tls::of(&config).expect("one is made");
+    let offers_tls = |tls: &Tls| tls.0.read().expect("the lock is not poisoned").acceptor.is_some();
+    let tls = Tls::of(&config).expect("a certificate is generated");
     assert!(tls.replace(&spoiled).is_err_and(|why| why.says("raft.data_dir")));
     assert!(offers_tls(&tls));
-    let started = Tls::of(&spoiled).expect("a node starts without");
+    let started = Tls::of(&spoiled).expect("a node starts without TLS");
     assert!(!offers_tls(&started));
 }

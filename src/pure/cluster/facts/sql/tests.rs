@@ -24,9 +24,9 @@ fn what_a_standby_held_at_its_start_counts_until_it_streams() {
         (sql.receive_lsn.0, sql.position().0)
     };
     assert_eq!(counted(true, 0, 50), (90, 90));
-    assert_eq!(counted(true, 0, 95), (0, 95), "an archive had more");
-    assert_eq!(counted(true, 80, 80), (80, 80), "it streams");
-    assert_eq!(counted(false, 0, 0), (0, 0), "it writes");
+    assert_eq!(counted(true, 0, 95), (0, 95), "more WAL was restored from an archive");
+    assert_eq!(counted(true, 80, 80), (80, 80), "the standby is streaming");
+    assert_eq!(counted(false, 0, 0), (0, 0), "the server is a primary");
 }
 
 /// A standby that is still streaming a former leader's WAL has nevertheless diverged.
@@ -39,7 +39,7 @@ fn who_streams_another_timeline_may_have_diverged() {
     };
     assert!(streams(3, Some("streaming"), true) && !streams(2, Some("streaming"), true));
     assert!(!streams(3, Some("in archive recovery"), true) && !streams(3, None, true));
-    assert!(!streams(3, Some("streaming"), false), "it was promoted since");
+    assert!(!streams(3, Some("streaming"), false), "the server has been promoted");
 }
 
 /// PostgreSQL does not report since when commits have been waiting. A server restart or a changed

@@ -113,49 +113,53 @@ pub enum Ineligible {
 impl fmt::Display for Ineligible {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Ineligible::Witness => "a witness has no PostgreSQL",
-            Ineligible::NotHeard => "was not heard in time",
+            Ineligible::Witness => "is a witness and has no PostgreSQL",
+            Ineligible::NotHeard => "did not respond in time",
             Ineligible::Leaving => "is shutting down",
             Ineligible::Nofailover => "is tagged nofailover",
-            Ineligible::WatchdogUnusable => "its watchdog is required and unusable",
-            Ineligible::DiskHangs => "the disk under its data directory takes no writes",
-            Ineligible::PostmasterHangs => "its postmaster answers no new client",
-            Ineligible::PrePromoteFailed { at } => {
-                return write!(f, "its pre_promote failed at {at}");
+            Ineligible::WatchdogUnusable => "requires a watchdog that is unusable",
+            Ineligible::DiskHangs => "cannot write to the disk of its data directory",
+            Ineligible::PostmasterHangs => {
+                "has a postmaster that does not respond to new connections"
             }
-            Ineligible::Rebuilding => "is to be copied anew, by the operator's order",
+            Ineligible::PrePromoteFailed { at } => {
+                return write!(f, "failed its pre_promote at {at}");
+            }
+            Ineligible::Rebuilding => "is being reinitialized at the operator's request",
             Ineligible::OutsideFailsafe { released: false } => {
-                "came after the last leader, which may still write (failsafe_mode): bring that back, or \
-                 say that it is down (resume --leader-is-down NAME)"
+                "joined after the last leader, which may still be writing (failsafe_mode): bring \
+                 that leader back, or declare it down (resume --leader-is-down NAME)"
             }
             Ineligible::OutsideFailsafe { released: true } => {
-                "came after the last leader, perhaps with an old copy (failsafe_mode): it leads only where a \
-                 failover names it"
+                "joined after the last leader, possibly with outdated data (failsafe_mode): it \
+                 becomes the leader only if a failover names it"
             }
             Ineligible::IsRemoved => "is being removed",
-            Ineligible::NoCompleteCopy { .. } => "has no complete copy",
-            Ineligible::Denied { .. } => "its PostgreSQL does not answer Surus",
-            Ineligible::NotAnswering { .. } => "its PostgreSQL does not answer",
-            Ineligible::NotStandby => "is no standby, and another leads",
-            Ineligible::NotNamed => "was not named, and the cluster is paused",
+            Ineligible::NoCompleteCopy { .. } => "has no complete data directory",
+            Ineligible::Denied { .. } => "runs a PostgreSQL that Surus cannot query",
+            Ineligible::NotAnswering { .. } => "has no responding PostgreSQL",
+            Ineligible::NotStandby => "is not a standby, and another member is the leader",
+            Ineligible::NotNamed => "was not named as the candidate, and the cluster is paused",
             Ineligible::SharesTimeline => {
-                "accepts writes on the last leader's timeline, and was never promoted"
+                "accepts writes on the last leader's timeline without having been promoted"
             }
             Ineligible::WroteBeside => {
-                "was a second primary on a leader's timeline, and lacks what that one wrote there"
+                "was a second primary on a leader's timeline and lacks that leader's writes"
             }
-            Ineligible::UnknownTimeline { .. } => {
-                "is on a timeline of which nobody recorded where it began"
-            }
+            Ineligible::UnknownTimeline { .. } => "is on a timeline whose switch point is unknown",
             Ineligible::ForeignCluster { .. } => "belongs to another cluster",
-            Ineligible::OtherCopy { .. } => "its copy is not the one that was synchronous",
+            Ineligible::OtherCopy { .. } => {
+                "has a different data directory than when it was synchronous"
+            }
             Ineligible::NotSynchronous { .. } => "is not in the synchronous set",
-            Ineligible::NoQuorum { .. } => "too few of the synchronous set answer",
+            Ineligible::NoQuorum { .. } => {
+                "may lack commits because too few members of the synchronous set respond"
+            }
             Ineligible::Streams => "still streams from the last leader",
             Ineligible::StillStreams { .. } => {
-                "another synchronous member still streams from the last leader"
+                "must wait for another synchronous member that still streams from the last leader"
             }
-            Ineligible::BehindAnother { .. } => "another synchronous member holds more",
+            Ineligible::BehindAnother { .. } => "has less WAL than another synchronous member",
             Ineligible::Lags { .. } => "lags more than maximum_lag_on_failover",
             Ineligible::OlderTimeline { .. } => "is on an older timeline (check_timeline)",
         })

@@ -35,7 +35,11 @@ fn what_was_written_after_a_promotion_by_hand_is_no_progress() {
         by_hand(&mut case, left);
         case.judged()
     };
-    assert_eq!(judged(Some((3, 4_999_000))), Ok((3, Lsn(4_999_000))), "as far as it followed");
+    assert_eq!(
+        judged(Some((3, 4_999_000))),
+        Ok((3, Lsn(4_999_000))),
+        "effective up to the switch point"
+    );
     let (timeline, position, lag_bytes) = (3, Lsn(9), 5_000_000 - 9);
     assert_eq!(judged(Some((3, 9))), Err(Ineligible::Lags { timeline, position, lag_bytes }));
     let (timeline, position) = (4, Lsn(9_000_000));
@@ -65,8 +69,12 @@ fn a_server_that_shares_the_leaders_timeline_does_not_lead() {
         case.judged().err()
     };
     assert_eq!(judged("a", 3, true), Some(Ineligible::SharesTimeline));
-    assert_eq!((judged("b", 3, true), judged("a", 4, true)), (None, None), "its own timeline");
-    assert_eq!(judged("a", 3, false), None, "none is started so but in a pause");
+    assert_eq!(
+        (judged("b", 3, true), judged("a", 4, true)),
+        (None, None),
+        "the timeline is not shared"
+    );
+    assert_eq!(judged("a", 3, false), None, "this can happen only during a pause");
 }
 
 /// The server was stopped when the pause ended, and the leader was lost before the server could
@@ -80,8 +88,12 @@ fn a_standby_that_was_promoted_by_hand_before_may_lead() {
         sql.left = Some(Switch { timeline: 3, at: Lsn(4_999_000) });
         case.judged()
     };
-    assert_eq!(judged(9_000_000), Ok((3, Lsn(4_999_000))), "as far as it followed");
-    assert_eq!(judged(4_998_000), Ok((3, Lsn(4_998_000))), "it has not replayed the rest yet");
+    assert_eq!(judged(9_000_000), Ok((3, Lsn(4_999_000))), "effective up to the switch point");
+    assert_eq!(
+        judged(4_998_000),
+        Ok((3, Lsn(4_998_000))),
+        "the remaining WAL has not been replayed yet"
+    );
 }
 
 /// The limit applies to candidates that the arbiter chooses automatically. A member that streams
@@ -105,7 +117,7 @@ fn lag_counts_unless_an_operator_named_it_or_it_streams() {
         planned(c, "in archive recovery");
         c.wanted = true;
     };
-    assert_eq!(why(named), reason, "the leader could not send it the rest");
+    assert_eq!(why(named), reason, "the leader could not send the remaining WAL");
     may(|c| {
         named(c);
         c.leader_runs = false;
@@ -114,7 +126,7 @@ fn lag_counts_unless_an_operator_named_it_or_it_streams() {
         planned(c, "streaming");
         c.leader_runs = false;
     };
-    assert_eq!(why(streamed), reason, "it gets no WAL any more");
+    assert_eq!(why(streamed), reason, "the member no longer receives WAL");
 }
 
 /// As in Patroni, a member that the operator names becomes the leader with the WAL that it has.

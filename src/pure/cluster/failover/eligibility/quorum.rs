@@ -150,7 +150,7 @@ mod tests {
         let other = Err(Ineligible::StillStreams { name: "c".into() });
         assert_eq!(judged(30, 31), Ok(()));
         assert_eq!((judged(30, 29), judged(0, 30)), (other, Err(Ineligible::Streams)));
-        assert_eq!(judged(0, 29), Err(Ineligible::Streams), "both of them");
+        assert_eq!(judged(0, 29), Err(Ineligible::Streams), "both are still streaming");
         // The last leader has resumed, and is either still writing or has become a standby.
         let beside = |in_recovery| {
             let sql = SqlFacts { in_recovery, timeline: 3, ..SqlFacts::default() };
@@ -174,10 +174,14 @@ mod tests {
         };
         let named = |name: &str, copy| Facts { name: name.into(), copy, ..at(50) };
         assert_eq!((found(named("b", 7)), found(named("b", 8))), (Some((3, Lsn(50))), None));
-        assert_eq!(found(named("c", 8)), Some((3, Lsn(50))), "it had no number then");
+        assert_eq!(
+            found(named("c", 8)),
+            Some((3, Lsn(50))),
+            "no copy ID was recorded for this member"
+        );
         assert_eq!(found(Facts { state: PgState::Stopped, ..named("b", 7) }), None);
         let mut late = named("b", 7);
         late.sql.iter_mut().for_each(|sql| sql.end_is_unknown = true);
-        assert_eq!(found(late), None, "it may have confirmed more");
+        assert_eq!(found(late), None, "the member may have confirmed more WAL");
     }
 }

@@ -69,17 +69,30 @@ fn a_grant_that_was_never_used_leaves_the_synchronous_set() {
         let leader = Candidate { id: 1, member: &member, fresh: Some(&facts) };
         in_force(&granted, &[leader]) == &before
     };
-    assert!(holds(7, DataDirectory::Unknown, 4), "it still follows the timeline before");
-    assert!(!holds(7, DataDirectory::Unknown, 5), "it has led on its own");
-    assert!(!holds(7, DataDirectory::Unknown, 0), "it does not answer: it may have led");
-    assert!(!holds(8, DataDirectory::Unknown, 4), "another copy: the granted one may have led");
-    assert!(holds(7, DataDirectory::Incomplete, 0), "an unfinished copy is never promoted");
-    assert!(!holds(0, DataDirectory::Incomplete, 0), "it has no number to go by");
+    assert!(holds(7, DataDirectory::Unknown, 4), "the member is still on the previous timeline");
+    assert!(!holds(7, DataDirectory::Unknown, 5), "the member has started its timeline");
+    assert!(
+        !holds(7, DataDirectory::Unknown, 0),
+        "an unresponsive member may have been the leader"
+    );
+    assert!(
+        !holds(8, DataDirectory::Unknown, 4),
+        "the replaced data directory may have been promoted"
+    );
+    assert!(
+        holds(7, DataDirectory::Incomplete, 0),
+        "an incomplete data directory is never promoted"
+    );
+    assert!(!holds(0, DataDirectory::Incomplete, 0), "there is no copy ID to compare");
     for (in_recovery, timeline) in [(false, 4), (true, 0)] {
         let sql = Some(SqlFacts { in_recovery, timeline, ..SqlFacts::default() });
         let facts = Facts { copy: 7, sql, ..Facts::default() };
         let leader = Candidate { id: 1, member: &member, fresh: Some(&facts) };
-        assert_eq!(in_force(&granted, &[leader]), &granted, "it writes, or says of no timeline");
+        assert_eq!(
+            in_force(&granted, &[leader]),
+            &granted,
+            "the member is writable or reports no timeline"
+        );
     }
 }
 
@@ -97,14 +110,18 @@ fn a_second_primary_holds_nothing_of_its_timelines_leader() {
         wrote(c, 4_990_000);
         c.sql().beside_on = ANY_TIMELINE;
     };
-    assert_eq!(why(unread), Ineligible::WroteBeside, "it may have been one");
+    assert_eq!(why(unread), Ineligible::WroteBeside, "the member may have been a second primary");
     may(|c| {
         wrote(c, 4_990_000);
         c.wanted = true; // the operator chooses it explicitly
     });
     let mut apart = sound();
     wrote(&mut apart, 4_995_000);
-    assert_eq!(apart.judged(), Ok((2, Lsn(4_990_000))), "its history tells the two apart");
+    assert_eq!(
+        apart.judged(),
+        Ok((2, Lsn(4_990_000))),
+        "different switch points distinguish the timelines"
+    );
 }
 
 #[test]
@@ -135,7 +152,7 @@ fn without_a_quorum_a_standby_leads_though_another_is_further() {
         };
         eligible(&election, &all, &all[0])
     };
-    assert_eq!(judged(0), Ok((3, Lsn(4_999_999))), "each holds every commit");
+    assert_eq!(judged(0), Ok((3, Lsn(4_999_999))), "each standby holds every commit");
     let (name, position) = (String::from("c"), Lsn(5_000_000));
     assert_eq!(judged(1), Err(Ineligible::BehindAnother { name, position }));
 }

@@ -77,7 +77,7 @@ impl Case {
 pub(super) fn why(bend: impl FnOnce(&mut Case)) -> Ineligible {
     let mut case = sound();
     bend(&mut case);
-    case.judged().expect_err("it may not lead")
+    case.judged().expect_err("the member is ineligible")
 }
 
 pub(super) fn may(bend: impl FnOnce(&mut Case)) {
@@ -95,7 +95,7 @@ fn a_sound_member_may_lead_where_it_stands() {
 #[test]
 fn who_was_told_not_to_lead_does_not() {
     let declined = why(|c| c.facts().pre_promote_failed = Some("10:00".into()));
-    assert_eq!(declined.to_string(), "its pre_promote failed at 10:00");
+    assert_eq!(declined.to_string(), "failed its pre_promote at 10:00");
 }
 
 /// Spec: TG-4, WD-5.
@@ -125,7 +125,7 @@ fn what_a_member_is_and_wants_comes_first() {
     let mut broken = sound();
     broken.facts().watchdog_failed = true;
     let creates = |case: &Case| may_create(&case.member, case.facts.as_ref()).err();
-    assert_eq!(creates(&broken), None, "its attempt says which device");
+    assert_eq!(creates(&broken), None, "the bootstrap attempt reports the device");
     broken.facts().leaving = true;
     assert_eq!(creates(&broken), Some(Ineligible::Leaving));
 }
@@ -220,8 +220,8 @@ fn in_a_pause_no_other_member_stands_in_for_the_named_one() {
     };
     assert_eq!(judged(false, "c", true), Some(Ineligible::NotNamed));
     assert_eq!(judged(false, "b", true), None);
-    assert_eq!(judged(true, "c", true), None, "a leader has stopped for it");
-    assert_eq!(judged(false, "c", false), None, "none was named");
+    assert_eq!(judged(true, "c", true), None, "a leader has already stopped for the handover");
+    assert_eq!(judged(false, "c", false), None, "no candidate was named");
 }
 
 /// The arbiter evaluates the same inputs once the leader has stopped.
@@ -253,7 +253,10 @@ fn a_reason_is_a_sentence_with_its_figures() {
     assert_eq!(lags.inputs(), "timeline=3 position=0/10 lag_bytes=5");
     assert_eq!(Ineligible::Witness.inputs(), "");
     let few = Ineligible::NoQuorum { answered: 1, needed: 2 };
-    assert_eq!(few.to_string(), "too few of the synchronous set answer");
+    assert_eq!(
+        few.to_string(),
+        "may lack commits because too few members of the synchronous set respond"
+    );
     assert_eq!(few.inputs(), "answered=1 needed=2");
 }
 

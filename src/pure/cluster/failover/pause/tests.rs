@@ -71,20 +71,32 @@ fn release(hand_over_to: Option<&str>) -> Command {
 #[test]
 fn no_lease_ends_by_time_until_the_holders_guard_has_a_deadline() {
     let mut state = led();
-    assert!(!is_refused(&state, over(None)), "nobody ever paused");
+    assert!(!is_refused(&state, over(None)), "the cluster was never paused");
     patch(&mut state, 10, json!("on"));
     assert!(state.pause_is_in_force() && is_refused(&state, over(Some(10))));
     patch(&mut state, 12, json!(null));
     assert_eq!((state.is_paused(), state.pause_is_in_force()), (true, false));
     assert_eq!(state.resume_waits_for(), Some("n1"));
-    assert!(is_refused(&state, over(Some(12))), "its guard has none yet");
-    assert!(is_refused(&state, Command::EndPause { epoch: 4, resumed: 11 }), "of another pause");
-    assert!(is_refused(&state, Command::EndPause { epoch: 3, resumed: 12 }), "of another lease");
+    assert!(is_refused(&state, over(Some(12))), "the guard has no deadline yet");
+    assert!(
+        is_refused(&state, Command::EndPause { epoch: 4, resumed: 11 }),
+        "the command is for another pause"
+    );
+    assert!(
+        is_refused(&state, Command::EndPause { epoch: 3, resumed: 12 }),
+        "the command is for another lease"
+    );
     assert_eq!(state.apply(13, Command::EndPause { epoch: 4, resumed: 12 }), Outcome::Done);
     assert!(!state.is_paused());
-    assert!(is_refused(&state, over(None)) && is_refused(&state, over(Some(9))), "judged before");
+    assert!(
+        is_refused(&state, over(None)) && is_refused(&state, over(Some(9))),
+        "the expiry was decided before the pause"
+    );
     assert!(!is_refused(&state, over(Some(13))));
-    assert!(!is_refused(&state, over(Some(10))), "whoever judged knew of the pause");
+    assert!(
+        !is_refused(&state, over(Some(10))),
+        "the expiry was decided with knowledge of the pause"
+    );
 }
 
 #[test]
@@ -92,11 +104,14 @@ fn a_pause_that_begins_again_is_another_one() {
     let mut state = led();
     patch(&mut state, 10, json!(true));
     patch(&mut state, 11, json!(true));
-    assert_eq!(state.last_pause, 10, "it goes on");
+    assert_eq!(state.last_pause, 10, "the same pause continues");
     patch(&mut state, 12, json!(false));
     patch(&mut state, 14, json!(true));
     assert!(state.pause_is_in_force() && state.last_pause == 14);
-    assert!(is_refused(&state, Command::EndPause { epoch: 4, resumed: 12 }), "it came too late");
+    assert!(
+        is_refused(&state, Command::EndPause { epoch: 4, resumed: 12 }),
+        "the command arrived too late"
+    );
 }
 
 /// `edit-config` replaces the whole configuration.
@@ -135,7 +150,7 @@ fn one_order_in_a_pause_leads_to_one_promotion() {
         *epoch = 5;
     }
     assert_eq!(state.apply(14, stops), Outcome::Done);
-    assert!(is_refused(&state, grant(&state, 1)), "nobody ordered that");
+    assert!(is_refused(&state, grant(&state, 1)), "no second promotion was requested");
 }
 
 /// The request is not complete yet. If it were dropped, a cluster that is paused again would have
@@ -164,16 +179,19 @@ fn in_a_pause_only_an_order_leads_to_a_grant() {
     patch(&mut state, 10, json!(true));
     let mut gone = state.clone();
     assert_eq!(gone.apply(11, release(None)), Outcome::Done);
-    assert!(is_refused(&gone, grant(&gone, 2)), "its daemon stopped, and its server had before");
+    assert!(
+        is_refused(&gone, grant(&gone, 2)),
+        "the leader's server and then its daemon were stopped"
+    );
     let request = FailoverRequest { candidate: Some("n2".into()), ..FailoverRequest::default() };
     assert_eq!(gone.apply(12, Command::SetFailover { request }), Outcome::Done);
-    assert!(!is_refused(&gone, grant(&gone, 2)), "the operator named one");
+    assert!(!is_refused(&gone, grant(&gone, 2)), "the operator named a candidate");
 
     assert_eq!(state.apply(11, release(Some("n2"))), Outcome::Done);
-    assert!(!is_refused(&state, grant(&state, 2)), "it was handed over");
+    assert!(!is_refused(&state, grant(&state, 2)), "the lease was handed over");
 
     patch(&mut gone, 13, json!(null));
-    assert!(!gone.is_paused(), "nobody's guard is waited for");
+    assert!(!gone.is_paused(), "there is no guard to wait for");
 }
 
 /// Spec: PA-53.
@@ -181,12 +199,12 @@ fn in_a_pause_only_an_order_leads_to_a_grant() {
 fn the_operator_answers_for_a_leader_that_nobody_hears() {
     let mut state = led();
     let down = Command::LeaderIsDown { epoch: 4 };
-    assert!(is_refused(&state, down.clone()), "nothing waits for it");
+    assert!(is_refused(&state, down.clone()), "no resume is waiting for the leader");
     patch(&mut state, 10, json!(true));
-    assert!(is_refused(&state, down.clone()), "the pause is in force");
+    assert!(is_refused(&state, down.clone()), "the pause is active");
     patch(&mut state, 11, json!(null));
     assert_eq!(state.apply(12, down), Outcome::Done);
-    assert!(!is_refused(&state, over(Some(12))), "its lease ends by time again");
+    assert!(!is_refused(&state, over(Some(12))), "the lease can expire again");
 }
 
 /// The leader's lease has ended, but the leader may still be writing under `failsafe_mode`. No
@@ -196,13 +214,19 @@ fn the_operator_answers_for_a_leader_that_may_go_on_by_failsafe_mode() {
     let failsafe = Some(Failsafe { members: [1].into(), ..Failsafe::default() });
     let mut state = ClusterState { failsafe, ..led() };
     let down = |epoch| Command::LeaderIsDown { epoch };
-    assert!(is_refused(&state, down(4)), "it holds the lease");
+    assert!(is_refused(&state, down(4)), "the leader holds the lease");
     state.lease = None;
     assert!(is_refused(&state, grant(&state, 2)));
-    assert!(matches!(state.apply(11, down(3)), Outcome::Refused(_)), "another led then");
-    assert!(is_refused(&state, grant(&state, 2)), "that word changed nothing");
+    assert!(
+        matches!(state.apply(11, down(3)), Outcome::Refused(_)),
+        "another member led in that epoch"
+    );
+    assert!(is_refused(&state, grant(&state, 2)), "the rejected command changed nothing");
     assert_eq!(state.apply(12, down(4)), Outcome::Done);
-    assert!(!is_refused(&state, grant(&state, 2)) && is_refused(&state, down(4)), "it was said");
+    assert!(
+        !is_refused(&state, grant(&state, 2)) && is_refused(&state, down(4)),
+        "the leader was already declared down"
+    );
 }
 
 /// The lease ends only by expiry, so a leader that is in fact running renews it and hands over.
@@ -211,34 +235,37 @@ fn the_operator_answers_for_a_leader_that_may_go_on_by_failsafe_mode() {
 fn in_a_pause_the_named_one_replaces_a_leader_that_is_down() {
     let replaces = |epoch, name: &str| Command::ReplaceLeader { epoch, candidate: name.to_owned() };
     let mut state = led();
-    assert!(is_refused(&state, replaces(4, "n2")), "there is no pause");
+    assert!(is_refused(&state, replaces(4, "n2")), "the cluster is not paused");
     patch(&mut state, 10, json!(true));
-    assert!(is_refused(&state, replaces(3, "n2")), "of another lease");
+    assert!(is_refused(&state, replaces(3, "n2")), "the command is for another lease");
     assert_eq!(state.apply(11, replaces(4, "n2")), Outcome::Done);
     assert!(state.order_in_force().is_none() && is_refused(&state, grant(&state, 2)));
     assert!(state.replaces_leader() && !state.no_lease_ends());
-    assert!(is_refused(&state, over(Some(9))), "judged before the pause");
+    assert!(is_refused(&state, over(Some(9))), "the expiry was decided before the pause");
     let ordered = state.clone();
     assert_eq!(state.apply(12, over(Some(11))), Outcome::Done);
     let named = state.order_in_force().and_then(|request| request.candidate.as_deref());
     assert_eq!(named, Some("n2"));
     assert_eq!(state.apply(13, grant(&state, 2)), Outcome::Done);
-    assert!(state.no_lease_ends() && state.keeps_lease(5), "the next one is kept");
+    assert!(state.no_lease_ends() && state.keeps_lease(5), "the next lease does not expire");
 
     let mut back = ordered.clone();
     assert_eq!(back.apply(12, release(None)), Outcome::Done);
-    assert!(back.order_in_force().is_some(), "its daemon came back, and found nothing that runs");
+    assert!(
+        back.order_in_force().is_some(),
+        "the leader's daemon returned and found PostgreSQL stopped"
+    );
 
     let mut other = ordered.clone();
     let request = FailoverRequest { candidate: Some("n2".into()), ..FailoverRequest::default() };
     assert_eq!(other.apply(12, Command::SetFailover { request }), Outcome::Done);
-    assert!(is_refused(&other, over(Some(12))), "the next order does not say so");
+    assert!(is_refused(&other, over(Some(12))), "the new request does not declare the leader down");
     let mut dropped = ordered.clone();
     let expected = None;
     assert_eq!(dropped.apply(12, Command::ClearFailover { expected }), Outcome::Done);
     assert!(is_refused(&dropped, over(Some(12))));
     assert_eq!(dropped.apply(13, replaces(4, "n2")), Outcome::Done);
-    assert!(is_refused(&dropped, over(Some(11))), "it may have renewed its lease since");
+    assert!(is_refused(&dropped, over(Some(11))), "the leader may have renewed its lease since");
     assert!(!is_refused(&dropped, over(Some(13))));
 
     let mut resumed = ordered;
@@ -257,14 +284,22 @@ fn what_is_written_without_a_lease_counts_after_the_pause_too() {
         state.written_beside(member, guarded, Some(&sql))
     };
     assert_eq!(beside(&state, 2, false, 3), Some(3));
-    assert_eq!(beside(&state, 1, false, 3), None, "it leads");
-    assert_eq!(beside(&state, 2, true, 3), None, "it has just lost its lease");
-    assert_eq!(beside(&state, 2, false, 1), None, "an old leader");
-    assert_eq!(beside(&ClusterState::default(), 2, false, 3), None, "it is not adopted yet");
+    assert_eq!(beside(&state, 1, false, 3), None, "the member is the leader");
+    assert_eq!(beside(&state, 2, true, 3), None, "the member has just lost its lease");
+    assert_eq!(beside(&state, 2, false, 1), None, "a former leader");
+    assert_eq!(
+        beside(&ClusterState::default(), 2, false, 3),
+        None,
+        "the cluster is not adopted yet"
+    );
     patch(&mut state, 10, json!(true));
-    assert_eq!(beside(&state, 2, false, 1), Some(1), "it was started without standby.signal");
+    assert_eq!(
+        beside(&state, 2, false, 1),
+        Some(1),
+        "the server was started without standby.signal"
+    );
     state.lease = None;
-    assert_eq!(beside(&state, 2, false, 3), Some(3), "no member leads");
+    assert_eq!(beside(&state, 2, false, 3), Some(3), "there is no leader");
 }
 
 /// Otherwise a member that was promoted manually and has led since would be rebuilt instead of
@@ -283,15 +318,19 @@ fn a_member_has_led_where_the_log_says_that_it_began() {
     let way = [at(1, 100), at(2, 200)];
     let has_led = |member: &str, way: &[Switch]| state.has_led(member, way, false);
     assert!(has_led("n2", &way) && !has_led("n1", &way));
-    assert!(!has_led("n2", &[at(1, 100), at(2, 190)]), "another one of that number");
+    assert!(!has_led("n2", &[at(1, 100), at(2, 190)]), "a different timeline with the same ID");
     assert!(!has_led("n2", &way[..1]) && !has_led("n2", &[]));
-    assert!(!state.has_led("n1", &way, true), "another one has led there since");
+    assert!(!state.has_led("n1", &way, true), "another member has led on that timeline since");
     let is_other =
         |member: &str, beside_on| state.other_timeline(member, beside_on, (3, &way)).is_some();
     assert!(is_other("n1", 3) && !is_other("n1", 2) && !is_other("n2", 3));
-    assert_eq!(state.other_timeline("n1", 2, (2, &way[..1])), None, "no leader has begun it");
+    assert_eq!(
+        state.other_timeline("n1", 2, (2, &way[..1])),
+        None,
+        "no leader started that timeline"
+    );
     let is_remembered = state.has_led("n1", &way[..1], true) && state.has_led("n1", &[], true);
-    assert!(is_remembered, "the cluster was created or adopted there");
+    assert!(is_remembered, "the cluster was created or adopted on that timeline");
 }
 
 /// If the permission to grant outlived the request, any member could be promoted although no

@@ -63,7 +63,7 @@ fn who_is_not_chosen_is_told_why_in_patronis_words() {
         rule(2_000_000, 1),
         "b has equally tolerable WAL position and priority 2, while this node has priority 1"
     );
-    assert_eq!(rule(2_000_000, 2), "may lead as well as a, whose name comes first");
+    assert_eq!(rule(2_000_000, 2), "ranks equally with a, whose name sorts first");
 }
 
 /// At equal WAL positions, the number of ready logical slots takes precedence over the failover
@@ -81,8 +81,8 @@ fn who_can_serve_more_logical_consumers_leads() {
         rank(&election(&cluster, &dynamic), &[one(1, &a), one(2, &b)]).0
     };
     assert_eq!(winner(2_000_000, 1), Some(2));
-    assert_eq!(winner(2_000_000, 0), Some(1), "by priority");
-    assert_eq!(winner(1_999_999, 1), Some(1), "never at the price of a commit");
+    assert_eq!(winner(2_000_000, 0), Some(1), "priority decides");
+    assert_eq!(winner(1_999_999, 1), Some(1), "slots never outweigh a commit");
 }
 
 /// After a planned switchover, the old leader and its successor have the same WAL. A successor that
@@ -98,11 +98,11 @@ fn who_could_not_be_promoted_goes_last_until_a_leader_begins() {
         let election = Election { wanted, ..election(&cluster, &dynamic) };
         rank(&election, &[one(0), one(1)]).0
     };
-    assert_eq!(winner([0, 0], None), Some(0), "by name");
+    assert_eq!(winner([0, 0], None), Some(0), "the name decides");
     assert_eq!(winner([4, 0], None), Some(1));
-    assert_eq!(winner([4, 5], None), Some(0), "the other one failed after it");
-    assert_eq!(winner([3, 0], None), Some(0), "a leader has begun that timeline since");
-    assert_eq!(winner([4, 0], Some("a")), Some(0), "the operator named it");
+    assert_eq!(winner([4, 5], None), Some(0), "the other member failed later");
+    assert_eq!(winner([3, 0], None), Some(0), "a leader has since started that timeline");
+    assert_eq!(winner([4, 0], Some("a")), Some(0), "the operator named this member");
 }
 
 /// The verdict explains to the operator why commits were lost.
@@ -119,8 +119,14 @@ fn a_verdict_tells_of_a_failed_promotion() {
     };
     let behind = "Wal position of a is ahead of my wal position";
     assert_eq!(rules(0), ["is furthest ahead", behind]);
-    let failed = "may lead after b, as the last promotion here failed";
-    assert_eq!(rules(4), [failed, "another is further ahead, and its last promotion failed"]);
+    let failed = "is eligible, but ranks after b because its own last promotion failed";
+    assert_eq!(
+        rules(4),
+        [
+            failed,
+            "is preferred over a member that is further ahead but whose last promotion failed"
+        ]
+    );
 }
 
 /// One standby has received all WAL but delays replay, and the other has restored all WAL from an
@@ -145,7 +151,7 @@ fn of_equal_positions_all_choose_the_first_name() {
         let (by_arbiter, _) = rank(&election, &all);
         let by_arbiter = by_arbiter.map(|id| members[id as usize].name.clone());
         assert_eq!(by_leader, by_arbiter);
-        by_leader.expect("both may lead")
+        by_leader.expect("both members are eligible")
     };
     assert_eq!(chosen(("a", 2_000_000), ("b", 2_000_000)), "a");
     assert_eq!(chosen(("b", 2_000_000), ("a", 2_000_000)), "a");
@@ -196,9 +202,9 @@ fn the_synchronous_set_before_a_grant_that_was_not_used_holds() {
         rank(&election(&cluster, &dynamic), &candidates).0
     };
     let copy = |copy, timeline| Some(Facts { copy, ..facts(timeline, 500_000) });
-    assert_eq!(winner(copy(7, 3)), Some(1), "it says that it never led");
-    assert_eq!(winner(copy(7, 4)), Some(2), "it did, and has what it acknowledged");
-    assert_eq!((winner(copy(8, 3)), winner(None)), (None, None), "that is not known");
+    assert_eq!(winner(copy(7, 3)), Some(1), "b reports that it never led");
+    assert_eq!(winner(copy(7, 4)), Some(2), "b led and has the commits that it acknowledged");
+    assert_eq!((winner(copy(8, 3)), winner(None)), (None, None), "it is unknown whether b led");
 }
 
 /// The last leader reported writing on timeline 4, which is not recorded yet.
@@ -212,7 +218,11 @@ fn where_the_last_leader_began_is_known_by_its_own_word() {
     let election = election(&cluster, &dynamic);
     assert_eq!(rank(&election, &[candidate()]).0, Some(1));
     let election = Election { timelines: &timelines, ..election };
-    assert_eq!(rank(&election, &[candidate()]).0, None, "its tail is no progress");
+    assert_eq!(
+        rank(&election, &[candidate()]).0,
+        None,
+        "WAL beyond the switch point is not progress"
+    );
 }
 
 /// A switchover is scheduled for 2030, and the leader fails today. The lag limit applies to the
@@ -239,12 +249,15 @@ fn an_order_that_waits_waives_no_limit() {
     let (winner, verdicts) = decide(&cluster);
     assert_eq!(winner, Some(2), "{verdicts:?}");
     assert_eq!(verdicts[1].rule, "is furthest ahead");
-    assert!(verdicts[0].inputs.ends_with("order=\"it waits for 2030-01-01T00:00:00+00:00\""));
+    assert!(verdicts[0].inputs.ends_with("order=\"scheduled for 2030-01-01T00:00:00+00:00\""));
     cluster.failover_in_force = true;
     let (winner, verdicts) = decide(&cluster);
     assert_eq!(winner, Some(1), "the leader handed over");
     let rules = [&*verdicts[0].rule, &*verdicts[1].rule];
-    assert_eq!(rules, ["was named by the operator", "may lead, but b was named by the operator"]);
+    assert_eq!(
+        rules,
+        ["was named by the operator", "is eligible, but b was named by the operator"]
+    );
 }
 
 /// A partitioned former leader continued to write. Its successor had already started timeline 3 and

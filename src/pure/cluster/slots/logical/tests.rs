@@ -44,13 +44,16 @@ fn a_copy_is_ready_once_it_has_passed_what_may_be_gone() {
         known.slots["cdc"].ready
     };
     assert!(!look(&[], 700, 0));
-    assert!(!look(&[slot(50, 690)], 700, 0), "nothing is kept for us yet");
+    assert!(!look(&[slot(50, 690)], 700, 0), "the leader retains no rows for this replica yet");
     assert!(!look(&[slot(50, 690)], 700, 690));
     assert!(!look(&[slot(50, 699)], 750, 690));
     assert!(look(&[slot(50, 700)], 750, 690));
-    assert!(look(&[slot(50, 700)], 800, 690), "it stays ready");
-    assert!(!look(&[], 800, 690), "it was copied anew");
-    assert!(look(&[Slot { synced: true, ..slot(50, 1) }], 800, 0), "PostgreSQL says so");
+    assert!(look(&[slot(50, 700)], 800, 690), "the copy stays ready");
+    assert!(!look(&[], 800, 690), "the slot is being copied again");
+    assert!(
+        look(&[Slot { synced: true, ..slot(50, 1) }], 800, 0),
+        "PostgreSQL reports the slot as synced"
+    );
     assert!(precedes(u32::MAX, 3) && !precedes(3, u32::MAX));
 }
 
@@ -63,17 +66,21 @@ fn no_consumer_goes_on_with_a_copy_that_is_not_ready() {
     let mut missing = known.clone();
     assert_eq!((missing.lead(&all, &[]), missing.is_lost("cdc")), (none.clone(), true));
     assert_eq!(known.lead(&all, &[slot(50, 690)]), ["cdc"]);
-    assert_eq!(known.lead(&all, &[slot(50, 690)]), ["cdc"], "until it is dropped");
+    assert_eq!(
+        known.lead(&all, &[slot(50, 690)]),
+        ["cdc"],
+        "the slot is returned until it is dropped"
+    );
     assert_eq!(known.lead(&all, &[]), none);
-    assert!(known.is_lost("cdc"), "it is not made anew");
+    assert!(known.is_lost("cdc"), "the slot is not recreated");
     assert_eq!(known.lead(&all, &[slot(50, 700)]), none);
-    assert!(!known.is_lost("cdc"), "the operator made it");
+    assert!(!known.is_lost("cdc"), "the operator created the slot");
     assert_eq!(known.lead(&all, &[slot(60, 710)]), none);
     known.follow();
-    assert!(!known.is_ready("cdc"), "another leads meanwhile");
+    assert!(!known.is_ready("cdc"), "another member is now the leader");
     assert_eq!(known.lead(&all, &[slot(60, 710)]), ["cdc"]);
     known.lead(&[], &[slot(60, 710)]);
-    assert!(known.knows("cdc"), "until it is dropped");
+    assert!(known.knows("cdc"), "the slot is tracked until it is dropped");
     known.lead(&[], &[]);
     assert!(!known.knows("cdc"));
 }
@@ -91,7 +98,11 @@ fn a_slot_that_is_made_right_after_the_drop_stays() {
     known.look(&["cdc"], &[slot(50, 690)], &[slot(50, 700)], 690);
     known.lose("cdc");
     let mut without = known.clone();
-    assert_eq!(known.lead(&["cdc"], &[slot(60, 710)]), Vec::<String>::new(), "ahead, too");
+    assert_eq!(
+        known.lead(&["cdc"], &[slot(60, 710)]),
+        Vec::<String>::new(),
+        "the same applies to a drop before the promotion"
+    );
     without.lead(&["cdc"], &[]);
     assert!(known.is_ready("cdc") && without.is_lost("cdc"));
 }
@@ -108,23 +119,23 @@ fn a_leader_that_leads_again_keeps_its_slots() {
     begun.note(3, &[Switch { timeline: 2, at: Lsn(30) }]);
     assert_eq!(known.judge(&["cdc"], &leads(3, 2), &begun), Vec::<String>::new());
     known.follow();
-    assert!(!known.is_ready("cdc"), "another may lead next");
+    assert!(!known.is_ready("cdc"), "another member may become the leader");
     let [mut follows, mut away] = [(); 2].map(|()| known.clone());
     assert_eq!(known.judge(&["cdc"], &leads(4, 3), &begun), Vec::<String>::new());
     assert!(known.is_ready("cdc"));
     let useless = follows.judge(&["cdc"], &leads(5, 4), &begun);
-    assert_eq!(useless, ["cdc"], "another led on timeline 4, and it followed");
+    assert_eq!(useless, ["cdc"], "this node followed another leader on timeline 4");
     known.follow();
     let mut beside = known.clone();
     beside.look(&["cdc"], &[slot(50, 700)], &[slot(60, 710)], 0);
     let useless = beside.judge(&["cdc"], &leads(5, 4), &begun);
-    assert_eq!(useless, ["cdc"], "another led, and is dead");
+    assert_eq!(useless, ["cdc"], "another member led and then failed");
     let gone = SqlFacts { slots: vec![], ..leads(5, 4) };
     known.judge(&["cdc"], &gone, &begun);
-    assert!(known.is_lost("cdc"), "its data were copied anew");
+    assert!(known.is_lost("cdc"), "the node was rebuilt from a base backup");
     begun.note(4, &[Switch { timeline: 3, at: Lsn(40) }]);
     let useless = away.judge(&["cdc"], &leads(5, 3), &begun);
-    assert_eq!(useless, ["cdc"], "another led and died while it was away");
+    assert_eq!(useless, ["cdc"], "another member led and failed while this node was down");
 }
 
 /// Spec: SL-20.
@@ -145,9 +156,9 @@ fn a_slot_is_known_by_its_own_name_among_others() {
     let others = [other, physical];
     let mut known = Known::default();
     known.look(&["cdc"], &others, &[others[0].clone(), slot(50, 700)], 690);
-    assert!(!known.is_ready("cdc"), "there is no copy of it");
+    assert!(!known.is_ready("cdc"), "there is no local copy");
     known.look(&["cdc"], &[slot(50, 700)], &others, 690);
-    assert!(!known.is_ready("cdc"), "its leader has none");
+    assert!(!known.is_ready("cdc"), "the leader has no such slot");
     known.look(&["cdc"], &[slot(50, 700)], &[slot(50, 700)], 690);
     assert!(known.is_ready("cdc") && !known.knows("tool"));
     let of = Decoding { database: "db".into(), plugin: "pgoutput".into() };
@@ -168,5 +179,5 @@ fn a_consumer_goes_on_with_a_copy_that_is_ready() {
     assert_eq!(known.lead(&["cdc"], &[slot(50, 700)]), none);
     assert!(known.is_ready("cdc") && !known.is_lost("cdc"));
     assert_eq!(known.lead(&["cdc"], &[]), none);
-    assert!(!known.is_lost("cdc"), "the operator dropped it here: it is made anew");
+    assert!(!known.is_lost("cdc"), "a slot that the operator dropped here is recreated");
 }

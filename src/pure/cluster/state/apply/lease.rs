@@ -14,7 +14,7 @@ impl ClusterState {
         (copy, timeline): (Option<CopyId>, u32),
     ) -> Outcome {
         if let Some(held) = &self.lease {
-            return Outcome::refused(format!("the lease of epoch {} is not over", held.epoch));
+            return Outcome::refused(format!("the lease of epoch {} has not ended", held.epoch));
         }
         if lease.epoch != self.epoch + 1 {
             return Outcome::refused(format!(
@@ -30,14 +30,18 @@ impl ClusterState {
         }
         let wanted = self.order_in_force().and_then(|order| order.candidate.as_deref());
         if self.is_outside_failsafe(lease.holder, wanted) {
-            return Outcome::refused("the last leader may still write, and does not know of it");
+            return Outcome::refused(
+                "the last leader may still be writing and does not know this member",
+            );
         }
         if !self.may_grant() {
-            return Outcome::refused("the cluster is paused: nobody is chosen by itself");
+            return Outcome::refused("the cluster is paused, so no leader is chosen automatically");
         }
         let creates = lease.purpose == Purpose::Initialise;
         if creates != (self.initialize == Initialize::Absent) {
-            return Outcome::refused("the cluster's existence changed meanwhile");
+            return Outcome::refused(
+                "the initialization state of the cluster has changed in the meantime",
+            );
         }
         self.epoch = lease.epoch;
         self.lease = Some(lease);
@@ -122,7 +126,7 @@ impl ClusterState {
     pub(super) fn retime(&mut self, epoch: u64, ttl_ms: u64, expected: u64) -> Outcome {
         let known = self.lease.as_ref().filter(|lease| lease.epoch == epoch);
         if known.is_some_and(|lease| lease.retimes != expected) {
-            return Outcome::refused("the ttl was changed meanwhile");
+            return Outcome::refused("the ttl was changed concurrently");
         }
         self.with_lease(epoch, |s| {
             if let Some(lease) = &mut s.lease {
@@ -170,7 +174,9 @@ impl ClusterState {
     /// running, it hands over to the candidate as for any other request.
     pub(super) fn replace_leader(&mut self, epoch: u64, candidate: String) -> Outcome {
         if !self.is_paused() {
-            return Outcome::refused("the cluster is not paused: another one leads by itself");
+            return Outcome::refused(
+                "the cluster is not paused, so a new leader is chosen automatically",
+            );
         }
         self.with_lease(epoch, |s| {
             let candidate = Some(candidate);
@@ -199,7 +205,7 @@ impl ClusterState {
 
     pub(super) fn clear_failover(&mut self, expected: Option<FailoverRequest>) -> Outcome {
         if expected.is_some() && expected != self.failover {
-            return Outcome::refused("the request was replaced meanwhile");
+            return Outcome::refused("the request was replaced concurrently");
         }
         self.failover_in_force = false;
         self.keep_lease();

@@ -45,7 +45,11 @@ fn the_end_of_a_lease_keeps_how_far_its_holder_was() {
     let over = Command::LeaseOver { epoch: 4, reason: String::new(), last, judged_at: None };
     assert_eq!(state.apply(9, over), Outcome::Done);
     assert_eq!(state.status, Status { optime: Lsn(900), timeline: 2 });
-    assert_eq!(state.timelines.kept(1, Lsn(500)), Some((1, Lsn(100))), "its timeline counts");
+    assert_eq!(
+        state.timelines.kept(1, Lsn(500)),
+        Some((1, Lsn(100))),
+        "the holder's timeline is recorded"
+    );
     let unknown = LastLeader::default();
     assert_eq!(unknown.optime(&state, &state.timelines), Lsn(900));
 }
@@ -82,7 +86,11 @@ fn a_grant_judged_under_another_configuration_is_refused() {
     assert!(matches!(late.apply(10, grant(Some(8))), Outcome::Refused(_)));
     assert_eq!(late, ClusterState { applied: 10, ..free.clone() });
     assert_eq!(free.clone().apply(10, grant(Some(9))), Outcome::Done);
-    assert_eq!(free.clone().apply(10, grant(None)), Outcome::Done, "of an earlier version");
+    assert_eq!(
+        free.clone().apply(10, grant(None)),
+        Outcome::Done,
+        "a grant from an earlier version is accepted"
+    );
 }
 
 /// Spec: SD-6.
@@ -120,8 +128,8 @@ fn a_grant_ends_a_request_unless_it_waits_for_its_time_with_this_leader() {
         (state.failover.is_some(), state.failover_in_force)
     };
     assert_eq!(left("a", Some("later"), false), (true, false));
-    assert_eq!(left("a", Some("now"), true), (false, false), "it was carried out");
-    assert_eq!(left("b", Some("later"), false), (false, false), "it meant another leader");
+    assert_eq!(left("a", Some("now"), true), (false, false), "the request was executed");
+    assert_eq!(left("b", Some("later"), false), (false, false), "the request named another leader");
     assert_eq!(left("a", None, false), (false, false));
 }
 
@@ -132,7 +140,7 @@ fn the_ttl_of_a_lease_follows_the_configuration_and_its_holder() {
     let config = Some(serde_json::json!({"ttl": 6}));
     let mut state = ClusterState { lease, config, ..free() };
     let known = |state: &ClusterState| {
-        let lease = state.lease.as_ref().expect("it is held");
+        let lease = state.lease.as_ref().expect("the lease is held");
         (lease.ttl_ms, lease.lowest_ms, lease.retimes)
     };
     let asks = |ttl: u64| Command::PatchConfig { patch: serde_json::json!({ "ttl": ttl }) };
@@ -151,12 +159,12 @@ fn the_ttl_of_a_lease_follows_the_configuration_and_its_holder() {
         assert_eq!(known(&state), wanted, "{command:?}");
     }
     assert!(matches!(state.apply(2, retimes(5000, 0)), Outcome::Refused(_)));
-    assert_eq!(known(&state).0, 9000, "that came too late");
+    assert_eq!(known(&state).0, 9000, "the late proposal has no effect");
 }
 
 #[test]
 fn a_grant_needs_a_free_lease_the_next_number_and_a_member() {
-    assert!(granted(&free(), 5, 1, 0).is_some(), "no configuration was changed meanwhile");
+    assert!(granted(&free(), 5, 1, 0).is_some(), "a valid grant is accepted");
     assert!(granted(&free(), 4, 1, 0).is_none() && granted(&free(), 6, 1, 0).is_none());
     assert!(granted(&free(), 5, 3, 0).is_none());
     let lease = Some(Lease::new(1, 4, 6000, Purpose::Lead));
@@ -185,13 +193,17 @@ fn a_new_leader_is_the_only_synchronous_member_from_its_grant_on() {
     let sync = Sync { leader: "a".into(), sync_standby: vec!["b".into()], ..Sync::default() };
     let state = ClusterState { sync: Some(sync.clone()), ..free() };
     let named = |holder, copy| {
-        let state = granted(&state, 5, holder, copy).expect("it is granted");
+        let state = granted(&state, 5, holder, copy).expect("the grant is accepted");
         assert_eq!((state.timeline, state.sync_version), (5, 9));
-        state.sync.expect("there is one")
+        state.sync.expect("a synchronous set exists")
     };
     assert_eq!(named(2, 7), sync.clone().granted("b".into(), Some(7), 5));
-    assert_eq!(named(2, 0), sync.clone().granted("b".into(), None, 5), "its copy has no number");
-    assert_eq!(named(1, 7), sync, "it leads again");
+    assert_eq!(
+        named(2, 0),
+        sync.clone().granted("b".into(), None, 5),
+        "the data directory has no copy ID"
+    );
+    assert_eq!(named(1, 7), sync, "the same leader is granted the lease again");
 }
 
 /// Timelines 6 and 7 were reserved but never used, and member a was manually promoted to
@@ -203,11 +215,11 @@ fn a_leader_made_by_hand_is_known_by_the_timeline_it_is_on() {
     let named = |key: Option<NodeKey>| {
         let mut state = ClusterState { timeline: 7, sync: sync.clone(), ..free() };
         state.members.insert(2, Member { name: "b".into(), key, ..Member::default() });
-        let state = granted(&state, 5, 1, 3).expect("it is granted");
-        (state.timeline, state.sync.expect("there is one").timeline)
+        let state = granted(&state, 5, 1, 3).expect("the grant is accepted");
+        (state.timeline, state.sync.expect("a synchronous set exists").timeline)
     };
     assert_eq!(named(Some(NodeKey([7; 32]))), (7, 5));
-    assert_eq!(named(None), (7, 7), "as a member of before keys has it");
+    assert_eq!(named(None), (7, 7), "as in a version without node keys");
 }
 
 /// The leader was a standby in between and waits for no standby, so its former standbys lack the
@@ -218,13 +230,13 @@ fn a_leader_that_leads_again_has_no_standby_at_first() {
         let mut state = ClusterState { timeline: 7, sync: Some(sync.clone()), ..free() };
         let key = Some(NodeKey([7; 32]));
         state.members.insert(2, Member { name: "b".into(), key, ..Member::default() });
-        granted(&state, 5, 1, 3).and_then(|state| state.sync).expect("there is one")
+        granted(&state, 5, 1, 3).and_then(|state| state.sync).expect("a synchronous set exists")
     };
     let old = Sync { leader: "a".into(), sync_standby: vec!["b".into()], ..Sync::default() };
     let alone = |timeline| old.clone().granted("a".into(), Some(3), timeline);
     assert_eq!(named(&old), alone(5));
-    assert_eq!(named(&alone(4)), alone(4), "granted again: it may have begun the first one");
-    assert_eq!(named(&alone(7)), alone(5), "that never began: it was promoted by hand");
+    assert_eq!(named(&alone(4)), alone(4), "the first reserved timeline may have started");
+    assert_eq!(named(&alone(7)), alone(5), "timeline 7 never started: the promotion was manual");
 }
 
 #[test]
@@ -287,5 +299,5 @@ fn a_lease_that_is_given_back_leaves_the_end_of_the_wal() {
         (state.status.timeline, state.status.optime)
     };
     assert_eq!(known(Some(Status { optime: Lsn(900), timeline: 3 })), (3, Lsn(900)));
-    assert_eq!(known(None), (2, Lsn(100)), "it did not stop in order");
+    assert_eq!(known(None), (2, Lsn(100)), "the shutdown was not clean");
 }

@@ -34,7 +34,7 @@ fn an_abandoned_timeline_leaves_the_history() {
     let mut begins = |index, timeline, way: &[(u32, u64)]| {
         let way: Vec<Switch> =
             way.iter().map(|(timeline, at)| Switch { timeline: *timeline, at: Lsn(*at) }).collect();
-        let left = way.last().expect("it left another");
+        let left = way.last().expect("the history has a switch point");
         let row = HistoryRow {
             timeline: left.timeline,
             lsn: left.at,
@@ -49,9 +49,13 @@ fn an_abandoned_timeline_leaves_the_history() {
     assert_eq!(begins(2, 3, &[(1, 100), (2, 200)]), [(1, 100), (2, 200)]);
     assert_eq!(begins(3, 4, &[(1, 90)]), [(1, 90)]);
     assert_eq!(begins(4, 6, &[(1, 90), (4, 300)]), [(1, 90), (4, 300)]);
-    assert_eq!(begins(5, 5, &[(1, 90), (4, 200)]), [(1, 90), (4, 300)], "its word came late");
+    assert_eq!(
+        begins(5, 5, &[(1, 90), (4, 200)]),
+        [(1, 90), (4, 300)],
+        "a late report does not change the history"
+    );
     let kept = state.timelines.kept(5, Lsn(900));
-    assert_eq!(kept, Some((4, Lsn(200))), "a member that is on it may lead");
+    assert_eq!(kept, Some((4, Lsn(200))), "a member on that timeline remains eligible");
 }
 
 /// Otherwise the operator could no longer declare that leader down, and a second primary on its
@@ -112,7 +116,7 @@ fn the_history_holds_the_way_to_the_newest_timeline_alone() {
     assert_eq!(state.history, [row(1, 100), row(2, 400)]);
     let other = vec![Switch { timeline: 1, at: Lsn(90) }, Switch { timeline: 2, at: Lsn(400) }];
     assert_eq!(state.apply(2, add(row(2, 400), other)), Outcome::Done);
-    assert_eq!(state.history, [row(2, 400)], "timeline 1 was left elsewhere");
+    assert_eq!(state.history, [row(2, 400)], "timeline 1 ended at another LSN");
     assert!(matches!(state.apply(3, add(row(2, 401), way.clone())), Outcome::Refused(_)));
     assert!(matches!(state.apply(4, add(row(3, 400), way)), Outcome::Refused(_)));
 }
@@ -143,14 +147,18 @@ fn a_request_comes_into_force_when_its_leader_hands_over() {
         Some(FailoverRequest { leader: Some("a".into()), candidate, scheduled_at })
     };
     assert_eq!(after(wants(None, None), Some("b"), false), (Some(Some("b".into())), true));
-    assert_eq!(after(None, Some("b"), false), (None, false), "nobody asked");
+    assert_eq!(after(None, Some("b"), false), (None, false), "there was no request");
     assert_eq!(
         after(wants(None, None), None, false),
         (None, false),
-        "it stopped for another reason"
+        "the leader stopped for another reason"
     );
     assert_eq!(after(wants(Some("b"), None), None, false), (Some(Some("b".into())), false));
-    assert_eq!(after(wants(None, Some("later")), None, false), (Some(None), false), "it waits");
+    assert_eq!(
+        after(wants(None, Some("later")), None, false),
+        (Some(None), false),
+        "the request is still scheduled"
+    );
     assert_eq!(after(wants(Some("b"), Some("now")), None, true), (None, false), "carried out");
 }
 
@@ -166,10 +174,10 @@ fn a_name_belongs_to_one_member_or_to_its_later_self() {
     let known = ClusterState { members, ..ClusterState::default() };
     let says =
         |id, name, at| known.clone().apply(9, Command::SetMember { id, member: member(name, at) });
-    assert_eq!(says(1, "a", "elsewhere"), Outcome::Done, "it moved");
+    assert_eq!(says(1, "a", "elsewhere"), Outcome::Done, "the address may change");
     assert_eq!(says(1, "b", "two"), Outcome::Done, "b is back");
     assert!(matches!(says(1, "b", "one"), Outcome::Refused(_)));
-    assert!(matches!(says(3, "c", "three"), Outcome::Refused(_)), "no member");
+    assert!(matches!(says(3, "c", "three"), Outcome::Refused(_)), "not a member");
 }
 
 /// This holds even at the other member's address. While that member is down, the arbiter would
@@ -189,7 +197,7 @@ fn no_member_takes_the_name_of_another() {
         known.clone().apply_of(id, 9, command) == Outcome::Done
     };
     assert!(!says(1, "b", "two") && !says(1, "B", "two"));
-    assert!(says(3, "b", "two"), "it is back, and was let in so");
+    assert!(says(3, "b", "two"), "a returning member was admitted under that name");
     assert!(says(1, "c", "one") && says(1, "a", "two"));
 }
 
@@ -299,7 +307,7 @@ fn a_cluster_is_created_once() {
         state.apply(9, Command::Initialised { epoch, system_identifier, config }) == Outcome::Done
     };
     assert!(created(4, "7") && !created(4, "8") && !created(3, "7"));
-    assert_eq!(state.config, None, "nothing changes by that");
+    assert_eq!(state.config, None, "the repeated command changes nothing");
 }
 
 /// If two operators edit the configuration concurrently, the second one gets an error.

@@ -23,7 +23,7 @@ fn wrong_types_are_reported_with_their_line_and_never_stop_the_reading() {
     let expected = [
         "f:1: a: must be text, but is a list",
         "f:2: b: must be true or false, but is text",
-        "f:3: c: must be a whole number (of s, or with its unit), but is text",
+        "f:3: c: must be an integer (in s, or with a unit), but is text",
         "f:4: d: must be a list (one `- …` line for each entry), but is text",
         "f:5: e: must be text, but is a map",
         "f:6: f: must be at least 0, but is -3",

@@ -72,7 +72,7 @@ fn a_password_that_yaml_takes_for_a_comment_is_reported() {
     for cut in ["#qwe123", "&qwe123", "two words #3"] {
         let (_, warnings) = read(&format!("a:\n  password: {cut}\n  b: 1\n"));
         let said = warnings.first().expect(cut).to_string();
-        assert!(said.starts_with("f.yml:2: a.password: is only a part"), "{said}");
+        assert!(said.starts_with("f.yml:2: a.password: is truncated or empty"), "{said}");
         assert!(!said.contains("qwe"), "{said}");
     }
     for whole in ["x # it is", "'#qwe123'", "a#b", "", "'x' #it", "&p 12"] {

@@ -75,10 +75,10 @@ fn a_login_that_a_template_leaves_empty_is_none() {
         );
         crate::config::load("f".as_ref(), &text, &Default::default())
     };
-    let config = read("{username: u, password: p}").expect("a good file");
+    let config = read("{username: u, password: p}").expect("the file is valid");
     assert_eq!(config.ctl.authentication, config.restapi.authentication);
     assert_eq!(config.postgresql.expect("the section").rewind, None);
-    assert_eq!(read("{username: '', password: ''}").expect_err("two faults").len(), 2);
+    assert_eq!(read("{username: '', password: ''}").expect_err("two errors").len(), 2);
 }
 
 #[test]

@@ -26,7 +26,7 @@ fn a_new_arbiter_gives_every_member_time_to_say_what_it_has() {
         gossip.receive(&ctx, &mut out, holds(id, DataDirectory::Empty).into());
     }
     let choice = Creation::default().choose(&ctx, &gossip, 5_000);
-    assert!(matches!(choice, Choice::Creator(..)), "all have said it");
+    assert!(matches!(choice, Choice::Creator(..)), "all members have reported");
 }
 
 fn holds(raft_id: RaftId, data: DataDirectory) -> Facts {
@@ -71,15 +71,22 @@ fn chosen(all: &[Facts], failures: u32, waited: Millis) -> Option<(RaftId, bool)
 fn the_cluster_begins_with_a_primarys_data_or_with_none() {
     use DataDirectory::Empty;
     let beside = |data: DataDirectory| chosen(&[holds(1, Empty), holds(2, data)], 0, 0);
-    assert_eq!(beside(Empty), Some((1, false)), "where the arbiter is");
+    assert_eq!(beside(Empty), Some((1, false)), "the arbiter's node is preferred");
     assert_eq!(beside(present(true, 5)), Some((2, true)));
-    assert_eq!(beside(present(false, 5)), None, "its primary is somewhere");
+    assert_eq!(beside(present(false, 5)), None, "the standby's primary exists elsewhere");
     let both = [holds(1, present(true, 5)), holds(2, present(true, 9))];
-    assert_eq!(chosen(&both, 0, 0), Some((2, true)), "the furthest");
+    assert_eq!(chosen(&both, 0, 0), Some((2, true)), "the member furthest ahead is chosen");
     let alone = |facts: Facts| chosen(&[facts], 0, 0).is_some();
-    assert!(!alone(Facts { bootstrap_ttl_ms: None, ..holds(1, Empty) }), "nothing says how");
+    assert!(
+        !alone(Facts { bootstrap_ttl_ms: None, ..holds(1, Empty) }),
+        "there is no bootstrap section"
+    );
     let restored = Facts { restored: true, ..holds(2, Empty) };
-    assert_eq!(chosen(&[holds(1, Empty), restored], 0, 0), Some((2, false)), "it goes on");
+    assert_eq!(
+        chosen(&[holds(1, Empty), restored], 0, 0),
+        Some((2, false)),
+        "the interrupted restore continues"
+    );
 }
 
 /// On a busy host, the first inspection can take longer than a new arbiter waits. An empty cluster
@@ -99,9 +106,12 @@ fn data_of_a_standby_begin_only_a_standby_cluster() {
     assert!(alone(standby.clone()));
     let runs = |facts: Facts| Facts { postmaster_alive: true, ..facts };
     let answers = |facts: Facts| Facts { sql: Some(SqlFacts::default()), ..runs(facts) };
-    assert!(!alone(answers(standby)), "it follows somebody");
+    assert!(!alone(answers(standby)), "the running standby follows another server");
     let primary = holds(1, present(true, 5));
-    assert!(alone(answers(primary.clone())) && !alone(runs(primary)), "what it is, is unknown");
+    assert!(
+        alone(answers(primary.clone())) && !alone(runs(primary)),
+        "the role of the running server is unknown"
+    );
 }
 
 /// If the backoff were measured from the first failure, it would soon have no effect.
@@ -121,7 +131,7 @@ fn after_failures_every_node_has_its_turn() {
     let next = |failures| chosen(&all, failures, 60_000).map(|(id, _)| id);
     let tried: BTreeSet<_> = (1..20).filter_map(next).collect();
     assert_eq!(tried, BTreeSet::from([2, 3, 4, 5]), "n1 failed last");
-    assert_eq!(next(0), Some(1), "where the arbiter is");
+    assert_eq!(next(0), Some(1), "the arbiter's node is preferred");
 }
 
 #[test]
@@ -134,5 +144,5 @@ fn each_failure_doubles_the_pause_and_another_node_tries_next() {
     let [first, second] = both;
     let restored = Facts { restored: true, ..first };
     let next = chosen(&[restored, second], 1, 2_000);
-    assert_eq!(next, Some((2, false)), "its backup may never start");
+    assert_eq!(next, Some((2, false)), "the restored backup may never start");
 }

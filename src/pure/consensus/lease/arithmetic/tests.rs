@@ -19,7 +19,7 @@ fn only_what_was_sent_with_a_beat_answers_it() {
 #[test]
 fn promises_of_others_move_the_deadline_forward_alone() {
     let mut holder = Held::new(4, 7);
-    assert!(!holder.goes_on(1_000, 6_000), "it never was confirmed");
+    assert!(!holder.goes_on(1_000, 6_000), "the lease was never confirmed");
     let (serial, nonce) = holder.renewal(1_000, 6_000);
     assert!(holder.answered(4, serial, nonce, 6_000));
     assert!(!holder.goes_on(1_000, 6_000) && !holder.goes_on(900, 6_000));
@@ -36,12 +36,18 @@ fn a_shorter_ttl_counts_from_its_first_answer_and_binds_the_guard_first() {
     let (one, nonce) = holder.renewal(1_000, 30_000);
     assert!(holder.answered(4, one, nonce, 30_000));
     holder.guard_is_bound(30_300);
-    assert!(!holder.is_due(2_900, 30_000) && holder.is_due(2_900, 2_000), "at once");
+    assert!(
+        !holder.is_due(2_900, 30_000) && holder.is_due(2_900, 2_000),
+        "a renewal is due immediately"
+    );
     let (two, nonce) = holder.renewal(2_900, 2_000);
-    assert!(!holder.is_bound_to(2_000) && holder.is_live(20_000), "not answered yet");
+    assert!(
+        !holder.is_bound_to(2_000) && holder.is_live(20_000),
+        "the renewal is not acknowledged yet"
+    );
     assert!(holder.answered(4, two, nonce, 2_000));
     assert_eq!(holder.deadline(), Some(4_900 - MARGIN_MS));
-    assert!(!holder.is_bound_to(2_000), "the guard is not");
+    assert!(!holder.is_bound_to(2_000), "the guard does not enforce the new deadline yet");
     holder.guard_is_bound(4_900 - MARGIN_MS);
     assert!(holder.is_bound_to(2_000));
 }
@@ -78,11 +84,17 @@ fn a_longer_ttl_counts_for_what_carries_it_and_until_then_renewals_are_as_freque
     let mut holder = Held::new(4, 7);
     let (one, nonce) = holder.renewal(1_000, 2_000);
     assert!(holder.answered(4, one, nonce, 2_000));
-    assert!(!holder.is_due(1_100, 2_000) && holder.is_due(1_100, 30_000), "at once");
+    assert!(
+        !holder.is_due(1_100, 2_000) && holder.is_due(1_100, 30_000),
+        "a renewal is due immediately"
+    );
     let (two, nonce) = holder.renewal(1_100, 30_000);
     assert_eq!(holder.deadline(), Some(3_000 - MARGIN_MS));
-    assert!(!holder.is_due(1_400, 30_000) && holder.is_due(1_500, 30_000), "it may be lost");
-    assert!(holder.answered(4, two, nonce, 2_000), "an arbiter that knows of two seconds only");
+    assert!(
+        !holder.is_due(1_400, 30_000) && holder.is_due(1_500, 30_000),
+        "the renewal may have been lost"
+    );
+    assert!(holder.answered(4, two, nonce, 2_000), "the arbiter still uses a ttl of two seconds");
     assert_eq!(holder.deadline(), Some(3_100 - MARGIN_MS));
 }
 
@@ -118,5 +130,5 @@ fn a_guard_is_bound_to_no_ttl_that_followed_its_last_report() {
     assert!(holder.is_bound_to(2_000));
     renew(&mut holder, 1_500, 30_000);
     renew(&mut holder, 2_000, 2_000);
-    assert!(!holder.is_bound_to(2_000), "its last report is older than both");
+    assert!(!holder.is_bound_to(2_000), "the guard's last report precedes both renewals");
 }

@@ -50,7 +50,11 @@ mod tests {
             ..ClusterState::default()
         });
         let mut failsafe = Failsafe::default();
-        assert_eq!(failsafe.shown(&example.at(3_000), Some(9_000)), None, "an arbiter answers");
+        assert_eq!(
+            failsafe.shown(&example.at(3_000), Some(9_000)),
+            None,
+            "an arbiter is responding"
+        );
         let renewal = |serial| Renewal { epoch: 4, serial, nonce: [serial, 0] };
         let mut ask = |serial, now, answers: &[u64]| {
             let ctx = example.at(now);
@@ -58,7 +62,7 @@ mod tests {
             for id in answers {
                 failsafe.promised(&ctx, *id, renewal(serial), 6_000);
             }
-            failsafe.shown(&ctx, Some(9_300)).expect("no arbiter answers")
+            failsafe.shown(&ctx, Some(9_300)).expect("no arbiter is responding")
         };
         let all = ask(1, 4_000, &[2, 3]);
         assert_eq!((all.since, all.until), (Some(4_000), [(2, 9_300), (3, 9_300)].into()));

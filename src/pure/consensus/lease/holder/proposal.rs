@@ -63,7 +63,7 @@ impl Holder {
         self.give_back_at = Some(next);
         let hand_over_to =
             ctx.cluster.failover.as_ref().and_then(|request| request.candidate.clone());
-        let reason = String::from("it was given back before");
+        let reason = String::from("the lease had already been released");
         Some(Command::Release { epoch, reason, shutdown: None, hand_over_to, carried_out: false })
     }
 

@@ -23,7 +23,7 @@ fn led(config: Value) -> Example {
 fn answered(example: &Example, sent: Millis) -> Holder {
     let (mut holder, mut out) = (Holder::default(), Outbox::default());
     let ctx = example.at(sent);
-    let renewal = holder.follow(&ctx, &mut out).expect("it is due");
+    let renewal = holder.follow(&ctx, &mut out).expect("a renewal is due");
     assert!(holder.answered(&ctx, &mut out, &Ack { renewal, applied: 0, ttl_ms: None }));
     holder
 }
@@ -31,7 +31,7 @@ fn answered(example: &Example, sent: Millis) -> Holder {
 /// Returns a holder with an acknowledged renewal whose deadline the guard enforces.
 fn holding(example: &Example, sent: Millis) -> Holder {
     let mut holder = answered(example, sent);
-    let deadline = holder.deadline().expect("it is live");
+    let deadline = holder.deadline().expect("the lease is live");
     holder.guard_is_bound(4, deadline);
     holder
 }
@@ -45,21 +45,25 @@ fn another_ttl_is_proposed_when_the_guard_is_bound_to_it() {
     let longer = led(json!({"ttl": 9}));
     let mut holder = holding(&longer, 1_000);
     assert_eq!(holder.retime(&longer.at(1_100)), wants(9_000));
-    assert_eq!(holder.retime(&longer.at(2_099)), None, "it is on its way");
-    assert_eq!(holder.retime(&longer.at(2_100)), wants(9_000), "it may be lost");
+    assert_eq!(holder.retime(&longer.at(2_099)), None, "the proposal is in flight");
+    assert_eq!(holder.retime(&longer.at(2_100)), wants(9_000), "the proposal may have been lost");
 
     let mut shorter = led(json!({"ttl": 3}));
     let counts_on_more = holding(&shorter, 1_000).retime(&shorter.at(1_100));
     assert_eq!(counts_on_more, None);
     shorter.cluster.lease.iter_mut().for_each(|lease| lease.lowest_ms = Some(3_000));
     let mut holder = holding(&shorter, 1_000);
-    assert_eq!(holder.retime(&shorter.at(3_300)), None, "its deadline has passed");
+    assert_eq!(holder.retime(&shorter.at(3_300)), None, "the deadline has passed");
     assert_eq!(holder.retime(&shorter.at(3_299)), wants(3_000));
 
     let mut back = led(json!({"ttl": 6}));
     back.cluster.lease.iter_mut().for_each(|lease| lease.lowest_ms = Some(3_000));
     assert_eq!(holding(&back, 1_000).retime(&back.at(1_100)), wants(6_000));
-    assert_eq!(answered(&back, 1_000).retime(&back.at(1_100)), wants(6_000), "it is no shorter");
+    assert_eq!(
+        answered(&back, 1_000).retime(&back.at(1_100)),
+        wants(6_000),
+        "the ttl is not shorter"
+    );
 }
 
 #[test]
@@ -68,13 +72,17 @@ fn the_end_of_a_pause_is_proposed_when_the_guard_has_a_deadline() {
     example.cluster.pause = Some(Pause { resumed: Some(12), ..Pause::default() });
     let over = || Some(Command::EndPause { epoch: 4, resumed: 12 });
     let mut holder = holding(&example, 1_000);
-    assert_eq!(holder.end_pause(&example.at(6_300)), None, "its deadline has passed");
-    assert_eq!(answered(&example, 1_000).end_pause(&example.at(1_100)), None, "it has none yet");
+    assert_eq!(holder.end_pause(&example.at(6_300)), None, "the deadline has passed");
+    assert_eq!(
+        answered(&example, 1_000).end_pause(&example.at(1_100)),
+        None,
+        "the guard has no deadline yet"
+    );
     assert_eq!(holder.end_pause(&example.at(1_100)), over());
-    assert_eq!(holder.end_pause(&example.at(2_099)), None, "it is on its way");
-    assert_eq!(holder.end_pause(&example.at(2_100)), over(), "it may be lost");
+    assert_eq!(holder.end_pause(&example.at(2_099)), None, "the proposal is in flight");
+    assert_eq!(holder.end_pause(&example.at(2_100)), over(), "the proposal may have been lost");
     example.cluster.pause = Some(Pause::default());
-    assert_eq!(holder.end_pause(&example.at(3_100)), None, "nobody has resumed");
+    assert_eq!(holder.end_pause(&example.at(3_100)), None, "the cluster has not been resumed");
 }
 
 /// A partitioned holder may learn of a pause after it has ended. By then its guard has stopped
@@ -87,8 +95,8 @@ fn the_entry_of_a_pause_alone_takes_no_deadline() {
     example.cluster.pause = Some(Pause::default());
     (example.cluster.last_pause, example.cluster.applied) = (12, 12);
     let ctx = example.at(9_000);
-    let renewal = holder.follow(&ctx, &mut out).expect("it is due");
-    assert_eq!(holder.write_deadline(9_000), None, "its lease may be over");
+    let renewal = holder.follow(&ctx, &mut out).expect("a renewal is due");
+    assert_eq!(holder.write_deadline(9_000), None, "the lease may have expired");
     assert!(holder.answered(&ctx, &mut out, &Ack { renewal, applied: 12, ttl_ms: None }));
     assert_eq!(holder.write_deadline(9_000), Some((4, NEVER)));
 }
@@ -109,15 +117,18 @@ fn a_lease_that_was_given_back_in_vain_is_given_back_again() {
     assert_eq!((holder.relinquish(&release), holder.relinquish(&release)), (Some(4), None));
     assert_eq!(holder.relinquish(&Command::LeaderIsDown { epoch: 9 }), None);
     assert!(holder.follow(&example.at(1_100), &mut Outbox::default()).is_none());
-    assert_eq!(holder.deadline(), None, "it counts on that lease no more");
+    assert_eq!(holder.deadline(), None, "the holder no longer relies on the lease");
     let mut again = |example: &Example, now| holder.give_back_again(&example.at(now)).is_some();
     let mut good = holding(&example, 1_000);
-    assert!(!again(&example, 2_000) && !again(&example, 20_000), "it runs out by itself");
+    assert!(
+        !again(&example, 2_000) && !again(&example, 20_000),
+        "without a pause the lease simply expires"
+    );
     example.cluster.pause = Some(Pause::default());
     assert!(!again(&example, 30_000) && !again(&example, 41_999) && again(&example, 42_000));
     assert!(!again(&example, 53_999) && again(&example, 54_000));
     let mut given_back = |now| good.give_back_again(&example.at(now)).is_some();
-    assert!(!given_back(30_000) && !given_back(54_000), "that one still counts on its lease");
+    assert!(!given_back(30_000) && !given_back(54_000), "this holder has not released its lease");
 }
 
 /// A new member has promised nothing, and may become leader as soon as the lease expires on the
@@ -128,14 +139,18 @@ fn a_leader_that_goes_on_by_promises_names_no_other_member() {
     example.cluster.members = [(1, Member::default())].into();
     example.cluster.failsafe = Some(Known { members: [1].into(), named_by: 7, ..Known::default() });
     let (mut holder, mut out) = (holding(&example, 1_000), Outbox::default());
-    assert_eq!(holder.name_members(&example.at(1_100)), None, "the log knows");
-    let renewal = holder.follow(&example.at(4_000), &mut out).expect("it is due");
+    assert_eq!(
+        holder.name_members(&example.at(1_100)),
+        None,
+        "the member set is already committed"
+    );
+    let renewal = holder.follow(&example.at(4_000), &mut out).expect("a renewal is due");
     holder.ask_members(&example.at(4_000), &mut out, renewal);
     example.cluster.members.insert(2, Member::default());
     assert_eq!(holder.name_members(&example.at(4_100)), None);
     let ack = Ack { renewal, applied: 0, ttl_ms: None };
     assert!(holder.answered(&example.at(4_200), &mut out, &ack));
-    assert!(holder.name_members(&example.at(4_300)).is_some(), "an arbiter has answered");
+    assert!(holder.name_members(&example.at(4_300)).is_some(), "an arbiter has responded");
 }
 
 #[test]
@@ -147,11 +162,11 @@ fn a_renewal_is_due_in_time_and_at_once_after_a_change() {
     };
     assert!(!is_due(&mut holder, &example, 1_999) && is_due(&mut holder, &example, 2_000));
     holder.arbiter_changed();
-    assert!(is_due(&mut holder, &example, 2_001), "another one must answer");
+    assert!(is_due(&mut holder, &example, 2_001), "the new arbiter must acknowledge a renewal");
     example.cluster.pause = Some(Pause::default());
     assert!(is_due(&mut holder, &example, 2_002) && !is_due(&mut holder, &example, 2_003));
     example.role.arbiter = 0;
-    assert!(!is_due(&mut holder, &example, 9_000), "nobody would answer");
+    assert!(!is_due(&mut holder, &example, 9_000), "there is no arbiter to respond");
 }
 
 /// An arbiter may know of a shorter ttl, and a watchdog resets the machine before the lease
@@ -163,7 +178,7 @@ fn a_deadline_is_as_early_as_the_arbiter_and_the_watchdog_need_it() {
     let deadline = |ttl_ms, reserve_ms| {
         let (mut holder, mut out) = (Holder::default(), Outbox::default());
         holder.reserve(reserve_ms);
-        let renewal = holder.follow(&ctx, &mut out).expect("it is due");
+        let renewal = holder.follow(&ctx, &mut out).expect("a renewal is due");
         assert!(holder.answered(&ctx, &mut out, &Ack { renewal, applied: 0, ttl_ms }));
         holder.deadline()
     };
@@ -177,9 +192,9 @@ fn a_later_lease_than_is_known_here_is_promised_something_too() {
     let mut holder = Holder::default();
     let mut promises =
         |from, epoch| holder.promise(&example.at(1_000), from, Promise { epoch, ttl_ms: 6_000 });
-    assert_eq!(promises(2, 4), None, "another holds that one");
+    assert_eq!(promises(2, 4), None, "another node holds that lease");
     assert_eq!(promises(2, 5), Some(Some(Promise { epoch: 5, ttl_ms: 6_000 })));
-    assert_eq!(promises(2, 5), Some(None), "it is written down");
+    assert_eq!(promises(2, 5), Some(None), "the promise is already persisted");
     assert!(!holder.promise_ends(7_059) && holder.promise_ends(7_060));
 }
 
@@ -204,10 +219,10 @@ fn a_node_that_starts_again_keeps_to_what_it_gave_away() {
 fn the_first_answer_says_what_a_holder_has_to_know() {
     let example = led(json!({}));
     let (mut holder, mut out) = (answered(&example, 1_000), Outbox::default());
-    let renewal = holder.follow(&example.at(2_000), &mut out).expect("it is due");
+    let renewal = holder.follow(&example.at(2_000), &mut out).expect("a renewal is due");
     let ack = Ack { renewal, applied: 9, ttl_ms: None };
     assert!(holder.answered(&example.at(2_000), &mut out, &ack));
-    assert!(holder.live_lease(2_100, 0).is_some(), "an entry on its way stops no leader");
+    assert!(holder.live_lease(2_100, 0).is_some(), "an entry in flight must not stop the leader");
 }
 
 /// The node may have lost its state directory, and with it a promise to a leader that still accepts
@@ -219,9 +234,12 @@ fn who_is_not_among_the_named_waits_until_its_lease_counts() {
         example.cluster.failsafe = Some(Known { members: [named].into(), ..Known::default() });
         let (ctx, mut out) = (example.at(now), Outbox::default());
         let mut holder = Holder::new(&FoundingRecord::default(), 1_000);
-        let renewal = holder.follow(&ctx, &mut out).expect("it is due");
+        let renewal = holder.follow(&ctx, &mut out).expect("a renewal is due");
         assert!(holder.answered(&ctx, &mut out, &Ack { renewal, applied: 0, ttl_ms: None }));
-        let outputs = out.take().persist(|_| Err("nothing is written")).expect("nothing was kept");
+        let outputs = out
+            .take()
+            .persist(|_| Err("unexpected write"))
+            .expect("no record needs to be persisted");
         outputs.iter().any(|output| matches!(output, Output::Deadline { .. }))
     };
     assert!(counts(1, 1_000) && !counts(2, 7_059) && counts(2, 7_060));
@@ -237,10 +255,10 @@ fn no_lease_begins_with_the_promises_for_the_last_one() {
     example.cluster.failsafe = Some(known);
     let (mut holder, mut out) = (holding(&example, 1_000), Outbox::default());
     let mut asks = |example: &Example, now| {
-        let renewal = holder.follow(&example.at(now), &mut out).expect("it is due");
+        let renewal = holder.follow(&example.at(now), &mut out).expect("a renewal is due");
         !holder.ask_members(&example.at(now), &mut out, renewal).0.is_empty()
     };
-    assert!(asks(&example, 9_000), "no arbiter has answered for long");
+    assert!(asks(&example, 9_000), "no arbiter has responded for a long time");
     example.cluster.lease = Some(Lease::new(1, 5, 6_000, Purpose::Lead));
     assert!(!asks(&example, 18_000));
 }
@@ -253,7 +271,8 @@ fn the_end_of_a_lease_is_told_to_its_host() {
     let (mut holder, mut out) = (holding(&example, 1_000), Outbox::default());
     example.cluster.lease = None;
     assert!(holder.follow(&example.at(1_100), &mut out).is_none());
-    let outputs = out.take().persist(|_| Err("nothing is written")).expect("nothing was kept");
+    let outputs =
+        out.take().persist(|_| Err("unexpected write")).expect("no record needs to be persisted");
     let is_end = |told: &Output| matches!(told, Output::Deadline { epoch: 4, deadline: None });
     assert!(outputs.iter().any(is_end));
 }

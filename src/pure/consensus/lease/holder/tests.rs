@@ -36,7 +36,7 @@ fn who_knows_all_that_was_agreed_on_has_no_deadline_in_a_pause() {
         let mut out = Outbox::default();
         let renewal = holder.follow(&ctx, &mut out);
         if let Some(applied) = answered {
-            let renewal = renewal.expect("it is due");
+            let renewal = renewal.expect("a renewal is due");
             assert!(holder.answered(&ctx, &mut out, &Ack { renewal, applied, ttl_ms: None }));
         }
         let told = |output: &Output| match output {
@@ -47,8 +47,8 @@ fn who_knows_all_that_was_agreed_on_has_no_deadline_in_a_pause() {
         outputs.iter().rev().find_map(told)
     };
     assert!(deadline(1_000, 12, Some(13)).is_some_and(|at| at < 10_000));
-    assert_eq!(deadline(1_001, 13, None), Some(NEVER), "nothing is asked for that");
-    assert_eq!(deadline(1_002, 13, None), None, "that is told once");
+    assert_eq!(deadline(1_001, 13, None), Some(NEVER), "no further renewal is needed");
+    assert_eq!(deadline(1_002, 13, None), None, "the deadline is reported only once");
     assert_eq!(deadline(9_000, 13, Some(15)), Some(NEVER), "another arbiter is ahead");
 }
 
@@ -62,7 +62,7 @@ fn an_answer_that_comes_too_late_ends_no_pause() {
     let mut example = Example::of(ClusterState { lease, pause, ..ClusterState::default() });
     let (mut holder, mut out) = (Holder::default(), Outbox::default());
     let mut deadline = |example: &Example, (sent, at): (Millis, Millis)| {
-        let renewal = holder.follow(&example.at(sent), &mut out).expect("it is due");
+        let renewal = holder.follow(&example.at(sent), &mut out).expect("a renewal is due");
         let ack = Ack { renewal, applied: 0, ttl_ms: None };
         assert!(holder.answered(&example.at(at), &mut out, &ack));
         holder.deadline()
@@ -86,9 +86,9 @@ fn a_leader_that_is_said_to_be_down_has_a_deadline_in_a_pause() {
         let ctx =
             Context { now: 1_000, wall: "", own: &own, cluster: &cluster, dynamic: &dynamic, role };
         let (mut holder, mut out) = (Holder::default(), Outbox::default());
-        let renewal = holder.follow(&ctx, &mut out).expect("it is due");
+        let renewal = holder.follow(&ctx, &mut out).expect("a renewal is due");
         assert!(holder.answered(&ctx, &mut out, &Ack { renewal, applied: 12, ttl_ms: None }));
-        holder.deadline().expect("it is live")
+        holder.deadline().expect("the lease is live")
     };
     assert!(deadline(None) == NEVER && deadline(Some(4)) < 10_000);
 }

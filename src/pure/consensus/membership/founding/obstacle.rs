@@ -46,9 +46,9 @@ impl Founding {
     fn partner_that_refuses(&self) -> Option<String> {
         let (addr, reason) = self.refusals.first_key_value()?;
         Some(format!(
-            "{addr}, which answers and may belong to a cluster: there is no connection ({reason}); mend \
-             that, or, if it is no node of this cluster, take it out of raft.partner_addrs and start this \
-             node again"
+            "{addr}, which responds and may belong to a cluster, but the connection was rejected \
+             ({reason}); fix the connection or, if that node does not belong to this cluster, \
+             remove it from raft.partner_addrs and restart this node"
         ))
     }
 
@@ -62,8 +62,9 @@ impl Founding {
             let reborn = self.peers.values().any(is_reborn);
             return (!(reborn && self.all_visible())).then(|| {
                 format!(
-                    "{} at {}, a member of the cluster {} that exists: start it and those that still have \
-                     their raft.data_dir; if their majority is lost for good, `surus recover` on one of them",
+                    "{} at {}, a member of the existing cluster {}: start it and all nodes that \
+                     still have their raft.data_dir; if their majority is permanently lost, run \
+                     `surus recover` on one of them",
                     heard.name, heard.addr, heard.cluster_id
                 )
             });
@@ -71,10 +72,10 @@ impl Founding {
         let Traces::Managed(name) = &self.traces else { return None };
         (!self.all_visible()).then(|| {
             format!(
-                "{} to answer: the data of {name} belonged to a cluster of Surus, and whoever is missing may \
-                 still be a member of it; start them (`surus recover` on one that still has its \
-                 raft.data_dir, if the majority is lost), or take those that are lost for good out of \
-                 raft.partner_addrs",
+                "{} to respond: the data of {name} belonged to a Surus cluster, of which the \
+                 missing nodes may still be members; start them (if the majority is lost, run \
+                 `surus recover` on a node that still has its raft.data_dir), or remove \
+                 permanently lost nodes from raft.partner_addrs",
                 self.missing()
             )
         })
@@ -86,9 +87,9 @@ impl Founding {
     pub(super) fn shared_address(&self) -> Option<String> {
         if let Some(at) = &self.shared {
             return Some(format!(
-                "another raft.partner_addrs: {at} stands there, and leads another node to this one; if it is \
-                 this node's own address, take it out, and if it leads to several nodes, write one address \
-                 for each of them"
+                "a corrected raft.partner_addrs: {at} is listed there, but leads another node to \
+                 this node; if it is this node's address, remove it, and if it leads to several \
+                 nodes, list one address for each of them"
             ));
         }
         let mut known = BTreeMap::from([(self.own_addr(), &self.member.name)]);
@@ -96,8 +97,8 @@ impl Founding {
             .fresh_configured()
             .find_map(|peer| Some((known.insert(&peer.raft_addr, &peer.name)?, peer)))?;
         Some(format!(
-            "another raft.self_addr: {one} and {} both have {}; write into the file of each node the address \
-             at which the others reach it",
+            "a corrected raft.self_addr: {one} and {} both have {}; set it in each node's \
+             configuration file to the address at which the other nodes reach that node",
             peer.name, peer.raft_addr
         ))
     }
@@ -114,8 +115,8 @@ impl Founding {
         let mut same = pairs.filter(|((one, _), (other, _))| share_a_name(one, other));
         same.next().map(|((one, at), (other, there))| {
             format!(
-                "other names: {one} at {at} and {other} at {there} are one name to PostgreSQL; give one of \
-                 them another"
+                "distinct node names: PostgreSQL cannot distinguish {one} at {at} from {other} at \
+                 {there}; rename one of them"
             )
         })
     }

@@ -54,7 +54,11 @@ fn found(own: &[&str], files: &[Partners]) -> (Vec<usize>, Vec<String>) {
                 begun.insert(genesis.cluster_id.clone(), genesis.voters.len());
             }
             let FoundingOutput::Say { addr, message } = output else { continue };
-            let to = files[from].iter().find(|(at, _)| *at == addr).expect("it is dialled").1;
+            let to = files[from]
+                .iter()
+                .find(|(at, _)| *at == addr)
+                .expect("the address is configured")
+                .1;
             let back = files[to].iter().find(|(_, there)| *there == from);
             let Some((back, _)) = back else { continue };
             let answers = nodes[to].received(from as RaftId, back, message);
@@ -83,7 +87,10 @@ fn an_address_that_leads_to_several_nodes_founds_nothing() {
     let files: [Partners; 4] = [&[("any:1", 1)], &[("any:1", 0)], &[("any:1", 3)], &[("any:1", 2)]];
     let (begun, waits) = found(&["pg0:1", "pg1:1", "pg2:1", "pg3:1"], &files);
     assert!(begun.is_empty(), "{begun:?}");
-    assert!(waits[1].starts_with("another raft.partner_addrs: any:1 stands there"), "{waits:?}");
+    assert!(
+        waits[1].starts_with("a corrected raft.partner_addrs: any:1 is listed there"),
+        "{waits:?}"
+    );
 }
 
 /// One node's file was copied to another node without changing `self_addr`.
@@ -93,7 +100,10 @@ fn two_nodes_with_one_address_are_told_so() {
         [&[("b:1", 1), ("c:1", 2)], &[("b:1", 1), ("c:1", 2)], &[("a:1", 0), ("b:1", 1)]];
     let (begun, waits) = found(&["a:1", "a:1", "c:1"], &files);
     assert!(begun.is_empty(), "{begun:?}");
-    assert!(waits[0].starts_with("another raft.self_addr: n0 and n1 both have a:1"), "{waits:?}");
+    assert!(
+        waits[0].starts_with("a corrected raft.self_addr: n0 and n1 both have a:1"),
+        "{waits:?}"
+    );
     assert_eq!(waits[0], waits[2]);
 }
 
@@ -102,7 +112,7 @@ fn a_node_with_several_names_counts_once() {
     let files: [Partners; 2] = [&[("b:1", 1), ("b.lan:1", 1), ("10.0.0.1:1", 1)], &[("a:1", 0)]];
     let (begun, waits) = found(&["a:1", "b:1"], &files);
     assert!(begun.is_empty(), "{begun:?}");
-    assert!(waits[0].contains("several lead to the same one"), "{waits:?}");
+    assert!(waits[0].contains("several addresses lead to the same node"), "{waits:?}");
 }
 
 /// Returns the handshake of the node with this number, whose `self_addr` is `addr`.
@@ -142,8 +152,8 @@ fn a_node_alone_founds_nothing_and_names_missing_partners() {
         }
         assert!(node.advance(20_000, Traces::None).is_empty());
         let missing = partners.iter().map(|(addr, _)| *addr).collect::<Vec<_>>().join(", ");
-        assert_eq!(node.waits_for(), format!("partners to answer: {missing}"));
-        assert!(!node.is_blocked(), "they may come");
+        assert_eq!(node.waits_for(), format!("partners to respond: {missing}"));
+        assert!(!node.is_blocked(), "the partners may still start");
     }
 }
 
@@ -165,9 +175,12 @@ fn a_founder_waits_for_partners_and_promises_for_three_seconds() {
         }
         begins(&node.advance(now, Traces::None))
     };
-    assert!(founds(&[[1, 0, 1], [2, 0, 2]], 101), "all have promised");
+    assert!(founds(&[[1, 0, 1], [2, 0, 2]], 101), "all nodes have voted");
     assert!(!founds(&[[1, 0, 1]], 2_999) && founds(&[[1, 0, 1]], 3_000));
-    assert!(!founds(&[[1, 9, 1], [1, 0, 2]], 3_000), "neither is its own vote for this founder");
+    assert!(
+        !founds(&[[1, 9, 1], [1, 0, 2]], 3_000),
+        "neither message is the sender's vote for this founder"
+    );
 }
 
 /// The data may belong to an existing cluster, and an unreachable partner may be a member of it.
@@ -178,8 +191,11 @@ fn a_founder_waits_until_the_data_directories_are_known() {
     let mut two = node(0, "a:1", PARTNERS);
     two.greeted(greeting(1, "b:1"));
     assert!(two.advance(3_000, unknown()).is_empty());
-    assert_eq!(two.waits_for(), "n1 to say what lies in its data directory");
-    assert!(!lowest().advance(3_000, unknown()).is_empty(), "all are there, and in no cluster");
+    assert_eq!(two.waits_for(), "n1 to report the contents of its data directory");
+    assert!(
+        !lowest().advance(3_000, unknown()).is_empty(),
+        "all nodes are reachable, and none is in a cluster"
+    );
 }
 
 /// An older node would otherwise stop when it reads the state of the cluster that it has just
@@ -200,7 +216,7 @@ fn no_key_is_told_beside_a_founder_that_cannot_read_it() {
             _ => None,
         };
         let genesis = node.advance(101, Traces::None).into_iter().find_map(founds);
-        genesis.expect("all have promised").voters[1].1.key
+        genesis.expect("all nodes have voted").voters[1].1.key
     };
     assert_eq!((told("0.2.0"), told("0.1.0")), (key, None));
 }
@@ -232,21 +248,28 @@ fn a_vote_moves_only_from_a_founder_that_will_never_found() {
         Greeting { standing, ..greeting(0, "a:1") }
     };
     assert_eq!((second(&|_| ()), second(&|node| node.greeted(votes_for(0)))), (0, 0));
-    assert_eq!(second(&|node| node.greeted(votes_for(2))), 2, "it stands behind another");
-    assert_eq!(second(&|node| node.gone(0)), 0, "it may come back");
+    assert_eq!(
+        second(&|node| node.greeted(votes_for(2))),
+        2,
+        "the founder has voted for another node"
+    );
+    assert_eq!(second(&|node| node.gone(0)), 0, "the founder may return");
     let reborn = |node: &mut Founding| {
         node.gone(0);
         node.greeted(greeting(9, "a:1"));
     };
-    assert_eq!(second(&reborn), 2, "its state directory is gone");
+    assert_eq!(second(&reborn), 2, "the founder has lost its state directory");
     let mut asked = middle();
-    assert!(asked.received(2, "c:1", asks(0)).is_empty(), "in another's name");
+    assert!(
+        asked.received(2, "c:1", asks(0)).is_empty(),
+        "the request is on behalf of another node"
+    );
     assert_eq!([2, 0].map(|id| goes_to(asked.received(id, "", asks(id)))), [2, 2]);
     // A node's vote for itself moves only to a lower address.
     let own = |founder| {
         let mut node = node(1, "b:1", &[("a:1", 0), ("c:1", 2)]);
         node.greeted(greeting(2, "c:1"));
-        assert!(!node.advance(3_000, Traces::None).is_empty(), "it votes for itself");
+        assert!(!node.advance(3_000, Traces::None).is_empty(), "the node votes for itself");
         node.greeted(greeting(0, "a:1"));
         goes_to(node.received(founder, "", asks(founder)))
     };
@@ -257,17 +280,24 @@ fn a_vote_moves_only_from_a_founder_that_will_never_found() {
 fn the_others_wait_for_the_lowest_address_and_for_its_conclusion() {
     let mut node = middle();
     assert!(node.advance(5_000, Traces::None).is_empty());
-    assert_eq!(node.waits_for(), "a:1 to found the cluster (it has the lowest address)");
+    assert_eq!(node.waits_for(), "a:1 to form the Raft cluster (it has the lowest address)");
     let genesis = |voter: RaftId| {
         let voters = vec![(voter, Member::default())];
         PeerMessage::Genesis(Genesis { cluster_id: "c".into(), voters })
     };
-    assert!(node.received(0, "a:1", genesis(0)).is_empty(), "without this node");
+    assert!(
+        node.received(0, "a:1", genesis(0)).is_empty(),
+        "the genesis does not include this node"
+    );
     assert!(begins(&node.received(0, "a:1", genesis(1))));
-    assert!(node.received(0, "a:1", genesis(1)).is_empty(), "it is known");
+    assert!(node.received(0, "a:1", genesis(1)).is_empty(), "the genesis is already known");
     let standing = FoundingStatus { cluster_id: Some("c".into()), ..FoundingStatus::default() };
     node.greeted(Greeting { standing, ..greeting(0, "a:1") });
-    assert_eq!(node.advance(5_100, Traces::None).len(), 1, "it begins, and has nothing to keep");
+    assert_eq!(
+        node.advance(5_100, Traces::None).len(),
+        1,
+        "the node starts the group and has nothing to persist"
+    );
 }
 
 /// The join request is repeated until it is answered.
@@ -288,7 +318,7 @@ fn a_node_beside_a_cluster_joins_it_and_founds_none() {
         node.greeted(Greeting { standing, ..greeting(2, "c:1") });
         !node.advance(100, Traces::None).is_empty()
     };
-    assert!(founds("b:1") && !founds("z:1"), "at b:1 is a node without a cluster");
+    assert!(founds("b:1") && !founds("z:1"), "the node at b:1 belongs to no cluster");
 }
 
 /// Nodes that a recovery left behind still respond, but cannot admit the new node.
@@ -345,7 +375,7 @@ fn each_partner_is_asked_once_by_the_name_that_it_has_itself() {
     };
     let mut returned = lowest();
     returned.greeted(greeting(9, "b:1"));
-    assert_eq!(asked(&mut returned), ["c:1", "b:1"], "its former self is gone");
+    assert_eq!(asked(&mut returned), ["c:1", "b:1"], "the node's previous ID is forgotten");
     let mut node = node(0, "a:1", &[("b:1", 1), ("10.0.0.1:1", 1)]);
     let aliases = vec![String::from("10.0.0.1:1")];
     node.greeted(Greeting { aliases, ..greeting(1, "b:1") });
@@ -358,15 +388,18 @@ fn each_partner_is_asked_once_by_the_name_that_it_has_itself() {
 fn a_founder_that_gave_way_counts_no_earlier_vote() {
     let mut node = node(1, "b:1", &[("a:1", 0), ("c:1", 2)]);
     node.greeted(greeting(2, "c:1"));
-    assert!(!begins(&node.advance(3_000, Traces::None)), "it asks for votes");
+    assert!(!begins(&node.advance(3_000, Traces::None)), "the node requests votes");
     let vote = PeerMessage::founding_vote(1, 2, Member::default());
     assert!(node.received(2, "c:1", vote).is_empty());
     node.greeted(greeting(0, "a:1"));
     let asks = PeerMessage::FoundingVoteRequest { founder: 0, at: None };
-    assert_eq!(node.received(0, "a:1", asks).len(), 2, "it votes for the lower address");
+    assert_eq!(node.received(0, "a:1", asks).len(), 2, "the node votes for the lower address");
     let standing = FoundingStatus { voted_for: Some(2), ..FoundingStatus::default() };
     node.greeted(Greeting { standing, ..greeting(0, "a:1") });
-    assert!(node.advance(4_000, Traces::None).is_empty(), "that founder will never found");
+    assert!(
+        node.advance(4_000, Traces::None).is_empty(),
+        "that founder will never form the cluster"
+    );
     node.gone(0);
-    assert!(!begins(&node.advance(5_000, Traces::None)), "it asks anew");
+    assert!(!begins(&node.advance(5_000, Traces::None)), "the node requests votes again");
 }

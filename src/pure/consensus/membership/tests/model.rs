@@ -9,8 +9,8 @@ use stateright::{Checker, HasDiscoveries, Model, Property};
 use super::State;
 use crate::cluster::RaftId;
 
-const MAJORITY: &str = "a majority answers";
-const VOTES: &str = "in the end no member that could vote waits for a vote";
+const MAJORITY: &str = "a majority is responsive";
+const VOTES: &str = "every eligible member eventually becomes a voter";
 
 /// The members other than node 1, which is the arbiter.
 const OTHERS: [RaftId; 3] = [2, 3, 4];
@@ -81,7 +81,7 @@ impl Groups {
             Fault::ConnectionAnswers => &OTHERS,
         };
         let nodes = before.nodes_after(before.cluster(), answer);
-        let after = nodes[&1].group().expect("it is in");
+        let after = nodes[&1].group().expect("the node is in a group");
         let (voters, learners) = (after.voters().to_vec(), after.learners());
         // A removal request is either carried out or refused with a reason.
         let mut group = State { voters, learners, removing: None, ..before.clone() };
@@ -148,12 +148,15 @@ impl Model for Groups {
             Property::always(VOTES, |_, world: &World| {
                 !world.rests || world.group.has_its_voters()
             }),
-            Property::sometimes("another votes in place of a lost one", |_, world: &World| {
-                let is_lost = |id: &RaftId| !world.group.answers(*id);
-                world.rests
-                    && world.group.voters.len() == 3
-                    && world.group.learners.iter().any(is_lost)
-            }),
+            Property::sometimes(
+                "a lost voter is replaced by another member",
+                |_, world: &World| {
+                    let is_lost = |id: &RaftId| !world.group.answers(*id);
+                    world.rests
+                        && world.group.voters.len() == 3
+                        && world.group.learners.iter().any(is_lost)
+                },
+            ),
         ]
     }
 }

@@ -42,7 +42,7 @@ fn a_node_that_answers_is_connected_and_was_heard_lately() {
     let example = Example::of(ClusterState::default());
     let mut gossip = Gossip::new(1);
     gossip.note_answer(1_000, 2);
-    assert!(!gossip.answers(&example.at(1_000), 2), "it is not connected");
+    assert!(!gossip.answers(&example.at(1_000), 2), "the node is not connected");
     let mut gossip = Gossip::with_answers(&example.at(1_000), &[2]);
     assert!(gossip.answers(&example.at(2_200), 2) && !gossip.answers(&example.at(2_201), 2));
     assert!(gossip.answers(&example.at(9_000), 1), "itself");
@@ -127,7 +127,7 @@ fn a_node_that_returns_under_another_id_replaces_its_former_self() {
     assert_eq!(gossip.received().keys().copied().collect::<Vec<_>>(), [3, 4]);
     gossip.receive(&ctx, &mut out, Facts { name: "n4".into(), ..facts(5, 1) }.into());
     let known = gossip.received().keys().copied().collect::<Vec<_>>();
-    assert_eq!(known, [3, 4, 5], "the other of this name is still there");
+    assert_eq!(known, [3, 4, 5], "the other node with this name is still connected");
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn fresh_facts_go_to_the_arbiter_that_asked_and_others_to_all() {
     let (ctx, mut out) = (example.at(1_000), Outbox::default());
     let mut gossip = Gossip::with_answers(&ctx, &[2, 3]);
     Gossip::new(1).greeted(&ctx, &mut out, greeting(2));
-    assert_eq!(sent(&mut out), ["n2:1"], "the members, and no facts yet");
+    assert_eq!(sent(&mut out), ["n2:1"], "the address book is sent, but there are no facts yet");
     let mut tells = |gossip: &mut Gossip, round| {
         gossip.describe(&ctx, Facts { round, ..facts(1, 1) }, false);
         gossip.send_own(&ctx, &mut out);
@@ -144,11 +144,15 @@ fn fresh_facts_go_to_the_arbiter_that_asked_and_others_to_all() {
     };
     assert_eq!(tells(&mut gossip, 0), ["n2:1", "n3:1"]);
     gossip.asked(&mut Outbox::default(), Some(3), 9);
-    assert_eq!(tells(&mut gossip, 8), ["n2:1", "n3:1"], "of an earlier round");
+    assert_eq!(tells(&mut gossip, 8), ["n2:1", "n3:1"], "the facts belong to an earlier round");
     assert_eq!(tells(&mut gossip, 9), ["n3:1"]);
-    assert_eq!(tells(&mut gossip, 9), ["n2:1", "n3:1"], "it was answered");
+    assert_eq!(tells(&mut gossip, 9), ["n2:1", "n3:1"], "the request was already answered");
     gossip.greeted(&ctx, &mut out, greeting(4));
-    assert_eq!(sent(&mut out), ["n4:1", "n4:1"], "facts and members, which it does not know yet");
+    assert_eq!(
+        sent(&mut out),
+        ["n4:1", "n4:1"],
+        "a new peer is sent the facts and the address book"
+    );
 }
 
 #[test]
@@ -163,7 +167,7 @@ fn data_that_was_managed_or_not_looked_at_leaves_traces() {
     assert_eq!(gossip.traces(&ctx), Traces::None);
     gossip.greeted(&ctx, &mut out, greeting(2));
     let n2 = || String::from("n2");
-    assert_eq!(gossip.traces(&ctx), Traces::Unknown(n2()), "it has said nothing yet");
+    assert_eq!(gossip.traces(&ctx), Traces::Unknown(n2()), "the peer has not reported yet");
     for (theirs, found) in [
         (facts(2, 1), Traces::Unknown(n2())),
         (Facts { has_postgres: false, ..facts(2, 2) }, Traces::None),
@@ -213,7 +217,7 @@ fn the_timeline_of_a_stopped_server_is_known_by_its_files() {
         gossip.newest_timeline(&ctx)
     };
     assert_eq!(newest("7", &mut out), 5);
-    assert_eq!(newest("8", &mut out), 4, "they are another cluster's");
+    assert_eq!(newest("8", &mut out), 4, "the data belongs to another cluster");
 }
 
 /// Otherwise a process with a member's key could make every node dial the whole network.
@@ -224,7 +228,7 @@ fn a_book_of_a_whole_network_is_none() {
     let mut gossip = Gossip::new(1);
     assert!(gossip.note_book(2, book(5)) && !gossip.note_book(2, book(5)));
     assert!(!gossip.note_book(2, book(100_000)));
-    assert_eq!(gossip.books[&2].len(), 5, "the one before still counts");
+    assert_eq!(gossip.books[&2].len(), 5, "the previous address book still applies");
 }
 
 /// The address book of a removed member no longer applies.

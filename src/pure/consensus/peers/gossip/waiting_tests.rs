@@ -20,13 +20,13 @@ fn a_primary_tells_since_when_it_waits_for_which_copies() {
             ..SqlFacts::default()
         };
         let own = gossip.describe(&ctx, Facts { sql: Some(sql), ..Facts::default() }, false);
-        let told = own.sql.clone().expect("they were given");
+        let told = own.sql.clone().expect("SQL facts were provided");
         (told.waits_since.0, told.waits_for.into_values().collect::<Vec<CopyId>>())
     };
     assert_eq!(waits(5, "b", 100), (100, vec![5]));
-    assert_eq!(waits(5, "b", 200), (100, vec![5]), "it waits on");
-    assert_eq!(waits(6, "b", 300), (300, vec![6]), "the standby was copied anew");
-    assert_eq!(waits(6, "c", 400), (400, vec![]), "another is named");
+    assert_eq!(waits(5, "b", 200), (100, vec![5]), "the wait continues");
+    assert_eq!(waits(6, "b", 300), (300, vec![6]), "the standby was rebuilt");
+    assert_eq!(waits(6, "c", 400), (400, vec![]), "another standby is named");
 }
 
 /// The server may have acknowledged commits without a standby in between. Promise P2.
@@ -47,7 +47,7 @@ fn since_when_commits_wait_is_known_of_one_server_alone() {
     };
     assert_eq!(waits_since(false, "07:00", 100), Some(100));
     assert_eq!(waits_since(false, "07:00", 200), Some(100));
-    assert_eq!(waits_since(false, "08:00", 300), Some(300), "it was started again");
+    assert_eq!(waits_since(false, "08:00", 300), Some(300), "the server was restarted");
     waits_since(true, "09:00", 0);
-    assert_eq!(waits_since(false, "09:00", 400), Some(400), "it was a standby");
+    assert_eq!(waits_since(false, "09:00", 400), Some(400), "the server was a standby");
 }

@@ -30,7 +30,7 @@ fn the_only_voter_stands_for_election_at_once() {
 fn the_only_voter_leads_again_only_with_its_log_on_disk() {
     let mut group = first_of(&[7]);
     group.tick(false);
-    assert!(!group.is_settled_leader(), "its term has not begun in the log");
+    assert!(!group.is_settled_leader(), "no entry of the new term is committed yet");
     let writes = group.round(1).writes;
     group.step_down();
     group.tick(false);

@@ -41,7 +41,7 @@ fn a_leader_takes_no_more_than_it_can_hold() {
     };
     assert_eq!(offer(&mut group), 4);
     assert!(!group.propose_membership(ConfChangeType::AddLearnerNode, 2, Vec::new()));
-    assert!(!group.has_pending_conf(), "it can be tried again");
+    assert!(!group.has_pending_conf(), "the membership change can be retried");
     while let Some(write) = group.round(0).writes.last() {
         group.persisted(write.number);
     }
@@ -59,6 +59,6 @@ fn each_node_term_and_role_draws_another_election_timeout() {
     assert!(ours.iter().any(|ticks| *ticks != ours[0]), "terms differ");
     assert_ne!(draws(u64::MAX >> 1, 0, 0), ours, "nodes differ");
     assert_ne!(draws(u64::MAX, 1, 0), ours, "roles differ");
-    assert_ne!(draws(u64::MAX, 0, 32), ours, "it is drawn again later");
-    assert_eq!(draws(u64::MAX, 0, 31), ours, "a draw counts for a while");
+    assert_ne!(draws(u64::MAX, 0, 32), ours, "a new timeout is generated later");
+    assert_eq!(draws(u64::MAX, 0, 31), ours, "a timeout stays valid for several ticks");
 }

@@ -22,7 +22,7 @@ fn message(kind: MessageType) -> Message {
 }
 
 fn said(message: Message) -> String {
-    group().step(message).expect_err("it must not be stepped").to_string()
+    group().step(message).expect_err("the message must be rejected").to_string()
 }
 
 #[test]
@@ -30,27 +30,29 @@ fn what_would_end_the_process_is_not_believed() {
     use MessageType::{MsgPropose, MsgReadIndex, MsgReadIndexResp};
     let mut heartbeat = message(MessageType::MsgHeartbeat);
     heartbeat.commit = 9;
-    let wanted = "a Raft message from 0000000000000002 was not believed: it counts on entry 9, \
-                      and the log here ends at 1";
+    let wanted = "rejected a Raft message from 0000000000000002: it refers to entry 9, but the local log \
+         ends at 1";
     assert_eq!(said(heartbeat.clone()), wanted);
     heartbeat.commit = 1;
     assert_eq!(group().step(heartbeat), Ok(()));
     let mut append = message(MessageType::MsgAppend);
     append.mut_entries().push(Entry { index: 1, term: 2, ..Entry::default() });
-    assert!(said(append).contains("has another entry 1"));
+    assert!(said(append).contains("conflicts with committed entry 1"));
     let mut append = message(MessageType::MsgAppend);
     append.mut_entries().push(Entry { index: 1, term: 1, ..Entry::default() });
-    assert_eq!(group().step(append), Ok(()), "the one that is there");
+    assert_eq!(group().step(append), Ok(()), "the entry matches the committed entry");
     let mut append = message(MessageType::MsgAppend);
     (append.index, append.commit) = (4, 4);
-    assert!(said(append).contains("goes on after entry 4, of no term"));
+    assert!(said(append).contains("appends after entry 4, which has no term"));
     for kind in [MsgPropose, MsgReadIndex, MsgReadIndexResp] {
-        assert!(said(message(kind)).ends_with("it has nothing in it"), "{kind:?}");
+        assert!(said(message(kind)).ends_with("it contains no entries"), "{kind:?}");
     }
     let mut proposal = message(MessageType::MsgPropose);
     proposal.mut_entries().push(Entry::default());
-    assert!(said(proposal).contains("is of term 2, and what is passed on has none"));
-    assert!(said(message(MessageType::MsgTransferLeader)).contains("asks for a transfer"));
+    assert!(said(proposal).contains("has term 2, but a forwarded message must not have a term"));
+    assert!(
+        said(message(MessageType::MsgTransferLeader)).contains("requests a leadership transfer")
+    );
     let mut old = message(MessageType::MsgRequestVote);
     old.term = u64::MAX;
     assert!(said(old).contains("index or term 18446744073709551615, which is implausible"));
@@ -62,7 +64,9 @@ fn what_would_end_the_process_is_not_believed() {
     assert_eq!(unwritten.step(append), Ok(()));
     let order = unwritten.step(message(MessageType::MsgTimeoutNow)).expect_err("too early");
     assert!(
-        order.to_string().ends_with("it would make a leader of what is not written yet"),
+        order
+            .to_string()
+            .ends_with("it would make this node the leader before its log is persisted"),
         "{order}"
     );
 }
@@ -82,18 +86,21 @@ fn a_member_proposes_only_what_is_its_own() {
     };
     let asks = || Command::PatchConfig { patch: serde_json::Value::Null };
     let own = group().step(with(2, asks()));
-    assert!(!own.is_err_and(|why| why.says("not its own")));
-    assert!(said(with(3, asks())).contains("not its own"));
+    assert!(!own.is_err_and(|why| why.says("not authorized")));
+    assert!(said(with(3, asks())).contains("not authorized"));
     let over = Command::LeaseOver { epoch: 1, reason: String::new(), last: None, judged_at: None };
-    assert!(said(with(2, over)).contains("not its own"));
+    assert!(said(with(2, over)).contains("not authorized"));
     let stays = Command::KeepMember { id: 2, reason: String::new() };
-    assert!(said(with(2, stays)).contains("not its own"), "whether it is removed");
+    assert!(
+        said(with(2, stays)).contains("not authorized"),
+        "a member must not decide on its removal"
+    );
     let mut change = with(2, asks());
     change.mut_entries()[0].set_entry_type(EntryType::EntryConfChange);
-    assert!(said(change).contains("not its own"));
+    assert!(said(change).contains("not authorized"));
     let mut odd = with(2, asks());
     odd.mut_entries()[0].data = vec![1].into();
-    assert!(said(odd).contains("not its own"));
+    assert!(said(odd).contains("not authorized"));
 }
 
 /// One message sent with a stolen key would be enough, and removing the member would not undo the
@@ -108,9 +115,9 @@ fn no_member_uses_up_the_terms() {
     };
     let known = group().term();
     assert_eq!(group().step(of(known + TERMS_MISSED_MAX)), Ok(()));
-    assert!(said(of(known + TERMS_MISSED_MAX + 1)).contains("the last one that is known here"));
+    assert!(said(of(known + TERMS_MISSED_MAX + 1)).contains("the last term known to this node"));
     let mut newcomer = Group::new(1, MemoryLog::default(), 0, 7);
-    assert_eq!(newcomer.step(of(PLACE_MAX - 1)), Ok(()), "it knows none");
+    assert_eq!(newcomer.step(of(PLACE_MAX - 1)), Ok(()), "a new node has no term yet");
 }
 
 /// The entry would enter the arbiter's log, and no later entry could be replicated to any member.
@@ -123,7 +130,7 @@ fn no_member_proposes_what_fits_into_no_message() {
     proposal.mut_entries().push(Entry { data, ..Entry::default() });
     assert!(said(proposal.clone()).ends_with("it proposes an entry of 4194305 bytes"));
     proposal.mut_entries()[0].data = vec![b' '; ENTRY_BYTES_MAX].into();
-    assert!(said(proposal).contains("not its own"), "it fits");
+    assert!(said(proposal).contains("not authorized"), "the size is within the limit");
 }
 
 #[test]
@@ -156,12 +163,13 @@ fn what_is_meant_for_a_leader_is_looked_at_by_one() {
         message
     };
     let answer = |term| of(MessageType::MsgAppendResponse, term, 9);
-    let told = leader().step(answer(2)).expect_err("its log is not that long").to_string();
-    assert!(told.ends_with("it counts on entry 9, and the log here ends at 2"), "{told}");
+    let told =
+        leader().step(answer(2)).expect_err("the index is beyond the leader's log").to_string();
+    assert!(told.ends_with("it refers to entry 9, but the local log ends at 2"), "{told}");
     assert_eq!((leader().step(answer(1)), group().step(answer(1))), (Ok(()), Ok(())));
     let order = |term| of(MessageType::MsgTransferLeader, term, 0);
     assert_eq!(leader().step(order(2)), Ok(()));
-    assert!(leader().step(order(3)).is_err(), "then it leads no more");
+    assert!(leader().step(order(3)).is_err(), "the higher term would depose the leader");
     assert!(group().step(order(1)).is_err());
     assert_eq!(group().step(message(MessageType::MsgTimeoutNow)), Ok(()));
 }
@@ -178,13 +186,13 @@ fn a_snapshot_is_a_state_and_a_membership() {
         message
     };
     let state = serde_json::to_vec(&ClusterState::default()).expect("plain data");
-    assert!(said(with(&[1, 2], b"{}")).contains("no cluster's state"));
+    assert!(said(with(&[1, 2], b"{}")).contains("not a valid cluster state"));
     for odd in [&[][..], &[0, 1], &[1, 1]] {
-        assert!(said(with(odd, &state)).contains("a snapshot for voters"), "{odd:?}");
+        assert!(said(with(odd, &state)).contains("an invalid snapshot for voters"), "{odd:?}");
     }
     let mut follower = group();
     assert_eq!(follower.step(with(&[1, 2], &state)), Ok(()));
-    assert_eq!(follower.voters(), [1, 2], "as the snapshot says");
+    assert_eq!(follower.voters(), [1, 2], "the voters come from the snapshot");
     let changes: [fn(&mut ConfState); 3] = [
         |conf| conf.auto_leave = true,
         |conf| conf.set_voters_outgoing(vec![3]),
@@ -193,12 +201,12 @@ fn a_snapshot_is_a_state_and_a_membership() {
     for is_half_done in changes {
         let mut odd = with(&[1, 2], &state);
         is_half_done(odd.mut_snapshot().mut_metadata().mut_conf_state());
-        assert!(said(odd).contains("a snapshot for voters"));
+        assert!(said(odd).contains("an invalid snapshot for voters"));
     }
     for (index, term) in [(0, 1), (5, 0)] {
         let mut odd = with(&[1, 2], &state);
         let meta = odd.mut_snapshot().mut_metadata();
         (meta.index, meta.term) = (index, term);
-        assert!(said(odd).contains("a snapshot for voters"), "{index} {term}");
+        assert!(said(odd).contains("an invalid snapshot for voters"), "{index} {term}");
     }
 }

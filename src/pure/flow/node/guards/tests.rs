@@ -18,8 +18,9 @@ fn deciding_has_one_row_for_each_assessment() {
     let deciding = chart.states.iter().position(|state| state.name == "deciding").expect("a state");
     let rows = chart.edges_of(deciding).filter_map(|edge| edge.guard);
     let guards = rows.map(|guard| Guard::ALL[guard].0);
-    let mut assessments: Vec<Assessment> =
-        guards.map(|guard| assessed_by(guard).expect("judged by the assessment")).collect();
+    let mut assessments: Vec<Assessment> = guards
+        .map(|guard| assessed_by(guard).expect("the guard corresponds to an assessment"))
+        .collect();
     assessments.sort();
     let work = Assessment::Settled as usize;
     let numbers: Vec<usize> = assessments.iter().map(|assessment| *assessment as usize).collect();
@@ -227,5 +228,8 @@ fn a_lease_is_lost_to_another_or_with_the_guard() {
     assert!(!lost(LeaseStatus::Nobody, true, Some(4), false));
     assert!(lost(LeaseStatus::Nobody, false, Some(4), false));
     assert!(lost(LeaseStatus::Nobody, false, None, false));
-    assert!(!lost(LeaseStatus::Nobody, false, None, true), "in a pause that proves nothing");
+    assert!(
+        !lost(LeaseStatus::Nobody, false, None, true),
+        "a missing guard is inconclusive during a pause"
+    );
 }

@@ -77,7 +77,7 @@ fn tags_choose_whom_a_replica_follows() {
     }
     assert_eq!(follows(json!({"nostream": true})), None);
     let offers = seen_by_a(&led, json!({"nostream": true}), None).clone_offers;
-    assert_eq!(offers[0].source.member, "b", "it is copied all the same");
+    assert_eq!(offers[0].source.member, "b", "a nostream replica still has a base backup source");
 }
 
 /// A lease whose holder has no member record names no leader, so no upstream is derived from it.
@@ -114,7 +114,7 @@ fn who_has_replayed_past_the_switch_has_diverged() {
         let situation = Situation::compute(sources(&led, (&dynamic, &settings), &heard));
         (situation.timeline_behind_since, situation.timeline_diverged_from)
     };
-    assert_eq!(found(500, None), (Some(2), None), "it may still stream");
+    assert_eq!(found(500, None), (Some(2), None), "the replica may still stream");
     assert_eq!(found(501, None), (Some(2), Some(2)));
     assert_eq!(found(501, Some("streaming")), (None, None));
 }
@@ -133,7 +133,11 @@ fn who_has_more_than_a_leader_that_was_rewound_is_behind_it() {
         let heard = BTreeMap::from([(1, &own), (2, &b)]);
         Situation::compute(sources(&led, (&dynamic, &settings), &heard)).timeline_behind_since
     };
-    assert_eq!((found(5), found(4)), (None, Some(4)), "it still gets ours, or never does");
+    assert_eq!(
+        (found(5), found(4)),
+        (None, Some(4)),
+        "the leader receives the timeline only if the remote has it"
+    );
 }
 
 /// A node copies neither from itself nor from a member that is not running.
@@ -169,7 +173,11 @@ fn of_equal_members_the_one_with_less_to_do_is_copied() {
         let situation = Situation::compute(sources(&cluster, (&dynamic, &settings), &heard));
         situation.clone_offers[0].source.member.clone()
     };
-    assert_eq!((first(4).as_str(), first(1).as_str()), ("c", "b"), "our own copy ends with this");
+    assert_eq!(
+        (first(4).as_str(), first(1).as_str()),
+        ("c", "b"),
+        "this node's own build does not add to the load"
+    );
 }
 
 #[test]
@@ -181,7 +189,7 @@ fn a_replica_streams_by_its_own_slot_unless_none_are_used() {
         let settings = PostgresSettings { use_slots, ..PostgresSettings::default() };
         Situation::compute(sources(&led, (&led.dynamic(), &settings), &heard))
     };
-    let slot = |use_slots| seen(use_slots).upstream.expect("b leads").slot;
+    let slot = |use_slots| seen(use_slots).upstream.expect("b is the leader").slot;
     assert_eq!((slot(None).as_deref(), slot(Some(false))), (Some("a"), None));
     let seen = seen(None);
     assert_eq!((seen.cluster.config_version, seen.timeline_behind_since), (9, None));
@@ -197,7 +205,7 @@ fn a_standby_leader_names_its_slot_unless_none_are_used() {
     let slot = |use_slots| {
         let settings = PostgresSettings { use_slots, ..PostgresSettings::default() };
         let seen = Situation::compute(sources(&led, (&led.dynamic(), &settings), &heard));
-        seen.standby.remote.and_then(|remote| remote.source).expect("it is followed").slot
+        seen.standby.remote.and_then(|remote| remote.source).expect("the remote is followed").slot
     };
     assert_eq!((slot(None).as_deref(), slot(Some(false))), (Some("site"), None));
 }

@@ -99,7 +99,7 @@ fn a_slip_in_the_port_of_the_remote_is_refused() {
 fn one_hidden_secret_among_many_lines_is_enough() {
     let rules = ["local all all peer", "host all all all ldap ldapbindpasswd=<secret>"];
     let text = refusal(json!({"postgresql": {"pg_hba": rules}}));
-    assert!(text.contains("in place of a secret: read /config as an admin"), "{text}");
+    assert!(text.contains("in place of a secret; read /config as an admin"), "{text}");
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn a_slot_is_named_as_postgresql_takes_it() {
         assert!(text.starts_with("slots must be an object") && text.contains(name), "{text}");
     }
     let good = json!({"slots": {"cdc_1": {"type": "physical"}, "old-one": null}});
-    assert_eq!(check(good.as_object().expect("an object")), Ok(()), "null takes one away");
+    assert_eq!(check(good.as_object().expect("an object")), Ok(()), "null deletes a slot");
 }
 
 /// Otherwise such slots would be stored, and no consumer would find its slot.
@@ -136,7 +136,11 @@ fn a_slot_that_no_node_could_make_is_refused() {
     let lacks = json!({"type": "logical", "database": "app"});
     let text = "slots.cdc is logical and needs `database` and `plugin`; nothing was changed";
     assert_eq!(check(json!({}), lacks.clone()), Err((400, text.to_owned())));
-    assert_eq!(check(json!({"slots": {"cdc": lacks}}), lacks.clone()), Ok(()), "as before");
+    assert_eq!(
+        check(json!({"slots": {"cdc": lacks}}), lacks.clone()),
+        Ok(()),
+        "the slot is unchanged"
+    );
     for slip in ["logcial".into(), json!(7)] {
         assert!(check(json!({}), json!({"type": slip})).is_err());
     }

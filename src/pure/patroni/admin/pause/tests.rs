@@ -35,7 +35,8 @@ fn look<T>(view: &View, judge: impl FnOnce(&Snapshot) -> T) -> T {
     let dynamic = Dynamic { pause: true, ..Dynamic::default() };
     let text = "scope: s\nname: n1\nraft: {data_dir: /r, self_addr: 127.0.0.1:2380}\n\
                 restapi: {listen: 127.0.0.1:8008, connect_address: 127.0.0.1:8008}\n";
-    let config = load("surus.yml".as_ref(), text, &Default::default()).expect("it is sound");
+    let config =
+        load("surus.yml".as_ref(), text, &Default::default()).expect("the configuration is valid");
     let local = LocalView::default();
     judge(&Snapshot { view, local: &local, dynamic: &dynamic, config: &config, now: 200 })
 }
@@ -51,11 +52,15 @@ fn a_primary_beside_the_leader_is_named_while_the_cluster_is_paused() {
     assert_eq!(named(&paused([server(false, 1, "73"), server(true, 1, "73")])), [""; 0]);
     assert_eq!(named(&paused([server(false, 1, "73"), server(false, 1, "666")])), [""; 0]);
     view.cluster.pause = None;
-    assert_eq!(named(&view), [""; 0], "its node stops it");
+    assert_eq!(named(&view), [""; 0], "outside a pause the node stops the server");
     let mut alone = paused([None, server(false, 2, "73")]);
-    assert_eq!(named(&alone), ["n2 (timeline 2 at 0/1000)"], "the leader's was stopped by hand");
+    assert_eq!(
+        named(&alone),
+        ["n2 (timeline 2 at 0/1000)"],
+        "the leader's server was stopped manually"
+    );
     alone.cluster.lease = None;
-    assert_eq!(named(&alone).len(), 1, "nobody leads");
+    assert_eq!(named(&alone).len(), 1, "there is no leader");
 }
 
 /// Spec: PA-54.
@@ -63,15 +68,17 @@ fn a_primary_beside_the_leader_is_named_while_the_cluster_is_paused() {
 fn a_pause_ends_beside_a_second_primary_only_when_the_operator_names_it() {
     let mut view = paused([server(false, 1, "73"), server(false, 2, "73")]);
     let refused = |view: &View| {
-        look(view, |look| may_resume(look, &json!({}), &[])).expect_err("it is named").text
+        look(view, |look| may_resume(look, &json!({}), &[]))
+            .expect_err("the second primary must be named")
+            .text
     };
     assert!(refused(&view).ends_with("--demote n2, or make it a standby first"));
     view.cluster.lease = None;
-    assert!(refused(&view).contains("n1") && refused(&view).ends_with("by a failover first"));
+    assert!(refused(&view).contains("n1") && refused(&view).ends_with("with a failover first"));
     view.cluster.lease = Some(Lease::new(1, 1, 2000, Purpose::Lead));
     let may =
         |next: Value, demote: &[&str]| look(&view, |look| may_resume(look, &next, demote).is_ok());
-    assert!(may(json!({"pause": true}), &[]), "it goes on");
+    assert!(may(json!({"pause": true}), &[]), "the pause continues");
     assert!(!may(json!({}), &[]) && !may(json!({}), &["n1"]));
     assert!(may(json!({}), &["n2"]) && may(json!({}), &["n1", "n2"]));
     view.own_id = 2;
@@ -99,8 +106,8 @@ fn of_two_on_one_timeline_one_leads_before_the_pause_ends() {
         look(view, |look| may_resume(look, &json!({}), &["n1", "n2"])).map_err(|answer| answer.text)
     };
     let mut view = paused([server(false, 2, "73"), server(false, 2, "73")]);
-    assert_eq!(resumes(&view), Ok(()), "n1 leads");
+    assert_eq!(resumes(&view), Ok(()), "n1 is the leader");
     view.cluster.lease = None;
-    let told = resumes(&view).expect_err("nobody leads");
-    assert!(told.ends_with("Let one lead first: failover --candidate n1"), "{told}");
+    let told = resumes(&view).expect_err("there is no leader");
+    assert!(told.ends_with("Make one of them the leader first: failover --candidate n1"), "{told}");
 }

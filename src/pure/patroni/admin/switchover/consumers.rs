@@ -27,8 +27,9 @@ pub fn go_on(snapshot: &Snapshot, request: &FailoverRequest) -> Result<(), Answe
     match best {
         Some((number, name)) if number > 0 => {
             let text = format!(
-                "consumers of {number} logical slots would have to begin anew at {name}: wait until it has copies that are \
-                 ready, or send \"force\": true (--force)"
+                "consumers of {number} logical slots would have to resynchronize from scratch on \
+                 {name}; wait until its copies of the slots are ready, or send \"force\": true \
+                 (--force)"
             );
             Err(Answer::new(412, text))
         }

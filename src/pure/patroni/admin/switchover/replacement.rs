@@ -25,21 +25,26 @@ pub fn in_place_of(
     let leader = cluster.name_of(lease.holder).unwrap_or_default();
     let refused = |code, text: String| Err(Answer::new(code, text));
     if action != Action::Failover || body.contains_key("leader") {
-        return refused(400, "leader_is_down goes with a failover to a candidate only".into());
+        return refused(
+            400,
+            "leader_is_down is valid only in a failover that names a candidate and no leader"
+                .into(),
+        );
     }
     if !cluster.is_paused() {
-        let text = "the cluster is not paused: another one leads as soon as the lease is over";
+        let text =
+            "the cluster is not paused; another member takes over as soon as the lease expires";
         return refused(412, text.into());
     }
     if down != leader {
-        return refused(412, format!("{leader} leads, not \"{down}\""));
+        return refused(412, format!("the leader is {leader}, not \"{down}\""));
     }
     if snapshot.is_connected(lease.holder) {
         return refused(
             412,
             format!(
-                "{leader} is connected, and hands over itself: leave leader_is_down out; if its daemon hangs, end \
-                 that first (kill -9)"
+                "{leader} is connected and can perform the handover; omit leader_is_down, or if \
+                 its daemon hangs, kill the daemon first (kill -9)"
             ),
         );
     }
@@ -54,8 +59,8 @@ pub fn in_place_of(
     let written = writes_on(snapshot, id);
     if written.is_some() && written == writes_on(snapshot, lease.holder) {
         let text = format!(
-            "{candidate} accepts writes on the timeline of {leader}, and was never promoted: restart it, repeat the \
-             failover, and reinit the others then"
+            "{candidate} accepts writes on the timeline of {leader} but was never promoted; \
+             restart it, repeat the failover, and then reinitialize the other members"
         );
         return refused(412, text);
     }

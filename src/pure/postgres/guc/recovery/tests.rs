@@ -24,7 +24,7 @@ fn a_standby_has_no_target_and_follows_the_newest_timeline() {
     assert_eq!(found["primary_slot_name"], "b");
     assert_eq!(found["recovery_min_apply_delay"], "5");
     assert!(!found.contains_key("standby_mode"));
-    assert!(!found.contains_key("recovery_target_action"), "there is none to reach");
+    assert!(!found.contains_key("recovery_target_action"), "a standby has no recovery target");
 }
 
 /// Otherwise PostgreSQL would run a command named `off`.
@@ -55,7 +55,10 @@ fn the_standby_clusters_commands_win() {
     let conf = map(json!({"restore_command": "x"}));
     let found = standby_parameters(&conf, upstream);
     assert_eq!(found["restore_command"], "r");
-    assert!(!found.contains_key("recovery_min_apply_delay"), "its leader waits, nobody else");
+    assert!(
+        !found.contains_key("recovery_min_apply_delay"),
+        "only the standby leader delays replay"
+    );
     upstream.leads_standby_cluster = true;
     assert_eq!(standby_parameters(&conf, upstream)["recovery_min_apply_delay"], "5min");
 }
@@ -83,7 +86,7 @@ fn what_was_restored_is_promoted_unless_somebody_wrote_pause() {
         ..CustomMethod::default()
     };
     let plain = restored(&method(None, false), "recovery_target_action = 'pause'");
-    assert_eq!(plain, Restored::default(), "what is not kept does not count");
+    assert_eq!(plain, Restored::default(), "discarded settings do not apply");
     let target = restored(&method(Some(json!({"recovery_target_name": "x"})), false), "");
     assert!(target.recovers && !target.keeps_signals && !target.follows);
     assert_eq!(target.arguments, ["--recovery_target_action=promote", "--hot_standby=off"]);
@@ -93,7 +96,7 @@ fn what_was_restored_is_promoted_unless_somebody_wrote_pause() {
     let kept = restored(&method(None, true), "restore_command = 'x'\n");
     assert_eq!(kept.arguments.len(), 2);
     let both = restored(&method(Some(json!({"recovery_target_action": "promote"})), true), "");
-    assert!(!both.keeps_signals, "recovery_conf wins over what was kept");
+    assert!(!both.keeps_signals, "recovery_conf overrides the existing settings");
     let follows = restored(&method(Some(json!({"standby_mode": "on"})), false), "");
     assert!(follows.follows && !follows.arguments.contains(&"--hot_standby=off".into()));
 }

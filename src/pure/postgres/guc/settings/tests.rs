@@ -23,7 +23,7 @@ fn render_known(
     let settings = settings(parameters_given);
     // Use the pg_controldata parser, because both modules must agree on the setting names.
     let control =
-        controldata::parse(controldata::tests::SAMPLE).expect("the sample is whole").settings;
+        controldata::parse(controldata::tests::SAMPLE).expect("the sample parses").settings;
     let mut server = Server {
         scope: "batman",
         listen_addresses: "127.0.0.1",
@@ -234,7 +234,7 @@ fn each_limit_that_a_standby_needs_is_raised() {
         ("max_locks_per_xact", "max_locks_per_transaction"),
     ] {
         let text = format!("{}{shown} setting: 900\n", controldata::tests::SAMPLE);
-        let control = controldata::parse(&text).expect("the sample is whole").settings;
+        let control = controldata::parse(&text).expect("the sample parses").settings;
         let raised = raised_arguments(&[format!("--{name}=8")], &control);
         assert_eq!(raised, [format!("--{name}=900")]);
     }

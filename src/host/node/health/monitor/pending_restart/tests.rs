@@ -19,9 +19,9 @@ async fn settings_that_wait_are_asked_for_until_they_are_known() {
         seen.settings.pending_restart.keys().cloned().collect::<String>()
     };
     assert_eq!(shown("at 1", "{\"jit\": 1}").await, "jit");
-    assert_eq!(shown("at 2", "").await, "jit", "it does not say");
+    assert_eq!(shown("at 2", "").await, "jit", "the query fails");
     assert_eq!(shown("at 2", "{\"port\": 1}").await, "port");
-    assert_eq!(shown("at 2", "{}").await, "port", "it has read no file since");
+    assert_eq!(shown("at 2", "{}").await, "port", "the server has not reloaded since");
 }
 
 /// Otherwise, with a different `config_base_name`, the server would silently ignore all further
@@ -29,7 +29,7 @@ async fn settings_that_wait_are_asked_for_until_they_are_known() {
 #[actix::test]
 async fn a_server_that_reads_other_files_waits_for_a_restart() {
     let node = MadeUp::new("");
-    let server = node.context.server().expect("it has one");
+    let server = node.context.server().expect("the node has a server");
     std::fs::write(server.conf_file(), "").expect("written");
     let waits = async |reads: &Path| {
         let reads = reads.display().to_string();
@@ -38,7 +38,7 @@ async fn a_server_that_reads_other_files_waits_for_a_restart() {
             false => vec![String::from("{}")],
         };
         let server = Server { connection: answering(answer).await, ..server.clone() };
-        pending_on(&server, &[]).await.expect("it answers").contains_key("config_file")
+        pending_on(&server, &[]).await.expect("the server responds").contains_key("config_file")
     };
     let link = node.dir.path().join("link");
     symlink(&server.data_dir, &link).expect("a link");
@@ -51,7 +51,8 @@ async fn a_server_that_reads_other_files_waits_for_a_restart() {
 #[actix::test]
 async fn new_addresses_count_once_postgresql_was_asked_for_them() {
     let node = MadeUp::new("");
-    let wanted = node.context.postgresql().expect("it has one").listen_addresses;
+    let wanted =
+        node.context.postgresql().expect("the node has a postgresql section").listen_addresses;
     node.context.seen.borrow_mut().settings.listens_elsewhere = true;
     let is_elsewhere = async |conf_load_time: &str, asked_for: &str| {
         let running = asked_for.to_owned();
@@ -67,6 +68,9 @@ async fn new_addresses_count_once_postgresql_was_asked_for_them() {
         keep_pending_restart(&node.context).await;
         node.context.seen.borrow().settings.listens_elsewhere
     };
-    assert!(is_elsewhere("at 1", "10.9.9.9").await, "it listens where it did before");
+    assert!(
+        is_elsewhere("at 1", "10.9.9.9").await,
+        "the server still listens on the old addresses"
+    );
     assert!(!is_elsewhere("at 2", &wanted).await);
 }
