@@ -500,13 +500,13 @@ COVERED = [
      "most were found by a seed once; later rules make up for them, or only thousands of runs show them. scripts/mutants "
      "plants them (the end of host_faults.py), and tests of the decisions notice"),
     ("a build that is left for a guard that is left over keeps its upstream", "a node disarms such a guard before it builds; "
-     "`a_build_that_is_left_leaves_no_upstream_behind` in pure/flow/node/tests.rs holds it for every edge, and the simulator "
+     "`leaving_build_state_resets_upstream` in pure/flow/node/tests.rs holds it for every edge, and the simulator "
      "for every build that is left"),
     ("a promotion asks the log for its timeline", "the simulated operation did; tests/common/contract.rs demands the "
      "reserved number of both worlds"),
     ("the last leader's unacknowledged tail bars a synchronous standby",
      "the entry that ends a lease records where its holder's timeline began, which cuts that tail off in the story; "
-     "`a_synchronous_standby_may_lack_what_was_never_acknowledged` in pure/cluster/eligibility/synchronous_tests.rs holds it"),
+     "`synchronous_standby_may_lack_unacknowledged_wal` in pure/cluster/eligibility/synchronous_tests.rs holds it"),
     ("LeaseOver ends any lease",
      "only a settled arbiter proposes it, into its own log, for the lease it has applied last, and every "
      "grant stands behind it there; the same rule (with_lease) is broken by `a late release ends the "
@@ -521,9 +521,9 @@ COVERED = [
     ("replica build verification", "a made-up copy is whole or absent; tests/pure/replica_build.rs and "
      "tests/postgres/copies.rs hold it"),
     ("who we were is taken for another", "whoever streams from its former self is stopped by a later rule now, in the "
-     "simulator; `nobody_leads_under_our_own_name` in pure/situation/tests.rs was seen red"),
+     "simulator; `lease_of_own_former_id_is_treated_as_unheld` in pure/situation/tests.rs was seen red"),
     ("whoever loses its data by order may lead", "it resigns, and another leads; "
-     "`whoever_is_about_to_lose_its_data_may_not_lead` in pure/cluster/rank.rs was seen red"),
+     "`rebuilding_member_is_ineligible` in pure/cluster/rank.rs was seen red"),
     ("nobody waits longer for a slow PostgreSQL", "in the simulator none is slow once the faults have ended; "
-     "`a_slow_postgresql_leads_in_the_end` in tests/pure/consensus was seen red"),
+     "`slow_member_eventually_becomes_leader` in tests/pure/consensus was seen red"),
 ]

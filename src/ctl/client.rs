@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_default_file_lies_where_patronictl_looks() {
+    fn default_config_path_matches_patronictl() {
         let path = |set: &[(&str, &str)]| {
             let found = default_path(|name| {
                 let (_, value) = set.iter().find(|(variable, _)| *variable == name)?;
@@ -150,7 +150,7 @@ mod tests {
 
     /// Spec: SEC-28.
     #[test]
-    fn an_address_may_carry_the_fingerprint_of_its_certificate() {
+    fn address_accepts_certificate_fingerprint() {
         let (printed, digits) = (["AB"; 32].join(":"), "ab".repeat(32));
         let door = String::from("https://10.0.0.1:8008");
         let whole = format!("{door}#sha256 Fingerprint={printed}\n");
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_long_silence_is_a_failure() {
+    fn only_long_outage_is_an_error() {
         let mut silence = Silence::default();
         assert_eq!(silence.tolerate(Err::<(), _>("silent")), Ok(None));
         silence.0 = Instant::now().checked_sub(SILENCE_MAX + Duration::from_secs(1));

@@ -61,7 +61,7 @@ mod tests {
 
     /// Spec: SD-1.
     #[test]
-    fn a_time_alone_is_one_of_today() {
+    fn time_without_date_means_today() {
         assert_eq!(at("23:30"), Ok(Some("2026-12-22T23:30:00+02:00".into())));
         assert_eq!(at("11:59"), Ok(Some("2026-12-22T11:59:00+02:00".into())));
     }
@@ -69,20 +69,20 @@ mod tests {
     /// Scripts search the output for the exact time that they passed.
     /// Spec: SD-1.
     #[test]
-    fn a_time_keeps_its_microseconds() {
+    fn microseconds_are_preserved() {
         let given = "2230-01-01T10:00:00.123456+00:00";
         assert_eq!(at(given), Ok(Some(given.into())));
     }
 
     #[test]
-    fn times_without_an_offset_are_local() {
+    fn time_without_offset_is_local() {
         assert_eq!((at("now"), at("")), (Ok(None), Ok(None)));
         assert_eq!(at("2230-01-01T10:00"), Ok(Some("2230-01-01T10:00:00+02:00".into())));
         assert_eq!(at("2230-01-01T10:00-01"), Ok(Some("2230-01-01T10:00:00-01:00".into())));
     }
 
     #[test]
-    fn nonsense_is_refused_and_the_past_left_to_the_members() {
+    fn invalid_time_is_rejected_but_past_time_is_not() {
         assert!(at("soon").is_err());
         assert_eq!(at("2000-01-01T10:00Z"), Ok(Some("2000-01-01T10:00:00+00:00".into())));
     }

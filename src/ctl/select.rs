@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn names_and_roles_narrow_the_choice() {
+    fn members_are_filtered_by_name_and_role() {
         assert_eq!(chosen(&[], None), Ok("a, b, c".into()));
         assert_eq!(chosen(&["c", "b"], None), Ok("b, c".into()));
         assert_eq!(chosen(&[], Some(RoleChoice::Replica)), Ok("b, c".into()));
@@ -149,7 +149,7 @@ mod tests {
 
     /// `surus ctl restart b` must do more than report that cluster b has no members.
     #[test]
-    fn a_member_that_is_named_without_its_cluster_is_recognised() {
+    fn member_name_used_as_cluster_gets_hint() {
         let told = unknown_cluster("b", "x", &body());
         assert!(told.starts_with("b cluster doesn't have any members; b is a member"), "{told}");
         assert!(told.ends_with("`x b`"), "{told}");
@@ -159,7 +159,7 @@ mod tests {
     /// A standby leader is switched over like any leader, and a restart of the replicas does not
     /// include it.
     #[test]
-    fn a_standby_leader_is_a_leader_and_no_primary() {
+    fn standby_leader_matches_leader_but_not_primary() {
         let row = json!({"name": "a", "role": "standby_leader"});
         let member = &all(&json!({ "members": [row] }))[0];
         let roles = [RoleChoice::Leader, RoleChoice::StandbyLeader, RoleChoice::Primary];
@@ -169,7 +169,7 @@ mod tests {
 
     /// Spec: CL-14.
     #[test]
-    fn who_is_gone_keeps_nobody_else_from_their_turn() {
+    fn unknown_member_does_not_block_known_members() {
         assert_eq!(chosen(&["gone", "b"], None), Ok("b".into()));
         assert!(table::has_failed(), "--strict exits with 1");
         let error = "y is not a member of cluster x; z is not a member of cluster x";
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_left_is_an_error_that_says_why() {
+    fn empty_selection_is_an_error_with_reason() {
         let error = |text: &str| Err(Stop::Error(text.into()));
         let none = chosen(&["a"], Some(RoleChoice::Replica));
         assert_eq!(none, error("No replica among provided members"));

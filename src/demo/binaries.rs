@@ -53,7 +53,7 @@ mod tests {
     use crate::demo::plan::{Passwords, Ports};
 
     #[test]
-    fn a_directory_without_programs_is_refused_by_name() {
+    fn empty_bin_dir_error_lists_missing_binaries() {
         let empty = tempfile::tempdir().expect("a temporary directory");
         let plan = Plan {
             dir: "/d".into(),

@@ -175,7 +175,7 @@ mod tests {
     const N2_LEADS: [(&str, &str); 2] = [("replica", "streaming"), ("leader", "running")];
 
     #[test]
-    fn complete_means_that_all_others_stream() {
+    fn complete_requires_all_replicas_streaming() {
         let mut picture = picture();
         assert!(!picture.is_complete());
         picture.take(seen(
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_that_claim_to_lead_the_later_timeline_does() {
+    fn later_timeline_wins_between_two_leaders() {
         let mut picture = picture();
         assert_eq!(picture.take(seen(0, "primary", 1, N1_LEADS)), None);
         let told = picture.take(seen(1, "primary", 2, N2_LEADS));
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_silent_is_shown_as_silent() {
+    fn unresponsive_node_is_shown_as_no_answer() {
         let mut picture = picture();
         picture.take(seen(0, "primary", 1, N1_LEADS));
         picture.take(Seen { node: 0, ..Seen::default() });

@@ -238,7 +238,7 @@ mod tests {
     /// Otherwise a daemon that is killed occasionally would be restarted later each time and would
     /// eventually terminate the demo.
     #[test]
-    fn a_daemon_that_lived_long_is_started_again_soon() {
+    fn long_uptime_resets_restart_delay() {
         let (now, nowhere) = (Instant::now(), PathBuf::from("/nowhere"));
         let mut daemon = Daemon {
             node: "n1".into(),

@@ -203,7 +203,7 @@ mod tests {
 
     /// When the demo is started by `scripts/demo`, `surus` is not on the shell's PATH.
     #[test]
-    fn the_next_start_is_named_as_the_shell_finds_it() {
+    fn resume_hint_uses_invoked_program_path() {
         let program = std::env::args().next().expect("argv[0] is set");
         let named = format!("`{program} demo --dir /d`");
         assert!(ending(" --dir /d").contains(&named), "{}", ending(" --dir /d"));

@@ -93,7 +93,7 @@ mod tests {
     use std::process::Command;
 
     #[test]
-    fn a_foreign_process_in_the_pid_file_is_no_postmaster() {
+    fn foreign_pid_in_pid_file_is_not_a_postmaster() {
         let data = tempfile::tempdir().expect("a temporary directory");
         let file = data.path().join("postmaster.pid");
         fs::write(&file, format!("{}\n", std::process::id())).expect("the PID file is writable");

@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_reads_back_as_it_was_meant() {
+    fn generated_yaml_has_expected_values() {
         let plan = plan();
         let text = plan.yaml(1).expect("serialization succeeds");
         let read: Value = serde_saphyr::from_str(&text).expect("valid YAML");
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_reads_its_file_without_a_word() {
+    fn generated_config_loads_without_warnings() {
         let plan = plan();
         for k in 0..plan.nodes {
             let text = plan.yaml(k).expect("serialization succeeds");
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn the_invitation_names_every_port() {
+    fn suggested_commands_list_every_port() {
         assert!(plan().invitation().contains("port=7000,7001,7002 "), "{}", plan().invitation());
     }
 }

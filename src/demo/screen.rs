@@ -219,14 +219,14 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_is_shown_in_bytes() {
+    fn build_progress_is_shown_in_bytes() {
         let text = progress(&row());
         let expected = "creating replica: 10.00 MiB of 40.00 MiB, 5.00 MiB/s (basebackup, copying)";
         assert_eq!(text, expected);
     }
 
     #[test]
-    fn bytes_alone_print_nothing_new() {
+    fn byte_progress_does_not_change_row_key() {
         let (before, mut after) = (row(), row());
         after.build.as_mut().expect("the row has a build").bytes_done += 1;
         assert_eq!(key(&before, false), key(&after, false));
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_has_every_member_and_its_daemon() {
+    fn table_shows_member_and_daemon() {
         let text = table(&[row()], None);
         for word in ["n2", "5443", "creating replica", "pid 77"] {
             assert!(text.contains(word), "{word} is missing in\n{text}");
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_fits_a_narrow_terminal() {
+    fn table_fits_narrow_terminal() {
         let text = table(&[row()], Some(80));
         assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
     }

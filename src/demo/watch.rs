@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_copies_tells_how_far_it_is() {
+    fn poll_parses_build_progress() {
         let seen = look(2, &serve(CREATING), &ureq::Agent::new_with_defaults());
         let own = seen.own.expect("the node responded");
         assert_eq!(
@@ -210,14 +210,14 @@ mod tests {
     }
 
     #[test]
-    fn a_daemon_without_our_own_object_is_understood() {
+    fn poll_accepts_response_without_surus_object() {
         let seen = look(0, &serve(LEADER), &ureq::Agent::new_with_defaults());
         let own = seen.own.expect("the node responded");
         assert_eq!((own.role.as_str(), own.timeline, own.build), ("primary", Some(2), None));
     }
 
     #[test]
-    fn nobody_there_is_no_answer() {
+    fn poll_of_unreachable_node_is_empty() {
         let seen = look(1, "http://127.0.0.1:1", &ureq::Agent::new_with_defaults());
         assert_eq!(seen, Seen { node: 1, ..Seen::default() });
     }

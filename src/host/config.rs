@@ -237,7 +237,7 @@ mod tests {
     /// Otherwise PostgreSQL would look for its passfile in the data directory and no replica would
     /// have a password, and two daemons on one host would kill each other's base backups.
     #[test]
-    fn relative_paths_begin_where_the_daemon_does() {
+    fn relative_paths_resolve_against_working_directory() {
         let dir = tempfile::tempdir().expect("a directory");
         let here = std::env::current_dir().expect("a directory");
         let file = dir.path().join("f.yml");
@@ -252,7 +252,7 @@ mod tests {
 
     /// If two files set the same key, the later file takes precedence.
     #[test]
-    fn the_files_of_a_directory_are_read_in_the_order_of_their_names() {
+    fn directory_files_are_read_in_name_order() {
         let dir = tempfile::tempdir().expect("a directory");
         let names = ["5.yml", "2.yaml", "7.yml", "0.yml", "6.yml", "3.yaml", "1.yml", "4.yml"];
         for name in names {
@@ -264,7 +264,7 @@ mod tests {
 
     /// Containers have no configuration file. As in Patroni, the other variables are then ignored.
     #[test]
-    fn a_variable_holds_the_whole_configuration_where_there_is_no_file() {
+    fn configuration_variable_is_used_without_file() {
         let env = [(WHOLE, "scope: s"), ("PATRONI_SCOPE", "t"), ("HOME", "/h")];
         let env = BTreeMap::from(env.map(|(name, value)| (name.to_owned(), value.to_owned())));
         let (_, parts, left) = texts(Path::new("/absent"), env).expect("the variable is set");
@@ -275,7 +275,7 @@ mod tests {
     /// Otherwise `surus ctl` in a container would not find the cluster of the daemon in that
     /// container.
     #[test]
-    fn clients_read_the_variable_that_holds_the_whole_configuration() {
+    fn clients_read_configuration_variable() {
         let address = |env: &[(&str, &str)]| {
             let env = env.iter().map(|(name, value)| (String::from(*name), String::from(*value)));
             let config =
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_is_read_from_the_file_that_is_named_for_it() {
+    fn password_is_read_from_password_file() {
         let dir = tempfile::tempdir().expect("a directory");
         let [file, word] = ["surus.yml", "word"].map(|name| dir.path().join(name));
         std::fs::write(&word, "a long random word\n").expect("written");
@@ -305,7 +305,7 @@ mod tests {
 
     /// Spec: SEC-31.
     #[test]
-    fn each_file_that_others_can_read_is_told() {
+    fn each_world_readable_file_is_reported() {
         use std::os::unix::fs::PermissionsExt;
         let dir = tempfile::tempdir().expect("a directory");
         let [file, word] = ["surus.yml", "word"].map(|name| dir.path().join(name));
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_password_file_only_the_beginning_is_read() {
+    fn password_file_read_is_length_limited() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(file.path(), "x".repeat(10_000)).expect("written");
         let read = read_password(file.path().to_owned()).expect("the file is readable");

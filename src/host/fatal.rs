@@ -66,7 +66,7 @@ mod tests {
     /// The service manager restarts the daemon unless the exit code indicates that a restart will
     /// not help.
     #[test]
-    fn exit_code_tells_whether_another_start_may_help() {
+    fn exit_code_indicates_whether_restart_may_help() {
         let code = |end: &str| {
             let mut daemon =
                 Command::new(std::env::current_exe().expect("the test binary has a path"));
@@ -79,7 +79,7 @@ mod tests {
 
     /// The log file is the only record of why PostgreSQL was stopped.
     #[test]
-    fn the_reason_of_an_end_is_in_the_log() {
+    fn fence_logs_its_reason_before_exit() {
         let mut daemon = Command::new(std::env::current_exe().expect("the test binary has a path"));
         daemon.args(crate::testing::only_test(module_path!(), "daemon")).env(ROLE, "log and fence");
         let ended = daemon.output().expect("the subprocess runs");
@@ -89,7 +89,7 @@ mod tests {
 
     /// Otherwise the other nodes would rely on a daemon that no longer does anything.
     #[test]
-    fn a_last_word_that_is_not_read_keeps_no_daemon_alive() {
+    fn halt_exits_even_if_stderr_is_blocked() {
         let (_unread, mut full) = std::io::pipe().expect("a pipe");
         fcntl_setfl(&full, OFlags::NONBLOCK).expect("a flag");
         while full.write(&[b'x'; 4096]).is_ok_and(|written| written > 0) {}

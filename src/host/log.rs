@@ -154,7 +154,7 @@ mod tests {
     /// Operators will look in the new directory, because the reload reported that the change took
     /// effect.
     #[test]
-    fn a_reload_moves_the_log_and_changes_its_level() {
+    fn reload_changes_log_directory_and_level() {
         let place = tempfile::tempdir().expect("a directory");
         let log = |name: &str, level: &str| {
             let (dir, level) = (Some(place.path().join(name)), level.into());
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_below_the_level_critical() {
+    fn critical_level_suppresses_errors() {
         let lets_through = |level: &str| {
             let shown = filter(&Log { level: level.into(), ..Log::default() }).to_string();
             [shown.contains("surus=error"), shown.contains("surus::critical=error")]

@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lease_is_awaited_while_a_guard_covers_the_server() {
+    fn lease_is_awaited_while_guard_covers_server() {
         assert!(awaits_lease(Some((7, 100)), 0, 99));
         for (armed, epoch, now) in
             [(None, 0, 99), (Some((7, 100)), 7, 99), (Some((7, 100)), 0, 100)]
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_guard_covers_its_own_epoch_until_its_deadline() {
+    fn guard_covers_only_its_epoch_until_deadline() {
         assert!(covers(Some((7, 100)), 7, 99));
         for (armed, now) in
             [(None, 0), (Some((6, 100)), 99), (Some((8, 100)), 99), (Some((7, 100)), 100)]
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deadline_moves_both_ways_and_only_within_its_epoch() {
+    fn deadline_moves_in_both_directions_within_epoch() {
         assert_eq!(Grant::NONE.moved(0, 100), None, "disarmed stays disarmed");
         let grant = Grant::new(7, 100);
         assert_eq!((grant.moved(6, 200), grant.moved(8, 200)), (None, None));
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_deadline_that_is_ahead_arms_and_never_an_earlier_epoch() {
+    fn arming_rejects_past_deadline_and_earlier_epoch() {
         assert!(Grant::NONE.armed_for(0, 7, 100, 100).is_err());
         assert_eq!(Grant::NONE.armed_for(0, 7, 100, 99), Ok(Grant::new(7, 100)));
         assert!(Grant::new(7, 100).armed_for(7, 6, 300, 99).is_err());

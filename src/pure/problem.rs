@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_get_their_place() {
+    fn context_is_prepended_to_error() {
         let parsed: Result<u8, Problem> = "x".parse::<u8>().context(format_args!("line {}", 3));
         let problem = parsed.expect_err("x is not a number");
         assert_eq!(problem.to_string(), "line 3: invalid digit found in string");

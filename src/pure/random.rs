@@ -23,14 +23,14 @@ mod tests {
 
     /// The first numbers of the reference implementation, from state 0 (Vigna, splitmix64.c).
     #[test]
-    fn it_is_splitmix64() {
+    fn next_matches_splitmix64_reference() {
         let mut state = 0;
         let first = [next(&mut state), next(&mut state)];
         assert_eq!(first, [0xE220_A839_7B1D_CDAF, 0x6E78_9E6A_A1B9_65F4]);
     }
 
     #[test]
-    fn texts_that_differ_give_numbers_that_differ() {
+    fn different_texts_hash_to_different_numbers() {
         assert_eq!(from_text("n1 3"), from_text("n1 3"));
         let drawn: std::collections::BTreeSet<u64> =
             (0..1000).map(|number| from_text(&format!("n1 {number}"))).collect();

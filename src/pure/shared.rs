@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_is_seen_by_its_owner_only() {
+    fn modification_does_not_affect_clones() {
         let one = Shared::from(vec![1, 2]);
         let mut other = one.clone();
         other.push(3);

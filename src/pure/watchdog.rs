@@ -188,7 +188,7 @@ mod tests {
 
     /// Spec: WD-1.
     #[test]
-    fn the_timeout_leaves_the_safety_margin() {
+    fn timeout_is_ttl_minus_safety_margin() {
         assert_eq!(timeout_s(20_000, Some(5)), 15);
         assert_eq!(timeout_s(30_000, Some(-1)), 15);
         assert_eq!(timeout_s(6_000, Some(5)), 1);
@@ -202,7 +202,7 @@ mod tests {
     /// A `ttl` of six seconds with a margin of five would reset healthy hosts.
     /// Spec: WD-1, WD-10.
     #[test]
-    fn a_timeout_without_slack_is_refused_with_the_numbers() {
+    fn timeout_out_of_range_is_rejected_with_limits() {
         let refused = leaves_slack(timeout_s(6_000, Some(5)), 6_000)
             .expect_err("a timeout of one second is too short");
         assert!(refused.says("6000 ms") && refused.says("4250"), "{refused}");
@@ -236,7 +236,7 @@ mod tests {
     /// healthy host.
     /// Spec: WD-10.
     #[test]
-    fn the_guard_stops_postgresql_before_the_device_resets_the_machine() {
+    fn guard_stops_postgres_before_watchdog_reset() {
         for ttl_ms in [10_000, 15_000, 20_000, 30_000, 300_000] {
             let countdown =
                 Countdown::new(&required(None), ttl_ms).expect("the ttl is long enough");
@@ -251,7 +251,7 @@ mod tests {
 
     /// Both limits are inclusive.
     #[test]
-    fn a_timeout_at_a_limit_is_taken() {
+    fn timeout_at_limit_is_accepted() {
         assert_eq!((least_ms(8_004), leaves_slack(5, 8_004)), (5_000, Ok(())));
         assert_eq!(leaves_slack(20, 20_000 + MARGIN_MS), Ok(()));
         let refused = leaves_slack(4, 4_320).expect_err("only 3,620 ms is in range");
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mode_has_a_short_and_a_long_word() {
+    fn mode_accepts_short_and_long_names() {
         let modes = ["auto", "automatic", "require", "required", "off"];
         let known = modes.map(|mode| {
             Mode::of(&config::Watchdog { mode: mode.into(), ..config::Watchdog::default() })
@@ -271,7 +271,7 @@ mod tests {
     /// A timeout that suits a long lease outlasts a short lease.
     /// Spec: WD-10.
     #[test]
-    fn a_device_that_does_not_fit_stays_where_it_is_required() {
+    fn device_with_unsuitable_timeout_stays_open_only_if_required() {
         let countdown = Countdown::new(&required(None), 30_000).expect("the ttl is long enough");
         assert!(countdown.fits(30_000) && !countdown.fits(10_000));
         let automatic = config::Watchdog { mode: "automatic".into(), ..required(None) };
@@ -283,14 +283,14 @@ mod tests {
     }
 
     #[test]
-    fn a_device_that_takes_too_much_keeps_the_shorter_timeout() {
+    fn longer_device_timeout_does_not_extend_countdown() {
         let countdown = Countdown { ttl_ms: 30_000, timeout_s: 22 };
         assert_eq!([18, 20, 21, 24].map(|took_s| countdown.kept_s(20, took_s)), [18, 20, 21, 22]);
     }
 
     /// The full timeout would extend beyond the lease.
     #[test]
-    fn a_late_answer_feeds_for_what_is_left_of_the_lease() {
+    fn late_acknowledgment_feeds_for_remaining_lease_time() {
         let countdown = Countdown::new(&required(None), 30_000).expect("the ttl is long enough");
         let deadline = 90_000 - MARGIN_MS - countdown.reserve_ms();
         let lasts = [60_000, 80_100, 89_000, 89_001, 95_000];
@@ -300,7 +300,7 @@ mod tests {
 
     /// Spec: WD-12.
     #[test]
-    fn a_device_is_fed_by_answered_renewals_and_closed_in_a_pause() {
+    fn device_is_fed_on_renewal_and_closed_on_pause() {
         let steps = [Some(7), Some(NEVER), None].map(step);
         assert_eq!(steps, [Step::Feed, Step::Close, Step::Leave]);
     }

@@ -114,7 +114,7 @@ mod tests {
 
     /// Spec: CL-7.
     #[test]
-    fn the_sample_is_a_good_file_once_it_is_filled_in() {
+    fn sample_config_is_valid_after_filling_placeholders() {
         let read =
             |text: String| read_parts(Path::new("f"), &[("f".into(), text)], &BTreeMap::new());
         let filled =
@@ -129,13 +129,13 @@ mod tests {
 
     /// Spec: CL-7.
     #[test]
-    fn the_version_is_patronis_line() {
+    fn version_line_matches_patroni() {
         assert_eq!(version(OsStr::new("/usr/bin/patroni")), "patroni 4.1.4");
     }
 
     /// The result must be a usage error, not a failure to read a file with an empty name.
     #[test]
-    fn without_a_configuration_it_names_what_is_missing() {
+    fn missing_config_argument_is_a_usage_error() {
         let run = |words: &[&str]| configuration(words.iter().map(OsString::from));
         assert_eq!([run(&["patroni"]), run(&["patroni", "--validate-config"])], [Err(2), Err(2)]);
         assert_eq!(run(&["patroni", "--version"]), Err(0));
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_there_stays_as_it_is() {
+    fn existing_file_is_not_overwritten() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("surus.yml");
         let write = |text: &str| written(Ok(text.into()), &file);

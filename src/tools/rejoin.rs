@@ -96,7 +96,7 @@ mod tests {
     /// The state directories of a majority of the nodes are the only record of the cluster state.
     /// Spec: CON-15.
     #[test]
-    fn a_state_that_the_others_may_need_stays() {
+    fn rejoin_requires_majority_without_this_node() {
         let members = |rows: &[(&str, &str, bool)]| {
             let row = |(name, vote, answers): &(&str, &str, bool)| json!({"name": name, "vote": vote, "answers": answers});
             json!({"members": rows.iter().map(row).collect::<Vec<_>>()})

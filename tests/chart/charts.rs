@@ -67,7 +67,7 @@ fn refused(pointer: &str, value: Value, because: &str) {
 }
 
 #[test]
-fn a_sound_chart_is_accepted() {
+fn valid_chart_is_accepted() {
     let chart = Chart::parse(&sound().to_string()).expect("the chart is valid");
     assert_eq!(chart.states.len(), 6);
     assert_eq!(chart.states[chart.leaf(chart.initial)].name, "closed");
@@ -80,7 +80,7 @@ const OPEN: &str = "/states/inside/states/open";
 const DECIDING: &str = "/states/inside/states/deciding";
 
 #[test]
-fn what_is_not_of_the_form_is_refused_with_its_line() {
+fn schema_violation_is_rejected_with_line_number() {
     let said = faults("{\n\"id\": \"x\",\n\"context\": 1 }");
     assert!(said.contains("unknown field `context`") && said.contains("line 3"), "{said}");
     refused(&format!("{CLOSED}/entry"), json!("ring"), "unknown field `entry`");
@@ -96,7 +96,7 @@ fn what_is_not_of_the_form_is_refused_with_its_line() {
 }
 
 #[test]
-fn names_are_snake_case() {
+fn names_must_be_snake_case() {
     refused("/id", json!("Door"), "the chart's id `Door` is not snake_case");
     refused(&format!("{INSIDE}/states/step_2"), json!({"description": "x"}), "step_2: the name");
     refused(&format!("{CLOSED}/on/doPush"), json!("open"), "closed: the event `doPush`");
@@ -109,7 +109,7 @@ fn names_are_snake_case() {
 }
 
 #[test]
-fn names_are_unique() {
+fn names_must_be_unique() {
     let twin = json!({"description": "x", "type": "final", "tags": ["success"]});
     refused("/states/open", twin, "open: two states share this name");
     let twice = sound().to_string().replace("\"push\":", "\"push\":\"open\",\"push\":");
@@ -121,7 +121,7 @@ fn names_are_unique() {
 }
 
 #[test]
-fn final_states_say_how_the_flow_ended() {
+fn final_states_require_success_or_failure_tag() {
     let asks = "gone: is final and needs `tags` with either `success` or `failure`";
     refused("/states/gone/tags", Value::Null, asks);
     refused("/states/gone/tags", json!([]), asks);
@@ -138,7 +138,7 @@ fn final_states_say_how_the_flow_ended() {
 }
 
 #[test]
-fn every_name_has_a_sentence_and_no_sentence_is_left_over() {
+fn vocabulary_must_document_exactly_the_used_names() {
     let said = |chart: &Chart| -> String {
         chart.vocabulary_faults().iter().map(|fault| format!("{fault}\n")).collect()
     };
@@ -167,14 +167,14 @@ fn every_name_has_a_sentence_and_no_sentence_is_left_over() {
 }
 
 #[test]
-fn descriptions_are_asked_for() {
+fn descriptions_are_required() {
     refused("/description", Value::Null, "the chart has no description");
     refused(&format!("{OPEN}/description"), Value::Null, "open: has no description");
     refused(&format!("{OPEN}/description"), json!("  "), "open: has no description");
 }
 
 #[test]
-fn the_initial_state_is_one_of_its_own() {
+fn initial_must_name_a_child_state() {
     refused("/initial", json!("closed"), "`initial` does not name a direct child state: `closed`");
     refused("/states", json!({}), "the chart has no states");
     refused(
@@ -189,7 +189,7 @@ fn the_initial_state_is_one_of_its_own() {
 }
 
 #[test]
-fn targets_exist_and_are_written_as_xstate_resolves_them() {
+fn targets_must_resolve_as_in_xstate() {
     refused(
         &format!("{OPENING}/invoke/onDone"),
         json!("opne"),
@@ -212,7 +212,7 @@ fn targets_exist_and_are_written_as_xstate_resolves_them() {
 }
 
 #[test]
-fn every_state_has_a_way_in_and_a_way_out() {
+fn unreachable_and_dead_end_states_are_rejected() {
     let island = json!({"description": "x", "on": {"push": "open"}});
     refused(&format!("{INSIDE}/states/island"), island, "island: is unreachable");
     let trap = broken(&format!("{OPEN}/after"), json!({}));
@@ -221,7 +221,7 @@ fn every_state_has_a_way_in_and_a_way_out() {
 }
 
 #[test]
-fn an_edge_that_is_never_reached_is_refused() {
+fn shadowed_transition_is_rejected() {
     let edges = json!(["opening", {"guard": "windy", "target": "open"}]);
     refused(&format!("{CLOSED}/on/push"), edges, "closed: push can never lead to open");
     let edges =
@@ -230,7 +230,7 @@ fn an_edge_that_is_never_reached_is_refused() {
 }
 
 #[test]
-fn answers_are_never_lost() {
+fn results_require_an_unguarded_transition() {
     let guarded = json!([{"guard": "windy", "target": "open"}]);
     let lost = "may match no transition and be lost";
     refused(&format!("{OPENING}/invoke/onDone"), guarded.clone(), &format!("opening: done {lost}"));
@@ -244,7 +244,7 @@ fn answers_are_never_lost() {
 }
 
 #[test]
-fn answers_lead_somewhere() {
+fn result_transitions_require_a_target() {
     let stays = json!({"actions": ["note"]});
     refused(&format!("{OPENING}/invoke/onDone"), stays.clone(), "opening: done has no target");
     refused(
@@ -255,7 +255,7 @@ fn answers_lead_somewhere() {
 }
 
 #[test]
-fn work_has_a_timeout_unless_it_is_a_flow() {
+fn operation_requires_timeout_unless_child_flow() {
     let pointer = format!("{OPENING}/after");
     refused(&pointer, Value::Null, "opening: runs an activity (`turn_hinge`) but has no `after`");
     let child = broken(&pointer, Value::Null).replace("turn_hinge", "run_hinge_flow");
@@ -263,7 +263,7 @@ fn work_has_a_timeout_unless_it_is_a_flow() {
 }
 
 #[test]
-fn compound_decisions_and_ends_do_nothing_else() {
+fn compound_transient_and_final_states_reject_extra_keys() {
     let work = json!({"src": "x", "onDone": "gone", "onError": "gone"});
     refused(&format!("{INSIDE}/invoke"), work.clone(), "inside: contains states");
     refused(&format!("{INSIDE}/after"), json!({"x_delay": "gone"}), "inside: contains states");
@@ -273,7 +273,7 @@ fn compound_decisions_and_ends_do_nothing_else() {
 }
 
 #[test]
-fn decisions_do_not_go_in_circles() {
+fn always_cycle_is_rejected() {
     let back = json!({"always": ["deciding"], "description": "x"});
     let chart = broken(OPEN, back);
     let said = faults(&chart);
@@ -282,7 +282,7 @@ fn decisions_do_not_go_in_circles() {
 }
 
 #[test]
-fn all_faults_are_told_at_once() {
+fn all_errors_are_reported_together() {
     let chart = broken(&format!("{OPENING}/invoke/onDone"), json!("opne")).replace("Wide.", "");
     assert_eq!(faults(&chart).lines().count(), 2, "{}", faults(&chart));
 }
@@ -291,7 +291,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_text_makes_the_parser_panic(text in "\\PC{0,200}") {
+    fn parser_never_panics(text in "\\PC{0,200}") {
         let _ = Chart::parse(&text);
         let _ = Chart::parse(&sound().to_string().replace("closed", &text.replace(['"', '\\'], "")));
     }
@@ -301,7 +301,7 @@ proptest! {
 // Built-in charts
 
 #[test]
-fn the_readme_of_the_charts_is_current() {
+fn chart_readme_is_up_to_date() {
     let mut text = String::from(
         "# The flows\n\nWritten by `UPDATE=1 cargo test --test chart` from the charts next to this \
          file; never edited. A chart is a\nsubset of XState v5; `surus chart list|check|draw|step` \
@@ -321,7 +321,7 @@ fn the_readme_of_the_charts_is_current() {
 
 /// Tables, replays and tooltips print each description after its name, so it must fit on one line.
 #[test]
-fn sentences_of_built_in_charts_are_short() {
+fn built_in_vocabulary_descriptions_are_short() {
     for (name, json) in BUILT_IN {
         let chart = Chart::parse(json).unwrap_or_else(|_| panic!("{name} was checked by build.rs"));
         for (word, sentence) in chart.vocabulary.iter() {
@@ -385,7 +385,7 @@ const ORDER: &[(&str, &[&str], &str)] = &[
 /// A failure or timeout that bypassed one of these steps could create a second writer, lose
 /// commits, or treat a partially created cluster as complete. Promises P1 to P4.
 #[test]
-fn no_failure_leads_past_the_work_that_a_promise_needs() {
+fn no_failure_path_bypasses_required_step() {
     for (flow, first, then) in ORDER {
         let (_, json) = BUILT_IN.iter().find(|(name, _)| name == flow).expect("a flow");
         let chart = Chart::parse(json).expect("build.rs has checked it");
@@ -402,7 +402,7 @@ fn no_failure_leads_past_the_work_that_a_promise_needs() {
 /// A record's cause is explained by the name that it starts with, regardless of any error output
 /// that follows.
 #[test]
-fn causes_are_explained_by_what_they_name() {
+fn cause_is_explained_by_leading_name() {
     let named = |cause| cause_sentence("rejoin", cause).map(|(name, _)| name);
     assert_eq!(named("done rewind"), Some("rewind"));
     assert_eq!(named("failed rewind: no stop_postgres here"), Some("rewind"));
@@ -440,7 +440,7 @@ fn child_flows_exist() {
 }
 
 #[test]
-fn a_chart_is_walked_from_the_command_line() {
+fn step_command_prints_trace() {
     let chart = Chart::parse(&sound().to_string()).expect("the chart is valid");
     let events = ["push", "done", "push", "after:draught_delay", "burn", "push"];
     let events = events.map(String::from);
@@ -466,7 +466,7 @@ fn a_chart_is_walked_from_the_command_line() {
 }
 
 #[test]
-fn an_unanswered_guard_and_an_unknown_event_are_told() {
+fn missing_guard_value_and_unknown_event_are_errors() {
     let chart = Chart::parse(&sound().to_string()).expect("the chart is valid");
     let go = |events: &[&str]| {
         let events: Vec<String> = events.iter().map(|&event| event.to_owned()).collect();

@@ -225,7 +225,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 1000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn random_charts_are_walked_by_the_rules_or_refused(
+    fn random_charts_match_reference_or_are_rejected(
         states in proptest::collection::vec(random_state(), 2..9),
         bits in any::<u64>(),
         choices in proptest::collection::vec(any::<u8>(), 0..30),
@@ -238,7 +238,7 @@ proptest! {
 
 /// The property above would hold trivially if all random charts were rejected.
 #[test]
-fn random_charts_are_sound_often_enough() {
+fn enough_random_charts_are_valid() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
     let strategy = proptest::collection::vec(random_state(), 2..9);
     let mut sound = 0;

@@ -71,7 +71,7 @@ const OK: (u16, &str) = (200, "\"OK\"");
 
 /// Spec: BA-1, BA-2.
 #[test]
-fn a_recovery_is_asked_for_and_waited_for() {
+fn recover_starts_operation_and_waits_for_it() {
     let going = (200, r#"{"status": "IN_PROGRESS"}"#);
     let (url, asked) = api(vec![OK, BEGUN, going, (200, r#"{"status": "DONE"}"#)]);
     assert_eq!(run(&url, &RECOVER), 0);
@@ -98,7 +98,7 @@ fn a_recovery_is_asked_for_and_waited_for() {
 
 /// Spec: BA-3.
 #[test]
-fn a_switch_of_the_configuration_is_for_its_role() {
+fn config_switch_runs_only_for_matching_role() {
     let switch = |url: &str, role: &str, more: &[&str]| {
         let mut words = vec!["--max-retries=1", "config-switch", "on_role_change", role, "demo"];
         words.push("--barman-server=main");
@@ -128,7 +128,7 @@ fn a_switch_of_the_configuration_is_for_its_role() {
 
 /// Spec: BA-1.
 #[test]
-fn what_is_said_goes_to_the_log_file_and_what_needs_tls_is_refused() {
+fn messages_go_to_log_file_and_tls_options_are_rejected() {
     let place = tempfile::tempdir().expect("a directory");
     let log = place.path().join("barman.log");
     let words =

@@ -7,7 +7,7 @@ use super::program::{alive, line_of, text, until};
 
 /// Spec: CB-1.
 #[tokio::test]
-async fn a_newer_callback_kills_the_older_but_not_a_reload() {
+async fn newer_callback_kills_older_except_on_reload() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let script = dir.path().join("callback.sh");
     let body = format!(
@@ -35,7 +35,7 @@ async fn a_newer_callback_kills_the_older_but_not_a_reload() {
 /// A daemon or delayed job that a script starts is not part of the script. Patroni leaves it
 /// running.
 #[tokio::test]
-async fn a_callbacks_background_outlives_it_and_may_speak() {
+async fn background_process_outlives_callback_and_can_write_output() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let note = |name: &str| dir.path().join(name);
     let script = note("callback.sh");
@@ -63,7 +63,7 @@ fn call(command: &str) -> Call<'_> {
 /// skipped.
 /// Spec: HK-2.
 #[tokio::test]
-async fn callbacks_that_wait_run_one_after_the_other() {
+async fn waiting_callbacks_run_sequentially() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let log = dir.path().join("log");
     let script = dir.path().join("callback.sh");

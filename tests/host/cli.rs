@@ -34,7 +34,7 @@ fn file(dir: &Path, name: &str, text: &str) -> PathBuf {
 }
 
 #[test]
-fn a_seed_is_run_recorded_and_replayed() {
+fn seed_is_run_recorded_and_replayed() {
     let dir = place();
     let said = surus(dir.path(), &["sim", "--seed", "3", "--history", "h.json"]);
     assert_eq!(said.code, 0, "{}{}", said.out, said.err);
@@ -63,7 +63,7 @@ fn a_seed_is_run_recorded_and_replayed() {
 /// Credentials are never sent unencrypted when the operator relies on TLS.
 /// Spec: SEC-28, SW-13.
 #[test]
-fn an_https_address_is_never_asked_in_plain_text() {
+fn https_address_never_falls_back_to_http() {
     let dir = place();
     let said = surus(dir.path(), &["ctl", "-d", "https://127.0.0.1:1", "list"]);
     assert_eq!(said.code, 1, "{}{}", said.out, said.err);
@@ -74,7 +74,7 @@ fn an_https_address_is_never_asked_in_plain_text() {
 /// In an emergency, operators try the shorter command first.
 /// Spec: CON-18.
 #[test]
-fn doctor_needs_no_ctl_before_it() {
+fn doctor_works_without_ctl_prefix() {
     let dir = place();
     let said = surus(dir.path(), &["doctor", "-d", "127.0.0.1:1", "--check"]);
     assert_eq!(said.code, 3, "{}{}", said.out, said.err);
@@ -84,7 +84,7 @@ fn doctor_needs_no_ctl_before_it() {
 /// After a migration from Patroni, scripts, systemd units and replica methods call Surus through
 /// symlinks with these names.
 #[test]
-fn links_of_patronis_names_take_the_arguments_of_its_programs() {
+fn patroni_symlink_names_accept_patroni_arguments() {
     for (name, word, told) in [
         ("patronictl", "version", "patronictl version 4.1.4"),
         ("surusctl", "version", "patronictl version 4.1.4"),
@@ -102,7 +102,7 @@ fn links_of_patronis_names_take_the_arguments_of_its_programs() {
 
 /// The operator's configuration file contains only connection settings.
 #[test]
-fn ctl_needs_no_whole_configuration() {
+fn ctl_accepts_partial_configuration() {
     let dir = place();
     file(dir.path(), "ctl.yaml", "scope: a\nraft: {partner_addrs: ['127.0.0.1:1']}\n");
     let said = surus(dir.path(), &["ctl", "-c", "ctl.yaml", "list"]);
@@ -115,7 +115,7 @@ fn ctl_needs_no_whole_configuration() {
 /// systemd passes the credential with `LoadCredential=` and sets an environment variable to its
 /// directory.
 #[test]
-fn a_password_is_read_from_a_credential_of_the_service() {
+fn password_is_read_from_systemd_credential() {
     let dir = place();
     let given = dir.path().join("credentials");
     std::fs::create_dir(&given).expect("made");
@@ -136,7 +136,7 @@ fn a_password_is_read_from_a_credential_of_the_service() {
 
 /// `surus validate … | grep -q` must not dump core, which would also fail a playbook.
 #[test]
-fn a_reader_that_has_enough_ends_no_command_by_a_panic() {
+fn closed_stdout_does_not_cause_panic() {
     let dir = place();
     file(dir.path(), "s.yml", "scope: [a]\n");
     let (reader, writer) = UnixStream::pair().expect("a pair");
@@ -148,7 +148,7 @@ fn a_reader_that_has_enough_ends_no_command_by_a_panic() {
 
 /// The message must not only advise stopping the listener, which may be this node's PostgreSQL.
 #[test]
-fn a_port_of_the_node_itself_is_not_to_be_freed() {
+fn port_in_use_error_mentions_running_node() {
     let dir = place();
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let at = listener.local_addr().expect("the listener is bound");
@@ -168,7 +168,7 @@ fn a_port_of_the_node_itself_is_not_to_be_freed() {
 
 /// Otherwise the next start would wait for this process to exit.
 #[test]
-fn a_daemon_that_cannot_run_ends_though_its_log_is_not_read() {
+fn failed_daemon_exits_even_if_stderr_is_blocked() {
     let dir = place();
     file(dir.path(), "raft", "in the way");
     let text = format!(
@@ -195,7 +195,7 @@ fn a_daemon_that_cannot_run_ends_though_its_log_is_not_read() {
 }
 
 #[test]
-fn an_expectation_that_fails_ends_with_1_and_the_command_that_repeats_it() {
+fn failed_expectation_exits_1_with_repro_command() {
     let dir = place();
     let story =
         "  - {at_ms: 9000, expect: {leader: some}}\n  - {at_ms: 10000, fault: switchover}\n";
@@ -209,7 +209,7 @@ fn an_expectation_that_fails_ends_with_1_and_the_command_that_repeats_it() {
 }
 
 #[test]
-fn what_cannot_be_read_ends_with_2_and_a_sentence() {
+fn invalid_input_exits_2_with_message() {
     let dir = place();
     file(dir.path(), "s.yaml", "scenario: x\nstory:\n  - {at_ms: 1, fault: swichover}\n");
     file(dir.path(), "cut.json", "{\"cluster\":\n");
@@ -234,7 +234,7 @@ fn what_cannot_be_read_ends_with_2_and_a_sentence() {
 /// PostgreSQL's OS user cannot access root's home directory, and a service may have no HOME at all.
 /// A configuration that is complete for Patroni must still start.
 #[test]
-fn the_password_file_lies_in_the_home_of_postgresqls_account() {
+fn pgpass_defaults_to_home_of_postgres_os_user() {
     let dir = place();
     let data = dir.path().join("data");
     let text = format!(

@@ -113,7 +113,7 @@ fn check(home: &Path, acknowledged: u64) {
 }
 
 #[test]
-fn kill_9_loses_nothing_acknowledged() {
+fn kill_9_loses_no_acknowledged_write() {
     let home = TempDir::new().expect("a directory");
     let mut acknowledged = 0;
     for round in 0..8 {
@@ -131,14 +131,14 @@ fn kill_9_loses_nothing_acknowledged() {
 /// or the disk is full. Each open call is also made to fail for lack of file descriptors.
 /// Promise P6.
 #[test]
-fn a_refused_call_loses_nothing_acknowledged() {
+fn failed_syscall_loses_no_acknowledged_write() {
     every_call_is_refused(0);
 }
 
 /// When the stores are reopened, they are repaired and their snapshots are written.
 /// Promise P6.
 #[test]
-fn a_call_refused_at_the_next_start_loses_nothing() {
+fn failed_syscall_during_reopen_loses_nothing() {
     every_call_is_refused(2);
 }
 
@@ -170,7 +170,7 @@ fn while_it_works(mut write: impl FnMut(u64) -> io::Result<()>) {
 /// lock and the daemon would hang during shutdown.
 /// Promise P6.
 #[test]
-fn a_failed_write_ends_while_the_other_store_writes() {
+fn failed_write_does_not_deadlock_with_other_store() {
     let place = TempDir::new().expect("a directory");
     let disk = FailingDisk::make(place.path());
     for at in 60..90 {
@@ -194,7 +194,7 @@ fn a_failed_write_ends_while_the_other_store_writes() {
 /// there, acted on, and then lost in a power failure, the node could vote twice.
 /// Promise P6.
 #[test]
-fn what_an_earlier_life_wrote_is_flushed_before_it_is_read() {
+fn data_from_previous_run_is_flushed_before_read() {
     let place = TempDir::new().expect("a directory");
     let disk = FailingDisk::make(place.path());
     let home = place.path().join("home");
@@ -220,7 +220,7 @@ fn calls_of_writes(writes: &str) -> Vec<String> {
 /// If a directory entry or the write counter were not durable, a power failure could lose the
 /// entire log and with it the first vote.
 #[test]
-fn a_new_log_is_flushed_with_its_names_and_its_count() {
+fn new_log_syncs_directory_entries_and_counter() {
     let calls = calls_of_writes("1");
     // The journal is created after the log.
     let end =
@@ -236,7 +236,7 @@ fn a_new_log_is_flushed_with_its_names_and_its_count() {
 /// appear corrupt because its counter is ahead of its data.
 /// Promise P6.
 #[test]
-fn each_write_is_flushed_before_it_is_counted() {
+fn each_write_is_flushed_before_counter_update() {
     let calls = calls_of_writes("3");
     for store in ["log", "journal"] {
         let [data, count] = ["db", "acknowledged"].map(|file| format!(" /{store}/{file}"));
@@ -299,7 +299,7 @@ fn one_is_refused(disk: &FailingDisk, at: i64, how: How, (before, earlier): (&Pa
 }
 
 #[test]
-fn a_power_cut_loses_nothing_acknowledged() {
+fn power_loss_loses_no_acknowledged_write() {
     let home = TempDir::new().expect("a directory");
     let image = home.path().join("disk");
     let attached =
@@ -335,7 +335,7 @@ fn a_power_cut_loses_nothing_acknowledged() {
 /// Such files include the REST API certificate, which clients trust by its content, and the
 /// scheduled restart.
 #[test]
-fn a_file_written_for_good_outlives_a_power_cut() {
+fn durably_written_file_survives_power_loss() {
     let home = TempDir::new().expect("a directory");
     let Some(disk) = disk_with_power(home.path()) else { return };
     let file = disk.mount.join("rest.pem");

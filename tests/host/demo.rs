@@ -105,7 +105,7 @@ fn can_run_here() -> bool {
 }
 
 #[test]
-fn a_demo_lives_is_resumed_and_starts_over() {
+fn demo_runs_resumes_and_restarts_fresh() {
     if !can_run_here() {
         return;
     }

@@ -93,7 +93,7 @@ fn state_of_0_1_0_matches_its_dump() {
 }
 
 #[test]
-fn journals_contain_the_transitions_that_were_dumped() {
+fn journals_match_dumped_transitions() {
     for release in RELEASES {
         let dir = StateDir::unpack(release, "n1");
         let journal = Journal::read_stopped(&dir.path("journal")).expect("the journal opens");
@@ -141,7 +141,7 @@ fn frames(release: &str, kind: u8) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn greetings_of_both_releases_are_parsed() {
+fn handshakes_of_both_releases_are_parsed() {
     for (release, protocol) in [("0.1.0", 1), ("0.2.0", 3)] {
         let hello: Hello = serde_json::from_slice(&frames(release, HELLO)[0]).expect("a handshake");
         assert_eq!((hello.magic.as_str(), hello.version), ("surus", protocol));
@@ -161,7 +161,7 @@ fn messages_of_0_2_0_are_accepted() {
 }
 
 #[tokio::test]
-async fn greeting_of_0_1_0_is_refused_with_upgrade_steps() {
+async fn handshake_of_0_1_0_is_rejected_with_upgrade_steps() {
     let mut node = node_with(hello(1), None, free_ports(1)[0]).await;
     let greeting = &frames("0.1.0", HELLO)[0];
     let length = u32::try_from(greeting.len() + 1).expect("a short frame").to_be_bytes();

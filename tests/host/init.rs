@@ -57,7 +57,7 @@ fn ended(mut container: Child) -> Option<i32> {
 
 /// If zombies fill the process table, the server can no longer fork.
 #[test]
-fn the_first_process_of_a_container_leaves_no_zombies_and_hands_signals_on() {
+fn pid_1_reaps_zombies_and_forwards_signals() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("surus.yml");
     let [rest, raft] = free_ports(2)[..] else { panic!("two ports") };
@@ -103,7 +103,7 @@ fn the_first_process_of_a_container_leaves_no_zombies_and_hands_signals_on() {
 
 /// Inside the namespace, process groups from outside it have the ID 0.
 #[test]
-fn leftovers_are_killed_in_a_pid_namespace_of_its_own() {
+fn orphans_are_killed_inside_pid_namespace() {
     let test = "program::leftovers_of_an_earlier_life_are_killed_with_their_group";
     let mut inside = Command::new("unshare");
     inside.args(["--pid", "--fork", "--kill-child", "--mount-proc"]);

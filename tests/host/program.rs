@@ -40,7 +40,7 @@ pub fn alive(pid: &str) -> bool {
 }
 
 #[tokio::test]
-async fn output_and_exit_code_are_in_the_sentence() {
+async fn error_contains_exit_code_and_output() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let error = shell("seq 1 30; echo oops >&2; exit 7", dir.path()).run().await;
     let error = error.expect_err("exit 7");
@@ -62,7 +62,7 @@ async fn output_and_exit_code_are_in_the_sentence() {
 /// A signal sent to the daemon's process group to reload or stop it is not meant for a running
 /// command.
 #[tokio::test]
-async fn a_program_is_in_another_group_than_the_daemon() {
+async fn command_runs_in_separate_process_group() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let output = shell("cut -d ' ' -f 5 /proc/$$/stat", dir.path()).run().await.expect("fine");
     let own = rustix::process::getpgrp().as_raw_nonzero().to_string();
@@ -70,7 +70,7 @@ async fn a_program_is_in_another_group_than_the_daemon() {
 }
 
 #[tokio::test]
-async fn lines_are_heard_as_they_come() {
+async fn output_lines_are_streamed_to_callback() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut heard = Vec::new();
     let script = "echo one; echo two >&2; echo three";
@@ -85,7 +85,7 @@ async fn lines_are_heard_as_they_come() {
 }
 
 #[tokio::test]
-async fn the_environment_is_marked_and_has_no_configuration() {
+async fn environment_has_marker_and_no_daemon_settings() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     for name in ["PATRONI_SUPERUSER_PASSWORD", "SURUS_OF_ANOTHER", "NOTIFY_SOCKET"] {
         // SAFETY: no other thread of this process reads the environment now.
@@ -104,7 +104,7 @@ async fn the_environment_is_marked_and_has_no_configuration() {
 /// An inherited PGPASSWORD would make every replica fail to authenticate. Source:
 /// fly-apps/postgres-ha#94, patroni/patroni#1489.
 #[tokio::test]
-async fn a_login_of_the_environment_gives_way_to_a_password_file() {
+async fn pgpassfile_removes_inherited_pgpassword() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     // SAFETY: no other thread of this process reads the environment now.
     unsafe { std::env::set_var("PGPASSWORD", "of-a-backup-tool") };
@@ -115,7 +115,7 @@ async fn a_login_of_the_environment_gives_way_to_a_password_file() {
 }
 
 #[tokio::test]
-async fn a_dropped_program_takes_its_descendants_along() {
+async fn dropping_command_kills_its_descendants() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let note = dir.path().join("pids");
     let script = format!("sleep 300 & echo $! $$ > {}; wait", note.display());
@@ -127,7 +127,7 @@ async fn a_dropped_program_takes_its_descendants_along() {
 }
 
 #[tokio::test]
-async fn descendants_do_not_outlive_an_ended_program() {
+async fn descendants_are_killed_when_command_exits() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let note = dir.path().join("pid");
     let script = format!("sleep 300 & echo $! > {}", note.display());
@@ -140,7 +140,7 @@ async fn descendants_do_not_outlive_an_ended_program() {
 
 /// A script may start a background service that keeps writing to its output.
 #[tokio::test]
-async fn a_talkative_background_does_not_keep_its_starter() {
+async fn background_output_does_not_delay_command_exit() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let talks = "(for i in $(seq 900); do echo $i; sleep 0.1; done) & echo started";
     let begun = Instant::now();
@@ -150,7 +150,7 @@ async fn a_talkative_background_does_not_keep_its_starter() {
 }
 
 #[tokio::test]
-async fn a_timeout_kills_and_says_so() {
+async fn timeout_kills_command_and_is_reported() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let note = dir.path().join("pid");
     let script = format!("echo $$ > {}; echo working; sleep 300", note.display());
@@ -200,7 +200,7 @@ async fn daemon_that_is_killed() {
 }
 
 #[tokio::test]
-async fn a_program_dies_with_a_killed_daemon() {
+async fn command_dies_when_daemon_is_killed() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let own = std::env::current_exe().expect("the test binary has a path");
     let mut daemon = Command::new(own)
@@ -218,7 +218,7 @@ async fn a_program_dies_with_a_killed_daemon() {
 
 /// Among equal versions, the first in PATH is chosen, as in a shell.
 #[test]
-fn the_newest_programs_that_fit_the_data_are_taken() {
+fn newest_binaries_matching_data_version_are_chosen() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let places = ["old", "first", "second"].map(|name| dir.path().join(name));
     for (place, version) in places.iter().zip(["15.999", "18.999", "18.999"]) {

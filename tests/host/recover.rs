@@ -67,7 +67,7 @@ pub fn configure(place: &Path, rest: &str) -> PathBuf {
 
 /// Operators compare the survivors before they choose one to recover.
 #[test]
-fn a_plan_of_a_recovery_changes_nothing() {
+fn recover_plan_changes_nothing() {
     let place = tempfile::tempdir().expect("a directory");
     let log = place.path().join("state/log");
     let before = write_log(&log);
@@ -84,7 +84,7 @@ fn a_plan_of_a_recovery_changes_nothing() {
 /// The node's state may be the only remaining copy of the cluster state.
 /// Spec: CON-15.
 #[test]
-fn no_state_goes_aside_while_no_other_member_answers() {
+fn rejoin_keeps_state_when_no_member_responds() {
     let place = tempfile::tempdir().expect("a directory");
     let log = place.path().join("state/log");
     write_log(&log);
@@ -98,7 +98,7 @@ fn no_state_goes_aside_while_no_other_member_answers() {
 /// The old entries belong to a history that has ended. Root runs the recovery, whereas another OS
 /// user runs the daemon.
 #[test]
-fn a_recovered_log_is_its_snapshot_and_belongs_to_the_daemon() {
+fn recovered_log_is_compacted_and_owned_by_daemon_user() {
     let place = tempfile::tempdir().expect("a directory");
     let state = place.path().join("state");
     write_log(&state.join("log"));
@@ -120,7 +120,7 @@ fn a_recovered_log_is_its_snapshot_and_belongs_to_the_daemon() {
 /// The survivor may be more up to date. The voucher, which identifies this node outside its
 /// cluster, is preserved.
 #[test]
-fn a_survivor_is_left_behind_by_name_alone() {
+fn recover_requires_give_up_for_listening_survivor() {
     let place = tempfile::tempdir().expect("a directory");
     let state = place.path().join("state");
     let before = write_log(&state.join("log"));
@@ -149,7 +149,7 @@ fn a_survivor_is_left_behind_by_name_alone() {
 /// An inaccessible log is a different error from a wrong `raft.data_dir` and has a different
 /// remedy.
 #[test]
-fn a_log_that_cannot_be_looked_at_is_not_called_absent() {
+fn inaccessible_log_is_not_reported_as_missing() {
     let place = tempfile::tempdir().expect("a directory");
     let log = place.path().join("log");
     let refused = || prepare(place.path()).err().expect("there is no usable log").to_string();

@@ -65,13 +65,13 @@ fn survivor() {
 
 /// Promise P6.
 #[test]
-fn a_refused_call_leaves_each_file_old_or_new() {
+fn failed_call_leaves_each_file_old_or_new() {
     every_call_is_refused([How::Fails, How::NoDescriptor]);
 }
 
 /// Promise P6.
 #[test]
-fn an_end_or_a_full_disk_leaves_each_file_old_or_new() {
+fn crash_or_full_disk_leaves_each_file_old_or_new() {
     every_call_is_refused([How::Ends, How::IsFull]);
 }
 
@@ -119,7 +119,7 @@ fn refuse_each(disk: &FailingDisk, home: &Path, how: How) {
 /// Otherwise a power failure could bring back the marker file of finished work, leave a partial
 /// data directory without its marker, or lose WAL that is recorded as preserved. Promise P6.
 #[test]
-fn what_was_removed_or_moved_is_flushed() {
+fn removals_and_moves_are_flushed() {
     let place = tempfile::tempdir().expect("a directory");
     let disk = FailingDisk::make(place.path());
     let home = place.path().join("home");
@@ -145,7 +145,7 @@ fn calls_of(name: &str) -> Vec<String> {
 /// Otherwise a power failure could leave the data directory under its old name without a marker
 /// file. It would then appear complete although its WAL or some of its entries are missing.
 #[test]
-fn each_step_of_a_move_is_flushed_before_the_next() {
+fn each_move_step_is_flushed_before_next() {
     let [whole, entries] = ["move", "move of entries"].map(calls_of);
     let wal = format!("rename ~/wal/{WAITING}");
     let (entry, mark) = ("rename ~/data/PG_VERSION", "unlink ~/data.surus-incomplete");
@@ -165,7 +165,7 @@ fn each_step_of_a_move_is_flushed_before_the_next() {
 /// Otherwise a power failure could replace the old file with an empty one, or bring the old file
 /// back: a marker file, or rules that admit clients which the new rules reject. Promise P6.
 #[test]
-fn a_file_is_on_the_disk_before_and_with_its_new_name() {
+fn file_is_flushed_before_rename_and_directory_after() {
     for name in ["begin of work", "passfile", "conf files"] {
         let calls = calls_of(name);
         let mut renamed = 0;

@@ -134,7 +134,7 @@ fn copy(from: &Path, to: &Path) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
     #[test]
-    fn the_log_is_its_model(ops in ops()) {
+    fn raft_log_matches_model(ops in ops()) {
         let home = TempDir::new().expect("a directory");
         let mut model = Model::default();
         let mut life = 0;
@@ -164,7 +164,7 @@ proptest! {
 }
 
 #[test]
-fn what_does_not_continue_the_log_is_refused_and_changes_nothing() {
+fn noncontiguous_write_is_rejected_and_changes_nothing() {
     let home = TempDir::new().expect("a directory");
     let (mut log, _) = SledLog::open(home.path()).expect("open the log");
     let entries = |list: &[(u64, u64)]| LogWrite {
@@ -185,7 +185,7 @@ fn what_does_not_continue_the_log_is_refused_and_changes_nothing() {
 
 /// This is the state after a leader's snapshot is installed and before the next entry arrives.
 #[test]
-fn a_log_without_entries_after_its_snapshot_is_whole() {
+fn log_without_entries_after_snapshot_is_valid() {
     let home = TempDir::new().expect("a directory");
     let (mut log, _) = SledLog::open(home.path()).expect("open the log");
     let entries = vec![(1, 1, vec![]), (2, 1, vec![])];
@@ -199,7 +199,7 @@ fn a_log_without_entries_after_its_snapshot_is_whole() {
 }
 
 #[test]
-fn a_second_process_is_told_and_an_older_file_is_found_out() {
+fn concurrent_open_and_outdated_file_are_detected() {
     let home = TempDir::new().expect("a directory");
     let (path, old) = (home.path().join("log"), home.path().join("old"));
     let (mut log, _) = SledLog::open(&path).expect("open the log");
@@ -223,7 +223,7 @@ fn a_second_process_is_told_and_an_older_file_is_found_out() {
 /// Without the count of acknowledged writes, an outdated log cannot be distinguished from a
 /// complete one.
 #[test]
-fn a_log_whose_count_is_missing_or_cut_short_is_refused() {
+fn log_with_missing_or_truncated_write_count_is_rejected() {
     let home = TempDir::new().expect("a directory");
     let path = home.path().join("log");
     fill_log(&path);
@@ -251,7 +251,7 @@ fn fill_journal(path: &Path) {
 }
 
 #[test]
-fn the_journal_keeps_the_last_records_of_each_machine() {
+fn journal_keeps_last_records_of_each_machine() {
     let home = TempDir::new().expect("a directory");
     fill_journal(home.path());
     let mut journal = Journal::open(home.path()).expect("open the journal");
@@ -273,7 +273,7 @@ fn the_journal_keeps_the_last_records_of_each_machine() {
 }
 
 #[test]
-fn a_damaged_journal_is_moved_aside() {
+fn damaged_journal_is_moved_aside() {
     let home = TempDir::new().expect("a directory");
     let path = home.path().join("journal");
     fill_journal(&path);
@@ -293,7 +293,7 @@ fn a_damaged_journal_is_moved_aside() {
 /// A journal that is in use or temporarily cannot be opened still records what its flows have
 /// started.
 #[test]
-fn only_a_damaged_journal_is_moved_aside() {
+fn locked_journal_is_not_moved_aside() {
     let home = TempDir::new().expect("a directory");
     let path = home.path().join("journal");
     let mut journal = Journal::open(&path).expect("open the journal");
@@ -334,7 +334,7 @@ fn files(path: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 
 /// Flips single bits throughout every file. Each flip must be detected on open or have no effect.
 #[test]
-fn a_flipped_bit_is_found_or_harmless_and_never_a_panic() {
+fn bit_flip_is_detected_or_harmless_and_never_panics() {
     let home = TempDir::new().expect("a directory");
     let (path, rotten) = (home.path().join("log"), home.path().join("rotten"));
     fill_log(&path);

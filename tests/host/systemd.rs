@@ -54,7 +54,7 @@ fn in_time<T>(mut look: impl FnMut() -> Option<T>) -> Option<T> {
 /// Otherwise systemd would abort every start after 90 seconds, or repeatedly kill a healthy daemon.
 /// Spec: PR-18.
 #[test]
-fn a_service_tells_that_it_is_ready_and_that_it_works() {
+fn service_sends_ready_and_watchdog_notifications() {
     let place = tempfile::tempdir().expect("a directory");
     write_file(place.path(), &free_ports(2), "");
     let (mut service, at) = service(place.path());
@@ -69,7 +69,7 @@ fn a_service_tells_that_it_is_ready_and_that_it_works() {
 /// A thread that is blocked on a disk cannot be terminated, and that same disk may be the reason
 /// for rebooting the host.
 #[test]
-fn a_daemon_ends_without_a_thread_that_hangs() {
+fn daemon_exits_despite_hung_thread() {
     let place = tempfile::tempdir().expect("a directory");
     let (ports, hangs) = (free_ports(3), place.path().join("token"));
     mkfifoat(CWD, &hangs, 0o600.into()).expect("a pipe");

@@ -41,7 +41,7 @@ fn is_untouched(path: &Path) -> bool {
 }
 
 #[tokio::test]
-async fn history_of_a_timeline_is_kept() {
+async fn unreadable_timeline_history_is_preserved() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = server(dir.path());
     let own = server.data_dir.join("pg_wal/00000003.history");
@@ -53,7 +53,7 @@ async fn history_of_a_timeline_is_kept() {
 }
 
 #[tokio::test]
-async fn mark_of_a_finished_restore_is_no_missing_one() {
+async fn unreadable_bootstrap_marker_is_not_treated_as_missing() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = server(dir.path());
     spoil(dir.path().join("data.surus-incomplete"));
@@ -61,7 +61,7 @@ async fn mark_of_a_finished_restore_is_no_missing_one() {
 }
 
 #[tokio::test]
-async fn copy_is_not_numbered_anew() {
+async fn unreadable_copy_id_is_not_regenerated() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = server(dir.path());
     let number = spoil(server.data_dir.join("surus.copy"));
@@ -70,7 +70,7 @@ async fn copy_is_not_numbered_anew() {
 }
 
 #[test]
-fn directory_is_not_taken_for_an_empty_one() {
+fn unreadable_directory_is_not_treated_as_empty() {
     let dir = tempfile::tempdir().expect("a directory");
     let files = Files::of(None);
     assert_eq!(files.entries(&dir.path().join("absent")), Ok(vec![]));
@@ -78,7 +78,7 @@ fn directory_is_not_taken_for_an_empty_one() {
 }
 
 #[test]
-fn original_configuration_is_kept() {
+fn unreadable_base_configuration_is_preserved() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = server(dir.path());
     fs::write(server.data_dir.join("postgresql.conf"), "include 'postgresql.base.conf'\n")
@@ -96,7 +96,7 @@ fn original_configuration_is_kept() {
 /// A pg_controldata that is killed or runs out of file descriptors proves nothing about the data
 /// directory.
 #[tokio::test]
-async fn data_is_not_broken_because_it_could_not_be_looked_at() {
+async fn failed_inspection_does_not_mark_data_as_broken() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = server(dir.path());
     fs::write(server.data_dir.join("PG_VERSION"), "15\n").expect("write");

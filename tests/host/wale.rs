@@ -70,7 +70,7 @@ impl Place {
 
 /// Spec: WE-1, WE-3, WE-4, WE-6.
 #[test]
-fn a_near_backup_is_fetched_and_a_far_one_not() {
+fn backup_is_fetched_only_within_wal_threshold() {
     let place = Place::new();
     symlink("/nowhere/on/this/machine", place.path("data/pg_wal")).expect("symlink");
     assert_eq!(place.run(&["--use_iam=1"]), 0);
@@ -95,7 +95,7 @@ fn a_near_backup_is_fetched_and_a_far_one_not() {
 
 /// The OOM killer may terminate the fetch, for example, which leaves an incomplete data directory.
 #[test]
-fn a_fetch_that_was_killed_has_restored_nothing() {
+fn killed_fetch_is_reported_as_failure() {
     let place = Place::new();
     let killed = "case \"$*\" in *backup-list*) cat $HERE/listing;; *) kill -9 $$;; esac";
     place.program("wal-e", killed);
@@ -104,7 +104,7 @@ fn a_fetch_that_was_killed_has_restored_nothing() {
 
 /// Spec: WE-1, WE-2, WE-3, WE-6.
 #[test]
-fn it_ends_with_2_where_another_try_is_no_use_and_with_1_where_it_is() {
+fn exit_code_is_2_if_permanent_and_1_if_retryable() {
     let place = Place::new();
     assert_eq!(place.run_at(&place.path("absent"), "", &[]), 2);
     assert_eq!(place.run(&["--keep_data=True"]), 2, "unknown arguments");

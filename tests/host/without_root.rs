@@ -61,7 +61,7 @@ fn may_raise_limits() -> bool {
 /// the right to stay in memory, without which the guard could miss its deadline (promise P1).
 /// Spec: SEC-30.
 #[test]
-fn the_owner_of_its_state_runs_a_daemon_that_root_has_started() {
+fn daemon_started_by_root_runs_as_state_directory_owner() {
     let Ok(account) = Account::by_name("nobody") else { return };
     if !rustix::process::geteuid().is_root() {
         return;

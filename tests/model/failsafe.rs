@@ -369,12 +369,12 @@ fn walk(fault: Fault) -> impl Checker<Cut> {
 /// Promise P1.
 /// Spec: FS-20, FS-24, FS-25, FS-26.
 #[test]
-fn a_leader_goes_on_by_promises_and_never_beside_another() {
+fn failsafe_leader_never_writes_concurrently_with_another() {
     walk(Fault::None).assert_properties();
 }
 
 #[test]
-fn what_breaks_the_promises_is_found() {
+fn failsafe_mutations_are_detected() {
     for fault in [Fault::ForgottenByRestart, Fault::NotAsked, Fault::ClocksApart] {
         assert!(walk(fault).discovery(PROMISE).is_some(), "{fault:?}");
     }

@@ -461,31 +461,31 @@ fn walk(fault: Fault, changes: (&[u64], usize), steps: u64) -> impl Checker<Leas
 
 /// Promise P1.
 #[test]
-fn a_lease_ends_when_its_holder_cannot_write() {
+fn lease_ends_only_after_holder_stops_writing() {
     walk(Fault::None, (&[2], 0), 8).assert_properties();
 }
 
 /// Promise P1.
 #[test]
-fn so_it_does_while_the_ttl_is_lowered() {
+fn lease_is_safe_while_ttl_is_lowered() {
     walk(Fault::None, (&[3, 2], 0), 7).assert_properties();
 }
 
 /// Promise P1.
 #[test]
-fn so_it_does_after_a_pause() {
+fn lease_is_safe_after_pause() {
     walk(Fault::None, (&[2], 2), pause_steps()).assert_properties();
 }
 
 #[test]
-fn what_breaks_the_lease_after_a_pause_is_found() {
+fn pause_mutations_are_detected() {
     for fault in [Fault::GuardWithoutDeadline, Fault::LateEndCounts] {
         assert!(walk(fault, (&[2], 2), pause_steps()).discovery(PROMISE).is_some(), "{fault:?}");
     }
 }
 
 #[test]
-fn what_breaks_the_lease_is_found() {
+fn lease_mutations_are_detected() {
     let faults = [Fault::ElectionForgotten, Fault::AnsweredWhileItEnds, Fault::ClocksApart];
     for fault in faults {
         assert!(walk(fault, (&[2], 0), 8).discovery(PROMISE).is_some(), "{fault:?}");

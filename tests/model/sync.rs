@@ -508,25 +508,25 @@ fn walk(fault: Fault, walked: Walked) -> impl Checker<Commits> {
 
 /// Promise P2.
 #[test]
-fn who_may_lead_holds_what_was_acknowledged() {
+fn sync_mode_loses_no_acknowledged_commit() {
     walk(Fault::None, Walked::On).assert_properties();
 }
 
 /// Spec: QC-31, QC-36, QC-50, QC-52, QC-55, QC-58.
 #[test]
-fn so_it_is_where_commits_wait_for_any_of_several() {
+fn quorum_mode_loses_no_acknowledged_commit() {
     walk(Fault::None, Walked::Quorum).assert_properties();
 }
 
 /// The former leader may be promoted again if the new leader has acknowledged nothing without it.
 /// Spec: QC-14, QC-22.
 #[test]
-fn so_it_is_after_a_failover_to_the_last_standby() {
+fn failover_to_last_standby_loses_no_acknowledged_commit() {
     walk(Fault::None, Walked::TakenOver).assert_properties();
 }
 
 #[test]
-fn what_loses_commits_is_found() {
+fn sync_mutations_are_detected() {
     for fault in [Fault::ShownIsInForce, Fault::LateProposal, Fault::CopyKeepsNumber] {
         assert!(walk(fault, Walked::On).discovery(PROMISE).is_some(), "{fault:?}");
     }

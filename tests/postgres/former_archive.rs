@@ -81,7 +81,7 @@ async fn leave_the_other_site(site: &mut Real) {
 /// run of two seconds must not be treated as a hang.
 /// Spec: SC-30.
 #[actix::test]
-async fn a_promoted_standby_cluster_has_all_that_the_archive_had() {
+async fn promoted_standby_cluster_replays_entire_archive() {
     let Some(place) = Place::new() else { return };
     let mut site = standby_cluster(&place).await;
     let server = site.0.server().expect("the node has a server");
@@ -101,7 +101,7 @@ async fn a_promoted_standby_cluster_has_all_that_the_archive_had() {
 /// PostgreSQL exits when it restores a file that is still being copied to the archive. Skipping
 /// that file would also lose all later WAL.
 #[actix::test]
-async fn a_promoted_standby_cluster_waits_for_files_on_their_way() {
+async fn promoted_standby_cluster_waits_for_incomplete_archive_files() {
     let Some(place) = Place::new() else { return };
     let mut site = standby_cluster(&place).await;
     let server = site.0.server().expect("the node has a server");

@@ -8,7 +8,7 @@ use crate::harness::{LONG, Place, files};
 
 /// Spec: CL-7.
 #[tokio::test]
-async fn a_configuration_is_made_from_a_server_that_runs() {
+async fn config_is_generated_from_running_server() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("old");
     let to = server.connection.clone();

@@ -22,7 +22,7 @@ pub async fn armed(place: &Place) -> (Real, u64) {
 
 /// Once this lease has expired, another node may hold the next one (promise P1).
 #[actix::test]
-async fn a_guard_is_not_armed_for_a_lease_that_has_ended_meanwhile() {
+async fn guard_is_not_armed_if_lease_expires_while_arming() {
     let Some(place) = Place::new() else { return };
     let site = Real::new(place.dir.path(), "").await;
     let epoch = site.epoch();
@@ -58,7 +58,7 @@ async fn a_guard_is_not_armed_for_a_lease_that_has_ended_meanwhile() {
 
 /// Without a daemon, only the guard can terminate the server at the deadline (promise P1).
 #[actix::test]
-async fn a_guard_that_is_armed_outlives_its_daemon() {
+async fn armed_guard_outlives_its_daemon() {
     let Some(place) = Place::new() else { return };
     let (site, _) = armed(&place).await;
     let process = site.0.guarding.process.borrow().clone().expect("the guard is running");
@@ -71,7 +71,7 @@ async fn a_guard_that_is_armed_outlives_its_daemon() {
 
 /// The flow has stopped PostgreSQL and is starting it again under this lease (promise P1).
 #[actix::test]
-async fn a_guard_that_a_flow_has_armed_anew_stays_armed() {
+async fn guard_rearmed_by_flow_during_replacement_stays_armed() {
     let Some(place) = Place::new() else { return };
     let (site, epoch) = armed(&place).await;
     end_guard(&site).await;
@@ -85,7 +85,7 @@ async fn a_guard_that_a_flow_has_armed_anew_stays_armed() {
 
 /// A rearmed guard would terminate the next server, which is started under another lease.
 #[actix::test]
-async fn a_guard_that_a_flow_has_disarmed_meanwhile_is_not_armed_anew() {
+async fn guard_disarmed_by_flow_during_replacement_is_not_rearmed() {
     let Some(place) = Place::new() else { return };
     let (site, epoch) = armed(&place).await;
     end_guard(&site).await;

@@ -27,7 +27,7 @@ use crate::slow_start::{created, must, primary, standby, stop};
 /// The consensus module updates the deadline only on its next renewal, so the old deadline would
 /// apply until then.
 #[actix::test]
-async fn a_guard_that_was_found_follows_the_lease() {
+async fn adopted_guard_gets_current_lease_deadline() {
     let Some(place) = Place::new() else { return };
     let (site, epoch) = armed(&place).await;
     let guarding = &site.0.guarding;
@@ -47,7 +47,7 @@ async fn a_guard_that_was_found_follows_the_lease() {
 
 /// Restarting a standby for promotion is about to make it writable (promise P1).
 #[actix::test]
-async fn nothing_is_restarted_to_be_promoted_beside_a_guard_that_is_not_armed() {
+async fn promotion_restart_requires_armed_guard() {
     let Some(place) = Place::new() else { return };
     let mut site = created(place.dir.path(), "").await;
     must(&mut site, stop(StopMode::Fast)).await;
@@ -61,7 +61,7 @@ async fn nothing_is_restarted_to_be_promoted_beside_a_guard_that_is_not_armed() 
 /// If the search for a guard fails, a guard may exist and be armed with an unknown deadline
 /// (promise P1).
 #[actix::test]
-async fn a_guard_that_cannot_be_looked_for_may_be_there() {
+async fn failed_guard_search_leaves_guard_state_unknown() {
     let Some(place) = Place::new() else { return };
     let site = Real::new(place.dir.path(), "").await;
     let server = site.0.server().expect("the node has a server");
@@ -81,7 +81,7 @@ async fn a_guard_that_cannot_be_looked_for_may_be_there() {
 /// The directory with the guard's PID file was wiped. The guard would terminate every server that
 /// is started in this data directory.
 #[actix::test]
-async fn a_guard_that_no_daemon_knows_any_more_is_ended() {
+async fn orphaned_guard_is_terminated() {
     let Some(place) = Place::new() else { return };
     let site = Real::new(place.dir.path(), "").await;
     let data_dir = site.0.server().expect("the node has a server").data_dir;
@@ -100,7 +100,7 @@ async fn a_guard_that_no_daemon_knows_any_more_is_ended() {
 /// An unknown guard still enforces the old deadline. A node that relied on the shorter `ttl` could
 /// accept writes while the guarded server still does (promise P1).
 #[actix::test]
-async fn a_shorter_ttl_waits_until_every_guard_is_known() {
+async fn shorter_ttl_waits_until_every_guard_is_known() {
     let Some(place) = Place::new() else { return };
     let mut site = Real::new(place.dir.path(), "").await;
     let epoch = site.epoch();
@@ -134,7 +134,7 @@ async fn a_shorter_ttl_waits_until_every_guard_is_known() {
 
 /// Otherwise the watchdog would reset the machine while the guard is still stopping PostgreSQL.
 #[actix::test]
-async fn the_deadline_leaves_an_opened_watchdog_its_time_at_once() {
+async fn opening_watchdog_moves_deadline_earlier_immediately() {
     let Some(place) = Place::new() else { return };
     let device = place.dir.path().join("pipe");
     mkfifoat(CWD, &device, 0o600.into()).expect("a pipe");
@@ -156,7 +156,7 @@ async fn the_deadline_leaves_an_opened_watchdog_its_time_at_once() {
 
 /// With two guards, one would be untracked and would terminate PostgreSQL at the first deadline.
 #[actix::test]
-async fn one_guard_is_started_for_all_who_ask_at_once() {
+async fn concurrent_arm_requests_start_one_guard() {
     let Some(place) = Place::new() else { return };
     let site = Real::new(place.dir.path(), "").await;
     let epoch = site.epoch();
@@ -177,7 +177,7 @@ async fn one_guard_is_started_for_all_who_ask_at_once() {
 /// A lot of I/O happens between the first check of the guard and the command that makes the server
 /// writable (promise P1).
 #[actix::test]
-async fn nothing_begins_to_write_beside_a_guard_that_has_just_ended() {
+async fn server_does_not_become_writable_if_guard_just_died() {
     let Some(place) = Place::new() else { return };
     let mut site = created(place.dir.path(), "").await;
     must(&mut site, stop(StopMode::Fast)).await;
@@ -230,7 +230,7 @@ fn hold_up_reads(site: &Real, place: &Place) -> PathBuf {
 /// next primary the configuration files of a standby, so that its commits would wait for no replica
 /// (promise P2).
 #[actix::test]
-async fn files_of_the_next_start_are_written_in_their_turn() {
+async fn config_file_writes_are_serialized() {
     let Some(place) = Place::new() else { return };
     let site = Real::new(place.dir.path(), "").await;
     let server = site.0.server().expect("the node has a server");

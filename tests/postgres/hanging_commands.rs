@@ -51,7 +51,7 @@ fn runs(note: &Path) -> usize {
 /// A leader that has lost its lease has no time to run the script.
 /// Spec: HK-4.
 #[actix::test]
-async fn before_stop_runs_ahead_of_each_stop_that_was_ordered() {
+async fn before_stop_runs_before_each_requested_stop() {
     let Some(place) = Place::new() else { return };
     let note = place.dir.path().join("data/ran");
     let script = format!("  before_stop: sh -c 'echo >> {}'\n", note.display());
@@ -74,7 +74,7 @@ async fn before_stop_runs_ahead_of_each_stop_that_was_ordered() {
 }
 
 #[actix::test]
-async fn a_before_stop_that_hangs_is_ended_and_the_stop_is_clean() {
+async fn hung_before_stop_is_terminated_and_shutdown_is_clean() {
     let Some(place) = Place::new() else { return };
     let script = "  before_stop: sh -c 'sleep 600; true'\n";
     let mut site = primary(place.dir.path(), script).await;
@@ -88,7 +88,7 @@ async fn a_before_stop_that_hangs_is_ended_and_the_stop_is_clean() {
 /// is missing changes.
 /// Spec: PR-5.
 #[actix::test]
-async fn a_promoted_server_has_the_settings_of_a_primary_at_once() {
+async fn promoted_server_has_primary_settings_immediately() {
     let Some(place) = Place::new() else { return };
     let roles = "  parameters: {maintenance_work_mem: 1MB}\n  parameters_primary: {maintenance_work_mem: 9MB}\n  \
         pg_hba_replica: [local all all trust, 'host all all 127.0.0.1/32 trust']\n";
@@ -134,21 +134,21 @@ async fn is_promoted_after_one_run(end: &str) {
 }
 
 #[actix::test]
-async fn a_recovery_end_command_that_takes_its_time_runs_once() {
+async fn slow_recovery_end_command_runs_once() {
     is_promoted_after_one_run("sleep 5").await;
 }
 
 /// `timeout -s KILL` terminates the command this way, which makes PostgreSQL exit. Promotion would
 /// otherwise fail on each member in turn, forever.
 #[actix::test]
-async fn a_recovery_end_command_that_is_killed_prevents_no_promotion() {
+async fn killed_recovery_end_command_does_not_prevent_promotion() {
     is_promoted_after_one_run("kill -9 $$").await;
 }
 
 /// The leader was killed while archiving. PostgreSQL requests the last segment from the archive
 /// even if it is in pg_wal, so it would otherwise exit during every member's promotion, forever.
 #[actix::test]
-async fn half_a_file_in_the_archive_prevents_no_promotion() {
+async fn truncated_archive_file_does_not_prevent_promotion() {
     let Some(place) = Place::new() else { return };
     let archive = place.archive();
     let command = format!("cp {}/%f %p", archive.display());
@@ -179,7 +179,7 @@ async fn half_a_file_in_the_archive_prevents_no_promotion() {
 /// When restarted without its signal files, the server is immediately the primary on the timeline
 /// that it had started.
 #[tokio::test]
-async fn a_recovery_end_command_that_hangs_is_found_and_got_rid_of() {
+async fn hung_recovery_end_command_is_detected_and_bypassed() {
     let Some(mut place) = Place::new() else { return };
     let first = place.primary("one").await;
     let replica = place.replica("two", &first).await;
@@ -205,7 +205,7 @@ async fn a_recovery_end_command_that_hangs_is_found_and_got_rid_of() {
 
 /// The checkpointer runs the command, and both checkpoints and shutdown need the checkpointer.
 #[tokio::test]
-async fn an_archive_cleanup_command_that_hangs_holds_up_no_checkpoint_and_no_stop() {
+async fn hung_archive_cleanup_command_blocks_neither_checkpoint_nor_stop() {
     let Some(mut place) = Place::new() else { return };
     let first = place.primary("one").await;
     let replica = place.replica("two", &first).await;
@@ -241,7 +241,7 @@ async fn an_archive_cleanup_command_that_hangs_holds_up_no_checkpoint_and_no_sto
 
 /// Spec: PR-9.
 #[actix::test]
-async fn a_restart_that_takes_long_is_answered_while_the_start_goes_on() {
+async fn slow_restart_is_answered_while_start_continues() {
     let Some(place) = Place::new() else { return };
     let site = Real::new(place.dir.path(), "  pg_ctl_timeout: 1\n").await;
     let (requests, received) = tokio::sync::mpsc::channel(1);
@@ -262,7 +262,7 @@ async fn a_restart_that_takes_long_is_answered_while_the_start_goes_on() {
 
 /// Spec: PR-17.
 #[actix::test]
-async fn a_reload_of_a_file_with_faults_says_them_and_changes_nothing() {
+async fn reload_of_invalid_file_reports_errors_and_changes_nothing() {
     let Some(place) = Place::new() else { return };
     let site = Real::new(place.dir.path(), "  pg_ctl_timeout: 7\n").await;
     let file = place.dir.path().join("surus.yml");

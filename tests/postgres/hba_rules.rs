@@ -8,7 +8,7 @@ use super::harness::*;
 /// A single rule that PostgreSQL cannot parse prevents the server from starting, so Surus's
 /// validation must match a real server's.
 #[tokio::test]
-async fn rules_are_judged_as_postgresql_judges_them() {
+async fn hba_rule_validation_matches_postgres() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     let session = session(&server).await;
@@ -28,7 +28,7 @@ async fn rules_are_judged_as_postgresql_judges_them() {
 /// Surus predicts the outcome of its login from the rules as the server does, whichever rule
 /// matches.
 #[tokio::test]
-async fn rules_refuse_a_login_where_a_server_does() {
+async fn hba_login_evaluation_matches_postgres() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     let mut by_socket = server.connection.clone();

@@ -74,7 +74,7 @@ async fn alter_system(server: &Server, change: &str) {
 /// A setting that requires a restart is reported as pending until the restart. The slot that
 /// depends on the setting is created afterwards.
 #[actix::test]
-async fn a_node_leads_restarts_survives_a_crash_and_stops() {
+async fn node_leads_restarts_recovers_from_crash_and_stops() {
     let Some(place) = Place::new() else { return };
     let note = place.dir.path().join("data/reloaded");
     let script = format!("  callbacks: {{on_reload: \"sh -c 'echo >> {}'\"}}\n", note.display());

@@ -62,7 +62,7 @@ fn with(server: &Server, mode: &str, root: Option<&Path>) -> Server {
 
 /// Source: zalando/patroni#172.
 #[tokio::test]
-async fn sslmode_counts_for_own_sessions() {
+async fn sslmode_applies_to_surus_sessions() {
     let Some(mut place) = Place::new() else { return };
     let (server, cert) = encrypted(&mut place).await;
     let stranger = certificate(&server, "stranger.crt", "subjectAltName=IP:127.0.0.1");
@@ -104,7 +104,7 @@ async fn required_channel_binding_accepts_only_scram_over_tls() {
 }
 
 #[tokio::test]
-async fn a_certificate_of_another_host_is_refused() {
+async fn certificate_for_another_host_is_rejected() {
     let Some(mut place) = Place::new() else { return };
     let (server, cert) = encrypted_as(&mut place, "subjectAltName=DNS:db.example.com").await;
     wait_until_encrypted(&server).await;
@@ -129,7 +129,7 @@ async fn a_certificate_of_another_host_is_refused() {
 
 /// libpq clients read passwords from this file, and so does Patroni.
 #[tokio::test]
-async fn a_password_may_stand_in_the_accounts_own_file() {
+async fn password_is_read_from_os_users_passfile() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     let file = server.state_dir.join("own");
@@ -155,7 +155,7 @@ async fn wait_until_encrypted(server: &Server) {
 /// Source: patroni/patroni#928, #457.
 /// Spec: PR-7.
 #[tokio::test]
-async fn the_socket_shows_the_servers_own_account() {
+async fn socket_login_uses_server_os_user() {
     let Some(mut place) = Place::new() else { return };
     let mut server = place.server("one");
     let account =
@@ -180,7 +180,7 @@ async fn the_socket_shows_the_servers_own_account() {
 
 /// Source: ubicloud/ubicloud#5433; CVE-2026-55769.
 #[tokio::test]
-async fn own_sessions_do_not_inherit_what_users_set() {
+async fn surus_sessions_ignore_user_defaults() {
     let Some(mut place) = Place::new() else { return };
     let primary = place.primary("one").await;
     for text in [
@@ -206,7 +206,7 @@ async fn own_sessions_do_not_inherit_what_users_set() {
 }
 
 #[tokio::test]
-async fn a_refused_login_is_named_and_asked_again_with_a_pause() {
+async fn rejected_login_is_reported_and_retried_with_backoff() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     let mut wrong = server.clone();
@@ -228,7 +228,7 @@ async fn a_refused_login_is_named_and_asked_again_with_a_pause() {
 
 /// Otherwise a database that allows no connections would make every member appear to be starting.
 #[tokio::test]
-async fn a_server_whose_database_is_closed_is_up() {
+async fn database_without_connections_is_reported_as_login_denied() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     let session = session(&server).await;

@@ -56,7 +56,7 @@ async fn daemon_that_is_killed() {
 }
 
 #[tokio::test]
-async fn postgresql_outlives_its_daemon() {
+async fn postgres_outlives_its_daemon() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
     let password = server.connection.password.clone();
@@ -106,7 +106,7 @@ async fn postgresql_outlives_its_daemon() {
 
 /// Existing sessions, including Surus's, keep working while the postmaster hangs.
 #[tokio::test]
-async fn a_postmaster_that_hangs_is_noticed_by_a_new_client() {
+async fn hung_postmaster_is_detected_by_new_connection() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     tokio::time::timeout(LONG, until_answered(&server.connection))

@@ -29,7 +29,7 @@ use crate::slow_start::{created, must, stop};
 
 /// The server accepts client connections, so it is not starting.
 #[actix::test]
-async fn a_server_that_refuses_our_login_is_shown_as_running() {
+async fn server_that_rejects_surus_login_is_reported_as_running() {
     let Some(place) = Place::new() else { return };
     let site = Real::new(place.dir.path(), "").await;
     let shown = |failure: Option<SqlFailure>| {
@@ -45,7 +45,7 @@ async fn a_server_that_refuses_our_login_is_shown_as_running() {
 /// Any client that may change the cluster configuration can set the callbacks, and the daemon may
 /// run as root.
 #[actix::test]
-async fn callbacks_have_the_rights_of_postgresqls_account() {
+async fn callbacks_run_as_postgres_os_user() {
     let Some(place) = Place::new() else { return };
     let site = Real::new(place.dir.path(), "").await;
     let (action, command, role) = (Action::OnStop, "sh -c 'test $(id -u) != 0'", "replica");
@@ -60,7 +60,7 @@ async fn callbacks_have_the_rights_of_postgresqls_account() {
 }
 
 #[actix::test]
-async fn a_guard_that_is_well_is_not_replaced() {
+async fn healthy_guard_is_not_replaced() {
     let Some(place) = Place::new() else { return };
     let mut site = Real::new(place.dir.path(), "").await;
     let known = |site: &Real| site.0.guarding.process.borrow().as_ref().map(|guard| guard.pid());
@@ -76,7 +76,7 @@ async fn a_guard_that_is_well_is_not_replaced() {
 /// PostgreSQL may be starting at that moment. A flow that stops PostgreSQL disarms the guard
 /// itself.
 #[actix::test]
-async fn a_guard_that_dies_before_a_start_is_replaced_by_an_armed_one() {
+async fn guard_that_dies_before_start_is_replaced_and_armed() {
     let Some(place) = Place::new() else { return };
     let mut site = Real::new(place.dir.path(), "").await;
     let epoch = site.epoch();
@@ -104,7 +104,7 @@ async fn a_guard_that_dies_before_a_start_is_replaced_by_an_armed_one() {
 /// Periodic maintenance would replace a dead guard only seconds later. PostgreSQL would accept
 /// writes unguarded until then.
 #[actix::test]
-async fn a_guard_that_dies_is_replaced_at_once() {
+async fn dead_guard_is_replaced_immediately() {
     let Some(place) = Place::new() else { return };
     let mut site = Real::new(place.dir.path(), "").await;
     let epoch = site.epoch();
@@ -135,7 +135,7 @@ fn looks_like_a_cluster(server: &Server) -> PathBuf {
 
 /// Otherwise repeatedly failing attempts would fill the disk.
 #[actix::test]
-async fn of_failed_attempts_three_are_kept_and_of_all_else_everything() {
+async fn move_aside_keeps_three_failed_attempts_and_all_other_data() {
     let Some(place) = Place::new() else { return };
     let mut site = Real::new(place.dir.path(), "").await;
     let server = site.0.server().expect("the node has a server");
@@ -154,7 +154,7 @@ async fn of_failed_attempts_three_are_kept_and_of_all_else_everything() {
 
 /// An operator may need a member's partly rewound data, or a restore that took hours.
 #[actix::test]
-async fn what_a_rewind_or_a_restore_left_is_moved_aside_and_not_removed() {
+async fn partial_rewind_or_restore_is_moved_aside_not_removed() {
     let Some(place) = Place::new() else { return };
     let mut site = Real::new(place.dir.path(), "").await;
     let server = site.0.server().expect("the node has a server");
@@ -170,7 +170,7 @@ async fn what_a_rewind_or_a_restore_left_is_moved_aside_and_not_removed() {
 
 /// Otherwise no earlier backup could be recovered past the WAL that only this node had.
 #[actix::test]
-async fn wal_that_waits_is_archived_before_its_cluster_is_moved_or_removed() {
+async fn pending_wal_is_archived_before_data_is_moved_or_removed() {
     let Some(place) = Place::new() else { return };
     let archive = place.archive();
     let command = format!("cp %p {}/%f", archive.display());
@@ -200,7 +200,7 @@ async fn wal_that_waits_is_archived_before_its_cluster_is_moved_or_removed() {
 /// If the port is in use, the start would fail only after initdb has completed. An earlier restore
 /// may have taken hours.
 #[actix::test]
-async fn a_creation_needs_its_port_and_keeps_what_was_restored() {
+async fn bootstrap_checks_port_and_keeps_restored_data() {
     let Some(place) = Place::new() else { return };
     let mut site = Real::new(place.dir.path(), "").await;
     let server = site.0.server().expect("the node has a server");
@@ -236,7 +236,7 @@ async fn restoring(place: &Place, rules: &str) -> Real {
 /// The new cluster's replicas connect from different addresses than the replicas of the backed-up
 /// cluster.
 #[actix::test]
-async fn rules_of_the_file_follow_those_that_were_restored() {
+async fn configured_hba_rules_are_appended_to_restored_rules() {
     let Some(place) = Place::new() else { return };
     let rule = "host replication all 10.9.0.0/16 md5";
     let mut site = restoring(&place, rule).await;
@@ -254,7 +254,7 @@ async fn rules_of_the_file_follow_those_that_were_restored() {
 
 /// Exit code 0 from the restore command proves nothing.
 #[actix::test]
-async fn a_restored_cluster_is_looked_at_before_it_is_started() {
+async fn restored_cluster_is_verified_before_start() {
     let Some(place) = Place::new() else { return };
     let mut site = restoring(&place, "").await;
     let verify = || Operation::VerifyRestored { method: "pitr".into() };
@@ -280,7 +280,7 @@ async fn a_restored_cluster_is_looked_at_before_it_is_started() {
 }
 
 #[actix::test]
-async fn a_copy_whose_server_ended_is_not_waited_for() {
+async fn replay_watch_fails_when_server_has_exited() {
     let Some(place) = Place::new() else { return };
     let mut site = Real::new(place.dir.path(), "").await;
     let ended = site.execute(Operation::WatchReplay).await.expect_err("no server is running");
@@ -289,7 +289,7 @@ async fn a_copy_whose_server_ended_is_not_waited_for() {
 
 /// A primary serves clients even if it rejects Surus's login, and load balancers route by its role.
 #[actix::test]
-async fn a_primary_that_refuses_our_login_is_shown_as_one() {
+async fn primary_that_rejects_surus_login_is_reported_as_primary() {
     let Some(place) = Place::new() else { return };
     let mut site = created(place.dir.path(), "").await;
     let server = site.0.server().expect("the node has a server");
@@ -314,7 +314,7 @@ async fn a_primary_that_refuses_our_login_is_shown_as_one() {
 /// After a restart PostgreSQL reports only the replayed WAL, but a lost leader may have
 /// acknowledged the rest (promise P2).
 #[actix::test]
-async fn a_standby_that_was_started_shows_all_that_it_holds() {
+async fn restarted_standby_reports_all_received_wal() {
     let Some(mut place) = Place::new() else { return };
     let (primary, replica, end) = place.late_standby().await;
     replica.stop(StopMode::Immediate, None).await.expect("stop");
@@ -334,7 +334,7 @@ async fn a_standby_that_was_started_shows_all_that_it_holds() {
 
 /// A client that streams through a permanent slot must find the slot on the leader.
 #[actix::test]
-async fn a_leader_makes_the_permanent_slots() {
+async fn leader_creates_permanent_slots() {
     let Some(place) = Place::new() else { return };
     let mut site = created(place.dir.path(), "").await;
     let config = json!({"slots": {"kept": {"type": "physical"}}});
@@ -356,7 +356,7 @@ async fn a_leader_makes_the_permanent_slots() {
 
 /// No leader is ahead of this data anymore, so it may be the most advanced copy (promise P4).
 #[actix::test]
-async fn a_copy_is_not_removed_for_a_newer_one_that_is_not_attested() {
+async fn data_is_not_removed_when_newer_copy_is_not_attested() {
     let Some(place) = Place::new() else { return };
     let mut site = Real::new(place.dir.path(), "").await;
     let server = site.0.server().expect("the node has a server");
@@ -371,7 +371,7 @@ async fn a_copy_is_not_removed_for_a_newer_one_that_is_not_attested() {
 /// PostgreSQL keeps running while unarchived WAL fills the disk. Only its statistics reveal the
 /// problem.
 #[actix::test]
-async fn an_archive_that_refuses_wal_is_noticed_until_it_takes_some() {
+async fn archiving_failure_is_reported_until_archiving_succeeds() {
     let Some(place) = Place::new() else { return };
     let mended = place.dir.path().join("mended");
     let command = format!("test -e {}", mended.display());

@@ -101,7 +101,7 @@ impl Site for Real {
 }
 
 #[actix::test]
-async fn real_operations_keep_the_contract() {
+async fn real_operations_satisfy_contract() {
     let Some(place) = Place::new() else { return };
     let mut site = Real::new(place.dir.path(), "").await;
     holds(&mut site).await;
@@ -109,7 +109,7 @@ async fn real_operations_keep_the_contract() {
 
 /// Each of the two daemons would stop the other's PostgreSQL.
 #[actix::test]
-async fn a_second_daemon_on_a_data_directory_does_not_begin() {
+async fn second_daemon_on_same_data_directory_refuses_to_start() {
     let Some(place) = Place::new() else { return };
     let dir = place.dir.path();
     let data = dir.join("data");
@@ -129,7 +129,7 @@ async fn a_second_daemon_on_a_data_directory_does_not_begin() {
 
 /// Otherwise the standbys would connect to the previous port.
 #[actix::test]
-async fn the_others_are_told_where_a_server_listens_by_now() {
+async fn changed_server_port_is_announced_to_other_members() {
     let Some(place) = Place::new() else { return };
     let site = Real::new(place.dir.path(), "").await;
     site.0.seen.borrow_mut().server.postmaster_alive = true;
@@ -148,7 +148,7 @@ async fn the_others_are_told_where_a_server_listens_by_now() {
 
 /// Otherwise, after a restart, slot copies that are not ready would be treated as ready.
 #[actix::test]
-async fn a_note_on_logical_slots_that_failed_is_written_again() {
+async fn failed_write_of_logical_slot_state_is_retried() {
     let Some(place) = Place::new() else { return };
     let site = Real::new(place.dir.path(), "").await;
     let server = site.0.server().expect("the node has a server");

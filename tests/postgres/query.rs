@@ -26,7 +26,7 @@ fn listing(members: Value) -> String {
 
 /// A replica that was just promoted is still listed as a replica.
 #[tokio::test]
-async fn a_statement_for_a_replica_runs_on_no_primary() {
+async fn query_for_replica_does_not_run_on_primary() {
     let Some(mut place) = Place::new() else { return };
     let to = place.primary("one").await.connection;
     let row = |name: &str, role: &str| json!({"name": name, "role": role, "host": to.host, "port": to.port});

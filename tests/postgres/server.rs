@@ -20,7 +20,7 @@ use crate::harness::*;
 
 /// Spec: B-2, B-4, SL-46.
 #[tokio::test]
-async fn a_cluster_is_created_started_and_stopped() {
+async fn cluster_is_created_started_and_stopped() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
     assert_eq!(server.inspect().await.expect("look").data, DataDirectory::Empty);
@@ -79,7 +79,7 @@ async fn a_cluster_is_created_started_and_stopped() {
 
 /// The daemon's sessions keep their settings regardless of what an operator sets for the role.
 #[tokio::test]
-async fn a_users_session_has_the_settings_of_its_role() {
+async fn role_settings_apply_only_to_user_sessions() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     sql(&server, "ALTER ROLE boss SET statement_timeout TO '7min'").await;
@@ -102,7 +102,7 @@ async fn a_users_session_has_the_settings_of_its_role() {
 }
 
 #[tokio::test]
-async fn a_start_that_fails_says_why() {
+async fn failed_start_reports_reason() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
     server.initdb(&[no_sync()], "boss", None).await.expect("initdb");
@@ -120,7 +120,7 @@ async fn a_start_that_fails_says_why() {
 }
 
 #[tokio::test]
-async fn a_replica_is_copied_streams_and_is_promoted() {
+async fn replica_is_copied_streams_and_is_promoted() {
     let Some(mut place) = Place::new() else { return };
     let primary = place.primary("one").await;
     let bulk = "CREATE TABLE bulk AS SELECT repeat('x', 1000) FROM generate_series(1, 20000)";
@@ -178,7 +178,7 @@ async fn a_replica_is_copied_streams_and_is_promoted() {
 /// PostgreSQL ignores a promotion request while `restore_command` is running, and exits if that
 /// command is killed.
 #[tokio::test]
-async fn a_restore_command_that_hangs_is_found_and_got_rid_of() {
+async fn hung_restore_command_is_detected_and_bypassed() {
     let Some(mut place) = Place::new() else { return };
     let primary = place.primary("one").await;
     let replica = place.replica("two", &primary).await;
@@ -210,7 +210,7 @@ async fn a_restore_command_that_hangs_is_found_and_got_rid_of() {
 /// reports finish. Source: cityofaustin/atd-data-tech#11380,
 /// ministryofjustice/modernisation-platform-environments#11837.
 #[tokio::test]
-async fn a_promotion_does_not_wait_for_the_clients_of_a_standby() {
+async fn promotion_does_not_wait_for_conflicting_standby_queries() {
     let Some(mut place) = Place::new() else { return };
     let primary = place.primary("one").await;
     sql(&primary, "CREATE TABLE t AS SELECT 1 AS x").await;
@@ -243,7 +243,7 @@ async fn a_promotion_does_not_wait_for_the_clients_of_a_standby() {
 /// PostgreSQL treats the highest reserved timeline ID as the latest timeline and would refuse to
 /// start.
 #[tokio::test]
-async fn a_standby_whose_promotion_was_given_up_starts_again() {
+async fn standby_restarts_after_abandoned_promotion() {
     let Some(mut place) = Place::new() else { return };
     let primary = place.primary("one").await;
     let replica = place.replica("two", &primary).await;
@@ -257,7 +257,7 @@ async fn a_standby_whose_promotion_was_given_up_starts_again() {
 /// The received WAL decides which standby becomes the next leader. The control file is updated only
 /// later.
 #[tokio::test]
-async fn a_standby_that_streams_no_more_knows_its_timeline() {
+async fn disconnected_standby_reports_its_timeline() {
     let Some(mut place) = Place::new() else { return };
     let first = place.primary("one").await;
     let next = place.replica("two", &first).await;
@@ -279,7 +279,7 @@ async fn a_standby_that_streams_no_more_knows_its_timeline() {
 }
 
 #[tokio::test]
-async fn a_killed_postmaster_is_noticed_and_restarted() {
+async fn killed_postmaster_is_detected_and_restarted() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     let watched = tokio::spawn({
@@ -311,7 +311,7 @@ async fn a_killed_postmaster_is_noticed_and_restarted() {
 
 /// After a reboot, the PID in a socket lock file may belong to another process of the same OS user.
 #[tokio::test]
-async fn a_lock_of_a_socket_with_a_pid_of_another_program_is_removed() {
+async fn socket_lock_file_with_reused_pid_is_removed() {
     use std::os::unix::process::CommandExt;
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
@@ -337,7 +337,7 @@ async fn a_lock_of_a_socket_with_a_pid_of_another_program_is_removed() {
 
 /// A server that is killed during startup leaves an empty lock file.
 #[tokio::test]
-async fn an_empty_lock_of_a_socket_is_removed() {
+async fn empty_socket_lock_file_is_removed() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
@@ -349,7 +349,7 @@ async fn an_empty_lock_of_a_socket_is_removed() {
 }
 
 #[tokio::test]
-async fn a_stop_escalates() {
+async fn stop_escalates_to_sigkill() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     let stopped = server.stop(StopMode::Immediate, None).await.expect("stop");
@@ -365,7 +365,7 @@ async fn a_stop_escalates() {
 }
 
 #[tokio::test]
-async fn a_diverged_primary_is_rewound() {
+async fn diverged_primary_is_rewound() {
     let Some(mut place) = Place::new() else { return };
     let one = place.primary("one").await;
     let two = place.replica("two", &one).await;
@@ -402,7 +402,7 @@ async fn a_diverged_primary_is_rewound() {
 /// decisions use the version of the binaries.
 /// Spec: EX-48.
 #[tokio::test]
-async fn without_pg_version_the_binaries_say_which_it_is() {
+async fn missing_pg_version_falls_back_to_binary_version() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
     assert!(server.major().await.expect("the version is known without any data") >= 13);
@@ -421,7 +421,7 @@ async fn without_pg_version_the_binaries_say_which_it_is() {
 /// recovery, which would turn the inconsistent backup into a primary.
 /// Spec: M-22.
 #[tokio::test]
-async fn a_backup_is_never_crash_recovered() {
+async fn base_backup_is_never_crash_recovered() {
     let Some(mut place) = Place::new() else { return };
     let one = place.primary("one").await;
     let two = place.replica("two", &one).await;
@@ -462,7 +462,7 @@ async fn a_backup_is_never_crash_recovered() {
 /// Two replicas each start timeline 2 independently. pg_rewind finds nothing to do until a further
 /// timeline starts, and then mixes the WAL files of the two.
 #[tokio::test]
-async fn a_timeline_of_the_same_number_is_told_apart() {
+async fn timeline_id_collision_is_detected() {
     let Some(mut place) = Place::new() else { return };
     let one = place.primary("one").await;
     let two = place.replica("two", &one).await;
@@ -507,7 +507,7 @@ async fn a_timeline_of_the_same_number_is_told_apart() {
 /// the test needs no privileges.
 /// Spec: PKG-2.
 #[tokio::test]
-async fn a_session_is_killed_for_memory_before_its_postmaster() {
+async fn oom_killer_prefers_backends_over_postmaster() {
     let Some(mut place) = Place::new() else { return };
     std::fs::write("/proc/self/oom_score_adj", "500").expect("raise the OOM score");
     let server = place.server("one");

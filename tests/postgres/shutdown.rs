@@ -19,7 +19,7 @@ const NEVER: Duration = Duration::from_secs(3600);
 
 /// Spec: SW-4.
 #[tokio::test]
-async fn an_archive_command_that_hangs_holds_up_no_stop() {
+async fn hung_archive_command_does_not_block_stop() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
@@ -56,7 +56,7 @@ async fn an_archive_command_that_hangs_holds_up_no_stop() {
 /// The client's walsender waits for space in the socket buffer, and the shutdown checkpoint waits
 /// for the walsender.
 #[tokio::test]
-async fn a_frozen_client_of_logical_decoding_holds_up_no_stop() {
+async fn frozen_logical_decoding_client_does_not_block_stop() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
@@ -89,7 +89,7 @@ async fn a_frozen_client_of_logical_decoding_holds_up_no_stop() {
 
 /// The client is not a standby, and it does not accept the WAL that its walsender has to send.
 #[tokio::test]
-async fn a_frozen_receiver_of_wal_holds_up_no_stop() {
+async fn frozen_pg_receivewal_does_not_block_stop() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     wait_for_ever(&server).await;
@@ -122,7 +122,7 @@ async fn a_frozen_receiver_of_wal_holds_up_no_stop() {
 /// Otherwise the shutdown checkpoint would wait for the replica's walsender, and the stop would
 /// have to be forced.
 #[tokio::test]
-async fn a_frozen_replica_under_load_holds_up_no_stop() {
+async fn frozen_replica_under_load_does_not_block_stop() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     let replica = place.replica("two", &server).await;
@@ -153,7 +153,7 @@ async fn value(server: &surus::host::postgres::Server, text: &str) -> String {
 /// Unarchived WAL is sent to the archive before the server's data is changed. While archiving is
 /// paused, that WAL stays pending and must be kept.
 #[tokio::test]
-async fn a_stopped_server_shows_how_it_archives() {
+async fn archive_command_is_read_from_stopped_server() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
     server.initdb(&[no_sync()], "boss", None).await.expect("initdb");
@@ -172,7 +172,7 @@ async fn a_stopped_server_shows_how_it_archives() {
 
 /// PostgreSQL does not start with a corrupt control file, and the LSN in it cannot be trusted.
 #[tokio::test]
-async fn a_control_file_with_a_flipped_bit_is_broken_data() {
+async fn control_file_with_flipped_bit_is_reported_as_broken() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
     server.initdb(&[no_sync()], "boss", None).await.expect("initdb");
@@ -187,7 +187,7 @@ async fn a_control_file_with_a_flipped_bit_is_broken_data() {
 
 /// If it were treated as a primary, it could accept writes without a comparison of its last LSN.
 #[tokio::test]
-async fn a_stopped_primary_with_a_signal_file_is_one_no_more() {
+async fn stopped_primary_with_signal_file_is_not_primary() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
     server.initdb(&[no_sync()], "boss", None).await.expect("initdb");
@@ -214,7 +214,7 @@ fn owned((name, value): (&str, &str)) -> (String, String) {
 /// forever, because SIGINT only cancels its statement. A reload during the crash recovery before
 /// pg_rewind would also remove pg_rewind's `restore_command`.
 #[tokio::test]
-async fn a_server_of_one_session_is_no_postmaster() {
+async fn single_user_server_is_not_treated_as_postmaster() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
     server.initdb(&[no_sync()], "boss", None).await.expect("initdb");

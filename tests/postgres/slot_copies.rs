@@ -26,7 +26,7 @@ async fn consume(server: &Server) -> u32 {
 /// nothing until both had finished.
 /// Spec: SL-21.
 #[tokio::test]
-async fn a_copied_slot_misses_nothing_beside_long_transactions() {
+async fn copied_slot_misses_no_changes_with_long_transactions() {
     let Some(mut place) = Place::new() else { return };
     let one = place.primary("one").await;
     if one.version().await.expect("a version").has(Feature::FAILOVER_SLOTS) {

@@ -50,7 +50,7 @@ pub async fn created(dir: &Path, more: &str) -> Real {
 /// Otherwise, after a full cluster stop, every start would give the archive a minute and be
 /// abandoned after ten seconds, forever.
 #[actix::test]
-async fn a_start_while_nobody_leads_waits_for_no_archive_that_hangs() {
+async fn start_without_leader_does_not_wait_for_hung_archive() {
     let Some(place) = Place::new() else { return };
     let more = "  parameters: {archive_mode: 'on', archive_command: 'exec sleep 600'}\n";
     let mut site = created(place.dir.path(), more).await;
@@ -78,7 +78,7 @@ async fn a_start_while_nobody_leads_waits_for_no_archive_that_hangs() {
 /// Otherwise an unavailable archive, and the disk that filled up as a result, would keep the
 /// cluster down.
 #[actix::test]
-async fn a_start_while_nobody_leads_needs_no_room_for_waiting_wal() {
+async fn start_without_leader_needs_no_space_for_pending_wal() {
     let Some(place) = Place::new() else { return };
     let more = "  parameters: {archive_mode: 'on', archive_command: 'false'}\n";
     let mut site = created(place.dir.path(), more).await;
@@ -97,7 +97,7 @@ async fn a_start_while_nobody_leads_needs_no_room_for_waiting_wal() {
 /// A standby leaves archiving to its leader, which treats all the WAL that it received as already
 /// archived.
 #[actix::test]
-async fn a_former_primary_archives_what_waits_before_it_follows() {
+async fn former_primary_archives_pending_wal_before_following() {
     let Some(place) = Place::new() else { return };
     let archive = place.archive();
     let to = archive.display();
@@ -119,7 +119,7 @@ async fn a_former_primary_archives_what_waits_before_it_follows() {
 /// During a start, periodic maintenance finds no server to reload and would treat the change as
 /// applied.
 #[actix::test]
-async fn a_configuration_that_comes_during_a_start_is_not_forgotten() {
+async fn config_change_during_start_is_not_lost() {
     let Some(place) = Place::new() else { return };
     let mut site = created(place.dir.path(), "").await;
     must(&mut site, stop(StopMode::Fast)).await;
@@ -148,7 +148,7 @@ async fn a_configuration_that_comes_during_a_start_is_not_forgotten() {
 /// The guard may have stopped the server while the daemon was down. That is not a failure of the
 /// cluster being bootstrapped.
 #[actix::test]
-async fn a_step_of_the_creation_starts_the_server_that_it_needs() {
+async fn bootstrap_step_restarts_stopped_server() {
     let Some(place) = Place::new() else { return };
     // This line continues the `authentication` section.
     let more = "    rewind: {username: mender, password: c-secret}\n";
@@ -172,7 +172,7 @@ async fn a_step_of_the_creation_starts_the_server_that_it_needs() {
 /// PostgreSQL runs `restore_command` before it accepts connections, so no node could become leader
 /// after a full cluster stop. Source: zalando/spilo#723, wal-g/wal-g#1198.
 #[actix::test]
-async fn a_standby_starts_though_its_restore_command_hangs() {
+async fn standby_starts_despite_hung_restore_command() {
     let Some(place) = Place::new() else { return };
     let more = "  recovery_conf: {restore_command: 'exec sleep 600'}\n";
     let mut site = created(place.dir.path(), more).await;
@@ -198,7 +198,7 @@ async fn a_standby_starts_though_its_restore_command_hangs() {
 /// `timeout -s KILL` terminates the command this way, which makes PostgreSQL exit. Once the leader
 /// is lost, no standby could otherwise restart and no member could become leader.
 #[actix::test]
-async fn a_standby_starts_though_its_restore_command_is_killed() {
+async fn standby_starts_despite_killed_restore_command() {
     let Some(place) = Place::new() else { return };
     let more = "  recovery_conf: {restore_command: 'kill -9 $$'}\n";
     let mut site = created(place.dir.path(), more).await;
@@ -212,7 +212,7 @@ async fn a_standby_starts_though_its_restore_command_is_killed() {
 /// If the daemon restarts while the leader's server is in recovery, the server must not be treated
 /// as writable yet.
 #[actix::test]
-async fn a_start_that_is_resumed_waits_for_the_end_of_recovery() {
+async fn resumed_start_waits_for_end_of_recovery() {
     let Some(place) = Place::new() else { return };
     let mut site = created(place.dir.path(), "").await;
     must(&mut site, stop(StopMode::Fast)).await;
@@ -237,7 +237,7 @@ async fn a_start_that_is_resumed_waits_for_the_end_of_recovery() {
 /// Otherwise a base backup that may have taken hours would be discarded and repeated for as long as
 /// the port is in use.
 #[actix::test]
-async fn a_port_in_use_is_no_fault_of_the_data() {
+async fn port_in_use_is_not_blamed_on_data() {
     let Some(place) = Place::new() else { return };
     // With the logging collector enabled, the reason is in the collector's log file.
     let more = "  parameters: {logging_collector: 'on'}\n";

@@ -56,7 +56,7 @@ async fn put_in_force(site: &mut Real, names: &str) {
 /// The former leader may be relied on only while the new leader has acknowledged no commit.
 /// Spec: QC-22, QC-23.
 #[actix::test]
-async fn strict_mode_acknowledges_nothing_from_the_first_commit_of_a_new_leader_on() {
+async fn strict_mode_blocks_first_commit_of_new_leader() {
     let Some(place) = Place::new() else { return };
     let mut site = synchronous_primary(&place, true).await;
     for operation in [stop(StopMode::Fast), standby(), Operation::Promote { timeline: 0 }] {
@@ -109,7 +109,7 @@ async fn names_go_once_postgresql_has_read_it(site: &mut Real) {
 /// A value that `SHOW` reports takes effect only after the checkpointer has read it. A restarted
 /// daemon must also keep the names that the replicated state relies on.
 #[actix::test]
-async fn synchronous_names_are_in_force_when_they_are_said_to_be_and_stay() {
+async fn sync_names_are_confirmed_only_when_effective_and_persist() {
     let Some(place) = Place::new() else { return };
     let mut site = synchronous_primary(&place, false).await;
     let server = site.0.server().expect("the node has a server");
@@ -148,7 +148,7 @@ async fn synchronous_names_are_in_force_when_they_are_said_to_be_and_stay() {
 /// Committing a prepared transaction is quick and may be acknowledged before the next check
 /// (promise P2).
 #[tokio::test]
-async fn a_prepared_transaction_counts_as_one_that_has_ended() {
+async fn prepared_transaction_is_treated_as_finished() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
     server.initdb(&[no_sync()], "boss", server.connection.password.as_ref()).await.expect("initdb");
@@ -174,7 +174,7 @@ async fn a_prepared_transaction_counts_as_one_that_has_ended() {
 /// Otherwise clients would hang for seconds after a leader change, until the standby's next
 /// periodic status report.
 #[tokio::test]
-async fn a_commit_ends_when_its_new_standby_has_it_already() {
+async fn waiting_commit_is_released_when_new_standby_already_has_it() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     let standby = place.replica("two", &server).await;

@@ -38,7 +38,7 @@ fn changed(needle: &str, line: &str) -> String {
 
 /// Users start from a copy of the example.
 #[test]
-fn the_example_in_the_documents_is_sound() {
+fn documented_example_is_valid() {
     let page = include_str!("../../docs/configuration.md");
     let example = page.split("```").find_map(|part| part.strip_prefix("yaml\n"));
     let warnings = read(example.expect("an example")).expect("the example is valid").warnings;
@@ -47,7 +47,7 @@ fn the_example_in_the_documents_is_sound() {
 }
 
 #[test]
-fn what_has_no_effect_is_said_with_its_line() {
+fn ineffective_settings_warn_with_line_number() {
     let warnings = read(SAMPLE).expect("the sample is valid").warnings;
     let expected = [
         ("traceback_level", "log.traceback_level"),
@@ -66,7 +66,7 @@ fn what_has_no_effect_is_said_with_its_line() {
 /// Without a Unix socket, Surus connects from 127.0.0.1, which the sample's pg_hba rules do not
 /// admit.
 #[test]
-fn rules_that_shut_surus_out_are_told_with_their_line() {
+fn pg_hba_that_locks_out_surus_warns_with_line_number() {
     let warned = |text: &str, start: &str| {
         let warnings = read(text).expect("valid").warnings;
         assert!(warnings.iter().any(|said| said.starts_with(start)), "{start}: {warnings:#?}");
@@ -95,7 +95,7 @@ fn rules_that_shut_surus_out_are_told_with_their_line() {
 
 /// Otherwise bootstrap would never succeed although `validate` reported nothing.
 #[test]
-fn a_word_that_libpq_does_not_know_is_told_with_its_line() {
+fn invalid_libpq_option_value_warns_with_line_number() {
     let text = changed("sslmode: prefer", "      sslmode: verify_full");
     let (said, line) = (read(&text).expect("valid").warnings.join("\n"), line_of("sslmode"));
     let start = format!("surus.yml:{line}: postgresql.authentication.replication.sslmode: has");
@@ -103,7 +103,7 @@ fn a_word_that_libpq_does_not_know_is_told_with_its_line() {
 }
 
 #[test]
-fn dynamic_and_local_settings_become_one() {
+fn dynamic_and_local_settings_are_merged() {
     let config = read(SAMPLE).expect("the sample is valid");
     let dynamic = Dynamic::from_value(config.bootstrap.as_ref().map(|b| &b.dcs));
     assert_eq!((dynamic.ttl_ms, dynamic.warnings.len()), (30_000, 0));
@@ -114,7 +114,7 @@ fn dynamic_and_local_settings_become_one() {
 }
 
 #[test]
-fn no_secret_is_in_a_dump() {
+fn dump_contains_no_secrets() {
     let config = read(SAMPLE).expect("the sample is valid");
     let dump = redacted(&config).to_string();
     assert!(!dump.contains("geheim") && dump.contains("<secret>"), "{dump}");
@@ -122,7 +122,7 @@ fn no_secret_is_in_a_dump() {
 }
 
 #[test]
-fn without_postgresql_a_node_is_a_witness() {
+fn node_without_postgresql_section_is_witness() {
     let config = read(WITNESS).expect("valid");
     assert!(config.postgresql.is_none() && config.bootstrap.is_none());
     assert_eq!(config.raft.bind_addr, config.raft.self_addr);
@@ -131,7 +131,7 @@ fn without_postgresql_a_node_is_a_witness() {
 
 /// Spec: EX-33.
 #[test]
-fn all_faults_come_at_once_each_with_its_line() {
+fn all_errors_are_reported_with_line_numbers() {
     let text = "scope: [x]\nname: n\nrestapi:\n  listen: a:b\nraft:\n  data_dir: /r\n\
                 postgresql:\n  listen: 0.0.0.0:5432\n  data_dir: pgdata\n  use_pg_rewind: maybe\n";
     let found = faults(text);
@@ -152,7 +152,7 @@ fn all_faults_come_at_once_each_with_its_line() {
 }
 
 #[test]
-fn raft_is_asked_for() {
+fn raft_section_is_required() {
     let found = faults("scope: s\nname: n\nrestapi: {listen: 1.1.1.1:8008}\netcd: {host: x}\n");
     assert_eq!(found.len(), 1, "{found:#?}");
     assert!(found[0].contains("raft: is missing"));
@@ -160,7 +160,7 @@ fn raft_is_asked_for() {
 
 /// The data directory is emptied before a new base backup, which deletes everything inside it.
 #[test]
-fn the_state_directory_does_not_lie_in_the_data() {
+fn state_dir_inside_data_dir_is_rejected() {
     let with = |state: &str| {
         let users = "{superuser: {username: a}, replication: {username: b}}";
         let text = WITNESS.replace("/r,", &format!("{state},"));
@@ -178,7 +178,7 @@ fn the_state_directory_does_not_lie_in_the_data() {
 /// The daemon removes files created by PostgreSQL's OS user from its directories, which would
 /// delete the entire data directory.
 #[test]
-fn the_data_do_not_lie_in_a_directory_of_surus() {
+fn data_dir_inside_surus_directory_is_rejected() {
     let with = |data_dir: &str| {
         let users = "{superuser: {username: a}, replication: {username: b}}";
         faults(&format!(
@@ -199,7 +199,7 @@ fn the_data_do_not_lie_in_a_directory_of_surus() {
 }
 
 #[test]
-fn the_environment_wins_and_is_named_when_it_is_wrong() {
+fn environment_overrides_file_and_is_named_in_errors() {
     let env = |pairs: &[(&str, &str)]| -> BTreeMap<String, String> {
         pairs.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect()
     };
@@ -220,7 +220,7 @@ fn the_environment_wins_and_is_named_when_it_is_wrong() {
 }
 
 #[test]
-fn later_files_win_and_faults_name_their_own_file() {
+fn later_file_overrides_and_errors_name_their_file() {
     let parts = [
         ("a.yml".to_string(), WITNESS.to_string()),
         ("b.yml".to_string(), "name: later\nlog: {level: LOUD}\n".to_string()),
@@ -232,7 +232,7 @@ fn later_files_win_and_faults_name_their_own_file() {
 }
 
 #[test]
-fn a_protection_that_cannot_be_given_is_refused_or_spoken_of() {
+fn unusable_tls_settings_are_rejected_or_warned_about() {
     let with = |keys: &str| WITNESS.replace("8008}", &format!("8008, {keys}}}"));
     assert!(faults(&with("verify_client: required"))[0].contains("needs restapi.certfile"));
     let by_nobody = faults(&with("certfile: /x.crt, verify_client: optional"));
@@ -252,7 +252,7 @@ fn a_protection_that_cannot_be_given_is_refused_or_spoken_of() {
 /// spelling of its name. If the node's address were counted as another node, the majority would
 /// grow and a single node could not form a cluster.
 #[test]
-fn the_own_address_is_no_partner_in_any_spelling() {
+fn own_address_is_excluded_from_partners_in_any_case() {
     let raft = "self_addr: 'DB1:2222', password: sixteen-and-more, \
         partner_addrs: ['db1:2222', 'db2:2222', 'DB2:2222']";
     let config = read(&WITNESS.replace("self_addr: 10.0.0.1:2222", raft)).expect("valid");
@@ -264,7 +264,7 @@ fn the_own_address_is_no_partner_in_any_spelling() {
 /// other hosts can connect.
 /// Spec: SEC-5, SEC-13.
 #[test]
-fn a_raft_password_is_asked_for_where_others_can_connect() {
+fn raft_password_is_required_for_remote_access() {
     let with = |raft: &str| WITNESS.replace("self_addr: 10.0.0.1:2222", raft);
     let others = with("self_addr: 10.0.0.1:2222, partner_addrs: ['10.0.0.2:2222']");
     assert!(faults(&others)[0].contains("raft.password: is missing"), "{:?}", faults(&others));
@@ -286,7 +286,7 @@ fn a_raft_password_is_asked_for_where_others_can_connect() {
 }
 
 #[test]
-fn odd_dynamic_values_are_warned_of_where_they_stand() {
+fn unknown_dynamic_key_warns_with_line_number() {
     let config = read(&changed("loop_wait: 10", "    loop_wiat: 10")).expect("still valid");
     let line = line_of("loop_wait: 10");
     let start = format!("surus.yml:{line}: bootstrap.dcs.loop_wiat: is unknown");
@@ -294,7 +294,7 @@ fn odd_dynamic_values_are_warned_of_where_they_stand() {
 }
 
 #[test]
-fn the_pgpass_file_is_at_home_unless_named() {
+fn pgpass_defaults_to_home_directory() {
     let text: String =
         SAMPLE.lines().filter(|l| !l.contains("pgpass:")).collect::<Vec<_>>().join("\n");
     let postgresql = read(&text).expect("valid").postgresql.expect("postgresql");
@@ -303,7 +303,7 @@ fn the_pgpass_file_is_at_home_unless_named() {
 
 /// Spec: PA-21, PA-48.
 #[test]
-fn a_cluster_does_not_begin_with_a_pause() {
+fn pause_in_bootstrap_dcs_is_rejected() {
     let begins = |pause: &str| format!("{WITNESS}bootstrap:\n  dcs:\n    pause: {pause}\n");
     let found = faults(&begins("true"));
     assert!(

@@ -309,7 +309,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 512, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn replica_build_ends(link_profile in link_profile(), methods in 0..5u8) {
+    fn replica_build_terminates(link_profile in link_profile(), methods in 0..5u8) {
         let operator = WipePermission::Operator { what: "reinit".into() };
         let link_profile = LinkProfile { failures: link_profile.failures / 4, ..link_profile };
         let mut world = World::new(link_profile, build(methods, operator.clone()), replica_build_situation);
@@ -344,7 +344,7 @@ proptest! {
 
     /// An operator's cancel request takes effect in every state.
     #[test]
-    fn replica_build_can_be_called_off(link_profile in link_profile(), inputs in 0..60usize) {
+    fn replica_build_can_be_canceled(link_profile in link_profile(), inputs in 0..60usize) {
         let permission = WipePermission::OwnLeftovers;
         let mut world = World::new(link_profile, build(2, permission), replica_build_situation);
         for _ in 0..inputs {
@@ -390,7 +390,7 @@ fn owns_what_it_removes(
 
 /// A chart's tables are indexed by the numbers of its names.
 #[test]
-fn the_number_of_a_name_is_its_place_in_the_chart() {
+fn state_index_matches_position_in_chart() {
     for (place, &(state, name)) in State::ALL.iter().enumerate() {
         assert_eq!((state.index(), state.text()), (place, name));
     }

@@ -129,7 +129,7 @@ fn says_as_much(before: &Value, now: &Value) -> bool {
 /// parsed never becomes the leader.
 /// Spec: CON-25.
 #[test]
-fn members_of_two_versions_understand_each_other() {
+fn peer_messages_are_compatible_across_versions() {
     for message in MESSAGES.into_iter().chain([FACTS]) {
         let [before, now] = again::<PeerMessage>(message);
         assert!(says_as_much(&before, &now), "{before}\nis now\n{now}");
@@ -141,7 +141,7 @@ fn members_of_two_versions_understand_each_other() {
 /// A member halts at a log entry that it cannot parse or that contains unknown fields.
 /// Spec: CON-25.
 #[test]
-fn the_log_has_one_form_in_two_versions() {
+fn log_format_is_identical_across_versions() {
     for command in COMMANDS {
         let entry = format!(r#"{{"origin": 2, "ticket": 7, "command": {command}}}"#);
         let [before, now] = again::<Proposal>(&entry);
@@ -153,7 +153,7 @@ fn the_log_has_one_form_in_two_versions() {
 
 /// Otherwise the node could vote twice or form a second cluster. Promise P3.
 #[test]
-fn a_node_remembers_its_votes_over_an_upgrade() {
+fn founding_record_survives_upgrade() {
     let [before, now] = again::<FoundingRecord>(RECORD);
     assert_eq!(before, now);
 }

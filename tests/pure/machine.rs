@@ -67,7 +67,7 @@ fn done(visit: u64) -> Input<ReplicaBuild> {
 }
 
 #[test]
-fn a_record_is_written_at_creation_before_the_first_work() {
+fn start_persists_record_before_first_effect() {
     let (machine, step) = Machine::start(knowledge());
     let mut journal = Memory::default();
     let effects = step.persist(&mut journal).expect("the in-memory journal does not fail");
@@ -86,7 +86,7 @@ fn a_record_is_written_at_creation_before_the_first_work() {
 }
 
 #[test]
-fn nothing_is_done_that_could_not_be_written() {
+fn failed_persist_yields_no_effects() {
     let (mut machine, mut journal, _) = clearing();
     journal.full = true;
     let step = machine.handle(done(3)).expect("clearing is done");
@@ -95,7 +95,7 @@ fn nothing_is_done_that_could_not_be_written() {
 }
 
 #[test]
-fn leaving_cancels_and_arriving_begins() {
+fn transition_cancels_old_operation_and_starts_new_one() {
     let (mut machine, mut journal, _) = clearing();
     let step = machine.handle(done(3)).expect("clearing is done");
     let effects = step.persist(&mut journal).expect("the in-memory journal does not fail");
@@ -114,7 +114,7 @@ fn leaving_cancels_and_arriving_begins() {
 }
 
 #[test]
-fn answers_to_an_earlier_visit_are_dropped() {
+fn results_of_earlier_visit_are_dropped() {
     let (mut machine, _, _) = clearing();
     let step = machine.handle(done(3)).expect("clearing is done");
     assert_eq!(step.record.visit, 4);
@@ -131,7 +131,7 @@ fn answers_to_an_earlier_visit_are_dropped() {
 }
 
 #[test]
-fn what_is_for_no_edge_here_leaves_no_trace() {
+fn input_without_transition_is_not_recorded() {
     let (mut machine, _, _) = clearing();
     assert!(machine.handle(situation_changed()).is_none(), "the situation is unchanged");
     assert!(machine.handle(Input::Elapsed { visit: 3, delay: Delay::RetryDelay }).is_none());
@@ -139,7 +139,7 @@ fn what_is_for_no_edge_here_leaves_no_trace() {
 }
 
 #[test]
-fn failures_and_timeouts_say_why() {
+fn failure_and_timeout_record_their_cause() {
     let (mut machine, _, _) = clearing();
     let problem = format!("no space left {}", "x".repeat(10_000));
     let step = machine
@@ -161,7 +161,7 @@ fn failures_and_timeouts_say_why() {
 }
 
 #[test]
-fn only_what_runs_is_cancelled() {
+fn cancel_is_emitted_only_for_running_work() {
     let (mut machine, _) = Machine::start(knowledge());
     let known = (machine.explain(&situation_changed()), machine.explain(&done(1)));
     assert_eq!(known, (vec![("source_available", true)], vec![]));
@@ -177,7 +177,7 @@ fn only_what_runs_is_cancelled() {
 }
 
 #[test]
-fn nothing_moves_what_has_ended() {
+fn finished_machine_ignores_inputs() {
     let (mut machine, _, _) = clearing();
     let step = machine.handle(Input::Event(Event::Cancel)).expect("the cancel event is handled");
     assert_eq!(step.record.to, "cancelled");
@@ -186,7 +186,7 @@ fn nothing_moves_what_has_ended() {
 }
 
 #[test]
-fn a_resumed_machine_begins_its_work_under_a_new_visit() {
+fn resumed_machine_restarts_operation_with_new_visit() {
     let (_, journal, effects) = clearing();
     let text = serde_json::to_string(&journal.records[2]).expect("a record is JSON");
     let record = serde_json::from_str(&text).expect("a record can be read back");
@@ -200,7 +200,7 @@ fn a_resumed_machine_begins_its_work_under_a_new_visit() {
 }
 
 #[test]
-fn a_state_that_is_gone_or_cannot_be_rested_in_becomes_the_initial_one() {
+fn unknown_or_non_resting_state_resumes_in_initial_state() {
     for gone in ["copying_v1", "building", "preparing"] {
         let (_, mut journal, _) = clearing();
         let mut record = journal.records.remove(0);
@@ -213,7 +213,7 @@ fn a_state_that_is_gone_or_cannot_be_rested_in_becomes_the_initial_one() {
 }
 
 #[test]
-fn a_machine_says_what_it_waits_for() {
+fn machine_reports_what_it_waits_for() {
     let (machine, _) = Machine::start(knowledge());
     assert_eq!((machine.state(), machine.is_working()), (State::Waiting, false));
     assert_eq!(machine.waiting_for(), "topology_changed, cancel, after leaderless_delay");
@@ -358,7 +358,7 @@ impl Journal<stays::Stays> for Nowhere {
 }
 
 #[test]
-fn an_edge_without_target_is_written_and_leaves_the_work_alone() {
+fn targetless_transition_is_recorded_and_keeps_operation() {
     let (mut machine, _) = Machine::start(stays::Stays::default());
     let step = machine.handle(Input::Event(7)).expect("a new value is a change");
     assert_eq!((step.record.seq, step.record.visit, step.record.knowledge.note), (2, 1, 7));
@@ -368,7 +368,7 @@ fn an_edge_without_target_is_written_and_leaves_the_work_alone() {
 }
 
 #[test]
-fn a_level_that_is_repeated_is_not_written_again() {
+fn repeated_event_without_change_is_not_recorded() {
     let (mut machine, _) = Machine::start(stays::Stays::default());
     assert!(machine.handle(Input::Event(7)).is_some());
     assert!(machine.handle(Input::Event(7)).is_none());
@@ -376,7 +376,7 @@ fn a_level_that_is_repeated_is_not_written_again() {
 }
 
 #[test]
-fn an_edge_to_the_state_itself_starts_the_work_again() {
+fn self_transition_restarts_operation() {
     let (mut machine, _) = Machine::start(stays::Stays::default());
     let failed = Input::Failed { visit: 1, problem: "no".into() };
     let step = machine.handle(failed).expect("the operation is retried");

@@ -9,7 +9,7 @@ fn member(key: Option<NodeKey>) -> Member {
 
 /// An older receiver halts on a `Member` that contains a key.
 #[test]
-fn a_key_travels_beside_the_member_and_a_token_only_with_its_owner() {
+fn join_sends_key_separately_and_token_only_from_owner() {
     let (key, token) = (NodeKey([1; 32]), NodeKey([2; 32]));
     let join = PeerMessage::join(7, member(Some(key)));
     let told = |message: PeerMessage| match message {
@@ -22,7 +22,7 @@ fn a_key_travels_beside_the_member_and_a_token_only_with_its_owner() {
 }
 
 #[test]
-fn a_node_outside_may_only_ask_for_itself_or_found() {
+fn unknown_node_may_send_only_own_join_and_founding_messages() {
     let join = PeerMessage::join(7, member(None));
     assert!(join.is_of_strangers(7) && !join.is_of_strangers(8));
     for founding in [
@@ -40,7 +40,7 @@ fn a_node_outside_may_only_ask_for_itself_or_found() {
 }
 
 #[test]
-fn a_member_is_named_with_its_key_once_the_log_has_it() {
+fn address_book_entry_includes_key_when_known() {
     let key = NodeKey([1; 32]);
     let named = [None, Some(key)].map(|key| Named::from(&member(key)));
     assert!(named.iter().all(|named| named.addr() == "a:1"));

@@ -85,7 +85,7 @@ fn written(dir: &Path, bin: &Path, given: Value, recovery: &Parameters) -> Param
 
 /// Spec: PR-7.
 #[test]
-fn the_service_of_kerberos_is_in_every_connection_string() {
+fn krbsrvname_is_in_every_connection_string() {
     let own = postgresql(&node(Path::new("/d"), "  krbsrvname: db\n"));
     let at = HostPort { host: "h".into(), port: 1 };
     for user in [&own.superuser, &own.replication] {
@@ -95,7 +95,7 @@ fn the_service_of_kerberos_is_in_every_connection_string() {
 }
 
 #[test]
-fn the_server_reads_every_value_as_it_was_meant() {
+fn postgres_parses_generated_values_unchanged() {
     let dir = TempDir::new().expect("a directory");
     let Some(bin) = bin_dir(dir.path()) else { return };
     let command = "cp '%p' \"/a b/%f\" \\ && printf 'x\\n'\nexit";
@@ -130,7 +130,7 @@ fn the_server_reads_every_value_as_it_was_meant() {
 }
 
 #[test]
-fn the_server_says_which_parameters_it_refuses() {
+fn postgres_reports_rejected_parameters() {
     let dir = TempDir::new().expect("a directory");
     let Some(bin) = bin_dir(dir.path()) else { return };
     let file = dir.path().join("c.conf");
@@ -147,7 +147,7 @@ fn the_server_says_which_parameters_it_refuses() {
 }
 
 #[test]
-fn libpq_reads_our_connection_strings() {
+fn libpq_parses_generated_connection_strings() {
     let dir = TempDir::new().expect("a directory");
     let Some(bin) = bin_dir(dir.path()) else { return };
     let user = PgUser { username: "a 'b\\".into(), ..PgUser::default() };
@@ -161,7 +161,7 @@ fn libpq_reads_our_connection_strings() {
 
 /// Spec: A-5, EX-7.
 #[test]
-fn the_host_is_checked_and_faults_have_lines() {
+fn host_check_errors_have_line_numbers() {
     let dir = TempDir::new().expect("a directory");
     fs::write(dir.path().join("data"), "a file").expect("written");
     fs::create_dir(dir.path().join("pgpass")).expect("made");
@@ -187,7 +187,7 @@ fn the_host_is_checked_and_faults_have_lines() {
 
 /// Spec: A-5.
 #[test]
-fn a_data_directory_must_be_empty_or_whole() {
+fn data_directory_must_be_empty_or_complete() {
     let dir = TempDir::new().expect("a directory");
     let Some(bin) = bin_dir(dir.path()) else { return };
     let data = dir.path().join("data");
@@ -208,7 +208,7 @@ fn a_data_directory_must_be_empty_or_whole() {
 }
 
 #[test]
-fn a_port_in_use_is_a_fault() {
+fn port_in_use_is_an_error() {
     let dir = TempDir::new().expect("a directory");
     let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = taken.local_addr().expect("an address").port();
@@ -224,7 +224,7 @@ fn a_port_in_use_is_a_fault() {
 }
 
 #[test]
-fn a_directory_of_files_is_read_in_order_and_a_missing_one_is_a_fault() {
+fn config_directory_is_read_in_order_and_missing_file_fails() {
     let dir = TempDir::new().expect("a directory");
     let conf = dir.path().join("conf");
     fs::create_dir(&conf).expect("made");

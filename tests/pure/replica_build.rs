@@ -157,7 +157,7 @@ fn from(member: &str) -> Option<String> {
 
 /// Spec: M-5, M-18, M-19, M-20, M-23, EX-60, EX-61, EX-62.
 #[test]
-fn whatever_fails_the_next_method_has_its_turn() {
+fn any_failure_advances_to_next_method() {
     let mut build = started(&["one", "two", "three", "four"]);
     assert_eq!(build.copying().0, "one");
     assert_eq!(build.failed("exit code 3"), State::Checking);
@@ -191,7 +191,7 @@ fn whatever_fails_the_next_method_has_its_turn() {
 
 /// Spec: S-1, S-3, BB-5, EX-63.
 #[test]
-fn the_second_best_source_has_its_turn_within_the_attempt() {
+fn second_best_source_is_tried_within_same_attempt() {
     let mut build = started(&["basebackup", "restore"]);
     assert_eq!(build.copying(), ("basebackup".into(), from("tagged")));
     build.failed("connection lost");
@@ -209,7 +209,7 @@ fn the_second_best_source_has_its_turn_within_the_attempt() {
 
 /// Otherwise two unusable sources could alternate and the leader would never be tried. Promise P7.
 #[test]
-fn a_method_that_is_tried_once_in_a_round_gets_to_every_source() {
+fn single_try_method_rotates_through_all_sources() {
     let mut offers = offers();
     offers.insert(1, offer("late", OfferKind::CloneFrom));
     let mut build = Build::new(vec![method("restore")], ReinitOptions::default());
@@ -223,7 +223,7 @@ fn a_method_that_is_tried_once_in_a_round_gets_to_every_source() {
 
 /// Spec: M-5, NL-4, EX-60.
 #[test]
-fn the_pauses_grow_and_differ_between_nodes() {
+fn retry_delays_grow_and_differ_between_nodes() {
     let mut pauses = vec![];
     let mut build = started(&["one"]);
     for _ in 0..12 {
@@ -248,7 +248,7 @@ fn the_pauses_grow_and_differ_between_nodes() {
 
 /// Spec: M-16, M-17, RI-3.
 #[test]
-fn keep_data_means_keep_also_when_everything_failed() {
+fn keep_data_method_never_clears_even_after_failures() {
     let delta = Method { keep_data: true, ..method("delta") };
     let mut build = Build::new(vec![delta.clone()], ReinitOptions::default());
     for _ in 0..3 {
@@ -276,7 +276,7 @@ fn keep_data_means_keep_also_when_everything_failed() {
 
 /// The data to be removed may be needed by the other members when their leader is gone.
 #[test]
-fn a_copy_is_not_removed_while_nobody_leads() {
+fn existing_data_is_not_removed_without_leader() {
     let mut build = Build::asked(vec![method("basebackup")]);
     assert_eq!(
         build.situation_changed(None, &offers()),
@@ -299,7 +299,7 @@ fn a_copy_is_not_removed_while_nobody_leads() {
 
 /// Spec: NL-1, NL-4, M-4, S-4.
 #[test]
-fn without_a_leader_only_what_needs_none_is_run() {
+fn only_no_leader_methods_run_without_leader() {
     let backup = Method { no_leader: true, ..method("backup") };
     let wal_e = Method { no_leader: true, ..method("wal_e") };
     let methods = vec![method("basebackup"), backup, method("rsync"), wal_e];
@@ -329,7 +329,7 @@ fn without_a_leader_only_what_needs_none_is_run() {
 
 /// Spec: NL-2, NL-3.
 #[test]
-fn with_a_leader_such_a_method_is_an_ordinary_one() {
+fn no_leader_method_uses_source_when_leader_exists() {
     let backup = Method { no_leader: true, ..method("backup") };
     let mut build = Build::new(vec![backup], ReinitOptions::default());
     build.situation_changed(Some("lead"), &offers());
@@ -345,7 +345,7 @@ fn with_a_leader_such_a_method_is_an_ordinary_one() {
 }
 
 #[test]
-fn a_healthy_member_is_copied_when_nobody_leads_for_a_while() {
+fn healthy_member_is_source_after_leaderless_delay() {
     let others = [offer("other", OfferKind::Member)];
     let mut build = Build::new(vec![], ReinitOptions::default());
     assert_eq!(build.situation_changed(None, &others), State::Waiting);
@@ -356,7 +356,7 @@ fn a_healthy_member_is_copied_when_nobody_leads_for_a_while() {
 
 /// Spec: S-5, EX-65.
 #[test]
-fn a_copy_outlives_its_leader_and_follows_whoever_leads_then() {
+fn build_survives_leader_change_and_follows_new_leader() {
     let mut build = started(&["basebackup"]);
     build.copying();
     assert_eq!(build.situation_changed(None, &[]), State::Copying);
@@ -374,7 +374,7 @@ fn a_copy_outlives_its_leader_and_follows_whoever_leads_then() {
 /// the meantime. Otherwise the build would wait for replication from no upstream (simulator seed
 /// 206).
 #[test]
-fn a_leader_that_is_heard_of_while_the_copy_starts_is_no_upstream_yet() {
+fn leader_announced_during_start_is_not_yet_upstream() {
     let mut build = started(&["basebackup"]);
     build.copying();
     let leader = Some("other".to_owned());
@@ -401,7 +401,7 @@ fn a_leader_that_is_heard_of_while_the_copy_starts_is_no_upstream_yet() {
 /// The base backup was taken from the old leader and may contain WAL that the new leader never had.
 /// Such a replica would never stream, so its history has to be compared.
 #[test]
-fn a_copy_that_was_begun_under_another_lease_is_compared() {
+fn build_started_under_older_lease_is_compared() {
     for (epoch, left) in [(1, State::CatchingUp), (2, State::Copied)] {
         let mut build = started(&["basebackup"]);
         build.copying();
@@ -415,7 +415,7 @@ fn a_copy_that_was_begun_under_another_lease_is_compared() {
 
 /// Spec: RI-1, RI-3, RI-4, M-3.
 #[test]
-fn what_the_operator_asked_for_holds_until_it_is_done() {
+fn reinit_options_apply_until_build_finishes() {
     let methods = || vec![method("restore"), method("basebackup")];
     let reinit = ReinitOptions { from_leader: true, ..ReinitOptions::default() };
     let mut build = Build::new(methods(), reinit);
@@ -445,7 +445,7 @@ fn what_the_operator_asked_for_holds_until_it_is_done() {
 /// The only method cannot work, and the operator configures `basebackup` instead. The build must
 /// not stay with the method that it started with, including after a daemon restart. Promise P7.
 #[test]
-fn a_build_takes_the_methods_that_are_configured_by_now() {
+fn build_picks_up_newly_configured_methods() {
     let mut build = started(&["broken"]);
     assert_eq!(build.copying().0, "broken");
     build.configured = vec![method("restore"), method("basebackup")];
@@ -481,7 +481,7 @@ fn a_build_takes_the_methods_that_are_configured_by_now() {
 
 /// A standby cluster that follows only an archive has no server to copy from.
 #[test]
-fn the_leader_of_a_standby_cluster_copies_from_its_remote() {
+fn standby_leader_copies_from_remote_primary() {
     let topology = |host: Option<&str>| {
         let lease = LeaseStatus::Mine { epoch: 1, creates: false };
         let remote = Some(Remote { source: host.map(source), methods: vec![] });
@@ -498,7 +498,7 @@ fn the_leader_of_a_standby_cluster_copies_from_its_remote() {
 }
 
 #[test]
-fn the_phases_of_a_build_are_shown_in_words() {
+fn build_phases_have_readable_names() {
     let mut build = started(&["one", "two"]);
     build.copying();
     build.failed("no");

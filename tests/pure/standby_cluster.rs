@@ -4,7 +4,7 @@ use surus::pure::cluster::state::{ClusterState, Standby};
 use surus::pure::config::{Dynamic, StandbyCluster, SynchronousMode};
 
 #[test]
-fn in_strict_mode_a_new_leader_acknowledges_nothing_alone() {
+fn strict_mode_new_leader_waits_for_standby() {
     let waits = |synchronous_mode, synchronous_mode_strict, follows: bool, owes_demotion| {
         let standby_cluster = follows.then(StandbyCluster::default);
         let dynamic = Dynamic {

@@ -18,7 +18,7 @@ fn cut_others(world: &mut World, at: usize, records: usize) {
 /// I-QC-2: the Raft log lists the standby as synchronous, so it would be promoted if the leader
 /// died now.
 #[test]
-fn a_synchronous_standby_that_lacks_a_commit_is_told() {
+fn sync_standby_missing_commit_is_detected() {
     let synchronous_mode = Some(Mode::Is(true));
     let mut world = story(Fault::Patch(Settings { synchronous_mode, ..Settings::default() }));
     run_until(&mut world, 25_000);
@@ -52,7 +52,7 @@ fn switchover(state: &str) -> (World, usize) {
 
 /// I-SW-3: the leader has stopped, and no member is known to have the remaining WAL.
 #[test]
-fn a_leader_that_lets_writers_wait_is_told() {
+fn leader_blocking_writers_too_long_is_detected() {
     let (world, at) = switchover("awaiting");
     let wait = Operation::AwaitReceived { member: None, timeline: 1, lsn: Lsn(0) };
     let is_told = |polls| switchover::polled(&world, at, (&wait, polls)).is_some();
@@ -61,7 +61,7 @@ fn a_leader_that_lets_writers_wait_is_told() {
 
 /// I-SW-3: writers would have to wait for all the WAL that the candidate is missing.
 #[test]
-fn a_leader_that_stops_for_a_member_that_is_behind_is_told() {
+fn leader_stopping_for_lagging_candidate_is_detected() {
     let (mut world, at) = switchover("stopping");
     let stop = Operation::StopPostgres { mode: StopMode::Fast };
     assert_eq!(switchover::polled(&world, at, (&stop, 1)), None);

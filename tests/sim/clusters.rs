@@ -62,7 +62,7 @@ fn run_all(
 }
 
 #[test]
-fn a_quiet_cluster_is_founded_and_streams() {
+fn fault_free_cluster_forms_and_streams() {
     let mut plan = Plan::quiet(1, 3);
     plan.heal_at = 20_000;
     let summary = run(plan, verbose()).unwrap_or_else(|failure| panic!("{failure}"));
@@ -73,7 +73,7 @@ fn a_quiet_cluster_is_founded_and_streams() {
 
 /// Also checks that a seed is deterministic, down to every event and log line.
 #[test]
-fn seeds_break_no_promise() {
+fn random_seeds_violate_no_promise() {
     let began = std::time::Instant::now();
     let (well, failed) = run_all(seeds(), &Plan::drawn);
     let events: u64 = well.iter().map(|s| s.events).sum();
@@ -95,7 +95,7 @@ fn seeds_break_no_promise() {
 
 /// Injects several faults within seconds, like `surus sim --clustered`.
 #[test]
-fn clustered_stories_break_no_promise() {
+fn clustered_faults_violate_no_promise() {
     let wanted = Wanted { clustered: true, ..Wanted::default() };
     let (well, failed) = run_all(CLUSTERED, &|seed| Plan::drawn_as(seed, &wanted));
     assert!(failed.is_empty(), "{}", failed[0]);
@@ -105,7 +105,7 @@ fn clustered_stories_break_no_promise() {
 /// Runs the scenarios with different random numbers and shifted fault times, like `surus sim
 /// --vary`.
 #[test]
-fn stories_told_otherwise_break_no_promise() {
+fn varied_scenarios_violate_no_promise() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scenario");
     let stories = stories(folder.as_ref()).unwrap_or_else(|problem| panic!("{problem}"));
     let wanted = Wanted { stories, ..Wanted::default() };

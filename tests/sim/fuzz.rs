@@ -85,7 +85,7 @@ fn changed(mut bytes: Vec<u8>, changes: &[Change]) -> Vec<u8> {
 
 /// Spec: SEC-45.
 #[test]
-fn what_is_in_the_corpus_breaks_nothing() {
+fn corpus_inputs_do_not_panic() {
     for (name, target) in targets() {
         let inputs = corpus(name);
         assert!(!inputs.is_empty(), "fuzz/corpus/{name} is empty; add a seed input");
@@ -98,7 +98,7 @@ fn what_is_in_the_corpus_breaks_nothing() {
 
 /// A target without a fuzzer binary is never fuzzed, and a target that no test calls is forgotten.
 #[test]
-fn every_target_has_its_program() {
+fn every_target_has_fuzzer_binary() {
     let manifest = fs::read_to_string(home().join("Cargo.toml")).expect("fuzz/Cargo.toml");
     let programs: Vec<&str> = manifest
         .lines()
@@ -122,14 +122,14 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn any_bytes_are_taken(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+    fn random_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         for (_, target) in targets() {
             target(&bytes);
         }
     }
 
     #[test]
-    fn changed_inputs_are_taken(
+    fn mutated_corpus_inputs_do_not_panic(
         which in any::<Index>(),
         changes in prop::collection::vec(change(), 1..5),
     ) {

@@ -215,7 +215,7 @@ fn seeds() -> impl Iterator<Item = u64> {
 }
 
 #[test]
-fn the_replicated_state_is_linearizable_under_faults() {
+fn replicated_state_is_linearizable_under_faults() {
     let (mut operations, mut unanswered, mut runs) = (0, 0, 0);
     for seed in seeds() {
         let history = history(seed, Reads::ThroughTheLog);
@@ -230,7 +230,7 @@ fn the_replicated_state_is_linearizable_under_faults() {
 
 /// Verifies that the checker can fail.
 #[test]
-fn reads_that_ask_nobody_are_noticed() {
+fn stale_local_reads_are_detected() {
     let caught =
         seeds().take(40).filter(|seed| !is_linearizable(&history(*seed, Reads::FromWhatIsHere)));
     let caught: Vec<u64> = caught.collect();
@@ -239,7 +239,7 @@ fn reads_that_ask_nobody_are_noticed() {
 }
 
 #[test]
-fn the_search_finds_an_order_only_where_there_is_one() {
+fn checker_accepts_only_linearizable_histories() {
     let operation = |sent, answered, act| Operation { node: 0, sent, answered, act };
     let done = |sent, act| operation(sent, Some(sent + 10), act);
     let swap = |from, to| Act::Swapped { from, to };

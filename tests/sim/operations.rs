@@ -34,7 +34,7 @@ impl Site for Simulated {
 }
 
 #[tokio::test]
-async fn simulated_operations_keep_the_contract() {
+async fn simulated_operations_satisfy_contract() {
     for seed in 0..20 {
         holds(&mut Simulated::new(seed)).await;
     }

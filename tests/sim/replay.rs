@@ -17,7 +17,7 @@ fn read(file: &Value) -> History {
 }
 
 #[test]
-fn every_transition_of_a_run_is_decided_the_same_again() {
+fn replay_reproduces_every_transition() {
     let (mut walked, mut asked) = (0, 0);
     for seed in 0..if is_whole() { 24 } else { 10 } {
         let history = read(&recorded(seed));
@@ -36,7 +36,7 @@ fn every_transition_of_a_run_is_decided_the_same_again() {
 }
 
 #[test]
-fn what_today_would_be_decided_otherwise_is_told() {
+fn replay_reports_different_decision() {
     let mut file = recorded(3);
     let rows = file["transitions"].as_array_mut().expect("a list");
     let is_step = |row: &Value| row["flow"] == "node" && row["record"]["to"] == "leading";
@@ -55,7 +55,7 @@ fn what_today_would_be_decided_otherwise_is_told() {
 }
 
 #[test]
-fn records_of_another_version_are_no_decision() {
+fn records_from_other_version_are_not_replayed() {
     let mut file = recorded(3);
     let rows = file["transitions"].as_array_mut().expect("a list");
     let place = rows.iter().position(|row| row["record"]["input"]["Event"].is_object());
@@ -79,7 +79,7 @@ fn records_of_another_version_are_no_decision() {
 }
 
 #[test]
-fn a_record_behind_a_gap_is_not_judged() {
+fn record_after_gap_is_not_replayed() {
     let mut file = recorded(3);
     let rows = file["transitions"].as_array_mut().expect("a list");
     let is_step = |row: &Value| row["flow"] == "node" && row["record"]["to"] == "leading";
@@ -93,7 +93,7 @@ fn a_record_behind_a_gap_is_not_judged() {
 }
 
 #[test]
-fn damaged_files_are_refused_with_a_place() {
+fn corrupt_file_error_includes_location() {
     let whole = recorded(3).to_string();
     let cut = &whole[..whole.len() / 2];
     let error = History::parse(cut).expect_err("the file is truncated");
@@ -113,7 +113,7 @@ fn damaged_files_are_refused_with_a_place() {
 }
 
 #[test]
-fn the_first_difference_of_two_recordings_is_found() {
+fn diff_finds_first_divergent_transition() {
     let file = recorded(3);
     let (one, mut other) = (read(&file), file.clone());
     assert_eq!(one.parts_from(&read(&file)), None);
@@ -126,7 +126,7 @@ fn the_first_difference_of_two_recordings_is_found() {
 /// The dump of a running node and the dump of a stopped node's journal contain the same data in
 /// different formats.
 #[test]
-fn dumps_are_read_as_histories() {
+fn dumps_parse_as_histories() {
     let file = recorded(3);
     let of_one = |row: &&Value| row["node"] == "n0" && row["flow"] == "node";
     let rows: Vec<Value> =

@@ -30,7 +30,7 @@ pub fn run_until(world: &mut World, real_ms: u64) {
 }
 
 #[test]
-fn the_leaders_host_dies_and_another_leads_soon_after_the_ttl() {
+fn failover_completes_soon_after_ttl_on_leader_power_loss() {
     let mut world = story(Fault::PowerCut { target: Target::Holder, ms: 300_000 });
     run_until(&mut world, 9_950);
     let old = world.leader().expect("there is a leader after ten seconds");
@@ -54,7 +54,7 @@ fn the_leaders_host_dies_and_another_leads_soon_after_the_ttl() {
 }
 
 #[test]
-fn a_daemon_that_dies_and_returns_within_the_ttl_finds_postgresql_untouched() {
+fn daemon_restart_within_ttl_leaves_postgres_running() {
     let mut world = story(Fault::KillDaemon { target: Target::Holder, back_ms: 500 });
     run_until(&mut world, 9_950);
     let old = world.leader().expect("there is a leader after ten seconds");
@@ -67,7 +67,7 @@ fn a_daemon_that_dies_and_returns_within_the_ttl_finds_postgresql_untouched() {
 }
 
 #[test]
-fn a_node_that_was_stopped_votes_no_more_and_votes_again_when_it_is_back() {
+fn stopped_node_loses_vote_and_regains_it_on_return() {
     let mut world = story(Fault::Stop { target: Target::Holder, ms: 20_000 });
     run_until(&mut world, 9_950);
     let old = world.leader().expect("there is a leader after ten seconds");
@@ -85,7 +85,7 @@ fn a_node_that_was_stopped_votes_no_more_and_votes_again_when_it_is_back() {
 
 /// The member's configuration file is reloaded while its daemon is running.
 #[test]
-fn a_member_that_is_tagged_meanwhile_does_not_lead() {
+fn member_tagged_nofailover_at_runtime_is_not_promoted() {
     for (tagged, chosen) in [(1, 2), (2, 1)] {
         let mut world = story(Fault::Resume);
         run_until(&mut world, 15_000);
@@ -100,7 +100,7 @@ fn a_member_that_is_tagged_meanwhile_does_not_lead() {
 }
 
 #[test]
-fn a_member_votes_again_without_the_tag_novote() {
+fn member_regains_vote_when_novote_tag_is_removed() {
     let mut world = story(Fault::Resume);
     run_until(&mut world, 15_000);
     let leader = world.leader().expect("there is a leader after fifteen seconds");
@@ -118,7 +118,7 @@ fn a_member_votes_again_without_the_tag_novote() {
 /// Changes two settings together and then reverts one. Each setting applies from the log entry that
 /// contains it.
 #[test]
-fn commits_wait_for_a_standby_while_strict_mode_is_on() {
+fn commits_wait_for_standby_while_strict_mode_is_on() {
     let synchronous_mode = Some(Mode::Is(true));
     let strict = |on| Settings { synchronous_mode_strict: Some(on), ..Settings::default() };
     let mut world = story(Fault::Patch(Settings { synchronous_mode, ..strict(true) }));
@@ -135,7 +135,7 @@ fn commits_wait_for_a_standby_while_strict_mode_is_on() {
 
 /// As in production, the placeholder is in effect on a standby long before a promotion.
 #[test]
-fn a_standby_names_the_placeholder_of_strict_mode() {
+fn standby_has_strict_mode_placeholder() {
     let mut plan = Plan::quiet(7, 3);
     for key in ["synchronous_mode", "synchronous_mode_strict"] {
         plan.config[key] = true.into();
@@ -152,7 +152,7 @@ fn a_standby_names_the_placeholder_of_strict_mode() {
 
 /// The ttl that the cluster was created with would have expired much earlier.
 #[test]
-fn a_refused_promotion_counts_for_the_ttl_in_force() {
+fn failed_pre_promote_applies_for_current_ttl() {
     let mut world = story(Fault::Patch(Settings { ttl: Some(20), ..Settings::default() }));
     run_until(&mut world, 20_000);
     let leader = world.leader().expect("there is a leader after twenty seconds");
@@ -169,7 +169,7 @@ fn a_refused_promotion_counts_for_the_ttl_in_force() {
 
 /// I-QC: this could happen only if the checkpointer lost its setting.
 #[test]
-fn a_strict_leader_that_no_longer_waits_is_told() {
+fn strict_leader_that_stops_waiting_is_detected() {
     let synchronous_mode = Some(Mode::Is(true));
     let synchronous_mode_strict = Some(true);
     let settings = Settings { synchronous_mode, synchronous_mode_strict, ..Settings::default() };
@@ -185,7 +185,7 @@ fn a_strict_leader_that_no_longer_waits_is_told() {
 /// I-PA: during a pause, neither the leader's server nor a standby's is stopped unless an operator
 /// requests it.
 #[test]
-fn a_server_that_is_stopped_in_a_pause_is_told() {
+fn server_stop_during_pause_is_detected() {
     let mut world = story(Fault::Pause { ms: 3_000_000 });
     let stop = Operation::StopPostgres { mode: StopMode::Fast };
     let mut is_told = |until| {
@@ -200,7 +200,7 @@ fn a_server_that_is_stopped_in_a_pause_is_told() {
 
 /// I-SW: the leader has written WAL that no standby received.
 #[test]
-fn a_switchover_to_a_member_that_lacks_something_is_told() {
+fn switchover_to_member_missing_wal_is_detected() {
     let mut world = story(Fault::Resume);
     run_until(&mut world, 9_950);
     let old = world.leader().expect("there is a leader after ten seconds");
@@ -221,7 +221,7 @@ fn a_switchover_to_a_member_that_lacks_something_is_told() {
 }
 
 #[test]
-fn a_switchover_moves_the_leadership_and_costs_no_lease() {
+fn switchover_changes_leader_without_waiting_for_lease() {
     let mut world = story(Fault::Switchover);
     run_until(&mut world, 9_950);
     let old = world.leader().expect("there is a leader after ten seconds");
@@ -234,7 +234,7 @@ fn a_switchover_moves_the_leadership_and_costs_no_lease() {
 }
 
 #[test]
-fn an_isolated_leader_stops_before_another_leads_and_returns_as_a_replica() {
+fn isolated_leader_stops_before_failover_and_rejoins() {
     let mut world = story(Fault::Isolate { target: Target::Holder, ms: 15_000 });
     run_until(&mut world, 9_950);
     let old = world.leader().expect("there is a leader after ten seconds");
@@ -255,7 +255,7 @@ fn watched(ttl_s: u64) -> World {
 /// On a suspended host the guard is suspended too. On a partitioned host the guard stops
 /// PostgreSQL.
 #[test]
-fn a_watchdog_resets_a_suspended_leader_and_none_that_is_cut_off() {
+fn watchdog_resets_suspended_but_not_partitioned_leader() {
     let (target, ms) = (Target::Holder, 60_000);
     for (fault, is_reset) in
         [(Fault::Sleep { target, ms }, true), (Fault::Isolate { target, ms }, false)]
@@ -275,7 +275,7 @@ fn a_watchdog_resets_a_suspended_leader_and_none_that_is_cut_off() {
 /// I-WD: the effective deadline must reserve time for the device immediately, not only after
 /// further renewals are acknowledged.
 #[test]
-fn a_leader_cut_off_as_its_watchdog_opens_is_stopped_first() {
+fn leader_partitioned_as_watchdog_opens_stops_before_reset() {
     let mut world = watched(10);
     let opened = |world: &World| world.hosts.iter().position(|host| host.guard.watchdog.is_some());
     while opened(&world).is_none() && world.now() < 120_000 {
@@ -290,7 +290,7 @@ fn a_leader_cut_off_as_its_watchdog_opens_is_stopped_first() {
 
 /// The time reserved for the device under the long ttl exceeds the entire short ttl.
 #[test]
-fn a_ttl_too_short_for_a_watchdog_closes_only_the_device() {
+fn ttl_too_short_for_watchdog_only_closes_device() {
     let mut world = watched(30);
     run_until(&mut world, 120_000);
     let leader = world.leader().expect("there is a leader after two minutes");
@@ -308,7 +308,7 @@ fn a_ttl_too_short_for_a_watchdog_closes_only_the_device() {
 /// Runs every file under `tests/scenario`. `surus sim --scenario FILE --verbose` shows one scenario
 /// in full.
 #[test]
-fn the_scenario_files_end_as_they_say() {
+fn scenario_files_meet_their_expectations() {
     let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scenario");
     let mut failed = Vec::new();
     for entry in std::fs::read_dir(folder).expect("the directory exists") {

@@ -102,7 +102,7 @@ fn last_standby_with_dead_daemon_stays_synchronous_in_strict_mode() {
 
 /// The standby reaches only the primary, so it could not be granted the lease in a failover.
 #[test]
-fn standby_cut_off_from_majority_is_replaced() {
+fn standby_partitioned_from_majority_is_replaced() {
     let mut world = cluster(5, 0, &json!({}));
     let (primary, standby) = (world.leader().expect("there is a leader"), synchronous(&world)[0]);
     for other in (0..5).filter(|node| ![primary, standby].contains(node)) {

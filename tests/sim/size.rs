@@ -19,7 +19,7 @@ fn run_until(world: &mut World, real_ms: u64) {
 
 /// One member is down during the writes and needs a snapshot, and another member restarts midway.
 #[test]
-fn five_thousand_entries_reach_members_that_were_away() {
+fn five_thousand_entries_reach_returning_members() {
     let away = Fault::PowerCut { target: Target::Node(2), ms: 30_000 };
     let again = Fault::KillDaemon { target: Target::Node(1), back_ms: 500 };
     let mut world = quiet(3, vec![(10_000, away), (20_000, again)]);
@@ -41,7 +41,7 @@ fn five_thousand_entries_reach_members_that_were_away() {
 
 /// The timeline IDs have one, two and three hexadecimal digits.
 #[test]
-fn after_three_hundred_switchovers_all_is_well() {
+fn cluster_is_healthy_after_three_hundred_switchovers() {
     let switchovers = (0..300).map(|nth| (10_000 + nth * 4_000, Fault::Switchover));
     let mut world = quiet(3, switchovers.collect());
     run_until(&mut world, 1_230_000);
@@ -56,7 +56,7 @@ fn after_three_hundred_switchovers_all_is_well() {
 
 /// With `SURUS_ALL=1` the test uses fifty members and takes minutes.
 #[test]
-fn many_members_follow_one_leader_and_the_next() {
+fn large_cluster_follows_new_leader_after_failover() {
     let members = if std::env::var_os("SURUS_ALL").is_some() { 50 } else { 12 };
     let dies = Fault::PowerCut { target: Target::Holder, ms: 10_000 };
     let mut world = quiet(members, vec![(40_000, dies)]);

@@ -4,14 +4,14 @@ use clap::CommandFactory;
 use super::*;
 
 #[test]
-fn every_command_is_consistent() {
+fn clap_definitions_are_consistent() {
     Arguments::command().debug_assert();
 }
 
 /// Wrapper scripts put their own options before the user's options.
 /// Spec: CL-12.
 #[test]
-fn the_last_of_an_option_that_is_given_twice_counts() {
+fn repeated_option_uses_last_value() {
     let words =
         "patronictl -c a.yml -k -c b.yml -k restart acme pg1 pg2 --force --force -r any -r replica";
     let read = Arguments::try_parse_from(words.split(' ')).expect("no conflict");
@@ -26,7 +26,7 @@ fn the_last_of_an_option_that_is_given_twice_counts() {
 
 /// A command copied from the documentation in an emergency must not fail with a usage error.
 #[test]
-fn commands_in_the_documents_are_understood() {
+fn documented_commands_parse() {
     let home = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut tried = 0;
     let pages = [
@@ -59,7 +59,7 @@ fn commands_in_the_documents_are_understood() {
 
 /// An unbounded interval such as `query -w inf` must not cause a panic.
 #[test]
-fn an_output_is_repeated_at_least_once_a_day() {
+fn watch_interval_is_capped_at_one_day() {
     let every = |watch, watch_two| Watch { watch, watch_two }.every().map(|pause| pause.as_secs());
     assert_eq!(
         (every(None, false), every(None, true), every(Some(5.0), true)),
@@ -73,7 +73,7 @@ fn an_output_is_repeated_at_least_once_a_day() {
 }
 
 #[test]
-fn patronis_spellings_are_understood() {
+fn patronictl_options_and_aliases_parse() {
     let task = |words: &str| {
         let words = ["patronictl"].into_iter().chain(words.split(' '));
         Arguments::try_parse_from(words).map(|arguments| arguments.task)

@@ -250,7 +250,7 @@ mod tests {
 
     /// Plans are shared with other people.
     #[test]
-    fn a_secret_behind_its_option_is_hidden() {
+    fn secret_after_option_is_redacted() {
         let words = ["get", "--token", "geheim", "--repo=a b", "-u", "joe:geheim"];
         let shown = argv(&words.map(String::from));
         assert_eq!(shown, "  argv: get --token <secret> '--repo=a b' -u joe:<secret>");
@@ -258,7 +258,7 @@ mod tests {
 
     /// Otherwise the operator would proceed and run into the data on an incorrectly mounted disk.
     #[test]
-    fn a_directory_that_cannot_be_looked_at_is_not_absent() {
+    fn unreadable_directory_is_not_reported_as_missing() {
         let dir = tempfile::tempdir().expect("a directory");
         let data = dir.path().join("data");
         assert_eq!(found(&data), "does not exist and would be created");

@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_reach_into_the_tree() {
+    fn dotted_paths_set_nested_keys() {
         let pg = json!({"ttl": 30, "postgresql": {"parameters": {"work_mem": "8MB", "a.b": 1}}});
         assert_eq!(after(&["work_mem=8MB", "a.b=1"], "postgresql.parameters."), pg);
         assert_eq!(after(&["synchronous_mode=true"], "")["synchronous_mode"], json!(true));
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_parameter_is_stored_once_in_any_spelling() {
+    fn parameter_is_stored_once_regardless_of_case() {
         let pg = json!({"ttl": 30, "postgresql": {"parameters": {"Work_Mem": "8MB"}}});
         assert_eq!(after(&["Work_Mem=8MB"], "postgresql.parameters."), pg);
         assert_eq!(after(&["WORK_MEM=null"], "postgresql.parameters."), json!({"ttl": 30}));
@@ -268,7 +268,7 @@ mod tests {
 
     /// PostgreSQL reads a number with a leading zero as octal, so it must not be stored as decimal.
     #[test]
-    fn numbers_keep_how_they_were_written() {
+    fn leading_zeros_are_preserved() {
         let pg = "postgresql.parameters.";
         let mode = |config: Value| config["postgresql"]["parameters"]["log_file_mode"].clone();
         assert_eq!(mode(after(&["log_file_mode=0640"], pg)), json!("0640"));
@@ -279,7 +279,7 @@ mod tests {
 
     /// The shell has already removed the quotes.
     #[test]
-    fn a_parameter_that_is_no_yaml_is_taken_as_written() {
+    fn non_yaml_parameter_value_is_taken_literally() {
         let taken = |text: &str| {
             let config = after(&[&format!("a={text}")], "postgresql.parameters.");
             config["postgresql"]["parameters"]["a"].clone()
@@ -296,20 +296,20 @@ mod tests {
     }
 
     #[test]
-    fn an_editor_that_is_named_is_the_only_one() {
+    fn editor_variable_disables_fallback_editors() {
         assert_eq!(editors(Some("edit.sh -x".to_owned())), ["edit.sh -x"]);
         assert_eq!(editors(None), ["editor", "vi"]);
     }
 
     #[test]
-    fn null_removes_and_empty_objects_go_too() {
+    fn null_removes_key_and_empty_parents() {
         assert_eq!(after(&["postgresql.parameters.work_mem=null"], ""), json!({"ttl": 30}));
         assert_eq!(after(&["ttl="], "")["ttl"], Value::Null);
         assert_eq!(after(&["nothing.at.all=null"], ""), after(&[], ""));
     }
 
     #[test]
-    fn wrong_settings_are_named() {
+    fn invalid_setting_is_quoted_in_error() {
         for bad in ["ttl", "=3", "a..b=1", ".a=1"] {
             let error = set(&mut json!({}), bad, "").expect_err("refused");
             assert_eq!(error, format!("Invalid parameter setting {bad}").into());
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn the_difference_is_unified() {
+    fn diff_uses_unified_format() {
         let shown = difference(&json!({"ttl": 30, "a": 1}), &json!({"ttl": 20, "a": 1}));
         assert!(shown.contains("\n-ttl: 30\n+ttl: 20"), "{shown}");
         assert!(shown.starts_with("--- \n+++ \n@@ "), "{shown}");

@@ -222,7 +222,7 @@ mod tests {
 
     /// Spec: CON-18.
     #[test]
-    fn what_several_members_find_is_listed_once_and_the_worst_first() {
+    fn findings_are_deduplicated_and_sorted_by_severity() {
         let found = merged(vec![
             finding(Severity::Warning, "n2", "silent", "it does not answer"),
             finding(Severity::Critical, "", "no_quorum", "no majority"),
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_cannot_be_asked_is_not_found_healthy() {
+    fn unreachable_member_is_not_reported_healthy() {
         let row = json!({"name": "n2", "api_url": "http://127.0.0.1:1/patroni"});
         let client = testing::client(move |_| Some(json!([row])));
         let found = collect(&client, None).expect("the cluster responds");
@@ -255,7 +255,7 @@ mod tests {
 
     /// Another version may use a different format for its findings.
     #[test]
-    fn findings_that_cannot_be_read_are_an_error() {
+    fn unparsable_findings_are_an_error() {
         let read = |findings: Value| of_answer(&json!({ "findings": findings })).ok();
         assert_eq!(read(json!([])), Some(vec![]));
         assert_eq!(read(json!([{"severity": "grave"}])), None);
@@ -263,7 +263,7 @@ mod tests {
 
     /// A slow response gives only a loose bound on the clock offset.
     #[test]
-    fn clocks_are_told_that_are_apart_for_sure() {
+    fn only_certain_clock_skew_is_reported() {
         let at = |second: i64| Timestamp::from_second(1_800_000_000 + second).expect("a time");
         let clock = |name: &str, wall: i64, answered: i64| {
             let answer = json!({"wall": at(wall).to_string()});
@@ -284,7 +284,7 @@ mod tests {
     /// Almost every host has informational findings.
     /// Spec: CON-18.
     #[test]
-    fn what_is_only_worth_knowing_is_no_alarm() {
+    fn informational_findings_exit_with_zero() {
         let found = [finding(Severity::Info, "", "even_voters", "4 voters")];
         assert_eq!((code(&found), summary(&found).as_str()), (0, "OK: no risks found"));
         let nothing = "No risks found.";

@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn since_is_a_time_before_now() {
+    fn since_is_parsed_as_duration_before_now() {
         let now: Timestamp = "2026-12-22T12:00:00Z".parse().expect("a time");
         assert_eq!(begin("1h", now), Ok("2026-12-22T11:00:00Z".parse().expect("a time")));
         assert_eq!(begin("7d", now), Ok("2026-12-15T12:00:00Z".parse().expect("a time")));
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outcome_is_code_and_sentence() {
+    fn outcome_combines_code_and_message() {
         let outcome = |event: Value| row(&event).expect("an object")["outcome"].clone();
         assert_eq!(
             outcome(json!({"code": 200, "answer": "restarted successfully"})),

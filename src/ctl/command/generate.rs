@@ -141,7 +141,7 @@ mod tests {
     use surus_pure::config::{Fault, read_parts};
 
     #[test]
-    fn a_login_that_only_the_socket_admits_uses_it() {
+    fn socket_only_login_enables_use_unix_socket() {
         let uses_socket = |rules: &str| {
             let made = configuration(&json!({ "pg_hba": rules }), &Connection::default());
             made["postgresql"]["use_unix_socket"] == json!(true)
@@ -154,7 +154,7 @@ mod tests {
     /// Debian keeps the configuration files under /etc. Without `config_dir`, its pg_ident.conf
     /// would no longer apply.
     #[test]
-    fn files_that_lie_elsewhere_stay_there() {
+    fn external_config_directory_is_preserved() {
         let place = |file: &str| {
             let server = json!({"data_dir": "/srv/pg", "config_file": file});
             let made = configuration(&server, &Connection::default());
@@ -167,7 +167,7 @@ mod tests {
 
     /// Spec: CL-7.
     #[test]
-    fn what_a_server_says_is_a_good_file_once_it_is_filled_in() {
+    fn generated_config_is_valid_after_filling_placeholders() {
         let server = json!({"cluster_name": "", "port": 5433, "data_dir": "/srv/pg", "bin_dir": "/usr/bin",
             "pg_hba": "# TYPE\nlocal all all peer\n\nhost all,replication all all scram-sha-256\n",
             "parameters": {"port": "5433", "work_mem": "8MB", "hba_file": "/x", "max_connections": "50"}});

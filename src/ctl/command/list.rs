@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_is_patronis() {
+    fn table_matches_patronictl() {
         let wanted = "\
 + Cluster: batman (771) ----+-----------+----+-------------+-----+------------+-----+
 | Member | Host            | Role    | State     | TL | Receive LSN | Lag | Replay LSN | Lag |
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn machine_formats_name_both_lags() {
+    fn machine_formats_use_distinct_lag_keys() {
         let json: Value = serde_json::from_str(&drawn(&body(), Format::Json, false)).expect("JSON");
         let leader = json!({"Cluster": "batman", "Member": "pg0", "Host": "127.0.0.1:15432",
             "Role": "Leader", "State": "running", "TL": 1});
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn optional_columns_come_with_their_values() {
+    fn optional_columns_appear_when_they_have_values() {
         let mut body = body();
         let long = "x".repeat(60);
         body["members"][1]["pending_restart"] = true.into();
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_an_uninitialized_cluster() {
+    fn empty_cluster_is_shown_as_uninitialized() {
         let drawn = drawn(&json!({}), Format::Pretty, false);
         assert!(drawn.starts_with("+ Cluster: batman (uninitialized) "), "{drawn}");
         let mut body = body();
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn below_the_table_stands_what_to_know() {
+    fn footer_is_printed_below_table() {
         let mut body = body();
         body["scheduled_switchover"] = json!({"at": "2030-01-01T00:00:00+00:00", "from": "pg0"});
         body["surus"]["quorum"] = false.into();
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn the_topology_hangs_replicas_below_their_upstream() {
+    fn topology_nests_replicas_under_upstream() {
         let mut body = body();
         body["members"][1]["tags"] = json!({"replicatefrom": "pg2"});
         let drawn = drawn(&body, Format::Pretty, true);
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_circle_of_upstreams_still_is_drawn() {
+    fn topology_renders_replication_cycle() {
         let mut body = body();
         body["members"][1]["tags"] = json!({"replicatefrom": "pg2"});
         body["members"][2]["tags"] = json!({"replicatefrom": "pg1"});

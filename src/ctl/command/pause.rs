@@ -152,7 +152,7 @@ mod tests {
 
     /// The request was accepted, and members may restart while the command waits.
     #[test]
-    fn a_missing_answer_ends_no_wait_for_a_pause() {
+    fn wait_for_pause_survives_missing_response() {
         let member = json!({"surus": {"members": {"n1": {"heard_s_ago": 0, "paused": true}}}});
         let mut is_silent = true;
         let answer = move |_: &str| (!std::mem::take(&mut is_silent)).then(|| member.clone());
@@ -167,7 +167,7 @@ mod tests {
 
     /// Spec: PA-50.
     #[test]
-    fn members_with_long_cycles_are_waited_for_longer() {
+    fn wait_timeout_grows_with_loop_wait() {
         let slow = json!({"ttl": 90, "loop_wait": 60, "retry_timeout": 10});
         let patience_s =
             |answer: Option<Value>| patience(&testing::client(move |_| answer.clone())).as_secs();
@@ -176,7 +176,7 @@ mod tests {
 
     /// Spec: PA-18.
     #[test]
-    fn without_a_member_to_ask_patronis_words_come_first() {
+    fn unreachable_cluster_error_starts_with_patroni_message() {
         let task = Pause { cluster: None, wait: false };
         match pause(&testing::client(|_| None), &task) {
             Err(Stop::Error(why)) => assert!(why.starts_with("Can not find accessible cluster")),
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn each_member_that_is_to_be_demoted_is_named() {
+    fn config_path_lists_each_demoted_member() {
         let path = |names: &[&str]| {
             config_path(&names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>())
         };
@@ -195,7 +195,7 @@ mod tests {
 
     /// Spec: PA-50, HA-3.
     #[test]
-    fn who_is_heard_and_has_not_followed_is_named() {
+    fn pending_members_are_reachable_and_not_yet_applied() {
         let members = json!({
             "n1": {"heard_s_ago": 0, "paused": false}, "n2": {"heard_s_ago": 1, "paused": true},
             "n3": {"heard_s_ago": 99, "paused": false}, "n4": {"left": true, "heard_s_ago": 1, "paused": false},

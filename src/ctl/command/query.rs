@@ -220,7 +220,7 @@ mod tests {
     use surus_host::postgres::testing::{answering, listening};
 
     #[test]
-    fn an_error_is_its_sqlstate() {
+    fn error_is_reported_as_sqlstate() {
         let problem = Problem::from("ERROR: no such table (SQLSTATE 42P01)");
         assert_eq!(state_of(&problem), "42P01");
     }
@@ -228,7 +228,7 @@ mod tests {
     /// Each connection needs a backend process, and a busy server may have none to spare.
     /// Spec: CL-1.
     #[tokio::test]
-    async fn a_repeated_statement_keeps_its_connection() {
+    async fn repeated_query_reuses_connection() {
         let (asks, asked) = mpsc::channel();
         let to = answering(move |question| {
             asks.send(question.to_owned()).ok();
@@ -265,7 +265,7 @@ mod tests {
 
     /// Otherwise `--watch` would not notice a failover for about 15 minutes.
     #[tokio::test]
-    async fn a_connection_to_a_host_that_is_gone_is_not_kept() {
+    async fn connection_to_lost_host_is_not_reused() {
         let (listener, gone) = listening().await;
         let lets_in = async {
             let (mut server, _) = listener.accept().await.expect("a client");
@@ -300,7 +300,7 @@ mod tests {
 
     /// Spec: CL-15.
     #[test]
-    fn values_are_shown_as_patronis_driver_reads_them() {
+    fn values_are_formatted_like_patroni_driver() {
         let names = ["leads", "lag", "load", "settings", "at", "none"].map(String::from).to_vec();
         let types = vec![Type::BOOL, Type::INT8, Type::FLOAT8, Type::JSONB, Type::TEXT, Type::TEXT];
         let cells = ["t", "7", "1", "{\"a\": true}", "0/1"].map(|cell| Some(String::from(cell)));
@@ -324,7 +324,7 @@ mod tests {
 
     /// An option that a template leaves empty selects the default, as in libpq.
     #[test]
-    fn an_option_that_is_empty_is_not_given() {
+    fn empty_option_is_treated_as_unset() {
         let words = ["patronictl", "query", "-c", "SELECT 1", "-U", "", "-d", ""];
         let Ok(Task::Query(task)) = Arguments::try_parse_from(words).map(|read| read.task) else {
             panic!("not a query command")
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_of_one_name_keep_their_values_in_a_table() {
+    fn duplicate_column_names_keep_their_values() {
         let names = vec![String::from("?column?"); 2];
         let rows = vec![["a", "b"].map(|cell| Some(String::from(cell))).to_vec()];
         let table = Table { names, rows, ..Table::default() };

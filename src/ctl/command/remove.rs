@@ -101,7 +101,7 @@ mod tests {
 
     /// Spec: CL-4.
     #[test]
-    fn patronis_questions_are_asked_and_answered_exactly() {
+    fn confirmation_uses_patroni_prompts_and_exact_answers() {
         let outcome = |answers: &[&str]| {
             let mut answers = answers.iter();
             let mut asked = Vec::new();

@@ -246,14 +246,14 @@ mod tests {
     use crate::ctl::args::{Arguments, Task};
 
     #[test]
-    fn a_reload_is_promised_for_the_cycle_in_force() {
+    fn reload_delay_uses_effective_loop_wait() {
         assert_eq!(cycle_s(&json!({})), 2, "the default");
         assert_eq!(cycle_s(&json!({"ttl": 60, "loop_wait": "7s"})), 7);
     }
 
     /// If a condition were dropped, unintended members would be restarted.
     #[test]
-    fn a_restart_is_sent_with_all_its_conditions() {
+    fn restart_request_includes_all_conditions() {
         let sent = |words: &str, at: Option<&str>| {
             let words = format!("ctl restart c --force {words}");
             let task =
@@ -269,7 +269,7 @@ mod tests {
 
     /// Spec: SD-9.
     #[test]
-    fn whose_restart_is_pending_is_found_when_its_time_has_come() {
+    fn scheduled_restart_prompt_defers_pending_check() {
         let asked = |at: Option<&str>, pending: bool| question("a, b", at, pending);
         let now = "Are you sure you want to restart members a, b?";
         assert_eq!(asked(None, true), (now.into(), "Aborted restart"));

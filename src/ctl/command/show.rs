@@ -124,19 +124,19 @@ mod tests {
 
     /// Spec: CL-13.
     #[test]
-    fn versions_stand_in_patronis_columns() {
+    fn versions_use_patroni_columns() {
         let status = json!({"patroni": {"version": "4.1.4"}, "surus": {"version": "0.2.0"}, "server_version": 150_018});
         assert_eq!(versions(&status), "Patroni 4.1.4 PostgreSQL 15.18 Surus 0.2.0");
     }
 
     #[test]
-    fn server_versions_are_releases() {
+    fn server_version_number_is_formatted_as_release() {
         assert_eq!(release(150_018), "15.18");
         assert_eq!(release(90_602), "9.6.2");
     }
 
     #[test]
-    fn history_rows_have_names() {
+    fn history_rows_are_keyed_by_column() {
         let row = history_row(&json!([1, 67_417_112, "no reason", "then", "pg1"]));
         assert_eq!((&row["TL"], &row["New Leader"]), (&json!(1), &json!("pg1")));
         let old = history_row(&json!([1, 2, "x"]));
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn phases_stand_in_the_row_of_the_timeline_that_was_left() {
+    fn phases_are_added_to_row_of_previous_timeline() {
         let changes = json!([{"epoch": 3, "leader": "pg1", "timeline": 1, "lsn": 7, "phases_ms": {"granted": 2050}}]);
         let phases = |timeline: u64| {
             let mut row = history_row(&json!([timeline, 7, "no reason", "then", "pg1"]));

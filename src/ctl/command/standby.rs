@@ -217,7 +217,7 @@ mod tests {
     /// If an option were lost, both sites could accept writes, or the remote primary could remove
     /// WAL that this site needs.
     #[test]
-    fn an_exchange_of_sites_is_ordered_as_it_was_said() {
+    fn promote_and_demote_requests_contain_given_options() {
         let promoted = |words: &str| sent(&format!("promote-cluster {words}"), "standby_leader");
         assert_eq!(promoted(""), json!({"token": null, "even_if_remote_writes": false}));
         let insists = json!({"token": "t", "even_if_remote_writes": true});
@@ -230,7 +230,7 @@ mod tests {
 
     /// Spec: EX-97.
     #[test]
-    fn without_a_leader_there_is_nothing_to_promote_or_demote() {
+    fn promote_and_demote_require_a_leader() {
         let row = |name: &str, role: &str| json!({"name": name, "role": role, "state": "running"});
         let body = json!({"scope": "e", "members": [row("a", "replica"), row("b", "replica")]});
         let refused = Err("Cluster has no leader, demotion is not possible".into());
@@ -243,7 +243,7 @@ mod tests {
 
     /// Otherwise a script that continues with writes would fail.
     #[test]
-    fn a_site_is_promoted_once_its_leader_runs() {
+    fn promotion_completes_only_when_leader_is_running() {
         let promoted = |state: &'static str| {
             let mut is_ordered = false;
             let client = testing::client(move |asked| {

@@ -282,7 +282,7 @@ mod tests {
 
     /// Spec: SW-7.
     #[test]
-    fn an_asynchronous_candidate_is_asked_about_in_every_spelling() {
+    fn async_candidate_is_detected_for_every_mode_spelling() {
         let body = json!({"members": [{"name": "b", "role": "sync_standby"}, {"name": "c", "role": "replica"}]});
         let all = select::all(&body);
         let asked =
@@ -295,7 +295,7 @@ mod tests {
 
     /// Spec: SL-47.
     #[test]
-    fn consumers_that_a_switchover_cuts_off_are_counted() {
+    fn switchover_counts_unready_logical_slots() {
         let row =
             |name: &str, role: &str, lag: Value| json!({"name": name, "role": role, "lag": lag});
         let rows = [
@@ -321,7 +321,7 @@ mod tests {
 
     /// The recorded failure makes the command exit with 1 under `--strict`.
     #[test]
-    fn a_change_of_leader_that_was_refused_is_a_failure() {
+    fn rejected_leader_change_is_a_failure() {
         let answer = |code| Response { code, body: String::from("why"), etag: None };
         assert!(told("switchover", &answer(200)).ends_with(" why"));
         assert_eq!(told("failover", &answer(412)), "Failover failed, details: 412, why");
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_without_a_reason_names_the_place_of_one() {
+    fn rejection_without_reason_gets_hint() {
         let hint = |code, body: &str| {
             next_step(&Response { code, body: body.into(), etag: None }).unwrap_or_default()
         };
@@ -341,7 +341,7 @@ mod tests {
 
     /// Spec: SW-7.
     #[test]
-    fn what_a_failover_costs_is_said_before_it() {
+    fn failover_reports_data_loss_beforehand() {
         let body = json!({"members": [{"name": "b", "role": "replica", "lag": 0},
             {"name": "c", "role": "replica", "lag": 4096}, {"name": "d", "role": "replica", "lag": "unknown"}]});
         let all = select::all(&body);

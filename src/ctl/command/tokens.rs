@@ -101,7 +101,7 @@ mod tests {
     use crate::ctl::testing;
 
     #[test]
-    fn a_token_lets_in_for_as_long_as_was_said() {
+    fn token_request_contains_given_ttl() {
         let (note, noted) = std::sync::mpsc::channel();
         let client = testing::client(move |asked| {
             note.send(asked.to_owned()).ok();

@@ -50,7 +50,7 @@ mod tests {
     /// Otherwise an empty feature level would be printed.
     /// Spec: CON-22.
     #[test]
-    fn a_member_of_before_cannot_tell_the_feature_level() {
+    fn status_fails_if_member_reports_no_feature_level() {
         let told = |upgrade: Value| {
             let body = json!({"members": [{"name": "n1", "version": "0.2.0"}], "upgrade": upgrade});
             status(&testing::client(move |_| Some(body.clone())))

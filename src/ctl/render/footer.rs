@@ -172,14 +172,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn footer_without_leader_names_the_reason() {
+    fn footer_without_leader_shows_reason() {
         let body = serde_json::json!({"surus": {"no_leader": "waiting for n2"}});
         assert_eq!(footers(&body), [" No leader: waiting for n2"]);
     }
 
     /// Spec: WD-5, WD-13.
     #[test]
-    fn a_member_without_its_required_watchdog_is_named() {
+    fn footer_reports_unusable_required_watchdog() {
         let members = json!({"n1": {}, "n2": {"watchdog_failed": true}});
         let said = footers(&json!({"surus": {"members": members}}));
         assert_eq!(said, [" n2 cannot become the leader: its watchdog is required but unusable"]);
@@ -189,7 +189,7 @@ mod tests {
     /// member.
     /// Spec: SL-46.
     #[test]
-    fn a_replica_without_a_logical_slot_is_named() {
+    fn footer_reports_replica_missing_logical_slot() {
         let slots = json!({"logical_slots_not_ready": 1, "slots_need_restart": ["cdc"]});
         let said = footers(&json!({"surus": {"members": {"n1": {}, "n2": slots}}}));
         let waits = " n2: 1 logical slots are not ready for failover";
@@ -198,7 +198,7 @@ mod tests {
 
     /// Spec: SD-10, PA-9.
     #[test]
-    fn what_a_member_says_of_itself_is_listed() {
+    fn footer_lists_member_notices() {
         let members = json!({"n1": {}, "n2": {"remarks": ["cannot follow n1"]}});
         let said = footers(&json!({"surus": {"members": members}}));
         assert_eq!(said, [" n2: cannot follow n1"]);
@@ -206,14 +206,14 @@ mod tests {
 
     /// Spec: QC-21.
     #[test]
-    fn commits_without_a_synchronous_standby_are_told() {
+    fn footer_reports_missing_synchronous_standby() {
         let said = footers(&json!({"surus": {"no_synchronous": "commits wait"}}));
         assert_eq!(said, [" Synchronous mode: commits wait"]);
     }
 
     /// The base backup is complete in this phase, and the operator has to fix a different problem.
     #[test]
-    fn a_copy_that_cannot_be_started_says_why() {
+    fn build_waiting_to_start_shows_reason() {
         let build = |phase: &str| {
             json!({"method": "basebackup", "phase": phase, "bytes_done": 9, "bytes_total": 9,
                 "problem": "its port is in use"})
@@ -226,7 +226,7 @@ mod tests {
 
     /// Without the command's output, a wrong password is indistinguishable from any other failure.
     #[test]
-    fn the_place_of_words_that_are_left_out_is_named() {
+    fn omitted_command_output_refers_to_member_log() {
         let said = |problem: &str| {
             building("pg2", &json!({"method": "m", "phase": "backing off", "problem": problem}))
                 .expect("a build line")
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_is_down_and_a_node_outside_say_why() {
+    fn footer_explains_down_member_and_joining_node() {
         let why = "waiting_to_retry; there is no leader; failed recover: No space left on device";
         let members =
             json!([{"name": "n1", "state": "running"}, {"name": "n2", "state": "stopped"}]);

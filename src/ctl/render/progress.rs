@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_is_not_said() {
+    fn unknown_values_are_omitted() {
         assert_eq!(line(&build()), "basebackup from n1: copying");
         let mut custom = build();
         custom["bytes_done"] = (10 << 20).into();
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_tells_how_far_it_is_and_how_long_it_takes() {
+    fn progress_shows_bytes_rate_and_remaining_time() {
         let mut copy = build();
         for (key, value) in [("bytes_done", 10 << 20), ("bytes_total", 40 << 20), ("eta_s", 6)] {
             copy[key] = value.into();
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_shown_with_the_next_attempt() {
+    fn failure_is_shown_with_next_attempt() {
         let mut failed = build();
         failed["phase"] = "backing off".into();
         failed["attempt"] = 2.into();

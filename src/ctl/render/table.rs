@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_carries_its_title_in_the_rule() {
+    fn title_is_embedded_in_top_border() {
         let drawn = render(Format::Pretty, Some(" Cluster: x "), &COLUMNS, &rows());
         let wanted = "\
 + Cluster: x -+-----+
@@ -238,14 +238,14 @@ mod tests {
     }
 
     #[test]
-    fn a_title_never_widens_the_table() {
+    fn title_never_widens_table() {
         let drawn = render(Format::Pretty, Some(&"x".repeat(80)), &COLUMNS, &[]);
         let widths: Vec<_> = drawn.lines().map(|line| line.chars().count()).collect();
         assert!(widths.iter().all(|width| *width == widths[0]), "{drawn}");
     }
 
     #[test]
-    fn machines_get_full_names_and_no_empty_values() {
+    fn machine_formats_use_keys_and_omit_empty_values() {
         let drawn = render(Format::Json, Some(" x "), &COLUMNS, &rows());
         let wanted =
             r#"[{"Member": "pg0", "TL": 1}, {"Member": "pg1", "TL": 12, "Replay Lag": 0}]"#;
@@ -260,7 +260,7 @@ mod tests {
     /// line, which contains none of the value.
     /// Spec: CL-11.
     #[test]
-    fn a_text_stands_in_the_line_of_its_key_and_is_read_back() {
+    fn yaml_keeps_long_string_on_one_line_and_round_trips() {
         let long = format!("test ! -f /archive/%f && cp %p /archive/%f {}", "&& true ".repeat(40));
         let texts =
             [long.as_str(), "a: b # c", " x ", "0640", "on", "line\n  and line\n", "'\"\\", ""];
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn tags_are_a_block_or_a_flow() {
+    fn tags_render_as_block_or_flow_yaml() {
         let mut row = Row::new();
         row.insert("Member".into(), json!({"clonefrom": true, "rack": "a"}));
         let drawn = render(Format::Pretty, None, &COLUMNS[..1], &[row.clone(), row.clone()]);

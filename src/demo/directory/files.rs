@@ -130,7 +130,7 @@ mod tests {
 
     /// Both starts have found an empty directory.
     #[test]
-    fn of_two_first_starts_the_later_one_leaves_the_other_alone() {
+    fn concurrent_first_start_keeps_other_demos_files() {
         let dir = tempfile::tempdir().expect("a directory");
         let plan = plan_in(dir.path());
         let _held = establish(&plan, None, None).expect("a new demo");
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_that_fails_removes_no_earlier_cluster() {
+    fn failed_start_keeps_existing_cluster() {
         let dir = tempfile::tempdir().expect("a directory");
         let plan = plan_in(dir.path());
         let held = establish(&plan, None, None).expect("a new demo");

@@ -214,7 +214,7 @@ mod tests {
 
     /// A new node has no data yet, so the leader's version applies.
     #[test]
-    fn of_several_versions_the_newest_that_fits_is_taken() {
+    fn newest_matching_version_is_selected() {
         let chosen = |wanted| {
             let found = [(150_017, "/a"), (150_018, "/b"), (180_001, "/c"), (150_018, "/d")];
             let found = found.map(|(version, dir)| (Version(version), PathBuf::from(dir)));
@@ -226,7 +226,7 @@ mod tests {
 
     /// Spec: PR-8.
     #[test]
-    fn programs_are_looked_for_by_their_names_here() {
+    fn binaries_are_found_by_configured_names() {
         let dir = tempfile::tempdir().expect("a directory");
         for name in PROGRAMS.map(|name| if name == "pg_ctl" { "pg_ctl17" } else { name }) {
             install(dir.path(), name, "true");
@@ -249,7 +249,7 @@ mod tests {
     /// The daemon must start, and `surus validate` must finish, even if the disk with the binaries
     /// hangs.
     #[test]
-    fn a_program_that_does_not_answer_is_not_waited_for() {
+    fn hung_binary_times_out() {
         let answer = answer_of(Command::new("sleep").arg("5"), Duration::from_millis(20));
         assert!(answer.is_err_and(|error| error.kind() == std::io::ErrorKind::TimedOut));
     }
@@ -257,7 +257,7 @@ mod tests {
     /// PG_VERSION is read before the daemon starts, and by `surus validate`.
     /// Spec: SEC-1.
     #[test]
-    fn a_pipe_in_the_place_of_the_version_is_not_waited_for() {
+    fn fifo_as_pg_version_does_not_block() {
         let dir = tempfile::tempdir().expect("a directory");
         let place = dir.path().join("PG_VERSION");
         let made = Command::new("mkfifo").arg(&place).status();

@@ -182,7 +182,7 @@ mod tests {
 
     /// A node may eventually have any role, and PostgreSQL does not start without its directories.
     #[tokio::test]
-    async fn the_directories_of_every_role_are_made() {
+    async fn directories_of_every_role_are_created() {
         let dir = tempfile::tempdir().expect("a directory");
         let text = "scope: demo\nname: n1\nrestapi: {listen: '127.0.0.1:8008'}\n\
             raft: {data_dir: DIR/state, self_addr: '127.0.0.1:2380'}\n\
@@ -202,7 +202,7 @@ mod tests {
     /// `raft.data_dir` may be the parent of a cluster's directory, or a symlink may lead there
     /// (P4).
     #[test]
-    fn a_cluster_in_the_place_of_our_own_directory_is_left_alone() {
+    fn cluster_in_place_of_state_directory_is_untouched() {
         let account = Account::by_name("nobody").ok();
         let Some(account) = account.filter(|_| rustix::process::geteuid().is_root()) else {
             return eprintln!("SKIPPED: only root can change file ownership");
@@ -224,7 +224,7 @@ mod tests {
     /// PostgreSQL's OS user may have created links there, and root would take ownership of their
     /// targets.
     #[test]
-    fn what_was_given_away_is_taken_back_without_links() {
+    fn state_directory_is_reclaimed_without_links() {
         let account = Account::by_name("nobody").ok();
         let Some(account) = account.filter(|_| rustix::process::geteuid().is_root()) else {
             return eprintln!("SKIPPED: only root can change file ownership");

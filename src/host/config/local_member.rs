@@ -104,7 +104,7 @@ mod tests {
 
     /// Other nodes connect to a member at its published addresses and evaluate it by its tags.
     #[test]
-    fn a_member_is_described_by_where_it_is_reached() {
+    fn member_publishes_connect_addresses_and_tags() {
         let text = "scope: s\nname: n\ntags: {nofailover: true}\nrestapi: {listen: '0.0.0.0:1', \
             connect_address: 'h:8', certfile: /c}\nraft: {data_dir: /d, self_addr: 'h:2', bind_addr: '0.0.0.0:3'}\n\
             postgresql: {listen: '*:5', connect_address: 'h:6', data_dir: /p, authentication: \
@@ -124,7 +124,7 @@ mod tests {
 
     /// The configured paths look valid, but a new base backup would delete this node's Raft vote.
     #[test]
-    fn a_state_that_a_link_leads_into_the_data_is_refused() {
+    fn state_dir_symlinked_into_data_dir_is_rejected() {
         let home = tempfile::tempdir().expect("a directory");
         let [data, state] = ["data", "state"].map(|name| home.path().join(name));
         std::fs::create_dir_all(data.join("surus")).expect("mkdir");
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn the_loopback_address_goes_before_others() {
+    fn local_host_prefers_loopback_address() {
         let text = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nraft: {data_dir: /d, self_addr: 'h:2'}\n\
             postgresql: {listen: 'h:3', data_dir: /p, authentication: {superuser: {username: a}, \
             replication: {username: b}}}\n";
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn security_setting_unknown_to_the_programs_is_refused() {
+    fn security_setting_unknown_to_binaries_is_rejected() {
         use std::os::unix::fs::PermissionsExt;
         let home = tempfile::tempdir().expect("a directory");
         let executable = std::fs::Permissions::from_mode(0o755);

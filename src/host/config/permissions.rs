@@ -35,7 +35,7 @@ mod tests {
 
     /// Spec: SEC-31.
     #[test]
-    fn only_files_that_others_can_use_are_told() {
+    fn only_world_accessible_files_are_reported() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("surus.yml");
         let said = |text: &str, mode: u32| {

@@ -32,7 +32,7 @@ fn greeting() -> Hello {
 
 /// A vote that is sent and then lost in a power failure could be cast twice (P6).
 #[tokio::test]
-async fn what_a_step_promises_is_on_the_disk_when_it_ends() {
+async fn founding_record_is_durable_when_step_returns() {
     let has_written = Arc::new(AtomicBool::new(false));
     let mut node = node_on(Slow(has_written.clone())).await;
     let (addr, hello) = ("n2:1".parse().expect("an address"), greeting());
@@ -42,7 +42,7 @@ async fn what_a_step_promises_is_on_the_disk_when_it_ends() {
 
 /// An unconfirmed peer may be any process that knows the password and poses as a member.
 #[tokio::test]
-async fn a_peer_that_dials_us_greets_once_it_is_confirmed() {
+async fn incoming_handshake_applies_only_once_confirmed() {
     let has_written = Arc::new(AtomicBool::new(false));
     let mut node = node_on(Slow(has_written.clone())).await;
     node.connected.insert(String::from("n2:1"), 2);
@@ -64,7 +64,7 @@ impl LogStore for Full {
 /// Otherwise, after a restart, the promise could be given to another node that is forming a
 /// cluster.
 #[tokio::test]
-async fn a_promise_that_the_disk_refuses_is_not_given() {
+async fn failed_founding_record_write_returns_error() {
     let mut node = node_on(Full).await;
     assert!(node.keep(&FoundingRecord::default()).is_err());
 }
@@ -83,7 +83,7 @@ async fn daemon() {
 
 /// Otherwise the node would assume that the promise is durable and send it the next time (P6).
 #[test]
-fn a_node_whose_promise_cannot_be_written_ends() {
+fn daemon_exits_if_founding_record_cannot_be_written() {
     let mut daemon = Command::new(std::env::current_exe().expect("the test executable has a path"));
     daemon.args(crate::testing::only_test(module_path!(), "daemon")).env(ROLE, "1");
     daemon.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -92,7 +92,7 @@ fn a_node_whose_promise_cannot_be_written_ends() {
 
 /// The latest write time does not reveal a stall an hour ago.
 #[tokio::test]
-async fn the_slowest_write_is_remembered() {
+async fn slowest_write_is_recorded() {
     let mut node = node().await;
     for ms in [7, 2] {
         node.handle(Written(0, Ok(Duration::from_millis(ms))), &mut Context::new());
@@ -103,7 +103,7 @@ async fn the_slowest_write_is_remembered() {
 
 /// Members from before a snapshot restore trust this node only because of its voucher.
 #[tokio::test]
-async fn a_promise_leaves_the_identity_whole() {
+async fn founding_record_write_preserves_identity() {
     let mut node = node().await;
     let voucher = Some(Voucher { key: NodeKey([5; 32]), signature: "by a member".into() });
     node.hello.voucher = voucher.clone();
@@ -117,7 +117,7 @@ async fn a_promise_leaves_the_identity_whole() {
 /// A node authenticates with only a limited number of keys, so peers that know it by an older key
 /// would eventually reject it.
 #[tokio::test]
-async fn a_key_is_changed_once_the_log_names_the_present_one() {
+async fn key_is_rotated_only_after_current_key_is_replicated() {
     let mut node = node().await;
     let named = OwnKeys::new(&[PrivateKey([1; 32])]).expect("a key").present();
     let member = Member { name: "n1".into(), key: named, ..Member::default() };

@@ -136,7 +136,7 @@ mod tests {
     /// do, and any peer can claim a member's address in its handshake.
     /// Spec: SEC-9.
     #[test]
-    fn a_peer_is_known_by_the_addresses_at_which_it_answers() {
+    fn peer_is_identified_by_addresses_it_responds_at() {
         let connected = [("10.0.0.2:1", 2), ("10.0.0.9:1", 9), ("n2:1", 2)];
         let connected: BTreeMap<String, u64> =
             connected.map(|(addr, id)| (addr.to_owned(), id)).into();
@@ -155,7 +155,7 @@ mod tests {
 
     /// Otherwise a node could join with a token that it merely knows of but does not hold.
     #[test]
-    fn a_token_is_what_the_connection_has_proved() {
+    fn join_token_is_taken_from_authenticated_connection() {
         let key = |number: u8| Some(NodeKey([number; 32]));
         let claims = || PeerMessage::join(7, Member::default()).by_token(7, key(1));
         for proved in [None, key(2)] {

@@ -78,7 +78,7 @@ pub(super) async fn node_on(disk: impl LogStore + 'static) -> Consensus {
 /// An unconfirmed peer may be any process that knows the password.
 /// Spec: SEC-9.
 #[tokio::test]
-async fn an_unconfirmed_peer_is_heard_where_it_asks_to_join_alone() {
+async fn unconfirmed_peer_messages_other_than_join_are_ignored() {
     let mut node = node().await;
     let facts = Facts { raft_id: 2, ..Facts::default() };
     let gossip = serde_json::to_vec(&PeerMessage::Facts(facts.into())).expect("plain data");
@@ -96,7 +96,7 @@ async fn an_unconfirmed_peer_is_heard_where_it_asks_to_join_alone() {
 }
 
 #[tokio::test]
-async fn a_node_is_gone_with_its_last_connection() {
+async fn peer_disconnect_removes_all_its_addresses() {
     let mut node = node().await;
     let addr = |text: &str| text.parse::<HostPort>().expect("an address");
     for (at, id) in [("a:1", 2), ("b:1", 2), ("c:1", 3)] {
@@ -112,7 +112,7 @@ async fn a_node_is_gone_with_its_last_connection() {
 
 /// The partner may belong to a cluster, and a second cluster must not be formed next to it.
 #[tokio::test]
-async fn a_partner_that_refuses_keeps_a_node_from_founding() {
+async fn refusal_by_partner_prevents_forming_cluster() {
     let mut node = node().await;
     let (addr, reason) = (String::from("n2:1"), Problem::from("its scope is another"));
     node.peer_event(PeerEvent::Refused { addr, reason, is_partner: true });
@@ -122,7 +122,7 @@ async fn a_partner_that_refuses_keeps_a_node_from_founding() {
 
 /// Only a node that tries to join under the name of a running node must exit.
 #[tokio::test]
-async fn a_node_that_is_turned_away_tells_why_and_goes_on() {
+async fn rejected_node_reports_reason_and_keeps_running() {
     let mut node = node().await;
     let reason = Problem::from("its token was used already");
     node.peer_event(PeerEvent::TurnedAway { by: 2, reason });
@@ -140,7 +140,7 @@ async fn connections(id: u64) -> (Peers, mpsc::Receiver<PeerEvent>) {
 /// A peer's host name may be unresolvable for a while, but its votes and renewals must still be
 /// delivered.
 #[tokio::test]
-async fn a_peer_is_reached_by_its_other_address() {
+async fn peer_is_reached_through_alternate_address() {
     let mut node = node().await;
     let ((peers, mut events), (other, mut told)) = (connections(1).await, connections(2).await);
     let open = HostPort { host: "127.0.0.1".into(), port: other.local_addr().port() };
@@ -157,7 +157,7 @@ async fn a_peer_is_reached_by_its_other_address() {
 /// joined. Until its next start, it would also keep running next to a cluster that was recovered
 /// without it (P1).
 #[tokio::test]
-async fn a_node_greets_with_the_epoch_of_its_cluster() {
+async fn handshake_contains_cluster_epoch() {
     let mut node = node().await;
     let cluster_id = Some(String::from("c+1.2"));
     let standing = FoundingStatus { cluster_epoch: 1, ..FoundingStatus::default() };
@@ -168,7 +168,7 @@ async fn a_node_greets_with_the_epoch_of_its_cluster() {
 /// Otherwise a node with only the old password would be admitted until the next start, and peers
 /// would look for this node at its old address.
 #[tokio::test]
-async fn a_reloaded_rule_for_peers_counts_at_once() {
+async fn reloaded_peer_access_rule_applies_immediately() {
     let mut node = node().await;
     let member = Member { name: "renamed".into(), ..Member::default() };
     node.handle(SetMember(member, Some(Access::Everybody)), &mut Context::new());
@@ -177,7 +177,7 @@ async fn a_reloaded_rule_for_peers_counts_at_once() {
 }
 
 #[tokio::test]
-async fn each_caller_gets_the_outcome_of_its_own_proposal() {
+async fn each_caller_receives_outcome_of_its_proposal() {
     let mut node = node().await;
     let [(one, mut first), (other, mut second)] = [(); 2].map(|()| oneshot::channel());
     let tickets = [one, other].map(|reply| node.ticket(reply));
@@ -193,7 +193,7 @@ async fn each_caller_gets_the_outcome_of_its_own_proposal() {
 }
 
 #[tokio::test]
-async fn the_core_gets_the_time_and_the_node_its_deadline() {
+async fn tick_updates_wall_clock_and_deadline_is_shared() {
     let mut node = node().await;
     let before = clock::now();
     node.tell(Input::Tick);
@@ -216,7 +216,7 @@ async fn leads_with_watchdog() -> (Consensus, MadeUp, std::fs::File) {
 
 /// Otherwise the watchdog would reset the host of a healthy leader.
 #[actix::test]
-async fn an_answered_renewal_feeds_the_watchdog() {
+async fn acknowledged_renewal_feeds_watchdog() {
     let (mut node, _leader, device) = leads_with_watchdog().await;
     node.move_deadline(3, Some(clock::now() + 20_000));
     drop(lock(&node.deadline).watchdog.take());
@@ -226,7 +226,7 @@ async fn an_answered_renewal_feeds_the_watchdog() {
 
 /// Otherwise the watchdog would keep counting down and reset a healthy host.
 #[actix::test]
-async fn a_ttl_without_time_for_the_watchdog_closes_it() {
+async fn ttl_too_short_for_watchdog_closes_it() {
     let (mut node, _leader, device) = leads_with_watchdog().await;
     let lease = Some(Lease::new(1, 3, 6_000, Purpose::Lead));
     node.core = core_of(&ClusterState { applied: 1, lease, ..ClusterState::default() });
@@ -237,7 +237,7 @@ async fn a_ttl_without_time_for_the_watchdog_closes_it() {
 
 /// Otherwise the expiry warning for the old certificate would continue after its renewal.
 #[tokio::test]
-async fn another_certificate_is_published_at_once() {
+async fn new_certificate_is_published_immediately() {
     let mut node = node().await;
     let views = node.view.subscribe();
     node.handle(SetPki(Pki::default()), &mut Context::new());
@@ -295,7 +295,7 @@ fn ended(role: &str) -> Option<i32> {
 
 /// Otherwise two clusters would run concurrently, each with a leader (P1).
 #[test]
-fn a_node_that_a_recovery_left_behind_ends() {
+fn node_left_behind_by_recovery_exits() {
     assert_eq!(ended("left behind"), Some(HALTED));
 }
 
@@ -303,13 +303,13 @@ fn a_node_that_a_recovery_left_behind_ends() {
 /// or a deadline, PostgreSQL would keep accepting writes concurrently with the leader of the
 /// recovered cluster (P1).
 #[test]
-fn a_leader_that_is_left_behind_finds_its_guard_before_it_ends() {
+fn left_behind_leader_waits_for_guard_before_exiting() {
     assert_eq!(ended(LEADS), Some(STILL_THERE));
 }
 
 /// Otherwise the node would forget its votes and the entries that it has acknowledged (P6).
 #[test]
-fn a_node_whose_log_cannot_be_written_ends() {
+fn daemon_exits_if_raft_log_cannot_be_written() {
     assert_eq!(ended("without its log"), Some(3));
 }
 

@@ -72,7 +72,7 @@ impl Handler<RunsBeside> for Consensus {
 
 /// Otherwise anything that blocks the flows would cost the leader its lease.
 #[actix::test]
-async fn the_consensus_has_a_thread_of_its_own() {
+async fn consensus_runs_on_dedicated_thread() {
     let place = tempfile::tempdir().expect("a directory");
     let consensus = start::start(parts(place.path(), "")).await.expect("consensus starts");
     assert!(
@@ -83,7 +83,7 @@ async fn the_consensus_has_a_thread_of_its_own() {
 /// Otherwise a proposal from one daemon run that is committed in the next would be mistaken for the
 /// result of another proposal.
 #[actix::test]
-async fn each_life_has_tickets_of_its_own() {
+async fn each_daemon_run_uses_different_tickets() {
     let mut last = Vec::new();
     for _ in 0..2 {
         let place = tempfile::tempdir().expect("a directory");
@@ -96,7 +96,7 @@ async fn each_life_has_tickets_of_its_own() {
 /// The connection layer is otherwise notified only of changes, so a member without a password would
 /// not be admitted.
 #[actix::test]
-async fn a_node_that_starts_again_knows_the_members() {
+async fn restarted_node_knows_members() {
     let place = tempfile::tempdir().expect("a directory");
     let consensus = start::start(parts(place.path(), "")).await.expect("consensus starts");
     assert!(consensus.send(Knows(2)).await.expect("the actor is running"));
@@ -122,7 +122,7 @@ fn bytes_of(written: &impl protobuf::Message) -> Vec<u8> {
 /// recovered peer could then terminate the daemon of a paused leader, whose PostgreSQL would keep
 /// accepting writes concurrently with the next leader (P1).
 #[actix::test]
-async fn a_node_that_starts_again_applies_its_log_at_once() {
+async fn restarted_node_applies_raft_log_immediately() {
     let place = tempfile::tempdir().expect("a directory");
     let mut parts = parts(place.path(), "");
     let entry = Entry { index: 2, term: 1, ..Entry::default() };
@@ -136,7 +136,7 @@ async fn a_node_that_starts_again_applies_its_log_at_once() {
 /// After the join, the members authenticate the node by its key, and the token may have been
 /// deleted.
 #[actix::test]
-async fn a_node_that_has_joined_starts_without_its_token() {
+async fn joined_node_starts_without_token() {
     let place = tempfile::tempdir().expect("a directory");
     let parts = parts(place.path(), ", token_file: /absent");
     assert!(start::start(parts).await.is_ok());
@@ -145,7 +145,7 @@ async fn a_node_that_has_joined_starts_without_its_token() {
 /// Otherwise the node would neither present nor request a certificate until its configuration is
 /// reloaded.
 #[actix::test]
-async fn a_node_has_its_certificate_from_its_start_on() {
+async fn peer_certificate_is_loaded_at_startup() {
     let place = tempfile::tempdir().expect("a directory");
     let [cert, key] = ["n1.crt", "n1.key"].map(|name| place.path().join(name));
     let mut openssl = Command::new("openssl");

@@ -47,7 +47,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn nobody_moves_anything_aside_before_the_others_have_a_majority() {
+    fn moving_aside_is_advised_only_with_majority() {
         let said = |quorum: bool| {
             in_words(Some(&json!({"surus": {"node": "n2", "quorum": quorum}})), "a:8008", "/r")
         };

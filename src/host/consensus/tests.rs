@@ -26,7 +26,7 @@ impl Handler<Tick> for Rests {
 /// The tick rate depends on the effective ttl. At the rate for a longer ttl, an election would take
 /// longer than a lease lasts.
 #[actix::test]
-async fn ticks_come_at_the_pace_that_the_consensus_asks_for() {
+async fn ticks_follow_interval_requested_by_consensus() {
     let ticks = Rc::new(Cell::new(0));
     let consensus = Rests(ticks.clone()).start();
     let ticker = Ticker::new(Duration::from_millis(1)).expect("a timer");
@@ -41,7 +41,7 @@ async fn ticks_come_at_the_pace_that_the_consensus_asks_for() {
 /// Entries after a local snapshot may have been acknowledged and may exist in no other log. Entries
 /// that remain next to a leader's snapshot belong to a different history.
 #[test]
-fn only_a_snapshot_of_the_leader_replaces_the_log() {
+fn only_leader_snapshot_replaces_raft_log() {
     let compacts = |number, compact_to| {
         let snapshot = Some(vec![1]);
         let write = group::LogWrite { number, snapshot, compact_to, ..Default::default() };
@@ -66,7 +66,7 @@ impl Wake for Look {
 /// --leader-is-down` would then be rejected, because no pause would appear to be waiting for a
 /// leader.
 #[tokio::test]
-async fn an_outcome_is_told_once_the_view_shows_it() {
+async fn outcome_is_sent_after_view_is_published() {
     let mut node = node().await;
     let (reply, mut answer) = oneshot::channel();
     let ticket = node.ticket(reply);

@@ -227,7 +227,7 @@ mod tests {
     /// Root-owned files in the state directory would lock the service out at its next start.
     /// Spec: SEC-30.
     #[test]
-    fn a_state_with_files_of_another_account_is_not_whole() {
+    fn file_of_other_user_in_state_dir_is_detected() {
         let place = tempfile::tempdir().expect("a directory");
         let own = rustix::process::geteuid();
         let [log, data] = ["log/db", "data"].map(|name| place.path().join(name));
@@ -249,7 +249,7 @@ mod tests {
     /// The user may have write access to the directory, as with /var/log/postgresql, and every
     /// start would still fail on the root-owned file (SEC-30).
     #[test]
-    fn a_log_that_root_has_begun_is_not_the_accounts() {
+    fn log_file_created_by_root_is_detected() {
         let Ok(account) = Account::by_name("nobody") else { return };
         if !rustix::process::geteuid().is_root() {
             return;
@@ -291,7 +291,7 @@ mod tests {
     /// back as root.
     /// Spec: SEC-30.
     #[test]
-    fn the_guard_of_the_last_daemon_is_known_by_its_account() {
+    fn previous_guard_is_identified_by_os_user() {
         let place = tempfile::tempdir().expect("a directory");
         let mut guard = guard_in(place.path());
         let uid = rustix::process::geteuid().as_raw();
@@ -304,7 +304,7 @@ mod tests {
     /// The unprivileged user could not kill that guard, which would stop every PostgreSQL started
     /// there (SEC-30).
     #[test]
-    fn a_guard_that_root_has_left_keeps_the_daemon_root() {
+    fn guard_started_by_root_keeps_daemon_root() {
         let place = tempfile::tempdir().expect("a directory");
         let mut guard = guard_in(place.path());
         let lives = || has_roots_guard(None, place.path(), Files::of(None));
@@ -322,7 +322,7 @@ mod tests {
     /// As the unprivileged user, the daemon would fail to start or would become leader without its
     /// watchdog (SEC-30).
     #[test]
-    fn a_daemon_that_needs_root_stays_root() {
+    fn daemon_that_needs_root_stays_root() {
         let Ok(account) = Account::by_name("nobody") else { return };
         if !rustix::process::geteuid().is_root() {
             return;
@@ -347,7 +347,7 @@ mod tests {
 
     /// Spec: SEC-30.
     #[test]
-    fn a_device_is_judged_by_its_mode() {
+    fn device_permission_is_derived_from_mode() {
         let place = tempfile::tempdir().expect("a directory");
         let file = place.path().join("watchdog");
         fs::write(&file, "").expect("written");

@@ -103,7 +103,7 @@ mod tests {
 
     /// The exit code lets the container's supervisor know when a restart will not help.
     #[test]
-    fn the_container_ends_as_its_daemon_did() {
+    fn init_exits_with_daemon_exit_code() {
         assert_eq!(code(ExitStatus::from_raw(HALTED << 8)), HALTED);
         assert_eq!(code(ExitStatus::from_raw(libc::SIGKILL)), 137);
     }

@@ -225,7 +225,7 @@ mod tests {
     /// Otherwise the other nodes would rely on a PostgreSQL that is gone, and its guard would keep
     /// running.
     #[actix::test]
-    async fn a_daemon_sends_its_last_facts_before_it_ends() {
+    async fn daemon_publishes_final_facts_before_exit() {
         let node = MadeUp::new("");
         let runs = || {
             node.context.seen.borrow_mut().server.postmaster_alive = true;
@@ -237,7 +237,7 @@ mod tests {
 
     /// `on_stop` may still be removing the leader's address from this host.
     #[actix::test]
-    async fn a_daemon_does_not_end_before_its_callbacks() {
+    async fn daemon_waits_for_callbacks_before_exit() {
         let node = MadeUp::new("");
         let stops = || {
             let (action, command, role, scope) = (Action::OnStop, "true", "primary", "demo");
@@ -250,7 +250,7 @@ mod tests {
 
     /// A witness runs no periodic maintenance, but it loses its vote when its certificate expires.
     #[actix::test]
-    async fn a_witness_tells_that_its_certificate_ends() {
+    async fn witness_warns_about_expiring_certificate() {
         let node = MadeUp::new("");
         node.see(|view| view.raft.certificate_ends_at = Some(1));
         live_until(&node, || ()).await;
@@ -276,7 +276,7 @@ mod tests {
     /// External commands may print the daemon's passwords, and clients may open as many connections
     /// as they can.
     #[test]
-    fn the_start_learns_secrets_and_raises_the_limit_of_files() {
+    fn startup_registers_secrets_and_raises_file_limit() {
         let place = tempfile::tempdir().expect("a directory");
         let file = place.path().join("surus.yml");
         let text = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\n\
@@ -290,7 +290,7 @@ mod tests {
 
     /// No other test would notice if one of these watcher tasks were never started.
     #[actix::test]
-    async fn each_task_runs_beside_the_flow_of_the_node() {
+    async fn all_background_tasks_are_started() {
         let node = MadeUp::new("");
         let owners = Rc::strong_count(&node.context);
         begin_tasks(&node.context, Context::<FlowActor>::new().address());

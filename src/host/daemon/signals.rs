@@ -170,7 +170,7 @@ mod tests {
 
     /// Otherwise systemd would consider the service to be still reloading and eventually kill it.
     #[actix::test]
-    async fn systemd_is_told_of_the_end_of_a_reload() {
+    async fn systemd_is_notified_when_reload_completes() {
         let _turn = TURN.lock().await;
         let node = MadeUp::new("");
         let place = node.dir.path().join("notify");
@@ -189,7 +189,7 @@ mod tests {
     /// Otherwise systemd would kill PostgreSQL during its shutdown checkpoint. SIGINT is treated
     /// the same way.
     #[actix::test]
-    async fn systemd_is_asked_for_time_from_the_first_signal_to_stop_on() {
+    async fn first_stop_signal_extends_systemd_timeout() {
         let _turn = TURN.lock().await;
         let node = MadeUp::new("");
         let place = node.dir.path().join("notify");
@@ -219,7 +219,7 @@ mod tests {
 
     /// systemd kills and restarts a hung daemon.
     #[actix::test]
-    async fn only_a_daemon_that_turns_answers_the_watchdog() {
+    async fn only_live_daemon_pings_systemd_watchdog() {
         let node = MadeUp::new("");
         node.configure(&json!({"ttl": 5, "loop_wait": 1}));
         let place = node.dir.path().join("notify");

@@ -210,7 +210,7 @@ mod tests {
     /// The new Raft log has lower indexes, so the node would follow no leader until the log has as
     /// many entries as the old one.
     #[test]
-    fn a_node_without_its_log_does_not_go_on_with_its_journal() {
+    fn journal_is_reset_when_raft_log_is_new() {
         let place = tempfile::tempdir().expect("a directory");
         let goes_on = |log_is_new| {
             let mut journal = open_journal(place.path(), log_is_new).expect("the journal opens");
@@ -223,7 +223,7 @@ mod tests {
 
     /// The same check as above, for a complete node.
     #[actix::test]
-    async fn a_node_is_built_with_a_journal_as_new_as_its_log() {
+    async fn build_resets_journal_when_raft_log_is_new() {
         let place = tempfile::tempdir().expect("a directory");
         let mut journal = Journal::open(&place.path().join("journal")).expect("the journal opens");
         journal.append("node", 1, &json!({})).expect("the journal is writable");
@@ -245,7 +245,7 @@ mod tests {
 
     /// An I/O error or a lack of file descriptors does not mean that the Raft log is corrupt.
     #[test]
-    fn only_a_damaged_log_is_taken_for_lost() {
+    fn only_corrupt_raft_log_is_treated_as_lost() {
         let text = "scope: s\nname: n1\nraft: {data_dir: /absent, self_addr: '127.0.0.1:2380'}\n\
                     restapi: {listen: '127.0.0.1:1'}\n";
         let config = load("surus.yml".as_ref(), text, &Default::default())

@@ -75,14 +75,14 @@ mod tests {
 
     /// Otherwise the guard would be armed for one lease with the deadline of another.
     #[test]
-    fn a_deadline_is_that_of_its_own_epoch() {
+    fn deadline_applies_only_to_its_epoch() {
         let shared = Deadline { epoch: 5, deadline: Some(7), ..Deadline::default() };
         assert_eq!((shared.deadline_of(5), shared.deadline_of(4)), (Some(7), None));
     }
 
     /// Otherwise the arbiter would rely on a shorter ttl than the guard enforces (P1).
     #[test]
-    fn only_a_guard_that_took_the_deadline_is_bound_to_it() {
+    fn guard_is_bound_only_if_it_accepted_deadline() {
         let is_bound = |guard: Option<GuardHandle>, knows_guard: bool| {
             Deadline { guard, knows_guard, ..Deadline::default() }.binds_guard(5, 7)
         };
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_guard_is_awaited_where_it_has_to_stop_postgresql() {
+    fn unknown_guard_is_awaited_only_after_deadline() {
         let awaits = |knows_guard: bool, deadline: Option<Millis>| {
             Deadline { knows_guard, deadline, ..Deadline::default() }.awaits_guard(7)
         };
@@ -106,7 +106,7 @@ mod tests {
     /// Otherwise a guard that was merely hung would fence a healthy PostgreSQL at the old deadline
     /// when it resumes.
     #[test]
-    fn a_known_guard_follows_while_an_earlier_one_is_looked_for() {
+    fn known_guard_is_updated_during_search_for_earlier_guard() {
         let guard = Guard::unread(5, 7);
         let shared = Deadline { guard: Some(guard.handle()), ..Deadline::default() };
         assert!(!shared.binds_guard(5, 9), "the earlier guard may be armed");
@@ -115,7 +115,7 @@ mod tests {
 
     /// Spec: WD-12.
     #[test]
-    fn in_a_pause_the_watchdog_stands_down_with_the_guard() {
+    fn watchdog_is_closed_when_pause_suspends_deadline() {
         let dir = tempfile::tempdir().expect("a directory");
         let device = dir.path().join("pipe");
         rustix::fs::mkfifoat(rustix::fs::CWD, &device, 0o600.into()).expect("a pipe");

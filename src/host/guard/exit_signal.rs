@@ -151,13 +151,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_kernel_that_signals_too_often_is_not_used() {
+    fn exit_signal_requires_kernel_5_6() {
         let releases = ["4.18.0-553.el8", "5.4.0", "", "5.6-rc3", "5.14.0", "6.1.0-28-amd64"];
         assert_eq!(releases.map(signals_at_last_close), [false, false, false, true, true, true]);
     }
 
     #[test]
-    fn a_setting_that_is_refused_is_remembered() {
+    fn rejected_fcntl_marks_signal_as_not_working() {
         let signal = ExitSignal::new().expect("a pipe");
         signal.address(i32::MAX.cast_unsigned());
         assert!(signal.works(), "an unused PID is not a failure");
@@ -167,7 +167,7 @@ mod tests {
 
     /// In a guard of an earlier version, that descriptor is a directory or a pidfd, or is not open.
     #[test]
-    fn only_a_pipe_is_opened() {
+    fn open_ignores_descriptors_that_are_not_pipes() {
         let other = fs::File::open("/proc").expect("/proc exists");
         for link in [path_of(&other), String::from("/proc/self/fd/999999")] {
             let opened = ExitSignal::open(&link).expect("open succeeds");

@@ -80,7 +80,7 @@ mod tests {
 
     /// A guard is identified by the path that the kernel reports and by its executable.
     #[test]
-    fn a_data_directory_has_its_real_path_also_when_it_is_gone() {
+    fn real_path_resolves_missing_data_directory() {
         let dir = tempfile::tempdir().expect("a directory");
         let real = dir.path().canonicalize().expect("the directory exists");
         let (data, link) = (real.join("data"), real.join("link"));

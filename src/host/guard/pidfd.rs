@@ -67,7 +67,7 @@ mod tests {
 
     /// Otherwise a server would be considered stopped while it continues to write. Promise P1.
     #[test]
-    fn a_process_that_cannot_be_held_has_not_ended() {
+    fn process_without_pidfd_is_not_considered_exited() {
         let looks = || {
             // The kernel refuses to open a pidfd for a thread other than the main thread.
             let thread = rustix::thread::gettid().as_raw_nonzero().get().unsigned_abs();

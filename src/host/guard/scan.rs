@@ -270,7 +270,7 @@ mod tests {
 
     /// The server of another cluster must keep running.
     #[test]
-    fn only_servers_of_the_data_directory_are_found() {
+    fn scan_finds_only_servers_of_data_directory() {
         let home = tempfile::tempdir().expect("a directory");
         let real = home.path().canonicalize().expect("the directory exists");
         let [own, other] = ["own", "other"].map(|name| Server::example(&real.join(name)));

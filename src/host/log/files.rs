@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn old_files_are_kept_up_to_their_number() {
+    fn rotation_keeps_file_num_old_files() {
         let dir = tempfile::tempdir().expect("a directory");
         let config = Log { file_size_bytes: 100, file_num: 2, ..Log::default() };
         let mut log = Files::open(&config, dir.path()).expect("open succeeds");
@@ -159,7 +159,7 @@ mod tests {
 
     /// Debian's logrotate rotates files in /var/log/postgresql, which must not make logging fail.
     #[test]
-    fn files_that_others_rotate_are_no_obstacle() {
+    fn external_rotation_does_not_stop_logging() {
         let dir = tempfile::tempdir().expect("a directory");
         let config = Log { file_size_bytes: 100, file_num: 2, ..Log::default() };
         let mut log = Files::open(&config, dir.path()).expect("open succeeds");
@@ -187,7 +187,7 @@ mod tests {
     /// logrotate renames the log file and removes it a few days later, along with everything
     /// written to it in the meantime. Source: EnterpriseDB/repmgr#465, #485.
     #[test]
-    fn a_log_that_others_put_away_is_begun_anew() {
+    fn log_is_reopened_after_external_rotation() {
         let dir = tempfile::tempdir().expect("a directory");
         let config = Log { file_size_bytes: 1000, file_num: 2, ..Log::default() };
         let mut log = Files::open(&config, dir.path()).expect("open succeeds");
@@ -203,7 +203,7 @@ mod tests {
 
     /// PostgreSQL's OS user can write to /var/log/postgresql, and Surus may run as root.
     #[test]
-    fn link_in_place_of_the_log_is_neither_written_to_nor_opened_up() {
+    fn symlink_target_is_neither_written_nor_chmodded() {
         let dir = tempfile::tempdir().expect("a directory");
         let (theirs, path) = (dir.path().join("theirs"), dir.path().join("surus.log"));
         std::fs::write(&theirs, "").expect("write succeeds");
@@ -224,7 +224,7 @@ mod tests {
 
     /// A service's umask is 022 or stricter, and it clears bits from the mode passed to open(2).
     #[test]
-    fn files_have_the_mode_that_is_written_new_and_old_ones() {
+    fn new_and_existing_files_get_configured_mode() {
         let dir = tempfile::tempdir().expect("a directory");
         let mode = |name: &str| {
             let meta = std::fs::metadata(dir.path().join(name)).expect("the file exists");
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn old_files_are_put_away_one_behind_the_other() {
+    fn rotation_shifts_old_files_in_order() {
         let dir = tempfile::tempdir().expect("a directory");
         let config = Log { file_size_bytes: 1, file_num: 3, ..Log::default() };
         let mut log = Files::open(&config, dir.path()).expect("open succeeds");

@@ -104,7 +104,7 @@ mod tests {
 
     /// Log collectors depend on these keys. Source: patroni/patroni#2982.
     #[test]
-    fn a_line_of_json_has_the_keys_that_are_configured() {
+    fn json_line_has_configured_keys() {
         let text = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nraft: {data_dir: /d, self_addr: 'h:2'}\n\
             log: {type: json, format: [{levelname: level}, message], static_fields: {app: db}}\n";
         let config = surus_pure::config::load("f".as_ref(), text, &Default::default());
@@ -117,7 +117,7 @@ mod tests {
 
     /// Tools that parse Patroni's log expect the level after 24 characters.
     #[test]
-    fn time_has_pythons_form_unless_another_is_configured() {
+    fn timestamp_uses_python_format_by_default() {
         let at: Zoned = "2026-01-31T07:05:00.123+01:00[+01:00]".parse().expect("a time");
         assert_eq!(time(&at, None), "2026-01-31 07:05:00,123");
         assert_eq!(time(&at, Some("%H:%M %z")), "07:05 +0100");
@@ -125,7 +125,7 @@ mod tests {
 
     /// Alerts match on the level names, and CRITICAL means that the daemon exits.
     #[test]
-    fn levels_have_pythons_names() {
+    fn levels_use_python_names() {
         let text = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nraft: {data_dir: /d, self_addr: 'h:2'}\n\
             log: {type: json, format: [{levelname: level}]}\n";
         let config = surus_pure::config::load("f".as_ref(), text, &Default::default());

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_hangs_holds_up_nobody() {
+    fn blocked_sink_does_not_block_logging() {
         let (permit, permits) = sync_channel(0);
         let taken = Arc::new(Mutex::new(Vec::new()));
         let queue = Queue::to(Box::new(Stuck(permits, taken.clone()))).expect("a thread");
@@ -131,7 +131,7 @@ mod tests {
 
     /// The last line contains the reason why the daemon exits.
     #[test]
-    fn a_line_that_is_being_written_still_waits() {
+    fn line_being_written_is_still_pending() {
         let ((begins, begun), (permit, permits)) = (sync_channel(0), sync_channel(0));
         let queue = Queue::to(Box::new(Watched(begins, permits))).expect("a thread");
         queue.put(b"the reason\n");

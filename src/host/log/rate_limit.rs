@@ -31,7 +31,7 @@ mod tests {
 
     /// Spec: SEC-11.
     #[test]
-    fn a_refusal_is_told_once_a_minute_and_ten_at_most() {
+    fn messages_are_limited_to_once_per_minute_and_ten_total() {
         let (mut complaints, now) = (Complaints::default(), Instant::now());
         let mut told = |text: &str, at: Instant| complaints.is_due(text, at);
         let another_key = "n3 has another key";

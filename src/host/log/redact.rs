@@ -215,7 +215,7 @@ mod tests {
 
     /// Every password setting is covered, because an external command may print any of them.
     #[test]
-    fn every_password_of_the_file_is_known() {
+    fn every_configured_password_is_registered() {
         let text = "scope: s\nname: n\nraft: {data_dir: /d, self_addr: 'h:2', password: word-1, \
             password_previous: word-2, tls: {certfile: /c, keyfile_password: word-9}}\n\
             ctl: {authentication: {username: a, password: word-3}, certfile: /c, \
@@ -233,7 +233,7 @@ mod tests {
 
     /// A backup tool may print the key that it gets from the service's environment.
     #[test]
-    fn secrets_of_the_operators_programs_are_known() {
+    fn secrets_of_external_commands_are_registered() {
         let text = "scope: s\nname: n\nraft: {data_dir: /d, self_addr: 'h:2'}\nrestapi: {listen: 'h:1'}\n\
             postgresql: {listen: 'h:3', data_dir: /p, create_replica_methods: [tool], \
             tool: {command: get --token word-123, api_key: word-456, credential_type: default}, \
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn statements_go_and_literals_are_hidden() {
+    fn statements_are_dropped_and_literals_redacted() {
         let gone = [
             "LINE 1: CREATE ROLE app LOGIN PASSWORD 'app-secret-1' CONECTION LIMIT 5",
             "2026-12-01 UTC [7] STATEMENT:  ALTER USER \"none\" WITH PASSWORD E'x';",
@@ -308,7 +308,7 @@ mod tests {
 
     /// The file mode or version that PostgreSQL requires must not be redacted as if it were a row.
     #[test]
-    fn what_explains_a_failed_start_is_told_whole() {
+    fn startup_failure_details_are_not_redacted() {
         for line in [
             "DETAIL:  Permissions should be u=rwx (0700) or u=rwx,g=rx (0750).",
             "DETAIL:  The database cluster was initialized with PG_CONTROL_VERSION 1300 \
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_that_begins_with_another_is_hidden_whole() {
+    fn password_with_another_as_prefix_is_fully_redacted() {
         let text = "scope: s\nname: n\nraft: {data_dir: /d, self_addr: 'h:2', password: zebra-1, \
             password_previous: zebra-1-and-more}\nrestapi: {listen: 'h:1'}\n";
         let config = surus_pure::config::load("f".as_ref(), text, &Default::default());

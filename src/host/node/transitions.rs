@@ -162,7 +162,7 @@ mod tests {
     use surus_pure::postgres::state::Role;
 
     #[actix::test]
-    async fn a_creation_that_failed_is_shown_with_its_method() {
+    async fn failed_bootstrap_state_depends_on_method() {
         let custom = "bootstrap: {dcs: {ttl: 30}, method: pitr, pitr: {command: restore}}\n";
         let cases = [("", PgState::InitdbFailed), (custom, PgState::CustomBootstrapFailed)];
         for (more, shown) in cases {
@@ -177,7 +177,7 @@ mod tests {
 
     /// The cause must be visible at the WARNING level.
     #[actix::test]
-    async fn the_log_says_why_no_cluster_was_created() {
+    async fn bootstrap_failure_cause_is_logged() {
         let node = MadeUp::new("");
         let cause = "failed run_bootstrap_flow: bootstrap failed: no room";
         let warned = || node.context.seen.borrow().warned.clone();
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[actix::test]
-    async fn scripts_are_told_of_a_cluster_that_is_whole() {
+    async fn callbacks_run_once_cluster_is_initialized() {
         let node = MadeUp::new("");
         moved(&node.context, ClusterInit::ID, "arming", "adopting", "");
         assert!(node.context.seen.borrow().creation.adopts);
@@ -200,7 +200,7 @@ mod tests {
     /// Otherwise, in the next pause, the member list would claim that the standby cannot follow the
     /// member that it streams from.
     #[actix::test]
-    async fn a_standby_that_follows_waits_for_no_pause_to_end() {
+    async fn following_clears_blocked_upstream_notice() {
         let node = MadeUp::new("");
         node.see(|view| view.cluster.pause = Some(Pause::default()));
         node.context.seen.borrow_mut().remarks.upstream_waits(Some(("n2", "it has more")));
@@ -212,7 +212,7 @@ mod tests {
 
     /// The node's status message includes the failure until then.
     #[actix::test]
-    async fn a_failure_is_remembered_until_the_node_serves() {
+    async fn failure_is_reported_until_node_is_in_service() {
         let node = MadeUp::new("");
         let failure = || node.context.seen.borrow().shown.failure.clone();
         moved(&node.context, Node::ID, "building", "waiting_to_retry", "no room");
@@ -229,7 +229,7 @@ mod tests {
     /// The member list must show the underlying failure, not `done run_release_flow`, and must not
     /// repeat it for a later, unrelated release.
     #[actix::test]
-    async fn a_lease_that_went_back_is_told_with_the_reason() {
+    async fn released_lease_is_reported_with_its_cause() {
         let node = MadeUp::new("");
         let failure = || node.context.seen.borrow().shown.failure.clone();
         moved(&node.context, Node::ID, "recovering", "releasing_lease", "no room");
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[actix::test]
-    async fn scripts_are_told_of_a_standby_that_begins_to_lead() {
+    async fn callbacks_run_when_standby_becomes_standby_leader() {
         let node = MadeUp::new("");
         node.configure(&serde_json::json!({"standby_cluster": {"host": "10.1.0.1"}}));
         node.lease(1);
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[actix::test]
-    async fn the_log_says_why_a_copy_does_not_run() {
+    async fn start_failure_of_new_replica_is_logged() {
         let node = MadeUp::new("");
         let told = |to: &str| {
             moved(&node.context, ReplicaBuild::ID, "starting", to, "its port is in use");
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[actix::test]
-    async fn the_log_says_why_a_node_leaves_data_alone() {
+    async fn reason_for_blocked_state_is_logged() {
         let node = MadeUp::new("");
         let told = |to: &str| {
             moved(&node.context, Node::ID, "deciding", to, "");
@@ -282,7 +282,7 @@ mod tests {
     /// The operator finds the old leader still in place the next morning and needs to know why.
     /// Spec: SD-10.
     #[actix::test]
-    async fn a_scheduled_switchover_that_is_dropped_is_told() {
+    async fn dropped_scheduled_switchover_is_reported() {
         let node = MadeUp::new("");
         let told = |at: Option<&str>| {
             let scheduled_at = at.map(str::to_owned);
@@ -323,7 +323,7 @@ mod tests {
 
     /// Otherwise the reinitialize would repeat every time it finishes.
     #[actix::test]
-    async fn an_order_to_copy_anew_ends_with_its_begin() {
+    async fn reinitialize_request_is_cleared_when_rebuild_starts() {
         let node = MadeUp::new("");
         let is_ordered = || node.context.asked.requests.borrow().reinitialize;
         node.context.asked.requests.borrow_mut().reinitialize = true;

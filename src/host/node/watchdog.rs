@@ -83,7 +83,7 @@ mod tests {
 
     /// No host may be reset while the cluster is paused.
     #[actix::test]
-    async fn a_required_watchdog_is_missed_but_not_in_a_pause() {
+    async fn missing_required_watchdog_fails_unless_paused() {
         let opened = |mode: &str, is_paused: bool| {
             let node = MadeUp::new(&format!("watchdog: {{mode: {mode}, device: DIR/absent}}\n"));
             node.lease(1);
@@ -100,7 +100,7 @@ mod tests {
     /// The leader accepts writes until its lease expires, and then another member takes over.
     /// Spec: PA-40, WD-12.
     #[actix::test]
-    async fn a_leader_that_is_replaced_in_a_pause_has_its_watchdog() {
+    async fn leader_replaced_during_pause_opens_watchdog() {
         let node = MadeUp::with_watchdog();
         let _held = node.read_watchdog();
         node.lease(1);
@@ -117,7 +117,7 @@ mod tests {
     /// Otherwise the watchdog that was just closed would be reopened and count down during the
     /// pause.
     #[actix::test]
-    async fn a_watchdog_that_a_pause_closed_stays_closed() {
+    async fn watchdog_closed_by_pause_stays_closed() {
         let node = MadeUp::with_watchdog();
         let _held = node.read_watchdog();
         node.lease(1);
@@ -133,7 +133,7 @@ mod tests {
     /// The pause started before the new daemon run. That run opens no device, so the previous run's
     /// watchdog would reset the host.
     #[actix::test]
-    async fn in_a_pause_the_watchdog_of_the_last_daemon_is_stopped() {
+    async fn previous_daemon_watchdog_is_stopped_during_pause() {
         let node = MadeUp::with_watchdog();
         let reader = node.read_watchdog();
         node.leave_watchdog_counting();
@@ -148,7 +148,7 @@ mod tests {
 
     /// A device that is closed without the magic close character resets a healthy host.
     #[actix::test]
-    async fn another_watchdog_begins_when_the_first_has_stood_down() {
+    async fn old_watchdog_is_disarmed_before_new_one_opens() {
         let node = MadeUp::with_watchdog();
         let reader = node.read_watchdog();
         node.lease(1);
@@ -165,7 +165,7 @@ mod tests {
     /// The device of the previous daemon run keeps counting down, and resets the host unless it is
     /// fed again.
     #[actix::test]
-    async fn a_leader_without_its_watchdog_opens_it() {
+    async fn leader_without_watchdog_opens_it() {
         let node = MadeUp::with_watchdog();
         let opens = |again: bool| {
             keep_watchdog(&node.context, again);

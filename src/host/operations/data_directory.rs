@@ -210,7 +210,7 @@ mod tests {
 
     /// The archive may take a minute to accept or reject WAL that only this node has (P4).
     #[actix::test]
-    async fn a_copy_stays_if_the_leader_dies_while_its_wal_is_archived() {
+    async fn data_is_kept_if_leader_dies_during_archiving() {
         for outcome in ["false", "true"] {
             stays_until_another_leads(outcome).await;
         }
@@ -252,7 +252,7 @@ mod tests {
 
     /// The leader of a later lease may lack data that this node has (P4).
     #[actix::test]
-    async fn a_copy_goes_for_a_newer_one_only_under_the_lease_that_attested_it() {
+    async fn newer_copy_permission_is_valid_only_for_its_lease() {
         let node = MadeUp::new("");
         let version = node.has_data();
         leads(&node, false);
@@ -277,7 +277,7 @@ mod tests {
     /// Otherwise a rewind that fails hours later would remove the data based on the old setting
     /// (P4).
     #[actix::test]
-    async fn a_key_that_was_taken_back_removes_nothing() {
+    async fn revoked_removal_setting_removes_nothing() {
         let node = MadeUp::new("");
         let version = node.has_data();
         leads(&node, false);
@@ -299,7 +299,7 @@ mod tests {
     /// Otherwise the next base backup would fill the underlying file system and later be hidden by
     /// the mount.
     #[actix::test]
-    async fn work_on_data_whose_disk_is_away_waits_for_it() {
+    async fn data_operations_wait_for_unmounted_disk() {
         let node = MadeUp::new("");
         leads(&node, false);
         let data = node.dir.path().join("data");
@@ -326,7 +326,7 @@ mod tests {
 
     /// An operator may restore a backup between two bootstrap attempts (P4).
     #[actix::test]
-    async fn what_no_attempt_has_left_stays_where_it_is() {
+    async fn data_not_created_by_bootstrap_is_left_in_place() {
         let node = MadeUp::new("");
         let kept = |name: &str| node.dir.path().join(name);
         for failed in ["data.failed", "data.failed.2", "data.failed.3"] {
@@ -344,7 +344,7 @@ mod tests {
     /// Data that an operator restored while no daemon was running must not be removed as stale
     /// files (P4).
     #[actix::test]
-    async fn data_in_the_place_of_leftovers_are_kept() {
+    async fn data_replacing_unfinished_build_is_moved_aside() {
         let node = MadeUp::new("");
         let version = node.has_data();
         let server = node.context.server().expect("the node has a server");
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[actix::test]
-    async fn a_copy_that_once_started_is_removed_by_its_build_alone() {
+    async fn started_replica_is_removed_only_by_its_build() {
         let node = MadeUp::new("");
         let version = node.has_data();
         let server = node.context.server().expect("the node has a server");

@@ -131,7 +131,7 @@ mod tests {
     use surus_pure::cluster::facts::sql::SqlFacts;
 
     #[actix::test]
-    async fn a_look_tells_whether_a_server_runs_and_whose_it_is() {
+    async fn inspection_reports_running_server_and_ownership() {
         let node = MadeUp::new("");
         node.install("pg_controldata", "exit 1");
         let server = node.context.server().expect("the node has a server");
@@ -163,7 +163,7 @@ mod tests {
 
     /// Otherwise an empty cluster would be created in place of that data (P4).
     #[actix::test]
-    async fn data_in_the_place_of_an_interrupted_initdb_are_taken_as_they_are() {
+    async fn data_replacing_interrupted_initdb_is_adopted() {
         let node = MadeUp::new("");
         node.has_data();
         let server = node.context.server().expect("the node has a server");
@@ -181,7 +181,7 @@ mod tests {
     /// Until the guard is known its deadline is not extended, and it would fence a healthy
     /// PostgreSQL.
     #[actix::test]
-    async fn the_guard_is_looked_for_before_anything_that_may_fail() {
+    async fn guard_is_found_before_any_fallible_step() {
         let node = MadeUp::new("");
         node.has_data();
         node.install("pg_controldata", "kill -9 $$");
@@ -191,7 +191,7 @@ mod tests {
 
     /// An orphaned process may still be writing to the data that is being inspected.
     #[actix::test]
-    async fn programs_of_an_earlier_life_end_before_the_look() {
+    async fn orphaned_processes_are_killed_before_inspection() {
         let node = MadeUp::new("");
         node.install("pg_controldata", "exit 1");
         let state_dir = node.context.server().expect("the node has a server").state_dir;
@@ -207,7 +207,7 @@ mod tests {
     /// The newest binaries were selected while the data disk was not mounted. The data must not be
     /// treated as broken until the next start.
     #[actix::test]
-    async fn data_that_come_late_get_programs_of_their_version() {
+    async fn late_mounted_data_gets_binaries_of_its_version() {
         let node = MadeUp::new("  bin_dir: DIR/old/bin\n");
         let old = node.dir.path().join("old");
         std::fs::create_dir(&old).expect("mkdir");
@@ -220,7 +220,7 @@ mod tests {
 
     /// A base backup contains the copy ID of its source.
     #[actix::test]
-    async fn only_a_number_that_this_node_gave_makes_data_its_own() {
+    async fn only_locally_assigned_copy_id_is_recognized() {
         let node = MadeUp::new("");
         node.install("pg_controldata", "exit 1");
         let server = node.context.server().expect("the node has a server");
@@ -237,7 +237,7 @@ mod tests {
     /// The configured port was changed while no daemon was running. Surus must not keep connecting
     /// to the new port or direct the other members to it.
     #[actix::test]
-    async fn a_server_that_runs_on_is_reached_at_its_own_port() {
+    async fn running_server_is_reached_on_its_actual_port() {
         let node = MadeUp::new("");
         node.install("pg_controldata", "exit 1");
         let told = String::from("postgres://127.0.0.1:5432/postgres");

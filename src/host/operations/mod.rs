@@ -103,7 +103,7 @@ mod tests {
     use surus_pure::flow::node::State;
 
     #[actix::test]
-    async fn only_the_primary_of_a_new_cluster_is_started_again() {
+    async fn only_bootstrap_primary_start_is_retried() {
         let node = MadeUp::new("");
         let again = |state: State, start_as: StartAs| {
             node.context.seen.borrow_mut().node_state = Some(state);

@@ -197,7 +197,7 @@ mod tests {
     /// pg_rewind removes that WAL, and no other node archives it. The data must not be given up
     /// because the source is down.
     #[actix::test]
-    async fn wal_goes_to_the_archive_before_a_rewind_that_waits_for_its_source() {
+    async fn wal_is_archived_before_postponed_rewind() {
         let node = MadeUp::new("  parameters: {archive_mode: 'on', archive_command: 'true'}\n");
         node.install_programs();
         node.install("psql", "echo '7000000000000000007|1|0/3000060|'");
@@ -218,7 +218,7 @@ mod tests {
     /// The disk is full of WAL retained by an unused slot. The node must not stay out of service
     /// until an operator frees space.
     #[actix::test]
-    async fn a_rewind_makes_room_by_wal_that_it_would_replace() {
+    async fn rewind_frees_space_by_removing_wal_it_would_replace() {
         let node = MadeUp::new(LOGINS);
         node.install_programs();
         let (way, at) = ("00000002.history|1 0/4000000", "7000000000000000007|2|0/5000000|");
@@ -237,7 +237,7 @@ mod tests {
     /// Each attempt reads all WAL that the leader lacks. Without a leader, this node must start its
     /// own data.
     #[actix::test]
-    async fn a_rewind_that_is_put_off_waits_while_the_same_member_leads() {
+    async fn postponed_rewind_backs_off_while_leader_is_unchanged() {
         let node = MadeUp::new("");
         node.lease(2);
         let pause = || node.context.seen.borrow().rewind_pause;
@@ -258,7 +258,7 @@ mod tests {
 
     /// This node may now have the only data that can lead, and must not back off first.
     #[actix::test]
-    async fn a_leader_that_is_lost_during_a_rewind_is_not_waited_for() {
+    async fn rewind_skips_backoff_when_leader_is_lost() {
         let node = MadeUp::new("");
         node.install_programs();
         node.lease(2);
@@ -271,7 +271,7 @@ mod tests {
 
     /// The rewind is retried every few seconds, and each checkpoint slows the leader down.
     #[actix::test]
-    async fn a_source_that_is_full_is_asked_for_no_checkpoint() {
+    async fn source_without_free_connections_gets_no_checkpoint() {
         let node = MadeUp::new("");
         node.install_programs();
         node.install("psql", "echo '7000000000000000007|1|0/3000060|'");
@@ -318,7 +318,7 @@ mod tests {
     /// Intact data waits for its source. Data that pg_rewind has started to modify is unusable, so
     /// waiting is pointless.
     #[actix::test]
-    async fn a_rewind_whose_source_ends_costs_only_what_it_has_changed() {
+    async fn source_loss_fails_rewind_only_after_data_was_modified() {
         for (said, is_whole) in [("no route", true), ("need to copy 5 MB", false)] {
             let node = MadeUp::new(LOGINS);
             node.install_programs();
@@ -346,7 +346,7 @@ mod tests {
 
     /// Otherwise intact data would be moved aside, or removed if the configuration permits it.
     #[actix::test]
-    async fn a_host_that_cannot_run_pg_rewind_keeps_its_copy() {
+    async fn data_is_kept_if_pg_rewind_cannot_run() {
         let node = MadeUp::new(LOGINS);
         node.install_programs();
         node.install("psql", "echo '7000000000000000007|1|0/3000060|'");
@@ -362,7 +362,7 @@ mod tests {
 
     /// Otherwise PostgreSQL would flush every file again at its next start.
     #[actix::test]
-    async fn rewound_data_count_as_flushed() {
+    async fn rewound_data_is_marked_flushed() {
         let node = MadeUp::new(LOGINS);
         node.install_programs();
         node.install("psql", "echo '7000000000000000007|1|0/3000060|'");
@@ -377,7 +377,7 @@ mod tests {
     /// If `bin_dir` is changed before the upgrade, pg_rewind fails. Intact data must not be moved
     /// aside for that.
     #[actix::test]
-    async fn a_copy_of_another_version_than_the_programs_stays() {
+    async fn data_of_other_major_version_is_kept() {
         let node = MadeUp::new("");
         node.install_programs();
         node.install("psql", "echo '7000000000000000007|1|0/3000060|'");

@@ -135,7 +135,7 @@ mod tests {
     /// The leader hands over once another member also has its last record. `lsn` is the start of
     /// that record.
     #[actix::test]
-    async fn a_member_has_a_record_when_it_is_past_its_begin() {
+    async fn record_is_received_only_past_its_start_lsn() {
         let node = MadeUp::new("");
         let received = async |receive_lsn: u64| {
             let receive_lsn = Lsn(receive_lsn);
@@ -152,13 +152,13 @@ mod tests {
 
     /// A node that stops while it is still a voter may cost the cluster its majority.
     #[actix::test]
-    async fn a_vote_that_is_kept_is_not_told_as_given_up() {
+    async fn failure_to_give_up_vote_is_reported() {
         let node = MadeUp::new("");
         assert!(give_up_vote(&node.context).await.is_err(), "consensus is not running");
     }
 
     #[test]
-    fn a_row_of_the_history_has_its_time() {
+    fn history_row_gets_timestamp() {
         let row = HistoryRow {
             timeline: 1,
             lsn: Lsn(7),

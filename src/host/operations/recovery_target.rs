@@ -225,7 +225,7 @@ mod tests {
     use crate::postgres::testing::answering;
 
     #[test]
-    fn an_operator_is_told_what_recovery_waits_for() {
+    fn hint_explains_what_recovery_waits_for() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let told = |doing: &str, paused: bool, stands: bool| {
@@ -244,7 +244,7 @@ mod tests {
 
     /// Otherwise an operator would wait for hours to learn of a wrong password.
     #[test]
-    fn a_login_that_is_refused_again_and_again_is_an_error() {
+    fn repeatedly_rejected_login_is_error() {
         let mut denials = Denials::default();
         let mut ends = || denials.note("wrong password".into()).is_err();
         assert!(!(0..DENIALS_MAX).any(|_| ends()), "the next login may succeed");
@@ -254,7 +254,7 @@ mod tests {
     /// Otherwise clients would write to a cluster that lacks data they had, or contains data that
     /// was meant to be discarded.
     #[actix::test]
-    async fn a_recovery_that_missed_its_target_has_failed() {
+    async fn recovery_that_misses_target_fails() {
         let node = MadeUp::new("");
         let judged = async |transaction: &'static str| {
             let end = ["1", "0/3000060", "", "", "", "", "", transaction];
@@ -269,7 +269,7 @@ mod tests {
     /// A restore to 10:00 was too early, and a second restore to 10:05 would contain no additional
     /// data. Source: pgbackrest/pgbackrest#2590.
     #[actix::test]
-    async fn a_later_target_is_not_looked_for_behind_an_earlier_restore() {
+    async fn recovery_along_earlier_restore_timeline_is_rejected() {
         let node = MadeUp::new("");
         let server = node.context.server().expect("the node has a server");
         let way = "1\t0/3002108\tbefore 2026-12-23 10:00:01+00\n\
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[actix::test]
-    async fn progress_is_shown_for_as_long_as_recovery_is_waited_for() {
+    async fn progress_is_published_while_awaiting_recovery() {
         let node = MadeUp::new("");
         let shown = || node.context.seen.borrow().creation.recovery.clone();
         let waits = Shown(node.context.clone());

@@ -67,7 +67,7 @@ mod tests {
 
     /// Otherwise the primary would keep accepting writes with a standby's settings.
     #[actix::test]
-    async fn a_running_primary_is_pointed_nowhere() {
+    async fn running_primary_is_not_repointed() {
         let node = MadeUp::new("");
         let server = node.context.server().expect("the node has a server");
         let _running = Process::start(&server, "postgres", "");
@@ -79,7 +79,7 @@ mod tests {
     /// Otherwise a callback that manages the standby leader's address would keep it while the next
     /// standby leader also has it.
     #[actix::test]
-    async fn a_standby_leader_that_follows_a_member_changes_its_role() {
+    async fn standby_leader_following_member_changes_role() {
         let node = MadeUp::new("");
         node.install_programs();
         let server = node.context.server().expect("the node has a server");
@@ -93,7 +93,7 @@ mod tests {
     /// WAL received up to that point may have been acknowledged, and the next leader is chosen by
     /// this LSN (P2).
     #[actix::test]
-    async fn a_last_position_is_asked_for_once_nothing_is_received() {
+    async fn final_lsn_is_polled_after_streaming_stops() {
         let node = MadeUp::new("");
         node.install_programs();
         let server = node.context.server().expect("the node has a server");

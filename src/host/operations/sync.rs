@@ -89,7 +89,7 @@ mod tests {
 
     /// Otherwise the standby's restart would block the leader's commits.
     #[actix::test]
-    async fn a_standby_waits_until_no_commit_waits_for_it() {
+    async fn standby_waits_until_removed_from_sync_set() {
         let node = MadeUp::new("");
         let leaves = async |standby: &str, at_most: Duration| {
             let sync_standby = vec![standby.to_owned()];
@@ -104,7 +104,7 @@ mod tests {
 
     /// Otherwise the replicated state would rely on standbys that no commit waits for.
     #[actix::test]
-    async fn names_that_no_server_took_over_are_not_set() {
+    async fn set_names_fails_if_server_does_not_apply_them() {
         let node = MadeUp::new("");
         assert!(set_names(&node.context, "n2".into()).await.is_err());
         assert!(node.context.seen.borrow().serial > 0, "the effective names are polled");
@@ -113,7 +113,7 @@ mod tests {
     /// After a change from n2 to n3 and back, n2 would otherwise be assumed to have every
     /// acknowledged commit (P2).
     #[actix::test]
-    async fn names_that_were_replaced_are_no_longer_the_first() {
+    async fn replacing_names_clears_first_names() {
         let node = MadeUp::new("");
         node.context.seen.borrow_mut().server.first_names = Some((1, "n2".into()));
         set_names(&node.context, "n3".into()).await.expect_err("no server applies the names");
@@ -123,7 +123,7 @@ mod tests {
     /// Otherwise clients would hang after a leader change, because a standby that is caught up
     /// reports only every ten seconds.
     #[actix::test]
-    async fn commits_that_the_new_standbys_have_are_looked_for() {
+    async fn waiting_commits_are_released_after_names_change() {
         let node = MadeUp::new("");
         node.install_programs();
         let server = node.context.server().expect("the node has a server");

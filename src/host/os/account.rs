@@ -152,7 +152,7 @@ mod tests {
     use crate::postgres::process::command::Program;
 
     #[test]
-    fn finds_root_by_name_and_number() {
+    fn root_is_found_by_name_and_uid() {
         let root = Account::by_name("root").expect("every system has root");
         assert_eq!(root, Account::by_uid(0).expect("every system has uid 0"));
         assert!(root.groups.contains(&root.gid));
@@ -161,7 +161,7 @@ mod tests {
 
     /// The owner of such a symlink could choose the OS user that PostgreSQL runs as.
     #[test]
-    fn a_link_of_another_account_is_noticed() {
+    fn symlink_owned_by_another_user_is_detected() {
         let dir = tempfile::tempdir().expect("a directory");
         let link = dir.path().join("data");
         std::os::unix::fs::symlink(dir.path(), &link).expect("a link");
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_run_as_the_owner_of_the_data_and_never_as_root() {
+    fn commands_run_as_data_directory_owner_never_as_root() {
         let dir = tempfile::tempdir().expect("a directory");
         let (data, link) = (dir.path().join("data"), dir.path().join("link"));
         std::fs::create_dir(&data).expect("mkdir");
@@ -199,7 +199,7 @@ mod tests {
 
     /// Any extra group would have been inherited from root.
     #[tokio::test]
-    async fn a_program_has_the_identity_of_its_account_alone() {
+    async fn command_has_exactly_the_ids_of_its_user() {
         if !rustix::process::geteuid().is_root() {
             return;
         }
@@ -222,7 +222,7 @@ mod tests {
     /// Changing the user ID clears the parent death signal. Without that signal, an unfinished base
     /// backup would keep running concurrently with that of the next daemon.
     #[tokio::test]
-    async fn a_program_of_another_account_ends_with_its_daemon() {
+    async fn command_of_another_user_is_killed_with_daemon() {
         let Ok(nobody) = Account::by_name("nobody") else { return };
         if !rustix::process::geteuid().is_root() {
             return;

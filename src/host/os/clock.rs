@@ -42,7 +42,7 @@ mod tests {
     /// leader elected in the meantime (P1).
     /// Spec: HA-5.
     #[test]
-    fn time_passes_while_the_host_sleeps() {
+    fn clock_advances_during_host_suspend() {
         let test = std::env::current_exe().expect("the test executable has a path");
         let mut sleeper = Command::new("unshare");
         sleeper.args(["--time", "--fork", "--boottime", SLEPT]).arg(test).env(ROLE, "1");

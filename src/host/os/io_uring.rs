@@ -66,7 +66,7 @@ mod tests {
 
     /// A shortage of memory or file descriptors may be over by the next start.
     #[tokio::test]
-    async fn only_a_refusal_by_the_kernel_counts() {
+    async fn only_permanent_kernel_refusal_is_reported() {
         let may_come: [Attempt; 2] =
             [|| Ok(()), || Err(io::Error::from_raw_os_error(libc::ENOMEM))];
         let refused: [Attempt; 3] = [

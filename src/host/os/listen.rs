@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_is_both_families() {
+    fn wildcard_listens_on_ipv4_and_ipv6() {
         let has_ipv6 = TcpListener::bind("[::1]:0").is_ok();
         for host in ["", "*"] {
             let opened = open(&HostPort { host: host.into(), port: 0 }).expect("a free port");
@@ -128,7 +128,7 @@ mod tests {
 
     /// Otherwise IPv4 clients would be refused.
     #[test]
-    fn both_families_do_not_depend_on_the_hosts_settings() {
+    fn dual_stack_ignores_bindv6only() {
         // SAFETY: a plain system call that moves this test's thread to a new network namespace.
         let is_alone = unsafe { libc::unshare(libc::CLONE_NEWNET) } == 0;
         let setting = "/proc/sys/net/ipv6/bindv6only";
@@ -144,7 +144,7 @@ mod tests {
     /// The daemon must start with `listen: localhost:8008` on a host without IPv6. Source:
     /// patroni/patroni#3383.
     #[test]
-    fn an_address_without_its_family_is_one_that_is_missing() {
+    fn unsupported_address_family_is_treated_as_absent() {
         let absent = [libc::EAFNOSUPPORT, libc::EADDRNOTAVAIL, libc::EADDRINUSE]
             .map(|code| is_absent(&io::Error::from_raw_os_error(code)));
         assert_eq!(absent, [true, true, false]);
@@ -152,7 +152,7 @@ mod tests {
 
     /// Clients that connect to that address would reach another program.
     #[test]
-    fn an_address_that_is_in_use_is_not_left_out() {
+    fn address_in_use_is_not_skipped() {
         let other = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let taken = other.local_addr().expect("the listener is bound");
         let free = SocketAddr::from(([127, 0, 0, 2], taken.port()));
@@ -162,7 +162,7 @@ mod tests {
 
     /// Debian maps the host name to 127.0.1.1, so every node would wait for its peers forever.
     #[test]
-    fn a_name_that_only_this_host_reaches_is_told() {
+    fn name_resolving_to_loopback_is_reported() {
         let told = |host: &str| {
             let address = HostPort { host: host.into(), port: 0 };
             let opened = open(&address).expect("a free port");
@@ -177,7 +177,7 @@ mod tests {
 
     /// /etc/hosts may list the loopback address first.
     #[test]
-    fn of_several_addresses_one_that_others_reach_is_listened_on() {
+    fn non_loopback_address_is_preferred() {
         let opened = ["127.0.0.1:0", "0.0.0.0:0"].map(|at| TcpListener::bind(at).expect("a port"));
         let taken = preferred(opened.into()).expect("there are two");
         assert_eq!(loopback(&taken), None);

@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_planted_link_is_neither_followed_nor_believed() {
+    fn symlink_is_neither_followed_nor_trusted() {
         let dir = tempfile::tempdir().expect("a directory");
         let (file, canary) = (dir.path().join("it.pid"), dir.path().join("canary"));
         fs::write(&canary, "safe").expect("written");
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_can_have_written_is_not_believed() {
+    fn file_writable_by_other_users_is_not_trusted() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("it.pid");
         assert_eq!(read(&file).expect("looked"), None);
@@ -113,7 +113,7 @@ mod tests {
 
     /// Otherwise root would stop any process whose PID the PostgreSQL OS user wrote there.
     #[test]
-    fn a_file_that_another_account_owns_is_not_believed() {
+    fn file_owned_by_other_user_is_not_trusted() {
         if !rustix::process::geteuid().is_root() {
             return eprintln!("SKIPPED: only root can change the owner of a file");
         }

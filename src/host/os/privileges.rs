@@ -174,7 +174,7 @@ mod tests {
     /// Root privileges are not used if another user can modify the path.
     /// Spec: SEC-1.
     #[test]
-    fn only_a_way_of_roots_alone_is_roots() {
+    fn path_is_trusted_only_if_root_controls_every_directory() {
         if !is_root() {
             return;
         }
@@ -209,7 +209,7 @@ mod tests {
     /// The kernel follows symlinks and groups may have write access, so both must be checked.
     /// Spec: SEC-1.
     #[test]
-    fn links_and_groups_on_the_way_count() {
+    fn symlinks_and_group_permissions_in_path_are_checked() {
         if !is_root() {
             return;
         }
@@ -248,7 +248,7 @@ mod tests {
     /// again.
     /// Spec: SEC-1.
     #[test]
-    fn an_account_reaches_no_further_than_itself() {
+    fn impersonation_has_only_the_users_access() {
         let Ok(account) = Account::by_name("nobody") else { return };
         if !is_root() {
             return;
@@ -271,7 +271,7 @@ mod tests {
     /// The kernel clears this signal on every identity change, and the demo's daemons would then
     /// outlive the demo.
     #[test]
-    fn a_thread_ends_with_its_parent_after_each_access() {
+    fn parent_death_signal_is_restored_after_impersonation() {
         let Ok(account) = Account::by_name("nobody") else { return };
         if !is_root() {
             return;

@@ -38,7 +38,7 @@ mod tests {
 
     /// Spec: SEC-40.
     #[test]
-    fn a_quarter_and_at_least_256_are_kept() {
+    fn reserve_is_one_quarter_and_at_least_256() {
         assert_eq!(share(65_536, 512), 512);
         assert_eq!(share(1024, 4096), 768);
         assert_eq!(share(512, 4096), 256);

@@ -125,7 +125,7 @@ mod tests {
 
     /// Spec: PR-18.
     #[test]
-    fn speaks_to_a_path_and_to_an_abstract_name() {
+    fn notifier_supports_paths_and_abstract_names() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("notify");
         let at_path = UnixDatagram::bind(&path).expect("a socket");
@@ -142,7 +142,7 @@ mod tests {
 
     /// Spec: PR-18.
     #[test]
-    fn a_reload_carries_its_time_in_the_same_message() {
+    fn reload_notification_includes_timestamp() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("notify");
         let at = UnixDatagram::bind(&path).expect("a socket");
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stop_that_takes_long_asks_for_more_time() {
+    async fn slow_stop_extends_timeout() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("notify");
         let at = UnixDatagram::bind(&path).expect("a socket");
@@ -165,7 +165,7 @@ mod tests {
 
     /// Otherwise systemd would kill a healthy daemon.
     #[tokio::test]
-    async fn the_watchdog_of_a_unit_is_answered_while_the_daemon_works() {
+    async fn watchdog_is_pinged_only_while_healthy() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("notify");
         let at = UnixDatagram::bind(&path).expect("a socket");
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watchdog_is_that_of_the_process_that_is_named() {
+    fn watchdog_applies_only_to_named_process() {
         let minute = Some(Duration::from_secs(60));
         let limit = |pid| limit_of(7, pid, Some(60_000_000));
         assert_eq!([limit(Some(7)), limit(None), limit(Some(8))], [minute, minute, None]);
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_that_is_gone_harms_nobody() {
+    fn missing_socket_is_harmless() {
         let gone = open(OsStr::new("/nowhere/notify")).expect("opens");
         Notifier(Some(gone)).ready();
         Notifier(None).ready();

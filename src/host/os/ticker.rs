@@ -75,7 +75,7 @@ mod tests {
     use std::time::Instant;
 
     #[tokio::test]
-    async fn ticks_at_its_pace_and_at_a_new_one() {
+    async fn ticker_follows_initial_and_changed_interval() {
         let began = Instant::now();
         let mut ticker = Ticker::new(Duration::from_millis(20)).expect("a timer");
         for _ in 0..5 {
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_missed_is_one_tick() {
+    async fn missed_ticks_are_merged() {
         let ticker = Ticker::new(Duration::from_millis(20)).expect("a timer");
         std::thread::sleep(Duration::from_millis(200));
         let began = Instant::now();
@@ -106,7 +106,7 @@ mod tests {
 
     /// A lowered ttl requires more frequent renewals immediately.
     #[tokio::test]
-    async fn a_shorter_pace_counts_at_once() {
+    async fn shorter_interval_applies_immediately() {
         let mut ticker = Ticker::new(Duration::from_secs(3600)).expect("a timer");
         ticker.set(Duration::from_millis(1)).expect("the interval is set");
         let next = tokio::time::timeout(Duration::from_secs(60), ticker.tick()).await;

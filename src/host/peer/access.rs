@@ -184,7 +184,7 @@ mod tests {
 
     /// Otherwise the password could only be changed on all nodes at the same time.
     #[test]
-    fn the_password_of_before_counts_as_long_as_the_file_has_it() {
+    fn previous_password_is_accepted_while_configured() {
         let rule = rule("password: robin, password_previous: batman", true);
         let Ok(Access::Key(keys)) = rule else { panic!("expected password authentication") };
         assert_eq!(keys.all().len(), 2);
@@ -192,7 +192,7 @@ mod tests {
 
     /// The token file may be deleted once the token has been used.
     #[test]
-    fn a_member_needs_its_token_no_more() {
+    fn member_does_not_read_token_file() {
         assert!(rule("token_file: /absent", false).is_err());
         assert_eq!(rule("token_file: /absent", true), Ok(Access::Members(None)));
     }
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_password_the_address_decides() {
+    fn address_decides_admission_without_password() {
         let ip = |text: &str| text.parse::<IpAddr>().expect("an address");
         let known = KnownKeys::default();
         let open =
@@ -223,7 +223,7 @@ mod tests {
 
     /// Connections that the new policy does not cover are closed.
     #[test]
-    fn a_new_rule_covers_an_old_one_that_lets_in_no_more() {
+    fn policy_covers_old_policy_only_if_no_stricter() {
         let keys = |all: &[u8]| {
             Access::Key(Keys(all.iter().map(|byte| Key::from_bytes([*byte; KEY_BYTES])).collect()))
         };

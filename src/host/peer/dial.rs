@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn jitter_stays_within_half_and_whole() {
+    fn jitter_stays_between_half_and_full_backoff() {
         let drawn: Vec<Duration> = (0..100).map(|_| jittered(BACK_OFF_MAX)).collect();
         assert!(drawn.iter().all(|d| *d >= BACK_OFF_MAX / 2 && *d <= BACK_OFF_MAX));
         assert!(drawn.iter().any(|d| *d != drawn[0]));
@@ -237,7 +237,7 @@ mod tests {
     /// The kernel retransmits SYNs at growing intervals, so a host that is back could take a minute
     /// to be reached.
     #[tokio::test]
-    async fn a_host_that_does_not_answer_is_given_up() {
+    async fn connect_to_unresponsive_host_times_out() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("bind succeeds");
         rustix::net::listen(&listener, 0).expect("listen succeeds");
         let at = listener.local_addr().expect("the listener is bound");
@@ -256,14 +256,14 @@ mod tests {
 
     /// Otherwise a peer that was down for an hour would not be retried for another hour.
     #[test]
-    fn an_address_is_dialled_again_within_two_seconds() {
+    fn backoff_is_capped_at_two_seconds() {
         let pauses = std::iter::successors(Some(BACK_OFF_MIN), |last| Some(longer(*last)));
         let pauses: Vec<u128> = pauses.take(8).map(|pause| pause.as_millis()).collect();
         assert_eq!(pauses, [50, 100, 200, 400, 800, 1_600, 2_000, 2_000]);
     }
 
     #[test]
-    fn a_reason_is_told_once_and_a_refusal_once_a_minute() {
+    fn failure_is_logged_once_and_refusal_once_a_minute() {
         let mut told = Told::default();
         let due = |told: &mut Told, text: &str, is_refusal| told.is_due(text.into(), is_refusal);
         assert!(due(&mut told, "no answer", false) && !due(&mut told, "no answer", false));

@@ -201,12 +201,12 @@ mod tests {
     }
 
     #[test]
-    fn a_good_message_comes_through() {
+    fn valid_message_is_accepted() {
         assert_eq!(check(&append()), Ok(append()));
     }
 
     #[test]
-    fn every_number_of_a_type_is_judged_without_a_panic() {
+    fn invalid_message_types_are_rejected_without_panic() {
         let rest = append().write_to_bytes().expect("serialization succeeds");
         for kind in [0u8, 1, 10, 11, 12, 19, 20, 99, 127] {
             let bytes = [&rest[..], &[8, kind]].concat();
@@ -219,7 +219,7 @@ mod tests {
 
     /// Spec: SEC-9.
     #[test]
-    fn a_long_message_is_not_even_read() {
+    fn oversized_peer_message_is_rejected_before_parsing() {
         let ask =
             |blanks| format!("{{\"ask\":{{\"round\":7}}}}{}", " ".repeat(blanks)).into_bytes();
         assert_eq!(check_peer_message(&ask(1), 2), Ok(PeerMessage::Ask { round: 7 }));
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn lies_are_refused() {
+    fn inconsistent_messages_are_rejected() {
         let lies: [fn(&mut Message); 10] = [
             |m| m.from = 3,
             |m| m.to = 3,
@@ -260,7 +260,7 @@ mod tests {
         }
 
         #[test]
-        fn a_flipped_bit_never_panics(at in 0usize..400) {
+        fn flipped_bit_never_panics(at in 0usize..400) {
             let mut bytes = append().write_to_bytes().expect("serialization succeeds");
             let bit = at % (bytes.len() * 8);
             bytes[bit / 8] ^= 1 << (bit % 8);

@@ -188,7 +188,7 @@ mod tests {
 
     /// Spec: CON-14.
     #[test]
-    fn the_key_of_a_snapshot_is_signed_for_one_cluster_by_one_member() {
+    fn snapshot_key_is_bound_to_cluster_and_signer() {
         let keys = |seed| OwnKeys::new(&[PrivateKey([seed; 32])]).expect("a key");
         let drawn = keys(1).draw_snapshot_key("c+2.7").expect("key generation succeeds");
         let by = |seed| keys(seed).present().expect("one");
@@ -201,7 +201,7 @@ mod tests {
 
     /// Spec: SEC-10, SEC-11.
     #[test]
-    fn a_key_is_proved_for_one_end_of_one_session_by_who_has_it() {
+    fn key_proof_is_bound_to_side_and_session() {
         let keys = OwnKeys::new(&[PrivateKey([2; 32]), PrivateKey([1; 32])]).expect("two keys");
         let ours = Session { end: End::Dialled, binding: Some([5; 32]) };
         let theirs = Session { end: End::Accepted, ..ours };

@@ -266,7 +266,7 @@ mod tests {
 
     /// A host that loses power does not close its connections.
     #[tokio::test]
-    async fn a_connection_without_an_answer_lasts_ten_seconds() {
+    async fn unresponsive_connection_times_out_after_ten_seconds() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind succeeds");
         let at = listener.local_addr().expect("the listener is bound");
         let stream = TcpStream::connect(at).await.expect("connect succeeds");

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_queue_drops_old_gossip_then_new_raft() {
+    fn full_queue_drops_old_gossip_then_new_raft() {
         let queue = open();
         assert!(queue.push(Frame::Peer(vec![1])));
         assert!(queue.push(Frame::Peer(vec![2])));
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_waits_for_a_connection_that_is_not_there() {
+    fn closed_queue_holds_no_frames() {
         let queue = open();
         queue.push(raft(1));
         queue.set_open(None);
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_that_are_dropped_or_taken_leave_their_room() {
+    fn dropped_and_sent_frames_free_capacity() {
         let queue = open();
         let large = |kind: fn(Vec<u8>) -> Frame| kind(vec![0; FRAME_BYTES_MAX - 1]);
         assert!((0..4).all(|_| queue.push(large(Frame::Peer))));

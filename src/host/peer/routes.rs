@@ -100,7 +100,7 @@ mod tests {
     /// A dual-stack listener reports IPv4 addresses in IPv6 form, which must not turn members into
     /// unknown clients.
     #[test]
-    fn an_address_is_dialled_in_either_form() {
+    fn dialed_address_matches_ipv4_mapped_form() {
         let ip = |text: &str| text.parse::<IpAddr>().expect("an address");
         let routes = Routes::default();
         routes.dialled(ip("10.0.0.2"));

@@ -229,7 +229,7 @@ mod tests {
 
     /// A node that joins with a token relies on the presented key.
     #[tokio::test]
-    async fn a_key_is_shown_only_with_its_private_half() {
+    async fn presented_key_requires_matching_private_key() {
         let key = |seed| certified(&PrivateKey([seed; 32])).expect("a key");
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind succeeds");
         let at = listener.local_addr().expect("the listener is bound");

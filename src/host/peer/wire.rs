@@ -132,7 +132,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_kind_byte_is_judged(bytes in proptest::collection::vec(any::<u8>(), 0..100)) {
+        fn any_frame_is_rejected_or_round_trips(bytes in proptest::collection::vec(any::<u8>(), 0..100)) {
             let parsed = parse(BytesMut::from(&bytes[..]));
             let same = |wire: &Wire| !matches!(wire, Wire::Refusal(_) | Wire::Welcome);
             if let Some(wire) = parsed.ok().filter(same) {
@@ -143,7 +143,7 @@ mod tests {
 
     /// Memory per frame must be bounded before the sender is authenticated.
     #[tokio::test]
-    async fn a_frame_that_is_too_long_is_refused_by_its_length() {
+    async fn oversized_frame_is_rejected_by_length_prefix() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind succeeds");
         let at = listener.local_addr().expect("the listener is bound");
         type Admit = fn(&mut Reader);

@@ -5,7 +5,7 @@ use super::*;
 use crate::postgres::testing::{install, with_programs};
 
 #[test]
-fn reads_the_major_version() {
+fn major_version_is_parsed() {
     assert_eq!(parse_major("postgres (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)\n"), Some(15));
     assert_eq!(parse_major("postgres (PostgreSQL) 18beta1"), Some(18));
     assert_eq!(parse_major("nothing"), None);
@@ -13,7 +13,7 @@ fn reads_the_major_version() {
 
 /// A package upgrade may replace the binaries while the daemon is running.
 #[tokio::test]
-async fn binaries_that_were_replaced_are_asked_again() {
+async fn version_is_queried_again_after_binary_changes() {
     let dir = tempfile::tempdir().expect("a directory");
     let says = |major: u32| format!("echo 'postgres (PostgreSQL) {major}.1'");
     let server = with_programs(dir.path(), &[("postgres", says(15).as_str())]);
@@ -27,7 +27,7 @@ async fn binaries_that_were_replaced_are_asked_again() {
 
 /// Spec: PR-8.
 #[tokio::test]
-async fn programs_run_by_the_names_that_they_have_here() {
+async fn binaries_are_run_by_their_configured_names() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = with_programs(dir.path(), &[("edb-postgres", "echo 'EnterpriseDB 16.4'")]);
     let names = [("postgres", "edb-postgres"), ("initdb", "initdb16")];
@@ -41,7 +41,7 @@ async fn programs_run_by_the_names_that_they_have_here() {
 /// Otherwise `postgres` would look for postgresql.conf, which is missing or unused.
 /// Spec: PR-8.
 #[tokio::test]
-async fn postgres_is_told_where_its_configuration_file_is() {
+async fn custom_config_file_is_passed_to_postgres() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = with_programs(dir.path(), &[("postgres", "echo \"$*\"")]);
     let asked = server.configured("port").await.expect("postgres runs");
@@ -53,7 +53,7 @@ async fn postgres_is_told_where_its_configuration_file_is() {
 }
 
 #[test]
-fn a_connection_is_shown_without_its_password() {
+fn connection_debug_output_omits_password() {
     let (host, password) = (String::from("10.0.0.1"), Some(Secret("geheim".into())));
     let shown = format!("{:?}", Connection { host, password, ..Connection::default() });
     assert!(shown.contains("10.0.0.1") && !shown.contains("geheim"), "{shown}");
@@ -61,7 +61,7 @@ fn a_connection_is_shown_without_its_password() {
 
 /// Root can write everywhere, but its commands run as another user.
 #[tokio::test]
-async fn write_permission_is_tried_as_the_servers_account() {
+async fn write_permission_is_checked_as_postgres_user() {
     let Ok(nobody) = Account::by_name("nobody") else { return };
     if !rustix::process::geteuid().is_root() {
         return;
@@ -80,7 +80,7 @@ async fn write_permission_is_tried_as_the_servers_account() {
 /// Surus parses their output to determine whether a rewind has changed anything, and to read the
 /// control file.
 #[test]
-fn programs_print_english_in_every_locale() {
+fn tools_print_english_in_every_locale() {
     let dir = tempfile::tempdir().expect("a directory");
     let program = format!("{:?}", Server::example(dir.path()).tool("pg_rewind"));
     assert!(program.contains(r#"("LC_ALL", "C")"#), "{program}");

@@ -119,7 +119,7 @@ mod tests {
 
     /// Spec: CON-18.
     #[test]
-    fn who_asks_again_and_again_is_a_balancer() {
+    fn client_that_polls_repeatedly_is_a_balancer() {
         let begin = Instant::now();
         let balancers = Balancers::since(begin);
         let after = |s: u64| begin + Duration::from_secs(s);
@@ -135,14 +135,14 @@ mod tests {
 
     /// Otherwise `doctor` would skip exactly the member that no load balancer checks (CON-18).
     #[test]
-    fn a_member_that_no_client_has_asked_tells_so() {
+    fn member_without_requests_reports_empty_list() {
         let begin = Instant::now();
         assert_eq!(shown(&Balancers::since(begin), begin + WINDOW), Some(vec![]));
     }
 
     /// Spec: CON-18.
     #[tokio::test]
-    async fn each_health_check_is_noted() {
+    async fn health_check_is_recorded() {
         let file = "scope: s\nname: n\nraft: {data_dir: /r, self_addr: '127.0.0.1:1'}\n\
                     restapi: {listen: 'h:1'}\n";
         let balancers = web::Data::new(Balancers::default());
@@ -155,13 +155,13 @@ mod tests {
     }
 
     #[test]
-    fn only_who_looks_for_the_leader_counts() {
+    fn only_leader_checks_are_tracked() {
         let of = ["", "primary", "read-write", "replica", "leader-changes", "health"];
         assert_eq!(of.map(asks_who_leads), [true, true, true, false, false, false]);
     }
 
     #[test]
-    fn of_many_addresses_those_that_are_gone_make_room() {
+    fn oldest_address_is_evicted_at_capacity() {
         let (balancers, begin) = (Balancers::default(), Instant::now());
         for n in 0..=ADDRESSES_MAX as u16 {
             let client = IpAddr::from([0xfd00, 0, 0, n, 0, 0, 0, 1]);

@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_lose_scheme_and_path() {
+    fn base_normalizes_scheme_and_strips_path() {
         assert_eq!(base("http://10.0.0.1:8008/patroni"), "http://10.0.0.1:8008");
         assert_eq!(base("https://10.0.0.1:8008/patroni"), "https://10.0.0.1:8008");
         assert_eq!(base("10.0.0.1:8008"), "http://10.0.0.1:8008");

@@ -60,7 +60,7 @@ mod tests {
 
     /// Spec: SEC-24.
     #[test]
-    fn a_frozen_daemon_holds_up_nobody() {
+    fn connect_to_frozen_daemon_does_not_block() {
         let place = tempfile::tempdir().expect("a directory");
         let path = place.path().join("ctl.sock");
         let frozen = UnixListener::bind(&path).expect("bind succeeds");

@@ -9,7 +9,7 @@ use super::*;
 use surus_pure::config::load;
 
 #[test]
-fn an_error_page_is_its_sentence() {
+fn error_page_is_reduced_to_its_message() {
     let page = "<!DOCTYPE html>\n<html><body><h1>Error 502</h1><p>a &lt;b&gt; &amp; c</p></body>";
     assert_eq!(words_of_page(page).as_deref(), Some("a <b> & c"));
     assert_eq!(words_of_page("plain <p>text</p>"), None);
@@ -19,7 +19,7 @@ fn an_error_page_is_its_sentence() {
 /// otherwise be sent unencrypted.
 /// Spec: SEC-28.
 #[test]
-fn a_client_that_asks_one_member_over_tls_asks_all_so() {
+fn https_for_first_member_applies_to_all() {
     let asked = |first: &str| {
         let client = Client::new(None, vec![first.to_owned(), "http://b:1".to_owned()]);
         client.way("GET", "http://c:1", "/liveness").0
@@ -30,7 +30,7 @@ fn a_client_that_asks_one_member_over_tls_asks_all_so() {
 
 /// Spec: SEC-28.
 #[test]
-fn a_password_leaves_this_host_over_tls_alone() {
+fn password_leaves_host_only_over_tls() {
     let text = "scope: s\nname: n\nraft: {data_dir: /r, self_addr: '127.0.0.1:2'}\nrestapi: {listen: \
                 '127.0.0.1:1', authentication: {username: a, password: b}}\n";
     let config =
@@ -70,7 +70,7 @@ fn a_password_leaves_this_host_over_tls_alone() {
 
 /// A partitioned member reports a stale cluster state, including a former leader.
 #[test]
-fn a_member_that_sees_a_majority_speaks_for_the_cluster() {
+fn cluster_prefers_member_with_quorum() {
     let members = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
     let [first, second] =
         members.each_ref().map(|it| it.local_addr().expect("the listener is bound"));
@@ -87,7 +87,7 @@ fn a_member_that_sees_a_majority_speaks_for_the_cluster() {
 
 /// The change would be applied to the wrong cluster.
 #[test]
-fn an_order_goes_to_no_node_of_another_cluster() {
+fn change_is_not_sent_to_other_cluster() {
     let nodes = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
     let [other, own] = nodes.each_ref().map(|it| it.local_addr().expect("the listener is bound"));
     for (node, scope) in nodes.into_iter().zip(["other", "s"]) {
@@ -118,7 +118,7 @@ fn answer(mut stream: impl Read + Write, word: &str) {
 
 /// Otherwise a command for another member would be executed locally.
 #[test]
-fn the_socket_of_this_host_is_for_its_own_node_alone() {
+fn unix_socket_is_used_only_for_local_node() {
     let place = tempfile::tempdir().expect("a directory");
     let at_socket =
         UnixListener::bind(place.path().join(unix_socket::NAME)).expect("bind succeeds");

@@ -194,7 +194,7 @@ mod tests {
     /// Configuring a certificate authority does not help with an expired certificate, so it must
     /// not be suggested.
     #[test]
-    fn a_certificate_that_has_ended_is_to_be_replaced() {
+    fn expired_certificate_error_suggests_replacement() {
         let said = |why: CertificateError| {
             let error = rustls::Error::InvalidCertificate(why);
             told(io::Error::new(io::ErrorKind::InvalidData, error), false).to_string()

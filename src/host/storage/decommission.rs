@@ -157,7 +157,7 @@ mod tests {
 
     /// Spec: CL-5.
     #[test]
-    fn a_state_in_use_is_not_touched_and_a_stopped_one_is_moved_whole() {
+    fn state_is_moved_completely_and_only_when_unlocked() {
         let home = tempfile::tempdir().expect("a directory");
         let said = |outcome: Result<PathBuf, Problem>| {
             outcome.expect_err("the move is refused").to_string()
@@ -184,7 +184,7 @@ mod tests {
     /// Otherwise, after `sudo surus rejoin`, the next daemon started by root would not drop its
     /// privileges (SEC-30).
     #[test]
-    fn what_root_moves_aside_belongs_to_the_daemons_account() {
+    fn directory_created_by_root_belongs_to_daemon_user() {
         if !rustix::process::geteuid().is_root() {
             return eprintln!("SKIPPED: only root can change the owner of a file");
         }
@@ -197,7 +197,7 @@ mod tests {
 
     /// Otherwise the next daemon would find no data and create another cluster. Promise P4.
     #[test]
-    fn data_in_the_state_directory_stay_where_they_are() {
+    fn postgres_data_inside_state_dir_is_not_moved() {
         for data in ["15/main", "link"] {
             let home = tempfile::tempdir().expect("a directory");
             let state = home.path().join("state");
@@ -219,7 +219,7 @@ mod tests {
 
     /// Otherwise the next base backup would fill the disk of the state directory.
     #[test]
-    fn a_link_to_the_disk_of_data_that_are_gone_stays() {
+    fn symlink_to_data_disk_stays_when_data_is_missing() {
         let home = tempfile::tempdir().expect("a directory");
         let [disk, link] = ["disk", "link"].map(|name| home.path().join(name));
         std::fs::create_dir(&disk).expect("made");
@@ -233,7 +233,7 @@ mod tests {
     /// A state that is split across two directories could not be restored by moving one directory
     /// back.
     #[test]
-    fn a_run_that_was_interrupted_is_gone_on_with() {
+    fn interrupted_move_is_resumed() {
         let home = tempfile::tempdir().expect("a directory");
         let make = |names: &[&str]| {
             let mut dirs = names.iter().map(|name| home.path().join(name));

@@ -185,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_journal_without_one_of_its_records_is_damaged() {
+    fn journal_with_missing_record_is_damaged() {
         let home = tempfile::tempdir().expect("a directory");
         let mut journal = Journal::open(home.path()).expect("open succeeds");
         for seq in 1..=3 {
@@ -205,7 +205,7 @@ mod tests {
     /// The journal may be damaged, or the disk may have had no space for the temporary copy. Its
     /// flows may still refer to entries of the earlier Raft log.
     #[test]
-    fn a_journal_that_cannot_be_read_is_left_behind_too() {
+    fn unreadable_journal_is_also_moved_aside() {
         let home = tempfile::tempdir().expect("a directory");
         let path = home.path().join("journal");
         std::fs::create_dir(&path).expect("mkdir succeeds");
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn each_life_goes_on_behind_the_records_of_the_last_one() {
+    fn reopened_journal_appends_after_existing_records() {
         let home = tempfile::tempdir().expect("a directory");
         for seq in 1..=3 {
             let mut journal = Journal::open(home.path()).expect("open succeeds");

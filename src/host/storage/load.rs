@@ -139,14 +139,14 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_log_is_read() {
+    fn complete_log_is_restored() {
         let loaded = Loaded { entries: vec![entry(1, 1), entry(2, 1)], ..Loaded::default() };
         assert_eq!(restored(&loaded).map(|log| log.last()), Ok((2, 1)));
         assert_eq!(founding_record_of(&Loaded::default()), Ok(FoundingRecord::default()));
     }
 
     #[test]
-    fn a_place_that_no_log_reaches_is_refused() {
+    fn implausible_index_or_term_is_rejected() {
         let mut snapshot = Snapshot::default();
         snapshot.mut_metadata().index = u64::MAX;
         let bytes = snapshot.write_to_bytes().expect("serialization succeeds");
@@ -170,7 +170,7 @@ mod tests {
 
     /// Forgetting a vote, a promise or the state could elect two leaders or form the cluster twice.
     #[test]
-    fn what_cannot_be_read_is_not_forgotten() {
+    fn unreadable_parts_are_rejected() {
         let garbage = || Some(vec![0xff; 3]);
         let said = refused(&Loaded { hard_state: garbage(), ..Loaded::default() });
         assert!(
@@ -195,7 +195,7 @@ mod tests {
 
     /// Spec: CON-24.
     #[test]
-    fn a_program_that_is_too_old_names_the_version_that_it_needs() {
+    fn state_from_newer_version_reports_member_versions() {
         let member = |version: &str| json!({"name": "a", "version": version});
         let state = json!({"applied": 9, "a_later_field": 1, "members": {"1": member("9.1.0")}});
         let data = state.to_string().into_bytes().into();
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_follow_each_other() {
+    fn entries_must_be_contiguous() {
         let of = |entries| refused(&Loaded { entries, ..Loaded::default() });
         let mut odd = entry(2, 1);
         odd.0 = 1;

@@ -61,7 +61,7 @@ mod tests {
 
     /// The last transitions show what the daemon did before it stopped.
     #[test]
-    fn a_stopped_node_is_shown_with_its_last_transitions() {
+    fn dump_of_stopped_node_contains_last_transitions() {
         let place = tempfile::tempdir().expect("a directory");
         let (mut log, _) = SledLog::open(&place.path().join("log")).expect("the log opens");
         log.write_identity(&Identity { raft_id: 7, ..Identity::default() })

@@ -108,7 +108,7 @@ mod tests {
 
     /// Spec: SEC-20.
     #[test]
-    fn a_key_opens_with_its_password_alone() {
+    fn encrypted_key_requires_correct_password() {
         let place = tempfile::tempdir().expect("a directory");
         let place = place.path();
         let make = "req -new -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -subj /CN=rest";

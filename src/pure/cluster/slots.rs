@@ -141,7 +141,7 @@ mod tests {
     /// The leader's slot is at 50, the last local restartpoint at 20, and replay at 60.
     /// Spec: SL-3, SL-41.
     #[test]
-    fn a_replicas_slot_stands_where_the_leaders_stands() {
+    fn replica_slot_tracks_leader_slot() {
         let at = |restart_lsn| Slot { restart_lsn: Lsn(restart_lsn), ..slot("n3", false, true) };
         let next = |own: &Slot, leaders: Option<u64>| {
             replicas_step(Some(own), leaders.map(Lsn), Lsn(20), Lsn(60))
@@ -171,7 +171,7 @@ mod tests {
 
     /// Spec: SL-4, SL-42.
     #[test]
-    fn a_leader_keeps_no_wal_that_its_member_has() {
+    fn leader_slot_releases_wal_that_member_has() {
         let at = |restart_lsn| Slot { restart_lsn: Lsn(restart_lsn), ..slot("n3", false, true) };
         assert_eq!(leaders_step(None, None), Some(Step::Make));
         assert_eq!(leaders_step(Some(&at(20)), Some(Lsn(50))), Some(Step::Advance(Lsn(50))));
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_standby_on_our_timeline_says_what_it_has() {
+    fn flushed_position_requires_standby_on_same_timeline() {
         let ours = SqlFacts { timeline: 3, ..SqlFacts::default() };
         let theirs = |in_recovery, timeline, at| {
             let sql =
@@ -204,7 +204,7 @@ mod tests {
 
     /// Spec: A-3, P-10, PA-43, SL-7, SL-43.
     #[test]
-    fn a_slot_is_dropped_when_nobody_has_spoken_for_it_for_a_while() {
+    fn unclaimed_slot_is_dropped_after_ttl() {
         let dynamic = Dynamic::from_value(Some(&json!({"member_slots_ttl": 60,
             "ignore_slots": [{"name": "backup", "type": "physical"}, {"name": "x", "database": "d"},
                              {"plugin": "wal2json"}]})));
@@ -242,7 +242,7 @@ mod tests {
 
     /// A rule without a name or a plugin matches all slots of its type.
     #[test]
-    fn all_physical_slots_can_be_left_alone() {
+    fn ignore_slots_can_match_all_physical_slots() {
         let rule = json!({"ignore_slots": [{"type": "physical"}], "member_slots_ttl": 0});
         let dynamic = Dynamic::from_value(Some(&rule));
         let slots = [slot("old", false, true)];

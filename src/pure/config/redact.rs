@@ -216,7 +216,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn passwords_in_text_are_hidden_and_nothing_else_is() {
+    fn only_passwords_in_text_are_redacted() {
         let cases = [
             ("host=a password=geheim user=b", "host=a password=<secret> user=b"),
             ("password = 'ge\\'heim x' user=b", "password = <secret> user=b"),
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn every_spelling_of_a_secret_is_hidden() {
+    fn every_secret_name_and_syntax_is_redacted() {
         let names = "AWS_SECRET_ACCESS_KEY AWS_SESSION_TOKEN token api_key apiKey api-key passphrase \
             credential db.credentials secretsauce repo1-cipher-pass repo1-s3-key account_key sas \
             azure-sas-x sig PGPASSWORD s3_access_key_id private-key pw APP_PW";
@@ -262,7 +262,7 @@ mod tests {
 
     /// A dump must not show the key that a replica method passes to its command.
     #[test]
-    fn what_is_handed_to_a_program_as_a_key_or_a_login_is_hidden() {
+    fn keys_and_logins_passed_to_commands_are_redacted() {
         for (command, shown) in [
             ("get --key=geheim -v", "get --key=<secret> -v"),
             ("get --encrypt-key 'ge heim' x", "get --encrypt-key <secret> x"),
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn words_that_only_sound_like_a_secret_stay() {
+    fn words_resembling_secrets_are_not_redacted() {
         for text in [
             "password_encryption = md5",
             "Kansas=5",
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_name_a_secret_hide_their_value() {
+    fn values_of_secret_keys_are_redacted() {
         let value = json!({"sslpassword": "x", "password_encryption": "md5",
             "options": [["aws-secret", "y"], ["sslmode", "prefer"]]});
         let expected = json!({"sslpassword": "<secret>", "password_encryption": "md5",

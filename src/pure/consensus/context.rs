@@ -148,7 +148,7 @@ mod tests {
     use crate::operation::VOTE_MS_MAX;
 
     #[test]
-    fn every_interval_follows_from_the_ttl_in_force() {
+    fn all_intervals_derive_from_effective_ttl() {
         let times = |lease_ms: Option<Millis>, config: Option<u64>| {
             let lease = lease_ms.map(|ttl_ms| Lease::new(2, 4, ttl_ms, Purpose::Lead));
             let config = config.map(|ttl| serde_json::json!({ "ttl": ttl }));
@@ -169,7 +169,7 @@ mod tests {
 
     /// The arbiter may fail while a node is shutting down, and so may its successor. Promise P7.
     #[test]
-    fn a_vote_can_be_given_up_after_two_elections() {
+    fn vote_release_timeout_covers_two_elections() {
         let lease = Some(Lease::new(2, 4, 300_000, Purpose::Lead));
         let example = Example::of(ClusterState { lease, ..ClusterState::default() });
         // Randomization can double the election timeout.
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_is_known_by_its_holder_and_its_number() {
+    fn lease_is_matched_by_holder_and_epoch() {
         let lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));
         let mut example = Example::of(ClusterState { lease, ..ClusterState::default() });
         let ctx = example.at(0);

@@ -243,13 +243,13 @@ mod tests {
 
     /// Outputs are collected for every input, and allocations larger than a kilobyte are slow.
     #[test]
-    fn the_first_four_outputs_fit_into_a_kilobyte() {
+    fn four_outputs_fit_in_one_kilobyte() {
         let bytes = 4 * size_of::<Output>();
         assert!(bytes <= 1024, "{bytes} bytes; box the large variants");
     }
 
     #[test]
-    fn an_event_that_repeats_itself_is_noted_once() {
+    fn repeated_event_is_emitted_once() {
         let mut out = Outbox::default();
         for term in [1, 1, 2, 1] {
             out.note_once(ConsensusEvent::BecameArbiter { term });

@@ -202,7 +202,7 @@ mod tests {
     use crate::consensus::raft::group::ELECTION_TICKS;
 
     #[test]
-    fn what_fits_into_no_message_is_not_proposed() {
+    fn oversized_entry_is_not_proposed() {
         let proposal = |bytes: usize| {
             let command = Command::PatchConfig { patch: "x".repeat(bytes).into() };
             Proposal { origin: 1, ticket: 1, command }
@@ -215,7 +215,7 @@ mod tests {
 
     /// Most inputs give Raft nothing to do.
     #[test]
-    fn a_round_is_due_when_it_brings_something() {
+    fn is_ready_only_when_round_has_work() {
         let mut raft = Raft::example(3);
         assert!(raft.round(1).is_some() && !raft.is_ready());
         raft.tick(&Example::of(ClusterState::default()).at(1));
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_is_there_for_a_while_after_it_was_seen() {
+    fn quorum_is_assumed_for_ttl_after_last_observation() {
         let mut raft = Raft::default();
         assert!(!raft.has_quorum(1, 2_000), "no majority was observed since startup");
         raft.note_quorum(1_000);
@@ -235,7 +235,7 @@ mod tests {
 
     /// Candidates also send messages, although they have no followers.
     #[test]
-    fn only_the_known_arbiter_tells_that_a_majority_is_there() {
+    fn only_message_from_known_arbiter_implies_quorum() {
         let mut raft = Raft::example(3);
         let mut heartbeat = Message::default();
         heartbeat.set_msg_type(MessageType::MsgHeartbeat);
@@ -248,7 +248,7 @@ mod tests {
 
     /// A member running an older version would halt at that entry on every start (P7).
     #[test]
-    fn an_entry_that_a_member_cannot_read_is_not_put_into_the_log() {
+    fn entry_unreadable_by_a_member_is_not_proposed() {
         let end = |key| {
             let member = Member { version: "0.2.0".into(), key, ..Member::default() };
             let members = [(1, member)].into();
@@ -268,7 +268,7 @@ mod tests {
 
     /// The node could not persist its vote either. Its pending write started at 1 s.
     #[test]
-    fn a_node_that_cannot_write_its_log_stands_for_no_election() {
+    fn node_with_stalled_disk_does_not_campaign() {
         let becomes = |now| {
             let (example, mut raft) = (Example::of(ClusterState::default()), Raft::example(3));
             let mut append = Message::default();

@@ -11,7 +11,7 @@ fn told(host: HostFacts) -> Option<(Severity, String, String)> {
 }
 
 #[test]
-fn a_disk_is_told_before_it_is_full() {
+fn low_disk_space_is_reported() {
     let disk = |free: u64| {
         let holds = vec!["its data", "pg_wal"];
         Disk { holds, free: free << 30, size: 100 << 30, fills: 0 }
@@ -29,7 +29,7 @@ fn a_disk_is_told_before_it_is_full() {
 
 /// Spec: CON-18.
 #[test]
-fn a_disk_that_is_full_within_the_hour_is_told() {
+fn disk_filling_within_an_hour_is_reported() {
     let with = |free_mb: u64, fills_mb: u64| {
         let (free, fills) = (free_mb << 20, fills_mb << 20);
         let disk = Disk { holds: vec!["its data", "pg_wal"], free, size: 2 * free, fills };
@@ -46,7 +46,7 @@ fn a_disk_that_is_full_within_the_hour_is_told() {
 
 /// Spec: CON-18.
 #[test]
-fn memory_for_which_a_lease_may_have_to_wait_is_told() {
+fn memory_conditions_that_delay_the_lease_are_reported() {
     let with = |memory: Memory| {
         told(HostFacts { memory, ..HostFacts::default() }).map(|told| (told.0, told.1))
     };
@@ -60,7 +60,7 @@ fn memory_for_which_a_lease_may_have_to_wait_is_told() {
 }
 
 #[test]
-fn a_certificate_is_told_two_weeks_before_its_end() {
+fn certificate_is_reported_two_weeks_before_expiry() {
     let with = |days: i64| {
         let certificate_left_s = Some(days * 24 * 3600 + 1);
         told(HostFacts { certificate_left_s, ..HostFacts::default() }).map(|told| told.2)
@@ -72,7 +72,7 @@ fn a_certificate_is_told_two_weeks_before_its_end() {
 
 /// The certificate file was replaced, but the configuration was not reloaded.
 #[test]
-fn a_certificate_that_waits_for_a_reload_is_told() {
+fn certificate_awaiting_reload_is_reported() {
     let waiting_certificates = vec!["raft.tls.certfile"];
     let (_, id, sentence) =
         told(HostFacts { waiting_certificates, ..HostFacts::default() }).expect("a finding");
@@ -81,7 +81,7 @@ fn a_certificate_that_waits_for_a_reload_is_told() {
 }
 
 #[test]
-fn an_archive_that_refuses_wal_is_told() {
+fn failing_wal_archive_is_reported() {
     let refused_wal = Some(String::from("000000010000000000000007"));
     let (severity, id, sentence) =
         told(HostFacts { refused_wal, ..HostFacts::default() }).expect("a finding");
@@ -91,7 +91,7 @@ fn an_archive_that_refuses_wal_is_told() {
 
 /// The unit that Patroni ships uses `Type=simple`, so that finding is only informational.
 #[test]
-fn a_unit_that_takes_postgresql_along_is_told() {
+fn doctor_warns_when_kill_mode_stops_postgres() {
     let with = |kind: &str, kill_mode: &str| {
         let (kind, kill_mode) = (kind.into(), kill_mode.into());
         let name = "surus.service".into();
@@ -108,7 +108,7 @@ fn a_unit_that_takes_postgresql_along_is_told() {
 
 /// With systemd's default, one query that uses too much memory stops the leader.
 #[test]
-fn a_unit_that_ends_with_one_session_is_told() {
+fn doctor_warns_when_oom_policy_stops_service() {
     let with = |oom_policy: &str| {
         let (kind, oom_policy) = ("notify".into(), oom_policy.into());
         let service = Some(Service { kind, oom_policy, ..Service::default() });
@@ -124,7 +124,7 @@ fn unit() -> Option<Service> {
 }
 
 #[test]
-fn what_the_kernel_may_do_to_postgresql_is_worth_knowing() {
+fn oom_score_and_huge_pages_are_informational() {
     let with = |oom_score_adj, service| {
         let postmaster = Some(Postmaster { pid: 7, oom_score_adj });
         told(HostFacts { postmaster, service, ..HostFacts::default() }).map(|told| (told.0, told.1))
@@ -138,7 +138,7 @@ fn what_the_kernel_may_do_to_postgresql_is_worth_knowing() {
 
 /// Spec: CON-18.
 #[test]
-fn what_else_acts_on_postgresql_is_told() {
+fn other_managers_boot_start_and_root_are_reported() {
     let id = |host: HostFacts| told(host).map(|told| (told.0, told.1));
     let found = |severity, id: &str| Some((severity, id.to_owned()));
     let boots = Some(String::from("/etc/postgresql/16/main/start.conf"));
@@ -152,7 +152,7 @@ fn what_else_acts_on_postgresql_is_told() {
 }
 
 #[test]
-fn what_the_kernel_does_not_do_for_the_guard_is_told() {
+fn missing_kernel_support_for_guard_is_reported() {
     let id = |guard| told(HostFacts { guard, ..HostFacts::default() }).map(|told| (told.0, told.1));
     let timer = id(GuardFacts { lacks_resume_timer: true, lacks_exit_signal: false });
     assert_eq!(timer, Some((Severity::Warning, "guard_without_timer".into())));
@@ -163,7 +163,7 @@ fn what_the_kernel_does_not_do_for_the_guard_is_told() {
 /// Without the speed condition, every cluster created by `surus demo` would have this finding.
 /// Spec: CON-18.
 #[test]
-fn a_disk_that_raft_shares_with_postgresql_is_told_where_it_is_slow() {
+fn shared_raft_disk_is_reported_only_when_slow() {
     let disks = vec![Disk { holds: vec!["its data", "raft.data_dir"], free: 1, size: 2, fills: 0 }];
     let mut made = Made { host: HostFacts { disks, ..HostFacts::default() }, ..made() };
     let ids = |made: &Made| found(made).into_iter().map(|one| one.id).collect::<Vec<String>>();
@@ -175,7 +175,7 @@ fn a_disk_that_raft_shares_with_postgresql_is_told_where_it_is_slow() {
 /// A standby sorts text with its host's collation, but its indexes were built by the leader.
 /// Spec: CON-18.
 #[test]
-fn settings_and_collations_that_differ_here_are_told() {
+fn overridden_settings_and_collation_mismatch_are_reported() {
     let other_collations = Some(String::from("app, postgres"));
     let (severity, id, sentence) =
         told(HostFacts { other_collations, ..HostFacts::default() }).expect("a finding");
@@ -201,7 +201,7 @@ fn refused_and_unchecked_settings_are_warnings() {
 
 /// Source: patroni/patroni#2696.
 #[test]
-fn an_address_at_which_postgresql_does_not_listen_is_told() {
+fn address_without_postgres_listener_is_reported() {
     let not_listening_at = vec![String::from("10.0.0.9:5432")];
     let (severity, id, sentence) =
         told(HostFacts { not_listening_at, ..HostFacts::default() }).expect("a finding");
@@ -211,7 +211,7 @@ fn an_address_at_which_postgresql_does_not_listen_is_told() {
 
 /// Spec: SEC-31, CON-18.
 #[test]
-fn a_file_that_others_can_use_is_told_to_an_admin_alone() {
+fn exposed_file_is_reported_only_to_administrators() {
     let text = "every OS user on this host can read the passwords in /etc/surus.yml: chmod o-r";
     let host = HostFacts { exposed: vec![text.into()], ..HostFacts::default() };
     let Made { view, local, dynamic, config, .. } = &made();
@@ -225,7 +225,7 @@ fn a_file_that_others_can_use_is_told_to_an_admin_alone() {
 
 /// A hung disk must not look like a disk with free space.
 #[test]
-fn a_host_that_does_not_show_itself_is_a_finding() {
+fn host_inspection_timeout_is_reported() {
     let Made { view, local, dynamic, config, .. } = &made();
     let found = findings(&Snapshot { view, local, dynamic, config, now: NOW }, None, true);
     assert_eq!(found.iter().map(|one| one.id.as_str()).collect::<Vec<_>>(), ["host_unseen"]);
@@ -233,7 +233,7 @@ fn a_host_that_does_not_show_itself_is_a_finding() {
 
 /// Spec: SEC-18.
 #[test]
-fn the_end_of_a_certificate_between_nodes_is_told() {
+fn peer_certificate_expiry_is_reported() {
     let with = |days: i64| {
         let raft_certificate_left_s = Some(days * 24 * 3600 + 1);
         told(HostFacts { raft_certificate_left_s, ..HostFacts::default() }).map(|told| told.0)

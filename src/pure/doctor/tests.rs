@@ -86,7 +86,7 @@ impl Made {
 
 /// Spec: CON-18.
 #[test]
-fn a_sound_cluster_has_nothing_to_say() {
+fn healthy_cluster_has_no_findings() {
     assert_eq!(found(&made()), []);
 }
 
@@ -117,7 +117,7 @@ fn logical_slot_that_would_not_survive_failover_is_reported() {
 }
 
 #[test]
-fn a_dead_voter_and_who_cannot_take_over_are_critical() {
+fn dead_voter_and_missing_successor_are_critical() {
     let mut made = made();
     made.view.raft.peers.retain(|peer| peer.id != 3);
     made.view.facts.remove(&3);
@@ -132,7 +132,7 @@ fn a_dead_voter_and_who_cannot_take_over_are_critical() {
 }
 
 #[test]
-fn without_a_majority_or_a_leader_that_comes_first() {
+fn missing_quorum_or_leader_is_reported_first() {
     let mut made = made();
     made.view.cluster.lease = None;
     assert_eq!(ids(&made)[0], "no_leader");
@@ -142,7 +142,7 @@ fn without_a_majority_or_a_leader_that_comes_first() {
 
 /// Spec: CON-18.
 #[test]
-fn voters_of_one_zone_and_members_that_lack_the_log_are_told() {
+fn single_zone_and_raft_log_lag_are_reported() {
     let mut made = made();
     made.view.raft.last_index = 1_500;
     made.view.raft.peers[0].matched = Some(500);
@@ -166,7 +166,7 @@ fn voters_of_one_zone_and_members_that_lack_the_log_are_told() {
 /// A standby without space for a WAL segment has the same symptom, and the kernel logs nothing in
 /// that case.
 #[test]
-fn a_disk_that_takes_no_writes_may_be_full() {
+fn hung_disk_remedy_mentions_free_space() {
     let mut made = made();
     made.facts(2).disk_hangs = true;
     let disk = found(&made).into_iter().find(|one| one.id == "disk_hangs");
@@ -176,7 +176,7 @@ fn a_disk_that_takes_no_writes_may_be_full() {
 
 /// The removal request would be refused.
 #[test]
-fn without_a_majority_no_removal_is_proposed() {
+fn removal_is_not_suggested_without_quorum() {
     let mut made = made();
     made.view.facts.remove(&3);
     let remedy = |made: &Made| {
@@ -190,7 +190,7 @@ fn without_a_majority_no_removal_is_proposed() {
 
 /// A standby cluster of this cluster often has members with the same names.
 #[test]
-fn a_server_with_the_name_of_a_member_is_told() {
+fn foreign_server_with_member_name_is_reported() {
     let mut made = made();
     let streams = |address: &str| Walsender {
         application_name: "n2".into(),
@@ -206,7 +206,7 @@ fn a_server_with_the_name_of_a_member_is_told() {
 
 /// The leader is the cause, and the replicas' logs would show nothing else.
 #[test]
-fn no_replica_is_blamed_while_the_leader_is_stopped() {
+fn replicas_are_not_reported_while_leader_is_stopped() {
     let mut made = made();
     made.sql(3).replication_state = None;
     assert_eq!(ids(&made), ["no_wal"]);
@@ -256,7 +256,7 @@ fn lag_excludes_wal_beyond_switch_point() {
 
 /// This happens after the password is changed only in PostgreSQL.
 #[test]
-fn a_login_that_is_refused_is_mended_without_a_restart() {
+fn refused_login_remedy_needs_no_restart() {
     let mut made = made();
     let text = String::from("password authentication failed");
     made.facts(2).sql_failure = Some(SqlFailure { text, ..SqlFailure::default() });
@@ -266,7 +266,7 @@ fn a_login_that_is_refused_is_mended_without_a_restart() {
 }
 
 #[test]
-fn each_members_troubles_are_told_with_its_name() {
+fn member_findings_include_member_name() {
     let mut made = made();
     made.facts(2).data = DataDirectory::Broken { problem: "no PG_VERSION".into() };
     made.facts(2).pending_restart.insert("max_connections".into(), json!({}));
@@ -285,7 +285,7 @@ fn each_members_troubles_are_told_with_its_name() {
 
 /// A base backup taken while a disk is not mounted would be hidden once the disk is mounted again.
 #[test]
-fn broken_data_are_to_be_mended_before_they_are_replaced() {
+fn broken_data_remedy_suggests_fix_before_reinit() {
     let mut made = made();
     made.facts(2).data = DataDirectory::Broken { problem: "nothing is mounted there".into() };
     assert!(found(&made)[0].remedy.starts_with("fix the problem, or "));
@@ -293,7 +293,7 @@ fn broken_data_are_to_be_mended_before_they_are_replaced() {
 
 /// Existing sessions continue, and the member list looks normal.
 #[test]
-fn a_postmaster_that_hangs_is_critical() {
+fn hung_postmaster_is_critical() {
     let mut made = made();
     made.facts(3).postmaster_hangs = true;
     assert_eq!(ids(&made), ["postmaster_hangs"]);
@@ -301,7 +301,7 @@ fn a_postmaster_that_hangs_is_critical() {
 
 /// No client can write, but the member list looks as it does in any pause.
 #[test]
-fn a_leader_that_stays_stopped_in_a_pause_is_critical() {
+fn stopped_leader_during_pause_is_critical() {
     let mut made = made();
     let facts = made.facts(1);
     (facts.state, facts.phase, facts.sql) = (PgState::Stopped, Phase::Idle, None);
@@ -315,7 +315,7 @@ fn a_leader_that_stays_stopped_in_a_pause_is_critical() {
 }
 
 #[test]
-fn a_slot_that_nobody_reads_is_told_before_the_disk_is_full() {
+fn inactive_slot_retaining_wal_is_reported() {
     let mut made = made();
     let slot = |name: &str, gigabytes: u64, active| Slot {
         physical: true,
@@ -334,7 +334,7 @@ fn a_slot_that_nobody_reads_is_told_before_the_disk_is_full() {
 }
 
 #[test]
-fn a_leader_without_a_guard_and_weak_secrets_are_told() {
+fn missing_guard_and_weak_secrets_are_reported() {
     let mut made = made();
     made.view.lease.held = true;
     made.view.lease.deadline = Some(NOW + 1);
@@ -349,7 +349,7 @@ fn a_leader_without_a_guard_and_weak_secrets_are_told() {
 }
 
 #[test]
-fn a_write_that_takes_more_than_a_tenth_of_the_ttl_is_told() {
+fn raft_write_slower_than_tenth_of_ttl_is_reported() {
     let mut made = made();
     let tenth_us = made.dynamic.ttl_ms / 10 * 1000;
     made.view.raft.fsync_max_us = tenth_us;
@@ -360,7 +360,7 @@ fn a_write_that_takes_more_than_a_tenth_of_the_ttl_is_told() {
 
 /// Spec: SEC-22.
 #[test]
-fn a_password_that_others_could_read_is_told() {
+fn cleartext_rest_password_is_reported() {
     let mut made = made();
     let login = Credentials { username: "admin".into(), password: Some(Secret("secret".into())) };
     made.config.restapi.authentication = Some(login);
@@ -376,7 +376,7 @@ fn a_password_that_others_could_read_is_told() {
 }
 
 #[test]
-fn rules_that_let_no_standby_in_are_told() {
+fn hba_rules_blocking_standbys_are_reported() {
     let mut made = made();
     let text = "scope: s\nname: n1\n\
         raft: {data_dir: /r, self_addr: 127.0.0.1:2380, password: sixteen-or-more-of-them}\n\

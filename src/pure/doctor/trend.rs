@@ -41,14 +41,14 @@ mod tests {
 
     /// A base backup or a large sort finishes soon, and pg_wal grows only up to max_wal_size.
     #[test]
-    fn what_falls_in_a_burst_does_not_go_on() {
+    fn short_burst_is_not_a_trend() {
         let burst =
             |minutes: u64| (0..=10).map(move |minute: u64| 1_000 - 50 * minute.min(minutes));
         assert_eq!([burst(5), burst(6)].map(falls), [0, 50]);
     }
 
     #[test]
-    fn the_last_ten_minutes_count() {
+    fn only_last_ten_minutes_are_considered() {
         let until = |last: u64| (0..=last).map(|minute| 1_000 - 5 * minute.min(30));
         assert_eq!([until(9), until(10), until(30), until(40)].map(falls), [0, 5, 5, 0]);
         assert_eq!(falls((0..=10).map(|minute| 7 * minute)), 0, "the value is increasing");

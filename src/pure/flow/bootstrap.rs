@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_method_gets_its_turn() {
+    fn every_method_is_tried() {
         let another_remains = |method| {
             let methods = vec![String::from("restore"), String::from(INITDB)];
             let bootstrap = Bootstrap { methods, method, ..Bootstrap::default() };
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn what_each_method_did_or_failed_at_is_kept() {
+    fn output_and_errors_of_each_method_are_recorded() {
         let methods = vec![String::from("restore"), String::from(INITDB)];
         let mut flow = Bootstrap { methods, ..Bootstrap::default() };
         flow.limits.method_ms = Some(90_000);
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_custom_methods_cluster_is_restored_and_one_fault_needs_no_name() {
+    fn only_custom_method_restores_and_sole_method_is_unnamed() {
         let restores = |name: &str| {
             let flow = Bootstrap { methods: vec![name.to_owned()], ..Bootstrap::default() };
             flow.allows(Guard::IsRestored, &Input::Start)

@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_gets_the_identity_that_was_read_or_the_last_problem() {
+    fn proposals_contain_system_identifier_or_last_error() {
         let mut init = init(None);
         let report = Report::Identified { system_identifier: String::from("771") };
         init.apply(Action::NoteIdentity, &Input::Done { visit: 1, report });
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_standby_cluster_begins_only_with_something_to_copy() {
+    fn standby_cluster_requires_source_or_no_leader_method() {
         let nothing = |source: Option<&str>, no_leader: Option<bool>| {
             let method = |no_leader| Method { name: "m".into(), keep_data: false, no_leader };
             let remote = Remote {
@@ -215,7 +215,7 @@ mod tests {
     /// Retained partial copies of the remote cluster would fill the disk that the next copy needs
     /// (P7).
     #[test]
-    fn a_copy_that_came_to_nothing_takes_no_room_from_the_next() {
+    fn failed_remote_copy_is_deleted() {
         let fate = |remote| init(remote).operation(Activity::SetAside);
         let copied = |keep_data| {
             let methods = vec![Method { name: "m".into(), keep_data, no_leader: true }];
@@ -230,7 +230,7 @@ mod tests {
     /// A server that Surus did not start keeps serving its clients, even if the watchdog cannot be
     /// opened.
     #[test]
-    fn only_what_surus_has_started_is_stopped_where_no_guard_starts() {
+    fn guard_failure_stops_only_server_started_by_surus() {
         for (runs, next) in [(true, State::GivingUp), (false, State::Stopping)] {
             let (mut machine, _) = Machine::start(ClusterInit { runs, ..init(None) });
             let visit = machine.visit();

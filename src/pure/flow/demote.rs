@@ -127,7 +127,7 @@ mod tests {
     /// The final WAL is shipped and its position recorded only when the cluster becomes a standby
     /// cluster.
     #[test]
-    fn after_a_clean_stop_comes_what_it_was_for() {
+    fn step_after_clean_stop_depends_on_purpose() {
         let plain = Demote::new(StopMode::Fast, None, 0);
         let release = Some(Release { epoch: 4, reason: String::new(), hand_over_to: None });
         for (flow, first, last) in [
@@ -150,7 +150,7 @@ mod tests {
 
     /// A standby that is started before the other members may lag by more than is allowed (P2).
     #[test]
-    fn the_log_learns_where_the_wal_of_a_stopped_leader_ends() {
+    fn release_records_shutdown_position() {
         let end = Some(Status { optime: Lsn(7), timeline: 2 });
         let release = Some(Release { epoch: 4, reason: String::new(), hand_over_to: None });
         let ended = Demote { shutdown: end.clone(), ..Demote::new(StopMode::Fast, release, 0) };

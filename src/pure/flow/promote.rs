@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_needed_is_left_out() {
+    fn unneeded_promotion_steps_are_skipped() {
         let after_arming = |pre_promote, start_needed| {
             let (mut machine, _) = Machine::start(promotion(pre_promote, start_needed));
             assert!(machine.handle(Input::Done { visit: 1, report: Report::Done }).is_some());
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn the_history_gets_the_switch_to_the_new_timeline() {
+    fn history_row_records_last_timeline_switch() {
         let mut flow = promotion(false, false);
         let way = vec![Switch { timeline: 1, at: Lsn(7) }, Switch { timeline: 2, at: Lsn(9) }];
         let report = Report::Promoted { timeline: 3, way: way.clone() };
@@ -161,7 +161,7 @@ mod tests {
     /// Otherwise PostgreSQL would be stopped, and the node could not be elected again until it had
     /// restarted.
     #[test]
-    fn a_node_that_has_led_before_keeps_its_standby() {
+    fn former_leader_declines_promotion_and_keeps_standby() {
         let (_, step) = Machine::start(promotion(false, false));
         for (report, next) in [
             (Report::HasLed, State::Declined),
@@ -177,7 +177,7 @@ mod tests {
 
     /// Spec: HK-3.
     #[test]
-    fn the_operators_no_ends_a_promotion_before_it_begins() {
+    fn failed_pre_promote_declines_promotion() {
         let (_, step) = Machine::start(promotion(true, false));
         for (place, ended) in [("preparing", State::Declined), ("promoting", State::Failed)] {
             let (mut machine, _) =

@@ -139,7 +139,7 @@ mod tests {
 
     /// The source is gone, so this data may be the only copy that can become the next leader.
     #[test]
-    fn a_rewind_that_cannot_be_tried_leaves_the_data() {
+    fn data_is_kept_when_rewind_cannot_be_attempted() {
         let rules = RejoinRules { use_pg_rewind: true, ..RejoinRules::default() };
         let (mut machine, step) = Machine::start(Rejoin::new(Source::default(), rules));
         let mut visit = step.record.visit;
@@ -159,7 +159,7 @@ mod tests {
     /// kept.
     /// Spec: RW-2.
     #[test]
-    fn diverged_data_goes_only_by_the_operators_key() {
+    fn diverged_data_is_removed_only_if_configured() {
         let aside = Operation::MoveDataDirectoryAside { suffix: String::from("diverged") };
         let removed = |key: &str| {
             let what = format!("remove_data_directory_on_{key}");

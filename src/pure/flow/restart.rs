@@ -155,7 +155,7 @@ mod tests {
 
     /// The situation is delivered on every HA loop iteration.
     #[test]
-    fn only_news_of_another_leader_is_an_event() {
+    fn event_is_sent_only_when_another_can_lead_changes() {
         let known = Restart::new(StartAs::Primary { epoch: 3 }, true, 0);
         let is_event = |another_can_lead| {
             let policy = Policy { another_can_lead, ..Policy::default() };
@@ -167,7 +167,7 @@ mod tests {
 
     /// Spec: QC-6.
     #[test]
-    fn a_standby_leaves_the_synchronous_set_before_it_stops() {
+    fn standby_leaves_synchronous_set_before_stopping() {
         let begun = |start_as| Machine::start(Restart::new(start_as, false, 0)).0;
         assert_eq!(begun(StartAs::Primary { epoch: 3 }).state(), State::Stopping);
         let mut standby = begun(StartAs::Standby { source: None });
@@ -183,7 +183,7 @@ mod tests {
 
     /// Spec: PR-11.
     #[test]
-    fn a_primary_that_starts_slowly_gives_way_only_to_whom_that_helps() {
+    fn slow_primary_yields_only_if_another_member_can_lead() {
         let mut alone = starting(StartAs::Primary { epoch: 3 });
         let visit = alone.visit();
         assert_eq!(elapsed(&mut alone), State::Starting, "no other member can become leader");

@@ -171,7 +171,7 @@ mod tests {
     /// A remote server that is not promoted yet may be behind, and the local data must not be
     /// rewound to it.
     #[test]
-    fn ours_is_compared_with_a_primary_only() {
+    fn divergence_is_checked_only_against_remote_primary() {
         for (writes, wanted) in [(true, State::Comparing), (false, State::Pointing)] {
             let remote = Remote { source: Some(Default::default()), ..Remote::default() };
             let (_, step) = Machine::start(StandbyLeader::new(3, remote.clone()));
@@ -199,7 +199,7 @@ mod tests {
 
     /// The Raft log receives the values that were in effect when the step was decided.
     #[test]
-    fn what_a_step_needs_is_taken_from_the_situation() {
+    fn actions_copy_their_inputs_from_situation() {
         let mut flow = StandbyLeader::new(3, Remote::default());
         // Left over from a switchover that found no candidate.
         flow.hand_over = Some((FailoverRequest::default(), None));
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn each_guard_has_its_own_condition() {
+    fn each_guard_holds_after_its_specific_change() {
         let cases: [(Guard, Bend); 11] = [
             (Guard::NoLongerLeads, |s| s.lease = LeaseStatus::Mine { epoch: 4, creates: false }),
             (Guard::NoLongerLeads, |s| s.standby.remote = None),
@@ -275,7 +275,7 @@ mod tests {
     /// Otherwise a member other than the requested one could become leader, or a newer request
     /// could be dropped.
     #[test]
-    fn the_log_gets_the_member_and_the_order_that_are_meant() {
+    fn proposals_carry_candidate_and_expected_request() {
         let request = FailoverRequest { candidate: Some("b".into()), ..FailoverRequest::default() };
         let hand_over = Some((request.clone(), request.candidate.clone()));
         let flow = StandbyLeader { hand_over, ..StandbyLeader::new(3, Remote::default()) };

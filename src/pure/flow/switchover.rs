@@ -142,7 +142,7 @@ mod tests {
 
     /// A fast shutdown that escalated to an immediate shutdown reports no WAL position.
     #[test]
-    fn without_a_shutdown_checkpoint_the_leader_goes_on() {
+    fn switchover_is_aborted_without_shutdown_checkpoint() {
         let position = Report::At { timeline: 2, lsn: Lsn(7) };
         for (report, next) in [(Report::Done, State::Clearing), (position, State::Disarming)] {
             let mut machine = at("stopping");
@@ -156,7 +156,7 @@ mod tests {
 
     /// The next leader's WAL position is compared with this position.
     #[test]
-    fn the_lease_goes_back_with_the_end_of_the_wal() {
+    fn release_carries_end_of_wal() {
         let at = |lsn| Some(Status { optime: Lsn(lsn), timeline: 2 });
         let ended = Switchover { checkpoint: at(5), shutdown: at(7), ..Switchover::new(3, None) };
         match ended.operation(Activity::ReleaseLease) {
@@ -170,7 +170,7 @@ mod tests {
     /// While the primary accepts writes, the candidate only has to keep up. After the shutdown it
     /// must have all WAL (P2).
     #[test]
-    fn a_candidate_has_to_hold_the_end_of_the_wal() {
+    fn candidate_must_receive_end_of_wal() {
         let at = |lsn| Some(Status { optime: Lsn(lsn), timeline: 2 });
         let ended = Switchover { checkpoint: at(5), shutdown: at(7), ..Switchover::new(3, None) };
         let ready = Operation::AwaitReady { member: None, checkpoint: Some((2, Lsn(5))) };
@@ -194,7 +194,7 @@ mod tests {
     /// During a pause the arbiter does not choose a leader, so the member that has received all WAL
     /// is named explicitly.
     #[test]
-    fn the_member_that_has_everything_is_the_candidate() {
+    fn member_with_all_wal_becomes_candidate() {
         let mut machine = at("awaiting_any");
         let visit = machine.visit();
         let report = Report::Received { by: String::from("c") };
@@ -205,7 +205,7 @@ mod tests {
 
     /// After an immediate shutdown it is unknown how much WAL the candidate lacks.
     #[test]
-    fn without_a_fast_shutdown_nobody_is_handed_anything() {
+    fn switchover_is_aborted_after_immediate_shutdown() {
         let candidate = Some(String::from("b"));
         let (_, step) = Machine::start(Switchover::new(3, candidate));
         let at_once = Record { to: String::from("stopping_at_once"), ..step.record };

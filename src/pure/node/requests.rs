@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_end_when_they_are_taken_up() {
+    fn requests_are_cleared_when_accepted() {
         let all = OperatorRequests {
             restart: true,
             reinitialize: true,
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn restart_ends_well_where_the_node_is_inspected_next() {
+    fn restart_succeeds_if_next_state_is_inspecting() {
         let end = |to| restart_outcome(State::Restarting, to, "failed: why");
         assert_eq!(end(State::Restarting), None);
         assert_eq!(end(State::Inspecting), Some(Ok(())));

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn upstream_is_the_nodes_own_unless_it_leads_a_standby_cluster() {
+    fn upstream_comes_from_node_flow_unless_standby_leader() {
         let node = Node { upstream: Some(source("n1")), ..Node::default() };
         assert_eq!(Flows::default().upstream_in_use(), None);
         let following = flows("following", node.clone());
@@ -158,7 +158,7 @@ mod tests {
     /// Otherwise a configuration change would disconnect a new replica from its leader if another
     /// member was the leader when the build started.
     #[test]
-    fn upstream_of_a_new_copy_is_that_of_its_build() {
+    fn new_replica_uses_upstream_of_build() {
         let mut flows = flows("building", Node { upstream: Some(source("n1")), ..Node::default() });
         assert_eq!(flows.upstream_in_use(), Some(Some(source("n1"))));
         let permission = WipePermission::OwnLeftovers;
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn build_runs_for_the_operator_only_where_one_asked() {
+    fn build_is_reinitialization_only_if_requested() {
         let asked = Node { reinit: Some(ReinitOptions::default()), ..Node::default() };
         for works in ["rebuilding", "building"] {
             assert!(flows(works, asked.clone()).reinitializes(), "{works}");
@@ -180,14 +180,14 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_was_left_is_known_from_the_nodes_flow() {
+    fn detached_at_comes_from_node_flow() {
         assert_eq!(Flows::default().detached_at(), 0);
         let node = Node { detached_at: 30, ..Node::default() };
         assert_eq!(flows("following", node).detached_at(), 30);
     }
 
     #[test]
-    fn build_that_the_node_is_past_is_not_shown() {
+    fn finished_build_is_not_reported() {
         let build = || {
             at(
                 "waiting",
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn flow_that_has_ended_is_known_no_more() {
+    fn ended_flow_is_forgotten() {
         let mut flows = flows("building", Node::default());
         let permission = WipePermission::OwnLeftovers;
         let build = ReplicaBuild::new("n1", permission, vec![], Default::default());
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn start_is_overdue_until_the_flow_is_forgotten() {
+    fn start_is_overdue_until_flow_is_forgotten() {
         let known = Restart::new(StartAs::Primary { epoch: 1 }, true, 0);
         let mut flows = Flows::default();
         flows.note(&at("starting", known.clone()));

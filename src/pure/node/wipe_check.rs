@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_goes_once_another_member_accepts_writes() {
+    fn removal_is_permitted_once_another_member_accepts_writes() {
         assert_eq!(judged(&leads(2, false), 50_001), Clearing::Permitted);
         assert_eq!(
             judged(&leads(2, true), 50_001),
@@ -114,13 +114,13 @@ mod tests {
 
     /// The leader may be permanently lost, and with it the only other copy.
     #[test]
-    fn a_leader_that_is_silent_makes_no_copy_needless() {
+    fn silent_leader_does_not_permit_removal() {
         assert_eq!(judged(&leads(2, false), 55_000), Clearing::Awaited);
     }
 
     /// The leader of a later lease may lack WAL that this copy has.
     #[test]
-    fn a_newer_copy_counts_only_under_the_lease_that_attested_it() {
+    fn newer_copy_applies_only_under_attesting_lease() {
         let (view, dynamic) = (leads(2, false), Dynamic::default());
         let judged = |epoch: u64| {
             let permission = WipePermission::NewerCopyElsewhere { leader: "n2".into(), epoch };
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_standby_clusters_leader_has_its_other_copy_elsewhere() {
+    fn standby_leader_relies_on_remote_copy() {
         let config = serde_json::json!({"standby_cluster": {"host": "elsewhere"}});
         let dynamic = Dynamic::from_value(Some(&config));
         let permission = WipePermission::Operator { what: "reinitialize".into() };

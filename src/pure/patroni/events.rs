@@ -88,7 +88,7 @@ mod tests {
 
     /// Spec: SEC-34, SEC-36.
     #[test]
-    fn a_request_is_told_without_secrets_and_not_at_any_length() {
+    fn request_is_redacted_and_truncated() {
         let body = json!({"ttl": 20, "postgresql": {"parameters": {"primary_conninfo": "password=geheim"}}});
         let told = request("PATCH", "/config?token=geheim", body.as_object());
         assert!(told.starts_with("PATCH /config?token=<secret> {\"ttl\": 20, "), "{told}");

@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn checkpoints_follow_each_other_while_they_are_long_and_get_shorter() {
+    fn checkpoints_repeat_while_long_and_shrinking() {
         let worth: [&[u64]; 5] = [&[], &[200], &[59_999], &[1_000, 500], &[8_000, 2_000, 500]];
         let enough: [&[u64]; 5] =
             [&[199], &[60_000], &[1_000, 501], &[1_000, 199], &[8_000, 2_000, 500, 200]];

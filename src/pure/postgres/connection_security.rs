@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn own_sessions_refuse_settings_they_cannot_honour() {
+    fn own_sessions_refuse_settings_they_cannot_honor() {
         for (text, keyword) in [
             ("sslmode=require channel_binding=require sslnegotiation=direct", None),
             ("gssencmode=prefer ssl_min_protocol_version=TLSv1.2 require_auth=''", None),

@@ -203,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_is_the_lines_below_a_header() {
+    fn file_text_is_header_followed_by_lines() {
         let text = file_text(&["local all all trust".into(), "host all all all md5\n".into()]);
         let lines: Vec<_> = text.lines().collect();
         assert!(lines[0].starts_with("# Written by Surus"));
@@ -213,7 +213,7 @@ mod tests {
 
     /// Spec: B-20.
     #[test]
-    fn only_this_machine_gets_in_without_a_password() {
+    fn trusting_admits_only_local_host() {
         let text = trusting("boss", "re\"pl", &["10.0.0.1".into(), "fe80::1".into()]);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines[0], "local all \"boss\",\"re\"\"pl\" trust");
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_server_can_read_is_found() {
+    fn unreadable_finds_rules_invalid_in_every_version() {
         let good = "# x| |local all all trust|host all all 127.0.0.1/32 md5 # y|include_dir d\
             |hostssl all all \\|  all cert|host replication rep 10.0.0.0 255.0.0.0 scram-sha-256";
         let lines = |text: &str| text.split('|').map(str::to_owned).collect::<Vec<_>>();
@@ -242,7 +242,7 @@ mod tests {
 
     /// A server older than 16 fails to start with such a line.
     #[test]
-    fn files_are_included_from_postgresql_16_on() {
+    fn include_directives_require_postgresql_16() {
         let lines = ["include more.conf", "local all all trust", "include_if_exists x # y"];
         let lines = lines.map(str::to_owned);
         let unreadable = |major| unreadable_to(&lines, Version::major_release(major));
@@ -258,7 +258,7 @@ mod tests {
 
     /// PostgreSQL 13 parses each of the two lines as a rule and fails to start.
     #[test]
-    fn lines_are_continued_from_postgresql_14_on() {
+    fn line_continuation_requires_postgresql_14() {
         let lines = ["local all,\\", "postgres all peer"].map(str::to_owned);
         let bad = |major| unreadable_to(&lines, Version::major_release(major)).len();
         assert_eq!([13, 14].map(bad), [2, 0]);
@@ -267,7 +267,7 @@ mod tests {
     /// A rule that rejects connections to a database must not be dropped because the database name
     /// contains `#`.
     #[test]
-    fn quotes_commas_and_comments_are_cut_as_postgresql_does() {
+    fn quotes_commas_and_comments_are_tokenized_like_postgresql() {
         let cut = |line: &str| fields(line).join("|");
         assert_eq!(
             cut("host \"orders#2\" all 127.0.0.1/32 reject"),
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn trust_is_for_our_own_users_at_our_own_addresses() {
+    fn trust_lines_cover_only_own_roles_and_addresses() {
         let lines = trust_lines("postgres", "rep", &["127.0.0.1".into(), "::1".into()]);
         assert_eq!(lines[2], "host all \"postgres\" 127.0.0.1/32 trust");
         assert_eq!(lines[5], "host replication \"rep\" ::1/128 trust");

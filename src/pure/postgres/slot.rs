@@ -54,7 +54,7 @@ mod tests {
 
     /// Spec: SL-1.
     #[test]
-    fn what_postgresql_cuts_or_mangles_is_told_apart_or_refused() {
+    fn altered_or_colliding_names_are_detected() {
         assert_eq!(unfit_name(&"x".repeat(63)), None);
         let said = unfit_name(&"x".repeat(64)).expect("the name is too long");
         assert!(
@@ -73,7 +73,7 @@ mod tests {
 
     /// Spec: SL-1.
     #[test]
-    fn names_become_what_postgresql_accepts() {
+    fn member_names_become_valid_slot_names() {
         assert_eq!(slot_name("Node-1.example"), "node_1_example");
         assert_eq!(slot_name("a b:c"), "au0032bu0058c");
         assert_eq!(slot_name("my_slot"), "my_slot");
@@ -82,7 +82,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_name_gives_a_valid_slot_name_that_stays_as_it_is(member in "\\PC{1,90}") {
+        fn slot_name_is_valid_and_idempotent(member in "\\PC{1,90}") {
             let name = slot_name(&member);
             prop_assert!(!name.is_empty() && name.len() <= NAME_LENGTH_MAX);
             let valid = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_';

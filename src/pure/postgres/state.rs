@@ -117,7 +117,7 @@ mod tests {
 
     /// Patroni clients and dashboards depend on both the string and the number.
     #[test]
-    fn each_state_has_patronis_words_and_number() {
+    fn states_match_patroni_strings_and_numbers() {
         use Role::{Demoted, Primary, Promoted, Replica, StandbyLeader, Uninitialized};
         for (number, state) in (0..).zip(PgState::ALL) {
             assert_eq!((state.number(), to_value(state).ok()), (number, Some(state.text().into())));

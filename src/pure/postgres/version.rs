@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_are_read_as_programs_print_them() {
+    fn parses_version_strings_and_command_output() {
         let answer = "pg_ctl (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)";
         assert_eq!(Version::of_program(answer), Some(Version(150_018)));
         assert_eq!(Version::of_program("postgres (PostgreSQL) 17beta1"), Some(Version(170_000)));
@@ -143,7 +143,7 @@ mod tests {
 
     /// Lists the features of each version according to its release notes.
     #[test]
-    fn features_begin_with_their_version() {
+    fn features_start_with_their_major_version() {
         let all = [
             ("wal_keep_size", Feature::WAL_KEEP_SIZE),
             ("recovery_init_sync_method", Feature::RECOVERY_INIT_SYNC_METHOD),
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn printing_gives_back_what_was_read() {
+    fn version_round_trips_through_display() {
         for text in ["15.18", "9.6.24", "10.0"] {
             assert_eq!(Version::parse(text).map(|v| v.to_string()).as_deref(), Some(text));
         }

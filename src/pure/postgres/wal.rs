@@ -128,7 +128,7 @@ mod tests {
 
     /// Spec: SC-32.
     #[test]
-    fn a_wal_file_is_named_as_postgresql_names_it() {
+    fn wal_file_name_matches_postgresql() {
         let mib16 = 16 << 20;
         assert_eq!(file_name(1, Lsn(0x300_0148), mib16), "000000010000000000000003");
         assert_eq!(file_name(0x1F, Lsn(0x16_B374_D848), mib16), "0000001F00000016000000B3");
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_archived_has_the_name_of_a_wal_file() {
+    fn is_file_name_accepts_only_archived_files() {
         let segment = "000000010000000000000002";
         for ending in ["", ".partial", ".00000028.backup"] {
             assert!(is_file_name(&format!("{segment}{ending}")), "{ending}");
@@ -150,7 +150,7 @@ mod tests {
 
     /// The lines are output of pg_waldump 15.
     #[test]
-    fn records_are_read_with_their_ends() {
+    fn waldump_records_are_parsed_with_end_lsn() {
         let insert = "rmgr: Heap        len (rec/tot):     59/    59, tx:        727, lsn: 0/01516800, prev \
                       0/015167D8, desc: INSERT off 3 flags 0x00, blkref #0: rel 1663/5/16384 blk 0";
         assert_eq!(record(insert), Some((Lsn(0x151_6840), false)));
@@ -170,7 +170,7 @@ mod tests {
     /// Otherwise a standby that has the record would have the same LSN as a standby that lacks its
     /// last bytes.
     #[test]
-    fn a_record_goes_on_behind_the_header_of_the_next_page() {
+    fn record_end_accounts_for_page_headers() {
         let ends = |length| end(Lsn(0x151_7FF0), length).0;
         assert_eq!(ends(16), 0x151_8000, "the record ends at the page boundary");
         assert_eq!(ends(34), 0x151_8030);
@@ -179,7 +179,7 @@ mod tests {
 
     /// Preallocated and recycled files have names beyond the end of the WAL.
     #[test]
-    fn a_segment_is_written_that_begins_where_its_name_says() {
+    fn segment_is_written_if_header_matches_name() {
         let read = |name: &str, at: u64| {
             let mut head = [0; HEAD_BYTES];
             head[8..16].copy_from_slice(&at.to_ne_bytes());

@@ -101,7 +101,7 @@ mod tests {
 
     /// A disturbance that is missed here would be reported as a change without a cause.
     #[test]
-    fn a_fault_or_an_order_disturbs_until_it_is_over() {
+    fn fault_or_request_disturbs_until_it_ends() {
         let (mut world, at) = quiet_cluster();
         let mut disturbs = |change: &dyn Fn(&mut World, bool)| {
             let found = [true, false].map(|begins| {
@@ -129,7 +129,7 @@ mod tests {
 
     /// Until fault injection ends, another fault can always follow.
     #[test]
-    fn a_cluster_is_well_from_the_end_of_the_faults_on() {
+    fn cluster_is_healthy_only_after_faults_end() {
         let (mut world, leader) = quiet_cluster();
         write(&mut world, leader, (9, 9));
         let mut since = |healed: bool, later: Millis| {
@@ -144,7 +144,7 @@ mod tests {
     /// After a leader was partitioned for half a minute, its standby can need 20 s of streaming
     /// before the Raft log lists it as synchronous.
     #[test]
-    fn a_cluster_does_not_settle_before_its_replicas_have_caught_up() {
+    fn cluster_settles_only_after_replicas_catch_up() {
         let (mut world, leader) = quiet_cluster();
         world.ctx.healed = true;
         let mut since = |later: Millis, records: (usize, usize)| {

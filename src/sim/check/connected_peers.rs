@@ -28,7 +28,7 @@ mod tests {
     use crate::testing::quiet_cluster;
 
     #[test]
-    fn daemons_that_answer_and_write_decide() {
+    fn majority_with_working_disks_can_commit() {
         let (mut world, _) = quiet_cluster();
         let voters: Vec<u64> = world.hosts.iter().map(|host| host.raft_id).collect();
         let decide = |world: &World| can_decide(&of(world, &world.hosts[0]), &voters);

@@ -72,7 +72,7 @@ mod tests {
 
     /// A setting that changes just after a grant is often applied in the same batch.
     #[test]
-    fn a_grant_is_judged_by_the_limit_in_force_before_it() {
+    fn grant_is_checked_against_preceding_lag_limit() {
         let (reason, verdicts, at) = (String::new(), Vec::new(), String::new());
         let grant = Command::Grant {
             epoch: 4,

@@ -117,7 +117,7 @@ mod tests {
     /// Otherwise a report that comes too late, between two events that change state, would go
     /// unnoticed.
     #[test]
-    fn every_event_is_judged_while_a_second_primary_is_unnamed() {
+    fn every_event_is_checked_while_second_primary_is_unreported() {
         let mut world = World::new(Plan::quiet(1, 3));
         assert!(!is_time_to_judge(&world));
         world.checks.unnamed.insert((0, 1), 0);

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cluster_settles_a_while_after_the_last_disturbance() {
+    fn cluster_settles_some_time_after_last_disturbance() {
         let settled = |disturbed_at, well_since| {
             let calm = Calm { disturbed_at, well_since };
             calm.is_settled(100_000)
@@ -65,7 +65,7 @@ mod tests {
     /// Without a limit, only a bug in Surus would replace the synchronous standbys of a settled
     /// cluster.
     #[test]
-    fn only_a_limit_of_their_lag_excuses_an_exchange_of_standbys() {
+    fn only_lag_limit_justifies_replacing_sync_standbys() {
         let stays_settled = |maximum_lag_on_syncnode: i64, to: State| {
             let mut calm = Calm { disturbed_at: 0, well_since: Some(0) };
             let dynamic = Dynamic { maximum_lag_on_syncnode, ..Dynamic::default() };

@@ -192,7 +192,7 @@ mod tests {
 
     /// As in production, the Raft log may show a lease long after its holder failed to renew it.
     #[test]
-    fn a_leader_watches_the_other_site_while_its_lease_is_alive() {
+    fn standby_leader_reports_remote_only_while_lease_is_valid() {
         let (mut world, leader) = quiet_standby_cluster();
         let watches = |later: Millis| {
             world.ctx.now += later;

@@ -113,7 +113,7 @@ mod tests {
     /// Otherwise no scenario would show that a healthy primary keeps running until its lease is
     /// confirmed again.
     #[test]
-    fn a_daemon_that_comes_back_goes_by_its_guard_at_once() {
+    fn restarted_daemon_uses_guard_state_immediately() {
         let (mut world, leader) = quiet_cluster();
         let World { hosts, network, ctx, .. } = &mut world;
         hosts[leader].kill_daemon("kill -9", network, ctx);
@@ -127,7 +127,7 @@ mod tests {
 
     /// The positions of all members change with every heartbeat.
     #[test]
-    fn a_standby_that_streams_goes_by_no_position() {
+    fn streaming_standby_situation_ignores_positions() {
         let (mut world, leader) = quiet_cluster();
         let at = (leader + 1) % 3;
         let is_same = |world: &mut World, at: usize| {

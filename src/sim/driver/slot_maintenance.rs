@@ -97,7 +97,7 @@ mod tests {
 
     /// One of the slots was once configured in `slots`, and the other belongs to an external tool.
     #[test]
-    fn of_unclaimed_logical_slots_only_our_own_are_dropped() {
+    fn only_own_unclaimed_logical_slots_are_dropped() {
         let (mut world, leader) = quiet_cluster();
         let at = (leader + 1) % 3;
         let host = &mut world.hosts[at];

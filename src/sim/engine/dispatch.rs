@@ -198,7 +198,7 @@ mod tests {
 
     /// Otherwise the checks would miss the event's changes. Clients write little in these seeds.
     #[test]
-    fn events_that_are_not_judged_have_changed_nothing() {
+    fn unchecked_events_change_no_checked_state() {
         for seed in [11, 20] {
             let wanted = Wanted { nodes: Some(3), ..Wanted::default() };
             let mut world = World::new(Plan::drawn_as(seed, &wanted));
@@ -221,7 +221,7 @@ mod tests {
 
     /// Every node that learns of the second primary has to report it.
     #[test]
-    fn facts_are_judged_beside_a_primary_that_was_made_by_hand() {
+    fn facts_are_checked_while_manual_primary_exists() {
         let (mut world, leader) = quiet_cluster();
         let at = (leader + 1) % 3;
         assert!(monitor::poll_at_once(&mut world, at, 0));
@@ -232,7 +232,7 @@ mod tests {
 
     /// The flows are notified of every lease renewal and every heartbeat.
     #[test]
-    fn a_situation_is_not_made_again_of_the_same_values() {
+    fn situation_is_not_recomputed_for_same_inputs() {
         let (mut world, leader) = quiet_cluster();
         let mut basis = |change: &dyn Fn(&mut Host)| {
             world.ctx.now += 1;

@@ -128,7 +128,7 @@ mod tests {
     use crate::engine::rng::Rng;
 
     #[test]
-    fn events_of_one_time_keep_their_order() {
+    fn simultaneous_events_keep_scheduling_order() {
         let mut queue = Queue::default();
         let scheduled = [(5, Event::Heal), (3, Event::Client), (5, Event::Connections)];
         scheduled.into_iter().for_each(|(at, event)| queue.push(at, event));
@@ -144,7 +144,7 @@ mod tests {
     /// Some events start in the heap and later share a bucket with events that were scheduled
     /// directly into it.
     #[test]
-    fn near_and_far_events_come_in_one_order() {
+    fn near_and_far_events_are_totally_ordered() {
         let (mut queue, mut rng) = (Queue::default(), Rng::new(3));
         let (mut waiting, mut now) = (BTreeSet::new(), 0);
         for number in 0..30_000 {

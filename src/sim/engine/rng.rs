@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn runs_that_differ_have_other_fingerprints() {
+    fn different_runs_have_different_fingerprints() {
         let of = |texts: [&str; 2]| {
             let mut fingerprint = Fingerprint::default();
             texts.iter().for_each(|text| fingerprint.add_text(text));
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn when_is_the_first_moment_that_shows_it() {
+    fn when_returns_first_time_with_that_reading() {
         for ppm in [-PPM_MAX, -17, 0, 250, PPM_MAX] {
             let clock = Clock { offset: 5000, ppm };
             for shown in [5000, 5001, 9_999, 123_456] {

@@ -118,7 +118,7 @@ mod tests {
 
     /// The kinds that a user may request are exactly the kinds that can be generated.
     #[test]
-    fn every_kind_that_is_drawn_is_listed_and_the_other_way_round() {
+    fn listed_kinds_equal_generated_kinds() {
         let mut rng = Rng::new(1);
         let drawn: BTreeSet<String> = (0..2000).map(|_| draw(&mut rng, 3, 3000).kind()).collect();
         assert_eq!(drawn, DRAWN.iter().map(|kind| kind.to_string()).collect());

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_resets_its_machine_a_timeout_after_the_last_renewal() {
+    fn device_resets_host_one_timeout_after_last_renewal() {
         assert_eq!(resets_at(&[], 0), 6_000);
         assert_eq!(resets_at(&[1_000, 5_999, 7_000], 0), 13_000);
         assert_eq!(resets_at(&[1_000], 7_500), 3_000, "the lease expires soon afterwards");
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_follows_the_ttl_while_that_leaves_it_time() {
+    fn device_follows_ttl_while_ttl_is_long_enough() {
         let mut ctx = Context::new(Plan::quiet(1, 1));
         let mut device = Watchdog::open(0, 10_000, &mut ctx).expect("the ttl is long enough");
         assert!(device.follow_ttl(30_000));

@@ -76,7 +76,7 @@ mod tests {
     /// The simulator uses the daemon's rule. Otherwise no scenario would cover a node that has to
     /// keep its copy.
     #[test]
-    fn a_copy_goes_only_while_another_one_leads() {
+    fn copy_is_removed_only_while_another_member_leads() {
         let (mut world, leader) = quiet_cluster();
         let (at, now) = ((leader + 1) % 3, world.ctx.now);
         world.hosts[at].postgres.end(true);

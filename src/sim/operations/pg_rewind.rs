@@ -56,7 +56,7 @@ mod tests {
     /// A standby on the same timeline received it from this server, so pg_rewind proceeds, as in
     /// production.
     #[test]
-    fn only_a_source_that_writes_has_another_history() {
+    fn only_writable_source_has_conflicting_history() {
         let (mut world, leader) = quiet_cluster();
         let (own, other) = ((leader + 1) % 3, (leader + 2) % 3);
         let postgres = &mut world.hosts[own].postgres;

@@ -124,7 +124,7 @@ mod tests {
 
     /// As in production, a restarted daemon learns about its lease from the next renewal.
     #[test]
-    fn a_promotion_waits_for_its_lease_and_needs_that_ones_guard() {
+    fn promotion_waits_for_lease_and_requires_matching_guard() {
         let (mut world, leader) = quiet_cluster();
         let (host, ctx) = (&mut world.hosts[(leader + 1) % 3], &mut world.ctx);
         host.guard.process = Some(GuardProcess::new(7, host.local(ctx) + 60_000, 1));

@@ -122,7 +122,7 @@ mod tests {
     /// Both servers were promoted manually at the same LSN, and the leader has since started the
     /// next timeline.
     #[test]
-    fn what_was_written_by_hand_is_not_the_leaders_past() {
+    fn manually_written_wal_is_not_leader_history() {
         let (mut world, leader) = quiet_cluster();
         let (at, host) = ((leader + 1) % 3, format!("10.0.0.{}", leader + 1));
         let source = Source { host, ..Source::default() };
@@ -160,7 +160,7 @@ mod tests {
     /// As in production, a running standby continues unchanged, whereas a stopped standby is
     /// compared immediately.
     #[test]
-    fn a_standby_waits_for_a_leader_that_still_gets_its_timeline() {
+    fn standby_waits_for_leader_that_is_receiving_its_timeline() {
         let (mut world, leader) = quiet_standby_cluster();
         let (at, host) = ((leader + 1) % 3, format!("10.0.0.{}", leader + 1));
         let source = Source { host, ..Source::default() };

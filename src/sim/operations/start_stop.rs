@@ -167,7 +167,7 @@ mod tests {
     /// Otherwise the cluster would be considered settled during the delay, and P5 would report the
     /// node as stuck.
     #[test]
-    fn a_fault_that_holds_a_shutdown_up_is_known_until_its_end() {
+    fn delayed_shutdown_is_tracked_until_it_ends() {
         let (mut world, leader) = quiet_cluster();
         let World { hosts, ctx, .. } = &mut world;
         let host = &mut hosts[(leader + 1) % 3];

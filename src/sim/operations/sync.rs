@@ -84,7 +84,7 @@ mod tests {
     /// As in production, commits may have been acknowledged under other names while the daemon was
     /// down.
     #[test]
-    fn a_daemon_that_has_come_back_does_not_know_the_first_names() {
+    fn restarted_daemon_does_not_know_first_sync_names() {
         let (mut world, at) = quiet_cluster();
         let knows = |has_seen: bool| {
             let host = &mut world.hosts[at];

@@ -156,7 +156,7 @@ mod tests {
 
     /// Ensures that a new configuration key is not overlooked.
     #[test]
-    fn every_key_is_changed_or_has_its_reason() {
+    fn every_key_is_changed_or_explicitly_excluded() {
         let others: BTreeSet<String> = OTHERS.iter().map(|(key, _)| key.to_string()).collect();
         let known: BTreeSet<String> = Dynamic::KEYS.iter().map(|key| key.to_string()).collect();
         assert!(keys(all()).is_disjoint(&others));
@@ -191,14 +191,14 @@ mod tests {
 
     /// A misspelled setting would change nothing, and no run would notice.
     #[test]
-    fn every_setting_is_one_of_the_dynamic_configuration() {
+    fn every_setting_is_a_dynamic_configuration_key() {
         let read = Dynamic::from_value(Some(&all().patch()));
         assert_eq!(read.warnings, Vec::<String>::new());
         assert!(read.synchronous_mode_strict && read.failsafe_mode && read.check_timeline);
     }
 
     #[test]
-    fn every_setting_changes_alone_and_with_another_one() {
+    fn every_setting_is_generated_alone_and_in_pairs() {
         let (mut rng, mut alone, mut paired) = (Rng::new(1), BTreeSet::new(), BTreeSet::new());
         for _ in 0..5_000 {
             let drawn = keys(Settings::drawn(&mut rng, false));

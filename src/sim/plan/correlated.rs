@@ -166,7 +166,7 @@ mod tests {
 
     /// Every scenario has faults, and only of the requested kind.
     #[test]
-    fn every_kind_can_be_asked_for() {
+    fn every_fault_kind_can_be_requested() {
         for kind in KINDS.iter().chain(&DRAWN) {
             let wanted = Wanted { kinds: vec![String::from(*kind)], ..Wanted::default() };
             for seed in 0..20 {
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_story_is_short_and_clustered_and_the_same_every_time() {
+    fn scenario_is_short_clustered_and_deterministic() {
         for seed in 0..200 {
             let plan = super::plan(seed, &Wanted::default());
             assert_eq!(plan, super::plan(seed, &Wanted::default()), "seed {seed}");

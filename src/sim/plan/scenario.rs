@@ -243,7 +243,7 @@ mod tests {
     const WELL: &str = "scenario: x\nstory:\n  - {at_ms: 10000, fault: switchover}\n";
 
     #[test]
-    fn what_is_written_reads_as_it_was() {
+    fn scenario_round_trips() {
         let text = format!("{WELL}  - {{at_ms: 12000, expect: {{leader: another, lost: 0}}}}\n");
         let one = Scenario::parse(&text).expect("the scenario parses");
         let two = Scenario::parse(&one.text()).unwrap_or_else(|e| panic!("{e}\n{}", one.text()));
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_told_with_line_and_column() {
+    fn parse_errors_have_line_and_column() {
         for (text, words) in [
             ("scenario: x\nstory:\n  - {at_ms: 1, fault: swichover}\n", "line 3 column 23"),
             ("scenario: x\nstory:\n  - {at_ms: 1}\n", "line 3 column 5: neither"),
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn an_expectation_that_does_not_hold_is_told() {
+    fn failed_expectation_is_reported() {
         let text = format!("{WELL}  - {{at_ms: 20000, expect: {{leader: same}}}}\n");
         let text = text.replace("story:\n", "story:\n  - {at_ms: 9000, expect: {leader: some}}\n");
         let failure = Scenario::parse(&text)

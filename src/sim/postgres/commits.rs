@@ -168,7 +168,7 @@ mod tests {
 
     /// The first waiting commit is the third record.
     #[test]
-    fn a_commit_is_looked_at_when_it_may_be_acknowledged() {
+    fn waiting_commit_is_examined_only_if_it_may_complete() {
         let may_end = |waits: bool, flushed: usize| {
             let mut postgres = Postgres::new();
             postgres.data = Data::Present(Cluster::whole(7, Wal::default(), false));
@@ -187,7 +187,7 @@ mod tests {
     /// A stuck Raft log disk must not block clients unless it also holds the data. A stuck data
     /// disk must block commits even if flushes take no time.
     #[test]
-    fn commits_wait_for_the_disk_under_the_data_alone() {
+    fn commits_wait_only_for_data_disk() {
         let (mut world, leader) = quiet_cluster();
         world.hosts[leader].disk.stuck = true;
         for (one_disk, flush_ms_max) in [(false, 0), (true, 0), (false, 5), (true, 5)] {

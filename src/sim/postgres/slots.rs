@@ -155,7 +155,7 @@ mod tests {
 
     /// This matches PostgreSQL's behavior.
     #[test]
-    fn a_slot_in_use_stays_and_none_goes_back() {
+    fn active_slot_is_unchanged_and_no_slot_moves_back() {
         let mut slots = Slots::none(10);
         let at = |slots: &Slots| slots.all.get("n1").map(|slot| slot.restart_lsn);
         let advance = |records| Step::Advance(lsn_of(records));

@@ -2,7 +2,7 @@ use super::*;
 use crate::postgres::wal::Wal;
 
 #[test]
-fn a_standby_reports_news_at_once_and_the_rest_again() {
+fn standby_reports_progress_immediately_and_repeats_status() {
     let mut postgres = Postgres::new();
     assert!(!postgres.reports(true, 1_000, 200), "no server is running");
     postgres.data = Data::Present(Cluster::whole(7, Wal::default(), true));

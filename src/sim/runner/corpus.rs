@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_story_stays_while_it_is_the_simplest_for_something() {
+    fn scenario_is_kept_while_simplest_for_some_point() {
         let mut corpus = Corpus::default();
         corpus.keep(&story(1, 3), &[10, 11].into());
         corpus.keep(&story(2, 3), &[10].into());
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn new_stories_are_made_of_those_that_are_kept() {
+    fn new_scenarios_are_derived_from_kept_ones() {
         let (mut corpus, wanted) = (Corpus::default(), Wanted::default());
         assert_eq!(corpus.next(7, &wanted), Plan::drawn(7));
         corpus.keep(&story(1, 2), &[10].into());
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_can_be_told_again() {
+    fn written_corpus_can_be_parsed() {
         let folder = std::env::temp_dir().join(format!("corpus{}", std::process::id()));
         let mut corpus = Corpus::default();
         corpus.keep(&story(1, 2), &[10].into());

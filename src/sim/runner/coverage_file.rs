@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn steps_are_added_and_other_files_are_left_alone() {
+    fn steps_accumulate_and_foreign_file_is_untouched() {
         let dir = std::env::temp_dir().join(format!("walked{}", std::process::id()));
         let step = |to: &str| ("node", String::from("deciding"), String::from(to));
         std::fs::remove_file(&dir).ok();

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_is_what_it_needs() {
+    fn shrinking_keeps_only_necessary_faults() {
         let mut plan = Plan::drawn(5);
         let frozen = Fault::Freeze { target: Target::Holder, ms: 9 };
         plan.faults = vec![(7_000, Fault::Switchover); 6];

@@ -287,13 +287,13 @@ mod tests {
     }
 
     #[test]
-    fn who_is_behind_too_far_does_not_lead() {
+    fn lagging_member_does_not_become_leader() {
         assert_eq!(leader_after(&["kill n1"]), Some(2));
         assert_eq!(leader_after(&["cut n1"]), Some(2));
     }
 
     #[test]
-    fn without_a_majority_nobody_leads_and_with_it_again_somebody_does() {
+    fn leader_is_chosen_only_with_majority() {
         assert_eq!(leader_after(&["kill n1", "kill n2"]), None);
         assert_eq!(leader_after(&["kill n1", "kill n2", "wait 20s", "start n1"]), Some(0));
     }
@@ -301,7 +301,7 @@ mod tests {
     /// By vote count alone, any member could fail.
     /// Spec: CON-19.
     #[test]
-    fn each_failure_is_played_alone() {
+    fn single_failures_cover_members_zones_and_links() {
         let mut dump = dump();
         for (id, zone) in [("11", "a"), ("22", "b"), ("33", "b")] {
             dump["cluster"]["members"][id]["tags"] = json!({ "zone": zone });
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn questions_and_dumps_that_make_no_sense_are_told_so() {
+    fn invalid_actions_and_dumps_are_reported() {
         let dumped = Dumped::parse(&dump().to_string()).expect("the dump parses");
         for (text, words) in
             [("kill n7", "the members are n1, n2, n3"), ("dance", "use `kill NAME`")]

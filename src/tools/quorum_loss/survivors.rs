@@ -175,7 +175,7 @@ mod tests {
 
     /// Spec: CON-15.
     #[test]
-    fn the_survivor_that_knows_most_is_recovered_or_given_up_by_name() {
+    fn newer_survivor_blocks_recovery_unless_given_up() {
         let survivors = [survivor_with("n2", Some(7), 90), survivor_with("n3", Some(7), 120)];
         assert_eq!(check(&survivors, (7, 120), &[]), Ok(()));
         let told = check(&survivors, (7, 100), &[]).expect_err("n3 is more up to date");
@@ -190,7 +190,7 @@ mod tests {
 
     /// `surus recover` refuses to run on a witness.
     #[test]
-    fn recovery_on_a_witness_is_not_advised() {
+    fn recovery_on_witness_is_not_suggested() {
         let survivors = [witness_with("w", Some(7), 120), survivor_with("n2", Some(7), 110)];
         let told = check(&survivors, (7, 100), &[]).expect_err("both are more up to date");
         assert!(told.says("n2 is reachable") && told.says("recover on that node"), "{told}");
@@ -203,7 +203,7 @@ mod tests {
     /// An old leader continues to append entries that no majority has acknowledged.
     /// Spec: CON-15.
     #[test]
-    fn a_higher_term_counts_before_a_longer_log() {
+    fn higher_term_wins_over_longer_log() {
         let short = [survivor_with("n2", Some(8), 90)];
         let told =
             check(&short, (7, 120), &[]).expect_err("n2 has the entries that were committed since");
@@ -221,7 +221,7 @@ mod tests {
     /// An unreadable survivor may be more up to date. A lost node, by contrast, accepts no
     /// connections.
     #[test]
-    fn a_survivor_that_cannot_be_read_is_given_up_by_name_too() {
+    fn unreadable_survivor_blocks_recovery_unless_given_up() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let at = listener.local_addr().expect("the listener has an address").to_string();
         std::thread::spawn(move || listener.incoming().for_each(drop));

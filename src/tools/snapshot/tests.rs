@@ -11,7 +11,7 @@ use surus_pure::postgres::wal::timeline_history::Switch;
 /// The timeline cannot be derived from the number of history rows, because `max_timelines_history`
 /// keeps only a few.
 #[test]
-fn a_snapshot_shows_its_newest_timeline() {
+fn summary_shows_newest_timeline() {
     let initialize = Initialize::Done { system_identifier: "77".into() };
     let mut state = ClusterState { initialize, ..ClusterState::default() };
     state.timelines.note(257, &[Switch { timeline: 255, at: Lsn(7) }]);
@@ -22,7 +22,7 @@ fn a_snapshot_shows_its_newest_timeline() {
 
 /// A snapshot contains the secrets of the dynamic configuration.
 #[test]
-fn a_snapshot_is_for_its_owner_alone() {
+fn snapshot_file_is_readable_only_by_owner() {
     let place = tempfile::tempdir().expect("a directory");
     let file = place.path().join("saved.json");
     write(&file, "{}").expect("written");
@@ -32,7 +32,7 @@ fn a_snapshot_is_for_its_owner_alone() {
 /// A briefly busy member returns no key. Without the key, the old majority would keep running
 /// alongside the restored cluster.
 #[test]
-fn a_state_is_asked_for_again_until_it_has_its_key() {
+fn snapshot_is_requested_again_until_it_has_key() {
     let initialize = Initialize::Done { system_identifier: "77".into() };
     let state = ClusterState { initialize, ..ClusterState::default() };
     let saved =
@@ -59,7 +59,7 @@ fn a_state_is_asked_for_again_until_it_has_its_key() {
 /// Otherwise members of the other cluster would overwrite their data with this node's data, or the
 /// reverse.
 #[test]
-fn a_state_is_restored_beside_its_own_data_alone() {
+fn restore_requires_matching_scope_and_system_identifier() {
     let place = tempfile::tempdir().expect("a directory");
     let data = place.path().join("data");
     fs::create_dir_all(data.join("global")).expect("made");
@@ -96,7 +96,7 @@ fn a_state_is_restored_beside_its_own_data_alone() {
 /// The member joined after this node's configuration file was written, and it would keep running
 /// alongside the new cluster.
 #[test]
-fn a_member_that_only_the_snapshot_names_is_seen_to_run() {
+fn running_member_known_only_from_snapshot_is_detected() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let at = listener.local_addr().expect("the listener has an address").to_string();
     let text = "scope: s\nname: n1\nrestapi: {listen: '127.0.0.1:1'}\n\
@@ -122,7 +122,7 @@ fn a_member_that_only_the_snapshot_names_is_seen_to_run() {
 /// Only `log` was moved aside. With the counters from the old journal, the node would not follow
 /// any leader for a long time.
 #[test]
-fn a_restored_node_does_not_go_on_with_its_journal() {
+fn restore_discards_old_journal() {
     let place = tempfile::tempdir().expect("a directory");
     let path = place.path().join("journal");
     let written = Journal::open(&path).and_then(|mut old| old.append("node", 1, &json!({})));
@@ -138,7 +138,7 @@ fn a_restored_node_does_not_go_on_with_its_journal() {
 
 /// Spec: CON-14.
 #[test]
-fn a_log_that_is_there_by_now_is_not_written_to() {
+fn restore_does_not_overwrite_existing_log() {
     let place = tempfile::tempdir().expect("a directory");
     let initialize = Initialize::Done { system_identifier: "77".into() };
     let state = ClusterState { initialize, ..ClusterState::default() };

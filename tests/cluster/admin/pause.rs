@@ -30,7 +30,7 @@ fn orders(cluster: &Cluster, k: usize, words: &[&str]) {
 
 /// Spec: PA-1, PA-2, PA-6, PA-12, PA-16, PA-17, PA-18, PA-32, PA-33, PA-37, PA-50, PA-51, PA-56.
 #[test]
-fn a_paused_leader_needs_neither_daemon_nor_majority() {
+fn paused_leader_needs_neither_daemon_nor_quorum() {
     let Some(mut cluster) = started() else { return };
     let leader = cluster.leader();
     let others = cluster.others(leader);
@@ -110,7 +110,7 @@ fn a_paused_leader_needs_neither_daemon_nor_majority() {
 
 /// Spec: PA-30, PA-40, PA-53.
 #[test]
-fn a_leader_lost_in_a_pause_is_replaced_only_when_the_operator_says_so() {
+fn leader_lost_during_pause_is_replaced_only_on_request() {
     let Some(mut cluster) = started() else { return };
     let old = cluster.leader();
     let others = cluster.others(old);
@@ -141,7 +141,7 @@ fn a_leader_lost_in_a_pause_is_replaced_only_when_the_operator_says_so() {
 /// soon as its daemon returns.
 /// Spec: PA-40.
 #[test]
-fn a_leader_that_is_not_down_as_it_was_said_follows_the_next() {
+fn leader_wrongly_declared_down_follows_new_leader() {
     let Some(mut cluster) = started() else { return };
     let old = cluster.leader();
     let next = cluster.others(old)[0];
@@ -167,7 +167,7 @@ fn a_leader_that_is_not_down_as_it_was_said_follows_the_next() {
 /// Rows written to the manually promoted server are kept, and the server is not restarted.
 /// Spec: PA-40.
 #[test]
-fn a_standby_promoted_in_place_of_a_lost_leader_leads_on() {
+fn manually_promoted_standby_replaces_lost_leader() {
     let Some(mut cluster) = started() else { return };
     let old = cluster.wait_settled(30);
     let others = cluster.others(old);
@@ -196,7 +196,7 @@ fn a_standby_promoted_in_place_of_a_lost_leader_leads_on() {
 
 /// Spec: PA-14, PA-36, PA-39, PA-52.
 #[test]
-fn in_a_pause_what_is_ordered_works() {
+fn explicit_commands_work_during_pause() {
     let Some(mut cluster) = started() else { return };
     let old = cluster.leader();
     let new = cluster.others(old)[0];
@@ -238,7 +238,7 @@ fn in_a_pause_what_is_ordered_works() {
 /// remains the leader and has a guard before the pause is over.
 /// Spec: PA-36, PA-38, PA-47, PA-4.
 #[test]
-fn a_primary_that_is_started_by_hand_leads_on() {
+fn manually_started_primary_remains_leader() {
     let Some(mut cluster) = started() else { return };
     let leader = cluster.leader();
     orders(&cluster, leader, &["pause", "--wait"]);
@@ -283,7 +283,7 @@ fn start_by_hand(cluster: &Cluster, k: usize) {
 
 /// Spec: PA-46, PA-54.
 #[test]
-fn a_second_primary_is_named_and_stopped_only_by_name() {
+fn second_primary_is_reported_and_demoted_only_by_name() {
     let Some(cluster) = started() else { return };
     let leader = cluster.wait_settled(30);
     let other = cluster.others(leader)[0];

@@ -21,7 +21,7 @@ fn version(program: &Path) -> String {
 /// leader of the other version.
 /// Spec: CON-25.
 #[test]
-fn a_cluster_is_upgraded_node_by_node_while_it_takes_writes() {
+fn rolling_upgrade_under_load_loses_no_writes() {
     let Some(before) = std::env::var_os("SURUS_BEFORE") else {
         eprintln!("SKIPPED: SURUS_BEFORE is not set");
         return;
@@ -56,7 +56,7 @@ fn a_cluster_is_upgraded_node_by_node_while_it_takes_writes() {
 /// password afterwards.
 /// Spec: SEC-13.
 #[test]
-fn the_raft_password_is_changed_node_by_node_while_it_takes_writes() {
+fn raft_password_is_rotated_node_by_node_under_load() {
     let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
     let (leader, writers) = (cluster.leader(), cluster.writers());
     let (new, old) = ("a new long random word", "raft-geheim");

@@ -9,7 +9,7 @@ use crate::harness::cluster::{Cluster, Spec, wait_until, wait_within};
 use crate::harness::process;
 
 #[test]
-fn all_nodes_killed_at_once_lose_nothing_replicated() {
+fn killing_all_nodes_loses_no_replicated_write() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
     let writers = cluster.writers();
     wait_until("some writes", 10, || writers.acked().len() > 100);
@@ -52,7 +52,7 @@ fn stopped_and_started(cluster: &mut Cluster, writers: crate::harness::writers::
 }
 
 #[test]
-fn a_stopped_leader_hands_over_without_loss() {
+fn stopped_leader_hands_over_without_data_loss() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
     let writers = cluster.writers();
     wait_until("some writes", 10, || writers.acked().len() > 50);
@@ -81,7 +81,7 @@ fn a_stopped_leader_hands_over_without_loss() {
 /// The former leader must not spend a minute trying to archive its WAL before it follows the new
 /// leader. Source: patroni/patroni#1905.
 #[test]
-fn an_archive_that_hangs_holds_up_neither_leader_for_long() {
+fn hung_archive_does_not_delay_switchover() {
     let parameters = json!({"archive_mode": "on", "archive_command": "true"});
     let file = json!({"bootstrap": {"dcs": {"postgresql": {"parameters": parameters}}}});
     let Some(cluster) = Cluster::start_all(Spec { file, ..Spec::default() }) else { return };

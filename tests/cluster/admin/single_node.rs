@@ -30,7 +30,7 @@ pub fn leads(cluster: &Cluster) -> bool {
 /// earlier.
 /// Spec: P-4, P-9, I-7, CB-1.
 #[test]
-fn scripts_are_told_of_the_birth_and_of_a_restart() {
+fn callbacks_run_once_on_bootstrap_and_restart() {
     let dir = scripts();
     let born = script(dir.path(), "born", "");
     let told = script(dir.path(), "told", "");
@@ -56,7 +56,7 @@ fn scripts_are_told_of_the_birth_and_of_a_restart() {
 /// Otherwise the callback would be terminated with the daemon, and could leave the leader's address
 /// assigned to this host.
 #[test]
-fn on_stop_is_done_before_the_daemon_ends() {
+fn on_stop_callback_completes_before_daemon_exits() {
     let dir = scripts();
     let gone = script(dir.path(), "gone", "sleep 2; echo done >> $0.log");
     let file = json!({"postgresql": {"callbacks": {"on_stop": gone}}});
@@ -71,7 +71,7 @@ fn on_stop_is_done_before_the_daemon_ends() {
 /// not remain in the password file.
 /// Spec: P-5, X-1, X-2, X-3, X-5, EX-26, HK-5.
 #[test]
-fn a_failing_post_bootstrap_is_told_and_tried_again() {
+fn failed_post_bootstrap_is_reported_and_retried() {
     let dir = scripts();
     let flag = dir.path().join("now");
     let had = dir.path().join("had");
@@ -103,7 +103,7 @@ fn a_failing_post_bootstrap_is_told_and_tried_again() {
 /// retried.
 /// Spec: B-7, X-2.
 #[test]
-fn a_failing_initdb_is_told_and_tried_again() {
+fn failed_initdb_is_reported_and_retried() {
     let dir = scripts();
     let flag = dir.path().join("now");
     let Some(mut cluster) = Cluster::plan(alone(json!({}))) else { return };
@@ -137,7 +137,7 @@ fn a_failing_initdb_is_told_and_tried_again() {
 /// daemon exits before it starts anything and names the configuration key.
 /// Spec: EX-8.
 #[test]
-fn directories_that_are_missing_are_made_or_named() {
+fn missing_directories_are_created_or_reported() {
     let Some(mut cluster) = Cluster::plan(alone(json!({}))) else { return };
     let (dir, data) = (cluster.nodes[0].dir.clone(), cluster.nodes[0].data());
     let (deep, sockets) = (dir.join("deep/er/pgpass"), dir.join("sock/et"));
@@ -170,7 +170,7 @@ fn directories_that_are_missing_are_made_or_named() {
 
 /// Spec: PR-1, PR-4, PR-16.
 #[test]
-fn what_postgresql_cannot_read_is_refused_or_left_out() {
+fn invalid_postgres_settings_are_rejected_or_omitted() {
     let file = json!({"postgresql": {"parameters": {"shared_bufers": "1GB", "work_mem": "banana",
         "data_directory": "/nowhere", "maintenance_work_mem": "20MB"}}});
     let Some(cluster) = Cluster::start_all(alone(file)) else { return };
@@ -206,7 +206,7 @@ fn what_postgresql_cannot_read_is_refused_or_left_out() {
 
 /// Spec: SD-7, SD-8.
 #[test]
-fn a_scheduled_restart_keeps_its_conditions() {
+fn scheduled_restart_honors_its_conditions() {
     let Some(cluster) = Cluster::start_all(alone(json!({}))) else { return };
     wait_until("the node to become leader", 60, || leads(&cluster));
     let node = &cluster.nodes[0];
@@ -248,7 +248,7 @@ fn in_s(s: u64) -> String {
 
 /// Spec: SD-10.
 #[test]
-fn a_scheduled_restart_outlives_the_daemon() {
+fn scheduled_restart_survives_daemon_restart() {
     let Some(mut cluster) = Cluster::start_all(alone(json!({}))) else { return };
     wait_until("the node to become leader", 60, || leads(&cluster));
     let before = cluster.nodes[0].postmaster();
@@ -264,7 +264,7 @@ fn a_scheduled_restart_outlives_the_daemon() {
 }
 
 #[test]
-fn a_daemon_killed_while_it_stops_lives_again() {
+fn daemon_killed_during_shutdown_runs_after_restart() {
     let Some(mut cluster) = Cluster::start_all(alone(json!({}))) else { return };
     wait_until("the node to become leader", 60, || leads(&cluster));
     cluster.nodes[0].signal(Signal::TERM);
@@ -277,7 +277,7 @@ fn a_daemon_killed_while_it_stops_lives_again() {
 }
 
 #[test]
-fn an_idle_cluster_writes_nothing() {
+fn idle_cluster_writes_no_raft_entries() {
     let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
     std::thread::sleep(Duration::from_secs(4)); // lets the arbiter move off the holder
     let commit = || Some(cluster.nodes[0].dump()?["raft"]["commit"].clone());
@@ -295,7 +295,7 @@ fn an_idle_cluster_writes_nothing() {
 /// Passwords appear only in the configuration file, and not in logs, dumps, REST responses or
 /// process arguments.
 #[test]
-fn no_password_gets_out() {
+fn passwords_are_not_leaked() {
     let Some(cluster) = Cluster::start_all(alone(json!({}))) else { return };
     let node = &cluster.nodes[0];
     let dump = node.dump().expect("a dump").to_string();
@@ -315,7 +315,7 @@ fn no_password_gets_out() {
 
 /// Spec: SEC-34.
 #[test]
-fn a_dump_of_a_stopped_node_tells_no_secret() {
+fn dump_of_stopped_node_contains_no_secrets() {
     let parameters = json!({"archive_command": "PGPASSWORD=archive-geheim true"});
     let file = json!({"bootstrap": {"dcs": {"postgresql": {"parameters": parameters}}}});
     let Some(mut cluster) = Cluster::start_all(alone(file)) else { return };
@@ -328,7 +328,7 @@ fn a_dump_of_a_stopped_node_tells_no_secret() {
 /// A child forked just before the postmaster was killed looks like a postmaster until it exits.
 /// Mistaking it for one would mean waiting for a server that never becomes ready.
 #[test]
-fn a_child_of_the_dead_postmaster_is_not_taken_for_one() {
+fn child_of_dead_postmaster_is_not_mistaken_for_postmaster() {
     let Some(cluster) = Cluster::start_all(alone(json!({}))) else { return };
     let node = &cluster.nodes[0];
     for lives_s in ["0.05", "0.4", "1.2"] {
@@ -357,7 +357,7 @@ fn looks_like_a_postmaster(data: &Path, dir: &Path, lives_s: &str) -> Child {
 
 /// A second daemon would stop the server of the first one, which is the leader.
 #[test]
-fn a_second_daemon_on_the_same_data_is_refused() {
+fn second_daemon_on_same_data_directory_is_refused() {
     let Some(mut cluster) = Cluster::plan(Spec { nodes: 2, ..alone(json!({})) }) else { return };
     let data = cluster.nodes[0].data();
     for k in cluster.numbers() {
@@ -375,7 +375,7 @@ fn a_second_daemon_on_the_same_data_is_refused() {
 
 /// Spec: CL-1, CL-2, CL-3.
 #[test]
-fn query_asks_only_a_member_that_has_the_wanted_role() {
+fn query_runs_only_on_member_with_requested_role() {
     let Some(cluster) = Cluster::start_all(alone(json!({}))) else { return };
     wait_until("a leader", 30, || leads(&cluster));
     let ask = |role: &str| {

@@ -119,7 +119,7 @@ fn histories() -> Vec<History> {
 /// Several simulator seeds must give the same result, which shows that the compared values do not
 /// depend on randomness.
 #[test]
-fn made_up_clusters_agree_with_each_other() {
+fn simulated_clusters_agree_across_seeds() {
     for history in histories() {
         let told: BTreeSet<Vec<String>> =
             (0..6).map(|seed| tell(&mut made_up::MadeUp::new(seed), &history)).collect();
@@ -130,7 +130,7 @@ fn made_up_clusters_agree_with_each_other() {
 #[test]
 #[ignore = "takes ten minutes on an otherwise idle machine: cargo test --test cluster -- --ignored \
      simulated_and_real"]
-fn made_up_and_real_clusters_agree() {
+fn simulated_and_real_clusters_agree() {
     let Some(mut real) = real::Real::new() else { return };
     let (mut made_up, watch) = (made_up::MadeUp::new(1), Stopwatch::start());
     let mut differences = Vec::new();

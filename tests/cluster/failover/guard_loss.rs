@@ -24,7 +24,7 @@ fn signal_both(cluster: &Cluster, signal: Signal) -> (usize, [i32; 2]) {
 
 /// Promises P1 and P7.
 #[test]
-fn a_leader_whose_daemon_and_guard_are_killed_stops_writing() {
+fn leader_stops_writing_when_daemon_and_guard_are_killed() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
     let (old, _) = signal_both(&cluster, Signal::KILL);
     cluster.nodes[old].reap();
@@ -35,7 +35,7 @@ fn a_leader_whose_daemon_and_guard_are_killed_stops_writing() {
 
 /// Promises P1 and P7.
 #[test]
-fn a_leader_whose_daemon_and_guard_are_stopped_stops_writing() {
+fn leader_stops_writing_when_daemon_and_guard_are_frozen() {
     let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
     let (old, both) = signal_both(&cluster, Signal::STOP);
     both.iter().for_each(|pid| process::signal(*pid, Signal::CONT));

@@ -29,7 +29,7 @@ fn data_disk(cluster: &Cluster, k: usize) -> Option<Loop> {
 /// The leader's storage hangs and its daemon dies. Its processes cannot be killed, and its
 /// walsenders keep running. Another node must become leader, and the replicas must follow it.
 #[test]
-fn a_primary_whose_storage_is_dead_is_replaced_and_comes_back() {
+fn primary_with_dead_storage_is_replaced_and_rejoins() {
     let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };
     let disks: Option<Vec<Loop>> =
         cluster.numbers().into_iter().map(|k| data_disk(&cluster, k)).collect();
@@ -76,7 +76,7 @@ fn storage_dies(cluster: &mut Cluster, disks: &[Loop], with_its_daemon: bool) {
 /// used those credentials would all be rejected. Source: fly-apps/postgres-ha#94,
 /// patroni/patroni#1489.
 #[test]
-fn a_login_in_the_services_environment_is_not_that_of_the_standbys() {
+fn standbys_ignore_credentials_in_service_environment() {
     let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };
     let login = [("PGPASSWORD", "of-a-backup-tool"), ("PGHOSTADDR", "127.0.0.9")];
     (0..3).for_each(|k| cluster.start_with(k, &login));
@@ -86,7 +86,7 @@ fn a_login_in_the_services_environment_is_not_that_of_the_standbys() {
 /// A new leader in strict synchronous mode commits nothing until a standby streams, but the only
 /// eligible standby must first be rewound from that leader.
 #[test]
-fn a_strict_leader_whose_only_standby_needs_a_rewind_gets_it_back() {
+fn strict_leader_recovers_when_only_standby_needs_rewind() {
     let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };
     cluster.edit(2, &json!({"tags": {"nofailover": true, "nosync": true}}));
     (0..3).for_each(|k| cluster.start(k));

@@ -8,7 +8,7 @@ use crate::harness::writers::Writers;
 use crate::harness::{http, process};
 
 #[test]
-fn a_killed_postmaster_is_restarted_in_place() {
+fn killed_postmaster_is_restarted_in_place() {
     let Some(cluster) = Cluster::start_all(Spec::steady()) else { return };
     let leader = cluster.leader();
     let timeline = cluster.timeline(leader);
@@ -31,7 +31,7 @@ fn a_killed_postmaster_is_restarted_in_place() {
 }
 
 #[test]
-fn a_daemon_that_returns_within_ttl_costs_no_write() {
+fn daemon_restart_within_ttl_fails_no_write() {
     // The `ttl` is long enough for a slow daemon start and short enough for the test to wait for
     // it.
     let spec = Spec { ttl_s: 15, ..Spec::default() };
@@ -60,7 +60,7 @@ fn a_daemon_that_returns_within_ttl_costs_no_write() {
 }
 
 #[test]
-fn a_frozen_daemon_loses_the_lead_and_rejoins() {
+fn leader_with_frozen_daemon_is_replaced_and_rejoins() {
     let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
     let leader = cluster.leader();
     let writers = cluster.writers();
@@ -86,7 +86,7 @@ fn a_frozen_daemon_loses_the_lead_and_rejoins() {
 
 /// After a failover, every member knows the time of each of its phases.
 #[test]
-fn the_phases_of_a_failover_are_recorded() {
+fn failover_phases_are_recorded() {
     // A single arbiter must observe all phases. With a longer `ttl`, a brief stall does not replace
     // it.
     let spec = Spec { ttl_s: 12, ..Spec::default() };

@@ -70,7 +70,7 @@ fn another_takes_over(cluster: &Cluster, freeze: bool, instead: Instead) {
 }
 
 #[test]
-fn a_leader_whose_directory_is_moved_is_stopped_first() {
+fn leader_with_moved_directory_is_stopped_before_failover() {
     let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
     another_takes_over(&cluster, false, Instead::Nothing);
     eprintln!("the guard also detects the move without its daemon");
@@ -83,7 +83,7 @@ fn a_leader_whose_directory_is_moved_is_stopped_first() {
 /// runs every 30 seconds here.
 /// Spec: SEC-38.
 #[test]
-fn a_killed_guard_is_replaced_before_the_pulse() {
+fn killed_guard_is_replaced_before_periodic_maintenance() {
     let spec = Spec { nodes: 1, ..Spec::default() };
     let Some(cluster) = Cluster::start_all(spec) else { return };
     let slow = r#"{"ttl": 100, "loop_wait": 30, "retry_timeout": 30}"#;
@@ -110,7 +110,7 @@ fn a_killed_guard_is_replaced_before_the_pulse() {
 /// Only the next daemon can replace the guard and restart PostgreSQL, which was terminated together
 /// with the guard.
 #[test]
-fn a_guard_that_died_with_its_daemon_is_replaced_by_the_next() {
+fn guard_killed_with_daemon_is_replaced_on_restart() {
     let spec = Spec { nodes: 1, ..Spec::default() };
     let Some(mut cluster) = Cluster::start_all(spec) else { return };
     wait_until("the node to become leader", 20, || {
@@ -130,7 +130,7 @@ fn a_guard_that_died_with_its_daemon_is_replaced_by_the_next() {
 /// Otherwise the node would wait forever for a leader to copy from, even after a daemon restart.
 /// Promise P7.
 #[test]
-fn data_that_are_put_back_lead_again() {
+fn node_leads_again_after_data_is_moved_back() {
     let spec = Spec { nodes: 1, ..Spec::default() };
     let Some(cluster) = Cluster::start_all(spec) else { return };
     let node = &cluster.nodes[0];
@@ -147,7 +147,7 @@ fn data_that_are_put_back_lead_again() {
 /// pg_ctl observes a successful stop, and the server is then restarted as it would be under
 /// Patroni.
 #[test]
-fn a_server_that_is_stopped_by_hand_has_stopped() {
+fn manual_pg_ctl_stop_succeeds_and_server_restarts() {
     let spec = Spec { nodes: 1, ..Spec::default() };
     let Some(cluster) = Cluster::start_all(spec) else { return };
     let data = cluster.nodes[0].data().display().to_string();

@@ -75,7 +75,7 @@ fn spec(use_pg_rewind: bool) -> Spec {
 
 /// Spec: RW-1, RW-7.
 #[test]
-fn a_dead_primary_returns_by_pg_rewind() {
+fn dead_primary_rejoins_with_pg_rewind() {
     let Some(mut cluster) = Cluster::start_all(spec(true)) else { return };
     let writers = cluster.writers();
     let loss = lose_leader(&mut cluster, &writers);
@@ -89,7 +89,7 @@ fn a_dead_primary_returns_by_pg_rewind() {
 
 /// Spec: RW-3, PR-15.
 #[test]
-fn without_pg_rewind_its_data_is_moved_aside() {
+fn dead_primary_data_is_moved_aside_without_pg_rewind() {
     let Some(mut cluster) = Cluster::start_all(spec(false)) else { return };
     let writers = cluster.writers();
     let loss = lose_leader(&mut cluster, &writers);
@@ -117,7 +117,7 @@ fn suspend(dir: &Path) -> Vec<i32> {
 /// prevents it from writing. In synchronous mode none of these writes is acknowledged, and the node
 /// rejoins as a replica. Promises P2 and P7.
 #[test]
-fn a_suspended_primary_acknowledges_nothing_more_and_follows() {
+fn suspended_primary_acknowledges_no_writes_and_rejoins() {
     let file = json!({"bootstrap": {"dcs": {"synchronous_mode": true}}});
     let Some(cluster) = Cluster::start_all(Spec { file, ..spec(true) }) else { return };
     let old = cluster.wait_settled(30);

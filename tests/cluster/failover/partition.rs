@@ -13,7 +13,7 @@ use crate::harness::network::Network;
 const OUTLIVES: Duration = Duration::from_secs(12);
 
 #[test]
-fn partitions_never_make_two_writers() {
+fn partitions_never_cause_two_writers() {
     let Some(network) = Network::make(3) else { return };
     let Some(mut cluster) = network.plan(Spec::default()) else { return };
     (0..3).for_each(|k| cluster.start(k));
@@ -75,7 +75,7 @@ fn leader_is_cut_off(cluster: &Cluster, network: &Network, cut: impl Fn(usize, u
 /// promise over REST. Its slots keep advancing in the meantime.
 /// Spec: FS-6, FS-27.
 #[test]
-fn a_leader_goes_on_where_only_the_raft_port_is_cut_off() {
+fn failsafe_leader_continues_when_only_raft_port_is_blocked() {
     let Some(network) = Network::make(2) else { return };
     let spec = Spec { nodes: 2, ttl_s: PROMISED_S, ..Spec::default() };
     let Some(mut cluster) = network.plan(spec) else { return };

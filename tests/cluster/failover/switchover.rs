@@ -12,7 +12,7 @@ use crate::replication::sync::process_of;
 /// No standby receives the last commits, and synchronous mode is off. The leader must continue.
 /// Spec: SW-8.
 #[test]
-fn a_switchover_without_a_standby_that_follows_loses_no_commit() {
+fn switchover_without_caught_up_standby_loses_no_commit() {
     let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
     let leader = cluster.wait_settled(30);
     cluster.make_table();

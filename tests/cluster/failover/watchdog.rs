@@ -68,7 +68,7 @@ impl Device {
 /// daemon feeds it.
 /// Spec: WD-2, WD-11.
 #[test]
-fn a_daemon_that_comes_back_feeds_the_watchdog_of_the_last() {
+fn restarted_daemon_feeds_running_watchdog() {
     let Some((mut cluster, mut device)) = Device::of_one_node() else { return };
     let server = cluster.nodes[0].postmaster();
     cluster.nodes[0].kill_daemon();
@@ -89,7 +89,7 @@ fn a_daemon_that_comes_back_feeds_the_watchdog_of_the_last() {
 /// rearmed after the pause.
 /// Spec: PA-15, WD-12.
 #[test]
-fn in_a_pause_the_device_does_not_count() {
+fn watchdog_is_disarmed_during_pause() {
     let Some((cluster, mut device)) = Device::of_one_node() else { return };
     let set = |change: &str| {
         let answer = http::patch(&cluster.nodes[0].rest(), "/config", change);
@@ -113,7 +113,7 @@ fn in_a_pause_the_device_does_not_count() {
 /// exists for servers that fail to stop. Leaving it open after that would reset a healthy machine.
 /// Spec: WD-6.
 #[test]
-fn the_device_is_closed_when_nothing_can_write_any_more() {
+fn watchdog_is_closed_only_after_postgres_has_exited() {
     let Some((mut cluster, mut device)) = Device::of_one_node() else { return };
     let data = cluster.nodes[0].data();
     let checkpointer = crate::replication::sync::process_of(&cluster, 0, "checkpointer");

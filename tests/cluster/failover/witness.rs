@@ -27,7 +27,7 @@ fn streams(cluster: &Cluster) -> bool {
 /// so that a clean shutdown of either remaining node still leaves a quorum.
 /// Spec: CON-16.
 #[test]
-fn witness_replaces_the_third_server() {
+fn witness_replaces_third_server() {
     let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };
     cluster.leave_out(WITNESS, "postgresql");
     (0..3).for_each(|k| cluster.start(k));
@@ -59,7 +59,7 @@ fn witness_replaces_the_third_server() {
 /// for as long as the other server promises not to become leader.
 /// Spec: FS-1, FS-2, FS-5, FS-21, FS-22, FS-25, FS-29.
 #[test]
-fn leader_goes_on_without_its_witnesses_while_every_server_answers() {
+fn failsafe_leader_continues_while_all_servers_respond() {
     let spec = Spec { nodes: 5, ttl_s: PROMISED_S, ..Spec::default() };
     let Some(mut cluster) = Cluster::plan(spec) else { return };
     (WITNESS..5).for_each(|k| cluster.leave_out(k, "postgresql"));

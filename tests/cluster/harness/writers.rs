@@ -232,7 +232,7 @@ fn intrudes(one: &Span, other: &Span) -> bool {
 }
 
 #[test]
-fn overlapping_writers_are_noticed() {
+fn overlapping_writers_are_detected() {
     let began = Instant::now();
     let at = |ms| began + Duration::from_millis(ms);
     let write = |node, sent, answered| Attempt {

@@ -10,7 +10,7 @@ use crate::ports::free_ports;
 
 /// Each configuration file has an IP address for the local node and host names for the other nodes.
 #[test]
-fn nodes_that_others_name_otherwise_found_a_cluster() {
+fn cluster_forms_when_peers_use_different_address_spellings() {
     let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };
     for k in cluster.numbers() {
         let named = |other: usize| format!("localhost:{}", cluster.address(other).raft);
@@ -33,7 +33,7 @@ fn move_node(cluster: &Cluster, k: usize) -> String {
 /// the old address.
 /// Spec: CON-2, CON-10.
 #[test]
-fn a_node_with_another_raft_address_comes_back_by_itself() {
+fn node_with_new_raft_address_rejoins_automatically() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
     let leader = cluster.leader();
     let moved = cluster.others(leader)[0];
@@ -49,7 +49,7 @@ fn a_node_with_another_raft_address_comes_back_by_itself() {
 /// The third node is lost, so without the moved node there is no quorum to commit its new address.
 /// Spec: CON-10.
 #[test]
-fn a_node_that_moves_while_another_is_lost_is_found_by_order() {
+fn members_move_restores_quorum_with_moved_node() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
     let leader = cluster.leader();
     let others = cluster.others(leader);
@@ -66,7 +66,7 @@ fn a_node_that_moves_while_another_is_lost_is_found_by_order() {
 /// They use it until the new name is committed.
 /// Spec: CON-2, CON-10.
 #[test]
-fn a_renamed_host_whose_old_name_still_works_comes_back() {
+fn renamed_host_rejoins_while_old_name_resolves() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
     let leader = cluster.leader();
     let renamed = cluster.others(leader)[0];
@@ -83,7 +83,7 @@ fn a_renamed_host_whose_old_name_still_works_comes_back() {
 
 /// The new port opens only after a restart, so a reload must not redirect the standbys to it.
 #[test]
-fn standbys_follow_to_another_port_once_it_is_open() {
+fn standbys_switch_to_new_port_only_after_restart() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
     let (leader, port) = (cluster.leader(), free_ports(1)[0]);
     let address = format!("127.0.0.1:{port}");

@@ -5,7 +5,7 @@ use crate::harness::cluster::{Cluster, Spec, wait_until};
 
 /// Spec: SEC-12, SEC-14.
 #[test]
-fn a_token_lets_one_node_in_and_no_second_one() {
+fn single_use_token_admits_only_one_node() {
     let Some(mut cluster) = Cluster::plan(Spec { nodes: 4, ..Spec::default() }) else { return };
     let raft = |k: usize| format!("127.0.0.1:{}", cluster.nodes[k].at.raft);
     for k in 0..2 {
@@ -54,7 +54,7 @@ fn a_token_lets_one_node_in_and_no_second_one() {
 /// vote only when it replaces a lost member.
 /// Spec: CON-8, CON-9.
 #[test]
-fn an_added_learner_takes_the_place_of_a_lost_voter() {
+fn added_learner_replaces_lost_voter() {
     let Some(mut cluster) = Cluster::plan(Spec { nodes: 4, ..Spec::default() }) else { return };
     let raft = |k: usize| format!("127.0.0.1:{}", cluster.nodes[k].at.raft);
     let founders: Vec<String> = (0..3).map(raft).collect();

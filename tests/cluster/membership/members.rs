@@ -14,7 +14,7 @@ fn members(cluster: &Cluster, k: usize) -> Value {
 /// Spec: CL-6, CON-1, CON-5, CON-6, SEC-36.
 /// n3 is lost permanently, n4 joins, n3 is removed, and n2 dies. The primary keeps running.
 #[test]
-fn a_lost_node_is_replaced_and_removed_and_the_next_failure_is_borne() {
+fn cluster_tolerates_next_failure_after_replacing_lost_node() {
     let login = json!({"restapi": {"authentication": {"username": "op", "password": "op-geheim"}}});
     let spec = Spec { nodes: 4, ttl_s: 2, file: login, ..Spec::default() };
     let Some(mut cluster) = Cluster::plan(spec) else { return };
@@ -106,7 +106,7 @@ fn raft_addr(cluster: &Cluster, k: usize) -> String {
 /// not form a second cluster: the third node, which still has the full state, is recovered, and the
 /// two join it.
 #[test]
-fn state_moved_aside_on_two_of_three_founds_no_second_cluster() {
+fn moving_state_aside_on_two_of_three_forms_no_second_cluster() {
     let Some(mut cluster) = Cluster::start_all(Spec { ttl_s: 2, ..Spec::default() }) else {
         return;
     };
@@ -157,7 +157,7 @@ fn state_moved_aside_on_two_of_three_founds_no_second_cluster() {
 /// both, and may hold the cluster, as it does here. The two must not form a cluster although they
 /// are a majority of the configured nodes.
 #[test]
-fn two_of_three_that_the_third_refuses_found_no_second_cluster() {
+fn two_nodes_rejected_by_third_form_no_second_cluster() {
     let Some(mut cluster) = Cluster::start_all(Spec { ttl_s: 2, ..Spec::default() }) else {
         return;
     };

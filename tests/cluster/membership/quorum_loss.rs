@@ -25,7 +25,7 @@ fn dump_of_stopped(cluster: &Cluster, k: usize) -> serde_json::Value {
 }
 
 #[test]
-fn two_of_three_are_lost_for_ever() {
+fn recover_restores_cluster_after_losing_two_of_three() {
     let Some(mut cluster) = Cluster::start_all(Spec { ttl_s: 3, ..Spec::default() }) else {
         return;
     };

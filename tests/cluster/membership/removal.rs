@@ -28,7 +28,7 @@ fn remove(cluster: &Cluster, answers: &str) -> (Option<i32>, String) {
 
 /// Spec: CL-4, CL-5.
 #[test]
-fn a_cluster_is_given_up_while_postgresql_runs_on() {
+fn cluster_removal_leaves_postgres_running() {
     let Some(mut cluster) = Cluster::start_all(alone(json!({}))) else { return };
     wait_until("a leader", 30, || leads(&cluster));
     let answers = "e2e\nYes I am aware\n";

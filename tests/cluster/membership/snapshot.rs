@@ -20,7 +20,7 @@ fn snapshot(cluster: &Cluster, k: usize, task: &str, more: &[&str]) -> (bool, St
 
 /// Spec: CON-14.
 #[test]
-fn a_cluster_without_any_raft_directory_begins_again_with_its_saved_state() {
+fn cluster_is_restored_from_snapshot_after_losing_all_raft_state() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
     let first = cluster.leader();
     let sysid = cluster.system_identifier(first).expect("the leader responds");
@@ -97,7 +97,7 @@ fn a_cluster_without_any_raft_directory_begins_again_with_its_saved_state() {
 /// The other nodes were presumed lost, but they form a quorum with a separate leader.
 /// Spec: CON-14.
 #[test]
-fn the_old_majority_ends_when_it_meets_the_restored_cluster() {
+fn old_quorum_exits_on_contact_with_restored_cluster() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
     let first = cluster.leader();
     let others = cluster.others(first);

@@ -18,7 +18,7 @@ fn wait_said(cluster: &Cluster, k: usize, words: &[&str], (code, wanted): (i32, 
 
 /// Spec: CON-11, CON-12, CON-17.
 #[test]
-fn votes_and_the_arbiter_move_by_order() {
+fn operator_moves_votes_and_arbiter_under_load() {
     let Some(cluster) = Cluster::start_all(Spec::steady()) else { return };
     let leader = cluster.leader();
     let writers = cluster.writers();

@@ -50,7 +50,7 @@ fn pg_ctl(cluster: &Cluster, k: usize, what: &[&str]) {
 /// slots are dropped after a while, and slots named in the configuration are kept.
 /// Spec, I-13, D-1, D-2, D-3, P-4.
 #[test]
-fn a_running_primary_is_adopted_without_a_restart() {
+fn running_primary_is_adopted_without_restart() {
     let dir = scripts();
     let (born, told) = (script(dir.path(), "born", ""), script(dir.path(), "told", ""));
     let dcs = json!({"member_slots_ttl": 2, "slots": {"listed": {"type": "physical"}},
@@ -103,7 +103,7 @@ fn a_running_primary_is_adopted_without_a_restart() {
 /// that were in Patroni's DCS are listed in the log.
 /// Spec: A-1.
 #[test]
-fn a_second_adoption_never_stops_the_primary() {
+fn second_adoption_never_stops_primary() {
     let Some(mut cluster) = Cluster::plan(Spec::steady()) else { return };
     settle_in(&cluster, 0);
     pg_ctl(&cluster, 0, &["start"]);
@@ -138,7 +138,7 @@ fn a_second_adoption_never_stops_the_primary() {
 /// in the log.
 /// Spec: A-1.
 #[test]
-fn stopped_data_is_adopted_with_a_warning() {
+fn stopped_data_is_adopted_with_warning() {
     let Some(mut cluster) = Cluster::plan(alone(json!({}))) else { return };
     settle_in(&cluster, 0);
     let cache = "{\"ttl\": 77, \"postgresql\": {\"parameters\": {\"work_mem\": \"7MB\"}}}";
@@ -162,7 +162,7 @@ fn stopped_data_is_adopted_with_a_warning() {
 /// running while there is no quorum, across a daemon restart, and after the adoption.
 /// Spec: A-1.
 #[test]
-fn a_running_cluster_goes_on_until_a_majority_adopts_it_and_after_it() {
+fn running_cluster_is_not_interrupted_by_adoption() {
     let Some(mut cluster) = Cluster::plan(Spec::steady()) else { return };
     settle_in(&cluster, 0);
     pg_ctl(&cluster, 0, &["start"]);
@@ -194,7 +194,7 @@ fn a_running_cluster_goes_on_until_a_majority_adopts_it_and_after_it() {
 /// An unmanaged standby, running or not, is never promoted, because its primary exists elsewhere.
 /// Spec: I-14, EX-43.
 #[test]
-fn somebodys_standby_is_never_promoted() {
+fn unmanaged_standby_is_never_promoted() {
     let Some(mut cluster) = Cluster::plan(alone(json!({}))) else { return };
     settle_in(&cluster, 0);
     let data = cluster.nodes[0].data();
@@ -229,7 +229,7 @@ fn somebodys_standby_is_never_promoted() {
 /// A directory that is neither empty nor a valid database cluster is reported and left unchanged.
 /// Spec: E-3, EX-41, I-3.
 #[test]
-fn a_broken_directory_is_left_as_it_is() {
+fn broken_data_directory_is_left_unchanged() {
     let Some(mut cluster) = Cluster::plan(alone(json!({}))) else { return };
     let data = cluster.nodes[0].data();
     fs::create_dir(data.join("global")).expect("create the directory");
@@ -257,7 +257,7 @@ fn a_broken_directory_is_left_as_it_is() {
 /// is reported.
 /// Spec: P-8, EX-34.
 #[test]
-fn without_the_required_watchdog_no_cluster_is_created() {
+fn bootstrap_is_refused_without_required_watchdog() {
     let file = json!({"watchdog": {"mode": "required", "device": "/no/such/watchdog", "safety_margin": 1}});
     let Some(mut cluster) = Cluster::plan(Spec { ttl_s: 6, ..alone(file) }) else { return };
     cluster.start(0);

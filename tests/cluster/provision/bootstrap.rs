@@ -52,7 +52,7 @@ const OF_ANOTHER: &str = "until test -e $0.end; do sleep 0.1; done\n\
 /// Spec: B-10, B-11, B-12, B-13, B-16, B-17, B-18, B-20, B-21, B-22, B-23, B-26, P-1, P-2, P-3.
 /// Spec: P-6, P-9, P-10, D-2, D-3, D-4, R-1, R-2, EX-28, EX-29, EX-31.
 #[test]
-fn a_backup_is_restored_to_its_target() {
+fn backup_is_restored_to_recovery_target() {
     let dir = scripts();
     let Some(origin) = Origin::plain(31_010) else { return };
     let section = json!({"recovery_conf": {"restore_command": origin.restore_command(),
@@ -137,7 +137,7 @@ fn what_it_does_not_know(cluster: &Cluster) {
 /// the data is kept for inspection, and bootstrap is retried later. The daemon keeps running.
 /// Spec: X-1, X-2, X-3, EX-22, EX-24, EX-25, B-15.
 #[test]
-fn a_missed_target_is_no_cluster() {
+fn missed_recovery_target_fails_bootstrap() {
     let dir = scripts();
     let Some(origin) = Origin::plain(31_020) else { return };
     let section = json!({"recovery_conf": {"restore_command": origin.restore_command(),
@@ -176,7 +176,7 @@ fn a_missed_target_is_no_cluster() {
 /// that.
 /// Spec: B-23, B-24, B-25, B-27, X-4, X-6, I-5, EX-30.
 #[test]
-fn a_pause_at_the_target_outlives_the_daemon_and_the_machine() {
+fn pause_at_recovery_target_survives_daemon_and_machine_crash() {
     let dir = scripts();
     let Some(origin) = Origin::plain(31_030) else { return };
     let section = json!({"recovery_conf": {"restore_command": origin.restore_command(),
@@ -238,7 +238,7 @@ fn reloads_nothing(cluster: &Cluster) {
 /// without `--scope` and `--datadir`. The daemon is killed in each phase in turn.
 /// Spec: B-11, B-17, B-21, B-27, X-4.
 #[test]
-fn what_the_method_wrote_is_kept_and_every_phase_resumes() {
+fn bootstrap_keeps_method_config_and_resumes_in_every_phase() {
     let dir = scripts();
     let Some(origin) = Origin::plain(31_040) else { return };
     // Use a `ttl` long enough for the bootstrap claim to survive all the crashes.
@@ -303,7 +303,7 @@ fn what_the_method_wrote_is_kept_and_every_phase_resumes() {
 /// guard had just stopped it at the deadline. The step continues and nothing is repeated.
 /// Spec: B-27, X-4.
 #[test]
-fn a_step_whose_server_died_meanwhile_goes_on() {
+fn bootstrap_step_continues_after_server_died() {
     let dir = scripts();
     let Some(origin) = Origin::plain(31_045) else { return };
     let section = json!({"recovery_conf": {"restore_command": origin.restore_command(),
@@ -339,7 +339,7 @@ fn a_step_whose_server_died_meanwhile_goes_on() {
 /// last.
 /// Spec: B-12, B-15, X-2, EX-22, EX-23.
 #[test]
-fn methods_that_lie_die_flood_hang_and_leave_children() {
+fn misbehaving_bootstrap_methods_fall_through_to_initdb() {
     let dir = scripts();
     let dir_of = |name: &str| dir.path().join(name).display().to_string();
     let lies = script(dir.path(), "lies", "exit 0");
@@ -391,7 +391,7 @@ fn methods_that_lie_die_flood_hang_and_leave_children() {
 /// ignored entries if it had any.
 /// Spec: B-14.
 #[test]
-fn a_method_finds_the_directory_as_it_was() {
+fn bootstrap_method_sees_original_data_directory() {
     let dir = scripts();
     let look = "for w in \"$@\"; do case $w in --datadir=*) d=${w#--datadir=};; esac; done\n\
         stat -c %i $d >> $0.log 2>/dev/null || echo absent >> $0.log\n\
@@ -424,7 +424,7 @@ fn a_method_finds_the_directory_as_it_was() {
 
 /// `surus bootstrap plan` prints what would run and changes nothing.
 #[test]
-fn a_plan_runs_nothing() {
+fn bootstrap_plan_runs_nothing() {
     let dir = scripts();
     let command = script(dir.path(), "restore", "");
     let born = script(dir.path(), "born", "");
@@ -459,7 +459,7 @@ fn a_plan_runs_nothing() {
 /// becomes.
 /// Spec: X-2.
 #[test]
-fn whoever_failed_to_create_the_cluster_becomes_a_replica() {
+fn node_with_failed_bootstrap_becomes_replica() {
     let dir = scripts();
     let fails = script(dir.path(), "fails", "exit 3");
     let Some(mut cluster) = Cluster::plan(Spec { ttl_s: 3, ..Spec::default() }) else { return };

@@ -7,7 +7,7 @@ use crate::harness::http;
 
 /// Spec: I-1, I-7, B-8, EX-20.
 #[test]
-fn three_fresh_nodes_become_a_cluster() {
+fn three_new_nodes_form_cluster() {
     let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
     let leader = cluster.leader();
     let identifier = cluster.system_identifier(leader).expect("the leader responds");
@@ -72,7 +72,7 @@ fn lists_every_member(cluster: &Cluster, leader: usize) {
 /// eligible node.
 /// Spec: EX-5, EX-6, EX-45, I-4.
 #[test]
-fn nobody_creates_who_may_not() {
+fn ineligible_nodes_never_bootstrap() {
     let dir = scripts();
     let seed = script(dir.path(), "seed", "exit 1");
     let Some(mut cluster) = Cluster::plan(Spec { ttl_s: 3, ..Spec::default() }) else { return };

@@ -12,7 +12,7 @@ use crate::harness::sql::PASSWORD;
 /// without initdb, and the replica is rebuilt.
 /// Spec: A-4, I-10.
 #[test]
-fn an_upgraded_primary_begins_the_cluster_anew() {
+fn upgraded_primary_is_adopted_as_new_cluster() {
     let spec = Spec { nodes: 2, ttl_s: 3, ..Spec::default() };
     let Some(mut cluster) = Cluster::start_all(spec) else { return };
     let (leader, replica) = (cluster.leader(), cluster.others(cluster.leader())[0]);

@@ -49,7 +49,7 @@ fn is_served(mut cluster: Cluster) {
 
 /// Spec: B-10, B-17, B-21, B-22, B-26, P-6, EX-28.
 #[test]
-fn a_cluster_begins_as_a_pgbackrest_backup() {
+fn cluster_is_bootstrapped_from_pgbackrest_backup() {
     if !there("pgbackrest") {
         return;
     }
@@ -82,7 +82,7 @@ fn a_cluster_begins_as_a_pgbackrest_backup() {
 
 /// Spec: B-10, B-17, B-21, B-22, B-26, P-6, EX-28.
 #[test]
-fn a_cluster_begins_as_a_barman_backup() {
+fn cluster_is_bootstrapped_from_barman_backup() {
     if !there("barman") {
         return;
     }

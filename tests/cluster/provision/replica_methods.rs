@@ -38,7 +38,7 @@ fn force(cluster: &Cluster, leader: usize, words: &[&str]) -> (i32, String) {
 /// Spec: S-6, M-1, M-5, M-18, M-19, M-20, T-1, T-5, T-6, RI-1, RI-2, RI-4, RI-5, EX-9, EX-60,
 /// EX-61, EX-66.
 #[test]
-fn methods_that_lie_or_fail_are_followed_by_the_next() {
+fn failed_replica_methods_fall_through_to_next() {
     let dir = scripts();
     let liar = plain(dir.path(), "liar.sh", "for i in 1 2 3; do echo all is well $i; done");
     let slow = plain(dir.path(), "slow.sh", "echo waits; sleep 600");
@@ -154,7 +154,7 @@ fn asked_for_until_called_off(cluster: &mut Cluster, leader: usize, replica: usi
 
 /// Otherwise the copy would be discarded and repeated for as long as the port is in use.
 #[test]
-fn a_copy_waits_for_a_port_that_is_in_use() {
+fn replica_build_waits_for_port_in_use() {
     let Some(mut cluster) = Cluster::start_all(pair(json!({}))) else { return };
     let (leader, replica) = (cluster.leader(), cluster.others(cluster.leader())[0]);
     let port = cluster.nodes[replica].at.postgresql;
@@ -183,7 +183,7 @@ fn a_copy_waits_for_a_port_that_is_in_use() {
 /// requests that. Otherwise it is omitted with a log message.
 /// Spec: M-11, M-21.
 #[test]
-fn the_restore_command_of_a_tool_is_kept_where_that_is_wanted() {
+fn tool_restore_command_is_kept_only_when_configured() {
     let dir = scripts();
     let body = "echo \"$@\" >> $0.log\nfor w in \"$@\"; do case $w in --datadir=*) d=${w#*=};; \
                 --connstring=*) c=${w#*=};; esac; done\npg_basebackup -w -D $d -X stream -c fast \
@@ -259,7 +259,7 @@ fn with_repository(cluster: &Cluster, repo: &Path) {
 /// Tests the recipe docs/recipes/replica-pgbackrest.yml.
 /// Spec: M-11, M-16, M-17, M-21, RI-3.
 #[test]
-fn pgbackrest_builds_a_replica_and_brings_only_what_differs() {
+fn pgbackrest_builds_replica_and_restores_delta() {
     if !there("pgbackrest") {
         return;
     }

@@ -83,7 +83,7 @@ pub fn lacked(cluster: &Cluster, k: usize) -> Vec<(u64, Option<u64>)> {
 /// from the leader's last reported LSN. The commits can be counted once its data is available
 /// again.
 #[test]
-fn what_a_new_leader_lacks_is_reported() {
+fn wal_missing_on_new_leader_is_reported() {
     let Some(mut cluster) = Cluster::start_all(Spec { ttl_s: 3, ..Spec::default() }) else {
         return;
     };
@@ -113,7 +113,7 @@ fn what_a_new_leader_lacks_is_reported() {
 
 /// Spec: RW-5, RW-6.
 #[test]
-fn missing_wal_is_fetched_from_the_archive() {
+fn rewind_fetches_missing_wal_from_archive() {
     let dir = scripts();
     let Some(_) = bin_dir() else { return };
     let (bin, log) = observed(dir.path());

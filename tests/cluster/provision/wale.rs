@@ -45,7 +45,7 @@ fn failures(cluster: &Cluster, k: usize) -> String {
 /// next to it.
 /// Spec: M-10, M-16, M-20, M-21, WE-1, WE-2, WE-3, WE-4.
 #[test]
-fn wal_e_builds_a_replica() {
+fn wal_e_builds_replica() {
     if !there("wal-e") {
         return;
     }

@@ -9,7 +9,7 @@ use crate::harness::{http, process};
 
 /// Spec: T-4, EX-68.
 #[test]
-fn wiped_directories_are_made_anew() {
+fn wiped_directories_are_rebuilt() {
     let Some(mut cluster) = Cluster::start_all(Spec::steady()) else { return };
     let writers = cluster.writers();
     let leader = cluster.leader();
@@ -83,7 +83,7 @@ fn is_copy(pid: i32) -> bool {
 /// leader, and the old leader is rebuilt.
 /// Spec: I-2, EX-42.
 #[test]
-fn a_leader_without_its_data_gives_way() {
+fn leader_with_removed_data_steps_down() {
     // The `ttl` is much longer than the test waits, so the leader cannot change through lease
     // expiry.
     let spec = Spec { nodes: 2, ttl_s: 200, ..Spec::default() };
@@ -127,7 +127,7 @@ fn remove_under(cluster: &Cluster, k: usize) {
 /// it.
 /// Spec: E-3, RI-3, EX-41.
 #[test]
-fn a_broken_replica_is_replaced_when_the_operator_says_so() {
+fn broken_replica_is_rebuilt_only_on_reinit() {
     let Some(mut cluster) = Cluster::start_all(Spec { nodes: 2, ..Spec::steady() }) else { return };
     let leader = cluster.leader();
     let replica = cluster.others(leader)[0];

@@ -60,7 +60,7 @@ fn assert_kept_by_postgresql(cluster: &Cluster, leader: usize) {
 /// switchover and by `kill -9`.
 /// Spec: SL-20, SL-21, SL-22, SL-24, SL-40, SL-45.
 #[test]
-fn a_consumer_goes_on_at_the_next_leader() {
+fn logical_consumer_continues_on_next_leader() {
     let slot = json!({"cdc": {"type": "logical", "database": "postgres", "plugin": "pgoutput"}});
     let file = json!({"bootstrap": {"dcs": {"slots": slot}}});
     let Some(mut cluster) = Cluster::start_all(Spec { file, ..Spec::default() }) else { return };
@@ -139,7 +139,7 @@ fn subscription_slot_with_idle_consumer_survives_switchover_and_return() {
 /// created.
 /// Spec: SL-20.
 #[test]
-fn a_slot_that_cannot_be_made_keeps_no_other_waiting() {
+fn failed_slot_creation_does_not_block_other_slots() {
     let slot = |database: &str, plugin: &str| json!({"type": "logical", "database": database, "plugin": plugin});
     let slots = json!({"a": slot("nowhere", "pgoutput"), "b": slot("postgres", "nothing"),
         "c": slot("postgres", "pgoutput")});
@@ -157,7 +157,7 @@ fn a_slot_that_cannot_be_made_keeps_no_other_waiting() {
 /// streams from another member, and a slot with the leader's own name.
 /// Spec: SL-4, SL-9, SL-42, TG-10.
 #[test]
-fn no_slot_holds_wal_that_nobody_needs() {
+fn slots_do_not_retain_unneeded_wal() {
     let slots = json!({"n1": 0, "n2": 0, "n3": 0, "tool": 0});
     let file = json!({"bootstrap": {"dcs": {"slots": slots}}});
     let Some(cluster) = Cluster::start_all(Spec { file, ..Spec::steady() }) else { return };

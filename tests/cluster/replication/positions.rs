@@ -9,7 +9,7 @@ use crate::harness::process;
 /// One standby has received all WAL but replays none. The other has replayed everything, but has
 /// received less. The received WAL decides the failover.
 #[test]
-fn who_received_most_takes_over_though_it_replays_late() {
+fn standby_with_most_received_wal_wins_despite_replay_lag() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
     let leader = cluster.wait_settled(30);
     let [late, behind] = [0, 1].map(|nth| cluster.others(leader)[nth]);
@@ -68,7 +68,7 @@ fn write_for_all(cluster: &Cluster, leader: usize) {
 /// Received WAL ranks the same as replayed WAL, and of two equal replicas the first by name becomes
 /// leader. For a switchover it is likewise sufficient that the candidate has received all WAL.
 #[test]
-fn a_replica_that_replays_late_takes_over_with_every_row() {
+fn delayed_replica_takes_over_with_every_row() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
     let old = cluster.wait_settled(30);
     let [first, second] = [0, 1].map(|nth| cluster.others(old)[nth]);

@@ -8,7 +8,7 @@ use crate::harness::http;
 /// pauses, and a promotion would hang. Surus restarts the standby with the required settings.
 /// Spec: PR-3.
 #[test]
-fn a_standby_follows_a_primary_that_was_given_larger_settings() {
+fn standby_follows_primary_with_increased_settings() {
     let Some(cluster) = Cluster::start_all(Spec { nodes: 2, ..Spec::steady() }) else { return };
     let leader = cluster.leader();
     let replica = cluster.others(leader)[0];

@@ -8,7 +8,7 @@ use crate::harness::http;
 /// the member runs without streaming until the operator reinitializes it.
 /// Spec: EX-74.
 #[test]
-fn a_members_slot_is_made_again() {
+fn dropped_or_invalidated_member_slot_is_recreated() {
     let little = json!({"max_slot_wal_keep_size": "1MB", "wal_keep_size": 0,
         "min_wal_size": "32MB", "max_wal_size": "32MB"});
     let file = json!({"bootstrap": {"dcs": {"postgresql": {"parameters": little}}}});

@@ -144,7 +144,7 @@ fn write(cluster: &Cluster, k: usize, ids: std::ops::Range<u64>) {
 
 /// Spec: SC-3, SC-6, SC-10, SC-12, SC-13, SC-20, SC-21, SC-22, SC-26, EX-90, EX-94, EX-95, SW-11.
 #[test]
-fn a_standby_cluster_follows_and_is_not_promoted_by_a_slip() {
+fn standby_cluster_follows_and_is_not_promoted_by_accident() {
     let Some(mut there) = primary(json!({})) else { return };
     let mut here = standby(2, &there, "");
     let first = wait_standby_leader(&here, 60);
@@ -253,7 +253,7 @@ fn the_remote_comes_and_goes(there: &mut Cluster, here: &Cluster, leader: usize)
 
 /// Spec: SC-7, SC-30, SC-31, SC-32, SC-34, EX-92.
 #[test]
-fn two_sites_change_places_without_a_loss() {
+fn sites_swap_roles_without_data_loss() {
     let archive = scripts();
     let keep = format!("cp %p {}/%f", archive.path().display());
     let file = json!({"bootstrap": {"dcs": {"postgresql": {"parameters": {
@@ -306,7 +306,7 @@ fn wal_file_of(cluster: &Cluster) -> String {
 
 /// Spec: SC-24, SC-25, SC-30, SC-33, EX-91, EX-95.
 #[test]
-fn both_wrote_and_one_of_them_is_rewound() {
+fn diverged_site_is_rewound_after_both_accepted_writes() {
     let Some(mut there) = primary(json!({})) else { return };
     let here = standby(2, &there, "");
     let leader = wait_standby_leader(&here, 60);
@@ -361,7 +361,7 @@ fn both_wrote_and_one_of_them_is_rewound() {
 /// a standby regardless of its previous role, and follows the remote.
 /// Spec: SC-14.
 #[test]
-fn data_that_is_there_is_followed_up_and_not_copied() {
+fn existing_data_follows_remote_without_base_backup() {
     let Some(there) = primary(json!({})) else { return };
     write(&there, 0, 0..10);
     for was_standby in [false, true] {
@@ -395,7 +395,7 @@ fn data_that_is_there_is_followed_up_and_not_copied() {
 /// aside and takes a new base backup.
 /// Spec: EX-96, SC-33.
 #[test]
-fn a_demoted_site_without_rewind_is_copied_anew() {
+fn demoted_site_without_pg_rewind_is_reinitialized() {
     let spec = Spec { nodes: 1, ttl_s: 4, use_pg_rewind: false, ..Spec::default() };
     let Some(mut there) = Cluster::plan(spec) else { return };
     there.start(0);
@@ -425,7 +425,7 @@ fn a_demoted_site_without_rewind_is_copied_anew() {
 /// free.
 /// Spec: SC-3, SC-20, EX-90.
 #[test]
-fn a_slot_that_another_keeps_is_done_without() {
+fn new_standby_leader_streams_without_slot_while_it_is_in_use() {
     let Some(there) = primary(json!({})) else { return };
     let mut here = standby(3, &there, "");
     let first = wait_standby_leader(&here, 60);

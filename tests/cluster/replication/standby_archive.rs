@@ -29,7 +29,7 @@ fn state(cluster: &Cluster) -> Value {
 
 /// Spec: SC-2, SC-5, SC-8, SC-10, SC-30, M-2, EX-93.
 #[test]
-fn an_archive_alone_is_followed_and_left() {
+fn standby_cluster_follows_archive_only_and_is_promoted() {
     let place = scripts();
     let archive = place.path().join("wal");
     fs::create_dir(&archive).expect("create the archive");
@@ -74,7 +74,7 @@ fn an_archive_alone_is_followed_and_left() {
 
 /// Spec: SC-1, SC-11, EX-93.
 #[test]
-fn what_cannot_be_followed_is_said() {
+fn unusable_standby_configuration_is_reported() {
     let archive = json!({"restore_command": "false"});
     let file = json!({"bootstrap": {"dcs": {"standby_cluster": archive}}});
     let Some(here) = one_node("site-b", file) else { return };

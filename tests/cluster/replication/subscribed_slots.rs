@@ -236,7 +236,7 @@ fn kill_between_writes(cluster: &mut Cluster, writers: Writers) -> (BTreeSet<u64
 /// The leader changes alternately by `kill -9` and by a switchover under write load.
 /// Spec: SL-22.
 #[test]
-fn consumers_see_each_row_once_over_failovers() {
+fn consumers_receive_each_row_once_across_failovers() {
     let slot = json!({"type": "logical", "database": "postgres", "plugin": "pgoutput"});
     let file = json!({"bootstrap": {"dcs": {"slots": {"received": slot, "subscribed": slot}}}});
     let Some(mut cluster) = Cluster::start_all(Spec { file, ..Spec::default() }) else { return };

@@ -42,7 +42,7 @@ pub fn process_of(cluster: &Cluster, k: usize, kind: &str) -> i32 {
 /// recorded as synchronous until then.
 /// Spec: QC-11, QC-53.
 #[test]
-fn nobody_is_counted_on_before_commits_wait() {
+fn standby_is_not_synchronous_until_commits_wait() {
     let Some(cluster) = Cluster::start_all(Spec::steady()) else { return };
     let leader = cluster.wait_settled(30);
     let frozen = process_of(&cluster, leader, "checkpointer");
@@ -63,7 +63,7 @@ fn nobody_is_counted_on_before_commits_wait() {
 /// Neither a daemon restart nor a reload changes `synchronous_standby_names`. When synchronous mode
 /// is turned off, the operator's value is restored and the synchronous set is empty.
 #[test]
-fn a_daemon_that_comes_back_leaves_commits_waiting() {
+fn daemon_restart_keeps_synchronous_standby_names() {
     // Allow time for a slow daemon start, because without a daemon the guard stops PostgreSQL.
     let Some(mut cluster) = Cluster::start_all(Spec { ttl_s: 30, ..Spec::default() }) else {
         return;
@@ -99,7 +99,7 @@ fn a_daemon_that_comes_back_leaves_commits_waiting() {
 /// set and may still become leader. Turning the mode off releases the wait.
 /// Spec: QC-20.
 #[test]
-fn switched_off_nobody_waits() {
+fn disabling_synchronous_mode_unblocks_commits() {
     let Some(mut cluster) = Cluster::start_all(Spec { nodes: 2, ..Spec::steady() }) else { return };
     let leader = cluster.wait_settled(30);
     let strict = json!({"synchronous_mode": true, "synchronous_mode_strict": true});
@@ -130,7 +130,7 @@ fn switched_off_nobody_waits() {
 /// distinguished from another copy. It gets a new ID when Surus starts it or adopts it while it is
 /// running.
 #[test]
-fn a_copy_without_a_number_gets_one_and_is_counted_on_again() {
+fn standby_without_copy_id_gets_one_and_becomes_synchronous() {
     let Some(mut cluster) = Cluster::start_all(Spec::steady()) else { return };
     let leader = cluster.wait_settled(30);
     let standby = cluster.others(leader)[0];
@@ -162,7 +162,7 @@ fn another_number(cluster: &Cluster, leader: usize, file: &Path, known: &str) ->
 /// become leader, although it is reachable.
 /// Spec: QC-30, QC-39, QC-55.
 #[test]
-fn any_standby_confirms_and_the_furthest_takes_over() {
+fn quorum_commit_fails_over_to_most_advanced_standby() {
     let file = json!({"bootstrap": {"dcs": {"synchronous_mode": "quorum"}}});
     let Some(mut cluster) = Cluster::start_all(Spec { file, ..Spec::default() }) else { return };
     let leader = cluster.wait_settled(30);
@@ -202,7 +202,7 @@ fn any_standby_confirms_and_the_furthest_takes_over() {
 /// therefore recovers if the new leader is also lost and only the former one returns.
 /// Spec: QC-14, QC-22.
 #[test]
-fn the_former_leader_returns_when_the_next_one_is_lost_as_well() {
+fn former_leader_takes_over_when_new_leader_is_also_lost() {
     let mode = json!({"synchronous_mode": true, "synchronous_mode_strict": true});
     let spec = Spec { file: json!({"bootstrap": {"dcs": mode}}), ..Spec::default() };
     let Some(mut cluster) = Cluster::plan(spec) else { return };

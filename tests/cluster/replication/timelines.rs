@@ -117,11 +117,11 @@ fn go_on_from(first: u32) {
 
 /// 0000000F.history is followed by 00000010.history.
 #[test]
-fn a_cluster_goes_on_past_its_sixteenth_timeline() {
+fn cluster_continues_past_timeline_16() {
     go_on_from(15);
 }
 
 #[test]
-fn a_cluster_goes_on_past_timeline_256() {
+fn cluster_continues_past_timeline_256() {
     go_on_from(254);
 }

@@ -175,7 +175,7 @@ fn report(what: &str, checks: &[Check], codes: &[u16], watch: &Stopwatch) {
 
 /// Spec: SEC-43.
 #[test]
-fn a_crowd_costs_no_leader_and_no_health_check() {
+fn connection_flood_affects_neither_leader_nor_health_checks() {
     // The `ttl` is shorter than the flood, so a leader that cannot renew its lease during the flood
     // is lost.
     let Some(mut cluster) = Cluster::start_all(Spec { ttl_s: 9, ..Spec::default() }) else {

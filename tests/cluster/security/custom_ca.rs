@@ -53,7 +53,7 @@ fn answer(cluster: &Cluster, by: usize, hello: Hello, keys: &[PrivateKey], pki: 
 /// from another CA.
 /// Spec: SEC-11, SEC-18.
 #[test]
-fn neither_a_certificate_nor_a_key_is_enough_alone() {
+fn peer_needs_both_valid_certificate_and_known_key() {
     let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };
     let [ours, foreign] = ["ours", "foreign"].map(|name| Authority::new(&cluster.root(), name));
     for k in cluster.numbers() {
@@ -87,7 +87,7 @@ fn neither_a_certificate_nor_a_key_is_enough_alone() {
 /// connection.
 /// Spec: SEC-18.
 #[test]
-fn certificates_are_introduced_and_renewed_while_it_takes_writes() {
+fn certificates_are_introduced_and_renewed_under_load() {
     let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
     let (leader, writers) = (cluster.leader(), cluster.writers());
     let ours = Authority::new(&cluster.root(), "ours");

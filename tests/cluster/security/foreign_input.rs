@@ -14,7 +14,7 @@ use crate::provision::origin::tool;
 
 /// Spec: I-15, EX-44.
 #[test]
-fn strangers_are_kept_out() {
+fn garbage_and_unknown_nodes_are_rejected() {
     let spec = Spec { nodes: 5, ..Spec::steady() };
     let Some(mut cluster) = Cluster::plan(spec) else { return };
     let raft = |k: usize| format!("127.0.0.1:{}", cluster.nodes[k].at.raft);
@@ -125,7 +125,7 @@ fn foreign_data(cluster: &Cluster, k: usize) {
 
 /// Spec: I-10, EX-40.
 #[test]
-fn data_of_another_cluster_is_left_alone() {
+fn data_of_another_cluster_is_left_untouched() {
     let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };
     foreign_data(&cluster, 2);
     cluster.start(0);
@@ -155,7 +155,7 @@ fn data_of_another_cluster_is_left_alone() {
 
 /// Spec: I-14.
 #[test]
-fn a_postgresql_of_somebody_else_is_left_alone() {
+fn unmanaged_postgres_is_left_untouched() {
     let Some(mut cluster) = Cluster::plan(Spec { nodes: 1, ..Spec::default() }) else { return };
     foreign_data(&cluster, 0);
     let data = cluster.nodes[0].data().display().to_string();

@@ -17,7 +17,7 @@ use crate::harness::cluster::{Cluster, Spec, wait_until};
 /// PostgreSQL.
 /// Spec: SEC-9.
 #[test]
-fn forged_answers_keep_no_primary_alive() {
+fn forged_renewal_acks_do_not_keep_primary_alive() {
     let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
     let leader = cluster.wait_settled(60);
     let number = |key: &str| cluster.nodes[leader].dump().and_then(|d| d["raft"][key].as_u64());

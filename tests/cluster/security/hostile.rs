@@ -48,7 +48,7 @@ fn looked(account: &Account, root: &Path) -> (String, String) {
 /// bootstrap and a base backup.
 /// Spec: SEC-34.
 #[test]
-fn an_account_without_rights_finds_no_secret_and_no_way_in() {
+fn unprivileged_os_user_finds_no_secret_and_no_access() {
     let Ok(nobody) = Account::by_name("nobody") else { return };
     if !rustix::process::geteuid().is_root() {
         return;
@@ -150,7 +150,7 @@ fn memory(pid: i32) -> u64 {
 /// afterwards.
 /// Spec: SEC-9.
 #[test]
-fn a_member_with_a_good_key_that_floods_costs_no_leader() {
+fn flood_with_valid_member_key_does_not_depose_leader() {
     // The `ttl` is shorter than the flood, so a leader that cannot renew its lease during the flood
     // is lost.
     let Some(mut cluster) = Cluster::start_all(Spec { ttl_s: 9, ..Spec::default() }) else {

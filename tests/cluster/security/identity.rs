@@ -89,7 +89,7 @@ fn takes_the_place(
 
 /// Spec: SEC-9, SEC-11.
 #[test]
-fn the_password_alone_gives_nobody_the_place_of_a_member_that_is_away() {
+fn password_alone_cannot_impersonate_absent_member() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
     let leader = cluster.leader();
     let away = cluster.others(leader)[0];
@@ -107,7 +107,7 @@ fn the_password_alone_gives_nobody_the_place_of_a_member_that_is_away() {
 /// The removed member uses its original key.
 /// Spec: SEC-16.
 #[test]
-fn a_removed_member_does_not_come_back_under_its_old_id() {
+fn removed_member_cannot_rejoin_under_old_id() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
     let leader = cluster.leader();
     let lost = cluster.others(leader)[0];
@@ -125,7 +125,7 @@ fn a_removed_member_does_not_come_back_under_its_old_id() {
 /// announces the address of a member, which must not be treated as gone.
 /// Spec: SEC-9.
 #[test]
-fn nobody_puts_a_member_aside_by_greeting_with_its_address() {
+fn hello_with_member_address_does_not_displace_member() {
     let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
     let leader = cluster.leader();
     let victim = cluster.others(leader)[0];
@@ -154,7 +154,7 @@ fn nobody_puts_a_member_aside_by_greeting_with_its_address() {
 /// a new key too.
 /// Spec: SEC-15.
 #[test]
-fn keys_change_under_load_and_no_connection_is_lost() {
+fn key_rotation_under_load_keeps_connections() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
     let leader = cluster.leader();
     let (other, away) = (cluster.others(leader)[0], cluster.others(leader)[1]);

@@ -27,7 +27,7 @@ fn certificate(at: &Path) -> PathBuf {
 
 /// Spec: SEC-20.
 #[test]
-fn rest_interface_speaks_tls_and_changes_need_a_client_certificate() {
+fn rest_api_uses_tls_and_changes_need_client_certificate() {
     let Some(mut cluster) = Cluster::plan(Spec { nodes: 1, ..Spec::default() }) else { return };
     let cert = certificate(&cluster.root());
     cluster.give_away(&cert);
@@ -79,7 +79,7 @@ fn rest_interface_speaks_tls_and_changes_need_a_client_certificate() {
 /// address.
 /// Spec: SEC-21, SEC-28.
 #[test]
-fn no_password_of_the_rest_interface_travels_in_clear() {
+fn rest_password_is_never_sent_in_clear_text() {
     let login = json!({"username": "admin", "password": "rest-geheim"});
     let file = json!({"restapi": {"authentication": login}});
     let Some(mut cluster) = Cluster::plan(Spec { file, ..Spec::default() }) else { return };

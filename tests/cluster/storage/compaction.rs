@@ -65,7 +65,7 @@ fn agree(cluster: &Cluster, last: usize) -> bool {
 /// The entries that the member lacks have been compacted. It receives a snapshot and then takes
 /// over.
 #[test]
-fn a_member_that_was_away_gets_a_snapshot_and_can_lead() {
+fn lagging_member_receives_snapshot_and_can_lead() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
     let first = cluster.wait_settled(30);
     let [away, other] = [0, 1].map(|nth| cluster.others(first)[nth]);

@@ -54,7 +54,7 @@ fn creation_survives(nodes: usize, records: &[&str]) {
 
 /// Spec: I-5, EX-21.
 #[test]
-fn bootstrap_resumes_after_a_crash_at_any_step() {
+fn bootstrap_resumes_after_crash_at_any_step() {
     let states = ["creating", "starting", "creating_roles", "bootstrapped"];
     let records = states.map(|state| format!("bootstrap:{state}"));
     creation_survives(1, &records.each_ref().map(String::as_str));
@@ -62,14 +62,14 @@ fn bootstrap_resumes_after_a_crash_at_any_step() {
 }
 
 #[test]
-fn the_founding_resumes_after_a_crash_at_any_step() {
+fn cluster_init_resumes_after_crash_at_any_step() {
     let states = ["arming", "bootstrapping", "identifying", "publishing", "initialised"];
     let records = states.map(|state| format!("cluster_init:{state}"));
     creation_survives(1, &records.each_ref().map(String::as_str));
 }
 
 #[test]
-fn replica_build_resumes_after_a_crash_at_any_step() {
+fn replica_build_resumes_after_crash_at_any_step() {
     let Some(mut cluster) = Cluster::start_all(Spec::steady()) else { return };
     let writers = cluster.writers();
     let leader = cluster.leader();
@@ -97,7 +97,7 @@ fn replica_build_resumes_after_a_crash_at_any_step() {
 }
 
 #[test]
-fn promote_resumes_after_a_crash_at_any_step() {
+fn promote_resumes_after_crash_at_any_step() {
     // With a shorter `ttl`, the guard would stop a leader whose last commits are not replicated
     // yet.
     let Some(mut cluster) = Cluster::start_all(Spec::steady()) else { return };
@@ -122,7 +122,7 @@ fn promote_resumes_after_a_crash_at_any_step() {
 /// Otherwise the restarted daemon would finish the shutdown and exit with code 0, and its service
 /// manager would leave the node down.
 #[test]
-fn a_stop_is_not_resumed_after_a_crash_at_any_step() {
+fn shutdown_is_not_resumed_after_crash_at_any_step() {
     let Some(mut cluster) = Cluster::plan(Spec { nodes: 1, ..Spec::default() }) else { return };
     for at in ["node:shutting_down", "demote:demoted", "node:giving_up_vote", "node:stopped"] {
         cluster.start_with(0, &[("SURUS_CRASH_AT", at)]);

@@ -45,7 +45,7 @@ const LIFE: [Part; 4] = [Part::Start, Part::Change, Part::Restart, Part::Stop];
 
 /// Promises P2, P6 and P7.
 #[test]
-fn a_cluster_is_created_whichever_call_is_refused() {
+fn bootstrap_survives_any_failed_disk_call() {
     let Some(mut site) = Site::plan(alone(json!({}))) else { return };
     let calls = [site.live(Part::Start, 0, How::Fails)];
     drop(site);
@@ -57,13 +57,13 @@ fn a_cluster_is_created_whichever_call_is_refused() {
 
 /// Promises P2, P6 and P7.
 #[test]
-fn a_node_comes_back_whichever_call_is_refused() {
+fn node_recovers_from_any_failed_disk_call() {
     lives(&CHANGES);
 }
 
 /// Promises P2, P6 and P7.
 #[test]
-fn a_node_comes_back_whatever_it_could_not_open() {
+fn node_recovers_from_any_failed_open() {
     lives(&[How::NoDescriptor]);
 }
 
@@ -84,7 +84,7 @@ fn lives(hows: &[How]) {
 
 /// Injects the failure into the disk of the leader or of its successor. Promises P1, P2 and P7.
 #[test]
-fn a_switchover_loses_nothing_whichever_call_is_refused() {
+fn switchover_loses_nothing_on_any_failed_disk_call() {
     let Some(mut site) = Site::of_three() else { return };
     let calls = site.switch_over(0, (0, How::Fails));
     walk(Some(site), calls, &CHANGES, |site, refused| {

@@ -156,7 +156,7 @@ impl Drop for Machines {
 
 /// Promises P1, P2 and P7.
 #[test]
-fn a_leader_that_lost_its_power_comes_back_as_a_replica() {
+fn leader_rejoins_as_replica_after_power_failure() {
     let Some(mut machines) = Machines::settled() else { return };
     let old = machines.cluster.leader();
     wait_until("a synchronous standby", 30, || synchronous(&machines.cluster, old).len() == 1);
@@ -174,7 +174,7 @@ fn a_leader_that_lost_its_power_comes_back_as_a_replica() {
 
 /// Promises P2, P3 and P7.
 #[test]
-fn all_three_without_power_are_the_same_cluster_again() {
+fn cluster_survives_power_failure_of_all_nodes() {
     in_time(&SEEDS).iter().for_each(|seed| all_lose_power(*seed));
 }
 
@@ -206,7 +206,7 @@ fn all_lose_power(seed: u64) {
 /// Each step's writes must be durable before the next step's record is. Otherwise lost data would
 /// be treated as never written, and a partial cluster as complete. Promises P3 and P6.
 #[test]
-fn a_creation_goes_on_after_a_power_cut_at_any_record() {
+fn bootstrap_resumes_after_power_failure_at_any_record() {
     in_time(&CREATION).iter().for_each(|(record, is_whole)| creation_is_cut(record, *is_whole));
 }
 
@@ -240,7 +240,7 @@ fn identifier_on_disk(node: &Node) -> Option<String> {
 
 /// Promises P2 and P6.
 #[test]
-fn a_copy_goes_on_after_a_power_cut_at_any_record() {
+fn replica_build_resumes_after_power_failure_at_any_record() {
     let Some(mut machines) = Machines::settled() else { return };
     let writers = machines.cluster.writers();
     let leader = machines.cluster.leader();
@@ -261,7 +261,7 @@ fn a_copy_goes_on_after_a_power_cut_at_any_record() {
 /// The leader loses power, and the other nodes lose power while one of them is being promoted.
 /// Promises P1, P2 and P6.
 #[test]
-fn a_promotion_goes_on_after_a_power_cut_at_any_record() {
+fn promotion_resumes_after_power_failure_at_any_record() {
     let Some(mut machines) = Machines::settled() else { return };
     let writers = machines.cluster.writers();
     for state in ["arming", "promoting", "recording", "promoted"] {

@@ -12,7 +12,7 @@ const STILL_MAX: Duration = Duration::from_secs(3);
 
 /// Renewing the lease needs no disk, so writes continue. The Raft log advances without this node.
 #[test]
-fn a_stuck_disk_costs_no_write_and_the_log_goes_on() {
+fn hung_state_disk_interrupts_neither_writes_nor_raft() {
     let spec = Spec::default();
     let ttl = Duration::from_secs(spec.ttl_s.into());
     let Some(mut cluster) = Cluster::plan(spec) else { return };

@@ -52,7 +52,7 @@ fn caught(report: &Report, kind: &str) {
 }
 
 #[test]
-fn a_sound_history_has_nothing_to_complain_about() {
+fn valid_history_has_no_violations() {
     for mode in [Mode::Sync, Mode::Async { lag_max: 100 }] {
         let report = check(&history(), &held(), rules(mode));
         assert!(report.violations.is_empty(), "{report}");
@@ -63,7 +63,7 @@ fn a_sound_history_has_nothing_to_complain_about() {
 }
 
 #[test]
-fn a_lost_write_is_reported() {
+fn lost_write_is_reported() {
     let mut held = held();
     held.set.retain(|(_, seq, _)| *seq != 10);
     let report = check(&history(), &held, rules(Mode::Sync));
@@ -73,7 +73,7 @@ fn a_lost_write_is_reported() {
 }
 
 #[test]
-fn in_asynchronous_mode_the_last_writes_may_be_lost_and_no_others() {
+fn async_mode_allows_losing_only_last_writes() {
     let cut = |keep: u64, end: u64| {
         let mut held = held();
         held.set.retain(|(_, seq, _)| *seq <= keep || *seq > 10);
@@ -103,7 +103,7 @@ fn in_asynchronous_mode_the_last_writes_may_be_lost_and_no_others() {
 }
 
 #[test]
-fn a_doubled_write_is_reported() {
+fn duplicated_write_is_reported() {
     let mut held = held();
     held.set.push((7, 4, 21));
     caught(&check(&history(), &held, rules(Mode::Sync)), "doubled");
@@ -116,7 +116,7 @@ fn a_doubled_write_is_reported() {
 }
 
 #[test]
-fn a_reordered_write_is_reported() {
+fn reordered_write_is_reported() {
     let mut held = held();
     (held.set[3].2, held.set[4].2) = (5, 4);
     caught(&check(&history(), &held, rules(Mode::Sync)), "reordered");
@@ -140,7 +140,7 @@ fn two_writers_are_reported() {
 }
 
 #[test]
-fn reads_that_go_back_are_reported() {
+fn stale_reads_are_reported() {
     let mut history = history();
     let stale = Act::ReadRegister { version: 6, stamp: 6 };
     history.push(entry(9, 0, 1500, stale));
@@ -152,13 +152,13 @@ fn reads_that_go_back_are_reported() {
 }
 
 #[test]
-fn a_silent_change_of_timeline_is_reported() {
+fn timeline_missing_from_history_is_reported() {
     let held = Final { reported: Vec::new(), ..held() };
     assert_eq!(check(&history(), &held, rules(Mode::Sync)).silent, [1]);
 }
 
 #[test]
-fn pauses_are_added_up() {
+fn write_gaps_are_summed() {
     let mut history = history();
     history.retain(|e| e.sent < 500 * MS || e.sent > 1_500 * MS);
     let report = check(&history, &held(), rules(Mode::Async { lag_max: 1 }));

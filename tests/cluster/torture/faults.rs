@@ -161,7 +161,7 @@ pub fn longest_ttl_s(steps: &[Step], usual_s: u32) -> u32 {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_faults() {
+fn same_seed_generates_same_faults() {
     let told = |seed| -> Vec<String> {
         schedule(seed, 3, 3000, 600_000).iter().map(|s| format!("{} {s}", s.at_ms)).collect()
     };
@@ -174,7 +174,7 @@ fn the_same_seed_gives_the_same_faults() {
 }
 
 #[test]
-fn timings_go_up_and_down_and_the_longest_ttl_is_known() {
+fn timing_changes_vary_and_longest_ttl_is_computed() {
     let all: Vec<(u32, u32)> = (0..21).map(timings_s).collect();
     assert!(all.contains(&(2, 1)) && all.contains(&(8, 1)) && all.contains(&(8, 3)), "{all:?}");
     let step = |fault, ms| Step { at_ms: 0, fault, target: Target::Leader, ms };

@@ -362,7 +362,7 @@ fn judged(settings: &Settings) {
 /// A short run for the regular test suite. This seed gives eleven faults of ten kinds, mostly on
 /// the leader, which is lost more than once.
 #[test]
-fn half_a_minute_of_torture_breaks_no_promise() {
+fn short_torture_run_has_no_violations() {
     judged(&Settings { seconds: 30, nodes: 3, mode: SynchronousMode::Off, seed: 2397 });
 }
 
@@ -370,13 +370,13 @@ fn half_a_minute_of_torture_breaks_no_promise() {
 /// scripts/torture.
 #[test]
 #[ignore = "run by scripts/torture, which sets the duration"]
-fn torture_as_told() {
+fn torture_with_settings_from_environment() {
     let told = std::env::var("SURUS_TORTURE").unwrap_or_default();
     judged(&Settings::parse(&told).unwrap_or_else(|why| panic!("SURUS_TORTURE: {why}")));
 }
 
 #[test]
-fn mistakes_in_settings_are_named() {
+fn invalid_settings_are_named_in_error() {
     let settings =
         Settings::parse("minutes=2 mode=sync nodes=5 seed=9").expect("the settings are valid");
     assert_eq!((settings.seconds, settings.nodes, settings.seed), (120, 5, 9));
@@ -388,7 +388,7 @@ fn mistakes_in_settings_are_named() {
 /// Both synchronous modes must keep every acknowledged commit, because it waited for one standby or
 /// for any of several.
 #[test]
-fn each_mode_runs_as_it_is_called_and_is_judged_by_its_promise() {
+fn each_mode_selects_matching_config_and_checker_rules() {
     for (word, shown, judge) in [
         ("async", json!(false), Mode::Async { lag_max: LAG_MAX }),
         ("sync", json!(true), Mode::Sync),

@@ -55,7 +55,7 @@ impl WallClocks {
 }
 
 #[test]
-fn a_clock_jumps_under_a_running_process() {
+fn clock_jumps_under_running_process() {
     let dir = tempfile::tempdir().expect("a directory");
     let clocks = WallClocks::make(2, dir.path()).expect("a C compiler is installed");
     let words = clocks.prefix(1);

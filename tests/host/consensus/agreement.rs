@@ -82,7 +82,7 @@ async fn agreed(node: Rc<NodeContext>, ttl_s: u64) {
 }
 
 #[actix::test]
-async fn three_nodes_found_a_cluster_and_hear_of_each_other() {
+async fn three_nodes_form_cluster_and_exchange_facts() {
     let dir = tempfile::tempdir().expect("a directory");
     let raft = free_ports(3);
     let mut nodes = Vec::new();
@@ -109,7 +109,7 @@ async fn three_nodes_found_a_cluster_and_hear_of_each_other() {
 
 /// Otherwise a leader would continue as if the cluster had recorded its action.
 #[actix::test]
-async fn a_command_that_the_log_refuses_is_an_error() {
+async fn rejected_command_is_an_error() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = node(dir.path(), 0, &free_ports(1)).await;
     let (system_identifier, config) = (String::from("7"), json!({}));
@@ -122,7 +122,7 @@ async fn a_command_that_the_log_refuses_is_an_error() {
 /// Otherwise a cluster that was just created, or whose restore took an hour, would be abandoned
 /// because of an arbiter change.
 #[actix::test]
-async fn a_command_is_proposed_until_an_arbiter_takes_it() {
+async fn proposal_is_retried_until_arbiter_accepts_it() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = node(dir.path(), 0, &free_ports(2)).await;
     let command = Command::PatchConfig { patch: json!({"ttl": 20}) };
@@ -132,7 +132,7 @@ async fn a_command_is_proposed_until_an_arbiter_takes_it() {
 
 /// Otherwise a client that reads immediately after the response would get the old configuration.
 #[actix::test]
-async fn a_change_is_shown_before_it_is_answered() {
+async fn change_is_published_before_response() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = node(dir.path(), 0, &free_ports(1)).await;
     let applied = || node.view().cluster.applied;
@@ -146,7 +146,7 @@ async fn a_change_is_shown_before_it_is_answered() {
 /// Otherwise the other members would use the old address, and would reject the node once they
 /// require a certificate.
 #[actix::test]
-async fn the_others_are_shown_what_a_reload_has_changed() {
+async fn reload_publishes_changed_address_and_certificate() {
     let dir = tempfile::tempdir().expect("a directory");
     let nodes = [node(dir.path(), 0, &free_ports(1)).await];
     until("a member", &nodes, |view| !view.cluster.members.is_empty()).await;
@@ -170,7 +170,7 @@ async fn the_others_are_shown_what_a_reload_has_changed() {
 /// Otherwise a node with the old, possibly compromised password would be admitted until the next
 /// restart.
 #[actix::test]
-async fn a_password_that_a_reload_brings_is_asked_for_at_once() {
+async fn reloaded_raft_password_applies_immediately() {
     let dir = tempfile::tempdir().expect("a directory");
     let (path, mut file) = (dir.path().join("n0.yml"), witness(dir.path(), 0, &free_ports(1)));
     file["raft"]["password"] = "that of before".into();
@@ -193,7 +193,7 @@ async fn a_password_that_a_reload_brings_is_asked_for_at_once() {
 /// Otherwise a member that was down during the key change would reject this node, and soon the
 /// other members would too.
 #[actix::test]
-async fn a_node_with_another_key_still_proves_the_old_one() {
+async fn rekeyed_node_still_authenticates_with_old_key() {
     let dir = tempfile::tempdir().expect("a directory");
     let nodes = [node(dir.path(), 0, &free_ports(1)).await];
     let is_named = |view: &View| view.cluster.members.values().any(|member| member.key.is_some());

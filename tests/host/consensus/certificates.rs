@@ -67,7 +67,7 @@ async fn is_lost(node: &mut Node) -> bool {
 /// connections.
 /// Spec: SEC-18.
 #[tokio::test]
-async fn a_member_needs_its_key_and_its_certificate() {
+async fn member_needs_both_key_and_certificate() {
     let place = Place::new();
     let cases = [
         (2, Pki::default(), "node2 presented no certificate, but raft.tls.cafile requires one"),
@@ -99,7 +99,7 @@ async fn a_member_needs_its_key_and_its_certificate() {
 /// certificate closes no connection.
 /// Spec: SEC-18.
 #[tokio::test]
-async fn connections_that_stand_are_judged_by_other_authorities() {
+async fn open_connections_are_revalidated_when_ca_changes() {
     let place = Place::new();
     let mut member = node(1, 1, Pki::default()).await;
     let other = node(2, 2, place.pki(2, &place.ours, false)).await;
@@ -119,7 +119,7 @@ async fn connections_that_stand_are_judged_by_other_authorities() {
 
 /// Spec: SEC-12, SEC-18.
 #[tokio::test]
-async fn a_token_does_not_take_the_place_of_a_certificate() {
+async fn token_does_not_replace_certificate() {
     let place = Place::new();
     let member = member(&log_with(|_| {})).await;
     member.peers.set_pki(place.pki(1, &place.ours, true));
@@ -132,7 +132,7 @@ async fn a_token_does_not_take_the_place_of_a_certificate() {
 
 /// Spec: SEC-18.
 #[test]
-fn a_file_that_cannot_be_used_is_told_with_its_line() {
+fn unusable_certificate_file_is_reported_with_line() {
     let place = Place::new();
     let pair = place.ours.sign("node", "URI:surus:batman/node1", KINDS[0]);
     let (dir, file) = (place.dir.path().display(), place.dir.path().join("surus.yml"));

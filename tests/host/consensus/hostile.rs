@@ -15,7 +15,7 @@ async fn member(id: u64) -> Node {
 
 /// Spec: SEC-9, SEC-44.
 #[tokio::test]
-async fn a_member_that_connects_again_and_again_keeps_no_other_out() {
+async fn connection_flood_from_member_does_not_block_others() {
     let mut node = member(1).await;
     let mut crowd = vec![member(2).await];
     // Addresses that the node dials have reserved connection slots.
@@ -38,7 +38,7 @@ async fn a_member_that_connects_again_and_again_keeps_no_other_out() {
 /// Every handshake costs time and memory, because it is validated, passed to consensus and stored.
 /// Spec: SEC-44.
 #[tokio::test]
-async fn a_greeting_that_grows_ends_its_connection() {
+async fn oversized_handshake_closes_connection() {
     let (node, mut other) = (member(1).await, member(2).await);
     other.peers.set_targets(vec![node.addr.clone()]);
     other.expect_up().await;

@@ -49,7 +49,7 @@ pub async fn turned_away(node: &mut Node) -> String {
 /// outgoing and incoming connections.
 /// Spec: SEC-9, SEC-11.
 #[tokio::test]
-async fn another_key_under_a_members_id_is_refused_on_both_sides() {
+async fn wrong_key_for_member_id_is_rejected_on_both_sides() {
     let both = format!("has the key {}, not {}", public(2), public(9));
     for (seeds, wanted) in [(&[9][..], &*both), (&[], "presents no key")] {
         for dials in [true, false] {
@@ -67,7 +67,7 @@ async fn another_key_under_a_members_id_is_refused_on_both_sides() {
 /// A machine was cloned together with its `raft.data_dir`. A node that only claims the same ID in
 /// its handshake must not halt this node.
 #[tokio::test]
-async fn a_node_with_our_id_is_a_copy_where_it_has_our_key() {
+async fn same_id_is_a_clone_only_with_same_key() {
     for (seed, is_copy) in [(1, true), (9, false)] {
         let theirs = node_with(Hello { name: "copy".into(), ..hello(1) }, None, 0).await;
         theirs.peers.set_keys(keys(&[seed]));
@@ -101,7 +101,7 @@ async fn left_behind_by(other: &Node) -> Option<u64> {
 /// key or from a node that has only the password.
 /// Spec: SEC-9.
 #[tokio::test]
-async fn left_behind_names_a_member_only_by_its_key() {
+async fn left_behind_claim_names_member_only_with_its_key() {
     for (id, proved) in [(2, Some(2)), (3, None)] {
         let theirs = Hello { cluster_id: Some("c+1.2".into()), cluster_epoch: 1, ..hello(id) };
         let theirs = node_with(theirs, None, 0).await;
@@ -114,7 +114,7 @@ async fn left_behind_names_a_member_only_by_its_key() {
 /// signed. The signature is useless without that key.
 /// Spec: CON-14, SEC-9.
 #[tokio::test]
-async fn a_cluster_that_was_restored_is_believed_by_the_key_of_its_snapshot() {
+async fn restored_cluster_authenticates_with_snapshot_key() {
     for (signer, has_key, proved) in [(2, true, Some(2)), (9, true, None), (2, false, None)] {
         let drawn = keys(&[signer]).draw_snapshot_key("c").expect("key generation succeeds");
         let theirs = Hello {
@@ -133,7 +133,7 @@ async fn a_cluster_that_was_restored_is_believed_by_the_key_of_its_snapshot() {
 
 /// Spec: SEC-16.
 #[tokio::test]
-async fn the_connections_of_a_removed_member_end_at_once() {
+async fn removed_member_is_disconnected_immediately() {
     let (mut member, mut removed) = (node(1, &[1]).await, node(2, &[2]).await);
     let mut state = log(&[(1, 1), (2, 2)]);
     member.peers.set_known_keys(state.known_keys());
@@ -156,7 +156,7 @@ async fn the_connections_of_a_removed_member_end_at_once() {
 /// No peer loses its connection, whether it already knows the new key or still knows the old one.
 /// Spec: SEC-15.
 #[tokio::test]
-async fn a_key_changes_while_its_connections_stand() {
+async fn key_rotation_keeps_connections_open() {
     let (mut member, mut changing) = (node(1, &[1]).await, node(2, &[2]).await);
     member.peers.set_known_keys(log(&[(1, 1), (2, 2)]).known_keys());
     member.peers.set_targets(vec![changing.addr.clone()]);
@@ -185,7 +185,7 @@ async fn a_key_changes_while_its_connections_stand() {
 
 /// Every handshake on a connection is validated like the first one.
 #[tokio::test]
-async fn another_key_on_a_connection_that_stands_ends_it() {
+async fn unknown_key_on_open_connection_closes_it() {
     let (mut member, other) = (node(1, &[1]).await, node(2, &[2]).await);
     member.peers.set_known_keys(log(&[(1, 1), (2, 2)]).known_keys());
     member.peers.set_targets(vec![other.addr.clone()]);
@@ -196,7 +196,7 @@ async fn another_key_on_a_connection_that_stands_ends_it() {
 
 /// Spec: SEC-11, SEC-44.
 #[tokio::test]
-async fn a_crowd_with_other_keys_does_not_shut_out_a_member() {
+async fn flood_with_wrong_keys_does_not_block_member() {
     let member = node(1, &[1]).await;
     member.peers.set_known_keys(log(&[(1, 1), (2, 2)]).known_keys());
     let mut crowd = Vec::new();

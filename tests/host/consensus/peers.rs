@@ -91,7 +91,7 @@ impl Node {
 }
 
 #[tokio::test]
-async fn frames_travel_both_ways_and_in_order() {
+async fn frames_are_delivered_both_ways_in_order() {
     let (mut a, mut b) = (node(1).await, node(2).await);
     assert!(!a.peers.send(&b.addr, Frame::Raft(vec![0])), "no target yet");
     a.peers.set_targets(vec![b.addr.clone()]);
@@ -111,7 +111,7 @@ async fn frames_travel_both_ways_and_in_order() {
 }
 
 #[tokio::test]
-async fn a_closed_connection_is_reported_at_once_and_dialled_again() {
+async fn closed_connection_is_reported_immediately_and_redialed() {
     let (mut a, mut b) = (node(1).await, node(2).await);
     a.peers.set_targets(vec![b.addr.clone()]);
     a.expect_up().await;
@@ -132,7 +132,7 @@ async fn a_closed_connection_is_reported_at_once_and_dialled_again() {
 /// would be sent to the peer for up to two seconds after each broken connection, and a leader's
 /// lease could expire in that time.
 #[tokio::test]
-async fn a_peer_that_was_there_for_a_second_is_dialled_at_once() {
+async fn backoff_resets_after_one_second_connected() {
     let (mut a, port) = (node(1).await, free_ports(1)[0]);
     a.peers.set_targets(vec![local(port)]);
     sleep(Duration::from_millis(900)).await;
@@ -150,7 +150,7 @@ async fn a_peer_that_was_there_for_a_second_is_dialled_at_once() {
 /// A partner may be configured under a different name than the one in its handshake. Both addresses
 /// are dialed.
 #[tokio::test]
-async fn a_peer_is_down_when_its_last_connection_is() {
+async fn peer_is_down_only_after_last_connection_closes() {
     let (mut a, b) = (node(1).await, node(2).await);
     let alias = HostPort { host: "localhost".into(), port: b.addr.port };
     a.peers.set_targets(vec![b.addr.clone(), alias.clone()]);
@@ -167,7 +167,7 @@ async fn a_peer_is_down_when_its_last_connection_is() {
 
 /// The reconnect backoff grew while the peers were down. An incoming handshake cancels it.
 #[tokio::test]
-async fn peers_that_greet_are_dialled_at_once() {
+async fn incoming_handshake_triggers_immediate_dial() {
     let mut a = node(1).await;
     let mut away = Vec::new();
     for id in 2..8 {
@@ -191,7 +191,7 @@ async fn peers_that_greet_are_dialled_at_once() {
 }
 
 #[tokio::test]
-async fn a_changed_greeting_is_told_and_judged() {
+async fn changed_handshake_is_reported_and_validated() {
     let (mut a, mut b) = (node(1).await, node(2).await);
     a.peers.set_targets(vec![b.addr.clone()]);
     a.expect_up().await;
@@ -212,7 +212,7 @@ async fn a_changed_greeting_is_told_and_judged() {
 
 /// Otherwise its later messages would be attributed to another member.
 #[tokio::test]
-async fn a_peer_that_greets_anew_as_another_is_dropped() {
+async fn peer_that_changes_its_id_is_disconnected() {
     let (mut a, b) = (node(1).await, node(2).await);
     a.peers.set_targets(vec![b.addr.clone()]);
     a.expect_up().await;
@@ -229,7 +229,7 @@ async fn refusal(dialler: (Hello, Option<&str>), acceptor: (Hello, Option<&str>)
 }
 
 #[tokio::test]
-async fn strangers_are_refused_with_a_sentence_on_both_sides() {
+async fn incompatible_peer_is_rejected_with_reason_on_both_sides() {
     let founded = |id: &str, epoch, raft_id| Hello {
         cluster_id: Some(id.into()),
         cluster_epoch: epoch,
@@ -255,7 +255,7 @@ async fn strangers_are_refused_with_a_sentence_on_both_sides() {
 /// A founder must not mistake a partner that rejects it for an absent partner, or mistake itself
 /// for a partner.
 #[tokio::test]
-async fn a_partner_that_refuses_is_told_from_this_node_itself() {
+async fn rejecting_partner_is_distinguished_from_self() {
     for (id, password, wanted) in [(2, "y", true), (1, "x", false)] {
         let mut a = node_with(hello(1), Some("x"), 0).await;
         let b = node_with(hello(id), Some(password), 0).await;
@@ -276,7 +276,7 @@ pub fn wire(kind: u8, payload: &[u8]) -> Vec<u8> {
 
 /// `surus validate` accepts `*:2380` and `:2380`, so the daemon must start with them too.
 #[tokio::test]
-async fn a_node_listens_on_every_address() {
+async fn wildcard_host_listens_on_all_addresses() {
     let every = HostPort { host: "*".into(), port: 0 };
     let (peers, _events) =
         Peers::spawn(&every, hello(1), Access::Loopback).await.expect("the listener binds");
@@ -285,7 +285,7 @@ async fn a_node_listens_on_every_address() {
 }
 
 #[tokio::test]
-async fn a_peer_that_does_not_read_costs_a_bounded_amount() {
+async fn send_queue_to_non_reading_peer_is_bounded() {
     let (mut a, b) = (node(1).await, node(2).await);
     a.peers.set_targets(vec![b.addr.clone()]);
     a.expect_up().await;

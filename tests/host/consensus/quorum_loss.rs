@@ -87,7 +87,7 @@ fn write_store(state_dir: &Path) {
 }
 
 #[test]
-fn the_survivors_log_becomes_a_cluster_of_one() {
+fn recovery_makes_survivor_the_only_voter() {
     let dir = tempfile::tempdir().expect("a directory");
     assert!(prepare(dir.path()).is_err_and(|why| why.says("no Raft log")));
     assert!(!dir.path().join("log").exists(), "a failed prepare creates no files");
@@ -131,7 +131,7 @@ fn the_survivors_log_becomes_a_cluster_of_one() {
 }
 
 #[test]
-fn who_was_never_in_a_cluster_has_nothing_to_recover() {
+fn node_that_never_joined_cannot_be_recovered() {
     let dir = tempfile::tempdir().expect("a directory");
     let (mut log, _) = SledLog::open(&dir.path().join("log")).expect("a new log");
     log.write_identity(&Identity { raft_id: 7, ..Identity::default() }).expect("written");
@@ -142,7 +142,7 @@ fn who_was_never_in_a_cluster_has_nothing_to_recover() {
 /// If no member responds, such a log is all that remains. Its last entries are not in any Raft
 /// snapshot yet.
 #[test]
-fn the_state_of_a_stopped_node_is_saved_whole_and_with_a_key() {
+fn snapshot_of_stopped_node_is_complete_and_has_key() {
     let place = tempfile::tempdir().expect("a directory");
     write_store(&place.path().join("state"));
     let file = place.path().join("saved.json");

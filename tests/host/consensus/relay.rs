@@ -70,7 +70,7 @@ async fn frames(node: &mut Node) -> Vec<Frame> {
 /// The handshake is forwarded unchanged. Afterwards a bit is flipped or a frame is injected.
 /// Spec: SEC-7, SEC-10.
 #[tokio::test]
-async fn bytes_changed_on_the_way_reach_no_node() {
+async fn tampered_bytes_are_never_delivered() {
     let forged = wire(5, b"forged");
     let changes: [Forgery; 3] = [
         |mut bytes, _| {
@@ -106,7 +106,7 @@ async fn bytes_changed_on_the_way_reach_no_node() {
 /// Both nodes speak TLS with the relay, which forwards all of their traffic.
 /// Spec: SEC-10.
 #[tokio::test]
-async fn who_terminates_tls_between_two_nodes_is_refused() {
+async fn tls_terminating_relay_is_rejected() {
     let mut a = node_with(hello(1), PASSWORD, 0).await;
     let mut b = node_with(hello(2), PASSWORD, 0).await;
     let (listener, between, to) = listen(&b).await;
@@ -130,7 +130,7 @@ async fn who_terminates_tls_between_two_nodes_is_refused() {
 
 /// Spec: SEC-10.
 #[tokio::test]
-async fn a_recorded_handshake_opens_nothing() {
+async fn replayed_handshake_is_rejected() {
     let mut a = node_with(hello(1), PASSWORD, 0).await;
     let mut b = node_with(hello(2), PASSWORD, 0).await;
     let record = Arc::new(Mutex::new(Vec::new()));
@@ -153,7 +153,7 @@ async fn a_recorded_handshake_opens_nothing() {
 /// The relay blocks TLS. In the later cases it also removes the TLS flag from the handshakes.
 /// Spec: SEC-10, SEC-17.
 #[tokio::test]
-async fn two_nodes_with_tls_are_not_brought_back_to_plain_text() {
+async fn tls_nodes_cannot_be_downgraded_to_plain_text() {
     let is_tls = |bytes: &[u8]| bytes.first() == Some(&0x16);
     let blocked: Change = Arc::new(move |bytes| if is_tls(&bytes) { vec![] } else { bytes });
     let blanked: Change = Arc::new(move |bytes| match is_tls(&bytes) {
@@ -195,7 +195,7 @@ async fn greet_in_plain_text(socket: &mut TcpStream, id: u64) {
 /// During a rolling upgrade, pre-TLS nodes both dial and are dialed.
 /// Spec: SEC-17.
 #[tokio::test]
-async fn nodes_before_tls_are_talked_to_in_plain_text() {
+async fn pre_tls_nodes_connect_in_plain_text() {
     let mut a = node_with(hello(1), None, 0).await;
     let mut old = TcpStream::connect((a.addr.host.as_str(), a.addr.port)).await.expect("open");
     greet_in_plain_text(&mut old, 2).await;

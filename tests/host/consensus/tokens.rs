@@ -51,7 +51,7 @@ pub async fn joiner(token: Option<JoinToken>) -> Node {
 
 /// Spec: SEC-12.
 #[tokio::test]
-async fn a_token_lets_in_a_node_without_the_password_in_both_directions() {
+async fn token_admits_node_without_password_in_both_directions() {
     let mut member = member(&log_with(|_| {})).await;
     let mut joiner = joiner(Some(token(7))).await;
     joiner.peers.set_targets(vec![member.addr.clone()]);
@@ -78,7 +78,7 @@ async fn a_token_lets_in_a_node_without_the_password_in_both_directions() {
 
 /// Spec: SEC-12, SEC-14.
 #[tokio::test]
-async fn each_token_that_does_not_count_is_refused_with_its_reason() {
+async fn invalid_token_is_rejected_with_reason() {
     type Change = fn(&mut IssuedToken);
     let cases: [(Change, &str); 5] = [
         (|token| token.until_s = 1000, "expired at 1970-01-01T00:16:40Z"),
@@ -101,7 +101,7 @@ async fn each_token_that_does_not_count_is_refused_with_its_reason() {
 /// or to a relay in between.
 /// Spec: SEC-12.
 #[tokio::test]
-async fn a_joining_node_greets_only_members() {
+async fn joining_node_sends_hello_only_to_members() {
     let mut other = member(&log_with(|_| {})).await;
     other.peers.set_keys(keys(&[9]));
     let mut joiner = joiner(Some(token(7))).await;
@@ -125,7 +125,7 @@ async fn a_joining_node_greets_only_members() {
 
 /// Spec: SEC-12.
 #[tokio::test]
-async fn a_token_of_a_cluster_with_another_scope_names_both() {
+async fn token_for_another_scope_is_rejected_with_both_scopes() {
     let member = member(&log_with(|_| {})).await;
     let mut joiner = joiner(Some(token(7))).await;
     let scope = String::from("/service/robin");
@@ -141,7 +141,7 @@ async fn a_token_of_a_cluster_with_another_scope_names_both() {
 /// Without a token or the password, only members recorded in the Raft log are admitted.
 /// Spec: SEC-11, SEC-12.
 #[tokio::test]
-async fn members_know_each_other_by_their_keys_alone() {
+async fn members_authenticate_by_key_alone() {
     let state = log(&[(1, 1), (2, 2)]);
     let mut member = member(&state).await;
     let (mut joined, mut outsider) = (joiner(None).await, joiner(None).await);
@@ -159,7 +159,7 @@ async fn members_know_each_other_by_their_keys_alone() {
 /// If a peer closes the connection during the TLS handshake, it is redialed in plain text, like a
 /// node of an older version.
 #[tokio::test]
-async fn a_joining_node_says_nothing_in_plain_text() {
+async fn joining_node_sends_nothing_in_plain_text() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind the listener");
     let joiner = joiner(Some(token(7))).await;
     joiner
@@ -176,7 +176,7 @@ async fn a_joining_node_says_nothing_in_plain_text() {
 
 /// The key that a member had when the token was issued may have been compromised since.
 #[tokio::test]
-async fn a_node_that_has_joined_goes_by_the_log_alone() {
+async fn joined_node_trusts_only_keys_in_raft_log() {
     let joined = joiner(Some(token(7))).await;
     joined.peers.set_known_keys(log(&[(1, 3), (2, 2)]).known_keys());
     let mut other = node_with(hello(9), None, 0).await;
@@ -193,7 +193,7 @@ async fn a_node_that_has_joined_goes_by_the_log_alone() {
 
 /// The node is not a member, and a member that believed its later cluster epoch would exit.
 #[tokio::test]
-async fn a_node_with_a_token_alone_leaves_no_member_behind() {
+async fn token_only_node_cannot_mark_member_as_left_behind() {
     let mut member = member(&log_with(|_| {})).await;
     member.peers.set_hello(Hello { cluster_id: Some("c".into()), ..hello(1) });
     let joiner = joiner(Some(token(7))).await;

@@ -46,7 +46,7 @@ fn arm_for(guard: &Guard, lease_ms: u64) {
 }
 
 #[tokio::test]
-async fn nothing_commits_half_a_second_after_the_deadline() {
+async fn nothing_commits_500_ms_after_deadline() {
     if !is_installed() {
         return;
     }
@@ -96,7 +96,7 @@ fn is_killed(pid: u32) -> bool {
 }
 
 #[tokio::test]
-async fn a_server_that_hears_no_signal_is_killed() {
+async fn guard_kills_server_that_ignores_signals() {
     if !is_installed() {
         return;
     }
@@ -120,7 +120,7 @@ async fn a_server_that_hears_no_signal_is_killed() {
 }
 
 #[tokio::test]
-async fn a_server_that_starts_under_a_passed_deadline_is_killed() {
+async fn guard_kills_server_started_after_deadline() {
     if !is_installed() {
         return;
     }
@@ -208,7 +208,7 @@ fn guard_pid(home: &Home) -> u32 {
 }
 
 #[tokio::test]
-async fn a_daemon_that_comes_back_in_time_finds_postgresql_untouched() {
+async fn daemon_restart_before_deadline_leaves_postgres_running() {
     if !is_installed() {
         return;
     }
@@ -234,7 +234,7 @@ async fn a_daemon_that_comes_back_in_time_finds_postgresql_untouched() {
 }
 
 #[tokio::test]
-async fn a_daemon_that_freezes_or_does_not_come_back_loses_postgresql() {
+async fn guard_fences_postgres_when_daemon_freezes_or_dies() {
     if !is_installed() {
         return;
     }
@@ -266,7 +266,7 @@ async fn a_daemon_that_freezes_or_does_not_come_back_loses_postgresql() {
 }
 
 #[tokio::test]
-async fn a_guard_without_daemon_and_grant_ends_by_itself() {
+async fn unarmed_guard_exits_with_its_daemon() {
     let home = Home::new();
     let mut daemon = start_daemon(&home, false).await;
     let pid = guard_pid(&home);
@@ -285,7 +285,7 @@ async fn a_guard_without_daemon_and_grant_ends_by_itself() {
 /// Otherwise the guard would exit when disarmed, because its original daemon is gone, and the log
 /// would warn about an unresponsive guard.
 #[tokio::test]
-async fn a_guard_stays_with_the_daemon_that_has_found_it() {
+async fn adopted_guard_keeps_running_when_disarmed() {
     let home = Home::new();
     let mut daemon = start_daemon(&home, true).await;
     daemon.kill().expect("kill succeeds");
@@ -300,7 +300,7 @@ async fn a_guard_stays_with_the_daemon_that_has_found_it() {
 /// Otherwise the next daemon run would not find the guard, and PostgreSQL would be terminated at
 /// the guard's deadline.
 #[tokio::test]
-async fn a_guard_is_noted_as_soon_as_the_disk_takes_it() {
+async fn guard_pid_file_is_written_once_disk_allows() {
     let home = Home::new();
     let state = home.path().join("state");
     let binary = Path::new(env!("CARGO_BIN_EXE_surus"));
@@ -316,7 +316,7 @@ async fn a_guard_is_noted_as_soon_as_the_disk_takes_it() {
 /// No daemon knows this guard, and it may have its predecessor's deadline. Once running, it would
 /// terminate a healthy PostgreSQL.
 #[tokio::test]
-async fn a_guard_that_begins_too_late_is_ended() {
+async fn guard_that_starts_too_slowly_is_killed() {
     let home = Home::new();
     let (program, note) = (home.path().join("slow.sh"), home.path().join("pid"));
     let script = format!("#!/bin/sh\necho $$ > {}\nexec sleep 600\n", note.display());
@@ -332,7 +332,7 @@ async fn a_guard_that_begins_too_late_is_ended() {
 }
 
 #[tokio::test]
-async fn a_dead_or_hung_guard_is_noticed_and_replaced() {
+async fn dead_or_hung_guard_is_detected_and_replaced() {
     let home = Home::new();
     let first = guard(home.path());
     for ignored in [Signal::TERM, Signal::HUP, Signal::INT, Signal::QUIT] {

@@ -42,7 +42,7 @@ fn all(postgres: &Postgres) -> Vec<u32> {
 }
 
 #[tokio::test]
-async fn a_moved_directory_hides_nobody() {
+async fn guard_fences_postgres_after_data_dir_is_moved() {
     if !is_installed() {
         return;
     }
@@ -60,7 +60,7 @@ async fn a_moved_directory_hides_nobody() {
 /// The data directory is often a symlink to another disk, and the kernel reports a server's
 /// resolved working directory. No daemon is left to give the guard the server's PID. Promise P1.
 #[tokio::test]
-async fn a_server_behind_a_link_is_stopped() {
+async fn guard_fences_server_behind_symlink() {
     let home = Home::new();
     let (data, link) = (home.path().join("data"), home.path().join("link"));
     symlink(&data, &link).expect("a symlink");
@@ -75,7 +75,7 @@ async fn a_server_behind_a_link_is_stopped() {
 
 /// Frozen children of a killed postmaster are found by the postmaster's working directory.
 #[tokio::test]
-async fn orphans_in_a_moved_directory_are_killed() {
+async fn guard_kills_orphans_in_moved_directory() {
     if !is_installed() {
         return;
     }
@@ -97,7 +97,7 @@ async fn orphans_in_a_moved_directory_are_killed() {
 /// The guard was not given the PID. It also keeps a process handle for a postmaster that it found
 /// by its working directory.
 #[tokio::test]
-async fn a_server_that_it_found_itself_is_held() {
+async fn guard_tracks_postmaster_that_it_discovered() {
     if !is_installed() {
         return;
     }
@@ -115,7 +115,7 @@ async fn a_server_that_it_found_itself_is_held() {
 }
 
 #[tokio::test]
-async fn a_detached_file_system_hides_nobody() {
+async fn guard_fences_postgres_after_lazy_unmount() {
     if !is_installed() {
         return;
     }
@@ -138,7 +138,7 @@ async fn a_detached_file_system_hides_nobody() {
 /// polls no descriptor at a limit of 0. Frozen backends do not exit with their postmaster, so the
 /// guard has to kill each of them.
 #[tokio::test]
-async fn a_guard_without_descriptors_stops_it() {
+async fn guard_fences_postgres_without_free_descriptors() {
     if !is_installed() {
         return;
     }
@@ -160,7 +160,7 @@ async fn a_guard_without_descriptors_stops_it() {
 /// A process whose PID was reused, or was planted in the PID file, is neither trusted nor killed.
 /// Spec: SEC-32.
 #[tokio::test]
-async fn a_foreign_pid_file_is_not_believed() {
+async fn foreign_pid_in_pid_file_is_ignored() {
     let home = Home::new();
     let mut other = Command::new("sleep").arg("600").spawn().expect("sleep starts");
     let file = home.path().join("guard.pid");
@@ -185,7 +185,7 @@ async fn a_foreign_pid_file_is_not_believed() {
 
 /// A PID is trusted only if the recorded boot, start time, identifier and executable also match.
 #[tokio::test]
-async fn a_pid_file_of_another_boot_is_not_believed() {
+async fn pid_file_from_another_boot_is_ignored() {
     let home = Home::new();
     let first = guard(home.path());
     let file = home.path().join("guard.pid");
@@ -207,7 +207,7 @@ async fn a_pid_file_of_another_boot_is_not_believed() {
 /// PostgreSQL's OS user owns the directory and plants symlinks that root might write through.
 /// Spec: SEC-2.
 #[tokio::test]
-async fn no_planted_link_makes_root_write() {
+async fn root_does_not_write_through_planted_symlinks() {
     let Some((uid, _)) = owner() else { return };
     let home = Home::new();
     let canary = tempfile::NamedTempFile::new().expect("a file owned by root");
@@ -226,7 +226,7 @@ async fn no_planted_link_makes_root_write() {
 /// PostgreSQL's OS user could list root's processes in the file. None of them is signaled.
 /// Spec: SEC-32.
 #[tokio::test]
-async fn a_pid_file_of_another_account_is_not_believed() {
+async fn pid_file_owned_by_other_user_is_ignored() {
     let Some((uid, gid)) = owner() else { return };
     let home = Home::new();
     let first = guard(home.path());
@@ -241,7 +241,7 @@ async fn a_pid_file_of_another_account_is_not_believed() {
 
 /// A process in another directory is never signaled, regardless of its name.
 #[tokio::test]
-async fn a_server_elsewhere_is_left_alone() {
+async fn guard_ignores_server_in_other_directory() {
     if !is_installed() {
         return;
     }

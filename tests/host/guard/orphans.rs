@@ -10,7 +10,7 @@ fn end_strays(home: &Home, known: Option<u32>) -> usize {
 }
 
 #[tokio::test]
-async fn a_guard_of_a_wiped_node_is_found_by_its_path() {
+async fn guard_of_wiped_node_is_found_by_path() {
     let home = Home::new();
     let guard = guard(home.path());
     arm_for(&guard, 50);
@@ -25,7 +25,7 @@ async fn a_guard_of_a_wiped_node_is_found_by_its_path() {
 
 /// Several clusters may run on one host, and the search examines every process. Promise P1.
 #[tokio::test]
-async fn the_guard_of_another_cluster_is_no_stray() {
+async fn guard_of_other_cluster_is_not_orphaned() {
     let [home, other] = [(); 2].map(|()| Home::new());
     let guard = guard(home.path());
     guard.arm(1, clock::now() + 60_000).expect("the guard is armed");
@@ -36,7 +36,7 @@ async fn the_guard_of_another_cluster_is_no_stray() {
 
 /// Without the guard, nothing would stop the server when the lease expires. Promise P1.
 #[tokio::test]
-async fn a_guard_whose_server_lives_is_no_stray() {
+async fn guard_with_live_server_is_not_orphaned() {
     let home = Home::new();
     let guard = guard(home.path());
     let mut server = made_up_server(&home, Path::new("/"));
@@ -53,7 +53,7 @@ async fn a_guard_whose_server_lives_is_no_stray() {
 /// The guard will have to stop the server even though it has not been given its PID yet. Promise
 /// P1.
 #[tokio::test]
-async fn a_guard_beside_a_running_server_is_no_stray() {
+async fn guard_with_unwatched_running_server_is_not_orphaned() {
     let home = Home::new();
     let guard = guard(home.path());
     let mut server = made_up_server(&home, &home.path().join("data"));

@@ -12,7 +12,7 @@ use crate::failing_disk::FailingDisk;
 /// A process blocks if it needs a page from a hung disk, and the OOM killer terminates processes.
 /// In both cases PostgreSQL would keep writing. Promise P1.
 #[tokio::test]
-async fn a_guard_stays_in_memory() {
+async fn guard_locks_memory_and_avoids_oom_killer() {
     let home = Home::new();
     let guard = guard(home.path());
     let status = |process: &str, name: &str| {
@@ -36,7 +36,7 @@ async fn a_guard_stays_in_memory() {
 /// Otherwise, on an overloaded machine, the guard would stop PostgreSQL only after the lease has
 /// expired. Promise P1.
 #[tokio::test]
-async fn a_guard_goes_before_all_other_processes() {
+async fn guard_has_highest_scheduling_priority() {
     let home = Home::new();
     let guard = guard(home.path());
     let priority = getpriority_process(Pid::from_raw(guard.pid() as i32));
@@ -57,7 +57,7 @@ async fn a_guard_goes_before_all_other_processes() {
 /// Without CAP_SYS_RESOURCE, neither this process nor the guard can lower its OOM score, so the
 /// earlier test cannot check it. This test checks that the guard attempts the write.
 #[tokio::test]
-async fn a_guard_lowers_its_oom_score() {
+async fn guard_lowers_its_oom_score() {
     let home = Home::new();
     let disk = FailingDisk::make(home.path());
     let [program, notes] = ["noted.sh", "notes"].map(|name| home.path().join(name));
@@ -79,7 +79,7 @@ async fn a_guard_lowers_its_oom_score() {
 /// A guard from before an upgrade may use a different shared-memory layout. If it kept running, it
 /// would terminate a healthy server at its deadline, and every later server too.
 #[tokio::test]
-async fn a_guard_of_another_version_is_replaced() {
+async fn guard_of_other_version_is_replaced() {
     let home = Home::new();
     let first = guard(home.path());
     first.arm(5, clock::now() + 60_000).expect("the guard is armed");
@@ -98,7 +98,7 @@ async fn a_guard_of_another_version_is_replaced() {
 
 /// An armed guard is kept, because PostgreSQL may still be writing in the directory that it guards.
 #[tokio::test]
-async fn a_guard_of_another_directory_is_replaced_once_disarmed() {
+async fn guard_of_other_directory_is_replaced_once_disarmed() {
     let home = Home::new();
     let first = guard(home.path());
     assert_eq!(first.view().fence_last_ms, None);
@@ -115,7 +115,7 @@ async fn a_guard_of_another_directory_is_replaced_once_disarmed() {
 }
 
 #[tokio::test]
-async fn an_armed_guard_costs_next_to_nothing_and_no_epoch_goes_back() {
+async fn armed_guard_uses_little_cpu_and_rejects_older_epoch() {
     let home = Home::new();
     let guard = guard(home.path());
     assert!(guard.arm(5, clock::now()).is_err(), "a deadline in the past is rejected");
@@ -147,7 +147,7 @@ async fn an_armed_guard_costs_next_to_nothing_and_no_epoch_goes_back() {
 /// user's process. A guard that cannot verify that no process remains must not consider fencing
 /// complete.
 #[tokio::test]
-async fn a_stop_whose_end_cannot_be_seen_goes_on() {
+async fn fencing_continues_when_completion_cannot_be_verified() {
     let Some((uid, gid)) = owner() else { return };
     let home = Home::new();
     let (server, guard) = (home.path().join("postgres"), home.path().join("guard.sh"));

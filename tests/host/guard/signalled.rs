@@ -47,7 +47,7 @@ enum Last {
 }
 
 #[tokio::test]
-async fn the_end_of_the_last_of_the_two_shuts_postgresql_down() {
+async fn postgres_shuts_down_when_daemon_and_guard_are_killed() {
     if !is_installed() {
         return;
     }
@@ -72,7 +72,7 @@ async fn the_end_of_the_last_of_the_two_shuts_postgresql_down() {
 /// Surus may be upgraded during a pause by any means, including killing both processes.
 /// Spec: PA-32.
 #[tokio::test]
-async fn in_a_pause_postgresql_outlives_both() {
+async fn postgres_outlives_daemon_and_guard_during_pause() {
     if !is_installed() {
         return;
     }
@@ -101,7 +101,7 @@ fn armed_guard(postgres: &Postgres<'_>) -> Guard {
 
 /// Otherwise every guard replacement would cause a failover.
 #[tokio::test]
-async fn a_daemon_that_lets_go_of_a_guard_stops_nothing() {
+async fn dropping_dead_guard_does_not_stop_postgres() {
     if !is_installed() {
         return;
     }
@@ -126,7 +126,7 @@ fn descriptors_of(guard: &Guard) -> Vec<OwnedFd> {
 /// The replaced guard exits after the daemon has dropped it, and must not be treated as the last
 /// process.
 #[tokio::test]
-async fn the_end_of_a_hung_guard_that_was_replaced_stops_nothing() {
+async fn exit_of_replaced_hung_guard_does_not_stop_postgres() {
     if !is_installed() {
         return;
     }
@@ -146,7 +146,7 @@ async fn the_end_of_a_hung_guard_that_was_replaced_stops_nothing() {
 
 /// A guard must not silently run without these kernel features.
 #[tokio::test]
-async fn a_guard_tells_what_the_kernel_does_not_give_it() {
+async fn guard_reports_missing_kernel_features() {
     let cases = [
         ("", [false, false]),
         ("prlimit --sigpending=0", [true, false]),
@@ -167,7 +167,7 @@ async fn a_guard_tells_what_the_kernel_does_not_give_it() {
 }
 
 #[tokio::test]
-async fn a_guard_that_is_stopped_keeps_its_deadline() {
+async fn guard_enforces_deadline_despite_sigstop() {
     if !is_installed() {
         return;
     }

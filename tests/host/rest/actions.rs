@@ -82,7 +82,7 @@ fn situation(name: &str) -> Node {
 
 /// Spec: SD-1, SD-3, SW-1, SW-2, SW-6, SW-9, SW-14.
 #[test]
-fn every_refusal_has_patronis_words() {
+fn rejections_use_patroni_messages() {
     for line in REFUSALS.lines().filter(|line| !line.is_empty()) {
         let fields: Vec<&str> = line.split(" | ").collect();
         let [who, what, body, code, words] = fields[..] else { panic!("five fields: {line}") };
@@ -94,7 +94,7 @@ fn every_refusal_has_patronis_words() {
 }
 
 #[test]
-fn what_passes_becomes_a_request() {
+fn accepted_body_becomes_failover_request() {
     let switch = asked(&leader(), Action::Switchover, json!({"leader": "pg0", "member": "pg1"}));
     let request = FailoverRequest {
         leader: Some("pg0".into()),
@@ -123,7 +123,7 @@ fn what_passes_becomes_a_request() {
 /// The REST API cannot prompt an operator, and the consumers would have to resynchronize.
 /// Spec: SL-47.
 #[test]
-fn a_switchover_that_cuts_consumers_off_is_forced_or_refused() {
+fn switchover_losing_logical_slots_requires_force() {
     let mut node = leader();
     let logical = json!({"type": "logical", "database": "d", "plugin": "pgoutput"});
     let slots = json!({"slots": {"cdc": logical, "nowhere": logical}});
@@ -149,7 +149,7 @@ fn a_switchover_that_cuts_consumers_off_is_forced_or_refused() {
 
 /// Spec: SD-2.
 #[test]
-fn a_scheduled_switchover_gives_way_to_another_by_order_only() {
+fn scheduled_switchover_is_replaced_only_on_request() {
     let at = |hour: u32| format!("2030-01-01T0{hour}:00:00+00:00");
     let body = |hour: u32| json!({"leader": "pg0", "candidate": "pg1", "scheduled_at": at(hour)});
     let mut node = leader();
@@ -176,7 +176,7 @@ fn a_scheduled_switchover_gives_way_to_another_by_order_only() {
 
 /// `surus ctl promote-cluster` always sends this field.
 #[test]
-fn a_remote_that_writes_is_ignored_by_a_plain_yes_only() {
+fn even_if_remote_writes_requires_explicit_true() {
     let mut node = replica().standby_cluster();
     node.view.cluster.standby = Some(Standby::default());
     let ordered = |terms: Value| {
@@ -190,7 +190,7 @@ fn a_remote_that_writes_is_ignored_by_a_plain_yes_only() {
 
 /// Spec: SW-12.
 #[test]
-fn the_outcome_is_read_from_the_cluster() {
+fn switchover_outcome_is_derived_from_cluster_state() {
     let accepted =
         asked(&leader(), Action::Switchover, json!({"leader": "pg0", "candidate": "pg1"}))
             .expect("accepted");
@@ -227,7 +227,7 @@ fn the_outcome_is_read_from_the_cluster() {
 }
 
 #[test]
-fn without_a_quorum_nothing_is_asked_of_the_log() {
+fn switchover_without_quorum_is_rejected() {
     let mut node = leader();
     node.view.raft.quorum_at = 1;
     let body = json!({"leader": "pg0", "candidate": "pg1"});
@@ -237,7 +237,7 @@ fn without_a_quorum_nothing_is_asked_of_the_log() {
 
 /// Spec: RI-1, EX-32.
 #[test]
-fn only_replicas_with_a_leader_are_reinitialized() {
+fn reinitialize_requires_replica_and_leader() {
     let check = |node: &Node, body: Value| {
         reinit::check(&node.snapshot(), body.as_object().expect("an object"))
     };
@@ -271,7 +271,7 @@ fn only_replicas_with_a_leader_are_reinitialized() {
 
 /// Spec: SD-8.
 #[test]
-fn restart_conditions_are_compared_with_the_node() {
+fn restart_conditions_are_checked_against_node() {
     let applies = |node: &Node, restart: Restart| restart::applies(&restart, &node.snapshot());
     let role = |role: &str| Restart { role: Some(role.into()), ..Restart::default() };
     assert!(applies(&leader(), role("primary")) && !applies(&leader(), role("replica")));
@@ -338,7 +338,7 @@ fn arbiter_takes_pg1(node: &Node, request: &FailoverRequest) -> bool {
 /// A leader must not stop for a candidate that the arbiter then rejects, such as one whose required
 /// watchdog is broken.
 #[test]
-fn whom_rest_accepts_the_arbiter_takes() {
+fn arbiter_accepts_every_candidate_that_rest_accepts() {
     let faults = [
         "nothing",
         "watchdog",
@@ -383,7 +383,7 @@ fn whom_rest_accepts_the_arbiter_takes() {
 
 /// The leader's lease does not expire during a pause, so the request would wait forever.
 #[test]
-fn in_a_pause_no_node_takes_over_from_a_silent_leader() {
+fn failover_from_unreachable_leader_is_rejected_during_pause() {
     let mut node = replica();
     node.view.cluster.pause = Some(Pause::default());
     assert!(asked(&node, Action::Failover, json!({"candidate": "pg2"})).is_ok());
@@ -394,7 +394,7 @@ fn in_a_pause_no_node_takes_over_from_a_silent_leader() {
 
 /// Spec: PA-53.
 #[test]
-fn only_for_a_leader_that_is_gone_the_operator_may_answer() {
+fn leader_is_down_is_accepted_only_for_unreachable_leader() {
     let said = |node: &Node, name: &str| {
         let body = json!({"leader": name});
         let answer = leader_that_is_down(&node.snapshot(), body.as_object().expect("an object"));
@@ -424,7 +424,7 @@ fn only_for_a_leader_that_is_gone_the_operator_may_answer() {
 
 /// Spec: PA-40.
 #[test]
-fn in_a_pause_a_leader_that_is_said_to_be_down_is_replaced() {
+fn paused_leader_confirmed_down_is_replaced() {
     let body = |down: &str| json!({"candidate": "pg2", "leader_is_down": down});
     let text = |node: &Node, body: Value| refused(node, Action::Failover, body).1;
     let mut node = replica();

@@ -13,7 +13,7 @@ use super::node::{LOGIN, leader};
 /// A connection that never starts its TLS handshake occupies a slot like any other connection.
 /// Spec: SEC-41.
 #[test]
-fn connections_count_before_their_tls_handshake() {
+fn connection_limit_applies_before_tls_handshake() {
     let place = tempfile::tempdir().expect("a directory");
     let (certfile, keyfile) = (place.path().join("rest.pem"), place.path().join("rest.key"));
     let made = Command::new("openssl")
@@ -59,7 +59,7 @@ fn closed_of(count: usize, port: u16, wanted: usize) -> Option<usize> {
 /// cannot be written back.
 /// Spec: SEC-34.
 #[test]
-fn the_configuration_shows_its_secrets_to_who_has_the_password() {
+fn config_secrets_require_authentication() {
     let mut node = leader().with_password();
     let config = json!({
         "ttl": 30,
@@ -93,7 +93,7 @@ fn the_configuration_shows_its_secrets_to_who_has_the_password() {
 /// A cross-site request carries the browser's credentials, so it is rejected based on its origin.
 /// Spec: SEC-27.
 #[test]
-fn a_page_of_another_site_changes_nothing() {
+fn cross_site_request_changes_nothing() {
     let live = Live::start(leader());
     let here = format!("127.0.0.1:{}", live.port);
     let reload = |origin: &str, host: &str, kind: &str| {
@@ -123,7 +123,7 @@ fn a_page_of_another_site_changes_nothing() {
 /// An attacker must not learn that the password is short.
 /// Spec: CON-18, SEC-13.
 #[test]
-fn weak_passwords_are_named_to_who_has_the_password() {
+fn weak_password_finding_requires_authentication() {
     let mut node = leader().with_password();
     node.config.raft.password = Some(Secret("short".into()));
     let live = Live::start(node);
@@ -136,7 +136,7 @@ fn weak_passwords_are_named_to_who_has_the_password() {
 /// Alerts are based on this metric.
 /// Spec: SEC-25.
 #[test]
-fn wrong_passwords_are_counted_in_the_metrics() {
+fn wrong_passwords_are_counted_in_metrics() {
     let live = Live::start(leader().with_password());
     let count = || {
         let text = live.get("/metrics").2;
@@ -151,7 +151,7 @@ fn wrong_passwords_are_counted_in_the_metrics() {
 /// Otherwise a monitoring system with an outdated password would lock out the operators on its
 /// host.
 #[test]
-fn a_configuration_without_secrets_is_read_without_a_password() {
+fn reading_config_without_secrets_ignores_wrong_password() {
     let mut node = leader().with_password();
     node.view.cluster.config = Some(json!({"ttl": 30}));
     let live = Live::start(node);
@@ -165,7 +165,7 @@ fn a_configuration_without_secrets_is_read_without_a_password() {
 /// The credentials of a monitoring system are stored in more places than those of an administrator.
 /// Spec: SEC-26, SEC-34.
 #[test]
-fn only_an_admin_reads_secrets_and_what_is_weak() {
+fn secrets_and_weak_password_findings_require_admin_role() {
     use surus::pure::config::{RestRole, RestUser};
     use surus::pure::patroni::auth::basic;
     let mut node = leader();
@@ -198,7 +198,7 @@ fn only_an_admin_reads_secrets_and_what_is_weak() {
 /// could do the same, because any site's host name can resolve to this host.
 /// Spec: SEC-27, SEC-34.
 #[test]
-fn a_page_of_another_site_reads_no_secret() {
+fn request_with_foreign_host_header_reads_no_secrets() {
     let mut node = leader();
     let command = "get --token geheim %f";
     node.view.cluster.config = Some(json!({"standby_cluster": {"restore_command": command}}));
@@ -218,7 +218,7 @@ fn a_page_of_another_site_reads_no_secret() {
 /// Each user can do what its role allows. A rejection names the required role.
 /// Spec: SEC-26.
 #[test]
-fn users_of_the_interface_have_their_rights() {
+fn rest_users_are_limited_by_role() {
     use surus::pure::config::{RestRole, RestUser};
     let mut node = leader();
     let user = |name: &str, role| RestUser {

@@ -39,7 +39,7 @@ fn refusals(place: &Path, count: usize) -> Vec<Value> {
 
 /// Spec: SEC-36.
 #[test]
-fn changes_are_kept_for_all_and_refusals_here() {
+fn changes_are_replicated_and_rejections_are_audited_locally() {
     let place = tempfile::tempdir().expect("a directory");
     let mut node = leader().with_password();
     node.config.raft.data_dir = place.path().into();
@@ -78,7 +78,7 @@ fn changes_are_kept_for_all_and_refusals_here() {
 /// the restart.
 /// Spec: SEC-36.
 #[test]
-fn what_the_log_does_not_take_is_kept_here() {
+fn event_rejected_by_raft_is_audited_locally() {
     let place = tempfile::tempdir().expect("a directory");
     let mut node = leader().with_password();
     node.config.raft.data_dir = place.path().into();
@@ -91,7 +91,7 @@ fn what_the_log_does_not_take_is_kept_here() {
 /// The response alone is enough to find the audit record and the client that sent the request.
 /// Spec: SEC-36.
 #[test]
-fn an_answer_names_its_record() {
+fn response_header_identifies_audit_record() {
     let place = tempfile::tempdir().expect("a directory");
     let mut node = leader().with_password();
     node.config.raft.data_dir = place.path().into();
@@ -111,7 +111,7 @@ fn an_answer_names_its_record() {
 
 /// Once promoted, an elected leader also appears in PostgreSQL's timeline history.
 #[test]
-fn events_are_told_once_and_in_their_order() {
+fn events_are_listed_once_in_chronological_order() {
     let at = |minute: u32| format!("2026-11-22T07:{minute:02}:00+00:00");
     let promoted = |minute: u32| HistoryRow {
         timeline: 1,
@@ -134,7 +134,7 @@ fn events_are_told_once_and_in_their_order() {
 /// Operator names and addresses are useful to an attacker.
 /// Spec: SEC-36, SEC-34.
 #[test]
-fn events_are_for_who_has_the_password() {
+fn events_require_authentication() {
     let live = Live::start(leader().with_password());
     assert_eq!(live.send("POST", "/reload", LOGIN, "").0, 202);
     assert_eq!(events(&live, 1).len(), 1);
@@ -147,7 +147,7 @@ fn events_are_for_who_has_the_password() {
 /// Otherwise a client that resets the connection immediately would leave no trace.
 /// Spec: SEC-36.
 #[test]
-fn a_change_is_kept_although_its_client_is_gone() {
+fn change_is_audited_after_client_disconnects() {
     let live = Live::start(leader().with_password());
     let mut socket =
         TcpStream::connect(("127.0.0.1", live.port)).expect("the server accepts connections");

@@ -23,13 +23,13 @@ fn body(node: &Node) -> String {
 }
 
 #[test]
-fn a_leader_describes_itself() {
+fn leader_status_body_matches_patroni() {
     let wanted = r#"{"state": "running", "postmaster_start_time": "2026-11-22 07:23:47.047734+00:00", "role": "primary", "server_version": 150018, "xlog": {"location": 67108960}, "timeline": 1, "replication": [{"usename": "replicator", "application_name": "pg2", "client_addr": "127.0.0.1", "state": "streaming", "sync_state": "async", "sync_priority": 0}], "dcs_last_seen": 1795332278, "tags": {"clonefrom": true}, "database_system_identifier": "7710893189902435061", "patroni": {"version": "4.1.4", "scope": "batman", "name": "pg0"}}"#;
     assert_eq!(body(&leader()), wanted);
 }
 
 #[test]
-fn a_replica_describes_itself() {
+fn replica_status_body_matches_patroni() {
     let wanted = r#""role": "replica", "server_version": 150018, "xlog": {"received_location": 67108960, "replayed_location": 67108960, "replayed_timestamp": null, "paused": false}, "timeline": 1, "replication_state": "streaming", "dcs_last_seen""#;
     assert!(body(&replica()).contains(wanted), "{}", body(&replica()));
     let sync = replica().synchronous(SynchronousMode::On, &["pg1"]);
@@ -41,14 +41,14 @@ fn a_replica_describes_itself() {
 
 /// Spec: QC-7.
 #[test]
-fn in_a_standby_cluster_nobody_is_synchronous() {
+fn standby_cluster_reports_no_sync_standby() {
     let node = replica().synchronous(SynchronousMode::On, &["pg1"]).standby_cluster();
     assert!(!body(&node).contains("sync_standby"), "{}", body(&node));
     assert_eq!(cluster::body(&node.snapshot())["members"][1]["role"], "replica");
 }
 
 #[test]
-fn a_node_without_an_answer_says_what_it_knows() {
+fn status_body_reports_known_state_when_postgres_is_down() {
     let down = leader().down(PgState::Starting);
     let start = r#"{"state": "starting", "role": "primary", "dcs_last_seen": 1795332278, "tags""#;
     assert!(body(&down).starts_with(start), "{}", body(&down));
@@ -68,7 +68,7 @@ fn a_node_without_an_answer_says_what_it_knows() {
 /// member entries.
 /// Spec: PR-1, SD-7.
 #[test]
-fn pending_and_scheduled_restarts_are_shown() {
+fn pending_and_scheduled_restarts_are_reported() {
     let mut node = leader();
     let reason = json!({"max_connections": {"old_value": "45", "new_value": "100"}});
     node.facts().pending_restart = reason.as_object().cloned().expect("an object");
@@ -88,7 +88,7 @@ fn pending_and_scheduled_restarts_are_shown() {
 /// Patroni members and scripts wait for this flag.
 /// Spec: PA-17.
 #[test]
-fn a_member_that_follows_a_pause_says_so_in_its_key() {
+fn paused_member_reports_pause_in_member_key() {
     let mut node = replica();
     let says = |node: &Node| {
         let key = keys::value(&node.snapshot(), "members/pg1").expect("a key");
@@ -101,7 +101,7 @@ fn a_member_that_follows_a_pause_says_so_in_its_key() {
 
 /// Spec: WD-13.
 #[test]
-fn the_watchdog_is_shown_with_its_last_feed() {
+fn watchdog_status_includes_last_keepalive() {
     let mut node = leader();
     let closed = metrics::text(&node.snapshot());
     assert!(closed.contains("surus_watchdog_open{scope=\"batman\",name=\"pg0\"} 0"), "{closed}");
@@ -121,7 +121,7 @@ fn the_watchdog_is_shown_with_its_last_feed() {
 
 /// A standby that restores from an archive has a walreceiver that has never received anything.
 #[test]
-fn a_replica_without_a_stream_has_received_what_it_replayed() {
+fn non_streaming_replica_reports_replay_lsn_as_received() {
     let mut node = replica();
     node.sql().receive_lsn = Lsn(0);
     assert!(body(&node).contains(r#""received_location": 67108960, "#), "{}", body(&node));
@@ -131,7 +131,7 @@ fn a_replica_without_a_stream_has_received_what_it_replayed() {
 /// `surus ctl pause` waits for the members that were reachable a few seconds ago. The other values
 /// are for human readers.
 #[test]
-fn ages_are_told_in_seconds_and_a_deadline_from_now_on() {
+fn ages_are_in_seconds_and_lease_deadline_is_relative() {
     let mut node = leader();
     node.view.facts.get_mut(&3).expect("pg2").heard_at = NOW - 20_000;
     let own = cluster::body(&node.snapshot())["surus"].clone();
@@ -159,7 +159,7 @@ fn history_rows_are_arrays() {
 
 /// Spec: PR-8, QC-13.
 #[test]
-fn store_keys_have_patronis_values() {
+fn dcs_keys_have_patroni_values() {
     let mut node = replica().synchronous(SynchronousMode::On, &["pg1", "pg2"]);
     let get = |node: &Node, key: &str| keys::value(&node.snapshot(), key);
     assert_eq!(get(&node, "leader").as_deref(), Some("pg0"));
@@ -197,7 +197,7 @@ fn store_keys_have_patronis_values() {
 
 /// Spec: SD-10, PA-9.
 #[test]
-fn what_a_member_says_of_itself_is_passed_on() {
+fn member_notices_appear_in_cluster_body() {
     let mut node = leader();
     let said =
         |node: &Node| cluster::body(&node.snapshot())["surus"]["members"]["pg1"]["remarks"].clone();
@@ -209,7 +209,7 @@ fn what_a_member_says_of_itself_is_passed_on() {
 /// Until the leader accepts writes, no member may follow it without a quorum.
 /// Spec: FS-5.
 #[test]
-fn a_leader_that_is_not_promoted_yet_stands_alone_in_failsafe() {
+fn failsafe_key_lists_only_leader_before_promotion() {
     let mut node = leader();
     let members = node.view.cluster.members.keys().copied().collect();
     node.view.cluster.failsafe = Some(Failsafe { members, ..Failsafe::default() });
@@ -224,7 +224,7 @@ fn a_leader_that_is_not_promoted_yet_stands_alone_in_failsafe() {
 
 /// Spec: FS-29.
 #[test]
-fn a_leader_without_an_arbiter_names_who_lets_it_go_on() {
+fn leader_without_arbiter_reports_failsafe_promises() {
     let mut node = leader();
     let told = |node: &Node| status::body(&node.snapshot())["surus"]["failsafe"].clone();
     assert_eq!(told(&node), Value::Null, "an arbiter is reachable");
@@ -242,7 +242,7 @@ fn a_leader_without_an_arbiter_names_who_lets_it_go_on() {
 
 /// Spec: SL-5, SL-12.
 #[test]
-fn status_names_the_leaders_slots_and_the_leader_itself() {
+fn status_key_lists_leader_slots_and_leader() {
     let mut node = leader();
     let slot = |name: &str, lsn: u64| Slot {
         name: name.to_owned(),
@@ -266,7 +266,7 @@ fn status_names_the_leaders_slots_and_the_leader_itself() {
 
 /// The last facts of a dead leader do not prove that it accepts writes.
 #[test]
-fn a_dump_names_no_silent_leader_as_writable() {
+fn dump_does_not_report_unreachable_leader_as_writable() {
     let writable = |node: &Node| {
         let Node { view, local, dynamic, config } = node;
         assemble(view, local, dynamic, config, Value::Null)["verdict"]["writable"].clone()

@@ -44,7 +44,7 @@ fn malformed_bodies_change_nothing() {
 /// Tests `Transfer-Encoding: chunked`, which is sent by `curl -T -`, by Python's requests with a
 /// generator, and by some load balancers.
 #[test]
-fn a_body_in_pieces_counts_as_any_other() {
+fn chunked_body_is_handled_like_any_other() {
     let live = Live::start(leader());
     let head = "HTTP/1.1\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n";
     let send = |request: &str, pieces: &[&str]| {
@@ -65,7 +65,7 @@ fn a_body_in_pieces_counts_as_any_other() {
 /// A truncated request may mean the opposite of the complete one. Without a content length, only
 /// the final chunk shows that the body is complete.
 #[test]
-fn a_body_in_pieces_that_is_too_long_or_cut_off_changes_nothing() {
+fn oversized_or_truncated_chunked_body_changes_nothing() {
     let live = Live::start(leader());
     let head = "POST /restart HTTP/1.1\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n";
     let long = " ".repeat((1 << 20) + 1);
@@ -82,7 +82,7 @@ fn a_body_in_pieces_that_is_too_long_or_cut_off_changes_nothing() {
 
 /// The node connects to its own server from 127.0.0.1.
 #[test]
-fn rules_that_shut_surus_out_are_not_stored() {
+fn pg_hba_that_locks_out_surus_is_rejected() {
     let text = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nraft: {data_dir: /r, self_addr: 'h:2'}\n\
         postgresql: {listen: '*:5432', connect_address: 'h:5432', data_dir: /p, authentication: \
         {superuser: {username: a}, replication: {username: b}}}\n";
@@ -101,7 +101,7 @@ fn rules_that_shut_surus_out_are_not_stored() {
 /// The warning in the response to the original change is no longer available to later readers.
 /// Spec: PR-19.
 #[test]
-fn a_key_without_effect_is_told_to_each_reader() {
+fn ineffective_config_key_is_reported_on_every_read() {
     let is_told = |config: Value| {
         let mut node = leader();
         node.view.cluster.config = Some(config);
@@ -114,7 +114,7 @@ fn a_key_without_effect_is_told_to_each_reader() {
 /// Otherwise a new remote would be contacted on the previous remote's port, where another cluster
 /// may be listening.
 #[test]
-fn a_configuration_is_checked_without_what_it_leaves_out() {
+fn put_config_is_validated_without_omitted_keys() {
     let mut node = leader();
     node.view.cluster.config = Some(json!({"standby_cluster": {"host": "a", "port": 5433}}));
     let live = Live::start(node);
@@ -125,7 +125,7 @@ fn a_configuration_is_checked_without_what_it_leaves_out() {
 
 /// PostgreSQL parameter names are case-insensitive, so PostgreSQL would read both spellings.
 #[test]
-fn a_parameter_replaces_itself_in_another_spelling() {
+fn patch_replaces_parameter_case_insensitively() {
     let patch = r#"{"ttl": null, "postgresql": {"parameters": {"Work_Mem": "8MB"}}}"#;
     let (code, body) = Live::start(leader()).send("PATCH", "/config", "", patch);
     let merged = r#"{"postgresql": {"parameters": {"Work_Mem": "8MB"}}}"#;
@@ -133,7 +133,7 @@ fn a_parameter_replaces_itself_in_another_spelling() {
 }
 
 #[test]
-fn changes_go_to_the_node() {
+fn changes_are_forwarded_to_node() {
     let live = Live::start(leader());
     let (code, body) = live.send("PATCH", "/config", "", r#"{"loop_wait": 5, "ttl": null}"#);
     let merged = r#"{"postgresql": {"parameters": {"work_mem": "4MB"}}, "loop_wait": 5}"#;
@@ -168,7 +168,7 @@ fn changes_go_to_the_node() {
 }
 
 #[test]
-fn a_switchover_is_watched_to_its_end() {
+fn switchover_request_waits_for_completion() {
     let live = Live::start(leader());
     let body = r#"{"leader": "pg0", "candidate": "pg1"}"#;
     let wanted = (200, "Successfully switched over to \"pg1\"".to_owned());
@@ -182,7 +182,7 @@ fn a_switchover_is_watched_to_its_end() {
 
 /// Spec: SD-5.
 #[test]
-fn only_a_scheduled_switchover_can_be_taken_back() {
+fn only_scheduled_switchover_can_be_canceled() {
     let answer = |at: Option<&str>| {
         let mut node = leader();
         let scheduled_at = at.map(str::to_owned);
@@ -200,7 +200,7 @@ fn only_a_scheduled_switchover_can_be_taken_back() {
 }
 
 #[test]
-fn changes_need_the_password_and_reads_do_not() {
+fn changes_require_authentication_and_reads_do_not() {
     let mut node = leader().with_password();
     let problem = "get.sh ended with exit code 3: key geheim".to_owned();
     let last_lines = vec!["key geheim".to_owned()];

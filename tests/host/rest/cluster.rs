@@ -14,7 +14,7 @@ fn member(node: &Node, index: usize) -> String {
 }
 
 #[test]
-fn the_cluster_lists_its_members() {
+fn cluster_body_lists_members() {
     let wanted = r#"{"name": "pg1", "role": "replica", "state": "streaming", "api_url": "http://127.0.0.1:18009/patroni", "host": "127.0.0.1", "port": 15433, "timeline": 1, "tags": {"clonefrom": true}, "receive_lag": 0, "receive_lsn": "0/4000060", "replay_lag": 0, "replay_lsn": "0/4000060", "lag": 0, "lsn": "0/4000060"}"#;
     assert_eq!(member(&replica(), 1), wanted);
     let wanted = r#"{"name": "pg0", "role": "leader", "state": "running", "api_url": "http://127.0.0.1:18008/patroni", "host": "127.0.0.1", "port": 15432, "timeline": 1, "tags": {"clonefrom": true}}"#;
@@ -28,7 +28,7 @@ fn the_cluster_lists_its_members() {
 /// Scripts use this endpoint to find the primary. A server that is being promoted accepts no
 /// writes, and a partitioned member does not know the current leader.
 #[test]
-fn the_leader_is_whom_a_majority_confirms() {
+fn cluster_body_reports_only_quorum_confirmed_leader() {
     let shown = |node: &Node| {
         let body = cluster::body(&node.snapshot());
         ["role", "state"].map(|key| body["members"][0][key].as_str().map(str::to_owned))
@@ -44,7 +44,7 @@ fn the_leader_is_whom_a_majority_confirms() {
 /// `patronictl list` marks the members that need a restart, and `surus ctl restart --pending`
 /// selects members by this field.
 #[test]
-fn the_cluster_shows_pending_restarts() {
+fn cluster_body_reports_pending_restarts() {
     let mut node = replica();
     assert!(!member(&node, 1).contains("pending_restart"));
     node.facts().pending_restart.insert("max_connections".into(), json!({}));
@@ -53,7 +53,7 @@ fn the_cluster_shows_pending_restarts() {
 }
 
 #[test]
-fn who_is_silent_for_ttl_is_listed_apart_and_who_left_is_gone() {
+fn unreachable_member_is_listed_separately_and_departed_is_omitted() {
     let mut node = leader();
     node.view.facts.get_mut(&3).expect("pg2").heard_at = 1;
     assert_eq!(member(&node, 2), "null", "clients that count the members notice the missing one");
@@ -66,7 +66,7 @@ fn who_is_silent_for_ttl_is_listed_apart_and_who_left_is_gone() {
 }
 
 #[test]
-fn lag_never_is_negative() {
+fn lag_is_never_negative() {
     let mut node = replica();
     node.sql().replay_lsn.0 = LEADER_LSN.0 - 100;
     node.sql().receive_lsn.0 = LEADER_LSN.0 + 100;
@@ -77,7 +77,7 @@ fn lag_never_is_negative() {
 /// Without the phase, a slow shutdown looks like a failure.
 /// Spec: SW-12.
 #[test]
-fn a_change_of_leader_shows_its_step() {
+fn leader_change_reports_its_phase() {
     let shown = |state: PgState, phase: Phase, phase_ms: u64| {
         let mut node = leader();
         let facts = node.facts();
@@ -97,7 +97,7 @@ fn a_change_of_leader_shows_its_step() {
 }
 
 #[test]
-fn roles_and_schedules_follow_the_cluster() {
+fn cluster_body_reports_quorum_standby_and_scheduled_switchover() {
     let mut node = replica().synchronous(SynchronousMode::Quorum, &["pg2"]);
     node.view.cluster.failover = Some(FailoverRequest {
         leader: Some("pg0".into()),
@@ -112,7 +112,7 @@ fn roles_and_schedules_follow_the_cluster() {
 
 /// Spec: SC-22, SC-25, SC-31, EX-91.
 #[test]
-fn a_standby_cluster_shows_its_remote() {
+fn standby_cluster_reports_its_remote() {
     let mut node = replica().standby_cluster();
     let body = cluster::body(&node.snapshot());
     assert_eq!(

@@ -30,7 +30,7 @@ fn typed(words: &[&str], lines: &str) -> Output {
 
 /// Containers and systemd units often set a variable to the empty string.
 #[test]
-fn empty_variables_count_as_unset() {
+fn empty_environment_variables_are_treated_as_unset() {
     let live = Live::start(leader());
     let place = tempfile::tempdir().expect("a directory");
     let file = place.path().join("patroni/patronictl.yaml");
@@ -47,7 +47,7 @@ fn empty_variables_count_as_unset() {
 
 /// Container images set these variables once for all invocations.
 #[test]
-fn a_variable_names_the_way_to_the_cluster() {
+fn environment_variable_selects_cluster_endpoint() {
     let live = Live::start(leader());
     let address = format!("127.0.0.1:{}", live.port);
     let file = tempfile::NamedTempFile::new().expect("a file");
@@ -64,7 +64,7 @@ fn a_variable_names_the_way_to_the_cluster() {
 
 /// Otherwise a command meant for this cluster would be sent to another cluster.
 #[test]
-fn a_port_in_the_file_that_is_another_clusters_is_told() {
+fn configured_port_of_another_cluster_is_reported() {
     let live = Live::start(leader());
     let address = format!("127.0.0.1:{}", live.port);
     let place = tempfile::tempdir().expect("a directory");
@@ -84,7 +84,7 @@ fn a_port_in_the_file_that_is_another_clusters_is_told() {
 
 /// Source: patroni/patroni#3226.
 #[test]
-fn the_question_before_a_restart_names_its_members() {
+fn restart_prompt_names_selected_members() {
     let live = Live::start(leader());
     let address = format!("127.0.0.1:{}", live.port);
     let said = typed(&["-d", &address, "restart", "batman", "--any"], "now\nn\n");
@@ -100,7 +100,7 @@ fn the_question_before_a_restart_names_its_members() {
 /// unanswered.
 /// Spec: SL-47.
 #[test]
-fn a_switchover_that_cuts_consumers_off_has_patronis_questions() {
+fn switchover_that_loses_logical_slots_adds_no_prompt() {
     let mut node = leader();
     let logical = json!({"type": "logical", "database": "d", "plugin": "pgoutput"});
     let slots = Dynamic::from_value(Some(&json!({"slots": {"cdc": logical}})));
@@ -115,7 +115,7 @@ fn a_switchover_that_cuts_consumers_off_has_patronis_questions() {
 
 /// Storing only the patch would discard all other settings of the cluster.
 #[test]
-fn a_patch_is_merged_once_its_operator_agrees() {
+fn edit_config_merges_patch_after_confirmation() {
     let live = Live::start(leader());
     let address = format!("127.0.0.1:{}", live.port);
     let patch = tempfile::NamedTempFile::new().expect("a file");
@@ -133,7 +133,7 @@ fn a_patch_is_merged_once_its_operator_agrees() {
 /// is kept.
 /// Spec: SD-1, SD-9, CL-9.
 #[test]
-fn a_time_that_has_passed_is_refused_in_patronis_words() {
+fn schedule_in_the_past_is_rejected_with_patroni_message() {
     let mut node = leader();
     node.facts().scheduled_restart = Some(json!({"schedule": "2230-01-01T00:00:00+00:00"}));
     let live = Live::start(node);
@@ -153,7 +153,7 @@ fn a_time_that_has_passed_is_refused_in_patronis_words() {
 }
 
 #[test]
-fn a_statement_is_read_from_standard_input() {
+fn query_reads_statement_from_stdin() {
     let live = Live::start(leader());
     let address = format!("127.0.0.1:{}", live.port);
     let said = typed(&["-d", &address, "query", "-m", "absent", "-f", "-"], "SELECT 1");
@@ -163,7 +163,7 @@ fn a_statement_is_read_from_standard_input() {
 /// Scripts strip the first line or use it as the timestamp of the output that follows.
 /// Spec: CL-17.
 #[test]
-fn a_list_begins_with_its_time_to_the_second_in_every_format() {
+fn list_timestamp_has_second_precision_in_every_format() {
     let live = Live::start(leader());
     let address = format!("127.0.0.1:{}", live.port);
     for format in ["pretty", "tsv", "json", "yaml"] {
@@ -181,7 +181,7 @@ fn a_list_begins_with_its_time_to_the_second_in_every_format() {
 /// Otherwise `patronictl list` would always fail on a cluster with self-signed certificates.
 /// Spec: CL-18.
 #[test]
-fn the_own_certificate_is_trusted_where_no_authority_is_named() {
+fn own_certificate_is_trusted_when_no_ca_is_configured() {
     let place = tempfile::tempdir().expect("a directory");
     let certificate = |name: &str| {
         let (cert, key) = (place.path().join(name), place.path().join(format!("{name}.key")));
@@ -215,7 +215,7 @@ fn the_own_certificate_is_trusted_where_no_authority_is_named() {
 /// Playbooks run this command without checking first.
 /// Spec: CL-5.
 #[test]
-fn to_remove_a_cluster_that_is_not_there_is_done_at_once() {
+fn removing_nonexistent_cluster_succeeds_immediately() {
     let place = tempfile::tempdir().expect("a directory");
     let file = place.path().join("node.yml");
     let data_dir = place.path().join("state");
@@ -228,7 +228,7 @@ fn to_remove_a_cluster_that_is_not_there_is_done_at_once() {
 
 /// Otherwise the next daemon would find no data and bootstrap another cluster (promise P4).
 #[test]
-fn data_beside_a_state_that_goes_aside_stay_where_they_are() {
+fn moving_raft_state_aside_leaves_data_directory_in_place() {
     let mut node = leader();
     node.view.raft.voters = vec![1];
     let live = Live::start(node);
@@ -261,7 +261,7 @@ fn data_beside_a_state_that_goes_aside_stay_where_they_are() {
 
 /// Spec: CL-7.
 #[test]
-fn a_configuration_is_printed_as_one_without_its_secrets() {
+fn validate_prints_merged_config_without_secrets() {
     let place = tempfile::tempdir().expect("a directory");
     let write =
         |name: &str, text: &str| std::fs::write(place.path().join(name), text).expect("written");
@@ -284,7 +284,7 @@ fn a_configuration_is_printed_as_one_without_its_secrets() {
 }
 
 #[test]
-fn only_a_yes_removes_a_member() {
+fn member_removal_requires_confirmation() {
     let live = Live::start(leader());
     let address = format!("127.0.0.1:{}", live.port);
     for answer in ["n\n", "no\n", "\n", ""] {
@@ -297,7 +297,7 @@ fn only_a_yes_removes_a_member() {
 
 /// Two nodes run on one host, and the configuration file of one contains the port of the other.
 #[test]
-fn the_dump_of_another_node_is_not_taken_for_the_own_one() {
+fn dump_rejects_response_from_another_node() {
     let live = Live::start(leader());
     let place = tempfile::tempdir().expect("a directory");
     let file = place.path().join("node.yml");

@@ -9,7 +9,7 @@ use super::node::leader;
 use crate::ports::free_ports;
 
 #[test]
-fn a_dry_run_of_a_removal_removes_no_member() {
+fn member_removal_dry_run_removes_nothing() {
     let live = Live::start(leader());
     let wanted = (200, "pg2 may be removed".to_owned());
     for query in ["dry_run", "dry_run=true", "even_if_alive=false&dry_run=1"] {
@@ -23,7 +23,7 @@ fn a_dry_run_of_a_removal_removes_no_member() {
 
 /// If ignored, either of the last two typos would remove the member.
 #[test]
-fn a_slip_in_the_terms_of_a_removal_removes_no_member() {
+fn member_removal_with_misspelled_option_removes_nothing() {
     let live = Live::start(leader());
     for (query, named) in [
         ("dry_run=ture", "dry_run"),
@@ -39,7 +39,7 @@ fn a_slip_in_the_terms_of_a_removal_removes_no_member() {
 /// A restart may become pending only after it was scheduled.
 /// Spec: SD-9.
 #[test]
-fn a_scheduled_restart_of_pending_members_goes_to_all_of_them() {
+fn scheduled_pending_restart_is_sent_even_if_none_is_pending() {
     let live = Live::start(leader());
     let words = ["restart", "batman", "pg0", "--pending", "--force"];
     assert_eq!(live.ctl(&words), 0);
@@ -52,7 +52,7 @@ fn a_scheduled_restart_of_pending_members_goes_to_all_of_them() {
 
 /// Spec: CL-9.
 #[test]
-fn the_operators_commands_reach_the_node() {
+fn ctl_commands_reach_node() {
     let live = Live::start(leader());
     for words in [
         &["list"][..],
@@ -101,7 +101,7 @@ fn the_operators_commands_reach_the_node() {
 
 /// Otherwise the action would still run when no operator expects it anymore.
 #[test]
-fn a_flush_takes_back_what_is_scheduled() {
+fn flush_cancels_scheduled_restart_and_switchover() {
     let mut node = leader();
     node.facts().scheduled_restart = Some(json!({"schedule": "2230-01-01T00:00:00+00:00"}));
     let scheduled_at = Some(String::from("2230-01-01T00:00Z"));
@@ -115,7 +115,7 @@ fn a_flush_takes_back_what_is_scheduled() {
 
 /// With `--wait`, the command also fails if the base backup never started.
 #[test]
-fn a_member_that_refuses_its_new_copy_is_a_failure() {
+fn reinit_wait_fails_when_member_refuses() {
     let live = Live::start(leader());
     assert_eq!(live.ctl(&["reinit", "batman", "pg0", "--force", "--wait"]), 1);
     assert_eq!(live.asked(), Vec::<String>::new());
@@ -123,7 +123,7 @@ fn a_member_that_refuses_its_new_copy_is_a_failure() {
 
 /// A member that is down may have a different state.
 #[test]
-fn members_that_do_not_answer_are_not_found_equal() {
+fn members_check_fails_when_members_are_unreachable() {
     let mut node = leader();
     assert_eq!(Live::start(node.clone()).ctl(&["members", "check"]), 1);
     node.view.cluster.members.retain(|id, _| *id == 1);
@@ -131,7 +131,7 @@ fn members_that_do_not_answer_are_not_found_equal() {
 }
 
 #[test]
-fn a_command_that_no_member_answers_fails() {
+fn command_fails_when_no_member_responds() {
     let free = format!("127.0.0.1:{}", free_ports(1)[0]);
     let words = ["-d", &free, "list"].map(OsString::from).to_vec();
     assert_eq!(surus::ctl::run(words, "patronictl"), 1);

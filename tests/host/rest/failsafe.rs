@@ -20,7 +20,7 @@ fn request() -> Value {
 /// The request that Patroni members send to each other specifies neither the lease nor a duration.
 /// Spec: FS-3, FS-27, FS-30.
 #[test]
-fn a_promise_is_to_one_lease_and_for_one_time() {
+fn failsafe_promise_requires_lease_and_duration() {
     let answer = |node: Node, body: &Value| {
         let live = Live::start(node);
         let answer = live.send("POST", "/failsafe", "", &body.to_string());
@@ -45,7 +45,7 @@ fn a_promise_is_to_one_lease_and_for_one_time() {
 /// one-hour outage would fill the audit log.
 /// Spec: FS-27, FS-28.
 #[test]
-fn a_promise_is_a_change_and_leaves_no_record() {
+fn failsafe_promise_requires_authentication_and_is_not_audited() {
     let live = Live::start(promising(replica()).with_password());
     let ask = |login: &str| live.send("POST", "/failsafe", login, &request().to_string());
     assert_eq!(ask("").0, 401);

@@ -57,7 +57,7 @@ fn standby_leader() -> Node {
 
 /// Spec: TG-7.
 #[test]
-fn the_matrix() {
+fn health_endpoints_match_matrix() {
     //                          primary leader stdby-l replica r-only health sync async quorum ready
     row("leader, running", &leader(), "+ + - - + + - - - +");
     for state in [PgState::Crashed, PgState::Starting, PgState::Stopping] {
@@ -106,7 +106,7 @@ fn the_matrix() {
 }
 
 #[test]
-fn a_lease_beyond_its_deadline_is_none() {
+fn expired_lease_fails_leader_checks() {
     let node = leader();
     let code = |now| health::code(&node.look_at(now), "/primary", &[]);
     assert_eq!(code(NOW + 12_299), 200);
@@ -119,14 +119,14 @@ fn a_lease_beyond_its_deadline_is_none() {
 
 /// The node's data may still be discarded.
 #[test]
-fn a_node_that_creates_the_cluster_is_no_primary() {
+fn bootstrapping_node_is_not_primary() {
     let mut node = leader();
     node.view.cluster.lease = Some(Lease::new(1, 1, 30_000, Purpose::Initialise));
     assert_eq!((code(&node, "/primary"), code(&node, "/leader")), (503, 503));
 }
 
 #[test]
-fn what_a_majority_said_counts_for_ttl() {
+fn quorum_view_stays_fresh_for_ttl() {
     let node = replica();
     let is_fresh = |later| node.look_at(NOW + later).fresh();
     assert!(is_fresh(28_999) && !is_fresh(29_000));
@@ -136,7 +136,7 @@ fn what_a_majority_said_counts_for_ttl() {
 /// out of service, even if the daemon has restarted since.
 /// Spec: PA-17.
 #[test]
-fn a_paused_primary_is_found_without_a_majority() {
+fn paused_primary_passes_check_without_quorum() {
     let mut node = leader().stale();
     node.view.lease = Default::default();
     assert_eq!(code(&node, "/primary"), 503);
@@ -153,7 +153,7 @@ fn a_paused_primary_is_found_without_a_majority() {
 /// becomes leader.
 /// Spec: PA-40.
 #[test]
-fn a_replaced_primary_is_not_found_without_a_majority() {
+fn replaced_primary_fails_check_without_quorum() {
     let found = |mut node: Node, leader_is_down| {
         node.view.lease.deadline = Some(NEVER);
         node.view.cluster.pause = Some(Pause { leader_is_down, ..Pause::default() });
@@ -165,7 +165,7 @@ fn a_replaced_primary_is_not_found_without_a_majority() {
 }
 
 #[test]
-fn a_primary_that_recovers_cannot_take_writes() {
+fn leader_in_recovery_fails_write_checks() {
     let mut node = leader();
     node.sql().in_recovery = true;
     for path in ["/", "/primary", "/read-write", "/master"] {
@@ -175,7 +175,7 @@ fn a_primary_that_recovers_cannot_take_writes() {
 }
 
 #[test]
-fn words_count_anywhere_in_a_path_and_names_only_as_a_whole() {
+fn paths_match_keywords_as_substrings_and_names_exactly() {
     for path in ["/", "//", "/master", "/read-write", "/xmaster/foo", "/primary/", "/leader"] {
         assert_eq!(code(&leader(), path), 200, "{path}");
         assert_eq!(code(&replica(), path), 503, "{path}");
@@ -201,7 +201,7 @@ fn words_count_anywhere_in_a_path_and_names_only_as_a_whole() {
 }
 
 #[test]
-fn lag_is_measured_against_the_furthest_position_known() {
+fn lag_is_measured_against_highest_known_lsn() {
     let mut node = replica();
     node.sql().replay_lsn.0 = LEADER_LSN.0 - 2048;
     for (lag, wanted) in
@@ -234,7 +234,7 @@ fn lag_is_measured_against_the_furthest_position_known() {
 /// Otherwise a cascading replica would appear current when it has caught up with a lagging
 /// upstream, and clients would read data that is hours old.
 #[test]
-fn behind_another_replica_the_lag_of_that_one_counts() {
+fn cascading_replica_lag_includes_upstream_lag() {
     let mut node = replica();
     let own = node.view.cluster.members.get_mut(&2).expect("pg1");
     own.tags.insert("replicatefrom".into(), json!("pg2"));
@@ -280,7 +280,7 @@ fn replication_state_and_tags_must_match() {
 }
 
 #[test]
-fn readiness_knows_lag_and_mode() {
+fn readiness_honors_lag_and_mode() {
     let mut node = replica();
     node.sql().replay_lsn.0 = LEADER_LSN.0 - 2_000_000;
     assert_eq!(code(&node, "/readiness"), 503);
@@ -290,7 +290,7 @@ fn readiness_knows_lag_and_mode() {
 }
 
 #[test]
-fn liveness_ends_when_the_view_is_no_longer_renewed() {
+fn liveness_fails_when_view_stops_updating() {
     let live = |node: &Node, later| probe::liveness(&node.look_at(NOW + later));
     assert!(live(&leader(), 39_999) && !live(&leader(), 40_000));
     assert!(live(&replica(), 69_999) && !live(&replica(), 70_000));

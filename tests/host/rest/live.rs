@@ -115,7 +115,7 @@ impl Live {
 
 /// Spec: FS-30.
 #[test]
-fn old_clients_get_old_answers() {
+fn legacy_clients_get_patroni_responses() {
     let live = Live::start(leader());
     let (code, head, body) = live.raw("OPTIONS / HTTP/1.0\r\n\r\n");
     assert_eq!((code, body.as_str()), (200, ""), "{head}");
@@ -148,7 +148,7 @@ fn old_clients_get_old_answers() {
 
 /// A replica that is being built is alive, but does not accept clients yet.
 #[test]
-fn each_check_answers_its_own_question() {
+fn liveness_and_readiness_are_independent() {
     let code = |live: &Live, path: &str| live.get(path).0;
     let building = Live::start(replica().down(PgState::CreatingReplica));
     assert_eq!(["/liveness", "/readiness"].map(|path| code(&building, path)), [200, 503]);
@@ -161,7 +161,7 @@ fn each_check_answers_its_own_question() {
 
 /// Security scanners check for these headers and for exposed software versions.
 #[test]
-fn answers_have_the_headers_that_the_file_wants() {
+fn responses_have_configured_headers() {
     let mut node = leader();
     node.config.restapi.http_extra_headers.insert("X-Frame-Options".into(), "DENY".into());
     node.config.restapi.server_tokens = "productonly".into();
@@ -173,7 +173,7 @@ fn answers_have_the_headers_that_the_file_wants() {
 
 /// HAProxy sends `option httpchk GET /primary HTTP/1.1` without a Host header.
 #[test]
-fn checks_without_a_host_are_answered() {
+fn health_check_without_host_header_succeeds() {
     let live = Live::start(leader());
     for method in ["GET", "HEAD", "OPTIONS"] {
         let request = format!("{method} /primary HTTP/1.1\r\nConnection: close\r\n\r\n");
@@ -186,7 +186,7 @@ fn checks_without_a_host_are_answered() {
 /// A hung consensus module publishes no new view, so load balancers would otherwise send writes to
 /// this node forever.
 #[test]
-fn a_lease_runs_out_though_no_new_view_comes() {
+fn lease_expires_without_view_update() {
     let live = Live::leased_for(leader(), 1);
     std::thread::sleep(Duration::from_millis(5));
     for path in ["/", "/primary", "/leader", "/read-write"] {
@@ -195,7 +195,7 @@ fn a_lease_runs_out_though_no_new_view_comes() {
 }
 
 #[test]
-fn a_dump_needs_no_answer_from_the_node() {
+fn dump_needs_no_response_from_node() {
     let live = Live::start(leader());
     let dump: Value = serde_json::from_str(&live.get("/dump").2).expect("JSON");
     assert_eq!((&dump["schema"], &dump["raft"]["commit"]), (&json!(1), &json!(42)));
@@ -206,7 +206,7 @@ fn a_dump_needs_no_answer_from_the_node() {
 }
 
 #[test]
-fn strangers_are_kept_out() {
+fn allowlist_rejects_changes_from_other_addresses() {
     let mut node = leader();
     node.config.restapi.allowlist = vec!["10.0.0.0/8".into()];
     let live = Live::start(node.clone());
@@ -221,7 +221,7 @@ fn strangers_are_kept_out() {
 }
 
 #[test]
-fn a_taken_port_is_a_sentence() {
+fn port_in_use_returns_descriptive_error() {
     let live = Live::start(leader());
     let mut node = leader();
     node.config.restapi.listen.port = live.port;
@@ -242,7 +242,7 @@ fn a_taken_port_is_a_sentence() {
 /// Incomplete requests from one address leave connection slots for other addresses.
 /// Spec: SEC-8, SEC-41, SEC-43.
 #[test]
-fn a_crowd_at_one_address_leaves_places_for_others() {
+fn connection_flood_from_one_address_does_not_block_others() {
     let live = Live::start(leader());
     let crowd: Vec<_> = (0..600).filter_map(|_| half_open(live.port)).collect();
     assert!(crowd.len() > 500, "only {} connected", crowd.len());

@@ -21,7 +21,7 @@ pub fn metric(node: &Node, name: &str) -> Option<String> {
 }
 
 #[test]
-fn metrics_follow_the_node() {
+fn metrics_reflect_node_state() {
     let value = |node: &Node, name: &str| metric(node, name).unwrap_or_default();
     let node = leader();
     assert_eq!(value(&node, "patroni_version"), "040104");
@@ -48,7 +48,7 @@ type Changed = (Node, fn(&mut Node), &'static str);
 
 /// Each alert is based on one metric and must fire only for its intended cause.
 #[test]
-fn a_fact_changes_its_own_metric_and_no_other() {
+fn each_fact_changes_only_its_metrics() {
     let changes: [Changed; 12] = [
         (leader(), |node| node.local.guard.armed = true, "surus_guard_armed 1"),
         (leader(), |node| node.local.guard.fenced_count = 2, "surus_guard_fenced_total 2"),
@@ -97,7 +97,7 @@ fn a_fact_changes_its_own_metric_and_no_other() {
 
 /// Spec: SEC-29.
 #[test]
-fn metrics_tell_when_certificates_end() {
+fn metrics_report_certificate_expiry() {
     let mut node = leader();
     let ends = |node: &Node| {
         let text = metrics::text(&node.snapshot());
@@ -115,7 +115,7 @@ fn metrics_tell_when_certificates_end() {
 }
 
 #[test]
-fn a_phase_of_a_change_of_leader_is_told_in_seconds() {
+fn leader_change_duration_is_reported_in_seconds() {
     let mut node = leader();
     let phases = Phases { writable: Some(1_050), ..Phases::default() };
     node.view.cluster.leader_changes.push(LeaderChange { phases, ..LeaderChange::default() });
@@ -125,7 +125,7 @@ fn a_phase_of_a_change_of_leader_is_told_in_seconds() {
 /// Each of these metrics is easily confused with a similar one, and an alert depends on exactly one
 /// of them.
 #[test]
-fn metrics_of_neighbouring_facts_are_told_apart() {
+fn similar_metrics_report_distinct_facts() {
     let values = |node: &Node, names: [&str; 3]| {
         names.map(|name| metric(node, &format!("patroni_{name}")).unwrap_or_default())
     };
@@ -157,7 +157,7 @@ fn metrics_of_neighbouring_facts_are_told_apart() {
 
 /// Spec: SL-46.
 #[test]
-fn logical_slots_that_are_not_ready_on_a_replica_are_counted() {
+fn unready_logical_slots_on_replica_are_counted() {
     let mut node = replica();
     let count = |node: &Node| {
         let body = cluster::body(&node.snapshot());
@@ -187,7 +187,7 @@ fn logical_slots_that_are_not_ready_on_a_replica_are_counted() {
 /// Without strict mode commits do not block, so only this report reveals the condition.
 /// Spec: QC-21.
 #[test]
-fn commits_that_only_the_leader_has_are_told() {
+fn unprotected_commits_are_reported() {
     let told = |node: &Node| {
         let own = cluster::body(&node.snapshot())["surus"]["no_synchronous"].clone();
         (own.as_str().map(str::to_owned), metric(node, "surus_commits_unprotected"))
@@ -205,7 +205,7 @@ fn commits_that_only_the_leader_has_are_told() {
 
 /// Spec: PA-53.
 #[test]
-fn a_leader_that_the_end_of_a_pause_waits_for_can_be_an_alert() {
+fn resume_waiting_for_leader_is_exposed_as_metric() {
     let mut node = replica();
     assert_eq!(metric(&node, "surus_resume_waits").as_deref(), Some("0"));
     node.view.cluster.pause = Some(Pause { resumed: Some(7), ..Pause::default() });
@@ -213,7 +213,7 @@ fn a_leader_that_the_end_of_a_pause_waits_for_can_be_an_alert() {
 }
 
 #[test]
-fn what_new_leaders_lacked_is_an_event_and_a_sum() {
+fn lost_wal_is_reported_as_event_and_total() {
     let mut node = leader();
     assert_eq!(metric(&node, "surus_lost_wal_bytes_total").as_deref(), Some("0"));
     let loss = |timeline, bytes, found| {
@@ -230,7 +230,7 @@ fn what_new_leaders_lacked_is_an_event_and_a_sum() {
 }
 
 #[test]
-fn every_series_has_help_and_type_in_patronis_order() {
+fn every_series_has_help_and_type_in_patroni_order() {
     let text = metrics::text(&leader().snapshot());
     let names: Vec<&str> = text
         .lines()

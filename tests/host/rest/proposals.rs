@@ -19,7 +19,7 @@ fn leader_of(voters: &[u64]) -> Node {
 }
 
 #[test]
-fn what_the_log_refuses_is_told_as_refused() {
+fn command_rejected_by_raft_is_reported_as_rejected() {
     let key = NodeKey([8; 32]);
     let token =
         IssuedToken { key, role: TokenRole::Any, until_s: u64::MAX, uses: 1, revoked: false };
@@ -50,7 +50,7 @@ fn what_the_log_refuses_is_told_as_refused() {
 /// An operator whose edit is based on an outdated version must reread the configuration. For other
 /// clients the request has simply failed.
 #[test]
-fn an_edit_of_an_old_configuration_is_a_conflict() {
+fn edit_of_outdated_config_is_conflict() {
     let live = Live::refusing(leader(), "the configuration was changed meanwhile");
     let body = json!({"ttl": 30, "loop_wait": 5}).to_string();
     let put = |headers: &str| live.send("PUT", "/config", headers, &body).0;
@@ -60,7 +60,7 @@ fn an_edit_of_an_old_configuration_is_a_conflict() {
 
 /// Spec: PA-12.
 #[test]
-fn in_a_pause_no_restart_is_scheduled() {
+fn restart_cannot_be_scheduled_during_pause() {
     let mut node = leader();
     node.view.cluster.pause = Some(Pause::default());
     let live = Live::start(node);
@@ -74,7 +74,7 @@ fn in_a_pause_no_restart_is_scheduled() {
 
 /// The lease does not expire during a pause, so an ordinary failover request would wait forever.
 #[test]
-fn in_a_pause_a_leader_that_is_down_is_replaced_at_once() {
+fn down_leader_is_replaced_immediately_during_pause() {
     let mut node = replica();
     node.view.cluster.pause = Some(Pause::default());
     node.view.raft.peers = vec![PeerView { id: 1, ..PeerView::default() }];
@@ -85,7 +85,7 @@ fn in_a_pause_a_leader_that_is_down_is_replaced_at_once() {
 }
 
 #[test]
-fn a_copy_that_is_called_off_is_told_as_cancelled() {
+fn reinitialize_cancellation_is_reported() {
     let live = Live::start(leader());
     let cancelled = (200, "reinitialize cancelled".to_owned());
     assert_eq!(live.send("DELETE", "/reinitialize", "", ""), cancelled);
@@ -94,7 +94,7 @@ fn a_copy_that_is_called_off_is_told_as_cancelled() {
 
 /// The command is committed to the Raft log immediately, but takes effect later.
 #[test]
-fn a_vote_is_told_as_changed_once_it_is() {
+fn vote_change_is_reported_after_taking_effect() {
     for (voters, vote, told) in [(&[1][..], false, "pg1 has no vote"), (&[1, 2], true, "pg1 votes")]
     {
         let live = Live::start(leader_of(voters));
@@ -106,7 +106,7 @@ fn a_vote_is_told_as_changed_once_it_is() {
 /// An operator who has verified the new version does not have to wait ten minutes.
 /// Spec: CON-22.
 #[test]
-fn an_upgrade_is_final_at_once_where_the_operator_says_so() {
+fn upgrade_is_finalized_immediately_on_request() {
     let mut node = leader();
     let versions = |node: &mut Node, version: &str| {
         let members = node.view.cluster.members.values_mut();
@@ -136,7 +136,7 @@ fn an_upgrade_is_final_at_once_where_the_operator_says_so() {
 /// the Raft log.
 /// Spec: CON-10.
 #[test]
-fn a_member_that_has_moved_is_dialled_where_the_operator_says() {
+fn moved_member_is_dialed_at_address_given_by_operator() {
     let mut node = leader();
     node.view.raft.peers = vec![PeerView { id: 2, ..PeerView::default() }];
     let live = Live::start(node);

@@ -59,7 +59,7 @@ fn run(place: &Path, live: &Live, ctl: &Value, words: &[&str]) -> String {
 
 /// Spec: SEC-20.
 #[test]
-fn keys_with_passwords_open_on_both_sides() {
+fn encrypted_keys_work_on_server_and_client() {
     let place = tempfile::tempdir().expect("a directory");
     let pair = certificate(place.path());
     let live = verifying(&pair, VerifyClient::Required);
@@ -78,7 +78,7 @@ fn keys_with_passwords_open_on_both_sides() {
 
 /// Spec: SEC-20.
 #[test]
-fn where_a_client_may_show_a_certificate_changes_need_one() {
+fn optional_client_certificate_is_required_for_changes() {
     let place = tempfile::tempdir().expect("a directory");
     let pair = certificate(place.path());
     let live = verifying(&pair, VerifyClient::Optional);
@@ -98,7 +98,7 @@ fn where_a_client_may_show_a_certificate_changes_need_one() {
 
 /// Spec: SEC-20.
 #[test]
-fn ciphers_that_are_not_named_are_not_spoken() {
+fn unlisted_ciphers_are_rejected() {
     let place = tempfile::tempdir().expect("a directory");
     let (certfile, keyfile) = certificate(place.path());
     let mut node = leader();
@@ -125,7 +125,7 @@ fn ciphers_that_are_not_named_are_not_spoken() {
 /// handshake get an encrypted connection.
 /// Spec: SEC-21.
 #[test]
-fn one_port_speaks_http_and_tls_by_the_nodes_own_certificate() {
+fn one_port_serves_http_and_tls_with_node_certificate() {
     let place = tempfile::tempdir().expect("a directory");
     let mut node = leader();
     node.config.raft.data_dir = place.path().into();
@@ -157,7 +157,7 @@ fn fingerprint(certificate: &Path) -> String {
 /// A laptop has none of the cluster's files, and `-k` would accept any host as the node.
 /// Spec: SEC-28.
 #[test]
-fn a_fingerprint_behind_the_address_stands_for_a_file() {
+fn fingerprint_in_url_replaces_ca_file() {
     let place = tempfile::tempdir().expect("a directory");
     let mut node = leader();
     node.config.raft.data_dir = place.path().into();
@@ -178,7 +178,7 @@ fn a_fingerprint_behind_the_address_stands_for_a_file() {
 /// A client that presents a user's certificate has that user's privileges and needs no password.
 /// Spec: SEC-26.
 #[test]
-fn a_user_is_known_by_its_certificate() {
+fn user_is_authenticated_by_certificate() {
     let place = tempfile::tempdir().expect("a directory");
     let ours = Authority::new(place.path(), "ours");
     let pairs = ["boss", "oncall", "other"].map(|name| ours.sign(name, "DNS:node", KINDS[0]));
@@ -221,7 +221,7 @@ fn a_user_is_known_by_its_certificate() {
 /// announced, and the other does not.
 /// Spec: SEC-28.
 #[test]
-fn a_password_goes_encrypted_to_the_member_that_is_meant() {
+fn password_is_sent_only_over_tls_to_verified_member() {
     let place = tempfile::tempdir().expect("a directory");
     let mut node = replica().with_password();
     node.config.raft.data_dir = place.path().into();
@@ -260,7 +260,7 @@ fn a_password_goes_encrypted_to_the_member_that_is_meant() {
 
 /// Otherwise any host with a certificate from the same CA could impersonate a member.
 #[test]
-fn a_certificate_counts_for_the_host_that_it_names() {
+fn certificate_is_valid_only_for_host_it_names() {
     let place = tempfile::tempdir().expect("a directory");
     let ours = Authority::new(place.path(), "ours");
     for (names, counts) in [("IP:127.0.0.1", true), ("DNS:elsewhere.example", false)] {

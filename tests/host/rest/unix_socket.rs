@@ -10,7 +10,7 @@ use super::node::{LOGIN, leader};
 /// is removed.
 /// Spec: SEC-24.
 #[test]
-fn an_operator_on_this_host_needs_no_password() {
+fn local_operator_needs_no_password() {
     let place = tempfile::tempdir().expect("a directory");
     let mut node = leader().with_password();
     node.config.raft.data_dir = place.path().into();

@@ -21,7 +21,7 @@ use crate::namespaces::or_skipped;
 
 /// Spec: X-2.
 #[tokio::test]
-async fn a_cluster_moves_aside_with_wal_and_tablespace() {
+async fn move_aside_includes_wal_and_tablespace() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
     let (wal, space) = (server.state_dir.join("wal"), server.state_dir.join("space"));
@@ -59,7 +59,7 @@ async fn a_cluster_moves_aside_with_wal_and_tablespace() {
 
 /// Spec: W-3.
 #[tokio::test]
-async fn strangers_data_is_not_cleared() {
+async fn foreign_data_is_not_cleared() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
     std::fs::create_dir(&server.data_dir).expect("mkdir");
@@ -75,7 +75,7 @@ async fn strangers_data_is_not_cleared() {
 
 /// Spec: T-2, EX-67.
 #[tokio::test]
-async fn a_cancelled_copy_stops_and_counts_as_unfinished() {
+async fn canceled_basebackup_stops_and_is_marked_incomplete() {
     let Some(mut place) = Place::new() else { return };
     let primary = place.primary("one").await;
     let replica = place.server("two");
@@ -88,7 +88,7 @@ async fn a_cancelled_copy_stops_and_counts_as_unfinished() {
 }
 
 #[tokio::test]
-async fn divergence_is_told_from_the_leaders_history() {
+async fn divergence_is_detected_from_leader_history() {
     let Some(mut place) = Place::new() else { return };
     let one = place.primary("one").await;
     let two = place.replica("two", &one).await;
@@ -135,7 +135,7 @@ async fn divergence_is_told_from_the_leaders_history() {
 }
 
 #[tokio::test]
-async fn a_slot_on_another_server_is_made_once() {
+async fn remote_slot_is_created_once() {
     let Some(mut place) = Place::new() else { return };
     let primary = place.primary("primary").await;
     let from = remote(&primary, "replicator");
@@ -158,7 +158,7 @@ async fn a_slot_on_another_server_is_made_once() {
 }
 
 #[tokio::test]
-async fn slots_are_made_and_only_named_ones_dropped() {
+async fn slots_are_created_and_only_named_slots_are_dropped() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     let make = |names: &[&str]| -> Vec<_> {
@@ -187,7 +187,7 @@ async fn slots_are_made_and_only_named_ones_dropped() {
 /// PostgreSQL does not start if `wal_level` is lowered while a logical slot exists. An operator who
 /// does this must not lose the server.
 #[tokio::test]
-async fn a_logical_slot_is_seen_while_the_server_is_down() {
+async fn logical_slot_is_detected_while_server_is_down() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
@@ -218,7 +218,7 @@ async fn a_logical_slot_is_seen_while_the_server_is_down() {
 
 /// PostgreSQL would not start with a truncated slot state file.
 #[tokio::test]
-async fn half_a_slot_is_not_put_into_place() {
+async fn truncated_slot_state_is_not_installed() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
@@ -232,7 +232,7 @@ async fn half_a_slot_is_not_put_into_place() {
 
 /// Spec: P-1, P-2, P-3, P-5.
 #[tokio::test]
-async fn roles_are_mended_and_the_script_finishes_the_cluster() {
+async fn role_creation_is_idempotent_and_post_bootstrap_script_runs() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     server.create_roles(&roles()).await.expect("again");
@@ -264,7 +264,7 @@ async fn roles_are_mended_and_the_script_finishes_the_cluster() {
 
 /// Spec: W-1.
 #[tokio::test]
-async fn a_symlinked_data_directory_stays_a_symlink() {
+async fn symlinked_data_directory_stays_symlink() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
     let real = server.state_dir.join("real");
@@ -284,7 +284,7 @@ async fn a_symlinked_data_directory_stays_a_symlink() {
 }
 
 #[tokio::test]
-async fn facts_survive_a_lost_connection() {
+async fn monitor_reconnects_after_lost_connection() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     let mut monitor = Monitor::default();
@@ -306,7 +306,7 @@ async fn facts_survive_a_lost_connection() {
 /// The receive LSN decides which standby becomes the next leader, and the replay LSN decides what
 /// readers see. Commits wait for one or the other.
 #[tokio::test]
-async fn what_a_standby_has_received_and_replayed_are_two_positions() {
+async fn standby_reports_receive_and_replay_lsn_separately() {
     let Some(mut place) = Place::new() else { return };
     let (primary, replica, end) = place.late_standby().await;
     let late = facts(&replica).await;
@@ -368,7 +368,7 @@ impl Drop for Mount {
 
 /// Spec, EX-27, E-2, W-2.
 #[tokio::test]
-async fn on_a_mount_point_the_content_moves() {
+async fn move_aside_on_mount_point_moves_contents() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
     let Some(_mount) = Mount::tmpfs(&server.data_dir) else { return };
@@ -398,7 +398,7 @@ async fn on_a_mount_point_the_content_moves() {
 /// pg_rewind removes every file that the source does not have, but the moved-aside directory may be
 /// the only copy of lost transactions.
 #[tokio::test]
-async fn what_was_set_aside_inside_is_neither_removed_nor_copied() {
+async fn data_moved_aside_within_data_directory_is_not_removed_or_copied() {
     let Some(mut place) = Place::new() else { return };
     let primary = place.primary("one").await;
     let server = place.server("two");
@@ -432,7 +432,7 @@ async fn what_was_set_aside_inside_is_neither_removed_nor_copied() {
 
 /// Otherwise, with `waldir`, every later base backup would find the WAL directory non-empty.
 #[tokio::test]
-async fn an_interrupted_copy_leaves_its_wal_directory_free() {
+async fn interrupted_basebackup_does_not_block_wal_directory() {
     let Some(mut place) = Place::new() else { return };
     let primary = place.primary("one").await;
     let replica = place.server("two");

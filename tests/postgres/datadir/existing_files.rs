@@ -15,7 +15,7 @@ use crate::provision::rewind::replace_pg_rewind;
 /// that file as the base configuration, Surus must not start and guard that cluster instead of the
 /// configured one.
 #[tokio::test]
-async fn the_data_is_the_configured_one_whatever_files_name() {
+async fn configured_data_directory_overrides_inherited_setting() {
     let Some(mut place) = Place::new() else { return };
     let other = place.server("other");
     other.initdb(&[no_sync()], "boss", other.connection.password.as_ref()).await.expect("initdb");
@@ -51,7 +51,7 @@ async fn the_data_is_the_configured_one_whatever_files_name() {
 /// Under a service manager, LANG holds the machine's locale. A cluster created without it
 /// permanently sorts by byte value and accepts any bytes as text.
 #[tokio::test]
-async fn a_new_cluster_has_the_locale_of_the_environment() {
+async fn initdb_uses_locale_from_environment() {
     let Some(mut place) = Place::new() else { return };
     // SAFETY: nextest runs each test in a separate process, and this process has no other thread
     // yet.
@@ -69,7 +69,7 @@ async fn a_new_cluster_has_the_locale_of_the_environment() {
 
 /// Otherwise commits would silently proceed without a standby in synchronous mode.
 #[tokio::test]
-async fn alter_system_does_not_win_over_the_synchronous_set() {
+async fn alter_system_cannot_override_synchronous_standby_names() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     let session = session(&server).await;
@@ -92,7 +92,7 @@ async fn alter_system_does_not_win_over_the_synchronous_set() {
 /// promotion would then be treated as failed after two minutes, and the new leader would be shut
 /// down.
 #[tokio::test]
-async fn a_promotion_is_seen_without_a_free_connection() {
+async fn promotion_is_detected_without_free_connection() {
     let Some(mut place) = Place::new() else { return };
     let few = |files: ConfFiles| {
         let conf = files.postgresql_conf.expect("postgresql.conf is generated");
@@ -123,7 +123,7 @@ async fn a_promotion_is_seen_without_a_free_connection() {
 /// Without a logging collector, PostgreSQL appends to this file for years, on the disk that holds
 /// the Raft log.
 #[tokio::test]
-async fn a_long_log_of_a_running_server_is_put_away() {
+async fn large_log_of_running_server_is_rotated() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     server.shorten_log().expect("nothing to do");
@@ -144,7 +144,7 @@ async fn a_long_log_of_a_running_server_is_put_away() {
 /// pg_rewind requests WAL that is missing locally from the archive, so a hung archive could delay
 /// the former primary's return for hours.
 #[tokio::test]
-async fn a_rewind_does_not_wait_for_a_hanging_archive() {
+async fn rewind_does_not_wait_for_hung_archive() {
     let Some(mut place) = Place::new() else { return };
     let mut server = place.primary("one").await;
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");

@@ -25,7 +25,7 @@ fn fill(dir: &Path, mb: u64) {
 /// The error lists what can be removed, and the check passes after the removal. Data that will be
 /// replaced is counted as free space.
 #[tokio::test]
-async fn a_repair_waits_for_room() {
+async fn free_space_check_fails_until_space_is_freed() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
     let disk = server.data_dir.with_file_name("disk");
@@ -56,7 +56,7 @@ async fn a_repair_waits_for_room() {
 
 /// The archive has been unavailable for days, and the pending WAL does not fit on the disk twice.
 #[tokio::test]
-async fn waiting_wal_is_copied_where_there_is_room_and_else_moved_or_left() {
+async fn pending_wal_without_space_for_copy_is_moved_or_left() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
     let disk = server.data_dir.with_file_name("disk");
@@ -79,7 +79,7 @@ async fn waiting_wal_is_copied_where_there_is_room_and_else_moved_or_left() {
 }
 
 #[tokio::test]
-async fn a_source_says_how_large_it_is() {
+async fn source_reports_its_size() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     let bytes = size_of(&server.connection).await.expect("the size query succeeds");
@@ -91,7 +91,7 @@ async fn a_source_says_how_large_it_is() {
 /// Data that is moved aside still occupies space, while data that is removed for the base backup
 /// does not. 64 MB must remain free.
 #[actix::test]
-async fn a_node_looks_for_room_before_it_repairs_its_data() {
+async fn node_checks_free_space_before_repairing_data() {
     let Some(mut place) = Place::new() else { return };
     let mut site = Real::new(place.dir.path(), "  use_pg_rewind: true\n").await;
     let server = place.server("one");

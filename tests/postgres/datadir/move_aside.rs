@@ -61,7 +61,7 @@ fn finisher() {
 /// Otherwise a power failure could bring the marker file back, and valid data would be treated as
 /// an incomplete copy.
 #[test]
-fn the_end_of_a_work_is_on_the_disk() {
+fn marker_removal_is_durable() {
     let Some(mut place) = Place::new() else { return };
     let disk = FailingDisk::make(place.dir.path());
     let server = place.server("one");
@@ -93,7 +93,7 @@ fn beginner() {
 /// Otherwise a power failure could lose the marker file, and partly rewound data would be treated
 /// as valid.
 #[test]
-fn the_begin_of_a_work_is_on_the_disk() {
+fn marker_creation_is_durable() {
     let Some(mut place) = Place::new() else { return };
     let disk = FailingDisk::make(place.dir.path());
     let server = place.server("one");
@@ -156,7 +156,7 @@ async fn make_cluster(server: &Server) {
 
 /// Spec: X-2.
 #[tokio::test]
-async fn a_move_aside_that_is_interrupted_is_finished() {
+async fn interrupted_move_aside_is_completed() {
     let Some(mut place) = Place::new() else { return };
     let disk = FailingDisk::make(place.dir.path());
     let server = place.server("one");

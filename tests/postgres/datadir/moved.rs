@@ -48,7 +48,7 @@ async fn is_seen_and_stopped(server: &Server, running: &[i32]) {
 }
 
 #[tokio::test]
-async fn a_server_whose_directory_was_moved_is_stopped() {
+async fn server_with_moved_directory_is_stopped() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     let running = all(&server);
@@ -60,7 +60,7 @@ async fn a_server_whose_directory_was_moved_is_stopped() {
 
 /// The primary's directory is replaced by another one, which even looks like a standby's.
 #[tokio::test]
-async fn another_directory_in_its_place_hides_nobody() {
+async fn server_with_replaced_directory_is_stopped() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     let running = all(&server);
@@ -75,7 +75,7 @@ async fn another_directory_in_its_place_hides_nobody() {
 
 /// The children of a dead postmaster are still found by its working directory.
 #[tokio::test]
-async fn orphans_in_a_moved_directory_are_ended() {
+async fn orphans_in_moved_directory_are_killed() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     let running = all(&server);
@@ -96,7 +96,7 @@ async fn orphans_in_a_moved_directory_are_ended() {
 
 /// The restarted daemon finds the postmaster through its state file.
 #[tokio::test]
-async fn the_next_life_finds_a_server_whose_directory_was_moved() {
+async fn restarted_daemon_finds_server_with_moved_directory() {
     let Some(mut place) = Place::new() else { return };
     let mut server = place.server("one");
     let home = tempfile::tempdir().expect("a directory");
@@ -112,7 +112,7 @@ async fn the_next_life_finds_a_server_whose_directory_was_moved() {
 }
 
 #[tokio::test]
-async fn a_server_whose_file_system_was_detached_is_stopped() {
+async fn server_is_stopped_after_lazy_unmount() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
     let Some(_mount) = Mount::tmpfs(&server.data_dir) else { return };
@@ -142,7 +142,7 @@ fn exhaust(left: usize) -> Vec<File> {
 /// Either the whole scan or the check of one process fails. Neither failure means that no server is
 /// running.
 #[tokio::test]
-async fn without_descriptors_nothing_counts_as_stopped() {
+async fn server_is_not_treated_as_stopped_without_file_descriptors() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     let running = all(&server);
@@ -186,7 +186,7 @@ async fn without_descriptors_nothing_counts_as_stopped() {
 /// As in PostgreSQL, a lock file whose PID was reused by another process does not block a start.
 /// That process is not killed.
 #[tokio::test]
-async fn a_lock_whose_pid_was_reused_blocks_nothing() {
+async fn lock_file_with_reused_pid_does_not_block_start() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     server.stop(StopMode::Fast, None).await.expect("stop");
@@ -214,7 +214,7 @@ async fn a_lock_whose_pid_was_reused_blocks_nothing() {
 /// Recovery may finish at any time after the promotion request, even if the daemon that sent it has
 /// exited.
 #[tokio::test]
-async fn standby_that_was_ordered_to_lead_may_write() {
+async fn standby_with_requested_promotion_is_treated_as_writable() {
     let Some(mut place) = Place::new() else { return };
     let mut server = place.server("one");
     server.held = Held::noted_in(&server.state_dir);

@@ -12,7 +12,7 @@ use crate::provision::rewind::replace_pg_rewind;
 
 /// The command does not fsync, and a restore that is marked as finished is not repeated.
 #[tokio::test]
-async fn a_finished_restore_outlives_a_power_cut() {
+async fn finished_restore_survives_power_failure() {
     let Some(mut place) = Place::new() else { return };
     let Some(disk) = disk_with_power(place.dir.path()) else { return };
     let mut server = place.server("one");
@@ -32,7 +32,7 @@ async fn a_finished_restore_outlives_a_power_cut() {
 
 /// The WAL may be on a separate disk, which syncing the data directory does not cover.
 #[tokio::test]
-async fn wal_of_a_finished_restore_outlives_a_power_cut() {
+async fn wal_of_finished_restore_survives_power_failure() {
     let Some(mut place) = Place::new() else { return };
     let Some(disk) = disk_with_power(place.dir.path()) else { return };
     let server = place.server("one");
@@ -49,7 +49,7 @@ async fn wal_of_a_finished_restore_outlives_a_power_cut() {
 
 /// pg_rewind does not fsync, while the marker of a rewind in progress is removed durably.
 #[tokio::test]
-async fn rewound_data_outlive_a_power_cut() {
+async fn rewound_data_survives_power_failure() {
     let Some(mut place) = Place::new() else { return };
     let Some(disk) = large_disk_with_power(place.dir.path(), 256) else { return };
     let mut server = place.server("one");
@@ -70,7 +70,7 @@ async fn rewound_data_outlive_a_power_cut() {
 
 /// PostgreSQL removes the original segment as soon as it is marked as archived.
 #[tokio::test]
-async fn wal_that_is_kept_outlives_a_power_cut() {
+async fn preserved_unarchived_wal_survives_power_failure() {
     let Some(mut place) = Place::new() else { return };
     let Some(disk) = large_disk_with_power(place.dir.path(), 256) else { return };
     let mut server = place.server("one");

@@ -61,7 +61,7 @@ fn tells_nothing(dir: &Path) {
 
 /// Spec: SEC-1, SEC-3.
 #[tokio::test]
-async fn links_of_the_account_lead_root_nowhere() {
+async fn root_does_not_follow_symlinks_of_postgres_user() {
     let Some(mut place) = root_place() else { return };
     let canary = Canary::place(place.dir.path());
     let server = place.server("one");
@@ -110,7 +110,7 @@ async fn links_of_the_account_lead_root_nowhere() {
 /// Root also does not follow a symlink that replaces the data directory and points to a root-owned
 /// directory.
 #[tokio::test]
-async fn a_directory_of_roots_is_not_taken() {
+async fn symlink_to_root_owned_directory_is_rejected() {
     let Some(mut place) = root_place() else { return };
     let canary = Canary::place(place.dir.path());
     let server = place.server("one");
@@ -126,7 +126,7 @@ async fn a_directory_of_roots_is_not_taken() {
 /// An empty directory that root prepared for PostgreSQL is given to PostgreSQL's OS user. No other
 /// root-owned directory is.
 #[tokio::test]
-async fn an_empty_directory_that_root_made_is_given() {
+async fn empty_root_owned_directory_is_given_to_postgres_user() {
     let Some(mut place) = root_place() else { return };
     let mut server = place.server("one");
     let account = server.run_as.clone().expect("the test runs as root");
@@ -144,7 +144,7 @@ async fn an_empty_directory_that_root_made_is_given() {
 /// With `initdb --allow-group-access`, the group can read the files that Surus writes, just as it
 /// can read the server's files.
 #[tokio::test]
-async fn files_of_a_group_readable_cluster_are_group_readable() {
+async fn files_of_group_readable_cluster_are_group_readable() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
     let options = ["--allow-group-access".to_owned()];
@@ -162,7 +162,7 @@ async fn files_of_a_group_readable_cluster_are_group_readable() {
 /// Spec: SEC-1.
 /// A binary in a directory of PostgreSQL's OS user is run as that user.
 #[test]
-fn roots_rights_run_no_program_of_the_accounts() {
+fn binary_owned_by_postgres_user_is_not_run_as_root() {
     let Some(mut place) = root_place() else { return };
     let server = place.server("one");
     let account = server.run_as.clone().expect("the test runs as root");

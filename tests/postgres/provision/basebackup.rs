@@ -32,7 +32,7 @@ fn call<'a>(command: &'a str, keep_data: bool) -> Call<'a> {
 
 /// Spec: M-6, M-10, M-13, M-15, M-16, M-19, EX-61, EX-77.
 #[tokio::test]
-async fn a_replica_method_is_called_and_its_copy_judged() {
+async fn replica_method_is_called_and_its_result_is_verified() {
     let Some(mut place) = Place::new() else { return };
     let primary = place.primary("one").await;
     let replica = place.server("two");
@@ -101,7 +101,7 @@ async fn a_replica_method_is_called_and_its_copy_judged() {
 /// When the cluster relies on a named member, it relies on the specific data that the member had. A
 /// copy of that data has a different identity.
 #[tokio::test]
-async fn every_copy_has_a_number_of_its_own() {
+async fn every_copy_gets_unique_id() {
     let Some(mut place) = Place::new() else { return };
     let primary = place.primary("one").await;
     let replica = place.server("two");
@@ -121,7 +121,7 @@ async fn every_copy_has_a_number_of_its_own() {
 /// A copy ID is valid only if this state directory recorded it. An ID from an earlier incarnation
 /// is replaced.
 #[tokio::test]
-async fn a_number_that_an_earlier_state_directory_gave_is_not_ours() {
+async fn copy_id_from_earlier_state_directory_is_replaced() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     let first = server.number_copy().await.expect("drawn");
@@ -137,7 +137,7 @@ async fn a_number_that_an_earlier_state_directory_gave_is_not_ours() {
 /// it, it gets the mode that PostgreSQL requires.
 /// Spec: M-13.
 #[tokio::test]
-async fn a_method_makes_its_data_directory_itself() {
+async fn replica_method_creates_data_directory_itself() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
     let dir = server.data_dir.display();
@@ -152,7 +152,7 @@ async fn a_method_makes_its_data_directory_itself() {
 
 /// Spec: M-15, NL-2, EX-78.
 #[tokio::test]
-async fn without_a_source_a_method_gets_no_passfile() {
+async fn replica_method_without_source_gets_no_passfile() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
     let said = server.state_dir.join("said");
@@ -170,7 +170,7 @@ async fn without_a_source_a_method_gets_no_passfile() {
 
 /// Spec: M-19, EX-61.
 #[tokio::test]
-async fn a_copy_of_a_running_server_without_its_label_is_refused() {
+async fn copy_of_running_server_without_backup_label_is_rejected() {
     let Some(mut place) = Place::new() else { return };
     let primary = place.primary("one").await;
     let replica = place.server("two");
@@ -191,7 +191,7 @@ async fn a_copy_of_a_running_server_without_its_label_is_refused() {
 
 /// Spec: M-16, M-17, EX-10.
 #[tokio::test]
-async fn a_method_that_keeps_data_finds_it() {
+async fn replica_method_with_keep_data_sees_existing_files() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
     std::fs::create_dir(&server.data_dir).expect("mkdir");
@@ -214,7 +214,7 @@ async fn a_method_that_keeps_data_finds_it() {
 
 /// Spec: T-2, T-3, EX-67.
 #[tokio::test]
-async fn a_method_that_is_called_off_takes_its_children_along() {
+async fn canceling_replica_method_kills_its_children() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
     let dir = server.data_dir.display();
@@ -249,7 +249,7 @@ async fn a_method_that_is_called_off_takes_its_children_along() {
 
 /// Spec: BB-2, BB-3, BB-6, BB-7, EX-3, EX-71.
 #[tokio::test]
-async fn options_are_judged_before_anything_is_touched() {
+async fn basebackup_options_are_validated_before_any_change() {
     let Some(mut place) = Place::new() else { return };
     let primary = place.primary("one").await;
     let replica = place.server("two");
@@ -308,7 +308,7 @@ async fn tablespace(primary: &Server, replica: &Server) -> (PathBuf, PathBuf) {
 
 /// Spec: BB-1, BB-6, EX-72, W-3.
 #[tokio::test]
-async fn tablespaces_are_mapped_and_only_ours_removed() {
+async fn tablespaces_are_mapped_and_foreign_files_are_kept() {
     let Some(mut place) = Place::new() else { return };
     let primary = place.primary("one").await;
     let replica = place.server("two");
@@ -347,7 +347,7 @@ async fn tablespaces_are_mapped_and_only_ours_removed() {
 /// pg_basebackup fills tablespace directories before it creates their symlinks. The files that it
 /// leaves there when interrupted would block the next base backup.
 #[tokio::test]
-async fn a_copy_that_broke_off_leaves_no_tablespace_in_the_way() {
+async fn interrupted_basebackup_leaves_no_stale_tablespace() {
     let Some(mut place) = Place::new() else { return };
     let primary = place.primary("one").await;
     let replica = place.server("two");
@@ -377,7 +377,7 @@ async fn a_copy_that_broke_off_leaves_no_tablespace_in_the_way() {
 /// When pg_basebackup loses its source, it empties the data directory but not the tablespaces. With
 /// seemingly nothing to clear, every later base backup would find them in use.
 #[tokio::test]
-async fn a_copy_that_lost_its_source_leaves_no_tablespace_in_the_way() {
+async fn basebackup_that_loses_source_leaves_no_stale_tablespace() {
     let Some(mut place) = Place::new() else { return };
     let primary = place.primary("one").await;
     let replica = place.server("two");
@@ -406,7 +406,7 @@ async fn a_copy_that_lost_its_source_leaves_no_tablespace_in_the_way() {
 
 /// Spec: E-1, E-2, W-1, W-2, EX-69, EX-70.
 #[tokio::test]
-async fn links_and_mount_points_stay_what_they_are() {
+async fn symlinks_and_mount_points_are_preserved() {
     let Some(mut place) = Place::new() else { return };
     let primary = place.primary("one").await;
     let from = remote(&primary, "replicator");
@@ -437,7 +437,7 @@ async fn links_and_mount_points_stay_what_they_are() {
 
 /// Spec: EX-73.
 #[tokio::test]
-async fn a_full_disk_is_said_and_can_be_cleared() {
+async fn full_disk_is_reported_and_can_be_cleared() {
     let Some(mut place) = Place::new() else { return };
     let primary = place.primary("one").await;
     let replica = place.server("two");
@@ -453,7 +453,7 @@ async fn a_full_disk_is_said_and_can_be_cleared() {
 
 /// Spec: EX-63, EX-77.
 #[tokio::test]
-async fn a_source_that_dies_or_refuses_is_said() {
+async fn source_crash_or_rejection_is_reported() {
     let Some(mut place) = Place::new() else { return };
     let primary = place.primary("one").await;
     let replica = place.server("two");
@@ -483,7 +483,7 @@ async fn a_source_that_dies_or_refuses_is_said() {
 
 /// The child would write into the data that the next method restores.
 #[tokio::test]
-async fn a_child_that_left_its_bootstrap_method_is_ended() {
+async fn detached_child_of_bootstrap_method_is_killed() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
     let note = server.state_dir.join("child");

@@ -50,7 +50,7 @@ async fn rewound(server: &Server, leader: &Server) {
 /// Some distributions keep the configuration files outside the data directory. Every failover would
 /// otherwise require a new base backup there.
 #[tokio::test]
-async fn a_crashed_primary_with_its_files_elsewhere_is_rewound() {
+async fn crashed_primary_with_external_config_is_rewound() {
     let Some(mut place) = Place::new() else { return };
     let mut one = place.server("one");
     let etc = one.state_dir.join("etc");
@@ -73,7 +73,7 @@ async fn a_crashed_primary_with_its_files_elsewhere_is_rewound() {
 /// Crash recovery finishes with a checkpoint, which must not remove the WAL that pg_rewind reads
 /// next.
 #[tokio::test]
-async fn a_crashed_primary_that_keeps_no_old_wal_is_rewound() {
+async fn crashed_primary_without_wal_keep_size_is_rewound() {
     let Some(mut place) = Place::new() else { return };
     let (one, two) = parted_servers(&mut place).await;
     sql(&one, "ALTER SYSTEM SET wal_keep_size = 0").await;
@@ -88,7 +88,7 @@ async fn a_crashed_primary_that_keeps_no_old_wal_is_rewound() {
 /// Clients that verify the host name reject another server's certificate. Source:
 /// hapostgres/pg_auto_failover#773.
 #[tokio::test]
-async fn a_rewind_and_a_copy_leave_a_server_its_own_certificate() {
+async fn rewind_and_basebackup_preserve_server_certificate() {
     let Some(mut place) = Place::new() else { return };
     let (one, two) = parted_servers(&mut place).await;
     for (server, text) in [(&one, "one's"), (&two, "two's")] {
@@ -113,7 +113,7 @@ async fn a_rewind_and_a_copy_leave_a_server_its_own_certificate() {
 /// pg_rewind rejects a symlink where the source has a directory, and aborts midway at a file that
 /// it cannot write. Source: sorintlab/stolon#468, cloudnative-pg/cloudnative-pg#3698.
 #[tokio::test]
-async fn a_server_with_links_and_read_only_files_is_rewound() {
+async fn server_with_symlinks_and_read_only_files_is_rewound() {
     let Some(mut place) = Place::new() else { return };
     let (one, two) = parted_servers(&mut place).await;
     for server in [&one, &two] {
@@ -133,7 +133,7 @@ async fn a_server_with_links_and_read_only_files_is_rewound() {
 
 /// Only the WAL of a crashed primary shows how far it had written.
 #[tokio::test]
-async fn commits_that_the_next_leader_lacks_are_counted() {
+async fn commits_missing_on_new_leader_are_counted() {
     let Some(mut place) = Place::new() else { return };
     let (one, two) = parted_servers(&mut place).await;
     sql(&one, "INSERT INTO lost SELECT generate_series(1, 1000)").await;
@@ -150,7 +150,7 @@ async fn commits_that_the_next_leader_lacks_are_counted() {
 
 /// PostgreSQL refuses to run crash recovery while a signal file exists.
 #[tokio::test]
-async fn a_crashed_standby_is_rewound() {
+async fn crashed_standby_is_rewound() {
     let Some(mut place) = Place::new() else { return };
     let one = place.primary("one").await;
     let two = place.replica("two", &one).await;
@@ -191,7 +191,7 @@ pub fn replace_pg_rewind(server: &mut Server, script: &str) {
 /// The directory contains a mix of the leader's files and the original files, and PostgreSQL would
 /// start on it.
 #[tokio::test]
-async fn data_that_was_rewound_half_way_is_not_whole() {
+async fn partly_rewound_data_is_incomplete() {
     let Some(mut place) = Place::new() else { return };
     let mut server = place.primary("one").await;
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
@@ -229,7 +229,7 @@ pub async fn former_leader(place: &mut Place) -> (Real, Source) {
 
 /// A rewind removes these commits, so they cannot be counted afterwards.
 #[actix::test]
-async fn what_the_next_leader_lacks_is_noted_before_a_rewind() {
+async fn lost_commits_are_recorded_before_rewind() {
     let Some(mut place) = Place::new() else { return };
     let (mut site, source) = former_leader(&mut place).await;
     must(&mut site, stop(StopMode::Fast)).await;
@@ -249,7 +249,7 @@ async fn what_the_next_leader_lacks_is_noted_before_a_rewind() {
 /// The leader was lost before the rewind, so this node may have the only remaining data that can
 /// lead.
 #[actix::test]
-async fn a_copy_stays_whole_where_the_next_leader_is_gone() {
+async fn rewind_leaves_data_intact_when_leader_is_unreachable() {
     let Some(mut place) = Place::new() else { return };
     let (mut site, source) = former_leader(&mut place).await;
     must(&mut site, stop(StopMode::Immediate)).await;
@@ -264,7 +264,7 @@ async fn a_copy_stays_whole_where_the_next_leader_is_gone() {
 /// Two servers have each started a timeline 2 independently. pg_rewind compares only timeline IDs
 /// and would mistake one server's WAL for the other's.
 #[actix::test]
-async fn two_histories_of_one_number_are_never_mixed() {
+async fn rewind_is_refused_on_timeline_id_collision() {
     let Some(mut place) = Place::new() else { return };
     let (mut site, source) = former_leader(&mut place).await;
     for operation in
@@ -280,7 +280,7 @@ async fn two_histories_of_one_number_are_never_mixed() {
 /// A server was started without its `standby.signal` and accepted writes concurrently with the
 /// leader on the same timeline. It would rejoin with rows that no other node has.
 #[actix::test]
-async fn what_was_written_beside_the_leader_is_not_followed() {
+async fn second_primary_on_same_timeline_is_detected_as_diverged() {
     let Some(mut place) = Place::new() else { return };
     let (mut site, other) = streaming_pair(&mut place).await;
     let server = site.0.server().expect("the node has a server");

@@ -41,7 +41,7 @@ async fn leader(place: &mut Place) -> Server {
 }
 
 #[actix::test]
-async fn a_replica_is_built_pointed_elsewhere_and_stopped() {
+async fn replica_is_built_repointed_and_stopped() {
     let Some(mut place) = Place::new() else { return };
     let leader = leader(&mut place).await;
     let archive = place.archive();
@@ -139,7 +139,7 @@ async fn is_refused(site: &mut Real, operation: Operation, why: &str) {
 
 /// The rewind removes the commits that the new leader does not have.
 #[actix::test]
-async fn a_former_leader_that_wrote_on_is_rewound_and_follows() {
+async fn diverged_former_leader_is_rewound_and_follows() {
     let Some(mut place) = Place::new() else { return };
     let (mut site, source) = former_leader(&mut place).await;
     must(&mut site, stop(StopMode::Immediate)).await;
@@ -165,7 +165,7 @@ async fn a_former_leader_that_wrote_on_is_rewound_and_follows() {
 }
 
 #[actix::test]
-async fn a_cluster_is_restored_recovered_and_completed() {
+async fn cluster_is_restored_recovered_and_finalized() {
     let Some(place) = Place::new() else { return };
     let programs =
         Server::find_bin_dir(None, None).expect("the PostgreSQL binaries were found earlier");

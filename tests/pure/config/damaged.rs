@@ -32,7 +32,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
     #[test]
-    fn arbitrary_text_never_panics_and_faults_are_sentences(
+    fn arbitrary_text_yields_single_line_errors_without_panic(
         text in "(\\PC|[\n:\\-{}\\[\\]&*#'\" ]){0,200}"
     ) {
         for fault in faults(&text) {
@@ -41,7 +41,7 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_file_never_panics_and_never_shows_a_secret(text in mutated()) {
+    fn corrupted_file_never_panics_or_reveals_secrets(text in mutated()) {
         let shown = match read(&text) {
             Ok(config) => format!("{} {:?}", redacted(&config), config.warnings),
             Err(faults) => format!("{faults:?}"),
@@ -50,7 +50,7 @@ proptest! {
     }
 
     #[test]
-    fn any_dynamic_configuration_yields_times_that_fit(
+    fn any_dynamic_config_yields_consistent_timings(
         ttl in any::<i32>(), loop_wait in any::<i32>(), retry in any::<i32>()
     ) {
         let value = json!({"ttl": ttl, "loop_wait": loop_wait, "retry_timeout": retry});

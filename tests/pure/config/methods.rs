@@ -6,7 +6,7 @@ use super::*;
 
 /// Spec: B-1, B-11, B-13, B-19, EX-1, EX-4, I-16.
 #[test]
-fn a_method_that_is_named_must_work() {
+fn named_bootstrap_method_is_validated() {
     let base = format!("{WITNESS}bootstrap:\n  method: pitr\n");
     assert!(faults(&base)[0].starts_with("surus.yml:6: bootstrap.method: refers to the section"));
     let no_command = format!("{base}  pitr:\n    scope: x\n");
@@ -29,7 +29,7 @@ fn a_method_that_is_named_must_work() {
 /// cannot produce a new cluster are rejected before anything is restored.
 /// Spec: B-13, B-18.
 #[test]
-fn a_methods_flags_and_targets_are_read_as_patroni_reads_them() {
+fn method_flags_and_targets_are_parsed_like_patroni() {
     let file = |rest: &str| {
         format!("{WITNESS}bootstrap:\n  method: pitr\n  pitr:\n    command: c\n{rest}")
     };
@@ -50,7 +50,7 @@ fn a_methods_flags_and_targets_are_read_as_patroni_reads_them() {
 /// A section that is not a map is reported before any data is copied.
 /// Spec: M-7.
 #[test]
-fn a_replica_methods_section_must_be_a_map() {
+fn replica_method_section_must_be_a_map() {
     for section in ["[command, x]", "restore.sh", "5"] {
         let text = SAMPLE.replace("    - pgbackrest\n", "    - odd\n");
         let text = text
@@ -63,7 +63,7 @@ fn a_replica_methods_section_must_be_a_map() {
 
 /// Spec: D-5, EX-35.
 #[test]
-fn users_are_warned_of_and_an_empty_password_is_none() {
+fn bootstrap_users_warns_and_empty_password_is_none() {
     let text = format!("{WITNESS}bootstrap:\n  users: {{a: {{password: x}}}}\n");
     let config = read(&text).expect("valid");
     let warned = config.warnings.iter().any(|w| w.to_string().contains("use post_bootstrap"));
@@ -75,7 +75,7 @@ fn users_are_warned_of_and_an_empty_password_is_none() {
 
 /// The ordered `methods` list is a Surus extension. initdb is used only if it is listed.
 #[test]
-fn methods_are_tried_in_the_order_of_the_file() {
+fn bootstrap_methods_keep_configured_order() {
     let file = |list: &str| {
         format!(
             "{WITNESS}bootstrap:\n  methods: {list}\n  method_timeout: 7\n  \
@@ -95,7 +95,7 @@ fn methods_are_tried_in_the_order_of_the_file() {
 
 /// Spec: B-4, EX-2.
 #[test]
-fn forbidden_options_name_key_and_option() {
+fn forbidden_option_error_names_key_and_option() {
     let cases = [
         ("- data-checksums", "    - pgdata=/x", "bootstrap.initdb", "`pgdata`"),
         ("progress: true", "    format: tar", "postgresql.basebackup", "`format`"),

@@ -4,7 +4,7 @@ use surus::pure::config::CreateMethod;
 use super::*;
 
 #[test]
-fn a_patroni_file_is_read_whole() {
+fn patroni_sample_is_parsed() {
     let config = read(SAMPLE).expect("the sample is valid");
     assert_eq!((config.scope.as_str(), config.namespace.as_str()), ("batman", "/db/"));
     assert_eq!(config.restapi.allowlist, ["10.0.0.0/8", "127.0.0.1"]);
@@ -18,7 +18,7 @@ fn a_patroni_file_is_read_whole() {
 
 /// Spilo puts the node name in `postgresql` and lists its replica methods under an older key.
 #[test]
-fn a_file_in_spilos_form_is_read_as_patroni_reads_it() {
+fn spilo_config_is_parsed_like_patroni() {
     let text = "\
 scope: &scope s
 restapi: {listen: ':8008', connect_address: '10.0.0.1:8008'}
@@ -50,7 +50,7 @@ postgresql:
 
 /// Source: patroni/patroni#3371.
 #[test]
-fn a_slash_behind_the_data_directory_is_no_part_of_its_name() {
+fn data_dir_slashes_are_normalized() {
     let users = "{superuser: {username: a}, replication: {username: b}}";
     let text = format!(
         "{WITNESS}postgresql: {{listen: '10.0.0.1:5432', data_dir: /d//p/, \
@@ -61,7 +61,7 @@ fn a_slash_behind_the_data_directory_is_no_part_of_its_name() {
 }
 
 #[test]
-fn its_bootstrap_and_postgresql_sections_mean_what_patroni_means() {
+fn bootstrap_and_postgresql_sections_match_patroni() {
     let config = read(SAMPLE).expect("the sample is valid");
     let bootstrap = config.bootstrap.expect("a bootstrap section");
     let options: Vec<_> = bootstrap.initdb.iter().map(|option| option.argument()).collect();
@@ -89,7 +89,7 @@ fn its_bootstrap_and_postgresql_sections_mean_what_patroni_means() {
 /// Patroni's Raft controller needs none of these keys, because it is an unnamed voter.
 /// Spec: CL-8.
 #[test]
-fn a_raft_controllers_file_is_told_what_a_witness_needs() {
+fn raft_controller_config_reports_missing_witness_keys() {
     let said = faults("raft: {data_dir: /r, self_addr: 10.0.0.1:2222}\n").join("\n");
     for key in ["scope", "name", "restapi.listen"] {
         assert!(said.contains(&format!(": {key}: ")), "{key}: {said}");
@@ -99,7 +99,7 @@ fn a_raft_controllers_file_is_told_what_a_witness_needs() {
 /// Otherwise a user who expects point-in-time recovery gets no hint that it will not happen.
 /// Source: patroni/patroni#1870.
 #[test]
-fn recovery_settings_without_effect_are_told() {
+fn ineffective_recovery_settings_warn() {
     let conf = "{restore_command: c, Recovery_Target_Time: '2021-03-04', \
         recovery_target_timeline: latest, work_mem: 1MB}";
     let users = "{superuser: {username: a}, replication: {username: b}}";

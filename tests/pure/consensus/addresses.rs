@@ -14,7 +14,7 @@ fn upgrade(net: &mut Net, i: usize) {
 /// versions cannot read.
 /// Spec: CON-22, SEC-17.
 #[test]
-fn members_tell_their_keys_ten_minutes_after_the_last_upgrade() {
+fn members_publish_keys_ten_minutes_after_last_upgrade() {
     let mut net = Net::new(3);
     net.run(8000);
     let told = |net: &Net| {
@@ -34,7 +34,7 @@ fn members_tell_their_keys_ten_minutes_after_the_last_upgrade() {
 /// The operator has confirmed that the new version works.
 /// Spec: CON-22.
 #[test]
-fn members_tell_their_keys_at_once_when_the_upgrade_is_ended() {
+fn members_publish_keys_immediately_after_finalize() {
     let mut net = Net::new(3);
     net.run(8000);
     let has_keys = |net: &Net| {
@@ -53,7 +53,7 @@ fn members_tell_their_keys_at_once_when_the_upgrade_is_ended() {
 /// The joining node knows only one member, which is not the arbiter, and the first address book
 /// from that member was lost.
 #[test]
-fn a_member_that_still_asks_to_be_let_in_is_sent_the_book_again() {
+fn repeated_join_request_resends_address_book() {
     let mut net = Net::new(3);
     net.run(8000);
     let arbiter =
@@ -85,7 +85,7 @@ fn a_member_that_still_asks_to_be_let_in_is_sent_the_book_again() {
 /// sends in its name.
 /// Spec: CON-2, CON-10.
 #[test]
-fn a_member_whose_address_changed_is_dialled_there() {
+fn member_with_changed_address_is_dialed_at_new_address() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let moved = (0..3).find(|i| *i != holder).expect("three");
@@ -116,7 +116,7 @@ fn a_member_whose_address_changed_is_dialled_there() {
 /// in any other way. The member's own claim is not trusted in this situation.
 /// Spec: CON-10.
 #[test]
-fn without_a_majority_a_moved_member_is_dialled_by_order_alone() {
+fn moved_member_without_quorum_is_dialed_only_on_command() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let gone: Vec<usize> = (0..3).filter(|i| *i != holder).collect();
@@ -138,7 +138,7 @@ fn without_a_majority_a_moved_member_is_dialled_by_order_alone() {
 /// A node that lost its state has the same name and address but a new ID. The member with the old
 /// ID is removed.
 #[test]
-fn a_node_without_its_state_directory_takes_its_former_place() {
+fn node_with_lost_state_replaces_its_old_member() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let arbiter = net.arbiter();
@@ -160,7 +160,7 @@ fn a_node_without_its_state_directory_takes_its_former_place() {
 
 /// A cluster restored from a snapshot may run on hosts that were never members of the old cluster.
 #[test]
-fn a_node_without_a_majority_believes_a_partner_that_was_no_member() {
+fn node_without_quorum_trusts_non_member_partner() {
     let mut net = Net::new(4).without(3);
     net.run(4000);
     let holder = net.create_cluster();
@@ -171,7 +171,7 @@ fn a_node_without_a_majority_believes_a_partner_that_was_no_member() {
 }
 
 #[test]
-fn members_name_members_with_their_keys() {
+fn address_book_includes_member_keys() {
     let mut net = Net::new(3);
     net.create_cluster();
     let key = NodeKey([9; 32]);
@@ -184,7 +184,7 @@ fn members_name_members_with_their_keys() {
 /// A machine was cloned together with its `raft.data_dir`. If both copies ran, both would renew the
 /// same lease and violate promise P1.
 #[test]
-fn of_a_node_and_its_copy_the_one_that_the_log_names_goes_on() {
+fn only_clone_at_recorded_address_keeps_running() {
     let mut net = Net::new(3);
     net.run(8000);
     let ends = |net: &mut Net| {

@@ -32,7 +32,7 @@ impl Net {
 
 /// Without a lease holder, no renewals demonstrate that a majority is reachable.
 #[test]
-fn a_majority_is_seen_while_nobody_leads() {
+fn quorum_is_observed_without_lease_holder() {
     let mut net = Net::new(3);
     for i in 0..3 {
         let may_not_create = Facts { bootstrap_ttl_ms: None, serial: 2, ..facts(i) };
@@ -51,7 +51,7 @@ fn a_majority_is_seen_while_nobody_leads() {
 /// The leader's death must not also require a Raft election. The transfer must succeed even if an
 /// attempt coincides with Raft resetting its record of recent responses.
 #[test]
-fn a_leader_does_not_stay_the_arbiter() {
+fn lease_holder_transfers_arbiter_role() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let arbiter = net.arbiter();
@@ -65,7 +65,7 @@ fn a_leader_does_not_stay_the_arbiter() {
 /// WAL positions and lease renewals are sent directly between nodes and are never persisted.
 /// Spec: HA-4.
 #[test]
-fn an_idle_cluster_writes_nothing_and_asks_for_no_promise() {
+fn idle_cluster_writes_nothing_and_requests_no_promise() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     for failsafe in [false, true] {
@@ -87,7 +87,7 @@ fn an_idle_cluster_writes_nothing_and_asks_for_no_promise() {
 /// Otherwise the operator would get a missing-majority error and could not know whether the request
 /// will still be applied.
 #[test]
-fn what_a_dead_arbiter_was_asked_for_can_be_proposed_again() {
+fn proposal_lost_with_arbiter_can_be_retried() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let arbiter = net.arbiter();
@@ -107,7 +107,7 @@ fn what_a_dead_arbiter_was_asked_for_can_be_proposed_again() {
 /// The sender has treated such a proposal as lost and has proposed it again. Older versions send no
 /// term.
 #[test]
-fn what_another_arbiter_was_asked_for_is_not_taken() {
+fn proposal_for_earlier_term_is_dropped() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let arbiter = net.arbiter();
@@ -130,7 +130,7 @@ fn what_another_arbiter_was_asked_for_is_not_taken() {
 /// A new member receives the complete state in one message, and this configuration would not fit
 /// into it.
 #[test]
-fn a_configuration_that_is_too_long_is_refused_at_once() {
+fn oversized_configuration_is_rejected_immediately() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let patch = serde_json::json!({ "x": "x".repeat(2 << 20) });
@@ -144,7 +144,7 @@ fn a_configuration_that_is_too_long_is_refused_at_once() {
 /// Without this rejection, the operator would get a missing-majority error instead of the name of
 /// the member to upgrade.
 #[test]
-fn what_a_member_cannot_read_is_refused_at_once_by_its_name() {
+fn unsupported_command_is_rejected_naming_old_member() {
     let order = || {
         let key = surus::pure::cluster::membership::node_key::NodeKey([7; 32]);
         Input::Propose { ticket: 40, command: Command::RevokeToken { key } }
@@ -168,7 +168,7 @@ fn what_a_member_cannot_read_is_refused_at_once_by_its_name() {
 /// The dead voter still appears reachable. If the other vote were removed, the live voters would
 /// not form a majority.
 #[test]
-fn a_vote_is_kept_beside_a_voter_that_died_just_now() {
+fn vote_is_kept_right_after_another_voter_dies() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let arbiter = net.arbiter();
@@ -181,7 +181,7 @@ fn a_vote_is_kept_beside_a_voter_that_died_just_now() {
 
 /// The REST API, the metrics and `ctl` all report the Raft state from this view.
 #[test]
-fn a_view_shows_the_group_and_whether_a_majority_is_there() {
+fn view_reports_raft_group_and_quorum() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let arbiter = net.arbiter();
@@ -213,7 +213,7 @@ fn a_view_shows_the_group_and_whether_a_majority_is_there() {
 
 /// A different arbiter would not know how long the cluster has been without a leader.
 #[test]
-fn an_arbiter_that_leads_next_stays_until_its_promotion_is_timed() {
+fn promoted_arbiter_stays_until_leader_change_is_recorded() {
     let mut net = Net::of_this_version(3);
     let (holder, arbiter) = (net.holder().expect("there is a lease holder"), net.arbiter());
     net.hand_over(holder, arbiter);
@@ -230,7 +230,7 @@ fn an_arbiter_that_leads_next_stays_until_its_promotion_is_timed() {
 }
 
 #[test]
-fn a_lease_ends_for_its_holder_first_and_not_in_a_pause() {
+fn lease_expires_first_for_holder_and_never_during_pause() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let arbiter = net.arbiter();
@@ -258,7 +258,7 @@ fn a_lease_ends_for_its_holder_first_and_not_in_a_pause() {
 /// A stopped node must not count toward the majority. It becomes a voter again if its daemon
 /// continues to run after all.
 #[test]
-fn a_node_that_stops_gives_its_vote_up_until_it_goes_on() {
+fn stopping_node_gives_up_vote_until_it_resumes() {
     for is_arbiter in [false, true] {
         let mut net = Net::new(3);
         let holder = net.create_cluster();
@@ -282,7 +282,7 @@ fn a_node_that_stops_gives_its_vote_up_until_it_goes_on() {
 
 /// The last voter keeps its vote. It must not wait for the other nodes until a timeout expires.
 #[test]
-fn of_several_nodes_that_stop_none_waits_for_the_others() {
+fn nodes_stopping_together_do_not_wait_for_each_other() {
     let mut net = Net::new(3);
     net.create_cluster();
     net.receipts.clear();
@@ -295,7 +295,7 @@ fn of_several_nodes_that_stop_none_waits_for_the_others() {
 }
 
 #[test]
-fn a_member_speaks_for_itself_alone() {
+fn member_cannot_send_messages_on_behalf_of_another() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let arbiter = net.arbiter();
@@ -314,7 +314,7 @@ fn a_member_speaks_for_itself_alone() {
 
 /// On a node whose disk hangs, nothing can stop PostgreSQL before the lease expires.
 #[test]
-fn a_leader_whose_disk_hangs_gives_way_to_one_that_can_lead() {
+fn leader_with_hung_disk_yields_to_eligible_replica() {
     for (disk_hangs, others_follow) in [(true, true), (true, false), (false, true)] {
         let mut net = Net::new(3);
         let holder = net.create_cluster();
@@ -334,7 +334,7 @@ fn a_leader_whose_disk_hangs_gives_way_to_one_that_can_lead() {
 /// The leader yields only after its guard has a deadline again. Promise P1.
 /// Spec: PA-40.
 #[test]
-fn a_replaced_leader_whose_disk_hangs_gives_way_in_a_pause() {
+fn replaced_leader_with_hung_disk_yields_during_pause() {
     for is_replaced in [false, true] {
         let mut net = Net::of_this_version(3);
         let holder = net.holder().expect("there is a lease holder");
@@ -364,7 +364,7 @@ fn a_replaced_leader_whose_disk_hangs_gives_way_in_a_pause() {
 /// The standby leader's PostgreSQL does not start, so its replicas receive no WAL from the other
 /// site. A standby leader that is being rewound keeps the lease. Promise P7.
 #[test]
-fn a_standby_leader_without_postgresql_gives_way() {
+fn standby_leader_without_postgres_yields() {
     for (phase, gives_way) in [(Phase::LeadingStandby, true), (Phase::Rejoining, false)] {
         let mut net = Net::new(3);
         let holder = net.create_cluster();

@@ -8,7 +8,7 @@ use super::*;
 /// Without this message, the voters would learn of the new cluster only at their next handshake
 /// with the founder, and would wait for an election.
 #[test]
-fn the_founder_tells_the_first_voters_and_stands_at_once() {
+fn founder_notifies_initial_voters_and_campaigns_immediately() {
     let mut net = Net::new(3);
     let vote = |i: usize| {
         let (id, raft_addr) = (100 + i as u64, format!("127.0.0.1:{}", 9000 + i));
@@ -33,7 +33,7 @@ fn the_founder_tells_the_first_voters_and_stands_at_once() {
 }
 
 #[test]
-fn the_others_found_without_a_founder_that_died() {
+fn cluster_forms_after_founder_dies() {
     let mut net = Net::new(3);
     net.dies(0);
     net.run(8000);
@@ -44,7 +44,7 @@ fn the_others_found_without_a_founder_that_died() {
 /// The message is addressed to the ID of a former node at this address. If it were treated as an
 /// invitation, the current node could never join.
 #[test]
-fn a_message_for_its_former_self_lets_no_node_in() {
+fn message_for_former_node_id_does_not_admit_node() {
     let mut net = Net::new(3).without(2);
     net.run(8000);
     let beat = |to| {
@@ -64,7 +64,7 @@ fn a_message_for_its_former_self_lets_no_node_in() {
 
 /// The two names are equivalent, so these nodes must not form a cluster together.
 #[test]
-fn two_of_one_name_do_not_found_a_cluster() {
+fn nodes_with_same_name_do_not_form_cluster() {
     let mut net = Net::named(&["x-y", "n1", "x.y"]);
     net.run(8000);
     assert!(net.cores.iter().all(|core| core.founding_record().cluster_id.is_none()));
@@ -95,7 +95,7 @@ fn without_state(i: usize, founding_record: FoundingRecord, now: u64) -> Consens
 /// directory or an earlier handshake shows that a cluster existed, so they must not form a second
 /// one.
 #[test]
-fn two_of_three_without_their_state_found_no_second_cluster() {
+fn two_nodes_with_lost_state_do_not_form_second_cluster() {
     let heard_of =
         HeardOf { cluster_id: "c".into(), name: "n2".into(), addr: "127.0.0.1:9002".into() };
     for (copy, heard_of) in [(7, None), (0, Some(heard_of)), (0, None)] {
@@ -135,7 +135,7 @@ fn two_of_three_without_their_state_found_no_second_cluster() {
 /// the connection, however, may belong to the cluster that the other two have forgotten. Rejecting
 /// only the voter is enough to block formation.
 #[test]
-fn a_partner_that_answers_and_refuses_stops_the_founding() {
+fn partner_rejection_blocks_cluster_formation() {
     for refused in [0, 1] {
         let mut net = Net::new(3).without(2);
         let (addr, reason) = (String::from("127.0.0.1:9002"), "the passwords differ");
@@ -157,7 +157,7 @@ fn a_partner_that_answers_and_refuses_stops_the_founding() {
 /// A member of an existing cluster that was seen once is remembered, also on disk, and is reported
 /// to the other nodes.
 #[test]
-fn a_member_of_a_cluster_that_was_heard_once_is_not_forgotten() {
+fn existing_cluster_member_is_remembered_after_disconnect() {
     let mut net = Net::new(3).without(2);
     let mut greeting = net.greeting(2);
     greeting.standing.cluster_id = Some("c".into());

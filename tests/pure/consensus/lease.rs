@@ -4,7 +4,7 @@ use surus::pure::cluster::NEVER;
 use super::*;
 
 #[test]
-fn when_the_holder_dies_another_is_granted_the_lease_after_the_ttl() {
+fn lease_passes_to_another_node_after_holder_dies() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     assert!(!net.cores[holder].group().unwrap().is_leader(), "the holder is not the arbiter");
@@ -27,7 +27,7 @@ fn when_the_holder_dies_another_is_granted_the_lease_after_the_ttl() {
 
 /// With regular ticks at the default ttl, the expiry would be detected up to 200 ms late.
 #[test]
-fn the_arbiter_looks_at_a_lease_when_it_ends() {
+fn arbiter_ticks_at_lease_expiry() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let arbiter = net.arbiter();
@@ -43,7 +43,7 @@ fn the_arbiter_looks_at_a_lease_when_it_ends() {
 /// A failover request is in effect from the leader's handover until the next grant. The leader's
 /// death is not a handover.
 #[test]
-fn an_order_counts_only_when_its_leader_hands_over() {
+fn failover_request_applies_only_after_handover() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let mut cluster = net.cores[holder].cluster().clone();
@@ -85,7 +85,7 @@ fn an_order_counts_only_when_its_leader_hands_over() {
 /// The wait for slow members grows with every round. Otherwise none of them would ever become the
 /// leader.
 #[test]
-fn a_slow_postgresql_leads_in_the_end() {
+fn slow_member_eventually_becomes_leader() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     net.up[holder] = false;
@@ -101,7 +101,7 @@ fn a_slow_postgresql_leads_in_the_end() {
 /// The arbiter dies after the leader has stopped writing. The next arbiter has also received the
 /// leader's last position.
 #[test]
-fn the_lag_is_bounded_by_an_arbiter_that_was_none_when_the_leader_wrote() {
+fn new_arbiter_enforces_maximum_lag() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let arbiter = net.arbiter();
@@ -133,7 +133,7 @@ fn the_lag_is_bounded_by_an_arbiter_that_was_none_when_the_leader_wrote() {
 /// A longer ttl is recorded in the Raft log immediately. A shorter ttl is recorded only after the
 /// holder's guard has applied it.
 #[test]
-fn a_shorter_ttl_is_told_to_the_log_when_the_guard_is_bound() {
+fn shorter_ttl_is_recorded_after_guard_applies_it() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let epoch = net.cores[holder].cluster().epoch;
@@ -166,7 +166,7 @@ fn a_shorter_ttl_is_told_to_the_log_when_the_guard_is_bound() {
 /// not move.
 /// Spec: SEC-9.
 #[test]
-fn forged_answers_do_not_prolong_a_lease() {
+fn forged_acks_do_not_extend_lease() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     (0..3).filter(|i| *i != holder).for_each(|i| net.up[i] = false);
@@ -192,7 +192,7 @@ fn forged_answers_do_not_prolong_a_lease() {
 /// deadline again.
 /// Spec: PA-31, PA-33, PA-51.
 #[test]
-fn a_paused_holder_needs_no_answers_until_its_guard_has_a_deadline_again() {
+fn paused_holder_needs_no_quorum_until_resume() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let pause = |on: Option<bool>| Command::PatchConfig { patch: serde_json::json!({"pause": on}) };

@@ -67,7 +67,7 @@ impl Net {
 }
 
 #[test]
-fn lease_and_log_survive_any_cut_link_of_the_arbiter() {
+fn lease_and_log_survive_any_arbiter_link_failure() {
     for (nodes, ttl) in [(3, 2), (3, 5), (5, 2)] {
         let (mut net, holder) = Net::with_witness(nodes, serde_json::json!({"ttl": ttl}));
         net.survives_each_cut(holder);
@@ -75,7 +75,7 @@ fn lease_and_log_survive_any_cut_link_of_the_arbiter() {
 }
 
 #[test]
-fn holder_without_a_vote_survives_any_cut_link_of_the_arbiter() {
+fn non_voting_holder_survives_any_arbiter_link_failure() {
     let (mut net, holder) = Net::with_witness(4, serde_json::json!({}));
     let known = net.cores[holder].cluster().members[&(100 + holder as u64)].clone();
     let tags = (&serde_json::json!({"novote": true})).into();
@@ -87,7 +87,7 @@ fn holder_without_a_vote_survives_any_cut_link_of_the_arbiter() {
 
 /// A transfer would restart the lease's timeout and delay the failover.
 #[test]
-fn silent_holder_causes_no_transfer() {
+fn unreachable_holder_causes_no_arbiter_transfer() {
     let (mut net, holder) = Net::with_witness(3, serde_json::json!({}));
     let (term, arbiter) = (net.term(), net.arbiter());
     let epoch = net.cores[arbiter].cluster().epoch;
@@ -99,7 +99,7 @@ fn silent_holder_causes_no_transfer() {
 }
 
 #[test]
-fn member_of_an_older_version_receives_no_link_messages() {
+fn older_member_receives_no_link_messages() {
     let (mut net, holder) = Net::with_witness(5, serde_json::json!({}));
     let (arbiter, old) = (net.arbiter(), net.third(holder));
     net.set_version(old, "0.2.0");
@@ -111,7 +111,7 @@ fn member_of_an_older_version_receives_no_link_messages() {
 }
 
 #[test]
-fn relayed_report_is_shown_but_does_not_renew_the_direct_report() {
+fn relayed_report_is_shown_but_not_treated_as_direct() {
     let (mut net, holder) = Net::with_witness(3, serde_json::json!({}));
     net.run_with_lease(holder, 1000);
     let (other, cut_at, id) = (net.arbiter(), net.now, 100 + holder as u64);

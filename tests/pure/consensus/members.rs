@@ -39,7 +39,7 @@ impl Net {
 /// Spec: CON-1, CON-6.
 /// With four voters on three live machines, the next failure would stop the cluster.
 #[test]
-fn a_dead_voter_is_removed_and_the_next_failure_is_borne() {
+fn removing_dead_voter_restores_failure_tolerance() {
     let mut net = Net::new(4);
     let holder = net.create_cluster();
     let others: Vec<usize> = (0..4).filter(|i| *i != holder).collect();
@@ -65,7 +65,7 @@ fn a_dead_voter_is_removed_and_the_next_failure_is_borne() {
 /// The same scenario without an operator: the dead member loses its vote after two minutes and
 /// regains it when it returns.
 #[test]
-fn a_dead_voter_that_only_raises_the_majority_loses_its_vote() {
+fn dead_voter_is_demoted_if_it_only_raises_majority() {
     let mut net = Net::new(4);
     let holder = net.create_cluster();
     let others: Vec<usize> = (0..4).filter(|i| *i != holder).collect();
@@ -97,7 +97,7 @@ fn a_dead_voter_that_only_raises_the_majority_loses_its_vote() {
 /// recorded as an event.
 /// Spec: CON-7.
 #[test]
-fn the_vote_of_a_dead_member_is_taken_when_the_cluster_says() {
+fn dead_voter_is_demoted_after_dead_voter_timeout() {
     for (timeout_s, voters) in [(20, 3), (0, 4)] {
         let mut net = Net::of_this_version(4);
         let holder = net.holder().expect("there is a lease holder");
@@ -121,7 +121,7 @@ fn the_vote_of_a_dead_member_is_taken_when_the_cluster_says() {
 /// member returns.
 /// Spec: CON-6, SEC-16.
 #[test]
-fn a_removal_never_costs_the_majority_and_the_removed_stays_out() {
+fn removal_keeps_majority_and_removed_member_cannot_return() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let others: Vec<usize> = (0..3).filter(|i| *i != holder).collect();
@@ -158,7 +158,7 @@ impl Net {
 /// would keep accepting writes without a daemon. Promise P1.
 /// Spec: CON-14.
 #[test]
-fn a_node_that_a_recovery_left_behind_ends() {
+fn node_excluded_by_recovery_halts() {
     let mut net = Net::of_this_version(3);
     let holder = net.holder().expect("there is a lease holder");
     let command = Command::PatchConfig { patch: serde_json::json!({ "pause": true }) };
@@ -173,7 +173,7 @@ fn a_node_that_a_recovery_left_behind_ends() {
 /// A partner is down, and a node that has only the password responds at its address.
 /// Spec: SEC-9.
 #[test]
-fn the_password_alone_ends_no_node_with_a_majority() {
+fn password_alone_cannot_halt_node_with_majority() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let [one, other] = [1, 2].map(|step| (holder + step) % 3);
@@ -202,7 +202,7 @@ fn the_password_alone_ends_no_node_with_a_majority() {
 /// A second node with the same name, or with a name that PostgreSQL treats as the same, is rejected
 /// with a reason. It stays out until the first member is removed, even while that member is down.
 #[test]
-fn the_second_of_a_name_is_refused_on_both_sides_while_the_first_counts() {
+fn duplicate_name_is_rejected_until_first_member_is_removed() {
     for name in ["n2", "N2", "n.2"] {
         let first = if name == "n.2" { "n-2" } else { "n2" };
         let mut net = Net::named(&["n0", "n1", first, name]).without(3);
@@ -236,7 +236,7 @@ fn the_second_of_a_name_is_refused_on_both_sides_while_the_first_counts() {
 /// Spec: I-15.
 /// Otherwise the node would wait forever, and only the members' logs would show the reason.
 #[test]
-fn who_has_the_name_of_a_node_that_runs_elsewhere_ends_with_patronis_sentence() {
+fn duplicate_of_running_node_exits_with_patroni_message() {
     let mut net = Net::named(&["n0", "n1", "n2", "n2"]).without(3);
     net.run(8000);
     net.up[3] = true;
@@ -250,7 +250,7 @@ fn who_has_the_name_of_a_node_that_runs_elsewhere_ends_with_patronis_sentence() 
 
 /// Three nodes fail to bootstrap in turn. The backoff between attempts is cluster-wide and grows.
 #[test]
-fn nodes_that_take_turns_do_not_defeat_the_pause() {
+fn bootstrap_backoff_is_shared_between_nodes() {
     let mut net = Net::new(3);
     let mut failed = BTreeMap::new();
     while net.now < 100_000 {

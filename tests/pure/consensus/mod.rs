@@ -303,7 +303,7 @@ impl Net {
 }
 
 #[test]
-fn three_fresh_nodes_found_one_cluster_and_one_of_them_may_create_it() {
+fn three_new_nodes_form_one_cluster_with_one_lease_holder() {
     let mut net = Net::new(3);
     net.run(4000);
     let ids: Vec<_> = net.cores.iter().map(|c| c.founding_record().cluster_id.clone()).collect();
@@ -314,7 +314,7 @@ fn three_fresh_nodes_found_one_cluster_and_one_of_them_may_create_it() {
 }
 
 #[test]
-fn who_comes_after_the_founding_receives_the_whole_state_before_it_votes() {
+fn late_joiner_receives_full_state_before_voting() {
     let mut net = Net::new(4);
     net.up[3] = false;
     net.run(8000);
@@ -334,7 +334,7 @@ fn who_comes_after_the_founding_receives_the_whole_state_before_it_votes() {
 /// A node that has answered the arbiter's request may send another report before the last response
 /// arrives. That report is even newer and must not be treated as a missing response.
 #[test]
-fn a_word_more_after_the_answer_does_not_lose_the_leadership() {
+fn extra_report_after_response_keeps_candidate_eligible() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let candidate = (0..3).find(|i| *i != holder).expect("there are three nodes");
@@ -346,7 +346,7 @@ fn a_word_more_after_the_answer_does_not_lose_the_leadership() {
 
 /// The requested candidate has just restarted and reconnects a moment later.
 #[test]
-fn the_named_member_is_waited_for_while_it_reconnects() {
+fn switchover_waits_for_reconnecting_candidate() {
     for (away_ms, leads) in [(700, true), (4000, false)] {
         let mut net = Net::new(3);
         let holder = net.create_cluster();
@@ -367,7 +367,7 @@ fn the_named_member_is_waited_for_while_it_reconnects() {
 
 /// If a node voted for two founders, they could form two clusters.
 #[test]
-fn one_founder_gets_the_vote() {
+fn founding_vote_is_granted_only_once() {
     let mut net = Net::new(3);
     (net.up[0], net.up[1]) = (false, false); // only their handshakes are in flight
     net.run(10);
@@ -386,7 +386,7 @@ fn one_founder_gets_the_vote() {
 /// The next arbiter may have joined after the leader died, so it must learn the leader's last WAL
 /// position from the other members.
 #[test]
-fn every_member_tells_how_far_the_leader_is() {
+fn every_member_reports_leader_position() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let [one, other] = [1, 2].map(|step| (holder + step) % 3);
@@ -416,7 +416,7 @@ fn proposal(from: u64, to: u64, key: &str) -> Input {
 /// Proposals from non-members are ignored.
 /// Spec: SEC-5.
 #[test]
-fn a_strangers_entry_is_not_applied() {
+fn proposal_from_unknown_node_is_not_applied() {
     let mut net = Net::new(3);
     net.create_cluster();
     let arbiter = net.arbiter();
@@ -431,7 +431,7 @@ fn a_strangers_entry_is_not_applied() {
 /// A node that was away learns about other members from the members that it knows. Messages from
 /// unknown nodes are ignored.
 #[test]
-fn members_name_members() {
+fn address_book_is_accepted_only_from_members() {
     let mut net = Net::new(3);
     net.create_cluster();
     let named = |net: &Net| net.cores[0].targets().iter().any(|addr| addr == "127.0.0.1:9009");

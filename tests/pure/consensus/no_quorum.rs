@@ -10,7 +10,7 @@ use super::*;
 /// Every member promises not to become the leader in the meantime. If one promise is missing, the
 /// lease expires.
 #[test]
-fn a_leader_without_an_arbiter_goes_on_while_all_others_promise() {
+fn failsafe_leader_continues_while_all_members_promise() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let command = Command::PatchConfig { patch: serde_json::json!({ "failsafe_mode": true }) };
@@ -52,7 +52,7 @@ fn a_leader_without_an_arbiter_goes_on_while_all_others_promise() {
 /// cascading replicas from the members' facts.
 /// Spec: FS-6.
 #[test]
-fn positions_of_slots_are_told_while_no_arbiter_answers() {
+fn slot_positions_are_reported_without_arbiter() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     net.raft_is_cut = true;
@@ -70,7 +70,7 @@ fn positions_of_slots_are_told_while_no_arbiter_answers() {
 
 /// While the promise lasts, the member cannot become the leader even if the cluster needs it.
 #[test]
-fn a_member_promises_for_no_longer_than_a_lease_counts() {
+fn failsafe_promise_is_capped_at_lease_ttl() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let (asked, epoch) = ((holder + 1) % 3, net.cores[holder].cluster().epoch);
@@ -84,7 +84,7 @@ fn a_member_promises_for_no_longer_than_a_lease_counts() {
 /// Another member may become the leader before a restarted daemon learns of the release entry.
 /// Promise P1.
 #[test]
-fn a_lease_is_given_back_once_that_is_written_down() {
+fn lease_release_is_persisted_before_it_is_sent() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let epoch = net.cores[holder].cluster().epoch;
@@ -102,7 +102,7 @@ fn a_lease_is_given_back_once_that_is_written_down() {
 /// A pause may have been committed while the node was down, so for one ttl it does not act on its
 /// stored state.
 #[test]
-fn a_node_that_was_started_again_waits_for_a_majority_for_a_ttl() {
+fn restarted_node_waits_one_ttl_for_majority() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let since = net.now;
@@ -138,7 +138,7 @@ fn started_again(core: &Consensus, bend: impl Fn(&mut MemoryLog), now: u64) -> C
 /// An empty snapshot is accepted, because a node that has joined but not yet received its first
 /// snapshot has none.
 #[test]
-fn a_node_with_a_snapshot_of_a_later_version_ends() {
+fn snapshot_from_later_version_halts_node_at_start() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let ends = |data: &[u8]| {
@@ -153,7 +153,7 @@ fn a_node_with_a_snapshot_of_a_later_version_ends() {
 
 /// A synchronous standby has every acknowledged commit. Any other replica may be missing some.
 #[test]
-fn a_node_that_goes_on_alone_says_whether_it_may_lack_something() {
+fn recovery_reports_whether_node_was_synchronous() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let [standby, other] = [1, 2].map(|step| (holder + step) % 3);
@@ -190,7 +190,7 @@ fn a_node_that_goes_on_alone_says_whether_it_may_lack_something() {
 
 /// The other members may have elected a new arbiter, which grants the next lease. Promise P1.
 #[test]
-fn an_arbiter_without_a_majority_confirms_no_renewal() {
+fn arbiter_without_majority_confirms_no_renewal() {
     let mut net = Net::new(5);
     let holder = net.create_cluster();
     let arbiter = net.arbiter();

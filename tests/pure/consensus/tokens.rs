@@ -85,7 +85,7 @@ fn is_member(net: &Net, id: u64) -> bool {
 
 /// Spec: SEC-12.
 #[test]
-fn the_entry_that_lets_a_node_in_spends_its_token() {
+fn admission_entry_consumes_token() {
     let mut net = with_token(TokenRole::Any);
     asks(&mut net, 900, Some(8));
     assert!(!is_member(&net, 900), "this token was not issued");
@@ -106,7 +106,7 @@ fn the_entry_that_lets_a_node_in_spends_its_token() {
 /// leader change, would reach the other members.
 /// Spec: SEC-12.
 #[test]
-fn a_token_blocks_no_log() {
+fn oversized_join_request_is_rejected() {
     let mut net = with_token(TokenRole::Any);
     let member = |bytes: usize| {
         let (name, api_url) = (String::from("n900"), "x".repeat(bytes));
@@ -124,7 +124,7 @@ fn a_token_blocks_no_log() {
 
 /// Spec: SEC-14.
 #[test]
-fn a_token_ends_by_the_arbiters_clock_and_by_order() {
+fn token_expires_by_arbiter_clock_and_can_be_revoked() {
     let mut net = with_token(TokenRole::Any);
     net.cores.iter_mut().for_each(|core| core.set_wall("1970-01-01T00:16:40.000000+00:00".into()));
     asks(&mut net, 900, Some(7));
@@ -144,7 +144,7 @@ fn a_token_ends_by_the_arbiters_clock_and_by_order() {
 /// not sufficient.
 /// Spec: SEC-9, SEC-12.
 #[test]
-fn an_address_makes_no_member_where_a_token_is_required() {
+fn configured_address_is_not_trusted_when_token_required() {
     for are_required in [false, true] {
         let mut net = Net::of_this_version(3);
         net.require_tokens(are_required);
@@ -166,7 +166,7 @@ fn an_address_makes_no_member_where_a_token_is_required() {
 /// member.
 /// Spec: SEC-9, SEC-12.
 #[test]
-fn a_member_that_was_away_finds_new_ones_without_a_token() {
+fn returning_member_finds_new_members_without_token() {
     let mut net = Net::new(4).without(3);
     net.run(4000);
     let holder = net.create_cluster();
@@ -201,7 +201,7 @@ fn a_member_that_was_away_finds_new_ones_without_a_token() {
 /// A node that has only the password can send a join request and nothing else.
 /// Spec: SEC-12, SEC-13.
 #[test]
-fn where_a_token_is_required_no_node_joins_without_one() {
+fn join_without_token_is_rejected_when_required() {
     let mut net = with_token(TokenRole::Any);
     net.require_tokens(true);
     asks(&mut net, 900, None);

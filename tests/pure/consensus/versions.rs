@@ -19,7 +19,7 @@ fn append_foreign(net: &mut Net, to: usize, data: &serde_json::Value) {
 /// Spec: CON-3, CON-23.
 /// Covers an unknown command, and a known command with an unknown field.
 #[test]
-fn an_entry_of_a_later_version_stops_a_member_and_is_never_skipped() {
+fn entry_from_later_version_halts_member_and_is_not_skipped() {
     let later =
         serde_json::json!({"origin": 1, "ticket": 0, "command": {"SetQuorum": {"size": 3}}});
     let more = serde_json::json!({"origin": 1, "ticket": 0,
@@ -41,7 +41,7 @@ fn an_entry_of_a_later_version_stops_a_member_and_is_never_skipped() {
 
 /// A snapshot with unknown fields must not be installed with those fields dropped.
 #[test]
-fn a_snapshot_of_a_later_version_stops_a_member() {
+fn snapshot_from_later_version_halts_member() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let mut state =

@@ -20,7 +20,7 @@ impl Net {
 /// vote.
 /// Spec: CON-11.
 #[test]
-fn a_vote_is_taken_by_order_and_stays_away_until_the_next() {
+fn demoted_member_stays_non_voter_until_promoted() {
     for is_arbiter in [true, false] {
         let mut net = Net::of_this_version(4);
         let holder = net.holder().expect("there is a lease holder");
@@ -42,7 +42,7 @@ fn a_vote_is_taken_by_order_and_stays_away_until_the_next() {
 /// A vote that is needed for the majority is kept regardless of the request.
 /// Spec: CON-11.
 #[test]
-fn a_vote_that_makes_the_majority_is_not_taken() {
+fn vote_needed_for_majority_is_not_removed() {
     let mut net = Net::of_this_version(3);
     let (holder, arbiter) = (net.holder(), net.arbiter());
     let third = (0..3)
@@ -60,7 +60,7 @@ fn a_vote_that_makes_the_majority_is_not_taken() {
 
 /// Spec: CON-13.
 #[test]
-fn the_number_of_voters_follows_the_clusters_configuration() {
+fn voter_count_follows_voters_max() {
     let mut net = Net::of_this_version(5);
     let holder = net.holder().expect("there is a lease holder");
     let voters = |net: &Net| (0..5).filter(|i| net.voting(*i)).count();
@@ -75,7 +75,7 @@ fn the_number_of_voters_follows_the_clusters_configuration() {
 /// its role before it is removed.
 /// Spec: CON-6, SEC-16.
 #[test]
-fn a_member_that_answers_is_removed_where_the_operator_insists() {
+fn reachable_member_is_removed_with_even_if_alive() {
     for is_arbiter in [true, false] {
         let mut net = Net::of_this_version(4);
         let (holder, arbiter) = (net.holder().expect("there is a lease holder"), net.arbiter());
@@ -101,7 +101,7 @@ fn a_member_that_answers_is_removed_where_the_operator_insists() {
 /// Otherwise the request would wait forever and block every later removal.
 /// Spec: CON-6.
 #[test]
-fn an_arbiter_that_cannot_be_spared_stays_and_says_why() {
+fn arbiter_needed_for_majority_is_kept_with_reason() {
     let mut net = Net::of_this_version(3);
     let (holder, arbiter) = (net.holder().expect("there is a lease holder"), net.arbiter());
     net.dies(net.third(holder));
@@ -115,7 +115,7 @@ fn an_arbiter_that_cannot_be_spared_stays_and_says_why() {
 
 /// Spec: CON-12.
 #[test]
-fn the_arbiter_moves_by_order_and_stays_there() {
+fn arbiter_moves_on_request_and_stays() {
     let mut net = Net::of_this_version(5);
     let (holder, before) = (net.holder(), net.arbiter());
     let to = (0..5).find(|i| *i != before && Some(*i) != holder).expect("there are five nodes");
@@ -128,7 +128,7 @@ fn the_arbiter_moves_by_order_and_stays_there() {
 
 /// The election has used part of the remaining lease time.
 #[test]
-fn another_arbiter_gets_a_renewal_at_once() {
+fn lease_is_renewed_immediately_with_new_arbiter() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let (before, next) = (net.arbiter(), net.third(holder));

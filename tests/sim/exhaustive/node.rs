@@ -355,20 +355,20 @@ fn everywhere(happens: Option<Fault>, cases: impl IntoIterator<Item = Case>) -> 
 }
 
 #[test]
-fn from_every_place_under_every_decision_the_cluster_comes_back() {
+fn cluster_recovers_from_every_node_state() {
     everywhere(NOTHING, Case::all());
 }
 
 /// PostgreSQL dies immediately if it is running.
 #[test]
-fn at_every_place_under_every_decision_postgresql_may_die() {
+fn cluster_recovers_from_postgres_crash_in_every_state() {
     assert_walked("(postgres_died)", &everywhere(POSTGRES_DIES, Case::all()), &[]);
 }
 
 /// The daemon is signaled to stop as soon as it has resumed in the state, and is restarted later.
 /// It must be able to leave every state.
 #[test]
-fn at_every_place_under_every_decision_the_daemon_can_be_told_to_stop() {
+fn daemon_can_be_stopped_in_every_state() {
     let unmanaged = Case::all().into_iter().map(|case| Case { unmanaged: true, ..case });
     let mut walked = everywhere(STOP, Case::all());
     walked.extend(everywhere(STOP, unmanaged));
@@ -377,7 +377,7 @@ fn at_every_place_under_every_decision_the_daemon_can_be_told_to_stop() {
 
 /// PostgreSQL keeps running in this case. The pause ends after the daemon has restarted.
 #[test]
-fn at_every_place_in_a_pause_the_daemon_can_be_told_to_stop() {
+fn daemon_can_be_stopped_in_every_state_while_paused() {
     let running = Case::all().into_iter().filter(|case| case.runs != Runs::Nothing);
     let walked = everywhere(STOP, running.map(|case| Case { paused: true, ..case }));
     // `must_start_first` takes precedence over this transition.

@@ -142,7 +142,7 @@ fn ask_for_switchover(world: &mut World, holder: usize, candidate: Option<&str>)
 }
 
 #[test]
-fn whatever_happens_at_any_place_of_the_standby_leader_the_cluster_comes_back() {
+fn cluster_recovers_from_any_event_in_every_state() {
     let places = places(StandbyLeader::ID);
     let count = FIRST.len() * places.len() * ALL.len();
     let walked = every(count as u64, |number| {

@@ -124,7 +124,7 @@ mod tests {
     /// n2 was added to the cluster but not to the HAProxy configuration.
     /// Spec: CON-18.
     #[test]
-    fn a_member_that_a_balancer_does_not_ask_is_told() {
+    fn member_unchecked_by_balancer_is_reported() {
         let (balancer, other) = (("10.0.0.9", 2_000), ("10.0.0.8", 2_000));
         assert_eq!(found(&[&[balancer], &[balancer], &[balancer]]), []);
         let unaware =
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn members_that_never_lead_or_do_not_tell_are_left_out() {
+    fn nofailover_and_non_reporting_members_are_skipped() {
         let member = |row| Member { name: "n1".into(), base: String::new(), row };
         let told = json!({"balancers": []});
         assert!(Asked::of(&member(json!({})), &json!({"balancers": null})).is_none());

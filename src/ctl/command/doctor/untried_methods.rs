@@ -47,7 +47,7 @@ mod tests {
 
     /// Spec: CON-18.
     #[test]
-    fn a_method_that_no_member_has_tried_is_told() {
+    fn method_untried_by_all_members_is_reported() {
         let told = |answers: &[Value]| {
             let told = answers.iter().map(|names| untried(&json!({ "untried_methods": names })));
             finding("main", told.collect()).map(|one| (one.severity, one.sentence, one.remedy))

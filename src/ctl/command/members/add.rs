@@ -78,7 +78,7 @@ mod tests {
 
     /// A base backup can take hours, and daemons may restart in the meantime.
     #[test]
-    fn a_member_that_is_silent_for_a_moment_ends_no_wait() {
+    fn wait_tolerates_briefly_unreachable_member() {
         let mut requests = 0;
         let client = testing::client(move |_| {
             requests += 1;

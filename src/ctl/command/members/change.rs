@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replacement_that_was_done_by_half_goes_on() {
+    fn half_finished_replacement_resumes() {
         let order = ReplaceMember { name: "n2".into(), with: "n4".into(), force: true };
         assert_eq!(replace(&cluster(3), &order), Ok(()));
         assert!(
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_answer_ends_no_wait_for_a_vote() {
+    fn wait_for_vote_survives_missing_response() {
         let mut was_silent = false;
         let restarts = testing::client(move |asked| {
             let is_silent = !was_silent && asked.starts_with("GET /members ");
@@ -224,7 +224,7 @@ mod tests {
 
     /// A version 0.1.0 member would remove the other member without confirmation.
     #[test]
-    fn a_dry_run_that_insists_sends_no_order() {
+    fn dry_run_with_even_if_alive_sends_no_delete() {
         let ended = |row: Value| {
             let client =
                 testing::client(move |asked| asked.starts_with("GET ").then(|| json!([row])));
@@ -246,7 +246,7 @@ mod tests {
 
     /// Otherwise the command would succeed while the lost member kept its vote.
     #[test]
-    fn a_mistyped_name_replaces_no_member() {
+    fn replace_rejects_mistyped_name() {
         let order = ReplaceMember { name: "m2".into(), with: "n4".into(), force: true };
         let told: Outcome = Err("m2 is not a member of the cluster".into());
         assert_eq!(replace(&cluster(3), &order), told);
@@ -254,7 +254,7 @@ mod tests {
 
     /// The cluster would end up with one voter fewer.
     #[test]
-    fn a_member_that_is_down_replaces_no_other() {
+    fn replace_rejects_unreachable_replacement() {
         let row = |name: &str| json!({"name": name, "vote": "voter", "answers": false});
         let rows = json!([row("n2"), row("n4")]);
         let client = testing::client(move |_| Some(rows.clone()));

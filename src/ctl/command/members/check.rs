@@ -82,7 +82,7 @@ mod tests {
 
     /// Spec: CON-17.
     #[test]
-    fn members_that_differ_are_named_with_the_entry() {
+    fn differing_members_are_reported_with_entry() {
         let judged = |states: &[(&str, u64, &str)]| {
             let state = |(name, entry, digest): &(&str, u64, &str)| {
                 (name.to_string(), (*entry, digest.to_string()))

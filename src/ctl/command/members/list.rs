@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_says_who_is_on_its_way_out() {
+    fn row_shows_pending_removal_and_non_voter_reason() {
         let shown =
             row(&json!({"name": "n4", "vote": "voter", "removing": true, "role": "replica",
             "answers": false, "heard_s_ago": 90, "arbiter": false}));
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_quorum_the_age_of_the_knowledge_is_said() {
+    fn footer_without_quorum_shows_age_of_state() {
         let body = json!({"quorum": false, "node": "n1", "quorum_age_s": 7, "sentence": "s"});
         assert_eq!(below(&body), " No quorum: showing the state known to member n1 7 s ago\n s");
         assert_eq!(below(&json!({"quorum": true, "sentence": "s"})), " s");

@@ -83,7 +83,7 @@ mod tests {
 
     /// Otherwise each frozen daemon would delay the next member by the full timeout.
     #[test]
-    fn members_are_told_of_a_move_all_at_once() {
+    fn move_notifies_members_concurrently() {
         let asked = listener();
         let own = asked.try_clone().expect("a second handle");
         thread::spawn(move || {
@@ -100,7 +100,7 @@ mod tests {
 
     /// These members use the new address only once the Raft log contains it.
     #[test]
-    fn members_that_do_not_answer_are_named() {
+    fn unresponsive_members_are_listed() {
         let silent = [("n1".to_owned(), false), ("n2".to_owned(), false)];
         assert_eq!(told_at(&listener(), Duration::from_millis(20)), silent);
     }

@@ -11,7 +11,7 @@ fn build(state: &str, machine: &str, seq: u64, build: Value) -> Value {
 
 /// An option that is not given is omitted, so that the member's configuration applies.
 #[test]
-fn a_reinitialize_is_sent_with_what_was_said() {
+fn request_contains_only_given_options() {
     let sent = |words: &str| {
         let words = format!("ctl reinit c a {words}");
         let task =
@@ -25,7 +25,7 @@ fn a_reinitialize_is_sent_with_what_was_said() {
 }
 
 #[test]
-fn running_before_the_build_began_is_not_its_end() {
+fn running_before_build_starts_is_not_done() {
     let before = build("running", "streaming", 7, Value::Null);
     assert_eq!(stage(&before, Some(&before), false), Stage::NotBegun);
     let copying = build("creating replica", "copying", 9, json!({"phase": "copying"}));
@@ -38,7 +38,7 @@ fn running_before_the_build_began_is_not_its_end() {
 
 /// Spec: RI-5.
 #[test]
-fn a_failed_build_says_why() {
+fn failed_build_reports_reason() {
     let before = build("running", "streaming", 7, Value::Null);
     let phase = json!({"phase": "backing off", "problem": "disk full", "next_attempt_s": 5});
     let failed = build("creating replica", "backing_off", 9, phase);
@@ -60,7 +60,7 @@ fn a_failed_build_says_why() {
 }
 
 #[test]
-fn another_run_that_ends_at_the_same_number_is_another() {
+fn same_sequence_number_at_later_time_is_a_new_run() {
     let at = |at: u64| {
         let mut one = build("running", "streaming", 8, Value::Null);
         one["machine"]["transitions"][0]["at"] = at.into();
@@ -70,7 +70,7 @@ fn another_run_that_ends_at_the_same_number_is_another() {
 }
 
 #[test]
-fn one_failure_among_several_members_is_one() {
+fn one_failed_member_fails_the_command() {
     let mut looks = 0;
     let client = testing::client(move |asked| {
         if !asked.starts_with("GET /replica-build ") {

@@ -33,7 +33,7 @@ fn cluster(holder: RaftId, api_url: &str) -> ClusterState {
 /// The promise is persisted across a restart (P1).
 /// Spec: FS-27.
 #[tokio::test]
-async fn a_promise_over_rest_is_one_by_the_raft_port() {
+async fn rest_promise_is_equivalent_to_raft_port_promise() {
     let mut node = node().await;
     node.core = core_of(&cluster(2, ""));
     let mut ask = |epoch: u64| {
@@ -57,7 +57,7 @@ async fn a_promise_over_rest_is_one_by_the_raft_port() {
 /// leader (P1).
 /// Spec: FS-27.
 #[tokio::test]
-async fn a_member_is_asked_by_a_certificate_alone() {
+async fn rest_promise_requires_verifiable_certificate() {
     let mut node = node().await;
     let mut door = |api_url: &str, certificate: Option<&str>| {
         node.core = core_of(&cluster(1, api_url));
@@ -75,7 +75,7 @@ async fn a_member_is_asked_by_a_certificate_alone() {
 
 /// Spec: FS-27.
 #[actix::test]
-async fn who_does_not_answer_by_the_raft_port_is_asked_over_rest() {
+async fn member_silent_on_raft_port_is_requested_over_rest() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let at = listener.local_addr().expect("the listener is bound");
     let (mut node, other) = (node().await, MadeUp::new(""));
@@ -95,7 +95,7 @@ async fn who_does_not_answer_by_the_raft_port_is_asked_over_rest() {
 }
 
 #[tokio::test]
-async fn the_reason_for_a_missing_promise_is_told() {
+async fn reason_for_missing_promise_is_logged() {
     let mut node = node().await;
     node.core = core_of(&cluster(1, ""));
     let renewal = Renewal { epoch: 4, serial: 1, nonce: [1, 2] };
@@ -114,7 +114,7 @@ async fn the_reason_for_a_missing_promise_is_told() {
 /// A configuration mistake can give two members the same address. The member that did not respond
 /// has promised nothing and may become leader (P1).
 #[test]
-fn a_promise_is_that_of_the_member_which_answers() {
+fn promise_counts_only_for_responding_member() {
     let answer = json!({"raft_id": 3, "ttl_ms": 3_000, "facts": null});
     assert_eq!(failsafe::promised(3, &answer), Ok((3_000, None)));
     let refused = failsafe::promised(2, &answer).expect_err("the response is from node 3");

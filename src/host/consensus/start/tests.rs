@@ -18,7 +18,7 @@ fn parts(place: &Path) -> Parts {
 /// Members from before a snapshot restore trust the node only because of its voucher, even after it
 /// restarts.
 #[test]
-fn a_node_greets_with_the_voucher_on_its_disk() {
+fn handshake_contains_stored_voucher() {
     let place = tempfile::tempdir().expect("a directory");
     let (mut log, _) = SledLog::open(place.path()).expect("the log opens");
     let voucher = Some(Voucher { key: NodeKey([5; 32]), signature: "by a member".into() });
@@ -37,7 +37,7 @@ fn a_node_greets_with_the_voucher_on_its_disk() {
 /// Otherwise a node would talk to the nodes of a different cluster, and a vote already cast for
 /// forming a cluster would appear available (P3).
 #[test]
-fn a_node_greets_from_its_start_on_with_what_it_has_promised() {
+fn initial_handshake_reflects_founding_record() {
     let place = tempfile::tempdir().expect("a directory");
     let parts = parts(place.path());
     let told = |record: &FoundingRecord| {
@@ -60,7 +60,7 @@ fn a_node_greets_from_its_start_on_with_what_it_has_promised() {
 /// later. A member that the file keeps as a non-voter may be far away, and a majority should not
 /// depend on it.
 #[test]
-fn a_new_cluster_has_the_ttl_and_the_voters_of_its_file() {
+fn new_cluster_uses_ttl_and_voters_from_file() {
     let place = tempfile::tempdir().expect("a directory");
     let mut parts = parts(place.path());
     let config = Arc::make_mut(&mut parts.config);
@@ -74,7 +74,7 @@ fn a_new_cluster_has_the_ttl_and_the_voters_of_its_file() {
 /// Otherwise a promise made while forming the cluster would be sent as soon as any other write has
 /// finished.
 #[tokio::test]
-async fn only_founding_records_are_waited_for() {
+async fn only_founding_record_writes_are_awaited() {
     let dir = tempfile::tempdir().expect("a directory");
     let (log, _) = SledLog::open(dir.path()).expect("the log opens");
     let (writer, mut written, kept) = writer(log).expect("the writer starts");
@@ -90,7 +90,7 @@ async fn only_founding_records_are_waited_for() {
 
 /// The cluster that issued the token may be temporarily unreachable.
 #[test]
-fn a_node_with_a_token_knows_that_there_is_a_cluster() {
+fn node_with_token_knows_that_cluster_exists() {
     let issuer = "10.0.0.1:2380".parse().expect("an address");
     let token = JoinToken::new([7; 16], &[[1; 32]], vec![issuer]);
     let record = aware_of_cluster(FoundingRecord::default(), Some(&token), "s");
@@ -100,7 +100,7 @@ fn a_node_with_a_token_knows_that_there_is_a_cluster() {
 
 /// This is a node from a version without keys. The Raft log identifies it by its ID.
 #[test]
-fn a_node_without_a_key_gets_one_and_keeps_its_id() {
+fn node_without_key_gets_key_and_keeps_id() {
     let place = tempfile::tempdir().expect("a directory");
     let (mut log, _) = SledLog::open(place.path()).expect("the log opens");
     log.write_identity(&Identity { raft_id: 7, ..Identity::default() })

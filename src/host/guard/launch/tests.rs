@@ -4,7 +4,7 @@ use super::*;
 /// recorded PID may belong to an unrelated thread, and that must not prevent a new guard from being
 /// armed.
 #[test]
-fn a_guard_that_cannot_be_held_may_be_alive() {
+fn pidfd_failure_blocks_new_guard_only_if_identity_matches() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("guard.pid");
     let looks = |is_its_own: bool| {
@@ -27,7 +27,7 @@ fn a_guard_that_cannot_be_held_may_be_alive() {
 
 /// Otherwise the guard would mistake the next server for the previous one and stop it.
 #[test]
-fn a_guard_that_is_disarmed_has_read_that() {
+fn disarm_waits_for_acknowledgment() {
     let guard = Guard::unread(1, crate::os::clock::now() + 60_000);
     let before = guard.page.bell();
     guard.begin_reading();
@@ -39,7 +39,7 @@ fn a_guard_that_is_disarmed_has_read_that() {
 /// The waiting thread also polls PostgreSQL and runs the flows, which must not stall for three
 /// seconds.
 #[tokio::test]
-async fn a_guard_that_is_late_holds_up_nothing_else() {
+async fn slow_guard_does_not_block_other_tasks() {
     let guard = Guard::unread(1, crate::os::clock::now() + 60_000);
     let others = async {
         for _ in 0..20 {
@@ -54,7 +54,7 @@ async fn a_guard_that_is_late_holds_up_nothing_else() {
 /// Otherwise the daemon would start a second guard after an upgrade, and the first guard would stop
 /// PostgreSQL at its deadline.
 #[test]
-fn a_guard_is_known_after_its_program_was_replaced() {
+fn guard_is_recognized_after_binary_is_replaced() {
     let dir = tempfile::tempdir().expect("a directory");
     let program = dir.path().canonicalize().expect("the directory exists").join("surus");
     // Copy in a separate process. A file that this process wrote may still be open in a child of

@@ -32,7 +32,7 @@ fn noted(guard: &Guard) -> (u64, u64, u32) {
 }
 
 #[test]
-fn a_deadline_ahead_is_looked_at_again_in_time() {
+fn guard_wakes_up_in_time_for_deadline() {
     let home = tempfile::tempdir().expect("a directory");
     let mut guard = guard_of(home.path());
     assert_eq!(guard.look(Grant::NONE, 1_000), IDLE_PAUSE);
@@ -45,7 +45,7 @@ fn a_deadline_ahead_is_looked_at_again_in_time() {
 
 /// Otherwise the guard would stop a healthy PostgreSQL when it resumes.
 #[test]
-fn a_deadline_that_moves_while_the_guard_stands_still_counts() {
+fn deadline_extended_during_guard_stall_applies() {
     let home = tempfile::tempdir().expect("a directory");
     let guard = guard_of(home.path());
     guard.page.set_grant(Grant::new(7, 1_000));
@@ -59,7 +59,7 @@ fn a_deadline_that_moves_while_the_guard_stands_still_counts() {
 
 /// Otherwise a guard without a daemon would scan ten times a second forever.
 #[test]
-fn once_all_is_stopped_a_new_process_is_the_reason_to_search() {
+fn fenced_guard_rescans_only_after_new_process() {
     let quiet = Quiet { began: 1_000, newest: 7 };
     assert!(quiet.lasts(Some(7), 999 + SEARCH_MS) && !quiet.lasts(Some(7), 1_000 + SEARCH_MS));
     assert!(!quiet.lasts(Some(8), 1_000) && !quiet.lasts(None, 1_000));
@@ -82,7 +82,7 @@ fn once_all_is_stopped_a_new_process_is_the_reason_to_search() {
 }
 
 #[test]
-fn postgresql_may_end_by_itself_for_a_moment_once() {
+fn grace_period_applies_only_to_first_stop() {
     let fence =
         |finished| Fence { deadline: 900, began: 1_000, found: true, finished, quiet: None };
     assert!(fence(false).is_patient(1_000) && fence(false).is_patient(999 + QUIT_MS));
@@ -91,7 +91,7 @@ fn postgresql_may_end_by_itself_for_a_moment_once() {
 
 /// The data directory was moved before the guard had seen the server in it. Promise P1.
 #[test]
-fn a_held_server_that_no_search_finds_is_stopped() {
+fn tracked_server_is_stopped_even_if_scan_misses_it() {
     let home = tempfile::tempdir().expect("a directory");
     let server = Server::example(&home.path().canonicalize().expect("the directory exists"));
     let mut running = Process::start(&server, "postgres", "");
@@ -109,7 +109,7 @@ fn a_held_server_that_no_search_finds_is_stopped() {
 
 /// By the time the guard reads the PID, it may belong to another process, which must not be killed.
 #[test]
-fn only_the_server_that_was_named_is_held() {
+fn server_is_tracked_only_if_start_time_matches() {
     let home = tempfile::tempdir().expect("a directory");
     let server = Server::example(&home.path().canonicalize().expect("the directory exists"));
     let running = Process::start(&server, "postgres", "");
@@ -129,7 +129,7 @@ fn only_the_server_that_was_named_is_held() {
 /// The kernel reuses PIDs, and no scan would find the next server in a directory that was moved.
 /// Promise P1.
 #[test]
-fn the_next_server_may_have_the_pid_of_the_last() {
+fn new_server_with_reused_pid_is_tracked() {
     let home = tempfile::tempdir().expect("a directory");
     let server = Server::example(&home.path().canonicalize().expect("the directory exists"));
     let running = Process::start(&server, "postgres", "");
@@ -147,7 +147,7 @@ fn the_next_server_may_have_the_pid_of_the_last() {
 
 /// Otherwise disarming during a stop would leave backends that continue to write. Promise P1.
 #[test]
-fn a_stop_that_was_begun_is_finished() {
+fn stop_in_progress_completes_after_disarm() {
     let home = tempfile::tempdir().expect("a directory");
     let server = Server::example(&home.path().canonicalize().expect("the directory exists"));
     let _running = Process::start(&server, "postgres", "");

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn what_one_moves_the_other_sees() {
+fn moved_deadline_is_visible_in_other_mapping() {
     let (memory, fd) = Memory::create(b"/data").expect("a memfd");
     assert!(!memory.move_deadline(0, 100), "a disarmed page stays disarmed");
     memory.set_grant(Grant::new(7, 100));
@@ -18,7 +18,7 @@ fn what_one_moves_the_other_sees() {
 
 /// Otherwise a server could start before its guard knows about it.
 #[test]
-fn a_ring_is_heard_when_the_page_was_read_after_it() {
+fn notification_is_acknowledged_only_by_later_read() {
     let (memory, _fd) = Memory::create(b"/data").expect("a memfd");
     let first = memory.ring();
     assert!(!memory.has_heard(first));
@@ -33,7 +33,7 @@ fn a_ring_is_heard_when_the_page_was_read_after_it() {
 }
 
 #[test]
-fn what_is_not_a_page_is_refused() {
+fn open_rejects_files_that_are_not_guard_pages() {
     assert!(Memory::open(std::fs::File::open("/dev/null").expect("/dev/null exists")).is_err());
     let fd = memfd_create(c"other", MemfdFlags::CLOEXEC).expect("a memfd");
     ftruncate(&fd, SIZE as u64).expect("ftruncate succeeds");
@@ -48,7 +48,7 @@ fn what_is_not_a_page_is_refused() {
 }
 
 #[test]
-fn a_path_that_would_be_cut_is_refused() {
+fn overlong_path_is_rejected() {
     let longest = [b'a'; PATH_BYTES_MAX];
     let (memory, _fd) = Memory::create(&longest).expect("the path fits");
     assert_eq!(memory.path(), longest);

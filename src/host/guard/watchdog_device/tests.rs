@@ -10,7 +10,7 @@ fn required(device: PathBuf) -> config::Watchdog {
 
 /// Spec: WD-2, WD-3, WD-4, WD-13.
 #[test]
-fn testing_driver_writes_to_a_pipe_what_a_device_is_told() {
+fn testing_driver_writes_commands_to_pipe() {
     let dir = tempfile::tempdir().expect("a directory");
     let device = dir.path().join("pipe");
     rustix::fs::mkfifoat(rustix::fs::CWD, &device, 0o600.into()).expect("a pipe");
@@ -35,7 +35,7 @@ fn testing_driver_writes_to_a_pipe_what_a_device_is_told() {
 /// A machine that was frozen processes its acknowledgments late. With the full timeout, the device
 /// would fire only after the lease has expired.
 #[test]
-fn a_late_answer_feeds_for_no_longer_than_the_lease() {
+fn late_renewal_shortens_timeout_to_lease() {
     let dir = tempfile::tempdir().expect("a directory");
     let device = dir.path().join("pipe");
     rustix::fs::mkfifoat(rustix::fs::CWD, &device, 0o600.into()).expect("a pipe");
@@ -60,7 +60,7 @@ fn a_late_answer_feeds_for_no_longer_than_the_lease() {
 /// Otherwise the device would reset a healthy machine or outlast the lease.
 /// Spec: WD-10.
 #[test]
-fn a_ttl_without_time_for_a_device_closes_it_unless_required() {
+fn too_short_ttl_closes_device_unless_required() {
     let dir = tempfile::tempdir().expect("a directory");
     let device = dir.path().join("pipe");
     rustix::fs::mkfifoat(rustix::fs::CWD, &device, 0o600.into()).expect("a pipe");
@@ -77,7 +77,7 @@ fn a_ttl_without_time_for_a_device_closes_it_unless_required() {
 
 /// Spec: WD-13.
 #[test]
-fn a_reset_before_this_boot_is_known_from_the_kernel() {
+fn previous_reset_is_read_from_sysfs() {
     let notes = tempfile::tempdir().expect("a directory");
     for (name, status) in [("watchdog0", "32\n"), ("watchdog1", "0\n"), ("watchdog2", "33\n")] {
         let place = notes.path().join(name);
@@ -92,7 +92,7 @@ fn a_reset_before_this_boot_is_known_from_the_kernel() {
 /// If the daemon is killed while PostgreSQL stops and the next daemon is not the leader, the
 /// machine must not be reset.
 #[test]
-fn a_device_that_an_earlier_life_has_left_counting_is_stopped() {
+fn device_left_running_by_earlier_daemon_is_disarmed() {
     let dir = tempfile::tempdir().expect("a directory");
     let (device, notes) = (dir.path().join("watchdog"), dir.path().join("notes"));
     std::fs::create_dir_all(notes.join("watchdog0")).expect("a directory");
@@ -106,7 +106,7 @@ fn a_device_that_an_earlier_life_has_left_counting_is_stopped() {
 }
 
 #[test]
-fn a_device_that_is_no_watchdog_is_refused_and_named() {
+fn non_watchdog_device_is_rejected_with_its_path() {
     let dir = tempfile::tempdir().expect("a directory");
     let device = dir.path().join("dog");
     std::fs::write(&device, "").expect("a file");
@@ -122,7 +122,7 @@ fn a_device_that_is_no_watchdog_is_refused_and_named() {
 
 /// Spec: WD-5.
 #[test]
-fn only_a_required_watchdog_keeps_a_node_from_leading() {
+fn only_required_watchdog_prevents_leadership() {
     let missing =
         |mode: &str| config::Watchdog { mode: mode.into(), ..required("/nowhere/watchdog".into()) };
     assert_eq!(trouble(&missing("automatic"), 30_000), None);
@@ -135,7 +135,7 @@ fn only_a_required_watchdog_keeps_a_node_from_leading() {
 
 /// Otherwise the node would be chosen repeatedly, and its promotion would fail every time.
 #[test]
-fn a_required_watchdog_without_slack_keeps_a_node_from_leading() {
+fn required_watchdog_with_short_ttl_prevents_leadership() {
     let dir = tempfile::tempdir().expect("a directory");
     let device = dir.path().join("dog");
     std::fs::write(&device, "").expect("a file");

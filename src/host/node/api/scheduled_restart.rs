@@ -66,7 +66,7 @@ mod tests {
 
     /// Spec: SD-10.
     #[test]
-    fn the_next_life_knows_it() {
+    fn scheduled_restart_survives_daemon_restart() {
         let dir = tempfile::tempdir().expect("a directory");
         let schedule = json!({"schedule": "2030-01-01T00:00:00+00:00"});
         let mut first = ScheduledRestart::load(dir.path());

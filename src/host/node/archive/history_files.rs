@@ -96,7 +96,7 @@ mod tests {
     use surus_pure::cluster::facts::sql::SqlFacts;
 
     #[actix::test]
-    async fn a_leader_above_the_first_timeline_offers_histories() {
+    async fn leader_past_first_timeline_archives_history_files() {
         let node = MadeUp::new("");
         let offers = |timeline: u32, in_recovery: bool, not_before: Millis| {
             let of = (timeline, String::new());
@@ -115,7 +115,7 @@ mod tests {
 
     /// Otherwise a restore to `latest` stops at the second promotion.
     #[actix::test]
-    async fn an_archive_that_was_left_alone_is_offered_the_next_promotion() {
+    async fn abandoned_archiving_is_retried_after_next_promotion() {
         let node = MadeUp::new("");
         node.lease(1);
         let (of, attempts) = ((2, String::new()), ATTEMPTS);
@@ -129,12 +129,12 @@ mod tests {
 
     /// A file named with the decimal number would belong to a different timeline.
     #[test]
-    fn missing_histories_are_named_as_postgresql_names_them() {
+    fn missing_history_files_use_hexadecimal_names() {
         assert_eq!(names(&[17, 16, 9]), "00000011.history 00000010.history 00000009.history");
     }
 
     #[actix::test]
-    async fn an_archive_that_refuses_three_times_is_left_alone() {
+    async fn archiving_is_abandoned_after_three_failures() {
         let node = MadeUp::new("");
         let of = (2, String::from("its start"));
         let known = ArchivedHistories { of: of.clone(), ..ArchivedHistories::default() };

@@ -56,7 +56,7 @@ mod tests {
     use surus_pure::postgres::state::PgState;
 
     #[actix::test]
-    async fn the_archive_of_another_site_is_needed_until_a_member_writes() {
+    async fn former_archive_is_needed_until_member_is_writable() {
         let node = MadeUp::new("");
         let sql = Some(SqlFacts::default());
         let leader = Facts { raft_id: 2, state: PgState::Running, sql, ..Facts::default() };

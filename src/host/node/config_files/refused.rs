@@ -146,7 +146,7 @@ mod tests {
 
     /// A later rule might admit a client that the invalid rule was meant to reject.
     #[actix::test]
-    async fn rules_behind_one_that_cannot_be_read_do_not_count() {
+    async fn rules_after_invalid_rule_are_omitted() {
         let node = MadeUp::new("");
         let server = node.context.server().expect("the node has a server");
         let lines = ["local all all trust", "hots all all all reject", "host all all all trust"];
@@ -164,7 +164,7 @@ mod tests {
 
     /// Otherwise the next start would fail without any prior warning.
     #[actix::test]
-    async fn a_rule_that_only_the_server_refuses_is_named() {
+    async fn rule_rejected_only_by_running_server_is_logged() {
         let node = MadeUp::new("");
         let answer = |asked: &str| match asked.contains("pg_hba_file_rules") {
             true => vec![String::from("line 3: no gss")],
@@ -178,7 +178,7 @@ mod tests {
 
     /// A failed query must not be treated as a successful check.
     #[actix::test]
-    async fn rules_that_cannot_be_looked_at_are_told() {
+    async fn failed_hba_rules_query_is_logged() {
         let node = MadeUp::new("");
         let server = node.context.server().expect("the node has a server");
         name_refused_rule(&node.context, &server).await;
@@ -188,7 +188,7 @@ mod tests {
 
     /// If a referenced file is missing, PostgreSQL rejects all rules and cannot restart.
     #[actix::test]
-    async fn a_rule_counts_once_the_file_that_it_names_is_there() {
+    async fn rule_applies_once_referenced_file_exists() {
         let node = MadeUp::new("");
         let server = node.context.server().expect("the node has a server");
         let lines = ["local all all trust", "host all \"@a b\",@admins all md5", "# @nobody"];

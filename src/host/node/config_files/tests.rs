@@ -4,7 +4,7 @@ use super::*;
 use crate::node::testing::MadeUp;
 
 #[test]
-fn a_replica_looks_for_its_upstream_as_often_as_the_operator_says() {
+fn wal_retrieve_retry_interval_default_can_be_overridden() {
     let interval = |given: Option<&str>| {
         let parameters = given.map(|given| ("wal_retrieve_retry_interval".into(), given.into()));
         let settings = PostgresSettings {
@@ -19,7 +19,7 @@ fn a_replica_looks_for_its_upstream_as_often_as_the_operator_says() {
 /// The replicated state relies on commits having waited for the standbys that Surus listed, even
 /// after a daemon restart.
 #[actix::test]
-async fn names_are_the_operators_until_the_log_counts_on_ours() {
+async fn operator_sync_names_apply_until_surus_manages_them() {
     let node = MadeUp::new("");
     let theirs = |exists: bool, is_set: bool, is_on: bool| {
         node.configure(&json!({"synchronous_mode": is_on}));
@@ -48,7 +48,7 @@ async fn names_are_the_operators_until_the_log_counts_on_ours() {
 /// PostgreSQL uses the last value that it reads, and the operator's file is included after Surus's
 /// default.
 #[test]
-fn the_operators_awaited_slots_win() {
+fn operator_synchronized_standby_slots_take_precedence() {
     let base = "include 'postgresql.base.conf'\n";
     let text = |slots: Option<&str>| {
         let postgresql_conf = Some(base.to_owned());
@@ -62,7 +62,7 @@ fn the_operators_awaited_slots_win() {
 }
 
 #[actix::test]
-async fn rules_of_the_bootstrap_section_are_for_the_usual_file() {
+async fn bootstrap_pg_hba_applies_only_to_default_hba_file() {
     let rules = "bootstrap: {dcs: {ttl: 30}, pg_hba: [local all all trust]}\n";
     let node = MadeUp::new(rules);
     node.install_programs();
@@ -79,7 +79,7 @@ async fn rules_of_the_bootstrap_section_are_for_the_usual_file() {
 /// Otherwise stale files would replace newer ones, and commits would skip a wait that the
 /// replicated state relies on (P2).
 #[actix::test]
-async fn files_are_as_old_as_what_they_were_made_from() {
+async fn files_get_sequence_number_before_rendering() {
     let node = MadeUp::new("");
     node.install_programs();
     let server = node.context.server().expect("the node has a server");
@@ -91,7 +91,7 @@ async fn files_are_as_old_as_what_they_were_made_from() {
 /// Otherwise commits would wait for no standby while the replicated state relies on the standbys
 /// listed in the file (P2).
 #[actix::test]
-async fn names_that_cannot_be_read_are_not_taken_for_none() {
+async fn unreadable_sync_names_are_not_treated_as_empty() {
     let node = MadeUp::new("");
     node.install_programs();
     node.configure(&json!({"synchronous_mode": true}));

@@ -36,7 +36,7 @@ async fn conf(node: &MadeUp, standby: Option<Option<Source>>) -> String {
 
 /// Files written during a promotion are in effect when the server accepts its first write.
 #[actix::test]
-async fn a_promotion_begins_with_the_settings_of_a_primary() {
+async fn promotion_starts_with_primary_settings() {
     let node = node("  parameters: {work_mem: 1MB}\n  parameters_primary: {work_mem: 9MB}\n");
     let work_mem =
         async |standby: Option<Option<Source>>| setting_in(&conf(&node, standby).await, "work_mem");
@@ -57,7 +57,7 @@ async fn a_promotion_begins_with_the_settings_of_a_primary() {
 /// A running server reads only the file that it was started with.
 /// Spec: PR-8.
 #[actix::test]
-async fn postgresql_conf_has_the_name_that_the_operator_gives_it() {
+async fn postgresql_conf_uses_configured_base_name() {
     let node = node("");
     node.context.server.borrow_mut().as_mut().expect("the node has a server").conf_name =
         "main".into();
@@ -74,7 +74,7 @@ async fn postgresql_conf_has_the_name_that_the_operator_gives_it() {
 
 /// The operator can give separate settings to the server that feeds an entire site. Rule PR-5.
 #[actix::test]
-async fn a_standby_leader_has_its_own_settings() {
+async fn standby_leader_uses_role_specific_settings() {
     let more = "  parameters: {work_mem: 1MB}\n  parameters_standby_leader: {work_mem: 9MB}\n";
     let node = node(more);
     node.configure(&json!({"standby_cluster": {"host": "10.1.0.1"}}));
@@ -87,14 +87,14 @@ async fn a_standby_leader_has_its_own_settings() {
 
 /// Otherwise PostgreSQL would run without any setting from the operator's file. Rule PR-6.
 #[actix::test]
-async fn a_file_of_the_operators_is_included() {
+async fn custom_conf_is_included() {
     let node = node("  custom_conf: /etc/ours.conf\n");
     let included = setting_in(&conf(&node, None).await, "include");
     assert_eq!(included.as_deref(), Some("/etc/ours.conf"));
 }
 
 #[actix::test]
-async fn settings_that_no_role_changes_are_left_alone_by_a_promotion() {
+async fn promotion_skips_reload_without_role_specific_settings() {
     let node = node("");
     let server = node.context.server().expect("the node has a server");
     assert!(apply_as_primary(&node.context, &server).await.is_ok_and(|files| files.is_none()));
@@ -102,7 +102,7 @@ async fn settings_that_no_role_changes_are_left_alone_by_a_promotion() {
 
 /// Otherwise PostgreSQL would not start with these settings.
 #[actix::test]
-async fn the_data_and_the_binary_have_a_say_in_the_settings() {
+async fn settings_are_adjusted_to_control_file_and_binary() {
     let node = node("  parameters: {log_line_prefix: bad, work_mem: 1MB}\n");
     let server = node.context.server().expect("the node has a server");
     let standby = conf(&node, Some(None)).await;
@@ -124,7 +124,7 @@ async fn the_data_and_the_binary_have_a_say_in_the_settings() {
 /// Clients wait until the names take effect, and running the binary takes as long as half a
 /// switchover.
 #[actix::test]
-async fn names_of_synchronous_standbys_are_written_without_a_trial() {
+async fn sync_standby_names_are_written_without_validation() {
     let node = node("");
     *node.context.sync_names.borrow_mut() = Some("bad".into());
     assert_eq!(setting_in(&conf(&node, None).await, SETTING).as_deref(), Some("bad"));
@@ -132,7 +132,7 @@ async fn names_of_synchronous_standbys_are_written_without_a_trial() {
 
 /// Otherwise commits would not wait for the standbys that the replicated state relies on (P2).
 #[actix::test]
-async fn names_of_ours_win_over_those_of_alter_system() {
+async fn managed_sync_names_override_alter_system() {
     let node = node("");
     let server = node.context.server().expect("the node has a server");
     let win = async || files(&node.context, &server, None).await.expect("files").owns_sync_names;
@@ -144,7 +144,7 @@ async fn names_of_ours_win_over_those_of_alter_system() {
 /// After promotion the standby's own slot would be in the list, and its consumers would wait
 /// forever.
 #[actix::test]
-async fn a_standby_names_no_slots_that_consumers_wait_for() {
+async fn standby_omits_synchronized_standby_slots() {
     let node = node("");
     node.context.seen.borrow_mut().settings.awaited_slots = Some("n2".into());
     let named = async |standby: Option<Option<Source>>| {
@@ -156,7 +156,7 @@ async fn a_standby_names_no_slots_that_consumers_wait_for() {
 
 /// Otherwise a user who was removed from a map could still log in.
 #[actix::test]
-async fn rules_and_maps_are_those_of_the_configuration() {
+async fn hba_and_ident_files_match_configuration() {
     let node = node("  pg_hba: [local all all peer map=ours]\n  pg_ident: [ours joe boss]\n");
     let server = node.context.server().expect("the node has a server");
     let files = files(&node.context, &server, None).await.expect("files");
@@ -166,7 +166,7 @@ async fn rules_and_maps_are_those_of_the_configuration() {
 }
 
 #[actix::test]
-async fn changed_settings_are_tried_before_they_are_needed() {
+async fn changed_settings_are_validated_in_advance() {
     let node = node("");
     let server = node.context.server().expect("the node has a server");
     let change = |value: &str| json!({"postgresql": {"parameters": {"log_line_prefix": value}}});
@@ -206,7 +206,7 @@ async fn failed_check_blocks_only_new_values_and_reloads() {
 
 /// Otherwise the change would be accepted, but every node would keep its previous rules.
 #[actix::test]
-async fn a_rule_that_only_another_version_reads_is_refused() {
+async fn rule_valid_only_in_other_version_is_rejected() {
     let node = node("");
     let check = async |rule: &str| {
         check_settings(&node.context, &json!({"postgresql": {"pg_hba_replica": [rule]}})).await
@@ -224,7 +224,7 @@ async fn a_rule_that_only_another_version_reads_is_refused() {
 
 /// Otherwise the next restart would cause an outage on every node. Source: patroni/patroni#190.
 #[actix::test]
-async fn a_library_that_is_not_installed_is_refused() {
+async fn missing_shared_preload_library_is_rejected() {
     let node = node("");
     install_postgres(&node, "echo '$libdir'");
     let lib = node.dir.path().join("lib");
@@ -247,7 +247,7 @@ async fn a_library_that_is_not_installed_is_refused() {
 /// Otherwise every new connection would fail immediately, while load balancers continued to route
 /// clients to the node.
 #[actix::test]
-async fn a_library_that_each_session_would_miss_is_refused() {
+async fn missing_session_preload_library_is_rejected() {
     let node = node("");
     install_postgres(&node, "echo '$libdir'");
     let lib = node.dir.path().join("lib");
@@ -277,7 +277,7 @@ async fn a_library_that_each_session_would_miss_is_refused() {
 /// Otherwise running servers would continue, and the next restart of each would cause an outage.
 /// Source: zalando/postgres-operator#2852.
 #[actix::test]
-async fn what_the_next_start_would_not_find_is_refused() {
+async fn settings_with_unmet_host_requirements_are_rejected() {
     let node = node("  parameters: {ssl_ca_file: ''}\n");
     let named = "case $2 in ssl) echo off;; ssl_cert_file) echo server.crt;; esac";
     install_postgres(&node, named);
@@ -321,7 +321,7 @@ async fn what_the_next_start_would_not_find_is_refused() {
 /// Otherwise running servers would accept the value, and the next restart of each would cause an
 /// outage. The same applies to a value in a node's local file.
 #[actix::test]
-async fn what_only_a_start_finds_wrong_is_refused_or_left_out() {
+async fn settings_that_fail_only_at_start_are_rejected_or_omitted() {
     let node = node("  parameters: {max_wal_size: 16MB, work_mem: 1MB}\n");
     let check = async |parameters: Value| {
         check_settings(&node.context, &json!({"postgresql": {"parameters": parameters}})).await
@@ -358,7 +358,7 @@ async fn what_only_a_start_finds_wrong_is_refused_or_left_out() {
 }
 
 #[actix::test]
-async fn wal_is_fit_for_decoding_where_a_logical_slot_is_wanted() {
+async fn wal_level_is_logical_when_logical_slot_is_needed() {
     let node = node("");
     let level = async || setting_in(&conf(&node, None).await, "wal_level");
     assert_ne!(level().await.as_deref(), Some("logical"));
@@ -380,7 +380,7 @@ async fn wal_is_fit_for_decoding_where_a_logical_slot_is_wanted() {
 /// Every node has a slot for each other member, so with a lower limit no node could restart. Rule
 /// PR-2.
 #[actix::test]
-async fn limits_are_not_below_what_lies_in_the_data() {
+async fn limits_are_raised_to_fit_data_directory() {
     let node = node("");
     let low = json!({"max_replication_slots": 4, "max_prepared_transactions": 0});
     node.configure(&json!({"postgresql": {"parameters": low}}));
@@ -404,7 +404,7 @@ async fn limits_are_not_below_what_lies_in_the_data() {
 
 /// While another server occupies the slot on the remote, a temporary slot retains the WAL.
 #[actix::test]
-async fn a_standby_leader_follows_as_its_section_says() {
+async fn standby_leader_follows_standby_cluster_section() {
     let node = node("");
     let section = json!({"host": "10.1.0.1", "port": 5432, "primary_slot_name": "site",
         "recovery_min_apply_delay": "1h"});
@@ -440,7 +440,7 @@ async fn a_standby_leader_follows_as_its_section_says() {
 
 /// Otherwise the next change of upstream would restore the command, and replay would hang again.
 #[actix::test]
-async fn a_restore_command_that_hung_stays_out_of_the_files() {
+async fn hung_restore_command_stays_disabled() {
     let node = node("  recovery_conf: {restore_command: fetch}\n");
     let restores = async || setting_in(&conf(&node, Some(None)).await, "restore_command");
     assert_eq!(restores().await.as_deref(), Some("fetch"));
@@ -451,7 +451,7 @@ async fn a_restore_command_that_hung_stays_out_of_the_files() {
 /// Until a leader of this cluster accepts writes, PostgreSQL may need WAL that exists only in that
 /// archive.
 #[actix::test]
-async fn the_archive_of_another_site_stays_in_the_files_for_as_long() {
+async fn former_archive_stays_configured_until_member_is_writable() {
     let node = node("");
     let server = node.context.server().expect("the node has a server");
     let needs = async |command: &str| {
@@ -480,7 +480,7 @@ async fn the_archive_of_another_site_stays_in_the_files_for_as_long() {
 
 /// A former upstream may become the upstream again, and no file may retain an old password.
 #[actix::test]
-async fn a_reload_renews_the_passwords_for_earlier_upstreams() {
+async fn reload_updates_passwords_of_earlier_upstreams() {
     let more = "  authentication:\n    superuser: {username: boss}\n    \
         replication: {username: rep, password: new}\n";
     let node = node(more);
@@ -494,7 +494,7 @@ async fn a_reload_renews_the_passwords_for_earlier_upstreams() {
 
 /// A rule that only the running server rejects makes the next start fail.
 #[actix::test]
-async fn a_reload_asks_whether_the_rules_can_be_read() {
+async fn reload_checks_that_hba_rules_load() {
     let node = node("");
     let server = node.context.server().expect("the node has a server");
     let _running = Process::start(&server, "postgres", "trap : HUP");
@@ -506,7 +506,7 @@ async fn a_reload_asks_whether_the_rules_can_be_read() {
 /// Otherwise PostgreSQL would lose its restore_command, and recovery of a restored cluster would
 /// end before its target.
 #[actix::test]
-async fn a_reload_leaves_the_files_of_a_cluster_that_is_created() {
+async fn reload_during_bootstrap_keeps_files() {
     let node = node("");
     let server = node.context.server().expect("the node has a server");
     let _running = Process::start(&server, "postgres", "trap : HUP");
@@ -524,7 +524,7 @@ async fn a_reload_leaves_the_files_of_a_cluster_that_is_created() {
 /// Otherwise streaming would stop: a primary's files contain no upstream, and the replication
 /// password may be different.
 #[actix::test]
-async fn a_reload_leaves_a_standby_at_its_upstream() {
+async fn reload_keeps_upstream_of_standby() {
     let more = "  callbacks: {on_reload: 'sleep 0'}\n  authentication:\n    \
         superuser: {username: boss, password: one}\n    \
         replication: {username: rep, password: other}\n";
@@ -551,7 +551,7 @@ async fn a_reload_leaves_a_standby_at_its_upstream() {
 /// Otherwise a daemon that restarts right after a replica build would disconnect the standby from
 /// its leader, and a switchover to it would fail.
 #[actix::test]
-async fn a_standby_streams_on_while_its_daemon_looks_for_a_leader() {
+async fn standby_keeps_streaming_while_daemon_looks_for_leader() {
     let node = node("  parameters: {work_mem: 1MB}\n");
     node.lease(2);
     let server = node.context.server().expect("the node has a server");

@@ -129,7 +129,7 @@ mod tests {
 
     /// Spec: A-1.
     #[test]
-    fn what_patroni_had_set_otherwise_is_named_without_values() {
+    fn differing_patroni_settings_are_listed_without_values() {
         let theirs = json!({"ttl": 30, "loop_wait": 2, "synchronous_mode": true, "slots": {"etl": {"type":
             "physical"}}, "ignore_slots": {}, "postgresql": {"parameters": {"work_mem": "8MB", "fsync": null}}});
         let ours =
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[actix::test]
-    async fn a_server_that_this_node_has_not_numbered_is_adopted() {
+    async fn server_without_own_copy_id_triggers_adoption_warning() {
         let node = MadeUp::new("");
         let server = node.context.server().expect("the node has a server");
         let warned = async || {
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[actix::test]
-    async fn what_an_adoption_does_not_carry_over_is_told() {
+    async fn settings_lost_by_adoption_are_reported() {
         let node = MadeUp::new("");
         let server = node.context.server().expect("the node has a server");
         let told = async |ours: Value| not_carried_over(&server, &ours).await.join("; ");

@@ -66,7 +66,7 @@ mod tests {
     /// A warning in every HA loop iteration would drown out other log lines.
     /// Spec: SEC-29.
     #[test]
-    fn the_end_of_a_certificate_is_told_four_times() {
+    fn certificate_expiry_is_logged_four_times() {
         let mut warned = Warned::default();
         let mut due = |hours: i64| warned.due("restapi.certfile", hours * 3600).is_some();
         let looks = (-2..=40_i64).rev().flat_map(|days| [days; 2]);

@@ -208,7 +208,7 @@ mod tests {
     use surus_pure::config::ServerTls;
 
     #[actix::test]
-    async fn a_disk_is_seen_once_with_all_that_lies_there() {
+    async fn shared_disk_is_listed_once_with_all_directories() {
         let node = MadeUp::new("");
         fs::create_dir_all(node.dir.path().join("state")).expect("mkdir");
         let seen = look(&node.context).await;
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[actix::test]
-    async fn the_guard_is_asked_what_it_lacks() {
+    async fn host_facts_include_missing_guard_features() {
         let node = MadeUp::new("");
         assert!(!look(&node.context).await.guard.lacks_resume_timer, "there is no guard");
         let guard = crate::guard::Guard::unread(1, 1);
@@ -232,7 +232,7 @@ mod tests {
 
     /// A floating address arrives after a failover, and PostgreSQL does not listen on it.
     #[actix::test]
-    async fn an_own_address_without_a_listener_is_found() {
+    async fn local_address_without_listener_is_detected() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
         let port = listener.local_addr().expect("the listener is bound").port();
         let mut own =
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_certificate_is_known() {
+    fn certificate_chain_expires_with_earliest_certificate() {
         let at = tempfile::tempdir().expect("a folder");
         let tls = files_in(at.path());
         // The issuer's certificate expires first.
@@ -280,7 +280,7 @@ mod tests {
 
     /// An unusable new file must not hide that clients are still served the old certificate.
     #[actix::test]
-    async fn the_certificate_in_service_counts_and_one_that_waits_is_told() {
+    async fn active_certificate_is_checked_and_pending_one_reported() {
         let node = MadeUp::new("");
         let (tls, mut config) = (files_in(node.dir.path()), (*node.context.config()).clone());
         certify(&tls, "9");
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_service_that_the_daemon_is_counts() {
+    fn service_is_reported_only_for_its_main_process() {
         let v1 = "2:cpu:/\n1:name=systemd:/system.slice/surus.service\n";
         for cgroup in [v1, "0::/system.slice/surus.service\n"] {
             assert_eq!(service_in(cgroup), Some("surus.service"));

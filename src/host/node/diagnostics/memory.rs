@@ -42,7 +42,7 @@ mod tests {
 
     /// Spec: CON-18.
     #[actix::test]
-    async fn a_guard_that_may_be_swapped_out_is_found() {
+    async fn guard_without_locked_memory_is_detected() {
         let node = MadeUp::new("");
         let is_unlocked = async || host::look(&node.context).await.memory.guard_is_unlocked;
         assert!(!is_unlocked().await, "there is no guard");
@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_for_which_all_wait_for_memory_is_read() {
+    fn full_memory_pressure_is_parsed() {
         let some = "some avg10=90.01 avg60=80.02 avg300=70.03 total=9\n";
         let full = "full avg10=4.46 avg60=3.40 avg300=12.58 total=5\n";
         assert_eq!(waits_percent(&[some, full].concat()), Some(12));

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_manager_is_known_by_its_command_line() {
+    fn manager_is_identified_by_command_line() {
         let of = |words: &[&str]| manager_in(&(words.join("\0") + "\0"));
         assert_eq!(of(&["/usr/bin/python3", "-u", "/usr/bin/patroni", "p.yml"]), Some("patroni"));
         assert_eq!(of(&["/usr/sbin/pacemakerd"]), Some("pacemakerd"));
@@ -86,7 +86,7 @@ mod tests {
     /// Otherwise PostgreSQL would start before Surus after a boot, as a second primary. Source:
     /// patroni/patroni#1881, hapostgres/pg_auto_failover#904.
     #[test]
-    fn debians_start_is_found_by_the_data_directory() {
+    fn debian_autostart_is_found_by_data_directory() {
         let etc = tempfile::tempdir().expect("a directory");
         let make = |name: &str, data_dir: &str| {
             let cluster = etc.path().join("16").join(name);

@@ -28,7 +28,7 @@ impl Handler<Works> for FlowActor {
 
 /// Otherwise the operation would run concurrently with the next state's operation on the same data.
 #[actix::test]
-async fn an_operation_ends_when_its_state_is_left() {
+async fn operation_is_cancelled_when_state_is_left() {
     let node = MadeUp::new("");
     let sync_standby = vec![String::from("n1")];
     node.see(|view| view.cluster.sync = Some(Sync { sync_standby, ..Sync::default() }));
@@ -49,7 +49,7 @@ async fn an_operation_ends_when_its_state_is_left() {
 
 /// The timeout applies only to the restart that the operator requested, not to later restarts.
 #[actix::test]
-async fn the_limit_of_a_restart_is_taken_by_that_restart() {
+async fn restart_timeout_is_consumed_by_requested_restart() {
     let node = MadeUp::new("");
     node.context.seen.borrow_mut().restart_timeout_ms = Some(9);
     let limit = |input: FlowInput| flow_local(&node.context, &input).restart_timeout_ms;
@@ -64,7 +64,7 @@ async fn the_limit_of_a_restart_is_taken_by_that_restart() {
 /// Otherwise a crashed leader would lose its lease while it recovers, or the shutdown for a
 /// switchover would get too little time.
 #[actix::test]
-async fn a_flow_has_the_limits_of_the_configuration() {
+async fn flow_uses_configured_timeouts() {
     let node = MadeUp::new("");
     node.configure(&json!({
         "synchronous_mode": true, "primary_start_timeout": 70, "primary_stop_timeout": 7
@@ -75,7 +75,7 @@ async fn a_flow_has_the_limits_of_the_configuration() {
 
 /// The next daemon run resumes the flow from this record.
 #[actix::test]
-async fn a_flow_that_begins_is_in_the_journal_and_shown() {
+async fn started_flow_is_journaled_and_published() {
     let node = MadeUp::new("");
     assert!(last_record(&node.context, flows::NODE).is_none());
     let actor = FlowActor::node(node.context.clone(), Box::new(|_| ()));
@@ -129,13 +129,13 @@ fn end(role: &str) -> Option<i32> {
 
 /// Treating the journal as empty would repeat the flow's work.
 #[test]
-fn a_journal_that_cannot_be_read_ends_the_daemon() {
+fn unreadable_journal_terminates_daemon() {
     assert_eq!(end("reads"), Some(3));
 }
 
 /// Otherwise the next daemon run would not know what this one did afterwards.
 #[test]
-fn a_journal_that_cannot_be_written_ends_the_daemon() {
+fn unwritable_journal_terminates_daemon() {
     assert_eq!(end("writes"), Some(3));
 }
 
@@ -161,7 +161,7 @@ impl Handler<HasChild> for FlowActor {
 /// Otherwise the successor would receive no situations and would keep running after its state is
 /// left.
 #[actix::test]
-async fn the_late_end_of_a_child_leaves_its_successor() {
+async fn late_child_result_does_not_detach_successor() {
     let [own, other] = [(); 2].map(|()| MadeUp::new(""));
     let mut actor = idle(&own);
     actor.child = Some(idle(&other).start());
@@ -178,7 +178,7 @@ async fn ends(flow: &Addr<FlowActor>) -> bool {
 
 /// Bootstrapping a standby cluster runs a replica build, which would otherwise continue copying.
 #[actix::test]
-async fn the_child_of_a_child_ends_with_it() {
+async fn grandchild_flow_stops_with_its_parent() {
     let [own, other, last] = [(); 3].map(|()| MadeUp::new(""));
     let grandchild = idle(&last).start();
     let (mut child, mut actor) = (idle(&other), idle(&own));
@@ -190,7 +190,7 @@ async fn the_child_of_a_child_ends_with_it() {
 
 /// Otherwise the child would run concurrently with the next state's flow on the same data.
 #[actix::test]
-async fn a_child_ends_when_the_state_that_ran_it_is_left() {
+async fn child_flow_stops_when_parent_state_is_left() {
     let [own, other] = [(); 2].map(|()| MadeUp::new(""));
     let child = idle(&other).start();
     let mut actor = idle(&own);
@@ -230,7 +230,7 @@ async fn leaves(state: State, node: &MadeUp) -> bool {
 /// Otherwise a build would wait for an outdated source, and a restart would continue although
 /// another member could lead.
 #[actix::test]
-async fn a_child_is_told_of_each_situation() {
+async fn child_flow_receives_every_situation() {
     let nodes = [(); 2].map(|()| MadeUp::new(""));
     // No postmaster is running on that node, so the first situation leaves this state.
     let actor = with_child_in(State::Following, &nodes);
@@ -241,7 +241,7 @@ async fn a_child_is_told_of_each_situation() {
 
 /// Otherwise the child would wait for a server that has exited.
 #[actix::test]
-async fn a_child_is_told_of_the_end_of_postgresql() {
+async fn child_flow_is_notified_of_postgres_exit() {
     let nodes = [(); 2].map(|()| MadeUp::new(""));
     let actor = with_child_in(State::Following, &nodes);
     // Starting the child also requests an HA loop iteration.

@@ -36,7 +36,7 @@ fn leads(node: &MadeUp) {
 
 /// An omitted step would otherwise go unnoticed for days.
 #[actix::test]
-async fn the_housekeeping_of_a_leader_leaves_nothing_out() {
+async fn leader_housekeeping_runs_every_step() {
     let node = MadeUp::new("");
     node.install_programs();
     leads(&node);
@@ -64,7 +64,7 @@ async fn the_housekeeping_of_a_leader_leaves_nothing_out() {
 /// The disk was full when the guard was started. The next daemon run would not find the guard, and
 /// PostgreSQL would be terminated.
 #[actix::test]
-async fn the_housekeeping_tries_again_to_note_a_guard() {
+async fn housekeeping_retries_recording_guard() {
     let node = MadeUp::new("");
     let guard = Rc::new(Guard::unread(3, clock::now() + 60_000));
     *node.context.guarding.process.borrow_mut() = Some(guard);
@@ -74,7 +74,7 @@ async fn the_housekeeping_tries_again_to_note_a_guard() {
 }
 
 #[actix::test]
-async fn the_housekeeping_tries_again_to_open_a_watchdog() {
+async fn housekeeping_retries_opening_watchdog() {
     let node = MadeUp::with_watchdog();
     leads(&node);
     node.context.guarding.program.set("/bin/false".into()).expect("the program is not set yet");
@@ -93,7 +93,7 @@ const SOON: Duration = Duration::from_secs(60);
 /// The watchdog of the previous daemon run is still counting down, and would reset the host before
 /// the next housekeeping pass.
 #[actix::test]
-async fn a_new_leader_opens_its_watchdog_with_the_next_cycle() {
+async fn new_leader_opens_watchdog_in_next_iteration() {
     let node = MadeUp::with_watchdog();
     let _held = node.read_watchdog();
     node.context.dynamic.send_modify(|all| Arc::make_mut(all).loop_wait_ms = 120_000);
@@ -108,7 +108,7 @@ async fn a_new_leader_opens_its_watchdog_with_the_next_cycle() {
 }
 
 #[actix::test]
-async fn the_housekeeping_of_a_standby_leaves_nothing_out() {
+async fn standby_housekeeping_runs_every_step() {
     let node = MadeUp::new("");
     node.lease(2);
     node.context.seen.borrow_mut().node_state = Some(State::Following);
@@ -135,7 +135,7 @@ async fn the_housekeeping_of_a_standby_leaves_nothing_out() {
 /// Otherwise a callback that manages the leader's address would never release it, or never acquire
 /// it.
 #[actix::test]
-async fn each_cycle_sees_whether_scripts_know_the_role() {
+async fn each_iteration_notifies_callbacks_of_role() {
     let node = MadeUp::new("");
     leads(&node);
     node.context.seen.borrow_mut().shown.role = Role::Primary;

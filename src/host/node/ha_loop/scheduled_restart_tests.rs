@@ -10,7 +10,7 @@ use surus_pure::cluster::state::Pause;
 /// the restart.
 /// Spec: SD-10.
 #[actix::test]
-async fn a_scheduled_restart_is_for_the_server_of_then() {
+async fn scheduled_restart_is_dropped_when_obsolete() {
     let node = MadeUp::new("");
     let postmaster_start_time = String::from("now");
     node.answer(SqlFacts { postmaster_start_time, ..SqlFacts::default() });
@@ -48,7 +48,7 @@ async fn a_scheduled_restart_is_for_the_server_of_then() {
 }
 
 #[actix::test]
-async fn a_scheduled_restart_waits_until_the_server_is_known() {
+async fn scheduled_restart_waits_for_server_facts() {
     let node = MadeUp::new("");
     let schedule = json!({"schedule": Timestamp::now().to_string()});
     node.context.asked.scheduled_restart.borrow_mut().set(schedule);

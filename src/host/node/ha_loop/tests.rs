@@ -25,7 +25,7 @@ async fn is_kept(node: &MadeUp, ms: u64) -> bool {
 
 /// Otherwise slots and configuration would be maintained either never or in a busy loop.
 #[actix::test]
-async fn the_housekeeping_runs_once_in_loop_wait_and_when_it_is_due() {
+async fn housekeeping_runs_once_per_loop_wait_and_on_demand() {
     let node = MadeUp::new("");
     node.context.dynamic.send_modify(|all| Arc::make_mut(all).loop_wait_ms = 120_000);
     let flow = actix::Context::<FlowActor>::new().address();
@@ -48,7 +48,7 @@ async fn the_housekeeping_runs_once_in_loop_wait_and_when_it_is_due() {
 
 /// Otherwise a new leader or a pause would be noticed ten seconds late.
 #[actix::test]
-async fn a_view_that_comes_during_the_housekeeping_is_not_missed() {
+async fn view_change_during_housekeeping_is_not_missed() {
     let node = MadeUp::new("");
     node.context.dynamic.send_modify(|all| Arc::make_mut(all).loop_wait_ms = 120_000);
     let (listener, login) = listening().await;
@@ -85,7 +85,7 @@ impl actix::Handler<SituationChanged> for Flow {
 
 /// Otherwise a promotion would start 0.1 s late with twenty slots, and seconds late on a slow disk.
 #[actix::test]
-async fn a_grant_does_not_wait_for_the_housekeeping() {
+async fn lease_grant_does_not_wait_for_housekeeping() {
     let node = MadeUp::new("");
     let (listener, login) = listening().await;
     node.context.server.borrow_mut().as_mut().expect("the node has a server").connection = login;
@@ -108,7 +108,7 @@ async fn a_grant_does_not_wait_for_the_housekeeping() {
 }
 
 #[actix::test]
-async fn a_configuration_waits_until_the_cluster_is_created() {
+async fn configuration_is_deferred_until_bootstrap_finishes() {
     let node = MadeUp::new("");
     node.context.seen.borrow_mut().versions.dynamic = Some(3);
     let applied = async |state| {
@@ -128,7 +128,7 @@ async fn a_configuration_waits_until_the_cluster_is_created() {
 
 /// The next housekeeping pass retries.
 #[actix::test]
-async fn a_configuration_that_could_not_be_applied_still_waits() {
+async fn failed_configuration_stays_pending() {
     let node = MadeUp::new("");
     node.install("postgres", "exit 1");
     let server = node.context.server().expect("the node has a server");
@@ -140,7 +140,7 @@ async fn a_configuration_that_could_not_be_applied_still_waits() {
 }
 
 #[actix::test]
-async fn a_primary_beside_the_leader_is_told_once() {
+async fn second_primary_is_reported_once() {
     let node = MadeUp::new("");
     node.lease(1);
     let sql = SqlFacts { system_identifier: "7".into(), ..SqlFacts::default() };
@@ -167,7 +167,7 @@ async fn a_primary_beside_the_leader_is_told_once() {
 
 /// Otherwise every configuration change would close a leader's open watchdog.
 #[actix::test]
-async fn a_watchdog_is_opened_anew_at_the_end_of_a_pause_alone() {
+async fn watchdog_is_reopened_only_when_pause_ends() {
     let node = MadeUp::new("");
     let device = node.dir.path().join("pipe");
     rustix::fs::mkfifoat(rustix::fs::CWD, &device, 0o600.into()).expect("a pipe");
@@ -192,7 +192,7 @@ async fn a_watchdog_is_opened_anew_at_the_end_of_a_pause_alone() {
 }
 
 #[actix::test]
-async fn the_next_cycle_comes_with_whatever_is_first() {
+async fn next_iteration_starts_at_earliest_deadline() {
     let node = MadeUp::new("");
     let now = clock::now();
     let wakes = |pulse_in_ms: u64, deadline: Option<u64>| {
@@ -212,7 +212,7 @@ async fn the_next_cycle_comes_with_whatever_is_first() {
 
 /// Without this value, a standby would never be considered to have all commits.
 #[actix::test]
-async fn a_cycle_knows_since_when_commits_wait() {
+async fn own_facts_include_lsn_since_which_commits_wait() {
     let node = MadeUp::new("");
     node.answer(SqlFacts::default());
     let sql = Some(SqlFacts { waits_since: Lsn(7), ..SqlFacts::default() });
@@ -222,7 +222,7 @@ async fn a_cycle_knows_since_when_commits_wait() {
 }
 
 #[actix::test]
-async fn each_version_of_the_configuration_is_put_into_force_once() {
+async fn each_configuration_version_takes_effect_once() {
     let node = MadeUp::new("");
     let ttl_ms = |version: u64, ttl_s: u64| {
         node.see(|view| {
@@ -238,7 +238,7 @@ async fn each_version_of_the_configuration_is_put_into_force_once() {
 
 /// Otherwise any process that can write to the Raft log could run commands on this host.
 #[actix::test]
-async fn a_node_that_refuses_commands_takes_none_from_the_log() {
+async fn node_refusing_remote_commands_ignores_replicated_commands() {
     for (word, taken) in [("accept", true), ("refuse", false)] {
         let node = MadeUp::new(&format!("security: {{remote_commands: {word}}}\n"));
         let config = json!({"postgresql": {"pre_promote": "script"}});
@@ -251,7 +251,7 @@ async fn a_node_that_refuses_commands_takes_none_from_the_log() {
 /// A keep_data method must not find its data removed, and a no_leader method must not wait for a
 /// leader.
 #[actix::test]
-async fn a_build_knows_what_its_methods_need() {
+async fn build_methods_keep_their_flags() {
     let tools = "  create_replica_methods: [delta, archive]\n  \
             delta: {command: a, keep_data: true}\n  archive: {command: b, no_leader: true}\n";
     let found = methods(&MadeUp::new(tools).context);
@@ -261,7 +261,7 @@ async fn a_build_knows_what_its_methods_need() {
 
 /// If the remote is an archive, there is no server for `basebackup` to copy.
 #[actix::test]
-async fn a_standby_cluster_is_built_by_methods_of_its_own() {
+async fn standby_cluster_uses_its_configured_replica_methods() {
     let node = MadeUp::new("  archive: {command: b, no_leader: true}\n");
     let section = json!({"restore_command": "c", "create_replica_methods": ["archive"]});
     node.configure(&json!({"standby_cluster": section}));
@@ -273,7 +273,7 @@ async fn a_standby_cluster_is_built_by_methods_of_its_own() {
 /// Each of these inputs determines whether this node remains leader, steps down or stops
 /// PostgreSQL.
 #[actix::test]
-async fn the_flows_are_told_what_the_node_and_the_consensus_have_seen() {
+async fn situation_includes_local_and_consensus_observations() {
     let node = MadeUp::new("");
     let told = || {
         let Situation { policy, local, .. } = situation(&node.context);
@@ -296,7 +296,7 @@ async fn the_flows_are_told_what_the_node_and_the_consensus_have_seen() {
 }
 
 #[actix::test]
-async fn a_lease_counts_until_its_deadline() {
+async fn lease_is_valid_until_its_deadline() {
     let node = MadeUp::new("");
     node.lease(1);
     let live = |deadline| {
@@ -308,7 +308,7 @@ async fn a_lease_counts_until_its_deadline() {
 
 /// The member may itself be down, and the leader would stop for nothing.
 #[actix::test]
-async fn nothing_is_handed_to_a_member_that_is_not_heard() {
+async fn unreachable_member_is_not_handover_candidate() {
     let node = MadeUp::new("");
     node.lease(1);
     let sql = SqlFacts { in_recovery: true, system_identifier: "7".into(), ..SqlFacts::default() };

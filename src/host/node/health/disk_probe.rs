@@ -72,7 +72,7 @@ mod tests {
     /// Without a flush the write would complete in memory regardless of the disk's state. /dev/null
     /// accepts any write but rejects a flush.
     #[actix::test]
-    async fn the_block_that_is_tried_is_flushed() {
+    async fn probe_block_is_flushed() {
         let node = MadeUp::new("");
         let server = node.context.server().expect("the node has a server");
         let probe = server.data_dir.join("pg_wal").join(DISK_PROBE);
@@ -83,7 +83,7 @@ mod tests {
 
     /// A disk that is full or was remounted read-only must not be treated as writable.
     #[actix::test]
-    async fn a_disk_that_refuses_the_block_is_named() {
+    async fn failed_probe_write_is_logged() {
         let node = MadeUp::new("");
         let probe = node.dir.path().join("data/pg_wal").join(DISK_PROBE);
         std::fs::create_dir(probe).expect("a directory makes the write fail");
@@ -99,7 +99,7 @@ mod tests {
     /// Otherwise, with full disks, each member would be chosen in turn once per second. PostgreSQL
     /// would exit during every promotion, and each attempt would use up a timeline.
     #[actix::test]
-    async fn a_standby_without_room_for_a_segment_is_not_chosen() {
+    async fn standby_without_space_for_wal_segment_is_not_chosen() {
         let node = MadeUp::new("");
         let segment = node.dir.path().join("data/pg_wal/000000010000000000000001");
         let made = std::fs::File::create(&segment).and_then(|file| file.set_len(4 << 40));
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[actix::test]
-    async fn a_block_is_written_beside_the_wal_of_a_server_that_runs() {
+    async fn probe_block_is_written_only_while_postgres_runs() {
         let node = MadeUp::new("");
         let block = node.dir.path().join("data/pg_wal").join(DISK_PROBE);
         node.context.dynamic.send_modify(|dynamic| Arc::make_mut(dynamic).loop_wait_ms = 10);

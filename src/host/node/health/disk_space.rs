@@ -77,7 +77,7 @@ mod tests {
 
     /// Spec: CON-18.
     #[actix::test]
-    async fn the_pace_at_which_a_disk_fills_is_known_while_postgresql_runs() {
+    async fn disk_fill_rate_is_tracked_only_while_postgres_runs() {
         let node = MadeUp::new("");
         let readings = async |is_running| {
             node.context.seen.borrow_mut().server.postmaster_alive = is_running;

@@ -71,7 +71,7 @@ mod tests {
     use crate::node::testing::MadeUp;
 
     #[actix::test]
-    async fn a_part_hangs_once_an_answer_takes_longer_than_the_ttl() {
+    async fn hang_is_reported_when_response_exceeds_ttl() {
         for (part, known) in [(Part::Disk, (true, false)), (Part::Postmaster, (false, true))] {
             let node = MadeUp::new("");
             let hangs = || {

@@ -42,7 +42,7 @@ mod tests {
 
     /// Otherwise the next postmaster would also be considered hung for up to a minute.
     #[actix::test]
-    async fn an_attempt_ends_with_the_postmaster_that_it_was_for() {
+    async fn connection_probe_ends_when_its_postmaster_exits() {
         let node = MadeUp::new("");
         let (_never_accepts, connection) = listening().await;
         let server = Server { connection, ..node.context.server().expect("the node has a server") };

@@ -91,7 +91,7 @@ mod tests {
 
     /// Otherwise PostgreSQL would recover and accept writes with only some of its tables (P4).
     #[actix::test]
-    async fn data_count_once_they_grow_no_more() {
+    async fn data_is_accepted_once_size_is_stable() {
         let (node, server) = waiting();
         let first = look(&node.context, None).await;
         assert!(!is_back(&node), "the size has been measured only once");
@@ -107,7 +107,7 @@ mod tests {
 
     /// Unreadable files must not count as 0 bytes, which would look like a finished copy (P4).
     #[actix::test]
-    async fn data_of_which_a_part_cannot_be_seen_do_not_count() {
+    async fn partly_unreadable_data_is_not_accepted() {
         let (node, server) = waiting();
         let wal = node.dir.path().join("wal");
         fs::remove_dir_all(server.data_dir.join("pg_wal")).expect("pg_wal exists");
@@ -123,7 +123,7 @@ mod tests {
 
     /// Otherwise a build that stalls briefly would be cancelled and restarted.
     #[actix::test]
-    async fn the_own_copy_is_nobody_elses() {
+    async fn own_build_is_not_mistaken_for_operator_data() {
         let (node, server) = waiting();
         server.mark_unfinished("basebackup").expect("marked");
         assert_eq!(look(&node.context, None).await, None);

@@ -120,7 +120,7 @@ mod tests {
 
     /// Spec: PA-46, PA-55.
     #[actix::test]
-    async fn a_primary_beside_the_leader_is_remembered() {
+    async fn second_primary_is_recorded() {
         let node = MadeUp::new("");
         let server = node.context.server().expect("the node has a server");
         let copy = server.name_copy().await.expect("a copy ID is assigned");
@@ -147,7 +147,7 @@ mod tests {
     /// Otherwise its commits would be mistaken for the commits of a leader that started the same
     /// timeline (P2).
     #[actix::test]
-    async fn what_a_second_primary_wrote_is_known_until_it_leads() {
+    async fn second_primary_writes_are_reported_until_node_leads() {
         let node = MadeUp::new("");
         let server = node.context.server().expect("the node has a server");
         let copy = server.name_copy().await.expect("a copy ID is assigned");
@@ -180,7 +180,7 @@ mod tests {
 
     /// Otherwise a hanging disk would block the thread that must report the hang.
     #[actix::test]
-    async fn no_poll_reads_the_history_of_a_second_primary_again() {
+    async fn second_primary_history_is_read_only_once() {
         let (node, file) = took_over("2\t0/5000000\tx\n").await;
         assert_eq!(beside_on(&node.context).await, 0, "the node has led on that timeline");
         std::fs::remove_file(file).expect("removed");
@@ -189,7 +189,7 @@ mod tests {
 
     /// Otherwise the node could not lead again until its daemon restarts.
     #[actix::test]
-    async fn a_history_that_could_not_be_read_is_read_again() {
+    async fn unreadable_history_is_read_again() {
         let (node, file) = took_over("2\t").await;
         assert_eq!(
             beside_on(&node.context).await,
@@ -202,7 +202,7 @@ mod tests {
 
     /// Otherwise the node would be elected on the basis of commits that no other member has (P2).
     #[actix::test]
-    async fn a_note_that_cannot_be_read_may_be_of_any_timeline() {
+    async fn unreadable_record_matches_any_timeline() {
         let node = MadeUp::new("");
         let note = node.context.server().expect("the node has a server").state_dir.join("beside");
         std::os::unix::fs::symlink(&note, &note).expect("a symlink loop");
@@ -213,7 +213,7 @@ mod tests {
 
     /// The absence of a record was cached earlier.
     #[actix::test]
-    async fn a_second_primary_is_known_from_its_note_on() {
+    async fn new_second_primary_record_updates_cache() {
         let node = MadeUp::new("");
         assert_eq!(beside_on(&node.context).await, 0);
         node.lease(2);

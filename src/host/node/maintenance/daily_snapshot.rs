@@ -154,7 +154,7 @@ mod tests {
 
     /// Spec: CON-14.
     #[actix::test]
-    async fn a_snapshot_of_each_day_is_kept_for_a_week() {
+    async fn daily_snapshots_are_retained_for_one_week() {
         let node = MadeUp::new("");
         let place = node.dir.path().join("state").join(PLACE);
         keep(&node.context).await.expect("nothing to do");
@@ -193,7 +193,7 @@ mod tests {
     /// Members of the old cluster do not trust a node that was started from a snapshot without its
     /// key.
     #[tokio::test]
-    async fn a_snapshot_waits_for_its_key() {
+    async fn snapshot_waits_for_its_key() {
         let (reply, key) = oneshot::channel();
         drawn(key, Duration::ZERO).await.expect_err("consensus is busy");
         drop(reply);
@@ -204,7 +204,7 @@ mod tests {
 
     /// Otherwise today's snapshot would be removed as the oldest and rewritten on every check.
     #[test]
-    fn the_snapshot_of_today_stays_beside_those_of_a_wrong_clock() {
+    fn todays_snapshot_survives_future_dated_snapshots() {
         let home = tempfile::tempdir().expect("a directory");
         let place = home.path().join(PLACE);
         let file = |day: &str| place.join(format!("{day}.json"));

@@ -78,7 +78,7 @@ mod tests {
 
     /// Spec: SEC-15.
     #[test]
-    fn a_key_is_in_use_since_it_was_seen_first() {
+    fn key_age_starts_when_key_is_first_observed() {
         let place = tempfile::tempdir().expect("a directory");
         let note = place.path().join(NOTE);
         let seen =
@@ -92,7 +92,7 @@ mod tests {
     /// nodes.
     /// Spec: SEC-15.
     #[test]
-    fn members_change_their_keys_one_after_the_other() {
+    fn members_rotate_keys_one_after_another() {
         let year_s = 365 * 86_400;
         let due = |place: u64| (0..).step_by(900).find(|more| is_due(year_s + more, year_s, place));
         assert_eq!([due(0), due(1), due(2)], [Some(0), Some(3_600), Some(7_200)]);
@@ -102,7 +102,7 @@ mod tests {
     /// A snapshot saved before the rotation would no longer be trusted.
     /// Spec: SEC-15.
     #[actix::test]
-    async fn no_key_changes_by_itself_unless_the_configuration_says_so() {
+    async fn key_is_not_rotated_unless_configured() {
         let node = MadeUp::new("");
         let key = Some(NodeKey([7; 32]));
         node.see(|view| drop(view.cluster.members.insert(1, Member { key, ..Member::default() })));
@@ -113,7 +113,7 @@ mod tests {
     /// Otherwise every check would generate a new key, and a member that was away for a minute
     /// could not communicate with any other. Rule SEC-15.
     #[actix::test]
-    async fn a_key_is_replaced_only_when_it_is_old() {
+    async fn key_is_rotated_only_when_old() {
         let node = MadeUp::new("");
         node.configure(&serde_json::json!({"rekey_after": 30 * 86_400}));
         let key = Some(NodeKey([7; 32]));

@@ -33,7 +33,7 @@ mod tests {
 
     /// An empty data directory must stay empty, because a base backup will be written into it.
     #[actix::test]
-    async fn the_copy_for_patroni_lies_beside_data_alone() {
+    async fn patroni_cache_is_written_only_if_data_exists() {
         let node = MadeUp::new("");
         let server = node.context.server().expect("the node has a server");
         let kept = || std::fs::read_to_string(server.data_dir.join(CACHE)).ok();

@@ -177,7 +177,7 @@ mod tests {
     /// Otherwise the old data would be moved aside, and the next base backup would spend hours
     /// filling the disk.
     #[actix::test]
-    async fn a_copy_beside_the_old_data_needs_the_size_of_its_source() {
+    async fn backup_next_to_old_data_needs_space_for_source() {
         let node = MadeUp::new(LOGINS);
         node.has_full_disk();
         node.follow(&answers(1000 << 20).await);
@@ -189,7 +189,7 @@ mod tests {
     /// A power failure can lose PostgreSQL's archive status files, and no other node archives this
     /// WAL, so removing it would leave a permanent gap.
     #[actix::test]
-    async fn no_room_is_made_by_wal_that_is_not_archived() {
+    async fn unarchived_wal_is_not_removed_to_free_space() {
         let archive = "  parameters: {archive_mode: 'on', archive_command: 'true'}\n";
         let node = MadeUp::new(&format!("{archive}{LOGINS}"));
         node.install_programs();

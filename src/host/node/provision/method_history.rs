@@ -59,7 +59,7 @@ mod tests {
 
     /// Spec: CON-18.
     #[test]
-    fn a_copy_proves_its_method_for_30_days() {
+    fn method_counts_as_tested_for_30_days() {
         let dir = tempfile::tempdir().expect("a directory");
         let mut first = TriedMethods::load(dir.path());
         first.note("backup", 1_000);

@@ -81,7 +81,7 @@ mod tests {
     use surus_pure::view::MachineView;
 
     #[test]
-    fn the_time_that_is_left_is_told_while_bytes_come() {
+    fn eta_is_reported_while_data_arrives() {
         let shown = |state, bytes_done, bytes_total, line: &str| {
             let seen =
                 CopyProgress { bytes_done, bytes_total, bytes_per_second: 10, is_received: false };
@@ -104,7 +104,7 @@ mod tests {
     /// A build waits for its next attempt only while backing off or waiting to start. In any other
     /// state the timer is a timeout.
     #[actix::test]
-    async fn the_next_attempt_of_a_build_is_told_in_seconds() {
+    async fn next_build_attempt_is_reported_in_seconds() {
         let next_attempt_s = |state: &str| {
             let node = MadeUp::new("");
             let permission = WipePermission::OwnLeftovers;
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[actix::test]
-    async fn the_last_lines_of_a_tool_are_shown() {
+    async fn last_output_lines_of_method_are_kept() {
         let node = MadeUp::new("");
         for number in 1..=7 {
             note(&node.context, News::Said(format!("{number}{}", "x".repeat(LINE_CHARS_MAX))));

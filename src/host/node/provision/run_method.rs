@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_copy_that_is_flushed_to_the_disk_does_not_hang() {
+    fn base_backup_is_not_stalled_while_flushing() {
         let hangs = |bytes_done, is_received, since: Duration| {
             let at = Instant::now();
             let seen = CopyProgress { bytes_done, is_received, ..CopyProgress::default() };
@@ -145,7 +145,7 @@ mod tests {
     /// Otherwise every base backup of a large cluster would be aborted after ten minutes and
     /// restarted.
     #[test]
-    fn a_copy_goes_on_for_as_long_as_bytes_come() {
+    fn base_backup_continues_while_data_arrives() {
         let begun = Instant::now();
         let mut last_byte = LastByte { bytes_done: 0, at: begun };
         let mut hangs = |bytes_done, since: Duration| {

@@ -100,7 +100,7 @@ mod tests {
 
     /// The operator manages the slots.
     #[actix::test]
-    async fn without_use_slots_no_slot_is_looked_at() {
+    async fn slots_are_ignored_without_use_slots() {
         let looks = async |use_slots: bool| {
             let node = MadeUp::new("");
             node.lease(1);
@@ -117,7 +117,7 @@ mod tests {
     /// temporarily away could not resume without its slot, and no slot is dropped during a pause
     /// (PA-43).
     #[actix::test]
-    async fn the_time_runs_for_slots_of_silent_members_alone() {
+    async fn slot_ttl_runs_only_for_unreachable_members() {
         let runs = async |name: &str, physical: bool, pause: Option<Pause>| {
             let node = MadeUp::new("");
             node.lease(1);
@@ -135,7 +135,7 @@ mod tests {
 
     /// The slot retains WAL that no client needs.
     #[actix::test]
-    async fn an_unclaimed_slot_is_dropped_when_its_time_is_over() {
+    async fn unclaimed_slot_is_dropped_after_ttl() {
         let node = MadeUp::new("");
         let slot = |name: &str| Slot { name: name.into(), physical: true, ..Slot::default() };
         let sql = SqlFacts { slots: vec![slot("n2"), slot("old")], ..SqlFacts::default() };
@@ -152,7 +152,7 @@ mod tests {
 
     /// The other members rely on the facts, and would count on dropped slots until the next poll.
     #[actix::test]
-    async fn facts_are_renewed_once_slots_have_changed() {
+    async fn facts_are_refreshed_after_slot_changes() {
         let node = MadeUp::new("");
         node.lease(1);
         node.hear(Facts { raft_id: 2, ..Facts::default() });

@@ -59,7 +59,7 @@ mod tests {
 
     /// Otherwise a consumer would wait forever for an unavailable standby.
     #[actix::test]
-    async fn a_standby_is_awaited_while_it_is_heard_and_streams() {
+    async fn standby_slot_is_awaited_while_reachable_and_streaming() {
         let node = MadeUp::new("");
         let sender = Walsender {
             application_name: "n2".into(),

@@ -57,14 +57,14 @@ mod tests {
     use surus_pure::flow::node::State;
 
     #[test]
-    fn only_a_smaller_number_is_lower() {
+    fn is_lower_compares_only_numbers() {
         assert!(is_lower("90", "100") && !is_lower("100", "100") && !is_lower("101", "100"));
         assert!(!is_lower("off", "on"));
     }
 
     /// PostgreSQL is queried for the reason, which fails in this test.
     #[actix::test]
-    async fn only_a_standby_whose_replay_stands_is_asked_why() {
+    async fn only_standby_with_paused_replay_is_queried() {
         let node = MadeUp::new("");
         let asks = async |state: State, in_recovery: bool, replay_paused: bool| {
             node.answer(SqlFacts { in_recovery, replay_paused, ..SqlFacts::default() });

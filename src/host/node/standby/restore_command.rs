@@ -187,7 +187,7 @@ mod tests {
     /// A standby cluster's newest WAL may exist only in the archive. The same applies to a replica
     /// that was built without a leader.
     #[actix::test]
-    async fn an_archive_is_left_only_where_the_members_have_all_wal() {
+    async fn archive_is_skipped_only_when_members_have_all_wal() {
         let node = MadeUp::new("");
         node.install_programs();
         let server = node.context.server().expect("the node has a server");
@@ -224,7 +224,7 @@ mod tests {
     /// An operator who follows the advice avoids the restarts, so the advised timeout must expire
     /// before Surus's own.
     #[test]
-    fn the_advised_limit_ends_a_restore_command_before_a_restart() {
+    fn advised_restore_timeout_expires_before_restart() {
         assert!(Duration::from_secs(ADVISED_LIMIT_S) < RESTORE_MAX);
         let page =
             Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../..")).join("docs/configuration.md");
@@ -234,7 +234,7 @@ mod tests {
 
     /// The server would get the command back only at its next start, and may need it earlier.
     #[actix::test]
-    async fn an_archive_is_not_left_where_no_reload_gives_it_back() {
+    async fn archive_is_not_skipped_if_reload_cannot_reenable_it() {
         let node = MadeUp::new("");
         node.install("postgres", "echo 'postgres (PostgreSQL) 13.22'");
         let server = node.context.server().expect("the node has a server");
@@ -248,7 +248,7 @@ mod tests {
     /// The next server may also block on the archive, and would get the command back before it
     /// streams.
     #[actix::test]
-    async fn the_command_does_not_come_back_to_the_next_server() {
+    async fn pending_reenable_does_not_affect_next_server() {
         let node = MadeUp::new("");
         node.context.seen.borrow_mut().node_state = Some(State::Following);
         let replication_state = Some(String::from("streaming"));
@@ -269,7 +269,7 @@ mod tests {
     /// Otherwise a start that takes longer than a minute would get the command back before it
     /// finishes.
     #[test]
-    fn the_time_without_an_archive_begins_after_the_last_replay() {
+    fn stall_timer_restarts_on_replay_progress() {
         let polls = WITHOUT_MAX.as_millis() as u32 / STEP.as_millis() as u32;
         let mut stand_still = StandStill::default();
         for segment in 1..4 {
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[actix::test]
-    async fn the_command_comes_back_once_the_standby_streams() {
+    async fn restore_command_is_reenabled_once_standby_streams() {
         let node = MadeUp::new("");
         node.context.seen.borrow_mut().versions.applied = Some(3);
         node.context.seen.borrow_mut().settings.lacks_archive = true;

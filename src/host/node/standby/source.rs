@@ -91,7 +91,7 @@ mod tests {
     use surus_pure::config::Secret;
 
     #[actix::test]
-    async fn each_user_gets_its_line_for_the_source() {
+    async fn passfile_has_line_for_each_user() {
         let user = |name: &str| PgUser {
             username: name.into(),
             password: Some(Secret(format!("{name}'s"))),
@@ -108,7 +108,7 @@ mod tests {
 
     /// Otherwise the rewind would be postponed every time, and this node would never follow again.
     #[actix::test]
-    async fn a_source_whose_logins_are_slow_refuses_none() {
+    async fn slow_login_is_not_transient_refusal() {
         let (listener, to) = listening().await;
         let lets_in = async {
             let (mut client, _) = listener.accept().await.expect("a client");

@@ -141,7 +141,7 @@ mod tests {
     use surus_pure::flow::node::State;
 
     #[actix::test]
-    async fn a_member_that_a_replica_does_not_stream_from_is_asked_why() {
+    async fn upstream_is_probed_when_replica_does_not_stream() {
         let node = MadeUp::new("");
         let (host, port) = (String::from("127.0.0.1"), 1);
         let leader = Source { member: "n2".into(), host, port, slot: None };
@@ -172,7 +172,7 @@ mod tests {
     /// Otherwise the replica would stall until the archive is back. It is bypassed only once,
     /// because only the archive may have the missing WAL.
     #[actix::test]
-    async fn a_replica_leaves_an_archive_that_hangs_once() {
+    async fn replica_bypasses_hanging_archive_once() {
         let node = MadeUp::new("");
         let answer = |server_version: u32, state: Option<&str>| {
             let replication_state = state.map(str::to_owned);
@@ -209,7 +209,7 @@ mod tests {
     /// Otherwise a replica that is meant to stay a day behind would replay a mistake within
     /// seconds.
     #[actix::test]
-    async fn a_replica_that_is_kept_behind_keeps_its_archive() {
+    async fn delayed_replica_never_bypasses_archive() {
         for (tags, may_leave) in [("nofailover", false), ("nostream", false), ("nosync", true)] {
             let node = MadeUp::new(&format!("tags: {{{tags}: true}}\n"));
             assert_eq!(may_leave_archive(&node.context), may_leave, "{tags}");
@@ -218,7 +218,7 @@ mod tests {
 
     /// Otherwise a replica with a hanging archive would stall silently after a leader change.
     #[actix::test]
-    async fn a_restore_command_that_hangs_is_told() {
+    async fn hanging_restore_command_is_reported() {
         let node = MadeUp::new("");
         node.install_programs();
         node.install("psql", "printf '7000000000000000007|1|0/3000060|\\n160001\\noff\\n'");

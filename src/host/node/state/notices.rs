@@ -49,7 +49,7 @@ mod tests {
     /// An operator checks in the morning on an action that was scheduled for the night.
     /// Spec: SD-10.
     #[test]
-    fn a_schedule_that_was_dropped_is_told_for_an_hour() {
+    fn dropped_schedule_is_reported_for_one_hour() {
         let mut remarks = Remarks::default();
         assert!(remarks.told(1_000, false).is_empty());
         remarks.drops("restart", "23:30", "is long overdue", 1_000);
@@ -60,7 +60,7 @@ mod tests {
 
     /// Otherwise the notice would remain until the new leader responds.
     #[test]
-    fn no_upstream_waits_for_a_pause_that_is_over() {
+    fn upstream_notice_ends_with_pause() {
         let mut remarks = Remarks::default();
         remarks.upstream_waits(Some(("n2", "we have more")));
         assert_eq!([true, false].map(|is_paused| remarks.told(0, is_paused).len()), [1, 0]);

@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_warning_is_new_once_its_cause_was_gone_for_a_while() {
+    fn warning_is_logged_again_after_cause_was_gone() {
         let (mut warnings, now) = (Warnings::default(), Instant::now());
         let mut is_new =
             |halves: u32| warnings.is_new("no room", now + FORGOTTEN_AFTER / 2 * halves);

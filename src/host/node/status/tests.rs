@@ -7,7 +7,7 @@ use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::view::MachineView;
 
 #[test]
-fn a_pre_promote_that_failed_counts_for_a_ttl() {
+fn failed_pre_promote_is_reported_for_one_ttl() {
     let mut seen = LocalState::default();
     assert_eq!(declined(&seen, 60_000), None);
     seen.pre_promote_failed = Some((clock::now(), String::from("just now")));
@@ -17,7 +17,7 @@ fn a_pre_promote_that_failed_counts_for_a_ttl() {
 
 /// Until then the guard would terminate PostgreSQL during the pause.
 #[actix::test]
-async fn a_leader_acts_as_paused_once_its_guard_has_no_deadline() {
+async fn leader_reports_paused_once_guard_has_no_deadline() {
     let node = MadeUp::new("");
     let paused = |holder, deadline| {
         node.lease(holder);
@@ -31,7 +31,7 @@ async fn a_leader_acts_as_paused_once_its_guard_has_no_deadline() {
 }
 
 #[actix::test]
-async fn a_lost_quorum_is_told_by_a_node_that_had_one() {
+async fn lost_quorum_is_reported_only_after_having_quorum() {
     let node = MadeUp::new("");
     let told = |quorum_at| {
         node.see(|view| view.raft.quorum_at = quorum_at);
@@ -48,7 +48,7 @@ async fn a_lost_quorum_is_told_by_a_node_that_had_one() {
 /// A hang causes another member to be elected. A stop removes this member from the synchronous
 /// standbys.
 #[actix::test]
-async fn the_others_are_told_of_a_server_that_hangs_and_of_a_stop() {
+async fn facts_report_hangs_and_pending_stop() {
     let node = MadeUp::new("");
     let told = || {
         let facts = node.context.facts(0);
@@ -67,7 +67,7 @@ async fn the_others_are_told_of_a_server_that_hangs_and_of_a_stop() {
 /// Only the node itself can measure this.
 /// Spec: CON-5.
 #[actix::test]
-async fn the_others_are_told_of_the_slowest_write_of_its_log() {
+async fn facts_report_slowest_raft_log_write() {
     let node = MadeUp::new("");
     node.see(|view| view.raft.fsync_max_us = 41_001);
     assert_eq!(node.context.facts(0).log_write_us_max, 41_001);
@@ -76,7 +76,7 @@ async fn the_others_are_told_of_the_slowest_write_of_its_log() {
 /// With quorum commit, a standby counts toward the election of the next leader only after it has
 /// detached from the previous leader (P2).
 #[actix::test]
-async fn the_others_are_told_which_leader_a_standby_has_left() {
+async fn facts_report_detachment_from_leader() {
     let node = MadeUp::new("");
     let knowledge = Node { detached_at: 30, ..Node::default() };
     node.context.flows.borrow_mut().note(&Machine::start(knowledge).0);
@@ -85,7 +85,7 @@ async fn the_others_are_told_which_leader_a_standby_has_left() {
 
 /// Otherwise the node would be preferred over members that are able to lead (P7).
 #[actix::test]
-async fn the_others_are_told_of_a_promotion_that_failed() {
+async fn facts_report_failed_promotion() {
     let node = MadeUp::new("");
     let knowledge = Node { failed_timeline: 4, ..Node::default() };
     node.context.flows.borrow_mut().note(&Machine::start(knowledge).0);
@@ -94,7 +94,7 @@ async fn the_others_are_told_of_a_promotion_that_failed() {
 
 /// Otherwise the node would be elected and then refuse the promotion.
 #[actix::test]
-async fn the_others_are_told_of_a_watchdog_that_is_missed() {
+async fn facts_report_missing_required_watchdog() {
     let told = |mode: &str| {
         let node = MadeUp::new(&format!("watchdog: {{mode: {mode}, device: DIR/absent}}\n"));
         node.context.facts(0).watchdog_failed
@@ -103,13 +103,13 @@ async fn the_others_are_told_of_a_watchdog_that_is_missed() {
 }
 
 #[actix::test]
-async fn a_node_without_failover_never_leads() {
+async fn nofailover_node_never_leads() {
     assert!(MadeUp::new("tags: {nofailover: true}\n").context.never_leads());
     assert!(!MadeUp::new("").context.never_leads());
 }
 
 #[actix::test]
-async fn a_server_that_is_down_is_shown_with_the_reason() {
+async fn state_of_stopped_server_reflects_reason() {
     let node = MadeUp::new("");
     let context = &node.context;
     let shown = |rest: PgState, state: Option<State>| {
@@ -129,7 +129,7 @@ async fn a_server_that_is_down_is_shown_with_the_reason() {
 
 /// The duration of a cluster's first lease comes from its bootstrap configuration.
 #[actix::test]
-async fn a_node_tells_how_it_would_create_the_cluster() {
+async fn facts_report_bootstrap_configuration() {
     let first = |dcs: &str| {
         let facts = MadeUp::new(&format!("bootstrap: {{dcs: {{{dcs}}}}}\n")).context.facts(0);
         (facts.bootstrap_ttl_ms, facts.begins_as_standby)
@@ -140,7 +140,7 @@ async fn a_node_tells_how_it_would_create_the_cluster() {
 
 /// Otherwise a reinitialize would delete that data.
 #[actix::test]
-async fn data_of_another_cluster_is_told_from_ours() {
+async fn data_of_different_cluster_is_detected() {
     let node = MadeUp::new("");
     let foreign = |system_identifier: &str| {
         node.context.seen.borrow_mut().server.data = DataDirectory::Present {
@@ -158,7 +158,7 @@ async fn data_of_another_cluster_is_told_from_ours() {
 }
 
 #[actix::test]
-async fn the_view_of_a_flow_goes_with_the_actor_that_showed_it() {
+async fn flow_view_is_removed_only_by_its_publisher() {
     let node = MadeUp::new("");
     let view = MachineView { flow: "restart".into(), ..MachineView::default() };
     node.context.show((2, view));
@@ -178,7 +178,7 @@ async fn the_view_of_a_flow_goes_with_the_actor_that_showed_it() {
 /// directory for it.
 /// Spec: SEC-21.
 #[actix::test]
-async fn the_others_are_told_the_certificate_of_the_rest_interface() {
+async fn facts_report_rest_certificate_fingerprint() {
     let node = MadeUp::new("");
     let config = node.context.config();
     std::fs::create_dir_all(&config.raft.data_dir).expect("the directory is created");

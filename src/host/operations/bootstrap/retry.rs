@@ -119,7 +119,7 @@ mod tests {
 
     /// A daemon that restarted in the middle of a bootstrap may have no guard. Promise P1.
     #[actix::test]
-    async fn no_step_of_the_creation_begins_without_a_guard() {
+    async fn bootstrap_step_does_not_start_without_guard() {
         let node = MadeUp::new("watchdog: {mode: off}\n");
         node.context
             .guarding
@@ -137,7 +137,7 @@ mod tests {
     /// The server exits first, and the guard records the stop a moment later. A later failure that
     /// the guard did not cause is not retried forever.
     #[actix::test]
-    async fn a_step_whose_server_the_guard_has_stopped_is_repeated() {
+    async fn step_is_retried_after_guard_stops_server() {
         let node = MadeUp::new("watchdog: {mode: off}\n");
         let deadline = clock::now() + 60_000;
         let guard = Rc::new(Guard::unread(3, deadline));
@@ -163,7 +163,7 @@ mod tests {
 
     /// Otherwise a bootstrap step would start under an expired lease.
     #[actix::test]
-    async fn only_a_lease_with_a_deadline_ahead_is_live() {
+    async fn lease_is_live_only_with_future_deadline() {
         let node = MadeUp::new("");
         let live = |deadline| {
             lock(&node.context.guarding.deadline).deadline = deadline;

@@ -21,7 +21,7 @@ fn restoring() -> MadeUp {
 /// Otherwise a partial restore would be started. A restore made with a different section comes from
 /// another backup or point in time.
 #[actix::test]
-async fn only_a_whole_restore_by_the_same_section_is_gone_on_with() {
+async fn only_complete_restore_of_same_section_is_reused() {
     let node = restoring();
     let ran = node.dir.path().join("ran");
     node.install("restore", &format!("touch {}", ran.display()));
@@ -46,7 +46,7 @@ async fn only_a_whole_restore_by_the_same_section_is_gone_on_with() {
 /// The backup that the method needs may appear later. If the empty run counted as done, no cluster
 /// would ever be created.
 #[actix::test]
-async fn a_method_that_ended_well_and_left_nothing_runs_again() {
+async fn successful_method_without_data_is_run_again() {
     let node = restoring();
     let ran = node.dir.path().join("ran");
     node.install("restore", &format!("echo >> {}", ran.display()));
@@ -61,7 +61,7 @@ async fn a_method_that_ended_well_and_left_nothing_runs_again() {
 /// The restored server becomes a primary. The control file is read between the two guard checks
 /// (P1).
 #[actix::test]
-async fn nothing_restored_is_started_beside_a_guard_that_has_ended() {
+async fn restored_server_is_not_started_after_guard_exits() {
     let node = restoring();
     let [asked, gone] = ["asked", "gone"].map(|name| node.dir.path().join(name));
     let (touch, until) = (asked.display(), gone.display());
@@ -84,7 +84,7 @@ async fn nothing_restored_is_started_beside_a_guard_that_has_ended() {
 /// Otherwise the next daemon run would start the backup without those files and never reach the
 /// target.
 #[actix::test]
-async fn a_recovery_has_begun_once_its_files_are_written() {
+async fn recovery_is_marked_started_only_after_files_are_written() {
     let node = restoring();
     let guard = Rc::new(Guard::unread(3, clock::now() + 60_000));
     *node.context.guarding.process.borrow_mut() = Some(guard);
@@ -102,7 +102,7 @@ async fn a_recovery_has_begun_once_its_files_are_written() {
 /// Otherwise clients could write to a cluster that is discarded if its recovery fails. PostgreSQL
 /// also refuses to recover with lower settings than the backed-up primary had.
 #[actix::test]
-async fn a_recovery_has_its_own_rules_and_large_enough_settings() {
+async fn recovery_uses_restricted_hba_and_raised_settings() {
     let node = restoring();
     let server = node.context.server().expect("the node has a server");
     let files = recovery_files(&node.context, &server, &CustomMethod::default()).await;
@@ -115,7 +115,7 @@ async fn a_recovery_has_its_own_rules_and_large_enough_settings() {
 
 /// A restore may have taken hours, so it is kept no matter how many other attempts have failed.
 #[actix::test]
-async fn a_finished_restore_of_another_method_is_always_kept() {
+async fn completed_restore_of_other_method_is_always_kept() {
     let node = MadeUp::new("");
     for failed in ["data.failed", "data.failed.2", "data.failed.3"] {
         std::fs::create_dir(node.dir.path().join(failed)).expect("mkdir");
@@ -130,7 +130,7 @@ async fn a_finished_restore_of_another_method_is_always_kept() {
 
 /// pgBackRest and Barman write the target together with recovery.signal.
 #[actix::test]
-async fn a_target_that_the_program_has_set_is_kept() {
+async fn recovery_target_set_by_restore_tool_is_kept() {
     let node = MadeUp::new("");
     let server = node.context.server().expect("the node has a server");
     let put = |name: &str, text: &str| {
@@ -145,7 +145,7 @@ async fn a_target_that_the_program_has_set_is_kept() {
 
 /// The restore tool does not know about the wrapper around its archive.
 #[actix::test]
-async fn beside_a_target_of_the_program_the_section_counts() {
+async fn method_section_overrides_restore_tool_settings() {
     let node = MadeUp::new("");
     node.install_programs();
     let server = node.context.server().expect("the node has a server");
@@ -161,7 +161,7 @@ async fn beside_a_target_of_the_program_the_section_counts() {
 
 /// Trigger files would promote the restored server.
 #[test]
-fn trigger_files_of_a_method_are_known() {
+fn trigger_files_of_method_are_listed() {
     let conf = json!({"trigger_file": "a", "promote_trigger_file": "b", "other": "c"});
     let recovery_conf = conf.as_object().cloned();
     let method = CustomMethod { recovery_conf, ..CustomMethod::default() };
@@ -170,7 +170,7 @@ fn trigger_files_of_a_method_are_known() {
 }
 
 #[actix::test]
-async fn rules_for_a_restored_cluster_are_found_where_they_are() {
+async fn hba_rules_for_restored_cluster_are_found_in_all_sources() {
     let has = |more: &str, file: Option<&str>| {
         let node = MadeUp::new(more);
         let server = node.context.server().expect("the node has a server");
@@ -188,7 +188,7 @@ async fn rules_for_a_restored_cluster_are_found_where_they_are() {
 }
 
 #[actix::test]
-async fn rules_of_the_file_follow_those_of_initdb() {
+async fn bootstrap_pg_hba_is_appended_to_initdb_rules() {
     let (own, lines) = ("local all all trust", [String::from("host all all 10.0.0.0/8 md5")]);
     let written = async |more: &str, lines: &[String]| {
         let node = MadeUp::new(more);
@@ -209,7 +209,7 @@ async fn rules_of_the_file_follow_those_of_initdb() {
 /// Otherwise the conflict would show only after initdb has finished, and its result would be moved
 /// aside.
 #[actix::test]
-async fn a_port_is_taken_where_the_server_would_listen() {
+async fn port_in_use_is_detected_on_listen_address() {
     let mut own = MadeUp::new("").context.postgresql().expect("the section");
     let taken = std::net::TcpListener::bind(("127.0.0.1", 0)).expect("a free port");
     own.port = taken.local_addr().expect("the listener is bound").port();
@@ -228,7 +228,7 @@ async fn a_port_is_taken_where_the_server_would_listen() {
 /// Missing checksums or a locale inherited from the host are noticed only when the cluster is full
 /// of data.
 #[actix::test]
-async fn initdb_is_given_the_options_of_the_file() {
+async fn initdb_receives_configured_options() {
     let node = MadeUp::new("bootstrap: {dcs: {ttl: 30}, initdb: [data-checksums]}\n");
     node.install_programs();
     let given = node.dir.path().join("given");
@@ -249,14 +249,14 @@ async fn initdb_is_given_the_options_of_the_file() {
 
 /// No server is listening, so any query would fail.
 #[actix::test]
-async fn a_superuser_without_a_password_is_left_as_it_is() {
+async fn superuser_without_password_is_unchanged() {
     let node = MadeUp::new("");
     assert_eq!(create_superuser(&node.context).await, Ok(Report::Done));
 }
 
 /// Otherwise the operator's databases and roles would never be created.
 #[actix::test]
-async fn a_script_that_was_interrupted_is_run_again() {
+async fn interrupted_post_bootstrap_is_run_again() {
     let script = "sh -c 'echo >> DIR/ran; test -e DIR/mended'";
     let more = format!("bootstrap:\n  dcs: {{ttl: 30}}\n  post_bootstrap: {script}\n");
     let node = MadeUp::new(&more);

@@ -11,7 +11,7 @@ use surus_pure::flow::node::State;
 
 /// A flow that promotes or stops the server manages the guard itself.
 #[actix::test]
-async fn only_a_leader_that_writes_lacks_its_guard() {
+async fn only_writable_leader_is_considered_unguarded() {
     let node = MadeUp::new("");
     let lacks = |alive: bool, in_recovery: bool, state: State| {
         node.answer(SqlFacts { in_recovery, ..SqlFacts::default() });
@@ -27,7 +27,7 @@ async fn only_a_leader_that_writes_lacks_its_guard() {
 
 /// Nothing else would fence the server at lease expiry if this daemon hangs (P1).
 #[actix::test]
-async fn a_leader_for_which_no_guard_can_be_had_is_stopped() {
+async fn leader_is_stopped_if_no_guard_can_be_started() {
     let node = MadeUp::new("");
     let server = node.context.server().expect("the node has a server");
     let mut running = Process::start(&server, "postgres", "trap '' INT");
@@ -62,7 +62,7 @@ async fn a_leader_for_which_no_guard_can_be_had_is_stopped() {
 /// The flow disarmed the guard of an earlier server. The current server must not continue without a
 /// guard (P1).
 #[actix::test]
-async fn a_leader_misses_its_guard_though_an_earlier_one_was_disarmed() {
+async fn missing_guard_is_detected_after_earlier_disarm() {
     let node = MadeUp::new("");
     node.lease(1);
     node.answer(SqlFacts::default());
@@ -76,7 +76,7 @@ async fn a_leader_misses_its_guard_though_an_earlier_one_was_disarmed() {
 
 /// The guard may be armed with an unknown deadline, so a lower ttl must wait (P1).
 #[actix::test]
-async fn a_guard_that_was_noted_and_is_not_found_may_be_there() {
+async fn recorded_guard_that_is_not_found_stays_unknown() {
     let node = MadeUp::new("");
     let home = node.context.server().expect("the node has a server").state_dir;
     std::fs::write(home.join("guard.pid"), "").expect("written");
@@ -88,7 +88,7 @@ async fn a_guard_that_was_noted_and_is_not_found_may_be_there() {
 /// The guard responded too late during arming. If the unguarded timer kept running, the next late
 /// guard would make the leader stop its server immediately.
 #[actix::test]
-async fn a_guard_that_answers_ends_the_time_without_one() {
+async fn responsive_guard_resets_unguarded_timer() {
     let node = MadeUp::new("");
     let guard = Rc::new(Guard::unread(3, clock::now() + 60_000));
     guard.begin_reading();
@@ -107,7 +107,7 @@ async fn a_guard_that_answers_ends_the_time_without_one() {
 /// The guard replaced one that had exited, and a check needed for arming failed. The leader must
 /// not keep accepting writes unguarded (P1).
 #[actix::test]
-async fn a_guard_that_could_not_be_armed_is_armed_later() {
+async fn arming_is_retried_after_failure() {
     let node = MadeUp::new("watchdog: {mode: off}\n");
     node.lease(1);
     let guard = Rc::new(Guard::unread(3, clock::now() + 60_000));
@@ -128,7 +128,7 @@ async fn a_guard_that_could_not_be_armed_is_armed_later() {
 
 /// The unguarded timer runs only for a server that would keep accepting writes without its lease.
 #[actix::test]
-async fn only_a_server_that_writes_misses_its_guard() {
+async fn unguarded_timer_runs_only_for_writable_server() {
     let node = MadeUp::new("");
     let misses = async |alive: bool, state: State, is_paused: bool| {
         node.context.seen.borrow_mut().server.postmaster_alive = alive;
@@ -148,7 +148,7 @@ async fn only_a_server_that_writes_misses_its_guard() {
 /// The leader's lease expires although the cluster is paused, and then another member takes over.
 /// Spec: PA-40.
 #[actix::test]
-async fn a_leader_that_is_replaced_in_a_pause_misses_its_guard() {
+async fn leader_replaced_during_pause_needs_guard() {
     let node = MadeUp::new("");
     node.lease(1);
     node.context.seen.borrow_mut().server.postmaster_alive = true;
@@ -164,7 +164,7 @@ async fn a_leader_that_is_replaced_in_a_pause_misses_its_guard() {
 
 /// The command that populates the data directory may need to create it itself.
 #[tokio::test]
-async fn only_the_parent_of_a_missing_data_directory_is_made() {
+async fn only_parent_of_missing_data_directory_is_created() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut server = Server::example(dir.path());
     std::fs::set_permissions(&server.data_dir, PermissionsExt::from_mode(0o755)).expect("chmod");
@@ -181,7 +181,7 @@ async fn only_the_parent_of_a_missing_data_directory_is_made() {
 /// A device that is closed without the magic close character resets a host whose PostgreSQL was
 /// stopped cleanly.
 #[actix::test]
-async fn the_watchdog_stands_down_with_its_guard() {
+async fn disarming_guard_disarms_watchdog() {
     let node = MadeUp::with_watchdog();
     let reader = node.read_watchdog();
     node.lease(1);
@@ -197,7 +197,7 @@ async fn the_watchdog_stands_down_with_its_guard() {
 /// The daemon was killed, and its guard had not been scheduled for two seconds when the next daemon
 /// disarmed it. The watchdog must not keep counting down and reset a healthy host.
 #[actix::test]
-async fn a_guard_that_is_late_leaves_no_watchdog_counting() {
+async fn disarming_late_guard_stops_leftover_watchdog() {
     let node = MadeUp::with_watchdog();
     let reader = node.read_watchdog();
     node.leave_watchdog_counting();
@@ -211,7 +211,7 @@ async fn a_guard_that_is_late_leaves_no_watchdog_counting() {
 /// A guard with a past deadline would fence the server immediately, and a guard that has not read
 /// its deadline would not fence it in time (P1).
 #[actix::test]
-async fn a_guard_has_read_a_deadline_that_is_ahead() {
+async fn arming_requires_future_deadline_and_acknowledgment() {
     let node = MadeUp::new("watchdog: {mode: off}\n");
     let unread = Rc::new(Guard::unread(2, clock::now()));
     *node.context.guarding.process.borrow_mut() = Some(unread.clone());
@@ -235,7 +235,7 @@ async fn a_guard_has_read_a_deadline_that_is_ahead() {
 
 /// A hung guard would not fence the server at its deadline (P1).
 #[actix::test]
-async fn a_guard_that_hangs_is_not_armed() {
+async fn hung_guard_is_not_armed() {
     let node = MadeUp::new("watchdog: {mode: off}\n");
     let hangs = Rc::new(Guard::unread(2, clock::now()));
     hangs.hang();
@@ -252,7 +252,7 @@ async fn a_guard_that_hangs_is_not_armed() {
 /// On a busy host the guard may not be scheduled for a second. That must not abort a bootstrap,
 /// fail a leader's restart or hand a promotion to another member (P7).
 #[actix::test]
-async fn a_guard_that_is_late_is_waited_for() {
+async fn arming_waits_for_late_guard() {
     let node = MadeUp::new("watchdog: {mode: off}\n");
     let guard = Rc::new(Guard::unread(2, clock::now()));
     guard.read_after(Duration::from_millis(1_500));
@@ -267,7 +267,7 @@ async fn a_guard_that_is_late_is_waited_for() {
 /// Otherwise the guard would fence a healthy server, or a lower ttl would not take effect under its
 /// lease and another node would wait for the longer one.
 #[actix::test]
-async fn a_guard_that_was_armed_is_bound_to_renewals() {
+async fn armed_guard_follows_lease_renewals() {
     let node = MadeUp::new("watchdog: {mode: off}\n");
     let guard = Rc::new(Guard::unread(2, clock::now()));
     guard.begin_reading();
@@ -285,7 +285,7 @@ async fn a_guard_that_was_armed_is_bound_to_renewals() {
 /// Nothing that could accept writes is started without the watchdog. After a kernel stall,
 /// PostgreSQL would otherwise continue concurrently with the next leader.
 #[actix::test]
-async fn no_guard_is_armed_without_a_watchdog_that_is_required() {
+async fn guard_is_not_armed_without_required_watchdog() {
     let node = MadeUp::new("watchdog: {mode: required, device: DIR/absent}\n");
     node.lease(1);
     let deadline = clock::now() + 60_000;
@@ -303,7 +303,7 @@ async fn no_guard_is_armed_without_a_watchdog_that_is_required() {
 /// If this daemon hangs, nothing else would fence that server, or the sessions that a killed server
 /// left behind, at lease expiry (P1).
 #[actix::test]
-async fn a_guard_stays_armed_beside_a_server_that_may_write() {
+async fn guard_stays_armed_while_server_may_write() {
     let node = MadeUp::new("");
     let _running =
         Process::start(&node.context.server().expect("the node has a server"), "postgres", "");

@@ -13,7 +13,7 @@ use surus_pure::postgres::guc::recovery::setting_in;
 /// Otherwise the promotion would be treated as unguarded, PostgreSQL would be stopped and the lease
 /// released.
 #[actix::test]
-async fn a_promotion_outlives_a_restart_of_the_daemon() {
+async fn promotion_survives_daemon_restart() {
     let node = MadeUp::new("");
     let waits = async |deadline: Millis, at_most: Duration| {
         let guard = Rc::new(Guard::unread(7, deadline));
@@ -28,7 +28,7 @@ async fn a_promotion_outlives_a_restart_of_the_daemon() {
 
 /// Otherwise the first writes would use a standby's settings.
 #[actix::test]
-async fn a_standby_has_the_settings_of_a_primary_before_the_order() {
+async fn primary_settings_are_applied_before_promotion() {
     let node = MadeUp::armed("  parameters_primary: {work_mem: 9MB}\n");
     promote(&node.context, 0).await.expect_err("no PostgreSQL is running");
     let conf = std::fs::read_to_string(node.dir.path().join("data/postgresql.conf"));
@@ -38,7 +38,7 @@ async fn a_standby_has_the_settings_of_a_primary_before_the_order() {
 
 /// The data may have been replaced since the last inspection (P3).
 #[actix::test]
-async fn data_of_another_cluster_are_not_promoted() {
+async fn data_of_different_cluster_is_not_promoted() {
     let node = MadeUp::armed("");
     node.lease(1);
     let refused =
@@ -49,7 +49,7 @@ async fn data_of_another_cluster_are_not_promoted() {
 /// The standbys would be considered synchronous but lack the first commits, which wait for no
 /// standby (P2).
 #[actix::test]
-async fn a_leader_is_not_promoted_again_while_its_standbys_count() {
+async fn leader_is_not_promoted_again_while_sync_standbys_are_set() {
     let node = MadeUp::armed("");
     node.see(|view| {
         let (leader, sync_standby) = (view.own_name.clone(), vec![String::from("n2")]);
@@ -67,7 +67,7 @@ async fn a_leader_is_not_promoted_again_while_its_standbys_count() {
 /// Another leader may have started that timeline since. Reusing it would get PostgreSQL stopped and
 /// a member with less WAL elected.
 #[actix::test]
-async fn a_reserved_timeline_is_not_begun_again() {
+async fn reserved_timeline_is_not_started_twice() {
     let node = MadeUp::armed("");
     let leads_again = async |timeline| {
         node.answer(SqlFacts { timeline, in_recovery: true, ..SqlFacts::default() });
@@ -79,7 +79,7 @@ async fn a_reserved_timeline_is_not_begun_again() {
 /// Such commits may have been acknowledged, and a standby that lacks them would be considered
 /// synchronous (P2).
 #[actix::test]
-async fn commits_that_were_not_seen_to_wait_may_not_have_waited() {
+async fn unverified_commit_wait_is_not_recorded() {
     let node = MadeUp::new("");
     let server = node.context.server().expect("the node has a server");
     let synchronous_standby_names = STRICT_PLACEHOLDER.to_owned();
@@ -90,7 +90,7 @@ async fn commits_that_were_not_seen_to_wait_may_not_have_waited() {
 
 /// Otherwise nothing would explain for five minutes why the cluster accepts no writes.
 #[actix::test]
-async fn a_promotion_says_that_it_waits_for_the_archive() {
+async fn promotion_logs_wait_for_archive() {
     let node = MadeUp::new("");
     let server = node.context.server().expect("the node has a server");
     std::fs::write(server.data_dir.join("standby.signal"), "").expect("written");
@@ -111,7 +111,7 @@ async fn a_promotion_says_that_it_waits_for_the_archive() {
 
 /// The script may have failed to fence the former leader.
 #[actix::test]
-async fn a_node_leads_only_if_its_pre_promote_says_so() {
+async fn promotion_requires_successful_pre_promote() {
     let node = MadeUp::new("  pre_promote: test -e DIR/yes\n");
     assert!(pre_promote(&node.context).await.is_err());
     assert!(node.context.seen.borrow().pre_promote_failed.is_some());
@@ -122,7 +122,7 @@ async fn a_node_leads_only_if_its_pre_promote_says_so() {
 
 /// A timeout counts as a failure, and another member is tried.
 #[actix::test]
-async fn a_pre_promote_that_hangs_forbids_the_promotion_in_time() {
+async fn hanging_pre_promote_times_out() {
     let node = MadeUp::new("  pre_promote: sleep 600\n");
     let refused = pre_promote_within(&node.context, Duration::from_millis(300)).await;
     let refused = refused.expect_err("the script did not succeed");
@@ -135,7 +135,7 @@ async fn a_pre_promote_that_hangs_forbids_the_promotion_in_time() {
 
 /// PostgreSQL picks the first unused timeline ID, which another leader may also pick.
 #[actix::test]
-async fn a_promotion_leaves_out_timelines_before_its_own() {
+async fn promotion_skips_timelines_below_reserved_one() {
     let node = MadeUp::armed("");
     promote(&node.context, 4).await.expect_err("no PostgreSQL is running");
     let wal = node.dir.path().join("data/pg_wal");
@@ -156,7 +156,7 @@ async fn until_asked(asked: std::sync::mpsc::Receiver<bool>) {
 /// PostgreSQL's own checkpoint takes minutes, and a member that needs a rewind would have to wait
 /// for it.
 #[actix::test]
-async fn a_checkpoint_follows_a_promotion_at_once() {
+async fn checkpoint_follows_promotion_immediately() {
     let node = MadeUp::armed("");
     let (asks, asked) = std::sync::mpsc::channel();
     let login = serving(move |question| {
@@ -178,7 +178,7 @@ async fn a_checkpoint_follows_a_promotion_at_once() {
 /// With max_standby_streaming_delay = -1, replay would wait for their queries forever, and no
 /// client could write.
 #[actix::test]
-async fn a_promotion_looks_for_clients_that_hold_it_up() {
+async fn promotion_checks_for_conflicting_sessions() {
     let node = MadeUp::armed("");
     let (asks, asked) = std::sync::mpsc::channel();
     let login = answering(move |question| {
@@ -200,7 +200,7 @@ async fn a_promotion_looks_for_clients_that_hold_it_up() {
 
 /// The archive may lack the WAL that replay is waiting for, while another member could lead.
 #[actix::test]
-async fn a_promotion_ends_where_replay_stands_still() {
+async fn promotion_is_abandoned_when_replay_stalls() {
     let node = MadeUp::new("");
     let server = node.context.server().expect("the node has a server");
     let looks = AtomicU32::new(1);

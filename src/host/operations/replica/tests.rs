@@ -22,7 +22,7 @@ use surus_pure::operation::{Method, ReinitOptions};
 /// Otherwise files that an interrupted base backup left in the tablespaces would block every
 /// further attempt.
 #[actix::test]
-async fn each_host_of_a_remote_is_asked_for_its_tablespaces() {
+async fn every_remote_host_is_queried_for_tablespaces() {
     let own = MadeUp::new("").context.postgresql().expect("the section");
     let listener = TcpListener::bind(("0.0.0.0", 0)).await.expect("a free port");
     let port = listener.local_addr().expect("the listener is bound").port();
@@ -42,7 +42,7 @@ async fn each_host_of_a_remote_is_asked_for_its_tablespaces() {
 
 /// Otherwise an unresponsive source would cost two timeouts instead of one.
 #[actix::test]
-async fn a_check_before_the_copy_asks_for_no_tablespaces() {
+async fn method_check_does_not_query_tablespaces() {
     let node = MadeUp::new("");
     node.install_programs();
     node.install("pg_basebackup", "echo '  -D, --pgdata=DIRECTORY'");
@@ -59,7 +59,7 @@ async fn a_check_before_the_copy_asks_for_no_tablespaces() {
 
 /// Otherwise the copy would fill the disk and fail after hours.
 #[actix::test]
-async fn a_copy_that_does_not_fit_is_not_begun() {
+async fn copy_without_enough_space_is_not_started() {
     let logins = "{superuser: {username: boss, sslmode: disable}, replication: {username: rep}}";
     let tool = "  create_replica_methods: [tool]\n  tool: {command: 'true'}\n";
     let node = MadeUp::new(&format!("{tool}  authentication: {logins}\n"));
@@ -78,7 +78,7 @@ async fn a_copy_that_does_not_fit_is_not_begun() {
 
 /// The method is an operator's command and may store the credentials that it receives.
 #[actix::test]
-async fn a_tool_gets_the_password_for_replication_alone() {
+async fn replica_method_gets_only_replication_password() {
     let more = "  authentication:\n    superuser: {username: boss, password: one}\n    \
         replication: {username: rep, password: other}\n";
     let node = MadeUp::new(more);
@@ -95,7 +95,7 @@ const COPIES_NOTHING: &str =
 /// The newest binaries were selected because the cluster's version was unknown when the daemon
 /// started.
 #[actix::test]
-async fn a_new_node_takes_programs_of_the_clusters_version() {
+async fn new_node_selects_binaries_of_cluster_version() {
     let node = MadeUp::new(&format!("{COPIES_NOTHING}  bin_dir: DIR/old/bin\n"));
     let old = node.dir.path().join("old");
     std::fs::create_dir(&old).expect("mkdir");
@@ -111,7 +111,7 @@ async fn a_new_node_takes_programs_of_the_clusters_version() {
 
 /// Otherwise the whole cluster would be copied first, and again after every backoff.
 #[actix::test]
-async fn a_source_of_another_version_is_not_copied() {
+async fn source_of_other_major_version_is_not_copied() {
     let node = MadeUp::new(&format!("{COPIES_NOTHING}  bin_dir: DIR/bin\n"));
     node.install_programs();
     let checked = async |server_version| {
@@ -128,7 +128,7 @@ async fn a_source_of_another_version_is_not_copied() {
 
 /// In this test PostgreSQL responds but has no walreceiver.
 #[actix::test]
-async fn only_a_copy_that_shall_stream_is_waited_for_until_it_does() {
+async fn nostream_replica_is_ready_without_streaming() {
     let ready = async |more: &str| {
         let node = MadeUp::new(more);
         node.answer(SqlFacts { in_recovery: true, ..SqlFacts::default() });
@@ -140,7 +140,7 @@ async fn only_a_copy_that_shall_stream_is_waited_for_until_it_does() {
 /// A backup that has not been restored for a long time may be unusable.
 /// Spec: CON-18.
 #[actix::test]
-async fn a_copy_in_service_proves_its_method() {
+async fn replica_in_service_marks_method_as_tested() {
     let untried = async |made_by: &str| {
         let node = MadeUp::new(
             "  create_replica_methods: [tool, basebackup]\n  tool: {command: 'true'}\n\
@@ -163,7 +163,7 @@ async fn a_copy_in_service_proves_its_method() {
 
 /// A new base backup may take hours and would hit the same port conflict.
 #[actix::test]
-async fn a_copy_that_postgresql_has_not_read_is_not_to_blame() {
+async fn copy_is_not_blamed_if_postgres_never_read_it() {
     let node = MadeUp::new("");
     node.install_programs();
     let server = node.context.server().expect("the node has a server");
@@ -195,7 +195,7 @@ async fn a_copy_that_postgresql_has_not_read_is_not_to_blame() {
 /// The data contains WAL that the next leader did not inherit. Otherwise PostgreSQL would reject it
 /// for ten minutes before it is replaced.
 #[actix::test]
-async fn a_copy_that_went_past_a_newer_timeline_is_to_blame() {
+async fn copy_past_fork_of_newer_timeline_is_blamed() {
     let node = MadeUp::new("");
     node.install_programs();
     let server = node.context.server().expect("the node has a server");
@@ -214,7 +214,7 @@ async fn a_copy_that_went_past_a_newer_timeline_is_to_blame() {
 
 /// A method may have restored whatever was in its archive (P3).
 #[actix::test]
-async fn a_copy_has_to_be_one_of_this_cluster() {
+async fn copy_must_belong_to_this_cluster() {
     let node = MadeUp::new("");
     node.install_programs();
     std::fs::write(node.dir.path().join("data/PG_VERSION"), "16").expect("written");
@@ -237,7 +237,7 @@ async fn a_copy_has_to_be_one_of_this_cluster() {
 }
 
 #[actix::test]
-async fn a_method_that_left_the_file_is_not_the_built_in_one() {
+async fn removed_method_does_not_fall_back_to_basebackup() {
     let node = MadeUp::new("  create_replica_methods: [tool]\n  tool: {command: copy}\n");
     let found = |name: &str| {
         let method = custom(&node.context, name).map_err(|problem| problem.to_string())?;
@@ -249,7 +249,7 @@ async fn a_method_that_left_the_file_is_not_the_built_in_one() {
 
 /// Otherwise every build would fail before it starts.
 #[actix::test]
-async fn a_method_that_only_the_standby_cluster_names_is_found() {
+async fn method_listed_only_in_standby_cluster_is_found() {
     let node = MadeUp::new("  archive: {command: copy}\n");
     let section = json!({"restore_command": "c", "create_replica_methods": ["archive"]});
     node.configure(&json!({"standby_cluster": section}));
@@ -257,7 +257,7 @@ async fn a_method_that_only_the_standby_cluster_names_is_found() {
 }
 
 #[actix::test]
-async fn a_tool_fills_the_directory_and_its_command_is_kept_if_wanted() {
+async fn custom_method_restore_command_is_kept_if_configured() {
     let script = "for a; do case $a in --datadir=*) dir=${a#*=};; esac; done\n\
             echo \"restore_command = 'get %f'\" > $dir/postgresql.auto.conf\n\
             echo 15 > $dir/PG_VERSION";
@@ -282,7 +282,7 @@ async fn a_tool_fills_the_directory_and_its_command_is_kept_if_wanted() {
 
 /// Otherwise the base backup would saturate the leader's network or put its WAL on the wrong disk.
 #[actix::test]
-async fn pg_basebackup_is_given_the_options_of_the_file() {
+async fn pg_basebackup_receives_configured_options() {
     let node = MadeUp::new("  basebackup: [{max-rate: 10M}]\n");
     node.install_programs();
     let given = node.dir.path().join("given");
@@ -299,7 +299,7 @@ async fn pg_basebackup_is_given_the_options_of_the_file() {
 /// An orphaned process of an earlier daemon run would also write to the data, and no other node has
 /// the pending WAL.
 #[actix::test]
-async fn data_are_left_to_a_tool_once_nothing_else_needs_them() {
+async fn keep_data_method_runs_after_cleanup_and_archiving() {
     let node = MadeUp::new(
         "  parameters: {archive_mode: 'on', archive_command: 'DIR/bin/archive'}\n  \
          create_replica_methods: [delta]\n  delta: {command: DIR/bin/delta, keep_data: true}\n",
@@ -370,7 +370,7 @@ async fn delta_restore_after_failed_rewind_needs_space_unless_reinitialized() {
 
 /// Promise P4.
 #[actix::test]
-async fn delta_restore_with_data_set_aside_inside_is_refused() {
+async fn delta_restore_with_data_moved_aside_inside_is_rejected() {
     let (node, server) = after_failed_rewind();
     server.mark_finished().expect("unmarked");
     let aside = server.data_dir.join(".surus-aside/pgsql_tmp.data.diverged");

@@ -19,7 +19,7 @@ async fn differs(node: &MadeUp, sql: SqlFacts, lineage: &Lineage) -> bool {
 
 /// Reporting a collision in any of the other cases would needlessly rebuild this node.
 #[actix::test]
-async fn only_one_that_writes_beside_what_ran_here_has_another_history() {
+async fn only_concurrent_writer_on_same_timeline_collides() {
     let node = MadeUp::new("");
     node.install_programs();
     let server = node.context.server().expect("the node has a server");
@@ -43,7 +43,7 @@ async fn only_one_that_writes_beside_what_ran_here_has_another_history() {
 /// Two standbys were promoted manually at the same LSN. The other one has since become leader and
 /// started the next timeline. This node would follow with rows that only it has.
 #[actix::test]
-async fn what_was_written_by_hand_is_not_the_leaders_past() {
+async fn manually_written_timeline_is_not_leader_history() {
     let node = MadeUp::new("");
     on_timeline_2(&node);
     let server = node.context.server().expect("the node has a server");
@@ -63,7 +63,7 @@ async fn what_was_written_by_hand_is_not_the_leaders_past() {
 
 /// pg_rewind relies on timeline IDs and would mix the two histories.
 #[actix::test]
-async fn a_leader_that_was_a_second_primary_has_another_history() {
+async fn leader_that_was_second_primary_has_different_history() {
     let node = MadeUp::new("");
     on_timeline_2(&node);
     let left = |timeline, at| Switch { timeline, at: Lsn(at) };
@@ -79,7 +79,7 @@ async fn a_leader_that_was_a_second_primary_has_another_history() {
 /// During a pause an operator started the cluster's first leader again, next to the current leader.
 /// It must be rewound, not rebuilt.
 #[actix::test]
-async fn an_old_leader_that_was_started_by_hand_is_rewound() {
+async fn manually_started_old_leader_is_rewound() {
     let node = MadeUp::new("");
     node.install_programs();
     let server = node.context.server().expect("the node has a server");

@@ -12,7 +12,7 @@ use surus_pure::postgres::wal::lsn::Lsn;
 
 /// A leader that was rewound never receives that timeline, and a replica would wait forever.
 #[actix::test]
-async fn only_a_standby_leader_that_can_get_our_timeline_is_waited_for() {
+async fn standby_leader_is_awaited_only_if_it_can_get_timeline() {
     let node = MadeUp::new("");
     node.lease(2);
     let (member, site) = (Source::default(), Source::remote("r", 5432, None));
@@ -30,7 +30,7 @@ async fn only_a_standby_leader_that_can_get_our_timeline_is_waited_for() {
 }
 
 #[test]
-fn the_leader_of_a_standby_cluster_is_ready_though_it_never_writes() {
+fn standby_leader_is_ready_without_accepting_writes() {
     let sql = Some(SqlFacts { in_recovery: true, ..SqlFacts::default() });
     let leads = Facts { phase: Phase::LeadingStandby, sql, ..Facts::default() };
     assert!(is_ready(&leads, true) && !is_ready(&leads, false));
@@ -50,7 +50,7 @@ pub(super) fn on_timeline_2(node: &MadeUp) {
 
 /// Otherwise a rejoin would wait three seconds for it.
 #[actix::test]
-async fn a_server_that_does_not_run_is_not_waited_for() {
+async fn stopped_server_is_not_awaited_for_streaming() {
     let node = MadeUp::new("");
     let streams = streams_on(&node.context, 1);
     let answer = tokio::time::timeout(Duration::ZERO, streams).await;
@@ -59,7 +59,7 @@ async fn a_server_that_does_not_run_is_not_waited_for() {
 
 /// Until its promotion the leader has a standby's history, so a diverged node would follow it.
 #[actix::test]
-async fn nothing_is_compared_with_a_leader_that_does_not_write_yet() {
+async fn comparison_waits_until_leader_is_writable() {
     let node = MadeUp::new("");
     node.install_programs();
     let asked = node.dir.path().join("asked");
@@ -73,7 +73,7 @@ async fn nothing_is_compared_with_a_leader_that_does_not_write_yet() {
 
 /// A source that is not the leader is compared without waiting.
 #[actix::test]
-async fn a_leader_is_waited_for_until_it_writes() {
+async fn leader_is_ready_only_once_writable() {
     let node = MadeUp::new("");
     let source = Source { member: "n2".into(), ..Source::default() };
     let waits = async || {
@@ -118,7 +118,7 @@ async fn compared(node: &MadeUp) -> Result<bool, Problem> {
 
 /// A standby's control file is as old as its last restartpoint, which must not cause a rebuild.
 #[actix::test]
-async fn a_standby_that_streams_from_the_leader_has_not_diverged() {
+async fn standby_streaming_from_leader_has_not_diverged() {
     let node = diverged("");
     assert_eq!(compared(&node).await, Ok(true));
     node.runs_at(telling(true, 2).await);
@@ -129,7 +129,7 @@ async fn a_standby_that_streams_from_the_leader_has_not_diverged() {
 /// not streaming.
 /// Spec: PA-9.
 #[actix::test]
-async fn a_pause_shows_the_upstream_that_has_to_wait() {
+async fn blocked_upstream_is_reported_during_pause() {
     let node = diverged("");
     let told = async |pause: Option<Pause>| {
         node.see(|view| view.cluster.pause = pause);
@@ -144,7 +144,7 @@ async fn a_pause_shows_the_upstream_that_has_to_wait() {
 /// The rewind discards that WAL, and the cluster would know only what the previous leader last
 /// reported.
 #[actix::test]
-async fn what_the_leader_lacks_is_counted_before_it_is_gone() {
+async fn lost_commits_are_counted_before_rewind() {
     let node = diverged("");
     assert_eq!(compared(&node).await, Ok(true));
     let warned = node.context.seen.borrow().warned.clone();
@@ -153,7 +153,7 @@ async fn what_the_leader_lacks_is_counted_before_it_is_gone() {
 
 /// A rewind that fails midway destroys the data.
 #[actix::test]
-async fn no_rewind_is_begun_that_does_not_fit() {
+async fn rewind_without_enough_space_is_not_started() {
     let node = diverged("  use_pg_rewind: true\n");
     node.has_full_disk();
     node.context.seen.borrow_mut().node_state = Some(State::Rejoining);
@@ -164,7 +164,7 @@ async fn no_rewind_is_begun_that_does_not_fit() {
 /// Otherwise, with one disk for data and WAL, a rewind that could have freed space would never
 /// start.
 #[actix::test]
-async fn old_wal_goes_before_room_is_asked_for() {
+async fn old_wal_is_removed_before_space_check() {
     let logins = "{superuser: {username: boss, sslmode: disable}, replication: {username: rep}}";
     let node = diverged(&format!("  authentication: {logins}\n"));
     let server = node.context.server().expect("the node has a server");
@@ -184,7 +184,7 @@ async fn old_wal_goes_before_room_is_asked_for() {
 /// A standby's control file is as old as its last restartpoint. PostgreSQL would wait forever for
 /// WAL that matches.
 #[actix::test]
-async fn a_standby_that_replayed_more_than_the_leader_diverged() {
+async fn standby_replayed_past_fork_has_diverged() {
     let node = diverged("");
     let psql =
         std::fs::read_to_string(node.dir.path().join("bin/psql")).expect("the script exists");
@@ -202,7 +202,7 @@ async fn a_standby_that_replayed_more_than_the_leader_diverged() {
 /// Otherwise a site that kept writing would wait forever to stream from the other site. A remote
 /// that is a standby is not compared.
 #[actix::test]
-async fn a_site_has_diverged_from_a_remote_that_writes() {
+async fn divergence_is_detected_only_against_writable_remote() {
     let diverges = async |read_only: &str| {
         let node = diverged("");
         let way = "*TIMELINE*) printf '2.history|1\\t0/3000000\\tx\\n';;";
@@ -220,7 +220,7 @@ async fn a_site_has_diverged_from_a_remote_that_writes() {
 
 /// Otherwise the members would be rewound to a timeline that the standby leader is about to leave.
 #[actix::test]
-async fn nothing_is_compared_with_a_standby_leader_that_is_behind() {
+async fn lagging_standby_leader_is_not_compared() {
     let node = diverged("");
     node.configure(&json!({"standby_cluster": {"host": "10.1.0.1"}}));
     node.answer(SqlFacts { timeline: 3, ..SqlFacts::default() });
@@ -230,7 +230,7 @@ async fn nothing_is_compared_with_a_standby_leader_that_is_behind() {
 
 /// A timeline's files contain no WAL from before its start.
 #[actix::test]
-async fn a_loss_is_counted_from_the_begin_of_our_timeline() {
+async fn loss_is_counted_from_start_of_local_timeline() {
     let node = MadeUp::new("");
     on_timeline_2(&node);
     let server = node.context.server().expect("the node has a server");

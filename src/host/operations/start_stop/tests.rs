@@ -17,7 +17,7 @@ use surus_pure::operation::Source;
 
 /// In synchronous mode, the commits that the primary acknowledged are already on a standby.
 #[actix::test]
-async fn primary_stop_timeout_is_for_a_synchronous_primary_that_fails() {
+async fn primary_stop_timeout_applies_to_demoted_synchronous_primary() {
     let node = MadeUp::new("");
     node.configure(&json!({"synchronous_mode": true, "primary_stop_timeout": 7}));
     let limited = |role: Role, state: State| {
@@ -32,7 +32,7 @@ async fn primary_stop_timeout_is_for_a_synchronous_primary_that_fails() {
 }
 
 #[actix::test]
-async fn a_start_waits_until_pg_ctl_has_seen_the_stop() {
+async fn start_waits_until_pg_ctl_has_observed_stop() {
     let node = MadeUp::new("");
     let server = node.context.server().expect("the node has a server");
     let see = async |died_at: tokio::time::Instant| {
@@ -50,7 +50,7 @@ async fn a_start_waits_until_pg_ctl_has_seen_the_stop() {
 /// A busy host may delay pg_ctl's next check. It would then find the next server and report after a
 /// minute that the server does not shut down.
 #[actix::test]
-async fn a_start_waits_for_a_pg_ctl_that_looks_late() {
+async fn start_waits_for_delayed_pg_ctl() {
     let node = MadeUp::new("");
     let server = node.context.server().expect("the node has a server");
     let began = tokio::time::Instant::now();
@@ -65,7 +65,7 @@ async fn a_start_waits_for_a_pg_ctl_that_looks_late() {
 /// A reload changed the port. After the restart nothing responds on the old port, so the promotion
 /// would fail.
 #[actix::test]
-async fn a_restart_for_a_promotion_takes_the_configured_port() {
+async fn promotion_restart_uses_configured_port() {
     let node = MadeUp::new("");
     node.install_programs();
     let restarted = restart_without_archive(&node.context).await;
@@ -75,7 +75,7 @@ async fn a_restart_for_a_promotion_takes_the_configured_port() {
 
 /// The next server, or pg_rewind, may need a restore_command that hung during an earlier start.
 #[actix::test]
-async fn only_the_server_that_waited_for_its_archive_goes_without() {
+async fn restore_command_is_disabled_for_one_server_only() {
     let node = MadeUp::new("");
     node.install_programs();
     let lacks = |now: bool| {
@@ -102,7 +102,7 @@ fn started_by_hand(node: &MadeUp) -> Process {
 
 /// Otherwise two clusters would serve under one scope (P3).
 #[actix::test]
-async fn a_running_server_of_another_cluster_is_not_taken_over() {
+async fn running_server_of_different_cluster_is_not_adopted() {
     let node = MadeUp::new("");
     let _running = started_by_hand(&node);
     node.lease(2);
@@ -114,7 +114,7 @@ async fn a_running_server_of_another_cluster_is_not_taken_over() {
 
 /// The server was started manually during a pause, on the port that a reload had configured.
 #[actix::test]
-async fn a_server_that_runs_already_is_asked_at_its_own_port() {
+async fn already_running_server_is_reached_on_its_actual_port() {
     let node = MadeUp::new("");
     let _running = started_by_hand(&node);
     start(&node.context, StartAs::Standby { source: None }).await.expect("the server is running");
@@ -128,7 +128,7 @@ async fn a_server_that_runs_already_is_asked_at_its_own_port() {
 
 /// The files may have been written manually, so housekeeping rewrites them.
 #[actix::test]
-async fn the_files_of_a_server_that_runs_already_are_not_known() {
+async fn files_of_already_running_server_are_rewritten() {
     let node = MadeUp::new("");
     let running = started_by_hand(&node);
     node.context.seen.borrow_mut().versions.applied = Some(3);
@@ -141,7 +141,7 @@ async fn the_files_of_a_server_that_runs_already_are_not_known() {
 
 /// Load balancers rely on the role, and the next leader is chosen by LSN.
 #[actix::test]
-async fn a_primary_that_was_stopped_is_told_as_demoted() {
+async fn stopped_primary_is_reported_as_demoted() {
     let node = MadeUp::new("");
     node.install_programs();
     node.answer(SqlFacts::default());
@@ -159,7 +159,7 @@ async fn a_primary_that_was_stopped_is_told_as_demoted() {
 /// Otherwise load balancers would route clients to the server until it is gone. During bootstrap
 /// there are no clients.
 #[actix::test]
-async fn before_stop_runs_ahead_of_an_ordered_stop() {
+async fn before_stop_runs_before_requested_stop() {
     let runs = async |exists: bool| {
         let node = MadeUp::new("  before_stop: sh -c 'echo > DIR/ran'\n");
         node.install_programs();
@@ -177,7 +177,7 @@ async fn before_stop_runs_ahead_of_an_ordered_stop() {
 /// The thread of a cancelled start keeps running briefly. Its marker file would declare the next
 /// build's partial data complete.
 #[actix::test]
-async fn a_copy_is_noted_as_started_in_its_turn() {
+async fn started_marker_is_written_in_order() {
     let node = MadeUp::new("");
     node.has_data();
     let server = node.context.server().expect("the node has a server");
@@ -196,7 +196,7 @@ async fn a_copy_is_noted_as_started_in_its_turn() {
 /// Otherwise load balancers would get a 503 from a server that accepts clients, for as long as its
 /// settings are being compared.
 #[actix::test]
-async fn a_server_that_was_started_is_in_service_at_once() {
+async fn started_server_is_in_service_immediately() {
     let node = MadeUp::new("");
     node.install("postgres", "exec sleep 9");
     node.runs_at(telling(false, 1).await);
@@ -218,20 +218,20 @@ async fn a_server_that_was_started_is_in_service_at_once() {
 }
 
 #[test]
-fn a_copy_is_flushed_once_from_postgresql_14_on() {
+fn syncfs_is_used_from_postgres_14() {
     let trusted = |major| trust_the_flush(Version::major_release(major)).is_some();
     assert!(!trusted(13) && trusted(14) && trusted(18));
 }
 
 /// Otherwise the bootstrap would wait a day for WAL that no member has.
 #[test]
-fn the_copy_of_a_new_standby_cluster_is_a_build_too() {
+fn standby_cluster_bootstrap_counts_as_build() {
     assert!(may_build(Phase::Building) && may_build(Phase::Initialising));
     assert!(!may_build(Phase::Following) && !may_build(Phase::Recovering));
 }
 
 #[actix::test]
-async fn a_start_within_a_build_ends_as_its_postmaster_does() {
+async fn start_during_build_returns_postmaster_result() {
     let node = MadeUp::new("");
     node.context.seen.borrow_mut().node_state = Some(State::Building);
     for ended in [Ok(()), Err(Problem::new("it ended"))] {
@@ -243,7 +243,7 @@ async fn a_start_within_a_build_ends_as_its_postmaster_does() {
 
 /// A new replica is then rebuilt. Any other standby waits, because its upstream may merely be down.
 #[actix::test]
-async fn only_a_new_copy_fails_for_wal_that_it_lacks() {
+async fn only_new_replica_fails_on_missing_wal() {
     let node = MadeUp::new("");
     let fails = async |state: State| {
         node.context.seen.borrow_mut().node_state = Some(state);
@@ -258,7 +258,7 @@ async fn only_a_new_copy_fails_for_wal_that_it_lacks() {
 /// Otherwise the upstream would reject the login. The node's logical slots also date from its time
 /// as leader, and a consumer that resumed from them would miss changes.
 #[actix::test]
-async fn a_start_as_a_standby_sees_to_its_password_and_slots() {
+async fn standby_start_updates_passfile_and_slots() {
     let more = "  authentication:\n    superuser: {username: boss}\n    \
         replication: {username: rep, password: other}\n";
     let node = MadeUp::new(more);
@@ -281,7 +281,7 @@ async fn a_start_as_a_standby_sees_to_its_password_and_slots() {
 
 /// Otherwise a restore from the archive would end before this shutdown checkpoint.
 #[actix::test]
-async fn wal_that_the_archive_refuses_is_not_shipped() {
+async fn ship_wal_fails_if_archive_command_fails() {
     let node = MadeUp::new("");
     node.install_programs();
     let is_shipped = async |command: &str| {
@@ -312,7 +312,7 @@ async fn has_written(server: &Server, name: &str) {
 /// The shutdown checkpoint may take minutes, during which load balancers would keep routing clients
 /// to the server.
 #[actix::test]
-async fn a_server_is_shown_as_stopping_until_its_end() {
+async fn server_is_reported_as_stopping_until_exit() {
     let node = MadeUp::new("");
     node.install_programs();
     let server = node.context.server().expect("the node has a server");
@@ -331,7 +331,7 @@ async fn a_server_is_shown_as_stopping_until_its_end() {
 /// A callback that manages the leader's address releases it based on the role. As in Patroni, a
 /// standby leader is passed its own role, even if another member leads by now.
 #[actix::test]
-async fn scripts_are_told_whether_a_leader_was_stopped() {
+async fn on_stop_callback_receives_previous_role() {
     let (primary, replica) = (Role::Primary, Role::Replica);
     let cases = [(primary, primary), (replica, Role::StandbyLeader), (replica, replica)];
     for (shown, told_last) in cases {
@@ -352,7 +352,7 @@ async fn scripts_are_told_whether_a_leader_was_stopped() {
 
 /// A shutdown takes time, and another node may hold the lease when it finishes (P1).
 #[actix::test]
-async fn nothing_starts_again_whose_guard_ended_during_the_stop() {
+async fn restart_is_refused_if_guard_expires_during_stop() {
     let node = MadeUp::new("");
     node.install_programs();
     let armed = Rc::new(Guard::unread(3, clock::now() + 60_000));
@@ -396,20 +396,20 @@ async fn checkpoints_of(ms: u64) -> usize {
 /// Otherwise the leader would spend minutes flushing during shutdown, while no other member could
 /// accept writes.
 #[actix::test]
-async fn a_checkpoint_is_written_before_it_is_told() {
+async fn checkpoint_is_written_before_it_is_reported() {
     assert!(checkpoints_of(0).await > 0);
 }
 
 /// Otherwise the changes made during the checkpoint would be flushed while clients are waiting.
 #[actix::test]
-async fn a_long_checkpoint_is_followed_by_another() {
+async fn long_checkpoint_is_repeated() {
     assert!(checkpoints_of(250).await > 1);
 }
 
 /// Otherwise the child would be awaited as a starting server, and the start would fail when it
 /// exits.
 #[actix::test]
-async fn a_child_that_outlives_its_postmaster_is_no_server() {
+async fn orphaned_child_is_not_taken_for_server() {
     let node = MadeUp::new("");
     node.install_programs();
     let server = node.context.server().expect("the node has a server");
@@ -435,7 +435,7 @@ async fn standby_begun() -> MadeUp {
 
 /// After a crash, PostgreSQL must fsync every file that it has written since.
 #[actix::test]
-async fn the_flush_of_a_copy_counts_for_one_start() {
+async fn flushed_flag_applies_to_one_start() {
     let node = standby_begun().await;
     assert!(!node.context.seen.borrow().local_copy.is_flushed);
 }
@@ -443,7 +443,7 @@ async fn the_flush_of_a_copy_counts_for_one_start() {
 /// The slots caught up while the standby was following. Otherwise a failover after any restart
 /// would lose the consumers' positions.
 #[actix::test]
-async fn a_standby_that_starts_again_keeps_its_logical_slots() {
+async fn restarted_standby_keeps_logical_slots() {
     let node = standby_begun().await;
     let note =
         node.context.server().expect("the node has a server").state_dir.join("logical_slots");
@@ -452,7 +452,7 @@ async fn a_standby_that_starts_again_keeps_its_logical_slots() {
 
 /// Settings that were stored only in the former manager's DCS are lost.
 #[actix::test]
-async fn data_of_another_manager_are_adopted_with_a_warning() {
+async fn data_of_other_manager_is_adopted_with_warning() {
     let node = standby_begun().await;
     let told = node.context.seen.borrow().warned.clone();
     assert!(told.contains("previous manager's DCS"), "{told}");

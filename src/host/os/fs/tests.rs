@@ -3,7 +3,7 @@ use super::*;
 /// Reading any of these would block the daemon forever or exhaust its memory.
 /// Spec: SEC-1.
 #[test]
-fn what_the_account_puts_in_the_place_of_a_file_is_not_read() {
+fn fifo_device_and_huge_file_are_not_read() {
     let dir = tempfile::tempdir().expect("a directory");
     let at = |name: &str| dir.path().join(name);
     let made = std::process::Command::new("mkfifo").arg(at("pipe")).status();
@@ -21,7 +21,7 @@ fn what_the_account_puts_in_the_place_of_a_file_is_not_read() {
 
 /// Spec: PR-6.
 #[test]
-fn the_group_reads_what_initdb_lets_it_read_and_no_secret() {
+fn group_access_follows_directory_except_for_secrets() {
     let dir = tempfile::tempdir().expect("a directory");
     let mode_of = |path: &Path| fs::metadata(path).expect("there").mode() & 0o777;
     for (directory, wanted) in [(0o750, 0o640), (0o700, 0o600), (0o755, 0o600)] {
@@ -36,7 +36,7 @@ fn the_group_reads_what_initdb_lets_it_read_and_no_secret() {
 
 /// Otherwise any user could briefly enter the log directory and stay in it.
 #[test]
-fn a_directory_is_closed_from_its_first_moment_on() {
+fn directory_is_created_with_restricted_mode() {
     let home = tempfile::tempdir().expect("a directory");
     let dir = home.path().join("log/of/ours");
     Files::of(None).make_dir_with(&dir, 0o700).expect("made");
@@ -45,7 +45,7 @@ fn a_directory_is_closed_from_its_first_moment_on() {
 
 /// On some distributions all users may read the settings, but only PostgreSQL may read the rules.
 #[test]
-fn the_mode_of_a_file_goes_by_the_old_one_and_the_directory() {
+fn file_mode_depends_on_old_file_and_directory() {
     let home = tempfile::tempdir().expect("a directory");
     for (directory, before, wanted) in [
         (0o755, Some(0o664), 0o644),
@@ -74,7 +74,7 @@ fn the_mode_of_a_file_goes_by_the_old_one_and_the_directory() {
 
 /// Spec: SEC-1.
 #[test]
-fn files_belong_to_the_account_that_may_change_their_folder() {
+fn file_owner_depends_on_who_controls_the_directory() {
     let Ok(account) = Account::by_name("nobody") else { return };
     if !rustix::process::geteuid().is_root() {
         return;
@@ -100,7 +100,7 @@ fn files_belong_to_the_account_that_may_change_their_folder() {
 /// The PostgreSQL OS user chooses the path of the server log, and the last lines of that log are
 /// published.
 #[test]
-fn what_the_account_names_is_read_with_its_rights() {
+fn user_controlled_path_is_read_without_root_privileges() {
     let Ok(account) = Account::by_name("nobody") else { return };
     if !rustix::process::geteuid().is_root() {
         return;
@@ -114,7 +114,7 @@ fn what_the_account_names_is_read_with_its_rights() {
 }
 
 #[test]
-fn what_is_absent_is_told_from_what_cannot_be_read() {
+fn missing_file_is_distinguished_from_unreadable_file() {
     let (dir, files) = (tempfile::tempdir().expect("a directory"), Files::of(None));
     let (file, absent) = (dir.path().join("file"), dir.path().join("absent"));
     let largest = fs::File::create(&file).expect("created");
@@ -141,7 +141,7 @@ impl Drop for Mounted<'_> {
 /// read-only root file system.
 /// Promise P7.
 #[test]
-fn what_is_not_there_needs_no_removal_from_a_read_only_disk() {
+fn removing_missing_file_succeeds_on_read_only_file_system() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut mount = std::process::Command::new("mount");
     let mounted = mount.args(["-t", "tmpfs", "-o", "ro", "none"]).arg(dir.path()).output();

@@ -2,7 +2,7 @@
 use super::*;
 
 #[test]
-fn a_life_is_named_by_pid_and_start() {
+fn run_id_consists_of_pid_and_start_time() {
     let life = this_life();
     assert!(life.starts_with(&format!("{}-", std::process::id())));
     assert!(!life.ends_with("-0"));
@@ -11,7 +11,7 @@ fn a_life_is_named_by_pid_and_start() {
 /// If the daemon cannot read its own group, for example for lack of file descriptors, it must not
 /// kill itself along with the orphaned processes.
 #[test]
-fn no_group_is_signalled_that_may_be_our_own() {
+fn possibly_own_process_group_is_not_signaled() {
     assert_eq!(other_group(Some(7), Some(8)), Pid::from_raw(7));
     for (group, own) in [(Some(7), Some(7)), (Some(7), None), (Some(0), Some(8)), (None, Some(8))] {
         assert_eq!(other_group(group, own), None, "group {group:?}, own group {own:?}");
@@ -20,7 +20,7 @@ fn no_group_is_signalled_that_may_be_our_own() {
 
 /// Otherwise a zombie that is never reaped would keep the node from starting.
 #[test]
-fn a_zombie_has_ended() {
+fn zombie_is_treated_as_exited() {
     let denied = || Err::<(), _>(io::ErrorKind::PermissionDenied.into());
     let mut child = std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
     let pid = child.id() as i32;
@@ -39,7 +39,7 @@ fn a_zombie_has_ended() {
 /// The environment is briefly empty during exec. A process left by a method could then be missed,
 /// and write into the data that the next method restores.
 #[test]
-fn a_process_that_begins_its_program_is_known_by_its_mark() {
+fn process_in_exec_is_found_by_its_environment() {
     let again = "exec /bin/sh -c \"$AGAIN\"";
     let mut begins = std::process::Command::new("/bin/sh");
     begins.args(["-c", again]).env_clear().env("AGAIN", again).env(MARK, "here");
@@ -60,7 +60,7 @@ fn a_process_that_begins_its_program_is_known_by_its_mark() {
 /// Otherwise a server that cannot be inspected for lack of file descriptors would be started a
 /// second time. Promise P1.
 #[test]
-fn only_the_end_of_a_process_makes_it_absent() {
+fn only_exited_process_is_treated_as_absent() {
     let pid = std::process::id().cast_signed();
     let look = |code: i32| looked(pid, "comm", Err::<(), _>(io::Error::from_raw_os_error(code)));
     assert_eq!([libc::ENOENT, libc::ESRCH].map(look), [Ok(None), Ok(None)]);
@@ -70,7 +70,7 @@ fn only_the_end_of_a_process_makes_it_absent() {
 
 /// On a hung disk, every attempt would otherwise occupy a thread until the pool is exhausted.
 #[tokio::test]
-async fn work_that_was_given_up_ends_before_the_next_begins() {
+async fn abandoned_blocking_work_finishes_before_next_starts() {
     static TURN: Mutex<()> = Mutex::const_new(());
     let (end, ended) = std::sync::mpsc::channel::<()>();
     let hangs = blocking_in_turn(&TURN, move || ended.recv().is_ok());
@@ -83,12 +83,12 @@ async fn work_that_was_given_up_ends_before_the_next_begins() {
 }
 
 #[test]
-fn names_beside_ignore_the_trailing_slash() {
+fn suffix_is_appended_without_trailing_slash() {
     assert_eq!(beside(Path::new("/data/pg/"), ".failed"), Path::new("/data/pg.failed"));
 }
 
 #[test]
-fn a_process_is_killed_with_all_that_descend_from_it() {
+fn process_is_killed_with_its_descendants() {
     let mut shell = std::process::Command::new("sh");
     shell.args(["-c", "setsid sleep 600 & echo $!; wait"]).stdout(std::process::Stdio::piped());
     let mut shell = shell.spawn().expect("the shell starts");
@@ -107,7 +107,7 @@ fn a_process_is_killed_with_all_that_descend_from_it() {
 
 /// This process cannot inspect a process with more capabilities, and did not start it.
 #[test]
-fn the_kernel_says_which_rights_a_process_has() {
+fn capabilities_are_read_from_proc() {
     let own = capabilities("self");
     assert!(own.is_some());
     assert_eq!(capabilities(&std::process::id().to_string()), own);
@@ -115,7 +115,7 @@ fn the_kernel_says_which_rights_a_process_has() {
 }
 
 #[test]
-fn a_process_is_known_by_its_parent_and_its_start() {
+fn parent_and_start_time_are_read_from_proc() {
     let own = std::process::id().cast_signed();
     let mut child = std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
     let pid = child.id().cast_signed();
@@ -128,7 +128,7 @@ fn a_process_is_known_by_its_parent_and_its_start() {
 
 /// After a reboot, another process may have the same PID and the same start time since boot.
 #[test]
-fn a_process_of_an_earlier_boot_is_another_one() {
+fn process_identity_includes_boot_id() {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").expect("boot_id exists");
     let pid = std::process::id().cast_signed();
     let start =
@@ -144,7 +144,7 @@ fn a_process_of_an_earlier_boot_is_another_one() {
 /// A killed process does not exit while it is stuck on a hung disk, so waiting without a timeout
 /// would hang too.
 #[test]
-fn what_survives_its_end_is_given_up_and_said() {
+fn process_surviving_sigkill_is_reported_after_timeout() {
     let survives = || Ok(vec![i32::MAX]);
     let given_up =
         kill_all(survives, false, Duration::from_millis(50)).expect_err("the process still exists");
@@ -153,7 +153,7 @@ fn what_survives_its_end_is_given_up_and_said() {
 
 /// Root could have started a process of any other user, unless that process has more capabilities.
 #[test]
-fn a_process_of_another_account_is_not_foreign_to_root() {
+fn process_of_another_user_is_not_foreign_to_root() {
     use std::os::unix::process::CommandExt;
     if !rustix::process::geteuid().is_root() {
         return;
@@ -167,7 +167,7 @@ fn a_process_of_another_account_is_not_foreign_to_root() {
 
 /// A failed search never means that no process exists.
 #[test]
-fn a_search_that_fails_is_repeated_and_never_the_end() {
+fn failed_process_search_is_retried() {
     let looks = std::cell::Cell::new(0);
     let find = || -> Result<Vec<i32>, Problem> {
         looks.set(looks.get() + 1);
@@ -181,7 +181,7 @@ fn a_search_that_fails_is_repeated_and_never_the_end() {
 
 /// A daemon that was started by a command of its previous run is in that command's process group.
 #[test]
-fn the_own_group_does_not_go_with_a_leftover() {
+fn own_process_group_is_not_killed_with_orphan() {
     // Use a separate group, so that a failure does not kill tests that run concurrently.
     let _ = rustix::process::setpgid(None, None);
     let mut left = std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
@@ -201,7 +201,7 @@ fn daemon() {
 
 /// Otherwise the daemon would kill itself, and so would its successor.
 #[test]
-fn a_daemon_is_no_leftover_of_its_earlier_life() {
+fn daemon_is_not_an_orphan_of_its_previous_run() {
     let dir = tempfile::tempdir().expect("a directory");
     let test = std::env::current_exe().expect("the test binary has a path");
     let mut daemon = std::process::Command::new(test);

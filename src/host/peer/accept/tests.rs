@@ -24,7 +24,7 @@ fn stranger(last: u8, greeted: u64) -> Place {
 
 /// Spec: SEC-44.
 #[tokio::test]
-async fn strangers_of_one_address_share_two_places() {
+async fn unknown_clients_get_two_slots_per_address() {
     let from = |last: u8| SocketAddr::from(([192, 0, 2, last], 6000));
     let mut places = vec![stranger(1, 7), stranger(1, 8)];
     let refused =
@@ -47,7 +47,7 @@ async fn strangers_of_one_address_share_two_places() {
 /// An IPv6 host can use a different address for each connection.
 /// Spec: SEC-44.
 #[tokio::test]
-async fn strangers_of_one_network_leave_places_for_others() {
+async fn one_ipv6_network_cannot_take_all_slots() {
     let at = |network: u16, host: u16| {
         SocketAddr::from(([0x2001, 0xdb8, 0, network, 0, 0, 0, host], 6000))
     };
@@ -67,7 +67,7 @@ async fn strangers_of_one_network_leave_places_for_others() {
 }
 
 #[tokio::test]
-async fn a_connection_that_has_ended_takes_no_place() {
+async fn closed_connection_frees_its_slot() {
     let mut places = vec![stranger(1, 7), stranger(1, 8)];
     places.iter().for_each(|place| place.task.abort());
     while !places.iter().all(|place| place.task.is_finished()) {
@@ -79,7 +79,7 @@ async fn a_connection_that_has_ended_takes_no_place() {
 
 /// Spec: SEC-44.
 #[tokio::test]
-async fn a_crowd_has_less_time_to_greet() {
+async fn handshake_timeout_shrinks_when_slots_are_scarce() {
     let limit = |count: u8| {
         let crowd: Vec<Place> = (0..count).map(|last| stranger(last, 0)).collect();
         handshake_limit(&crowd)
@@ -90,7 +90,7 @@ async fn a_crowd_has_less_time_to_greet() {
 /// Otherwise a bug, or a process with one node's key, could lock out all other nodes.
 /// Spec: SEC-9, SEC-44.
 #[tokio::test]
-async fn one_node_takes_no_more_than_its_share() {
+async fn connections_per_node_are_limited() {
     let from = SocketAddr::from(([192, 0, 2, 2], 5000));
     let mut places: Vec<Place> = (0..INBOUND_MAX).map(|_| place(7)).collect();
     places[0].state.confirmed.store(true, Ordering::Relaxed);
@@ -103,7 +103,7 @@ async fn one_node_takes_no_more_than_its_share() {
 /// Without free descriptors, accept fails ten times a second, and logging every failure could fill
 /// the disk.
 #[tokio::test]
-async fn a_listener_that_goes_on_failing_is_told_of_once() {
+async fn repeated_accept_failure_is_logged_once() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");
     rustix::net::shutdown(&listener, rustix::net::Shutdown::Read).expect("shutdown succeeds");
     let log = tempfile::NamedTempFile::new().expect("a file");
@@ -121,7 +121,7 @@ async fn a_listener_that_goes_on_failing_is_told_of_once() {
 
 /// Any process on a member's host connects from a known address.
 #[tokio::test]
-async fn silence_from_a_members_host_takes_no_place_for_good() {
+async fn silent_connection_from_member_host_can_be_evicted() {
     let from = SocketAddr::from(([192, 0, 2, 2], 5000));
     let mut places: Vec<Place> = (1..=INBOUND_MAX as u64).map(place).collect();
     assert!(make_room(&mut places, from, true).is_err(), "all have completed the handshake");
@@ -132,7 +132,7 @@ async fn silence_from_a_members_host_takes_no_place_for_good() {
 
 /// Otherwise unknown clients could lock out a member that is about to send its `Hello`.
 #[tokio::test]
-async fn strangers_end_no_handshake_of_a_member() {
+async fn unknown_client_does_not_evict_member_handshake() {
     let from = SocketAddr::from(([192, 0, 2, 1], 6000));
     let mut places = vec![place(0), stranger(1, 7), stranger(1, 8)];
     assert!(
@@ -145,7 +145,7 @@ async fn strangers_end_no_handshake_of_a_member() {
 /// Otherwise the third of three members that connect from one unknown address, as behind NAT, would
 /// be refused.
 #[tokio::test]
-async fn a_peer_that_answers_where_it_is_dialled_is_confirmed() {
+async fn peer_that_echoes_challenge_is_confirmed() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");
     let port = listener.local_addr().expect("the listener is bound").port();
     let at = |port| HostPort { host: "127.0.0.1".into(), port };

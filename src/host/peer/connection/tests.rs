@@ -3,7 +3,7 @@ use super::*;
 
 /// Spec: SEC-9.
 #[test]
-fn a_challenge_is_returned_where_its_sender_is_dialled() {
+fn challenge_is_echoed_on_outbound_connection() {
     let (queue, peer) = (Arc::new(Queue::default()), Hello::new("s", 2, "n2", "n2:1"));
     let around = Surroundings::with_peer(&queue);
     let mut inbound = Inbound::new(Arc::default()).expect("getrandom succeeds");
@@ -37,7 +37,7 @@ fn peer() -> Peer {
 
 /// Otherwise the connection would revalidate in a busy loop.
 #[test]
-fn a_change_of_this_node_is_judged_once() {
+fn check_marks_changes_as_seen() {
     let mut around = Surroundings::with_peer(&Arc::default());
     let (own, seen) = watch::channel(around.own.borrow().clone());
     let (known, knows) = watch::channel(KnownKeys::default());
@@ -51,7 +51,7 @@ fn a_change_of_this_node_is_judged_once() {
 
 /// An oversized `Hello` would not fit into the next handshake, so the peer could never reconnect.
 #[test]
-fn a_greeting_that_outgrows_the_handshake_is_refused() {
+fn oversized_hello_is_rejected() {
     let bytes = vec![b' '; HANDSHAKE_BYTES_MAX + 1];
     let mut around = Surroundings::with_peer(&Arc::default());
     let told = peer().greeted(&bytes, &mut around).expect_err("the Hello is too large");

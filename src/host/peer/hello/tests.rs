@@ -8,7 +8,7 @@ fn own() -> Hello {
 }
 
 #[test]
-fn strangers_are_named() {
+fn incompatible_peers_are_refused() {
     assert_eq!(own().version_oldest.unwrap_or(VERSION), VERSION_OLDEST);
     assert!(
         own().version_oldest != Some(VERSION),
@@ -36,7 +36,7 @@ fn strangers_are_named() {
 
 /// Spec: CON-4, CON-20.
 #[test]
-fn versions_that_overlap_talk_and_the_older_side_is_named() {
+fn version_mismatch_names_the_node_to_upgrade() {
     let at = |name: &str, version, version_oldest| Hello {
         raft_id: u64::from(name == "b"),
         name: name.into(),
@@ -54,7 +54,7 @@ fn versions_that_overlap_talk_and_the_older_side_is_named() {
 }
 
 #[test]
-fn whom_a_recovery_left_behind_is_told_what_to_do() {
+fn node_left_behind_by_recovery_gets_instructions() {
     let old = Hello { cluster_id: Some("c".into()), ..own() };
     let at = |id: &str, cluster_epoch| Hello {
         raft_id: 2,
@@ -79,7 +79,7 @@ fn whom_a_recovery_left_behind_is_told_what_to_do() {
 
 /// Otherwise any process with the password could make an operator stop a healthy node.
 #[test]
-fn an_unproved_word_that_we_were_left_behind_orders_nothing() {
+fn unproved_left_behind_claim_gives_no_instructions() {
     let reason = Problem::from("stop a, move its raft.data_dir away");
     assert_eq!(left_behind_text(Some(2), &reason), reason.to_string());
     let told = left_behind_text(None, &reason);
@@ -87,7 +87,7 @@ fn an_unproved_word_that_we_were_left_behind_orders_nothing() {
 }
 
 #[test]
-fn who_has_no_cluster_yet_may_talk_to_who_has() {
+fn node_without_cluster_may_connect_to_member() {
     let peer = Hello { raft_id: 2, cluster_id: Some("c".into()), cluster_epoch: 3, ..own() };
     assert_eq!(check_cluster(&own(), &peer), Ok(()));
 }
@@ -95,7 +95,7 @@ fn who_has_no_cluster_yet_may_talk_to_who_has() {
 /// Otherwise an upgraded member could not connect to any other member.
 /// Spec: CON-25.
 #[test]
-fn two_versions_greet_in_the_same_words() {
+fn hello_format_is_stable_across_versions() {
     let key = "07".repeat(32);
     let before = format!(
         r#"{{"magic": "surus", "version": 3, "scope": "s", "cluster_id": "c", "cluster_epoch": 1,
@@ -113,7 +113,7 @@ fn two_versions_greet_in_the_same_words() {
 }
 
 #[test]
-fn a_proof_holds_for_one_end_one_password_and_one_exchange() {
+fn proof_is_bound_to_side_password_and_exchange() {
     let a = Opening { greeting: b"a".to_vec(), nonce: vec![1; 32] };
     let b = Opening { greeting: b"b".to_vec(), nonce: vec![2; 32] };
     let whole = Exchange { dialled: a.clone(), accepted: b.clone(), binding: Some([5; 32]) };

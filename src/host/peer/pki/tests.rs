@@ -33,7 +33,7 @@ fn hello(id: u64, name: &str) -> Hello {
 
 /// Spec: SEC-18.
 #[test]
-fn a_certificate_is_proved_by_its_key_for_one_session() {
+fn certificate_proof_is_bound_to_key_and_session() {
     let place = tempfile::tempdir().expect("a directory");
     let ours = Authority::new(place.path(), "ours");
     let mut before: Option<Proof> = None;
@@ -63,7 +63,7 @@ fn a_certificate_is_proved_by_its_key_for_one_session() {
 
 /// Spec: SEC-18.
 #[test]
-fn a_node_needs_a_certificate_for_the_member_that_it_is() {
+fn certificate_must_identify_the_member() {
     let place = tempfile::tempdir().expect("a directory");
     let (ours, foreign) =
         (Authority::new(place.path(), "ours"), Authority::new(place.path(), "foreign"));
@@ -112,7 +112,7 @@ fn a_node_needs_a_certificate_for_the_member_that_it_is() {
 
 /// Spec: SEC-18.
 #[test]
-fn files_that_the_others_would_refuse_are_told_with_their_key() {
+fn unusable_files_are_reported_with_config_key() {
     let place = tempfile::tempdir().expect("a directory");
     let (ours, foreign) =
         (Authority::new(place.path(), "ours"), Authority::new(place.path(), "foreign"));
@@ -162,7 +162,7 @@ fn files_that_the_others_would_refuse_are_told_with_their_key() {
 
 /// The whole chain becomes invalid at that time, and operators must be warned beforehand.
 #[test]
-fn a_chain_ends_with_the_first_of_its_certificates() {
+fn chain_expires_with_earliest_certificate() {
     let place = tempfile::tempdir().expect("a directory");
     let ours = Authority::new(place.path(), "ours");
     let pair = ours.sign("own", "URI:surus:s/n1", KINDS[0]);

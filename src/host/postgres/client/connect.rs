@@ -278,7 +278,7 @@ mod tests {
     /// The listen backlog of a frozen server is full, so a thread that waited for a free slot would
     /// be leaked.
     #[test]
-    fn connecting_to_a_frozen_servers_socket_does_not_wait() {
+    fn connect_to_frozen_server_socket_does_not_block() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("socket");
         let server =
@@ -294,7 +294,7 @@ mod tests {
     /// While the data directory's disk is hung, the monitor repeatedly tries to connect and times
     /// out.
     #[tokio::test]
-    async fn a_lock_file_that_cannot_be_read_keeps_one_thread() {
+    async fn hung_lock_file_read_blocks_only_one_thread() {
         let dir = tempfile::tempdir().expect("a directory");
         let pid_file = dir.path().join("postmaster.pid");
         let socket = Some(Socket { pid_file, account: None });
@@ -308,7 +308,7 @@ mod tests {
 
     /// pg_hba.conf may admit a client only with TLS or only without it.
     #[tokio::test]
-    async fn a_refused_login_is_tried_with_tls_where_sslmode_allows_it() {
+    async fn refused_login_is_retried_as_sslmode_allows() {
         let (refuses, starts) = ("28000", "57P03");
         for (mode, code, expected) in [
             ("allow", refuses, 2),
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_without_tls_is_refused_only_where_tls_is_required() {
+    async fn server_without_tls_is_refused_only_if_tls_is_required() {
         for (mode, goes_on) in [("prefer", true), ("require", false)] {
             let (listener, to) = listening().await;
             let declines = async {

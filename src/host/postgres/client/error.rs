@@ -103,7 +103,7 @@ mod tests {
 
     /// Otherwise the server would be reported as serving clients and only refusing this login.
     #[tokio::test]
-    async fn a_server_that_hangs_up_is_not_there() {
+    async fn closed_connection_means_server_is_unavailable() {
         let (near, far) = tokio::io::duplex(64);
         drop(far);
         let config = tokio_postgres::Config::new();
@@ -115,7 +115,7 @@ mod tests {
 
     /// A role, database or slot can have any name.
     #[test]
-    fn the_code_of_an_error_is_the_one_that_the_server_gave() {
+    fn sqlstate_is_taken_from_end_of_message() {
         let denied = |code: &str| {
             let text = format!("here: FATAL: no role \"a (SQLSTATE 25006)\" (SQLSTATE {code})");
             Refusal::Denied(text.into())
@@ -127,7 +127,7 @@ mod tests {
 
     /// Otherwise Surus would keep waiting for a server that will never accept this login.
     #[tokio::test]
-    async fn a_server_that_asks_for_more_than_a_password_is_up() {
+    async fn gssapi_request_means_server_is_up() {
         let (near, mut far) = tokio::io::duplex(1024);
         let ask = async {
             assert!(far.read(&mut [0; 1024]).await.expect("the client sends a startup packet") > 0);
@@ -145,7 +145,7 @@ mod tests {
     /// unnecessarily. If a full or unavailable source were treated as a permanent failure, a node
     /// that needs a rewind would lose its data.
     #[tokio::test]
-    async fn the_code_of_an_answer_tells_whether_a_server_is_up() {
+    async fn sqlstate_determines_whether_server_is_up() {
         for (code, is_up, is_after_login, is_transient) in [
             ("28P01", true, false, false),
             ("53300", true, false, true),

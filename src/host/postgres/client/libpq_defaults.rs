@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn first_line_of_the_passfile_that_fits_counts() {
+    fn first_matching_passfile_line_is_used() {
         let text = "# mine\nh:5432\nh:5432:a:joe:o:ne\n*:*:*:joe:t\\:w\\\\o\n*:*:*:*:three\n";
         let of = |host: &str, user: &str| {
             let place = [host, "5432", "a", user].map(str::to_owned);
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_at_home_counts_where_the_configuration_has_nothing() {
+    fn home_files_supply_only_unconfigured_values() {
         let home = tempfile::tempdir().expect("a directory");
         let root = Account::by_uid(0).expect("every system has uid 0");
         let account = Account { home: home.path().to_owned(), ..root };
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn environment_sets_only_absent_keywords() {
+    fn environment_sets_only_absent_options() {
         let mut options = vec![("sslmode".to_owned(), "verify-full".to_owned())];
         let is_set = |name: &str| ["PGSSLMODE", "PGCHANNELBINDING"].contains(&name);
         add_from_environment(&mut options, |name| is_set(name).then(|| "require".to_owned()));

@@ -195,7 +195,7 @@ mod tests {
     /// When daemons share a password file, no line is lost and no daemon removes another's
     /// temporary file.
     #[test]
-    fn writers_of_one_passfile_do_not_disturb_each_other() {
+    fn concurrent_passfile_writers_lose_no_lines() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("pgpass");
         let path = path.as_path();
@@ -227,7 +227,7 @@ mod tests {
 
     /// If the operator's line were moved after a wildcard line, a different password would be used.
     #[test]
-    fn a_line_that_is_there_keeps_its_place() {
+    fn existing_line_keeps_its_position() {
         let present = "a:5432:*:boss:one\n*:*:*:boss:two\n";
         assert_eq!(merge(present, "a:5432:*:boss:one\n"), present);
         let changed = merge(present, "a:5432:*:boss:three\n");
@@ -237,7 +237,7 @@ mod tests {
     /// If `*:*:*:*:…` came first in the user's own .pgpass, every replica would fail to
     /// authenticate. Source: hapostgres/pg_auto_failover#835.
     #[test]
-    fn a_new_line_counts_before_one_for_all_servers() {
+    fn new_line_is_inserted_before_wildcard_line() {
         let (present, new) = ("a:1:*:boss:one\n*:*:*:*:two\n", "b\\:c:5432:*:rep:three\n");
         assert_eq!(merge(present, new), format!("a:1:*:boss:one\n{new}*:*:*:*:two\n"));
         let for_one = "b\\:c:5432:replication:rep:old\n";
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_renewed_where_they_stand_and_none_is_added() {
+    fn renewal_updates_lines_in_place_and_adds_none() {
         let present = "# ours\na:5432:*:rep:old\nb:5432:*:rep:kept\n";
         let new = "c:5432:*:rep:new\na:5432:*:rep:new\n";
         assert_eq!(renewed(present, new), present.replace("old", "new"));
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_of_another_user_behind_an_escaped_colon_stays() {
+    fn escaped_colon_does_not_confuse_users() {
         let (old, new) = ("a\\:b:5432:*:one:x", "a\\:b:5432:*:two:y");
         assert_eq!(merge(&format!("{old}\n"), new), format!("{old}\n{new}\n"));
         assert_eq!(merge(&format!("{old}\n"), "a\\:b:5432:*:one:z"), "a\\:b:5432:*:one:z\n");
@@ -264,7 +264,7 @@ mod tests {
     /// libpq ignores a password file that other users can read, and the leader rejects a WAL
     /// receiver without a password.
     #[tokio::test]
-    async fn no_other_account_reads_the_passfile() {
+    async fn passfile_is_readable_only_by_owner() {
         let dir = tempfile::tempdir().expect("a directory");
         std::fs::set_permissions(dir.path(), PermissionsExt::from_mode(0o750)).expect("chmod");
         let server = Server { pgpass: dir.path().join("pgpass"), ..Server::example(dir.path()) };
@@ -275,7 +275,7 @@ mod tests {
 
     /// Another daemon may hang while writing, so the lock is skipped after one second.
     #[tokio::test]
-    async fn a_lent_line_goes_with_its_program_and_all_others_stay() {
+    async fn temporary_line_is_removed_and_other_lines_are_kept() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let pgpass = dir.path().join("pgpass");
         let server = Server { pgpass: pgpass.clone(), ..Server::example(dir.path()) };

@@ -62,7 +62,7 @@ mod tests {
     const SHORT: Duration = Duration::from_millis(100);
 
     #[tokio::test]
-    async fn a_postmaster_that_accepts_no_client_hangs() {
+    async fn probe_waits_until_postmaster_accepts() {
         let (listener, to) = listening().await;
         let mut answer = std::pin::pin!(until_answered(&to));
         assert!(tokio::time::timeout(SHORT, answer.as_mut()).await.is_err());
@@ -74,14 +74,14 @@ mod tests {
 
     /// Otherwise a healthy leader would step down when its own host name cannot be resolved.
     #[tokio::test]
-    async fn a_name_server_that_hangs_is_no_postmaster_that_does() {
+    async fn hung_dns_is_not_reported_as_hung_postmaster() {
         let looking = std::future::pending::<io::Result<std::vec::IntoIter<SocketAddr>>>();
         tokio::time::timeout(10 * NAME_MAX, by_network(looking)).await.expect("the probe gives up");
     }
 
     /// Every client that times out remains in the listen backlog.
     #[tokio::test]
-    async fn a_postmaster_whose_queue_is_full_hangs() {
+    async fn probe_waits_while_listen_backlog_is_full() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join(".s.PGSQL.5432");
         let flags = SocketFlags::empty();

@@ -255,7 +255,7 @@ mod tests {
     /// A login trigger that writes would make every standby inaccessible, so that none could become
     /// the leader.
     #[tokio::test]
-    async fn a_session_that_a_login_trigger_refuses_is_tried_without_it() {
+    async fn session_refused_by_login_trigger_is_retried_without_it() {
         for (code, tried) in [("25006", vec![false, true]), ("28P01", vec![false])] {
             let (listener, to) = listening().await;
             let asked = std::cell::RefCell::new(Vec::new());
@@ -283,7 +283,7 @@ mod tests {
 
     /// A frozen server still accepts the connection, or accepted it before it froze.
     #[tokio::test]
-    async fn a_server_that_does_not_answer_is_given_up() {
+    async fn unresponsive_server_times_out() {
         let (listener, to) = listening().await;
         let freeze = async {
             let (mut client, _) = listener.accept().await.expect("a client");
@@ -304,7 +304,7 @@ mod tests {
 
     /// Otherwise one slow login would abandon and restart a bootstrap. Promise P7.
     #[tokio::test]
-    async fn a_server_that_is_late_once_is_asked_again() {
+    async fn slow_login_is_retried() {
         let (listener, to) = listening().await;
         let busy = answering(|_| vec![String::new()]).await;
         let serves = async {
@@ -325,7 +325,7 @@ mod tests {
     /// Otherwise the daemon would crash at every poll, and so would `surus ctl query`. Source:
     /// dalibo/pg_activity#149.
     #[tokio::test]
-    async fn an_answer_in_another_encoding_is_a_problem() {
+    async fn non_utf8_result_is_an_error() {
         let (listener, to) = listening().await;
         let columns = b"T\0\0\0\x1a\0\x01x\0\0\0\0\0\0\0\0\0\0\x19\xff\xff\xff\xff\xff\xff\0\0";
         let row = b"D\0\0\0\x0b\0\x01\0\0\0\x01\xfcC\0\0\0\x0dSELECT 1\0Z\0\0\0\x05I";
@@ -349,7 +349,7 @@ mod tests {
     /// Otherwise the client would give up on a busy server before the server's own timeout, and
     /// would cancel a checkpoint.
     #[tokio::test]
-    async fn a_statement_has_the_time_that_the_server_gives_it() {
+    async fn client_timeout_follows_statement_timeout() {
         let usual = answering(|_| vec![String::new()]).await;
         let longer = Connection { statement_ms: Some(5_000), ..usual.clone() };
         for (to, seconds) in [(&usual, 3), (&longer, 6)] {
@@ -363,14 +363,14 @@ mod tests {
     /// Such a server is up but busy. If it were classified as starting, no problem would be
     /// reported.
     #[tokio::test]
-    async fn a_server_that_accepts_no_login_has_a_problem() {
+    async fn login_timeout_is_reported_as_failure() {
         let (_silent, to) = listening().await;
         let opened = Session::open(&to, "test").await.map(drop);
         assert!(matches!(opened, Err(Refusal::Failed(_))), "{opened:?}");
     }
 
     #[test]
-    fn quotes_what_would_end_a_quote() {
+    fn identifiers_and_literals_are_escaped() {
         assert_eq!(identifier("a\"b"), "\"a\"\"b\"");
         assert_eq!(literal("it's"), "'it''s'");
         assert_eq!(literal("a\\'"), " E'a\\\\'''");

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn everything_that_a_start_reads_has_room() {
+    fn minimum_limits_cover_slots_origins_and_prepared_xacts() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let least = |major: u32| {

@@ -50,7 +50,7 @@ mod tests {
 
     /// Otherwise a valid configuration change would be rejected.
     #[tokio::test]
-    async fn a_library_that_cannot_be_looked_at_is_not_missing() {
+    async fn inaccessible_library_is_not_reported_missing() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = with_programs(dir.path(), &[("postgres", "echo '$libdir'")]);
         let place = dir.path().join("lib");

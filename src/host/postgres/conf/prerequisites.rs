@@ -210,7 +210,7 @@ mod tests {
     /// Otherwise a change of `log_directory` would be rejected as if the directory were not
     /// writable.
     #[tokio::test]
-    async fn nothing_is_refused_where_nothing_can_be_asked() {
+    async fn setting_is_not_rejected_if_access_check_cannot_run() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         // No command can be started with a NUL byte in an argument.
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn more_than_all_memory_is_too_much() {
+    fn shared_buffers_above_memory_and_swap_is_rejected() {
         let meminfo = "MemTotal:    1000 kB\nMemFree:    5 kB\nSwapTotal:    24 kB\n";
         for (size, expected) in
             [("1MB", false), ("1025kB", true), ("128", false), ("129", true), ("odd", false)]
@@ -232,7 +232,7 @@ mod tests {
 
     /// PostgreSQL starts with Debian's default key, which is owned by root and readable by a group.
     #[test]
-    fn a_key_is_its_owners_or_roots() {
+    fn key_must_belong_to_postgres_user_or_root() {
         for (owner, mode, expected) in [
             (5, 0o100600, false),
             (5, 0o100640, true),
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn huge_pages_are_there_or_can_be_made() {
+    fn huge_pages_are_reserved_or_allocatable() {
         let none = |total: u8, further| {
             has_no_huge_pages(&format!("HugePages_Total:      {total}\n"), further)
         };

@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_command_of_a_tool_is_kept_until_the_next_copy() {
+    async fn restore_command_of_tool_is_saved_until_next_copy() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         assert_eq!(server.restore_command_of_tool().await, Ok(None));

@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn refusal_in_any_wording_identifies_every_setting() {
+    async fn rejected_settings_are_identified_in_any_language() {
         let script = r#"grep -q ^bad "$4/postgresql.conf" || exit 0; echo 'FEHLER:  nein'; exit 1"#;
         let found = refused(script, &["a", "bad1", "bad2", "c", "d"]).await;
         assert_eq!(found, Ok(vec!["bad1".into(), "bad2".into()]));
@@ -255,14 +255,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn setting_that_needs_a_later_one_is_not_refused() {
+    async fn setting_that_needs_a_later_one_is_not_rejected() {
         let script = r#"has() { grep -q "^$1 " "$2/postgresql.conf"; }
             has bad "$4" && exit 1; has a "$4" || exit 0; has z "$4""#;
         assert_eq!(refused(script, &["a", "bad", "z"]).await, Ok(vec!["bad".into()]));
     }
 
     #[tokio::test]
-    async fn broken_binary_is_an_error_and_refuses_no_setting() {
+    async fn broken_binary_is_an_error_and_rejects_no_setting() {
         let problem =
             refused("echo 'no libssl' >&2; exit 127", &["a"]).await.expect_err("the check fails");
         assert!(problem.says("no libssl"), "{problem}");

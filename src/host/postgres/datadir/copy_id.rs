@@ -123,7 +123,7 @@ mod tests {
 
     /// A base backup contains the copy ID of its source.
     #[tokio::test]
-    async fn a_number_counts_where_this_node_gave_it() {
+    async fn copy_id_is_valid_only_if_assigned_by_this_node() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         assert_eq!((server.copy_id().await, server.knows_copy(0).await), (Ok(0), Ok(false)));
@@ -138,7 +138,7 @@ mod tests {
 
     /// The host may reboot without the data directory's disk before the server's first start.
     #[tokio::test]
-    async fn it_is_noted_where_a_new_copy_lies() {
+    async fn new_copy_id_records_data_locations() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         server.name_copy().await.expect("an ID is assigned");
@@ -147,7 +147,7 @@ mod tests {
 
     /// The record must not apply to the copy that replaces it.
     #[tokio::test]
-    async fn what_a_copy_wrote_beside_the_leader_goes_with_it() {
+    async fn second_primary_record_applies_only_to_its_copy() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let first = server.name_copy().await.expect("an ID is assigned");

@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn knows_the_names_of_wal() {
+    fn wal_directory_names_are_recognized() {
         for name in [
             "000000010000000000000002",
             "00000002.history",
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tablespace_of_another_version_is_not_ours() {
+    fn tablespace_directory_of_another_version_is_excluded() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let (data, space) = (dir.path().join("data"), dir.path().join("space"));
         fs::create_dir_all(data.join("pg_tblspc")).expect("mkdir");

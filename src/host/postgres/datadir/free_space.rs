@@ -202,7 +202,7 @@ mod tests {
 
     /// The usual statement timeout would expire before a large source has checked all of its files.
     #[tokio::test]
-    async fn a_large_source_has_time_to_say_its_size() {
+    async fn size_query_disables_default_statement_timeout() {
         let (listener, to) = listening().await;
         let source = async {
             let (mut client, _) = listener.accept().await.expect("a client");
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sentence_says_what_may_go() {
+    fn insufficient_space_error_lists_removable_directories() {
         let one = Kept { path: PathBuf::from("/d/data.diverged"), bytes: 5 * MB - 1 };
         let said = no_room(Path::new("/d/data"), 3 * MB, 64 * MB, &[one]);
         assert_eq!(
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_moved_aside_may_go() {
+    fn only_move_aside_suffixes_are_recognized() {
         for ours in [".diverged", ".failed.2", ".rewind.13", ".failed_bootstrap"] {
             assert!(is_suffix(ours), "{ours}");
         }
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_disk_that_is_not_the_datas_own_a_tenth_stays_free() {
+    fn other_file_system_keeps_ten_percent_reserved() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let room = statvfs(dir.path()).expect("statvfs succeeds");
@@ -257,7 +257,7 @@ mod tests {
 
     /// A block count is about 4,000 times smaller, so every base backup would be refused.
     #[test]
-    fn free_room_is_counted_in_bytes() {
+    fn free_space_is_reported_in_bytes() {
         let dir = tempfile::tempdir().expect("a directory");
         let room = statvfs(dir.path()).expect("statvfs succeeds");
         let (free, _) = Server::example(dir.path()).free().expect("statvfs succeeds");
@@ -266,7 +266,7 @@ mod tests {
 
     /// Otherwise a base backup would start without enough free space.
     #[test]
-    fn what_was_set_aside_inside_does_not_go_with_the_data() {
+    fn reclaimable_bytes_exclude_moved_aside_directories() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let aside = server.data_dir.join(".surus-aside");

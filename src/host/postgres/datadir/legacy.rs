@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn conversion_does_not_disclose_other_files_of_root() {
+    fn conversion_does_not_disclose_other_root_owned_files() {
         let Some((_dir, server)) = server() else { return };
         write_as_root(&server.marker_paths()[0], "secret\n");
         write_as_root(&server.own_note(), "1 secret\n");

@@ -97,7 +97,7 @@ mod tests {
 
     /// The second daemon would stop the primary that the first daemon runs.
     #[tokio::test]
-    async fn a_data_directory_has_one_daemon() {
+    async fn second_daemon_cannot_lock_data_directory() {
         for has_room_beside in [true, false] {
             let dir = tempfile::tempdir().expect("a directory");
             let daemon = || Server::example(dir.path());
@@ -132,7 +132,7 @@ mod tests {
 
     /// Otherwise each daemon would find its own lock free.
     #[tokio::test]
-    async fn a_data_directory_has_one_lock_under_all_its_names() {
+    async fn lock_applies_through_symlinks() {
         let dir = tempfile::tempdir().expect("a directory");
         let first = Server::example(dir.path());
         let link = dir.path().join("link");
@@ -144,7 +144,7 @@ mod tests {
 
     /// A symlink loop represents any failure that may not recur for the next daemon.
     #[tokio::test]
-    async fn a_lock_that_cannot_be_opened_now_has_no_substitute() {
+    async fn transient_lock_error_has_no_fallback() {
         let dir = tempfile::tempdir().expect("a directory");
         let lock = dir.path().join("data.surus-lock");
         std::os::unix::fs::symlink(&lock, &lock).expect("a link");

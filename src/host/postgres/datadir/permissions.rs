@@ -58,7 +58,7 @@ mod tests {
 
     /// Source: patroni/patroni#1361, zalando/postgres-operator#834.
     #[test]
-    fn what_a_mount_has_opened_is_closed_again() {
+    fn permissions_widened_by_mount_are_restricted() {
         let home = tempfile::tempdir().expect("a directory");
         let server = Server::example(home.path());
         let at = |name: &str| server.data_dir.join(name);

@@ -176,7 +176,7 @@ mod tests {
     use crate::postgres::testing::Process;
 
     #[tokio::test]
-    async fn a_cluster_and_the_copy_inside_go_once_no_process_uses_them() {
+    async fn cluster_and_staging_are_removed_once_unused() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         fs::create_dir_all(server.data_dir.join(STAGING).join("base")).expect("mkdir");
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_data_directory_is_closed_to_others_and_its_group_may_read() {
+    fn data_directory_allows_at_most_group_read() {
         let dir = tempfile::tempdir().expect("a directory");
         for (mode, wanted) in
             [(None, 0o700), (Some(0o750), 0o750), (Some(0o755), 0o700), (Some(0o770), 0o700)]
@@ -216,7 +216,7 @@ mod tests {
     /// The thread of a canceled base backup keeps running briefly, and would remove the files of
     /// the next one.
     #[tokio::test]
-    async fn whatever_changes_the_data_directory_waits_for_its_turn() {
+    async fn data_directory_changes_are_serialized() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         server.mark_unfinished("copy").expect("noted");
@@ -243,7 +243,7 @@ mod tests {
 
     /// A removal takes the lock twice, and other work may run in between.
     #[tokio::test]
-    async fn nothing_is_removed_in_the_turn_of_other_work() {
+    async fn removal_never_overlaps_other_modifications() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         server.mark_unfinished("copy").expect("noted");
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_gone_already_is_removed_and_what_cannot_be_is_said() {
+    fn remove_ignores_missing_files_and_reports_failures() {
         let dir = tempfile::tempdir().expect("a directory");
         let (files, file) = (Files::of(None), dir.path().join("file"));
         fs::write(&file, "").expect("written");
@@ -278,7 +278,7 @@ mod tests {
 
     /// The rest of the cluster was meant to be preserved. Promise P4.
     #[tokio::test]
-    async fn a_removal_finishes_a_move_that_was_begun() {
+    async fn removal_completes_interrupted_move() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(&dir.path().canonicalize().expect("the directory exists"));
         fs::write(server.data_dir.join("PG_VERSION"), "15").expect("written");
@@ -292,7 +292,7 @@ mod tests {
     /// Otherwise the rest would be removed without checking that another member is the leader.
     /// Promise P4.
     #[tokio::test]
-    async fn a_removal_that_cannot_see_all_has_not_begun() {
+    async fn removal_does_not_start_if_symlink_is_unresolvable() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         fs::write(server.data_dir.join("PG_VERSION"), "15").expect("written");

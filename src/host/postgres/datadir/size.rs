@@ -75,7 +75,7 @@ mod tests {
     use crate::os::account::Account;
 
     #[test]
-    fn links_of_postgresql_are_followed_and_no_others() {
+    fn only_wal_and_tablespace_symlinks_are_followed() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let (data, wal, space) =
             (dir.path().join("data"), dir.path().join("wal"), dir.path().join("space"));
@@ -102,7 +102,7 @@ mod tests {
     /// When root runs `cp -a`, a directory gets its owner only after all of its contents have been
     /// copied.
     #[test]
-    fn what_cannot_be_read_has_no_exact_size() {
+    fn exact_size_fails_on_unreadable_directory() {
         let account = Account::by_name("nobody").ok().filter(|_| geteuid().is_root());
         let dir = tempfile::tempdir().expect("a temporary directory");
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o777)).expect("chmod");

@@ -193,7 +193,7 @@ mod tests {
     /// The server keeps writing to the moved directory although the original path is empty. Promise
     /// P1.
     #[tokio::test]
-    async fn nothing_is_filled_while_a_moved_server_runs() {
+    async fn populating_is_refused_while_moved_server_runs() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let running = Process::start(&server, "postgres", "");
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_kernel_does_not_say_that_a_flush_failed() {
+    fn syncfs_reports_errors_only_since_linux_5_8() {
         let told = ["4.18.0-553.el8", "5.4.0-216-generic", "5.8", "5.10.0-32-amd64", "6.1.0", "?"];
         assert_eq!(told.map(reports_losses), [false, false, true, true, true, false]);
     }
@@ -218,7 +218,7 @@ mod tests {
     /// Otherwise a daemon that is restarted in the meantime would start PostgreSQL on an incomplete
     /// backup.
     #[tokio::test]
-    async fn a_copy_is_marked_while_it_is_made() {
+    async fn data_directory_is_marked_during_base_backup() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         std::fs::remove_dir_all(&server.data_dir).expect("the directory exists");
@@ -229,7 +229,7 @@ mod tests {
     /// This server would write to the WAL concurrently with the cluster whose data directory and
     /// symlinks were copied.
     #[tokio::test]
-    async fn a_restore_that_leads_to_the_wal_of_another_cluster_is_not_done() {
+    async fn restore_linking_to_foreign_wal_is_refused() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let filling = server.begin_restore("method").await.expect("begun");
@@ -247,7 +247,7 @@ mod tests {
     /// Otherwise the data would be moved aside as a manual restore, leaving no space for the next
     /// base backup. Promise P7.
     #[tokio::test]
-    async fn what_was_restored_is_ours_before_it_is_flushed() {
+    async fn restored_data_is_claimed_before_sync() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         server.begin_restore("method").await.expect("begun");
@@ -263,7 +263,7 @@ mod tests {
 
     /// The backup would be mixed with the existing files. Promise P4.
     #[tokio::test]
-    async fn no_copy_is_made_over_what_lies_there() {
+    async fn base_backup_into_non_empty_directory_is_refused() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let refused = server.begin_fill("copy").await.err().expect("pg_wal exists");

@@ -159,7 +159,7 @@ mod tests {
 
     /// Source: hapostgres/pg_auto_failover#773.
     #[tokio::test]
-    async fn a_certificate_in_the_data_directory_stays_this_servers() {
+    async fn certificate_in_data_directory_survives_copy() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = server(dir.path(), "../key");
         let path = server.data_dir.join("server.crt");
@@ -182,7 +182,7 @@ mod tests {
 
     /// PostgreSQL would not start with one server's certificate and another server's key.
     #[tokio::test]
-    async fn a_certificate_is_not_kept_without_its_key() {
+    async fn certificate_is_not_saved_without_its_key() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = server(dir.path(), "server.key");
         let [cert, key] = ["server.crt", "server.key"].map(|name| server.data_dir.join(name));
@@ -196,7 +196,7 @@ mod tests {
 
     /// Otherwise the next start would use another server's certificate without any explanation.
     #[tokio::test]
-    async fn an_unreadable_configuration_is_told() {
+    async fn unreadable_configuration_is_reported() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = with_programs(dir.path(), &[("postgres", "echo 'syntax error' >&2; exit 1")]);
         assert_eq!(server.try_keep_tls_files().await, Ok(()), "a new node has no configuration");
@@ -208,7 +208,7 @@ mod tests {
     /// Weeks may pass between saving and restoring, and the operator may have repaired the server
     /// in the meantime.
     #[tokio::test]
-    async fn what_is_out_of_date_is_not_put_back() {
+    async fn outdated_certificate_is_not_restored() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = server(dir.path(), "../key");
         let [path, opts] = ["server.crt", "postmaster.opts"].map(|it| server.data_dir.join(it));
@@ -236,7 +236,7 @@ mod tests {
     /// The daemon may run as root, and the PostgreSQL OS user can write to the file in which the
     /// paths are saved.
     #[test]
-    fn nothing_is_put_outside_of_the_data_directory() {
+    fn paths_outside_data_directory_are_rejected() {
         let data = Path::new("/data");
         assert_eq!(inside(data, "/data/tls/key"), Some(Path::new("tls/key")));
         for named in ["", "/etc/passwd", "../key", "a/../../key", "/data"] {

@@ -188,7 +188,7 @@ mod tests {
 
     /// The message for a failed start is exposed through the REST API without authentication.
     #[test]
-    fn the_end_of_the_log_is_told_without_statements_and_passwords() {
+    fn log_tail_omits_statements_and_passwords() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let mut log = "LOG:  long ago\n".repeat(100_000);
@@ -207,7 +207,7 @@ mod tests {
 
     /// The log can grow for days on the Raft log's disk while the daemon is stopped.
     #[test]
-    fn of_a_log_without_bounds_the_end_is_kept() {
+    fn oversized_log_keeps_only_its_end() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let log = File::create(server.log_path()).expect("created");
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn the_fatal_line_and_what_follows_tell_why() {
+    fn failure_is_explained_by_fatal_line_and_context() {
         let lines = |text: &str| -> Vec<String> { text.lines().map(str::to_owned).collect() };
         let said = lines("a\nz\nb\nLOG:  unrecognized \"x\"\nFATAL:  aborted\nDETAIL:  it\n");
         assert_eq!(telling(&said), &said[1..]);
@@ -240,7 +240,7 @@ mod tests {
 
     /// Another user could have created the symlink, and the REST API exposes the last lines.
     #[test]
-    fn a_log_that_is_a_link_is_not_read() {
+    fn symlinked_log_is_not_read() {
         let dir = tempfile::tempdir().expect("a directory");
         let (server, other) = (Server::example(dir.path()), dir.path().join("other"));
         fs::write(&other, "FATAL:  a secret\n").expect("written");
@@ -252,7 +252,7 @@ mod tests {
 
     /// The server log ends with the message that logging continues elsewhere.
     #[test]
-    fn what_the_logging_collector_wrote_of_this_start_is_told() {
+    fn collector_output_of_current_start_is_reported() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let write = |name: &str, text: &str| {
@@ -276,7 +276,7 @@ mod tests {
     /// The cause of a failed start must also be found if PostgreSQL writes only machine-readable
     /// logs.
     #[test]
-    fn a_log_for_tools_is_read_as_well() {
+    fn csv_and_json_logs_are_read() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let write = |name: &str, text: &str| {
@@ -303,7 +303,7 @@ mod tests {
 
     /// The log of an earlier failed start is irrelevant to the current start.
     #[test]
-    fn only_what_was_written_since_a_start_is_told_of_it() {
+    fn only_lines_since_start_are_reported() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let before = "FATAL:  of before\n";

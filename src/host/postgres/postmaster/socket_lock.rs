@@ -82,7 +82,7 @@ mod tests {
 
     /// PostgreSQL itself evaluates all other lock files.
     #[test]
-    fn only_a_lock_whose_pid_went_to_another_program_is_removed() {
+    fn only_socket_lock_with_reused_pid_is_removed() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let conf = Some(format!("unix_socket_directories = '\"{}\"'\n", dir.path().display()));
@@ -116,7 +116,7 @@ mod tests {
     /// A starting server writes its PID immediately. If its lock were removed, two servers could
     /// share a socket.
     #[test]
-    fn only_a_lock_that_stays_empty_is_removed() {
+    fn only_socket_lock_that_stays_empty_is_removed() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let stays = |text: &str| {
@@ -134,7 +134,7 @@ mod tests {
 
     /// PostgreSQL's default directory is used if the configuration specifies none.
     #[test]
-    fn a_stale_lock_in_the_usual_place_is_removed() {
+    fn stale_lock_in_default_directory_is_removed() {
         let dir = tempfile::tempdir().expect("a directory");
         let connection = Connection { port: 9, ..Connection::default() };
         let server = Server { connection, ..Server::example(dir.path()) };

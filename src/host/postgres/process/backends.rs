@@ -206,7 +206,7 @@ mod tests {
     use surus_pure::config::SERVER_NAMES;
 
     #[test]
-    fn only_a_server_for_clients_is_a_postmaster() {
+    fn single_user_server_and_children_are_not_postmasters() {
         let is_backend = |title: &str| Inhabitant::new(7, title.replace(' ', "\0")).backend;
         assert!(!is_backend("/usr/bin/postgres -D --single") && !is_backend("postgres"));
         assert!(is_backend("/usr/bin/postgres --single -D /data template1"));
@@ -215,7 +215,7 @@ mod tests {
 
     /// Such a server keeps writing to files that have been unlinked.
     #[test]
-    fn a_server_in_a_removed_directory_lives_there() {
+    fn server_in_removed_directory_is_still_matched() {
         let home = tempfile::tempdir().expect("a directory");
         let server = Server::example(home.path());
         let (running, data) = (Process::start(&server, "postgres", ""), &server.data_dir);
@@ -229,7 +229,7 @@ mod tests {
     /// `/` is the working directory of a server before it changes to its data directory, and of
     /// many other programs.
     #[test]
-    fn a_process_at_the_root_lives_nowhere() {
+    fn process_in_root_directory_has_no_dir_id() {
         let dir = tempfile::tempdir().expect("a directory");
         let lives_in = |place: &Path| {
             let mut process = std::process::Command::new("sleep");
@@ -245,7 +245,7 @@ mod tests {
 
     /// A server that is not detected would be started a second time.
     #[test]
-    fn a_server_is_known_by_each_of_its_names() {
+    fn server_is_recognized_by_each_process_name() {
         let dir = tempfile::tempdir().expect("a directory");
         let counts = |name: &str| {
             let program = dir.path().join(name);

@@ -237,7 +237,7 @@ mod tests {
 
     /// The leader's address is not moved while the queue is blocked, and the log must explain why.
     #[tokio::test]
-    async fn a_callback_that_holds_up_later_ones_is_named_once() {
+    async fn slow_queued_callback_is_logged_once() {
         let dir = tempfile::tempdir().expect("a directory");
         let log = tempfile::NamedTempFile::new().expect("a file");
         let lines = tracing_subscriber::fmt().with_writer(log.reopen().expect("opened")).finish();
@@ -266,7 +266,7 @@ mod tests {
     /// The mode can change at any time. Obsolete callbacks must not run, and all later callbacks
     /// must run.
     #[tokio::test]
-    async fn a_callback_that_ends_others_ends_those_that_wait() {
+    async fn replacing_callback_discards_queued_callbacks() {
         let dir = tempfile::tempdir().expect("a directory");
         let note = dir.path().join("note");
         let mut callbacks = Callbacks::new(dir.path().to_owned(), None);

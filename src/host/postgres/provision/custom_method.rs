@@ -75,7 +75,7 @@ mod tests {
 
     /// Spec: M-10, M-11, M-12.
     #[test]
-    fn the_cluster_is_told_and_overrides_in_place() {
+    fn cluster_arguments_override_configured_keys_in_place() {
         let expected = [
             "--keep_data=True",
             "--datadir=/data",
@@ -90,7 +90,7 @@ mod tests {
 
     /// Spec: M-6, M-11.
     #[test]
-    fn without_params_only_the_users_own_keys() {
+    fn no_params_passes_only_user_defined_keys() {
         assert_eq!(arguments(&method(true), &call()), ["--datadir=/mine", "--stanza=demo"]);
         assert_eq!(command(&method(true)), "restore");
     }

@@ -198,7 +198,7 @@ mod tests {
     use crate::postgres::testing::{Process, control_data, with_programs};
 
     #[tokio::test]
-    async fn options_that_are_ours_or_unknown_are_refused() {
+    async fn reserved_and_unknown_rewind_options_are_rejected() {
         let dir = tempfile::tempdir().expect("a directory");
         let help = "echo ' --no-sync --target-pgdata=DIRECTORY'";
         let server = with_programs(dir.path(), &[("pg_rewind", help)]);
@@ -214,7 +214,7 @@ mod tests {
     /// Like a normal start, the crash recovery before a rewind rejects a directory whose
     /// permissions a mount has widened.
     #[test]
-    fn a_rewind_after_a_crash_finds_modes_that_postgresql_takes() {
+    fn permissions_are_fixed_before_crash_recovery() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let open = Permissions::from_mode(0o770);
@@ -227,7 +227,7 @@ mod tests {
     /// Crash recovery appends WAL that no other member has, even if the daemon dies in the
     /// meantime.
     #[test]
-    fn a_crashed_standby_is_marked_before_its_recovery() {
+    fn crashed_standby_is_marked_before_recovery() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         server.prepare_rewind(true, true).expect("the directory can be rewound");
@@ -237,7 +237,7 @@ mod tests {
     /// Crash recovery would turn a partial backup into a primary, and pg_rewind would remove
     /// moved-aside data.
     #[test]
-    fn data_that_a_rewind_would_spoil_are_left_alone() {
+    fn rewind_is_refused_if_it_would_damage_data() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let prepared = || server.prepare_rewind(true, false);
@@ -264,7 +264,7 @@ mod tests {
 
     /// WAL that is missing locally may be in the archive.
     #[tokio::test]
-    async fn pg_rewind_is_told_of_an_archive_where_it_can_find_it() {
+    async fn pg_rewind_uses_archive_if_it_can_read_the_config() {
         let told = async |major: u32, is_elsewhere: bool, command: &str| {
             let dir = tempfile::tempdir().expect("a directory");
             let script = format!(
@@ -289,7 +289,7 @@ mod tests {
     /// Otherwise the source would terminate the idle session on every attempt while pg_rewind reads
     /// a long local history.
     #[tokio::test]
-    async fn pg_rewind_may_leave_its_session_idle() {
+    async fn pg_rewind_disables_idle_session_timeout() {
         let is_told = async |major: u32| {
             let dir = tempfile::tempdir().expect("a directory");
             let control = control_data("shut down");
@@ -312,7 +312,7 @@ mod tests {
     /// An unnecessary marker costs a full base backup, and a missing marker lets inconsistent data
     /// start.
     #[tokio::test]
-    async fn a_rewind_that_fails_is_marked_where_the_data_are_not_whole() {
+    async fn failed_rewind_stays_marked_if_data_is_inconsistent() {
         for (state, said, left) in [
             ("shut down", "no route", None),
             ("shut down", "need to copy 5 MB", Some("rewind")),

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_speed_of_a_copy_is_that_since_its_first_report() {
+    fn throughput_is_measured_from_first_report() {
         let mut meter = Meter::default();
         let first = meter.read(100, 0);
         assert_eq!((first.bytes_done, first.bytes_total, first.bytes_per_second), (100, 0, 0));

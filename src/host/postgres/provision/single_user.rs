@@ -36,7 +36,7 @@ mod tests {
 
     /// PostgreSQL 13 does not know the setting and would refuse to start.
     #[tokio::test]
-    async fn a_crashed_cluster_is_flushed_at_once_where_postgresql_can() {
+    async fn crash_recovery_uses_syncfs_where_supported() {
         let is_told = async |major: u32| {
             let dir = tempfile::tempdir().expect("a directory");
             let told = dir.path().join("told");

@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_a_copy_that_broke_off_has_made_is_removed() {
+    fn only_files_of_interrupted_backup_are_removed() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let (fresh, used) = (dir.path().join("fresh"), dir.path().join("used"));
@@ -136,7 +136,7 @@ mod tests {
 
     /// Otherwise pg_basebackup would reject them on every attempt.
     #[tokio::test]
-    async fn the_next_copy_finds_its_tablespaces_empty() {
+    async fn tablespaces_are_cleared_before_next_copy() {
         for by_method in [false, true] {
             let dir = tempfile::tempdir().expect("a directory");
             let server = Server::example(dir.path());

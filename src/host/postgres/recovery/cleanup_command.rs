@@ -54,7 +54,7 @@ mod tests {
     use crate::postgres::testing::Process;
 
     #[test]
-    fn the_checkpointer_is_told_by_its_title() {
+    fn checkpointer_is_identified_by_process_title() {
         assert!(checkpoints("postgres: demo: checkpointer \0\0"));
         assert!(checkpoints("postgres: checkpointer performing shutdown restartpoint"));
         assert!(!checkpoints("postgres: demo: checkpointer postgres 127.0.0.1(5) idle"));
@@ -63,7 +63,7 @@ mod tests {
 
     /// The PID of a hung command may have been reused by the time it is killed.
     #[test]
-    fn only_a_child_of_the_checkpointer_is_ended() {
+    fn only_child_of_checkpointer_is_killed() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let _checkpointer = Process::start(&server, "postgres: demo: checkpointer", "sleep 60 &");

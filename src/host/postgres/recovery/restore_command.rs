@@ -196,7 +196,7 @@ mod tests {
     use crate::postgres::testing::{Process, control_data, with_programs};
 
     #[test]
-    fn a_segment_that_is_being_fetched_is_not_missing() {
+    fn segment_being_fetched_is_not_missing() {
         let polls = SEGMENT_WAIT.as_millis() as u32 / STEP.as_millis() as u32;
         let mut wait = SegmentWait::default();
         assert!(!(0..10 * polls).any(|_| wait.is_over(Some("1"), true)));
@@ -210,7 +210,7 @@ mod tests {
     /// Otherwise a new replica would wait forever for WAL that is permanently gone, or be abandoned
     /// while the WAL is arriving. Promise P5.
     #[tokio::test]
-    async fn a_segment_is_missed_that_recovery_waits_for_in_vain() {
+    async fn awaited_segment_is_read_from_startup_process() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         fs::write(server.data_dir.join("standby.signal"), "").expect("written");
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn the_startup_process_is_told_by_its_title() {
+    fn startup_process_is_identified_by_process_title() {
         let title = "postgres: demo: startup recovering 000000010000000000000003\0\0";
         assert!(
             recovers(title) && recovers("postgres: startup waiting for 000000020000000000000003")
@@ -249,7 +249,7 @@ mod tests {
 
     /// PostgreSQL removes the signal files between restore_command and recovery_end_command.
     #[tokio::test]
-    async fn the_signal_files_tell_which_command_recovery_waits_for() {
+    async fn signal_files_identify_which_recovery_command_hangs() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let segment = "000000010000000000000003";
@@ -284,7 +284,7 @@ mod tests {
     /// If it were started as a primary before that, the server would write on the previous leader's
     /// timeline. Promise P2.
     #[tokio::test]
-    async fn a_timeline_has_begun_once_the_control_file_names_it() {
+    async fn timeline_has_started_once_in_control_file() {
         let dir = tempfile::tempdir().expect("a directory");
         let control = control_data("in archive recovery");
         let control = control.replace("ending loc's timeline: 0", "ending loc's timeline: 3");
@@ -302,7 +302,7 @@ mod tests {
 
     /// An archive that delivers one segment after another is not hung, and a PID may be reused.
     #[tokio::test]
-    async fn only_one_run_that_lasts_counts_as_hanging() {
+    async fn only_same_long_running_process_is_hung() {
         static LOOKS: AtomicU64 = AtomicU64::new(0);
         fn find(_: &Server) -> Result<Option<Run>, Problem> {
             Ok(Some((7, LOOKS.fetch_add(1, Ordering::SeqCst).min(1))))

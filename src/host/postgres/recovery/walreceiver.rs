@@ -88,7 +88,7 @@ mod tests {
     /// Until PostgreSQL has reloaded its files, it may stream from the old leader again and
     /// acknowledge commits that the next leader lacks. Promise P2.
     #[tokio::test]
-    async fn a_standby_has_not_left_while_its_upstream_is_in_force() {
+    async fn detach_waits_until_primary_conninfo_is_cleared() {
         let dir = tempfile::tempdir().expect("a directory");
         let looks = Arc::new(AtomicU32::new(0));
         let seen = looks.clone();
@@ -106,7 +106,7 @@ mod tests {
     /// SIGKILL terminates all sessions of a healthy standby, and makes it ineligible for leadership
     /// until it has recovered.
     #[test]
-    fn only_a_receiver_that_was_told_to_end_is_killed() {
+    fn receiver_is_killed_only_after_sigterm_timeout() {
         let mut ordered = None;
         assert!(next_order(&mut ordered) == Signal::TERM && ordered.is_some());
         let mut long_ago = Instant::now().checked_sub(REACTS_WITHIN);
@@ -116,7 +116,7 @@ mod tests {
 
     /// The PID that PostgreSQL reported may have been reused by another process.
     #[tokio::test]
-    async fn only_a_process_of_this_server_is_ended() {
+    async fn only_child_of_postmaster_is_signaled() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let _postmaster = Process::start(&server, "postgres", "");

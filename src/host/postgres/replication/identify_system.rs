@@ -222,7 +222,7 @@ mod tests {
 
     /// A slot is in use only if the server reports that. Without a response, its state is unknown.
     #[tokio::test]
-    async fn a_slot_is_busy_if_it_cannot_be_taken_for_that_reason() {
+    async fn slot_is_busy_only_on_object_in_use_error() {
         let refused = |state: &str| format!("echo 'ERROR:  {state}' >&2; exit 1");
         let (busy, ahead) = (refused(OBJECT_IN_USE), refused("22023"));
         let (away, killed) = (String::from("exit 2"), String::from("kill -9 $$"));
@@ -237,7 +237,7 @@ mod tests {
 
     /// Otherwise the base backup would start without a slot and find that its WAL has been removed.
     #[tokio::test]
-    async fn a_slot_exists_where_the_server_says_so() {
+    async fn slot_exists_only_on_duplicate_object_error() {
         for (said, exists) in [("42710: it \"s\" exists", true), ("53400: no \"s42710\"", false)] {
             let dir = tempfile::tempdir().expect("a directory");
             let script = format!("echo 'ERROR:  {said}' >&2; exit 1");
@@ -250,7 +250,7 @@ mod tests {
     /// Such a copy has its source's control file. As a crashed primary it would be rewound or
     /// removed, although it only needs to recover.
     #[tokio::test]
-    async fn a_copy_that_has_never_run_is_judged_as_a_standby() {
+    async fn unstarted_base_backup_is_evaluated_as_standby() {
         let dir = tempfile::tempdir().expect("a directory");
         let control = control_data("in production");
         let server = with_programs(dir.path(), &[("pg_controldata", control.as_str())]);
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_an_identity() {
+    fn identify_system_and_probe_output_are_parsed() {
         let lineage = identified("7575292331414216201|3|0/3000148|\n").expect("whole");
         assert_eq!((lineage.timeline, lineage.position.0), (3, 0x300_0148));
         let probe = probed("7575292331414216201|3|0/3000148|\n150018\noff\n").expect("whole");

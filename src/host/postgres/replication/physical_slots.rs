@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_is_told_where_it_was_made_or_failed() {
+    fn slot_changes_and_failures_are_recorded() {
         let (mut done, mut problems) = (Vec::new(), Vec::new());
         for (name, outcome) in [("a", Ok(true)), ("b", Ok(false)), ("c", Err("in use".into()))] {
             note(name, outcome, &mut done, &mut problems);
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn without_a_step_postgresql_is_not_asked() {
+    async fn empty_request_does_not_connect() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         assert_eq!(server.change_slots(&[], &[]).await, Ok(SlotChanges::default()));

@@ -102,7 +102,7 @@ mod tests {
     /// PostgreSQL logs a failed statement, including the password verifier.
     /// Spec: QC-24.
     #[tokio::test]
-    async fn a_session_is_out_of_the_log_before_it_sends_passwords() {
+    async fn statement_logging_is_disabled_before_passwords_are_sent() {
         let dir = tempfile::tempdir().expect("a directory");
         let (asks, asked) = std::sync::mpsc::channel();
         let connection = answering(move |question| {

@@ -285,7 +285,7 @@ mod tests {
 
     /// Older versions lack some columns, and roles other than a superuser get nulls.
     #[test]
-    fn slots_and_standbys_are_read_as_postgresql_shows_them() {
+    fn slot_and_walsender_rows_are_parsed() {
         let slots = json!([
             {"slot_name": "cdc", "slot_type": "logical", "active": false, "restart_lsn": "0/7",
              "wal_status": "lost", "database": "db", "plugin": "pgoutput", "synced": true,
@@ -322,7 +322,7 @@ mod tests {
 
     /// A longer backoff would leave the node without facts for minutes after the cause is fixed.
     #[tokio::test]
-    async fn the_pause_after_refused_logins_has_a_bound() {
+    async fn login_backoff_is_bounded() {
         let mut monitor = Monitor { connection: refusing("28P01").await, ..Monitor::default() };
         let mut pauses = Vec::new();
         for _ in 0..6 {

@@ -57,7 +57,7 @@ mod tests {
 
     /// Such a segment would never be archived if its server lost power and then became a standby.
     #[test]
-    fn a_finished_segment_without_a_note_is_found() {
+    fn completed_segment_without_status_file_is_found() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         assert_eq!(server.segments_without_note(), Ok(Vec::new()), "there is no WAL");
@@ -75,7 +75,7 @@ mod tests {
 
     /// Otherwise a bad block in its WAL would prevent both rewinding and reinitializing the node.
     #[test]
-    fn a_segment_that_cannot_be_read_keeps_no_other_waiting() {
+    fn unreadable_segment_does_not_block_other_segments() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let names = [1, 2, 3].map(|number| write_segment(&server, number));

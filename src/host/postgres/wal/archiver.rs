@@ -198,7 +198,7 @@ mod tests {
     /// Otherwise PostgreSQL would archive its own segment instead of the preserved one, which would
     /// then be removed. Promise P4.
     #[test]
-    fn a_kept_segment_is_no_other_one_of_its_name() {
+    fn preserved_segment_is_not_confused_with_same_name() {
         let dir = tempfile::tempdir().expect("a directory");
         let (server, name) = (Server::example(dir.path()), "000000010000000000000001");
         fs::create_dir(server.unarchived_dir()).expect("mkdir");
@@ -212,7 +212,7 @@ mod tests {
     /// Without the history file, a restore to `latest` stops before each skipped timeline ID. A
     /// file that keeps being rejected would block the archiving of all WAL.
     #[tokio::test]
-    async fn a_file_is_taken_by_the_server_or_withdrawn() {
+    async fn file_is_archived_by_server_or_withdrawn() {
         let takes = "mv a.history.ready a.history.done";
         for (at_a_reload, limit_ms, is_taken) in [(takes, 20_000, true), (":", 50, false)] {
             let dir = tempfile::tempdir().expect("a directory");

@@ -167,7 +167,7 @@ mod tests {
 
     /// The operator uses this count to decide whether the data of a former leader can be discarded.
     #[tokio::test]
-    async fn of_all_records_only_commits_are_counted() {
+    async fn only_commit_records_are_counted() {
         let dir = tempfile::tempdir().expect("a directory");
         let record =
             "rmgr: Transaction len (rec/tot): 34/ 34, tx: 7, lsn: 0/3000060, prev 0/28, desc:";

@@ -124,7 +124,7 @@ mod tests {
     /// The last checkpoint of this cluster is at 0/3000060, so recovery starts in the third
     /// segment.
     #[tokio::test]
-    async fn wal_that_is_not_read_goes_where_the_disk_is_short() {
+    async fn unneeded_wal_is_removed_when_disk_is_low() {
         let dir = tempfile::tempdir().expect("a directory");
         let control = control_data("in production");
         let server = with_programs(dir.path(), &[("pg_controldata", control.as_str())]);
@@ -162,7 +162,7 @@ mod tests {
 
     /// Without this WAL, a crashed primary could be neither recovered nor rewound. Promise P4.
     #[tokio::test]
-    async fn wal_that_recovery_begins_with_stays() {
+    async fn wal_from_redo_point_is_kept() {
         let dir = tempfile::tempdir().expect("a directory");
         let mut control = control_data("in production");
         // 64 MB segments, and a checkpoint record in the segment after its redo point.
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_segment_fits_where_there_is_room_for_its_size() {
+    fn segment_fits_only_with_enough_free_space() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         assert!(server.fits_a_segment(), "the default segment size is assumed");

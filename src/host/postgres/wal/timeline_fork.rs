@@ -113,7 +113,7 @@ mod tests {
     const SEGMENT_BYTES: u64 = 1 << 20;
 
     #[test]
-    fn first_segment_holds_old_wal_up_to_switch_and_replaces_nothing() {
+    fn first_segment_has_old_wal_up_to_switch_and_replaces_nothing() {
         for offset in [0, 8192, 9000] {
             let dir = tempfile::tempdir().expect("a directory");
             let server = Server::example(dir.path());

@@ -130,7 +130,7 @@ mod tests {
 
     /// The cluster's event log must record a change that may still take effect.
     #[test]
-    fn a_conflict_is_no_refusal() {
+    fn conflict_is_not_a_refusal() {
         let codes = [200, 202, 400, 401, 403, 409, 412, 429, 500, 503];
         let refusals: Vec<u16> = codes.into_iter().filter(|code| is_refusal(*code)).collect();
         assert_eq!(refusals, [400, 401, 403, 412, 429]);

@@ -81,7 +81,7 @@ mod tests {
 
     /// Spec: SEC-36.
     #[test]
-    fn a_flood_is_counted_and_not_written_down() {
+    fn flood_is_counted_instead_of_written() {
         let (mut written, begin) = (Written::default(), Instant::now());
         let taken: Vec<_> = (0..1000).filter_map(|_| written.takes(begin)).collect();
         assert_eq!(taken, [0; LINES_MAX as usize]);
@@ -91,7 +91,7 @@ mod tests {
 
     /// The file contains operator names, and it must not appear complete if lines were omitted.
     #[test]
-    fn a_record_is_private_and_tells_what_is_missing_before_it() {
+    fn audit_file_is_private_and_reports_omitted_lines() {
         let place = tempfile::tempdir().expect("a directory");
         let path = place.path().join(NAME);
         let file = log::file(&path, BYTES_MAX).expect("open succeeds");

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_lose_their_ports() {
+    fn host_name_strips_port_and_brackets() {
         assert_eq!(host_name("db1.example:8008"), "db1.example");
         assert_eq!(host_name("db1.example"), "db1.example");
         assert_eq!(host_name("[::1]:8008"), "::1");

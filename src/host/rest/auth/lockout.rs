@@ -104,7 +104,7 @@ mod tests {
 
     /// Spec: SEC-25.
     #[test]
-    fn the_tenth_wrong_password_in_a_minute_closes_the_address() {
+    fn tenth_wrong_password_in_a_minute_blocks_address() {
         let (guesses, begin) = (Guesses::default(), Instant::now());
         let at = |s: u64| begin + Duration::from_secs(s);
         let one = IpAddr::from([10, 0, 0, 1]);
@@ -122,7 +122,7 @@ mod tests {
     /// An IPv6 host can use a different address for each guess.
     /// Spec: SEC-25.
     #[test]
-    fn a_network_of_ipv6_is_closed_after_a_hundred() {
+    fn ipv6_network_is_blocked_after_100_failures() {
         let (guesses, now) = (Guesses::default(), Instant::now());
         let at = |network: u16, host: u16| IpAddr::from([0xfd00, 0, 0, network, 0, 0, 0, host]);
         let closed_after = (0..).find(|n| {
@@ -135,7 +135,7 @@ mod tests {
     /// Guesses from many different networks must neither exhaust memory nor evict newer entries
     /// first.
     #[test]
-    fn of_many_addresses_the_oldest_are_forgotten() {
+    fn oldest_addresses_are_evicted_at_capacity() {
         let (guesses, begin) = (Guesses::default(), Instant::now());
         let after = |s: u64| begin + Duration::from_secs(s);
         let flood = |networks: std::ops::Range<u16>, s| {
@@ -155,7 +155,7 @@ mod tests {
 
     /// The block lasts a full window, however late in the first window the last guess was.
     #[test]
-    fn an_address_is_closed_for_a_whole_window() {
+    fn block_lasts_a_full_window() {
         let (guesses, begin) = (Guesses::default(), Instant::now());
         let one = IpAddr::from([10, 0, 0, 1]);
         for s in [0, 0, 0, 0, 0, 0, 0, 0, 0, 55] {

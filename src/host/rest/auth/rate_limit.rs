@@ -94,7 +94,7 @@ mod tests {
 
     /// Spec: SEC-41.
     #[test]
-    fn an_address_has_a_hundred_requests_a_second() {
+    fn address_is_limited_to_100_requests_per_second() {
         let (rates, begin) = (Rates::default(), Instant::now());
         let late = |client: &str, ms: u64| {
             let client = client.parse().expect("an address");
@@ -130,7 +130,7 @@ mod tests {
 
     /// Spec: SEC-41.
     #[tokio::test]
-    async fn a_flood_is_refused_and_no_health_check() {
+    async fn flood_is_refused_except_health_checks() {
         for (method, path, code) in [
             (Method::GET, "/primary", None),
             (Method::OPTIONS, "/cluster", None),
@@ -145,7 +145,7 @@ mod tests {
     /// A site's load balancers and its operators may share one address.
     /// Spec: SEC-41.
     #[tokio::test]
-    async fn health_checks_take_no_order_its_turn() {
+    async fn health_checks_do_not_use_up_command_quota() {
         assert_eq!(refused((Method::POST, "/switchover"), [2 * MAX, 0]).await, None);
     }
 }

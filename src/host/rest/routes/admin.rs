@@ -309,7 +309,7 @@ mod tests {
 
     /// Spec: PR-10.
     #[test]
-    fn a_change_is_waited_for_as_long_as_retry_timeout_says() {
+    fn proposal_timeout_follows_retry_timeout() {
         let of = |retry_timeout_ms| Dynamic { retry_timeout_ms, ..Dynamic::default() };
         assert_eq!([2_000, 30_000].map(|ms| propose_wait_ms(&of(ms))), [10_000, 30_000]);
     }

@@ -214,7 +214,7 @@ mod tests {
 
     /// Spec: SEC-42.
     #[tokio::test]
-    async fn dumps_that_a_busy_node_owes_leave_room_for_changes() {
+    async fn outstanding_dumps_do_not_fill_request_queue() {
         let text = "scope: s\nname: n\nraft: {data_dir: /r, self_addr: 127.0.0.1:2380}\nrestapi: {listen: 127.0.0.1}\n";
         let (requests, mut queue) = mpsc::channel(64);
         let handle = Handle { requests, ..Handle::made_up(text) };

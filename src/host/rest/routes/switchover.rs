@@ -130,7 +130,7 @@ mod tests {
     /// A client that learned of a leader change from one node may contact another node that does
     /// not know about it yet.
     #[tokio::test]
-    async fn a_refusal_by_an_old_view_is_looked_at_again() {
+    async fn refusal_from_stale_view_is_revalidated() {
         let text = "scope: s\nname: a\nraft: {data_dir: /r, self_addr: '127.0.0.1:1'}\nrestapi: {listen: 'h:1'}\n";
         let (views, view) = watch::channel(Default::default());
         views.send_modify(|view: &mut Arc<View>| Arc::make_mut(view).raft.quorum_at = clock::now());

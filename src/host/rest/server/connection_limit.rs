@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_address_leaves_places_for_others() {
+    fn one_address_cannot_take_all_slots() {
         let places = Places::new(64);
         let at = |last: u8| IpAddr::from([10, 0, 0, last]);
         let mut held: Vec<Place> = (0..100).filter_map(|_| places.take(at(1), false)).collect();
@@ -111,7 +111,7 @@ mod tests {
 
     /// Spec: SEC-41.
     #[test]
-    fn one_host_of_ipv6_leaves_places_for_others() {
+    fn one_ipv6_network_cannot_take_all_slots() {
         let places = Places::new(512);
         let at = |network: u16, host: u16| {
             IpAddr::from(Ipv6Addr::new(0x2001, 0xdb8, 0, network, 0, 0, 0, host))

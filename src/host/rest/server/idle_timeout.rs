@@ -83,7 +83,7 @@ mod tests {
     /// The response to a PostgreSQL restart can take minutes.
     /// Spec: SEC-41.
     #[tokio::test]
-    async fn a_connection_lasts_as_long_as_something_is_asked() {
+    async fn connection_times_out_only_while_idle() {
         assert_eq!(while_used(LIMIT, pending::<()>()).await, None);
         let takes_long = async {
             let _under_way = UnderWay::begin();

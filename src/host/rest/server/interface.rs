@@ -133,7 +133,7 @@ mod tests {
     /// The address may have been changed precisely so that some hosts can no longer reach the
     /// server.
     #[actix::test]
-    async fn an_interface_that_has_moved_leaves_its_old_address() {
+    async fn moved_server_closes_old_address() {
         let free = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
         let [first, second, third] =
             free.map(|it| it.local_addr().expect("the listener is bound").port());
@@ -155,7 +155,7 @@ mod tests {
 
     /// Otherwise a typo in the configuration would make the node unreachable for operators.
     #[actix::test]
-    async fn an_interface_that_cannot_move_is_back_where_it_was() {
+    async fn failed_move_restores_old_address() {
         let in_the_way = TcpListener::bind("127.0.0.2:0").expect("a free port");
         let port = in_the_way.local_addr().expect("the listener is bound").port();
         let at = |host: &str| HostPort { host: host.into(), port };
@@ -169,7 +169,7 @@ mod tests {
     /// port.
     /// Spec: SEC-24.
     #[actix::test]
-    async fn a_move_that_fails_leaves_the_socket_of_this_host() {
+    async fn failed_move_keeps_unix_socket() {
         let place = tempfile::tempdir().expect("a directory");
         let handle = handle();
         let mut config = Config::clone(&current(&handle));

@@ -219,7 +219,7 @@ mod tests {
 
     /// Spec: SEC-41.
     #[actix::test]
-    async fn a_flood_from_one_address_is_refused() {
+    async fn flood_from_one_address_is_rate_limited() {
         let app = door("/absent".as_ref()).app().new_service(()).await.expect("the service starts");
         let from = SocketAddr::from(([10, 0, 0, 3], 5));
         for _ in 0..10_000 {
@@ -234,7 +234,7 @@ mod tests {
     /// A switchover may take a minute, and its client must still receive the result.
     /// Spec: SEC-41.
     #[actix::test]
-    async fn a_request_that_takes_long_keeps_its_connection() {
+    async fn slow_request_is_not_closed_as_idle() {
         let app = door("/absent".as_ref()).app().new_service(()).await.expect("the service starts");
         let from = SocketAddr::from(([127, 0, 0, 1], 5));
         let wrong = TestRequest::with_uri("/events").peer_addr(from);
@@ -248,7 +248,7 @@ mod tests {
     /// Otherwise remote operators would have to log in to this host.
     /// Spec: SEC-22.
     #[actix::test]
-    async fn operators_elsewhere_change_something_by_tls() {
+    async fn remote_change_is_possible_over_tls() {
         let place = tempfile::tempdir().expect("a directory");
         let door = door(place.path());
         let tls = Tls::of(&current(&door.handle)).expect("the node has a certificate");

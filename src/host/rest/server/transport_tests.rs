@@ -92,7 +92,7 @@ async fn requests_without_host_are_answered_on_every_transport() {
 }
 
 #[test]
-fn panic_ends_only_its_connection_and_frees_its_slot() {
+fn panic_closes_only_its_connection_and_frees_its_slot() {
     let (status, log) = with_hook(|| {
         actix::System::new().block_on(async {
             let listener = Listener::start();

@@ -71,7 +71,7 @@ mod tests {
 
     /// Spec: SEC-24.
     #[test]
-    fn the_socket_is_for_root_and_the_daemon_s_account() {
+    fn socket_is_restricted_to_root_and_daemon_user() {
         let place = tempfile::tempdir().expect("a directory");
         let path = place.path().join(NAME);
         std::fs::write(place.path().join("theirs"), "").expect("written");

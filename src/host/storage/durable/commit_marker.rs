@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_flipped_bit_is_found() {
+    fn every_flipped_bit_is_detected() {
         let good = render(0x1234_5678_9abc);
         assert_eq!(parse(&good).ok(), Some(0x1234_5678_9abc));
         for bit in 0..SIZE * 8 {
@@ -107,12 +107,12 @@ mod tests {
     /// Otherwise the Raft log of every upgraded member would be reported as corrupt.
     /// Spec: CON-25.
     #[test]
-    fn the_count_lies_on_the_disk_as_before() {
+    fn on_disk_format_of_count_is_stable() {
         assert_eq!(&render(5), b"ack1\0\0\0\0\0\0\0\x05a3\xc9\xa8");
     }
 
     #[test]
-    fn a_count_that_is_there_is_kept() {
+    fn create_preserves_existing_count() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("acknowledged");
         for (found, noted) in [(0, 5), (5, 6)] {

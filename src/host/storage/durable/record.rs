@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn records_come_back_whole_and_shorter_ones_leave_nothing_behind() {
+    fn records_round_trip_and_shrinking_leaves_no_pieces() {
         let tree = stored();
         let bodies: Vec<usize> =
             all(&tree).expect("the read succeeds").iter().map(|r| r.1.len()).collect();
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_put_like_this_is_found() {
+    fn corrupt_pieces_are_detected() {
         let spoilings: [fn(&Tree, Vec<u8>); 4] = [
             |tree, key| {
                 let mut value = tree.get(&key).expect("reads").expect("the piece exists").to_vec();
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_last_record_that_is_not_whole_is_found() {
+    fn incomplete_last_record_is_detected() {
         let tree = stored();
         let mut batch = Batch::default();
         put(&tree, &mut batch, b"z", &[7; 2 * PIECE_BYTES]).expect("the read succeeds");

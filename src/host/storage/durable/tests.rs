@@ -3,7 +3,7 @@ use std::os::unix::fs::MetadataExt;
 use super::*;
 
 #[test]
-fn only_errors_of_the_system_keep_their_kind() {
+fn only_os_errors_keep_their_kind() {
     let kind = |error: io::Error| from_sled(sled::Error::Io(error)).kind();
     assert_eq!(kind(io::Error::from_raw_os_error(libc::ENOENT)), ErrorKind::NotFound);
     assert_eq!(kind(io::Error::other("a page is torn")), ErrorKind::InvalidData);
@@ -11,7 +11,7 @@ fn only_errors_of_the_system_keep_their_kind() {
 
 /// Otherwise a journal on a full disk would be moved aside as corrupt.
 #[test]
-fn a_copy_of_an_error_of_the_system_is_one() {
+fn cloned_os_error_keeps_its_code() {
     let error = sled::Error::Io(io::Error::from_raw_os_error(libc::ENOSPC));
     let copy = from_sled(error.clone());
     assert_eq!(copy.raw_os_error(), from_sled(error).raw_os_error());
@@ -20,7 +20,7 @@ fn a_copy_of_an_error_of_the_system_is_one() {
 
 /// Otherwise a commit whose large value is lost would be considered durable.
 #[test]
-fn files_of_large_values_are_synced() {
+fn blob_files_are_synced() {
     let dir = tempfile::tempdir().expect("a directory");
     let place = File::open(dir.path()).expect("the directory opens");
     let mut blobs = Dir::new(place).expect("the path is a directory");
@@ -36,7 +36,7 @@ fn files_of_large_values_are_synced() {
 /// sled reads the newest snapshot even if it is incomplete, so a full disk at one start would make
 /// the next start find a corrupt database.
 #[test]
-fn a_snapshot_that_was_only_begun_is_not_read() {
+fn partial_snapshot_is_not_read() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut database = Database::open(dir.path()).expect("the database opens");
     let tree = database.tree("one").expect("the tree opens");
@@ -55,7 +55,7 @@ fn a_snapshot_that_was_only_begun_is_not_read() {
 /// `log.dir` may be the same directory and is created first. Every OS user could then read the
 /// node's keys.
 #[test]
-fn a_directory_that_is_there_is_closed_to_others() {
+fn existing_directory_is_made_private() {
     let dir = tempfile::tempdir().expect("a directory");
     fs::set_permissions(dir.path(), Permissions::from_mode(0o755)).expect("chmod");
     Database::open(dir.path()).expect("the database opens");
@@ -64,7 +64,7 @@ fn a_directory_that_is_there_is_closed_to_others() {
 
 /// The files contain the node's keys and the configuration's secrets.
 #[test]
-fn a_copy_for_reading_is_gone_afterwards() {
+fn temporary_copy_is_removed_after_reading() {
     let place = tempfile::tempdir().expect("a directory");
     fs::write(place.path().join("db"), "secret").expect("written");
     for is_sound in [true, false] {
@@ -85,7 +85,7 @@ fn a_copy_for_reading_is_gone_afterwards() {
 
 /// With the node's keys, another OS user could impersonate this member.
 #[test]
-fn a_database_is_closed_to_other_accounts() {
+fn new_database_directory_is_private() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("log");
     drop(Database::open(&path).expect("the database opens"));

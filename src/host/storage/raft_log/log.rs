@@ -235,7 +235,7 @@ mod tests {
 
     /// The daemon explains how to bring the node back only if the error is classified as damage.
     #[test]
-    fn a_log_without_one_of_its_entries_is_damaged() {
+    fn log_with_missing_entry_is_damaged() {
         let home = tempfile::tempdir().expect("a directory");
         let (mut log, _) = SledLog::open(home.path()).expect("open succeeds");
         let entries = (1..=3).map(|index| (index, 1, Vec::new())).collect();
@@ -253,7 +253,7 @@ mod tests {
     /// or reject its log.
     /// Spec: CON-25.
     #[test]
-    fn the_log_lies_on_the_disk_as_before() {
+    fn on_disk_format_is_unchanged() {
         let identity = br#"{"raft_id":7,"cluster_id":null,"cluster_epoch":0}"#;
         let identity = [&b"\xd9\xad\x08\x08\0\0\0\x01"[..], identity].concat();
         let form: [(&[u8], &[u8]); 5] = [

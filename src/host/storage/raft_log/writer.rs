@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_come_in_order_and_the_age_is_of_the_oldest() {
+    fn writes_complete_in_order_and_age_tracks_oldest() {
         let (permit, wait) = channel();
         let (report, answers) = channel();
         let writer = LogWriter::start(Slow(wait), move |number, result| {
@@ -119,7 +119,7 @@ mod tests {
     /// The database is closed afterwards, so a promise that was still queued would be lost when the
     /// process exits.
     #[test]
-    fn the_end_waits_for_all_that_was_submitted() {
+    fn drop_waits_for_submitted_writes() {
         let (permit, wait) = channel();
         let (report, answers) = channel();
         let answer = move |number, _| report.send(number).expect("the test is running");

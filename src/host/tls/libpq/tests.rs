@@ -9,7 +9,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use super::*;
 
 #[test]
-fn the_last_value_of_a_keyword_counts() {
+fn last_value_of_option_wins() {
     let options = [("sslmode", "disable"), ("sslmode", "require"), ("sslcert", "")];
     let options = options.map(|(key, value)| (key.to_owned(), value.to_owned()));
     assert_eq!(keyword(&options, "sslmode"), Some("require"));
@@ -17,7 +17,7 @@ fn the_last_value_of_a_keyword_counts() {
 }
 
 #[test]
-fn a_root_certificate_counts_where_the_mode_checks_by_it() {
+fn root_certificate_is_loaded_only_in_verifying_modes() {
     let made = |mode: SslMode, root: Option<&str>| {
         let given = root.map(|root| ("sslrootcert".to_owned(), root.to_owned()));
         client(given.as_slice(), mode, None).map(drop)
@@ -66,7 +66,7 @@ fn authority(place: &Path) {
 
 /// libpq clients reject such a server, and Surus must not send it the superuser's password.
 #[test]
-fn a_server_whose_certificate_was_revoked_is_refused() {
+fn revoked_server_certificate_is_rejected() {
     let dir = tempfile::tempdir().expect("a directory");
     authority(dir.path());
     let at = |name: &str| dir.path().join(name).display().to_string();
@@ -102,7 +102,7 @@ fn a_server_whose_certificate_was_revoked_is_refused() {
 /// If CRL updates stop arriving, a certificate that was revoked since would otherwise remain
 /// trusted. libpq behaves the same way.
 #[test]
-fn a_list_of_revoked_certificates_counts_until_it_ends() {
+fn expired_crl_fails_verification() {
     let dir = tempfile::tempdir().expect("a directory");
     authority(dir.path());
     let at = |name: &str| dir.path().join(name).display().to_string();
@@ -124,7 +124,7 @@ fn a_list_of_revoked_certificates_counts_until_it_ends() {
 /// Otherwise a server with a certificate for one name would be accepted under another. libpq
 /// behaves the same way.
 #[test]
-fn a_common_name_counts_where_there_are_no_others() {
+fn common_name_is_used_only_without_alternative_names() {
     let dir = tempfile::tempdir().expect("a directory");
     let is_pg = |more: &str| {
         let words = format!(
@@ -142,7 +142,7 @@ fn a_common_name_counts_where_there_are_no_others() {
 
 /// As in libpq, a server may present a certificate that is itself a root.
 #[test]
-fn a_root_is_trusted_until_it_ends() {
+fn root_certificate_is_trusted_until_it_expires() {
     let dir = tempfile::tempdir().expect("a directory");
     authority(dir.path());
     let root = dir.path().join("root").display().to_string();
@@ -167,7 +167,7 @@ fn a_root_is_trusted_until_it_ends() {
 
 /// A certificate is public, so a server that presents it without the private key is an impostor.
 #[tokio::test]
-async fn a_certificate_counts_with_its_key_alone() {
+async fn certificate_without_matching_key_is_rejected() {
     let dir = tempfile::tempdir().expect("a directory");
     authority(dir.path());
     let at = |name: &str| dir.path().join(name).display().to_string();
@@ -198,7 +198,7 @@ async fn a_certificate_counts_with_its_key_alone() {
 
 /// With the `cert` method in pg_hba.conf, this is the only way to authenticate.
 #[tokio::test]
-async fn a_server_that_asks_for_a_certificate_is_shown_ours() {
+async fn client_certificate_is_sent_when_requested() {
     let dir = tempfile::tempdir().expect("a directory");
     authority(dir.path());
     let at = |name: &str| dir.path().join(name).display().to_string();

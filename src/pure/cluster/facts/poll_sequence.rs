@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_began_earlier_is_no_news_after_what_began_later() {
+    fn earlier_poll_is_stale_after_later_poll_finishes() {
         let mut looks = PollSequence::default();
         let (slow, quick) = (looks.begin(), looks.begin());
         assert!(looks.is_news(quick));

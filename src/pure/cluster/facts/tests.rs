@@ -5,7 +5,7 @@ use crate::postgres::wal::timeline_history::Switch;
 /// Every report is allocated, sent and stored separately, and allocations above one kilobyte are
 /// slow. The reference counts take 16 bytes.
 #[test]
-fn a_description_fits_into_a_kilobyte() {
+fn facts_fit_into_one_kilobyte() {
     let bytes = size_of::<Facts>() + 16;
     assert!(bytes <= 1024, "{bytes}: box large, rarely used fields");
 }
@@ -13,7 +13,7 @@ fn a_description_fits_into_a_kilobyte() {
 /// Neither a password that was changed outside Surus nor one slow response may remove the primary
 /// from all load balancers.
 #[test]
-fn a_primary_that_has_no_answer_only_for_us_is_writable() {
+fn primary_with_failed_monitoring_query_is_writable() {
     let failure = SqlFailure { text: "FATAL: no (SQLSTATE 28P01)".into(), denied: true };
     let mut facts = Facts {
         state: PgState::Running,
@@ -34,7 +34,7 @@ fn a_primary_that_has_no_answer_only_for_us_is_writable() {
 
 /// A concurrent restart or reinitialize request is refused with the name of the task in progress.
 #[test]
-fn only_a_node_that_works_has_a_task() {
+fn only_busy_phases_have_a_task() {
     for phase in [Phase::Idle, Phase::Leading, Phase::LeadingStandby, Phase::Following] {
         assert_eq!(phase.task(), None, "{phase:?}");
     }
@@ -43,7 +43,7 @@ fn only_a_node_that_works_has_a_task() {
 }
 
 #[test]
-fn only_a_running_server_outside_recovery_is_writable() {
+fn only_running_server_outside_recovery_is_writable() {
     let is_writable = |state, in_recovery| {
         let sql = Some(SqlFacts { in_recovery, ..SqlFacts::default() });
         Facts { state, sql, ..Facts::default() }.is_writable()
@@ -61,7 +61,7 @@ fn only_a_running_server_outside_recovery_is_writable() {
 }
 
 #[test]
-fn a_server_in_recovery_tells_no_position_as_the_leader() {
+fn server_in_recovery_reports_no_leader_position() {
     let at = |in_recovery| {
         let left = Some(Switch { timeline: 2, at: Lsn(500) });
         let (timeline, flush_lsn) = (3, Lsn(700));
@@ -74,7 +74,7 @@ fn a_server_in_recovery_tells_no_position_as_the_leader() {
 }
 
 #[test]
-fn the_content_of_a_data_directory_is_told_in_words() {
+fn data_directory_display_describes_contents() {
     let present = |was_primary| DataDirectory::Present {
         system_identifier: String::from("77"),
         timeline: 3,

@@ -120,7 +120,7 @@ mod tests {
     /// Timeline 3 branched off timeline 1 at 700. An earlier leader that started timeline 2 without
     /// a standby diverged at its own switch point on timeline 1.
     #[test]
-    fn ways_part_where_the_leader_left_the_common_timeline() {
+    fn histories_diverge_where_leader_left_common_timeline() {
         let leader = Lineage { timeline: 3, history: way(&[(1, 700)]), ..Lineage::default() };
         let parts =
             |timeline, ours: &[(u32, u64)]| parted(timeline, Some(&way(ours)), &leader, false);
@@ -137,7 +137,7 @@ mod tests {
 
     /// Counting only the WAL after the end of the leader's timeline could report no loss at all.
     #[test]
-    fn of_a_second_primary_all_that_it_wrote_counts() {
+    fn all_wal_of_second_primary_counts_as_lost() {
         let history = way(&[(1, 700), (2, 900)]);
         let leader = Lineage { timeline: 3, history, ..Lineage::default() };
         let parts = |began, is_another| parted(2, Some(&way(&[(1, began)])), &leader, is_another);
@@ -156,7 +156,7 @@ mod tests {
     /// The first timeline has no parent to count from, but the loss must still be reported. Promise
     /// P2.
     #[test]
-    fn of_a_second_primary_on_the_first_timeline_the_end_counts() {
+    fn second_primary_on_timeline_1_loses_wal_after_switch_point() {
         let leader = Lineage { timeline: 2, history: way(&[(1, 700)]), ..Lineage::default() };
         let rest = Some(way(&[(1, 700)])[0]);
         assert_eq!(parted(1, None, &leader, true), rest);
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_loss_is_told_with_what_it_is_known_by() {
+    fn loss_message_depends_on_source_of_evidence() {
         let found = Some(Found { member: "n1".into(), commits: 3 });
         let loss = |bytes, found| {
             Loss { at: String::new(), left: way(&[(1, 0x500_0000)])[0], bytes, found }.to_string()
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn data_say_more_than_a_report_and_more_commits_than_fewer() {
+    fn measured_or_larger_loss_supersedes_recorded_loss() {
         let loss = |bytes, commits: Option<u64>| {
             let found = commits.map(|commits| Found { member: String::new(), commits });
             Loss { at: String::new(), left: way(&[(1, 7)])[0], bytes, found }

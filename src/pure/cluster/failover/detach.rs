@@ -79,7 +79,7 @@ mod tests {
     /// A leader that released its lease acknowledges nothing further, so a switchover does not wait
     /// for standbys to detach.
     #[test]
-    fn only_a_quorums_leader_that_may_go_on_is_left() {
+    fn detach_is_required_only_after_expiry_with_quorum() {
         let key = Some(NodeKey([7; 32]));
         assert_eq!(ended(1, key, by_time()).detaches_since(), 30);
         assert_eq!(
@@ -105,7 +105,7 @@ mod tests {
     /// If an intermediate grant was never used, the previous leader's set still applies, and that
     /// leader may still resume.
     #[test]
-    fn a_standby_leaves_until_the_next_leader_has_named_its_own() {
+    fn standby_must_detach_until_new_leader_exists() {
         let mut cluster = ended(1, Some(NodeKey([7; 32])), by_time());
         let sql = |in_recovery| Some(SqlFacts { in_recovery, ..SqlFacts::default() });
         let streams = Facts { name: "b".into(), sql: sql(true), ..Facts::default() };

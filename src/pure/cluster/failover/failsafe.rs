@@ -118,7 +118,7 @@ mod tests {
 
     /// Spec: FS-23.
     #[test]
-    fn nobody_outside_the_set_is_granted_the_lease_of_a_leader_that_may_still_write() {
+    fn member_outside_set_gets_no_lease_after_expiry() {
         let mut cluster = led();
         assert_eq!(cluster.apply(10, named(&[1, 2], 0)), Outcome::Done);
         assert_eq!(cluster.apply(11, over()), Outcome::Done);
@@ -137,7 +137,7 @@ mod tests {
     /// A leader that has released its lease does not write.
     /// Spec: FS-4.
     #[test]
-    fn every_member_may_follow_a_leader_that_gave_its_lease_back() {
+    fn every_member_may_lead_after_release() {
         let mut cluster = led();
         assert_eq!(cluster.apply(10, named(&[1], 0)), Outcome::Done);
         assert_eq!(cluster.apply(11, release()), Outcome::Done);
@@ -153,7 +153,7 @@ mod tests {
     /// still be writing, and so may the next leader. Promises P1 and P7.
     /// Spec: FS-4, FS-23.
     #[test]
-    fn after_a_release_a_later_member_leads_by_an_order() {
+    fn late_joiner_may_lead_by_failover_after_release() {
         let mut cluster = led();
         let key = Some(NodeKey([7; 32]));
         cluster.members.insert(2, Member { key, ..cluster.members[&2].clone() });

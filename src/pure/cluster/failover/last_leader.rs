@@ -55,7 +55,7 @@ mod tests {
     /// The leader was partitioned before it could record the switch point of its timeline. The WAL
     /// that it inherited still applies, but the parent's WAL beyond the switch point does not.
     #[test]
-    fn timeline_that_was_not_recorded_counts() {
+    fn unrecorded_timeline_is_taken_into_account() {
         let left = Some(Switch { timeline: 2, at: Lsn(500) });
         let last = LastLeader { epoch: 4, on: 3, at: Lsn(700), left };
         let cluster = ClusterState::default();
@@ -76,7 +76,7 @@ mod tests {
 
     /// No member has the abandoned WAL, so requiring it would make every member ineligible.
     #[test]
-    fn a_tail_that_was_given_up_bounds_no_candidate() {
+    fn abandoned_wal_does_not_constrain_candidates() {
         let last = LastLeader { epoch: 4, on: 2, at: Lsn(900), left: None };
         let mut cluster = ClusterState::default();
         cluster.timelines.note(3, &[Switch { timeline: 2, at: Lsn(500) }]);

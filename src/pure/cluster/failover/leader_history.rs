@@ -73,7 +73,7 @@ mod tests {
     use crate::postgres::wal::lsn::Lsn;
 
     #[test]
-    fn each_change_is_kept_once_and_the_oldest_make_room() {
+    fn changes_are_recorded_once_and_oldest_are_evicted() {
         let mut state = ClusterState::default();
         let left = |at| Switch { timeline: 1, at: Lsn(at) };
         let change = |epoch| {
@@ -92,7 +92,7 @@ mod tests {
     /// `a` had reported LSN 900 when its lease ended, and `b` continued from 700. The data of `a`
     /// becomes available later.
     #[test]
-    fn a_loss_is_known_by_the_last_report_and_then_by_the_data() {
+    fn loss_is_estimated_from_last_report_then_measured() {
         let member = |name: &str| Member {
             name: name.into(),
             key: Some(NodeKey([7; 32])),
@@ -136,7 +136,7 @@ mod tests {
     /// WAL that the new leader has is not lost. No loss is estimated for a leader that reported
     /// nothing.
     #[test]
-    fn no_loss_is_made_up() {
+    fn loss_is_not_recorded_without_evidence() {
         let lost = |timeline, reported| {
             let status = Status { optime: Lsn(reported), timeline };
             let member = Member { key: Some(NodeKey([7; 32])), ..Member::default() };

@@ -100,7 +100,7 @@ mod tests {
     /// With a fixed timeout of two minutes, a replica that is ten minutes behind would be restarted
     /// indefinitely.
     #[test]
-    fn replay_that_gets_on_is_never_overdue() {
+    fn progressing_replay_never_times_out() {
         let mut replay = Replay::begin(0);
         for minute in 1..60 {
             let at = Some(Lsn(minute));
@@ -123,14 +123,14 @@ mod tests {
     }
 
     #[test]
-    fn a_reserved_timeline_is_begun_once() {
+    fn reserved_timeline_is_started_only_once() {
         assert!(has_begun(3, 3) && has_begun(3, 4));
         assert!(!has_begun(3, 2) && !has_begun(3, 0) && !has_begun(0, 2));
     }
 
     /// Either condition is sufficient.
     #[test]
-    fn a_standby_has_led_by_its_timeline_or_by_its_standbys() {
+    fn earlier_leadership_is_detected_by_timeline_or_sync_set() {
         let (leader, sync_standby) = (String::from("a"), vec![String::from("b")]);
         let sync = Some(Sync { leader, sync_standby, ..Sync::default() });
         let named =
@@ -141,18 +141,18 @@ mod tests {
     }
 
     #[test]
-    fn another_member_has_its_turn_for_a_ttl() {
+    fn failed_pre_promote_blocks_member_for_one_ttl() {
         assert!(has_declined(1_000, 30_000, 30_999) && !has_declined(1_000, 30_000, 31_000));
     }
 
     /// A checkpoint may keep a disk busy for seconds.
     #[test]
-    fn what_waits_for_longer_than_the_ttl_hangs() {
+    fn wait_longer_than_ttl_is_a_hang() {
         assert!(!hangs_since(1_000, 30_000, 31_000) && hangs_since(1_000, 30_000, 31_001));
     }
 
     #[test]
-    fn an_archive_that_nobody_streamed_has_minutes() {
+    fn restore_timeout_is_longer_when_archive_is_needed() {
         let ordinary = Patience::new(false, 2_000);
         assert_eq!((ordinary.restore_ms, ordinary.standstill_ms), (2_000, 112_000));
         let left = Patience::new(true, 2_000);

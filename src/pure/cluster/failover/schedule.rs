@@ -17,7 +17,7 @@ mod tests {
 
     /// Spec: SD-4, SD-11.
     #[test]
-    fn what_is_long_overdue_is_stale() {
+    fn long_overdue_action_is_stale() {
         let at = Timestamp::from_second(1_795_332_227).expect("a time");
         let stale = |after_s: i64, loop_wait_ms| {
             let now = Timestamp::from_second(1_795_332_227 + after_s).expect("a time");

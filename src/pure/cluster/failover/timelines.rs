@@ -97,7 +97,7 @@ mod tests {
     /// Timelines 3 and 4 were reserved for leaders that failed. Timeline 5 branched off timeline 2,
     /// and later so did timeline 6.
     #[test]
-    fn a_position_counts_as_far_as_the_newest_way_took_it_over() {
+    fn position_is_capped_at_newest_history() {
         let mut known = Timelines::default();
         assert_eq!(known.kept(2, Lsn(900)), Some((2, Lsn(900))), "nothing is recorded");
         known.note(5, &way(&[(1, 100), (2, 500)]));
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_before_the_first_record_was_left_before_it() {
+    fn timeline_before_first_record_is_capped_at_first_switch() {
         let mut known = Timelines::default();
         known.note(9, &way(&[(7, 300)]));
         assert_eq!(known.kept(3, Lsn(900)), Some((3, Lsn(300))));
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn of_very_many_timelines_the_oldest_are_forgotten() {
+    fn oldest_timelines_are_evicted_at_limit() {
         let mut known = Timelines::default();
         assert!(known.is_empty());
         let switches: Vec<Switch> =

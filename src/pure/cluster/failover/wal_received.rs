@@ -57,7 +57,7 @@ mod tests {
 
     /// Spec: SW-8.
     #[test]
-    fn a_member_that_may_lead_and_has_everything_ends_the_wait() {
+    fn eligible_member_with_all_wal_ends_wait() {
         let members = [(1, member("a", false)), (2, member("b", false)), (3, member("c", true))];
         let cluster = ClusterState { members: members.into(), ..ClusterState::default() };
         let heard = BTreeMap::from([(1, at(9)), (2, at(10)), (3, at(10))]);

@@ -66,7 +66,7 @@ mod tests {
 
     /// Spec: SEC-12, SEC-14.
     #[test]
-    fn each_token_that_lets_no_node_in_says_why() {
+    fn each_unusable_token_reports_its_reason() {
         let mut state = ClusterState::default();
         for key in 1..=3 {
             let token = token(key, TokenRole::Any);
@@ -90,7 +90,7 @@ mod tests {
 
     /// Spec: SEC-14.
     #[test]
-    fn a_token_lets_in_the_nodes_that_it_is_for() {
+    fn token_admits_only_matching_roles() {
         let mut state = ClusterState::default();
         let roles = [TokenRole::Any, TokenRole::Voter, TokenRole::Learner, TokenRole::Witness];
         for (key, role) in (0..).zip(roles) {
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn old_tokens_make_room() {
+    fn oldest_token_is_evicted_at_capacity() {
         let mut state = ClusterState::default();
         (0..=TOKENS_MAX as u8).for_each(|key| drop(state.issue_token(token(key, TokenRole::Any))));
         assert_eq!((state.tokens.len(), state.tokens[0].key), (TOKENS_MAX, NodeKey([1; 32])));

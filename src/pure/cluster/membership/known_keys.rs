@@ -180,7 +180,7 @@ mod tests {
 
     /// Spec: SEC-11.
     #[test]
-    fn a_member_is_known_by_its_key_once_it_has_told_it() {
+    fn member_is_identified_by_key_once_registered() {
         let known = cluster([Some(key(1)), None, None]).known_keys();
         assert_eq!(known.check(1, "n1", &[key(1)]), Ok(()));
         assert_eq!(
@@ -205,7 +205,7 @@ mod tests {
     /// afterwards.
     /// Spec: SEC-17.
     #[test]
-    fn a_node_without_a_key_is_let_in_while_no_key_is_known() {
+    fn node_without_key_is_admitted_until_a_key_is_registered() {
         assert_eq!(cluster([None; 3]).known_keys().check(2, "n2", &[]), Ok(()));
         let known = cluster([Some(key(1)), None, None]).known_keys();
         for id in [1, 2, 7] {
@@ -218,7 +218,7 @@ mod tests {
 
     /// Spec: SEC-16.
     #[test]
-    fn the_key_of_a_removed_member_is_refused_under_every_id() {
+    fn removed_member_key_is_rejected_under_any_id() {
         let mut state = cluster([Some(key(1)), Some(key(2)), Some(key(3))]);
         state.forget_member(3);
         let known = state.known_keys();
@@ -237,7 +237,7 @@ mod tests {
 
     /// Spec: SEC-11, SEC-12.
     #[test]
-    fn without_the_password_a_member_or_a_good_token_is_let_in() {
+    fn member_key_or_valid_token_admits_without_password() {
         let mut state = cluster([Some(key(1)), Some(key(2)), None]);
         assert!(state.known_keys().may_admit());
         let uses = [(5, 1), (6, 0)];
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn others_name_members_that_the_log_does_not_name_yet() {
+    fn peers_can_report_members_missing_from_local_log() {
         let mut known = cluster([Some(key(1)), None, None]).known_keys();
         known.add_named(1, "h:1", key(8));
         known.add_named(9, "h:9", key(9));
@@ -279,14 +279,14 @@ mod tests {
 
     /// Removing a member that claimed another member's key does not lock out the other member.
     #[test]
-    fn nobody_gets_the_key_of_another_revoked() {
+    fn key_shared_with_another_member_is_not_revoked() {
         let mut state = cluster([Some(key(1)), Some(key(1)), None]);
         state.forget_member(2);
         assert_eq!(state.known_keys().check(1, "n1", &[key(1)]), Ok(()));
     }
 
     #[test]
-    fn a_key_lets_in_only_where_there_are_others_or_tokens() {
+    fn key_admission_requires_other_members_or_tokens() {
         let mut state = cluster([Some(key(1)), None, None]);
         assert!(!state.known_keys().may_admit(), "the only key is this node's own");
         let role = tokens::TokenRole::Any;

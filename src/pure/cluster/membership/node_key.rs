@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_read_as_it_is_written() {
+    fn node_key_round_trips_through_text() {
         let key = NodeKey(std::array::from_fn(|at| at as u8 * 8));
         assert_eq!(NodeKey::try_from(key.to_string()), Ok(key));
         assert_eq!(format!("{key:?}"), String::from(key));

@@ -120,7 +120,7 @@ mod tests {
 
     /// Spec: CON-6, QC-56.
     #[test]
-    fn the_holder_the_synchronous_and_strangers_are_not_removed() {
+    fn removal_rejects_holder_sync_standby_and_unknown_id() {
         let mut state = cluster();
         let said = refused(&mut state, remove(1));
         assert!(said.starts_with("n1 holds the leader lease"), "{said}");
@@ -136,7 +136,7 @@ mod tests {
     /// Once its removal is requested, a member is neither granted the lease nor added to the
     /// synchronous set.
     #[test]
-    fn whoever_is_being_removed_gets_nothing_any_more() {
+    fn member_being_removed_gets_no_lease_or_sync_role() {
         let mut state = cluster();
         assert_eq!(state.apply(5, remove(3)), Outcome::Done);
         let sync =
@@ -174,7 +174,7 @@ mod tests {
 
     /// A later request for the same member does not inherit `even_if_alive`.
     #[test]
-    fn an_order_that_insists_ends_with_its_outcome() {
+    fn even_if_alive_is_cleared_when_request_completes() {
         let mut state = cluster();
         let insists = Command::RemoveMember { id: 3, even_if_alive: true };
         let keeps = Command::KeepMember { id: 3, reason: String::new() };
@@ -191,7 +191,7 @@ mod tests {
     /// leader, it may be the only member that has all commits.
     /// Spec: CON-6, SEC-16.
     #[test]
-    fn a_synchronous_standby_is_removed_only_with_a_leader() {
+    fn sync_standby_removal_requires_leader() {
         let insists = Command::RemoveMember { id: 2, even_if_alive: true };
         let sync_standby = vec![String::from("n2")];
         let sync = Some(Sync { leader: "n1".into(), sync_standby, ..Sync::default() });
@@ -207,7 +207,7 @@ mod tests {
 
     /// A member that lost its state directory has rejoined under its old name.
     #[test]
-    fn a_synchronous_name_binds_only_the_last_that_has_it() {
+    fn sync_name_protects_only_last_member_with_that_name() {
         let sync = Some(Sync { leader: "n2".into(), ..Sync::default() });
         let mut state = ClusterState { sync, ..cluster() };
         assert!(refused(&mut state, remove(2)).contains("synchronous set"));
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn removed_ids_are_remembered_once_each() {
+    fn removed_ids_are_recorded_once() {
         let mut state = cluster();
         for command in [Command::SetVote { id: 3, vote: false }, remove(3)] {
             assert_eq!(state.apply(9, command), Outcome::Done);

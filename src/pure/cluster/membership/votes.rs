@@ -40,7 +40,7 @@ mod tests {
 
     /// Spec: CON-11.
     #[test]
-    fn a_vote_is_taken_and_given_and_a_tag_outlasts_the_order() {
+    fn vote_can_be_toggled_unless_tagged_novote() {
         let tags = Tags::from(&serde_json::json!({"novote": true}));
         let tagged = Member { name: "n2".into(), tags, ..Member::default() };
         let members = [(1, Member::default()), (2, tagged)].into();

@@ -34,7 +34,7 @@ mod tests {
     /// and n5 and n6 stream from each other.
     /// Spec: SL-11, TG-8.
     #[test]
-    fn behind_a_member_that_reads_the_archive_there_are_no_logical_slots() {
+    fn replica_downstream_of_nostream_member_is_fed_by_archive() {
         let lease = Some(Lease::new(1, 1, 30_000, Purpose::Lead));
         let mut cluster = ClusterState { lease, ..ClusterState::default() };
         for (id, tags) in [

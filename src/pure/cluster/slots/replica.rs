@@ -154,7 +154,7 @@ mod tests {
 
     /// Spec: SL-22, SL-30.
     #[test]
-    fn copies_are_made_and_moved_where_postgresql_does_not() {
+    fn copies_are_created_and_advanced_unless_postgresql_syncs() {
         let next = |version: u32, slots: Vec<Slot>| {
             let all = wanted();
             seen(json!({}), &standby(version, slots), |replica| {
@@ -225,7 +225,7 @@ mod tests {
     /// full.
     /// Spec: SL-11.
     #[test]
-    fn a_copy_that_no_consumer_will_use_is_dropped() {
+    fn copy_that_no_consumer_will_use_is_dropped() {
         let (all, mut known) = (wanted(), Known::default());
         let copied = standby(150_000, vec![slot("cdc", 50)]);
         let drops = |tags: serde_json::Value, known: &Known, own: Slot| {
@@ -257,7 +257,7 @@ mod tests {
     /// after the consumer's position.
     /// Spec: SL-25.
     #[test]
-    fn a_leader_without_copies_makes_no_slot_anew() {
+    fn leader_without_copies_does_not_recreate_slots() {
         let (all, mut known) = (wanted(), Known::default());
         let mut sql = standby(150_000, vec![slot("cdc", 50)]);
         seen(json!({"nostream": true}), &sql, |replica| {
@@ -277,7 +277,7 @@ mod tests {
 
     /// The leader retains the rows through the physical slot that the replica streams from.
     #[test]
-    fn deleted_rows_are_kept_while_the_replica_streams() {
+    fn deleted_rows_are_retained_only_while_replica_streams() {
         let sql = standby(150_000, vec![slot("cdc", 50)]);
         let is_ready = |is_streaming: bool| {
             seen(json!({}), &sql, |replica| {

@@ -71,7 +71,7 @@ mod tests {
     /// Another replica that lacks the slot delays this one by a single interval, and not at all if
     /// it is tagged nofailover.
     #[test]
-    fn a_replica_waits_no_longer_than_for_its_turn() {
+    fn replica_waits_one_interval_per_earlier_replica() {
         let due = |other: &Facts, after: Millis| {
             let mut restarts = Restarts::default();
             let first = restarts.is_due(&["cdc"], 2, &[other], false, 1_000);
@@ -86,7 +86,7 @@ mod tests {
 
     /// Otherwise no replica might be left to serve reads or to acknowledge commits.
     #[test]
-    fn no_replica_restarts_beside_another() {
+    fn replicas_do_not_restart_concurrently() {
         let due = |phase| {
             let other = Facts { phase, ..replica(3, &json!({})) };
             Restarts::default().is_due(&["cdc"], 2, &[&other], false, 1_000)
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_restarts_once_a_minute_for_one_slot() {
+    fn replica_restarts_at_most_once_a_minute_per_slot() {
         let mut restarts = Restarts::default();
         let mut is_due = |waits: &[&str], paused: bool, now: Millis| {
             let due = restarts.is_due(waits, 1, &[], paused, now);

@@ -97,7 +97,7 @@ mod tests {
 
     /// Spec: SL-31, SL-45.
     #[test]
-    fn consumers_wait_for_all_that_stream_and_may_lead() {
+    fn consumers_wait_for_all_streaming_eligible_standbys() {
         assert_eq!(awaited(|_| ()).as_deref(), Some("n3, n_2"));
         let without_n3 = Some(String::from("n_2"));
         let never_leads = Tags::from(&json!({"nofailover": true}));
@@ -121,7 +121,7 @@ mod tests {
 
     /// Spec: SL-45.
     #[test]
-    fn in_synchronous_mode_consumers_wait_for_the_synchronous() {
+    fn consumers_wait_only_for_sync_standbys_in_sync_mode() {
         let with = |names: &[&str]| {
             let sync_standby = names.iter().map(|name| (*name).to_owned()).collect();
             let sync = Sync { leader: "n1".into(), sync_standby, ..Sync::default() };
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_slot_that_fails_over_no_consumer_waits() {
+    fn no_consumer_waits_without_failover_slot() {
         assert_eq!(awaited(|c| c.sql.slots[2].failover = false), None);
         assert_eq!(awaited(|c| c.sql.in_recovery = true), None);
     }

@@ -33,7 +33,7 @@ mod tests {
 
     /// Spec: SL-6.
     #[test]
-    fn what_a_former_leader_decoded_for_is_dropped() {
+    fn former_leaders_logical_slots_are_dropped() {
         let slot = |name: &str, active, physical| Slot {
             name: name.into(),
             active,

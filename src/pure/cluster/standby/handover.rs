@@ -88,7 +88,7 @@ mod tests {
 
     /// Spec: SC-32.
     #[test]
-    fn a_token_is_read_back_as_it_was_printed() {
+    fn token_round_trips_through_text() {
         let text = "7575292331414216201:3:0/3000148";
         let token: Token = text.parse().expect("a token");
         assert_eq!((token.timeline, token.lsn), (3, Lsn(0x300_0148)));
@@ -100,7 +100,7 @@ mod tests {
 
     /// Spec: SC-30, SC-32.
     #[test]
-    fn a_token_is_reached_when_the_shutdown_checkpoint_is_replayed() {
+    fn token_is_reached_once_shutdown_checkpoint_is_replayed() {
         let token: Token = "771:3:0/3000148".parse().expect("a token");
         assert_eq!(token.is_replayed("771", 3, Lsn(0x300_01C0)), Ok(()));
         let missing = |id: &str, timeline, lsn| token.is_replayed(id, timeline, Lsn(lsn)).is_err();

@@ -125,7 +125,7 @@ mod tests {
 
     /// Spec: SC-25, EX-91, EX-94.
     #[test]
-    fn another_identity_is_a_stranger_and_silence_is_not() {
+    fn remote_is_foreign_only_if_system_identifier_differs() {
         let section = StandbyCluster { host: Some("a".into()), ..StandbyCluster::default() };
         let at = |facts: Option<&RemoteFacts>| standing(&section, facts, Some("771"));
         assert_eq!(at(None), RemoteRelation::Unknown);
@@ -141,7 +141,7 @@ mod tests {
     /// Otherwise a replica would wait indefinitely for a leader that was rewound, or would be
     /// rewound to a leader that merely lags.
     #[test]
-    fn a_leader_lacks_a_timeline_for_as_long_as_it_can_get_it() {
+    fn leader_lacks_timeline_only_while_it_can_obtain_it() {
         let section = StandbyCluster { host: Some("r".into()), ..StandbyCluster::default() };
         let writes = |timeline| RemoteFacts::of_primary("771", timeline);
         let lacks = |remote: &RemoteFacts, ours| {
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_does_not_stream_is_behind_the_remote() {
+    fn non_streaming_member_is_behind_remote() {
         let remote = RemoteFacts { timeline: 2, accepts_writes: Some(true), ..facts(true, "771") };
         let own = |state: Option<&str>, timeline| SqlFacts {
             in_recovery: true,
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_primary_or_one_on_the_remotes_timeline_is_not_behind() {
+    fn primary_or_unknown_timeline_is_not_behind_remote() {
         let remote =
             |timeline| RemoteFacts { timeline, accepts_writes: Some(true), ..facts(true, "771") };
         let own = |in_recovery| SqlFacts { in_recovery, timeline: 1, ..SqlFacts::default() };

@@ -51,7 +51,7 @@ fn may(cluster: &ClusterState, remote: Option<&RemoteFacts>) -> Result<(), Probl
 
 /// Otherwise the cluster would follow a remote that was abandoned long ago.
 #[test]
-fn the_last_section_counts_of_a_replaced_configuration_too() {
+fn last_section_applies_after_configuration_is_replaced() {
     let mut cluster = cluster();
     for value in [json!({"standby_cluster": {"host": "b"}}), json!({})] {
         let command = Command::SetConfig { value, expected: None };
@@ -63,7 +63,7 @@ fn the_last_section_counts_of_a_replaced_configuration_too() {
 
 /// Spec: SC-30, EX-95.
 #[test]
-fn an_edit_alone_does_not_promote_while_the_remote_writes() {
+fn removing_section_does_not_promote_while_remote_writes() {
     let mut cluster = cluster();
     assert!(!cluster.dynamic().leaves_standby);
     edit(&mut cluster);
@@ -82,7 +82,7 @@ fn an_edit_alone_does_not_promote_while_the_remote_writes() {
 
 /// Spec: SC-30.
 #[test]
-fn the_operator_may_overrule_and_may_set_a_term() {
+fn operator_can_force_promotion_and_require_token() {
     let mut cluster = cluster();
     let order = Order { token: None, even_if_remote_writes: true };
     assert_eq!(cluster.apply(12, Command::PromoteCluster { order }), Outcome::Done);
@@ -99,7 +99,7 @@ fn the_operator_may_overrule_and_may_set_a_term() {
 
 /// Spec: PA-45, SC-35.
 #[test]
-fn a_promotion_waits_for_the_end_of_a_pause() {
+fn promotion_waits_for_end_of_pause() {
     let mut cluster = cluster();
     let order = Order { token: None, even_if_remote_writes: true };
     assert_eq!(cluster.apply(12, Command::PromoteCluster { order }), Outcome::Done);
@@ -111,7 +111,7 @@ fn a_promotion_waits_for_the_end_of_a_pause() {
 
 /// Spec: SC-30, EX-95.
 #[test]
-fn the_log_says_first_that_nobody_is_followed() {
+fn leaving_standby_mode_is_recorded_before_promotion() {
     let mut cluster = cluster();
     let leave = |config_version| Command::LeaveStandby {
         epoch: 4,
@@ -141,7 +141,7 @@ fn the_log_says_first_that_nobody_is_followed() {
 
 /// Spec: SC-1, SC-2.
 #[test]
-fn a_section_that_comes_back_takes_the_order_back() {
+fn restoring_section_cancels_promotion_request() {
     let mut cluster = cluster();
     let order = Order { token: None, even_if_remote_writes: true };
     cluster.apply(11, Command::PromoteCluster { order });
@@ -174,7 +174,7 @@ fn a_section_that_comes_back_takes_the_order_back() {
 /// Adding the section, whether by mistake or deliberately, does not discard commits that were
 /// acknowledged here.
 #[test]
-fn what_was_acknowledged_binds_until_somebody_has_stood_down() {
+fn acknowledged_commits_bind_until_leader_is_demoted() {
     let follows = |cluster: &ClusterState| cluster.only_follows(&cluster.dynamic());
     let mut cluster = cluster();
     assert!(!follows(&cluster), "no leader has been demoted");
@@ -195,7 +195,7 @@ fn what_was_acknowledged_binds_until_somebody_has_stood_down() {
 }
 
 #[test]
-fn what_was_written_before_it_followed_bounds_no_later_choice() {
+fn wal_from_before_demotion_does_not_constrain_elections() {
     let mut cluster = cluster();
     let binds = |cluster: &ClusterState, on| {
         let last = LastLeader { epoch: 4, on, at: Lsn(900), left: None };
@@ -225,7 +225,7 @@ fn what_was_written_before_it_followed_bounds_no_later_choice() {
 
 /// The standbys that the leader named before the demotion lack its first commits. Promise P2.
 #[test]
-fn a_leader_that_has_followed_has_no_standby_at_first() {
+fn promoted_standby_leader_starts_with_empty_sync_set() {
     let copies = [("a".into(), 3), ("b".into(), 8)].into();
     let sync_standby = vec!["b".into()];
     let old = Sync { leader: "a".into(), sync_standby, copies, ..Sync::default() };
@@ -245,7 +245,7 @@ fn a_leader_that_has_followed_has_no_standby_at_first() {
 }
 
 #[test]
-fn who_was_demoted_is_promoted_with_all_that_it_had() {
+fn demoted_cluster_is_promoted_only_with_all_its_wal() {
     let demoted = |timeline, lsn| {
         let mut cluster = cluster();
         let shutdown = Status { optime: Lsn(lsn), timeline };
@@ -266,7 +266,7 @@ fn who_was_demoted_is_promoted_with_all_that_it_had() {
 
 /// Spec: SC-32.
 #[test]
-fn a_demotion_leaves_a_token() {
+fn demotion_records_handover_token() {
     let mut cluster = cluster();
     let shutdown = Status { optime: Lsn(0x300_0148), timeline: 3 };
     assert_eq!(cluster.apply(12, Command::Demoted { epoch: 4, shutdown }), Outcome::Done);
@@ -276,7 +276,7 @@ fn a_demotion_leaves_a_token() {
 
 /// A failed leader may have started one of the timelines that were reserved in the meantime.
 #[test]
-fn a_demotion_gives_up_every_timeline_that_was_reserved_before() {
+fn demotion_abandons_all_previously_reserved_timelines() {
     let demoted = |timeline| {
         let mut cluster = ClusterState { timeline, ..cluster() };
         let shutdown = Status { optime: Lsn(100), timeline: 3 };

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_difference_is_the_patch_that_makes_it() {
+    fn merging_difference_yields_new_value() {
         let before =
             json!({"ttl": 30, "pause": true, "postgresql": {"a": 1, "b": [1], "c": {"d": 1}}});
         let after =
@@ -63,7 +63,7 @@ mod tests {
 
     /// A null under `slots` defines a physical slot.
     #[test]
-    fn a_new_section_is_stored_as_it_is_written() {
+    fn new_section_is_stored_with_its_nulls() {
         let merged = |mut into: Value, patch: Value| {
             merge(&mut into, &patch);
             into

@@ -20,7 +20,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_same_states_have_the_same_digest() {
+    fn digest_is_equal_only_for_equal_states() {
         let of = |epoch| ClusterState { epoch, ..ClusterState::default() }.digest();
         assert_eq!((of(1), of(1).len()), (of(1), 2 * BYTES));
         assert_ne!(of(1), of(2));

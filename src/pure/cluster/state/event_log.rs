@@ -86,7 +86,7 @@ mod tests {
 
     /// Spec: CON-5, SEC-36.
     #[test]
-    fn members_that_come_and_go_are_dated_by_one_entry() {
+    fn membership_events_are_dated_by_one_entry() {
         let mut state = ClusterState::default();
         state.admit_member(1, known("a"));
         state.admit_member(2, known("b"));
@@ -113,7 +113,7 @@ mod tests {
     /// back until the first key is published.
     /// Spec: SEC-36, CON-21, CON-22.
     #[test]
-    fn nothing_is_noted_while_a_member_could_not_read_it() {
+    fn no_event_is_recorded_until_all_members_can_read_it() {
         let members = [(1, member("a", "0.2.0")), (2, member("b", "0.1.0"))].into();
         let mut state = ClusterState { members, ..ClusterState::default() };
         assert!(state.check_known(&noted("a", "x")).is_err());
@@ -132,7 +132,7 @@ mod tests {
 
     /// Spec: SEC-36, SEC-9.
     #[test]
-    fn a_member_notes_only_what_it_was_asked_itself() {
+    fn member_records_only_requests_it_received() {
         let members = [(1, known("a")), (2, known("b"))].into();
         let mut state = ClusterState { members, ..ClusterState::default() };
         assert!(matches!(state.apply_of(2, 4, noted("a", "x")), Outcome::Refused(_)));

@@ -201,7 +201,7 @@ mod tests {
 
     /// Spec: CON-21, CON-22.
     #[test]
-    fn a_command_waits_until_every_member_can_read_it() {
+    fn command_is_rejected_until_every_member_can_read_it() {
         let member = |name: &str, version: &str| Member {
             name: name.into(),
             version: version.into(),
@@ -220,7 +220,7 @@ mod tests {
     /// on, older versions are not admitted.
     /// Spec: CON-21, SEC-17.
     #[test]
-    fn keys_wait_for_the_last_member_and_then_keep_older_versions_out() {
+    fn keys_require_full_upgrade_and_then_exclude_old_versions() {
         let member =
             |version: &str, key| Member { version: version.into(), key, ..Member::default() };
         let key = Some(crate::cluster::membership::node_key::NodeKey([7; 32]));
@@ -248,7 +248,7 @@ mod tests {
 
     /// Each case sets a field that earlier versions do not know.
     #[test]
-    fn a_state_with_anything_new_in_it_keeps_older_versions_out() {
+    fn state_with_any_new_field_excludes_old_versions() {
         let member = |version: &str| Member { version: version.into(), ..Member::default() };
         let is_open = |bend: &dyn Fn(&mut ClusterState)| {
             let mut state = ClusterState::default();

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_configuration_that_fits_into_no_snapshot_is_refused() {
+    fn configuration_too_large_for_snapshot_is_rejected() {
         let half = "x".repeat(CONFIG_BYTES_MAX / 2);
         let patch = |key: &str| Command::PatchConfig { patch: json!({key: &half}) };
         let set = |value| Command::SetConfig { value, expected: None };
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn members_join_while_there_is_room() {
+    fn members_can_join_up_to_size_limit() {
         let member = |bytes| Member { name: "x".repeat(bytes), ..Member::default() };
         let members = [(1, member(MEMBERS_BYTES_MAX / 2))].into();
         let state = ClusterState { members, ..ClusterState::default() };
@@ -134,7 +134,7 @@ mod tests {
     /// its maximum size. One case is deliberately omitted: a very large synchronous set, which the
     /// verdict of each member outside the set lists in full.
     #[test]
-    fn the_fullest_state_fits_into_one_message() {
+    fn largest_state_fits_in_one_message() {
         let text = |bytes: usize| "x".repeat(bytes);
         let row = HistoryRow {
             timeline: u32::MAX,

@@ -4,7 +4,7 @@ use serde_json::json;
 use super::*;
 
 #[test]
-fn a_renewal_carries_the_shorter_ttl() {
+fn renewal_carries_lower_ttl() {
     let counted =
         |lowest_ms| Lease { lowest_ms, ..Lease::new(1, 4, 6_000, Purpose::Lead) }.counted_ms();
     assert_eq!([counted(None), counted(Some(2_000)), counted(Some(9_000))], [6_000, 2_000, 6_000]);
@@ -12,7 +12,7 @@ fn a_renewal_carries_the_shorter_ttl() {
 
 /// Without a limit, a chain of unused grants would grow indefinitely.
 #[test]
-fn of_many_grants_in_vain_only_the_last_are_remembered() {
+fn chain_of_unused_grants_is_bounded() {
     let mut sync = Sync::default();
     let mut lengths = Vec::new();
     for grant in 0..10 {
@@ -24,7 +24,7 @@ fn of_many_grants_in_vain_only_the_last_are_remembered() {
 }
 
 #[test]
-fn the_key_initialize_is_empty_while_a_node_creates_the_cluster() {
+fn initialize_key_is_empty_during_cluster_creation() {
     let done = || Initialize::Done { system_identifier: String::from("7") };
     let shown = |initialize, purpose: Option<Purpose>| {
         let members = [(1, Member { name: "a".into(), ..Member::default() })].into();
@@ -38,7 +38,7 @@ fn the_key_initialize_is_empty_while_a_node_creates_the_cluster() {
 }
 
 #[test]
-fn an_order_that_does_not_count_says_why() {
+fn inactive_request_reports_reason() {
     let why = |scheduled_at: Option<&str>, in_force, name: &str| {
         let scheduled_at = scheduled_at.map(str::to_owned);
         let request = FailoverRequest { candidate: Some("b".into()), scheduled_at, leader: None };
@@ -55,7 +55,7 @@ fn an_order_that_does_not_count_says_why() {
 /// The key is registered separately, and leaving is requested explicitly. Every other field is
 /// proposed whenever it changes.
 #[test]
-fn a_member_is_described_by_all_but_its_key_and_its_leaving() {
+fn member_description_ignores_key_and_left() {
     let member = || Member { name: "a".into(), ..Member::default() };
     let alike = |other: Member| member().is_described_like(&other);
     let key = Some(NodeKey([7; 32]));
@@ -71,7 +71,7 @@ fn a_member_is_described_by_all_but_its_key_and_its_leaving() {
 
 /// Members that run earlier versions stop at an unknown JSON key.
 #[test]
-fn what_was_never_set_is_not_written_down() {
+fn unset_fields_are_not_serialized() {
     let written =
         |state: &ClusterState| serde_json::to_value(state).expect("the state is serializable");
     let before = written(&ClusterState::default());

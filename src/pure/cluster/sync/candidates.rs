@@ -100,7 +100,7 @@ mod tests {
 
     /// Spec: QC-1, QC-6.
     #[test]
-    fn only_who_runs_streams_and_stays_is_synchronous() {
+    fn sync_standby_must_be_running_streaming_and_staying() {
         let streams = |state: &str| Walsender {
             application_name: String::from("B"),
             state: state.to_owned(),
@@ -131,7 +131,7 @@ mod tests {
     /// Either server could acknowledge a commit, so the member could become the leader without it.
     /// Promise P2. Source: patroni/patroni#3548, canonical/postgresql-operator#1665.
     #[test]
-    fn a_member_with_a_namesake_in_another_cluster_is_not_synchronous() {
+    fn member_sharing_name_with_foreign_standby_is_not_sync() {
         let streams = |name: &str, address: &str, state: &str| Walsender {
             application_name: name.to_owned(),
             client_addr: Some(address.to_owned()),
@@ -160,7 +160,7 @@ mod tests {
     /// A clone of the member's host may have taken over its slot and be acknowledging commits in
     /// its place.
     #[test]
-    fn a_member_that_says_that_it_does_not_stream_comes_after_all_others() {
+    fn member_reporting_no_streaming_is_last_resort() {
         let streams = |name: &str| Walsender {
             application_name: name.to_owned(),
             state: String::from("streaming"),
@@ -190,7 +190,7 @@ mod tests {
 
     /// Spec: QC-2, QC-3, QC-4.
     #[test]
-    fn who_cascades_or_does_not_answer_commits_is_not_synchronous() {
+    fn cascading_or_lagging_standby_is_not_sync() {
         let streams = |name: &str, flushed: u64, replayed: u64| Walsender {
             application_name: name.to_owned(),
             state: String::from("streaming"),
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_limit_a_standby_may_lag() {
+    fn standby_may_lag_without_configured_limit() {
         let b = Walsender {
             application_name: String::from("b"),
             state: String::from("streaming"),

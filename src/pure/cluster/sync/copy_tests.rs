@@ -6,7 +6,7 @@ use crate::postgres::wal::lsn::Lsn;
 /// The leader's `pg_stat_replication` row contains only a name. Only the member knows which data it
 /// runs on.
 #[test]
-fn data_of_another_cluster_and_a_copy_without_a_number_are_never_counted_on() {
+fn foreign_data_or_missing_copy_id_is_never_added_to_set() {
     let foreign = DataDirectory::Present {
         system_identifier: String::from("666"),
         timeline: 0,
@@ -24,7 +24,7 @@ fn data_of_another_cluster_and_a_copy_without_a_number_are_never_counted_on() {
 
 /// The leader's row for `b` may belong to a connection of the previous copy that is not closed yet.
 #[test]
-fn a_copy_that_was_made_anew_begins_again() {
+fn rebuilt_standby_must_qualify_again() {
     let (on, now) = (SynchronousMode::On, leading("b"));
     let anew = Facts { copy: 8, ..member("b", SqlFacts::default()) };
     let found = step_with(&with_standbys(&["b"]), on, &now, &anew);
@@ -37,7 +37,7 @@ fn a_copy_that_was_made_anew_begins_again() {
 
 /// Commits still wait for the standby, because it may soon have a copy ID.
 #[test]
-fn a_copy_without_a_number_is_waited_for_and_not_counted_on() {
+fn standby_without_copy_id_is_awaited_but_not_in_set() {
     let b = Facts { copy: 0, ..member("b", SqlFacts::default()) };
     let found = step_with(&with_standbys(&[]), SynchronousMode::On, &leading(""), &b);
     assert_eq!(found, Some(SyncStep::Apply(String::from("b"))));
@@ -46,7 +46,7 @@ fn a_copy_without_a_number_is_waited_for_and_not_counted_on() {
 /// The leader gets a copy ID at its next promotion. A recorded ID of 0 would then look like a
 /// different copy.
 #[test]
-fn a_leader_without_a_number_is_named_without_one() {
+fn leader_without_copy_id_is_recorded_without_one() {
     let cluster = ClusterState { sync: None, ..with_standbys(&[]) };
     let (sql, on) = (leading(""), dynamic(SynchronousMode::On));
     let a = Facts { copy: 0, ..member(LEADER, sql.clone()) };

@@ -103,7 +103,7 @@ mod tests {
 
     /// Spec: QC-14, QC-20, QC-22.
     #[test]
-    fn a_new_leader_without_a_standby_waits_for_the_former_one() {
+    fn new_leader_without_standby_waits_for_former_leader() {
         let (cluster, b) = (taken_over(serde_json::json!({})), member("b", SqlFacts::default()));
         for (mode, names, placeholder) in [
             (SynchronousMode::On, "b", STRICT_PLACEHOLDER.to_owned()),
@@ -137,7 +137,7 @@ mod tests {
     /// The leader was partitioned before it named its standbys. The former leader lacks the commits
     /// acknowledged on timeline 1, and could otherwise lead without them. Promise P2.
     #[test]
-    fn a_leader_that_is_granted_the_lease_again_stays_alone() {
+    fn regranted_leader_does_not_add_former_leader() {
         let mut cluster = taken_over(serde_json::json!({}));
         let b = member("b", SqlFacts::default());
         cluster.sync.iter_mut().for_each(|sync| sync.timeline = 1);
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_not_what_led_or_shall_not_be_synchronous_is_not_waited_for() {
+    fn unsuitable_former_leader_is_not_awaited() {
         let waits = |cluster: &ClusterState, b: &Facts| {
             let found = step(cluster, SynchronousMode::On, STRICT_PLACEHOLDER, false, b);
             found == Some(SyncStep::Apply("b".into()))

@@ -182,7 +182,7 @@ mod tests {
 
     /// Spec: QC-31.
     #[test]
-    fn a_promise_covers_only_settings_under_which_enough_of_its_members_confirm() {
+    fn guarantee_covers_setting_only_with_enough_acknowledgers() {
         assert!(
             promise("ab", 1).covers(&waits(1, "ab")) && !promise("ab", 0).covers(&waits(1, "ab"))
         );
@@ -200,7 +200,7 @@ mod tests {
 
     /// Spec: QC-33, QC-55, QC-34.
     #[test]
-    fn before_another_setting_the_promise_is_weakened_as_far_as_it_needs() {
+    fn guarantee_is_weakened_minimally_before_setting_changes() {
         assert_eq!(promise("ab", 1).weakened(&waits(1, "abc")), promise("abc", 2));
         assert_eq!(promise("ab", 0).weakened(&waits(1, "ab")), promise("ab", 1));
         assert_eq!(promise("a", 0).weakened(&waits(1, "ab")), promise("ab", 1));

@@ -8,7 +8,7 @@ use crate::cluster::facts::sql::Walsender;
 /// After the setting is cleared manually, no standby acknowledges commits.
 /// Spec: QC-35.
 #[test]
-fn with_a_quorum_no_standby_counts_once_no_commit_waits() {
+fn quorum_set_is_emptied_when_commits_stop_waiting() {
     let quorum = SynchronousMode::Quorum;
     let (known, none) = (with_standbys(&["b"]), with_standbys(&[]));
     assert_eq!(step(&known, quorum, &leading("ANY 1 (b)")), None);
@@ -20,7 +20,7 @@ fn with_a_quorum_no_standby_counts_once_no_commit_waits() {
 
 /// Spec: QC-32.
 #[test]
-fn who_may_not_lead_confirms_only_where_there_are_too_few_others() {
+fn nofailover_member_is_used_only_if_others_are_too_few() {
     let streams = |name: &str| Walsender {
         application_name: name.to_owned(),
         state: String::from("streaming"),
@@ -82,7 +82,7 @@ fn with_quorum(names: &[&str], quorum: u32) -> ClusterState {
 
 /// As soon as one acknowledgment is enough, either standby may lack a commit. Promise P2.
 #[test]
-fn the_log_counts_on_fewer_before_commits_wait_for_fewer() {
+fn guarantee_is_weakened_before_commits_wait_for_fewer() {
     let (mode, sql) = (SynchronousMode::Quorum, two_stream("ANY 2 (b,c)", "quorum", &["b", "c"]));
     let step = |quorum| step_of_two(&with_quorum(&["b", "c"], quorum), mode, 1, &sql);
     assert_eq!(step(0), Some(SyncStep::Publish(with_quorum(&["b", "c"], 1).sync)));
@@ -91,7 +91,7 @@ fn the_log_counts_on_fewer_before_commits_wait_for_fewer() {
 
 /// Either of the two standbys can acknowledge a commit, so each one may lack commits.
 #[test]
-fn a_quorum_counts_once_enough_standbys_have_all_from_before() {
+fn quorum_is_published_once_enough_standbys_caught_up() {
     let (mode, any) = (SynchronousMode::Quorum, "ANY 1 (b,c)");
     let found = |sql: &SqlFacts| step_of_two(&with_standbys(&[]), mode, 1, sql);
     let counted = Some(SyncStep::Publish(with_quorum(&["b", "c"], 1).sync));
@@ -119,7 +119,7 @@ fn a_quorum_counts_once_enough_standbys_have_all_from_before() {
 /// The set allows one standby to lack commits. This remains true until commits wait for a single
 /// standby.
 #[test]
-fn from_a_quorum_to_a_list_one_setting_follows_the_other() {
+fn switch_from_quorum_changes_setting_before_set() {
     let (on, any) = (SynchronousMode::On, two_stream("ANY 1 (b,c)", "quorum", &["b", "c"]));
     let known = with_quorum(&["b", "c"], 1);
     assert_eq!(step_of_two(&known, on, 1, &any), Some(SyncStep::Apply("b".into())));
@@ -140,13 +140,13 @@ fn step_without_both(strict: bool) -> Option<SyncStep> {
 }
 
 #[test]
-fn without_its_standbys_only_a_strict_quorum_is_waited_for() {
+fn absent_quorum_is_awaited_only_in_strict_mode() {
     assert_eq!(step_without_both(true), None, "commits wait until a standby returns");
     assert_eq!(step_without_both(false), published(&[]), "commits then stop waiting");
 }
 
 #[test]
-fn with_a_quorum_only_the_copies_of_this_leader_count() {
+fn quorum_set_requires_matching_copy_ids() {
     let mode = SynchronousMode::Quorum;
     let (known, none) = (with_standbys(&["b"]), with_standbys(&[]));
     let b = member("b", SqlFacts::default());

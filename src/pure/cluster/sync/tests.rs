@@ -84,7 +84,7 @@ pub(super) fn published(names: &[&str]) -> Option<SyncStep> {
 /// If the next grant did not reduce the set to the leader either, the leader could never lead
 /// again.
 #[test]
-fn a_leaders_standbys_count_until_the_next_grant() {
+fn leaders_standbys_stay_in_set_until_next_grant() {
     let counts = |leader: &str, names: &[&str], revoked: Vec<NodeKey>| {
         counts_on_standbys_of(leader, &ClusterState { revoked, ..with_standbys(names) })
     };
@@ -95,7 +95,7 @@ fn a_leaders_standbys_count_until_the_next_grant() {
 
 /// Spec: QC-11, QC-12.
 #[test]
-fn waits_first_and_counts_on_it_afterwards() {
+fn standby_is_awaited_before_it_is_added_to_set() {
     let apply = Some(SyncStep::Apply(String::from("b")));
     assert_eq!(step(&with_standbys(&[]), SynchronousMode::On, &leading("")), apply);
     let now = leading("b");
@@ -107,7 +107,7 @@ fn waits_first_and_counts_on_it_afterwards() {
 /// member.
 /// Spec: CON-6, SEC-16.
 #[test]
-fn a_standby_that_is_to_go_although_it_answers_leaves_the_set() {
+fn reachable_standby_being_removed_leaves_set() {
     let b = Facts { raft_id: 2, ..member("b", SqlFacts::default()) };
     for strict in [false, true] {
         for (mode, names) in [(SynchronousMode::On, "b"), (SynchronousMode::Quorum, "ANY 1 (b)")] {
@@ -126,7 +126,7 @@ fn a_standby_that_is_to_go_although_it_answers_leaves_the_set() {
 /// The leader's facts contain the LSN from which commits wait. Earlier facts do not cover `b`.
 /// Promise P2.
 #[test]
-fn no_standby_is_counted_on_before_the_leaders_facts_say_that_it_waits() {
+fn standby_is_added_only_after_leader_reports_setting() {
     let (now, b) = (leading("b"), member("b", SqlFacts::default()));
     let found = |told: &str| {
         let a = member(LEADER, leading(told));
@@ -137,7 +137,7 @@ fn no_standby_is_counted_on_before_the_leaders_facts_say_that_it_waits() {
 }
 
 #[test]
-fn a_standby_is_counted_on_by_its_own_word_too() {
+fn standby_is_added_only_if_its_facts_agree() {
     let now = SqlFacts { waits_since: Lsn(50), timeline: 2, ..leading("b") };
     let now = SqlFacts {
         replication: now
@@ -166,7 +166,7 @@ fn a_standby_is_counted_on_by_its_own_word_too() {
 /// while the member follows the archive. The member could then lead without the latest commits.
 /// Promise P2.
 #[test]
-fn who_streams_by_the_leaders_word_alone_is_waited_for_and_not_counted_on() {
+fn standby_not_reporting_streaming_is_awaited_but_not_in_set() {
     let says = |state: &str| {
         let replication_state = Some(state.to_owned());
         let sql = SqlFacts { in_recovery: true, replication_state, ..SqlFacts::default() };
@@ -187,7 +187,7 @@ fn who_streams_by_the_leaders_word_alone_is_waited_for_and_not_counted_on() {
 /// The standby must have flushed exactly up to the LSN at which commits began to wait for it. One
 /// byte less is not enough.
 #[test]
-fn a_standby_is_counted_on_from_the_last_byte_on() {
+fn standby_is_added_exactly_at_wait_lsn() {
     let is_counted_on = |flushed| {
         let mut now = SqlFacts { waits_since: Lsn(50), ..leading("b") };
         now.replication[0].flush_lsn = Lsn(flushed);
@@ -199,7 +199,7 @@ fn a_standby_is_counted_on_from_the_last_byte_on() {
 
 /// Spec: QC-5, TG-6.
 #[test]
-fn the_higher_sync_priority_replaces_the_lower_one() {
+fn higher_sync_priority_replaces_lower() {
     let streams = |name: &str, sync_state: &str| Walsender {
         application_name: name.to_owned(),
         state: String::from("streaming"),
@@ -224,7 +224,7 @@ fn the_higher_sync_priority_replaces_the_lower_one() {
 }
 
 #[test]
-fn whoever_is_not_waited_for_is_not_counted_on() {
+fn standby_not_awaited_is_removed_from_set() {
     for names in ["", "1 (b,c)", STRICT_PLACEHOLDER] {
         let found = step(&with_standbys(&["b"]), SynchronousMode::On, &leading(names));
         assert_eq!(found, published(&[]), "{names}");
@@ -233,7 +233,7 @@ fn whoever_is_not_waited_for_is_not_counted_on() {
 
 /// Spec: QC-20, QC-21.
 #[test]
-fn in_strict_mode_the_last_standby_is_waited_for_while_it_is_away() {
+fn strict_mode_waits_for_disconnected_last_standby() {
     let away = SqlFacts { replication: Vec::new(), ..leading("b") };
     let (a, b) = (member(LEADER, away.clone()), member("b", SqlFacts::default()));
     let found = |cluster: &ClusterState, strict, b: &Facts| {
@@ -252,7 +252,7 @@ fn in_strict_mode_the_last_standby_is_waited_for_while_it_is_away() {
 /// The standby's host was cloned while it was disconnected, and the clone acknowledges commits in
 /// its place. The standby could lead without these commits. Promise P2.
 #[test]
-fn in_strict_mode_a_standby_with_a_double_is_counted_on_no_longer() {
+fn strict_mode_removes_impersonated_standby_from_set() {
     for (mode, names) in [(SynchronousMode::On, "b"), (SynchronousMode::Quorum, "ANY 1 (b)")] {
         let dynamic = Dynamic { synchronous_mode_strict: true, ..dynamic(mode) };
         let mut sql = leading(names);
@@ -271,7 +271,7 @@ fn in_strict_mode_a_standby_with_a_double_is_counted_on_no_longer() {
 }
 
 #[test]
-fn switched_off_the_log_goes_first_and_the_operators_names_stay() {
+fn disabling_clears_set_first_and_keeps_operator_setting() {
     let off = SynchronousMode::Off;
     let ours = SqlFacts { names_are_ours: true, ..leading("b") };
     let gone = Some(SyncStep::Publish(None));
@@ -284,7 +284,7 @@ fn switched_off_the_log_goes_first_and_the_operators_names_stay() {
 /// A standby is removed from the replicated set first, and from the leader's setting afterwards.
 /// Spec: QC-6.
 #[test]
-fn commits_wait_until_neither_log_nor_leader_names_a_standby() {
+fn commits_wait_until_standby_leaves_set_and_setting() {
     let a = Member { name: LEADER.into(), ..Member::default() };
     let waits = |names: &[&str], setting: &str| {
         let members = [(1, a.clone())].into();
@@ -299,7 +299,7 @@ fn commits_wait_until_neither_log_nor_leader_names_a_standby() {
 }
 
 #[test]
-fn the_set_of_another_leader_or_of_none_is_replaced_first() {
+fn missing_or_other_leaders_set_is_replaced_first() {
     let on = SynchronousMode::On;
     let mut cluster = with_standbys(&["b"]);
     cluster.sync.iter_mut().for_each(|sync| sync.leader = "x".into());
@@ -310,7 +310,7 @@ fn the_set_of_another_leader_or_of_none_is_replaced_first() {
 }
 
 #[test]
-fn commits_wait_in_vain_only_for_standbys_that_are_not_there() {
+fn waiting_for_absent_standbys_is_detected() {
     let waits = |names: &str| (waits_in_vain(&leading(names)), waits_for_nobody(names));
     assert_eq!(["b", "B", "2 (b,c)"].map(waits), [(false, false); 3]);
     assert_eq!(["", "c"].map(waits), [(false, true), (true, false)]);
@@ -321,7 +321,7 @@ fn commits_wait_in_vain_only_for_standbys_that_are_not_there() {
 /// no new timeline. Back in recovery, it would appear never to have led, and `b` could lead without
 /// the commits that only the leader has. Promise P2.
 #[test]
-fn a_leader_that_leads_on_where_it_was_is_named_before_it_waits_for_fewer() {
+fn leader_on_old_timeline_publishes_set_before_relaxing() {
     let own = with_standbys(&["b"]).sync.expect("a synchronous set exists");
     let sync = Some(own.granted(LEADER.into(), Some(copy_of(LEADER)), 5));
     let cluster = ClusterState { sync, ..with_standbys(&[]) };

@@ -59,7 +59,7 @@ mod tests {
     /// Otherwise, until the standby reported, commits would wait for another standby or for none,
     /// and the set would be empty. If the leader failed then, no member could lead.
     #[test]
-    fn a_standby_that_is_not_heard_yet_stays_synchronous() {
+    fn standby_that_has_not_reported_stays_synchronous() {
         let b = Member { name: "b".into(), ..Member::default() };
         let cluster = ClusterState { members: [(2, b)].into(), ..with_standbys(&["b"]) };
         for (mode, names) in [(SynchronousMode::On, "b"), (SynchronousMode::Quorum, "ANY 1 (b)")] {

@@ -83,7 +83,7 @@ mod tests {
 
     /// Spec: SEC-33.
     #[test]
-    fn a_node_that_refuses_commands_takes_all_else() {
+    fn refusing_commands_keeps_all_other_settings() {
         let slot = |plugin: &str| json!({"type": "logical", "database": "db", "plugin": plugin});
         let config = json!({"ttl": 20, "slots": {"a": slot("/x"), "b": slot("x")}, "postgresql": {
             "parameters": {"work_mem": "4MB", "Archive_Command": "x", "shared_preload_libraries": "x",

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn local_wins_except_for_what_must_be_equal_everywhere() {
+    fn local_parameters_win_except_cluster_wide_ones() {
         let local = map(json!({"Work_Mem": "2MB", "max_connections": 7, "MAX_WAL_SENDERS": 1}));
         let all = map(json!({"work_mem": "1MB", "max_connections": 200, "a.b": 1}));
         let expected = map(json!({"max_connections": 200, "a.b": 1, "Work_Mem": "2MB"}));
@@ -110,7 +110,7 @@ mod tests {
 
     /// Confusing two adjacent keys could remove data.
     #[test]
-    fn each_key_of_a_node_lies_over_the_same_of_all() {
+    fn each_local_key_overrides_same_dynamic_key() {
         let file = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nraft: {data_dir: /d, self_addr: 'h:2'}\n\
             postgresql: {listen: 'h:3', data_dir: /p, authentication: {superuser: {username: a}, \
             replication: {username: b}}, pre_promote: own, pg_ctl_timeout: 7, use_slots: true, \
@@ -137,7 +137,7 @@ mod tests {
 
     /// Otherwise `bootstrap.pg_hba` would be ignored and no standby could connect.
     #[test]
-    fn a_name_of_the_file_that_is_written_anyway_changes_nothing() {
+    fn hba_file_naming_default_file_is_ignored() {
         let left = |place: &str, hba_file: &str| {
             let file = format!(
                 "scope: s\nname: n\nrestapi: {{listen: 'h:1'}}\nraft: {{data_dir: /d, self_addr: 'h:2'}}\n\
@@ -161,7 +161,7 @@ mod tests {
 
     /// Otherwise PostgreSQL would look for the file in the root directory and fail to start.
     #[test]
-    fn a_relative_name_of_a_file_begins_at_the_configuration() {
+    fn relative_file_path_is_resolved_against_config_dir() {
         let file = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nraft: {data_dir: /d, self_addr: 'h:2'}\n\
             postgresql: {listen: 'h:3', data_dir: /p, config_dir: /etc/pg, authentication: {superuser: \
             {username: a}, replication: {username: b}}, parameters: {hba_file: own.conf, ident_file: pg_ident.conf}}\n";
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn callbacks_merge_one_by_one() {
+    fn callbacks_are_merged_individually() {
         let local = Callbacks { on_start: Some("a".into()), ..Callbacks::default() };
         let all = Callbacks {
             on_start: Some("b".into()),

@@ -73,7 +73,7 @@ mod tests {
 
     /// Spec: SL-49.
     #[test]
-    fn a_rule_that_covers_no_slot_is_told() {
+    fn rule_that_cannot_match_causes_warning() {
         let told = |rule: Value| {
             let read = Dynamic::from_value(Some(&json!({"ignore_slots": [rule]})));
             assert_eq!(read.ignored_slots.is_empty(), !read.warnings.is_empty(), "{read:?}");

@@ -193,7 +193,7 @@ mod tests {
 
     /// Spec: PR-12.
     #[test]
-    fn primary_stop_timeout_counts_where_a_standby_has_everything() {
+    fn primary_stop_timeout_applies_only_to_sync_primary() {
         let limit = |mode: &str, writes, hands_over| {
             let config = json!({"synchronous_mode": mode, "primary_stop_timeout": 120});
             Dynamic::from_value(Some(&config)).fast_stop_ms(writes, hands_over)

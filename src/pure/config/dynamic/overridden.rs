@@ -31,7 +31,7 @@ mod tests {
 
     /// Source: patroni/patroni#2251, #2410, sorintlab/stolon#189.
     #[test]
-    fn parameters_that_another_place_sets_are_named() {
+    fn overridden_parameters_are_reported_with_source() {
         let file = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nraft: {data_dir: /d, self_addr: 'h:2'}\n\
             postgresql: {listen: 'h:3', data_dir: /p, authentication: {superuser: {username: a}, \
             replication: {username: b}}, parameters: {Shared_Buffers: 8GB, work_mem: 1MB, jit: 'on'}}\n";

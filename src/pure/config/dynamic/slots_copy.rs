@@ -31,7 +31,7 @@ mod tests {
 
     /// Spec: SL-46.
     #[test]
-    fn replicas_restart_for_their_slots_unless_they_are_to_wait() {
+    fn slots_copy_defaults_to_restart() {
         let restarts = |word: Value| {
             let read = Dynamic::from_value(Some(&json!({ "slots_copy": word })));
             (read.restarts_for_slots, read.warnings.len())

@@ -8,7 +8,7 @@ fn times(value: Value) -> (u64, u64, u64, usize) {
 }
 
 #[test]
-fn nothing_written_means_the_defaults_without_a_word() {
+fn empty_configuration_yields_defaults_without_warnings() {
     let dynamic = Dynamic::default();
     assert_eq!(
         (dynamic.ttl_ms, dynamic.loop_wait_ms, dynamic.retry_timeout_ms),
@@ -22,7 +22,7 @@ fn nothing_written_means_the_defaults_without_a_word() {
 }
 
 #[test]
-fn patronis_own_times_and_the_fast_ones_are_taken_as_they_are() {
+fn patroni_default_and_fast_timings_are_unchanged() {
     let patroni = json!({"ttl": 30, "loop_wait": 10, "retry_timeout": 10});
     assert_eq!(times(patroni), (30_000, 10_000, 10_000, 0));
     let fast = json!({"ttl": 2, "loop_wait": 1, "retry_timeout": 1});
@@ -30,7 +30,7 @@ fn patronis_own_times_and_the_fast_ones_are_taken_as_they_are() {
 }
 
 #[test]
-fn what_does_not_fit_gives_way_with_a_sentence() {
+fn timings_that_do_not_fit_are_adjusted_with_warning() {
     assert_eq!(
         times(json!({"ttl": 20, "loop_wait": 20, "retry_timeout": 6})),
         (20_000, 8000, 6000, 1)
@@ -43,13 +43,13 @@ fn what_does_not_fit_gives_way_with_a_sentence() {
 
 /// Source: patroni/patroni#1147.
 #[test]
-fn parameters_above_their_section_are_sent_there() {
+fn top_level_parameters_warning_points_to_postgresql() {
     let told = Dynamic::from_value(Some(&json!({"parameters": {"max_connections": 9}}))).warnings;
     assert!(told.len() == 1 && told[0].ends_with("put it below `postgresql`"), "{told:?}");
 }
 
 #[test]
-fn of_two_spellings_of_a_parameter_the_last_one_counts() {
+fn last_spelling_of_parameter_wins() {
     let parameters = json!({"TimeZone": "UTC", "jit": "on", "timezone": "CET"});
     let read = Dynamic::from_value(Some(&json!({"postgresql": {"parameters": parameters}})));
     let left = json!({"jit": "on", "timezone": "CET"});
@@ -60,7 +60,7 @@ fn of_two_spellings_of_a_parameter_the_last_one_counts() {
 
 /// Spec: CON-13.
 #[test]
-fn an_even_number_of_voters_is_warned_of() {
+fn even_number_of_voters_causes_warning() {
     let read = |value: Value| {
         let dynamic = Dynamic::from_value(Some(&json!({"voters_max": value})));
         (dynamic.voters_max, dynamic.warnings.len())
@@ -84,7 +84,7 @@ fn synchronous_mode_is_boolean_like_or_quorum() {
 
 /// A mix-up would show only when the setting is needed, for example during a failover a year later.
 #[test]
-fn each_key_sets_the_field_of_its_name_alone() {
+fn each_key_sets_only_its_matching_field() {
     let read = |config: Value| {
         let read = Dynamic::from_value(Some(&config));
         serde_json::to_value(read).expect("the configuration is serializable")
@@ -108,7 +108,7 @@ fn each_key_sets_the_field_of_its_name_alone() {
 }
 
 #[test]
-fn older_names_count_too() {
+fn legacy_key_names_are_accepted() {
     let old = json!({"master_start_timeout": "2min", "master_stop_timeout": 7});
     let dynamic = Dynamic::from_value(Some(&old));
     let times = (dynamic.primary_start_timeout_ms, dynamic.primary_stop_timeout_ms);
@@ -116,7 +116,7 @@ fn older_names_count_too() {
 }
 
 #[test]
-fn a_standby_cluster_needs_a_source() {
+fn standby_cluster_requires_wal_source() {
     let read = |v: Value| Dynamic::from_value(Some(&json!({"standby_cluster": v}))).standby_cluster;
     assert_eq!(read(json!({"primary_slot_name": "x"})), None);
     assert_eq!(read(json!({"host": ""})), None);
@@ -133,7 +133,7 @@ fn a_standby_cluster_needs_a_source() {
 /// An out-of-range port must not silently become 5432, and a huge count must not become one
 /// standby.
 #[test]
-fn a_number_that_is_too_large_is_told_or_means_all() {
+fn too_large_number_is_reported_or_saturates() {
     let read = |value: Value| Dynamic::from_value(Some(&value));
     let remote = read(json!({"standby_cluster": {"host": "a", "port": 70_000}}));
     let told = "standby_cluster.port: must be at most 65535, but is 70000; its default is used";
@@ -146,7 +146,7 @@ fn a_number_that_is_too_large_is_told_or_means_all() {
 
 /// Spec: SC-8, SL-8, SL-10.
 #[test]
-fn permanent_slots_know_their_kind_of_cluster() {
+fn permanent_slots_record_cluster_type() {
     let read = |v: Value| Dynamic::from_value(Some(&v));
     let all = json!({"slots": {"a": {"type": "physical", "cluster_type": "standby"},
             "b-x": null, "c": {"type": "logical", "database": "d", "plugin": "p"},
@@ -165,7 +165,7 @@ fn permanent_slots_know_their_kind_of_cluster() {
 
 /// Only the copy of a logical slot can be unready.
 #[test]
-fn keep_unready_counts_for_logical_slots_alone() {
+fn keep_unready_applies_only_to_logical_slots() {
     let logical = json!({"type": "logical", "database": "d", "plugin": "p", "keep_unready": true});
     let physical = json!({"type": "physical", "keep_unready": true});
     let read = Dynamic::from_value(Some(&json!({"slots": {"cdc": logical, "spare": physical}})));
@@ -179,7 +179,7 @@ fn keep_unready_counts_for_logical_slots_alone() {
 /// slots that are in use.
 /// Spec: SL-8.
 #[test]
-fn of_several_names_of_permanent_slots_patronis_first_counts() {
+fn permanent_slot_aliases_follow_patroni_precedence() {
     let both = json!({"slots": {"new": null}, "permanent_replication_slots": {"old": null}});
     let read = Dynamic::from_value(Some(&both));
     let names: Vec<_> = read.permanent_slots.iter().map(|slot| slot.name.as_str()).collect();
@@ -192,7 +192,7 @@ fn of_several_names_of_permanent_slots_patronis_first_counts() {
 }
 
 #[test]
-fn strangers_are_named_with_the_nearest_key() {
+fn unknown_key_warning_suggests_nearest_key() {
     let value = json!({"loop_wiat": 1, "postgresql": {"data_dir": "/x"}});
     let warnings = Dynamic::from_value(Some(&value)).warnings;
     assert!(warnings[0].contains("did you mean `loop_wait`?"), "{warnings:?}");
@@ -201,7 +201,7 @@ fn strangers_are_named_with_the_nearest_key() {
 
 /// Source: zalando/postgres-operator#639.
 #[test]
-fn parameters_that_a_nodes_own_file_decides_are_named() {
+fn node_local_parameters_cause_warning() {
     let parameters = json!({"listen_addresses": "::", "Port": 5433, "work_mem": "8MB"});
     let read = Dynamic::from_value(Some(&json!({"postgresql": {"parameters": parameters}})));
     let told = read.warnings.join("; ");
@@ -214,7 +214,7 @@ fn parameters_that_a_nodes_own_file_decides_are_named() {
 /// Otherwise a remote would silently be followed without its slot, or a callback that moves an
 /// address would never run.
 #[test]
-fn a_misspelt_key_of_an_inner_section_is_named_too() {
+fn misspelled_nested_key_causes_warning() {
     let told = |value: Value| Dynamic::from_value(Some(&value)).warnings.join("; ");
     let section = json!({"standby_cluster": {"host": "a", "primary_slotname": "x"}});
     assert!(told(section).contains("did you mean `primary_slot_name`?"));

@@ -115,20 +115,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fault_reads_as_one_sentence_with_its_place() {
+    fn error_is_formatted_with_file_line_and_key() {
         let place = Place::new(&Arc::from("surus.yml"), Some(7));
         let fault = Fault::new(&place, "raft.self_addr", "is missing; add HOST:PORT");
         assert_eq!(fault.to_string(), "surus.yml:7: raft.self_addr: is missing; add HOST:PORT");
     }
 
     #[test]
-    fn a_sentence_stays_on_its_line() {
+    fn error_message_is_single_line() {
         let place = Place::new(&Arc::from("f"), None);
         assert_eq!(Fault::new(&place, "a\nb", "x\r\ny").to_string(), "f: a b: x y");
     }
 
     #[test]
-    fn what_an_open_quote_swallowed_is_not_shown() {
+    fn lines_absorbed_by_open_quote_are_redacted() {
         let place = Place::new(&Arc::from("f"), None);
         let value = "\n  password: raft-geheim\n  other: 1\n  password: rest-geheim";
         let fault = Fault::new(&place, "k", format!("`{value}` is no address")).to_string();
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_come_in_the_order_of_the_lines() {
+    fn errors_are_sorted_by_line() {
         let report = Report::default();
         let source: Arc<str> = Arc::from("f");
         for line in [3, 1, 2, 1] {

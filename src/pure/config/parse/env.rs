@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn the_environment_wins_over_the_file() {
+    fn environment_overrides_file() {
         let (value, faults) = applied(
             json!({"scope": "a", "postgresql": {"listen": "x:1"}}),
             &[
@@ -253,7 +253,7 @@ mod tests {
     /// A mistake in the table would store a value, such as an address or a password, under the
     /// wrong key.
     #[test]
-    fn each_variable_sets_the_key_of_its_name() {
+    fn each_variable_sets_its_matching_key() {
         for (variable, ..) in VARIABLES {
             let name = format!("PATRONI_{variable}");
             let (tree, _) = applied(json!({}), &[(name.as_str(), "{x: y}")]);
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_that_nobody_reads_are_named() {
+    fn unused_variables_cause_warnings() {
         let report = Report::default();
         let mut tree = Node::from_value(&json!({}), &Arc::from("f"));
         let names = [
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_and_maps_have_two_spellings_each() {
+    fn lists_and_maps_accept_both_syntaxes() {
         for text in ["a:1,b:2", "['a:1', \"b:2\"]", "'a:1','b:2'", "- a:1\n- b:2"] {
             let (value, _) = applied(json!({}), &[("PATRONI_RAFT_PARTNER_ADDRS", text)]);
             assert_eq!(value["raft"]["partner_addrs"], json!(["a:1", "b:2"]), "{text}");

@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_needs_no_whole_node() {
+    fn client_accepts_incomplete_configuration() {
         let config = client("scope: a\nraft: {partner_addrs: ['10.0.0.2:1']}\n").expect("enough");
         assert_eq!((config.scope.as_str(), config.raft.partner_addrs.len()), ("a", 1));
         let unread =

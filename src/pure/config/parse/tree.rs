@@ -123,14 +123,14 @@ mod tests {
     }
 
     #[test]
-    fn a_merge_replaces_scalars_and_joins_maps() {
+    fn merge_replaces_scalars_and_joins_maps() {
         let mut node = tree(json!({"a": {"b": 1, "c": 2}, "d": [1]}));
         node.merge(tree(json!({"a": {"c": 3}, "d": [2]})));
         assert_eq!(node.value(), json!({"a": {"b": 1, "c": 3}, "d": [2]}));
     }
 
     #[test]
-    fn setting_a_path_makes_the_maps_on_the_way() {
+    fn set_creates_intermediate_maps() {
         let mut node = tree(json!({"a": 1}));
         node.set(&["a", "b"], tree(json!(2)));
         assert_eq!(node.value(), json!({"a": {"b": 2}}));

@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_key_gets_the_nearest_name_and_its_line() {
+    fn misspelled_key_is_reported_with_suggestion_and_line() {
         let found = warnings("scope: a\npostgresql:\n  data_dri: /x\n  xyzzy: 1\n");
         let expected = [
             "f:3: postgresql.data_dri: is unknown and has no effect; did you mean `data_dir`?",
@@ -254,7 +254,7 @@ mod tests {
     /// An operator who is advised to remove such a key would lose the setting. Source:
     /// patroni/patroni#1147, patroni/patroni#1703.
     #[test]
-    fn a_key_that_stands_a_level_too_high_is_sent_to_its_place() {
+    fn misplaced_key_warning_names_correct_section() {
         let text = "pg_hba: [x]\npostgresql: {max_connections: 9}\nwatchdog: {xyzzy: 1}\n";
         let found = warnings(text);
         let places = ["below `postgresql`", "below `parameters`", "remove it"];
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn other_stores_are_accepted_and_unused() {
+    fn other_dcs_sections_are_accepted_and_unused() {
         let found = warnings("etcd3:\n  hosts: [a]\nthread_pool_size: 7\n");
         assert!(found[0].starts_with("f:1: etcd3: is accepted and unused"));
         assert!(found[1].starts_with("f:3: thread_pool_size: is a Patroni setting"));
@@ -271,7 +271,7 @@ mod tests {
 
     /// Spec: CK-7.
     #[test]
-    fn clients_that_asked_consul_for_the_primary_are_spoken_of() {
+    fn consul_register_service_causes_warning() {
         let found = warnings("consul:\n  host: a\n  register_service: true\n");
         let named = found.iter().find(|said| said.starts_with("f:3: consul.register_service: "));
         assert!(named.is_some_and(|said| said.contains("GET /primary")), "{found:?}");
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn users_own_keys_are_left_alone() {
+    fn user_defined_keys_cause_no_warning() {
         let text = "tags: {any: 1}\nbootstrap:\n  dcs: {x: 1}\n  pitr: {command: c, a: b}\n\
                     postgresql:\n  parameters: {a.b: c}\n  wal_e: {command: x}\n";
         assert_eq!(warnings(text), Vec::<String>::new());

@@ -27,7 +27,7 @@ fn changed(from: &str, to: &str) -> (Config, Change) {
 }
 
 #[test]
-fn a_reload_says_per_key_what_becomes_of_it() {
+fn reload_reports_effect_of_each_key() {
     assert_eq!(changed("", "").1.to_string(), "no settings changed");
     let told = |from: &str, to: &str| changed(from, to).1.to_string();
     assert_eq!(told("INFO", "DEBUG"), "applied: log.level");
@@ -47,7 +47,7 @@ fn a_reload_says_per_key_what_becomes_of_it() {
 
 /// Changing any of these keys stops nothing.
 #[test]
-fn what_a_reload_can_bring_into_force_waits_for_no_restart() {
+fn reloadable_keys_need_no_restart() {
     for (line, key) in [
         ("tags: {nofailover: true}", "tags"),
         ("watchdog: {device: /dev/other}", "watchdog.device"),
@@ -67,7 +67,7 @@ fn what_a_reload_can_bring_into_force_waits_for_no_restart() {
 }
 
 #[test]
-fn what_waits_for_a_restart_of_surus_keeps_its_old_value() {
+fn key_needing_surus_restart_keeps_old_value() {
     let (config, change) = changed("/d,", "/elsewhere,");
     assert_eq!(config.raft.data_dir, Path::new("/d"));
     assert_eq!(change.pending(), ["needs a restart of Surus: raft.data_dir"]);
@@ -86,7 +86,7 @@ fn what_waits_for_a_restart_of_surus_keeps_its_old_value() {
 /// Otherwise part of the daemon would use the new value, and peers could look for the node at an
 /// address on which it does not listen yet.
 #[test]
-fn nothing_that_waits_for_a_restart_of_surus_is_new() {
+fn keys_needing_surus_restart_leave_config_unchanged() {
     for (from, to, key) in [
         ("name: n1", "name: n1\nnamespace: /other", "namespace"),
         ("name: n1", "name: n1\nsecurity: {remote_commands: refuse}", "security.remote_commands"),
@@ -111,7 +111,7 @@ fn change_of(old: &str, new: &str) -> (Config, Change) {
 }
 
 #[test]
-fn secrets_are_compared_and_never_said() {
+fn changed_secrets_are_detected_but_not_printed() {
     for (from, to) in [("old-rest", "n"), ("old-raft", "n"), ("old-repl", "n")] {
         let (_, change) = changed(from, to);
         assert!(!change.0.is_empty(), "{from}");
@@ -120,7 +120,7 @@ fn secrets_are_compared_and_never_said() {
 }
 
 #[test]
-fn a_value_that_turns_out_to_be_impossible_is_refused_with_its_reason() {
+fn rejected_value_is_reported_with_reason() {
     let (_, mut change) = changed("8008", "8009");
     assert!(change.touches("restapi") && change.touches("restapi.listen"));
     assert!(!change.touches("rest") && !change.touches("log"));

@@ -110,7 +110,7 @@ mod tests {
 
     /// Spec: PR-5.
     #[test]
-    fn each_role_has_its_own_over_those_of_all() {
+    fn role_settings_override_common_settings() {
         let all = json!({"postgresql": {
             "parameters": {"work_mem": "1MB", "max_connections": 50},
             "parameters_primary": {"WORK_MEM": "9MB", "Max_Connections": 7},

@@ -91,7 +91,7 @@ mod tests {
     const NEWEST: [u16; 3] = [0x1301, 0x1302, 0x1303];
 
     #[test]
-    fn a_list_of_openssl_s_leaves_the_suites_that_it_means() {
+    fn openssl_cipher_list_selects_expected_suites() {
         for (list, wanted) in [
             ("ECDHE-RSA-AES256-GCM-SHA384", vec![0xc030]),
             ("HIGH:!aNULL:!MD5:!SSLv3", vec![0xc02b, 0xc02c, 0xc02f, 0xc030, 0xcca8, 0xcca9]),
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_can_leave_nothing_and_name_what_is_not_there() {
+    fn cipher_list_can_be_empty_or_name_unsupported_suites() {
         let old = "AES128-SHA:DHE-RSA-AES256-SHA";
         assert_eq!(chosen(old), (BTreeSet::new(), vec!["AES128-SHA", "DHE-RSA-AES256-SHA"]));
         assert_eq!(chosen("HIGH:!TLSv1.2").0, BTreeSet::new());

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn templates_are_pythons() {
+    fn templates_follow_python_syntax() {
         assert_eq!(LogFormat::default().render(|_| String::from("x")), "x x: x");
         let with = |template| line(template).expect("a template");
         assert_eq!(with("%(levelname)-8s|%(levelname)6s|"), "INFO    |  INFO|");
@@ -195,7 +195,7 @@ mod tests {
 
     /// Source: patroni/patroni#2982.
     #[test]
-    fn keys_of_json_are_those_of_the_template_or_the_list() {
+    fn json_keys_come_from_template_or_list() {
         let keys = |format: Value| -> Result<String, String> {
             let fields = json_fields(Some(&format))?;
             Ok(fields.into_iter().map(|(key, _)| key).collect::<Vec<_>>().join(" "))
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_field_is_named() {
+    fn invalid_field_is_reported() {
         assert_eq!(line("%(message)s %(colour)s"), Err(String::from("%(colour)")));
         assert_eq!(line("50 % of it"), Err(String::from("% ")));
         assert_eq!(line("%"), Err(String::from("%")));

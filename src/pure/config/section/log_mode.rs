@@ -31,7 +31,7 @@ mod tests {
     /// Read as decimal, `640` would give the mode `-w-------`, and `440` would give `-rw-rwx---`.
     /// Source: patroni/patroni#3122.
     #[test]
-    fn a_mode_that_lost_its_zero_is_octal_still() {
+    fn mode_without_leading_zero_is_octal() {
         let mode = |text: &str| {
             let report = Report::default();
             let text = format!("mode: {text}\n");

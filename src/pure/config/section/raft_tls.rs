@@ -57,7 +57,7 @@ mod tests {
 
     /// Spec: SEC-18.
     #[test]
-    fn a_node_that_asks_for_certificates_has_one() {
+    fn cafile_requires_certfile() {
         let tls = |text| read(text).expect("the file is valid").raft.tls;
         let whole = tls("certfile: /c, cafile: /a").expect("TLS is configured");
         assert_eq!((whole.keyfile, whole.cafile), ("/c".into(), Some("/a".into())));
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn security_key_without_effect_draws_a_warning() {
+    fn security_key_without_effect_causes_warning() {
         let text = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nctl: {insecure: true, cacert: /a}\n\
             raft: {data_dir: /r, self_addr: 'h:2', password_previous: p, tls: {keyfile_password: p}}\n";
         let parts = [("f".into(), text.into())];
@@ -81,7 +81,7 @@ mod tests {
 
     /// Spec: SEC-18.
     #[test]
-    fn certificates_name_a_node_by_its_cluster() {
+    fn certificate_uri_includes_cluster_scope() {
         let mut config = read("").expect("the file is valid");
         assert_eq!(config.uri_prefix(), "surus:s/");
         config.namespace = "/other/".into();

@@ -154,7 +154,7 @@ mod tests {
     /// A key without a certificate is used with the certificate of `restapi`, so it must not be
     /// reported as having no effect.
     #[test]
-    fn a_key_alone_is_for_the_certificate_of_the_interface() {
+    fn ctl_keyfile_without_certfile_uses_restapi_certificate() {
         let read = |server: Option<&ServerTls>| {
             let report = Report::default();
             let value = json!({"keyfile": "/own.key", "keyfile_password": "mine"});

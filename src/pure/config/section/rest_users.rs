@@ -157,7 +157,7 @@ mod tests {
 
     /// Spec: SEC-26.
     #[test]
-    fn users_have_roles_and_the_file_s_own_login_is_an_admin() {
+    fn users_have_roles_and_authentication_user_is_admin() {
         let users =
             "  - {name: grafana, password: g}\n  - {name: oncall, password: o, role: operator}\n";
         let wanted = [
@@ -171,7 +171,7 @@ mod tests {
     /// Otherwise an empty password would authenticate as that user.
     /// Spec: SEC-26.
     #[test]
-    fn a_user_with_a_certificate_has_no_password() {
+    fn certificate_user_has_no_password() {
         let asked = "  certfile: /c\n  cafile: /ca\n  verify_client: optional\n";
         let printed = ["AB"; 32].join(":");
         let user = format!("    - {{name: oncall, cert_sha256: '{printed}', role: operator}}\n");
@@ -199,7 +199,7 @@ mod tests {
     /// certificate may change everything.
     /// Spec: SEC-26.
     #[test]
-    fn users_without_an_admin_are_warned_of() {
+    fn users_without_admin_cause_warning() {
         let warns = |login: &str, role: &str| {
             let text = format!(
                 "scope: s\nname: n\nraft: {{data_dir: /r, self_addr: 127.0.0.1:2380}}\nrestapi:\n  \
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn every_mistake_is_named_with_its_line() {
+    fn every_user_error_is_reported_with_its_line() {
         let users = "  - {name: boss, password: x}\n  - {name: a, role: king, password: x}\n  - {name: 'b:c'}\n";
         let faults = with(users).expect_err("five mistakes").join("\n");
         for part in [

@@ -177,7 +177,7 @@ mod tests {
     /// A node with `nofailover: "true"` must not become the leader.
     /// Spec: TG-1.
     #[test]
-    fn every_spelling_of_a_flag_means_the_same() {
+    fn all_spellings_of_flag_are_equivalent() {
         type Asked = (&'static str, fn(&Tags) -> bool);
         let asked: [Asked; 5] = [
             ("nofailover", Tags::nofailover),
@@ -199,7 +199,7 @@ mod tests {
 
     /// Spec: TG-2.
     #[test]
-    fn a_priority_counts_unless_its_flag_is_written() {
+    fn priority_applies_unless_its_flag_is_set() {
         for zero in [json!(0), json!("0"), json!(-1), json!(" 0 ")] {
             assert!(tags(json!({"failover_priority": zero})).nofailover(), "{zero}");
             assert!(tags(json!({"sync_priority": zero})).nosync(), "{zero}");
@@ -217,7 +217,7 @@ mod tests {
 
     /// Spec: TG-3.
     #[test]
-    fn tags_are_shown_as_written_without_those_that_are_off() {
+    fn displayed_tags_omit_disabled_flags() {
         let shown = |written: Value| Value::Object(tags(written).shown());
         let idle = json!({"nofailover": false, "noloadbalance": "false", "nosync": false,
             "clonefrom": false, "nostream": null, "rack": "a", "mine": false});
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_may_be_the_name_of_a_member() {
+    fn replicatefrom_accepts_numeric_member_name() {
         let follows = |name: Value| tags(json!({ "replicatefrom": name })).replicatefrom();
         assert_eq!(follows(json!(5)).as_deref(), Some("5"));
         assert_eq!(follows(json!("n2")).as_deref(), Some("n2"));

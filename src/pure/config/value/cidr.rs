@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn networks_contain_their_addresses() {
+    fn network_contains_its_addresses() {
         let cases = [
             ("10.1.0.0/16", "10.1.200.3", Some(true)),
             ("10.1.0.0/16", "10.2.0.1", Some(false)),
@@ -82,7 +82,7 @@ mod tests {
 
     /// If a netmask were mistaken for a host name, no client would have access.
     #[test]
-    fn a_mask_is_as_good_as_a_length() {
+    fn netmask_is_equivalent_to_prefix_length() {
         for mask in ["10.0.0.0/255.0.0.0", "10.0.0.0/0.255.255.255", "10.0.0.0 / 8"] {
             assert_eq!(contains(mask, "10.9.9.9"), Some(true), "{mask}");
             assert_eq!(contains(mask, "11.0.0.1"), Some(false), "{mask}");

@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_come_in_four_shapes() {
+    fn all_address_forms_are_parsed() {
         let cases = [
             ("a:1", "a", 1),
             ("a", "a", 5432),
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_shown_is_read_back_and_a_port_is_needed() {
+    fn address_round_trips_and_requires_port() {
         for (host, port) in [("a", 1), ("10.0.0.1", 5432), ("::1", 7)] {
             let at = HostPort { host: host.into(), port };
             assert_eq!(at.to_string().parse(), Ok(at));
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_has_several_spellings() {
+    fn equivalent_spellings_compare_equal() {
         let same = |one: &str, other: &str| {
             let at = |text: &str| HostPort::parse(text, 1).expect("an address");
             at(one).is_same(&at(other))
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_come_out_of_urls() {
+    fn host_and_port_are_extracted_from_url() {
         let host = |url: &str| HostPort::of_url(url, 80).map(|at| at.to_string());
         assert_eq!(host("http://10.0.0.1:8008/patroni").as_deref(), Some("10.0.0.1:8008"));
         assert_eq!(host("http://[::1]:8008/patroni").as_deref(), Some("[::1]:8008"));

@@ -98,7 +98,7 @@ mod tests {
 
     /// Spec: SEC-12.
     #[test]
-    fn a_token_is_read_as_it_was_printed_and_no_other_way() {
+    fn token_round_trips_and_detects_corruption() {
         let addrs =
             ["10.0.0.1:2380", "[fd00::1]:2380"].map(|addr| addr.parse().expect("an address"));
         let token = JoinToken::new([7; 16], &[[1; 32], [2; 32]], addrs.to_vec());

@@ -117,7 +117,7 @@ mod tests {
 
     /// Spec: SEC-35.
     #[test]
-    fn passwords_come_from_the_files_that_are_named() {
+    fn passwords_are_read_from_password_files() {
         assert_eq!(named_password_files(&[("f".into(), TEXT.into())]), ["/a", "rest", "/b"]);
         let files = [("/a", "0123456789abcdef\n"), ("rest", " two words "), ("/b", "b\r\n")];
         let config = read(TEXT, &files).expect("the file is valid");
@@ -130,7 +130,7 @@ mod tests {
 
     /// Spec: SEC-35.
     #[test]
-    fn a_file_that_gives_no_password_is_a_fault() {
+    fn missing_or_empty_password_file_is_an_error() {
         let told = read(TEXT, &[("/a", "\n")]).expect_err("no password is available");
         assert!(told.contains("surus.yml:3: raft.password_file: `/a` is empty"), "{told}");
         assert!(

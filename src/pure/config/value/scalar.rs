@@ -180,7 +180,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn booleans_have_many_names() {
+    fn all_boolean_spellings_are_parsed() {
         for yes in [json!(true), json!("ON"), json!("yes"), json!(1), json!("1")] {
             assert_eq!(parse_bool(&yes), Some(true), "{yes}");
         }
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn integers_take_hex_octal_decimals_and_units() {
+    fn integers_accept_hex_octal_decimals_and_units() {
         let cases: [(Value, Option<&str>, Option<i64>); 17] = [
             (json!(7), None, Some(7)),
             (json!("7"), None, Some(7)),
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn arguments_are_spelt_as_python_does() {
+    fn arguments_are_formatted_as_in_python() {
         assert_eq!(python_text(&json!(true)), "True");
         assert_eq!(python_text(&json!(null)), "None");
         assert_eq!(python_text(&json!([1, 2])), "[1, 2]");
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn truth_is_pythons() {
+    fn truth_value_follows_python() {
         assert!(python_truth(&json!("false")));
         assert!(!python_truth(&json!("")) && !python_truth(&json!(0)));
     }

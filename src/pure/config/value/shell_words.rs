@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_are_split_as_a_shell_does_without_comments() {
+    fn commands_are_split_by_shell_rules_without_comments() {
         for (command, wanted) in [
             ("/notify.sh --to #alerts x#y", vec!["/notify.sh", "--to", "#alerts", "x#y"]),
             (" sh -c 'echo \"a b\" # c'\n", vec!["sh", "-c", "echo \"a b\" # c"]),

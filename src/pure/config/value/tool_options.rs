@@ -169,14 +169,14 @@ mod tests {
 
     /// Spec: B-3.
     #[test]
-    fn one_quoted_word_loses_its_quotes() {
+    fn single_quoted_word_is_unquoted() {
         assert_eq!(read("o:\n- text-search-config: '\"a b\"'\n").0, ["--text-search-config=a b"]);
         assert_eq!(read("o:\n- x: it's\n").0, ["--x=it's"]);
     }
 
     /// Spec: B-4, BB-2.
     #[test]
-    fn forbidden_options_are_faults_in_every_spelling() {
+    fn forbidden_options_are_rejected_in_every_form() {
         for text in ["- pgdata: /x", "- pgdata=/x", "- nosync", "- --pwfile=/x", "- sync_only"] {
             assert_eq!(read(&format!("o:\n{text}\n")), (vec![], 1), "{text}");
         }
@@ -185,7 +185,7 @@ mod tests {
 
     /// Spec: RW-4.
     #[test]
-    fn pg_rewind_keeps_what_is_ours() {
+    fn pg_rewind_options_reserved_by_surus_are_rejected() {
         let report = Report::default();
         let text = "r:\n- debug\n- restore-target-wal\n- source-server=x\n- sync-method: fsync\n";
         let node = crate::config::parse::yaml::parse(&Arc::from("f"), text, &report).expect("YAML");
@@ -197,7 +197,7 @@ mod tests {
 
     /// Spec: B-4, B-5.
     #[test]
-    fn odd_shapes_are_faults_and_never_panic() {
+    fn malformed_options_are_errors_not_panics() {
         for text in ["- {a: 1, b: 2}", "- {}", "- [x]", "- a: [1]", "- 5", "- ''", "- 'a b'"] {
             assert_eq!(read(&format!("o:\n{text}\n")).1, 1, "{text}");
         }

@@ -43,7 +43,7 @@ fn done() -> Initialize {
 }
 
 #[test]
-fn each_part_learns_of_the_commands_that_concern_it() {
+fn applied_commands_report_their_consequences() {
     let follows = |initialize, origin, command: Command| {
         let (made, _) = commit(&mut agreed(initialize), 10, (origin, 0), command);
         (made.created, made.creation_failed, made.grant_refused)
@@ -79,7 +79,7 @@ fn each_part_learns_of_the_commands_that_concern_it() {
 /// After a restart, all entries are applied again. The receipt is emitted only on the proposing
 /// node, and only if a caller waits for it.
 #[test]
-fn what_an_entry_did_is_told_once_and_answered_where_it_was_asked() {
+fn entry_emits_event_once_and_receipt_on_proposer() {
     let told = |index, of, command: Command| {
         let (_, outputs) = commit(&mut agreed(done()), index, of, command);
         let word = |output: &Output| match output {
@@ -107,7 +107,7 @@ fn what_an_entry_did_is_told_once_and_answered_where_it_was_asked() {
 }
 
 #[test]
-fn a_vote_that_is_taken_is_told_once_and_its_node_knows() {
+fn demotion_to_learner_is_reported_once_and_detected_locally() {
     let takes = |index, id| {
         let mut single = ConfChangeSingle::default();
         single.set_change_type(ConfChangeType::AddLearnerNode);
@@ -129,7 +129,7 @@ fn a_vote_that_is_taken_is_told_once_and_its_node_knows() {
 /// A proposal that is reported as lost is proposed again, so a false report would execute a request
 /// twice.
 #[test]
-fn only_what_is_in_no_log_is_told_as_lost() {
+fn proposal_is_reported_lost_only_if_in_no_log() {
     let proposed = || {
         let mut known = agreed(done());
         known.await_outcome(5, 3);

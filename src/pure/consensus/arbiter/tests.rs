@@ -30,7 +30,7 @@ fn next(
 
 /// Otherwise an earlier leader's position would constrain the choice of the next leader.
 #[test]
-fn the_end_of_a_lease_says_how_far_its_own_holder_was() {
+fn lease_expiry_records_position_of_its_holder_only() {
     let ends = |epoch, on, last_pause| {
         let lease = Some(Lease::new(2, 4, 2_000, Purpose::Lead));
         let cluster = ClusterState { lease, last_pause, ..cluster() };
@@ -46,7 +46,7 @@ fn the_end_of_a_lease_says_how_far_its_own_holder_was() {
 
 /// Spec: PA-40.
 #[test]
-fn in_a_pause_only_a_leader_that_is_said_to_be_down_loses_its_lease() {
+fn lease_expires_during_pause_only_if_leader_declared_down() {
     let ends = |leader_is_down, failsafe| {
         let lease = Some(Lease::new(2, 4, 2_000, Purpose::Lead));
         let pause = Some(Pause { leader_is_down, ..Pause::default() });
@@ -59,7 +59,7 @@ fn in_a_pause_only_a_leader_that_is_said_to_be_down_loses_its_lease() {
 
 /// The leader continues, and its renewals are confirmed again.
 #[test]
-fn a_pause_voids_the_end_that_was_proposed_before_it() {
+fn pause_cancels_earlier_proposed_expiry() {
     let is_ending = |pause| {
         let mut arbiter = Arbiter::new(2, 0);
         arbiter.lease.end(4);
@@ -71,7 +71,7 @@ fn a_pause_voids_the_end_that_was_proposed_before_it() {
 }
 
 #[test]
-fn positions_are_asked_for_where_a_lease_may_be_granted() {
+fn positions_are_requested_only_if_grant_is_possible() {
     let asks = |bend: &dyn Fn(&mut Arbiter, &mut ClusterState)| {
         let (mut arbiter, mut cluster) = (Arbiter::new(2, 0), cluster());
         bend(&mut arbiter, &mut cluster);
@@ -94,7 +94,7 @@ fn positions_are_asked_for_where_a_lease_may_be_granted() {
 }
 
 #[test]
-fn the_timeline_of_a_grant_was_neither_reserved_nor_seen() {
+fn granted_timeline_exceeds_reserved_and_observed() {
     let example = Example::of(ClusterState { timeline: 6, ..cluster() });
     let reserved = |seen| {
         let (ctx, mut gossip) = (example.at(1), Gossip::new(1));
@@ -109,7 +109,7 @@ fn the_timeline_of_a_grant_was_neither_reserved_nor_seen() {
 /// Otherwise the Raft log would show the server as never having led, and its commits could be lost
 /// with it. Promise P2.
 #[test]
-fn a_server_that_was_promoted_by_hand_keeps_its_timeline() {
+fn manually_promoted_server_keeps_its_timeline() {
     let begun = |pause, in_recovery| {
         let example = Example::of(ClusterState { pause, ..cluster() });
         let (ctx, mut gossip) = (example.at(1), Gossip::new(1));

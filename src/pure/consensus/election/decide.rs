@@ -131,7 +131,7 @@ mod tests {
     use crate::postgres::wal::timeline_history::Switch;
 
     #[test]
-    fn a_decision_says_why_it_was_taken_and_why_an_order_did_not_count() {
+    fn decision_reason_explains_choice_and_ignored_request() {
         let said = |cluster: &ClusterState, winner: Option<&str>, wanted: Option<&str>| {
             let (own, dynamic, role) = (Settings::example(1), cluster.dynamic(), Role::default());
             let ctx = Context { now: 1, wall: "", own: &own, cluster, dynamic: &dynamic, role };
@@ -151,7 +151,7 @@ mod tests {
     /// Member 1 was promoted manually while the leader was on timeline 3. If another lease was
     /// granted since, its holder may have started a newer timeline.
     #[test]
-    fn no_leader_began_a_newer_timeline_than_the_last_one() {
+    fn last_leaders_timeline_applies_until_next_grant() {
         let example =
             |epoch, lease| Example::of(ClusterState { lease, epoch, ..ClusterState::default() });
         let led = example(4, Some(Lease::new(2, 4, 6_000, Purpose::Lead)));
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn next_leader_is_one_of_those_that_answer() {
+    fn next_leader_is_chosen_among_responders() {
         let (example, facts) = (Example::of(two_members()), [standby(1), standby(2)]);
         let next = |answers: &[RaftId]| {
             let answered = |it: &&Facts| answers.contains(&it.raft_id);
@@ -201,7 +201,7 @@ mod tests {
 
     /// The last leader was partitioned before the switch point of its timeline was recorded.
     #[test]
-    fn wal_that_the_last_leader_lacked_puts_no_member_ahead() {
+    fn wal_that_last_leader_lacked_gives_no_advantage() {
         let epoch = 4;
         let example = Example::of(ClusterState { epoch, ..two_members() });
         let left = Some(Switch { timeline: 1, at: Lsn(500) });
@@ -219,7 +219,7 @@ mod tests {
 
     /// A switchover scheduled for next week does not determine today's candidate.
     #[test]
-    fn an_order_counts_once_its_leader_has_handed_over() {
+    fn request_applies_once_leader_has_handed_over() {
         let candidate = Some(String::from("n2"));
         let failover = Some(FailoverRequest { candidate, ..FailoverRequest::default() });
         let cluster = ClusterState { failover, ..two_members() };
@@ -237,7 +237,7 @@ mod tests {
     /// Only a failover may lose commits. A switchover was requested while a leader was available to
     /// send them. Promise P2.
     #[test]
-    fn a_switchover_leads_to_a_synchronous_standby_alone() {
+    fn switchover_selects_only_sync_standby() {
         let chosen = |leader: Option<&str>| {
             let (leader, candidate) = (leader.map(str::to_owned), Some(String::from("n2")));
             let sync_standby = vec![String::from("n1")];
@@ -259,7 +259,7 @@ mod tests {
 
     /// A member's earlier report does not show its current position. Promise P2.
     #[test]
-    fn only_a_member_that_was_asked_and_answered_is_chosen() {
+    fn only_member_that_responded_in_round_is_chosen() {
         let members = [(2, Member { name: String::from("n2"), ..Member::default() })].into();
         let example = Example::of(ClusterState { members, ..ClusterState::default() });
         let (ctx, mut gossip) = (example.at(1), Gossip::new(1));
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_holder_that_cannot_write_gives_way() {
+    fn only_holder_that_cannot_write_steps_down() {
         assert!(can_give_way(1, standby(1), true));
         assert!(!can_give_way(1, standby(1), false), "the standby may be down");
         assert!(!can_give_way(2, standby(1), true), "node 1 does not hold the lease");

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn the_later_leader_and_the_further_position_are_taken_over() {
+    fn later_leader_or_higher_position_is_adopted() {
         let learnt = |mut own: LeaderSeen, theirs: LeaderSeen| {
             own.learn(theirs.last);
             (own.last.epoch, own.last.at.0)
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_holder_that_writes_is_taken_for_the_leader() {
+    fn only_writing_holder_is_recorded_as_leader() {
         let members = [1, 2].map(|id| (id, Member::default())).into();
         let lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));
         let example = Example::of(ClusterState { lease, members, ..ClusterState::default() });
@@ -140,7 +140,7 @@ mod tests {
     /// If the local disk hangs, the applied state shows a standby cluster for some time after the
     /// promotion. Promise P2.
     #[test]
-    fn a_leader_that_writes_counts_before_the_log_knows_it() {
+    fn writing_leader_is_recorded_before_promotion_is_applied() {
         let lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));
         let config = Some(serde_json::json!({"standby_cluster": {"host": "r"}}));
         let example = Example::of(ClusterState { lease, config, ..ClusterState::default() });
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn timelines_of_before_this_cluster_followed_another_do_not_count() {
+    fn timelines_from_before_demotion_are_ignored() {
         let own = LeaderSeen { timeline: 7, ..LeaderSeen::default() };
         let newest =
             |binds_from| own.timeline(&ClusterState { binds_from, ..ClusterState::default() });

@@ -211,7 +211,7 @@ mod tests {
     const LEFT: Switch = Switch { timeline: 1, at: Lsn(700) };
 
     #[test]
-    fn each_phase_counts_from_the_last_sign_of_the_leader_before() {
+    fn phases_are_measured_from_old_leader_last_heartbeat() {
         let mut desk = Desk::new();
         desk.grant(1, 1);
         assert_eq!((desk.at(900, None), desk.at(901, None)), (None, None));
@@ -258,7 +258,7 @@ mod tests {
     /// The arbiter died together with the leader. The next arbiter starts while there is no leader
     /// or during the promotion.
     #[test]
-    fn what_no_arbiter_saw_is_not_made_up() {
+    fn unobserved_phases_are_not_recorded() {
         let mut desk = Desk::new();
         desk.at(1000, None);
         desk.grant(2, 2);
@@ -271,7 +271,7 @@ mod tests {
     /// The leader's commits wait for a missing standby. It continues without a promotion, so it has
     /// not started a new timeline.
     #[test]
-    fn a_leader_whose_commits_wait_is_recorded_after_a_minute() {
+    fn leader_with_blocked_commits_is_recorded_after_one_minute() {
         let mut desk = Desk::new();
         desk.grant(1, 1);
         desk.at(900, None);

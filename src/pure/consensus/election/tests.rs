@@ -15,7 +15,7 @@ fn decision(winner: Option<&str>, rule: &str) -> Decision {
 
 /// The decision is repeated every second, and every entry stays in each member's Raft log.
 #[test]
-fn that_nobody_may_lead_is_written_again_only_for_other_reasons() {
+fn no_eligible_member_is_logged_only_when_reasons_change() {
     let example = Example::of(ClusterState::default());
     let mut election = Election::new(0);
     let writes = |election: &mut Election, rule: &str| {
@@ -28,7 +28,7 @@ fn that_nobody_may_lead_is_written_again_only_for_other_reasons() {
 }
 
 #[test]
-fn a_proposal_is_made_again_when_it_seems_to_be_lost() {
+fn proposal_is_repeated_after_timeout() {
     let mut election = Election::new(0);
     assert!(election.may_propose(5_000) && !election.may_propose(5_999));
     assert!(election.may_propose(6_000));
@@ -37,7 +37,7 @@ fn a_proposal_is_made_again_when_it_seems_to_be_lost() {
 /// The last proposal was the expiry of the previous lease. Throttling the grant would make clients
 /// wait one second longer.
 #[test]
-fn a_decision_is_proposed_at_once() {
+fn decision_is_proposed_immediately() {
     let example = Example::of(ClusterState::default());
     let mut election = Election::new(0);
     assert!(election.may_propose(5_000));
@@ -46,7 +46,7 @@ fn a_decision_is_proposed_at_once() {
 }
 
 #[test]
-fn what_the_log_says_already_is_not_written_again() {
+fn decision_already_in_log_is_not_repeated() {
     let writes = |last: Decision, rule: &str| {
         let mut example = Example::of(ClusterState::default());
         example.cluster.decisions.push(last);
@@ -58,7 +58,7 @@ fn what_the_log_says_already_is_not_written_again() {
 }
 
 #[test]
-fn positions_are_waited_for_longer_after_each_round_without_an_answer() {
+fn position_wait_doubles_after_each_incomplete_round() {
     // A witness has no position, and member 4 is not connected.
     let member = |id: RaftId| (id, Member { witness: id == 3, ..Member::default() });
     let members = (1..=4).map(member).collect();
@@ -95,7 +95,7 @@ fn positions_are_waited_for_longer_after_each_round_without_an_answer() {
 /// On a busy machine, the standby may respond half a second late. Otherwise the next best standby
 /// would lead, and WAL that only the first has received would be lost.
 #[test]
-fn a_standby_that_was_furthest_is_waited_for_while_it_is_there() {
+fn furthest_standby_is_awaited_while_alive() {
     let members = (1..=2).map(|id| (id, Member::default())).collect();
     let example = Example::of(ClusterState { members, ..ClusterState::default() });
     let hear = |gossip: &mut Gossip, now, (raft_id, round, received)| {
@@ -128,7 +128,7 @@ fn a_standby_that_was_furthest_is_waited_for_while_it_is_there() {
 
 /// The member's position may have changed since that arbiter's request.
 #[test]
-fn an_answer_to_an_earlier_arbiter_does_not_count() {
+fn response_to_earlier_arbiter_is_ignored() {
     let members = [(1, Member::default())].into();
     let example = Example::of(ClusterState { members, ..ClusterState::default() });
     let counts = |round| {
@@ -147,7 +147,7 @@ fn an_answer_to_an_earlier_arbiter_does_not_count() {
 /// The last leader may only be suspended, so such a standby could acknowledge a commit that the
 /// next leader lacks. Promise P2.
 #[test]
-fn a_standby_that_still_streams_is_waited_for() {
+fn standby_that_still_streams_is_awaited() {
     let members = [(1, Member::default())].into();
     let sync_standby = vec![String::from("n1")];
     let sync = Some(Sync { sync_standby, quorum: 1, ended_at: 30, ..Sync::default() });
@@ -166,7 +166,7 @@ fn a_standby_that_still_streams_is_waited_for() {
 }
 
 #[test]
-fn an_arbiter_asks_again_a_second_after_it_found_no_candidate() {
+fn arbiter_retries_one_second_after_finding_no_candidate() {
     let example = Example::of(ClusterState::default());
     let (mut election, mut gossip) = (Election::new(0), Gossip::new(1));
     election.last_outcome = Some((String::new(), 5_000));
@@ -180,7 +180,7 @@ fn an_arbiter_asks_again_a_second_after_it_found_no_candidate() {
 
 /// The candidate may have just restarted. Once it reconnects, it is polled like any other member.
 #[test]
-fn the_named_member_is_waited_for_until_it_has_had_its_time() {
+fn named_candidate_is_awaited_until_timeout() {
     let member = |id: RaftId| (id, Member { name: format!("n{id}"), ..Member::default() });
     let request = FailoverRequest { candidate: Some("n2".into()), ..Default::default() };
     let example = Example::of(ClusterState {
@@ -212,7 +212,7 @@ fn the_named_member_is_waited_for_until_it_has_had_its_time() {
 }
 
 #[test]
-fn an_election_rests_while_a_lease_is_held() {
+fn election_is_reset_while_lease_is_held() {
     let example = Example::of(ClusterState::default());
     let (mut election, gossip) = (Election::new(0), Gossip::new(1));
     election.decide(&example.at(700), &gossip, &LeaderSeen::default());

@@ -3,7 +3,7 @@ use crate::cluster::failover::phases::Phases;
 use crate::cluster::state::{Decision, Purpose, Verdict};
 
 #[test]
-fn a_grant_says_why_each_of_the_others_does_not_lead() {
+fn grant_message_explains_each_losing_member() {
     let verdict = |member: &str, rule: &str| Verdict {
         member: member.into(),
         outcome: String::new(),
@@ -32,7 +32,7 @@ fn a_grant_says_why_each_of_the_others_does_not_lead() {
 }
 
 #[test]
-fn a_request_is_told_with_both_names() {
+fn failover_request_message_names_leader_and_candidate() {
     let text = |leader: Option<&str>, candidate: Option<&str>| {
         let [leader, candidate] = [leader, candidate].map(|name| name.map(str::to_owned));
         let request = FailoverRequest { leader, candidate, scheduled_at: None };
@@ -47,7 +47,7 @@ fn a_request_is_told_with_both_names() {
 
 /// If the set is empty after a standby has left a quorum, the message must state the consequence.
 #[test]
-fn the_log_says_which_standbys_may_lead_next() {
+fn sync_set_message_lists_eligible_standbys() {
     let text = |standbys: &[&str], quorum: u32| {
         let sync_standby = standbys.iter().map(|name| name.to_string()).collect();
         let sync = Some(Sync { leader: "a".into(), sync_standby, quorum, ..Sync::default() });
@@ -59,7 +59,7 @@ fn the_log_says_which_standbys_may_lead_next() {
 }
 
 #[test]
-fn the_log_names_figures_and_reasons() {
+fn messages_include_values_and_reasons() {
     let text = |command: Command| Summary(&command).to_string();
     let verdict = |member: &str| Verdict {
         member: member.into(),

@@ -177,7 +177,7 @@ mod tests {
     /// A majority that confirmed the arbiter before a renewal arrived proves nothing about that
     /// renewal (P1).
     #[test]
-    fn a_round_answers_its_own_renewal_alone() {
+    fn round_acknowledges_only_its_own_renewal() {
         let mut arbiter = Arbiter::new(2, 0);
         let [one, two, three] = [1, 2, 3].map(|serial| arbiter.renewal(1, renewal(serial)));
         assert_ne!(one, Arbiter::new(3, 0).fresh_context(), "each term has its own rounds");
@@ -193,7 +193,7 @@ mod tests {
 
     /// Another member may become leader as soon as the expiry is committed (P1).
     #[test]
-    fn a_lease_whose_end_is_proposed_is_not_renewed() {
+    fn lease_is_not_renewed_after_expiry_is_proposed() {
         let mut arbiter = Arbiter::new(2, 0);
         let is_answered = |arbiter: &mut Arbiter, serial: u64| {
             let round = arbiter.renewal(1, renewal(serial));
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_is_respected_from_its_last_renewal_or_the_election_on() {
+    fn lease_expiry_counts_from_last_renewal_or_election() {
         let mut arbiter = Arbiter::new(2, 5_000);
         assert_eq!((arbiter.term(), arbiter.won_at()), (2, 5_000));
         assert_eq!(
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn an_arbiter_that_was_suspended_counts_anew() {
+    fn suspended_arbiter_restarts_expiry_timer() {
         let won_at = |looks: [Millis; 2]| {
             let mut arbiter = Arbiter::new(2, 0);
             looks.into_iter().for_each(|now| arbiter.wakes(now, 6_000));
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renewal_that_came_early_is_looked_at_once() {
+    fn deferred_renewal_is_processed_once() {
         let mut arbiter = Arbiter::new(2, 0);
         arbiter.keep_early(1, renewal(3));
         assert_eq!(arbiter.take_early(), Some((1, renewal(3))));
@@ -245,7 +245,7 @@ mod tests {
 
     /// The holder may already have proposed the shorter ttl, and its guard enforces that ttl (P1).
     #[test]
-    fn an_answer_speaks_for_a_ttl_that_is_about_to_be_shorter() {
+    fn ack_carries_pending_shorter_ttl() {
         let lease = Lease { lowest_ms: Some(2_000), ..Lease::new(1, 4, 6_000, Purpose::Lead) };
         let example = Example::of(ClusterState { lease: Some(lease), ..ClusterState::default() });
         let mut arbiter = Arbiter::new(2, 0);

@@ -173,7 +173,7 @@ mod tests {
     /// The leader can continue without a response from a witness or a stopped member.
     /// Spec: FS-7.
     #[test]
-    fn who_could_lead_is_named_until_the_log_knows() {
+    fn candidates_are_proposed_until_committed() {
         let members = [(1, false, true), (2, false, false), (3, true, false), (4, false, true)]
             .map(|(id, witness, left)| (id, Member { witness, left, ..Member::default() }));
         let cluster = ClusterState {
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn the_members_are_named_anew_by_another_daemon_and_for_another_member() {
+    fn members_are_reproposed_after_restart_or_member_change() {
         let asks = |bend: &dyn Fn(&mut ClusterState)| {
             let mut example = led();
             bend(&mut example.cluster);
@@ -226,7 +226,7 @@ mod tests {
 
     /// The new member may become leader as soon as the proposal takes effect (P1).
     #[test]
-    fn a_member_is_asked_before_the_log_names_it() {
+    fn proposed_member_is_asked_before_commit() {
         let (mut example, mut failsafe) = (led(), Failsafe::default());
         example.cluster.members.insert(4, Member::default());
         assert!(failsafe.propose(&example.at(3_000)).is_some());
@@ -236,7 +236,7 @@ mod tests {
 
     /// Spec: FS-31.
     #[test]
-    fn the_members_are_asked_where_no_arbiter_has_answered_two_renewals() {
+    fn members_are_asked_after_two_unacknowledged_renewals() {
         let (mut example, mut failsafe) = (led(), Failsafe::default());
         assert!(
             !failsafe.is_needed(&example.at(90_000), 6_000),
@@ -255,7 +255,7 @@ mod tests {
     /// The proposal may have taken effect in a partition that this leader cannot reach, and new
     /// members may have joined there.
     #[test]
-    fn a_leader_that_ends_the_mode_goes_on_by_no_promise() {
+    fn leader_disabling_failsafe_does_not_rely_on_promises() {
         let (mut example, mut failsafe) = (led(), Failsafe::default());
         failsafe.arbiter_answered(10_000);
         let is_needed =
@@ -281,7 +281,7 @@ mod tests {
     /// The renewal is valid from its send time, for the shortest promised duration.
     /// Spec: FS-28.
     #[test]
-    fn a_renewal_counts_once_every_member_has_promised() {
+    fn renewal_is_valid_once_all_members_promise() {
         let (example, mut failsafe) = (led(), Failsafe::default());
         let renewal = |serial| Renewal { epoch: 4, serial, nonce: [serial, 0] };
         let asked = failsafe.ask(&example.at(4_000), renewal(1), 6_000);
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn of_many_rounds_the_oldest_is_forgotten() {
+    fn oldest_round_is_dropped_at_limit() {
         let (example, mut failsafe) = (led(), Failsafe::default());
         let renewal = |serial| Renewal { epoch: 4, serial, nonce: [serial, 0] };
         let rounds = ROUNDS_MAX as u64 + 1;

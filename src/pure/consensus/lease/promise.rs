@@ -89,7 +89,7 @@ mod tests {
 
     /// Spec: FS-24.
     #[test]
-    fn who_promised_takes_up_no_other_lease_and_a_restart_does_not_shorten_that() {
+    fn promise_blocks_other_leases_across_restart() {
         let mut promised = Promised::default();
         assert!(!promised.bars(5, 1_000) && promised.give(promise(4), 1_000) == Some(true));
         assert_eq!(promised.give(promise(4), 1_500), Some(false), "nothing to write");
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn an_earlier_leader_gets_no_promise_beside_a_later_one() {
+    fn earlier_leader_gets_no_promise_while_later_is_active() {
         let mut promised = Promised::default();
         assert_eq!(promised.give(promise(6), 1_000), Some(true));
         assert_eq!(promised.give(promise(5), 1_100), None);
@@ -112,7 +112,7 @@ mod tests {
     /// after startup.
     /// Spec: FS-24.
     #[test]
-    fn who_may_have_forgotten_a_promise_waits_as_if_it_had_given_one() {
+    fn possibly_forgotten_promise_is_honored() {
         let mut promised = Promised::restored(None, 1_000);
         assert!(!promised.bars(5, 1_000));
         promised.may_be_forgotten(2_000);
@@ -121,7 +121,7 @@ mod tests {
 
     /// The leader may still be relying on the response to an earlier renewal.
     #[test]
-    fn a_shorter_promise_does_not_end_the_one_before() {
+    fn shorter_promise_does_not_shorten_previous_one() {
         let mut promised = Promised::default();
         assert_eq!(promised.give(Promise { epoch: 4, ttl_ms: 3_000 }, 1_000), Some(true));
         assert_eq!(promised.give(Promise { epoch: 4, ttl_ms: 1_000 }, 1_100), Some(false));
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_longer_promise_is_written_again() {
+    fn only_longer_promise_is_persisted_again() {
         let mut promised = Promised::default();
         let is_new = [2_000, 1_000, 2_000, 3_000]
             .map(|ttl_ms| promised.give(Promise { epoch: 4, ttl_ms }, 1_000));

@@ -186,7 +186,7 @@ mod tests {
     /// Address books with more members are ignored, so members that were down would never learn of
     /// the extra member.
     #[test]
-    fn a_full_cluster_lets_no_node_in_and_says_so() {
+    fn full_cluster_rejects_join_with_reason() {
         let member = |id: RaftId| Member { name: format!("n{id}"), ..Member::default() };
         let refused = |members: usize, id: RaftId| {
             let members = (1..=members as RaftId).map(|id| (id, member(id))).collect();
@@ -213,7 +213,7 @@ mod tests {
     /// Otherwise the peer that forwards the request could give the member's identity to another
     /// node.
     #[test]
-    fn a_member_that_has_moved_keeps_its_key() {
+    fn member_with_new_address_keeps_its_key() {
         let key = |number: u8| Some(NodeKey([number; 32]));
         let member = |id: RaftId, addr: &str, key| {
             let (name, raft_addr, version) = (format!("n{id}"), addr.into(), "0.2.0".into());
@@ -239,7 +239,7 @@ mod tests {
     /// Until a member has registered its key, some member may run an older version that would stop
     /// at the entry. Promise P7.
     #[test]
-    fn a_node_is_let_in_with_its_key_once_a_member_has_told_one() {
+    fn joining_node_key_is_recorded_only_once_keys_are_in_use() {
         let key = Some(NodeKey([7; 32]));
         let member = |id: RaftId, key| {
             let (name, raft_addr) = (format!("n{id}"), format!("n{id}:1"));
@@ -261,7 +261,7 @@ mod tests {
 
     /// Otherwise two hosts with the same configuration file would keep replacing each other.
     #[test]
-    fn a_member_that_runs_keeps_its_place() {
+    fn running_member_is_not_replaced() {
         let (name, raft_addr) = (String::from("a"), String::from("a:1"));
         let member = Member { name, raft_addr, ..Member::default() };
         let members = [(2, member.clone())].into();

@@ -187,7 +187,7 @@ mod tests {
     /// The same thread sends heartbeats and renewals, so waiting for a slow disk would lose the
     /// lease.
     #[test]
-    fn the_end_of_a_promise_waits_for_no_disk() {
+    fn promise_expiry_does_not_wait_for_disk() {
         let record = FoundingRecord {
             promise: Some(Promise { epoch: 4, ttl_ms: 2_000 }),
             ..FoundingRecord::default()
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_first_voter_that_was_away_is_sent_the_genesis() {
+    fn genesis_is_resent_only_to_absent_initial_voter() {
         let voters = vec![(2, Member::default())];
         let genesis = Some(Genesis { cluster_id: "c".into(), voters });
         let joining = inside(FoundingRecord { genesis, ..FoundingRecord::default() });
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_refusal_is_told_once() {
+    fn repeated_refusal_is_reported_once() {
         let (mut joining, mut out) = (inside(FoundingRecord::default()), Outbox::default());
         let mut told = |joining: &mut Joining, reason: &str| {
             joining.refused(&mut out, reason.into());
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_to_be_let_in_is_told_once_for_each_member() {
+    fn join_request_is_logged_once_per_member() {
         let mut example = Example::of(ClusterState::default());
         example.role.is_inside = false;
         let mut joining = inside(FoundingRecord::default());
@@ -262,7 +262,7 @@ mod tests {
 
     /// A node that belongs to a cluster does not advertise another cluster that it has discovered.
     #[test]
-    fn a_greeting_shows_the_cluster_that_its_node_is_in_or_heard_of() {
+    fn greeting_advertises_own_or_discovered_cluster() {
         let shows = |cluster_id: Option<&str>| {
             let (cluster_id, heard_of) = (cluster_id.map(str::to_owned), Some(HeardOf::default()));
             let (mut joining, mut out) = (inside(FoundingRecord::default()), Outbox::default());

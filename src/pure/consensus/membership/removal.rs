@@ -81,7 +81,7 @@ mod tests {
     use crate::consensus::context::Example;
 
     #[test]
-    fn a_member_goes_only_where_it_is_silent_and_the_rest_decides() {
+    fn removal_requires_unreachable_member_and_remaining_majority() {
         let members = (1..=3).map(|id| (id, Member::default())).collect();
         let example = Example::of(ClusterState { members, ..ClusterState::default() });
         let why = |answering: &[RaftId]| {
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_answers_goes_where_that_is_insisted_on() {
+    fn responsive_member_is_removed_when_forced() {
         let members = (1..=3).map(|id| (id, Member::default())).collect();
         let removing_alive = [3].into();
         let state = ClusterState { members, removing_alive, ..ClusterState::default() };
@@ -109,7 +109,7 @@ mod tests {
 
     /// Otherwise the next leader could lack commits that only this standby has acknowledged (P2).
     #[test]
-    fn a_synchronous_standby_goes_when_its_leader_has_let_it_go() {
+    fn sync_standby_is_removed_only_after_leaving_sync_set() {
         let member = |id: RaftId| (id, Member { name: format!("n{id}"), ..Member::default() });
         let example = |sync_standby: &[&str], config: Value| {
             let sync_standby = sync_standby.iter().map(|name| name.to_string()).collect();
@@ -142,7 +142,7 @@ mod tests {
     /// In raft-rs, a leader that has removed itself remains the leader although it is no longer in
     /// the group.
     #[test]
-    fn an_arbiter_that_is_to_go_leaves_that_to_the_next() {
+    fn arbiter_leaves_its_removal_to_successor() {
         let is_proposed = |id: RaftId| {
             let example = Example::of(ClusterState {
                 members: (1..=3).map(|id| (id, Member::default())).collect(),
@@ -159,7 +159,7 @@ mod tests {
 
     /// The member's Raft node may be slow while its PostgreSQL still accepts writes.
     #[test]
-    fn a_member_whose_facts_are_new_stays() {
+    fn member_with_recent_facts_is_not_removed() {
         let members = [(3, Member::default())].into();
         let example = Example::of(ClusterState { members, ..ClusterState::default() });
         let (then, now) = (example.at(1_000), example.at(5_000));

@@ -166,7 +166,7 @@ mod tests {
     use crate::consensus::context::Example;
 
     #[test]
-    fn who_stays_asks_to_leave_no_more() {
+    fn stay_withdraws_leave_request() {
         let mut requests = Requests::default();
         requests.give_up_vote(7);
         assert!(requests.is_leaving());
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn each_request_is_repeated_until_it_is_met() {
+    fn request_is_repeated_until_satisfied() {
         let members = [(1, Member::default())].into();
         let mut example = Example::of(ClusterState { members, ..ClusterState::default() });
         let mut requests = Requests::default();
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn only_one_of_several_voters_has_a_vote_to_give_up() {
+    fn only_one_of_several_voters_must_request_demotion() {
         let has_one = |id, voters| {
             let mut example = Example::of(ClusterState::default());
             example.own.id = id;

@@ -15,7 +15,7 @@ use crate::consensus::raft::group::{ELECTION_TICKS, Group};
 use crate::consensus::raft::log::MemoryLog;
 
 #[test]
-fn a_vote_is_spared_where_most_others_have_answered_since() {
+fn demotion_requires_majority_response_after_request() {
     let example = Example::of(ClusterState::default());
     let spares = |answering: &[RaftId], asked_at: Option<Millis>| {
         let ctx = example.at(1_000);
@@ -176,7 +176,7 @@ fn deliver(nodes: &mut BTreeMap<RaftId, Raft>) {
 /// majority intersects any new majority (P1, P7).
 /// Spec: CON-6, CON-7, CON-11, CON-13.
 #[test]
-fn no_change_of_the_voters_costs_the_majority() {
+fn voter_change_never_loses_majority() {
     let (mut tried, mut changed) = (0, 0);
     for state in states() {
         let after = state.next_voters(&state.answer);
@@ -190,7 +190,7 @@ fn no_change_of_the_voters_costs_the_majority() {
 
 /// Control test: the check detects an arbiter that treats a mere connection as a response.
 #[test]
-fn a_change_by_connections_alone_would_cost_the_majority() {
+fn change_based_on_connections_would_lose_majority() {
     assert!(states().any(|state| !state.has_majority(&state.next_voters(&[2, 3, 4]))));
 }
 
@@ -207,7 +207,7 @@ fn arbitrates<T>(
 
 /// Each step costs entries and messages, and entries committed in earlier terms may rule it out.
 #[test]
-fn each_step_of_housekeeping_waits_for_the_one_before() {
+fn maintenance_step_waits_for_previous_step() {
     let steps = |now, is_settled, is_undated: bool, wall: &str| {
         let (mut example, mut nodes) =
             (Example::of(State::of(&[1, 2, 3]).cluster()), State::of(&[1, 2, 3]).nodes());
@@ -235,7 +235,7 @@ fn each_step_of_housekeeping_waits_for_the_one_before() {
 /// Otherwise a voter that was unresponsive for one second would eventually be demoted, even if it
 /// has responded ever since.
 #[test]
-fn the_silence_of_a_voter_is_counted_from_its_last_answer() {
+fn unresponsive_time_resets_with_each_response() {
     let state = State::of(&[1, 2, 3]);
     let (example, mut nodes) = (Example::of(state.cluster()), state.nodes());
     let mut membership = Membership::new(0);
@@ -252,7 +252,7 @@ fn the_silence_of_a_voter_is_counted_from_its_last_answer() {
 /// Checks whether a leave request results in a membership change, a transfer, or a poll of the
 /// remaining voters.
 #[test]
-fn an_arbiter_meets_a_request_to_leave_that_it_can_spare() {
+fn arbiter_grants_leave_request_if_majority_remains() {
     let follows = |voters: &[RaftId], id: RaftId, has_asked: bool, is_arbiter| {
         let (mut example, mut nodes) =
             (Example::of(State::of(voters).cluster()), State::of(voters).nodes());
@@ -288,7 +288,7 @@ fn an_arbiter_meets_a_request_to_leave_that_it_can_spare() {
 
 /// Responses to an old request must not be used for the next request.
 #[test]
-fn a_request_to_leave_ends_with_the_vote_and_with_the_stay() {
+fn leave_request_is_cleared_when_demoted_or_withdrawn() {
     let (example, mut nodes) =
         (Example::of(State::of(&[1, 2, 3]).cluster()), State::of(&[1, 2, 3]).nodes());
     let ctx = example.at(1_000);
@@ -304,7 +304,7 @@ fn a_request_to_leave_ends_with_the_vote_and_with_the_stay() {
 }
 
 #[test]
-fn the_arbiter_moves_away_from_a_leader_that_has_led_for_a_while() {
+fn arbiter_role_moves_away_from_established_holder() {
     let moves = |now, purpose, voters: &[RaftId]| {
         let (state, lease) = (State::of(voters), Some(Lease::new(1, 4, 6_000, purpose)));
         let example = Example::of(ClusterState { lease, ..state.cluster() });
@@ -324,7 +324,7 @@ fn the_arbiter_moves_away_from_a_leader_that_has_led_for_a_while() {
 /// A voter with a stalled disk cannot take over, and raft-rs drops all proposals while a transfer
 /// is pending.
 #[test]
-fn an_arbiter_that_is_to_lose_its_vote_rests_between_transfers() {
+fn arbiter_being_demoted_backs_off_between_transfers() {
     let moves = |now| {
         let state = State { without_vote: Some(1), ..State::of(&[1, 2, 3]) };
         let (example, mut nodes) = (Example::of(state.cluster()), state.nodes());
@@ -339,7 +339,7 @@ fn an_arbiter_that_is_to_lose_its_vote_rests_between_transfers() {
 }
 
 #[test]
-fn the_arbitration_is_given_by_order_to_a_voter_alone() {
+fn manual_arbiter_transfer_requires_voter() {
     let moves = |is_settled, is_busy: bool, to| {
         let (mut example, mut nodes) =
             (Example::of(State::of(&[1, 2, 3]).cluster()), State::of(&[1, 2, 3]).nodes());
@@ -359,7 +359,7 @@ fn the_arbitration_is_given_by_order_to_a_voter_alone() {
 /// The arbiter's write starts at 1 s and never completes. The other nodes have the entry and
 /// continue.
 #[test]
-fn an_arbiter_that_cannot_write_hands_over_and_then_steps_down() {
+fn arbiter_with_stalled_disk_transfers_then_steps_down() {
     let (example, mut nodes) =
         (Example::of(State::of(&[1, 2, 3]).cluster()), State::of(&[1, 2, 3]).nodes());
     let gossip = Gossip::with_answers(&example.at(1_000), &[2, 3]);
@@ -402,7 +402,7 @@ fn next_arbiter(cluster: ClusterState, connected: &[RaftId], lags: bool) -> Opti
 }
 
 #[test]
-fn the_next_arbiter_has_the_log_and_a_vote_and_does_not_lead() {
+fn next_arbiter_is_up_to_date_voter_without_lease() {
     let cluster = || State::of(&[1, 2, 3]).cluster();
     assert_eq!(next_arbiter(cluster(), &[2, 3], false), Some(3));
     assert_eq!(next_arbiter(cluster(), &[2], false), Some(2));
@@ -416,7 +416,7 @@ fn the_next_arbiter_has_the_log_and_a_vote_and_does_not_lead() {
 
 /// Node 3 lost its state directory and rejoined as node 4.
 #[test]
-fn a_member_that_is_back_under_another_id_replaces_its_former_self() {
+fn member_rejoining_with_new_id_replaces_old_id() {
     let state = State { answer: vec![2], ..State::of(&[1, 2, 3]) };
     let voters = |answer: &[RaftId], is_back: bool| {
         let lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));
@@ -433,7 +433,7 @@ fn a_member_that_is_back_under_another_id_replaces_its_former_self() {
 
 /// An arbiter is demoted only by its successor.
 #[test]
-fn a_dead_voter_makes_room_and_no_arbiter_takes_its_own_vote() {
+fn dead_voter_is_demoted_but_arbiter_never_demotes_itself() {
     let five = State { learners: vec![6], answer: vec![2, 3, 6], ..State::of(&[1, 2, 3, 4, 5]) };
     assert_eq!(five.next_voters(&five.answer), [1, 2, 3, 5]);
     let three = State { without_vote: Some(1), ..State::of(&[1, 2, 3]) };
@@ -444,7 +444,7 @@ fn a_dead_voter_makes_room_and_no_arbiter_takes_its_own_vote() {
 
 /// The operator may have shut the node down temporarily.
 #[test]
-fn a_dead_voter_keeps_its_vote_in_a_pause() {
+fn dead_voter_is_not_demoted_during_pause() {
     let five = State { learners: vec![6], answer: vec![2, 3, 6], ..State::of(&[1, 2, 3, 4, 5]) };
     let paused = ClusterState { pause: Some(Pause::default()), ..five.cluster() };
     assert_eq!(five.next_voters_in(paused, &five.answer), [1, 2, 3, 4, 5]);
@@ -453,7 +453,7 @@ fn a_dead_voter_keeps_its_vote_in_a_pause() {
 /// The learner has just given up its vote, and would become an unresponsive voter if promoted
 /// again.
 #[test]
-fn a_learner_that_is_about_to_stop_gets_no_vote() {
+fn stopping_learner_is_not_promoted() {
     let state = State { learners: vec![3], answer: vec![2, 3], ..State::of(&[1, 2]) };
     let (example, nodes) = (Example::of(state.cluster()), state.nodes());
     let ctx = example.at(1_000);
@@ -467,7 +467,7 @@ fn a_learner_that_is_about_to_stop_gets_no_vote() {
 }
 
 #[test]
-fn a_learner_can_vote_once_it_has_nearly_the_whole_log() {
+fn learner_is_promotable_once_nearly_caught_up() {
     let state = |answer: &[RaftId]| State {
         learners: vec![3],
         answer: answer.to_vec(),
@@ -500,7 +500,7 @@ fn a_learner_can_vote_once_it_has_nearly_the_whole_log() {
 }
 
 #[test]
-fn a_leader_hears_a_majority_while_enough_have_answered_lately() {
+fn leader_has_quorum_while_majority_responded_recently() {
     for voters in [&[1, 2][..], &[1, 2, 3]] {
         let mut nodes = State::of(voters).nodes();
         assert!(
@@ -519,7 +519,7 @@ fn a_leader_hears_a_majority_while_enough_have_answered_lately() {
 /// raft-rs waits indefinitely for the response to a snapshot. Node 3 sends only the responses that
 /// this test injects.
 #[test]
-fn a_snapshot_that_got_lost_is_sent_again() {
+fn lost_snapshot_is_resent() {
     let mut nodes = State { learners: vec![3], ..State::of(&[1, 2]) }.nodes();
     let brings = |nodes: &mut BTreeMap<RaftId, Raft>, kind| {
         let raft = nodes.get_mut(&1).expect("node 1 exists");
@@ -554,7 +554,7 @@ fn a_snapshot_that_got_lost_is_sent_again() {
 }
 
 #[test]
-fn the_arbitration_goes_to_no_voter_that_is_about_to_stop() {
+fn arbiter_role_is_not_transferred_to_stopping_voter() {
     let (example, mut nodes) =
         (Example::of(State::of(&[1, 2, 3]).cluster()), State::of(&[1, 2, 3]).nodes());
     let (ctx, mut membership) = (example.at(1_000), Membership::new(0));

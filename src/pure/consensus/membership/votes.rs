@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn of_too_many_voters_a_silent_one_goes_first_and_a_witness_last() {
+    fn excess_voter_demotion_prefers_unresponsive_over_witness() {
         assert_eq!((loser(&[], None, 5), loser(&[], None, 3)), (None, Some(3)));
         assert_eq!((loser(&[2], None, 3), loser(&[2, 4], None, 3)), (Some(2), Some(2)));
         assert_eq!(loser(&[4], None, 3), Some(4));
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn limit_in_the_file_applies_unless_the_dynamic_configuration_has_one() {
+    fn file_voter_limit_applies_unless_set_dynamically() {
         let loser = |voters, in_file, dynamic| {
             let lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));
             let mut example = Example::of(ClusterState { lease, ..ClusterState::default() });

@@ -2,7 +2,7 @@ use super::*;
 
 /// A member that forwards the request has not authenticated on behalf of the joining node.
 #[test]
-fn a_token_counts_for_the_node_that_proved_it() {
+fn token_applies_only_to_node_that_authenticated() {
     let key = |number: u8| NodeKey([number; 32]);
     let token = |from| {
         let asks = PeerMessage::join(7, Member::default()).by_token(7, Some(key(1)));
@@ -15,7 +15,7 @@ fn a_token_counts_for_the_node_that_proved_it() {
 }
 
 #[test]
-fn a_member_is_named_with_its_address_and_its_key() {
+fn book_entry_contains_address_and_key() {
     for key in [None, Some(NodeKey([7; 32]))] {
         let named = Named::from(&Member { raft_addr: "a:1".into(), key, ..Member::default() });
         assert_eq!((named.addr().as_str(), named.key()), ("a:1", key));

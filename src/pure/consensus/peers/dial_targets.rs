@@ -92,7 +92,7 @@ mod tests {
 
     /// The refused node would not learn the reason from any other node.
     #[test]
-    fn a_refused_node_is_dialled_beside_members_and_partners() {
+    fn refused_node_is_dialed_along_with_members_and_partners() {
         let member = |addr: &str| Member { raft_addr: addr.into(), ..Member::default() };
         let members = [(1, member("a:1")), (2, member("b:1"))].into();
         let mut example = Example::of(ClusterState { members, ..ClusterState::default() });
@@ -115,7 +115,7 @@ mod tests {
     /// the member is connected.
     /// Spec: CON-10.
     #[test]
-    fn a_member_that_has_moved_is_dialled_until_the_log_knows_more() {
+    fn moved_member_is_dialed_until_log_address_changes() {
         let member = |addr: &str| Member { raft_addr: addr.into(), ..Member::default() };
         let members = [(1, member("a:1")), (2, member("b:1"))].into();
         let mut example = Example::of(ClusterState { members, ..ClusterState::default() });

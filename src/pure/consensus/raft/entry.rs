@@ -135,7 +135,7 @@ mod tests {
 
     /// A last voter that restarts alone cannot learn the set of voters from any other node.
     #[test]
-    fn an_agreed_change_of_the_members_is_on_the_disk_at_once() {
+    fn committed_membership_change_is_persisted_immediately() {
         let genesis = Genesis { cluster_id: "c".into(), voters: vec![(1, Member::default())] };
         let log = MemoryLog::restore(HardState::default(), genesis.snapshot(), Vec::new());
         let mut group = Group::new(1, log, 1, 7);
@@ -148,7 +148,7 @@ mod tests {
 
     /// During a pause, the last entry of an idle log is often the entry that started the pause.
     #[test]
-    fn a_pause_that_has_begun_is_on_the_disk_at_once() {
+    fn committed_pause_is_persisted_immediately() {
         let genesis = Genesis { cluster_id: "c".into(), voters: vec![(1, Member::default())] };
         let log = MemoryLog::restore(HardState::default(), genesis.snapshot(), Vec::new());
         let mut group = Group::new(1, log, 1, 7);
@@ -169,7 +169,7 @@ mod tests {
     /// Every version can read a plain member. Only versions that support tokens can read an
     /// admission by token.
     #[test]
-    fn an_admission_is_read_back_with_and_without_a_token() {
+    fn admission_round_trips_with_and_without_token() {
         for token in [None, Some(NodeKey([7; 32]))] {
             let bytes = Admission { member: Member::default(), token }.bytes();
             let read = Admission::read(&bytes).expect("the admission was just encoded");
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_normal_entry_with_data_has_a_command() {
+    fn only_normal_entry_with_data_has_payload() {
         let entry = |data: &[u8]| Entry { data: data.to_vec().into(), ..Entry::default() };
         assert_eq!((payload(&entry(b"x")), payload(&entry(b""))), (Some(&b"x"[..]), None));
         let mut change = entry(b"x");

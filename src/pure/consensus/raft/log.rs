@@ -189,7 +189,7 @@ mod tests {
 
     /// Otherwise the node could vote twice in one term.
     #[test]
-    fn restored_log_knows_term_and_vote() {
+    fn restored_log_keeps_term_and_vote() {
         let hard_state = HardState { term: 7, vote: 3, ..HardState::default() };
         let log = MemoryLog::restore(hard_state, Snapshot::default(), Vec::new());
         assert_eq!((log.hard_state.term, log.hard_state.vote), (7, 3));
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_compacted_log_keeps_what_a_slow_follower_needs() {
+    fn compaction_retains_entries_for_slow_followers() {
         let mut log = log_of(2_000);
         assert_eq!(log.compact(snapshot_at(400)), 1, "all entries are retained");
         assert_eq!(log.compact(snapshot_at(1_500)), 1_001);
@@ -232,7 +232,7 @@ mod tests {
 
     /// Retaining 500 entries of the maximum size would take 2 GB.
     #[test]
-    fn of_long_entries_fewer_are_kept_behind_a_snapshot() {
+    fn compaction_retains_fewer_large_entries() {
         let entry = |index| {
             let data = vec![0; KEEP_BYTES / 4].into();
             Entry { index, term: 1, data, ..Entry::default() }
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_replace_those_that_were_there_from_their_place_on() {
+    fn append_replaces_entries_from_its_index() {
         let mut log = log_of(5);
         log.append(&[Entry { index: 4, term: 9, ..Entry::default() }]);
         let terms = [3, 4].map(|index| Storage::term(&log, index).ok());
@@ -257,7 +257,7 @@ mod tests {
     /// The commit index is persisted along with later writes, so it may be behind the snapshot or
     /// ahead of the entries.
     #[test]
-    fn a_restored_log_counts_on_no_entry_that_it_lacks() {
+    fn restore_clamps_commit_index_to_available_entries() {
         let restored = |commit| {
             let hard_state = HardState { commit, ..HardState::default() };
             let entries = (8..=12).map(|index| Entry { index, term: 2, ..Entry::default() });
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_newer_than_the_snapshot_waits_for_a_new_one() {
+    fn member_newer_than_snapshot_waits_for_new_snapshot() {
         let mut log = log_of(20);
         log.compact(snapshot_at(10));
         log.conf_state.set_voters(vec![1, 2]);

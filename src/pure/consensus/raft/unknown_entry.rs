@@ -59,7 +59,7 @@ mod tests {
     /// Any other unreadable snapshot is only rejected. Otherwise its sender could halt every
     /// member.
     #[test]
-    fn only_a_state_with_more_in_it_is_of_a_later_version() {
+    fn only_plausible_state_with_unknown_fields_is_newer_version() {
         let is_later = |voters: &[u64], state: &Value| {
             let mut message = Message::default();
             message.set_msg_type(MessageType::MsgSnapshot);

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_promises_nothing_leaves_before_the_write() {
+    fn only_independent_messages_are_sent_before_write() {
         let leaves = |wrote, vote| {
             let mut held = HeldBack::default();
             let (leave, is_durable) = held.admit(5, made(1, wrote, vote));
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_of_one_kind_wait_only_for_a_write() {
+    fn single_kind_messages_wait_only_for_a_write() {
         let leaves = |wrote, is_later| {
             let mut made = made(1, wrote, false);
             made.later.remove(0);
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_after_an_unfinished_write_waits_with_it() {
+    fn later_batch_waits_for_pending_write() {
         let mut held = HeldBack::default();
         assert!(held.pending.is_empty() && held.stuck_since().is_none());
         held.admit(5, made(1, true, true));

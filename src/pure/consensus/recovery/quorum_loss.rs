@@ -273,14 +273,14 @@ mod tests {
     use crate::consensus::raft::encoding::tests::commands;
 
     #[test]
-    fn an_id_tells_how_often_its_cluster_was_recovered() {
+    fn cluster_id_encodes_recovery_count() {
         assert_eq!((first_id("cafe+2.1"), first_id("cafe")), ("cafe", "cafe"));
         assert_eq!((epoch_of("cafe+2.1"), epoch_of("cafe")), (2, 0));
         assert_eq!(later_id("cafe+2.1", 3, 0xab), "cafe+3.ab");
     }
 
     #[test]
-    fn a_node_that_may_lack_commits_is_told_which_may_have_them() {
+    fn node_that_may_lack_commits_reports_synchronous_set() {
         let lacks = |name: &str, quorum, standbys: &[&str]| {
             let sync_standby = standbys.iter().map(|name| name.to_string()).collect();
             let sync = Sync { leader: "a".into(), sync_standby, quorum, ..Sync::default() };
@@ -296,7 +296,7 @@ mod tests {
     /// If replay ignored a join by token, the node would not be a member according to its log and
     /// could not be recovered.
     #[test]
-    fn a_node_that_joined_by_a_token_is_a_member_like_others() {
+    fn replay_admits_member_that_joined_by_token() {
         for token in [None, Some(NodeKey([7; 32]))] {
             let member = Member { name: "b".into(), ..Member::default() };
             let mut single = ConfChangeSingle::default();
@@ -326,7 +326,7 @@ mod tests {
     /// The lease may belong to another node by now, or another leader may be relying on the promise
     /// (P1).
     #[test]
-    fn a_node_that_goes_on_alone_keeps_to_what_it_gave_away() {
+    fn recovery_preserves_release_and_promise() {
         let genesis = Genesis { cluster_id: "c".into(), voters: vec![(1, Member::default())] };
         let log = MemoryLog::restore(HardState::default(), genesis.snapshot(), Vec::new());
         let (relinquished_epoch, promise) = (Some(4), Some(Promise { epoch: 5, ttl_ms: 2_000 }));
@@ -340,7 +340,7 @@ mod tests {
     /// If the leader was lost together with the majority during a pause, no member could ever
     /// become leader again (P7).
     #[test]
-    fn a_pause_ends_where_a_node_goes_on_alone() {
+    fn recovery_ends_pause() {
         let lease = Some(Lease::new(2, 4, 2_000, Purpose::Lead));
         let mut cluster = ClusterState {
             members: [1, 2].map(|id| (id, Member::default())).into(),

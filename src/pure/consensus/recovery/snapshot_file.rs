@@ -234,7 +234,7 @@ mod tests {
     /// otherwise admit a node to the new cluster.
     /// Spec: CON-14.
     #[test]
-    fn a_snapshot_is_read_as_it_was_saved_and_holds_no_keys() {
+    fn snapshot_round_trips_and_contains_no_keys() {
         let text = serde_json::to_string_pretty(&saved().sealed()).expect("plain data");
         assert!(!text.contains("0707"), "{text}");
         assert_eq!(Saved::read(&text), Ok(saved()));
@@ -246,7 +246,7 @@ mod tests {
 
     /// Spec: CON-14.
     #[test]
-    fn each_fault_of_a_snapshot_has_its_sentence() {
+    fn each_snapshot_defect_has_specific_error() {
         let text = saved().sealed().to_string();
         let told = |text: &str| Saved::read(text).expect_err("refused").to_string();
         assert!(told(&text[..text.len() / 2]).starts_with("the snapshot is truncated"));
@@ -268,7 +268,7 @@ mod tests {
 
     /// Spec: CON-14.
     #[test]
-    fn the_new_cluster_is_a_later_one_and_has_a_leader_of_its_own() {
+    fn restored_cluster_has_later_epoch_and_no_old_leader() {
         let made = saved().restore(0xa, member("c"), "now");
         let meta = made.snapshot.get_metadata();
         assert_eq!((meta.index, meta.get_conf_state().voters.to_vec()), (812, vec![0xa]));
@@ -285,7 +285,7 @@ mod tests {
     /// The surviving data is usually older than the old leader's position, so no member would be
     /// eligible to become leader (P7).
     #[test]
-    fn the_new_cluster_is_not_measured_by_the_old_leader() {
+    fn restore_clears_old_leader_position() {
         let mut saved = saved();
         saved.state.status = Status { optime: Lsn(900), timeline: 4 };
         let made = saved.restore(0xa, member("c"), "now");

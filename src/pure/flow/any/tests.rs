@@ -39,7 +39,7 @@ fn delays<F: Flow>(flow: &F) -> String {
 
 /// Clients wait for most of these delays, as does an operator who has run a command.
 #[test]
-fn each_delay_is_as_long_as_it_was_chosen() {
+fn delays_have_expected_durations() {
     let creation = FlowInput::ClusterInit { epoch: 1, has_data: false, runs: false, remote: None };
     let found = [
         delays(&Node::default()),
@@ -69,7 +69,7 @@ fn each_delay_is_as_long_as_it_was_chosen() {
 
 /// The operation itself escalates a fast shutdown that takes too long.
 #[test]
-fn a_stop_may_take_as_long_as_it_is_allowed_and_a_moment_more() {
+fn stop_timeout_exceeds_stop_limit_by_margin() {
     use super::super::{demote, restart, switchover};
     let stop_ms = 200_000;
     let stops = [
@@ -82,7 +82,7 @@ fn a_stop_may_take_as_long_as_it_is_allowed_and_a_moment_more() {
 }
 
 #[test]
-fn work_on_much_data_has_hours_or_days() {
+fn data_intensive_steps_have_timeouts_of_hours_or_days() {
     use super::super::{promote, rejoin, replica_build};
     let permission = WipePermission::OwnLeftovers;
     let build = ReplicaBuild::new("n1", permission, Vec::new(), Default::default());
@@ -99,7 +99,7 @@ fn work_on_much_data_has_hours_or_days() {
 
 /// The lease may be granted to a stopped replica.
 #[test]
-fn a_server_that_does_not_run_is_started_before_its_promotion() {
+fn stopped_server_is_started_before_promotion() {
     for (start_needed, postgres_runs, starts) in
         [(false, true, false), (false, false, true), (true, true, true)]
     {
@@ -110,7 +110,7 @@ fn a_server_that_does_not_run_is_started_before_its_promotion() {
 }
 
 #[test]
-fn a_creation_has_the_limits_of_its_file() {
+fn creation_uses_configured_timeouts() {
     let creation = Creation::of(&config::Bootstrap {
         methods: vec![config::CreateMethod::Initdb],
         post_bootstrap: Some("x".into()),
@@ -124,7 +124,7 @@ fn a_creation_has_the_limits_of_its_file() {
 }
 
 #[test]
-fn a_start_has_the_time_of_its_role_unless_the_operator_said_otherwise() {
+fn start_timeout_depends_on_role_unless_overridden() {
     let limit = |start_as, crashed, restart_timeout_ms| {
         let primary_start_timeout_ms = 5_000;
         let local = Local { primary_start_timeout_ms, restart_timeout_ms, ..Local::default() };
@@ -142,14 +142,14 @@ fn a_start_has_the_time_of_its_role_unless_the_operator_said_otherwise() {
 }
 
 #[test]
-fn the_first_configuration_is_the_files_without_a_pause() {
+fn initial_config_is_bootstrap_dcs_without_pause() {
     let config = |dcs: Value| Creation { dcs, ..Creation::default() }.config();
     assert_eq!(config(json!({"ttl": 7, "pause": true})), json!({"ttl": 7}));
     assert_eq!(config(Value::Null), json!({}));
 }
 
 #[test]
-fn a_cause_is_told_by_the_words_of_its_chart() {
+fn cause_is_described_by_chart_vocabulary() {
     let told = |cause| cause_sentence("node", cause).map(|(name, _)| name);
     assert_eq!(told("postgres_died"), Some("postgres_died"));
     assert_eq!(told("after retry_delay"), Some("retry_delay"));
@@ -160,7 +160,7 @@ fn a_cause_is_told_by_the_words_of_its_chart() {
 /// Otherwise a shutdown with a lot to write would be aborted after one minute, and a switchover
 /// would be abandoned.
 #[test]
-fn each_flow_that_stops_postgresql_knows_how_long_that_may_take() {
+fn flows_that_stop_postgres_receive_stop_timeout() {
     let start_as = StartAs::Primary { epoch: 1 };
     for input in [
         FlowInput::Demote { mode: StopMode::Fast, release: None },

@@ -114,7 +114,7 @@ mod tests {
     /// Otherwise the candidate of an earlier switchover would get the lease, and a replica would be
     /// rebuilt with outdated options.
     #[test]
-    fn the_last_order_of_an_operator_counts() {
+    fn latest_operator_request_wins() {
         let hand_over = Some((FailoverRequest::default(), Some(String::from("b"))));
         let reinit = Some(ReinitOptions::default());
         let mut node = Node { hand_over, reinit, ..Node::default() };
@@ -131,7 +131,7 @@ mod tests {
 
     /// Other eligible members are then preferred (P7).
     #[test]
-    fn a_timeline_that_could_not_be_begun_is_kept() {
+    fn failed_promotion_records_timeline() {
         let (_, step) = Machine::start(Node { reserved_timeline: 4, ..Node::default() });
         let (mut node, _) = Machine::resume(Record { to: "promoting".into(), ..step.record });
         let visit = node.visit();
@@ -142,7 +142,7 @@ mod tests {
     /// Otherwise two members whose scripts hang for longer than a ttl could keep a third member
     /// from ever being tried (P7).
     #[test]
-    fn a_promotion_that_a_script_forbade_has_failed() {
+    fn promotion_declined_by_script_is_recorded_as_failed() {
         let (_, step) = Machine::start(Node { reserved_timeline: 4, ..Node::default() });
         let (mut node, _) = Machine::resume(Record { to: "promoting".into(), ..step.record });
         let report = Report::Ended { flow: "promote".into(), state: "declined".into() };

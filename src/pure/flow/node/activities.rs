@@ -143,7 +143,7 @@ mod tests {
 
     /// The operator may have made another request in the meantime.
     #[test]
-    fn only_the_order_that_cannot_be_carried_out_is_dropped() {
+    fn only_the_impossible_switchover_request_is_dropped() {
         let request = FailoverRequest { leader: Some("a".into()), ..FailoverRequest::default() };
         let node = Node { hand_over: Some((request.clone(), None)), ..Node::default() };
         let command = Command::ClearFailover { expected: Some(request) };
@@ -152,7 +152,7 @@ mod tests {
 
     /// A swapped field could delete data, or promote to a timeline that another member uses.
     #[test]
-    fn each_flow_begins_with_what_the_node_knows() {
+    fn child_flow_inputs_come_from_node_knowledge() {
         let known = Node { epoch: 4, reserved_timeline: 9, pre_promote: true, ..Node::default() };
         let node = Node { writes: true, ..known };
         let primary = || StartAs::Primary { epoch: 4 };
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_leader_gives_a_lease_back_when_the_daemon_stops() {
+    fn only_leader_releases_lease_on_daemon_shutdown() {
         let gives = |led_when_stopped| {
             let node = Node { led_when_stopped, ..Node::default() };
             match operation(&node, Activity::RunShutdownFlow) {

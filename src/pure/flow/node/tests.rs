@@ -47,7 +47,7 @@ fn situation_changed(leader: Option<&str>) -> Input<Node> {
 /// until then are not stored on any disk.
 /// Spec: I-2.
 #[test]
-fn whoever_leads_on_nothing_resigns() {
+fn node_steps_down_when_data_directory_is_gone() {
     for (place, left) in [("leading", State::ReleasingLease), ("following", State::Demoting)] {
         let (_, step) = Machine::start(Node::default());
         let record = Record { to: place.to_owned(), ..step.record };
@@ -73,7 +73,7 @@ fn whoever_leads_on_nothing_resigns() {
 
 /// Spec: HK-3.
 #[test]
-fn a_pre_promote_that_says_no_costs_the_lease_and_not_the_standby() {
+fn declined_pre_promote_releases_lease_and_keeps_standby() {
     for (state, next) in [("declined", State::Withdrawing), ("promoted", State::Leading)] {
         let (_, step) = Machine::start(Node::default());
         let (mut node, _) = Machine::resume(Record { to: "promoting".into(), ..step.record });
@@ -86,7 +86,7 @@ fn a_pre_promote_that_says_no_costs_the_lease_and_not_the_standby() {
 
 /// Checks promise P1.
 #[test]
-fn no_work_of_a_leader_outlives_its_lease() {
+fn every_leader_state_demotes_when_lease_is_lost() {
     for place in [
         "initialising",
         "promoting",
@@ -108,7 +108,7 @@ fn no_work_of_a_leader_outlives_its_lease() {
 /// An armed guard would stop the standby when the lease expires.
 /// Spec: HK-3.
 #[test]
-fn a_standby_that_was_not_promoted_needs_no_guard() {
+fn guard_is_disarmed_after_declined_promotion() {
     let (_, step) = Machine::start(Node::default());
     let (mut node, order) = Machine::resume(Record { to: "withdrawing".into(), ..step.record });
     assert!(format!("{order:?}").contains("DisarmGuard"), "{order:?}");
@@ -119,7 +119,7 @@ fn a_standby_that_was_not_promoted_needs_no_guard() {
 
 /// Spec: SC-23.
 #[test]
-fn while_nobody_knows_the_leader_the_old_source_is_kept() {
+fn upstream_is_kept_while_leader_is_unknown() {
     let mut node = following();
     node.handle(situation_changed(None));
     assert_eq!((node.state(), &node.knowledge().upstream), (State::Following, &Some(source("b"))));
@@ -132,7 +132,7 @@ fn while_nobody_knows_the_leader_the_old_source_is_kept() {
 
 /// The standby's WAL position is final only after it has stopped receiving WAL (P2).
 #[test]
-fn a_standby_leaves_a_leader_that_may_be_suspended() {
+fn standby_detaches_from_possibly_suspended_leader() {
     let sync = SyncStatus { ended_at: 30, ..SyncStatus::default() };
     let (cluster, local) = (cluster(Some("771")), server(Some(true)));
     let over = Situation { cluster, local, sync, ..Situation::default() };
@@ -153,7 +153,7 @@ fn a_standby_leaves_a_leader_that_may_be_suspended() {
 
 /// The daemon has restarted and has not yet applied the Raft log as far as before (P2).
 #[test]
-fn a_leader_that_was_left_is_not_followed_again() {
+fn detached_leader_is_not_followed_again() {
     let node = Node { detached_at: 30, ..Node::default() };
     let follows = |version| {
         let lease = LeaseStatus::Theirs { leader: Some("b".into()) };
@@ -169,7 +169,7 @@ fn a_leader_that_was_left_is_not_followed_again() {
 
 /// A replica that is not streaming is compared once with each timeline of its leader.
 #[test]
-fn a_replica_that_is_left_behind_is_compared_again() {
+fn replica_behind_leader_timeline_is_compared_again() {
     let mut node = following();
     let left_past = |at, past| {
         let Input::Event(Event::SituationChanged(mut situation)) = situation_changed(Some("b"))
@@ -224,7 +224,7 @@ fn stops_beside_a_silent_server(place: &str, unmanaged: bool) -> State {
 /// The server was adopted long ago, and a slow response does not make it foreign. If it were left
 /// running, the guard would kill it and the lease would have to expire.
 #[test]
-fn an_adopted_server_is_stopped_with_the_daemon_though_it_does_not_answer() {
+fn unresponsive_adopted_server_is_stopped_with_daemon() {
     for place in ["leading", "following", "adjusting_sync"] {
         assert_eq!(stops_beside_a_silent_server(place, true), State::ShuttingDown, "{place}");
     }
@@ -233,7 +233,7 @@ fn an_adopted_server_is_stopped_with_the_daemon_though_it_does_not_answer() {
 /// A server that is not known to be managed keeps running. During an inspection, the shutdown waits
 /// for the result.
 #[test]
-fn what_was_not_adopted_outlives_the_daemon() {
+fn unadopted_server_keeps_running_when_daemon_stops() {
     for place in ["waiting_to_retry", "deciding", "blocked", "disarming"] {
         assert_eq!(stops_beside_a_silent_server(place, true), State::GivingUpVote, "{place}");
     }
@@ -249,7 +249,7 @@ fn what_was_not_adopted_outlives_the_daemon() {
 /// writers.
 /// Spec: A-1.
 #[test]
-fn a_running_primary_is_left_alone_until_there_is_a_cluster() {
+fn running_primary_is_left_alone_until_cluster_exists() {
     let decides = |numbered, initialized: Option<&str>| {
         let inspection = Inspection {
             unmanaged: true,
@@ -275,7 +275,7 @@ fn a_running_primary_is_left_alone_until_there_is_a_cluster() {
 /// A replica build chooses the upstream of the new server itself. The node's previous upstream does
 /// not describe that server and would leave it without an upstream.
 #[test]
-fn a_build_that_is_left_leaves_no_upstream_behind() {
+fn leaving_build_state_resets_upstream() {
     let building = CHART.states.iter().position(|state| state.name == "building").expect("a state");
     for edge in CHART.edges_of(building).filter(|edge| edge.target.is_some()) {
         let actions: Vec<Action> = edge.actions.iter().map(|at| Action::ALL[*at].0).collect();
@@ -286,7 +286,7 @@ fn a_build_that_is_left_leaves_no_upstream_behind() {
 
 /// A proposal in flight may list standbys that PostgreSQL is about to stop waiting for.
 #[test]
-fn the_present_set_is_written_once_more_before_fewer_are_waited_for() {
+fn sync_set_is_republished_before_shrinking() {
     let known = Sync { leader: "a".into(), sync_standby: vec!["b".into()], ..Sync::default() };
     let mut situation = Situation::default();
     situation.sync.step = Some(SyncStep::Apply(String::new()));
@@ -311,7 +311,7 @@ fn the_present_set_is_written_once_more_before_fewer_are_waited_for() {
 
 /// A late proposal must not list a standby for which PostgreSQL no longer waits (P2).
 #[test]
-fn a_synchronous_set_replaces_the_one_that_it_follows_from() {
+fn sync_proposal_carries_expected_version() {
     let sync_step = Some(SyncStep::Publish(None));
     let node = Node { epoch: 4, sync_step, sync_version: 9, ..Node::default() };
     let command = Command::SetSync { epoch: 4, sync: None, expected: Some(9) };
@@ -319,7 +319,7 @@ fn a_synchronous_set_replaces_the_one_that_it_follows_from() {
 }
 
 #[test]
-fn a_new_leader_forgets_whom_it_followed_and_ordered_copies() {
+fn new_leader_clears_upstream_and_pending_reinit() {
     let (upstream, reinit) = (Some(source("b")), Some(ReinitOptions::default()));
     let mut node = Node { epoch: 3, upstream, reinit, ..Node::default() };
     let lease = LeaseStatus::Mine { epoch: 4, creates: false };
@@ -343,7 +343,7 @@ fn paused(state: &str, known: Node, change: impl FnOnce(&mut Situation)) -> Stat
 
 /// Spec: PA-2, PA-10, PA-16, PA-35, PA-36, PA-37, PA-44.
 #[test]
-fn a_paused_leader_is_left_as_it_is() {
+fn paused_leader_is_left_unchanged() {
     let leads = || Node { epoch: 4, ..Node::default() };
     let leading = |change: fn(&mut Situation)| paused("leading", leads(), change);
     assert_eq!(leading(|_| {}), State::Leading);
@@ -384,7 +384,7 @@ fn a_paused_leader_is_left_as_it_is() {
 
 /// Spec: PA-42.
 #[test]
-fn work_that_is_under_way_goes_on_in_a_pause() {
+fn running_operations_continue_during_pause() {
     for place in [State::Promoting, State::Recovering, State::SwitchingOver] {
         assert_eq!(paused(place.text(), Node { epoch: 4, ..Node::default() }, |_| {}), place);
     }
@@ -401,7 +401,7 @@ fn work_that_is_under_way_goes_on_in_a_pause() {
 /// released the lease.
 /// Spec: PA-12.
 #[test]
-fn a_daemon_ends_no_restart_halfway_in_a_pause() {
+fn daemon_finishes_restart_before_stopping_during_pause() {
     let stops = |pause_ends| {
         paused("restarting", Node { epoch: 4, ..Node::default() }, |s| {
             (s.requests.stop, s.local.postmaster_alive) = (true, false);
@@ -413,7 +413,7 @@ fn a_daemon_ends_no_restart_halfway_in_a_pause() {
 
 /// Spec: PA-9, PA-19, PA-55.
 #[test]
-fn a_diverged_replica_is_rewound_only_after_the_pause() {
+fn diverged_replica_is_rewound_only_after_pause() {
     let diverged = |paused| {
         let known = Node { paused, ..Node::default() };
         let report = Report::Diverged { yes: true, because: String::new() };
@@ -437,7 +437,7 @@ fn a_diverged_replica_is_rewound_only_after_the_pause() {
 /// alone only while the pause lasts.
 /// Spec: PA-46.
 #[test]
-fn a_standby_in_comparison_learns_of_a_pause_and_its_end() {
+fn comparing_standby_tracks_start_and_end_of_pause() {
     for place in [State::Comparing, State::DivergenceUnknown] {
         let by_hand = |is_paused| {
             let known = Node { paused: true, ..Node::default() };
@@ -465,7 +465,7 @@ fn a_standby_in_comparison_learns_of_a_pause_and_its_end() {
 
 /// Spec: PA-20, PA-45.
 #[test]
-fn in_a_pause_a_standby_leader_follows_on_and_a_primary_writes_on() {
+fn pause_keeps_standby_leader_and_primary_in_their_roles() {
     let remote = || Some(Remote::default());
     let known = |remote| Node { epoch: 4, remote, ..Node::default() };
     let follows = |s: &mut Situation| {
@@ -484,7 +484,7 @@ fn in_a_pause_a_standby_leader_follows_on_and_a_primary_writes_on() {
 
 /// Data left by a failed creation attempt may be removed, but an adopted cluster never (P4).
 #[test]
-fn data_are_an_attempt_only_of_the_node_that_began_it_there() {
+fn created_here_is_set_only_for_own_creation_attempt() {
     let takes = |created_here, data: DataDirectory, creates| {
         let inspection = Inspection { data, ..Inspection::default() };
         let mut node = Node { created_here, inspection, ..Node::default() };
@@ -506,7 +506,7 @@ fn data_are_an_attempt_only_of_the_node_that_began_it_there() {
 }
 
 #[test]
-fn what_was_noted_counts_for_the_work_that_follows() {
+fn actions_update_knowledge_for_later_operations() {
     let remote = Some(Remote { source: Some(source("r")), methods: Vec::new() });
     let reinit = Some(ReinitOptions::default());
     let mut node = Node { remote, reinit, stopped_here: true, ..Node::default() };
@@ -528,7 +528,7 @@ fn what_was_noted_counts_for_the_work_that_follows() {
 
 /// A guard that is armed on this node was armed for this node's lease.
 #[test]
-fn the_lease_and_the_guard_tell_what_this_node_did() {
+fn lease_and_guard_determine_led_and_stopped_flags() {
     let after = |action, epoch, bend: fn(&mut LocalServer)| {
         let mut node = Node { epoch: 4, ..Node::default() };
         let lease = LeaseStatus::Mine { epoch, creates: false };
@@ -547,7 +547,7 @@ fn the_lease_and_the_guard_tell_what_this_node_did() {
 /// The Raft log does not record which member was the leader on the timeline with which the cluster
 /// was created or adopted.
 #[test]
-fn a_node_remembers_the_timeline_on_which_it_led() {
+fn node_records_timeline_on_which_it_led() {
     let led_on = |lease, in_recovery| {
         let mut node = Node { led_on: 2, ..Node::default() };
         let local = LocalServer { timeline: 7, ..server(Some(in_recovery)) };
@@ -564,7 +564,7 @@ fn a_node_remembers_the_timeline_on_which_it_led() {
 
 /// Otherwise a server that exits during a later pause would be restarted.
 #[test]
-fn what_this_node_stopped_is_forgotten_when_it_leads_again() {
+fn stopped_here_is_cleared_when_leading_again() {
     for place in ["recovering", "promoting"] {
         let (_, step) = Machine::start(Node { stopped_here: true, ..Node::default() });
         let (mut node, _) = Machine::resume(Record { to: place.into(), ..step.record });
@@ -577,7 +577,7 @@ fn what_this_node_stopped_is_forgotten_when_it_leads_again() {
 
 /// The operator's script fences the previous leader. Without it there could be two primaries (P1).
 #[test]
-fn a_promotion_begins_with_what_its_situation_says() {
+fn promotion_input_comes_from_situation() {
     let lease = LeaseStatus::Mine { epoch: 4, creates: false };
     let mut due = Situation { lease, ..Situation::default() };
     (due.policy.pre_promote, due.cluster.reserved_timeline) = (true, 9);

@@ -76,7 +76,7 @@ mod tests {
     /// Otherwise a node whose login the remote server refuses would keep the right to create the
     /// standby cluster forever (P7).
     #[test]
-    fn a_node_that_cannot_begin_a_cluster_leaves_that_to_another() {
+    fn node_that_cannot_create_cluster_yields_to_another() {
         let after = |creates, attempt, keep_data| {
             let methods = vec![Method { name: "restore".into(), keep_data, no_leader: false }];
             let permission = WipePermission::OwnLeftovers;

@@ -105,7 +105,7 @@ mod tests {
 
     /// Otherwise the copy would be discarded and rebuilt for as long as the port is in use.
     #[test]
-    fn a_copy_stays_while_something_else_is_in_the_way() {
+    fn copy_is_kept_when_start_fails_for_other_reasons() {
         let (mut build, mut pauses) = (starting(), Vec::new());
         for _ in 0..3 * ENDS_MAX {
             assert_eq!(fails(&mut build, StartFault::Elsewhere), State::WaitingToStart);
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_goes_if_it_is_to_blame_or_ends_too_often() {
+    fn copy_is_discarded_if_faulty_or_exiting_too_often() {
         assert_eq!(fails(&mut starting(), StartFault::Copy), State::Stopping);
         let mut build = starting();
         for _ in 1..ENDS_MAX {
@@ -144,7 +144,7 @@ mod tests {
 
     /// Otherwise a copy that took hours would be discarded after its first failed start.
     #[test]
-    fn a_copy_from_the_next_source_or_method_has_all_its_starts() {
+    fn start_counters_reset_for_next_source_or_method() {
         for action in [Action::NextSource, Action::NextMethod] {
             let trial = Trial { starts: 20, ends: ENDS_MAX - 1 };
             let mut build = ReplicaBuild { trial, ..build() };
@@ -155,7 +155,7 @@ mod tests {
 
     /// Each copy may load its source for hours.
     #[test]
-    fn copies_of_no_use_are_made_less_and_less_often() {
+    fn unusable_copies_increase_backoff() {
         let after = |attempt, useless_copies| {
             ReplicaBuild { useless_copies, attempt, ..build() }.delay(Delay::RetryDelay)
         };

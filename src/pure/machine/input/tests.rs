@@ -2,7 +2,7 @@
 use super::shortened;
 
 #[test]
-fn a_long_problem_keeps_its_head_and_its_end() {
+fn long_error_keeps_beginning_and_end() {
     let long = format!("initdb failed: {} | FATAL: disk full", "é".repeat(900));
     let short = shortened(&long, 500);
     assert!(short.starts_with("initdb failed: é") && short.ends_with("| FATAL: disk full"));

@@ -61,7 +61,7 @@ fn moved() -> (Memory, &'static str) {
 }
 
 #[test]
-fn child_of_the_very_run_goes_on() {
+fn child_of_same_run_is_resumed() {
     let (mut journal, at) = moved();
     let last = journal.last.clone();
     let (frame, _) = child(child_of("parent 4", true), last, &mut journal);
@@ -70,7 +70,7 @@ fn child_of_the_very_run_goes_on() {
 }
 
 #[test]
-fn child_of_another_arrival_begins_anew() {
+fn child_of_another_state_entry_starts_over() {
     let (mut journal, _) = moved();
     let last = journal.last.clone();
     let (frame, _) = child(child_of("parent 5", true), last, &mut journal);
@@ -80,7 +80,7 @@ fn child_of_another_arrival_begins_anew() {
 
 /// The parent made a transition in this daemon run, so its child is running for the first time.
 #[test]
-fn child_of_a_parent_that_moved_begins_anew() {
+fn child_of_non_resumed_parent_starts_over() {
     let (mut journal, _) = moved();
     let last = journal.last.clone();
     let (frame, _) = child(child_of("parent 4", false), last, &mut journal);
@@ -89,7 +89,7 @@ fn child_of_a_parent_that_moved_begins_anew() {
 
 /// The daemon died after the child's last record and before the parent's next record.
 #[test]
-fn ended_child_gives_its_result_again() {
+fn ended_child_returns_result_again_on_resume() {
     let mut journal = Memory::default();
     let (mut frame, _) = child(child_of("parent 4", false), None, &mut journal);
     let mut fail = || {
@@ -107,7 +107,7 @@ fn ended_child_gives_its_result_again() {
 }
 
 #[test]
-fn answer_to_an_earlier_visit_changes_nothing() {
+fn result_for_earlier_visit_is_ignored() {
     let mut journal = Memory::default();
     let (mut frame, _) = child(child_of("parent 4", false), None, &mut journal);
     journal.refuses = true;
@@ -115,7 +115,7 @@ fn answer_to_an_earlier_visit_changes_nothing() {
 }
 
 #[test]
-fn nothing_is_ordered_that_the_journal_refuses() {
+fn journal_failure_releases_no_orders() {
     let mut journal = Memory::default();
     let (mut frame, _) = child(child_of("parent 4", false), None, &mut journal);
     journal.refuses = true;
@@ -125,7 +125,7 @@ fn nothing_is_ordered_that_the_journal_refuses() {
 /// The recorded state entry survives resumes and transitions without a target, so a child stays
 /// attached to its parent.
 #[test]
-fn resumed_parent_names_the_arrival_of_its_record() {
+fn resumed_parent_keeps_state_entry_of_its_record() {
     let run = Run { id: String::from("a"), arrived: 3, parent: String::new() };
     let record = Machine::start(Demote::new(StopMode::Fast, None, 0)).1.record;
     let mut value = serde_json::to_value(record).expect("plain data");
@@ -137,7 +137,7 @@ fn resumed_parent_names_the_arrival_of_its_record() {
 
 /// After a daemon crash, the child resumes together with its parent.
 #[test]
-fn resumed_parent_lets_its_child_go_on() {
+fn resumed_parent_resumes_its_child() {
     let mut journal = Memory::default();
     let (_, _) = Frame::node(None, String::from("a"), &mut journal).expect("written");
     let mut last = journal.last.clone().expect("a record");
@@ -153,7 +153,7 @@ fn resumed_parent_lets_its_child_go_on() {
 /// Otherwise a daemon would complete its predecessor's shutdown and exit with code 0, and nothing
 /// would restart it.
 #[test]
-fn node_that_began_to_stop_begins_anew() {
+fn stopping_node_flow_starts_over() {
     let mut journal = Memory::default();
     let (_, _) = Frame::node(None, String::from("a"), &mut journal).expect("written");
     for state in ["shutting_down", "giving_up_vote", "stopped"] {
@@ -165,7 +165,7 @@ fn node_that_began_to_stop_begins_anew() {
 }
 
 #[test]
-fn record_has_its_input_where_the_journal_keeps_it() {
+fn record_includes_input_only_if_journal_keeps_inputs() {
     let (mut kept, mut forgetful) = (Memory::default(), Forgetful(Memory::default()));
     Frame::node(None, String::from("a"), &mut kept).expect("written");
     Frame::node(None, String::from("a"), &mut forgetful).expect("written");
@@ -175,7 +175,7 @@ fn record_has_its_input_where_the_journal_keeps_it() {
 
 /// Checks what a driver and an operator can observe of any flow.
 #[test]
-fn machine_of_any_flow_shows_what_it_does() {
+fn type_erased_machine_exposes_its_state() {
     let mut journal = Memory::default();
     let input = FlowInput::Bootstrap { epoch: 3 };
     let own = (String::from("fresh"), Local::default());
@@ -198,7 +198,7 @@ fn machine_of_any_flow_shows_what_it_does() {
 /// An older version may have used other state names. Every initial state is safe to enter from any
 /// condition.
 #[test]
-fn record_of_another_version_is_not_gone_on_from() {
+fn incompatible_record_is_not_resumed() {
     let mut journal = Memory::default();
     let (_, _) = Frame::node(None, String::from("a"), &mut journal).expect("written");
     for (key, value) in [("to", "doing_something"), ("knowledge", "of another form")] {

@@ -115,7 +115,7 @@ fn writes(s: &Situation) -> bool {
 
 /// No assessment is shadowed by an earlier rule.
 #[test]
-fn every_assessment_is_reached() {
+fn every_assessment_is_reachable() {
     let mut reached = BTreeSet::new();
     each(|_, _, assessment| {
         reached.insert(assessment);
@@ -125,7 +125,7 @@ fn every_assessment_is_reached() {
 
 /// A primary without a lease and a guard is stopped, unless it is foreign.
 #[test]
-fn a_primary_without_lease_is_never_left_running() {
+fn primary_without_lease_is_never_left_running() {
     each(|own, s, assessment| {
         let leads = matches!(s.lease, LeaseStatus::Mine { .. });
         let foreign = own.is_foreign(s) || own.holds_foreign_data(s);
@@ -140,7 +140,7 @@ fn a_primary_without_lease_is_never_left_running() {
 /// A distribution starts an old leader at boot, and this node's configuration has an outdated
 /// password. The server must not keep accepting writes alongside the current leader (P1).
 #[test]
-fn an_old_primary_that_tells_nothing_is_stopped() {
+fn unqueryable_old_primary_is_stopped() {
     let judged = |leads: bool, (unmanaged, accepts_connections), paused: bool| {
         let data = present(CLUSTER, true);
         let inspection =
@@ -187,7 +187,7 @@ fn an_old_primary_that_tells_nothing_is_stopped() {
 /// Foreign data and servers are never used as a leader, overwritten by a build, or run as a
 /// replica.
 #[test]
-fn foreign_data_is_never_worked_with() {
+fn foreign_data_is_never_used() {
     use Assessment::*;
     let safe = [
         UnmanagedAtStop,
@@ -208,7 +208,7 @@ fn foreign_data_is_never_worked_with() {
 /// Leader assessments apply only to the lease holder, and replica assessments only to other
 /// members.
 #[test]
-fn only_the_holder_is_assessed_as_leader() {
+fn only_holder_is_assessed_as_leader() {
     use Assessment::*;
     let leading = [
         LeaderWithForeignData,
@@ -241,7 +241,7 @@ fn only_the_holder_is_assessed_as_leader() {
 /// Manual changes to a server during a pause are left alone until the operator makes a request.
 /// Spec: PA-3, PA-5, PA-6, PA-7, PA-8, PA-34, I-11.
 #[test]
-fn in_a_pause_nothing_is_done_without_an_order() {
+fn pause_prevents_action_without_request() {
     use Assessment::*;
     let harmless = [
         Settled,
@@ -265,7 +265,7 @@ fn in_a_pause_nothing_is_done_without_an_order() {
 
 /// Spec: PA-12, PA-13, PA-41.
 #[test]
-fn in_a_pause_orders_are_carried_out() {
+fn requests_are_executed_during_pause() {
     use Assessment::*;
     let mut found = BTreeSet::new();
     each(|_, s, assessment| {
@@ -279,7 +279,7 @@ fn in_a_pause_orders_are_carried_out() {
 
 /// An operator may still be able to salvage some of the data (P4).
 #[test]
-fn data_that_cannot_be_read_are_never_taken_for_none() {
+fn unreadable_data_is_never_treated_as_empty() {
     each(|own, situation, found| {
         let unread =
             matches!(own.inspection.data, DataDirectory::Broken { .. } | DataDirectory::Unknown);

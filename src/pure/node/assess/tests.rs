@@ -37,7 +37,7 @@ fn own_of(inspection: &Inspection) -> Own<'_> {
 /// If a crashed leader followed the remote immediately, the Raft log would lack its final position
 /// and would be tied to data that may be replaced.
 #[test]
-fn copy_leads_as_a_primary_until_the_demotion_is_settled() {
+fn leader_runs_as_primary_until_demotion_is_settled() {
     use Assessment::*;
     let data = DataDirectory::Present {
         system_identifier: CLUSTER.to_owned(),
@@ -64,7 +64,7 @@ fn copy_leads_as_a_primary_until_the_demotion_is_settled() {
 /// A server whose files show that it was started as a primary is treated as one until it reports
 /// otherwise.
 #[test]
-fn primary_that_does_not_answer_may_be_writable() {
+fn unresponsive_primary_may_be_writable() {
     let may = |running_as_primary, in_recovery| {
         let inspection = Inspection { running_as_primary, ..Inspection::default() };
         let own = own_of(&inspection);
@@ -78,7 +78,7 @@ fn primary_that_does_not_answer_may_be_writable() {
 /// After a password change and a restart, Surus cannot log in. It must not try to promote the
 /// healthy primary and then shut it down when that fails.
 #[test]
-fn a_leader_that_does_not_answer_is_not_promoted_again() {
+fn unresponsive_leader_is_not_promoted_again() {
     let at = |running_as_primary| {
         let data = present(CLUSTER, running_as_primary);
         let inspection = Inspection {
@@ -105,7 +105,7 @@ fn a_leader_that_does_not_answer_is_not_promoted_again() {
 /// A restarted daemon may not know of a pause yet, so a pending request is not treated as one made
 /// during a pause. Before the cluster exists there can be no pause.
 #[test]
-fn a_stopped_server_waits_until_its_daemon_knows_of_a_pause() {
+fn stopped_server_waits_until_pause_state_is_known() {
     use Assessment::*;
     let inspection = Inspection { data: present(CLUSTER, false), ..Inspection::default() };
     let found = |cluster: Option<&str>, is_returning| {
@@ -164,7 +164,7 @@ fn leads(s: &mut Situation, creates: bool) {
 /// A password may be changed in the configuration file first. A replica that was stopped for that
 /// reason could not be started until its role had the new password.
 #[test]
-fn a_replica_that_refuses_our_login_is_not_stopped() {
+fn replica_refusing_login_is_not_stopped() {
     let accepts = |accepts_connections, running_as_primary| {
         found(present(CLUSTER, false), |i, s| {
             runs(s, None);
@@ -180,7 +180,7 @@ fn a_replica_that_refuses_our_login_is_not_stopped() {
 /// The exhaustive test covers millions of combinations. These cases show directly which one is
 /// assessed wrongly.
 #[test]
-fn a_member_without_the_lease_follows_waits_or_stops() {
+fn member_without_lease_follows_waits_or_stops() {
     use Assessment::*;
     let standby = || present(CLUSTER, false);
     assert_eq!(found(standby(), |_, s| runs(s, Some(true))), RunningReplica);
@@ -216,7 +216,7 @@ fn a_member_without_the_lease_follows_waits_or_stops() {
 }
 
 #[test]
-fn a_holder_promotes_starts_or_goes_on() {
+fn holder_is_promoted_started_or_left_running() {
     use Assessment::*;
     let lead = |data: DataDirectory, bend: &dyn Fn(&mut Situation)| {
         found(data, |_, s| {
@@ -270,7 +270,7 @@ fn a_holder_promotes_starts_or_goes_on() {
 }
 
 #[test]
-fn what_is_not_the_clusters_is_left_alone() {
+fn foreign_data_and_servers_are_left_alone() {
     use Assessment::*;
     let foreign = || present("other", true);
     assert_eq!(found(foreign(), |_, _| {}), ForeignData);
@@ -306,7 +306,7 @@ fn what_is_not_the_clusters_is_left_alone() {
 /// The server is adopted if no other primary can accept writes at the same time. Otherwise it is
 /// left to its operator.
 #[test]
-fn a_server_that_ran_before_its_daemon_is_adopted_or_left() {
+fn preexisting_server_is_adopted_or_left_alone() {
     use Assessment::*;
     let ran = |in_recovery: bool, numbered, bend: &dyn Fn(&mut Situation)| {
         found(present(CLUSTER, !in_recovery), |i, s| {
@@ -354,7 +354,7 @@ fn a_server_that_ran_before_its_daemon_is_adopted_or_left() {
 /// A server that an operator stopped stays stopped. A server that this node stopped as part of a
 /// step is started again.
 #[test]
-fn in_a_pause_only_what_this_node_began_goes_on() {
+fn only_steps_started_by_this_node_continue_in_pause() {
     use Assessment::*;
     let at = |stopped_here, data, bend: &dyn Fn(&mut Situation)| {
         let in_pause = |_: &mut Inspection, s: &mut Situation| {
@@ -403,7 +403,7 @@ fn in_a_pause_only_what_this_node_began_goes_on() {
 /// The server was started manually without `standby.signal`. A restart makes it a standby that can
 /// be elected, so the request must not be ignored (P7).
 #[test]
-fn in_a_pause_a_second_primary_is_restarted_by_order() {
+fn second_primary_is_restarted_on_request_in_pause() {
     use Assessment::*;
     let at = |in_recovery, leads_here: bool, (paused, restart)| {
         found_of(
@@ -439,7 +439,7 @@ fn in_a_pause_a_second_primary_is_restarted_by_order() {
 /// manually as a primary. A restart request must not make the leader a standby, which would not be
 /// promoted until the pause ends (P7).
 #[test]
-fn in_a_pause_no_order_makes_the_leader_a_standby() {
+fn restart_request_in_pause_never_demotes_leader() {
     use Assessment::*;
     let ordered = |s: &mut Situation| (s.policy.paused, s.requests.restart) = (true, true);
     let without_lease = |is_up: bool, lease_is_awaited| {
@@ -471,7 +471,7 @@ fn in_a_pause_no_order_makes_the_leader_a_standby() {
 /// is the leader.
 /// Spec: PA-40.
 #[test]
-fn a_leader_that_was_not_down_as_it_was_said_is_stopped() {
+fn leader_wrongly_declared_down_is_stopped() {
     let at = |armed| {
         let runs_on = |_: &mut Inspection, s: &mut Situation| {
             runs(s, Some(false));

@@ -97,7 +97,7 @@ pub(super) fn sources<'a>(
 
 /// Spec: SC-1, SC-3, SC-20.
 #[test]
-fn only_the_leader_of_a_standby_cluster_follows_the_remote() {
+fn only_standby_leader_follows_remote() {
     let section = json!({"standby_cluster":
         {"host": "r", "port": 5433, "primary_slot_name": "My-slot"}});
     let own = seen_by_a(&cluster(section.clone(), Some(1)), json!({}), None);
@@ -126,7 +126,7 @@ fn only_the_leader_of_a_standby_cluster_follows_the_remote() {
 /// A server that is left running at that point is killed by its guard, and the watchdog resets the
 /// machine.
 #[test]
-fn a_pause_ends_for_all_or_for_a_leader_that_is_said_to_be_down() {
+fn pause_ends_on_resume_or_for_leader_declared_down() {
     let ends = |leader: RaftId, pause: Option<Pause>| {
         let cluster = ClusterState { pause, ..cluster(json!({}), Some(leader)) };
         seen_by_a(&cluster, json!({}), None).policy.pause_ends
@@ -143,7 +143,7 @@ fn a_pause_ends_for_all_or_for_a_leader_that_is_said_to_be_down() {
 /// that leader.
 /// Spec: PA-53.
 #[test]
-fn a_pause_goes_on_while_its_end_waits_for_a_lost_leader() {
+fn pause_continues_while_waiting_for_lost_leader() {
     let pause = Some(Pause { resumed: Some(12), ..Pause::default() });
     let cluster = ClusterState { pause, ..cluster(json!({}), Some(2)) };
     let (dynamic, settings) = (cluster.dynamic(), PostgresSettings::default());
@@ -162,7 +162,7 @@ fn a_pause_goes_on_while_its_end_waits_for_a_lost_leader() {
 /// alone is never sufficient, because the remote may be the side that diverged.
 /// Spec: RW-2, PR-15.
 #[test]
-fn in_a_standby_cluster_diverged_data_is_not_removed() {
+fn diverged_data_is_not_removed_in_standby_cluster() {
     let rules = |config: Value| {
         let cluster = cluster(config, Some(2));
         seen_by(&cluster, json!({}), None, true).policy.rejoin.remove_on_diverged_timelines
@@ -173,7 +173,7 @@ fn in_a_standby_cluster_diverged_data_is_not_removed() {
 
 /// Checks promise P4.
 #[test]
-fn data_are_removed_only_where_a_key_says_so() {
+fn data_is_removed_only_if_key_permits() {
     let removes = |settings: &PostgresSettings| {
         let (cluster, own) = (cluster(json!({}), Some(2)), facts(1, "a", json!({})));
         let (dynamic, heard) = (cluster.dynamic(), BTreeMap::from([(1, &own)]));
@@ -189,7 +189,7 @@ fn data_are_removed_only_where_a_key_says_so() {
 
 /// Spec: SC-30, EX-95.
 #[test]
-fn without_its_section_it_follows_until_it_may_be_promoted() {
+fn leader_follows_removed_remote_until_promotable() {
     let section = json!({"standby_cluster": {"host": "r", "port": 5433}});
     let mut cluster = cluster(section, Some(1));
     let patch = json!({"standby_cluster": null});
@@ -220,7 +220,7 @@ fn without_its_section_it_follows_until_it_may_be_promoted() {
 
 /// The node lost its state directory and rejoined under a new ID. Its former ID holds the lease.
 #[test]
-fn nobody_leads_under_our_own_name() {
+fn lease_of_own_former_id_is_treated_as_unheld() {
     let mut cluster = cluster(json!({}), Some(9));
     let before = cluster.members[&1].clone();
     cluster.members.insert(9, before);
@@ -233,7 +233,7 @@ fn nobody_leads_under_our_own_name() {
 /// The leader does not shut down for a candidate that the arbiter would refuse.
 /// Spec: SW-3, SW-10.
 #[test]
-fn a_hand_over_goes_to_whom_the_arbiter_takes() {
+fn switchover_candidate_must_be_acceptable_to_arbiter() {
     type Bend<'a> = &'a dyn Fn(&mut Facts);
     let handed_with = |mode: bool, named: bool, disconnected: &[RaftId], bend: Bend| {
         let mut cluster = cluster(json!({"synchronous_mode": mode}), Some(1));
@@ -287,7 +287,7 @@ fn hand_over_in(cluster: &ClusterState) -> Option<HandOver> {
 
 /// The request was made while c was the leader, and was committed after a had taken over.
 #[test]
-fn a_request_to_the_leader_before_moves_no_other() {
+fn request_for_previous_leader_is_dropped() {
     let handed = |leader: &str| {
         let mut cluster = cluster(json!({}), Some(1));
         let (leader, candidate) = (Some(leader.to_owned()), Some(String::from("b")));
@@ -299,7 +299,7 @@ fn a_request_to_the_leader_before_moves_no_other() {
 
 /// Spec: PA-56, SD-4.
 #[test]
-fn a_hand_over_whose_time_comes_in_a_pause_or_came_long_ago_is_dropped() {
+fn switchover_scheduled_in_pause_or_long_ago_is_dropped() {
     let found = |scheduled_at: Option<&str>, paused: bool| {
         let mut cluster = cluster(json!({"pause": paused}), Some(1));
         cluster.pause = paused.then(Pause::default);
@@ -331,7 +331,7 @@ fn a_hand_over_whose_time_comes_in_a_pause_or_came_long_ago_is_dropped() {
 }
 
 #[test]
-fn a_node_that_creates_the_cluster_is_not_followed() {
+fn node_creating_cluster_is_not_followed() {
     let seen = |holder| {
         let mut cluster = cluster(json!({}), Some(holder));
         cluster.lease = Some(Lease::new(holder, 4, 6000, Purpose::Initialise));
@@ -345,7 +345,7 @@ fn a_node_that_creates_the_cluster_is_not_followed() {
 /// knowledge.
 /// Spec: PA-40.
 #[test]
-fn a_guard_without_a_deadline_does_not_outlive_its_lease() {
+fn guard_without_deadline_is_superseded_by_later_lease() {
     let cluster = cluster(json!({}), Some(2));
     let own = facts(1, "a", json!({}));
     let heard = BTreeMap::from([(1, &own)]);
@@ -368,7 +368,7 @@ fn server_of(own: &Facts) -> LocalServer {
 }
 
 #[test]
-fn a_server_of_another_cluster_is_told_from_one_that_does_not_say() {
+fn foreign_server_is_distinguished_from_unidentified() {
     let is_foreign = |system_identifier: &str| {
         let sql = SqlFacts {
             system_identifier: system_identifier.into(),
@@ -387,7 +387,7 @@ fn a_server_of_another_cluster_is_told_from_one_that_does_not_say() {
 /// A server that is starting does not respond. A server that refuses Surus's login still serves its
 /// clients.
 #[test]
-fn a_server_that_refuses_our_login_accepts_connections() {
+fn server_refusing_login_accepts_connections() {
     let accepts = |sql: Option<SqlFacts>, sql_failure| {
         server_of(&Facts { sql, sql_failure, ..facts(1, "a", json!({})) }).accepts_connections
     };
@@ -397,7 +397,7 @@ fn a_server_that_refuses_our_login_accepts_connections() {
 
 /// This node may have the best remaining data.
 #[test]
-fn an_order_to_copy_anew_waits_until_the_leader_writes() {
+fn reinitialize_waits_until_leader_accepts_writes() {
     let asked = |in_recovery| {
         let led = cluster(json!({}), Some(2));
         let (dynamic, settings) = (led.dynamic(), PostgresSettings::default());
@@ -412,7 +412,7 @@ fn an_order_to_copy_anew_waits_until_the_leader_writes() {
 }
 
 #[test]
-fn a_lease_is_ours_only_while_its_deadline_is_ahead() {
+fn lease_is_own_only_before_deadline() {
     let cluster = cluster(json!({}), Some(1));
     let own = facts(1, "a", json!({}));
     let heard = BTreeMap::from([(1, &own)]);
@@ -431,7 +431,7 @@ fn a_lease_is_ours_only_while_its_deadline_is_ahead() {
 
 /// The daemon has just restarted, or there is no majority.
 #[test]
-fn a_lease_that_the_log_alone_names_is_awaited() {
+fn unconfirmed_lease_in_log_is_awaited() {
     let own = facts(1, "a", json!({}));
     let heard = BTreeMap::from([(1, &own)]);
     let is_awaited = |holder, live_epoch| {
@@ -446,7 +446,7 @@ fn a_lease_that_the_log_alone_names_is_awaited() {
 
 /// The remote may accept writes. No member is promoted for a clean step-down before that is known.
 #[test]
-fn a_demotion_is_owed_until_the_remote_accepts_writes() {
+fn demotion_is_owed_until_remote_accepts_writes() {
     let owes = |remote: Option<RemoteFacts>| {
         let cluster = cluster(json!({"standby_cluster": {"host": "r"}}), Some(1));
         seen_by_a(&cluster, json!({}), remote).standby.demotion
@@ -463,7 +463,7 @@ fn a_demotion_is_owed_until_the_remote_accepts_writes() {
 /// The sites were swapping roles, the leader died before it stepped down, and the other site was
 /// lost. A member must be promoted again when the operator requests it (P7).
 #[test]
-fn a_silent_remote_binds_no_member_once_its_section_is_out() {
+fn unreachable_remote_is_ignored_after_section_is_removed() {
     let mut cluster = cluster(json!({"standby_cluster": {"host": "r"}}), Some(1));
     let silent = |config_version| {
         let address = String::from("r:5432");
@@ -485,7 +485,7 @@ fn a_silent_remote_binds_no_member_once_its_section_is_out() {
 
 /// Only a leader that accepts writes waits for standbys.
 #[test]
-fn the_synchronous_set_is_the_leaders_to_change() {
+fn only_writable_leader_changes_synchronous_set() {
     let step = |holder, in_recovery, names: &str| {
         let mut cluster = cluster(json!({"synchronous_mode": true}), Some(holder));
         let sync_standby = vec![String::from("b")];
@@ -507,7 +507,7 @@ fn the_synchronous_set_is_the_leaders_to_change() {
 
 /// A standby has the missing WAL, and the remote can get it only from that standby.
 #[test]
-fn a_standby_leader_that_lacks_what_was_acknowledged_gives_way() {
+fn standby_leader_lacking_acknowledged_wal_hands_over() {
     let handed = |own_at, other_at, paused: bool| {
         let mut cluster = cluster(json!({"standby_cluster": {"host": "r"}}), Some(1));
         cluster.pause = paused.then(Pause::default);
@@ -537,7 +537,7 @@ fn a_standby_leader_that_lacks_what_was_acknowledged_gives_way() {
 
 /// Without the operator's script, the previous leader might not be fenced (P1).
 #[test]
-fn a_pre_promote_in_the_settings_is_known_to_the_node() {
+fn pre_promote_setting_is_included_in_situation() {
     let led = cluster(json!({}), Some(1));
     let own = facts(1, "a", json!({}));
     let heard = BTreeMap::from([(1, &own)]);

@@ -23,7 +23,7 @@ fn without_n2(own: RaftId, slots: &[Slot]) -> Slots {
 
 /// Spec: SL-5.
 #[test]
-fn the_slot_of_a_silent_member_is_left_to_its_time() {
+fn slot_of_silent_member_is_left_to_expire() {
     let left = without_n2(1, &[slot("n2", 50)]);
     assert!(left.kept.contains(&"n2".to_owned()) && left.unclaimed == ["n2"]);
     let dropped = without_n2(1, &[]);
@@ -36,7 +36,7 @@ fn the_slot_of_a_silent_member_is_left_to_its_time() {
 /// The member has lost its state directory, so the Raft log lists it twice until its former ID is
 /// removed.
 #[test]
-fn a_member_that_is_back_under_another_id_keeps_its_slot() {
+fn member_rejoining_with_new_id_keeps_slot() {
     let former = Member { name: "n2".into(), ..Member::default() };
     let cluster = ClusterState { members: [(9, former)].into(), ..ClusterState::default() };
     let found = found(cluster, 1, false, true, &[slot("n2", 50)], &[9].into());
@@ -94,7 +94,7 @@ fn found(
 
 /// Spec: SL-9, SL-42.
 #[test]
-fn a_leader_keeps_what_others_lack_and_nothing_for_itself() {
+fn leader_keeps_slots_for_other_members_only() {
     let own = [slot("n2", 50), slot("n3", 90), slot("n5", 10), slot("abroad", 5), slot("n1", 5)];
     let found = slots(1, false, true, &own).expect("the node is the leader");
     assert_eq!(found.kept, ["n2", "n3", "n4", "tool"]);
@@ -107,7 +107,7 @@ fn a_leader_keeps_what_others_lack_and_nothing_for_itself() {
 
 /// A standby leader is the WAL source of its members, even though it is in recovery.
 #[test]
-fn only_a_holder_of_the_lease_keeps_slots_as_a_leader() {
+fn only_lease_holder_manages_slots_as_leader() {
     let made = |holds_lease, in_recovery, dynamic: serde_json::Value| {
         let (cluster, heard) = (ClusterState::default(), BTreeMap::new());
         let (dynamic, sql) = (&Dynamic::from_value(Some(&dynamic)), &sql(in_recovery, &[]));
@@ -125,7 +125,7 @@ fn only_a_holder_of_the_lease_keeps_slots_as_a_leader() {
 }
 
 #[test]
-fn a_silent_member_claims_no_slot() {
+fn silent_member_claims_no_slot() {
     let names = |names: &[&str]| names.iter().map(|name| name.to_string()).collect();
     let (kept, unclaimed, idle) = (names(&["n2", "n3"]), names(&["n2"]), names(&["n5"]));
     let slots = Slots { kept, unclaimed, idle, steps: Vec::new() };
@@ -138,7 +138,7 @@ fn a_silent_member_claims_no_slot() {
 
 /// Spec: PA-11.
 #[test]
-fn in_a_pause_none_is_dropped() {
+fn no_slot_is_dropped_during_pause() {
     let paused = ClusterState { pause: Some(Pause::default()), ..ClusterState::default() };
     let found = slots_in(paused.clone(), 1, false, true, &[slot("n5", 10)])
         .expect("the node is the leader");
@@ -150,7 +150,7 @@ fn in_a_pause_none_is_dropped() {
 
 /// Spec: SL-2, SL-41.
 #[test]
-fn a_replica_follows_the_leaders_slots() {
+fn replica_mirrors_leader_slots() {
     let own = [slot("n1", 40), slot("n3", 50), slot("n4", 40), slot("tool", 50)];
     let found = slots(2, false, true, &own).expect("a replica");
     assert_eq!(found.kept, ["n1", "n3", "n4", "tool"]);
@@ -166,7 +166,7 @@ fn a_replica_follows_the_leaders_slots() {
 /// at 40.
 /// Spec: SL-6.
 #[test]
-fn a_slot_of_an_earlier_lead_keeps_no_deleted_rows() {
+fn slot_from_former_leadership_is_recreated_without_xmin() {
     let old = |name: &str, at: u64| Slot { xmin: 700, ..slot(name, at) };
     let remade = |own: &[Slot]| {
         let steps = slots(2, false, true, own).expect("a replica").steps;
@@ -182,7 +182,7 @@ fn a_slot_of_an_earlier_lead_keeps_no_deleted_rows() {
 /// WAL retained for any other member would never be released.
 /// Spec: SL-2.
 #[test]
-fn who_never_leads_keeps_slots_for_its_own_standbys() {
+fn nofailover_member_keeps_slots_only_for_own_standbys() {
     let own = [slot("n1", 40), slot("n4", 50), slot("tool", 40)];
     let found = slots(3, true, true, &own).expect("a replica");
     assert_eq!((found.kept, found.idle), (vec!["n4".into()], vec!["n1".into(), "tool".into()]));

@@ -22,7 +22,7 @@ fn said(is_led: bool, state: State, bend: impl FnOnce(&mut Seen)) -> String {
 }
 
 #[test]
-fn a_node_that_serves_says_in_which_role() {
+fn serving_node_reports_its_role() {
     let secondary = "no action. I am (n1), a secondary, and following a leader (n2)";
     assert_eq!(said(true, State::Following, |_| {}), secondary);
     let standby = "no action. I am (n1), the standby leader with the lock";
@@ -36,7 +36,7 @@ fn a_node_that_serves_says_in_which_role() {
 }
 
 #[test]
-fn a_node_that_does_not_serve_says_what_it_waits_for() {
+fn non_serving_node_reports_what_it_waits_for() {
     assert_eq!(said(true, State::Building, |_| {}), "building; the leader is (n2)");
     assert_eq!(said(false, State::Building, |_| {}), "building; there is no leader");
     let fresh = said(false, State::Building, |seen| {
@@ -46,7 +46,7 @@ fn a_node_that_does_not_serve_says_what_it_waits_for() {
 }
 
 #[test]
-fn the_creation_of_a_cluster_says_how_far_it_is_or_why_it_failed() {
+fn cluster_creation_reports_progress_or_failure() {
     let failure = InitializeFailure {
         node: "n2".into(),
         reason: "no room".into(),
@@ -71,7 +71,7 @@ fn the_creation_of_a_cluster_says_how_far_it_is_or_why_it_failed() {
 }
 
 #[test]
-fn overdue_start_says_why_it_goes_on() {
+fn overdue_start_reports_why_it_continues() {
     let said = |state| said(true, state, |seen| seen.start_is_overdue = true);
     assert!(said(State::Recovering).contains("failover is not possible"));
     let in_time = self::said(true, State::Recovering, |_| {});

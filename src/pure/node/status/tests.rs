@@ -25,13 +25,13 @@ pub(super) fn seen<'a>(
 }
 
 #[test]
-fn others_see_what_works_on_the_data() {
+fn phase_reflects_operation_on_data() {
     assert_eq!((phase(State::Building), phase(State::Blocked)), (Phase::Building, Phase::Idle));
 }
 
 /// Spec: TG-2.
 #[test]
-fn who_may_not_lead_says_so_while_nobody_does() {
+fn nofailover_member_reports_tag_while_leaderless() {
     let (cluster, data) = (ClusterState::default(), DataDirectory::Unknown);
     let done = Initialize::Done { system_identifier: String::from("7") };
     let cluster = ClusterState { initialize: done, ..cluster };
@@ -44,7 +44,7 @@ fn who_may_not_lead_says_so_while_nobody_does() {
 /// An operator who starts a single node and waits for it to become leader finds the reason in the
 /// log.
 #[test]
-fn a_node_outside_every_cluster_says_what_it_waits_for() {
+fn node_outside_cluster_reports_what_it_waits_for() {
     let (cluster, data) = (ClusterState::default(), DataDirectory::Unknown);
     let joining = Some("partners to respond: 10.0.0.2:2380");
     let fresh = Seen { joining, postmaster_alive: false, ..seen(State::Deciding, &cluster, &data) };
@@ -55,7 +55,7 @@ fn a_node_outside_every_cluster_says_what_it_waits_for() {
 }
 
 #[test]
-fn lost_quorum_is_said_before_anything_else_of_a_replica() {
+fn lost_quorum_takes_precedence_in_replica_status() {
     let (cluster, data) = (ClusterState::default(), DataDirectory::Unknown);
     let lost = Seen { has_quorum: false, ..seen(State::Following, &cluster, &data) };
     assert!(lost.sentence().starts_with("no quorum: a majority is unreachable. I am (n1)"));
@@ -64,7 +64,7 @@ fn lost_quorum_is_said_before_anything_else_of_a_replica() {
 }
 
 #[test]
-fn a_failure_is_said_until_the_node_serves() {
+fn failure_is_reported_until_node_serves() {
     let (leaderless, data) = (ClusterState::default(), DataDirectory::Unknown);
     let mut led = ClusterState::default();
     led.members.insert(1, Member { name: "n1".into(), ..Member::default() });
@@ -78,7 +78,7 @@ fn a_failure_is_said_until_the_node_serves() {
 
 /// Spec: PA-1, PA-3.
 #[test]
-fn a_pause_stands_before_every_sentence() {
+fn pause_prefixes_every_status_message() {
     let pause = Some(Pause::default());
     let (cluster, data) = (ClusterState { pause, ..Default::default() }, DataDirectory::Unknown);
     let rests = Seen { postmaster_alive: false, ..seen(State::Deciding, &cluster, &data) };
@@ -89,7 +89,7 @@ fn a_pause_stands_before_every_sentence() {
 
 /// Spec: PA-2, PA-5, PA-7.
 #[test]
-fn what_a_pause_leaves_as_it_is_has_patronis_words() {
+fn paused_conditions_use_patroni_messages() {
     let initialize = Initialize::Done { system_identifier: String::from("7") };
     let pause = Some(Pause::default());
     let cluster = ClusterState { initialize, pause, ..Default::default() };
@@ -116,7 +116,7 @@ fn what_a_pause_leaves_as_it_is_has_patronis_words() {
 }
 
 #[test]
-fn data_of_another_cluster_are_named_with_what_to_do() {
+fn blocked_data_message_includes_remedy() {
     let data = DataDirectory::Broken { problem: "no control file".into() };
     let sentence = seen(State::Blocked, &ClusterState::default(), &data).sentence();
     assert!(sentence.contains("(no control file); fix it or move it away"), "{sentence}");

@@ -86,7 +86,7 @@ mod tests {
 
     /// Surus connects to its server from 127.0.0.1.
     #[test]
-    fn rules_that_shut_surus_out_are_refused() {
+    fn rules_blocking_surus_are_rejected() {
         let (closed, open) = (
             rules(&["host all,replication all 10.0.0.0/8 md5"]),
             rules(&["host all,replication all all md5"]),
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn members_that_could_not_follow_are_told() {
+    fn rules_blocking_standbys_produce_warnings() {
         let local = "host all all all md5";
         let told = |line: &str| {
             let after = rules(&[local, line]);

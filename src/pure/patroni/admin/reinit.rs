@@ -102,7 +102,7 @@ mod tests {
 
     /// Spec: CL-10.
     #[test]
-    fn booleans_have_patronis_spellings() {
+    fn booleans_accept_patroni_spellings() {
         let read = |value: Value| flag(Some(&value), "force").map_err(|answer| answer.code);
         assert_eq!((read(json!("true")), read(json!(1))), (Ok(Some(true)), Ok(Some(true))));
         assert_eq!((read(json!("off")), read(json!(null))), (Ok(Some(false)), Ok(None)));

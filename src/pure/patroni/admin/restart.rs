@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn every_wrong_key_is_named() {
+    fn each_invalid_key_has_specific_error() {
         let role = "PostgreSQL role should be either primary, standby_leader, or replica";
         assert_eq!(refusal(json!({"role": "master"})), (400, role.into()));
         let timeout = "Timeout should be a positive number of seconds";
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_are_numbers() {
+    fn versions_parse_to_postgres_numbers() {
         assert_eq!(version("15.4"), Some(150_004));
         assert_eq!(version("9.6.2"), Some(90_602));
         for bad in ["9.6", "15", "15.4.1", "a.b", "", "15.x", "15.", "100.1"] {
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_schedule_is_shown_with_its_conditions() {
+    fn schedule_round_trips_with_conditions() {
         let body = json!({"schedule": "2030-01-01T00:00:00+00:00", "role": "replica",
             "postgres_version": "15.99", "timeout": 30, "restart_pending": true});
         let restart = parse(body.as_object().expect("an object"), NOW).expect("good");

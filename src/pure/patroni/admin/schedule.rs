@@ -91,7 +91,7 @@ mod tests {
 
     /// Spec: SD-1.
     #[test]
-    fn good_ones_come_back_in_isoformat() {
+    fn valid_schedules_are_returned_in_isoformat() {
         let ok = |text: &str| check(text, NOW, "restart").expect("a good schedule");
         assert_eq!(ok("2030-01-01T00:00+00:00"), "2030-01-01T00:00:00+00:00");
         assert_eq!(ok("2030-01-01 10:00:00.5+01:30"), "2030-01-01T10:00:00.500000+01:30");
@@ -104,7 +104,7 @@ mod tests {
 
     /// Spec: SD-1.
     #[test]
-    fn a_time_alone_is_one_of_today() {
+    fn time_without_date_means_today() {
         let at = |text: &str| check(text, NOW, "restart").map_err(|answer| answer.code);
         assert_eq!(at("23:30Z"), Ok("2026-11-22T23:30:00+00:00".into()));
         assert_eq!(
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_ones_say_why() {
+    fn invalid_schedules_have_specific_errors() {
         let code = |text: &str| check(text, NOW, "switchover").expect_err("a bad schedule");
         assert_eq!(code("2030-01-01T00:00:00").code, 400);
         assert_eq!(code("2020-01-01T00:00:00Z").text, "Cannot schedule switchover in the past");

@@ -73,7 +73,7 @@ mod tests {
 
     /// Spec: CON-22.
     #[test]
-    fn an_upgrade_is_final_when_every_member_has_it() {
+    fn upgrade_can_be_finalized_once_all_members_are_upgraded() {
         let (said, code) = told(["0.2.0", "0.1.0"], None);
         assert!(said.starts_with("\"0.1.0\"") && said.contains("n2 runs surus 0.1.0"), "{said}");
         assert_eq!(code, 409);

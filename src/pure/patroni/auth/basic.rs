@@ -64,13 +64,13 @@ mod tests {
     }
 
     #[test]
-    fn the_header_is_the_standards() {
+    fn header_matches_rfc_example() {
         // The example from RFC 7617.
         assert_eq!(header(&user("Aladdin", "open sesame")), "Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ==");
     }
 
     #[test]
-    fn only_the_exact_header_passes() {
+    fn only_exact_header_is_accepted() {
         let user = user("u", "p");
         let right = header(&user);
         assert_eq!(check(Some(right.as_bytes()), &user), Ok(()));
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn each_header_is_its_users() {
+    fn header_authenticates_its_own_user() {
         let (a, b) = (user("a", "p"), user("b", "p"));
         let logins = || [(&a, RestRole::Admin), (&b, RestRole::Viewer)].into_iter();
         for login in logins() {

@@ -75,7 +75,7 @@ mod tests {
 
     /// Spec: SEC-26.
     #[test]
-    fn each_role_may_do_what_its_work_needs() {
+    fn each_change_requires_expected_role() {
         let of_operators = "PATCH config, POST reload, POST restart, DELETE restart, \
             POST switchover, DELETE switchover, POST failover, POST reinitialize, \
             DELETE reinitialize, POST leader-is-down, POST arbiter";
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operator_pauses_and_changes_nothing_else() {
+    fn operator_may_patch_only_pause() {
         let patch = |value: Value| value.as_object().cloned().unwrap_or_default();
         assert!(may_patch(RestRole::Operator, &patch(json!({"pause": true}))).is_ok());
         let more = patch(json!({"pause": true, "postgresql": {"callbacks": {"on_stop": "sh"}}}));

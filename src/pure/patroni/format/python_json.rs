@@ -65,19 +65,19 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn separators_are_pythons() {
+    fn separators_match_python() {
         let value = json!({"a": [1, 2, {"b": null}], "c": {}, "d": [], "e": 1.4});
         assert_eq!(dumps(&value), r#"{"a": [1, 2, {"b": null}], "c": {}, "d": [], "e": 1.4}"#);
     }
 
     #[test]
-    fn other_alphabets_are_escaped() {
+    fn non_ascii_characters_are_escaped() {
         assert_eq!(dumps(&json!("é😀\n")), r#""\u00e9\ud83d\ude00\n""#);
     }
 
     proptest! {
         #[test]
-        fn any_text_reads_back(text in ".*", key in ".*") {
+        fn any_text_round_trips(text in ".*", key in ".*") {
             let value = json!({ key: [text] });
             let read: Value = serde_json::from_str(&dumps(&value)).expect("valid JSON");
             prop_assert_eq!(read, value);

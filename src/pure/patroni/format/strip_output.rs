@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_is_told_without_the_programs_words() {
+    fn command_output_is_removed_from_failure() {
         let whole = "post_bootstrap: post.sh ended with exit code 3: ERROR:  near \"x\" | more: y";
         assert_eq!(told(whole), "post_bootstrap: post.sh ended with exit code 3");
         let inner = "post.sh ended with exit code 3: psql did not end within 5 s: token x";

@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn units_multiply() {
+    fn units_are_applied() {
         assert_eq!(bytes("16MB"), Some(16 << 20));
         assert_eq!(bytes("1 kB"), Some(1024));
         assert_eq!(bytes("-5"), Some(-5));
@@ -42,7 +42,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_number_is_nothing() {
+    fn invalid_numbers_are_rejected() {
         for text in ["", "MB", "1mb", "x", "1 day", "nan", "inf"] {
             assert_eq!(bytes(text), None, "{text}");
         }

@@ -17,7 +17,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_tag_matches_as_lower_case_text() {
+    fn non_string_tag_matches_as_lowercase_text() {
         assert!(matches(Some(&json!(true)), "true"));
         assert!(!matches(Some(&json!(true)), "True"));
         assert!(matches(Some(&json!(1.4)), "1.4"));

@@ -47,7 +47,7 @@ mod tests {
     /// `even_if_alive=flase` must not remove a running member, and `dryrun` must not turn a check
     /// into a removal.
     #[test]
-    fn only_a_plain_yes_removes_a_member_that_answers() {
+    fn removal_query_rejects_typos() {
         let asked = |query: &str| {
             let read = Removal::asked(query).map(|it| (it.even_if_alive, it.dry_run));
             read.map_err(|answer| (answer.code, answer.text))

@@ -33,7 +33,7 @@ fn with<T>(view: &View, read: impl FnOnce(&Snapshot) -> T) -> T {
 }
 
 #[test]
-fn member_heard_through_the_arbiter_is_not_reported_dead() {
+fn member_relayed_by_arbiter_is_not_reported_dead() {
     let shown = |relayed_at| {
         let mut view = view(90_000, false);
         view.raft.peers[2].last_heard = Some(relayed_at);
@@ -45,7 +45,7 @@ fn member_heard_through_the_arbiter_is_not_reported_dead() {
 
 /// Spec: CON-1, CON-5.
 #[test]
-fn a_dead_voter_is_named_and_what_may_still_fail_is_said() {
+fn summary_names_dead_voters_and_fault_tolerance() {
     let said = |view: &View| with(view, votes)["sentence"].as_str().unwrap_or_default().to_owned();
     assert_eq!(said(&view(0, true)), "4 voters, majority 3: you can lose 1 more");
     let wanted = "4 voters, majority 3: you cannot lose another voter; n4 is dead but still a voter: start \
@@ -74,7 +74,7 @@ fn a_dead_voter_is_named_and_what_may_still_fail_is_said() {
 /// latency.
 /// Spec: CON-5.
 #[test]
-fn the_slowest_write_of_each_log_is_shown() {
+fn slowest_raft_write_is_shown_per_member() {
     let mut view = view(0, true);
     for (id, us) in [(1, 900), (2, 41_001)] {
         view.facts.get_mut(&id).expect("the member has facts").facts.log_write_us_max = us;
@@ -86,7 +86,7 @@ fn the_slowest_write_of_each_log_is_shown() {
 
 /// Spec: CON-6.
 #[test]
-fn who_is_heard_is_not_removed_and_nothing_is_without_a_quorum() {
+fn removal_is_refused_for_live_member_or_without_quorum() {
     let asked = |view: &View, name: &str| {
         with(view, |snapshot| may_be_removed(snapshot, name, false))
             .map_err(|answer| (answer.code, answer.text))
@@ -106,7 +106,7 @@ fn who_is_heard_is_not_removed_and_nothing_is_without_a_quorum() {
 
 /// `surus ctl` uses this field to predict the result of a forced removal.
 #[test]
-fn a_member_shows_why_it_cannot_be_removed() {
+fn member_row_shows_why_it_is_not_removable() {
     let mut view = view(0, true);
     view.cluster.lease = Some(Lease::new(2, 1, 5_000, Purpose::Lead));
     let body = with(&view, body);
@@ -121,7 +121,7 @@ fn a_member_shows_why_it_cannot_be_removed() {
 
 /// Spec: CON-11.
 #[test]
-fn a_vote_that_the_others_need_is_not_taken() {
+fn vote_needed_for_majority_cannot_be_revoked() {
     let asked = |view: &View, name: &str, vote| {
         with(view, |snapshot| to_vote(snapshot, name, vote)).map_err(|answer| answer.code)
     };
@@ -137,7 +137,7 @@ fn a_vote_that_the_others_need_is_not_taken() {
 
 /// The Raft log contains both members until the former one is removed.
 #[test]
-fn of_two_members_with_one_name_the_one_that_answers_counts() {
+fn duplicate_name_resolves_to_responsive_member() {
     let mut view = view(0, true);
     view.cluster.members.get_mut(&2).expect("the member exists").name = "n3".into();
     view.facts.remove(&2);
@@ -149,7 +149,7 @@ fn of_two_members_with_one_name_the_one_that_answers_counts() {
 
 /// The next arbiter must be able to make decisions immediately, including when the leader is lost.
 #[test]
-fn the_arbiter_moves_to_a_voter_that_can_decide_at_once() {
+fn arbiter_successor_must_be_ready_voter() {
     let mut view = view(90_000, false);
     (view.raft.leader, view.raft.last_index, view.raft.voters) = (1, 21, vec![1, 2, 4]);
     let moves = |view: &View, matched, name: &str| {
@@ -175,14 +175,14 @@ fn the_arbiter_moves_to_a_voter_that_can_decide_at_once() {
 
 /// A node that lost its disk has rejoined under the same name.
 #[test]
-fn of_two_members_with_one_name_the_dead_one_is_removed() {
+fn removal_of_duplicate_name_selects_dead_member() {
     let mut view = view(90_000, false);
     view.cluster.members.get_mut(&3).expect("the member exists").name = "n4".into();
     assert_eq!(with(&view, |snapshot| may_be_removed(snapshot, "n4", false)), Ok(4));
 }
 
 #[test]
-fn the_outcome_is_what_the_log_says() {
+fn removal_outcome_comes_from_replicated_state() {
     use crate::cluster::state::Kept;
     let mut view = view(90_000, false);
     assert_eq!(outcome(&view, 4, "n4", 7), None);

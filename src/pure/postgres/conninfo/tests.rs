@@ -19,7 +19,7 @@ fn address(host: &str) -> HostPort {
 }
 
 #[test]
-fn primary_conninfo_has_patronis_order_and_no_password() {
+fn primary_conninfo_has_patroni_key_order_and_no_password() {
     let user = user("replicator", "geheim", &[("sslcert", "/a b")]);
     let mut conninfo = PrimaryConninfo {
         upstream: &address("10.0.0.1"),
@@ -53,7 +53,7 @@ fn primary_conninfo_with_system_roots_verifies_the_server() {
 
 /// Spec: SC-4, EX-98.
 #[test]
-fn of_several_hosts_the_primary_is_followed() {
+fn primary_conninfo_with_several_hosts_selects_primary() {
     let upstream = address("a,b");
     let conninfo = PrimaryConninfo {
         upstream: &upstream,
@@ -70,7 +70,7 @@ fn of_several_hosts_the_primary_is_followed() {
 
 /// Spec: M-13, M-14.
 #[test]
-fn a_users_keywords_follow_the_servers_version() {
+fn user_conninfo_keywords_depend_on_server_version() {
     let user = user(
         "u",
         "p",
@@ -85,7 +85,7 @@ fn a_users_keywords_follow_the_servers_version() {
 
 /// Spec: M-15, EX-77.
 #[test]
-fn the_password_file_has_a_line_for_each_host() {
+fn password_file_has_one_line_per_host() {
     let user = user("u", "a:b\\c", &[]);
     assert_eq!(pgpass(&user, &address("a,b")), "a:5432:*:u:a\\:b\\\\c\nb:5432:*:u:a\\:b\\\\c\n");
     let socket = pgpass(&user, &address("/run"));
@@ -93,7 +93,7 @@ fn the_password_file_has_a_line_for_each_host() {
 }
 
 #[test]
-fn quotes_of_libpq_are_understood() {
+fn parse_conninfo_handles_libpq_quoting() {
     let pairs = parse_conninfo("a = 'x y\\'z'  b=c\\ d").expect("valid");
     assert_eq!(pairs, [("a".into(), "x y'z".into()), ("b".into(), "c d".into())]);
     for wrong in ["a", "a='x", "a b=c", "=x"] {
@@ -120,7 +120,7 @@ fn fields(line: &str) -> Vec<String> {
 
 proptest! {
     #[test]
-    fn what_is_written_is_read_back(values in prop::collection::vec("\\PC{1,12}|[ '\\\\\t]{1,4}", 1..5)) {
+    fn conninfo_round_trips(values in prop::collection::vec("\\PC{1,12}|[ '\\\\\t]{1,4}", 1..5)) {
         let keys = ["host", "user", "dbname", "port", "passfile"];
         let pairs: Vec<_> = keys.into_iter().zip(values.iter().map(String::as_str)).collect();
         let read = parse_conninfo(&conninfo(pairs.clone())).expect("the generated string parses");
@@ -129,7 +129,7 @@ proptest! {
     }
 
     #[test]
-    fn password_lines_are_read_back(name in "[^\\n\\r]{1,10}", password in "[^\\n\\r]{0,10}") {
+    fn password_file_lines_round_trip(name in "[^\\n\\r]{1,10}", password in "[^\\n\\r]{0,10}") {
         let text = pgpass(&user(&name, &password, &[]), &address("h"));
         let line = text.strip_suffix('\n').expect("a line");
         prop_assert_eq!(fields(line), ["h", "5432", "*", &name, &password]);
@@ -143,7 +143,7 @@ proptest! {
 
 /// An older libpq rejects the entire connection string if it contains an unknown keyword.
 #[test]
-fn keywords_are_left_out_for_a_libpq_that_does_not_know_them() {
+fn keywords_unknown_to_libpq_are_omitted() {
     let address = HostPort { host: "h".into(), port: 1 };
     let known =
         [("gssencmode", 12), ("channel_binding", 13), ("sslcrldir", 14), ("sslnegotiation", 17)];

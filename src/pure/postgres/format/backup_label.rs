@@ -48,14 +48,14 @@ mod tests {
         START TIME: 2026-11-22 15:00:00 UTC\nLABEL: pg_basebackup base backup\nSTART TIMELINE: 1\n";
 
     #[test]
-    fn reads_a_streamed_copy() {
+    fn parses_streamed_backup_label() {
         let label = parse(SAMPLE).expect("whole");
         assert_eq!((label.start, label.checkpoint), (Lsn(0x200_0028), Lsn(0x200_0060)));
         assert_eq!((label.timeline, label.from.as_deref()), (Some(1), Some("primary")));
     }
 
     #[test]
-    fn says_what_is_missing() {
+    fn parse_error_names_missing_field() {
         let text = SAMPLE.replace("CHECKPOINT LOCATION", "X");
         assert!(parse(&text).expect_err("no checkpoint").says("CHECKPOINT LOCATION"));
     }

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_lines_with_and_without_a_file_name() {
+    fn parses_lines_with_and_without_file_name() {
         let line = "  2345/34567 kB (6%), 0/2 tablespaces (/data/pg/base/1/1234     )";
         let progress = parse(line).expect("a line of progress");
         assert_eq!(progress.bytes_done, 2345 * 1024);
@@ -65,7 +65,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn reads_back_what_the_program_prints(done in 0u64..1 << 40, total in 0u64..1 << 40) {
+        fn progress_line_round_trips(done in 0u64..1 << 40, total in 0u64..1 << 40) {
             let line = format!("{done:9}/{total} kB ({}%), 0/1 tablespace", 5);
             let progress = parse(&line).expect("a line of progress");
             prop_assert_eq!((progress.bytes_done, progress.bytes_total), (done * 1024, total * 1024));

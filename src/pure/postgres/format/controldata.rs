@@ -146,7 +146,7 @@ Data page checksum version:           0
 ";
 
     #[test]
-    fn reads_a_stopped_standby() {
+    fn parses_stopped_standby() {
         let control = parse(SAMPLE).expect("the sample parses");
         assert_eq!(control.system_identifier, "7575292331414216201");
         assert_eq!(control.position(), (3, Lsn(0x500_0110)));
@@ -161,14 +161,14 @@ Data page checksum version:           0
     /// WAL file names depend on the segment size. With the wrong size, segments that are still
     /// needed would look obsolete.
     #[test]
-    fn the_size_of_a_wal_file_is_the_clusters_own() {
+    fn wal_segment_size_comes_from_control_file() {
         let large = SAMPLE.replace("16777216", "67108864");
         let size = |text: &str| parse(text).expect("whole").wal_segment_bytes;
         assert_eq!((size(SAMPLE), size(&large)), (16 << 20, 64 << 20));
     }
 
     #[test]
-    fn the_checkpoint_counts_where_it_is_later() {
+    fn position_is_checkpoint_unless_min_recovery_point_is_later() {
         let text = SAMPLE.replace("0/5000110", "0/0");
         assert_eq!(parse(&text).expect("whole").position(), (2, Lsn(0x300_0060)));
         let both = SAMPLE.replace("0/5000110", "0/3000060");
@@ -176,7 +176,7 @@ Data page checksum version:           0
     }
 
     #[test]
-    fn says_what_is_missing_or_wrong() {
+    fn parse_error_names_missing_or_invalid_field() {
         let lost = SAMPLE.replace("Database cluster state", "Zustand");
         assert!(parse(&lost).expect_err("incomplete").says("Database cluster state"));
         let odd = SAMPLE.replace("7575292331414216201", "0");
@@ -184,7 +184,7 @@ Data page checksum version:           0
     }
 
     #[test]
-    fn each_state_tells_how_the_server_ended() {
+    fn cluster_state_determines_clean_and_out_of_recovery() {
         for (state, clean, out_of_recovery) in [
             ("shut down", true, true),
             ("shut down in recovery", true, false),

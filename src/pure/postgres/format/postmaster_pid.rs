@@ -85,7 +85,7 @@ mod tests {
         "4711\n/data/pg\n1795318965\n5433\n/run/pg\nlocalhost\n  5432  3\nready   \n";
 
     #[test]
-    fn reads_a_running_server() {
+    fn parses_running_server() {
         let file = parse(SAMPLE).expect("whole");
         assert_eq!((file.pid, file.port, file.start_time), (4711, Some(5433), 1_795_318_965));
         assert_eq!(file.status, Some(Status::Ready));
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_a_half_written_file_and_no_socket_dir() {
+    fn parses_partially_written_file_without_socket_dir() {
         let file = parse("4711\n/data/pg\n1795318965\n5433\n\n").expect("half");
         assert_eq!((file.status, file.socket_dir), (None, None));
         assert!(parse("").is_err());
@@ -116,7 +116,7 @@ mod tests {
     /// Otherwise the daemon would look for the socket under its own working directory and wait
     /// forever. Patroni's sample configurations use `..`.
     #[test]
-    fn a_relative_directory_of_sockets_begins_at_the_data() {
+    fn relative_socket_dir_is_resolved_against_data_dir() {
         let dir = |written: &str| {
             let file = parse(&SAMPLE.replace("/run/pg", written)).expect("whole");
             file.socket_dir

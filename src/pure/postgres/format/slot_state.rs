@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_that_is_not_whole_is_refused() {
+    fn incomplete_state_file_is_rejected() {
         let mut file = example();
         assert_eq!(parse(&file), Ok(SlotState { logical: true, restart_lsn: Lsn(0x300_0028) }));
         assert!(parse(&file[..199]).is_err() && parse(&[]).is_err());

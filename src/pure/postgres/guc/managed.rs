@@ -135,14 +135,14 @@ mod tests {
     }
 
     #[test]
-    fn defaults_without_a_word() {
+    fn defaults_produce_no_warnings() {
         let (found, warnings) = values(json!({}), 150_000);
         assert_eq!((found.len(), warnings), (11, 0));
         assert_eq!(found[10], ("wal_keep_size", "128MB".to_string()));
     }
 
     #[test]
-    fn what_does_not_fit_is_replaced_with_a_sentence() {
+    fn invalid_value_is_replaced_with_warning() {
         let cases = [
             (json!({"max_connections": 10}), "max_connections", "100", 1),
             (json!({"max_connections": "300"}), "max_connections", "300", 0),
@@ -172,14 +172,14 @@ mod tests {
     }
 
     #[test]
-    fn names_are_equal_in_any_case() {
+    fn parameter_names_are_case_insensitive() {
         assert!(is_owned("Max_Connections") && is_owned("wal_keep_size") && is_owned("port"));
         assert!(!is_owned("work_mem") && !is_on_command_line("wal_keep_size"));
         assert!(is_from_local("Cluster_Name") && !is_from_local("max_connections"));
     }
 
     #[test]
-    fn wal_level_keeps_what_replication_needs() {
+    fn wal_level_must_support_replication() {
         let level = |text: &str| fitting(&Value::from(text), Accepts::WalLevel);
         assert_eq!(level("Logical").as_deref(), Some("logical"));
         assert_eq!(level("hot_standby").as_deref(), Some("replica"));

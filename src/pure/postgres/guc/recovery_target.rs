@@ -138,7 +138,7 @@ mod tests {
 
     /// Spec: B-26, EX-25.
     #[test]
-    fn each_target_is_met_by_its_own_reason_only() {
+    fn each_target_matches_only_its_own_reason() {
         let reasons = [
             ("recovery_target = immediate", "reached consistency"),
             ("recovery_target_name = here", "at restore point \"here\""),
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_line_of_a_history_tells_where_and_why() {
+    fn last_switch_returns_lsn_and_reason() {
         let text = "1\t0/3000148\tno recovery target specified\n\n\
             2\t0/5000A8\tbefore 2026-11-22 10:00:00.123+00\n\n";
         let found = last_switch(text).expect("a switch");
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn an_earlier_restore_shows_in_the_history() {
+    fn earlier_restore_is_found_in_history() {
         let text = "1\t0/3002108\tbefore 2026-11-22 10:00:01+00\n\n2\t0/4000000\tbefore transaction 9\n\
             3\t0/5000000\tno recovery target specified\n4\t0/6000000\tbefore 2026-11-22 12:00:00+00\n";
         let found = left_by_restores(text, Lsn(0x600_0000));
@@ -190,7 +190,7 @@ mod tests {
 
     /// Recovery can take hours and can wait for a file that never arrives.
     #[test]
-    fn progress_is_told_as_far_as_it_is_known() {
+    fn progress_text_includes_only_known_fields() {
         assert_eq!(RecoveryProgress::default().text(), "recovery");
         let progress = RecoveryProgress {
             lsn: Lsn(0x300_0028),

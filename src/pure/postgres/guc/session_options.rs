@@ -105,7 +105,7 @@ mod tests {
 
     /// Source: ubicloud/ubicloud#5433, CVE-2026-55769.
     #[test]
-    fn nothing_is_left_to_the_defaults_of_users() {
+    fn session_options_override_user_defaults() {
         let own = session_options(2000);
         for expected in [
             "-c default_transaction_isolation=read\\ committed",
@@ -126,7 +126,7 @@ mod tests {
     /// longer timeout.
     /// Spec: PR-10.
     #[test]
-    fn a_question_to_postgresql_may_take_half_of_retry_timeout() {
+    fn status_query_timeout_is_half_of_retry_timeout() {
         let asks = [1_000, 2_000, 10_000, u64::MAX].map(question_ms);
         assert_eq!(asks, [STATEMENT_MS, STATEMENT_MS, 5_000, u32::MAX]);
     }
@@ -134,7 +134,7 @@ mod tests {
     /// The replication and rewind roles are not superusers, so their options must not include
     /// superuser-only settings.
     #[test]
-    fn tools_set_what_any_role_may_set() {
+    fn tool_options_need_no_superuser() {
         let tool = tool_options();
         assert!(tool.contains("search_path") && !tool.contains("session_preload_libraries"));
         assert!(tool.contains("-c jit=off"), "pg_rewind would wait for JIT compilation");

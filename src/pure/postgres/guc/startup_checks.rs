@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn two_files_of_wal_are_the_least() {
+    fn wal_sizes_must_cover_two_segments() {
         assert_eq!(unfit(&[("min_wal_size", "16MB"), ("Max_WAL_Size", "31")], 16), WAL_SIZES);
         assert_eq!(unfit(&[("min_wal_size", "32MB"), ("max_wal_size", "1GB")], 16), [""; 0]);
         assert_eq!(unfit(&[("min_wal_size", "80MB")], 64), ["min_wal_size"]);
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_is_left_that_is_not_reserved() {
+    fn one_connection_must_remain_unreserved() {
         let max = ("max_connections", "30");
         assert_eq!(unfit(&[max, (FOR_SUPERUSERS, "30")], 16), [FOR_SUPERUSERS]);
         assert_eq!(unfit(&[max, (FOR_SUPERUSERS, "29")], 16), [""; 0]);

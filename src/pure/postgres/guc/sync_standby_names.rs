@@ -81,20 +81,20 @@ mod tests {
 
     /// Spec: QC-10.
     #[test]
-    fn first_is_written_as_patroni_writes_it() {
+    fn priority_list_matches_patroni_format() {
         assert_eq!(first_names(1, &names(&[])), "");
         assert_eq!(first_names(1, &names(&["a"])), "a");
         assert_eq!(first_names(2, &names(&["pg-2", "b"])), "2 (b,\"pg-2\")");
     }
 
     #[test]
-    fn any_always_has_its_count() {
+    fn quorum_list_always_includes_count() {
         assert_eq!(any_names(1, &names(&["a"])), "ANY 1 (a)");
         assert_eq!(any_names(2, &names(&["a", "c", "b"])), "ANY 2 (a,b,c)");
     }
 
     #[test]
-    fn whom_commits_wait_for_is_read_back() {
+    fn waited_for_returns_required_standbys() {
         for list in [&["a"][..], &["a", "b"], &["pg-2", "x,y", "q\"q"], &["Any"], &[]] {
             let all = names(list);
             assert_eq!(waited_for(&first_names(all.len() as u32, &all)), all, "{list:?}");
@@ -107,7 +107,7 @@ mod tests {
 
     /// Spec: QC-10.
     #[test]
-    fn keywords_and_odd_names_are_quoted() {
+    fn keywords_and_special_names_are_quoted() {
         let cases = [("Any", "\"Any\""), ("a\"b", "\"a\"\"b\""), ("1a", "\"1a\""), ("a1$", "a1$")];
         for (name, expected) in cases {
             assert_eq!(quoted(name), expected);

@@ -170,7 +170,7 @@ mod tests {
 
     /// The rules come from Patroni's examples, Debian and Spilo.
     #[test]
-    fn usual_rules_let_surus_in() {
+    fn common_rule_sets_admit_surus() {
         let local = Way::from_host("127.0.0.2");
         for rules in [
             "host replication boss 127.0.0.1/32 md5|host all all 0.0.0.0/0 md5",
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_rule_that_fits_decides() {
+    fn first_matching_rule_decides() {
         let at = Way::from_host;
         for (rules, way, is_refused) in [
             ("host all all 10.0.0.0/8 md5", at("10.9.9.9"), false),
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn names_and_keywords_are_told_apart() {
+    fn quoted_names_are_distinguished_from_keywords() {
         for (names, login, replication) in [
             ("all all", false, true),
             ("replication all", true, false),
@@ -243,7 +243,7 @@ mod tests {
 
     /// The rule that is suggested to the operator must admit the login.
     #[test]
-    fn the_rule_that_is_named_lets_it_in() {
+    fn suggested_rule_admits_login() {
         let ways = ["10.0.0.1", "fd00::1", "db1"].map(Way::from_host);
         for way in ways.into_iter().chain([Way::Socket]) {
             for database in [None, Some("postgres")] {

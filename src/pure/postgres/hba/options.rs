@@ -98,7 +98,7 @@ mod tests {
     /// With an invalid rule, a server keeps its last valid rules until the next start, which then
     /// fails on every node.
     #[test]
-    fn a_user_is_found_by_a_name_or_by_a_search() {
+    fn ldap_requires_simple_bind_or_search() {
         for (options, is_good) in [
             ("ldapserver=l ldapprefix=cn= ldapsuffix=x", true),
             ("ldapserver=l ldapbasedn=b ldapsearchattribute=uid ldapbinddn=d", true),
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn each_server_has_its_secret_or_all_have_one() {
+    fn radius_lists_have_one_value_or_one_per_server() {
         for (options, is_good) in [
             ("radiusservers=a,b radiussecrets=s", true),
             ("radiusservers=a,b radiussecrets=s,t radiusports=1,2 radiusidentifiers=i", true),

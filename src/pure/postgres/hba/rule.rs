@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_read_as_the_c_library_reads_them() {
+    fn addresses_are_parsed_like_the_c_library() {
         for good in [
             "10.0.0.0/8",
             "10.0.0.1/32",
@@ -210,7 +210,7 @@ mod tests {
 
     /// The last part fills the bytes that the other parts leave.
     #[test]
-    fn short_addresses_have_the_values_of_the_c_library() {
+    fn abbreviated_addresses_match_inet_aton() {
         for (text, ip) in [
             ("16909060", [1_u8, 2, 3, 4]),
             ("10.66051", [10, 1, 2, 3]),
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn each_method_has_its_connections_and_options() {
+    fn methods_restrict_connection_types_and_options() {
         for (rule, is_good) in [
             ("local all all peer", true),
             ("local all all gss", false),
@@ -267,7 +267,7 @@ mod tests {
     /// Rules that are valid in PostgreSQL 13 must not be dropped there, and rules for later
     /// versions would prevent it from starting.
     #[test]
-    fn options_for_certificates_changed_with_postgresql_14() {
+    fn certificate_options_changed_in_postgresql_14() {
         for (options, are_good) in [
             ("md5 clientcert=1", [true, false]),
             ("md5 clientcert=0", [true, false]),

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_a_history_file() {
+    fn parses_history_file() {
         let text = "1\t0/5000000\tno recovery target specified\n\n# a remark\n3\t0/6000148\tx\n";
         let switches = parse(text).expect("whole");
         assert_eq!(switches[0], Switch { timeline: 1, at: Lsn(0x500_0000) });
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clean_primary_follows_when_its_checkpoint_was_replayed() {
+    fn clean_primary_follows_if_its_checkpoint_was_replayed() {
         let primary = |at| Left::CleanPrimary { checkpoint: Lsn(at) };
         let leader = leader(2, &[(1, 100)]);
         assert!(!divergence(1, None, primary(28), &leader).yes);
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_standby_follows_up_to_the_switch() {
+    fn standby_follows_if_not_past_switch_point() {
         let standby = |at| Left::Standby { end: Lsn(at) };
         let leader = leader(3, &[(1, 100), (2, 200)]);
         assert!(!divergence(1, None, standby(100), &leader).yes);
@@ -241,7 +241,7 @@ mod tests {
 
     /// The old leader and a replica that was out of contact with it both created timeline 3.
     #[test]
-    fn a_timeline_of_the_same_number_is_not_ours() {
+    fn timeline_id_collision_is_divergence() {
         let theirs = leader(4, &[(1, 100), (2, 200), (3, 900)]);
         let standby = Left::Standby { end: Lsn(250) };
         let switch = |timeline, at| Switch { timeline, at: Lsn(at) };
@@ -258,7 +258,7 @@ mod tests {
 
     /// `standby.signal` was removed in a pause, or two standbys were promoted at the same position.
     #[test]
-    fn a_second_primary_on_the_leaders_timeline_has_another_history() {
+    fn second_primary_on_leader_timeline_has_diverged() {
         let (leader, checkpoint) = (leader(2, &[(1, 100)]), Lsn(90));
         let beside = |timeline, left| wrote_beside(timeline, left, false, &leader).is_some();
         assert!(beside(2, Left::CrashedPrimary) && beside(2, Left::CleanPrimary { checkpoint }));
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn of_many_timelines_those_are_named_where_the_ways_part() {
+    fn collision_message_shows_only_diverging_switches() {
         let way = |last: u64| -> Vec<(u32, u64)> {
             (1..=255_u32).map(|n| (n, u64::from(n) << 8)).chain([(256, last)]).collect()
         };
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn doubt_is_divergence() {
+    fn uncertain_cases_are_divergence() {
         let leader = leader(3, &[(1, 100)]);
         assert!(divergence(1, None, Left::CrashedPrimary, &leader).yes);
         assert!(!divergence(3, None, Left::CrashedPrimary, &leader).yes);
@@ -296,7 +296,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_the_leader_does_not_hold_is_never_followed(
+        fn wal_missing_on_leader_is_always_divergence(
             timeline in 1u32..6, end in 0u64..300, one in 1u64..100, two in 100u64..200,
         ) {
             let leader = leader(3, &[(1, one), (2, two)]);
@@ -308,7 +308,7 @@ mod tests {
         }
 
         #[test]
-        fn a_history_is_read_back(starts in proptest::collection::vec(1u64..1 << 40, 0..5)) {
+        fn history_round_trips(starts in proptest::collection::vec(1u64..1 << 40, 0..5)) {
             let text: String = starts.iter().enumerate()
                 .map(|(index, at)| format!("{}\t{}\twhy\n", index + 1, Lsn(*at))).collect();
             let switches = parse(&text).expect("whole");
@@ -317,14 +317,14 @@ mod tests {
     }
 
     #[test]
-    fn the_lines_before_a_timeline_are_those_of_older_ones() {
+    fn before_returns_lines_of_older_timelines() {
         let text = "1\t0/1\tone\n2\t0/2\ttwo\n5\t0/5\tfive\n";
         assert_eq!(before(text, 5), "1\t0/1\tone\n2\t0/2\ttwo\n");
         assert_eq!((&*before(text, 1), &*before(text, 9)), ("", text));
     }
 
     #[test]
-    fn a_timeline_that_was_set_aside_has_no_parents() {
+    fn skipped_timeline_has_no_parents() {
         assert!(is_no_way(NO_WAY) && !is_no_way("1\t0/1\tone\n") && !is_no_way("x"));
         assert_eq!((file_number("0000000A.history"), file_number("A.history")), (Some(10), None));
         assert_eq!(file_number("00000001000000000000000A"), None);

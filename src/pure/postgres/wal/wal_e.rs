@@ -90,7 +90,7 @@ mod tests {
 
     /// Spec: WE-2, WE-5.
     #[test]
-    fn the_start_keeps_all_its_digits() {
+    fn start_lsn_keeps_all_digits() {
         let backup = parse(LISTING).expect("a backup");
         assert_eq!(backup.start.to_string(), "A/C2000028");
         assert_eq!(backup.bytes, Some(1_000_000_000));
@@ -98,7 +98,7 @@ mod tests {
 
     /// Spec: WE-2.
     #[test]
-    fn none_or_several_is_given_up_and_half_a_listing_tried_again() {
+    fn wrong_backup_count_is_distinguished_from_bad_listing() {
         let header = LISTING.lines().next().expect("a header");
         assert_eq!(parse(header), Err(Fault::NotOne(0)));
         let twice = format!("{LISTING}{}\n", LISTING.lines().nth(1).expect("a row"));
@@ -123,7 +123,7 @@ mod tests {
     /// sizes nor end positions.
     /// Spec: WE-2, WE-3.
     #[test]
-    fn without_a_size_only_the_megabytes_count() {
+    fn only_megabyte_limit_applies_without_backup_size() {
         let row = "base_000000010000000000000015_00000015\t2026-11-23T02:58:49.654707\t\t\
             000000010000000000000015\t00000015\t\t\n";
         let header = LISTING.lines().next().expect("a header");
@@ -135,7 +135,7 @@ mod tests {
 
     /// Spec: WE-3, WE-5.
     #[test]
-    fn both_limits_count_and_are_exact() {
+    fn both_limits_apply_exactly() {
         let backup = Backup { start: Lsn(0), bytes: Some(1000 << 20) };
         let limits = Limits { wal_megabytes: 200, wal_percent: 30 };
         assert!(limits.allow(&backup, (200 << 20) - 1));

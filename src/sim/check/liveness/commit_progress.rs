@@ -77,7 +77,7 @@ mod tests {
     use crate::testing::{quiet_cluster, quiet_strict_server};
 
     #[test]
-    fn a_commit_that_nobody_lets_go_is_told() {
+    fn stuck_commit_is_reported() {
         let (mut world, leader) = quiet_cluster();
         let server = world.hosts[leader].postgres.server.as_mut().expect("the server is running");
         server.waiting = [(1, 77)].into();
@@ -93,7 +93,7 @@ mod tests {
 
     /// No standby will ever connect, and the operator has chosen strict mode.
     #[test]
-    fn in_strict_mode_one_server_among_witnesses_waits_rightly() {
+    fn strict_mode_single_server_with_witnesses_may_wait() {
         let (mut world, _) = quiet_strict_server();
         world.checks.calm = Calm { disturbed_at: 0, well_since: Some(0) };
         assert_eq!(first_waiting(&world), None);
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_that_its_standby_will_receive_is_not_told() {
+    fn commit_in_transit_to_standby_is_not_reported() {
         let (mut world, leader) = quiet_cluster();
         let (standby, now) = ((leader + 1) % 3, world.ctx.now);
         let name = world.hosts[standby].name.clone();

@@ -23,7 +23,7 @@ mod tests {
     use crate::plan::Plan;
 
     #[test]
-    fn an_entry_in_a_settled_cluster_is_told() {
+    fn entry_in_settled_cluster_is_reported() {
         let mut world = World::new(Plan::quiet(1, 3));
         world.ctx.now = 100_000;
         let mut is_told = |well_since: Option<Millis>, applied: u64| {

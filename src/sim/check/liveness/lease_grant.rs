@@ -64,7 +64,7 @@ mod tests {
     use crate::testing::quiet_cluster;
 
     #[test]
-    fn a_lease_that_nobody_is_granted_is_told() {
+    fn ungranted_free_lease_is_reported() {
         let (mut world, _) = quiet_cluster();
         assert_eq!(next_leader(&world), None, "the lease is not free");
         world.checks.state.iter_mut().for_each(|state| state.lease = None);

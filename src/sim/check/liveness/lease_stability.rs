@@ -33,7 +33,7 @@ mod tests {
     use crate::testing::quiet_cluster;
 
     #[test]
-    fn a_lease_that_runs_out_without_a_cause_is_told() {
+    fn lease_expiry_without_cause_is_reported() {
         let (mut world, _) = quiet_cluster();
         let (epoch, reason) = (world.checks.epoch, String::new());
         let over = Command::LeaseOver { epoch, reason, last: None, judged_at: None };

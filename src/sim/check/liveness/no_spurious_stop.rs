@@ -25,7 +25,7 @@ mod tests {
     use surus_pure::operation::StopMode;
 
     #[test]
-    fn a_server_that_is_stopped_in_a_settled_cluster_is_told() {
+    fn server_stop_in_settled_cluster_is_reported() {
         let (mut world, leader) = quiet_cluster();
         let stop = Operation::StopPostgres { mode: StopMode::Fast };
         let mut breaks = |well_since: Option<Millis>| {

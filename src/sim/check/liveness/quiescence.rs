@@ -36,7 +36,7 @@ mod tests {
     use crate::testing::quiet_cluster;
 
     #[test]
-    fn a_guard_beside_a_replica_and_a_leader_that_follows_are_told() {
+    fn leftover_guard_and_wrong_state_are_reported() {
         let (mut world, leader) = quiet_cluster();
         let next = (leader + 1) % 3;
         world.checks.calm = Calm { disturbed_at: 0, well_since: Some(0) };

@@ -99,7 +99,7 @@ mod tests {
     use surus_pure::machine::any::JournalEntry;
 
     #[test]
-    fn only_a_build_that_goes_on_may_remember_an_upstream() {
+    fn upstream_is_remembered_only_if_build_continues() {
         let breaks = |upstream: Value, to: State| {
             let mut host = Host::new(0, &Plan::quiet(1, 1), &mut Rng::new(1));
             let entry = JournalEntry {

@@ -56,7 +56,7 @@ mod tests {
     use surus_pure::config::Tags;
 
     #[test]
-    fn replicas_of_which_none_may_lead_are_told() {
+    fn missing_eligible_successor_is_reported() {
         let (mut world, leader) = quiet_cluster();
         world.ctx.now = 31_000;
         world.checks.calm = Calm { disturbed_at: 0, well_since: Some(0) };

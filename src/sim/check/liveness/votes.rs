@@ -34,7 +34,7 @@ mod tests {
     use crate::testing::quiet_cluster;
 
     #[test]
-    fn a_member_without_a_vote_and_a_vote_without_a_member_are_told() {
+    fn missing_voter_and_nonexistent_voter_are_reported() {
         let (mut world, _) = quiet_cluster();
         world.checks.calm = Calm { disturbed_at: 0, well_since: Some(0) };
         assert_eq!(wrong_vote(&world), None);

@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promise_that_a_restart_would_forget_is_told() {
+    fn promise_lost_by_restart_is_reported() {
         let mut host = Host::new(0, &Plan::quiet(1, 1), &mut Rng::new(1));
         let mut checks = Checks::default();
         let message = PeerMessage::Promised { epoch: 4, serial: 1, nonce: [1, 2], ttl_ms: 2_000 };

@@ -61,7 +61,7 @@ mod tests {
 
     /// The leader of another cluster plays the second primary.
     #[test]
-    fn two_nodes_that_pass_for_the_primary_are_told() {
+    fn two_advertised_primaries_are_reported() {
         let (mut world, leader) = quiet_cluster();
         assert_eq!(two_primaries(&mut world), None);
         let other = quiet_cluster().0.hosts.remove(leader);
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_load_balancers_do_not_find_is_told() {
+    fn leader_failing_health_check_is_reported() {
         let (mut world, leader) = quiet_cluster();
         world.checks.calm = Calm { disturbed_at: 0, well_since: Some(0) };
         world.ctx.now = 30_050;

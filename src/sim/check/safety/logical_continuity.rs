@@ -48,7 +48,7 @@ mod tests {
     use surus_pure::config::Decoding;
 
     #[test]
-    fn a_slot_ahead_of_its_consumer_is_told() {
+    fn slot_ahead_of_consumer_is_reported() {
         let mut wal = Wal::default();
         (0..9).for_each(|id| wal.push(1, id));
         let of = Decoding { database: String::new(), plugin: String::new() };

@@ -221,7 +221,7 @@ mod tests {
     use surus_pure::cluster::slots::Step;
 
     #[test]
-    fn what_a_round_may_not_do_to_a_slot_is_told() {
+    fn slot_rule_violations_are_reported() {
         let mut slots = Slots::none(10);
         let breaks = |slots: &Slots, rule| broken(&[(String::from("n1"), rule)], slots).is_some();
         let at = lsn_of;

@@ -21,7 +21,7 @@ mod tests {
     use crate::testing::quiet_cluster;
 
     #[test]
-    fn a_timeline_that_is_begun_twice_is_told() {
+    fn duplicate_timeline_is_reported() {
         let (mut world, _) = quiet_cluster();
         let mut breaks = |at: usize, timeline: u32| {
             begins(&mut world, at, timeline);

@@ -146,7 +146,7 @@ mod tests {
     use crate::plan::Wanted;
 
     #[test]
-    fn members_change_only_where_that_is_asked_for() {
+    fn membership_faults_are_generated_only_on_request() {
         let kinds = ["remove_alive", "move_node"].map(String::from).to_vec();
         let wanted = Wanted { kinds, ..Wanted::default() };
         let changes = |plan: Plan| plan.faults.iter().any(|(_, it)| it.is_one_of(&wanted.kinds));

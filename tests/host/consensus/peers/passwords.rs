@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use super::*;
 
 #[tokio::test]
-async fn the_same_password_lets_in() {
+async fn matching_password_admits_peer() {
     let mut a = node_with(hello(1), Some("batman"), 0).await;
     let mut b = node_with(hello(2), Some("batman"), 0).await;
     a.peers.set_targets(vec![b.addr.clone()]);
@@ -16,7 +16,7 @@ async fn the_same_password_lets_in() {
 /// During a password change, a node with both passwords can connect to nodes that have either one.
 /// Spec: SEC-13.
 #[tokio::test]
-async fn the_password_of_before_is_proved_and_accepted_as_well() {
+async fn previous_password_is_offered_and_accepted() {
     let both = &["robin", "batman"][..];
     for other in [&["batman"][..], &["robin"], both] {
         for (dialler, acceptor) in [(both, other), (other, both)] {
@@ -35,7 +35,7 @@ async fn the_password_of_before_is_proved_and_accepted_as_well() {
 /// A peer admitted with a password that is no longer valid must authenticate with the current one,
 /// regardless of which side dialed. This also applies if both passwords were valid for a while.
 #[tokio::test]
-async fn a_changed_password_ends_the_connections_of_the_old_one() {
+async fn password_change_closes_connections_using_old_password() {
     let old = &["batman"][..];
     for (is_changed_at_dialler, before) in
         [(false, old), (true, old), (false, &["robin", "batman"]), (true, &["robin", "batman"])]
@@ -69,7 +69,7 @@ fn kinds(socket: &mut std::net::TcpStream) -> Vec<u8> {
 /// guessing.
 /// Spec: SEC-6.
 #[tokio::test]
-async fn an_acceptor_answers_only_a_right_proof() {
+async fn acceptor_authenticates_only_after_valid_proof() {
     let b = node_with(hello(2), Some("batman"), 0).await;
     let addr = b.peers.local_addr();
     let answers = |proof: Option<Vec<u8>>| {
@@ -100,7 +100,7 @@ async fn an_acceptor_answers_only_a_right_proof() {
 /// whereas those of the real node are confirmed.
 /// Spec: SEC-9.
 #[tokio::test]
-async fn only_who_answers_at_the_dialled_address_is_confirmed() {
+async fn only_peer_at_dialed_address_is_confirmed() {
     let mut holder = node(1).await;
     let arbiter = node(2).await;
     holder.peers.set_targets(vec![arbiter.addr.clone()]);
@@ -127,7 +127,7 @@ async fn only_who_answers_at_the_dialled_address_is_confirmed() {
 /// A node without a password and without partners admits no peer.
 /// Spec: SEC-5.
 #[tokio::test]
-async fn without_a_password_a_node_alone_lets_nobody_in() {
+async fn standalone_node_without_password_admits_no_peer() {
     let (peers, events) =
         Peers::spawn(&local(0), hello(2), Access::Members(None)).await.expect("the listener binds");
     let mut b = Node { addr: local(peers.local_addr().port()), peers, events };

@@ -20,7 +20,7 @@ fn knock(addr: SocketAddr, bytes: Vec<u8>) -> tokio::task::JoinHandle<Duration> 
 }
 
 #[tokio::test]
-async fn garbage_and_silence_end_in_time_and_disturb_nobody() {
+async fn garbage_and_idle_connections_close_without_harm() {
     let (mut a, mut b) = (node(1).await, node(2).await);
     let addr = b.peers.local_addr();
     let oversized = [&[0x7f, 0xff, 0xff, 0xff][..], &[1; 100]].concat();
@@ -48,7 +48,7 @@ async fn garbage_and_silence_end_in_time_and_disturb_nobody() {
 
 /// Spec: SEC-44.
 #[tokio::test]
-async fn a_crowd_of_silent_strangers_does_not_shut_out_a_peer() {
+async fn idle_connection_flood_does_not_block_peer() {
     let (mut a, b) = (node(1).await, node(2).await);
     let mut crowd = Vec::new();
     for _ in 0..200 {
@@ -67,7 +67,7 @@ async fn a_crowd_of_silent_strangers_does_not_shut_out_a_peer() {
 
 /// Spec: SEC-44.
 #[tokio::test]
-async fn strangers_that_greeted_share_few_places() {
+async fn unknown_nodes_share_limited_slots() {
     let mut b = node(1).await;
     let mut others = Vec::new();
     for id in 2..3 + STRANGERS_MAX as u64 {
@@ -81,7 +81,7 @@ async fn strangers_that_greeted_share_few_places() {
 
 /// In a large cluster, each node dials all other nodes and is dialed by them.
 #[tokio::test]
-async fn nodes_of_a_host_that_is_dialled_are_no_strangers() {
+async fn nodes_on_dialed_host_are_exempt_from_slot_limit() {
     let mut b = node(1).await;
     let mut others = Vec::new();
     for id in 2..5 + STRANGERS_MAX as u64 {

@@ -28,7 +28,7 @@ fn ends(port: u16) -> Vec<BorrowedFd<'static>> {
 /// Otherwise the kernel retransmits data sent before a partition with a backoff of up to two
 /// minutes, and the member stays disconnected for that long after the network has recovered.
 #[tokio::test]
-async fn both_ends_give_up_a_host_that_is_silent() {
+async fn both_sockets_set_tcp_user_timeout() {
     let (mut a, b) = (node(1).await, node(2).await);
     a.peers.set_targets(vec![b.addr.clone()]);
     a.expect_up().await;

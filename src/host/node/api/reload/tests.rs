@@ -23,7 +23,7 @@ fn edit(node: &MadeUp, old: &str, new: &str) {
 }
 
 #[actix::test]
-async fn a_file_that_was_changed_is_in_force_after_a_reload() {
+async fn reload_applies_changed_file() {
     let node = MadeUp::new("  pg_ctl_timeout: 7\n");
     edit(&node, "timeout: 7", "timeout: 8");
     reload(&node.context).await.expect("the file is valid");
@@ -32,7 +32,7 @@ async fn a_file_that_was_changed_is_in_force_after_a_reload() {
 
 /// The running server listens on the old port until it restarts.
 #[actix::test]
-async fn a_reload_takes_the_new_user_and_not_the_new_port() {
+async fn reload_applies_new_user_but_not_new_port() {
     let node = MadeUp::new("  bin_dir: DIR/bin\n");
     // When the test runs as root, the files are accessed as PostgreSQL's OS user.
     let open = PermissionsExt::from_mode(0o755);
@@ -56,7 +56,7 @@ async fn a_reload_takes_the_new_user_and_not_the_new_port() {
 /// Otherwise standbys would switch to the new address immediately, where nothing listens until the
 /// restart.
 #[actix::test]
-async fn others_are_sent_to_a_new_address_only_after_the_restart() {
+async fn new_address_is_published_only_after_restart() {
     let node = MadeUp::new("");
     let moved = "listen: 127.0.0.1,10.0.0.9:5432\n  connect_address: 10.0.0.9:5432";
     edit(&node, "listen: 127.0.0.1:5432", moved);
@@ -81,7 +81,7 @@ async fn others_are_sent_to_a_new_address_only_after_the_restart() {
 
 /// External commands may echo passwords in their output.
 #[actix::test]
-async fn a_password_that_a_reload_brings_is_hidden_from_then_on() {
+async fn password_added_by_reload_is_redacted() {
     let node = MadeUp::new("");
     edit(&node, "username: boss", "username: boss, password: brought-by-reload");
     let shown =
@@ -93,7 +93,7 @@ async fn a_password_that_a_reload_brings_is_hidden_from_then_on() {
 
 /// Other members still reach the node at its old address, and the next reload retries.
 #[actix::test]
-async fn an_address_that_is_taken_changes_nothing() {
+async fn reload_rejects_listen_address_in_use() {
     let node = MadeUp::new("");
     let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let port = taken.local_addr().expect("the listener is bound").port();
@@ -149,7 +149,7 @@ async fn ask(mut link: Link) -> (Link, Vec<u8>) {
 
 /// Spec: SEC-29.
 #[actix::test]
-async fn a_reload_takes_a_certificate_that_can_be_used() {
+async fn reload_applies_only_usable_rest_certificate() {
     let node = MadeUp::new("");
     let place = node.dir.path();
     // Keep the socket bound so that no other process takes the port before the REST API listens on
@@ -182,7 +182,7 @@ async fn a_reload_takes_a_certificate_that_can_be_used() {
 
 /// Other members derive from this setting how to connect to this node.
 #[actix::test]
-async fn a_certificate_that_cannot_be_used_is_not_in_force() {
+async fn unusable_rest_certificate_is_not_applied() {
     let node = MadeUp::new("");
     let empty = node.dir.path().join("empty");
     std::fs::write(&empty, "").expect("written");
@@ -195,7 +195,7 @@ async fn a_certificate_that_cannot_be_used_is_not_in_force() {
 
 /// A token only admits a new node. Members authenticate each other by their keys.
 #[actix::test]
-async fn a_token_that_was_changed_counts_until_the_node_is_a_member() {
+async fn changed_token_applies_until_node_is_member() {
     let token = JoinToken::new(
         [7; 16],
         &[[1; 32]],
@@ -213,7 +213,7 @@ async fn a_token_that_was_changed_counts_until_the_node_is_a_member() {
 
 /// The response reports the token, and the next reload retries.
 #[actix::test]
-async fn a_token_that_cannot_be_read_is_not_in_force() {
+async fn unreadable_token_is_not_applied() {
     let node = MadeUp::new("");
     node.see(|view| view.cluster.members.clear());
     edit(&node, "self_addr:", "token_file: /absent, self_addr:");
@@ -226,7 +226,7 @@ async fn a_token_that_cannot_be_read_is_not_in_force() {
 
 /// The node keeps presenting the previous certificate, and the next reload retries.
 #[actix::test]
-async fn a_raft_certificate_that_cannot_be_read_is_not_in_force() {
+async fn unreadable_raft_certificate_is_not_applied() {
     let node = MadeUp::new("");
     edit(&node, "self_addr:", "tls: {certfile: /absent}, self_addr:");
     let told = reload(&node.context).await.expect("the file is valid").join("; ");
@@ -236,7 +236,7 @@ async fn a_raft_certificate_that_cannot_be_read_is_not_in_force() {
 
 /// Otherwise a leader that was protected by the kernel watchdog would continue without it.
 #[actix::test]
-async fn a_watchdog_that_cannot_be_opened_leaves_the_old_one() {
+async fn unopenable_watchdog_keeps_previous_device() {
     let node = MadeUp::with_watchdog();
     let _held = node.read_watchdog();
     node.lease(1);

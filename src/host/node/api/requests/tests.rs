@@ -14,7 +14,7 @@ fn is_busy_with(node: &MadeUp, task: &str) {
 }
 
 #[actix::test]
-async fn a_new_copy_is_ordered_for_a_replica_that_is_free() {
+async fn reinitialize_is_accepted_for_idle_replica() {
     let node = MadeUp::new("");
     let order = |force| reinitialize(&node.context, force, ReinitOptions::default());
     assert!(order(true).expect_err("there is no leader").says("no leader"));
@@ -38,7 +38,7 @@ async fn a_new_copy_is_ordered_for_a_replica_that_is_free() {
 }
 
 #[actix::test]
-async fn a_restart_is_ordered_while_no_other_task_runs() {
+async fn restart_is_accepted_only_without_running_task() {
     let node = MadeUp::new("");
     let order = || {
         let (reply, mut answer) = oneshot::channel();
@@ -57,7 +57,7 @@ async fn a_restart_is_ordered_while_no_other_task_runs() {
 
 /// The schedule is tied to the server that is running when it is created.
 #[actix::test]
-async fn one_restart_is_scheduled_at_a_time() {
+async fn only_one_restart_can_be_scheduled() {
     let node = MadeUp::new("");
     let postmaster_start_time = String::from("then");
     node.answer(SqlFacts { postmaster_start_time, ..SqlFacts::default() });
@@ -72,7 +72,7 @@ async fn one_restart_is_scheduled_at_a_time() {
 
 /// Otherwise an operator's request would get a 503 while a failed arbiter is being replaced.
 #[actix::test]
-async fn a_change_is_proposed_for_as_long_as_its_client_waits() {
+async fn proposal_timeout_follows_retry_timeout() {
     let node = MadeUp::new("");
     assert_eq!(propose_max(&node.context), Duration::from_secs(10));
     node.configure(&json!({"ttl": 90, "retry_timeout": 30}));
@@ -80,7 +80,7 @@ async fn a_change_is_proposed_for_as_long_as_its_client_waits() {
 }
 
 #[test]
-fn empty_names_of_a_failover_are_absent_ones() {
+fn empty_failover_names_are_treated_as_absent() {
     let (leader, candidate) = (Some(String::new()), Some(String::from("n2")));
     let request = FailoverRequest { leader, candidate, scheduled_at: Some(String::new()) };
     let candidate = Some(String::from("n2"));
@@ -90,7 +90,7 @@ fn empty_names_of_a_failover_are_absent_ones() {
 }
 
 #[actix::test]
-async fn a_dump_tells_the_facts_and_the_time() {
+async fn dump_contains_facts_and_wall_time() {
     let node = MadeUp::new("");
     let dump = dump(&node.context);
     assert!(dump["wall"].is_string() && dump.to_string().contains("\"n1\""), "{dump}");
@@ -99,7 +99,7 @@ async fn a_dump_tells_the_facts_and_the_time() {
 /// The dump explains why an address moved late.
 /// Spec: HK-2.
 #[actix::test]
-async fn a_dump_tells_how_the_last_callbacks_ended() {
+async fn dump_contains_results_of_last_callbacks() {
     let node = MadeUp::new("");
     let (action, command, role) = (Action::OnStop, "sh -c 'exit 3'", "replica");
     let call = Call { action, command, role, scope: "demo", epoch: 1, leader: "n1", waits: true };
@@ -119,7 +119,7 @@ fn new_copy(force: bool) -> (Request, oneshot::Receiver<Result<(), Problem>>) {
 
 /// A build that replaces another may start only after the earlier build has stopped.
 #[actix::test]
-async fn a_forced_reinitialize_waits_for_the_build_before_it() {
+async fn forced_reinitialize_waits_for_previous_build() {
     let node = MadeUp::new("");
     node.lease(2);
     // Both are shorter than the timeout after which every request gets a response.
@@ -148,7 +148,7 @@ async fn answer_to(node: &MadeUp, request: Request) {
 /// A client that gets "still starting" after a few milliseconds treats it as a failure.
 /// Spec: PR-9.
 #[actix::test]
-async fn a_restart_is_given_pg_ctl_timeout_before_it_is_answered() {
+async fn restart_response_waits_for_pg_ctl_timeout() {
     let node = MadeUp::new("  pg_ctl_timeout: 1\n");
     let (reply, answer) = oneshot::channel();
     let _doing = node.context.doing(PgState::Starting);
@@ -163,7 +163,7 @@ async fn a_restart_is_given_pg_ctl_timeout_before_it_is_answered() {
 
 /// Otherwise `patronictl restart --timeout 5min` would report a failure after one minute.
 #[actix::test]
-async fn a_client_waits_for_a_start_as_long_as_it_said() {
+async fn client_timeout_overrides_configured_start_timeout() {
     let waits = |settings: &str, asked_ms| patience(&MadeUp::new(settings).context, asked_ms);
     let seconds = Duration::from_secs;
     assert_eq!(waits("  pg_ctl_timeout: 7\n", Some(300_000)), seconds(300));
@@ -172,7 +172,7 @@ async fn a_client_waits_for_a_start_as_long_as_it_said() {
 }
 
 #[actix::test]
-async fn a_change_without_a_consensus_is_refused() {
+async fn change_without_consensus_is_rejected() {
     let node = MadeUp::new("");
     let (reply, outcome) = oneshot::channel();
     let command = Command::PatchConfig { patch: json!({"ttl": 30}) };

@@ -6,13 +6,13 @@ use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::operation::{Operation, Source, StartAs, WipePermission};
 
 #[test]
-fn archive_mode_is_read_as_postgresql_reads_it() {
+fn archive_mode_is_parsed_like_postgres() {
     assert!(["on", "ALWAYS", "true", "1"].iter().all(|mode| is_on(mode.to_string())));
     assert!(!["off", "false", "0", ""].iter().any(|mode| is_on(mode.to_string())));
 }
 
 #[actix::test]
-async fn wal_that_is_kept_is_offered_again_after_a_pause() {
+async fn retained_wal_is_retried_after_interval() {
     let node = MadeUp::new("");
     let offer_at = || node.context.seen.borrow().upkeep.offer_at;
     let later = clock::now() + 60_000;
@@ -39,7 +39,7 @@ fn segment(server: &Server) -> &'static str {
 }
 
 #[actix::test]
-async fn wal_that_is_kept_is_gone_once_the_archive_has_it() {
+async fn retained_wal_is_removed_once_archived() {
     let archive = "archive_mode: 'on', archive_command: 'test -e DIR/mended'";
     let node = MadeUp::new(&format!("  parameters: {{{archive}}}\n"));
     let server = node.context.server().expect("the node has a server");
@@ -61,7 +61,7 @@ async fn wal_that_is_kept_is_gone_once_the_archive_has_it() {
 /// PostgreSQL does not flush its archive status files, so a leader's power failure would leave a
 /// permanent gap in the archive.
 #[actix::test]
-async fn wal_without_its_note_is_archived_by_a_former_primary() {
+async fn former_primary_archives_wal_without_status_file() {
     for (state, is_taken) in [("in production", true), ("in archive recovery", false)] {
         let archive = "archive_mode: 'on', archive_command: 'touch DIR/%f'";
         let node = MadeUp::new(&format!("  parameters: {{{archive}}}\n"));
@@ -80,7 +80,7 @@ async fn wal_without_its_note_is_archived_by_a_former_primary() {
 
 /// Two attempts would move the same files.
 #[actix::test]
-async fn wal_that_is_kept_while_an_offer_runs_begins_no_second_one() {
+async fn retaining_wal_during_attempt_starts_no_second_attempt() {
     let archive = "archive_mode: 'on', archive_command: 'false'";
     let node = MadeUp::new(&format!("  parameters: {{{archive}}}\n"));
     let server = node.context.server().expect("the node has a server");
@@ -92,7 +92,7 @@ async fn wal_that_is_kept_while_an_offer_runs_begins_no_second_one() {
 
 /// No command can archive the WAL in place of the library.
 #[actix::test]
-async fn what_a_library_is_to_archive_is_kept() {
+async fn wal_for_archive_library_is_retained() {
     for (library, kept) in [("basic_archive", 1), ("", 0)] {
         let archive = "archive_mode: 'on', archive_command: 'true', archive_library";
         let node = MadeUp::new(&format!("  parameters: {{{archive}: '{library}'}}\n"));
@@ -107,7 +107,7 @@ async fn what_a_library_is_to_archive_is_kept() {
 
 /// Otherwise a leader's power failure would leave a permanent gap in the archive.
 #[actix::test]
-async fn what_is_kept_for_a_library_is_archived_once_this_member_leads() {
+async fn wal_retained_for_library_is_archived_once_member_leads() {
     let archive = "archive_mode: 'on', archive_library: 'basic_archive'";
     let node = MadeUp::new(&format!("  parameters: {{{archive}}}\n"));
     node.runs_at(answering(|_| vec!["000000020000000000000005".into()]).await);
@@ -129,7 +129,7 @@ async fn what_is_kept_for_a_library_is_archived_once_this_member_leads() {
 
 /// PostgreSQL retries the file repeatedly and archives nothing else in the meantime.
 #[actix::test]
-async fn a_library_that_refuses_what_is_kept_is_left_alone_for_a_while() {
+async fn library_rejection_causes_backoff() {
     let archive = "archive_mode: 'on', archive_library: 'basic_archive'";
     let node = MadeUp::new(&format!("  parameters: {{{archive}}}\n"));
     node.runs_at(answering(|_| vec!["000000010000000000000001".into()]).await);
@@ -154,7 +154,7 @@ async fn a_library_that_refuses_what_is_kept_is_left_alone_for_a_while() {
 /// The WAL must not be passed to a command that archives nothing and then removed, nor be retained
 /// merely because only a primary has the command. Source: apecloud/kubeblocks#10106.
 #[actix::test]
-async fn wal_is_handed_to_the_command_that_the_primary_had() {
+async fn wal_is_archived_with_primary_archive_command() {
     let asked = "touch DIR/asked";
     let (role, system) = (format!("archive_command: '{asked}'"), "archive_command = 'false'\n");
     for (more, auto_conf, takes_it) in
@@ -177,7 +177,7 @@ async fn wal_is_handed_to_the_command_that_the_primary_had() {
 
 /// Only one attempt runs at a time, even with a slow archive.
 #[actix::test]
-async fn wal_that_is_kept_during_an_offer_begins_no_second_one() {
+async fn wal_is_retained_during_attempt_with_mixed_case_settings() {
     let node = MadeUp::new("  parameters: {Archive_Mode: 'on', ARCHIVE_COMMAND: 'false'}\n");
     let server = node.context.server().expect("the node has a server");
     let name = segment(&server);
@@ -193,7 +193,7 @@ async fn wal_that_is_kept_during_an_offer_begins_no_second_one() {
 
 /// A running PostgreSQL archives its own WAL and may be writing to that same file.
 #[actix::test]
-async fn wal_of_a_server_that_runs_is_left_to_it() {
+async fn wal_of_running_server_is_left_to_its_archiver() {
     let node = MadeUp::new("  parameters: {archive_mode: 'on', archive_command: 'true'}\n");
     let server = node.context.server().expect("the node has a server");
     let waiting = Ok(vec![segment(&server).to_owned()]);
@@ -207,7 +207,7 @@ async fn wal_of_a_server_that_runs_is_left_to_it() {
 
 /// The server may have an archive, and no other node has this WAL.
 #[actix::test]
-async fn wal_is_kept_where_the_settings_cannot_be_read() {
+async fn wal_is_retained_if_settings_are_unreadable() {
     let node = MadeUp::new("");
     node.install("postgres", "exit 1");
     let server = node.context.server().expect("the node has a server");
@@ -218,7 +218,7 @@ async fn wal_is_kept_where_the_settings_cannot_be_read() {
 
 /// That WAL exists nowhere else, so recovery from every earlier backup would end there (P4).
 #[actix::test]
-async fn data_stay_whose_wal_can_neither_be_archived_nor_kept() {
+async fn data_is_kept_if_wal_cannot_be_archived_or_retained() {
     let more = "  parameters: {archive_mode: 'on', archive_command: 'echo > DIR/asked; false'}\n  \
         create_replica_methods: [delta]\n  delta: {command: DIR/bin/delta, keep_data: true}\n";
     let source = Source { member: "n2".into(), host: "127.0.0.1".into(), port: 1, slot: None };

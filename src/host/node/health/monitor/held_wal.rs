@@ -101,7 +101,7 @@ mod tests {
     /// The unreplayed WAL may contain commits that a lost leader acknowledged (P2). Killing a
     /// session makes PostgreSQL restart recovery.
     #[actix::test]
-    async fn what_is_not_replayed_is_looked_for_once_in_each_recovery() {
+    async fn unreplayed_wal_is_searched_once_per_recovery() {
         let node = node();
         let asked = node.dir.path().join("asked");
         let looks = format!("echo $* >> {}; echo '{LAST}' >&2; exit 1", asked.display());
@@ -119,7 +119,7 @@ mod tests {
 
     /// A WAL switch record is followed by padding of up to a whole segment.
     #[actix::test]
-    async fn wal_behind_a_switch_counts() {
+    async fn wal_after_switch_record_is_included() {
         let node = node();
         let nothing = "echo 'could not find a valid record after 0/2F00000' >&2; exit 1";
         let cases = format!("*2F00000*) {nothing};; *--quiet*) echo '{LAST}' >&2; exit 1;;");
@@ -129,7 +129,7 @@ mod tests {
 
     /// Otherwise, with 1 GB segments, a standby would miss every election until it streams.
     #[actix::test]
-    async fn a_poll_does_not_wait_for_a_long_search() {
+    async fn poll_does_not_wait_for_long_search() {
         let node = node();
         let [asked, go_on] = ["asked", "go_on"].map(|name| node.dir.path().join(name));
         let (note, until) = (asked.display(), go_on.display());
@@ -153,7 +153,7 @@ mod tests {
     /// Otherwise a leader that crashed right after a segment switch would rejoin as a standby five
     /// seconds later.
     #[actix::test]
-    async fn no_commit_is_looked_for_behind_the_last_segment() {
+    async fn commit_search_is_skipped_past_last_segment() {
         let node = node();
         node.install("pg_waldump", "exit 1");
         let server = node.context.server().expect("the node has a server");
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[actix::test]
-    async fn a_standby_whose_end_is_not_found_says_so_until_it_is() {
+    async fn wal_end_is_reported_unknown_until_found() {
         let node = node();
         node.install("pg_waldump", "exit 1");
         assert_eq!(shown(&node, "1", 7).await, (0, true));

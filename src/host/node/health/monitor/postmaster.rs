@@ -146,7 +146,7 @@ mod tests {
 
     /// Otherwise a dead standby would be shown as following until some other event occurs.
     #[actix::test]
-    async fn the_flow_of_the_node_is_told_of_the_end() {
+    async fn node_flow_is_notified_of_postmaster_exit() {
         let node = MadeUp::new("");
         let told = Rc::<Cell<bool>>::default();
         died(&node.context, &Flow(told.clone()).start().recipient());
@@ -163,7 +163,7 @@ mod tests {
     /// An operator may start the server during a pause. It must not be shown as stopped, and the
     /// guard must learn its PID.
     #[actix::test]
-    async fn a_server_that_is_found_counts_as_running() {
+    async fn discovered_server_is_marked_running() {
         let node = MadeUp::new("");
         let server = node.context.server().expect("the node has a server");
         let running = Process::start(&server, "postgres", "");
@@ -185,7 +185,7 @@ mod tests {
 
     /// The tracked process may have been a child that exited together with its postmaster.
     #[actix::test]
-    async fn a_server_that_is_found_no_more_has_died() {
+    async fn vanished_server_is_treated_as_dead() {
         let node = MadeUp::new("");
         node.context.seen.borrow_mut().server.postmaster_alive = true;
         let watching = watch_postmaster(node.context.clone(), Flow::default().start().recipient());
@@ -198,7 +198,7 @@ mod tests {
 
     /// An operation that stops the server handles its exit.
     #[actix::test]
-    async fn an_end_within_an_operation_is_expected() {
+    async fn exit_during_operation_is_expected() {
         let node = MadeUp::new("");
         let _doing = node.context.doing(PgState::Stopping);
         node.answer(SqlFacts::default());
@@ -209,7 +209,7 @@ mod tests {
 
     /// Otherwise the next server would be shown as running while it is still starting.
     #[actix::test]
-    async fn a_refused_login_is_forgotten_with_its_server() {
+    async fn login_failure_is_cleared_when_server_exits() {
         let node = MadeUp::new("");
         node.context.seen.borrow_mut().server.sql_failure = Some(SqlFailure::default());
         died(&node.context, &Flow::default().start().recipient());
@@ -220,7 +220,7 @@ mod tests {
     /// Commits that are acknowledged after the files are gone are lost. A failed check is
     /// inconclusive.
     #[actix::test]
-    async fn data_that_are_gone_under_a_running_server_are_noticed() {
+    async fn data_loss_under_running_server_is_detected() {
         let node = MadeUp::new("");
         let control = node.dir.path().join("data/global/pg_control");
         let gone = async |runs: bool| {
@@ -240,7 +240,7 @@ mod tests {
     /// Otherwise, on a hanging disk, each check would occupy a thread until none is left for other
     /// work.
     #[actix::test]
-    async fn data_are_looked_at_again_once_the_last_look_has_ended() {
+    async fn data_check_waits_for_previous_check() {
         let node = MadeUp::new("");
         node.context.seen.borrow_mut().server.postmaster_alive = true;
         let hangs = DATA_POLL.lock().await;
@@ -253,7 +253,7 @@ mod tests {
 
     /// Otherwise the next server would be confused with the previous one.
     #[actix::test]
-    async fn a_question_to_a_server_that_has_died_is_answered_too_late() {
+    async fn poll_result_of_dead_server_is_discarded() {
         let node = MadeUp::new("");
         let asked = node.context.seen.borrow_mut().server.looks.begin();
         died(&node.context, &Flow::default().start().recipient());

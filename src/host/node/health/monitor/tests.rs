@@ -10,7 +10,7 @@ use surus_pure::postgres::wal::lsn::Lsn;
 
 /// During a switchover the leader requests facts every 50 ms, but a poll under load takes longer.
 #[test]
-fn questions_that_wait_are_answered_by_one_poll() {
+fn pending_requests_are_answered_by_one_poll() {
     let (ask, mut words) = mpsc::unbounded_channel();
     for round in [7, 7, 9, 7] {
         assert!(ask.send(Word::AskFresh(round)).is_ok(), "taken");
@@ -22,7 +22,7 @@ fn questions_that_wait_are_answered_by_one_poll() {
 
 /// Load balancers rely on the last poll.
 #[actix::test]
-async fn a_long_loop_wait_makes_no_poll_rarer() {
+async fn long_loop_wait_does_not_reduce_poll_rate() {
     let node = MadeUp::new("");
     node.configure(&json!({"ttl": 90, "loop_wait": 30}));
     let (_ask, words) = mpsc::unbounded_channel();
@@ -37,7 +37,7 @@ async fn a_long_loop_wait_makes_no_poll_rarer() {
 /// service.
 /// Spec: PR-10.
 #[actix::test]
-async fn a_busy_server_may_take_half_of_retry_timeout() {
+async fn poll_timeout_is_half_of_retry_timeout() {
     let node = MadeUp::new("");
     node.configure(&json!({"ttl": 30, "loop_wait": 10, "retry_timeout": 10}));
     let (listener, to) = listening().await;
@@ -54,7 +54,7 @@ async fn a_busy_server_may_take_half_of_retry_timeout() {
 
 /// The other members use this to determine how far the previous leader was followed.
 #[actix::test]
-async fn a_primary_says_where_its_timeline_began() {
+async fn server_reports_timeline_switch_point() {
     let node = MadeUp::new("");
     let way = "1\t0/3000000\ta\n2\t0/5000000\tb\n";
     let file = node.dir.path().join("data/pg_wal/00000003.history");
@@ -81,7 +81,7 @@ async fn a_primary_says_where_its_timeline_began() {
 /// Otherwise the hanging disk would not be reported to any member, and no other member would take
 /// over.
 #[test]
-fn a_disk_that_hangs_does_not_hold_up_the_thread_that_polls() {
+fn hanging_disk_does_not_block_polling_thread() {
     let runtime = || {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         runtime.enable_all().max_blocking_threads(1).build().expect("a runtime")
@@ -98,7 +98,7 @@ fn a_disk_that_hangs_does_not_hold_up_the_thread_that_polls() {
 }
 
 #[actix::test]
-async fn the_poll_that_began_last_says_what_postgresql_is() {
+async fn latest_started_poll_determines_server_state() {
     let node = MadeUp::new("");
     let begin = || node.context.seen.borrow_mut().server.looks.begin();
     let known = || {
@@ -123,7 +123,7 @@ async fn the_poll_that_began_last_says_what_postgresql_is() {
 
 /// Otherwise, once it is a standby again, it would follow with rows that no other node has.
 #[actix::test]
-async fn a_poll_that_finds_a_second_primary_notes_it() {
+async fn poll_records_second_primary() {
     let node = MadeUp::new("");
     let server = node.context.server().expect("the node has a server");
     let copy = server.name_copy().await.expect("a copy ID is assigned");
@@ -142,7 +142,7 @@ async fn a_poll_that_finds_a_second_primary_notes_it() {
 
 /// Otherwise the arbiter would mistake the standby's own writes for a leader's commits (P2).
 #[actix::test]
-async fn a_poll_tells_that_a_standby_was_a_second_primary() {
+async fn poll_reports_that_standby_was_second_primary() {
     let node = MadeUp::new("");
     let server = node.context.server().expect("the node has a server");
     let copy = server.name_copy().await.expect("a copy ID is assigned");
@@ -156,7 +156,7 @@ async fn a_poll_tells_that_a_standby_was_a_second_primary() {
 
 /// The previous session may still be open to a server that is about to exit.
 #[actix::test]
-async fn a_poll_asks_where_the_server_listens_by_now() {
+async fn poll_connects_to_current_listen_address() {
     let node = MadeUp::new("");
     let timeline = async |on: u32| {
         node.runs_at(telling(false, on).await);
@@ -167,7 +167,7 @@ async fn a_poll_asks_where_the_server_listens_by_now() {
 }
 
 #[test]
-fn a_failure_is_told_when_it_changes_and_when_it_ends() {
+fn poll_failure_is_logged_on_change_and_on_recovery() {
     let failure = |denied| SqlFailure { text: "no".into(), denied };
     let (denied, failed) = (failure(true), failure(false));
     assert_eq!(change(None, Some(&denied), false), Some(Change::Denied("no")));
@@ -180,7 +180,7 @@ fn a_failure_is_told_when_it_changes_and_when_it_ends() {
 
 /// The flows' decisions depend on the server's state.
 #[actix::test]
-async fn a_cycle_follows_at_once_where_the_server_has_changed() {
+async fn server_state_change_triggers_ha_iteration() {
     let node = MadeUp::new("");
     assert_eq!(fingerprint(&node.context), (None, false, false));
     node.context.seen.borrow_mut().server.postmaster_alive = true;
@@ -196,7 +196,7 @@ async fn a_cycle_follows_at_once_where_the_server_has_changed() {
 }
 
 #[actix::test]
-async fn postgresqls_log_is_looked_at_by_one_task_at_a_time() {
+async fn only_one_log_truncation_task_runs_at_a_time() {
     let node = MadeUp::new("");
     let is_busy = || node.context.seen.borrow().upkeep.shortens_log;
     // Each task holds a reference to the context.

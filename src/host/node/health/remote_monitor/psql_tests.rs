@@ -42,7 +42,7 @@ fn asked(node: &MadeUp, question: &str) -> usize {
 const CREATE: &str = "CREATE_REPLICATION_SLOT";
 
 #[actix::test]
-async fn the_host_that_accepts_writes_is_followed_by_the_slot() {
+async fn writable_remote_host_is_followed_with_slot() {
     let three = node("10.1.0.1,10.1.0.2,10.1.0.3");
     three.see(|view| view.cluster.config_version = 7);
     let facts =
@@ -66,7 +66,7 @@ async fn the_host_that_accepts_writes_is_followed_by_the_slot() {
 }
 
 #[actix::test]
-async fn a_slot_that_stays_in_use_is_told_until_it_is_free() {
+async fn busy_remote_slot_is_reported_until_free() {
     let node = node("10.1.0.3");
     let taken = node.dir.path().join("taken");
     fs::write(&taken, "").expect("written");
@@ -88,7 +88,7 @@ async fn a_slot_that_stays_in_use_is_told_until_it_is_free() {
 
 /// No standby would use the slot, and it would retain the other site's WAL until the disk is full.
 #[actix::test]
-async fn no_slot_is_made_on_the_remote_where_none_are_used() {
+async fn remote_slot_is_not_created_without_use_slots() {
     let node = node("10.1.0.3");
     let mut config = section("10.1.0.3");
     config["postgresql"] = json!({"use_slots": false});
@@ -99,7 +99,7 @@ async fn no_slot_is_made_on_the_remote_where_none_are_used() {
 
 /// Otherwise a standby's data would be replaced with that of a different cluster.
 #[actix::test]
-async fn another_cluster_is_never_followed() {
+async fn different_cluster_is_never_followed() {
     let node = node("10.1.0.3");
     let change = section("10.1.0.2");
     assert_eq!(check_section(&node.context, &change).await, Ok(()));
@@ -114,7 +114,7 @@ async fn another_cluster_is_never_followed() {
 }
 
 #[actix::test]
-async fn a_standby_leader_looks_at_its_remote_with_pauses() {
+async fn standby_leader_inspects_remote_at_intervals() {
     let node = node("10.1.0.3");
     node.lease(1);
     let system_identifier = IDENTITY.to_owned();
@@ -132,7 +132,7 @@ async fn a_standby_leader_looks_at_its_remote_with_pauses() {
 }
 
 #[actix::test]
-async fn what_a_look_at_the_remote_has_changed_is_sent_at_once() {
+async fn changed_remote_facts_are_published_immediately() {
     let node = MadeUp::new("");
     let facts = || Some(RemoteFacts { timeline: 3, ..RemoteFacts::default() });
     note(&node.context, facts());

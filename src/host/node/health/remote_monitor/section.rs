@@ -66,7 +66,7 @@ mod tests {
     use surus_pure::cluster::state::Member;
 
     #[test]
-    fn a_member_of_this_cluster_is_no_remote() {
+    fn member_of_this_cluster_is_detected_as_remote_host() {
         let member = |name: &str, host: &str| Member {
             name: name.into(),
             conn_url: format!("postgres://{host}:5433/postgres"),
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[actix::test]
-    async fn a_section_that_names_a_member_is_refused_unless_it_is_there() {
+    async fn section_naming_member_is_rejected_unless_already_stored() {
         let node = MadeUp::new("");
         let section = json!({"standby_cluster": {"host": "10.0.0.2", "port": 5432}});
         let refused =

@@ -6,7 +6,7 @@ use surus_pure::cluster::facts::sql::SqlFacts;
 
 /// Otherwise a base backup would start without a source, or from a different cluster.
 #[actix::test]
-async fn a_remote_that_does_not_answer_is_not_known_to_be_ours() {
+async fn unreachable_remote_is_not_accepted_as_same_cluster() {
     let node = MadeUp::new("");
     let none = must_be_same_cluster(&node.context).await.expect_err("no remote is configured");
     assert!(none.says("no longer a standby cluster"), "{none}");
@@ -16,7 +16,7 @@ async fn a_remote_that_does_not_answer_is_not_known_to_be_ours() {
 }
 
 #[actix::test]
-async fn looks_at_a_busy_slot_are_counted_under_one_configuration() {
+async fn busy_slot_count_is_per_configuration_version() {
     let node = MadeUp::new("");
     let busy = RemoteFacts { config_version: 3, slot_busy_looks: 2, ..RemoteFacts::default() };
     note(&node.context, Some(busy));
@@ -27,7 +27,7 @@ async fn looks_at_a_busy_slot_are_counted_under_one_configuration() {
 
 /// Spec: SL-13.
 #[test]
-fn the_slot_is_made_at_the_host_that_answered() {
+fn slot_is_created_on_responding_host() {
     let host = Some(String::from("a,b"));
     let section = StandbyCluster { host, port: Some(5433), ..StandbyCluster::default() };
     let at = |answered: Option<&str>| {
@@ -40,7 +40,7 @@ fn the_slot_is_made_at_the_host_that_answered() {
 }
 
 #[actix::test]
-async fn only_a_leader_that_is_fed_watches_its_remote_calmly() {
+async fn remote_is_healthy_only_while_leader_receives_wal() {
     let node = MadeUp::new("");
     let standby = json!({"standby_cluster": {"host": "10.1.0.1", "port": 5432}});
     node.configure(&standby);

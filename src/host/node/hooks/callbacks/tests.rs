@@ -7,7 +7,7 @@ use surus_pure::cluster::facts::sql::SqlFacts;
 
 /// Spec: HK-1.
 #[test]
-fn a_crashed_leader_that_lost_its_lease_is_told_once() {
+fn crashed_leader_without_lease_is_reported_once() {
     let (leads, stands) = (Some(Role::Primary), Some(Role::StandbyLeader));
     assert!(leads_no_more(leads, false, false, false));
     assert!(leads_no_more(stands, false, false, false));
@@ -25,7 +25,7 @@ fn a_crashed_leader_that_lost_its_lease_is_told_once() {
 }
 
 #[test]
-fn a_start_that_changes_the_role_is_only_that() {
+fn start_in_new_role_calls_only_on_role_change() {
     assert_eq!(of_start(None, Role::StandbyLeader, false), Action::OnStart);
     assert_eq!(of_start(Some(Role::Primary), Role::Primary, false), Action::OnStart);
     assert_eq!(of_start(Some(Role::Primary), Role::Primary, true), Action::OnRestart);
@@ -35,14 +35,14 @@ fn a_start_that_changes_the_role_is_only_that() {
 
 /// Spec: SC-21.
 #[test]
-fn data_that_follow_another_cluster_from_now_on_change_their_role() {
+fn adoption_into_standby_cluster_calls_on_role_change() {
     assert_eq!(of_creation(Role::StandbyLeader, true), Action::OnRoleChange);
     assert_eq!(of_creation(Role::StandbyLeader, false), Action::OnStart);
     assert_eq!(of_creation(Role::Primary, true), Action::OnStart);
 }
 
 #[test]
-fn a_cluster_that_follows_another_begins_as_that() {
+fn standby_cluster_bootstraps_as_standby_leader() {
     let follows = json!({"standby_cluster": {"host": "10.1.0.1", "port": 5432}});
     assert_eq!(role_at_creation(Some(&follows)), Role::StandbyLeader);
     assert_eq!(role_at_creation(Some(&json!({"ttl": 20}))), Role::Primary);
@@ -51,7 +51,7 @@ fn a_cluster_that_follows_another_begins_as_that() {
 
 /// The script may move an address to the new standby leader.
 #[actix::test]
-async fn a_standby_that_begins_to_lead_is_told_while_it_serves() {
+async fn new_standby_leader_is_reported_only_while_serving() {
     let node = MadeUp::new("");
     node.configure(&json!({"standby_cluster": {"host": "10.1.0.1", "port": 5432}}));
     let told = |serves: bool, before: Option<Role>, holder| {
@@ -85,7 +85,7 @@ async fn words(node: &MadeUp, call: impl FnOnce(&Rc<NodeContext>)) -> String {
 
 /// The first callback keeps running until a newer callback kills it.
 #[actix::test]
-async fn each_occasion_is_told_with_the_role_of_then() {
+async fn each_callback_receives_the_current_role() {
     let script = "sh -c 'echo $1 $2 >> DIR/told; test $1 != on_start || sleep 60' script";
     let occasions = ["on_start", "on_stop", "on_restart", "on_reload", "on_role_change"];
     let scripts = occasions.map(|occasion| format!("{occasion}: \"{script}\"")).join(", ");
@@ -124,7 +124,7 @@ async fn each_occasion_is_told_with_the_role_of_then() {
 
 /// Scripts use the role to move an address, and the other values to detect that they run late.
 #[actix::test]
-async fn a_script_is_told_of_the_scope_the_leader_and_the_epoch() {
+async fn callback_receives_scope_leader_and_epoch() {
     let script = "sh -c 'echo $* $SURUS_LEADER $SURUS_EPOCH >> DIR/told' script";
     let node = MadeUp::new(&format!("  callbacks: {{on_stop: \"{script}\"}}\n"));
     stopped(&node.context, Role::Primary);
@@ -138,7 +138,7 @@ async fn a_script_is_told_of_the_scope_the_leader_and_the_epoch() {
 
 /// Otherwise each callback would kill its predecessor midway, whatever resources that holds.
 #[actix::test]
-async fn callbacks_wait_for_their_turn_where_they_are_to() {
+async fn queue_mode_runs_callbacks_in_order() {
     let script = "sh -c 'sleep 0.2; echo $1 >> DIR/told' script";
     let scripts = format!("{{on_start: \"{script}\", on_stop: \"{script}\"}}");
     let node = MadeUp::new(&format!("  callbacks_mode: queue\n  callbacks: {scripts}\n"));
@@ -153,7 +153,7 @@ async fn callbacks_wait_for_their_turn_where_they_are_to() {
 /// Callbacks are killed with the daemon, and an interrupted script would leave the leader's address
 /// on this host.
 #[actix::test]
-async fn callbacks_of_a_stop_are_waited_for() {
+async fn daemon_exit_waits_for_stop_callbacks() {
     let script =
         "sh -c 'until test -e DIR/go; do sleep 0.01; done; sleep 0.3; echo $1 > DIR/told' script";
     let node = MadeUp::new(&format!("  callbacks: {{on_stop: \"{script}\"}}\n"));
@@ -172,7 +172,7 @@ async fn callbacks_of_a_stop_are_waited_for() {
 /// Otherwise a script that holds an address for the leader would hold it forever, or be called
 /// repeatedly.
 #[actix::test]
-async fn a_leader_that_crashes_after_a_restart_is_demoted_once() {
+async fn leader_crash_after_restart_is_reported_as_demoted() {
     let node = MadeUp::new("");
     node.lease(2);
     node.context.seen.borrow_mut().node_state = Some(State::ShuttingDown);
@@ -184,7 +184,7 @@ async fn a_leader_that_crashes_after_a_restart_is_demoted_once() {
 
 /// For the scripts, a switchover is not a plain stop: they release the leader's resources.
 #[actix::test]
-async fn a_stop_is_told_unless_it_is_half_a_restart() {
+async fn on_stop_is_called_except_during_restart() {
     let node = MadeUp::new("");
     let told = |state| {
         node.context.seen.borrow_mut().node_state = state;
@@ -198,7 +198,7 @@ async fn a_stop_is_told_unless_it_is_half_a_restart() {
 
 /// The next role change is then reported as such.
 #[actix::test]
-async fn a_server_from_before_the_daemon_is_told_of_once_it_serves() {
+async fn already_running_server_is_reported_once_serving() {
     let node = MadeUp::new("");
     let told = |state, serves: bool, before: Option<Role>| {
         node.context.seen.borrow_mut().node_state = Some(state);

@@ -171,7 +171,7 @@ mod tests {
     /// PostgreSQL may be too busy for the first poll after a promotion, and a consumer connects
     /// immediately.
     #[actix::test]
-    async fn copies_are_judged_as_soon_as_the_new_leader_answers() {
+    async fn slot_copies_are_evaluated_once_new_leader_responds() {
         let node = MadeUp::new("");
         let context = &node.context;
         let server = context.server().expect("the node has a server");
@@ -191,7 +191,7 @@ mod tests {
     /// Otherwise a consumer that searches for the writable server would resume from the copy.
     /// Spec: SL-48.
     #[actix::test]
-    async fn a_copy_that_is_not_ready_is_gone_before_the_promotion() {
+    async fn unready_slot_copy_is_dropped_before_promotion() {
         let node = MadeUp::new("");
         let context = &node.context;
         let (asks, asked) = std::sync::mpsc::channel();
@@ -223,7 +223,7 @@ mod tests {
 
     /// Spec: SL-48.
     #[actix::test]
-    async fn a_promotion_begins_with_the_copies_that_are_not_ready() {
+    async fn promotion_first_drops_unready_slot_copies() {
         let node = MadeUp::armed("");
         node.runs_at(answering(|_| vec![String::new()]).await);
         copy_unready(&node, &node.context.server().expect("the node has a server")).await;
@@ -236,7 +236,7 @@ mod tests {
     /// The copy must not be mistaken for a slot that the consumer created, and kept.
     /// Spec: SL-48.
     #[actix::test]
-    async fn a_copy_that_a_client_uses_is_dropped_when_it_is_free() {
+    async fn active_slot_copy_is_dropped_once_released() {
         let node = MadeUp::new("");
         let context = &node.context;
         node.runs_at(answering(|_| vec![String::from("cdc")]).await);
@@ -258,7 +258,7 @@ mod tests {
     /// The operator knows that no table was altered, and the consumer is unable to resynchronize.
     /// Spec: SL-48.
     #[actix::test]
-    async fn a_copy_that_is_not_ready_stays_where_the_operator_wants_it() {
+    async fn keep_unready_retains_unready_slot_copy() {
         let node = MadeUp::new("");
         let context = &node.context;
         let server = context.server().expect("the node has a server");
@@ -279,7 +279,7 @@ mod tests {
 
     /// Facts that the server reported as a standby do not describe its current slots.
     #[actix::test]
-    async fn a_new_leader_is_judged_by_an_answer_since_its_promotion() {
+    async fn new_leader_is_evaluated_on_post_promotion_facts() {
         let node = MadeUp::new("");
         node.answer(SqlFacts { in_recovery: true, ..SqlFacts::default() });
         let early = tokio::time::timeout(2 * ANSWER_PAUSE, as_leader(&node.context)).await;

@@ -64,7 +64,7 @@ mod tests {
     /// Replicas restart one at a time, lowest ID first. When this replica is next, PostgreSQL is
     /// queried for active clients, which fails in this test.
     #[actix::test]
-    async fn a_replica_restarts_for_its_slots_in_its_turn() {
+    async fn replicas_restart_for_slots_one_at_a_time() {
         let node = MadeUp::new("");
         let server = node.context.server().expect("the node has a server");
         let turn = async |raft_id: u64, phase: Phase, slots: Vec<Slot>| {
@@ -101,7 +101,7 @@ mod tests {
     /// Existing slots are still advanced; copying a new slot can wait.
     /// Spec: FS-6.
     #[actix::test]
-    async fn no_replica_restarts_for_its_slots_without_a_majority() {
+    async fn replica_does_not_restart_for_slots_without_majority() {
         let node = MadeUp::new("");
         let server = node.context.server().expect("the node has a server");
         // A restart is preceded by a query for active clients, which fails in this test.
@@ -116,7 +116,7 @@ mod tests {
     /// not choose.
     /// Spec: SL-46.
     #[actix::test]
-    async fn copies_wait_for_the_operators_restart_where_they_are_to() {
+    async fn slots_copy_wait_defers_to_operator_restart() {
         let node = MadeUp::new("");
         let server = node.context.server().expect("the node has a server");
         // A restart is preceded by a query for active clients, which fails in this test.

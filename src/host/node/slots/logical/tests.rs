@@ -20,7 +20,7 @@ pub(super) fn standby(slots: Vec<Slot>) -> SqlFacts {
 /// n2 is the leader and has two of three slots. One of them is copied to this node before it
 /// becomes leader.
 #[actix::test]
-async fn a_slot_that_did_not_follow_the_leader_is_not_made_anew() {
+async fn slot_lost_in_failover_is_not_recreated() {
     let node = MadeUp::new("");
     let context = &node.context;
     let server = context.server().expect("the node has a server");
@@ -50,7 +50,7 @@ async fn a_slot_that_did_not_follow_the_leader_is_not_made_anew() {
 /// The slot is left over from this node's time as leader, and PostgreSQL replaces it with a
 /// synchronized copy only later. Until then another replica is the better candidate.
 #[actix::test]
-async fn a_copy_that_is_dropped_is_not_ready() {
+async fn dropped_slot_copy_is_not_ready() {
     let (node, server) = with_ready_copy().await;
     let context = &node.context;
     let wanted = wanted(&context.dynamic());
@@ -108,7 +108,7 @@ fn before_17(slots: Vec<Slot>) -> SqlFacts {
 /// Before version 17, PostgreSQL does not copy or advance slots itself. No server is running in
 /// this test, so every attempt fails.
 #[actix::test]
-async fn slots_are_copied_and_moved_where_postgresql_does_not() {
+async fn slots_are_copied_and_advanced_unless_postgres_syncs_them() {
     let node = MadeUp::new("");
     let context = &node.context;
     let server = context.server().expect("the node has a server");
@@ -133,7 +133,7 @@ async fn is_due(node: &MadeUp, sql: SqlFacts) -> bool {
 }
 
 #[actix::test]
-async fn a_leader_makes_slots_and_a_replica_that_may_lead_copies_them() {
+async fn leader_creates_slots_and_eligible_replica_copies_them() {
     let [replica, leader] = [(); 2].map(|()| MadeUp::new(""));
     n2_leads(&replica);
     assert!(is_due(&replica, before_17(vec![])).await);
@@ -152,7 +152,7 @@ async fn a_leader_makes_slots_and_a_replica_that_may_lead_copies_them() {
 
 /// The slot retains WAL, and no consumer can resume from it.
 #[actix::test]
-async fn a_slot_of_a_former_leader_is_dropped_unless_there_is_a_pause() {
+async fn former_leader_slot_is_dropped_unless_paused() {
     let node = MadeUp::new("");
     let is_busy = || node.context.seen.borrow().upkeep.logical.is_busy;
     keep_logical_slots(&node.context);
@@ -176,7 +176,7 @@ async fn a_slot_of_a_former_leader_is_dropped_unless_there_is_a_pause() {
 
 /// Otherwise the consumer would silently miss changes.
 #[actix::test]
-async fn a_new_leader_gives_up_the_slots_that_did_not_follow() {
+async fn new_leader_marks_uncopied_slots_as_lost() {
     let node = MadeUp::new("");
     let context = &node.context;
     let server = context.server().expect("the node has a server");
@@ -194,7 +194,7 @@ async fn a_new_leader_gives_up_the_slots_that_did_not_follow() {
 
 /// Staged slots were fetched for this start and would be stale at the next one.
 #[actix::test]
-async fn copies_that_wait_for_a_start_are_used_up_by_it() {
+async fn staged_slots_are_consumed_by_start() {
     let node = MadeUp::new("");
     let server = node.context.server().expect("the node has a server");
     let staged = server.state_dir.join("slot.cdc");
@@ -205,7 +205,7 @@ async fn copies_that_wait_for_a_start_are_used_up_by_it() {
 
 /// Even before the state is stored, a replica with a ready copy must be preferred.
 #[actix::test]
-async fn what_cannot_be_stored_about_a_slot_counts_all_the_same() {
+async fn slot_state_applies_even_if_it_cannot_be_stored() {
     let (node, server) = with_ready_copy().await;
     let note = server.state_dir.join(NOTE);
     std::fs::remove_file(&note)

@@ -7,7 +7,7 @@ use surus_pure::operation::ReinitOptions;
 /// Otherwise the first client would get the error that the daemon is stopping.
 /// Spec: CL-16.
 #[test]
-fn a_second_order_leaves_the_first_as_it_is() {
+fn second_request_leaves_first_pending() {
     let asked = Asked::default();
     let (first, mut outcome) = oneshot::channel();
     assert!(asked.order_restart(first).is_ok());
@@ -31,7 +31,7 @@ fn a_second_order_leaves_the_first_as_it_is() {
 
 /// On a full disk two warnings alternate, and every HA loop iteration would log both.
 #[actix::test]
-async fn a_warning_is_logged_once_though_others_come_between() {
+async fn interleaved_warnings_are_each_logged_once() {
     let node = MadeUp::new("");
     ["no room here", "no room there"].iter().for_each(|told| node.context.warn_once(told));
     let warnings = &mut node.context.seen.borrow_mut().warnings;
@@ -41,7 +41,7 @@ async fn a_warning_is_logged_once_though_others_come_between() {
 
 /// A cancelled operation may be dropped after its successor has started.
 #[actix::test]
-async fn a_state_is_shown_until_the_operation_that_set_it_ends() {
+async fn state_override_lasts_until_its_operation_ends() {
     let node = MadeUp::new("");
     let first = node.context.doing(PgState::Starting);
     let second = node.context.doing(PgState::Stopping);
@@ -53,7 +53,7 @@ async fn a_state_is_shown_until_the_operation_that_set_it_ends() {
 
 /// Otherwise every task that waits for a cluster change would spin on a CPU core.
 #[actix::test]
-async fn a_pause_ends_with_the_next_view_and_not_with_the_last() {
+async fn view_wait_ignores_current_view_and_ends_on_next() {
     let node = MadeUp::new("");
     node.lease(2);
     let pause = || {
@@ -66,7 +66,7 @@ async fn a_pause_ends_with_the_next_view_and_not_with_the_last() {
 }
 
 #[actix::test]
-async fn a_server_is_reached_at_the_address_of_its_last_start() {
+async fn server_connection_uses_address_of_last_start() {
     let node = MadeUp::new("");
     let port = || node.context.server().expect("the node has a server").connection.port;
     assert_ne!(port(), 5432);
@@ -78,7 +78,7 @@ async fn a_server_is_reached_at_the_address_of_its_last_start() {
 /// Otherwise standbys would switch to the new port immediately, where nothing listens until the
 /// restart.
 #[actix::test]
-async fn others_reach_a_running_server_where_it_listens() {
+async fn member_url_keeps_listen_address_of_running_server() {
     let node = MadeUp::new("");
     let url = || node.context.member().conn_url;
     node.context.seen.borrow_mut().server.postmaster_alive = true;

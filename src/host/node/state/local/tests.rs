@@ -4,7 +4,7 @@ use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
 /// Otherwise a standby could qualify although it lacks commits that were acknowledged under other
 /// names.
 #[test]
-fn a_timeline_is_clean_while_commits_waited_for_no_standby() {
+fn timeline_is_clean_while_commits_wait_for_placeholder() {
     let taken = |first: &str, timeline: u32, names: &str, in_recovery: bool| {
         let synchronous_standby_names = names.to_owned();
         let sql =

@@ -9,7 +9,7 @@ fn server_in(dir: &Path) -> Server {
 }
 
 #[test]
-fn a_missing_pg_hba_is_written_and_one_that_is_there_is_left() {
+fn missing_pg_hba_is_created_and_existing_is_kept() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let server = server_in(dir.path());
     let hba = server.config_dir().join("pg_hba.conf");
@@ -41,7 +41,7 @@ fn a_missing_pg_hba_is_written_and_one_that_is_there_is_left() {
 }
 
 #[test]
-fn one_signal_file_is_left_at_most() {
+fn at_most_one_signal_file_remains() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let server = server_in(dir.path());
     let both = ["standby.signal", "recovery.signal"];
@@ -60,7 +60,7 @@ fn one_signal_file_is_left_at_most() {
 
 /// Spec: PR-6.
 #[test]
-fn the_base_is_kept_once() {
+fn base_conf_is_preserved_only_once() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let spare = dir.path().join("spare");
     fs::write(dir.path().join("postgresql.conf"), "first").expect("write");
@@ -73,7 +73,7 @@ fn the_base_is_kept_once() {
 
 /// If regular files replaced the symlinks, the operator's changes in /etc would have no effect.
 #[test]
-fn links_to_an_operators_files_stay_in_force() {
+fn symlinks_to_operator_files_remain_effective() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let (server, etc) = (Server::example(dir.path()), dir.path().join("etc"));
     fs::create_dir(&etc).expect("mkdir");
@@ -111,7 +111,7 @@ fn links_to_an_operators_files_stay_in_force() {
 
 /// Configuration management tools remove files in /etc that they did not write.
 #[test]
-fn an_original_that_was_removed_comes_back() {
+fn deleted_base_conf_is_restored() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let server = server_in(dir.path());
     let at = |name: &str| server.config_dir().join(name);
@@ -128,7 +128,7 @@ fn an_original_that_was_removed_comes_back() {
 /// Debian's original configuration includes `conf.d`, which a base backup does not contain, so the
 /// replica would not start.
 #[test]
-fn what_is_included_and_missing_is_left_out_of_a_spare_copy() {
+fn missing_includes_are_dropped_from_backup_copy() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let server = server_in(dir.path());
     let spare = "include_dir = 'conf.d'\n#include 'x'\ninclude 'own.conf'\ntimezone = 'UTC'\n";
@@ -144,7 +144,7 @@ fn what_is_included_and_missing_is_left_out_of_a_spare_copy() {
 /// An original that was stored under the default name must not be lost when the name changes. Rule
 /// PR-8.
 #[test]
-fn what_stands_under_the_usual_name_counts_until_there_is_another() {
+fn default_conf_name_is_used_until_custom_file_exists() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let server = Server { conf_name: "main".into(), ..Server::example(dir.path()) };
     let at = |name: &str| server.data_dir.join(name);
@@ -164,7 +164,7 @@ fn what_stands_under_the_usual_name_counts_until_there_is_another() {
 /// initdb requires an empty data directory, so the configuration directory can only be created
 /// afterwards.
 #[test]
-fn a_configuration_directory_within_the_data_is_created() {
+fn config_dir_inside_data_dir_is_created() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let example = Server::example(dir.path());
     let server = Server { config_dir: Some(example.data_dir.join("conf")), ..example };
@@ -178,7 +178,7 @@ fn a_configuration_directory_within_the_data_is_created() {
 /// Otherwise a new cluster loses its time zone and the text search configuration of its locale.
 /// Source: patroni/patroni#720, #3334.
 #[test]
-fn what_initdb_has_set_counts_where_the_files_lie_elsewhere() {
+fn initdb_settings_apply_with_external_config_dir() {
     let base = |initdbs: &str| {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let server = server_in(dir.path());
@@ -194,7 +194,7 @@ fn what_initdb_has_set_counts_where_the_files_lie_elsewhere() {
 }
 
 #[test]
-fn nobody_else_reads_a_secret() {
+fn file_with_secret_is_readable_only_by_owner() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     fs::set_permissions(dir.path(), Permissions::from_mode(0o755)).expect("chmod");
     let path = dir.path().join("postgresql.conf");
@@ -213,7 +213,7 @@ fn nobody_else_reads_a_secret() {
 /// Debian's `psql` reads the port from /etc as the calling user, whereas pg_hba.conf may contain
 /// passwords.
 #[test]
-fn files_stay_readable_for_those_who_could_read_them() {
+fn rewritten_files_keep_their_permissions() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let server = server_in(dir.path());
     let open = Permissions::from_mode(0o755);
@@ -237,7 +237,7 @@ fn files_stay_readable_for_those_who_could_read_them() {
 /// Some backup tools exclude the standard file names.
 /// Spec: PR-6.
 #[test]
-fn copies_of_the_files_lie_in_the_data_directory() {
+fn backup_copies_are_stored_in_data_directory() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let server = server_in(dir.path());
     let files = ConfFiles { pg_hba: Some("rules".into()), ..ConfFiles::default() };
@@ -250,7 +250,7 @@ fn copies_of_the_files_lie_in_the_data_directory() {
 /// Settings that ALTER SYSTEM or a backup tool wrote to postgresql.auto.conf override the generated
 /// files.
 #[test]
-fn settings_of_recovery_go_unless_they_are_to_be_kept() {
+fn auto_conf_recovery_settings_are_removed_unless_kept() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let server = server_in(dir.path());
     let auto = server.data_dir.join("postgresql.auto.conf");
@@ -274,7 +274,7 @@ fn settings_of_recovery_go_unless_they_are_to_be_kept() {
 /// With the older synchronous_standby_names, commits could complete without the synchronous
 /// replication that the Raft log relies on.
 #[test]
-fn files_that_were_begun_earlier_are_old_once_newer_are_written() {
+fn older_generation_is_obsolete_once_newer_is_written() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let server = server_in(dir.path());
     let [earlier, later] = [server.held.begin_files(), server.held.begin_files()];

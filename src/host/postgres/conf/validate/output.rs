@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reason_has_details_and_no_scratch_file() {
+    fn reason_includes_details_but_not_scratch_file() {
         let of = |text: &str| reason(&text.lines().map(String::from).collect::<Vec<_>>());
         let syntax = "LOG:  syntax error in file \"/c\" line 2, near token \"a\"\nFATAL:  errors";
         assert_eq!(of(syntax).as_deref(), Some("syntax error, near token \"a\""));

@@ -2,7 +2,7 @@ use super::*;
 use crate::postgres::testing::{answering, comes_early, with_programs};
 
 #[test]
-fn a_mark_says_how_far_which_method_came() {
+fn marker_records_method_and_phase() {
     let method = CustomMethod { name: "my restore".into(), ..CustomMethod::default() };
     let bootstrap_marker = BootstrapMarker::of_method(&method).at(Phase::Recovering);
     let read = BootstrapMarker::parse(&bootstrap_marker.text()).expect("the marker parses");
@@ -20,7 +20,7 @@ fn a_mark_says_how_far_which_method_came() {
 }
 
 #[tokio::test]
-async fn the_log_begins_anew_where_there_is_one() {
+async fn server_log_is_rotated_if_present() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     assert_eq!(server.put_log_away().await, Ok(()), "there is no log to rotate");
@@ -34,7 +34,7 @@ async fn the_log_begins_anew_where_there_is_one() {
 }
 
 #[tokio::test]
-async fn a_restored_cluster_gets_its_files_and_no_order_of_the_original() {
+async fn restore_recreates_conf_files_and_removes_triggers() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let at = |name: &str| server.data_dir.join(name);
@@ -56,7 +56,7 @@ async fn a_restored_cluster_gets_its_files_and_no_order_of_the_original() {
 }
 
 #[tokio::test]
-async fn files_of_a_restored_cluster_are_written_in_their_turn() {
+async fn restore_files_are_written_under_the_data_lock() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let (ident, hba) = (server.data_dir.join("pg_ident.conf"), trusting_hba(&server.data_dir));
@@ -69,7 +69,7 @@ async fn files_of_a_restored_cluster_are_written_in_their_turn() {
 }
 
 #[tokio::test]
-async fn a_creation_goes_on_and_never_back_until_it_is_sealed() {
+async fn bootstrap_phase_only_advances_until_sealed() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let method = CustomMethod { name: "pitr".into(), ..CustomMethod::default() };

@@ -23,7 +23,7 @@ fn next_life(server: &Server) -> Server {
 
 /// Otherwise the data would be removed as the remains of the earlier operation. Promise P4.
 #[test]
-fn other_data_in_the_place_of_unfinished_ones_are_known() {
+fn foreign_data_under_unfinished_marker_is_detected() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let is_other = || next_life(&server).holds_other_data().expect("the directory is readable");
@@ -55,7 +55,7 @@ fn other_data_in_the_place_of_unfinished_ones_are_known() {
 /// If the marker of a move cannot be written, for example for lack of file descriptors, the next
 /// attempt must not remove the data as its own. Promise P4.
 #[test]
-fn a_mark_that_cannot_be_written_makes_no_data_ours() {
+fn failed_marker_write_does_not_claim_foreign_data() {
     let dir = tempfile::tempdir().expect("a directory");
     // The marker's name has the maximum length, so the name of its temporary file is too long.
     let data_dir = dir.path().join("d".repeat(255 - ".surus-incomplete".len()));
@@ -72,7 +72,7 @@ fn a_mark_that_cannot_be_written_makes_no_data_ours() {
 
 /// Otherwise the data would be removed as the remains of an interrupted base backup. Promise P4.
 #[test]
-fn data_that_cannot_be_looked_at_are_no_leftovers() {
+fn inaccessible_data_is_not_treated_as_unfinished() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     server.mark_unfinished("basebackup").expect("marked");
@@ -85,7 +85,7 @@ fn data_that_cannot_be_looked_at_are_no_leftovers() {
 
 /// Otherwise an empty cluster would be created in place of the data. Promise P4.
 #[test]
-fn an_interrupted_initdb_has_no_claim_to_other_data() {
+fn interrupted_initdb_does_not_claim_foreign_data() {
     for (file, is_void) in [("postgresql.conf", false), ("backup_label", true)] {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
@@ -104,7 +104,7 @@ fn an_interrupted_initdb_has_no_claim_to_other_data() {
 /// A nested cluster would lose its data if it were removed or moved with the data directory.
 /// Promise P4.
 #[tokio::test]
-async fn a_cluster_below_the_data_directory_is_not_taken_along() {
+async fn nested_cluster_is_not_moved_or_removed() {
     for place in ["second", "15/main"] {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
@@ -119,7 +119,7 @@ async fn a_cluster_below_the_data_directory_is_not_taken_along() {
 }
 
 #[test]
-fn a_disk_below_the_data_directory_is_not_emptied() {
+fn mount_inside_data_directory_is_not_emptied() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     for (name, is_others) in [("log", false), ("backups", true)] {
@@ -139,7 +139,7 @@ fn a_disk_below_the_data_directory_is_not_emptied() {
 /// A data directory that was copied file by file still links to the original's WAL, which must not
 /// be moved while the original server uses it. Promise P4.
 #[tokio::test]
-async fn the_wal_of_another_cluster_is_not_taken_along() {
+async fn wal_of_another_cluster_is_not_moved_or_removed() {
     let dir = tempfile::tempdir().expect("a directory");
     let [server, other] = ["one", "two"].map(|name| Server::example(&dir.path().join(name)));
     let wal = dir.path().join("wal");
@@ -166,7 +166,7 @@ async fn the_wal_of_another_cluster_is_not_taken_along() {
 /// Otherwise no restore with a symlink could finish there, and no partial base backup could be
 /// removed.
 #[test]
-fn a_directory_above_that_cannot_be_listed_is_in_order() {
+fn unlistable_parent_directory_is_not_an_error() {
     let dir = tempfile::tempdir().expect("a directory");
     let is_root = rustix::process::geteuid().is_root();
     let run_as = Account::by_name("nobody").ok().filter(|_| is_root);
@@ -186,7 +186,7 @@ fn a_directory_above_that_cannot_be_listed_is_in_order() {
 /// After a major upgrade, the old cluster is next to the new one and uses the same tablespace
 /// locations. This must not block a base backup of the new cluster.
 #[test]
-fn clusters_of_two_versions_may_have_one_tablespace() {
+fn clusters_of_different_versions_may_share_tablespace() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let old = Server { data_dir: dir.path().join("old"), ..server.clone() };

@@ -9,7 +9,7 @@ fn is_empty(dir: &Path) -> Result<bool, Problem> {
 
 /// Spec: E-1.
 #[test]
-fn dot_names_and_lost_and_found_do_not_count() {
+fn directory_with_dot_files_and_lost_found_is_empty() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path();
     fs::create_dir(path.join("lost+found")).expect("mkdir");
@@ -22,7 +22,7 @@ fn dot_names_and_lost_and_found_do_not_count() {
 
 /// Spec: E-1.
 #[test]
-fn a_control_file_alone_counts() {
+fn directory_with_only_control_file_is_not_empty() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     fs::create_dir(dir.path().join("global")).expect("mkdir");
     fs::write(dir.path().join("global/pg_control"), "").expect("write");
@@ -31,7 +31,7 @@ fn a_control_file_alone_counts() {
 
 /// A backup that was never recovered is not a crashed primary.
 #[test]
-fn a_primary_is_told_from_a_standby_and_a_backup() {
+fn primary_is_distinguished_from_standby_and_backup() {
     let judged = |state: &str, found: Inspected| {
         let control = Control { state: state.into(), ..Control::default() };
         match present(&control, &found) {
@@ -52,7 +52,7 @@ fn a_primary_is_told_from_a_standby_and_a_backup() {
 }
 
 #[test]
-fn a_copy_counts_as_whole_once_a_server_has_run_on_it() {
+fn base_backup_is_complete_once_a_server_has_run() {
     let whole = |mark: Option<&str>, postmaster: Option<i32>| {
         let unfinished = mark.map(str::to_owned);
         Inspected { unfinished, postmaster, ..Inspected::default() }.is_whole()
@@ -62,7 +62,7 @@ fn a_copy_counts_as_whole_once_a_server_has_run_on_it() {
 }
 
 #[test]
-fn a_directory_without_its_control_file_is_not_in_place() {
+fn directory_without_control_file_is_not_in_place() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let server = Server::example(dir.path());
     assert_eq!(server.data_is_in_place(), Ok(false));
@@ -73,7 +73,7 @@ fn a_directory_without_its_control_file_is_not_in_place() {
 
 /// The lock file may be stale, in which case its PID may belong to any process.
 #[test]
-fn the_postmaster_is_as_the_lock_file_says_if_it_runs_there() {
+fn lock_file_pid_is_used_only_if_it_runs_in_data_dir() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let server = Server::example(dir.path());
     let backend = Process::start(&server, "postgres: demo: checkpointer", "");
@@ -96,7 +96,7 @@ fn the_postmaster_is_as_the_lock_file_says_if_it_runs_there() {
 /// Otherwise a server that is still restoring a backup would be stopped as a leader without a
 /// guard.
 #[tokio::test]
-async fn a_server_that_recovers_does_not_run_as_a_primary() {
+async fn recovering_server_is_not_running_as_primary() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let server = with_programs(dir.path(), &[]);
     let is_primary = async |state: &str| {
@@ -111,7 +111,7 @@ async fn a_server_that_recovers_does_not_run_as_a_primary() {
 }
 
 #[test]
-fn only_a_copy_that_is_whole_is_noted_as_started() {
+fn only_complete_base_backup_is_marked_as_started() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let server = Server::example(dir.path());
     for (before, after) in [("rewind", "rewind"), (COPIED, STARTED)] {
@@ -124,7 +124,7 @@ fn only_a_copy_that_is_whole_is_noted_as_started() {
 /// Reporting corruption would lead to a new base backup, which the same binaries could not read
 /// either.
 #[tokio::test]
-async fn data_of_another_version_is_told_from_damaged_data() {
+async fn version_mismatch_is_distinguished_from_corruption() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let version = "echo 'postgres (PostgreSQL) 18.1'";
     let server = with_programs(dir.path(), &[("pg_controldata", "exit 1"), ("postgres", version)]);
@@ -141,7 +141,7 @@ async fn data_of_another_version_is_told_from_damaged_data() {
 
 /// A healthy cluster that is mistaken for a broken one would be removed.
 #[tokio::test]
-async fn a_look_that_was_cut_off_says_nothing_of_the_data() {
+async fn interrupted_pg_controldata_does_not_mark_data_broken() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     for (script, is_broken) in [("kill -9 $$", false), ("exit 1", true)] {
         let server = with_programs(dir.path(), &[("pg_controldata", script)]);

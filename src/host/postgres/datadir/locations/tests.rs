@@ -8,7 +8,7 @@ use surus_pure::cluster::facts::DataDirectory;
 
 /// After a reboot without the mount, a base backup would fill the underlying disk.
 #[tokio::test]
-async fn a_data_directory_whose_disk_is_away_is_not_empty() {
+async fn unmounted_data_directory_is_not_treated_as_empty() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     fs::remove_dir_all(&server.data_dir).expect("the directory exists");
@@ -55,7 +55,7 @@ async fn a_data_directory_whose_disk_is_away_is_not_empty() {
 /// Otherwise no base backup succeeds until the operator also empties the external directories.
 /// Source: patroni/patroni#3635.
 #[tokio::test]
-async fn what_an_emptied_cluster_has_left_elsewhere_goes_aside() {
+async fn external_files_of_emptied_cluster_are_moved_aside() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let [wal, space] = ["wal", "space"].map(|name| dir.path().join(name));
@@ -95,7 +95,7 @@ fn move_wal(server: &Server, wal: &Path) -> PathBuf {
 /// A sibling of a mount point is on a different file system, and the PostgreSQL OS user cannot
 /// write everywhere. This must not block the base backup until the operator empties the directory.
 #[tokio::test]
-async fn what_cannot_go_aside_keeps_no_copy_away() {
+async fn failure_to_move_leftovers_does_not_block_base_backup() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     // The name is so long that a sibling with a suffix exceeds the file name limit.
@@ -108,7 +108,7 @@ async fn what_cannot_go_aside_keeps_no_copy_away() {
 
 /// Otherwise the cluster's WAL would be missing when the cluster is moved back.
 #[tokio::test]
-async fn a_directory_beside_that_cannot_be_read_may_need_the_wal() {
+async fn wal_is_kept_if_sibling_directory_is_unreadable() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let segment = move_wal(&server, &dir.path().join("wal"));
@@ -127,7 +127,7 @@ async fn a_directory_beside_that_cannot_be_read_may_need_the_wal() {
 /// The PostgreSQL OS user may be able to traverse the parent directory but not list it. The WAL of
 /// a cluster that was renamed within that directory must not be moved aside.
 #[test]
-fn a_directory_above_that_cannot_be_listed_may_have_who_needs_the_wal() {
+fn wal_is_kept_if_parent_directory_cannot_be_listed() {
     let dir = tempfile::tempdir().expect("a directory");
     let run_as = Account::by_name("nobody").ok().filter(|_| geteuid().is_root());
     if geteuid().is_root() && run_as.is_none() {
@@ -147,7 +147,7 @@ fn a_directory_above_that_cannot_be_listed_may_have_who_needs_the_wal() {
 
 /// Otherwise the cluster's WAL would be missing when the cluster is moved back.
 #[test]
-fn a_cluster_moved_beside_the_target_of_its_link_keeps_its_wal() {
+fn cluster_moved_next_to_symlink_target_keeps_its_wal() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     move_wal(&server, &dir.path().join("wal"));
@@ -164,7 +164,7 @@ fn a_cluster_moved_beside_the_target_of_its_link_keeps_its_wal() {
 /// The operator has moved the data directory to another disk and started the server there. Its WAL
 /// must not be moved aside while it is being written.
 #[test]
-fn the_wal_of_a_moved_server_stays_while_it_runs() {
+fn wal_of_moved_server_is_kept_while_it_runs() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     move_wal(&server, &dir.path().join("wal"));
@@ -182,7 +182,7 @@ fn the_wal_of_a_moved_server_stays_while_it_runs() {
 /// Otherwise a symlink next to the data directory would prevent the removal of a base backup that
 /// was never started.
 #[test]
-fn what_its_account_cannot_reach_is_no_cluster_of_it() {
+fn inaccessible_path_is_not_a_cluster() {
     let dir = tempfile::tempdir().expect("a directory");
     let (server, link) = (Server::example(dir.path()), dir.path().join("link"));
     symlink("/proc/1/root/absent", &link).expect("a link");

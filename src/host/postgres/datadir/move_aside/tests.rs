@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn an_older_one_is_never_overwritten() {
+fn earlier_moved_aside_directory_is_never_overwritten() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let places = [dir.path().join("data"), dir.path().join("wal")];
     let tail = || free_tail(Files::of(None), &places, "failed").expect("the paths can be checked");
@@ -17,7 +17,7 @@ fn an_older_one_is_never_overwritten() {
 }
 
 #[test]
-fn links_are_pointed_elsewhere() {
+fn retargeted_symlink_keeps_its_owner() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let link = dir.path().join("pg_wal");
     std::os::unix::fs::symlink("/nowhere", &link).expect("symlink");
@@ -31,7 +31,7 @@ fn links_are_pointed_elsewhere() {
 }
 
 #[test]
-fn what_lies_there_is_not_replaced() {
+fn existing_destination_file_is_not_replaced() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let (from, to) = (dir.path().join("PG_VERSION"), dir.path().join("data.failed"));
     fs::create_dir(&to).expect("mkdir");
@@ -43,7 +43,7 @@ fn what_lies_there_is_not_replaced() {
 }
 
 #[test]
-fn a_move_is_read_from_its_mark() {
+fn move_is_parsed_from_marker() {
     let begun = Move { tail: "failed.2".into(), real: "/srv/my data".into() };
     assert_eq!(Move::parse(&begun.text()), Some(begun));
     for other in ["clear", "move-aside failed data", "move-aside a/b /data"] {
@@ -57,7 +57,7 @@ fn a_move_is_read_from_its_mark() {
 }
 
 #[test]
-fn tablespaces_that_were_moved_or_hold_nothing_of_ours_stay() {
+fn moved_or_unused_tablespace_is_left_in_place() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let link = dir.path().join("link");
     let stays = |name: &str, ours: &[&str]| {
@@ -79,7 +79,7 @@ fn tablespaces_that_were_moved_or_hold_nothing_of_ours_stay() {
 }
 
 #[test]
-fn a_directory_is_made_like_its_model_also_where_it_is() {
+fn directory_gets_owner_and_mode_even_if_it_exists() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let (model, new) = (dir.path().join("model"), dir.path().join("new"));
     fs::create_dir(&model).expect("mkdir");
@@ -101,7 +101,7 @@ fn a_directory_is_made_like_its_model_also_where_it_is() {
 /// Covers a move next to the data directory, a move inside it, and an interruption between the
 /// rename and the creation of the new directory.
 #[tokio::test]
-async fn a_move_goes_on_where_it_was_begun() {
+async fn interrupted_move_resumes_at_same_destination() {
     let home = tempfile::tempdir().expect("a temporary directory");
     let home = home.path().canonicalize().expect("the directory exists");
     let server = Server::example(&home);
@@ -146,7 +146,7 @@ async fn a_move_goes_on_where_it_was_begun() {
 
 /// pg_rewind removes files that its source does not have, including files behind symlinks (P4).
 #[test]
-fn nothing_is_rewound_over_what_was_set_aside_behind_a_link() {
+fn rewind_is_refused_for_moved_aside_data_behind_symlink() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let server = Server::example(dir.path());
     for place in ["pg_wal", "pg_tblspc/16384"] {

@@ -5,7 +5,7 @@ use crate::os::account::Account;
 
 /// Source: sorintlab/stolon#468, patroni/patroni#1817.
 #[tokio::test]
-async fn links_give_way_to_a_rewind_and_come_back() {
+async fn symlinks_are_removed_for_rewind_and_restored() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let at = |name: &str| server.data_dir.join(name);
@@ -39,7 +39,7 @@ async fn links_give_way_to_a_rewind_and_come_back() {
 
 /// A keytab is a binary file, and a disk may be temporarily unavailable.
 #[tokio::test]
-async fn what_gives_way_to_a_rewind_is_not_damaged() {
+async fn preparing_for_rewind_does_not_damage_linked_files() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let at = |name: &str| server.data_dir.join(name);
@@ -61,7 +61,7 @@ async fn what_gives_way_to_a_rewind_is_not_damaged() {
 /// Weeks may pass between recording and restoring, and the operator may have repaired the server in
 /// the meantime.
 #[tokio::test]
-async fn a_link_takes_the_place_of_nothing_that_is_in_use() {
+async fn restored_symlink_does_not_replace_files_in_use() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let at = |name: &str| server.data_dir.join(name);
@@ -94,7 +94,7 @@ async fn a_link_takes_the_place_of_nothing_that_is_in_use() {
 }
 
 #[tokio::test]
-async fn a_new_copy_has_its_wal_where_it_was() {
+async fn new_base_backup_reuses_wal_directory() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let wal = dir.path().join("disk");
@@ -128,7 +128,7 @@ async fn a_new_copy_has_its_wal_where_it_was() {
 
 /// The target is relative to the data directory, not to the daemon's working directory.
 #[tokio::test]
-async fn a_relative_link_comes_back() {
+async fn relative_symlink_is_restored() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let log = server.data_dir.join("log");

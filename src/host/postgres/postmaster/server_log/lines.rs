@@ -74,7 +74,7 @@ mod tests {
 
     /// The end of the log is exposed through the REST API without authentication.
     #[test]
-    fn no_statement_is_told_in_any_language() {
+    fn statements_are_hidden_in_every_language() {
         let hidden = [
             "2026-12-01 UTC [7] ANWEISUNG:  SELCT 'x1'",
             "INSTRUCTION :  SELCT 'x1'",

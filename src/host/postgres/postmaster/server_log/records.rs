@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_and_json_say_what_plain_text_does() {
+    fn csv_and_json_convert_to_same_plain_text() {
         let table = "then,\"joe\",\"db\",7,\"[local]\",69.7,1,\"SELECT\",then,1/2,0,ERROR,42601,\
             \"error at or near \"\"x\"\"\",,,,,,\"select 'one,\n\"\"two\"\"' x\",8,,\"psql\",,,0\n\
             then,,,5,,69.5,2,,then,,0,FATAL,XX000,\"no room\",\"first\nsecond\",\"make some\",\

@@ -49,7 +49,7 @@ mod tests {
     use crate::postgres::testing::Process;
 
     #[tokio::test]
-    async fn only_a_replica_that_takes_nothing_is_given_up() {
+    async fn only_stalled_replica_is_disconnected() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let title = "postgres: demo: walsender boss 127.0.0.1(1) streaming 1/2";

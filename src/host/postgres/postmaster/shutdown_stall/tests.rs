@@ -9,7 +9,7 @@ fn hold(process: &Process) -> Hold {
 }
 
 #[test]
-fn only_what_is_seen_to_stand_still_is_given_up() {
+fn stall_is_detected_only_from_unchanged_progress() {
     let begun = Instant::now();
     let at = |seconds| begun + Duration::from_secs(seconds);
     let sender = |at: &str| vec![format!("postgres: demo: walsender boss 127.0.0.1(1) {at}")];
@@ -31,7 +31,7 @@ fn only_what_is_seen_to_stand_still_is_given_up() {
 }
 
 #[tokio::test]
-async fn walsenders_are_ended_once_their_clients_take_nothing() {
+async fn walsenders_of_stalled_clients_are_terminated() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let _checkpointer = Process::start(&server, "postgres: demo: checkpointer", "");
@@ -60,7 +60,7 @@ async fn walsenders_are_ended_once_their_clients_take_nothing() {
 
 /// A PID that PostgreSQL reported may have been reused by the time it is signaled.
 #[tokio::test]
-async fn only_walsenders_of_this_server_are_held() {
+async fn only_walsenders_of_this_server_are_tracked() {
     let dir = tempfile::tempdir().expect("a directory");
     let walsender = Process::start(&Server::example(dir.path()), WALSENDER, "");
     let pid = walsender.pid().to_string();
@@ -75,7 +75,7 @@ async fn only_walsenders_of_this_server_are_held() {
 
 /// Clients get a few seconds to receive the remaining WAL.
 #[tokio::test]
-async fn no_client_is_ended_in_the_first_moment_of_a_stop() {
+async fn clients_are_not_terminated_at_start_of_shutdown() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let postmaster = hold(&Process::start(&server, "postgres", ""));
@@ -93,7 +93,7 @@ async fn no_client_is_ended_in_the_first_moment_of_a_stop() {
 /// The client has everything except the last record, which it receives once the checkpoint is
 /// written.
 #[tokio::test]
-async fn no_client_is_ended_for_the_time_of_the_last_checkpoint() {
+async fn clients_are_not_terminated_during_shutdown_checkpoint() {
     let dir = tempfile::tempdir().expect("a directory");
     let is_ended = async |state: &str, limit: Duration| {
         let script = control_data(state);
@@ -117,7 +117,7 @@ async fn no_client_is_ended_for_the_time_of_the_last_checkpoint() {
 /// Otherwise the server would keep running concurrently with the next leader while Surus waits for
 /// its control file.
 #[tokio::test]
-async fn a_disk_that_hangs_prolongs_no_shutdown() {
+async fn hung_disk_does_not_extend_shutdown_timeout() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = with_programs(dir.path(), &[("pg_controldata", "exec sleep 60")]);
     let running = Process::start(&server, "postgres", "");

@@ -8,7 +8,7 @@ use surus_pure::postgres::wal::timeline_history::NO_WAY;
 /// Creating them only at daemon startup is not enough, because `edit-config` can add directories
 /// before a restart.
 #[test]
-fn directories_that_the_settings_name_are_there_at_a_start() {
+fn start_creates_configured_directories() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let names = ["run/one", "run/other", "statistics", "log/of/ours"];
@@ -30,7 +30,7 @@ fn directories_that_the_settings_name_are_there_at_a_start() {
 /// PostgreSQL does not start in a container without /run/postgresql. Source:
 /// kiasaki/docker-alpine-postgres#33, stellar/quickstart#17.
 #[tokio::test]
-async fn a_built_in_directory_of_sockets_is_made_where_it_is_used() {
+async fn built_in_socket_directory_is_created_if_used() {
     let dir = tempfile::tempdir().expect("a directory");
     let [used, other] = ["run/used", "run/other"].map(|name| dir.path().join(name));
     let script = format!("[ $2 = unix_socket_directories ] && echo '{}, /tmp'", used.display());
@@ -47,7 +47,7 @@ async fn a_built_in_directory_of_sockets_is_made_where_it_is_used() {
 
 /// The data directory's disk may be missing after the next reboot.
 #[test]
-fn a_start_notes_where_the_cluster_lies() {
+fn start_records_cluster_locations() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     server.prepare_start(&ConfFiles::default()).expect("the start is prepared");
@@ -57,7 +57,7 @@ fn a_start_notes_where_the_cluster_lies() {
 /// Otherwise the next base backup would remove them, although they may belong to another cluster by
 /// then.
 #[test]
-fn a_start_forgets_the_tablespaces_of_a_copy_that_broke_off() {
+fn start_forgets_tablespaces_of_interrupted_backup() {
     let dir = tempfile::tempdir().expect("a directory");
     let (server, space) = (Server::example(dir.path()), dir.path().join("space"));
     server.note_tablespaces(std::slice::from_ref(&space), &[], 15).expect("noted");
@@ -69,7 +69,7 @@ fn a_start_forgets_the_tablespaces_of_a_copy_that_broke_off() {
 
 /// PostgreSQL rejects a data directory that a mount has made group-writable.
 #[test]
-fn a_start_closes_the_data_directory_to_others() {
+fn start_restricts_data_directory_permissions() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let open = fs::Permissions::from_mode(0o770);
@@ -81,7 +81,7 @@ fn a_start_closes_the_data_directory_to_others() {
 
 /// PostgreSQL would treat the highest timeline ID as the newest timeline and fail to start.
 #[test]
-fn a_start_takes_back_what_a_promotion_had_set_aside() {
+fn start_removes_placeholder_history_files() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let set_aside = server.data_dir.join("pg_wal/00000002.history");
@@ -92,7 +92,7 @@ fn a_start_takes_back_what_a_promotion_had_set_aside() {
 
 /// PostgreSQL archives no WAL before such a file, which its archive library has already rejected.
 #[test]
-fn a_start_withdraws_what_a_daemon_had_left_to_the_archiver() {
+fn start_withdraws_stale_archive_requests() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let names = ["00000002.history", "00000003.history", "000000010000000000000001"];
@@ -112,7 +112,7 @@ fn a_start_withdraws_what_a_daemon_had_left_to_the_archiver() {
 /// A rewind or a base backup leaves the source's certificate in place, and none of the operator's
 /// symlinks.
 #[tokio::test]
-async fn a_start_puts_back_what_is_this_servers_own() {
+async fn start_restores_certificate_and_symlinks() {
     let dir = tempfile::tempdir().expect("a directory");
     let names = "case $2 in ssl_cert_file) echo server.crt;; ssl_key_file) echo ../key;; esac";
     let server = with_programs(dir.path(), &[("postgres", names)]);
@@ -130,7 +130,7 @@ async fn a_start_puts_back_what_is_this_servers_own() {
 
 /// Orphaned backends hold the server's shared memory and keep writing.
 #[test]
-fn a_start_ends_what_a_killed_server_has_left() {
+fn start_kills_orphaned_backends() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let mut session = Process::start(&server, "postgres: demo: boss", "");
@@ -140,7 +140,7 @@ fn a_start_ends_what_a_killed_server_has_left() {
 
 /// PostgreSQL refuses to start while an empty lock file exists.
 #[test]
-fn a_start_removes_the_lock_that_a_killed_one_has_left_empty() {
+fn start_removes_empty_lock_file() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let lock = server.data_dir.join("postmaster.pid");
@@ -152,7 +152,7 @@ fn a_start_removes_the_lock_that_a_killed_one_has_left_empty() {
 /// Otherwise the WAL receiver would send the password from the environment, which is meant for a
 /// backup tool.
 #[test]
-fn a_standby_logs_in_with_its_password_file_alone() {
+fn standby_with_passfile_ignores_pgpassword() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let removes = |conninfo: &str| {
@@ -167,7 +167,7 @@ fn a_standby_logs_in_with_its_password_file_alone() {
 
 /// An included file may name the cluster that a distribution created.
 #[test]
-fn a_server_is_told_its_data_directory_by_an_argument() {
+fn data_directory_is_passed_as_argument() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let command = server.postmaster(&ConfFiles::default()).expect("a command");
@@ -178,7 +178,7 @@ fn a_server_is_told_its_data_directory_by_an_argument() {
 /// If a systemd unit protects the daemon from the OOM killer, PostgreSQL's backends would otherwise
 /// be protected too.
 #[test]
-fn sessions_are_not_protected_with_their_server() {
+fn backends_do_not_inherit_oom_protection() {
     let dir = tempfile::tempdir().expect("a directory");
     let command = Server::example(dir.path()).postmaster(&ConfFiles::default());
     let command = command.expect("a command");
@@ -188,7 +188,7 @@ fn sessions_are_not_protected_with_their_server() {
 
 /// A standby never accepts writes, so a resumed start would never finish.
 #[tokio::test]
-async fn a_standby_is_not_waited_for_as_a_primary() {
+async fn waiting_for_read_write_fails_on_standby() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     fs::write(server.data_dir.join("standby.signal"), "").expect("written");
@@ -204,7 +204,7 @@ async fn a_standby_is_not_waited_for_as_a_primary() {
 
 /// PostgreSQL itself evaluates a lock file that may belong to another server.
 #[test]
-fn only_a_lock_that_no_server_holds_is_removed() {
+fn only_stale_lock_file_is_removed() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let lock = server.data_dir.join("postmaster.pid");
@@ -224,7 +224,7 @@ fn only_a_lock_that_no_server_holds_is_removed() {
 /// Orphans hold their server's shared memory and would keep writing concurrently with the next
 /// server.
 #[test]
-fn orphans_may_end_in_order_and_a_server_keeps_its_children() {
+fn only_orphans_are_terminated_and_get_sigquit_first() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let at = |name: String| server.data_dir.join(name);
@@ -247,7 +247,7 @@ fn orphans_may_end_in_order_and_a_server_keeps_its_children() {
 }
 
 #[test]
-fn a_server_is_our_own_if_surus_started_it_last() {
+fn only_last_started_postmaster_is_recognized() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let [one, other] = ["one", "other"].map(|_| Process::start(&server, "postgres", ""));
@@ -258,7 +258,7 @@ fn a_server_is_our_own_if_surus_started_it_last() {
 
 /// A server that refuses the login is up but may be a standby, which only its control file shows.
 #[tokio::test]
-async fn a_server_is_ready_by_its_lock_and_its_answer() {
+async fn readiness_depends_on_lock_file_and_login() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server { connection: refusing("28000").await, ..Server::example(dir.path()) };
     let lock = server.data_dir.join("postmaster.pid");
@@ -279,7 +279,7 @@ async fn a_server_is_ready_by_its_lock_and_its_answer() {
 /// Otherwise the cause of an earlier failure would be reported for this start, and an oversized log
 /// would keep growing.
 #[test]
-fn a_start_leaves_the_logs_of_earlier_ones_behind() {
+fn start_discards_logs_of_earlier_starts() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let collected = server.data_dir.join(COLLECTED);
@@ -293,7 +293,7 @@ fn a_start_leaves_the_logs_of_earlier_ones_behind() {
 /// Otherwise Surus would kill a server that the operator started on the moved-away cluster in order
 /// to read it.
 #[tokio::test]
-async fn the_place_of_a_server_that_has_ended_is_forgotten() {
+async fn directory_of_exited_server_is_forgotten() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let running = Process::start(&server, "postgres", "");
@@ -306,7 +306,7 @@ async fn the_place_of_a_server_that_has_ended_is_forgotten() {
 
 /// The logging collector writes the cause and exits last.
 #[tokio::test]
-async fn the_reason_of_a_failed_start_may_come_after_its_end() {
+async fn start_failure_includes_output_written_after_exit() {
     let dir = tempfile::tempdir().expect("a directory");
     let script = "cd \"$2\"; (sleep 1.5; echo 'FATAL:  the reason' >&2) & exit 1";
     let server = with_programs(dir.path(), &[("postgres", script)]);

@@ -7,7 +7,7 @@ use crate::postgres::testing::Process;
 
 /// A server is stopped even if the process scan fails briefly.
 #[tokio::test]
-async fn a_search_that_failed_is_repeated() {
+async fn failed_postmaster_scan_is_retried() {
     let dir = tempfile::tempdir().expect("a directory");
     let link = dir.path().join("link");
     std::os::unix::fs::symlink(&link, &link).expect("a symlink loop");
@@ -22,7 +22,7 @@ async fn a_search_that_failed_is_repeated() {
 }
 
 #[tokio::test]
-async fn a_server_that_has_ended_needs_no_signal() {
+async fn signaling_exited_server_succeeds() {
     let mut ended = Command::new("sleep").arg("60").spawn().expect("sleep starts");
     let hold = Hold::open(ended.id().cast_signed())
         .expect("a pidfd can be opened")
@@ -33,7 +33,7 @@ async fn a_server_that_has_ended_needs_no_signal() {
 
 /// A service manager may restart the server.
 #[tokio::test]
-async fn a_server_that_is_started_again_during_its_stop_is_stopped_too() {
+async fn server_restarted_during_stop_is_also_stopped() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     // If the first server is slow to exit, it is killed too.
@@ -50,7 +50,7 @@ async fn a_server_that_is_started_again_during_its_stop_is_stopped_too() {
 }
 
 #[tokio::test]
-async fn programs_of_an_earlier_life_are_ended_and_counted() {
+async fn commands_of_earlier_run_are_killed_and_counted() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let mut left = ["one", "other"].map(|_| {
@@ -80,7 +80,7 @@ async fn running(dir: &std::path::Path, traps: &str) -> (Server, Process) {
 
 /// On SIGTERM, PostgreSQL would wait for its clients, which keep writing.
 #[tokio::test]
-async fn a_fast_stop_waits_for_no_client() {
+async fn fast_stop_does_not_wait_for_clients() {
     let dir = tempfile::tempdir().expect("a directory");
     let (server, _postmaster) = running(dir.path(), "trap '' TERM; trap 'exit' INT").await;
     let long = Some(Duration::from_secs(30));
@@ -90,7 +90,7 @@ async fn a_fast_stop_waits_for_no_client() {
 
 /// The lease expires in the meantime.
 #[tokio::test]
-async fn a_server_that_does_not_obey_is_killed_in_time() {
+async fn unresponsive_server_is_killed_within_timeout() {
     let dir = tempfile::tempdir().expect("a directory");
     let (server, _postmaster) = running(dir.path(), "trap '' QUIT").await;
     let begun = Instant::now();
@@ -103,7 +103,7 @@ async fn a_server_that_does_not_obey_is_killed_in_time() {
 /// An archive_command that ignores SIGQUIT would delay a switchover by four more seconds. Source:
 /// patroni/patroni#1905.
 #[test]
-fn what_is_left_of_a_server_that_has_shut_down_is_ended_soon() {
+fn remaining_processes_after_shutdown_get_short_timeout() {
     let long = Duration::from_secs(30);
     let time = |state: &str| {
         let control = Control { state: state.into(), ..Control::default() };
@@ -114,7 +114,7 @@ fn what_is_left_of_a_server_that_has_shut_down_is_ended_soon() {
 
 /// Otherwise the command would archive the file later, when its contents have changed.
 #[tokio::test]
-async fn a_command_that_heeds_no_signal_is_killed_with_its_server() {
+async fn command_ignoring_signals_is_killed_with_server() {
     let dir = tempfile::tempdir().expect("a directory");
     let traps = "trap '' QUIT; sleep 60 & echo $! > command";
     let (server, _postmaster) = running(dir.path(), traps).await;
@@ -129,7 +129,7 @@ async fn a_command_that_heeds_no_signal_is_killed_with_its_server() {
 
 /// The command did not exist yet when the stop started.
 #[tokio::test]
-async fn a_command_that_is_begun_during_the_stop_is_killed_with_its_server() {
+async fn command_started_during_stop_is_killed_with_server() {
     let dir = tempfile::tempdir().expect("a directory");
     let traps = "trap 'sleep 60 & echo $! > command' QUIT";
     let (server, _postmaster) = running(dir.path(), traps).await;
@@ -146,7 +146,7 @@ async fn a_command_that_is_begun_during_the_stop_is_killed_with_its_server() {
 /// `timeout` runs an archive_command in a separate process group, which PostgreSQL's signals do not
 /// reach. The shell that links the command to the server exits with the server.
 #[tokio::test]
-async fn a_command_in_another_group_is_killed_with_a_server_that_obeys() {
+async fn command_in_other_group_is_killed_on_immediate_stop() {
     let dir = tempfile::tempdir().expect("a directory");
     let shell = "sh -c 'setsid sleep 60 & echo $! > command; wait' &";
     let obeys = "trap 'kill -9 $!; exit' QUIT; echo > ready; wait";
@@ -168,7 +168,7 @@ async fn a_command_in_another_group_is_killed_with_a_server_that_obeys() {
 
 /// The server's directory may be moved at any time afterwards. Promise P1.
 #[tokio::test]
-async fn a_server_that_was_found_once_is_held() {
+async fn found_server_stays_tracked_after_directory_move() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let running = Process::start(&server, "postgres", "");
@@ -180,7 +180,7 @@ async fn a_server_that_was_found_once_is_held() {
 /// `su` and `sudo` clear the environment, so their commands would keep running in a directory that
 /// is being repopulated.
 #[tokio::test]
-async fn a_program_without_its_mark_is_ended_with_its_group() {
+async fn untagged_process_is_killed_with_its_group() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let mut program = Command::new("sh");

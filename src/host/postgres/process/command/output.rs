@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flood_of_output_does_not_wash_away_the_errors() {
+    fn stdout_flood_does_not_displace_error_lines() {
         let (mut output, last) = (Output::default(), TAIL_LINES - 1);
         for number in 0..TAIL_LINES {
             output.take(Stream::Stderr, &format!("error {number}"), &mut |_, _| true);
@@ -182,7 +182,7 @@ mod tests {
 
     /// Otherwise truncated output would be parsed as if it were complete.
     #[tokio::test]
-    async fn a_pipe_that_cannot_be_read_has_not_ended() {
+    async fn read_error_is_not_end_of_output() {
         let directory = tokio::fs::File::open("/").await.expect("the directory opens");
         let mut lines = Lines::new(Some(directory));
         assert!(lines.end_after_present().is_err());
@@ -191,7 +191,7 @@ mod tests {
 
     /// Lines are logged, and the tail is exposed through the REST API.
     #[test]
-    fn secrets_in_the_output_are_neither_told_nor_kept() {
+    fn secrets_in_output_are_redacted() {
         let (mut output, mut told) = (Output::default(), Vec::new());
         for line in ["STATEMENT:  ALTER ROLE app PASSWORD 'one'", "host=h password=two"] {
             output.take(Stream::Stderr, line, &mut |_, line| {

@@ -3,7 +3,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use super::*;
 
 #[test]
-fn a_program_is_missing_where_nothing_can_be_run() {
+fn missing_or_non_executable_program_is_detected() {
     let missing = |name: &str| Program::new(name, Path::new("/"), None).missing();
     assert_eq!((missing("sh"), missing("/bin/sh")), (None, None));
     for name in ["no-such-program", "/bin/no-such-program", "/etc/passwd", "/bin"] {
@@ -13,7 +13,7 @@ fn a_program_is_missing_where_nothing_can_be_run() {
 
 /// The message is logged and exposed through the REST API.
 #[test]
-fn a_command_that_cannot_be_run_is_told_without_its_secrets() {
+fn invalid_command_is_reported_without_secrets() {
     let command = "restore.sh --token 'geheim";
     let refused =
         Program::from_words(command, Path::new("/"), None).expect_err("an unterminated quote");
@@ -23,7 +23,7 @@ fn a_command_that_cannot_be_run_is_told_without_its_secrets() {
 /// initdb fails in a container whose uid has no user name, so no cluster could be created. Source:
 /// docker-library/postgres#359.
 #[tokio::test]
-async fn a_program_sees_its_uid_as_that_of_an_account() {
+async fn command_sees_mapped_uid() {
     let mapped = std::process::Command::new("unshare").args(["--map-root-user", "true"]).status();
     if !mapped.is_ok_and(|ended| ended.success()) {
         return; // user namespaces are not available
@@ -35,7 +35,7 @@ async fn a_program_sees_its_uid_as_that_of_an_account() {
 }
 
 #[test]
-fn an_account_with_a_name_keeps_it() {
+fn named_user_is_not_remapped() {
     let own = rustix::process::geteuid().as_raw();
     let program = Program::new("id", Path::new("/"), None).with_account_name();
     assert!(program.uid_map.is_none() || Account::by_uid(own).is_err());
@@ -44,7 +44,7 @@ fn an_account_with_a_name_keeps_it() {
 /// A callback with endless output must not block the thread of all flows, which would delay
 /// timeouts and the polling of PostgreSQL.
 #[tokio::test]
-async fn a_flood_of_output_leaves_other_work_its_turns() {
+async fn output_flood_yields_to_other_tasks() {
     let in_a_row = Arc::new(AtomicUsize::new(0));
     let (other, mut longest) = (in_a_row.clone(), 0);
     tokio::spawn(async move {
@@ -64,7 +64,7 @@ async fn a_flood_of_output_leaves_other_work_its_turns() {
 /// On a busy host, the grace period for descendants may expire before the command's own lines are
 /// read. The last lines contain the cause of a failure or part of the parsed output.
 #[tokio::test]
-async fn all_output_of_a_program_that_has_ended_is_read() {
+async fn all_output_of_exited_command_is_read() {
     let mut slowly = |_, _: &str| {
         std::thread::sleep(Duration::from_millis(1));
         false
@@ -75,7 +75,7 @@ async fn all_output_of_a_program_that_has_ended_is_read() {
 
 /// The descendant's pipe is never empty and never closed.
 #[tokio::test]
-async fn a_descendant_that_floods_holds_up_no_end() {
+async fn flooding_descendant_does_not_delay_completion() {
     let program = shell("timeout 60 yes & echo started >&2").leaves_background();
     let output = program.timeout(Duration::from_secs(50)).run().await.expect("the script finishes");
     assert_eq!(output.tail.last().map(String::as_str), Some("started"));

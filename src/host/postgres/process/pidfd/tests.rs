@@ -10,7 +10,7 @@ fn hold(pid: i32) -> Arc<Hold> {
 
 /// The next run of the daemon tracks the same postmaster and never mistakes another process for it.
 #[tokio::test]
-async fn a_postmaster_is_known_to_the_next_life_until_it_ends() {
+async fn postmaster_is_remembered_across_restarts_until_it_exits() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let next_life = || Held::noted_in(dir.path());
@@ -41,7 +41,7 @@ async fn a_postmaster_is_known_to_the_next_life_until_it_ends() {
 }
 
 #[tokio::test]
-async fn another_postmaster_is_noticed_and_no_other_moment() {
+async fn changed_resolves_only_when_postmaster_changes() {
     let (held, own) = (Held::default(), hold(std::process::id().cast_signed()));
     let changed = |limit| tokio::time::timeout(limit, held.changed());
     assert!(changed(Duration::from_millis(50)).await.is_err());
@@ -53,7 +53,7 @@ async fn another_postmaster_is_noticed_and_no_other_moment() {
 /// A thread cannot be canceled, so it could keep clearing a directory that the next base backup
 /// writes to.
 #[tokio::test]
-async fn late_work_of_a_cancelled_caller_ends_before_the_next_begins() {
+async fn canceled_modification_finishes_before_next_starts() {
     let (held, done) = (Held::default(), Arc::new(Mutex::new(Vec::new())));
     let note = |what: &'static str| {
         let done = done.clone();
@@ -78,7 +78,7 @@ async fn late_work_of_a_cancelled_caller_ends_before_the_next_begins() {
 
 /// Periodic maintenance and operations write the configuration files concurrently.
 #[test]
-fn files_that_were_begun_earlier_are_older() {
+fn earlier_conf_generation_is_obsolete() {
     let held = Held::default();
     let (first, second) = (held.begin_files(), held.begin_files());
     assert!(!held.has_newer_files(first));
@@ -91,7 +91,7 @@ fn files_that_were_begun_earlier_are_older() {
 /// Otherwise the next run of the daemon would mistake the new primary for a standby and disarm its
 /// guard. Promise P1.
 #[tokio::test]
-async fn no_order_to_promote_is_given_that_cannot_be_noted() {
+async fn promotion_is_not_requested_unless_recorded() {
     let dir = tempfile::tempdir().expect("a directory");
     let connection = Connection { host: "127.0.0.1".into(), port: 1, ..Connection::default() };
     let held = Held::noted_in(&dir.path().join("absent"));

@@ -5,7 +5,7 @@ use super::*;
 use crate::postgres::testing::{Process, control_data, with_programs};
 
 #[test]
-fn finds_long_options_in_help() {
+fn long_options_are_parsed_from_help() {
     let help = "  -D, --pgdata=DIRECTORY receive\n      --no-slot   x\n  -w, --no-password   y";
     let options = long_options(help);
     assert!(options.contains("pgdata") && options.contains("no-slot"));
@@ -15,7 +15,7 @@ fn finds_long_options_in_help() {
 /// Such a copy would start but be corrupt. Data on which a server has already run recovers without
 /// a label.
 #[tokio::test]
-async fn only_a_fresh_copy_of_a_running_server_needs_its_label() {
+async fn only_fresh_copy_of_running_server_needs_backup_label() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let label = server.data_dir.join("backup_label");
@@ -32,7 +32,7 @@ async fn only_a_fresh_copy_of_a_running_server_needs_its_label() {
 
 /// A copy that took hours must not be discarded because pg_controldata ran out of memory once.
 #[tokio::test]
-async fn a_copy_that_could_not_be_looked_at_is_looked_at_again() {
+async fn verification_is_retried_after_transient_failure() {
     let dir = tempfile::tempdir().expect("a directory");
     let seen = dir.path().join("seen");
     let once = format!("test -e {0} || {{ touch {0}; kill -9 $$; }}", seen.display());
@@ -48,7 +48,7 @@ async fn a_copy_that_could_not_be_looked_at_is_looked_at_again() {
 }
 
 #[test]
-fn a_waldir_with_wal_of_the_cluster_that_goes_is_free() {
+fn waldir_with_wal_of_replaced_cluster_is_accepted() {
     let dir = tempfile::tempdir().expect("a directory");
     let home = dir.path().canonicalize().expect("the directory exists");
     let (server, segment) = (Server::example(&home), "000000010000000000000001");
@@ -70,7 +70,7 @@ fn a_waldir_with_wal_of_the_cluster_that_goes_is_free() {
 /// pgBackRest does not create the directory that it restores into, so it would fail and the next
 /// method would run instead.
 #[tokio::test]
-async fn a_method_that_keeps_data_finds_its_directory() {
+async fn data_directory_is_created_for_keep_data_method() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let command = format!("test -d {}", server.data_dir.display());
@@ -86,7 +86,7 @@ async fn a_method_that_keeps_data_finds_its_directory() {
 
 /// The tool may not check, and could mix the existing cluster with its copy. Promise P4.
 #[tokio::test]
-async fn a_method_restores_over_no_cluster() {
+async fn method_does_not_restore_over_existing_cluster() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let call = Call { name: "tool", command: "true", arguments: vec![], keep_data: false };
@@ -98,7 +98,7 @@ async fn a_method_restores_over_no_cluster() {
 
 /// A backup with client-side compression is not a data directory.
 #[tokio::test]
-async fn options_that_would_leave_no_data_directory_are_left_out() {
+async fn options_that_produce_no_data_directory_are_ignored() {
     let help = "echo ' --checkpoint=MODE --compress=METHOD --format=p|t --max-rate=RATE'";
     for (major, unpacks) in [(14, false), (15, true)] {
         let dir = tempfile::tempdir().expect("a directory");
@@ -121,7 +121,7 @@ async fn options_that_would_leave_no_data_directory_are_left_out() {
 /// A killed server leaves its lock file behind, and the guard identifies a server by its working
 /// directory.
 #[tokio::test]
-async fn a_method_finds_no_lock_and_makes_no_link() {
+async fn method_sees_no_stale_lock_and_may_not_create_symlink() {
     let dir = tempfile::tempdir().expect("a directory");
     let (server, real) = (Server::example(dir.path()), dir.path().join("real"));
     let (data, lock) = (server.data_dir.clone(), server.data_dir.join("postmaster.pid"));
@@ -146,7 +146,7 @@ async fn a_method_finds_no_lock_and_makes_no_link() {
 
 /// pg_basebackup reports this if the tablespace was populated after Surus checked it.
 #[tokio::test]
-async fn a_tablespace_that_was_in_use_is_not_removed() {
+async fn tablespace_that_was_in_use_is_not_removed() {
     for (reason, stays) in [("exists but is not empty", true), ("lost its source", false)] {
         let dir = tempfile::tempdir().expect("a directory");
         let copies = format!("test $1 = --help || {{ echo 'it {reason}' >&2; exit 1; }}");
@@ -166,7 +166,7 @@ async fn a_tablespace_that_was_in_use_is_not_removed() {
 /// Otherwise a power failure could leave empty files under a marker that declares the copy
 /// complete.
 #[tokio::test]
-async fn a_copy_that_cannot_be_flushed_is_not_whole() {
+async fn copy_is_unfinished_if_sync_fails() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let spaces = server.data_dir.join("pg_tblspc");

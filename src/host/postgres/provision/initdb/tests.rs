@@ -16,7 +16,7 @@ fn custom_bootstrap_gets_scope_and_datadir_first() {
 }
 
 #[test]
-fn option_names() {
+fn initdb_options_are_parsed_and_extended() {
     assert_eq!(option_name("--data-checksums"), "data-checksums");
     assert_eq!(option_name("--encoding=UTF8"), "encoding");
     let given = [String::from("--encoding=UTF8")];
@@ -25,7 +25,7 @@ fn option_names() {
 }
 
 #[test]
-fn the_script_is_told_where_the_cluster_is_and_no_password() {
+fn script_dsn_has_address_but_no_password() {
     let to = Connection {
         host: "h".into(),
         port: 5433,
@@ -42,7 +42,7 @@ fn the_script_is_told_where_the_cluster_is_and_no_password() {
 /// libpq checks only one host name. If the certificate contained a different one, bootstrap would
 /// always fail.
 #[tokio::test]
-async fn the_script_gets_the_name_that_the_certificate_has() {
+async fn script_gets_host_name_from_certificate() {
     let dir = tempfile::tempdir().expect("a directory");
     let psql = "case \"$*\" in *host=db.example.com*hostaddr=127.0.0.1*) ;; *) exit 2 ;; esac";
     let server = with_programs(dir.path(), &[("psql", psql)]);
@@ -60,7 +60,7 @@ async fn the_script_gets_the_name_that_the_certificate_has() {
 
 /// Such a process might continue to write to the new cluster.
 #[tokio::test]
-async fn what_a_method_leaves_running_is_ended() {
+async fn processes_left_by_method_are_killed() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let (script, note) = (dir.path().join("method.sh"), dir.path().join("note"));
@@ -79,7 +79,7 @@ async fn what_a_method_leaves_running_is_ended() {
 /// Otherwise a power failure could leave empty files under a marker that declares the restore
 /// complete.
 #[tokio::test]
-async fn a_restore_that_cannot_be_flushed_is_not_done() {
+async fn restore_is_unfinished_if_sync_fails() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let spaces = server.data_dir.join("pg_tblspc");
@@ -93,7 +93,7 @@ async fn a_restore_that_cannot_be_flushed_is_not_done() {
 
 /// pgBackRest does not create the directory that it restores into, so bootstrap would always fail.
 #[tokio::test]
-async fn a_method_that_needs_the_data_directory_finds_it_the_next_time() {
+async fn data_directory_is_created_for_retry_of_failed_method() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     std::fs::remove_dir_all(&server.data_dir).expect("the directory exists");
@@ -106,7 +106,7 @@ async fn a_method_that_needs_the_data_directory_finds_it_the_next_time() {
 /// Debian's Patroni package creates clusters with pg_createcluster, which does not overwrite these
 /// files, so every attempt after an interrupted one would fail. The operator's files are kept.
 #[tokio::test]
-async fn a_method_makes_the_configuration_anew() {
+async fn conf_files_of_failed_method_are_moved_aside() {
     let dir = tempfile::tempdir().expect("a directory");
     let conf = dir.path().join("etc/postgresql.conf");
     let server = Server { config_dir: Some(dir.path().join("etc")), ..Server::example(dir.path()) };
@@ -129,7 +129,7 @@ async fn a_method_makes_the_configuration_anew() {
 
 /// The guard identifies the server by its working directory.
 #[tokio::test]
-async fn a_method_makes_no_link_of_the_data_directory() {
+async fn method_must_not_replace_data_directory_with_symlink() {
     let dir = tempfile::tempdir().expect("a directory");
     let (server, real) = (Server::example(dir.path()), dir.path().join("real"));
     std::fs::create_dir(&real).expect("mkdir");

@@ -9,7 +9,7 @@ use crate::postgres::testing::{answering, listening};
 
 /// A checkpoint on a busy server takes minutes.
 #[tokio::test]
-async fn a_checkpoint_has_no_time_limit() {
+async fn checkpoint_has_no_statement_timeout() {
     let dir = tempfile::tempdir().expect("a directory");
     let (listener, connection) = listening().await;
     let server = Server { connection, ..Server::example(dir.path()) };
@@ -29,7 +29,7 @@ async fn a_checkpoint_has_no_time_limit() {
 /// Every node that is rewound needs a checkpoint on the leader's timeline, and the leader may be
 /// fully loaded.
 #[tokio::test]
-async fn a_timeline_that_has_a_checkpoint_gets_no_other() {
+async fn checkpoint_is_skipped_if_timeline_has_one() {
     let dir = tempfile::tempdir().expect("a directory");
     let (asks, asked) = std::sync::mpsc::channel();
     let connection = answering(move |question| {
@@ -58,7 +58,7 @@ fn that_ends_when_promoted(dir: &Path) -> (Server, std::process::Child) {
 /// The thread of a canceled promotion keeps running briefly. Its file would promote the next
 /// server, which follows another leader. Promise P1.
 #[tokio::test]
-async fn an_order_to_promote_is_written_in_its_turn() {
+async fn promote_file_is_written_under_the_data_lock() {
     let dir = tempfile::tempdir().expect("a directory");
     let (server, mut running) = that_ends_when_promoted(dir.path());
     let file = server.data_dir.join("promote");
@@ -75,7 +75,7 @@ async fn an_order_to_promote_is_written_in_its_turn() {
 
 /// Otherwise every member would try to promote on a full disk without reporting the cause.
 #[tokio::test]
-async fn a_server_that_dies_in_its_promotion_says_why() {
+async fn crash_during_promotion_reports_the_cause() {
     let dir = tempfile::tempdir().expect("a directory");
     let (server, mut running) = that_ends_when_promoted(dir.path());
     let (log, before) = (server.log_path(), "FATAL:  of before\n");
@@ -95,7 +95,7 @@ async fn a_server_that_dies_in_its_promotion_says_why() {
 
 /// Periodic maintenance may reload a server just as it starts, which would make the start fail.
 #[tokio::test]
-async fn a_process_that_is_becoming_a_server_is_not_ended_by_a_reload() {
+async fn reload_does_not_kill_starting_server() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let mut young = std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
@@ -112,7 +112,7 @@ async fn a_process_that_is_becoming_a_server_is_not_ended_by_a_reload() {
 
 /// A history file may belong to a timeline that was only reserved.
 #[test]
-fn the_newest_timeline_is_that_of_a_segment() {
+fn newest_timeline_is_taken_from_segments() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     assert_eq!(server.newest_timeline(), Ok(0));
@@ -126,7 +126,7 @@ fn the_newest_timeline_is_that_of_a_segment() {
 /// The caller's facts may predate a promotion, and the next start would then turn the primary into
 /// a standby.
 #[tokio::test]
-async fn a_reload_leaves_the_signal_files_as_they_are() {
+async fn reload_leaves_signal_files_unchanged() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let (pg_hba, signal) = (Some(String::from("rules")), files::Signal::Standby);

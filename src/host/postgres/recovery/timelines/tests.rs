@@ -6,7 +6,7 @@ fn by(command: &str) -> Archiving {
 }
 
 #[test]
-fn numbers_that_an_earlier_leader_may_have_used_are_skipped() {
+fn timeline_ids_of_earlier_leaders_are_skipped() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = |timeline: u32| file(dir.path(), timeline);
     std::fs::write(file(3), "2\t0/5000000\tours\n").expect("write");
@@ -23,7 +23,7 @@ fn numbers_that_an_earlier_leader_may_have_used_are_skipped() {
 
 /// PostgreSQL would treat the highest ID as the newest timeline and wait for its WAL forever.
 #[test]
-fn leftovers_of_a_failed_promotion_go_and_a_way_stays() {
+fn only_placeholders_of_failed_promotion_are_removed() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let wal = server.wal_dir();
@@ -42,7 +42,7 @@ fn leftovers_of_a_failed_promotion_go_and_a_way_stays() {
 /// The archive receives the leader's history for each skipped ID, while pg_wal keeps the
 /// placeholder.
 #[tokio::test]
-async fn skipped_numbers_are_a_way_in_the_archive_and_none_in_pg_wal() {
+async fn skipped_ids_get_history_in_archive_and_placeholder_in_pg_wal() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let (wal, archive) = (server.wal_dir(), dir.path().join("archive"));
@@ -79,7 +79,7 @@ async fn skipped_numbers_are_a_way_in_the_archive_and_none_in_pg_wal() {
 /// would always stop at timeline 2. Its daemon also left a real history under a skipped ID in
 /// pg_wal, which a replica could follow to a timeline that does not exist.
 #[tokio::test]
-async fn what_an_earlier_leader_had_no_time_to_archive_is_archived_by_the_next() {
+async fn next_leader_archives_histories_that_predecessor_missed() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let (wal, archive) = (server.wal_dir(), dir.path().join("archive"));
@@ -103,7 +103,7 @@ async fn what_an_earlier_leader_had_no_time_to_archive_is_archived_by_the_next()
 /// PostgreSQL archives a history only at promotion, so a restore to that timeline would fail.
 /// Source: greenplum-db/gpdb#16307.
 #[tokio::test]
-async fn a_history_of_a_time_without_an_archive_is_archived_later() {
+async fn history_created_without_archiving_is_archived_later() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let (own, archived) = (file(&server.wal_dir(), 2), dir.path().join("00000002.history"));
@@ -120,7 +120,7 @@ async fn a_history_of_a_time_without_an_archive_is_archived_later() {
 /// PostgreSQL archives histories first, so it would archive no WAL until the operator removed the
 /// status file.
 #[tokio::test]
-async fn a_history_that_a_dead_daemon_gave_to_the_archiver_is_withdrawn() {
+async fn archive_request_of_dead_daemon_is_withdrawn() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     std::fs::write(file(&server.wal_dir(), 2), "1\t0/3\ta\n").expect("write");
@@ -134,7 +134,7 @@ async fn a_history_that_a_dead_daemon_gave_to_the_archiver_is_withdrawn() {
 
 /// A reader would mistake one of these IDs for the newest timeline and wait for its WAL forever.
 #[tokio::test]
-async fn skipped_numbers_wait_for_the_leaders_own_history() {
+async fn skipped_ids_are_archived_only_after_leaders_history() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     std::fs::write(file(&server.wal_dir(), 4), "1\t0/3\ta\n2\t0/5\tb\n").expect("write");
@@ -146,7 +146,7 @@ async fn skipped_numbers_wait_for_the_leaders_own_history() {
 
 /// PostgreSQL then refuses every base backup until the operator restores the file.
 #[tokio::test]
-async fn a_leader_without_its_own_history_is_noticed() {
+async fn missing_history_of_leader_is_detected() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     std::fs::write(file(&server.wal_dir(), 3), "1\t0/3\ta\n").expect("write");
@@ -157,7 +157,7 @@ async fn a_leader_without_its_own_history_is_noticed() {
 /// PostgreSQL rejects such a copy at every start ("requested timeline … is not a child of this
 /// server's history").
 #[test]
-fn a_copy_recovers_only_on_the_way_to_the_newest_timeline() {
+fn copy_outside_newest_timeline_history_is_detected() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let is_off = |checkpoint, end, label: Option<u64>| {
@@ -180,7 +180,7 @@ fn a_copy_recovers_only_on_the_way_to_the_newest_timeline() {
 /// A member that was created recently lacks the older histories, but its replicas request all of
 /// them.
 #[tokio::test]
-async fn what_a_copy_lacks_is_filled_in() {
+async fn missing_histories_are_written_to_pg_wal() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     std::fs::write(file(&server.wal_dir(), 4), "1\t0/3\ta\n2\t0/5\tb\n").expect("write");
@@ -191,7 +191,7 @@ async fn what_a_copy_lacks_is_filled_in() {
 
 /// A recent copy of an old cluster lacks hundreds of histories, and each is written durably.
 #[tokio::test]
-async fn many_histories_keep_no_other_change_waiting() {
+async fn writing_many_histories_does_not_block_other_changes() {
     let dir = tempfile::tempdir().expect("a directory");
     let (server, off) = (Server::example(dir.path()), Archiving::Off);
     let (wal, last) = (server.wal_dir(), server.wal_dir().join("00000027.history"));
@@ -204,7 +204,7 @@ async fn many_histories_keep_no_other_change_waiting() {
 }
 
 #[tokio::test]
-async fn histories_are_written_in_their_turn() {
+async fn histories_are_written_under_the_data_lock() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let (wal, own, off) = (server.wal_dir(), "1\t0/3\ta\n2\t0/5\tb\n", Archiving::Off);
@@ -221,7 +221,7 @@ async fn histories_are_written_in_their_turn() {
 /// Between two batches, the data may have been rewound and have reached that timeline through a
 /// different history.
 #[test]
-fn histories_of_a_way_that_was_left_are_not_written() {
+fn histories_of_abandoned_lineage_are_not_written() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     std::fs::write(file(&server.wal_dir(), 4), "1\t0/3\ta\n").expect("write");

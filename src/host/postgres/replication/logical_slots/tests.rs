@@ -5,13 +5,13 @@ use crate::postgres::testing::{answering, control_data, with_programs};
 
 /// PostgreSQL wraps Base64 output after 76 characters.
 #[test]
-fn the_state_of_a_slot_is_read_over_its_lines() {
+fn slot_state_is_decoded_across_lines() {
     assert_eq!(bytes_of("c2xv\ndA==\n"), Ok(b"slot".to_vec()));
     assert!(bytes_of("c2xv*").is_err());
 }
 
 #[test]
-fn wanted_slots_are_put_into_place_while_there_is_room() {
+fn wanted_slots_are_installed_up_to_limit() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let place = server.data_dir.join("pg_replslot");
@@ -31,7 +31,7 @@ fn wanted_slots_are_put_into_place_while_there_is_room() {
 /// The snapshot of such a slot has been removed, so a consumer of the copy would miss changes. A
 /// slot whose WAL is missing locally is not staged either.
 #[tokio::test]
-async fn a_slot_that_moves_while_it_is_read_is_not_taken() {
+async fn slot_that_advances_during_read_is_not_staged() {
     for (moves, has_wal) in [(false, true), (true, true), (false, false)] {
         let dir = tempfile::tempdir().expect("a directory");
         let control = control_data("in archive recovery");
@@ -56,7 +56,7 @@ async fn a_slot_that_moves_while_it_is_read_is_not_taken() {
 
 /// A copied slot is unusable without its WAL.
 #[test]
-fn the_wal_of_a_slot_is_looked_for_on_every_timeline() {
+fn slot_wal_is_found_on_any_timeline() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let segment = server.data_dir.join("pg_wal/000000020000000000000003");
@@ -68,7 +68,7 @@ fn the_wal_of_a_slot_is_looked_for_on_every_timeline() {
 
 /// The example slot's restart LSN is 0/3000028.
 #[test]
-fn the_snapshot_of_a_slot_is_put_into_place_with_it() {
+fn snapshot_is_installed_with_slot() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let snapshots = server.data_dir.join("pg_logical/snapshots");
@@ -86,7 +86,7 @@ fn the_snapshot_of_a_slot_is_put_into_place_with_it() {
 
 /// If the daemon exits while it writes a slot, the remains must not block all later starts.
 #[test]
-fn half_a_slot_of_an_earlier_attempt_is_not_in_the_way() {
+fn partial_slot_from_earlier_attempt_is_replaced() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let place = server.data_dir.join("pg_replslot");

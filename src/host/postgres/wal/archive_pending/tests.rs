@@ -20,7 +20,7 @@ fn segment(server: &Server, number: u32) -> String {
 }
 
 #[test]
-fn histories_come_first_and_strange_names_never() {
+fn histories_sort_first_and_invalid_names_are_dropped() {
     let names = [
         "000000010000000000000002",
         "00000002.history",
@@ -35,7 +35,7 @@ fn histories_come_first_and_strange_names_never() {
 
 /// The archive accepts the first file, then fails, and is then fixed.
 #[tokio::test]
-async fn what_the_archive_refuses_is_kept_and_offered_again() {
+async fn rejected_wal_is_preserved_and_archived_later() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let names: Vec<String> = (1..=3).map(|number| segment(&server, number)).collect();
@@ -62,7 +62,7 @@ async fn what_the_archive_refuses_is_kept_and_offered_again() {
 /// Otherwise the former leader would follow the new leader a minute later. Source:
 /// patroni/patroni#1905.
 #[tokio::test]
-async fn an_archive_that_hangs_is_asked_once() {
+async fn hung_archive_command_is_tried_only_once() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let (names, begun) = (vec![segment(&server, 1), segment(&server, 2)], Instant::now());
@@ -73,7 +73,7 @@ async fn an_archive_that_hangs_is_asked_once() {
 
 /// The command is the example from the PostgreSQL manual.
 #[tokio::test]
-async fn a_file_that_the_archive_has_already_keeps_no_others_waiting() {
+async fn already_archived_file_does_not_block_later_files() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let names: Vec<String> = (1..=3).map(|number| segment(&server, number)).collect();
@@ -88,7 +88,7 @@ async fn a_file_that_the_archive_has_already_keeps_no_others_waiting() {
 
 /// The archive may use up the entire time rejecting the first files, which it already has.
 #[tokio::test]
-async fn the_next_offer_begins_where_time_ran_out() {
+async fn next_attempt_resumes_where_time_ran_out() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let names: Vec<String> = (1..=3).map(|number| segment(&server, number)).collect();
@@ -103,7 +103,7 @@ async fn the_next_offer_begins_where_time_ran_out() {
 }
 
 #[tokio::test]
-async fn wal_that_is_kept_is_archived_from_a_directory_of_any_name() {
+async fn preserved_wal_is_archived_from_path_with_special_characters() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(&dir.path().join("my server's"));
     let archive = dir.path().join("archive");
@@ -120,7 +120,7 @@ async fn wal_that_is_kept_is_archived_from_a_directory_of_any_name() {
 /// Otherwise neither a command that prepends the data directory to the path nor pgBackRest with
 /// `archive-async` could archive a preserved file. Source: patroni/patroni#430.
 #[tokio::test]
-async fn a_kept_file_is_offered_as_postgresql_offers_its_own() {
+async fn preserved_file_gets_relative_path_and_status_file() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let (data, archive) = (server.data_dir.clone(), dir.path().join("archive"));
@@ -145,7 +145,7 @@ async fn a_kept_file_is_offered_as_postgresql_offers_its_own() {
 
 /// An asynchronous archiver would fail forever on a status file without its WAL file.
 #[tokio::test]
-async fn a_kept_file_outlives_the_note_that_it_waits() {
+async fn status_file_is_removed_before_preserved_file() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let names = [segment(&server, 1)];
@@ -158,7 +158,7 @@ async fn a_kept_file_outlives_the_note_that_it_waits() {
 
 /// A second cluster in the same location starts with the same segment names.
 #[tokio::test]
-async fn kept_wal_of_an_earlier_cluster_stays() {
+async fn preserved_wal_of_earlier_cluster_is_not_overwritten() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let name = segment(&server, 1);
@@ -182,7 +182,7 @@ async fn kept_wal_of_an_earlier_cluster_stays() {
 
 /// Otherwise the next attempt would remove data that was meant to be preserved.
 #[tokio::test]
-async fn a_move_that_was_begun_stays_noted() {
+async fn marker_of_interrupted_move_is_kept() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let waiting = [segment(&server, 1)];
@@ -196,7 +196,7 @@ async fn a_move_that_was_begun_stays_noted() {
 /// The thread of a canceled removal keeps running briefly, and its marker would get the next copy
 /// removed.
 #[tokio::test]
-async fn a_removal_is_noted_in_its_turn() {
+async fn removal_marker_is_written_under_the_data_lock() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let (waiting, looks) = ([segment(&server, 1)], server.clone());
@@ -210,7 +210,7 @@ async fn a_removal_is_noted_in_its_turn() {
 }
 
 #[tokio::test]
-async fn wal_is_moved_in_its_turn() {
+async fn wal_is_moved_under_the_data_lock() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let name = segment(&server, 1);
@@ -224,7 +224,7 @@ async fn wal_is_moved_in_its_turn() {
 }
 
 #[tokio::test]
-async fn an_archive_that_refuses_twice_is_not_asked_for_all() {
+async fn archiving_stops_after_two_consecutive_failures() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let names: Vec<String> = (1..=5).map(|number| segment(&server, number)).collect();
@@ -237,7 +237,7 @@ async fn an_archive_that_refuses_twice_is_not_asked_for_all() {
 }
 
 #[tokio::test]
-async fn a_file_that_waits_no_more_needs_no_mark() {
+async fn marking_file_without_ready_status_succeeds() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let name = segment(&server, 1);
@@ -249,7 +249,7 @@ async fn a_file_that_waits_no_more_needs_no_mark() {
 
 /// Only consecutive failures mean that the archive is unavailable. The first error is reported.
 #[tokio::test]
-async fn single_refusals_do_not_end_the_work() {
+async fn isolated_failures_do_not_stop_archiving() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let names: Vec<String> = (1..=5).map(|number| segment(&server, number)).collect();

@@ -18,7 +18,7 @@ fn handle(rules: &str) -> Handle {
 /// No password is requested or accepted on a connection where it could be read in transit.
 /// Spec: SEC-22, SEC-33.
 #[tokio::test]
-async fn over_plain_http_other_hosts_only_read_where_that_is_wanted() {
+async fn plain_reads_refuses_remote_login_over_http() {
     for (plain, from_afar) in [("all", 401), ("reads", 426)] {
         let login = "authentication: {username: admin, password: secret}";
         let handle = handle(&format!("plain: {plain}\n  {login}"));
@@ -34,7 +34,7 @@ async fn over_plain_http_other_hosts_only_read_where_that_is_wanted() {
 
 /// Otherwise passwords could be guessed as fast as the connection allows.
 #[tokio::test]
-async fn after_ten_wrong_passwords_no_further_one_is_looked_at() {
+async fn address_is_blocked_after_ten_wrong_passwords() {
     let handle = handle("authentication: {username: admin, password: secret}");
     let guesses = Guesses::default();
     for _ in 0..10 {
@@ -49,7 +49,7 @@ async fn after_ten_wrong_passwords_no_further_one_is_looked_at() {
 
 /// Otherwise an attacker with many addresses in the same network could lock out the operators.
 #[tokio::test]
-async fn a_network_that_is_closed_stays_open_to_the_allowlist() {
+async fn allowlisted_address_is_exempt_from_network_block() {
     let login = "authentication: {username: admin, password: secret}";
     let handle = handle(&format!("allowlist: ['fd00::7']\n  {login}"));
     let guesses = Guesses::default();
@@ -66,7 +66,7 @@ async fn a_network_that_is_closed_stays_open_to_the_allowlist() {
 /// Otherwise a configuration backup would contain `<secret>`, which would be noticed only during a
 /// restore.
 #[tokio::test]
-async fn an_admin_reads_secrets_where_nothing_may_be_changed_from() {
+async fn admin_reads_secrets_from_outside_allowlist() {
     let login = "authentication: {username: admin, password: secret}";
     let handle = handle(&format!("allowlist: [10.0.0.1]\n  {login}"));
     let from: SocketAddr = "10.0.0.3:5".parse().expect("an address");
@@ -80,7 +80,7 @@ async fn an_admin_reads_secrets_where_nothing_may_be_changed_from() {
 
 /// Reads must not block on other systems, and operators need them most while DNS is down.
 #[test]
-fn a_read_does_not_wait_for_a_name_that_is_not_found() {
+fn read_times_out_on_hung_dns_lookup() {
     let runtime = Builder::new_current_thread().enable_all().max_blocking_threads(1).build();
     let runtime = runtime.expect("a runtime");
     let (_end, busy) = std::sync::mpsc::channel::<()>();
@@ -100,7 +100,7 @@ fn a_read_does_not_wait_for_a_name_that_is_not_found() {
 
 /// Load balancers and operators' machines keep their names when their addresses change.
 #[tokio::test]
-async fn the_allowlist_may_name_hosts() {
+async fn allowlist_accepts_host_names() {
     let entries = ["192.0.2.1", "localhost"].map(String::from);
     assert!(allowed(Some([127, 0, 0, 1].into()), &entries).await);
     assert!(!allowed(Some([192, 0, 2, 9].into()), &entries).await);
@@ -108,7 +108,7 @@ async fn the_allowlist_may_name_hosts() {
 
 /// A configuration change can make every node run an arbitrary command.
 #[tokio::test]
-async fn without_any_rule_a_change_from_afar_is_refused() {
+async fn remote_change_is_refused_by_default() {
     let handle = handle("plain: all");
     let refused = async |client: &str| {
         let from: SocketAddr = client.parse().expect("an address");
@@ -121,7 +121,7 @@ async fn without_any_rule_a_change_from_afar_is_refused() {
 /// A request that a proxy on this host forwards may be from any client.
 /// Spec: SEC-23.
 #[tokio::test]
-async fn what_a_proxy_passes_on_does_not_come_from_this_host() {
+async fn forwarded_request_is_not_treated_as_local() {
     let handle = handle("plain: all");
     for header in OF_PROXIES {
         let from: SocketAddr = "127.0.0.1:5".parse().expect("an address");
@@ -136,7 +136,7 @@ async fn what_a_proxy_passes_on_does_not_come_from_this_host() {
 
 /// Spec: SEC-23.
 #[tokio::test]
-async fn without_any_rule_only_this_host_and_the_members_change_something() {
+async fn only_localhost_and_members_may_change_by_default() {
     let members = [String::from("10.0.0.2")];
     for (client, is_one) in [
         ("127.0.0.1", true),

@@ -12,7 +12,7 @@ fn named(names: &[&'static str]) -> Vec<ServerName<'static>> {
 /// Clients that pin the file keep working for years, and the certificate never expires unrenewed.
 /// Spec: SEC-21.
 #[test]
-fn a_certificate_stays_until_its_last_year_or_another_name() {
+fn certificate_is_kept_until_last_year_or_new_name() {
     let place = tempfile::tempdir().expect("a directory");
     let path = place.path().join(NAME);
     let names = named(&["pg1", "10.0.0.11", "::1"]);
@@ -48,7 +48,7 @@ fn a_certificate_stays_until_its_last_year_or_another_name() {
 /// connect to.
 /// Spec: SEC-21.
 #[test]
-fn a_certificate_names_the_addresses_of_its_node() {
+fn certificate_covers_all_node_addresses() {
     let place = tempfile::tempdir().expect("a directory");
     let text = "scope: s\nname: n1\nraft: {data_dir: /r, self_addr: 127.0.0.1:2380}\n\
                 restapi: {listen: '10.0.0.11:8008', connect_address: 'pg1.example.:8008'}\n";
@@ -65,7 +65,7 @@ fn a_certificate_names_the_addresses_of_its_node() {
 
 /// No file system accepts a name of this length, so opening it fails even for root.
 #[test]
-fn a_certificate_that_cannot_be_read_is_not_replaced() {
+fn unreadable_certificate_is_not_replaced() {
     let place = tempfile::tempdir().expect("a directory");
     let names = named(&["pg1"]);
     assert!(kept_or_new(&place.path().join("x".repeat(300)), &names, NOW_S).is_err());
@@ -74,7 +74,7 @@ fn a_certificate_that_cannot_be_read_is_not_replaced() {
 
 /// Spec: SEC-21.
 #[test]
-fn others_read_the_certificate_as_it_is_meant() {
+fn openssl_parses_generated_certificate() {
     let place = tempfile::tempdir().expect("a directory");
     let path = place.path().join(NAME);
     draw(&path, &named(&["pg1", "10.0.0.11"]), NOW_S).expect("a certificate is generated");

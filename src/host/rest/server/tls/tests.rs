@@ -32,7 +32,7 @@ fn lasting(at: &Path, name: &str, days: &str) -> ServerTls {
 
 /// Spec: SEC-29.
 #[test]
-fn a_certificate_that_is_replaced_before_its_key_counts_with_the_key() {
+fn replaced_certificate_takes_effect_with_its_key() {
     let at = tempfile::tempdir().expect("a directory");
     let (used, next) = (pair(at.path(), "used"), pair(at.path(), "next"));
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -47,7 +47,7 @@ fn a_certificate_that_is_replaced_before_its_key_counts_with_the_key() {
 /// Otherwise an expiry alert for the previous certificate would never clear.
 /// Spec: SEC-29.
 #[test]
-fn the_end_that_is_told_is_that_of_the_certificate_in_use() {
+fn reported_expiry_follows_certificate_in_use() {
     let at = tempfile::tempdir().expect("a directory");
     let (used, next) = (pair(at.path(), "used"), lasting(at.path(), "next", "90"));
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -66,7 +66,7 @@ fn the_end_that_is_told_is_that_of_the_certificate_in_use() {
 /// half written at first.
 /// Spec: SEC-29.
 #[test]
-fn certificates_change_under_load_and_every_client_gets_a_whole_pair() {
+fn clients_get_complete_pair_during_rotation() {
     let at = tempfile::tempdir().expect("a directory");
     let (used, other) = (pair(at.path(), "used"), pair(at.path(), "other"));
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -104,7 +104,7 @@ fn certificates_change_under_load_and_every_client_gets_a_whole_pair() {
 }
 
 #[test]
-fn a_client_certificate_that_is_listed_itself_expires_all_the_same() {
+fn directly_trusted_client_certificate_still_expires() {
     let at = tempfile::tempdir().expect("a directory");
     let own = pair(at.path(), "client").certfile;
     let own = certificates("cafile", &own.display().to_string()).expect("a certificate");
@@ -121,7 +121,7 @@ fn a_client_certificate_that_is_listed_itself_expires_all_the_same() {
 /// a client.
 /// Spec: SEC-20.
 #[tokio::test]
-async fn a_client_is_known_by_its_key_and_its_authority() {
+async fn client_needs_private_key_and_trusted_issuer() {
     let at = tempfile::tempdir().expect("a directory");
     let (known, other) = (pair(at.path(), "known"), pair(at.path(), "other"));
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -158,7 +158,7 @@ async fn a_client_is_known_by_its_key_and_its_authority() {
 /// Otherwise clients that trust the self-signed certificate would be refused or fall back to plain
 /// text.
 #[test]
-fn a_reload_without_a_certificate_leaves_tls_as_it_was() {
+fn failed_reload_keeps_previous_tls_settings() {
     let at = tempfile::tempdir().expect("a directory");
     let text = "scope: s\nname: n1\nraft: {data_dir: /r, self_addr: 127.0.0.1:2380}\n\
                 restapi: {listen: 127.0.0.1:8008}\n";

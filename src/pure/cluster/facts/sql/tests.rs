@@ -2,7 +2,7 @@ use super::*;
 
 /// Otherwise a standby with the abandoned WAL of a failed leader could be handed the lease.
 #[test]
-fn a_position_on_another_timeline_is_nothing_received() {
+fn position_on_other_timeline_is_not_received() {
     let at = |timeline, lsn| SqlFacts {
         in_recovery: true,
         timeline,
@@ -16,7 +16,7 @@ fn a_position_on_another_timeline_is_nothing_received() {
 
 /// That WAL may contain commits that the standby acknowledged to a failed leader. Promise P2.
 #[test]
-fn what_a_standby_held_at_its_start_counts_until_it_streams() {
+fn wal_present_at_startup_counts_until_streaming() {
     let counted = |in_recovery, received, replayed| {
         let (receive_lsn, replay_lsn) = (Lsn(received), Lsn(replayed));
         let mut sql = SqlFacts { in_recovery, receive_lsn, replay_lsn, ..SqlFacts::default() };
@@ -31,7 +31,7 @@ fn what_a_standby_held_at_its_start_counts_until_it_streams() {
 
 /// A standby that is still streaming a former leader's WAL has nevertheless diverged.
 #[test]
-fn who_streams_another_timeline_may_have_diverged() {
+fn standby_streaming_other_timeline_may_have_diverged() {
     let streams = |timeline, state: Option<&str>, in_recovery| {
         let replication_state = state.map(str::to_owned);
         let sql = SqlFacts { timeline, replication_state, in_recovery, ..SqlFacts::default() };
@@ -45,7 +45,7 @@ fn who_streams_another_timeline_may_have_diverged() {
 /// PostgreSQL does not report since when commits have been waiting. A server restart or a changed
 /// setting resets the value.
 #[test]
-fn what_commits_wait_for_is_remembered_of_the_same_server_and_setting() {
+fn waits_carry_over_only_for_same_server_and_setting() {
     let sql = |names: &str, started: &str, in_recovery| SqlFacts {
         synchronous_standby_names: names.into(),
         postmaster_start_time: started.into(),

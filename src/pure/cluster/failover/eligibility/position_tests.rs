@@ -6,7 +6,7 @@ use crate::config::StandbyCluster;
 use crate::postgres::wal::timeline_history::Switch;
 
 #[test]
-fn a_timeline_without_a_record_counts_only_by_order() {
+fn unknown_timeline_is_eligible_only_if_named() {
     let old = |c: &mut Case| {
         c.sql().timeline = 2;
         c.cluster.timelines.note(3, &[Switch { timeline: 1, at: Lsn(9) }]);
@@ -23,7 +23,7 @@ fn a_timeline_without_a_record_counts_only_by_order() {
 /// No leader started timeline 4, so writes after the manual promotion would otherwise outrank
 /// acknowledged commits.
 #[test]
-fn what_was_written_after_a_promotion_by_hand_is_no_progress() {
+fn wal_after_manual_promotion_is_ignored() {
     let by_hand = |c: &mut Case, left: Option<(u32, u64)>| {
         let left = left.map(|(timeline, at)| Switch { timeline, at: Lsn(at) });
         let sql = c.sql();
@@ -54,7 +54,7 @@ fn what_was_written_after_a_promotion_by_hand_is_no_progress() {
 /// Without `standby.signal`, a standby becomes a primary without starting a new timeline, so its
 /// WAL would be mistaken for the leader's.
 #[test]
-fn a_server_that_shares_the_leaders_timeline_does_not_lead() {
+fn primary_sharing_leader_timeline_is_ineligible() {
     let judged = |winner: &str, timeline, is_paused: bool| {
         let mut case = sound();
         let won_by = |winner: &str| {
@@ -80,7 +80,7 @@ fn a_server_that_shares_the_leaders_timeline_does_not_lead() {
 /// The server was stopped when the pause ended, and the leader was lost before the server could
 /// follow it. It may be the only member left.
 #[test]
-fn a_standby_that_was_promoted_by_hand_before_may_lead() {
+fn manually_promoted_standby_is_eligible() {
     let judged = |replayed: u64| {
         let mut case = sound();
         let sql = case.sql();
@@ -100,7 +100,7 @@ fn a_standby_that_was_promoted_by_hand_before_may_lead() {
 /// from a running leader receives the remaining WAL before that leader's shutdown completes. For a
 /// member that does not stream, the leader would stop for nothing.
 #[test]
-fn lag_counts_unless_an_operator_named_it_or_it_streams() {
+fn lag_limit_applies_unless_named_or_streaming() {
     let lags = |c: &mut Case| c.sql().receive_lsn = Lsn(5_000_000 - LIMIT - 1);
     let (timeline, position, lag_bytes) = (3, Lsn(5_000_000 - LIMIT - 1), LIMIT + 1);
     let reason = Ineligible::Lags { timeline, position, lag_bytes };
@@ -132,7 +132,7 @@ fn lag_counts_unless_an_operator_named_it_or_it_streams() {
 /// As in Patroni, a member that the operator names becomes the leader with the WAL that it has.
 /// However, a running leader does not stop for it.
 #[test]
-fn an_older_timeline_is_refused_where_that_is_configured() {
+fn check_timeline_rejects_older_timeline() {
     let old = |c: &mut Case| {
         c.sql().timeline = 2;
         c.dynamic.check_timeline = true;
@@ -155,7 +155,7 @@ fn an_older_timeline_is_refused_where_that_is_configured() {
 /// A standby cluster acknowledges no commits, and its most advanced member gets the remaining WAL
 /// from the remote server.
 #[test]
-fn in_a_standby_cluster_neither_lag_nor_timeline_nor_mode_bind() {
+fn standby_cluster_ignores_lag_timeline_and_sync_mode() {
     let follows = |c: &mut Case| {
         c.dynamic.standby_cluster = Some(StandbyCluster::default());
         c.dynamic.synchronous_mode = SynchronousMode::On;
@@ -175,6 +175,6 @@ fn in_a_standby_cluster_neither_lag_nor_timeline_nor_mode_bind() {
 }
 
 #[test]
-fn check_timeline_admits_a_member_on_the_newest_timeline() {
+fn check_timeline_accepts_newest_timeline() {
     may(|c| c.dynamic.check_timeline = true);
 }

@@ -125,7 +125,7 @@ mod tests {
     /// A last leader that has stopped writing holds every commit itself.
     /// Spec: QC-36, QC-38.
     #[test]
-    fn the_last_leader_answers_for_the_others_unless_it_still_runs() {
+    fn stopped_last_leader_replaces_quorum() {
         let judged = |leader: Option<u64>, other: Option<u64>, leader_runs| {
             judge(0, [leader.map(at), Some(at(50)), other.map(at)], leader_runs)
         };
@@ -142,7 +142,7 @@ mod tests {
     /// The last leader may only be suspended. With a standby that still streams, it could
     /// acknowledge commits that the next leader lacks. Promise P2.
     #[test]
-    fn who_may_still_confirm_commits_does_not_count() {
+    fn member_that_still_streams_is_not_counted() {
         let (few, end) = (Ineligible::NoQuorum { answered: 1, needed: 2 }, 30);
         let named =
             |name: &str, detached_at| Some(Facts { name: name.into(), detached_at, ..at(50) });
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_named_copy_that_answers_has_a_position() {
+    fn position_requires_recorded_copy_and_response() {
         let (cluster, dynamic) = (ClusterState::default(), Dynamic::default());
         let (last, request) = (Default::default(), Default::default());
         let about = (&last, &cluster.timelines);

@@ -5,7 +5,7 @@ use crate::cluster::facts::sql::{ANY_TIMELINE, SqlFacts};
 use crate::postgres::wal::timeline_history::Switch;
 
 #[test]
-fn outside_the_synchronous_set_only_a_failover_leads() {
+fn non_synchronous_member_needs_explicit_failover() {
     let outside = |c: &mut Case| {
         c.dynamic.synchronous_mode = SynchronousMode::On;
         let sync_standby = vec![String::from("c")];
@@ -34,7 +34,7 @@ fn outside_the_synchronous_set_only_a_failover_leads() {
 /// The last leader's unacknowledged WAL must not keep its only synchronous standby from ever
 /// becoming the leader.
 #[test]
-fn a_synchronous_standby_may_lack_what_was_never_acknowledged() {
+fn synchronous_standby_may_lack_unacknowledged_wal() {
     let behind = |c: &mut Case| {
         c.dynamic.synchronous_mode = SynchronousMode::On;
         let sync_standby = vec![String::from("b")];
@@ -57,7 +57,7 @@ fn a_synchronous_standby_may_lack_what_was_never_acknowledged() {
 /// The lease was granted to member a, with timeline 5 reserved. Until that timeline starts, a has
 /// acknowledged nothing, and the previous set applies.
 #[test]
-fn a_grant_that_was_never_used_leaves_the_synchronous_set() {
+fn unused_grant_keeps_previous_synchronous_set() {
     let sync_standby = vec![String::from("b")];
     let before = Sync { leader: "c".into(), sync_standby, ..Sync::default() };
     let granted = before.clone().granted("a".into(), Some(7), 5);
@@ -99,7 +99,7 @@ fn a_grant_that_was_never_used_leaves_the_synchronous_set() {
 /// Its commits would be mistaken for that leader's, so more of the leader's commits could be lost
 /// than is allowed. Promise P2.
 #[test]
-fn a_second_primary_holds_nothing_of_its_timelines_leader() {
+fn second_primary_with_timeline_collision_is_ineligible() {
     let left = |at| Switch { timeline: 2, at: Lsn(at) };
     let wrote = |c: &mut Case, leader: u64| {
         (c.sql().beside_on, c.sql().left) = (3, Some(left(4_990_000)));
@@ -125,7 +125,7 @@ fn a_second_primary_holds_nothing_of_its_timelines_leader() {
 }
 
 #[test]
-fn without_a_quorum_a_standby_leads_though_another_is_further() {
+fn without_quorum_any_synchronous_standby_is_eligible() {
     let c = sound();
     let judged = |quorum| {
         let mut case = sound();

@@ -87,20 +87,20 @@ pub(super) fn may(bend: impl FnOnce(&mut Case)) {
 }
 
 #[test]
-fn a_sound_member_may_lead_where_it_stands() {
+fn healthy_member_is_eligible_at_its_position() {
     assert_eq!(sound().judged(), Ok((3, Lsn(5_000_000))));
 }
 
 /// Spec: HK-3.
 #[test]
-fn who_was_told_not_to_lead_does_not() {
+fn failed_pre_promote_makes_member_ineligible() {
     let declined = why(|c| c.facts().pre_promote_failed = Some("10:00".into()));
     assert_eq!(declined.to_string(), "failed its pre_promote at 10:00");
 }
 
 /// Spec: TG-4, WD-5.
 #[test]
-fn what_a_member_is_and_wants_comes_first() {
+fn member_and_host_conditions_are_checked_first() {
     assert_eq!(why(|c| c.member.witness = true), Ineligible::Witness);
     assert_eq!(why(|c| c.facts().has_postgres = false), Ineligible::Witness);
     assert_eq!(why(|c| c.facts = None), Ineligible::NotHeard);
@@ -132,7 +132,7 @@ fn what_a_member_is_and_wants_comes_first() {
 
 /// The last leader may keep writing as long as the members that it named keep responding.
 #[test]
-fn in_failsafe_mode_only_those_may_lead_that_the_last_leader_named() {
+fn failsafe_mode_allows_only_named_members() {
     let named = |c: &mut Case, id| {
         c.cluster.failsafe = Some(Failsafe { members: [id].into(), ..Failsafe::default() });
     };
@@ -149,7 +149,7 @@ fn in_failsafe_mode_only_those_may_lead_that_the_last_leader_named() {
 /// No member is writing, and only the operator can know whether the new member's data is current.
 /// Spec: FS-4.
 #[test]
-fn after_a_release_a_later_member_waits_for_an_order() {
+fn late_joiner_needs_explicit_failover_after_release() {
     let released = |c: &mut Case| {
         c.cluster.members.insert(2, c.member.clone());
         c.cluster.failsafe = Some(Failsafe { released: true, ..Failsafe::default() });
@@ -164,14 +164,14 @@ fn after_a_release_a_later_member_waits_for_an_order() {
 /// Otherwise the arbiter would choose the member and the grant would be refused, repeatedly. A
 /// leader would even stop for it.
 #[test]
-fn a_member_that_is_to_be_removed_does_not_lead() {
+fn member_being_removed_is_ineligible() {
     let removes = |c: &mut Case, id| drop(c.cluster.removing.insert(id, String::from("b")));
     assert_eq!(why(|c| removes(c, 2)), Ineligible::IsRemoved);
     may(|c| removes(c, 1));
 }
 
 #[test]
-fn only_a_postgresql_that_answers_may_lead() {
+fn unresponsive_postgres_is_ineligible() {
     let state = PgState::Stopped;
     let down = |c: &mut Case| c.facts().state = PgState::Stopped;
     assert_eq!(why(down), Ineligible::NotAnswering { state });
@@ -191,7 +191,7 @@ fn only_a_postgresql_that_answers_may_lead() {
 /// The old leader may be granted the lease again. While a leader is running, a member that accepts
 /// writes is not a candidate.
 #[test]
-fn beside_a_leader_only_a_standby_may_lead() {
+fn only_standby_is_eligible_while_leader_runs() {
     let writes = |c: &mut Case, leader_runs| {
         (c.sql().in_recovery, c.sql().flush_lsn) = (false, Lsn(5_000_000));
         c.leader_runs = leader_runs;
@@ -201,7 +201,7 @@ fn beside_a_leader_only_a_standby_may_lead() {
 }
 
 #[test]
-fn another_clusters_data_may_not_lead() {
+fn foreign_system_identifier_is_ineligible() {
     let system_identifier = String::from("9");
     let foreign = |c: &mut Case| c.sql().system_identifier = "9".into();
     assert_eq!(why(foreign), Ineligible::ForeignCluster { system_identifier });
@@ -211,7 +211,7 @@ fn another_clusters_data_may_not_lead() {
 /// restarting.
 /// Spec: PA-30.
 #[test]
-fn in_a_pause_no_other_member_stands_in_for_the_named_one() {
+fn pause_allows_no_substitute_for_named_candidate() {
     let judged = |handing_over, member: &str, wanted| {
         let mut case = sound();
         case.cluster.pause = Some(Pause { handing_over, ..Pause::default() });
@@ -226,7 +226,7 @@ fn in_a_pause_no_other_member_stands_in_for_the_named_one() {
 
 /// The arbiter evaluates the same inputs once the leader has stopped.
 #[test]
-fn an_election_follows_from_the_request_for_it() {
+fn election_is_derived_from_request() {
     let lease = Some(Lease::new(1, 4, 6_000, Purpose::Lead));
     let status = Status { optime: Lsn(900), timeline: 5 };
     let (led, dynamic) =
@@ -247,7 +247,7 @@ fn an_election_follows_from_the_request_for_it() {
 /// An operator sees the rule as one message, with its values next to it.
 /// Spec: QC-51.
 #[test]
-fn a_reason_is_a_sentence_with_its_figures() {
+fn reason_has_message_and_inputs() {
     let lags = Ineligible::Lags { timeline: 3, position: Lsn(16), lag_bytes: 5 };
     assert_eq!(lags.to_string(), "lags more than maximum_lag_on_failover");
     assert_eq!(lags.inputs(), "timeline=3 position=0/10 lag_bytes=5");
@@ -261,7 +261,7 @@ fn a_reason_is_a_sentence_with_its_figures() {
 }
 
 #[test]
-fn each_reason_has_its_figures() {
+fn each_reason_formats_its_inputs() {
     let (timeline, position, state) = (3, Lsn(16), PgState::Stopped);
     let names = |names: [&str; 2]| names.map(str::to_owned).to_vec();
     for (reason, figures) in [

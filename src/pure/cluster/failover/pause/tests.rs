@@ -69,7 +69,7 @@ fn release(hand_over_to: Option<&str>) -> Command {
 /// holder's guard has had no deadline in the meantime.
 /// Spec: PA-30, PA-51, PA-53.
 #[test]
-fn no_lease_ends_by_time_until_the_holders_guard_has_a_deadline() {
+fn lease_does_not_expire_until_guard_has_deadline() {
     let mut state = led();
     assert!(!is_refused(&state, over(None)), "the cluster was never paused");
     patch(&mut state, 10, json!("on"));
@@ -100,7 +100,7 @@ fn no_lease_ends_by_time_until_the_holders_guard_has_a_deadline() {
 }
 
 #[test]
-fn a_pause_that_begins_again_is_another_one() {
+fn pause_after_resume_is_a_new_pause() {
     let mut state = led();
     patch(&mut state, 10, json!(true));
     patch(&mut state, 11, json!(true));
@@ -116,7 +116,7 @@ fn a_pause_that_begins_again_is_another_one() {
 
 /// `edit-config` replaces the whole configuration.
 #[test]
-fn a_configuration_that_is_replaced_whole_pauses_and_resumes() {
+fn replacing_configuration_pauses_and_resumes() {
     let mut state = led();
     let mut put = |index, value| {
         let command = Command::SetConfig { value, expected: None };
@@ -129,7 +129,7 @@ fn a_configuration_that_is_replaced_whole_pauses_and_resumes() {
 
 /// The request is complete once the new leader has started its timeline.
 #[test]
-fn one_order_in_a_pause_leads_to_one_promotion() {
+fn one_request_during_pause_allows_one_promotion() {
     let mut state = led();
     patch(&mut state, 10, json!(true));
     assert_eq!(state.apply(11, release(Some("n2"))), Outcome::Done);
@@ -156,7 +156,7 @@ fn one_order_in_a_pause_leads_to_one_promotion() {
 /// The request is not complete yet. If it were dropped, a cluster that is paused again would have
 /// no leader until that pause ends.
 #[test]
-fn an_order_to_hand_over_outlives_the_end_of_its_pause() {
+fn handover_request_survives_end_of_pause() {
     let mut state = led();
     patch(&mut state, 10, json!(true));
     assert_eq!(state.apply(11, release(Some("n2"))), Outcome::Done);
@@ -174,7 +174,7 @@ fn an_order_to_hand_over_outlives_the_end_of_its_pause() {
 
 /// Spec: PA-30, PA-39, PA-40, PA-52.
 #[test]
-fn in_a_pause_only_an_order_leads_to_a_grant() {
+fn grant_during_pause_requires_operator_request() {
     let mut state = led();
     patch(&mut state, 10, json!(true));
     let mut gone = state.clone();
@@ -196,7 +196,7 @@ fn in_a_pause_only_an_order_leads_to_a_grant() {
 
 /// Spec: PA-53.
 #[test]
-fn the_operator_answers_for_a_leader_that_nobody_hears() {
+fn operator_can_declare_unreachable_leader_down() {
     let mut state = led();
     let down = Command::LeaderIsDown { epoch: 4 };
     assert!(is_refused(&state, down.clone()), "no resume is waiting for the leader");
@@ -210,7 +210,7 @@ fn the_operator_answers_for_a_leader_that_nobody_hears() {
 /// The leader's lease has ended, but the leader may still be writing under `failsafe_mode`. No
 /// other member is granted a lease until the operator declares it down.
 #[test]
-fn the_operator_answers_for_a_leader_that_may_go_on_by_failsafe_mode() {
+fn operator_can_declare_failsafe_leader_down() {
     let failsafe = Some(Failsafe { members: [1].into(), ..Failsafe::default() });
     let mut state = ClusterState { failsafe, ..led() };
     let down = |epoch| Command::LeaderIsDown { epoch };
@@ -232,7 +232,7 @@ fn the_operator_answers_for_a_leader_that_may_go_on_by_failsafe_mode() {
 /// The lease ends only by expiry, so a leader that is in fact running renews it and hands over.
 /// Spec: PA-40.
 #[test]
-fn in_a_pause_the_named_one_replaces_a_leader_that_is_down() {
+fn named_candidate_replaces_down_leader_during_pause() {
     let replaces = |epoch, name: &str| Command::ReplaceLeader { epoch, candidate: name.to_owned() };
     let mut state = led();
     assert!(is_refused(&state, replaces(4, "n2")), "the cluster is not paused");
@@ -277,7 +277,7 @@ fn in_a_pause_the_named_one_replaces_a_leader_that_is_down() {
 /// A pause may end, possibly without a leader, before a poll detects a manual promotion. If that
 /// server became a standby again, it would follow the leader while having commits of its own.
 #[test]
-fn what_is_written_without_a_lease_counts_after_the_pause_too() {
+fn writes_without_lease_are_detected_after_pause() {
     let mut state = led();
     let beside = |state: &ClusterState, member: u64, guarded: bool, timeline: u32| {
         let sql = SqlFacts { timeline, ..SqlFacts::default() };
@@ -305,7 +305,7 @@ fn what_is_written_without_a_lease_counts_after_the_pause_too() {
 /// Otherwise a member that was promoted manually and has led since would be rebuilt instead of
 /// rewound.
 #[test]
-fn a_member_has_led_where_the_log_says_that_it_began() {
+fn member_has_led_on_timelines_it_started() {
     let mut state = led();
     let at = |timeline, lsn| Switch { timeline, at: Lsn(lsn) };
     state.history.push(HistoryRow {
@@ -336,7 +336,7 @@ fn a_member_has_led_where_the_log_says_that_it_began() {
 /// If the permission to grant outlived the request, any member could be promoted although no
 /// operator asked for it.
 #[test]
-fn an_order_that_is_taken_back_in_a_pause_leads_to_no_grant() {
+fn canceled_request_during_pause_allows_no_grant() {
     let mut state = led();
     patch(&mut state, 10, json!(true));
     assert_eq!(state.apply(11, release(None)), Outcome::Done);

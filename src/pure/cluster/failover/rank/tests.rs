@@ -29,7 +29,7 @@ fn facts(timeline: u32, position: u64) -> Facts {
 }
 
 #[test]
-fn whoever_is_about_to_lose_its_data_may_not_lead() {
+fn rebuilding_member_is_ineligible() {
     let (cluster, dynamic) = (ClusterState::default(), Dynamic::from_value(None));
     for (phase, leads) in [(Phase::Following, true), (Phase::Rebuilding, false)] {
         let known = Facts { phase, ..facts(3, 2_000_000) };
@@ -40,7 +40,7 @@ fn whoever_is_about_to_lose_its_data_may_not_lead() {
 
 /// Spec: TG-5.
 #[test]
-fn who_is_not_chosen_is_told_why_in_patronis_words() {
+fn losing_verdict_uses_patroni_wording() {
     let (cluster, dynamic) = (ClusterState::default(), Dynamic::from_value(None));
     let rule = |at: u64, priority: i64| {
         let tagged = |position, priority: i64| Facts {
@@ -70,7 +70,7 @@ fn who_is_not_chosen_is_told_why_in_patronis_words() {
 /// priority.
 /// Spec: SL-47.
 #[test]
-fn who_can_serve_more_logical_consumers_leads() {
+fn more_ready_logical_slots_break_position_tie() {
     let (cluster, dynamic) = (ClusterState::default(), Dynamic::from_value(None));
     let winner = |position: u64, slots: usize| {
         let tags = (&serde_json::json!({"failover_priority": 9})).into();
@@ -88,7 +88,7 @@ fn who_can_serve_more_logical_consumers_leads() {
 /// After a planned switchover, the old leader and its successor have the same WAL. A successor that
 /// cannot be promoted must not keep winning the tie by its name. Promise P7.
 #[test]
-fn who_could_not_be_promoted_goes_last_until_a_leader_begins() {
+fn failed_promotion_ranks_last_until_new_timeline_starts() {
     let (cluster, dynamic) = (ClusterState::default(), Dynamic::from_value(None));
     let winner = |failed: [u32; 2], wanted: Option<&str>| {
         let known = failed.map(|failed_timeline| Facts { failed_timeline, ..facts(3, 2_000_000) });
@@ -107,7 +107,7 @@ fn who_could_not_be_promoted_goes_last_until_a_leader_begins() {
 
 /// The verdict explains to the operator why commits were lost.
 #[test]
-fn a_verdict_tells_of_a_failed_promotion() {
+fn verdict_mentions_failed_promotion() {
     let (cluster, dynamic) = (ClusterState::default(), Dynamic::from_value(None));
     let members = ["a", "b"].map(|name| Member { name: name.to_owned(), ..Member::default() });
     let rules = |failed_timeline| {
@@ -133,7 +133,7 @@ fn a_verdict_tells_of_a_failed_promotion() {
 /// archive. A single byte decides, and the first name wins a tie. The leader that hands over and
 /// the arbiter must choose the same member.
 #[test]
-fn of_equal_positions_all_choose_the_first_name() {
+fn leader_and_arbiter_break_ties_by_name() {
     let (cluster, dynamic) = (ClusterState::default(), Dynamic::from_value(None));
     let standby = |received, replayed| {
         let mut facts = facts(3, received);
@@ -161,7 +161,7 @@ fn of_equal_positions_all_choose_the_first_name() {
 
 /// The member keeps its name, but its new data directory has never acknowledged a commit.
 #[test]
-fn another_copy_under_a_synchronous_name_may_not_lead() {
+fn sync_member_with_replaced_data_is_ineligible() {
     let sync = Sync {
         leader: String::from("a"),
         sync_standby: vec![String::from("b")],
@@ -185,7 +185,7 @@ fn another_copy_under_a_synchronous_name_may_not_lead() {
 /// `b` may have acknowledged commits, those commits must be preserved.
 /// Spec: QC-14, QC-54, QC-37.
 #[test]
-fn the_synchronous_set_before_a_grant_that_was_not_used_holds() {
+fn previous_sync_set_applies_after_unused_grant() {
     let mode = SynchronousMode::On;
     let dynamic = Dynamic { synchronous_mode: mode, ..Dynamic::from_value(None) };
     let old = Sync { leader: String::from("a"), sync_standby: vec![], ..Sync::default() };
@@ -209,7 +209,7 @@ fn the_synchronous_set_before_a_grant_that_was_not_used_holds() {
 
 /// The last leader reported writing on timeline 4, which is not recorded yet.
 #[test]
-fn where_the_last_leader_began_is_known_by_its_own_word() {
+fn ranking_uses_switch_point_reported_by_last_leader() {
     let (cluster, dynamic) = (ClusterState::default(), Dynamic::from_value(None));
     let mut timelines = Timelines::default();
     timelines.note(4, &[Switch { timeline: 3, at: Lsn(500_000) }]);
@@ -229,7 +229,7 @@ fn where_the_last_leader_began_is_known_by_its_own_word() {
 /// scheduled candidate as to any other. The verdict explains why the request did not apply.
 /// Spec: SD-6, SW-5, HA-2.
 #[test]
-fn an_order_that_waits_waives_no_limit() {
+fn scheduled_request_does_not_waive_lag_limit() {
     let request = FailoverRequest {
         leader: Some(String::from("a")),
         candidate: Some(String::from("b")),
@@ -263,7 +263,7 @@ fn an_order_that_waits_waives_no_limit() {
 /// A partitioned former leader continued to write. Its successor had already started timeline 3 and
 /// is now down.
 #[test]
-fn a_tail_that_was_left_behind_does_not_count() {
+fn wal_beyond_switch_point_is_not_counted() {
     let mut cluster = ClusterState::default();
     cluster.timelines.note(3, &[Switch { timeline: 2, at: Lsn(500_000) }]);
     let dynamic = Dynamic::from_value(None);

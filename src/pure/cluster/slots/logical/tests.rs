@@ -14,7 +14,7 @@ fn slot(confirmed: u64, catalog_xmin: u32) -> Slot {
 
 /// Spec: SL-22, SL-30.
 #[test]
-fn a_copy_moves_with_the_leaders_slot_as_far_as_replay() {
+fn copy_tracks_leader_slot_up_to_replay_position() {
     let next = |own: &Slot, theirs: &Slot| step(Some(own), Some(theirs), Lsn(60));
     assert_eq!(step(None, Some(&slot(50, 1)), Lsn(60)), Some(Step::Copy));
     assert_eq!(step(None, None, Lsn(60)), None, "there is nothing to copy");
@@ -37,7 +37,7 @@ fn a_copy_moves_with_the_leaders_slot_as_far_as_replay() {
 /// the copy.
 /// Spec: SL-24.
 #[test]
-fn a_copy_is_ready_once_it_has_passed_what_may_be_gone() {
+fn copy_is_ready_once_past_required_catalog_xmin() {
     let mut known = Known::default();
     let mut look = |own: &[Slot], xmin: u32, kept: u32| {
         known.look(&["cdc"], own, &[slot(50, xmin)], kept);
@@ -59,7 +59,7 @@ fn a_copy_is_ready_once_it_has_passed_what_may_be_gone() {
 
 /// Spec: SL-25, SL-48.
 #[test]
-fn no_consumer_goes_on_with_a_copy_that_is_not_ready() {
+fn unready_copy_is_dropped_and_lost_after_promotion() {
     let (all, none) = (["cdc"], Vec::<String>::new());
     let mut known = Known::default();
     known.look(&all, &[slot(50, 690)], &[slot(50, 700)], 690);
@@ -88,7 +88,7 @@ fn no_consumer_goes_on_with_a_copy_that_is_not_ready() {
 /// Many consumers recreate their slot as soon as it is dropped. The new slot must not be dropped
 /// again while they are disconnected.
 #[test]
-fn a_slot_that_is_made_right_after_the_drop_stays() {
+fn slot_recreated_right_after_drop_is_kept() {
     let mut known = Known::default();
     known.look(&["cdc"], &[slot(50, 690)], &[slot(50, 700)], 690);
     assert_eq!(known.lead(&["cdc"], &[slot(50, 690)]), ["cdc"]);
@@ -110,7 +110,7 @@ fn a_slot_that_is_made_right_after_the_drop_stays() {
 /// The leader's host was down for longer than the ttl, and no other member could lead. The consumer
 /// must not have to start over.
 #[test]
-fn a_leader_that_leads_again_keeps_its_slots() {
+fn reelected_leader_keeps_its_slots() {
     let leads = |timeline: u32, from: u32| {
         let left = Some(Switch { timeline: from, at: Lsn(40) });
         SqlFacts { timeline, left, slots: vec![slot(50, 700)], ..SqlFacts::default() }
@@ -140,7 +140,7 @@ fn a_leader_that_leads_again_keeps_its_slots() {
 
 /// Spec: SL-20.
 #[test]
-fn a_slot_that_no_leader_had_is_made() {
+fn slot_unknown_to_previous_leader_is_created() {
     let mut known = Known::default();
     known.follow();
     assert_eq!(known.lead(&["cdc"], &[]), Vec::<String>::new());
@@ -150,7 +150,7 @@ fn a_slot_that_no_leader_had_is_made() {
 }
 
 #[test]
-fn a_slot_is_known_by_its_own_name_among_others() {
+fn slot_is_matched_by_name_and_type() {
     let other = Slot { name: "tool".into(), ..slot(50, 900) };
     let physical = Slot { physical: true, ..slot(50, 900) };
     let others = [other, physical];
@@ -169,7 +169,7 @@ fn a_slot_is_known_by_its_own_name_among_others() {
 }
 
 #[test]
-fn a_consumer_goes_on_with_a_copy_that_is_ready() {
+fn ready_copy_survives_promotion() {
     let none = Vec::<String>::new();
     let mut known = Known::default();
     known.look(&["cdc"], &[slot(50, 700)], &[slot(50, 700)], 690);

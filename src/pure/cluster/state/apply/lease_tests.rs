@@ -9,7 +9,7 @@ use crate::postgres::wal::lsn::Lsn;
 /// Facts that only the lease holder knows are accepted only from the holder.
 /// Spec: SEC-9.
 #[test]
-fn only_the_holder_speaks_of_its_lease_and_only_oneself_of_oneself() {
+fn lease_and_member_commands_require_matching_origin() {
     let lease = Lease::new(1, 4, 6000, Purpose::Lead);
     let members = [(1, Member::default())].into();
     let held = ClusterState { epoch: 4, lease: Some(lease), members, ..ClusterState::default() };
@@ -37,7 +37,7 @@ fn only_the_holder_speaks_of_its_lease_and_only_oneself_of_oneself() {
 
 /// Restarted daemons forget the leader's WAL position, and new ones never knew it. Promise P2.
 #[test]
-fn the_end_of_a_lease_keeps_how_far_its_holder_was() {
+fn lease_expiry_records_holder_wal_position() {
     let lease = Lease::new(1, 4, 6000, Purpose::Lead);
     let mut state = ClusterState { epoch: 4, lease: Some(lease), ..ClusterState::default() };
     let left = Some(Switch { timeline: 1, at: Lsn(100) });
@@ -56,7 +56,7 @@ fn the_end_of_a_lease_keeps_how_far_its_holder_was() {
 
 /// A configuration change that is committed before the grant must apply to that grant.
 #[test]
-fn a_grant_judged_under_another_configuration_is_refused() {
+fn grant_for_stale_config_version_is_refused() {
     let decision = Decision {
         epoch: 5,
         winner: None,
@@ -95,7 +95,7 @@ fn a_grant_judged_under_another_configuration_is_refused() {
 
 /// Spec: SD-6.
 #[test]
-fn a_grant_ends_a_request_unless_it_waits_for_its_time_with_this_leader() {
+fn grant_clears_request_unless_scheduled_for_new_leader() {
     let members = [(1, "a"), (2, "b")]
         .map(|(id, name)| (id, Member { name: name.into(), ..Member::default() }));
     let left = |leader: &str, scheduled_at: Option<&str>, failover_in_force| {
@@ -135,7 +135,7 @@ fn a_grant_ends_a_request_unless_it_waits_for_its_time_with_this_leader() {
 
 /// A late proposal would give the lease a ttl that the holder's guard no longer enforces.
 #[test]
-fn the_ttl_of_a_lease_follows_the_configuration_and_its_holder() {
+fn lease_ttl_follows_config_and_retime() {
     let lease = Some(Lease::new(1, 4, 6000, Purpose::Lead));
     let config = Some(serde_json::json!({"ttl": 6}));
     let mut state = ClusterState { lease, config, ..free() };
@@ -163,7 +163,7 @@ fn the_ttl_of_a_lease_follows_the_configuration_and_its_holder() {
 }
 
 #[test]
-fn a_grant_needs_a_free_lease_the_next_number_and_a_member() {
+fn grant_requires_free_lease_next_epoch_and_member() {
     assert!(granted(&free(), 5, 1, 0).is_some(), "a valid grant is accepted");
     assert!(granted(&free(), 4, 1, 0).is_none() && granted(&free(), 6, 1, 0).is_none());
     assert!(granted(&free(), 5, 3, 0).is_none());
@@ -176,7 +176,7 @@ fn a_grant_needs_a_free_lease_the_next_number_and_a_member() {
 /// The arbiter is about to remove the member, so its lease or its entry in the synchronous set
 /// would belong to a non-member.
 #[test]
-fn a_member_that_is_being_removed_neither_leads_nor_is_synchronous() {
+fn member_being_removed_cannot_lead_or_be_synchronous() {
     let state = ClusterState { removing: [(1, "a".to_owned())].into(), ..free() };
     assert!(granted(&state, 5, 1, 0).is_none() && granted(&state, 5, 2, 0).is_some());
     let led = ClusterState { lease: Some(Lease::new(2, 4, 6000, Purpose::Lead)), ..state };
@@ -189,7 +189,7 @@ fn a_member_that_is_being_removed_neither_leads_nor_is_synchronous() {
 
 /// Commits that a new leader acknowledges before it names its standbys exist on no other member.
 #[test]
-fn a_new_leader_is_the_only_synchronous_member_from_its_grant_on() {
+fn grant_makes_new_leader_only_synchronous_member() {
     let sync = Sync { leader: "a".into(), sync_standby: vec!["b".into()], ..Sync::default() };
     let state = ClusterState { sync: Some(sync.clone()), ..free() };
     let named = |holder, copy| {
@@ -210,7 +210,7 @@ fn a_new_leader_is_the_only_synchronous_member_from_its_grant_on() {
 /// timeline 5. If it were treated as never having been the leader, its acknowledged commits could
 /// be lost. Promise P2.
 #[test]
-fn a_leader_made_by_hand_is_known_by_the_timeline_it_is_on() {
+fn manually_promoted_leader_keeps_its_timeline() {
     let sync = Some(Sync { leader: "b".into(), ..Sync::default() });
     let named = |key: Option<NodeKey>| {
         let mut state = ClusterState { timeline: 7, sync: sync.clone(), ..free() };
@@ -225,7 +225,7 @@ fn a_leader_made_by_hand_is_known_by_the_timeline_it_is_on() {
 /// The leader was a standby in between and waits for no standby, so its former standbys lack the
 /// first commits that it acknowledges. Promise P2.
 #[test]
-fn a_leader_that_leads_again_has_no_standby_at_first() {
+fn reelected_leader_starts_without_standbys() {
     let named = |sync: &Sync| {
         let mut state = ClusterState { timeline: 7, sync: Some(sync.clone()), ..free() };
         let key = Some(NodeKey([7; 32]));
@@ -240,7 +240,7 @@ fn a_leader_that_leads_again_has_no_standby_at_first() {
 }
 
 #[test]
-fn a_synchronous_set_replaces_only_the_one_that_its_leader_knew() {
+fn set_sync_requires_expected_version() {
     let lease = Some(Lease::new(1, 4, 6000, Purpose::Lead));
     let state = ClusterState { lease, sync_version: 7, ..free() };
     let set = |expected| {
@@ -255,7 +255,7 @@ fn a_synchronous_set_replaces_only_the_one_that_its_leader_knew() {
 }
 
 #[test]
-fn a_request_counts_at_once_only_without_a_leader() {
+fn request_is_immediately_effective_only_without_leader() {
     let counts = |leader: Option<&str>, scheduled_at: Option<&str>, is_led: bool| {
         let lease = is_led.then(|| Lease::new(1, 4, 6000, Purpose::Lead));
         let mut state = ClusterState { lease, ..free() };
@@ -271,7 +271,7 @@ fn a_request_counts_at_once_only_without_a_leader() {
 /// The configuration file may have been edited since the lease was granted. A shorter ttl does not
 /// apply until it is in the Raft log.
 #[test]
-fn a_new_cluster_counts_on_the_ttl_of_its_first_configuration() {
+fn new_cluster_records_ttl_of_first_config() {
     let lease = Some(Lease::new(1, 4, 6000, Purpose::Initialise));
     let mut state = ClusterState { lease, initialize: Initialize::Absent, ..free() };
     let (system_identifier, config) = (String::from("7"), serde_json::json!({"ttl": 3}));
@@ -283,7 +283,7 @@ fn a_new_cluster_counts_on_the_ttl_of_its_first_configuration() {
 /// If all daemons restart and a lagging standby comes up first, only the Raft log knows how much
 /// WAL it lacks. Promise P2.
 #[test]
-fn a_lease_that_is_given_back_leaves_the_end_of_the_wal() {
+fn release_records_end_of_wal() {
     let known = |shutdown: Option<Status>| {
         let lease = Some(Lease::new(1, 4, 6000, Purpose::Lead));
         let status = Status { optime: Lsn(100), timeline: 2 };

@@ -9,7 +9,7 @@ use crate::postgres::wal::lsn::Lsn;
 /// If timeline 2 were remembered, every position on timeline 1 would be capped at the end of that
 /// backup, and any member could become the leader. Promise P2.
 #[test]
-fn a_failed_creation_leaves_no_timeline() {
+fn failed_bootstrap_leaves_no_timeline() {
     let lease = |epoch| Some(Lease::new(1, epoch, 6000, Purpose::Initialise));
     let mut state = ClusterState { epoch: 1, lease: lease(1), ..ClusterState::default() };
     let left = Some(Switch { timeline: 1, at: Lsn(100) });
@@ -29,7 +29,7 @@ fn a_failed_creation_leaves_no_timeline() {
 /// A leader started a timeline but made no progress, and the next leader branches off before that
 /// point.
 #[test]
-fn an_abandoned_timeline_leaves_the_history() {
+fn abandoned_timeline_is_removed_from_history() {
     let mut state = ClusterState::default();
     let mut begins = |index, timeline, way: &[(u32, u64)]| {
         let way: Vec<Switch> =
@@ -61,7 +61,7 @@ fn an_abandoned_timeline_leaves_the_history() {
 /// Otherwise the operator could no longer declare that leader down, and a second primary on its
 /// timeline could become the leader.
 #[test]
-fn the_last_leader_is_known_however_often_no_member_followed() {
+fn last_winning_decision_survives_failed_elections() {
     let decision = |winner: Option<&str>| Decision {
         epoch: 1,
         winner: winner.map(str::to_owned),
@@ -84,7 +84,7 @@ fn the_last_leader_is_known_however_often_no_member_followed() {
 
 /// Spec: PR-13.
 #[test]
-fn only_so_many_timelines_are_kept_as_the_configuration_says() {
+fn history_is_limited_to_max_timelines_history() {
     let config = Some(serde_json::json!({"max_timelines_history": 2}));
     let mut state = ClusterState { config, ..ClusterState::default() };
     let switch = |timeline: u32| Switch { timeline, at: Lsn(u64::from(timeline) * 100) };
@@ -106,7 +106,7 @@ fn only_so_many_timelines_are_kept_as_the_configuration_says() {
 
 /// Rows of an abandoned branch, and of an earlier switch from the same timeline, are removed.
 #[test]
-fn the_history_holds_the_way_to_the_newest_timeline_alone() {
+fn history_keeps_only_ancestors_of_newest_timeline() {
     let row = |timeline, lsn| HistoryRow { timeline, lsn: Lsn(lsn), ..row_of("x") };
     let mut state =
         ClusterState { history: vec![row(1, 100), row(2, 500)], ..ClusterState::default() };
@@ -130,7 +130,7 @@ fn row_of(reason: &str) -> HistoryRow {
 
 /// Spec: SD-6, SW-8.
 #[test]
-fn a_request_comes_into_force_when_its_leader_hands_over() {
+fn request_becomes_effective_on_handover() {
     let after = |request: Option<FailoverRequest>, hand_over_to: Option<&str>, carried_out| {
         let lease = Some(Lease::new(1, 4, 6000, Purpose::Lead));
         let mut state =
@@ -164,7 +164,7 @@ fn a_request_comes_into_force_when_its_leader_hands_over() {
 
 /// A member that lost its state directory returns with a new ID at its previous address.
 #[test]
-fn a_name_belongs_to_one_member_or_to_its_later_self() {
+fn member_name_is_unique_except_at_same_address() {
     let member = |name: &str, at: &str| Member {
         name: name.into(),
         raft_addr: at.into(),
@@ -184,7 +184,7 @@ fn a_name_belongs_to_one_member_or_to_its_later_self() {
 /// otherwise remove it as an earlier incarnation of the renamed one.
 /// Spec: SEC-9.
 #[test]
-fn no_member_takes_the_name_of_another() {
+fn member_cannot_take_name_of_another() {
     let member = |name: &str, at: &str, key: u8| {
         let (name, raft_addr, key) = (name.into(), at.into(), Some(NodeKey([key; 32])));
         Member { name, raft_addr, key, ..Member::default() }
@@ -203,7 +203,7 @@ fn no_member_takes_the_name_of_another() {
 
 /// Without a key, any node could claim the member's identity.
 #[test]
-fn a_key_is_replaced_and_never_forgotten() {
+fn member_key_is_replaced_but_never_removed() {
     let key = |number: u8| Some(NodeKey([number; 32]));
     let member = |key| Member { name: String::from("a"), key, ..Member::default() };
     let members = [(1, member(key(1)))].into();
@@ -217,7 +217,7 @@ fn a_key_is_replaced_and_never_forgotten() {
 }
 
 #[test]
-fn only_the_request_that_is_meant_is_cleared() {
+fn clear_failover_requires_matching_request() {
     let request =
         |leader: &str| FailoverRequest { leader: Some(leader.into()), ..Default::default() };
     let clears = |expected| {
@@ -263,7 +263,7 @@ pub(super) fn free() -> ClusterState {
 }
 
 #[test]
-fn an_order_to_hand_over_in_a_pause_is_not_forgotten() {
+fn handover_during_pause_is_remembered() {
     let hands_over = |handing_over, hand_over_to: Option<&str>| {
         let lease = Some(Lease::new(1, 4, 6000, Purpose::Lead));
         let pause = Some(Pause { handing_over, ..Pause::default() });
@@ -283,7 +283,7 @@ fn an_order_to_hand_over_in_a_pause_is_not_forgotten() {
 }
 
 #[test]
-fn each_failure_to_create_the_cluster_is_counted_and_another_may_try() {
+fn failed_bootstrap_is_counted_and_frees_lease() {
     let mut state = ClusterState::default();
     for attempts in 1..=3 {
         (state.epoch, state.lease) = (4, Some(Lease::new(1, 4, 6000, Purpose::Initialise)));
@@ -299,7 +299,7 @@ fn each_failure_to_create_the_cluster_is_counted_and_another_may_try() {
 
 /// A node that crashed before it received the outcome proposes the command again.
 #[test]
-fn a_cluster_is_created_once() {
+fn cluster_is_initialized_only_once() {
     let lease = Some(Lease::new(1, 4, 6000, Purpose::Initialise));
     let mut state = ClusterState { lease, ..free() };
     let mut created = |epoch, system_identifier: &str| {
@@ -312,7 +312,7 @@ fn a_cluster_is_created_once() {
 
 /// If two operators edit the configuration concurrently, the second one gets an error.
 #[test]
-fn a_configuration_replaces_only_the_one_that_was_read() {
+fn set_config_requires_expected_version() {
     let state = ClusterState { config: Some(Value::Null), config_version: 7, ..free() };
     let sets = |expected| {
         let command = Command::SetConfig { value: serde_json::json!({ "ttl": 9 }), expected };
@@ -324,7 +324,7 @@ fn a_configuration_replaces_only_the_one_that_was_read() {
 /// A grant to a standby leader reserves no timeline. Reusing a timeline ID would create two
 /// different timelines with the same ID.
 #[test]
-fn a_reserved_timeline_stays_reserved() {
+fn reserved_timeline_never_decreases() {
     let reserved = |timeline| {
         let state = ClusterState { timeline, ..free() };
         granted(&state, 5, 1, 0).map(|state| state.timeline)

@@ -110,7 +110,7 @@ fn snapshot_is_requested_once_after_the_upgrade() {
 }
 
 #[test]
-fn ignored_pause_does_not_void_legacy_failover() {
+fn ignored_pause_does_not_invalidate_legacy_failover() {
     let mut log = Log::new(json!({"pause": true}));
     log.append(json!({"PatchConfig": {"patch": {"loop_wait": 2}}}));
     log.append(json!({"LeaseOver": {"epoch": 1, "reason": ""}}));

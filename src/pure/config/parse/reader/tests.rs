@@ -9,7 +9,7 @@ fn faults_of(text: &str, read: impl Fn(&Section)) -> Vec<String> {
 }
 
 #[test]
-fn wrong_types_are_reported_with_their_line_and_never_stop_the_reading() {
+fn all_type_errors_are_reported_with_their_line() {
     let text = "a: [1]\nb: maybe\nc: many\nd: x\ne: {}\nf: -3\ng: 8008\n";
     let faults = faults_of(text, |top| {
         top.text("a");
@@ -34,7 +34,7 @@ fn wrong_types_are_reported_with_their_line_and_never_stop_the_reading() {
 
 /// Source: patroni/patroni#2888.
 #[test]
-fn an_entry_that_is_commented_out_is_none() {
+fn commented_out_list_item_is_skipped() {
     let faults = faults_of("a:\n  - x\n  - # y\n  - z\n", |top| {
         assert_eq!(top.lines("a").expect("a list"), ["x", "z"]);
     });
@@ -42,7 +42,7 @@ fn an_entry_that_is_commented_out_is_none() {
 }
 
 #[test]
-fn a_missing_key_is_reported_at_its_section() {
+fn missing_key_is_reported_at_its_section() {
     let faults = faults_of("x: 1\ns:\n  a: 1\n", |top| {
         top.child("s").required_text("b", "word");
     });

@@ -8,7 +8,7 @@ fn read(text: &str) -> (Node, Vec<Fault>) {
 }
 
 #[test]
-fn every_value_knows_its_line() {
+fn every_value_records_its_line() {
     let (node, _) = read("a: 1\nb:\n  c:\n    - x\n    - y\n  d: {e: 2}\n");
     let b = node.get("b").expect("b");
     assert_eq!(b.place.line, Some(2));
@@ -19,7 +19,7 @@ fn every_value_knows_its_line() {
 }
 
 #[test]
-fn scalars_mean_what_yaml_1_1_says() {
+fn scalars_follow_yaml_1_1() {
     let (node, _) = read("a: on\nb: 'on'\nc: 0755\nd: 1.5\ne: ~\nf: 10.0.0.1:5432\n1: x\n");
     let expected = json!({"a": true, "b": "on", "c": "0755", "d": 1.5, "e": null,
         "f": "10.0.0.1:5432", "1": "x"});
@@ -27,7 +27,7 @@ fn scalars_mean_what_yaml_1_1_says() {
 }
 
 #[test]
-fn words_that_only_look_like_values_stay_words() {
+fn strings_resembling_other_types_stay_strings() {
     let (node, _) = read("é: x\na: n\nb: 1e3\nc: 1.5e3\nd: 1.5e+3\ne: 0o17\nf: {g: Y, h: off}\n");
     let expected = json!({"é": "x", "a": "n", "b": "1e3", "c": "1.5e3", "d": 1500.0, "e": "0o17",
         "f": {"g": "Y", "h": false}});
@@ -37,7 +37,7 @@ fn words_that_only_look_like_values_stay_words() {
 /// Otherwise the node would silently run without a password, or with a different one. Source:
 /// patroni/patroni#2253.
 #[test]
-fn a_text_that_yaml_takes_for_something_else_is_reported() {
+fn string_misparsed_by_yaml_is_reported() {
     let said = |text: &str| {
         let report = Report::default();
         parse(&Arc::from("f"), text, &report).expect("YAML");
@@ -59,7 +59,7 @@ fn a_text_that_yaml_takes_for_something_else_is_reported() {
 /// A hexadecimal password occasionally looks like such a number. Rejecting the file would reveal
 /// the password in the error.
 #[test]
-fn a_word_that_would_be_an_endless_number_stays_a_word() {
+fn overflowing_number_stays_a_string() {
     let (node, warnings) = read("a: {password: 12e345}\nb: -9e8765432\nc: .inf\nd: [.nan]\n");
     let expected = json!({"a": {"password": "12e345"}, "b": "-9e8765432", "c": ".inf",
         "d": [".nan"]});
@@ -68,7 +68,7 @@ fn a_word_that_would_be_an_endless_number_stays_a_word() {
 
 /// Otherwise the node would silently run with an empty or truncated password.
 #[test]
-fn a_password_that_yaml_takes_for_a_comment_is_reported() {
+fn password_parsed_as_comment_is_reported() {
     for cut in ["#qwe123", "&qwe123", "two words #3"] {
         let (_, warnings) = read(&format!("a:\n  password: {cut}\n  b: 1\n"));
         let said = warnings.first().expect(cut).to_string();
@@ -83,7 +83,7 @@ fn a_password_that_yaml_takes_for_a_comment_is_reported() {
 }
 
 #[test]
-fn the_last_of_two_equal_keys_counts_and_is_reported() {
+fn last_duplicate_key_wins_and_is_reported() {
     let (node, warnings) = read("a:\n  b: 1\n  b: 2\n");
     assert_eq!(node.value(), json!({"a": {"b": 2}}));
     assert_eq!((warnings[0].key.as_str(), warnings[0].line), ("a.b", Some(3)));
@@ -97,14 +97,14 @@ fn anchors_and_merge_keys_work() {
 }
 
 #[test]
-fn broken_yaml_names_its_line() {
+fn invalid_yaml_error_has_line_number() {
     let report = Report::default();
     let fault = parse(&Arc::from("f.yml"), "a: 1\nb: [1\nc: 2\n", &report).unwrap_err();
     assert!(fault.line.is_some_and(|l| l >= 2), "{fault}");
 }
 
 #[test]
-fn complaints_are_for_people_who_write_files() {
+fn parser_errors_omit_advice_for_programmers() {
     let two = parse(&Arc::from("f.yml"), "a: 1\n---\nb: 2\n", &Report::default()).unwrap_err();
     let two = two.to_string();
     assert!(two.contains("documents") && !two.contains("from_str"), "{two}");

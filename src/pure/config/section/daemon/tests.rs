@@ -15,7 +15,7 @@ fn listening(text: &str) -> (String, u16, usize) {
 }
 
 #[test]
-fn postgresql_may_listen_on_several_addresses() {
+fn postgresql_can_listen_on_several_addresses() {
     let cases = [
         ("*:5433", "*", 5433),
         // The same shorthand as for the REST API and Raft.
@@ -42,7 +42,7 @@ fn postgresql_may_listen_on_several_addresses() {
 /// Templates write every key and leave the unset ones empty.
 /// Spec: CK-6.
 #[test]
-fn what_a_template_leaves_empty_has_its_default() {
+fn empty_values_yield_defaults() {
     let read = |value: Value| {
         let report = Report::default();
         let node = Node::from_value(&value, &Arc::from("f"));
@@ -64,7 +64,7 @@ fn what_a_template_leaves_empty_has_its_default() {
 /// Empty credentials for the REST API itself remain an error, because the API would be open to
 /// every client.
 #[test]
-fn a_login_that_a_template_leaves_empty_is_none() {
+fn empty_credentials_are_treated_as_absent() {
     let read = |rest: &str| {
         let none = "{username: '', password: ''}";
         let text = format!(
@@ -82,7 +82,7 @@ fn a_login_that_a_template_leaves_empty_is_none() {
 }
 
 #[test]
-fn watchdog_modes_have_many_names() {
+fn watchdog_mode_aliases_are_parsed() {
     let mode = |value: serde_json::Value| {
         let report = Report::default();
         let node = Node::from_value(&json!({ "mode": value }), &Arc::from("f"));
@@ -96,7 +96,7 @@ fn watchdog_modes_have_many_names() {
 }
 
 #[test]
-fn a_loopback_address_among_others_is_spoken_of() {
+fn loopback_address_with_remote_partners_causes_warning() {
     let warned = |host: &str, partner: &str| {
         let report = Report::default();
         let node = Node::from_value(&json!({}), &Arc::from("f"));

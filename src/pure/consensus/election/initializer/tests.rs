@@ -9,7 +9,7 @@ use crate::consensus::message::Greeting;
 
 /// The other member may have the data from which the cluster must start.
 #[test]
-fn a_new_arbiter_gives_every_member_time_to_say_what_it_has() {
+fn new_arbiter_waits_for_data_directory_reports() {
     let members = [1, 2].map(|id| (id, Member::default())).into();
     let cluster = ClusterState { members, ..ClusterState::default() };
     let (own, dynamic, role) = (Settings::example(1), cluster.dynamic(), Role::default());
@@ -68,7 +68,7 @@ fn chosen(all: &[Facts], failures: u32, waited: Millis) -> Option<(RaftId, bool)
 }
 
 #[test]
-fn the_cluster_begins_with_a_primarys_data_or_with_none() {
+fn cluster_starts_from_primary_data_or_from_scratch() {
     use DataDirectory::Empty;
     let beside = |data: DataDirectory| chosen(&[holds(1, Empty), holds(2, data)], 0, 0);
     assert_eq!(beside(Empty), Some((1, false)), "the arbiter's node is preferred");
@@ -92,7 +92,7 @@ fn the_cluster_begins_with_a_primarys_data_or_with_none() {
 /// On a busy host, the first inspection can take longer than a new arbiter waits. An empty cluster
 /// must not be created next to the primary that should have been adopted. Promise P3.
 #[test]
-fn no_cluster_is_created_while_a_member_looks_for_data() {
+fn no_cluster_is_created_while_member_inspects_its_data() {
     let beside = |other: Facts| chosen(&[holds(1, DataDirectory::Empty), other], 0, 0);
     let looks = holds(2, DataDirectory::Unknown);
     assert_eq!(beside(looks.clone()), None);
@@ -100,7 +100,7 @@ fn no_cluster_is_created_while_a_member_looks_for_data() {
 }
 
 #[test]
-fn data_of_a_standby_begin_only_a_standby_cluster() {
+fn standby_data_can_start_only_standby_cluster() {
     let alone = |facts: Facts| chosen(&[facts], 0, 0).is_some();
     let standby = Facts { begins_as_standby: true, ..holds(1, present(false, 5)) };
     assert!(alone(standby.clone()));
@@ -116,7 +116,7 @@ fn data_of_a_standby_begin_only_a_standby_cluster() {
 
 /// If the backoff were measured from the first failure, it would soon have no effect.
 #[test]
-fn the_pause_begins_with_the_last_failure() {
+fn backoff_starts_at_last_failure() {
     let mut creation = Creation::default();
     creation.failed(1_000);
     creation.failed(9_000);
@@ -126,7 +126,7 @@ fn the_pause_begins_with_the_last_failure() {
 /// If two of five nodes lack the restore command, they must not alternate while the other nodes are
 /// never tried. Promise P7.
 #[test]
-fn after_failures_every_node_has_its_turn() {
+fn every_node_is_tried_after_repeated_failures() {
     let all = [1, 2, 3, 4, 5].map(|id| holds(id, DataDirectory::Empty));
     let next = |failures| chosen(&all, failures, 60_000).map(|(id, _)| id);
     let tried: BTreeSet<_> = (1..20).filter_map(next).collect();
@@ -135,7 +135,7 @@ fn after_failures_every_node_has_its_turn() {
 }
 
 #[test]
-fn each_failure_doubles_the_pause_and_another_node_tries_next() {
+fn each_failure_doubles_backoff_and_moves_to_another_node() {
     let both = [holds(1, DataDirectory::Empty), holds(2, DataDirectory::Empty)];
     for (failures, wait_ms) in [(1, 2_000), (3, 8_000), (9, 60_000)] {
         assert_eq!(chosen(&both, failures, wait_ms - 1), None, "{failures}");

@@ -3,7 +3,7 @@ use super::*;
 /// Guessing the next serial is not enough to forge an acknowledgment.
 /// Spec: SEC-9.
 #[test]
-fn only_what_was_sent_with_a_beat_answers_it() {
+fn ack_must_echo_renewal_nonce() {
     let mut holder = Held::new(4, 7);
     let (serial, nonce) = holder.renewal(1000, 6000);
     let (_, other) = holder.renewal(1000, 6000);
@@ -17,7 +17,7 @@ fn only_what_was_sent_with_a_beat_answers_it() {
 
 /// The guard needs to be notified only when the deadline moves later.
 #[test]
-fn promises_of_others_move_the_deadline_forward_alone() {
+fn failsafe_promises_only_extend_deadline() {
     let mut holder = Held::new(4, 7);
     assert!(!holder.goes_on(1_000, 6_000), "the lease was never confirmed");
     let (serial, nonce) = holder.renewal(1_000, 6_000);
@@ -31,7 +31,7 @@ fn promises_of_others_move_the_deadline_forward_alone() {
 /// moves earlier. The new ttl may be committed only after the host reports that the guard enforces
 /// this deadline.
 #[test]
-fn a_shorter_ttl_counts_from_its_first_answer_and_binds_the_guard_first() {
+fn shorter_ttl_applies_from_first_ack_and_waits_for_guard() {
     let mut holder = Held::new(4, 7);
     let (one, nonce) = holder.renewal(1_000, 30_000);
     assert!(holder.answered(4, one, nonce, 30_000));
@@ -54,7 +54,7 @@ fn a_shorter_ttl_counts_from_its_first_answer_and_binds_the_guard_first() {
 
 /// Spec: WD-10.
 #[test]
-fn a_holder_with_a_watchdog_renews_its_lease_more_often() {
+fn holder_with_watchdog_renews_more_often() {
     let mut holder = Held::new(4, 7);
     holder.renewal(1_000, 6_000);
     assert!(!holder.is_due(1_750, 6_000));
@@ -65,7 +65,7 @@ fn a_holder_with_a_watchdog_renews_its_lease_more_often() {
 /// Otherwise the watchdog could reset the machine while the guard still allows writes, until two
 /// more renewals are acknowledged.
 #[test]
-fn a_reserve_counts_for_the_deadline_in_force() {
+fn reserve_applies_to_current_deadline() {
     let mut holder = Held::new(4, 7);
     let (serial, nonce) = holder.renewal(1_000, 6_000);
     assert!(holder.answered(4, serial, nonce, 6_000));
@@ -80,7 +80,7 @@ fn a_reserve_counts_for_the_deadline_in_force() {
 }
 
 #[test]
-fn a_longer_ttl_counts_for_what_carries_it_and_until_then_renewals_are_as_frequent_as_before() {
+fn longer_ttl_keeps_short_interval_until_acknowledged() {
     let mut holder = Held::new(4, 7);
     let (one, nonce) = holder.renewal(1_000, 2_000);
     assert!(holder.answered(4, one, nonce, 2_000));
@@ -99,7 +99,7 @@ fn a_longer_ttl_counts_for_what_carries_it_and_until_then_renewals_are_as_freque
 }
 
 #[test]
-fn of_many_renewals_the_oldest_is_forgotten() {
+fn oldest_pending_renewal_is_dropped_at_limit() {
     let mut holder = Held::new(4, 7);
     let sent: Vec<(u64, Nonce)> = (0..=SENT_MAX).map(|_| holder.renewal(1_000, 6_000)).collect();
     let mut counts = |at: usize| holder.answered(4, sent[at].0, sent[at].1, 6_000);
@@ -109,7 +109,7 @@ fn of_many_renewals_the_oldest_is_forgotten() {
 /// A stale acknowledgment would move the deadline earlier, and the guard would stop PostgreSQL
 /// unnecessarily.
 #[test]
-fn an_answer_that_a_later_one_has_overtaken_counts_for_nothing() {
+fn out_of_order_ack_is_ignored() {
     let mut holder = Held::new(4, 7);
     let [(one, first), (two, second)] = [1_000, 2_000].map(|now| holder.renewal(now, 6_000));
     assert!(holder.answered(4, two, second, 6_000) && !holder.answered(4, one, first, 6_000));
@@ -119,7 +119,7 @@ fn an_answer_that_a_later_one_has_overtaken_counts_for_nothing() {
 /// Until the host reports that the guard has dropped the deadline of the longer ttl, the shorter
 /// ttl must not be committed (P1).
 #[test]
-fn a_guard_is_bound_to_no_ttl_that_followed_its_last_report() {
+fn guard_report_does_not_cover_later_ttl_changes() {
     let mut holder = Held::new(4, 7);
     let renew = |holder: &mut Held, now, ttl_ms| {
         let (serial, nonce) = holder.renewal(now, ttl_ms);

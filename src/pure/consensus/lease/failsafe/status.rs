@@ -41,7 +41,7 @@ mod tests {
     /// The operator needs to know which unresponsive member will cause the leader to stop.
     /// Spec: FS-29.
     #[test]
-    fn the_member_whose_promise_is_missing_is_named() {
+    fn summary_names_member_with_missing_promise() {
         let known = Known { members: [1, 2, 3].into(), named_by: 7, ..Known::default() };
         let example = Example::of(ClusterState {
             lease: Some(Lease::new(1, 4, 6_000, Purpose::Lead)),

@@ -37,7 +37,7 @@ fn holding(example: &Example, sent: Millis) -> Holder {
 }
 
 #[test]
-fn another_ttl_is_proposed_when_the_guard_is_bound_to_it() {
+fn ttl_change_is_proposed_once_guard_enforces_it() {
     let wants = |ttl_ms| Some(Command::Retime { epoch: 4, ttl_ms, expected: 0 });
     let same = led(json!({"ttl": 6}));
     assert_eq!(holding(&same, 1_000).retime(&same.at(1_100)), None);
@@ -67,7 +67,7 @@ fn another_ttl_is_proposed_when_the_guard_is_bound_to_it() {
 }
 
 #[test]
-fn the_end_of_a_pause_is_proposed_when_the_guard_has_a_deadline() {
+fn end_of_pause_is_proposed_once_guard_has_deadline() {
     let mut example = led(json!({}));
     example.cluster.pause = Some(Pause { resumed: Some(12), ..Pause::default() });
     let over = || Some(Command::EndPause { epoch: 4, resumed: 12 });
@@ -89,7 +89,7 @@ fn the_end_of_a_pause_is_proposed_when_the_guard_has_a_deadline() {
 /// PostgreSQL, the operator has declared it down, and another member is the leader (P1).
 /// Spec: PA-31.
 #[test]
-fn the_entry_of_a_pause_alone_takes_no_deadline() {
+fn pause_entry_alone_does_not_remove_deadline() {
     let mut example = led(json!({}));
     let (mut holder, mut out) = (answered(&example, 1_000), Outbox::default());
     example.cluster.pause = Some(Pause::default());
@@ -104,7 +104,7 @@ fn the_entry_of_a_pause_alone_takes_no_deadline() {
 /// Leases do not expire during a pause, so a lost release entry would leave the cluster without a
 /// leader.
 #[test]
-fn a_lease_that_was_given_back_in_vain_is_given_back_again() {
+fn lost_release_is_retried_during_pause() {
     let mut example = led(json!({}));
     let mut holder = holding(&example, 1_000);
     let release = Command::Release {
@@ -134,7 +134,7 @@ fn a_lease_that_was_given_back_in_vain_is_given_back_again() {
 /// A new member has promised nothing, and may become leader as soon as the lease expires on the
 /// arbiter's clock.
 #[test]
-fn a_leader_that_goes_on_by_promises_names_no_other_member() {
+fn leader_relying_on_promises_adds_no_failsafe_member() {
     let mut example = led(json!({"failsafe_mode": true}));
     example.cluster.members = [(1, Member::default())].into();
     example.cluster.failsafe = Some(Known { members: [1].into(), named_by: 7, ..Known::default() });
@@ -154,7 +154,7 @@ fn a_leader_that_goes_on_by_promises_names_no_other_member() {
 }
 
 #[test]
-fn a_renewal_is_due_in_time_and_at_once_after_a_change() {
+fn renewal_is_due_periodically_and_after_changes() {
     let mut example = led(json!({}));
     let mut holder = holding(&example, 1_000);
     let is_due = |holder: &mut Holder, example: &Example, now| {
@@ -172,7 +172,7 @@ fn a_renewal_is_due_in_time_and_at_once_after_a_change() {
 /// An arbiter may know of a shorter ttl, and a watchdog resets the machine before the lease
 /// expires.
 #[test]
-fn a_deadline_is_as_early_as_the_arbiter_and_the_watchdog_need_it() {
+fn deadline_respects_arbiter_ttl_and_watchdog_reserve() {
     let example = led(json!({}));
     let ctx = example.at(1_000);
     let deadline = |ttl_ms, reserve_ms| {
@@ -187,7 +187,7 @@ fn a_deadline_is_as_early_as_the_arbiter_and_the_watchdog_need_it() {
 }
 
 #[test]
-fn a_later_lease_than_is_known_here_is_promised_something_too() {
+fn promise_is_given_for_unknown_later_epoch() {
     let example = led(json!({}));
     let mut holder = Holder::default();
     let mut promises =
@@ -200,7 +200,7 @@ fn a_later_lease_than_is_known_here_is_promised_something_too() {
 
 /// Another member may be the leader by now, or another leader may be relying on the promise.
 #[test]
-fn a_node_that_starts_again_keeps_to_what_it_gave_away() {
+fn restarted_node_honors_release_and_promise() {
     let promise = Some(Promise { epoch: 3, ttl_ms: 2_000 });
     let (relinquished_epoch, nothing) = (Some(4), FoundingRecord::default());
     let record = FoundingRecord { relinquished_epoch, promise, ..nothing.clone() };
@@ -216,7 +216,7 @@ fn a_node_that_starts_again_keeps_to_what_it_gave_away() {
 /// By the first acknowledgment's index, the holder knows what it proposed before a restart. Later
 /// acknowledgments do not raise the requirement.
 #[test]
-fn the_first_answer_says_what_a_holder_has_to_know() {
+fn first_ack_sets_required_applied_index() {
     let example = led(json!({}));
     let (mut holder, mut out) = (answered(&example, 1_000), Outbox::default());
     let renewal = holder.follow(&example.at(2_000), &mut out).expect("a renewal is due");
@@ -228,7 +228,7 @@ fn the_first_answer_says_what_a_holder_has_to_know() {
 /// The node may have lost its state directory, and with it a promise to a leader that still accepts
 /// writes (P1).
 #[test]
-fn who_is_not_among_the_named_waits_until_its_lease_counts() {
+fn holder_outside_failsafe_set_waits_before_using_lease() {
     let counts = |named: RaftId, now| {
         let mut example = led(json!({"failsafe_mode": true}));
         example.cluster.failsafe = Some(Known { members: [named].into(), ..Known::default() });
@@ -248,7 +248,7 @@ fn who_is_not_among_the_named_waits_until_its_lease_counts() {
 /// The arbiter that granted the lease must respond first, because the members may have made other
 /// promises since.
 #[test]
-fn no_lease_begins_with_the_promises_for_the_last_one() {
+fn new_lease_does_not_inherit_failsafe_state() {
     let mut example = led(json!({"failsafe_mode": true}));
     example.cluster.members = [(1, Member::default()), (2, Member::default())].into();
     let known = Known { members: [1, 2].into(), named_by: 7, ..Known::default() };
@@ -266,7 +266,7 @@ fn no_lease_begins_with_the_promises_for_the_last_one() {
 /// Otherwise the guard would stay armed with the deadline of a lease that another member may hold
 /// by now (P1).
 #[test]
-fn the_end_of_a_lease_is_told_to_its_host() {
+fn end_of_lease_is_reported_to_host() {
     let mut example = led(json!({}));
     let (mut holder, mut out) = (holding(&example, 1_000), Outbox::default());
     example.cluster.lease = None;

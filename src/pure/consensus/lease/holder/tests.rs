@@ -7,7 +7,7 @@ use crate::consensus::context::{Example, Role, Settings};
 /// A restarted holder may lack entries that it proposed itself, for example the set of synchronous
 /// standbys.
 #[test]
-fn who_returns_leads_only_on_what_the_arbiter_has_applied() {
+fn restarted_holder_waits_for_arbiter_applied_index() {
     let mut held = Held::new(4, 7);
     let (serial, nonce) = held.renewal(1_000, 6_000);
     assert!(held.answered(4, serial, nonce, 6_000));
@@ -24,7 +24,7 @@ fn who_returns_leads_only_on_what_the_arbiter_has_applied() {
 /// daemon exited at that moment.
 /// Spec: PA-30.
 #[test]
-fn who_knows_all_that_was_agreed_on_has_no_deadline_in_a_pause() {
+fn caught_up_holder_has_no_deadline_during_pause() {
     let (own, mut holder) = (Settings::example(1), Holder::default());
     let mut deadline = |now, ours, answered: Option<u64>| {
         let lease = Some(Lease::new(1, 4, 6_000, Purpose::Lead));
@@ -56,7 +56,7 @@ fn who_knows_all_that_was_agreed_on_has_no_deadline_in_a_pause() {
 /// PostgreSQL immediately and unnecessarily.
 /// Spec: PA-51.
 #[test]
-fn an_answer_that_comes_too_late_ends_no_pause() {
+fn late_ack_does_not_end_pause() {
     let lease = Some(Lease::new(1, 4, 6_000, Purpose::Lead));
     let pause = Some(Pause::default());
     let mut example = Example::of(ClusterState { lease, pause, ..ClusterState::default() });
@@ -76,7 +76,7 @@ fn an_answer_that_comes_too_late_ends_no_pause() {
 /// Another member becomes leader when this lease expires (P1).
 /// Spec: PA-40.
 #[test]
-fn a_leader_that_is_said_to_be_down_has_a_deadline_in_a_pause() {
+fn leader_declared_down_keeps_deadline_during_pause() {
     let deadline = |leader_is_down| {
         let lease = Some(Lease::new(1, 4, 6_000, Purpose::Lead));
         let pause = Some(Pause { leader_is_down, ..Pause::default() });
@@ -95,7 +95,7 @@ fn a_leader_that_is_said_to_be_down_has_a_deadline_in_a_pause() {
 
 /// Spec: FS-24, FS-3.
 #[test]
-fn only_the_holder_of_the_lease_is_promised_something_and_not_by_one_who_leads() {
+fn promise_is_given_only_to_holder_and_not_by_leader() {
     let own = Settings::example(2);
     let lease = Some(Lease::new(1, 4, 6_000, Purpose::Lead));
     let cluster = ClusterState { lease, epoch: 4, ..ClusterState::default() };

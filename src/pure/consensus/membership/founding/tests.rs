@@ -72,7 +72,7 @@ fn found(own: &[&str], files: &[Partners]) -> (Vec<usize>, Vec<String>) {
 /// Each file has a host name for its node and IP addresses for the partners. The nodes must not
 /// wait indefinitely.
 #[test]
-fn partners_may_be_named_otherwise_than_by_themselves() {
+fn partner_address_may_differ_from_its_self_addr() {
     let files: [Partners; 3] = [
         &[("10.0.0.1:1", 1), ("10.0.0.2:1", 2)],
         &[("10.0.0.0:1", 0), ("10.0.0.2:1", 2)],
@@ -83,7 +83,7 @@ fn partners_may_be_named_otherwise_than_by_themselves() {
 
 /// Each pair would be a majority of the two nodes that its files list. Promise P3.
 #[test]
-fn an_address_that_leads_to_several_nodes_founds_nothing() {
+fn address_leading_to_several_nodes_forms_no_cluster() {
     let files: [Partners; 4] = [&[("any:1", 1)], &[("any:1", 0)], &[("any:1", 3)], &[("any:1", 2)]];
     let (begun, waits) = found(&["pg0:1", "pg1:1", "pg2:1", "pg3:1"], &files);
     assert!(begun.is_empty(), "{begun:?}");
@@ -95,7 +95,7 @@ fn an_address_that_leads_to_several_nodes_founds_nothing() {
 
 /// One node's file was copied to another node without changing `self_addr`.
 #[test]
-fn two_nodes_with_one_address_are_told_so() {
+fn duplicate_self_addr_is_reported() {
     let files: [Partners; 3] =
         [&[("b:1", 1), ("c:1", 2)], &[("b:1", 1), ("c:1", 2)], &[("a:1", 0), ("b:1", 1)]];
     let (begun, waits) = found(&["a:1", "a:1", "c:1"], &files);
@@ -108,7 +108,7 @@ fn two_nodes_with_one_address_are_told_so() {
 }
 
 #[test]
-fn a_node_with_several_names_counts_once() {
+fn node_with_several_addresses_counts_once() {
     let files: [Partners; 2] = [&[("b:1", 1), ("b.lan:1", 1), ("10.0.0.1:1", 1)], &[("a:1", 0)]];
     let (begun, waits) = found(&["a:1", "b:1"], &files);
     assert!(begun.is_empty(), "{begun:?}");
@@ -143,7 +143,7 @@ fn begins(outputs: &[FoundingOutput]) -> bool {
 }
 
 #[test]
-fn a_node_alone_founds_nothing_and_names_missing_partners() {
+fn lone_node_forms_no_cluster_and_lists_missing_partners() {
     for partners in [&PARTNERS[..1], PARTNERS] {
         let mut node = node(0, "a:1", partners);
         for (addr, number) in partners {
@@ -159,7 +159,7 @@ fn a_node_alone_founds_nothing_and_names_missing_partners() {
 
 /// A slow partner becomes an initial member, but a partner that is down is not awaited.
 #[test]
-fn a_founder_waits_for_partners_and_promises_for_three_seconds() {
+fn founder_waits_three_seconds_for_partners_and_votes() {
     let mut two = node(0, "a:1", PARTNERS);
     two.greeted(greeting(1, "b:1"));
     assert!(
@@ -186,7 +186,7 @@ fn a_founder_waits_for_partners_and_promises_for_three_seconds() {
 /// The data may belong to an existing cluster, and an unreachable partner may be a member of it.
 /// Promise P3.
 #[test]
-fn a_founder_waits_until_the_data_directories_are_known() {
+fn founder_waits_until_data_directories_are_known() {
     let unknown = || Traces::Unknown("n1".into());
     let mut two = node(0, "a:1", PARTNERS);
     two.greeted(greeting(1, "b:1"));
@@ -201,7 +201,7 @@ fn a_founder_waits_until_the_data_directories_are_known() {
 /// An older node would otherwise stop when it reads the state of the cluster that it has just
 /// helped to form. Promise P7.
 #[test]
-fn no_key_is_told_beside_a_founder_that_cannot_read_it() {
+fn keys_are_omitted_if_initial_member_cannot_read_them() {
     let key = Some(NodeKey([7; 32]));
     let told = |version: &str| {
         let mut node = lowest();
@@ -224,7 +224,7 @@ fn no_key_is_told_beside_a_founder_that_cannot_read_it() {
 /// A vote counted by two founders could form two clusters, and a lost vote could prevent any.
 /// Promise P3.
 #[test]
-fn a_vote_moves_only_from_a_founder_that_will_never_found() {
+fn vote_moves_only_from_founder_that_cannot_succeed() {
     let asks = |founder| PeerMessage::FoundingVoteRequest { founder, at: None };
     let goes_to = |outputs: Vec<FoundingOutput>| match outputs.last() {
         Some(FoundingOutput::Say {
@@ -277,7 +277,7 @@ fn a_vote_moves_only_from_a_founder_that_will_never_found() {
 }
 
 #[test]
-fn the_others_wait_for_the_lowest_address_and_for_its_conclusion() {
+fn other_nodes_wait_for_lowest_address_and_its_genesis() {
     let mut node = middle();
     assert!(node.advance(5_000, Traces::None).is_empty());
     assert_eq!(node.waits_for(), "a:1 to form the Raft cluster (it has the lowest address)");
@@ -302,7 +302,7 @@ fn the_others_wait_for_the_lowest_address_and_for_its_conclusion() {
 
 /// The join request is repeated until it is answered.
 #[test]
-fn a_node_beside_a_cluster_joins_it_and_founds_none() {
+fn node_joins_existing_cluster_instead_of_forming_one() {
     let mut node = lowest();
     let standing = FoundingStatus { cluster_id: Some("c".into()), ..FoundingStatus::default() };
     node.greeted(Greeting { standing, ..greeting(1, "b:1") });
@@ -323,7 +323,7 @@ fn a_node_beside_a_cluster_joins_it_and_founds_none() {
 
 /// Nodes that a recovery left behind still respond, but cannot admit the new node.
 #[test]
-fn a_fresh_node_joins_the_cluster_that_was_recovered() {
+fn new_node_joins_recovered_cluster() {
     let asked = |epochs: [u64; 2]| {
         let mut node = lowest();
         for ((addr, number), epoch) in PARTNERS.iter().zip(epochs) {
@@ -343,7 +343,7 @@ fn a_fresh_node_joins_the_cluster_that_was_recovered() {
 
 /// A partitioned member knows no arbiter and cannot forward the request. Promise P7.
 #[test]
-fn a_member_that_is_cut_off_keeps_no_fresh_node_outside() {
+fn partitioned_member_does_not_block_joining() {
     let mut node = lowest();
     for (addr, number) in PARTNERS {
         let cluster_id = Some(String::from("c"));
@@ -363,7 +363,7 @@ fn a_member_that_is_cut_off_keeps_no_fresh_node_outside() {
 }
 
 #[test]
-fn each_partner_is_asked_once_by_the_name_that_it_has_itself() {
+fn each_partner_is_asked_once_under_its_self_addr() {
     let asked = |node: &mut Founding| {
         let at = |output: &FoundingOutput| match output {
             FoundingOutput::Say {
@@ -385,7 +385,7 @@ fn each_partner_is_asked_once_by_the_name_that_it_has_itself() {
 /// The voter knew that its founder had voted for another node, and may have voted again. Promise
 /// P3.
 #[test]
-fn a_founder_that_gave_way_counts_no_earlier_vote() {
+fn founder_that_yielded_discards_earlier_votes() {
     let mut node = node(1, "b:1", &[("a:1", 0), ("c:1", 2)]);
     node.greeted(greeting(2, "c:1"));
     assert!(!begins(&node.advance(3_000, Traces::None)), "the node requests votes");

@@ -172,11 +172,11 @@ fn walk(fault: Fault) -> impl Checker<Groups> {
 
 /// Checks promises P1 and P7.
 #[test]
-fn whatever_happens_between_changes_a_majority_answers() {
+fn majority_stays_responsive_in_every_history() {
     walk(Fault::None).assert_properties();
 }
 
 #[test]
-fn an_arbiter_that_believes_connections_loses_the_majority() {
+fn arbiter_trusting_connections_loses_majority() {
     assert!(walk(Fault::ConnectionAnswers).discovery(MAJORITY).is_some());
 }

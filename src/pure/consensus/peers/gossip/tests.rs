@@ -38,7 +38,7 @@ fn sent(out: &mut Outbox) -> Vec<String> {
 
 /// A connection can stay open long after the remote host has failed.
 #[test]
-fn a_node_that_answers_is_connected_and_was_heard_lately() {
+fn responsive_node_is_connected_and_sent_recent_message() {
     let example = Example::of(ClusterState::default());
     let mut gossip = Gossip::new(1);
     gossip.note_answer(1_000, 2);
@@ -54,7 +54,7 @@ fn a_node_that_answers_is_connected_and_was_heard_lately() {
 }
 
 #[test]
-fn old_facts_and_those_of_a_node_that_is_gone_mean_nothing() {
+fn expired_or_disconnected_facts_are_not_recent() {
     let config = Some(serde_json::json!({"ttl": 30, "loop_wait": 5}));
     for (config, bound) in [(None, 5_999), (config, 29_999)] {
         let example = Example::of(ClusterState { config, ..ClusterState::default() });
@@ -68,7 +68,7 @@ fn old_facts_and_those_of_a_node_that_is_gone_mean_nothing() {
 }
 
 #[test]
-fn the_last_sign_of_a_node_outlives_its_connection() {
+fn last_message_time_survives_disconnect() {
     let example = Example::of(ClusterState::default());
     let mut gossip = Gossip::with_answers(&example.at(1_000), &[2]);
     assert_eq!((gossip.last_sign(2), gossip.last_sign(3)), (Some(1_000), None));
@@ -87,7 +87,7 @@ fn the_last_sign_of_a_node_outlives_its_connection() {
 
 /// Local polls may finish out of order, and a daemon restarts its serial numbers when it starts.
 #[test]
-fn only_older_facts_about_oneself_are_no_news() {
+fn only_older_local_facts_are_discarded() {
     let example = Example::of(ClusterState::default());
     let mut gossip = Gossip::new(1);
     for id in [1, 2] {
@@ -102,7 +102,7 @@ fn only_older_facts_about_oneself_are_no_news() {
 /// address that a peer merely claims is not trusted.
 /// Spec: SEC-9.
 #[test]
-fn a_partner_answers_at_its_address_and_does_not_only_claim_it() {
+fn partner_is_recognized_by_dialed_address_not_by_claim() {
     let mut example = Example::of(ClusterState::default());
     example.own.partners = vec!["10.0.0.2:1".into()];
     let (ctx, mut out) = (example.at(1_000), Outbox::default());
@@ -115,7 +115,7 @@ fn a_partner_answers_at_its_address_and_does_not_only_claim_it() {
 }
 
 #[test]
-fn a_node_that_returns_under_another_id_replaces_its_former_self() {
+fn node_returning_with_new_id_replaces_old_id() {
     let example = Example::of(ClusterState::default());
     let (ctx, mut out) = (example.at(1_000), Outbox::default());
     let mut gossip = Gossip::with_answers(&ctx, &[2, 4]);
@@ -131,7 +131,7 @@ fn a_node_that_returns_under_another_id_replaces_its_former_self() {
 }
 
 #[test]
-fn fresh_facts_go_to_the_arbiter_that_asked_and_others_to_all() {
+fn requested_facts_go_to_arbiter_and_other_facts_to_all() {
     let example = Example::of(ClusterState::default());
     let (ctx, mut out) = (example.at(1_000), Outbox::default());
     let mut gossip = Gossip::with_answers(&ctx, &[2, 3]);
@@ -156,7 +156,7 @@ fn fresh_facts_go_to_the_arbiter_that_asked_and_others_to_all() {
 }
 
 #[test]
-fn data_that_was_managed_or_not_looked_at_leaves_traces() {
+fn managed_or_uninspected_data_is_reported_as_trace() {
     let mut example = Example::of(ClusterState::default());
     example.own.member.name = "n1".into();
     let (ctx, mut out) = (example.at(1_000), Outbox::default());
@@ -180,7 +180,7 @@ fn data_that_was_managed_or_not_looked_at_leaves_traces() {
 }
 
 #[test]
-fn nodes_that_leave_and_the_newest_timeline_are_known_by_facts() {
+fn leaving_nodes_and_newest_timeline_come_from_facts() {
     let example = Example::of(ClusterState::default());
     let (ctx, mut out) = (example.at(1_000), Outbox::default());
     let mut gossip = Gossip::new(1);
@@ -198,7 +198,7 @@ fn nodes_that_leave_and_the_newest_timeline_are_known_by_facts() {
 /// The server was promoted manually and exited before it was polled. If a leader started the same
 /// timeline at the same LSN, the server would follow it despite having different commits.
 #[test]
-fn the_timeline_of_a_stopped_server_is_known_by_its_files() {
+fn stopped_server_timeline_comes_from_data_directory() {
     let initialize = Initialize::Done { system_identifier: String::from("7") };
     let example = Example::of(ClusterState { initialize, ..ClusterState::default() });
     let (ctx, mut out) = (example.at(1_000), Outbox::default());
@@ -223,7 +223,7 @@ fn the_timeline_of_a_stopped_server_is_known_by_its_files() {
 /// Otherwise a process with a member's key could make every node dial the whole network.
 /// Spec: SEC-9.
 #[test]
-fn a_book_of_a_whole_network_is_none() {
+fn oversized_address_book_is_ignored() {
     let book = |names: u64| (1..=names).map(|id| (id, Named::At(format!("h{id}:1")))).collect();
     let mut gossip = Gossip::new(1);
     assert!(gossip.note_book(2, book(5)) && !gossip.note_book(2, book(5)));
@@ -233,7 +233,7 @@ fn a_book_of_a_whole_network_is_none() {
 
 /// The address book of a removed member no longer applies.
 #[test]
-fn only_members_name_members() {
+fn only_members_can_vouch_for_members() {
     let is_known = |members: &[RaftId]| {
         let members = members.iter().map(|id| (*id, Member::default())).collect();
         let example = Example::of(ClusterState { members, ..ClusterState::default() });
@@ -248,7 +248,7 @@ fn only_members_name_members() {
 /// member could then succeed that leader.
 /// Spec: SEC-16.
 #[test]
-fn a_member_that_was_removed_is_heard_no_more() {
+fn messages_from_removed_member_are_rejected() {
     let is_heard = |removed: Vec<RaftId>| {
         let members = [1, 2].map(|id| (id, Member::default())).into();
         let cluster = ClusterState { members, removed, ..ClusterState::default() };
@@ -261,7 +261,7 @@ fn a_member_that_was_removed_is_heard_no_more() {
 
 /// Every member in this node's log may have been replaced while this node was down.
 #[test]
-fn a_partner_that_does_not_count_is_told_of_where_no_arbiter_is_known() {
+fn unknown_partner_is_reported_only_without_arbiter() {
     let mut example = Example::of(ClusterState::default());
     example.own.partners = vec!["n2:1".into()];
     let gossip = Gossip::with_answers(&example.at(1), &[2, 3]);

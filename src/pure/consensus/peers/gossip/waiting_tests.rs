@@ -6,7 +6,7 @@ use crate::consensus::context::{Example, Role, Settings};
 
 /// PostgreSQL does not report this value, and eligibility to lead depends on it. Promise P2.
 #[test]
-fn a_primary_tells_since_when_it_waits_for_which_copies() {
+fn primary_reports_wait_lsn_and_copy_ids() {
     let (own, cluster) = (Settings::example(1), ClusterState::default());
     let (dynamic, role) = (cluster.dynamic(), Role::default());
     let ctx = Context { now: 1, wall: "", own: &own, cluster: &cluster, dynamic: &dynamic, role };
@@ -31,7 +31,7 @@ fn a_primary_tells_since_when_it_waits_for_which_copies() {
 
 /// The server may have acknowledged commits without a standby in between. Promise P2.
 #[test]
-fn since_when_commits_wait_is_known_of_one_server_alone() {
+fn wait_lsn_resets_after_restart_or_promotion() {
     let (example, mut gossip) = (Example::of(ClusterState::default()), Gossip::new(1));
     let mut waits_since = |in_recovery, started: &str, flushed| {
         let sql = SqlFacts {

@@ -16,7 +16,7 @@ fn first_of(voters: &[RaftId]) -> Group {
 
 /// The node's lease keeps running down, and there is no other voter to wait for.
 #[test]
-fn the_only_voter_stands_for_election_at_once() {
+fn sole_voter_campaigns_immediately() {
     let becomes = |voters: &[RaftId]| {
         let mut group = first_of(voters);
         group.tick(false);
@@ -27,7 +27,7 @@ fn the_only_voter_stands_for_election_at_once() {
 
 /// raft-rs panics if a node becomes leader before its log is persisted.
 #[test]
-fn the_only_voter_leads_again_only_with_its_log_on_disk() {
+fn sole_voter_is_reelected_only_after_log_is_persisted() {
     let mut group = first_of(&[7]);
     group.tick(false);
     assert!(!group.is_settled_leader(), "no entry of the new term is committed yet");
@@ -48,7 +48,7 @@ fn the_only_voter_leads_again_only_with_its_log_on_disk() {
 /// A slow disk must not look like a dead node. However, a node must not respond in a term that it
 /// has not persisted.
 #[test]
-fn a_follower_that_writes_entries_answers_and_one_that_writes_a_term_does_not() {
+fn follower_responds_while_writing_entries_but_not_a_term() {
     let answers = |term| {
         let mut group = first_of(&[1, 2]);
         let of = |kind| {
@@ -69,7 +69,7 @@ fn a_follower_that_writes_entries_answers_and_one_that_writes_a_term_does_not() 
 }
 
 #[test]
-fn a_snapshot_is_made_of_a_long_log_or_for_a_newcomer() {
+fn snapshot_is_taken_for_long_log_or_new_member() {
     let is_made = |applied, is_wanted| {
         let entries = (2..=3_000).map(|index| Entry { index, term: 1, ..Entry::default() });
         let voters = vec![(1, Member::default())];
@@ -89,7 +89,7 @@ fn a_snapshot_is_made_of_a_long_log_or_for_a_newcomer() {
 /// raft-rs would use the thread's random generator, which would make simulation runs
 /// irreproducible.
 #[test]
-fn the_election_timeout_is_our_own_draw() {
+fn election_timeout_is_derived_from_seed() {
     let group = first_of(&[1, 2]);
     let drawn = election_ticks(7, 1, StateRole::Follower as u64, 0);
     assert_eq!(group.raw.raft.randomized_election_timeout(), drawn);
@@ -97,7 +97,7 @@ fn the_election_timeout_is_our_own_draw() {
 
 /// Without pre-vote, a partitioned node would depose an arbiter that all other nodes can reach.
 #[test]
-fn a_node_asks_the_others_before_it_begins_a_term() {
+fn node_uses_pre_vote_before_incrementing_term() {
     let mut group = first_of(&[1, 2]);
     let term = group.term();
     (0..2 * ELECTION_TICKS).for_each(|_| group.tick(false));
@@ -106,7 +106,7 @@ fn a_node_asks_the_others_before_it_begins_a_term() {
 
 /// Otherwise the peer would receive nothing until the snapshot times out.
 #[test]
-fn a_snapshot_that_was_lost_with_its_connection_is_not_awaited() {
+fn snapshot_lost_with_connection_is_not_awaited() {
     let mut group = first_of(&[1, 2]);
     group.raw.raft.become_candidate();
     group.raw.raft.become_leader();

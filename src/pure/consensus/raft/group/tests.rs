@@ -16,7 +16,7 @@ fn leader() -> Group {
 
 /// Each entry is written while the next one is proposed, so a write is always pending.
 #[test]
-fn a_stream_of_long_entries_is_compacted_while_writes_wait() {
+fn large_entries_are_compacted_while_writes_are_pending() {
     let mut group = leader();
     let (mut waits, mut applied, mut snapshots) = (0, group.commit(), 0);
     for _ in 0..60 {
@@ -34,7 +34,7 @@ fn a_stream_of_long_entries_is_compacted_while_writes_wait() {
 
 /// Unapplied entries accumulate when the leader's disk is slow or no other voter responds.
 #[test]
-fn a_leader_takes_no_more_than_it_can_hold() {
+fn leader_rejects_proposals_above_unapplied_limit() {
     let mut group = leader();
     let offer = |group: &mut Group| {
         (0..9).take_while(|_| group.propose(vec![b' '; UNAPPLIED_BYTES_MAX / 4])).count()
@@ -50,7 +50,7 @@ fn a_leader_takes_no_more_than_it_can_hold() {
 
 /// Nodes that campaigned at the same time must not keep splitting the vote.
 #[test]
-fn each_node_term_and_role_draws_another_election_timeout() {
+fn election_timeout_varies_by_node_term_and_role() {
     let draws = |seed, role, ticks| -> Vec<usize> {
         (0..20).map(|term| election_ticks(seed, term, role, ticks)).collect()
     };

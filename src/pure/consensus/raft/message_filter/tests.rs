@@ -26,7 +26,7 @@ fn said(message: Message) -> String {
 }
 
 #[test]
-fn what_would_end_the_process_is_not_believed() {
+fn messages_that_would_panic_raft_are_rejected() {
     use MessageType::{MsgPropose, MsgReadIndex, MsgReadIndexResp};
     let mut heartbeat = message(MessageType::MsgHeartbeat);
     heartbeat.commit = 9;
@@ -75,7 +75,7 @@ fn what_would_end_the_process_is_not_believed() {
 /// reserved for the arbiter.
 /// Spec: SEC-9.
 #[test]
-fn a_member_proposes_only_what_is_its_own() {
+fn unauthorized_proposals_are_rejected() {
     let with = |origin, command| {
         let mut message = message(MessageType::MsgPropose);
         message.term = 0;
@@ -107,7 +107,7 @@ fn a_member_proposes_only_what_is_its_own() {
 /// damage.
 /// Spec: SEC-9.
 #[test]
-fn no_member_uses_up_the_terms() {
+fn member_cannot_exhaust_terms() {
     let of = |term| {
         let mut answer = message(MessageType::MsgAppendResponse);
         answer.term = term;
@@ -123,7 +123,7 @@ fn no_member_uses_up_the_terms() {
 /// The entry would enter the arbiter's log, and no later entry could be replicated to any member.
 /// Spec: SEC-9.
 #[test]
-fn no_member_proposes_what_fits_into_no_message() {
+fn oversized_proposal_is_rejected() {
     let mut proposal = message(MessageType::MsgPropose);
     proposal.term = 0;
     let data = vec![b' '; ENTRY_BYTES_MAX + 1].into();
@@ -148,7 +148,7 @@ fn forwarded_proposal_beyond_nesting_limit_is_dropped() {
 /// Only a leader processes responses, and only for its current term. Only a leader can transfer
 /// leadership.
 #[test]
-fn what_is_meant_for_a_leader_is_looked_at_by_one() {
+fn leader_only_messages_are_validated_by_leader() {
     let leader = || {
         let genesis = Genesis { cluster_id: "c".into(), voters: vec![(1, Member::default())] };
         let log = MemoryLog::restore(Default::default(), genesis.snapshot(), Vec::new());
@@ -175,7 +175,7 @@ fn what_is_meant_for_a_leader_is_looked_at_by_one() {
 }
 
 #[test]
-fn a_snapshot_is_a_state_and_a_membership() {
+fn snapshot_requires_valid_state_and_membership() {
     let with = |voters: &[u64], data: &[u8]| {
         let mut message = message(MessageType::MsgSnapshot);
         let mut snapshot = Genesis::default().snapshot();

@@ -13,7 +13,7 @@ use crate::operation::{Remote, Report};
 /// Each transition of `deciding` corresponds to one assessment, and each assessment that requires
 /// an operation has one transition. The order of the transitions is therefore irrelevant.
 #[test]
-fn deciding_has_one_row_for_each_assessment() {
+fn deciding_has_one_transition_per_assessment() {
     let chart = &CHART;
     let deciding = chart.states.iter().position(|state| state.name == "deciding").expect("a state");
     let rows = chart.edges_of(deciding).filter_map(|edge| edge.guard);
@@ -28,7 +28,7 @@ fn deciding_has_one_row_for_each_assessment() {
 }
 
 #[test]
-fn only_an_end_as_diverged_calls_for_a_rejoin() {
+fn only_diverged_result_triggers_rejoin() {
     let calls = |state: &str| {
         let report = Report::Ended { flow: "standby_leader".into(), state: state.into() };
         Node::default().allows(Guard::HasDivergedFromRemote, &Input::Done { visit: 0, report })
@@ -53,7 +53,7 @@ fn holds(guard: Guard, bend: impl FnOnce(&mut Node, &mut Situation)) -> bool {
 }
 
 #[test]
-fn a_leader_without_a_change_does_nothing() {
+fn unchanged_leader_triggers_no_transition() {
     let held = [Guard::LeadsHere, Guard::LeadsAndIsWritable];
     for (guard, name) in Guard::ALL {
         assert_eq!(holds(*guard, |_, _| {}), held.contains(guard), "{name}");
@@ -64,7 +64,7 @@ type Bend = fn(&mut Node, &mut Situation);
 
 /// A single change to the base situation makes each guard hold.
 #[test]
-fn each_guard_has_its_own_condition() {
+fn each_guard_holds_after_its_specific_change() {
     let cases: [(Guard, Bend); 25] = [
         (Guard::StopAsked, |_, s| s.requests.stop = true),
         (Guard::StopsInPause, |_, s| (s.requests.stop, s.policy.paused) = (true, true)),
@@ -115,7 +115,7 @@ fn each_guard_has_its_own_condition() {
 
 /// Applies the same changes while another condition of the guard is not met.
 #[test]
-fn no_guard_holds_where_one_of_its_conditions_is_missing() {
+fn guard_is_false_when_any_condition_is_missing() {
     let cases: [(Guard, Bend); 21] = [
         (Guard::DataIsBack, |_, s| s.local.data_is_back = true),
         (Guard::DataIsBack, |node, _| node.inspection.data = DataDirectory::Empty),
@@ -169,7 +169,7 @@ fn no_guard_holds_where_one_of_its_conditions_is_missing() {
 
 /// Checks the same for the guards that depend on a pause.
 #[test]
-fn no_guard_of_a_pause_holds_where_one_of_its_conditions_is_missing() {
+fn pause_guard_is_false_when_any_condition_is_missing() {
     let cases: [(Guard, Bend); 15] = [
         (Guard::MustStartFirst, |_, s| s.requests.stop = true),
         (Guard::MustStartFirst, |_, s| s.policy.paused = true),
@@ -204,7 +204,7 @@ fn no_guard_of_a_pause_holds_where_one_of_its_conditions_is_missing() {
 }
 
 #[test]
-fn a_switchover_is_due_only_with_a_member_to_take_over() {
+fn switchover_is_due_only_with_candidate() {
     let due = |guard, candidate: Option<&str>| {
         holds(guard, |_, s| {
             let (request, candidate) = (FailoverRequest::default(), candidate.map(str::to_owned));
@@ -217,7 +217,7 @@ fn a_switchover_is_due_only_with_a_member_to_take_over() {
 
 /// A daemon that has just restarted has no acknowledged renewal yet, so it relies on its guard.
 #[test]
-fn a_lease_is_lost_to_another_or_with_the_guard() {
+fn lease_is_lost_to_other_holder_or_when_unguarded() {
     let lost = |lease: LeaseStatus, guarded, armed, paused| {
         holds(Guard::LeaseIsLost, |_, s| {
             (s.lease, s.policy.paused) = (lease, paused);

@@ -20,7 +20,7 @@ fn upstream(cluster: &ClusterState, tags: Value) -> Option<String> {
 
 /// A replica must not keep pointing at a member that has died.
 #[test]
-fn a_silent_replicatefrom_gives_way_to_the_leader() {
+fn silent_replicatefrom_falls_back_to_leader() {
     let led = cluster(json!({}), Some(2));
     let own = facts(1, "a", json!({"replicatefrom": "c"}));
     let (b, c) = (facts(2, "b", json!({})), facts(3, "c", json!({})));
@@ -37,7 +37,7 @@ fn a_silent_replicatefrom_gives_way_to_the_leader() {
 
 /// During a pause, the member from which another member streams may be promoted outside Surus.
 #[test]
-fn a_replicatefrom_promoted_by_hand_gives_way_to_the_leader() {
+fn manually_promoted_replicatefrom_falls_back_to_leader() {
     let led = cluster(json!({}), Some(2));
     let (dynamic, settings) = (led.dynamic(), PostgresSettings::default());
     let own = facts(1, "a", json!({"replicatefrom": "c"}));
@@ -52,7 +52,7 @@ fn a_replicatefrom_promoted_by_hand_gives_way_to_the_leader() {
 
 /// If each member followed the other, neither would receive WAL from the leader.
 #[test]
-fn members_that_name_each_other_follow_the_leader() {
+fn replicatefrom_cycle_falls_back_to_leader() {
     let led = cluster(json!({}), Some(2));
     let (dynamic, settings) = (led.dynamic(), PostgresSettings::default());
     let own = facts(1, "a", json!({"replicatefrom": "c"}));
@@ -67,7 +67,7 @@ fn members_that_name_each_other_follow_the_leader() {
 
 /// Spec: S-2, S-5, EX-75, EX-76, TG-7.
 #[test]
-fn tags_choose_whom_a_replica_follows() {
+fn tags_select_upstream() {
     let led = cluster(json!({}), Some(2));
     let follows = |tags: Value| upstream(&led, tags);
     assert_eq!(follows(json!({})).as_deref(), Some("b"));
@@ -83,7 +83,7 @@ fn tags_choose_whom_a_replica_follows() {
 /// A lease whose holder has no member record names no leader, so no upstream is derived from it.
 /// Spec: SC-23.
 #[test]
-fn a_leader_that_nobody_knows_is_followed_by_nobody() {
+fn unknown_holder_yields_no_upstream() {
     let seen = seen_by_a(&cluster(json!({}), Some(9)), json!({}), None);
     assert_eq!(seen.lease, LeaseStatus::Theirs { leader: None });
     assert_eq!(seen.upstream, None);
@@ -94,7 +94,7 @@ fn a_leader_that_nobody_knows_is_followed_by_nobody() {
 /// A lagging replica that was compared before it replayed WAL that its leader never had would
 /// otherwise wait forever.
 #[test]
-fn who_has_replayed_past_the_switch_has_diverged() {
+fn replay_past_switch_point_is_divergence() {
     let led = cluster(json!({}), Some(2));
     let (dynamic, settings) = (led.dynamic(), PostgresSettings::default());
     let found = |replayed: u64, state: Option<&str>| {
@@ -122,7 +122,7 @@ fn who_has_replayed_past_the_switch_has_diverged() {
 /// The replica had not diverged when it was compared before the rewind, and would never stream
 /// again.
 #[test]
-fn who_has_more_than_a_leader_that_was_rewound_is_behind_it() {
+fn replica_ahead_of_rewound_leader_is_compared_again() {
     let led = cluster(json!({"standby_cluster": {"host": "r"}}), Some(2));
     let (dynamic, settings) = (led.dynamic(), PostgresSettings::default());
     let on = |timeline| Some(SqlFacts { in_recovery: true, timeline, ..SqlFacts::default() });
@@ -142,7 +142,7 @@ fn who_has_more_than_a_leader_that_was_rewound_is_behind_it() {
 
 /// A node copies neither from itself nor from a member that is not running.
 #[test]
-fn replicas_that_run_are_offered_after_the_leader() {
+fn running_replicas_are_offered_after_leader() {
     let led = cluster(json!({}), Some(2));
     let (own, b) = (facts(1, "a", json!({})), facts(2, "b", json!({})));
     let (dynamic, settings) = (led.dynamic(), PostgresSettings::default());
@@ -158,7 +158,7 @@ fn replicas_that_run_are_offered_after_the_leader() {
 
 /// Each stream and each base backup uses part of a server's network bandwidth.
 #[test]
-fn of_equal_members_the_one_with_less_to_do_is_copied() {
+fn less_loaded_member_is_preferred_as_source() {
     let cluster = cluster(json!({}), None);
     let (dynamic, settings) = (cluster.dynamic(), PostgresSettings::default());
     let first = |builder: RaftId| {
@@ -181,7 +181,7 @@ fn of_equal_members_the_one_with_less_to_do_is_copied() {
 }
 
 #[test]
-fn a_replica_streams_by_its_own_slot_unless_none_are_used() {
+fn replica_uses_own_slot_unless_slots_are_disabled() {
     let led = cluster(json!({}), Some(2));
     let (own, b) = (facts(1, "a", json!({})), facts(2, "b", json!({})));
     let heard = BTreeMap::from([(1, &own), (2, &b)]);
@@ -197,7 +197,7 @@ fn a_replica_streams_by_its_own_slot_unless_none_are_used() {
 
 /// If slots are disabled, the remote has no slot of that name, and PostgreSQL would not stream.
 #[test]
-fn a_standby_leader_names_its_slot_unless_none_are_used() {
+fn standby_leader_uses_slot_unless_slots_are_disabled() {
     let section = json!({"host": "r", "primary_slot_name": "site"});
     let led = cluster(json!({"standby_cluster": section}), Some(1));
     let own = facts(1, "a", json!({}));

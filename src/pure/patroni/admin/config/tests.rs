@@ -6,7 +6,7 @@ fn refusal(change: Value) -> String {
 }
 
 #[test]
-fn a_patch_merges_deep_and_null_deletes() {
+fn patch_merges_recursively_and_null_deletes() {
     let before = json!({"ttl": 30, "postgresql": {"parameters": {"a": 1, "b": 2}, "c": 3}});
     let patch = json!({"ttl": null, "new": {"x": null, "y": 1},
         "postgresql": {"parameters": {"a": null, "d": 4}}});
@@ -19,7 +19,7 @@ fn a_patch_merges_deep_and_null_deletes() {
 
 /// Otherwise the old value could win, depending on alphabetical order.
 #[test]
-fn a_parameter_replaces_itself_in_another_spelling() {
+fn parameter_replaces_variant_in_other_case() {
     let before = json!({"postgresql": {"parameters": {"timezone": "UTC", "jit": "on"}, "a": 3}});
     let after = |patch: Value| patched(&before, &in_one_spelling(&before, patch));
     let named = after(json!({"postgresql": {"parameters": {"TimeZone": "CET"}}}));
@@ -34,7 +34,7 @@ fn a_parameter_replaces_itself_in_another_spelling() {
 
 /// Spec: QC-57.
 #[test]
-fn a_wrong_type_names_its_key() {
+fn type_error_names_key() {
     let text = refusal(json!({"ttl": "abc"}));
     assert_eq!(
         text,
@@ -66,7 +66,7 @@ fn a_wrong_type_names_its_key() {
 /// Otherwise a typo could disable `failsafe_mode`, or remove a data directory that was meant to be
 /// kept.
 #[test]
-fn no_key_takes_what_it_cannot_mean() {
+fn every_key_rejects_value_of_wrong_type() {
     for key in Dynamic::KEYS {
         assert!(refusal(json!({ *key: [7] })).starts_with(&format!("{key} must be ")), "{key}");
     }
@@ -81,7 +81,7 @@ fn no_key_takes_what_it_cannot_mean() {
 
 /// Otherwise a primary cluster would step down and follow port 5432 of that host.
 #[test]
-fn a_slip_in_the_port_of_the_remote_is_refused() {
+fn invalid_remote_port_is_rejected() {
     let remote =
         |port: Value| json!({"standby_cluster": {"host": "a", "port": port, "password": "p"}});
     for port in [json!("543x"), json!("5432,5433"), json!(0), json!(65536)] {
@@ -96,14 +96,14 @@ fn a_slip_in_the_port_of_the_remote_is_refused() {
 }
 
 #[test]
-fn one_hidden_secret_among_many_lines_is_enough() {
+fn one_redacted_secret_in_list_is_rejected() {
     let rules = ["local all all peer", "host all all all ldap ldapbindpasswd=<secret>"];
     let text = refusal(json!({"postgresql": {"pg_hba": rules}}));
     assert!(text.contains("in place of a secret; read /config as an admin"), "{text}");
 }
 
 #[test]
-fn what_was_there_before_is_not_judged_again() {
+fn unchanged_values_are_not_validated_again() {
     let stored = json!({"ttl": "abc", "postgresql": {"pg_hba": ["odd"], "use_slots": true}});
     let change = json!({"ttl": "abc", "loop_wait": 3,
         "postgresql": {"pg_hba": ["odd"], "use_slots": "x"}});
@@ -116,7 +116,7 @@ fn what_was_there_before_is_not_judged_again() {
 
 /// Spec: SL-44.
 #[test]
-fn a_slot_is_named_as_postgresql_takes_it() {
+fn invalid_slot_name_is_rejected() {
     for name in ["my-slot", "Slot", &"x".repeat(64)] {
         let text = refusal(json!({"slots": { name: {"type": "physical"} }}));
         assert!(text.starts_with("slots must be an object") && text.contains(name), "{text}");
@@ -128,7 +128,7 @@ fn a_slot_is_named_as_postgresql_takes_it() {
 /// Otherwise such slots would be stored, and no consumer would find its slot.
 /// Spec: SL-8.
 #[test]
-fn a_slot_that_no_node_could_make_is_refused() {
+fn uncreatable_slot_is_rejected() {
     let check = |before: Value, slot: Value| {
         let after = json!({"slots": {"cdc": slot}});
         check_slots(Some(&before), &after).map_err(|refusal| (refusal.code, refusal.text))
@@ -154,7 +154,7 @@ fn a_slot_that_no_node_could_make_is_refused() {
 
 /// Spec: SL-49.
 #[test]
-fn a_rule_with_a_slip_in_it_is_refused() {
+fn ignore_slots_rule_with_typo_is_rejected() {
     let text = refusal(json!({"ignore_slots": [{"name": "a"}, {"nmae": "barman"}]}));
     assert!(text.starts_with("ignore_slots must be a list of rules"), "{text}");
     let good = json!({"ignore_slots": [{"name": "a", "type": "physical"}, {"database": "d", "plugin": "p"}]});
@@ -163,7 +163,7 @@ fn a_rule_with_a_slip_in_it_is_refused() {
 
 /// Spec: PR-19.
 #[test]
-fn a_key_without_effect_is_told_once() {
+fn ineffective_key_is_reported_once() {
     let before = json!({"ttl": 30, "tttl": 20});
     let after = json!({"ttl": 30, "tttl": 20, "loopwait": 5});
     let told = warnings(Some(&before), &after);
@@ -174,7 +174,7 @@ fn a_key_without_effect_is_told_once() {
 /// Values that the nodes parse case-insensitively are accepted in any case.
 /// Spec: QC-57.
 #[test]
-fn words_are_taken_in_any_case() {
+fn keywords_are_case_insensitive() {
     for good in [
         json!({"synchronous_mode": "Quorum"}),
         json!({"synchronous_mode": "ON"}),
@@ -186,7 +186,7 @@ fn words_are_taken_in_any_case() {
 }
 
 #[test]
-fn good_and_unknown_values_pass() {
+fn valid_and_unknown_values_are_accepted() {
     let good = json!({"ttl": "30s", "loop_wait": "10", "retry_timeout": null, "mine": [1],
         "synchronous_mode": "quorum", "check_timeline": "on", "member_slots_ttl": "30min",
         "maximum_lag_on_failover": "1MB", "primary_start_timeout": "5 min", "dead_voter_timeout": 0,

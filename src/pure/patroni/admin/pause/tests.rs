@@ -43,7 +43,7 @@ fn look<T>(view: &View, judge: impl FnOnce(&Snapshot) -> T) -> T {
 
 /// Spec: PA-46.
 #[test]
-fn a_primary_beside_the_leader_is_named_while_the_cluster_is_paused() {
+fn second_primary_is_reported_during_pause() {
     let named = |view: &View| -> Vec<String> {
         look(view, |look| second_primaries(look).iter().map(ToString::to_string).collect())
     };
@@ -65,7 +65,7 @@ fn a_primary_beside_the_leader_is_named_while_the_cluster_is_paused() {
 
 /// Spec: PA-54.
 #[test]
-fn a_pause_ends_beside_a_second_primary_only_when_the_operator_names_it() {
+fn resume_requires_naming_second_primary() {
     let mut view = paused([server(false, 1, "73"), server(false, 2, "73")]);
     let refused = |view: &View| {
         look(view, |look| may_resume(look, &json!({}), &[]))
@@ -89,7 +89,7 @@ fn a_pause_ends_beside_a_second_primary_only_when_the_operator_names_it() {
 /// Each of these primaries has commits that no other member has.
 /// Spec: PA-54.
 #[test]
-fn every_second_primary_has_to_be_named() {
+fn every_second_primary_must_be_named() {
     let mut view = paused([server(false, 2, "73"), server(false, 3, "73")]);
     view.cluster.lease = None;
     let resumes = |demote: &[&str]| look(&view, |look| may_resume(look, &json!({}), demote));
@@ -101,7 +101,7 @@ fn every_second_primary_has_to_be_named() {
 /// One of them would become the next leader, and the other would follow it despite having its own
 /// commits.
 #[test]
-fn of_two_on_one_timeline_one_leads_before_the_pause_ends() {
+fn resume_is_refused_for_two_primaries_on_one_timeline() {
     let resumes = |view: &View| {
         look(view, |look| may_resume(look, &json!({}), &["n1", "n2"])).map_err(|answer| answer.text)
     };

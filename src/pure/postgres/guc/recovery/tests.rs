@@ -7,7 +7,7 @@ fn map(value: Value) -> Map<String, Value> {
 }
 
 #[test]
-fn a_standby_has_no_target_and_follows_the_newest_timeline() {
+fn standby_has_no_target_and_follows_latest_timeline() {
     let conf = map(json!({"restore_command": "cp %f %p", "recovery_target_time": "x",
             "primary_conninfo": "evil", "standby_mode": "on", "recovery_min_apply_delay": 5,
             "recovery_target_action": "shutdown"}));
@@ -29,7 +29,7 @@ fn a_standby_has_no_target_and_follows_the_newest_timeline() {
 
 /// Otherwise PostgreSQL would run a command named `off`.
 #[test]
-fn a_command_may_be_a_boolean_for_yaml() {
+fn yaml_boolean_command_is_written_as_true_or_false() {
     let conf = map(json!({"restore_command": false, "recovery_target_inclusive": false}));
     assert_eq!(standby_parameters(&conf, Upstream::default())["restore_command"], "false");
     let (target, _) = target_parameters(&conf);
@@ -38,14 +38,14 @@ fn a_command_may_be_a_boolean_for_yaml() {
 }
 
 #[test]
-fn a_standby_without_upstream_says_so_explicitly() {
+fn standby_without_upstream_sets_empty_conninfo_and_slot() {
     let found = standby_parameters(&Map::new(), Upstream::default());
     assert_eq!((found["primary_conninfo"].as_str(), found["primary_slot_name"].as_str()), ("", ""));
 }
 
 /// Spec: SC-5.
 #[test]
-fn the_standby_clusters_commands_win() {
+fn standby_cluster_commands_override_recovery_conf() {
     let cluster = StandbyCluster {
         restore_command: Some("r".into()),
         recovery_min_apply_delay: Some("5min".into()),
@@ -65,7 +65,7 @@ fn the_standby_clusters_commands_win() {
 
 /// Spec: B-18.
 #[test]
-fn a_target_keeps_what_the_user_wrote() {
+fn target_parameters_keep_user_settings() {
     let conf = json!({"recovery_target_time": "2026-01-01", "pause_at_recovery_target": false});
     let (found, signal) = target_parameters(&map(conf));
     assert_eq!((signal, target_action(&found)), (Signal::Recovery, "promote"));
@@ -79,7 +79,7 @@ fn a_target_keeps_what_the_user_wrote() {
 
 /// Spec: B-17, B-18, B-21.
 #[test]
-fn what_was_restored_is_promoted_unless_somebody_wrote_pause() {
+fn restored_cluster_is_promoted_unless_pause_is_configured() {
     let method = |conf: Option<Value>, keep| CustomMethod {
         recovery_conf: conf.map(map),
         keep_existing_recovery_conf: keep,
@@ -104,7 +104,7 @@ fn what_was_restored_is_promoted_unless_somebody_wrote_pause() {
 /// If `pause` with a trailing comment were not recognized, the cluster would be promoted before
 /// anyone could inspect it.
 #[test]
-fn a_pause_is_one_however_it_is_written() {
+fn pause_action_is_recognized_in_every_notation() {
     let pauses = |conf: Option<Value>, auto_conf: &str| {
         let keep_existing_recovery_conf = conf.is_none();
         let recovery_conf = conf.map(map);
@@ -121,7 +121,7 @@ fn a_pause_is_one_however_it_is_written() {
 
 /// Otherwise the cluster would silently recover past the target. Source: patroni/patroni#1870.
 #[test]
-fn a_target_of_the_program_counts_where_the_section_has_none() {
+fn target_set_by_method_applies_if_config_has_none() {
     let counts = |conf: Option<Value>, auto_conf: &str| {
         let method = CustomMethod { recovery_conf: conf.map(map), ..CustomMethod::default() };
         sets_target(&method, auto_conf)
@@ -134,7 +134,7 @@ fn a_target_of_the_program_counts_where_the_section_has_none() {
 
 /// Spec: M-21.
 #[test]
-fn what_a_tool_wrote_is_read_as_postgresql_reads_it() {
+fn setting_in_parses_like_postgresql() {
     let text = "restore_command = 'old'\nRestore_Command='x --a=''b c'' \"%p\"'\n# end\n";
     assert_eq!(setting_in(text, "restore_command").as_deref(), Some("x --a='b c' \"%p\""));
     assert_eq!(setting_in("port = 5 # five", "port").as_deref(), Some("5"));
@@ -146,7 +146,7 @@ fn what_a_tool_wrote_is_read_as_postgresql_reads_it() {
 
 /// The backslashes in a retained restore_command must not double each time it is written.
 #[test]
-fn a_setting_that_is_written_is_read_back() {
+fn quoted_setting_round_trips() {
     for value in [r#"sed 's/\./_/' "%p""#, r"a\\b\", "x\ny", "", "'", r"\'"] {
         let text = format!("restore_command = {}\n", quoted(value));
         assert_eq!(setting_in(&text, "restore_command").as_deref(), Some(value), "{text}");
@@ -155,7 +155,7 @@ fn a_setting_that_is_written_is_read_back() {
 
 /// Spec: B-18.
 #[test]
-fn recovery_settings_leave_auto_conf() {
+fn recovery_settings_are_removed_from_auto_conf() {
     let text = "# do not edit\nwork_mem = '4MB'\n Primary_conninfo = 'host=a'\n\
             recovery_target_time='x'\nrestore_commands = 'kept'\n";
     assert_eq!(
@@ -168,7 +168,7 @@ fn recovery_settings_leave_auto_conf() {
 /// PostgreSQL reads postgresql.auto.conf last, so a standby would stop at the recovery target of
 /// the backup that it was built from.
 #[test]
-fn nothing_that_a_backup_tool_wrote_for_its_recovery_stays() {
+fn all_backup_tool_recovery_settings_are_removed() {
     let others = [
         "restore_command",
         "archive_cleanup_command",

@@ -43,7 +43,7 @@ fn render_known(
 
 /// An existing invalid parameter must not prevent operators from changing other parameters.
 #[test]
-fn only_what_changes_is_vetted_and_only_what_postgresql_reads_as_written() {
+fn only_changed_untranslated_parameters_are_validated() {
     let given = json!({"old_one": 1, "work_mem": "8MB", "wal_keep_segments": 8,
         "wal_level": "hot_standby", "new_one": true});
     let before = json!({"old_one": "1", "work_mem": "4MB"});
@@ -55,7 +55,7 @@ fn only_what_changes_is_vetted_and_only_what_postgresql_reads_as_written() {
 }
 
 #[test]
-fn the_node_decides_address_port_and_name() {
+fn node_overrides_address_port_and_cluster_name() {
     let given = json!({"Port": 1, "cluster_name": "x", "listen_addresses": "*"});
     let found = render(given, |_| ()).parameters;
     assert_eq!(found["port"], "5433");
@@ -66,7 +66,7 @@ fn the_node_decides_address_port_and_name() {
 }
 
 #[test]
-fn the_users_hba_file_and_lists_and_flags_are_kept() {
+fn user_hba_file_lists_and_booleans_are_kept() {
     let given = json!({"hba_file": "/x/hba", "shared_preload_libraries": ["a", "b"], "fsync": true,
         "app.x": 1.5});
     let found = render(given, |_| ());
@@ -80,7 +80,7 @@ fn the_users_hba_file_and_lists_and_flags_are_kept() {
 /// Otherwise `archive_command: true` would make PostgreSQL run a command named `on` and retain all
 /// WAL until the disk is full.
 #[test]
-fn a_command_may_be_true_or_false() {
+fn boolean_command_is_written_as_true_or_false() {
     let found = render(json!({"archive_mode": true, "Archive_Command": true}), |_| ());
     assert_eq!(found.parameters["archive_mode"], "on");
     assert_eq!(found.parameters["Archive_Command"], "true");
@@ -88,7 +88,7 @@ fn a_command_may_be_true_or_false() {
 
 /// Spec: PR-2.
 #[test]
-fn a_standby_is_raised_to_the_control_file_and_a_primary_is_not() {
+fn only_standby_settings_are_raised_to_control_file() {
     let lowered = json!({"max_connections": 77, "max_prepared_transactions": 3});
     let standby = render(lowered.clone(), |server| server.standby = true);
     assert_eq!(standby.parameters["max_connections"], "100");
@@ -102,7 +102,7 @@ fn a_standby_is_raised_to_the_control_file_and_a_primary_is_not() {
 }
 
 #[test]
-fn synchronous_names_of_surus_beat_the_users() {
+fn managed_synchronous_standby_names_override_user_setting() {
     let given = json!({"synchronous_standby_names": "mine"});
     let ours = render(given.clone(), |server| server.synchronous_standby_names = Some(""));
     assert_eq!(ours.parameters["synchronous_standby_names"], "");
@@ -112,7 +112,7 @@ fn synchronous_names_of_surus_beat_the_users() {
 
 /// Spec: PR-4.
 #[test]
-fn what_postgresql_cannot_read_is_left_out_with_a_sentence() {
+fn invalid_parameters_are_ignored_with_warning() {
     let known = BTreeSet::from(["work_mem".to_string(), "DateStyle".to_string()]);
     let given = json!({"work_mem": "1MB", "datestyle": "iso", "wrok_mem": 1, "a\nb": 1, "x": {}});
     let found = render_known(given, Some(&known), |_| ());
@@ -124,7 +124,7 @@ fn what_postgresql_cannot_read_is_left_out_with_a_sentence() {
 }
 
 #[test]
-fn the_command_line_carries_what_alter_system_must_not_win() {
+fn command_line_contains_only_owned_parameters() {
     let arguments = command_line(&render(json!({"work_mem": "1MB"}), |_| ()).parameters);
     assert!(arguments.contains(&"--max_connections=100".to_string()));
     assert!(arguments.contains(&"--cluster_name=batman".to_string()));
@@ -134,7 +134,7 @@ fn the_command_line_carries_what_alter_system_must_not_win() {
 
 /// Spec: PR-6.
 #[test]
-fn the_file_begins_with_the_include_and_ends_with_recovery() {
+fn conf_text_starts_with_include_and_ends_with_recovery() {
     let parameters = Parameters::from([
         ("archive_command".to_string(), "cp '%p' C:\\x".to_string()),
         ("restore_command".to_string(), "old".to_string()),
@@ -155,7 +155,7 @@ fn the_file_begins_with_the_include_and_ends_with_recovery() {
 
 proptest! {
     #[test]
-    fn any_value_stays_on_its_line_and_is_read_back(value in "(\\PC|[\n\r\\\\']){0,20}") {
+    fn quoted_value_is_one_line_and_round_trips(value in "(\\PC|[\n\r\\\\']){0,20}") {
         let text = quoted(&value);
         prop_assert!(!text.contains(['\n', '\r']));
         prop_assert_eq!(setting_in(&format!("name = {text}"), "name"), Some(value));
@@ -164,7 +164,7 @@ proptest! {
 
 /// Spec: SL-23.
 #[test]
-fn logical_slots_bring_the_settings_that_they_need() {
+fn logical_slots_enable_required_settings() {
     let value = |decodes: bool, standby: bool, name: &str| {
         let rendered = render(json!({"wal_level": "replica"}), |server| {
             (server.decodes, server.standby) = (decodes, standby);
@@ -180,7 +180,7 @@ fn logical_slots_bring_the_settings_that_they_need() {
 /// PostgreSQL's error messages are parsed in English. An error reported after `lc_messages` takes
 /// effect would be translated, and an invalid value would pass the check.
 #[test]
-fn settings_that_change_complaints_are_read_last() {
+fn settings_that_affect_error_messages_come_last() {
     let all = ["lc_messages", "log_min_messages", "work_mem"].map(|name| (name.into(), "x".into()));
     let text = conf_settings(&Parameters::from(all));
     assert!(text.starts_with("work_mem = "), "{text}");
@@ -188,7 +188,7 @@ fn settings_that_change_complaints_are_read_last() {
 
 /// A standby does not start with lower limits than its primary had.
 #[test]
-fn arguments_are_raised_to_what_the_control_file_demands() {
+fn arguments_are_raised_to_control_file_values() {
     let given = ["--max_connections=40", "--max_wal_senders=10", "--port=5"].map(String::from);
     let control = [("max_connections", "100"), ("max_wal_senders", "10")]
         .map(|(name, value)| (name.to_owned(), value.to_owned()));
@@ -197,7 +197,7 @@ fn arguments_are_raised_to_what_the_control_file_demands() {
 
 /// These settings would start a different cluster from the managed one.
 #[test]
-fn no_setting_leads_postgresql_to_other_files() {
+fn data_directory_and_config_file_are_ignored() {
     let found = render(json!({"data_directory": "/x", "Config_File": "/y", "x": null}), |_| ());
     let names = ["data_directory", "Config_File", "x"];
     assert!(names.iter().all(|name| !found.parameters.contains_key(*name)));
@@ -206,7 +206,7 @@ fn no_setting_leads_postgresql_to_other_files() {
 
 /// PostgreSQL 17 and later synchronize the slots natively.
 #[test]
-fn slots_are_synchronised_by_the_versions_that_can() {
+fn sync_replication_slots_is_set_from_postgresql_17() {
     let is_set = |decodes, version| {
         let change = |server: &mut Server| {
             (server.decodes, server.version) = (decodes, Version(version));
@@ -217,7 +217,7 @@ fn slots_are_synchronised_by_the_versions_that_can() {
 }
 
 #[test]
-fn directories_are_read_from_a_list_as_postgresql_reads_it() {
+fn directory_list_is_parsed_like_postgresql() {
     let found: Vec<_> = directories("/run/one, \"/run/my sockets\",@abstract, relative,").collect();
     assert_eq!(found, [Path::new("/run/one"), Path::new("/run/my sockets")]);
 }
@@ -225,7 +225,7 @@ fn directories_are_read_from_a_list_as_postgresql_reads_it() {
 /// A standby must start regardless of which limits the operator has lowered. pg_controldata uses
 /// different names for two of them.
 #[test]
-fn each_limit_that_a_standby_needs_is_raised() {
+fn every_standby_limit_is_raised() {
     for (shown, name) in [
         ("max_connections", "max_connections"),
         ("max_worker_processes", "max_worker_processes"),

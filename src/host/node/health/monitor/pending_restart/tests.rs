@@ -8,7 +8,7 @@ use surus_pure::cluster::facts::sql::SqlFacts;
 
 /// Otherwise, after one failed query, no pending setting would be shown until the next reload.
 #[actix::test]
-async fn settings_that_wait_are_asked_for_until_they_are_known() {
+async fn pending_settings_query_is_retried_until_it_succeeds() {
     let node = MadeUp::new("");
     let shown = async |conf_load_time: &str, answer: &'static str| {
         node.runs_at(answering(move |_| vec![answer.to_owned()]).await);
@@ -27,7 +27,7 @@ async fn settings_that_wait_are_asked_for_until_they_are_known() {
 /// Otherwise, with a different `config_base_name`, the server would silently ignore all further
 /// changes. Rule PR-8.
 #[actix::test]
-async fn a_server_that_reads_other_files_waits_for_a_restart() {
+async fn server_reading_other_config_file_is_pending_restart() {
     let node = MadeUp::new("");
     let server = node.context.server().expect("the node has a server");
     std::fs::write(server.conf_file(), "").expect("written");
@@ -49,7 +49,7 @@ async fn a_server_that_reads_other_files_waits_for_a_restart() {
 /// Otherwise, right after a reload, a check of the previous addresses would send the standbys to
 /// the new ones.
 #[actix::test]
-async fn new_addresses_count_once_postgresql_was_asked_for_them() {
+async fn new_listen_addresses_apply_only_after_they_are_checked() {
     let node = MadeUp::new("");
     let wanted =
         node.context.postgresql().expect("the node has a postgresql section").listen_addresses;
