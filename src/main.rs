@@ -104,17 +104,17 @@ compile_error!(
 fn main() {
     panics::install_hook(|| {
         #[cfg(feature = "sim")]
-        surus::sim::cli::tell_run_of_a_panic();
+        surus::sim::cli::print_panic_repro_command();
     });
-    signals::await_children();
+    signals::reset_sigchld();
     let called_as = std::env::args_os().next().unwrap_or_default();
     let mut rest = std::env::args_os().skip(1);
     // Dispatch before anything else is initialized, so that the guard depends on as little as
     // possible.
     match rest.next() {
         Some(command) if command == "guard" => guard::process::main(rest),
-        Some(command) if command == "run" && pid1::is_first() => std::process::exit(pid1::run()),
-        Some(command) if command == "run" => signals::hold(),
+        Some(command) if command == "run" && pid1::is_pid_1() => std::process::exit(pid1::run()),
+        Some(command) if command == "run" => signals::block_until_ready(),
         _ => {}
     }
     let name = Path::new(&called_as).file_name().unwrap_or_default().to_string_lossy().to_string();
@@ -123,11 +123,11 @@ fn main() {
     }
     match name.as_str() {
         "patroni_wale_restore" => std::process::exit(wale::run(&wale::WaleArgs::parse())),
-        "patroni" | "patroni_raft_controller" if pid1::is_first() => {
+        "patroni" | "patroni_raft_controller" if pid1::is_pid_1() => {
             std::process::exit(pid1::run());
         }
         "patroni" | "patroni_raft_controller" => {
-            signals::hold();
+            signals::block_until_ready();
             let config = patroni::configuration(std::env::args_os());
             std::process::exit(config.map_or_else(|code| code, |config| run::run(&config)));
         }
@@ -146,7 +146,7 @@ fn perform(task: Task) -> i32 {
             ctl::command::validate::run(&config.unwrap_or_default(), ignore_listen_port, print)
         }
         Task::Ctl { words } => ctl::run(words, "surus ctl"),
-        Task::Doctor(task) => ctl::examine(task),
+        Task::Doctor(task) => ctl::run_doctor(task),
         Task::Dump { words } => ctl::command::dump::run(words),
         Task::Chart(command) => match ctl::command::chart::run(command) {
             Ok(()) => 0,

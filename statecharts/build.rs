@@ -12,24 +12,24 @@ use std::{env, fs};
 use surus_statechart::{Chart, Edge, StateRow, Text};
 
 fn main() {
-    let home = PathBuf::from(variable("CARGO_MANIFEST_DIR")).join("../../statecharts");
+    let dir = PathBuf::from(variable("CARGO_MANIFEST_DIR")).join("../../statecharts");
     let out = PathBuf::from(variable("OUT_DIR"));
-    println!("cargo::rerun-if-changed={}", home.display());
-    let mut faults = vec![];
+    println!("cargo::rerun-if-changed={}", dir.display());
+    let mut errors = vec![];
     let mut built_in = String::from("&[\n");
-    for file in charts_in(&home) {
+    for file in charts_in(&dir) {
         let json = read(&file);
         match checked(&file, &json) {
             Ok(chart) => {
                 write(&out.join(format!("{}.rs", chart.id)), &code(&chart));
                 let _ = writeln!(built_in, "({:?}, {json:?}),", chart.id);
             }
-            Err(more) => faults.extend(more),
+            Err(more) => errors.extend(more),
         }
     }
     built_in.push_str("]\n");
     write(&out.join("built_in.rs"), &built_in);
-    for fault in &faults {
+    for fault in &errors {
         println!("cargo::error={fault}");
     }
 }
@@ -48,8 +48,8 @@ fn write(file: &Path, text: &str) {
         .unwrap_or_else(|error| panic!("could not write {}: {error}", file.display()));
 }
 
-fn charts_in(home: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(home).unwrap_or_else(|error| panic!("{}: {error}", home.display()));
+fn charts_in(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
     let files = entries.map(|entry| entry.expect("the directory can be listed").path());
     let mut charts: Vec<_> =
         files.filter(|file| file.extension().is_some_and(|end| end == "json")).collect();
@@ -62,7 +62,7 @@ fn checked(file: &Path, json: &str) -> Result<Chart, Vec<String>> {
     let name = file.file_stem().unwrap_or_default().to_string_lossy();
     let sentence = |fault: &dyn std::fmt::Display| format!("statecharts/{name}.json: {fault}");
     let chart = Chart::parse(json)
-        .map_err(|faults| faults.iter().map(|fault| sentence(fault)).collect::<Vec<_>>())?;
+        .map_err(|errors| errors.iter().map(|fault| sentence(fault)).collect::<Vec<_>>())?;
     let words: Vec<_> = chart.vocabulary_faults().iter().map(|fault| sentence(fault)).collect();
     if chart.id == name {
         return if words.is_empty() { Ok(chart) } else { Err(words) };
@@ -83,8 +83,9 @@ fn code(chart: &Chart) -> String {
         ("Delay", &chart.delays),
     ];
     for (kind, words) in kinds {
-        let meant = |word: &Text| Text::Owned(chart.sentence(word).unwrap_or_default().to_owned());
-        names(&mut code, kind, words, &words.iter().map(meant).collect::<Vec<_>>());
+        let description =
+            |word: &Text| Text::Owned(chart.sentence(word).unwrap_or_default().to_owned());
+        names(&mut code, kind, words, &words.iter().map(description).collect::<Vec<_>>());
     }
     code.push_str(
         "/// The chart's vocabulary.\n#[derive(Clone, Copy, Debug)]\npub struct Names;\n\n\

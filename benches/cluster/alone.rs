@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 
 use super::cluster::Cluster;
-use super::{process, told, under_writes};
+use super::{process, summary, under_writes};
 
 const STEP: Duration = Duration::from_millis(1);
 const STOP_MAX: Duration = Duration::from_secs(60);
@@ -13,26 +13,26 @@ const STOP_MAX: Duration = Duration::from_secs(60);
 /// Changes the primary with signals while the cluster is paused and its daemons are frozen. The
 /// cluster is unusable afterwards.
 pub fn switchover(mut cluster: Cluster) -> String {
-    let (code, said) = cluster.ctl(0, &["pause", "--wait"]);
-    assert_eq!(code, 0, "{said}");
-    let (seen, _) = under_writes(&mut cluster, |cluster, leader| {
+    let (code, output) = cluster.ctl(0, &["pause", "--wait"]);
+    assert_eq!(code, 0, "{output}");
+    let (write_log, _) = under_writes(&mut cluster, |cluster, leader| {
         let (old, new) = (&cluster.nodes[leader], &cluster.nodes[cluster.others(leader)[0]]);
         let [primary, standby] =
             [old, new].map(|node| node.postmaster().expect("the postmaster is running"));
         old.column("CHECKPOINT").expect("the primary responds");
         cluster.nodes.iter().for_each(|node| node.signal(Signal::STOP));
         process::signal(primary, Signal::INT);
-        await_end(primary);
+        wait_for_exit(primary);
         fs::write(new.data().join("promote"), "").expect("write the promote file");
         process::signal(standby, Signal::USR1);
     });
-    told(&seen)
+    summary(&write_log)
 }
 
-fn await_end(pid: i32) {
-    let began = Instant::now();
+fn wait_for_exit(pid: i32) {
+    let started = Instant::now();
     while fs::read_link(format!("/proc/{pid}/cwd")).is_ok() {
-        assert!(began.elapsed() < STOP_MAX, "PostgreSQL did not stop in time");
+        assert!(started.elapsed() < STOP_MAX, "PostgreSQL did not stop in time");
         std::thread::sleep(STEP);
     }
 }

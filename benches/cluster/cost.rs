@@ -12,7 +12,7 @@ use super::sql::{PASSWORD, Sql};
 
 const IDLE: Duration = Duration::from_secs(60);
 /// Interval between two polls of the lease.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Number of rows in the replica build's table, about 1 GiB on disk.
 const BIG_ROWS: u32 = 950_000;
 /// Advances the permanent slots as their consumers would. It writes nothing if there are no such
@@ -35,14 +35,14 @@ pub fn idle(cluster: &mut Cluster) -> String {
     }
     let entries = commit(cluster) - commit_before;
     let per_node = cpu_ticks(cluster).into_iter().zip(before).zip(cluster.numbers());
-    let told: Vec<String> = per_node
+    let summaries: Vec<String> = per_node
         .map(|((after, before), k)| {
             let percent = (after - before) as f64 / (IDLE.as_secs() as f64); // 100 ticks per second
-            let pss: u64 = of_surus(cluster, k).into_iter().map(pss_kib).sum();
+            let pss: u64 = surus_processes(cluster, k).into_iter().map(pss_kib).sum();
             format!("{percent:.2} % of a core, {:.1} MiB", pss as f64 / 1024.0)
         })
         .collect();
-    format!("{}; {entries} log entries in {} s", told.join("; "), IDLE.as_secs())
+    format!("{}; {entries} log entries in {} s", summaries.join("; "), IDLE.as_secs())
 }
 
 /// Measures how close a leader comes to lease expiry while clients write as fast as they can.
@@ -58,7 +58,7 @@ pub fn full_load(cluster: &mut Cluster, minutes: u64) -> String {
             left_ms = left_ms.min(deadline.saturating_sub(now));
         }
         epochs.extend(dump["lease"]["epoch"].as_u64());
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
     let stays = cluster.writable() == Some(leader);
     let figures = load.stop(Duration::ZERO);
@@ -67,7 +67,7 @@ pub fn full_load(cluster: &mut Cluster, minutes: u64) -> String {
     )
 }
 
-fn of_surus(cluster: &Cluster, k: usize) -> Vec<i32> {
+fn surus_processes(cluster: &Cluster, k: usize) -> Vec<i32> {
     let all = process::of(&cluster.nodes[k].dir).into_iter();
     let name = |pid: i32| fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
     all.filter(|pid| name(*pid).trim() == "surus").collect()
@@ -82,7 +82,11 @@ fn cpu_ticks(cluster: &Cluster) -> Vec<u64> {
         // here.
         fields.iter().skip(10).take(2).sum::<i64>() as u64
     };
-    cluster.numbers().into_iter().map(|k| of_surus(cluster, k).into_iter().map(of).sum()).collect()
+    cluster
+        .numbers()
+        .into_iter()
+        .map(|k| surus_processes(cluster, k).into_iter().map(of).sum())
+        .collect()
 }
 
 fn pss_kib(pid: i32) -> u64 {
@@ -104,15 +108,15 @@ pub fn replica_build(cluster: &mut Cluster) -> String {
          FROM generate_series(1, 32) AS k) AS t FROM generate_series(1, {BIG_ROWS}) AS g"
     );
     sql.value(&fill).expect("fill the table");
-    let mut raw = vec![raw_copy(cluster, &sql, &at)];
+    let mut raw = vec![time_plain_basebackup(cluster, &sql, &at)];
     sql.value("CHECKPOINT").expect("the checkpoint succeeds");
     cluster.nodes[member].stop(60);
     cluster.nodes[member].wipe_data();
-    let began = Instant::now();
+    let started = Instant::now();
     cluster.start(member);
     wait_until("the member to stream", 600, || cluster.streaming_from(leader).contains(&member));
-    let build = began.elapsed().as_secs_f64();
-    raw.push(raw_copy(cluster, &sql, &at));
+    let build = started.elapsed().as_secs_f64();
+    raw.push(time_plain_basebackup(cluster, &sql, &at));
     let mean = raw.iter().sum::<f64>() / raw.len() as f64;
     let size = sql.value("SELECT pg_size_pretty(sum(pg_database_size(oid))) FROM pg_database");
     let size = size.expect("the leader responds").unwrap_or_default();
@@ -124,11 +128,11 @@ pub fn replica_build(cluster: &mut Cluster) -> String {
     )
 }
 
-fn raw_copy(cluster: &Cluster, sql: &Sql, at: &cluster::Address) -> f64 {
+fn time_plain_basebackup(cluster: &Cluster, sql: &Sql, at: &cluster::Address) -> f64 {
     sql.value("CHECKPOINT").expect("the checkpoint succeeds");
     let to = cluster.nodes[0].dir.join("raw");
     let _ = fs::remove_dir_all(&to);
-    let began = Instant::now();
+    let started = Instant::now();
     let done = Command::new(
         bin_dir().expect("the PostgreSQL binaries were found earlier").join("pg_basebackup"),
     )
@@ -140,7 +144,7 @@ fn raw_copy(cluster: &Cluster, sql: &Sql, at: &cluster::Address) -> f64 {
     .status()
     .expect("pg_basebackup runs");
     assert!(done.success(), "pg_basebackup failed");
-    let took = began.elapsed().as_secs_f64();
+    let took = started.elapsed().as_secs_f64();
     let _ = fs::remove_dir_all(&to);
     took
 }

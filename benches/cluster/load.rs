@@ -6,7 +6,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use super::cluster::{Address, Cluster};
-use super::sql::{Refusal, Sql};
+use super::sql::{Sql, SqlError};
 
 const CLIENTS: usize = 8;
 const LIMIT: Duration = Duration::from_secs(5);
@@ -22,7 +22,7 @@ pub struct Load {
 }
 
 /// Commit statistics over all clients.
-pub struct Figures {
+pub struct Statistics {
     pub per_second: f64,
     pub median: Duration,
     /// The 99th percentile of commit latency.
@@ -44,7 +44,7 @@ impl Load {
 
     /// Stops the clients and returns their statistics, excluding commits from the initial `warm_up`
     /// period.
-    pub fn stop(self, warm_up: Duration) -> Figures {
+    pub fn stop(self, warm_up: Duration) -> Statistics {
         self.stop.store(true, SeqCst);
         let all: Vec<Commit> = self
             .clients
@@ -58,18 +58,18 @@ impl Load {
         let mut took: Vec<Duration> =
             all.into_iter().filter(|(at, _)| *at >= first).map(|(_, took)| took).collect();
         took.sort();
-        let part = |percent: usize| took[(took.len() * percent / 100).min(took.len() - 1)];
-        Figures {
+        let percentile = |percent: usize| took[(took.len() * percent / 100).min(took.len() - 1)];
+        Statistics {
             per_second: took.len() as f64 / (last - first).as_secs_f64(),
-            median: part(50),
-            p99: part(99),
+            median: percentile(50),
+            p99: percentile(99),
         }
     }
 }
 
-impl fmt::Display for Figures {
+impl fmt::Display for Statistics {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
-        let Figures { per_second, median, p99 } = self;
+        let Statistics { per_second, median, p99 } = self;
         write!(f, "{per_second:.0} commits a second, median {median:.1?}, p99 {p99:.1?}")
     }
 }
@@ -77,9 +77,9 @@ impl fmt::Display for Figures {
 fn write(nodes: &[Address], stop: &AtomicBool) -> Vec<Commit> {
     let (mut commits, mut at, mut connection) = (Vec::new(), 0, None);
     while !stop.load(SeqCst) {
-        let begun = Instant::now();
+        let started = Instant::now();
         if attempt(&mut connection, &nodes[at]).is_ok() {
-            commits.push((begun, begun.elapsed()));
+            commits.push((started, started.elapsed()));
         } else {
             (connection, at) = (None, (at + 1) % nodes.len());
             std::thread::sleep(Duration::from_millis(20));
@@ -88,7 +88,7 @@ fn write(nodes: &[Address], stop: &AtomicBool) -> Vec<Commit> {
     commits
 }
 
-fn attempt(to: &mut Option<Sql>, at: &Address) -> Result<(), Refusal> {
+fn attempt(to: &mut Option<Sql>, at: &Address) -> Result<(), SqlError> {
     if to.is_none() {
         *to = Some(Sql::connect(&at.host, at.postgresql, LIMIT)?);
     }

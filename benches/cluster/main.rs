@@ -32,7 +32,7 @@ use serde_json::{Map, Value, json};
 use cluster::{Cluster, Spec, bin_dir, wait_until};
 use harness::{cluster, http, process, sql, writers};
 use load::Load;
-use writers::Seen;
+use writers::WriteLog;
 
 #[derive(Parser)]
 struct Arguments {
@@ -98,7 +98,7 @@ fn main() {
         ("idle", false, &cost::idle),
         ("full_load", false, &full_load),
         ("replica_build", false, &cost::replica_build),
-        ("quorum", false, &quorum::against_on),
+        ("quorum", false, &quorum::compare_with_on),
     ];
     for (name, is_repeated, scenario) in scenarios.into_iter().filter(|(name, ..)| wanted(name)) {
         for _ in 0..if is_repeated { arguments.runs } else { 1 } {
@@ -137,29 +137,32 @@ fn bring_up(arguments: &Arguments) -> Option<Cluster> {
     if let Some(program) = &arguments.program {
         cluster.nodes.iter_mut().for_each(|node| node.program.clone_from(program));
     }
-    let began = Instant::now();
+    let started = Instant::now();
     (0..3).for_each(|k| cluster.start(k));
     cluster.wait_writable(60);
-    let writable = began.elapsed();
+    let writable = started.elapsed();
     cluster.wait_settled(60);
     println!(
         "bring_up: writable after {writable:.2?}, all streaming after {:.2?}",
-        began.elapsed()
+        started.elapsed()
     );
     cluster.make_table();
     Some(cluster)
 }
 
 /// Writes for about a second, injects `fault`, and continues until writes are accepted again.
-fn under_writes(cluster: &mut Cluster, fault: impl FnOnce(&mut Cluster, usize)) -> (Seen, Instant) {
+fn under_writes(
+    cluster: &mut Cluster,
+    fault: impl FnOnce(&mut Cluster, usize),
+) -> (WriteLog, Instant) {
     let leader = cluster.leader();
     let writers = cluster.writers();
     wait_until("some writes", 20, || writers.acked().len() > 100);
-    let began = Instant::now();
+    let started = Instant::now();
     fault(cluster, leader);
     let after = Instant::now();
     wait_until("writes afterwards", 120, || writers.acked_since(after) > 100);
-    (writers.stop(), began)
+    (writers.stop(), started)
 }
 
 /// Returns the phases of the last leader change, in milliseconds since the arbiter's last contact
@@ -171,20 +174,20 @@ fn phases(cluster: &Cluster) -> String {
     last.map_or("unknown".into(), |change| change["phases_ms"].to_string())
 }
 
-fn told(seen: &Seen) -> String {
+fn summary(write_log: &WriteLog) -> String {
     format!(
         "longest pause {} ms, two writers for {} ms",
-        seen.longest_gap().as_millis(),
-        seen.overlap_ms()
+        write_log.longest_gap().as_millis(),
+        write_log.overlap_ms()
     )
 }
 
 fn switchover(cluster: &mut Cluster) -> String {
-    let (seen, _) = under_writes(cluster, |cluster, leader| {
+    let (write_log, _) = under_writes(cluster, |cluster, leader| {
         let (code, text) = cluster.ctl(leader, &["switchover", "--force"]);
         assert_eq!(code, 0, "{text}");
     });
-    told(&seen)
+    summary(&write_log)
 }
 
 /// Like [`switchover`], but while clients write as fast as they can, which gives the shutdown
@@ -196,33 +199,33 @@ fn switchover_loaded(cluster: &mut Cluster) -> String {
 fn under_load(cluster: &mut Cluster, scenario: fn(&mut Cluster) -> String) -> String {
     let load = Load::start(cluster);
     std::thread::sleep(Duration::from_secs(3));
-    let told = scenario(cluster);
-    let figures = load.stop(Duration::ZERO);
-    format!("{told}; {figures}")
+    let summary = scenario(cluster);
+    let statistics = load.stop(Duration::ZERO);
+    format!("{summary}; {statistics}")
 }
 
 fn postmaster_kill(cluster: &mut Cluster) -> String {
-    let (seen, _) = under_writes(cluster, |cluster, leader| {
+    let (write_log, _) = under_writes(cluster, |cluster, leader| {
         process::signal(
             cluster.nodes[leader].postmaster().expect("the postmaster is running"),
             Signal::KILL,
         );
         std::thread::sleep(Duration::from_millis(100));
     });
-    told(&seen)
+    summary(&write_log)
 }
 
 fn daemon_kill(cluster: &mut Cluster) -> String {
     let leader = cluster.leader();
     let writers = cluster.writers();
     wait_until("some writes", 20, || writers.acked().len() > 100);
-    let began = Instant::now();
+    let started = Instant::now();
     cluster.nodes[leader].kill_daemon();
     std::thread::sleep(Duration::from_millis(300));
     cluster.start(leader);
     cluster.wait_settled(60);
-    let failed = writers.failures(leader, began).len();
-    format!("{failed} failed writes; {}", told(&writers.stop()))
+    let failed = writers.failures(leader, started).len();
+    format!("{failed} failed writes; {}", summary(&writers.stop()))
 }
 
 /// Waits until the arbiter is not the leader. In a cluster's first seconds the leader is also the
@@ -238,18 +241,18 @@ fn wait_for_arbiter(cluster: &Cluster) {
 fn node_death(cluster: &mut Cluster) -> String {
     wait_for_arbiter(cluster);
     let mut old = 0;
-    let (seen, _) = under_writes(cluster, |cluster, leader| {
+    let (write_log, _) = under_writes(cluster, |cluster, leader| {
         cluster.nodes[leader].kill();
         old = leader;
         wait_until("another leader", 120, || cluster.writable().is_some());
     });
     let leader = cluster.leader();
-    let before = seen.acked();
+    let before = write_log.acked();
     let lost = before.difference(&cluster.stored(leader)).count();
-    let began = Instant::now();
+    let started = Instant::now();
     cluster.start(old);
     wait_until("the old leader to stream", 120, || cluster.streaming_from(leader).contains(&old));
-    let (back, told, phases) = (began.elapsed(), told(&seen), phases(cluster));
+    let (back, told, phases) = (started.elapsed(), summary(&write_log), phases(cluster));
     format!(
         "{told}, {lost} of {} acknowledged writes lost, streams again {back:.2?} after its start; {phases}",
         before.len()
@@ -264,11 +267,11 @@ fn node_death_loaded(cluster: &mut Cluster) -> String {
 
 fn daemon_freeze(cluster: &mut Cluster) -> String {
     let mut frozen = 0;
-    let (seen, _) = under_writes(cluster, |cluster, leader| {
+    let (write_log, _) = under_writes(cluster, |cluster, leader| {
         frozen = leader;
         cluster.nodes[leader].signal(Signal::STOP);
         std::thread::sleep(Duration::from_secs(15));
     });
     cluster.nodes[frozen].signal(Signal::CONT);
-    told(&seen)
+    summary(&write_log)
 }

@@ -17,7 +17,7 @@ const NAMES: &str = "SHOW synchronous_standby_names";
 const DELAY: &str = "SHOW recovery_min_apply_delay";
 
 /// Returns a Markdown table with one row per mode, measured in turn on the same cluster.
-pub fn against_on(cluster: &mut Cluster) -> String {
+pub fn compare_with_on(cluster: &mut Cluster) -> String {
     let leader = cluster.leader();
     let parameters = json!({"synchronous_commit": "remote_apply", "fsync": true});
     let on = json!({"synchronous_mode": "on", "postgresql": {"parameters": parameters}});
@@ -41,22 +41,23 @@ pub fn against_on(cluster: &mut Cluster) -> String {
 }
 
 fn set(cluster: &Cluster, k: usize, change: &Value) {
-    let (status, said) =
+    let (status, output) =
         http::patch(&cluster.nodes[k].rest(), "/config", &change.to_string()).expect("a response");
-    assert_eq!(status, 200, "{said}");
+    assert_eq!(status, 200, "{output}");
 }
 
 /// Returns true if commits wait for these standbys (or any one of them) and the replicated state
 /// lists all of them as synchronous.
 fn waits_for(cluster: &Cluster, leader: usize, standbys: &[usize]) -> bool {
     let setting = cluster.nodes[leader].sql(NAMES).unwrap_or_default();
-    let seen = http::get_json(&cluster.nodes[leader].rest(), "/cluster").unwrap_or_default();
-    let counts = |member: &Value| {
+    let cluster_body =
+        http::get_json(&cluster.nodes[leader].rest(), "/cluster").unwrap_or_default();
+    let is_synchronous = |member: &Value| {
         ["sync_standby", "quorum_standby"].iter().any(|role| member["role"] == *role)
     };
-    let members = seen["members"].as_array().cloned().unwrap_or_default();
-    let counted = members.iter().filter(|member| counts(member)).count();
-    counted == standbys.len()
+    let members = cluster_body["members"].as_array().cloned().unwrap_or_default();
+    let synchronous_count = members.iter().filter(|member| is_synchronous(member)).count();
+    synchronous_count == standbys.len()
         && setting.starts_with("ANY") == (standbys.len() > 1)
         && standbys.iter().all(|k| setting.contains(&cluster.nodes[*k].name))
 }
@@ -66,16 +67,16 @@ fn delay(cluster: &Cluster, k: usize, time: &str) {
     let conf = json!({"recovery_min_apply_delay": time});
     cluster.edit(k, &json!({"postgresql": {"recovery_conf": conf}}));
     let name = cluster.nodes[k].name.clone();
-    let (code, said) = cluster.ctl(k, &["reload", "e2e", &name, "--force"]);
-    assert_eq!(code, 0, "{said}");
+    let (code, output) = cluster.ctl(k, &["reload", "e2e", &name, "--force"]);
+    assert_eq!(code, 0, "{output}");
     wait_until("the delay", 20, || cluster.nodes[k].sql(DELAY).as_deref() == Some(time));
 }
 
 fn row(cluster: &Cluster, what: &str) -> String {
     let load = Load::start(cluster);
     std::thread::sleep(WARM_UP + MEASURED);
-    let figures = load.stop(WARM_UP);
+    let statistics = load.stop(WARM_UP);
     let ms = |time: Duration| time.as_secs_f64() * 1000.0;
-    let (median, p99) = (ms(figures.median), ms(figures.p99));
-    format!("| {what} | {:.0} | {median:.1} | {p99:.1} |", figures.per_second)
+    let (median, p99) = (ms(statistics.median), ms(statistics.p99));
+    format!("| {what} | {:.0} | {median:.1} | {p99:.1} |", statistics.per_second)
 }

@@ -5,3 +5,5 @@
 #![allow(ambiguous_glob_reexports, hidden_glob_reexports, unused_imports)]
 
 include!(concat!(env!("OUT_DIR"), "/paths.rs"));
+
+mod root_methods;

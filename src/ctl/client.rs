@@ -8,19 +8,19 @@ use super::args::ClientOptions;
 use super::{Outcome, Stop};
 use surus_host::config;
 pub use surus_host::rest_client::{
-    ACTION_WAIT, Client, Response, base, configured_doors, listens, own_doors, parse,
+    ACTION_WAIT, Client, Response, base, configured_endpoints, is_listening, local_endpoints, parse,
 };
 use surus_pure::config::{Config, Fault, fingerprint};
 
 /// How long a waiting command tolerates getting no response before it fails.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+const OUTAGE_MAX: Duration = Duration::from_secs(30);
 
 /// Tracks how long a waiting command has had no response. Short outages are tolerated because a
 /// daemon may be restarting.
 #[derive(Default)]
-pub struct Silence(Option<Instant>);
+pub struct OutageTimer(Option<Instant>);
 
-impl Silence {
+impl OutageTimer {
     /// Returns the response, or `None` if the request failed but the outage is still short. Returns
     /// the error once the outage is too long.
     pub fn tolerate<T, E>(&mut self, answer: Result<T, E>) -> Result<Option<T>, E> {
@@ -31,7 +31,7 @@ impl Silence {
             }
             Err(error) => {
                 let since = *self.0.get_or_insert_with(Instant::now);
-                if since.elapsed() > SILENCE_MAX { Err(error) } else { Ok(None) }
+                if since.elapsed() > OUTAGE_MAX { Err(error) } else { Ok(None) }
             }
         }
     }
@@ -43,7 +43,7 @@ pub fn open(arguments: &ClientOptions) -> Outcome<Client> {
     let file = file.or_else(|| variable("PATRONICTL_CONFIG_FILE").map(PathBuf::from));
     let mut config = load(file.as_deref())?;
     if arguments.insecure && config.is_none() {
-        config = Some(config::load_without_file().map_err(told)?);
+        config = Some(config::load_without_file().map_err(error_message)?);
     }
     if let Some(config) = &mut config {
         config.ctl.tls.insecure |= arguments.insecure;
@@ -51,28 +51,28 @@ pub fn open(arguments: &ClientOptions) -> Outcome<Client> {
     let url = arguments.dcs_url.clone();
     let url = url.or_else(|| Some(variable("DCS_URL")?.to_string_lossy().into_owned()));
     if let Some(url) = url {
-        let (door, pin) = address(&url)?;
-        return Ok(Client::for_target(config, door, pin));
+        let (endpoint, pin) = address(&url)?;
+        return Ok(Client::for_target(config, endpoint, pin));
     }
-    let doors = config.as_ref().map(configured_doors).unwrap_or_default();
-    if doors.is_empty() {
+    let endpoints = config.as_ref().map(configured_endpoints).unwrap_or_default();
+    if endpoints.is_empty() {
         let text = "No cluster address is known. Use -c with a configuration file that sets \
              restapi.connect_address or raft.partner_addrs, or -d with a member's REST API address";
         return Err(text.into());
     }
-    Ok(Client::new(config, doors))
+    Ok(Client::new(config, endpoints))
 }
 
 /// Splits the `-d` value into the base URL and the optional certificate fingerprint after `#`.
 fn address(url: &str) -> Outcome<(String, Option<String>)> {
     let Some((url, pin)) = url.split_once('#') else { return Ok((base(url), None)) };
-    let door = base(url);
-    if !door.starts_with("https://") {
+    let endpoint = base(url);
+    if !endpoint.starts_with("https://") {
         return Err("a fingerprint after # requires an https:// address".into());
     }
-    let wrong = "invalid fingerprint after # in the address; expected 64 hexadecimal digits, as printed \
+    let invalid = "invalid fingerprint after # in the address; expected 64 hexadecimal digits, as printed \
          by `openssl x509 -noout -fingerprint -sha256 -in FILE`";
-    Ok((door, Some(fingerprint(pin).ok_or(wrong)?)))
+    Ok((endpoint, Some(fingerprint(pin).ok_or(invalid)?)))
 }
 
 /// Loads the configuration. Only the default file may be missing, in which case only the
@@ -82,7 +82,7 @@ fn load(path: Option<&Path>) -> Outcome<Option<Config>> {
         Some(path) => path.to_owned(),
         None => match default_path(variable).filter(|path| path.is_file()) {
             Some(path) => path,
-            None => return config::load_environment().transpose().map_err(told),
+            None => return config::load_environment().transpose().map_err(error_message),
         },
     };
     load_named(&path).map(Some)
@@ -107,10 +107,10 @@ fn load_as(path: &Path, load: fn(&Path) -> Result<Config, Vec<Fault>>) -> Outcom
             path.display()
         )));
     }
-    load(path).map_err(told)
+    load(path).map_err(error_message)
 }
 
-fn told(faults: Vec<Fault>) -> Stop {
+fn error_message(faults: Vec<Fault>) -> Stop {
     let faults: Vec<String> = faults.iter().map(ToString::to_string).collect();
     Stop::Error(faults.join("\n"))
 }
@@ -152,29 +152,30 @@ mod tests {
     #[test]
     fn address_accepts_certificate_fingerprint() {
         let (printed, digits) = (["AB"; 32].join(":"), "ab".repeat(32));
-        let door = String::from("https://10.0.0.1:8008");
-        let whole = format!("{door}#sha256 Fingerprint={printed}\n");
-        for url in [format!("{door}#{printed}"), format!("{door}/patroni#{digits}"), whole] {
-            assert_eq!(address(&url), Ok((door.clone(), Some(digits.clone()))), "{url}");
+        let endpoint = String::from("https://10.0.0.1:8008");
+        let whole = format!("{endpoint}#sha256 Fingerprint={printed}\n");
+        for url in [format!("{endpoint}#{printed}"), format!("{endpoint}/patroni#{digits}"), whole]
+        {
+            assert_eq!(address(&url), Ok((endpoint.clone(), Some(digits.clone()))), "{url}");
         }
-        assert_eq!(address("10.0.0.1:8008"), Ok((door.replace("https", "http"), None)));
-        for (url, told) in [
+        assert_eq!(address("10.0.0.1:8008"), Ok((endpoint.replace("https", "http"), None)));
+        for (url, error_message) in [
             (format!("10.0.0.1:8008#{digits}"), "requires an https:// address"),
-            (format!("{door}#{}", &digits[1..]), "64 hexadecimal digits"),
-            (format!("{door}#"), "64 hexadecimal digits"),
+            (format!("{endpoint}#{}", &digits[1..]), "64 hexadecimal digits"),
+            (format!("{endpoint}#"), "64 hexadecimal digits"),
         ] {
             let Err(Stop::Error(text)) = address(&url) else { panic!("{url}") };
-            assert!(text.contains(told), "{text}");
+            assert!(text.contains(error_message), "{text}");
         }
     }
 
     #[test]
     fn only_long_outage_is_an_error() {
-        let mut silence = Silence::default();
-        assert_eq!(silence.tolerate(Err::<(), _>("silent")), Ok(None));
-        silence.0 = Instant::now().checked_sub(SILENCE_MAX + Duration::from_secs(1));
-        assert_eq!(silence.tolerate(Err::<(), _>("silent")), Err("silent"));
-        assert_eq!(silence.tolerate(Ok::<_, &str>(7)), Ok(Some(7)));
-        assert_eq!(silence.tolerate(Err::<(), _>("silent")), Ok(None));
+        let mut outage = OutageTimer::default();
+        assert_eq!(outage.tolerate(Err::<(), _>("silent")), Ok(None));
+        outage.0 = Instant::now().checked_sub(OUTAGE_MAX + Duration::from_secs(1));
+        assert_eq!(outage.tolerate(Err::<(), _>("silent")), Err("silent"));
+        assert_eq!(outage.tolerate(Ok::<_, &str>(7)), Ok(Some(7)));
+        assert_eq!(outage.tolerate(Err::<(), _>("silent")), Ok(None));
     }
 }

@@ -58,10 +58,10 @@ pub(crate) type Outcome<T = ()> = Result<T, Stop>;
 /// `args` are the arguments after the command name, and `called_as` is the command name to use in
 /// messages.
 pub fn run(args: Vec<OsString>, called_as: &str) -> i32 {
-    let words = iter::once(OsString::from(called_as)).chain(args);
+    let argv = iter::once(OsString::from(called_as)).chain(args);
     let parsed = Arguments::command()
         .bin_name(called_as.to_owned())
-        .try_get_matches_from(words)
+        .try_get_matches_from(argv)
         .and_then(|matches| Arguments::from_arg_matches(&matches));
     let arguments = match parsed {
         Ok(arguments) => arguments,
@@ -77,7 +77,7 @@ pub fn run(args: Vec<OsString>, called_as: &str) -> i32 {
 }
 
 /// Runs `surus doctor`, which is the same as `surus ctl doctor`, and returns the exit code.
-pub fn examine(task: DoctorAlone) -> i32 {
+pub fn run_doctor(task: DoctorAlone) -> i32 {
     exit_code(perform(&Arguments::from(task)))
 }
 

@@ -38,7 +38,7 @@ pub fn confirm(question: &str) -> Outcome {
 
 /// Prompts for confirmation. Unless the answer is yes, the command fails with `declined`, Patroni's
 /// message for that case.
-pub fn agree(question: &str, declined: &str) -> Outcome {
+pub fn confirm_or_fail(question: &str, declined: &str) -> Outcome {
     if yes(question)? { Ok(()) } else { Err(Stop::Error(declined.to_owned())) }
 }
 

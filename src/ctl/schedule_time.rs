@@ -8,7 +8,11 @@ use surus_pure::patroni::admin::schedule::{isoformat, read};
 
 /// Returns the given time as ISO 8601 with an offset, prompting for it if it is missing. `None`
 /// means now.
-pub fn given_or_asked(given: Option<&str>, action: &str, force: bool) -> Outcome<Option<String>> {
+pub fn given_or_prompted(
+    given: Option<&str>,
+    action: &str,
+    force: bool,
+) -> Outcome<Option<String>> {
     let text = match given {
         Some(text) => text.to_owned(),
         None if force => return Ok(None),
@@ -28,7 +32,7 @@ fn parse(text: &str, zone: &TimeZone, now: Timestamp) -> Outcome<Option<String>>
     if text.is_empty() || text == "now" {
         return Ok(None);
     }
-    let wrong = || {
+    let invalid = || {
         format!(
             "Unable to parse scheduled timestamp ({text}). It should be in an unambiguous format \
              (e.g. ISO 8601)"
@@ -38,12 +42,12 @@ fn parse(text: &str, zone: &TimeZone, now: Timestamp) -> Outcome<Option<String>>
         Some(offset) => offset.to_datetime(now).date(),
         None => zone.to_datetime(now).date(),
     };
-    let (civil, offset) = read(text, today).ok_or_else(wrong)?;
+    let (civil, offset) = read(text, today).ok_or_else(invalid)?;
     let zoned = match offset {
         Some(offset) => offset.to_timestamp(civil).map(|at| at.to_zoned(offset.to_time_zone())),
         None => civil.to_zoned(zone.clone()),
     };
-    let zoned = zoned.map_err(|_| wrong())?;
+    let zoned = zoned.map_err(|_| invalid())?;
     // The members check whether the time is in the past. patronictl prints their rejection and
     // exits with 0.
     Ok(Some(isoformat(zoned.datetime(), zoned.offset())))

@@ -59,7 +59,7 @@ pub fn all(body: &Value) -> Vec<Member> {
     .collect()
 }
 
-pub fn leads(member: &Member) -> bool {
+pub fn is_leader(member: &Member) -> bool {
     has_role(member, RoleChoice::Leader)
 }
 
@@ -74,7 +74,7 @@ pub fn has_role(member: &Member, wanted: RoleChoice) -> bool {
     }
 }
 
-pub fn word(role: RoleChoice) -> &'static str {
+pub fn role_name(role: RoleChoice) -> &'static str {
     match role {
         RoleChoice::Leader => "leader",
         RoleChoice::Primary => "primary",
@@ -98,21 +98,21 @@ pub fn choose(
     if all.is_empty() {
         return Err(format!("{scope} cluster doesn't have any members").into());
     }
-    let strangers = names.iter().filter(|name| !all.iter().any(|m| m.name == **name));
-    let told: Vec<String> =
-        strangers.map(|name| format!("{name} is not a member of cluster {scope}")).collect();
-    if !told.is_empty() && told.len() == names.len() {
-        return Err(told.join("; ").into());
+    let unknown = names.iter().filter(|name| !all.iter().any(|m| m.name == **name));
+    let errors: Vec<String> =
+        unknown.map(|name| format!("{name} is not a member of cluster {scope}")).collect();
+    if !errors.is_empty() && errors.len() == names.len() {
+        return Err(errors.join("; ").into());
     }
-    for sentence in &told {
-        table::note_failure();
-        eprintln!("{sentence}");
+    for message in &errors {
+        table::record_failure();
+        eprintln!("{message}");
     }
     let role = role.unwrap_or(RoleChoice::Any);
     let named = |member: &Member| names.is_empty() || names.contains(&member.name);
     let chosen: Vec<_> = all.into_iter().filter(|m| named(m) && has_role(m, role)).collect();
     if chosen.is_empty() {
-        return Err(format!("No {} among provided members", word(role)).into());
+        return Err(format!("No {} among provided members", role_name(role)).into());
     }
     Ok(chosen)
 }
@@ -150,9 +150,12 @@ mod tests {
     /// `surus ctl restart b` must do more than report that cluster b has no members.
     #[test]
     fn member_name_used_as_cluster_gets_hint() {
-        let told = unknown_cluster("b", "x", &body());
-        assert!(told.starts_with("b cluster doesn't have any members; b is a member"), "{told}");
-        assert!(told.ends_with("`x b`"), "{told}");
+        let errors = unknown_cluster("b", "x", &body());
+        assert!(
+            errors.starts_with("b cluster doesn't have any members; b is a member"),
+            "{errors}"
+        );
+        assert!(errors.ends_with("`x b`"), "{errors}");
         assert!(unknown_cluster("y", "x", &body()).ends_with("this cluster is named x"));
     }
 

@@ -11,12 +11,13 @@ use super::client::Client;
 /// no response.
 pub fn client(mut answer: impl FnMut(&str) -> Option<Value> + Send + 'static) -> Client {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let door = format!("http://{}", listener.local_addr().expect("the listener has an address"));
+    let endpoint =
+        format!("http://{}", listener.local_addr().expect("the listener has an address"));
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
-            let asked = request(&mut stream);
-            let Some(answer) = answer(&asked) else { continue };
-            let body = match answer.is_object() || asked.starts_with("GET /events ") {
+            let received = request(&mut stream);
+            let Some(answer) = answer(&received) else { continue };
+            let body = match answer.is_object() || received.starts_with("GET /events ") {
                 true => answer.to_string(),
                 false => json!({"surus": {"quorum": true}, "members": answer}).to_string(),
             };
@@ -24,22 +25,25 @@ pub fn client(mut answer: impl FnMut(&str) -> Option<Value> + Send + 'static) ->
             stream.write_all((head + &body).as_bytes()).ok();
         }
     });
-    Client::new(None, vec![door])
+    Client::new(None, vec![endpoint])
 }
 
 /// Reads the headers and the body of an HTTP request.
 pub fn request(stream: &mut impl Read) -> String {
-    let (mut asked, mut part) = (Vec::new(), [0; 4096]);
+    let (mut received, mut part) = (Vec::new(), [0; 4096]);
     loop {
         let length = stream.read(&mut part).unwrap_or_default();
-        asked.extend_from_slice(&part[..length]);
-        let text = String::from_utf8_lossy(&asked);
-        let is_whole = text.split_once("\r\n\r\n").is_some_and(|(head, body)| {
+        received.extend_from_slice(&part[..length]);
+        let text = String::from_utf8_lossy(&received);
+        let is_complete = text.split_once("\r\n\r\n").is_some_and(|(head, body)| {
             let head = head.to_ascii_lowercase();
-            let told = head.lines().find_map(|line| line.strip_prefix("content-length:"));
-            body.len() >= told.and_then(|length| length.trim().parse::<usize>().ok()).unwrap_or(0)
+            let content_length = head.lines().find_map(|line| line.strip_prefix("content-length:"));
+            body.len()
+                >= content_length
+                    .and_then(|length| length.trim().parse::<usize>().ok())
+                    .unwrap_or(0)
         });
-        if is_whole || length == 0 {
+        if is_complete || length == 0 {
             return text.into_owned();
         }
     }

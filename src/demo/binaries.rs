@@ -23,9 +23,9 @@ pub struct Binaries {
 /// distributions' installation directories.
 pub fn find(plan: &Plan) -> Result<Binaries> {
     let loaded = load(&plan.config("n1"), &plan.yaml(0)?, &BTreeMap::new());
-    let config = loaded.map_err(|faults| {
-        let faults: Vec<String> = faults.iter().map(ToString::to_string).collect();
-        Error::msg(faults.join("; "))
+    let config = loaded.map_err(|errors| {
+        let errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
+        Error::msg(errors.join("; "))
     })?;
     let postgresql =
         config.postgresql.context("the demo configuration has no postgresql section")?;
@@ -61,7 +61,7 @@ mod tests {
             ports: Ports::default(),
             bin_dir: Some(empty.path().into()),
             version: 0,
-            passwords: Passwords::draw().expect("random bytes"),
+            passwords: Passwords::generate().expect("random bytes"),
         };
         let error = format!("{:#}", find(&plan).expect_err("the directory is empty"));
         assert!(error.contains("has no postgres, pg_ctl, initdb"), "{error}");

@@ -4,7 +4,7 @@
 //! the cluster is up.
 use super::daemons::DaemonView;
 use super::plan::Plan;
-use super::watch::{Build, Member, Seen};
+use super::watch::{Build, Member, PollResult};
 
 /// One line of the table.
 #[derive(Clone, Debug, PartialEq)]
@@ -33,11 +33,11 @@ pub struct Row {
 pub struct Picture {
     names: Vec<String>,
     ports: Vec<u16>,
-    latest: Vec<Seen>,
+    latest: Vec<PollResult>,
     /// For each node, whether it has responded at least once.
-    known: Vec<bool>,
+    has_responded: Vec<bool>,
     /// Name of the most recent leader; `None` until there has been one.
-    led: Option<String>,
+    last_leader: Option<String>,
 }
 
 impl Picture {
@@ -45,20 +45,22 @@ impl Picture {
         let names = plan.names();
         Picture {
             ports: (0..plan.nodes).map(|k| plan.ports_of(k).postgresql).collect(),
-            latest: (0..names.len()).map(|node| Seen { node, ..Seen::default() }).collect(),
-            known: vec![false; names.len()],
+            latest: (0..names.len())
+                .map(|node| PollResult { node, ..PollResult::default() })
+                .collect(),
+            has_responded: vec![false; names.len()],
             names,
-            led: None,
+            last_leader: None,
         }
     }
 
     /// Records a node's latest poll result. Returns a message if the leader has changed.
-    pub fn take(&mut self, seen: Seen) -> Option<String> {
-        let node = seen.node;
-        self.known[node] |= seen.own.is_some();
-        self.latest[node] = seen;
+    pub fn record(&mut self, poll: PollResult) -> Option<String> {
+        let node = poll.node;
+        self.has_responded[node] |= poll.own.is_some();
+        self.latest[node] = poll;
         let leader = self.leader()?.to_string();
-        let before = self.led.replace(leader.clone());
+        let before = self.last_leader.replace(leader.clone());
         let timeline = self.member(&leader).and_then(|member| member.timeline);
         let on = timeline.map(|timeline| format!(" on timeline {timeline}")).unwrap_or_default();
         before
@@ -69,16 +71,20 @@ impl Picture {
     /// Returns the writable node: one that reports itself as a running primary and as the leader in
     /// its view of the cluster.
     pub fn leader(&self) -> Option<&str> {
-        let leads = |seen: &&Seen| {
-            let name = &self.names[seen.node];
-            let own = seen.own.as_ref();
+        let is_leader = |poll: &&PollResult| {
+            let name = &self.names[poll.node];
+            let own = poll.own.as_ref();
             own.is_some_and(|own| own.role == "primary" && own.state == "running")
-                && seen.members.iter().any(|m| m.name == *name && m.role == "leader")
+                && poll.members.iter().any(|m| m.name == *name && m.role == "leader")
         };
         // If two nodes qualify, the node on the later timeline is the leader. The other node has
         // not yet noticed that it was replaced.
-        let timeline = |seen: &&Seen| seen.own.as_ref().and_then(|own| own.timeline);
-        self.latest.iter().filter(leads).max_by_key(timeline).map(|s| self.names[s.node].as_str())
+        let timeline = |poll: &&PollResult| poll.own.as_ref().and_then(|own| own.timeline);
+        self.latest
+            .iter()
+            .filter(is_leader)
+            .max_by_key(timeline)
+            .map(|s| self.names[s.node].as_str())
     }
 
     /// Returns true if there is a leader and all other nodes are streaming.
@@ -100,7 +106,7 @@ impl Picture {
             port: self.ports[node],
             daemon,
             role: String::new(),
-            state: if self.known[node] { "no answer".into() } else { "coming up".into() },
+            state: if self.has_responded[node] { "no answer".into() } else { "coming up".into() },
             timeline: None,
             lag_bytes: None,
             sentence: String::new(),
@@ -128,11 +134,11 @@ impl Picture {
 
     /// Looks up a member in the leader's response, or else in any other node's response.
     fn member(&self, name: &str) -> Option<&Member> {
-        let of = |seen: &Seen| seen.members.iter().position(|m| m.name == name);
+        let of = |poll: &PollResult| poll.members.iter().position(|m| m.name == name);
         let leader = self.leader().and_then(|leader| self.names.iter().position(|n| n == leader));
         let first = leader.into_iter().map(|node| &self.latest[node]);
         let sources = first.chain(&self.latest);
-        sources.filter_map(|seen| Some(&seen.members[of(seen)?])).next()
+        sources.filter_map(|poll| Some(&poll.members[of(poll)?])).next()
     }
 }
 
@@ -140,7 +146,7 @@ impl Picture {
 mod tests {
     use super::*;
     use crate::demo::plan::{Passwords, Ports};
-    use crate::demo::watch::Own;
+    use crate::demo::watch::NodeStatus;
 
     fn picture() -> Picture {
         Picture::new(&Plan {
@@ -149,16 +155,16 @@ mod tests {
             ports: Ports::default(),
             bin_dir: None,
             version: 15,
-            passwords: Passwords::draw().expect("random bytes"),
+            passwords: Passwords::generate().expect("random bytes"),
         })
     }
 
-    fn seen(node: usize, role: &str, timeline: u64, roles: [(&str, &str); 2]) -> Seen {
-        let own = Own {
+    fn poll(node: usize, role: &str, timeline: u64, roles: [(&str, &str); 2]) -> PollResult {
+        let own = NodeStatus {
             state: "running".into(),
             role: role.into(),
             timeline: Some(timeline),
-            ..Own::default()
+            ..NodeStatus::default()
         };
         let member = |(k, (role, state)): (usize, (&str, &str))| Member {
             name: format!("n{}", k + 1),
@@ -168,7 +174,7 @@ mod tests {
             lag_bytes: Some(7),
         };
         let members = roles.into_iter().enumerate().map(member).collect();
-        Seen { node, own: Some(own), members }
+        PollResult { node, own: Some(own), members }
     }
 
     const N1_LEADS: [(&str, &str); 2] = [("leader", "running"), ("replica", "streaming")];
@@ -178,31 +184,31 @@ mod tests {
     fn complete_requires_all_replicas_streaming() {
         let mut picture = picture();
         assert!(!picture.is_complete());
-        picture.take(seen(
+        picture.record(poll(
             0,
             "primary",
             1,
             [("leader", "running"), ("replica", "creating replica")],
         ));
         assert_eq!((picture.leader(), picture.is_complete()), (Some("n1"), false));
-        picture.take(seen(0, "primary", 1, N1_LEADS));
+        picture.record(poll(0, "primary", 1, N1_LEADS));
         assert!(picture.is_complete());
     }
 
     #[test]
     fn later_timeline_wins_between_two_leaders() {
         let mut picture = picture();
-        assert_eq!(picture.take(seen(0, "primary", 1, N1_LEADS)), None);
-        let told = picture.take(seen(1, "primary", 2, N2_LEADS));
-        assert_eq!(told.as_deref(), Some("n2 is now the leader on timeline 2."));
+        assert_eq!(picture.record(poll(0, "primary", 1, N1_LEADS)), None);
+        let message = picture.record(poll(1, "primary", 2, N2_LEADS));
+        assert_eq!(message.as_deref(), Some("n2 is now the leader on timeline 2."));
         assert_eq!(picture.leader(), Some("n2"));
     }
 
     #[test]
     fn unresponsive_node_is_shown_as_no_answer() {
         let mut picture = picture();
-        picture.take(seen(0, "primary", 1, N1_LEADS));
-        picture.take(Seen { node: 0, ..Seen::default() });
+        picture.record(poll(0, "primary", 1, N1_LEADS));
+        picture.record(PollResult { node: 0, ..PollResult::default() });
         let rows =
             picture.rows(&[DaemonView::Runs { pid: 5 }, DaemonView::StartsIn { seconds: 2 }]);
         assert_eq!((rows[0].state.as_str(), rows[1].state.as_str()), ("no answer", "daemon down"));

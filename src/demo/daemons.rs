@@ -17,10 +17,10 @@ use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal
 use super::plan::Plan;
 
 /// Initial delay before a daemon is restarted. It doubles with every early exit.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+const RESTART_DELAY_MIN: Duration = Duration::from_secs(1);
+const RESTART_DELAY_MAX: Duration = Duration::from_secs(30);
 /// Uptime after which a daemon's restart delay is reset to the minimum.
-const SETTLED: Duration = Duration::from_secs(30);
+const STABLE_UPTIME: Duration = Duration::from_secs(30);
 /// A log file larger than this at startup is rotated to `surus.log.1`.
 const LOG_BYTES_MAX: u64 = 16 << 20;
 
@@ -33,7 +33,7 @@ struct Daemon {
     started: Instant,
     /// Time of the next start. Used only while no child process is running.
     due: Instant,
-    ends_in_a_row: u32,
+    consecutive_exits: u32,
 }
 
 /// The state of a daemon as shown in the table.
@@ -59,7 +59,7 @@ impl Fleet {
             child: None,
             started: now,
             due: now,
-            ends_in_a_row: 0,
+            consecutive_exits: 0,
             node,
         };
         Fleet { program, daemons: plan.names().into_iter().map(daemon).collect() }
@@ -77,21 +77,21 @@ impl Fleet {
     }
 
     /// Returns a node whose daemon has exited at least `starts` times in a row.
-    pub fn hopeless(&self, starts: u32) -> Option<&str> {
-        let found = self.daemons.iter().find(|daemon| daemon.ends_in_a_row >= starts);
+    pub fn crash_looping_node(&self, starts: u32) -> Option<&str> {
+        let found = self.daemons.iter().find(|daemon| daemon.consecutive_exits >= starts);
         found.map(|daemon| daemon.node.as_str())
     }
 
     /// Reaps exited daemons and starts those that are due. Returns a message for each event to
     /// report.
-    pub fn tend(&mut self, now: Instant) -> Vec<String> {
+    pub fn supervise(&mut self, now: Instant) -> Vec<String> {
         let program = &self.program;
-        let tend = |daemon: &mut Daemon| match daemon.ended() {
-            Some(status) => Some(daemon.mourn(status, now)),
+        let supervise = |daemon: &mut Daemon| match daemon.reap() {
+            Some(status) => Some(daemon.schedule_restart(status, now)),
             None if daemon.child.is_none() && daemon.due <= now => daemon.start(program, now),
             None => None,
         };
-        self.daemons.iter_mut().filter_map(tend).collect()
+        self.daemons.iter_mut().filter_map(supervise).collect()
     }
 
     /// Sends SIGTERM to all daemons to request a graceful shutdown.
@@ -101,9 +101,9 @@ impl Fleet {
         }
     }
 
-    pub fn all_ended(&mut self) -> bool {
+    pub fn all_exited(&mut self) -> bool {
         for daemon in &mut self.daemons {
-            daemon.ended();
+            daemon.reap();
         }
         self.daemons.iter().all(|daemon| daemon.child.is_none())
     }
@@ -131,28 +131,28 @@ impl Drop for Fleet {
 
 impl Daemon {
     /// Returns the exit status if the child has exited. Each status is returned only once.
-    fn ended(&mut self) -> Option<ExitStatus> {
+    fn reap(&mut self) -> Option<ExitStatus> {
         let status = self.child.as_mut()?.try_wait().ok().flatten()?;
         self.child = None;
         Some(status)
     }
 
-    fn mourn(&mut self, status: ExitStatus, now: Instant) -> String {
-        let settled = now.duration_since(self.started) >= SETTLED;
-        self.ends_in_a_row = if settled { 1 } else { self.ends_in_a_row + 1 };
-        let pause = self.pause();
-        self.due = now + pause;
+    fn schedule_restart(&mut self, status: ExitStatus, now: Instant) -> String {
+        let was_stable = now.duration_since(self.started) >= STABLE_UPTIME;
+        self.consecutive_exits = if was_stable { 1 } else { self.consecutive_exits + 1 };
+        let restart_delay = self.restart_delay();
+        self.due = now + restart_delay;
         format!(
             "The daemon of {} {}; restarting it in {} s.",
             self.node,
-            how(status, &self.log),
-            pause.as_secs()
+            describe_exit(status, &self.log),
+            restart_delay.as_secs()
         )
     }
 
-    fn pause(&self) -> Duration {
-        let doublings = self.ends_in_a_row.saturating_sub(1).min(10);
-        (PAUSE_MIN * 2_u32.pow(doublings)).min(PAUSE_MAX)
+    fn restart_delay(&self) -> Duration {
+        let doublings = self.consecutive_exits.saturating_sub(1).min(10);
+        (RESTART_DELAY_MIN * 2_u32.pow(doublings)).min(RESTART_DELAY_MAX)
     }
 
     /// Starts the daemon. Returns a message if the start failed or was a restart.
@@ -160,14 +160,15 @@ impl Daemon {
         self.started = now;
         match spawn(program, &self.config, &self.log) {
             Ok(child) => {
-                let again = self.ends_in_a_row > 0;
+                let is_restart = self.consecutive_exits > 0;
                 let pid = child.id();
                 self.child = Some(child);
-                again.then(|| format!("The daemon of {} was restarted (PID {pid}).", self.node))
+                is_restart
+                    .then(|| format!("The daemon of {} was restarted (PID {pid}).", self.node))
             }
             Err(error) => {
-                self.ends_in_a_row += 1;
-                self.due = now + self.pause();
+                self.consecutive_exits += 1;
+                self.due = now + self.restart_delay();
                 Some(format!("Could not start the daemon of {}: {error}.", self.node))
             }
         }
@@ -208,7 +209,7 @@ fn open_log(log: &Path) -> std::io::Result<File> {
 
 /// Describes how a daemon exited: `was killed (signal 9)`, or the exit code and the last line of
 /// its log.
-fn how(status: ExitStatus, log: &Path) -> String {
+fn describe_exit(status: ExitStatus, log: &Path) -> String {
     match (status.signal(), status.code()) {
         (Some(signal), _) => format!("was killed (signal {signal})"),
         (None, Some(code)) => match last_line(log) {
@@ -247,13 +248,16 @@ mod tests {
             child: None,
             started: now,
             due: now,
-            ends_in_a_row: 0,
+            consecutive_exits: 0,
         };
         let mut killed_at = |now: Instant| {
-            daemon.mourn(ExitStatus::from_raw(9), now);
-            (daemon.ends_in_a_row, daemon.due - now)
+            daemon.schedule_restart(ExitStatus::from_raw(9), now);
+            (daemon.consecutive_exits, daemon.due - now)
         };
-        assert_eq!([now; 2].map(&mut killed_at), [(1, PAUSE_MIN), (2, PAUSE_MIN * 2)]);
-        assert_eq!(killed_at(now + SETTLED), (1, PAUSE_MIN));
+        assert_eq!(
+            [now; 2].map(&mut killed_at),
+            [(1, RESTART_DELAY_MIN), (2, RESTART_DELAY_MIN * 2)]
+        );
+        assert_eq!(killed_at(now + STABLE_UPTIME), (1, RESTART_DELAY_MIN));
     }
 }

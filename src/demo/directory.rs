@@ -18,7 +18,7 @@ use surus_host::os::account::Account;
 
 mod files;
 
-use files::{establish, remove_cluster};
+use files::{create_files, remove_cluster};
 
 /// The marker file. It stores the cluster's plan and is locked by the running demo.
 const MARKER: &str = ".surus-demo";
@@ -38,7 +38,7 @@ struct Marker {
 }
 
 /// A prepared demo directory, which stays locked until this value is dropped.
-pub struct Place {
+pub struct DemoDir {
     /// The cluster to run in the directory.
     pub plan: Plan,
     /// Messages about the preparation steps that were taken.
@@ -47,33 +47,33 @@ pub struct Place {
     _lock: File,
 }
 
-impl Place {
+impl DemoDir {
     /// Runs all checks and then creates the files. On error, no files are left behind.
-    pub fn prepare(args: &DemoArgs) -> Result<Place> {
+    pub fn prepare(args: &DemoArgs) -> Result<DemoDir> {
         check_arguments(args)?;
         let dir = std::path::absolute(match &args.dir {
             Some(dir) => dir.clone(),
             None => default_dir()?,
         })?;
-        let held = existing(&dir)?;
-        let kept = held.as_ref().map(|(_, marker)| marker).filter(|_| !args.fresh);
-        let owner = postgres_account()?;
-        check_reachable(&dir, owner.as_ref())?;
-        let mut plan = plan(args, &dir, kept)?;
-        if let (Some((_, earlier)), None) = (&held, args.base_port) {
+        let previous = existing(&dir)?;
+        let stored = previous.as_ref().map(|(_, marker)| marker).filter(|_| !args.fresh);
+        let owner = postgres_os_user()?;
+        check_directory(&dir, owner.as_ref())?;
+        let mut plan = plan(args, &dir, stored)?;
+        if let (Some((_, earlier)), None) = (&previous, args.base_port) {
             plan.ports = earlier.ports;
         }
         let mut notes = Vec::new();
-        if let Some((_, marker)) = &held {
-            notes.extend(clear_the_way(&plan, marker, args.fresh));
+        if let Some((_, marker)) = &previous {
+            notes.extend(stop_previous_demo(&plan, marker, args.fresh));
         }
         check_ports(&plan)?;
-        if args.fresh && held.is_some() {
+        if args.fresh && previous.is_some() {
             remove_cluster(&dir)?;
             notes.push(format!("Removed the earlier demo cluster in {}.", dir.display()));
         }
-        let lock = establish(&plan, held.map(|(lock, _)| lock), owner.as_ref())?;
-        Ok(Place { plan, notes, default_dir: args.dir.is_none(), _lock: lock })
+        let lock = create_files(&plan, previous.map(|(lock, _)| lock), owner.as_ref())?;
+        Ok(DemoDir { plan, notes, default_dir: args.dir.is_none(), _lock: lock })
     }
 
     /// Returns the `surus demo` argument that selects this directory, or an empty string for the
@@ -145,33 +145,40 @@ fn lock(file: &File, dir: &Path) -> Result<()> {
 }
 
 /// Returns the OS user that PostgreSQL runs as, or `None` if it runs as the current user.
-fn postgres_account() -> Result<Option<Account>> {
+fn postgres_os_user() -> Result<Option<Account>> {
     let root = rustix::process::geteuid().is_root();
     root.then(|| Account::by_name("postgres").map_err(Error::msg)).transpose()
 }
 
 /// Checks that the directory is writable, has enough free space, and is accessible to the OS user
 /// that runs PostgreSQL.
-fn check_reachable(dir: &Path, owner: Option<&Account>) -> Result<()> {
-    let ground = dir.ancestors().find(|path| path.exists()).unwrap_or(Path::new("/"));
-    ensure!(ground.is_dir(), "{} is not a directory; choose another --dir", ground.display());
-    if let Err(error) = rustix::fs::access(ground, Access::WRITE_OK | Access::EXEC_OK) {
-        bail!("could not write to {} ({error}); choose another --dir", ground.display());
+fn check_directory(dir: &Path, owner: Option<&Account>) -> Result<()> {
+    let existing_dir = dir.ancestors().find(|path| path.exists()).unwrap_or(Path::new("/"));
+    ensure!(
+        existing_dir.is_dir(),
+        "{} is not a directory; choose another --dir",
+        existing_dir.display()
+    );
+    if let Err(error) = rustix::fs::access(existing_dir, Access::WRITE_OK | Access::EXEC_OK) {
+        bail!("could not write to {} ({error}); choose another --dir", existing_dir.display());
     }
-    let space = rustix::fs::statvfs(ground)
-        .with_context(|| format!("could not determine the free space in {}", ground.display()))?;
+    let space = rustix::fs::statvfs(existing_dir).with_context(|| {
+        format!("could not determine the free space in {}", existing_dir.display())
+    })?;
     let free = space.f_bavail * space.f_frsize;
     ensure!(
         free >= FREE_BYTES_MIN,
         "only {} MiB are free in {}, but the demo needs {} MiB; choose another --dir",
         free >> 20,
-        ground.display(),
+        existing_dir.display(),
         FREE_BYTES_MIN >> 20
     );
-    let closed = owner.and_then(|owner| {
-        ground.ancestors().find(|path| fs::metadata(path).is_ok_and(|m| !may_enter(&m, owner)))
+    let inaccessible = owner.and_then(|owner| {
+        existing_dir
+            .ancestors()
+            .find(|path| fs::metadata(path).is_ok_and(|m| !may_enter(&m, owner)))
     });
-    match closed {
+    match inaccessible {
         Some(path) => bail!(
             "PostgreSQL runs as user postgres, which cannot access {}; choose another --dir",
             path.display()
@@ -190,19 +197,19 @@ fn may_enter(directory: &fs::Metadata, owner: &Account) -> bool {
 }
 
 /// Builds the plan. The plan of the first start is retained; later starts can only add nodes.
-fn plan(args: &DemoArgs, dir: &Path, kept: Option<&Marker>) -> Result<Plan> {
+fn plan(args: &DemoArgs, dir: &Path, stored: Option<&Marker>) -> Result<Plan> {
     let wanted_ports = args.base_port.map(Ports::from_base);
-    if let Some(marker) = kept {
-        let here = format!("{} contains a demo cluster", dir.display());
-        let out = "use --fresh to start over, or another --dir to start a second cluster";
+    if let Some(marker) = stored {
+        let context = format!("{} contains a demo cluster", dir.display());
+        let hint = "use --fresh to start over, or another --dir to start a second cluster";
         if let Some(nodes) = args.nodes.filter(|nodes| *nodes < marker.nodes) {
-            bail!("{here} of {} nodes, not {nodes}; {out}", marker.nodes);
+            bail!("{context} of {} nodes, not {nodes}; {hint}", marker.nodes);
         }
         if wanted_ports.is_some_and(|ports| ports != marker.ports) {
-            bail!("{here} on base port {}; {out}", marker.ports.postgresql);
+            bail!("{context} on base port {}; {hint}", marker.ports.postgresql);
         }
     }
-    let recorded = kept.map(|marker| marker.bin_dir.clone());
+    let recorded = stored.map(|marker| marker.bin_dir.clone());
     let wanted = args.bin_dir.as_ref().map(std::path::absolute).transpose()?;
     if let Some((wanted, recorded)) = wanted.as_ref().zip(recorded.as_ref()) {
         let (dir, recorded, same) = (dir.display(), recorded.display(), wanted == recorded);
@@ -212,14 +219,14 @@ fn plan(args: &DemoArgs, dir: &Path, kept: Option<&Marker>) -> Result<Plan> {
              start over"
         );
     }
-    let passwords = kept.map(|_| Passwords::load(&dir.join(PASSWORDS))).transpose()?.flatten();
+    let passwords = stored.map(|_| Passwords::load(&dir.join(PASSWORDS))).transpose()?.flatten();
     let mut plan = Plan {
         dir: dir.to_path_buf(),
-        nodes: args.nodes.or(kept.map(|marker| marker.nodes)).unwrap_or(3),
-        ports: kept.map(|marker| marker.ports).or(wanted_ports).unwrap_or_default(),
+        nodes: args.nodes.or(stored.map(|marker| marker.nodes)).unwrap_or(3),
+        ports: stored.map(|marker| marker.ports).or(wanted_ports).unwrap_or_default(),
         bin_dir: wanted.or(recorded),
         version: 0,
-        passwords: passwords.map_or_else(Passwords::draw, Ok)?,
+        passwords: passwords.map_or_else(Passwords::generate, Ok)?,
     };
     let binaries = binaries::find(&plan)?;
     plan.version = binaries.major;
@@ -229,7 +236,7 @@ fn plan(args: &DemoArgs, dir: &Path, kept: Option<&Marker>) -> Result<Plan> {
 
 /// Stops the daemons of an earlier demo, and also its PostgreSQL servers if their data will be
 /// removed.
-fn clear_the_way(plan: &Plan, marker: &Marker, fresh: bool) -> Vec<String> {
+fn stop_previous_demo(plan: &Plan, marker: &Marker, fresh: bool) -> Vec<String> {
     let earlier = Plan { nodes: marker.nodes.max(plan.nodes), ..plan.clone() };
     let mut notes: Vec<String> = orphans::stop_daemons(&earlier).into_iter().collect();
     if fresh {

@@ -22,7 +22,7 @@ pub mod watch;
 
 use cluster_view::Picture;
 use daemons::Fleet;
-use directory::Place;
+use directory::DemoDir;
 use plan::Plan;
 use screen::Screen;
 use signals::Signals;
@@ -84,54 +84,56 @@ pub fn run_with(args: DemoArgs, program: PathBuf) -> Result<i32> {
         .context("could not start the event loop")?;
     runtime.block_on(async {
         let mut signals = Signals::listen()?;
-        let place = Place::prepare(&args)?;
+        let place = DemoDir::prepare(&args)?;
         let mut demo = Demo::new(place, program)?;
-        let verdict = demo.attend(&mut signals).await;
+        let result = demo.supervise(&mut signals).await;
         let stopped = demo.stop(&mut signals).await;
-        verdict.and(stopped)
+        result.and(stopped)
     })
 }
 
 /// The state of a running demo.
 struct Demo {
-    place: Place,
+    place: DemoDir,
     fleet: Fleet,
     watch: Watch,
     screen: Screen,
     picture: Picture,
-    began: Instant,
-    writable_told: bool,
-    complete_told: bool,
+    started: Instant,
+    writable_reported: bool,
+    complete_reported: bool,
 }
 
 impl Demo {
-    fn new(place: Place, program: PathBuf) -> Result<Demo> {
+    fn new(place: DemoDir, program: PathBuf) -> Result<Demo> {
         let plan = &place.plan;
         let mut screen = Screen::new(plan);
         for line in &place.notes {
-            screen.say(line);
+            screen.print_message(line);
         }
-        screen.say(&introduction(plan));
+        screen.print_message(&introduction(plan));
         Ok(Demo {
             fleet: Fleet::new(plan, program),
             watch: Watch::start(plan),
             picture: Picture::new(plan),
             screen,
             place,
-            began: Instant::now(),
-            writable_told: false,
-            complete_told: false,
+            started: Instant::now(),
+            writable_reported: false,
+            complete_reported: false,
         })
     }
 
     /// Supervises the nodes until a signal arrives or the initial startup fails.
-    async fn attend(&mut self, signals: &mut Signals) -> Result<i32> {
+    async fn supervise(&mut self, signals: &mut Signals) -> Result<i32> {
         loop {
-            for line in self.fleet.tend(Instant::now()) {
-                self.screen.say(&line);
+            for line in self.fleet.supervise(Instant::now()) {
+                self.screen.print_message(&line);
             }
-            self.look();
-            if let Some(node) = self.fleet.hopeless(STARTS_MAX).filter(|_| !self.writable_told) {
+            self.refresh();
+            if let Some(node) =
+                self.fleet.crash_looping_node(STARTS_MAX).filter(|_| !self.writable_reported)
+            {
                 let log = self.place.plan.log(node);
                 anyhow::bail!("{node} failed to start; see {}", log.display());
             }
@@ -141,44 +143,47 @@ impl Demo {
         }
     }
 
-    fn look(&mut self) {
-        for seen in self.watch.news() {
-            if let Some(line) = self.picture.take(seen) {
-                self.screen.say(&line);
+    fn refresh(&mut self) {
+        for observation in self.watch.results() {
+            if let Some(line) = self.picture.record(observation) {
+                self.screen.print_message(&line);
             }
         }
         let rows = self.picture.rows(&self.fleet.daemons(Instant::now()));
-        if !self.writable_told && self.picture.leader().is_some() {
-            self.writable_told = true;
+        if !self.writable_reported && self.picture.leader().is_some() {
+            self.writable_reported = true;
+            self.screen.print_message(&format!(
+                "Writable after {:.1} s.",
+                self.started.elapsed().as_secs_f32()
+            ));
+        }
+        if !self.complete_reported && self.picture.is_complete() {
+            self.complete_reported = true;
+            let seconds = self.started.elapsed().as_secs_f32();
             self.screen
-                .say(&format!("Writable after {:.1} s.", self.began.elapsed().as_secs_f32()));
+                .print_message(&format!("All {} nodes are up after {seconds:.1} s.", rows.len()));
+            self.screen.print_message(&self.place.plan.suggested_commands());
         }
-        if !self.complete_told && self.picture.is_complete() {
-            self.complete_told = true;
-            let seconds = self.began.elapsed().as_secs_f32();
-            self.screen.say(&format!("All {} nodes are up after {seconds:.1} s.", rows.len()));
-            self.screen.say(&self.place.plan.invitation());
-        }
-        self.screen.show(&rows, self.complete_told);
+        self.screen.show(&rows, self.complete_reported);
     }
 
     /// Stops all nodes concurrently. They are killed after a second signal or after [`STOP_WAIT`].
     async fn stop(&mut self, signals: &mut Signals) -> Result<i32> {
         self.screen.close();
-        self.screen.say(&format!("Stopping {} nodes…", self.place.plan.nodes));
+        self.screen.print_message(&format!("Stopping {} nodes…", self.place.plan.nodes));
         self.fleet.terminate();
-        let began = Instant::now();
-        while !self.fleet.all_ended() && began.elapsed() < STOP_WAIT {
+        let started = Instant::now();
+        while !self.fleet.all_exited() && started.elapsed() < STOP_WAIT {
             if signals.stop_within(TICK).await {
-                self.screen.say("Received a second signal: killing the daemons.");
+                self.screen.print_message("Received a second signal: killing the daemons.");
                 break;
             }
         }
         let forced = self.fleet.kill();
         for line in orphans::stop_servers(&self.place.plan) {
-            self.screen.say(&line);
+            self.screen.print_message(&line);
         }
-        self.screen.say(&ending(&self.place.dir_argument()));
+        self.screen.print_message(&exit_message(&self.place.dir_argument()));
         Ok(i32::from(forced))
     }
 }
@@ -193,7 +198,7 @@ fn introduction(plan: &Plan) -> String {
     )
 }
 
-fn ending(dir_argument: &str) -> String {
+fn exit_message(dir_argument: &str) -> String {
     format!("Stopped. Run `{} demo{dir_argument}` to resume this cluster.", plan::program())
 }
 
@@ -206,7 +211,7 @@ mod tests {
     fn resume_hint_uses_invoked_program_path() {
         let program = std::env::args().next().expect("argv[0] is set");
         let named = format!("`{program} demo --dir /d`");
-        assert!(ending(" --dir /d").contains(&named), "{}", ending(" --dir /d"));
+        assert!(exit_message(" --dir /d").contains(&named), "{}", exit_message(" --dir /d"));
     }
 }
 

@@ -30,8 +30,8 @@ pub fn daemons(plan: &Plan) -> Vec<Pid> {
 
 fn runs_one_of(pid: i32, configs: &[Vec<u8>]) -> bool {
     let arguments = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-    let words: Vec<&[u8]> = arguments.split(|byte| *byte == 0).collect();
-    words.windows(2).any(|pair| pair[0] == b"run" && configs.iter().any(|c| c == pair[1]))
+    let args: Vec<&[u8]> = arguments.split(|byte| *byte == 0).collect();
+    args.windows(2).any(|pair| pair[0] == b"run" && configs.iter().any(|c| c == pair[1]))
 }
 
 /// Gracefully stops the daemons of an earlier demo. Returns a message if there were any.
@@ -40,7 +40,7 @@ pub fn stop_daemons(plan: &Plan) -> Option<String> {
     if found.is_empty() {
         return None;
     }
-    end(&found, Signal::TERM, DAEMON_WAIT);
+    signal_and_wait(&found, Signal::TERM, DAEMON_WAIT);
     Some(format!("Stopped {} daemon(s) left running by an earlier demo.", found.len()))
 }
 
@@ -48,8 +48,8 @@ pub fn stop_daemons(plan: &Plan) -> Option<String> {
 pub fn postmaster(data: &Path) -> Option<Pid> {
     let text = fs::read_to_string(data.join("postmaster.pid")).ok()?;
     let pid: i32 = text.lines().next()?.trim().parse().ok()?;
-    let stands_in = fs::read_link(format!("/proc/{pid}/cwd")).ok()?;
-    (stands_in == data.canonicalize().ok()?).then(|| Pid::from_raw(pid)).flatten()
+    let cwd = fs::read_link(format!("/proc/{pid}/cwd")).ok()?;
+    (cwd == data.canonicalize().ok()?).then(|| Pid::from_raw(pid)).flatten()
 }
 
 /// Stops every PostgreSQL server whose daemon is no longer running. Returns a message for each
@@ -58,8 +58,8 @@ pub fn stop_servers(plan: &Plan) -> Vec<String> {
     let names = plan.names();
     let alive = names.iter().filter_map(|node| Some((node, postmaster(&plan.data(node))?)));
     let (nodes, pids): (Vec<&String>, Vec<Pid>) = alive.unzip();
-    end(&pids, Signal::INT, SERVER_WAIT);
-    end(&pids, Signal::QUIT, SERVER_WAIT);
+    signal_and_wait(&pids, Signal::INT, SERVER_WAIT);
+    signal_and_wait(&pids, Signal::QUIT, SERVER_WAIT);
     nodes
         .iter()
         .map(|node| format!("Stopped the PostgreSQL server left running by the daemon of {node}."))
@@ -67,12 +67,12 @@ pub fn stop_servers(plan: &Plan) -> Vec<String> {
 }
 
 /// Signals all the processes and waits until they have exited or the timeout expires.
-fn end(pids: &[Pid], signal: Signal, wait: Duration) {
+fn signal_and_wait(pids: &[Pid], signal: Signal, wait: Duration) {
     for pid in pids {
         let _ = kill_process(*pid, signal);
     }
-    let began = Instant::now();
-    while pids.iter().any(|pid| is_alive(*pid)) && began.elapsed() < wait {
+    let started = Instant::now();
+    while pids.iter().any(|pid| is_alive(*pid)) && started.elapsed() < wait {
         std::thread::sleep(Duration::from_millis(50));
     }
 }

@@ -95,7 +95,7 @@ impl Plan {
     }
 
     /// Returns suggested commands, which are shown once all nodes are up.
-    pub fn invitation(&self) -> String {
+    pub fn suggested_commands(&self) -> String {
         let hosts = vec!["127.0.0.1"; usize::from(self.nodes)].join(",");
         let ports: Vec<String> =
             (0..self.nodes).map(|k| self.ports_of(k).postgresql.to_string()).collect();
@@ -201,7 +201,7 @@ fn bootstrap() -> Value {
 }
 
 /// Generates a password of 32 hexadecimal digits from the kernel's random source.
-pub fn draw_password() -> Result<String> {
+pub fn generate_password() -> Result<String> {
     use std::io::Read;
     let mut bytes = [0; 16];
     std::fs::File::open("/dev/urandom")
@@ -211,13 +211,13 @@ pub fn draw_password() -> Result<String> {
 }
 
 impl Passwords {
-    pub fn draw() -> Result<Passwords> {
+    pub fn generate() -> Result<Passwords> {
         Ok(Passwords {
-            superuser: draw_password()?,
-            replication: draw_password()?,
-            rewind: draw_password()?,
-            restapi: draw_password()?,
-            raft: draw_password()?,
+            superuser: generate_password()?,
+            replication: generate_password()?,
+            rewind: generate_password()?,
+            restapi: generate_password()?,
+            raft: generate_password()?,
         })
     }
 
@@ -233,6 +233,9 @@ impl Passwords {
     }
 }
 
+// Released names of the items that were renamed.
+pub use crate::compat::demo::plan::*;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -244,7 +247,7 @@ mod tests {
             ports: Ports::from_base(7000),
             bin_dir: Some(PathBuf::from("/pg/bin")),
             version: 15,
-            passwords: Passwords::draw().expect("random bytes"),
+            passwords: Passwords::generate().expect("random bytes"),
         }
     }
 
@@ -294,6 +297,10 @@ mod tests {
 
     #[test]
     fn suggested_commands_list_every_port() {
-        assert!(plan().invitation().contains("port=7000,7001,7002 "), "{}", plan().invitation());
+        assert!(
+            plan().suggested_commands().contains("port=7000,7001,7002 "),
+            "{}",
+            plan().suggested_commands()
+        );
     }
 }

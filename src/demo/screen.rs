@@ -32,7 +32,7 @@ impl Screen {
     }
 
     /// Prints a message that stays on the screen.
-    pub fn say(&mut self, line: &str) {
+    pub fn print_message(&mut self, line: &str) {
         match &self.live {
             Some(live) => drop(live.all.println(line)),
             None => print(line),
@@ -133,23 +133,25 @@ fn style(template: &str) -> ProgressStyle {
 /// Formats a node's progress, for example `creating replica: 12.0 MiB of 40.0 MiB, 30.0 MiB/s
 /// (basebackup, copying)`.
 fn progress(row: &Row) -> String {
-    let mut words = vec![[row.role.as_str(), row.state.as_str()].join(" ").trim().to_string()];
+    let mut parts = vec![[row.role.as_str(), row.state.as_str()].join(" ").trim().to_string()];
     match &row.build {
         Some(build) => {
             let done = BinaryBytes(build.bytes_done);
             let speed = BinaryBytes(build.bytes_per_second);
-            let how = format!("({}, {})", build.method, build.phase);
+            let method_and_phase = format!("({}, {})", build.method, build.phase);
             // The total size is omitted until it is known.
-            words.push(match (build.bytes_done, build.bytes_total) {
-                (0, 0) => how,
-                (_, 0) => format!("{done} so far {how}"),
-                (_, total) => format!("{done} of {}, {speed}/s {how}", BinaryBytes(total)),
+            parts.push(match (build.bytes_done, build.bytes_total) {
+                (0, 0) => method_and_phase,
+                (_, 0) => format!("{done} so far {method_and_phase}"),
+                (_, total) => {
+                    format!("{done} of {}, {speed}/s {method_and_phase}", BinaryBytes(total))
+                }
             });
         }
-        None if !row.sentence.is_empty() => words.push(row.sentence.clone()),
+        None if !row.sentence.is_empty() => parts.push(row.sentence.clone()),
         None => {}
     }
-    words.join(": ")
+    parts.join(": ")
 }
 
 /// Returns the width of the terminal on standard output.
@@ -175,7 +177,7 @@ fn table(rows: &[Row], width: Option<u16>) -> String {
             DaemonView::Runs { pid } => format!("pid {pid}"),
             DaemonView::StartsIn { seconds } => format!("restart in {seconds} s"),
         };
-        let doing = match &row.build {
+        let activity = match &row.build {
             Some(_) => progress(row),
             None => row.sentence.clone(),
         };
@@ -187,7 +189,7 @@ fn table(rows: &[Row], width: Option<u16>) -> String {
             row.timeline.map(|timeline| timeline.to_string()).unwrap_or_default(),
             row.lag_bytes.map(|lag| BinaryBytes(lag).to_string()).unwrap_or_default(),
             daemon,
-            doing,
+            activity,
         ]);
     }
     table.to_string()

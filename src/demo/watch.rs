@@ -9,25 +9,25 @@ use serde_json::Value;
 
 use super::plan::Plan;
 
-const PAUSE: Duration = Duration::from_millis(400);
-const ANSWER_WAIT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(400);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Size limit for a response. The `/cluster` response for nine members is about 4 kB.
-const ANSWER_BYTES_MAX: u64 = 1 << 20;
+const RESPONSE_BYTES_MAX: u64 = 1 << 20;
 
 /// The result of polling one node once.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Seen {
+pub struct PollResult {
     /// Zero-based index of the node in the plan.
     pub node: usize,
     /// The node's own status; `None` if it did not respond.
-    pub own: Option<Own>,
+    pub own: Option<NodeStatus>,
     /// The node's view of all members; empty if it did not respond.
     pub members: Vec<Member>,
 }
 
 /// The relevant fields of the `GET /patroni` response.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Own {
+pub struct NodeStatus {
     /// The state of PostgreSQL, in Patroni's terms.
     pub state: String,
     /// The node's role, in Patroni's terms.
@@ -76,53 +76,53 @@ pub struct Member {
 
 /// Receives the poll results of all nodes. The polling threads exit after this value is dropped.
 pub struct Watch {
-    news: Receiver<Seen>,
+    results: Receiver<PollResult>,
 }
 
 impl Watch {
     pub fn start(plan: &Plan) -> Watch {
-        let (sender, news) = channel();
+        let (sender, results) = channel();
         for k in 0..plan.nodes {
             let base = format!("http://127.0.0.1:{}", plan.ports_of(k).rest);
             let sender = sender.clone();
             std::thread::spawn(move || keep_polling(usize::from(k), &base, &sender));
         }
-        Watch { news }
+        Watch { results }
     }
 
     /// Returns the poll results received since the last call, oldest first. Never blocks.
-    pub fn news(&self) -> Vec<Seen> {
-        self.news.try_iter().collect()
+    pub fn results(&self) -> Vec<PollResult> {
+        self.results.try_iter().collect()
     }
 }
 
-fn keep_polling(node: usize, base: &str, sender: &Sender<Seen>) {
+fn keep_polling(node: usize, base: &str, sender: &Sender<PollResult>) {
     let config = ureq::Agent::config_builder()
-        .timeout_global(Some(ANSWER_WAIT))
+        .timeout_global(Some(RESPONSE_TIMEOUT))
         .http_status_as_error(false)
         .proxy(None)
         .build();
     let agent = ureq::Agent::from(config);
-    while sender.send(look(node, base, &agent)).is_ok() {
-        std::thread::sleep(PAUSE);
+    while sender.send(poll_node(node, base, &agent)).is_ok() {
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
-fn look(node: usize, base: &str, agent: &ureq::Agent) -> Seen {
-    let own = ask(agent, &format!("{base}/patroni")).map(|body| own(&body));
-    let cluster = own.is_some().then(|| ask(agent, &format!("{base}/cluster"))).flatten();
-    Seen { node, own, members: cluster.map(|body| members(&body)).unwrap_or_default() }
+fn poll_node(node: usize, base: &str, agent: &ureq::Agent) -> PollResult {
+    let own = get_json(agent, &format!("{base}/patroni")).map(|body| own(&body));
+    let cluster = own.is_some().then(|| get_json(agent, &format!("{base}/cluster"))).flatten();
+    PollResult { node, own, members: cluster.map(|body| members(&body)).unwrap_or_default() }
 }
 
-fn ask(agent: &ureq::Agent, url: &str) -> Option<Value> {
+fn get_json(agent: &ureq::Agent, url: &str) -> Option<Value> {
     let mut response = agent.get(url).call().ok()?;
-    let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_string().ok()?;
+    let body = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_string().ok()?;
     serde_json::from_str(&body).ok()
 }
 
-fn own(body: &Value) -> Own {
+fn own(body: &Value) -> NodeStatus {
     let surus = &body["surus"];
-    Own {
+    NodeStatus {
         state: text(&body["state"]),
         role: text(&body["role"]),
         timeline: body["timeline"].as_u64(),
@@ -158,6 +158,9 @@ fn members(body: &Value) -> Vec<Member> {
 fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_string()
 }
+
+// Released names of the items that were renamed.
+pub use crate::compat::demo::watch::*;
 
 #[cfg(test)]
 mod tests {
@@ -197,28 +200,28 @@ mod tests {
 
     #[test]
     fn poll_parses_build_progress() {
-        let seen = look(2, &serve(CREATING), &ureq::Agent::new_with_defaults());
-        let own = seen.own.expect("the node responded");
+        let result = poll_node(2, &serve(CREATING), &ureq::Agent::new_with_defaults());
+        let own = result.own.expect("the node responded");
         assert_eq!(
             (own.state.as_str(), own.sentence.as_str()),
             ("creating replica", "copying from n1")
         );
         let build = own.build.expect("a build is reported");
         assert_eq!((build.bytes_done, build.bytes_total, build.bytes_per_second), (10, 40, 5));
-        assert_eq!(seen.members[1].lag_bytes, Some(0));
-        assert_eq!(seen.members[2].lag_bytes, None);
+        assert_eq!(result.members[1].lag_bytes, Some(0));
+        assert_eq!(result.members[2].lag_bytes, None);
     }
 
     #[test]
     fn poll_accepts_response_without_surus_object() {
-        let seen = look(0, &serve(LEADER), &ureq::Agent::new_with_defaults());
-        let own = seen.own.expect("the node responded");
+        let result = poll_node(0, &serve(LEADER), &ureq::Agent::new_with_defaults());
+        let own = result.own.expect("the node responded");
         assert_eq!((own.role.as_str(), own.timeline, own.build), ("primary", Some(2), None));
     }
 
     #[test]
     fn poll_of_unreachable_node_is_empty() {
-        let seen = look(1, "http://127.0.0.1:1", &ureq::Agent::new_with_defaults());
-        assert_eq!(seen, Seen { node: 1, ..Seen::default() });
+        let result = poll_node(1, "http://127.0.0.1:1", &ureq::Agent::new_with_defaults());
+        assert_eq!(result, PollResult { node: 1, ..PollResult::default() });
     }
 }

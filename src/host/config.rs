@@ -30,7 +30,7 @@ pub use host_check::{check_host, check_ports, raft_pki, raft_pki_at_start};
 pub use prerequisites::check_prerequisites;
 
 /// The environment variable that holds the complete configuration if there is no file.
-const WHOLE: &str = "PATRONI_CONFIGURATION";
+const CONFIGURATION_VARIABLE: &str = "PATRONI_CONFIGURATION";
 /// Maximum length of a password in a password file, in bytes.
 const PASSWORD_BYTES_MAX: u64 = 4096;
 
@@ -51,8 +51,8 @@ pub fn load_for_client(path: &Path) -> Result<Config, Vec<Fault>> {
 /// Like [`load_for_client`], but reads only the environment. Returns `None` if no configuration
 /// variable is set.
 pub fn load_environment() -> Option<Result<Config, Vec<Fault>>> {
-    let says_something = environment().keys().any(|name| is_private_variable(name));
-    says_something.then(load_without_file)
+    let has_variables = environment().keys().any(|name| is_private_variable(name));
+    has_variables.then(load_without_file)
 }
 
 /// Like [`load_environment`], but also returns a configuration if no variable is set.
@@ -85,14 +85,14 @@ fn examine_as(path: &Path, read: Reader) -> Reading {
         Ok((path, parts, env)) => read(&path, &parts, &env),
         Err(fault) => Reading { faults: vec![fault], ..Reading::default() },
     };
-    place_passfile(&mut reading, &home.unwrap_or_default());
-    reading.config.iter_mut().for_each(complete_paths);
+    set_default_passfile(&mut reading, &home.unwrap_or_default());
+    reading.config.iter_mut().for_each(make_paths_absolute);
     reading
 }
 
 /// Defaults `postgresql.pgpass` to the home directory of the OS user that runs PostgreSQL, because
 /// that user cannot access root's home directory.
-fn place_passfile(reading: &mut Reading, home: &Path) {
+fn set_default_passfile(reading: &mut Reading, home: &Path) {
     let postgresql = reading.config.as_mut().and_then(|config| config.postgresql.as_mut());
     let Some(postgresql) = postgresql.filter(|it| it.pgpass == home.join("pgpass")) else { return };
     if let Ok(Some(account)) = Account::for_data_dir(&postgresql.data_dir) {
@@ -103,7 +103,7 @@ fn place_passfile(reading: &mut Reading, home: &Path) {
 /// Resolves relative paths against this process's working directory, as Patroni does. PostgreSQL
 /// uses a different working directory, and a daemon identifies the processes that it started by the
 /// path of its state directory.
-fn complete_paths(config: &mut Config) {
+fn make_paths_absolute(config: &mut Config) {
     let passfile = config.postgresql.as_mut().map(|postgresql| &mut postgresql.pgpass);
     for path in passfile.into_iter().chain([&mut config.raft.data_dir]) {
         // An empty path is left unchanged, because a client may not have one.
@@ -157,13 +157,13 @@ fn password_files(path: &Path) -> Vec<PathBuf> {
 }
 
 fn texts(path: &Path, mut env: BTreeMap<String, String>) -> Result<Sources, Fault> {
-    let whole = env.remove(WHOLE).filter(|text| !text.is_empty());
+    let whole = env.remove(CONFIGURATION_VARIABLE).filter(|text| !text.is_empty());
     match (parts(path), whole) {
         (Ok(parts), _) => Ok((path.to_owned(), parts, env)),
         (Err(error), Some(text)) if error.kind() == io::ErrorKind::NotFound => {
             // As in Patroni, the other variables are then ignored.
             env.retain(|name, _| name == "HOME");
-            let name = format!("environment variable {WHOLE}");
+            let name = format!("environment variable {CONFIGURATION_VARIABLE}");
             Ok((PathBuf::from(&name), vec![(name, text)], env))
         }
         (Err(error), _) => {
@@ -180,8 +180,8 @@ fn texts(path: &Path, mut env: BTreeMap<String, String>) -> Result<Sources, Faul
 fn environment() -> BTreeMap<String, String> {
     let all = std::env::vars_os();
     let text = all.map(|(k, v)| (k.to_string_lossy().into(), v.to_string_lossy().into_owned()));
-    let counts = |(name, _): &(String, String)| is_private_variable(name) || name == "HOME";
-    let mut env: BTreeMap<_, _> = text.filter(counts).collect();
+    let is_relevant = |(name, _): &(String, String)| is_private_variable(name) || name == "HOME";
+    let mut env: BTreeMap<_, _> = text.filter(is_relevant).collect();
     if env.get("HOME").is_none_or(String::is_empty)
         && let Ok(account) = Account::by_uid(rustix::process::geteuid().as_raw())
     {
@@ -265,7 +265,7 @@ mod tests {
     /// Containers have no configuration file. As in Patroni, the other variables are then ignored.
     #[test]
     fn configuration_variable_is_used_without_file() {
-        let env = [(WHOLE, "scope: s"), ("PATRONI_SCOPE", "t"), ("HOME", "/h")];
+        let env = [(CONFIGURATION_VARIABLE, "scope: s"), ("PATRONI_SCOPE", "t"), ("HOME", "/h")];
         let env = BTreeMap::from(env.map(|(name, value)| (name.to_owned(), value.to_owned())));
         let (_, parts, left) = texts(Path::new("/absent"), env).expect("the variable is set");
         assert_eq!(parts[0].1, "scope: s");
@@ -284,19 +284,19 @@ mod tests {
         };
         let one = [("PATRONI_SCOPE", "s"), ("PATRONI_RESTAPI_CONNECT_ADDRESS", "a:1")];
         assert_eq!(address(&one), ("s".into(), "a:1".into()));
-        let whole = (WHOLE, "scope: t\nrestapi: {connect_address: 'b:2'}\n");
+        let whole = (CONFIGURATION_VARIABLE, "scope: t\nrestapi: {connect_address: 'b:2'}\n");
         assert_eq!(address(&[one[0], one[1], whole]), ("t".into(), "b:2".into()));
     }
 
     #[test]
     fn password_is_read_from_password_file() {
         let dir = tempfile::tempdir().expect("a directory");
-        let [file, word] = ["surus.yml", "word"].map(|name| dir.path().join(name));
-        std::fs::write(&word, "a long random word\n").expect("written");
+        let [file, secret_file] = ["surus.yml", "word"].map(|name| dir.path().join(name));
+        std::fs::write(&secret_file, "a long random word\n").expect("written");
         let text = format!(
             "scope: s\nname: n\nrestapi: {{listen: '127.0.0.1:1'}}\n\
              raft: {{data_dir: /r, self_addr: 'h:2', password_file: '{}'}}\n",
-            word.display()
+            secret_file.display()
         );
         std::fs::write(&file, text).expect("written");
         let password = load_file(&file).expect("the configuration is valid").raft.password;
@@ -308,24 +308,24 @@ mod tests {
     fn each_world_readable_file_is_reported() {
         use std::os::unix::fs::PermissionsExt;
         let dir = tempfile::tempdir().expect("a directory");
-        let [file, word] = ["surus.yml", "word"].map(|name| dir.path().join(name));
-        std::fs::write(&word, "a long random word").expect("written");
+        let [file, secret_file] = ["surus.yml", "word"].map(|name| dir.path().join(name));
+        std::fs::write(&secret_file, "a long random word").expect("written");
         let text = format!(
             "scope: s\nname: n\nraft: {{data_dir: /r, self_addr: 'h:2', password_file: '{0}'}}\n\
              restapi:\n  listen: '127.0.0.1:1'\n  certfile: /c\n  keyfile: '{0}'\n  \
              authentication: {{username: u, password: p}}\n",
-            word.display()
+            secret_file.display()
         );
         std::fs::write(&file, text).expect("written");
         let config = load_file(&file).expect("the configuration is valid");
-        let told = |mode: u32| {
-            for path in [&file, &word] {
+        let exposure_counts = |mode: u32| {
+            for path in [&file, &secret_file] {
                 let open = std::fs::Permissions::from_mode(mode);
                 std::fs::set_permissions(path, open).expect("chmod succeeds");
             }
             [None, Some(&config)].map(|config| exposures(&file, config).len())
         };
-        assert_eq!([told(0o640), told(0o644)], [[0, 0], [2, 3]]);
+        assert_eq!([exposure_counts(0o640), exposure_counts(0o644)], [[0, 0], [2, 3]]);
     }
 
     #[test]

@@ -20,8 +20,8 @@ use actix::prelude::*;
 use tokio::sync::{mpsc, oneshot, watch};
 
 pub use mailbox::{
-    GiveUpVote, PeerHeard, Propose, SetMember, SetPki, Tell, Tick, WatchdogOpened, Written,
-    keep_ticking,
+    CoreInput, GiveUpVote, PeerNotification, Propose, SetMember, SetPki, Tick, WatchdogOpened,
+    Written, run_ticker,
 };
 pub use over_rest::{AskOverRest, OverRest, PromiseOverRest};
 
@@ -29,7 +29,7 @@ use crate::consensus::keyring::Keyring;
 use crate::fatal::{fence, halt};
 use crate::guard::deadline::{SharedDeadline, lock};
 use crate::guard::watchdog_device::Watchdog;
-use crate::log::rate_limit::Complaints;
+use crate::log::rate_limit::LogRateLimiter;
 use crate::os::clock;
 use crate::peer::frame::Frame;
 use crate::peer::{Hello, Peers};
@@ -49,10 +49,10 @@ use surus_pure::view::View;
 use surus_pure::watchdog::{Step, step};
 
 /// Writes with a number above this are founding records, whose completion is awaited synchronously.
-pub const KEEP_NUMBERS: u64 = 1 << 62;
+pub const FOUNDING_WRITE_BASE: u64 = 1 << 62;
 
 /// The write number used for the node's keys. Nothing blocks on that write.
-pub const KEYS_WRITTEN: u64 = KEEP_NUMBERS;
+pub const KEYS_WRITTEN: u64 = FOUNDING_WRITE_BASE;
 
 /// Interval at which the core is given the wall-clock time, which is used only in texts for
 /// operators.
@@ -61,10 +61,10 @@ const WALL_EVERY_MS: Millis = 100;
 /// Maximum time that an exiting daemon waits for the guard of an earlier run to be found.
 const GUARD_MAX: Duration = Duration::from_secs(30);
 /// Interval between checks whether that guard has been found.
-const GUARD_PAUSE: Duration = Duration::from_millis(10);
+const GUARD_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A request from consensus to the node.
-pub enum Word {
+pub enum NodeRequest {
     /// Poll PostgreSQL now and tag the facts with this round.
     AskFresh(u64),
 }
@@ -86,7 +86,7 @@ pub struct Consensus {
     /// The lease deadline, shared with the node.
     pub deadline: SharedDeadline,
     /// Channel for requests to the node.
-    pub words: mpsc::UnboundedSender<Word>,
+    pub words: mpsc::UnboundedSender<NodeRequest>,
     /// Callers that are waiting for an outcome, keyed by ticket.
     pub receipts: BTreeMap<u64, oneshot::Sender<Result<Outcome, Problem>>>,
     /// The most recently issued ticket. Each daemon run starts at a different number, because a
@@ -100,18 +100,18 @@ pub struct Consensus {
     /// Raft IDs of the connected peers, keyed by each address at which they respond.
     pub connected: BTreeMap<String, u64>,
     /// Statistics of Raft log writes.
-    pub disk: Disk,
+    pub disk: WriteStats,
     /// Time (CLOCK_BOOTTIME, ms) at which the core is next given the wall-clock time.
     pub wall_due: Millis,
     /// Rate limiter for log messages that peers trigger.
-    pub complaints: Complaints,
+    pub complaints: LogRateLimiter,
     /// The REST fallback for members whose Raft port is unreachable.
     pub over_rest: OverRest,
 }
 
 /// Statistics of durable Raft log writes, for the view.
 #[derive(Default)]
-pub struct Disk {
+pub struct WriteStats {
     count: u64,
     last_us: u64,
     max_us: u64,
@@ -125,17 +125,17 @@ impl Actor for Consensus {
         // Apply the Raft log before connecting to any peer. A peer authenticates with the keys in
         // the log and may report that this node was left behind, by which time this node must know
         // whether it is the leader.
-        self.tell(Input::Tick);
+        self.handle_input(Input::Tick);
         let outputs = vec![Output::Targets(self.core.targets().to_vec())];
-        self.carry_out(outputs);
+        self.execute_outputs(outputs);
         self.publish();
     }
 }
 
 impl Consensus {
-    fn tell(&mut self, input: Input) {
+    fn handle_input(&mut self, input: Input) {
         let outputs = self.outputs_of(input);
-        self.carry_out(outputs);
+        self.execute_outputs(outputs);
     }
 
     /// Returns the outputs for an input. Everything that they depend on is durable on return.
@@ -146,13 +146,13 @@ impl Consensus {
             self.core.set_wall(clock::wall());
         }
         let step = self.core.handle(now, input);
-        match step.persist(|record| self.keep(&record)) {
+        match step.persist(|record| self.persist_founding_record(&record)) {
             Ok(outputs) => outputs,
             Err(why) => fence("could not write the founding record", &why),
         }
     }
 
-    fn carry_out(&mut self, outputs: Vec<Output>) {
+    fn execute_outputs(&mut self, outputs: Vec<Output>) {
         let (mut changed, mut receipts) = (false, Vec::new());
         for output in outputs {
             match output {
@@ -166,24 +166,24 @@ impl Consensus {
                     self.send(&addr, Frame::Peer(bytes));
                 }
                 Output::Write(write) => self.write(write),
-                Output::Record(record) => self.writer.submit(0, self.stored(&record)),
+                Output::Record(record) => self.writer.submit(0, self.founding_write(&record)),
                 Output::Deadline { epoch, deadline } => self.move_deadline(epoch, deadline),
                 Output::Receipt { ticket, outcome } => receipts.push((ticket, outcome)),
                 Output::AskFresh { round } => {
-                    self.words.send(Word::AskFresh(round)).ok();
+                    self.words.send(NodeRequest::AskFresh(round)).ok();
                 }
-                Output::Greeting(standing) => self.greet(standing),
+                Output::Greeting(status) => self.update_hello(status),
                 Output::Targets(addrs) => {
                     self.peers
                         .set_targets(addrs.iter().filter_map(|addr| addr.parse().ok()).collect());
                 }
                 Output::Changed => changed = true,
                 Output::Keys(keys) => self.peers.set_known_keys(keys),
-                Output::Halt(sentence) => {
+                Output::Halt(reason) => {
                     self.await_guard();
-                    halt(&sentence)
+                    halt(&reason)
                 }
-                Output::Event(event) => self.note(&event),
+                Output::Event(event) => self.log_event(&event),
             }
         }
         if changed {
@@ -192,7 +192,7 @@ impl Consensus {
         // Respond only after publishing, because a client may look for the change as soon as it has
         // its response.
         for (ticket, outcome) in receipts {
-            self.answer(ticket, outcome);
+            self.send_receipt(ticket, outcome);
         }
     }
 
@@ -200,13 +200,13 @@ impl Consensus {
     /// earlier daemon run. A guard that was left during a pause has no deadline, and a recovered
     /// cluster has a different leader.
     fn await_guard(&self) {
-        let begun = Instant::now();
-        while lock(&self.deadline).awaits_guard(clock::now()) && begun.elapsed() < GUARD_MAX {
-            std::thread::sleep(GUARD_PAUSE);
+        let started = Instant::now();
+        while lock(&self.deadline).awaits_guard(clock::now()) && started.elapsed() < GUARD_MAX {
+            std::thread::sleep(GUARD_POLL_INTERVAL);
         }
     }
 
-    fn note(&mut self, event: &ConsensusEvent) {
+    fn log_event(&mut self, event: &ConsensusEvent) {
         use ConsensusEvent::{MessageRejected, NameRefused};
         let is_of_a_peer = matches!(event, MessageRejected { .. } | NameRefused { .. });
         if !is_of_a_peer || self.complaints.is_due(&event.to_string(), Instant::now()) {
@@ -230,9 +230,9 @@ impl Consensus {
     ///
     /// # Errors
     /// Returns an error if the write fails or the Raft log writer thread has exited.
-    fn keep(&mut self, founding_record: &FoundingRecord) -> Result<(), Problem> {
+    fn persist_founding_record(&mut self, founding_record: &FoundingRecord) -> Result<(), Problem> {
         self.keeps += 1;
-        self.writer.submit(KEEP_NUMBERS + self.keeps, self.stored(founding_record));
+        self.writer.submit(FOUNDING_WRITE_BASE + self.keeps, self.founding_write(founding_record));
         match self.kept.recv() {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(error.to_string().into()),
@@ -240,7 +240,7 @@ impl Consensus {
         }
     }
 
-    fn stored(&self, record: &FoundingRecord) -> LogWrite {
+    fn founding_write(&self, record: &FoundingRecord) -> LogWrite {
         let identity = Identity {
             raft_id: self.core.id(),
             cluster_id: record.cluster_id.clone(),
@@ -258,13 +258,14 @@ impl Consensus {
     /// Applies the lease's new deadline, or `None` if the lease is gone. Binds the guard to the
     /// deadline and feeds an open watchdog.
     fn move_deadline(&mut self, epoch: u64, deadline: Option<Millis>) {
-        let ttl_ms = self.core.counted_ms();
+        let ttl_ms = self.core.renewal_ttl_ms();
         let mut shared = lock(&self.deadline);
         (shared.epoch, shared.deadline) = (epoch, deadline);
         shared.close_watchdog_in_pause();
         let is_fed = step(deadline) == Step::Feed;
-        let unfit = shared.watchdog.take_if(|watchdog| is_fed && !watchdog.follow_ttl(ttl_ms));
-        unfit.into_iter().for_each(Watchdog::stand_down);
+        let incompatible =
+            shared.watchdog.take_if(|watchdog| is_fed && !watchdog.follow_ttl(ttl_ms));
+        incompatible.into_iter().for_each(Watchdog::disarm);
         // A watchdog that was opened, closed or changed since the renewal was sent shifts the
         // resulting deadline.
         let reserve_ms = shared.watchdog.as_ref().map_or(0, Watchdog::reserve_ms);
@@ -281,17 +282,16 @@ impl Consensus {
         }
     }
 
-    fn answer(&mut self, ticket: u64, outcome: Result<Outcome, Problem>) {
+    fn send_receipt(&mut self, ticket: u64, outcome: Result<Outcome, Problem>) {
         if let Some(reply) = self.receipts.remove(&ticket) {
             reply.send(outcome).ok();
         }
     }
 
-    fn greet(&mut self, standing: FoundingStatus) {
-        self.hello.cluster_id = standing.cluster_id.clone();
-        self.hello.cluster_epoch = standing.cluster_epoch;
-        self.hello.state =
-            serde_json::to_value(&standing).expect("a founding status is plain data");
+    fn update_hello(&mut self, status: FoundingStatus) {
+        self.hello.cluster_id = status.cluster_id.clone();
+        self.hello.cluster_epoch = status.cluster_epoch;
+        self.hello.state = serde_json::to_value(&status).expect("a founding status is plain data");
         self.peers.set_hello(self.hello.clone());
     }
 
@@ -304,7 +304,7 @@ impl Consensus {
         view.raft.fsync_count = self.disk.count;
         view.raft.fsync_last_us = self.disk.last_us;
         view.raft.fsync_max_us = self.disk.max_us;
-        view.raft.certificate_ends_at = self.peers.certificate_ends_at();
+        view.raft.certificate_ends_at = self.peers.certificate_expires_at();
         self.view.send_replace(Arc::new(view));
     }
 

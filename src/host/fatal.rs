@@ -17,17 +17,17 @@ pub const HALTED: i32 = 78;
 /// Exits the daemon when it must not continue with its current configuration or version: the Raft
 /// log contains an entry that this version does not know, or another node is running under the same
 /// name. If the local server may be accepting writes, the guard stops it.
-pub fn halt(sentence: &str) -> ! {
-    tracing::error!(target: CRITICAL, "{sentence}");
+pub fn halt(message: &str) -> ! {
+    tracing::error!(target: CRITICAL, "{message}");
     log::flush();
-    end_soon();
-    eprintln!("{sentence}");
+    arm_exit_alarm();
+    eprintln!("{message}");
     std::process::exit(HALTED);
 }
 
 /// Terminates the process in two seconds, whatever it is doing then. Call this before writing a
 /// final message to stderr, so that a full pipe cannot keep alive a daemon that must exit.
-pub fn end_soon() {
+pub fn arm_exit_alarm() {
     // SAFETY: these are plain system calls. The default action of SIGALRM terminates the process.
     unsafe {
         libc::signal(libc::SIGALRM, libc::SIG_DFL);
@@ -54,7 +54,7 @@ mod tests {
         match std::env::var(ROLE).as_deref() {
             Ok("fence") => fence("the journal could not be written", &"no room"),
             Ok("log and fence") => {
-                log::begin(&Log::default()).expect("logging is not initialized yet");
+                log::init(&Log::default()).expect("logging is not initialized yet");
                 (0..500).for_each(|number| tracing::warn!(number, "a disk is slow"));
                 fence("the journal could not be written", &"no room")
             }
@@ -83,8 +83,8 @@ mod tests {
         let mut daemon = Command::new(std::env::current_exe().expect("the test binary has a path"));
         daemon.args(crate::testing::only_test(module_path!(), "daemon")).env(ROLE, "log and fence");
         let ended = daemon.output().expect("the subprocess runs");
-        let said = String::from_utf8_lossy(&ended.stderr);
-        assert!(said.contains("this node stops"), "{said}");
+        let stderr = String::from_utf8_lossy(&ended.stderr);
+        assert!(stderr.contains("this node stops"), "{stderr}");
     }
 
     /// Otherwise the other nodes would rely on a daemon that no longer does anything.

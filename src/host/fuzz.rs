@@ -6,7 +6,7 @@ use super::peer::Hello;
 use super::peer::frame::{Frame, check_peer_message, check_raft_message};
 use super::peer::fuzz::certificate;
 pub use super::peer::fuzz::{handshake, join_token};
-use super::peer::handshake::{Greeting as Opened, judge};
+use super::peer::handshake::{HelloFrame as Opened, validate_hello};
 use super::peer::wire::{self, Wire};
 use super::postgres::client::passfile;
 use super::postgres::conf::validate;
@@ -47,7 +47,7 @@ pub fn peer_frame(bytes: &[u8]) {
         Wire::Hello(greeting) => {
             let own = Hello::new("/service/batman", OWN, "n1", "n1:2380");
             if let Ok(peer) = serde_json::from_slice::<Opened>(&greeting) {
-                drop(judge(&own, &peer, true));
+                drop(validate_hello(&own, &peer, true));
             }
         }
         Wire::Payload(Frame::Raft(message)) => drop(check_raft_message(&message, 2, OWN)),
@@ -69,7 +69,7 @@ pub fn host_texts(bytes: &[u8]) {
             assert!(options.iter().all(|name| !name.contains(char::is_whitespace)));
         }
         1 => drop(validate::reason(&[first.to_owned(), second.to_owned()])),
-        2 => drop(identify_system::probed(&text)),
+        2 => drop(identify_system::parse_probe(&text)),
         3 => {
             let merged = passfile::merge(first, second);
             assert_eq!(
@@ -78,7 +78,7 @@ pub fn host_texts(bytes: &[u8]) {
                 "merging a line twice adds it only once"
             );
         }
-        4 => drop(super::log::redact::shown(&text)),
+        4 => drop(super::log::redact::redact(&text)),
         5 => {
             let clean = recovery::without_recovery(&text);
             assert_eq!(recovery::without_recovery(&clean), clean);

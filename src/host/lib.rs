@@ -18,3 +18,6 @@ pub mod storage;
 #[cfg(test)]
 mod testing;
 pub mod tls;
+
+#[path = "../compat/host_methods.rs"]
+mod compat;

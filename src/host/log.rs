@@ -45,7 +45,7 @@ static CONTROLS: OnceLock<Controls> = OnceLock::new();
 ///
 /// # Errors
 /// Returns an error if the log directory is not writable or logging is already initialized.
-pub fn begin(config: &Log) -> Result<(), Problem> {
+pub fn init(config: &Log) -> Result<(), Problem> {
     let output = Output(Arc::new(Mutex::new(open(config)?)));
     let (filter, filter_handle) = reload::Layer::new(filter(config));
     let (lines, lines_handle) = reload::Layer::new(lines(config, output.clone()));
@@ -60,12 +60,12 @@ pub fn begin(config: &Log) -> Result<(), Problem> {
 /// # Errors
 /// Returns an error if the log directory is not writable. The previous configuration then stays in
 /// effect.
-pub fn change(config: &Log) -> Result<(), Problem> {
+pub fn reconfigure(config: &Log) -> Result<(), Problem> {
     let Some(controls) = CONTROLS.get() else { return Ok(()) };
     let fresh = open(config)?;
-    let wrong = |error: reload::Error| format!("log: {error}");
-    controls.filter.reload(filter(config)).map_err(wrong)?;
-    controls.lines.reload(lines(config, controls.output.clone())).map_err(wrong)?;
+    let to_message = |error: reload::Error| format!("log: {error}");
+    controls.filter.reload(filter(config)).map_err(to_message)?;
+    controls.lines.reload(lines(config, controls.output.clone())).map_err(to_message)?;
     *controls.output.0.lock().unwrap_or_else(PoisonError::into_inner) = fresh;
     Ok(())
 }
@@ -155,29 +155,29 @@ mod tests {
     /// effect.
     #[test]
     fn reload_changes_log_directory_and_level() {
-        let place = tempfile::tempdir().expect("a directory");
+        let temp_dir = tempfile::tempdir().expect("a directory");
         let log = |name: &str, level: &str| {
-            let (dir, level) = (Some(place.path().join(name)), level.into());
+            let (dir, level) = (Some(temp_dir.path().join(name)), level.into());
             Log { dir, level, file_size_bytes: 1 << 20, file_num: 1, ..Log::default() }
         };
-        begin(&log("before", "INFO")).expect("logging is initialized");
-        change(&log("after", "ERROR")).expect("the directory is writable");
+        init(&log("before", "INFO")).expect("logging is initialized");
+        reconfigure(&log("after", "ERROR")).expect("the directory is writable");
         tracing::warn!("left out");
         tracing::error!("written here");
         flush();
-        let text = std::fs::read_to_string(place.path().join("after/surus.log"));
+        let text = std::fs::read_to_string(temp_dir.path().join("after/surus.log"));
         let text = text.expect("the log file exists");
         assert!(text.contains("written here") && !text.contains("left out"), "{text}");
     }
 
     #[test]
     fn critical_level_suppresses_errors() {
-        let lets_through = |level: &str| {
-            let shown = filter(&Log { level: level.into(), ..Log::default() }).to_string();
-            [shown.contains("surus=error"), shown.contains("surus::critical=error")]
+        let enabled_targets = |level: &str| {
+            let directives = filter(&Log { level: level.into(), ..Log::default() }).to_string();
+            [directives.contains("surus=error"), directives.contains("surus::critical=error")]
         };
         assert_eq!(
-            (lets_through("ERROR"), lets_through("CRITICAL")),
+            (enabled_targets("ERROR"), enabled_targets("CRITICAL")),
             ([true, false], [false, true])
         );
     }

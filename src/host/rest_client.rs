@@ -26,7 +26,7 @@ use ureq::http::Request;
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{ConnectProxyConnector, Connector};
 
-use self::endpoints::stays_here;
+use self::endpoints::is_local_host;
 use self::local_socket::Local;
 use self::pinning::Pins;
 use self::tcp::Tcp;
@@ -37,10 +37,10 @@ use surus_pure::patroni::auth::{basic, roles};
 use surus_pure::patroni::format::python_json;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-pub use self::endpoints::{base, configured_doors, own_doors};
+pub use self::endpoints::{base, configured_endpoints, local_endpoints};
 
-const CONNECT_WAIT: Duration = Duration::from_secs(2);
-const READ_WAIT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the response to a restart or a switchover.
 pub const ACTION_WAIT: Duration = Duration::from_secs(600);
 
@@ -63,7 +63,7 @@ pub struct Client {
     /// The configuration of a node in the cluster, or `None` if only addresses were given.
     pub config: Option<Config>,
     /// Base URLs (`http://host:port`) in the order in which they are tried.
-    doors: Vec<String>,
+    endpoints: Vec<String>,
     /// Whether to use TLS for all members, because the first URL uses `https` although the
     /// configuration does not require it. Every member also accepts TLS at the address that it
     /// publishes as `http`.
@@ -78,30 +78,34 @@ pub struct Client {
 impl Client {
     /// Creates a client from a configuration alone.
     pub fn of(config: Config) -> Client {
-        let doors = configured_doors(&config);
-        Client::new(Some(config), doors)
+        let endpoints = configured_endpoints(&config);
+        Client::new(Some(config), endpoints)
     }
 
     /// Creates a client that tries these addresses in order. Credentials come from the
     /// configuration.
-    pub fn new(config: Option<Config>, doors: Vec<String>) -> Client {
-        Client::pinned(config, doors, None)
+    pub fn new(config: Option<Config>, endpoints: Vec<String>) -> Client {
+        Client::pinned(config, endpoints, None)
     }
 
     /// Like [`Client::new`]. If `pin` is given, the first address, which must use `https`, is
     /// authenticated only by that certificate fingerprint, regardless of what else is trusted.
-    pub fn pinned(config: Option<Config>, mut doors: Vec<String>, pin: Option<String>) -> Client {
+    pub fn pinned(
+        config: Option<Config>,
+        mut endpoints: Vec<String>,
+        pin: Option<String>,
+    ) -> Client {
         let mut seen = Vec::new();
-        doors.retain(|door| {
-            !seen.contains(door) && {
-                seen.push(door.clone());
+        endpoints.retain(|endpoint| {
+            !seen.contains(endpoint) && {
+                seen.push(endpoint.clone());
                 true
             }
         });
         let agent = Agent::config_builder()
             .http_status_as_error(false)
             .proxy(None)
-            .timeout_connect(Some(CONNECT_WAIT))
+            .timeout_connect(Some(CONNECT_TIMEOUT))
             .max_idle_connections(0)
             .build();
         let credentials = config.as_ref().and_then(|config| {
@@ -112,29 +116,38 @@ impl Client {
         let own = config.as_ref().and_then(|config| config.restapi.tls.as_ref());
         let own = own.map(|tls| tls.certfile.clone());
         let connector = ().chain(local(config.as_ref())).chain(Tcp);
-        let first = doors.first().and_then(|door| door.strip_prefix("https://"));
+        let first = endpoints.first().and_then(|endpoint| endpoint.strip_prefix("https://"));
         let pins = Arc::new(Pins::with(first.map(str::to_owned).zip(pin)));
         let connector = connector.chain(Encrypting { tls, own, pins: pins.clone() });
         let agent = Agent::with_parts(agent, connector, DefaultResolver::default());
         let is_plain = config.as_ref().is_none_or(|config| config.restapi.tls.is_none());
-        let encrypts = is_plain && doors.first().is_some_and(|door| door.starts_with("https://"));
-        Client { agent, authorization, config, doors, encrypts, pins, has_explicit_target: false }
+        let encrypts =
+            is_plain && endpoints.first().is_some_and(|endpoint| endpoint.starts_with("https://"));
+        Client {
+            agent,
+            authorization,
+            config,
+            endpoints,
+            encrypts,
+            pins,
+            has_explicit_target: false,
+        }
     }
 
     /// Creates a client for the cluster at the given address, which can differ from the cluster of
     /// `config`.
-    pub fn for_target(config: Option<Config>, door: String, pin: Option<String>) -> Client {
-        Client { has_explicit_target: true, ..Client::pinned(config, vec![door], pin) }
+    pub fn for_target(config: Option<Config>, endpoint: String, pin: Option<String>) -> Client {
+        Client { has_explicit_target: true, ..Client::pinned(config, vec![endpoint], pin) }
     }
 
     /// Returns the base URLs of the REST APIs in the order in which they are tried.
-    pub fn doors(&self) -> &[String] {
-        &self.doors
+    pub fn endpoints(&self) -> &[String] {
+        &self.endpoints
     }
 
     /// Sends a GET request to one member.
     pub fn get(&self, base: &str, path: &str) -> Result<Response, Problem> {
-        self.call("GET", base, path, None, READ_WAIT)
+        self.call("GET", base, path, None, READ_TIMEOUT)
     }
 
     /// Sends a request to one member. Returns an error only if there is no response at all.
@@ -156,8 +169,8 @@ impl Client {
         version: Option<&str>,
         wait: Duration,
     ) -> Result<Response, Problem> {
-        let door = self.open_door()?;
-        self.conditional("PUT", &door, "/config", Some(config), version, wait)
+        let endpoint = self.reachable_endpoint()?;
+        self.conditional("PUT", &endpoint, "/config", Some(config), version, wait)
     }
 
     fn conditional(
@@ -170,7 +183,7 @@ impl Client {
         wait: Duration,
     ) -> Result<Response, Problem> {
         let text = body.map(python_json::dumps).unwrap_or_default();
-        let (base, with_login) = self.way(method, base, path);
+        let (base, with_login) = self.route(method, base, path);
         let mut request = Request::builder().method(method).uri(format!("{base}{path}"));
         if let Some(value) = self.authorization.as_ref().filter(|_| with_login) {
             request = request.header("Authorization", value);
@@ -189,17 +202,17 @@ impl Client {
         let etag = etag.map(str::to_owned);
         let body = response.body_mut().with_config().limit(64 << 20).read_to_string();
         let body = body.map_err(|e| failed(&e))?;
-        let body = words_of_page(&body).unwrap_or(body);
+        let body = error_page_message(&body).unwrap_or(body);
         Ok(Response { code: response.status().as_u16(), body, etag })
     }
 
     /// Returns the URL to use for the member at `base`, and whether to send the password. Every
     /// member also accepts TLS at the address that it publishes as `http`.
-    fn way(&self, method: &str, base: &str, path: &str) -> (String, bool) {
+    fn route(&self, method: &str, base: &str, path: &str) -> (String, bool) {
         let Some(at) = base.strip_prefix("http://") else { return (base.to_owned(), true) };
         let needs_login = self.authorization.is_some() && depends_on_login(method, path);
         let encrypts = self.encrypts || self.pins.of(at).is_some();
-        match encrypts || (needs_login && !stays_here(at)) {
+        match encrypts || (needs_login && !is_local_host(at)) {
             true => (format!("https://{at}"), true),
             false => (base.to_owned(), needs_login),
         }
@@ -216,14 +229,14 @@ impl Client {
 
     /// Returns the cluster name from a member's response, or else the configured scope.
     pub fn scope(&self, body: &Value) -> String {
-        let told = body["scope"].as_str().filter(|scope| !scope.is_empty());
+        let reported = body["scope"].as_str().filter(|scope| !scope.is_empty());
         let configured = self.config.as_ref().map(|config| config.scope.as_str());
-        told.or(configured).unwrap_or_default().to_owned()
+        reported.or(configured).unwrap_or_default().to_owned()
     }
 
     /// Sends a GET request to any reachable member.
     pub fn any(&self, path: &str) -> Result<Response, Problem> {
-        self.get(&self.open_door()?, path)
+        self.get(&self.reachable_endpoint()?, path)
     }
 
     /// Sends a change that any member accepts. It is sent to only one member, because a change
@@ -234,7 +247,7 @@ impl Client {
         path: &str,
         body: Option<&Value>,
     ) -> Result<Response, Problem> {
-        self.call(method, &self.open_door()?, path, body, ACTION_WAIT)
+        self.call(method, &self.reachable_endpoint()?, path, body, ACTION_WAIT)
     }
 }
 
@@ -246,10 +259,10 @@ fn depends_on_login(method: &str, path: &str) -> bool {
 }
 
 /// Returns true if a TCP connection to this address succeeds.
-pub fn listens(door: &str) -> bool {
-    let at = door.split_once("://").map_or(door, |(_, at)| at);
+pub fn is_listening(endpoint: &str) -> bool {
+    let at = endpoint.split_once("://").map_or(endpoint, |(_, at)| at);
     let mut resolved = at.to_socket_addrs().into_iter().flatten();
-    resolved.any(|at| TcpStream::connect_timeout(&at, CONNECT_WAIT).is_ok())
+    resolved.any(|at| TcpStream::connect_timeout(&at, CONNECT_TIMEOUT).is_ok())
 }
 
 /// Returns an agent for another program's HTTP API. It uses TCP keepalives and has no TLS.
@@ -261,8 +274,8 @@ pub fn plain_agent(config: ureq::config::Config) -> Agent {
 /// Returns the connector for the Unix socket of the daemon that this configuration describes.
 fn local(config: Option<&Config>) -> Local {
     let dir = config.map(|config| &config.raft.data_dir).filter(|dir| dir.is_dir());
-    let own = config.map(own_doors).unwrap_or_default();
-    let address = |door: String| door.split_once("://").map(|(_, at)| at.to_owned());
+    let own = config.map(local_endpoints).unwrap_or_default();
+    let address = |endpoint: String| endpoint.split_once("://").map(|(_, at)| at.to_owned());
     let addresses = own.into_iter().filter_map(address).collect();
     Local { socket: dir.map(|dir| dir.join(unix_socket::NAME)), addresses }
 }
@@ -277,10 +290,10 @@ pub fn parse(response: Response) -> Result<Value, Problem> {
 
 /// Returns the message of an HTML error page, which Patroni uses for some errors, or `None` for any
 /// other body.
-fn words_of_page(body: &str) -> Option<String> {
+fn error_page_message(body: &str) -> Option<String> {
     let page = body.strip_prefix("<!DOCTYPE html>")?;
-    let words = page.split_once("<p>")?.1.split_once("</p>")?.0;
-    Some(words.replace("&lt;", "<").replace("&gt;", ">").replace("&amp;", "&"))
+    let message = page.split_once("<p>")?.1.split_once("</p>")?.0;
+    Some(message.replace("&lt;", "<").replace("&gt;", ">").replace("&amp;", "&"))
 }
 
 #[cfg(test)]

@@ -51,13 +51,13 @@ impl Grant {
 
     /// Returns true if the guard is armed with a deadline that can expire, which is not the case
     /// during a pause.
-    pub fn can_end(self) -> bool {
+    pub fn can_expire(self) -> bool {
         self.is_armed() && self.deadline() != NEVER
     }
 
     /// Returns true if the guard is armed and its deadline has passed, so that PostgreSQL must be
     /// stopped.
-    pub fn is_over(self, now: Millis) -> bool {
+    pub fn is_expired(self, now: Millis) -> bool {
         self.is_armed() && now >= self.deadline()
     }
 
@@ -133,7 +133,7 @@ mod tests {
         assert_eq!((grant.moved(6, 200), grant.moved(8, 200)), (None, None));
         assert_eq!(grant.moved(7, 200), Some(Grant::new(7, 200)));
         assert_eq!(grant.moved(7, 50), Some(Grant::new(7, 50)), "the ttl was lowered");
-        assert!(grant.is_over(100) && !grant.is_over(99) && !Grant::NONE.is_over(100));
+        assert!(grant.is_expired(100) && !grant.is_expired(99) && !Grant::NONE.is_expired(100));
     }
 
     #[test]
@@ -149,7 +149,11 @@ mod tests {
         let grant = Grant::new(u64::MAX, u64::MAX);
         assert!(grant.is_of(u64::MAX) && !grant.is_of(0));
         assert_eq!(grant.deadline(), DEADLINE_MASK);
-        assert!(Grant::new(7, NEVER - 1).can_end() && !grant.can_end() && !Grant::NONE.can_end());
+        assert!(
+            Grant::new(7, NEVER - 1).can_expire()
+                && !grant.can_expire()
+                && !Grant::NONE.can_expire()
+        );
         assert!(Grant::new(0, 0).is_armed(), "a long-expired deadline still arms the guard");
     }
 }

@@ -23,3 +23,6 @@ pub mod view;
 pub mod watchdog;
 
 pub use surus_statechart as chart;
+
+#[path = "../compat/pure_methods.rs"]
+mod compat;

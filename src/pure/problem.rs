@@ -21,8 +21,8 @@ impl Problem {
     /// Returns true if the message contains the given text. This method exists only for tests and
     /// is not compiled into the product.
     #[cfg(any(test, feature = "testing"))]
-    pub fn says(&self, words: &str) -> bool {
-        self.0.contains(words)
+    pub fn says(&self, text: &str) -> bool {
+        self.0.contains(text)
     }
 }
 

@@ -14,7 +14,7 @@ pub fn next(state: &mut u64) -> u64 {
 
 /// Returns a deterministic hash of `text`.
 pub fn from_text(text: &str) -> u64 {
-    text.bytes().fold(0, |drawn, byte| next(&mut (drawn ^ u64::from(byte))))
+    text.bytes().fold(0, |hash, byte| next(&mut (hash ^ u64::from(byte))))
 }
 
 #[cfg(test)]
@@ -32,8 +32,8 @@ mod tests {
     #[test]
     fn different_texts_hash_to_different_numbers() {
         assert_eq!(from_text("n1 3"), from_text("n1 3"));
-        let drawn: std::collections::BTreeSet<u64> =
+        let hash: std::collections::BTreeSet<u64> =
             (0..1000).map(|number| from_text(&format!("n1 {number}"))).collect();
-        assert_eq!(drawn.len(), 1000);
+        assert_eq!(hash.len(), 1000);
     }
 }

@@ -14,7 +14,7 @@ pub mod history;
 
 /// The result of replaying a recorded transition with the current code.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Again {
+pub struct Replay {
     /// How the replay compares with the record.
     pub outcome: Outcome,
     /// The guards that were evaluated, in order, with their results.
@@ -38,36 +38,36 @@ pub enum Outcome {
 
 /// Replays the transition from `before` to `after`, which are records of the same machine. `before`
 /// is not needed for a machine's first record.
-pub fn again(flow: &str, before: Option<&Value>, after: &Value) -> Again {
-    any::visit(flow, Walk { before, after })
+pub fn replay_transition(flow: &str, before: Option<&Value>, after: &Value) -> Replay {
+    any::visit(flow, ReplayVisitor { before, after })
         .unwrap_or_else(|| unknown(format!("flow `{flow}` does not exist")))
 }
 
-struct Walk<'a> {
+struct ReplayVisitor<'a> {
     before: Option<&'a Value>,
     after: &'a Value,
 }
 
-impl any::Visitor for Walk<'_> {
-    type Output = Again;
-    fn visit<F: FollowsSituation>(self) -> Again {
-        walked::<F>(self.before, self.after).unwrap_or_else(|unknown| unknown)
+impl any::Visitor for ReplayVisitor<'_> {
+    type Output = Replay;
+    fn visit<F: FollowsSituation>(self) -> Replay {
+        replay_as::<F>(self.before, self.after).unwrap_or_else(|unknown| unknown)
     }
 }
 
-fn unknown(why: String) -> Again {
-    Again { outcome: Outcome::Unknown(why), guards: vec![], other_chart: false }
+fn unknown(why: String) -> Replay {
+    Replay { outcome: Outcome::Unknown(why), guards: vec![], other_chart: false }
 }
 
-fn read<T: DeserializeOwned>(what: &str, value: &Value) -> Result<T, Again> {
+fn read<T: DeserializeOwned>(what: &str, value: &Value) -> Result<T, Replay> {
     T::deserialize(value)
         .map_err(|error| unknown(format!("{what} was written by an incompatible version: {error}")))
 }
 
-fn walked<F: Flow>(before: Option<&Value>, after: &Value) -> Result<Again, Again> {
+fn replay_as<F: Flow>(before: Option<&Value>, after: &Value) -> Result<Replay, Replay> {
     let recorded: Record<F> = read("the record", after)?;
     if recorded.from.is_none() {
-        return Ok(Again { outcome: Outcome::Began, guards: vec![], other_chart: false });
+        return Ok(Replay { outcome: Outcome::Began, guards: vec![], other_chart: false });
     }
     let input = after.get("input").filter(|input| !input.is_null());
     let input = input.ok_or_else(|| unknown("the record was written without its input".into()))?;
@@ -79,24 +79,24 @@ fn walked<F: Flow>(before: Option<&Value>, after: &Value) -> Result<Again, Again
     }
     let other_chart = before.chart != recorded.chart;
     let (mut machine, _) = Machine::resume(before);
-    let input = input.answering(machine.visit());
+    let input = input.with_visit(machine.visit());
     let guards = machine.explain(&input);
     let step = machine.handle(input);
     let other_chart =
         other_chart || step.as_ref().is_some_and(|s| s.record.chart != recorded.chart);
-    let outcome = compared(&recorded, step.as_ref().map(|step| &step.record));
-    Ok(Again { outcome, guards, other_chart })
+    let outcome = compare(&recorded, step.as_ref().map(|step| &step.record));
+    Ok(Replay { outcome, guards, other_chart })
 }
 
-fn compared<F: Flow>(recorded: &Record<F>, today: Option<&Record<F>>) -> Outcome {
-    let Some(today) = today else {
+fn compare<F: Flow>(recorded: &Record<F>, replayed: Option<&Record<F>>) -> Outcome {
+    let Some(replayed) = replayed else {
         let from = recorded.from.as_deref().unwrap_or_default();
         return Outcome::Otherwise(format!("the flow would stay in {from} and write no record"));
     };
-    if today.to != recorded.to {
-        return Outcome::Otherwise(format!("the flow would go to {}", today.to));
+    if replayed.to != recorded.to {
+        return Outcome::Otherwise(format!("the flow would go to {}", replayed.to));
     }
-    if today.knowledge != recorded.knowledge {
+    if replayed.knowledge != recorded.knowledge {
         return Outcome::Otherwise(String::from(
             "the flow would go to the same state with different knowledge",
         ));

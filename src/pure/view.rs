@@ -34,7 +34,7 @@ pub struct View {
     /// The lease, as this node knows it.
     pub lease: LeaseView,
     /// The latest facts of every member that has sent any, including this node, by Raft ID.
-    pub facts: BTreeMap<RaftId, Heard>,
+    pub facts: BTreeMap<RaftId, ReceivedFacts>,
     /// A description of what prevents this node from joining a cluster, or `None` once it has
     /// joined.
     pub joining: Option<String>,
@@ -50,7 +50,7 @@ pub struct View {
 
 /// A member's facts and the time at which they arrived.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Heard {
+pub struct ReceivedFacts {
     /// The facts as the member sent them.
     pub facts: Shared<Facts>,
     /// Arrival time of the last facts that came directly from the member, on this node's clock.
@@ -60,7 +60,7 @@ pub struct Heard {
 /// Minimum time without a report, in ms, after which a member is considered unreachable.
 const SILENCE_MS_MIN: Millis = 10_000;
 
-impl Heard {
+impl ReceivedFacts {
     /// Returns true if the facts are at most 10 s or three `loop_wait` old.
     ///
     /// This function, [`silent`], [`absent`] and [`others`] are kept for API compatibility. In the
@@ -71,8 +71,12 @@ impl Heard {
 }
 
 /// Returns the members whose latest facts are too old to be used for decisions.
-pub fn silent(facts: &BTreeMap<RaftId, Heard>, now: Millis, loop_wait_ms: Millis) -> Vec<RaftId> {
-    let old = facts.iter().filter(|(_, heard)| !heard.is_fresh(now, loop_wait_ms));
+pub fn silent(
+    facts: &BTreeMap<RaftId, ReceivedFacts>,
+    now: Millis,
+    loop_wait_ms: Millis,
+) -> Vec<RaftId> {
+    let old = facts.iter().filter(|(_, report)| !report.is_fresh(now, loop_wait_ms));
     old.map(|(id, _)| *id).collect()
 }
 
@@ -80,24 +84,24 @@ pub fn silent(facts: &BTreeMap<RaftId, Heard>, now: Millis, loop_wait_ms: Millis
 pub fn absent(
     own: RaftId,
     cluster: &ClusterState,
-    facts: &BTreeMap<RaftId, Heard>,
+    facts: &BTreeMap<RaftId, ReceivedFacts>,
     now: Millis,
     loop_wait_ms: Millis,
 ) -> BTreeSet<RaftId> {
-    let is_heard = |id: &RaftId| facts.get(id).is_some_and(|h| h.is_fresh(now, loop_wait_ms));
-    cluster.members.keys().filter(|id| **id != own && !is_heard(id)).copied().collect()
+    let is_reachable = |id: &RaftId| facts.get(id).is_some_and(|h| h.is_fresh(now, loop_wait_ms));
+    cluster.members.keys().filter(|id| **id != own && !is_reachable(id)).copied().collect()
 }
 
 /// Returns the latest facts of the other members, if they are recent enough to be used for
 /// decisions.
 pub fn others(
     own: RaftId,
-    facts: &BTreeMap<RaftId, Heard>,
+    facts: &BTreeMap<RaftId, ReceivedFacts>,
     now: Millis,
     loop_wait_ms: Millis,
 ) -> Vec<&Facts> {
-    let fresh = facts.iter().filter(|(_, heard)| heard.is_fresh(now, loop_wait_ms));
-    fresh.filter(|(id, _)| **id != own).map(|(_, heard)| &*heard.facts).collect()
+    let fresh = facts.iter().filter(|(_, report)| report.is_fresh(now, loop_wait_ms));
+    fresh.filter(|(id, _)| **id != own).map(|(_, report)| &*report.facts).collect()
 }
 
 /// The Raft status as this node sees it.
@@ -164,7 +168,7 @@ pub struct PeerView {
     /// The last index that the peer has replicated; `None` unless this node is the arbiter.
     pub matched: Option<u64>,
     /// Arrival time of the peer's latest facts on this node's clock, or `None` if none have
-    /// arrived. It is later than [`Heard::heard_at`] if the arbiter relayed them.
+    /// arrived. It is later than [`ReceivedFacts::heard_at`] if the arbiter relayed them.
     pub last_heard: Option<Millis>,
 }
 

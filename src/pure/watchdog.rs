@@ -5,7 +5,7 @@
 //! The daemon and the simulator both use these values, but only the daemon has a kernel device.
 use super::cluster::{Millis, NEVER};
 use super::config;
-use super::consensus::lease::{MARGIN_MS, renew_every_watched};
+use super::consensus::lease::{MARGIN_MS, renew_every_with_watchdog};
 use super::problem::{Problem, problem};
 
 /// The configured watchdog mode.
@@ -59,7 +59,7 @@ const SHORTEST_TTL_S: u64 = 5;
 /// Returns the shortest timeout in ms that does not reset a healthy host: three renewals followed
 /// by an orderly stop.
 fn least_ms(ttl_ms: Millis) -> Millis {
-    3 * renew_every_watched(ttl_ms) + RENEWAL_MS + STOP_MS
+    3 * renew_every_with_watchdog(ttl_ms) + RENEWAL_MS + STOP_MS
 }
 
 /// Checks that the timeout is long enough for a healthy host and expires before the lease does
@@ -67,7 +67,7 @@ fn least_ms(ttl_ms: Millis) -> Millis {
 ///
 /// # Errors
 /// Returns an error that states the violated limit and its values.
-fn leaves_slack(timeout_s: i64, ttl_ms: Millis) -> Result<(), Problem> {
+fn check_timeout(timeout_s: i64, ttl_ms: Millis) -> Result<(), Problem> {
     let least_ms = least_ms(ttl_ms);
     let timeout_ms = in_ms(timeout_s);
     let most_ms = ttl_ms.saturating_sub(MARGIN_MS);
@@ -108,7 +108,7 @@ fn timeout_s(ttl_ms: Millis, safety_margin_s: Option<i64>) -> i64 {
 
 /// Returns the timeout in seconds that the configuration requests. If the device is required and no
 /// margin is set, the margin shrinks as needed to fit a short `ttl`.
-fn wanted_s(config: &config::Watchdog, ttl_ms: Millis) -> i64 {
+fn requested_s(config: &config::Watchdog, ttl_ms: Millis) -> i64 {
     let seconds = timeout_s(ttl_ms, config.safety_margin_s);
     match (Mode::of(config), config.safety_margin_s) {
         (Mode::Required, None) => seconds.max(least_ms(ttl_ms).div_ceil(1000).cast_signed()),
@@ -131,8 +131,8 @@ impl Countdown {
     /// # Errors
     /// Returns an error, with the values, if `ttl` or the margin leaves no time for a renewal.
     pub fn new(config: &config::Watchdog, ttl_ms: Millis) -> Result<Countdown, Problem> {
-        let timeout_s = wanted_s(config, ttl_ms);
-        leaves_slack(timeout_s, ttl_ms)?;
+        let timeout_s = requested_s(config, ttl_ms);
+        check_timeout(timeout_s, ttl_ms)?;
         Ok(Countdown { ttl_ms, timeout_s })
     }
 
@@ -144,26 +144,26 @@ impl Countdown {
     /// Returns true if the timeout expires before a lease of this `ttl` and does not reset a
     /// healthy host.
     pub fn fits(&self, ttl_ms: Millis) -> bool {
-        leaves_slack(self.timeout_s, ttl_ms).is_ok()
+        check_timeout(self.timeout_s, ttl_ms).is_ok()
     }
 
     /// Returns false if the device must be closed because its timeout could not be adjusted to fit
     /// `ttl`. A required device always stays open.
-    pub fn may_stay(&self, config: &config::Watchdog) -> bool {
+    pub fn may_stay_open(&self, config: &config::Watchdog) -> bool {
         Mode::of(config) == Mode::Required || self.fits(self.ttl_ms)
     }
 
     /// Returns the timeout in seconds to use after the device was asked for a timeout and chose
     /// `took_s`. A timeout longer than requested could outlast the lease, so in that case the
     /// shorter of `took_s` and the current timeout is kept.
-    pub fn kept_s(&self, wanted_s: i64, took_s: i64) -> i64 {
-        if took_s <= wanted_s { took_s } else { took_s.min(self.timeout_s) }
+    pub fn effective_s(&self, requested_s: i64, took_s: i64) -> i64 {
+        if took_s <= requested_s { took_s } else { took_s.min(self.timeout_s) }
     }
 
     /// Returns the timeout in seconds to use if the device is fed now, under a lease with this
     /// deadline. A late acknowledgment, for example after a freeze, leaves less than the full
     /// timeout. Returns `None` if no time is left, in which case the device is not fed.
-    pub fn lasts_s(&self, deadline: Millis, now: Millis) -> Option<i64> {
+    pub fn remaining_s(&self, deadline: Millis, now: Millis) -> Option<i64> {
         let lease_end = deadline + MARGIN_MS + self.reserve_ms();
         let left_s = (lease_end.saturating_sub(now) / 1000).cast_signed();
         Some(self.timeout_s.min(left_s)).filter(|seconds| *seconds > 0)
@@ -180,7 +180,7 @@ impl Countdown {
 mod tests {
     use super::*;
     use crate::config::Dynamic;
-    use crate::consensus::lease::Held;
+    use crate::consensus::lease::HeldLease;
 
     fn required(safety_margin_s: Option<i64>) -> config::Watchdog {
         config::Watchdog { mode: "required".into(), safety_margin_s, ..Default::default() }
@@ -203,31 +203,35 @@ mod tests {
     /// Spec: WD-1, WD-10.
     #[test]
     fn timeout_out_of_range_is_rejected_with_limits() {
-        let refused = leaves_slack(timeout_s(6_000, Some(5)), 6_000)
+        let refused = check_timeout(timeout_s(6_000, Some(5)), 6_000)
             .expect_err("a timeout of one second is too short");
         assert!(refused.says("6000 ms") && refused.says("4250"), "{refused}");
-        assert_eq!(leaves_slack(timeout_s(6_000, Some(1)), 6_000), Ok(()));
-        assert_eq!(leaves_slack(timeout_s(30_000, Some(5)), 30_000), Ok(()));
+        assert_eq!(check_timeout(timeout_s(6_000, Some(1)), 6_000), Ok(()));
+        assert_eq!(check_timeout(timeout_s(30_000, Some(5)), 30_000), Ok(()));
         for ttl_ms in [8_000, 10_000, 15_000, 20_000, 30_000, 300_000] {
-            assert_eq!(leaves_slack(timeout_s(ttl_ms, None), ttl_ms), Ok(()), "{ttl_ms}");
+            assert_eq!(check_timeout(timeout_s(ttl_ms, None), ttl_ms), Ok(()), "{ttl_ms}");
         }
         let required = required(None);
-        assert_eq!((wanted_s(&required, 6_000), wanted_s(&required, 30_000)), (5, 25));
+        assert_eq!((requested_s(&required, 6_000), requested_s(&required, 30_000)), (5, 25));
         let ttl_ms = Dynamic::default().ttl_ms;
-        assert_eq!(leaves_slack(wanted_s(&required, ttl_ms), ttl_ms), Ok(()), "the default ttl");
+        assert_eq!(
+            check_timeout(requested_s(&required, ttl_ms), ttl_ms),
+            Ok(()),
+            "the default ttl"
+        );
         let (shortest_ms, too_short_ms) = (SHORTEST_TTL_S * 1000, SHORTEST_TTL_S * 1000 - 1000);
-        assert_eq!(leaves_slack(wanted_s(&required, shortest_ms), shortest_ms), Ok(()));
-        let refused = leaves_slack(wanted_s(&required, too_short_ms), too_short_ms);
+        assert_eq!(check_timeout(requested_s(&required, shortest_ms), shortest_ms), Ok(()));
+        let refused = check_timeout(requested_s(&required, too_short_ms), too_short_ms);
         assert!(refused.expect_err("the ttl is too short").says("set a ttl of 5 s or more"));
         let automatic = config::Watchdog { mode: "automatic".into(), ..required };
         for ttl_ms in [ttl_ms, 7_000] {
             assert!(
-                leaves_slack(wanted_s(&automatic, ttl_ms), ttl_ms).is_err(),
+                check_timeout(requested_s(&automatic, ttl_ms), ttl_ms).is_err(),
                 "automatic mode runs without the device"
             );
         }
         assert!(
-            leaves_slack(timeout_s(30_000, Some(0)), 30_000).is_err(),
+            check_timeout(timeout_s(30_000, Some(0)), 30_000).is_err(),
             "the reset would come later than the guard's stop"
         );
     }
@@ -240,10 +244,10 @@ mod tests {
         for ttl_ms in [10_000, 15_000, 20_000, 30_000, 300_000] {
             let countdown =
                 Countdown::new(&required(None), ttl_ms).expect("the ttl is long enough");
-            let mut held = Held::new(1, 7);
+            let mut held = HeldLease::new(1, 7);
             held.reserve_ms = countdown.reserve_ms();
             let (serial, nonce) = held.renewal(50_000, ttl_ms);
-            assert!(held.answered(1, serial, nonce, ttl_ms));
+            assert!(held.acknowledged(1, serial, nonce, ttl_ms));
             let resets_at = 50_000 + countdown.timeout_ms();
             assert_eq!(held.deadline(), Some(resets_at - STOP_MS), "ttl {ttl_ms}");
         }
@@ -252,9 +256,9 @@ mod tests {
     /// Both limits are inclusive.
     #[test]
     fn timeout_at_limit_is_accepted() {
-        assert_eq!((least_ms(8_004), leaves_slack(5, 8_004)), (5_000, Ok(())));
-        assert_eq!(leaves_slack(20, 20_000 + MARGIN_MS), Ok(()));
-        let refused = leaves_slack(4, 4_320).expect_err("only 3,620 ms is in range");
+        assert_eq!((least_ms(8_004), check_timeout(5, 8_004)), (5_000, Ok(())));
+        assert_eq!(check_timeout(20, 20_000 + MARGIN_MS), Ok(()));
+        let refused = check_timeout(4, 4_320).expect_err("only 3,620 ms is in range");
         assert!(refused.says("watchdog.safety_margin") && refused.says("from 3620 to 3620 ms"));
     }
 
@@ -276,7 +280,7 @@ mod tests {
         assert!(countdown.fits(30_000) && !countdown.fits(10_000));
         let automatic = config::Watchdog { mode: "automatic".into(), ..required(None) };
         let stays = |ttl_ms, section: &config::Watchdog| {
-            Countdown { ttl_ms, ..countdown }.may_stay(section)
+            Countdown { ttl_ms, ..countdown }.may_stay_open(section)
         };
         assert!(stays(30_000, &automatic) && !stays(10_000, &automatic));
         assert!(stays(10_000, &required(None)));
@@ -285,7 +289,10 @@ mod tests {
     #[test]
     fn longer_device_timeout_does_not_extend_countdown() {
         let countdown = Countdown { ttl_ms: 30_000, timeout_s: 22 };
-        assert_eq!([18, 20, 21, 24].map(|took_s| countdown.kept_s(20, took_s)), [18, 20, 21, 22]);
+        assert_eq!(
+            [18, 20, 21, 24].map(|took_s| countdown.effective_s(20, took_s)),
+            [18, 20, 21, 22]
+        );
     }
 
     /// The full timeout would extend beyond the lease.
@@ -293,9 +300,9 @@ mod tests {
     fn late_acknowledgment_feeds_for_remaining_lease_time() {
         let countdown = Countdown::new(&required(None), 30_000).expect("the ttl is long enough");
         let deadline = 90_000 - MARGIN_MS - countdown.reserve_ms();
-        let lasts = [60_000, 80_100, 89_000, 89_001, 95_000];
-        let lasts = lasts.map(|now| countdown.lasts_s(deadline, now));
-        assert_eq!(lasts, [Some(25), Some(9), Some(1), None, None]);
+        let remaining = [60_000, 80_100, 89_000, 89_001, 95_000];
+        let remaining = remaining.map(|now| countdown.remaining_s(deadline, now));
+        assert_eq!(remaining, [Some(25), Some(9), Some(1), None, None]);
     }
 
     /// Spec: WD-12.

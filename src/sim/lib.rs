@@ -38,3 +38,6 @@ pub mod runner;
 #[cfg(test)]
 mod testing;
 pub mod what_if;
+
+#[path = "../compat/sim_methods.rs"]
+mod compat;

@@ -19,7 +19,7 @@ use surus_pure::flow::bootstrap::Limits;
 
 /// Constraints on a generated plan: its fault kinds and its number of nodes.
 #[derive(Clone, Debug, Default)]
-pub struct Wanted {
+pub struct PlanConstraints {
     /// The number of members, or `None` to derive it from the seed.
     pub nodes: Option<usize>,
     /// Fault kinds by their names in scenario files; empty for all kinds.

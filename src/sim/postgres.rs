@@ -26,7 +26,7 @@ pub struct Sender {
 
 /// The circumstances in which an operator promoted a server without Surus.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ByHand {
+pub struct ManualPromotion {
     /// The index of the entry that started the pause.
     pub pause: u64,
     /// The epoch of the last grant.
@@ -78,7 +78,7 @@ pub struct Server {
     /// Whether the server was started without Surus.
     pub unmanaged: bool,
     /// Set if an operator promoted the server during a pause, until Surus makes it the leader.
-    pub by_hand: Option<ByHand>,
+    pub by_hand: Option<ManualPromotion>,
 }
 
 /// A data directory and the server that runs in it.
@@ -148,7 +148,7 @@ impl Postgres {
     pub fn data_directory(&self) -> DataDirectory {
         match &self.data {
             _ if self.removed => DataDirectory::Empty,
-            Data::Present(_) if self.is_its_builds() => DataDirectory::Incomplete,
+            Data::Present(_) if self.is_unfinished_build() => DataDirectory::Incomplete,
             Data::Empty => DataDirectory::Empty,
             Data::Incomplete => DataDirectory::Incomplete,
             Data::Present(cluster) if !cluster.sealed => DataDirectory::Incomplete,
@@ -163,7 +163,7 @@ impl Postgres {
     }
 
     /// Returns true for a copy whose build is not finished.
-    pub fn is_its_builds(&self) -> bool {
+    pub fn is_unfinished_build(&self) -> bool {
         self.unproven || self.on_trial
     }
 
@@ -179,7 +179,7 @@ impl Postgres {
 
     /// Returns true for a primary that an operator promoted during a pause. No promise covers its
     /// commits.
-    pub fn is_made_by_hand(&self) -> bool {
+    pub fn is_manually_promoted(&self) -> bool {
         self.server.as_ref().is_some_and(|server| server.by_hand.is_some())
     }
 
@@ -189,13 +189,13 @@ impl Postgres {
     }
 
     /// Returns true if the server responds to queries.
-    pub fn answers(&self) -> bool {
+    pub fn responds(&self) -> bool {
         self.server.as_ref().is_some_and(|s| s.accepts && !s.stopping)
     }
 
     /// Returns true if clients can write.
-    pub fn takes_writes(&self) -> bool {
-        self.is_writable() && self.answers()
+    pub fn accepts_writes(&self) -> bool {
+        self.is_writable() && self.responds()
     }
 
     /// Returns true if the running postmaster is this generation and not a later one.
@@ -274,9 +274,9 @@ impl Postgres {
 
     /// Returns true if a standby sends a status report to its upstream server now. New progress is
     /// reported immediately, and an unchanged status is repeated after `every` ms.
-    pub fn reports(&mut self, is_news: bool, now: Millis, every: Millis) -> bool {
+    pub fn reports(&mut self, has_progress: bool, now: Millis, every: Millis) -> bool {
         let Some(server) = &mut self.server else { return false };
-        let is_due = is_news || now >= server.reported_at + every;
+        let is_due = has_progress || now >= server.reported_at + every;
         if is_due {
             server.reported_at = now;
         }
@@ -290,13 +290,13 @@ impl Postgres {
             return;
         };
         if let Some(cluster) = self.cluster_mut() {
-            cluster.wal.cut(flushed.max(1));
+            cluster.wal.truncate(flushed.max(1));
         }
     }
 
     /// Terminates all server processes. Files that were removed while the server was running
     /// disappear now.
-    pub fn end(&mut self, clean: bool) {
+    pub fn terminate(&mut self, clean: bool) {
         self.server = None;
         if std::mem::take(&mut self.removed) {
             self.empty();

@@ -76,14 +76,14 @@ fn level(chart: &Chart, parent: Option<usize>, depth: usize, out: &mut String) {
 fn arrows(chart: &Chart, state: usize, indent: &str, out: &mut String) {
     let edges: Vec<_> = chart.edges_of(state).collect();
     let mut drawn = vec![false; edges.len()];
-    for place in 0..edges.len() {
-        if drawn[place] {
+    for index in 0..edges.len() {
+        if drawn[index] {
             continue;
         }
         let mut labels = vec![];
-        for (other, edge) in edges.iter().enumerate().skip(place) {
-            if other == place
-                || (plain(edge) && plain(edges[place]) && edge.target == edges[place].target)
+        for (other, edge) in edges.iter().enumerate().skip(index) {
+            if other == index
+                || (plain(edge) && plain(edges[index]) && edge.target == edges[index].target)
             {
                 drawn[other] = true;
                 labels.push(label(chart, edge));
@@ -91,7 +91,7 @@ fn arrows(chart: &Chart, state: usize, indent: &str, out: &mut String) {
         }
         let label = labels.join(", ");
         let colon = if label.is_empty() { "" } else { " : " };
-        let to = &chart.states[edges[place].target.unwrap_or(state)].name;
+        let to = &chart.states[edges[index].target.unwrap_or(state)].name;
         let _ = writeln!(out, "{indent}{} --> {to}{colon}{label}", chart.states[state].name);
     }
 }

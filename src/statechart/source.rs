@@ -124,7 +124,7 @@ impl Reader {
             vocabulary: form.meta.vocabulary.0.iter().map(owned).collect(),
         };
         let mut reader = Reader { chart, faults: vec![] };
-        reader.spelled(None, "the chart's id", &form.id);
+        reader.check_name(None, "the chart's id", &form.id);
         if form.description.as_deref().is_none_or(|text| text.trim().is_empty()) {
             reader.faults.push(Fault::chart("the chart has no description; describe what it does"));
         }
@@ -137,9 +137,9 @@ impl Reader {
     /// First pass: adds a row for every state, parents before children.
     fn states(&mut self, forms: &form::Ordered<StateForm>, parent: Option<usize>) {
         for (name, form) in &forms.0 {
-            let place = self.state(name, form, parent);
+            let index = self.state(name, form, parent);
             if let Some(children) = &form.states {
-                self.states(children, Some(place));
+                self.states(children, Some(index));
             }
         }
         for (name, form) in &forms.0 {
@@ -148,7 +148,7 @@ impl Reader {
     }
 
     fn state(&mut self, name: &str, form: &StateForm, parent: Option<usize>) -> usize {
-        self.spelled(Some(name), "the name", name);
+        self.check_name(Some(name), "the name", name);
         if self.chart.state(name).is_some() {
             self.fault(name, "two states share this name; state names must be unique in a chart");
         }
@@ -198,8 +198,8 @@ impl Reader {
             (None, Some(_)) => self.fault(name, "has `states` but no `initial`"),
             (Some(initial), Some(children)) => {
                 let initial = self.initial(Some(name), initial, children);
-                if let Some(place) = self.chart.state(name) {
-                    self.chart.states.to_mut()[place].initial = initial;
+                if let Some(index) = self.chart.state(name) {
+                    self.chart.states.to_mut()[index].initial = initial;
                 }
             }
         }
@@ -228,10 +228,10 @@ impl Reader {
         word: &str,
         table: impl Fn(&mut Chart) -> &mut Cow<'static, [Text]>,
     ) -> usize {
-        if let Some(place) = table(&mut self.chart).iter().position(|known| known == word) {
-            return place;
+        if let Some(index) = table(&mut self.chart).iter().position(|known| known == word) {
+            return index;
         }
-        self.spelled(state, &format!("the {kind}"), word);
+        self.check_name(state, &format!("the {kind}"), word);
         let words = table(&mut self.chart).to_mut();
         words.push(Cow::Owned(word.to_owned()));
         words.len() - 1
@@ -239,7 +239,7 @@ impl Reader {
 
     /// Checks that a name is snake_case. Names are converted to Rust identifiers and back, so only
     /// one spelling is allowed.
-    fn spelled(&mut self, state: Option<&str>, what: &str, name: &str) {
+    fn check_name(&mut self, state: Option<&str>, what: &str, name: &str) {
         let segment = |part: &str| {
             part.starts_with(|first: char| first.is_ascii_lowercase())
                 && part.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit())

@@ -43,10 +43,10 @@ pub enum Crossing {
 
 /// Enters the chart at its initial state and follows `always` transitions until the machine is
 /// stable.
-pub fn enter(chart: &Chart, mind: &mut impl Interpreter) -> Walk {
+pub fn enter(chart: &Chart, interpreter: &mut impl Interpreter) -> Walk {
     let mut walk = Walk { edges: vec![], state: chart.initial, arrived: true, trace: vec![] };
     walk.descend(chart, chart.initial, None);
-    walk.settle(chart, mind);
+    walk.settle(chart, interpreter);
     walk
 }
 
@@ -56,13 +56,13 @@ pub fn step(
     chart: &Chart,
     state: usize,
     trigger: Trigger,
-    mind: &mut impl Interpreter,
+    interpreter: &mut impl Interpreter,
 ) -> Option<Walk> {
-    let edge = choose(chart, state, trigger, mind)?;
+    let edge = choose(chart, state, trigger, interpreter)?;
     let mut walk = Walk { edges: vec![], state, arrived: false, trace: vec![] };
-    walk.take(chart, edge, mind);
+    walk.take(chart, edge, interpreter);
     if walk.arrived {
-        walk.settle(chart, mind);
+        walk.settle(chart, interpreter);
     }
     Some(walk)
 }
@@ -73,47 +73,49 @@ fn choose(
     chart: &Chart,
     state: usize,
     trigger: Trigger,
-    mind: &mut impl Interpreter,
+    interpreter: &mut impl Interpreter,
 ) -> Option<usize> {
     chart.ancestry(state).find_map(|at| {
         chart.edges.iter().position(|edge| {
             edge.source == at
                 && edge.trigger == trigger
-                && edge.guard.is_none_or(|guard| mind.allows(guard))
+                && edge.guard.is_none_or(|guard| interpreter.allows(guard))
         })
     })
 }
 
 impl Walk {
-    fn take(&mut self, chart: &Chart, edge: usize, mind: &mut impl Interpreter) {
+    fn take(&mut self, chart: &Chart, edge: usize, interpreter: &mut impl Interpreter) {
         let row = &chart.edges[edge];
         self.edges.push(edge);
         if let Some(target) = row.target {
-            let around = around_both(chart, row.source, target);
-            let left = chart.ancestry(self.state).take_while(|&at| Some(at) != around);
+            let ancestor = common_ancestor(chart, row.source, target);
+            let left = chart.ancestry(self.state).take_while(|&at| Some(at) != ancestor);
             self.trace.extend(left.map(Crossing::Left));
-            row.actions.iter().for_each(|&action| mind.apply(action));
+            row.actions.iter().for_each(|&action| interpreter.apply(action));
             self.arrived = true;
-            self.descend(chart, target, around);
+            self.descend(chart, target, ancestor);
         } else {
-            row.actions.iter().for_each(|&action| mind.apply(action));
+            row.actions.iter().for_each(|&action| interpreter.apply(action));
         }
     }
 
     /// Enters `target` and its initial descendants, starting below the given ancestor.
-    fn descend(&mut self, chart: &Chart, target: usize, around: Option<usize>) {
+    fn descend(&mut self, chart: &Chart, target: usize, ancestor: Option<usize>) {
         self.state = chart.leaf(target);
         let inwards: Vec<_> =
-            chart.ancestry(self.state).take_while(|&at| Some(at) != around).collect();
+            chart.ancestry(self.state).take_while(|&at| Some(at) != ancestor).collect();
         self.trace.extend(inwards.into_iter().rev().map(Crossing::Entered));
     }
 
     /// Follows decisions until the machine is stable. `source` rejects charts in which this could
     /// loop forever.
-    fn settle(&mut self, chart: &Chart, mind: &mut impl Interpreter) {
+    fn settle(&mut self, chart: &Chart, interpreter: &mut impl Interpreter) {
         for _ in 0..=chart.states.len() {
-            let Some(edge) = choose(chart, self.state, Trigger::Always, mind) else { return };
-            self.take(chart, edge, mind);
+            let Some(edge) = choose(chart, self.state, Trigger::Always, interpreter) else {
+                return;
+            };
+            self.take(chart, edge, interpreter);
         }
         panic!(
             "chart {}: `always` forms a cycle, which Chart::parse should have rejected",
@@ -127,7 +129,7 @@ impl Walk {
 ///
 /// A transition from a compound state to one of its descendants does not exit the compound state. A
 /// transition from a state to itself or to one of its ancestors exits the target state.
-fn around_both(chart: &Chart, source: usize, target: usize) -> Option<usize> {
+fn common_ancestor(chart: &Chart, source: usize, target: usize) -> Option<usize> {
     chart
         .ancestry(source)
         .find(|&at| at != target && chart.ancestry(target).any(|above| above == at))

@@ -14,7 +14,7 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 const NO_COMMAND: i32 = 255;
 const API_NOT_OK: i32 = 254;
 const SWITCH_POLL: Duration = Duration::from_secs(5);
-const ANSWER_WAIT: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Restore a backup from a Barman server or switch its configuration model.
 #[derive(Parser, Debug)]
@@ -87,17 +87,17 @@ enum When {
 }
 
 /// The outcome of a Barman operation.
-enum End {
+enum OperationOutcome {
     Done,
     Failed,
     /// The request failed, or the final status could not be retrieved.
-    NoAnswer,
+    NoResponse,
 }
 
 /// Runs `surus barman` with the arguments that follow `barman`, and returns the exit code.
-pub fn run(words: &[String]) -> i32 {
-    let known = known(words);
-    let switches = known.iter().any(|word| word == "config-switch");
+pub fn run(arguments: &[String]) -> i32 {
+    let known = known_arguments(arguments);
+    let switches = known.iter().any(|arg| arg == "config-switch");
     let names = std::iter::once(String::from("surus barman")).chain(known);
     let args = match BarmanArgs::try_parse_from(names) {
         Ok(args) => args,
@@ -106,7 +106,7 @@ pub fn run(words: &[String]) -> i32 {
             return if switches && error.use_stderr() { 4 } else { error.exit_code() };
         }
     };
-    let api = match args.plain_http().and_then(|()| Api::new(&args)) {
+    let api = match args.check_plain_http().and_then(|()| Api::new(&args)) {
         Ok(api) => api,
         Err(problem) => {
             eprintln!("{problem}");
@@ -126,13 +126,13 @@ pub fn run(words: &[String]) -> i32 {
 impl BarmanArgs {
     /// Rejects options that require TLS. Ignoring them would remove protection that the operator
     /// relies on.
-    fn plain_http(&self) -> Result<(), Problem> {
-        let asked = [
+    fn check_plain_http(&self) -> Result<(), Problem> {
+        let requested = [
             ("--cert-file", self.cert_file.is_some()),
             ("--key-file", self.key_file.is_some()),
             ("an https --api-url", self.api_url.starts_with("https:")),
         ];
-        match asked.iter().find(|(_, given)| *given) {
+        match requested.iter().find(|(_, given)| *given) {
             None => Ok(()),
             Some((what, _)) => Err(problem!(
                 "{what} requires TLS, which surus barman does not support; specify the http \
@@ -144,17 +144,17 @@ impl BarmanArgs {
 
 /// Returns the arguments without unknown options. Replica creation methods and callbacks are passed
 /// more options than this command uses.
-fn known(words: &[String]) -> Vec<String> {
+fn known_arguments(arguments: &[String]) -> Vec<String> {
     let command = BarmanArgs::command();
     let all = std::iter::once(&command).chain(command.get_subcommands());
     let names = all.flat_map(|command| command.get_arguments());
     let names = names.filter_map(|argument| argument.get_long_and_visible_aliases()).flatten();
     let names: Vec<&str> = names.chain(["help"]).collect();
-    let ours = |word: &&String| {
-        let name = word.split('=').next().unwrap_or_default();
+    let is_known = |arg: &&String| {
+        let name = arg.split('=').next().unwrap_or_default();
         name.strip_prefix("--").is_none_or(|name| names.contains(&name))
     };
-    words.iter().filter(ours).cloned().collect()
+    arguments.iter().filter(is_known).cloned().collect()
 }
 
 impl ConfigSwitch {
@@ -178,7 +178,7 @@ struct Api {
     agent: ureq::Agent,
     base: String,
     retries: u32,
-    pause: Duration,
+    retry_interval: Duration,
     log: Option<File>,
 }
 
@@ -190,25 +190,25 @@ impl Api {
         };
         let log = args.log_file.as_ref().map(open).transpose()?;
         let config = ureq::Agent::config_builder()
-            .timeout_global(Some(ANSWER_WAIT))
+            .timeout_global(Some(RESPONSE_TIMEOUT))
             .http_status_as_error(true)
             .build();
         Ok(Api {
             agent: plain_agent(config),
             base: args.api_url.trim_end_matches('/').to_owned(),
             retries: args.max_retries,
-            pause: Duration::from_secs(args.retry_wait),
+            retry_interval: Duration::from_secs(args.retry_wait),
             log,
         })
     }
 
     /// Writes a timestamped line to the log file. Falls back to standard error if there is no log
     /// file or the disk is full.
-    fn say(&self, sentence: &str) {
-        let line = format!("{} {sentence}\n", surus_host::os::clock::wall());
+    fn log_message(&self, message: &str) {
+        let line = format!("{} {message}\n", surus_host::os::clock::wall());
         let written = self.log.as_ref().map(|mut file| file.write_all(line.as_bytes()));
         if !matches!(written, Some(Ok(()))) {
-            eprintln!("{sentence}");
+            eprintln!("{message}");
         }
     }
 
@@ -218,11 +218,17 @@ impl Api {
         match self.get("status") {
             Ok(text) if text.trim().trim_matches('"') == "OK" => None,
             Ok(text) => {
-                self.say(&format!("pg-backup-api returned status `{}` instead of OK", text.trim()));
+                self.log_message(&format!(
+                    "pg-backup-api returned status `{}` instead of OK",
+                    text.trim()
+                ));
                 Some(API_NOT_OK)
             }
             Err(problem) => {
-                self.say(&format!("could not reach pg-backup-api at {}: {problem}", self.base));
+                self.log_message(&format!(
+                    "could not reach pg-backup-api at {}: {problem}",
+                    self.base
+                ));
                 Some(1)
             }
         }
@@ -235,35 +241,35 @@ impl Api {
                     "remote_ssh_command": task.ssh_command,
                     "destination_directory": task.datadir});
                 let poll = Duration::from_secs(task.loop_wait);
-                match self.operate(&task.barman_server, &operation, poll) {
-                    End::Done => 0,
-                    End::Failed => 1,
-                    End::NoAnswer => 2,
+                match self.run_operation(&task.barman_server, &operation, poll) {
+                    OperationOutcome::Done => 0,
+                    OperationOutcome::Failed => 1,
+                    OperationOutcome::NoResponse => 2,
                 }
             }
             Task::ConfigSwitch(task) => {
-                match self.operate(&task.barman_server, &task.operation(), SWITCH_POLL) {
-                    End::Done => 0,
-                    End::Failed => 2,
-                    End::NoAnswer => 3,
+                match self.run_operation(&task.barman_server, &task.operation(), SWITCH_POLL) {
+                    OperationOutcome::Done => 0,
+                    OperationOutcome::Failed => 2,
+                    OperationOutcome::NoResponse => 3,
                 }
             }
         }
     }
 
     /// Starts an operation and waits for it to finish.
-    fn operate(&self, server: &str, operation: &Value, poll: Duration) -> End {
+    fn run_operation(&self, server: &str, operation: &Value, poll: Duration) -> OperationOutcome {
         let path = format!("servers/{server}/operations");
-        let begun = self.patiently(|| {
+        let operation_id = self.with_retries(|| {
             let answer = self.post(&path, operation)?;
             answer["operation_id"]
                 .as_str()
                 .map(str::to_owned)
                 .ok_or("the response has no operation_id".into())
         });
-        let Some(id) = begun else { return End::NoAnswer };
+        let Some(id) = operation_id else { return OperationOutcome::NoResponse };
         loop {
-            let asked = self.patiently(|| {
+            let requested = self.with_retries(|| {
                 let answer: Value = serde_json::from_str(&self.get(&format!("{path}/{id}"))?)
                     .map_err(|error| error.to_string())?;
                 match answer["status"].as_str() {
@@ -271,31 +277,31 @@ impl Api {
                     _ => Err(problem!("the response has no valid status: {answer}")),
                 }
             });
-            match asked.as_deref() {
-                None => return End::NoAnswer,
+            match requested.as_deref() {
+                None => return OperationOutcome::NoResponse,
                 Some("DONE") => {
-                    self.say(&format!("Barman operation {id} completed"));
-                    return End::Done;
+                    self.log_message(&format!("Barman operation {id} completed"));
+                    return OperationOutcome::Done;
                 }
                 Some("FAILED") => {
-                    self.say(&format!(
+                    self.log_message(&format!(
                         "Barman operation {id} failed; see the Barman log for the reason"
                     ));
-                    return End::Failed;
+                    return OperationOutcome::Failed;
                 }
                 Some(_) => thread::sleep(poll),
             }
         }
     }
 
-    fn patiently<T>(&self, ask: impl Fn() -> Result<T, Problem>) -> Option<T> {
-        for round in 0..=self.retries {
-            if round > 0 {
-                thread::sleep(self.pause);
+    fn with_retries<T>(&self, ask: impl Fn() -> Result<T, Problem>) -> Option<T> {
+        for attempt in 0..=self.retries {
+            if attempt > 0 {
+                thread::sleep(self.retry_interval);
             }
             match ask() {
                 Ok(answer) => return Some(answer),
-                Err(problem) => self.say(&format!("pg-backup-api: {problem}")),
+                Err(problem) => self.log_message(&format!("pg-backup-api: {problem}")),
             }
         }
         None

@@ -54,10 +54,10 @@ const SAMPLE: &str = include_str!("patroni/sample.yml");
 ///
 /// # Errors
 /// Returns the exit code if the command has been handled completely and the daemon should not run.
-pub fn configuration(words: impl Iterator<Item = OsString>) -> Result<PathBuf, i32> {
-    let words: Vec<OsString> = words.collect();
-    let called_as = words.first().cloned().unwrap_or_default();
-    let task = match Arguments::try_parse_from(words) {
+pub fn configuration(args: impl Iterator<Item = OsString>) -> Result<PathBuf, i32> {
+    let args: Vec<OsString> = args.collect();
+    let called_as = args.first().cloned().unwrap_or_default();
+    let task = match Arguments::try_parse_from(args) {
         Ok(task) => task,
         Err(error) => {
             let _ = error.print();
@@ -70,10 +70,10 @@ pub fn configuration(words: impl Iterator<Item = OsString>) -> Result<PathBuf, i
         return Err(0);
     }
     if task.generate_sample_config {
-        return Err(written(Ok(SAMPLE.to_owned()), &config));
+        return Err(write_config(Ok(SAMPLE.to_owned()), &config));
     }
     if task.generate_config {
-        return Err(written(generate(&task.dsn), &config));
+        return Err(write_config(generate(&task.dsn), &config));
     }
     match task.validate_config {
         true => Err(validate::run(&config, task.ignore_listen_port, task.print)),
@@ -90,7 +90,7 @@ fn version(called_as: &OsStr) -> String {
 
 /// Writes the text to a new private file, because it will contain passwords, or to standard output
 /// if no file is given. Returns the exit code.
-fn written(text: Result<String, Problem>, file: &Path) -> i32 {
+fn write_config(text: Result<String, Problem>, file: &Path) -> i32 {
     let done = text.and_then(|text| {
         if file.as_os_str().is_empty() {
             print!("{text}");
@@ -121,9 +121,9 @@ mod tests {
             SAMPLE.replace("FIXME_ADDRESS", "10.0.0.1").replace("FIXME_PARTNER", "10.0.0.2");
         let filled = filled.replace("FIXME_PASSWORD", "a long word of your own");
         let reading = read(filled);
-        let said: Vec<String> =
+        let messages: Vec<String> =
             reading.faults.iter().chain(&reading.warnings).map(Fault::to_string).collect();
-        assert_eq!(said, Vec::<String>::new());
+        assert_eq!(messages, Vec::<String>::new());
         assert!(reading.config.is_some() && SAMPLE.contains("FIXME"));
     }
 
@@ -136,7 +136,7 @@ mod tests {
     /// The result must be a usage error, not a failure to read a file with an empty name.
     #[test]
     fn missing_config_argument_is_a_usage_error() {
-        let run = |words: &[&str]| configuration(words.iter().map(OsString::from));
+        let run = |args: &[&str]| configuration(args.iter().map(OsString::from));
         assert_eq!([run(&["patroni"]), run(&["patroni", "--validate-config"])], [Err(2), Err(2)]);
         assert_eq!(run(&["patroni", "--version"]), Err(0));
         assert_eq!(run(&["patroni", "surus.yml"]), Ok("surus.yml".into()));
@@ -146,7 +146,7 @@ mod tests {
     fn existing_file_is_not_overwritten() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("surus.yml");
-        let write = |text: &str| written(Ok(text.into()), &file);
+        let write = |text: &str| write_config(Ok(text.into()), &file);
         assert_eq!((write("first"), write("second")), (0, 1));
         assert_eq!(std::fs::read_to_string(&file).expect("the file exists"), "first");
     }

@@ -58,7 +58,7 @@ fn perform(args: &RecoverArgs) -> ctl::Outcome {
     }
     let prepared = prepare(&config.raft.data_dir)?;
     ctl::render::table::line(&prepared.text(&config.name));
-    let survivors = survivors::ask(&config);
+    let survivors = survivors::query_survivors(&config);
     survivors::lines(&survivors).iter().for_each(|line| ctl::render::table::line(line));
     let Recovery { last_term, last_index, .. } = prepared.recovery;
     survivors::check(&survivors, (last_term, last_index), &args.give_up)?;
@@ -105,9 +105,11 @@ pub fn prepare(state_dir: &Path) -> Result<Prepared, Problem> {
         }
         _ => error.to_string(),
     })?;
-    let wrong = |what: &str| format!("{}: {what}", path.display());
-    let identity =
-        loaded.identity.clone().ok_or_else(|| wrong("the Raft log contains no node identity"))?;
+    let with_path = |what: &str| format!("{}: {what}", path.display());
+    let identity = loaded
+        .identity
+        .clone()
+        .ok_or_else(|| with_path("the Raft log contains no node identity"))?;
     let founding_record = founding_record_of(&loaded)?;
     let id = identity.raft_id;
     let recovery = recover(id, &restored(&loaded)?, &founding_record, &clock::wall())?;
@@ -177,13 +179,13 @@ impl Prepared {
             keys: None,
         };
         self.log.write(write).context("could not write the recovery; nothing was changed")?;
-        let audited = self.note();
+        let audited = self.record_in_journal();
         drop(self.log);
         keep_owner(&self.state_dir).context(self.state_dir.display())?;
         audited.context("the recovery succeeded but could not be recorded in the journal")
     }
 
-    fn note(&self) -> io::Result<()> {
+    fn record_in_journal(&self) -> io::Result<()> {
         let recovery = &self.recovery;
         let knowledge = json!({
             "raft_id": self.id,
@@ -193,20 +195,25 @@ impl Prepared {
             "learners_before": recovery.learners_before,
             "cluster_epoch": recovery.founding_record.cluster_epoch,
         });
-        note(&self.state_dir, ("majority_lost", "recovered"), "surus recover", &knowledge)
+        record_in_journal(
+            &self.state_dir,
+            ("majority_lost", "recovered"),
+            "surus recover",
+            &knowledge,
+        )
     }
 }
 
 /// Records in a stopped node's journal what was done to its Raft log.
-pub(super) fn note(
+pub(super) fn record_in_journal(
     state_dir: &Path,
     (from, to): (&str, &str),
     cause: &str,
     knowledge: &Value,
 ) -> io::Result<()> {
-    let (mut journal, aside) = Journal::open_or_begin_anew(&state_dir.join("journal"))?;
-    if let Some(sentence) = aside {
-        ctl::render::table::line(&sentence);
+    let (mut journal, aside) = Journal::open_or_recreate(&state_dir.join("journal"))?;
+    if let Some(message) = aside {
+        ctl::render::table::line(&message);
     }
     let seq = journal.last(MACHINE)?.map_or(1, |(seq, _)| seq + 1);
     let record = json!({"seq": seq, "from": from, "to": to, "cause": cause, "wall": clock::wall(),
@@ -227,13 +234,13 @@ fn names(ids: &[(RaftId, String)]) -> String {
 pub(super) fn keep_owner(state_dir: &Path) -> io::Result<()> {
     // Resolve paths relative to an open directory handle and never follow symlinks. The directory's
     // owner could replace entries while root changes their ownership.
-    let held = File::open(state_dir)?;
-    let owner = held.metadata()?;
+    let root_dir = File::open(state_dir)?;
+    let owner = root_dir.metadata()?;
     let mut open = vec![PathBuf::from("log"), PathBuf::from("journal")];
     while let Some(path) = open.pop() {
-        let way = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
+        let resolve_flags = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let found = File::from(openat2(&held, &path, flags, Mode::empty(), way)?);
+        let found = File::from(openat2(&root_dir, &path, flags, Mode::empty(), resolve_flags)?);
         let meta = found.metadata()?;
         if (meta.uid(), meta.gid()) != (owner.uid(), owner.gid()) {
             let (uid, gid) = (Uid::from_raw(owner.uid()), Gid::from_raw(owner.gid()));
@@ -241,7 +248,7 @@ pub(super) fn keep_owner(state_dir: &Path) -> io::Result<()> {
         }
         if meta.is_dir() {
             let flags = OFlags::DIRECTORY | OFlags::RDONLY | OFlags::CLOEXEC;
-            let dir = openat2(&held, &path, flags, Mode::empty(), way)?;
+            let dir = openat2(&root_dir, &path, flags, Mode::empty(), resolve_flags)?;
             for entry in Dir::read_from(&dir)? {
                 let name = entry?.file_name().to_string_lossy().into_owned();
                 open.extend((name != "." && name != "..").then(|| path.join(name)));

@@ -35,10 +35,10 @@ pub fn run(args: &RejoinArgs) -> i32 {
 fn perform(args: &RejoinArgs) -> ctl::Outcome {
     let config = client::load_node(&args.config)?;
     let state_dir = &config.raft.data_dir;
-    if !decommission::is_there(state_dir)? {
-        let place = state_dir.display();
+    if !decommission::state_exists(state_dir)? {
+        let shown_dir = state_dir.display();
         table::line(&format!(
-            "{place} contains no state; start the daemon and it will join the cluster."
+            "{shown_dir} contains no state; start the daemon and it will join the cluster."
         ));
         return Ok(());
     }
@@ -50,13 +50,13 @@ fn perform(args: &RejoinArgs) -> ctl::Outcome {
         )
         .into());
     }
-    check(&members, &config.name)?;
+    check_majority_without(&members, &config.name)?;
     if !args.new_identity {
         prompt::confirm(&format!("{} will become a new member. Continue?", config.name))?;
     }
     let data_dir = config.postgresql.as_ref().map(|own| own.data_dir.as_path());
     let aside = decommission::move_aside(state_dir, data_dir)?;
-    table::line(&format!("The old state was moved to {}. {}", aside.display(), next(&config)));
+    table::line(&format!("The old state was moved to {}. {}", aside.display(), next_step(&config)));
     Ok(())
 }
 
@@ -65,7 +65,7 @@ fn perform(args: &RejoinArgs) -> ctl::Outcome {
 ///
 /// # Errors
 /// Returns an error if the other members may need this node's state.
-fn check(members: &Value, own: &str) -> Result<(), Problem> {
+fn check_majority_without(members: &Value, own: &str) -> Result<(), Problem> {
     let rows = members["members"].as_array().into_iter().flatten();
     let voters: Vec<&Value> =
         rows.filter(|row| row["vote"] == "voter" || row["vote"] == "witness").collect();
@@ -79,7 +79,7 @@ fn check(members: &Value, own: &str) -> Result<(), Problem> {
     ))
 }
 
-fn next(config: &Config) -> &'static str {
+fn next_step(config: &Config) -> &'static str {
     let raft = &config.raft;
     match raft.token.is_some() || raft.token_file.is_some() {
         true => "Configure a new token (`surus ctl token new`), then start the daemon.",
@@ -103,13 +103,13 @@ mod tests {
         };
         let (n2, n3) = (("n2", "voter", true), ("n3", "witness", true));
         let own = ("n1", "voter", false);
-        assert_eq!(check(&members(&[own, n2, n3]), "n1"), Ok(()));
-        assert_eq!(check(&members(&[n2]), "n1"), Ok(()), "n1 was removed");
+        assert_eq!(check_majority_without(&members(&[own, n2, n3]), "n1"), Ok(()));
+        assert_eq!(check_majority_without(&members(&[n2]), "n1"), Ok(()), "n1 was removed");
         for rows in [&[own, n2][..], &[own, n2, ("n3", "voter", false)], &[]] {
-            assert!(check(&members(rows), "n1").is_err(), "{rows:?}");
+            assert!(check_majority_without(&members(rows), "n1").is_err(), "{rows:?}");
         }
         assert!(
-            check(&members(&[("n1", "voter", true), n2]), "n1").is_err(),
+            check_majority_without(&members(&[("n1", "voter", true), n2]), "n1").is_err(),
             "n1 was only just stopped"
         );
     }

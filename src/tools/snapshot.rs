@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use clap::Subcommand;
 use serde_json::{Value, json};
 
-use super::quorum_loss::{keep_owner, note};
+use super::quorum_loss::{keep_owner, record_in_journal};
 use crate::ctl::client::{self, Client, Response, parse};
 use crate::ctl::render::table;
 use crate::ctl::{self, prompt};
@@ -37,7 +37,7 @@ const BYTES_MAX: u64 = 64 << 20;
 /// Maximum number of requests for a snapshot that includes its key. A member that is busy for a
 /// second responds without the key.
 const REQUESTS_MAX: usize = 5;
-const WITHOUT_KEY: &str = "The snapshot has no key, because the member was too busy to generate one or has no key \
+const MISSING_KEY_WARNING: &str = "The snapshot has no key, because the member was too busy to generate one or has no key \
      itself. Returning members of the old cluster would keep running alongside a cluster restored \
      from this snapshot. Save the snapshot again.";
 
@@ -86,8 +86,8 @@ fn save(file: &Path, config: &Path) -> ctl::Outcome {
     let ask = || client.any("/snapshot");
     let saved = match ask() {
         Ok(answer) => with_key(answer, ask)?,
-        Err(silence) => of_stopped(client.config.as_ref()).map_err(|why| {
-            problem!("could not get the state from any member ({silence}), and {why}")
+        Err(request_error) => from_stopped_node(client.config.as_ref()).map_err(|why| {
+            problem!("could not get the state from any member ({request_error}), and {why}")
         })?,
     };
     let text =
@@ -95,7 +95,7 @@ fn save(file: &Path, config: &Path) -> ctl::Outcome {
     write(file, &text).context(file.display())?;
     table::line(&format!("Saved the state of {} to {}.", saved.scope, file.display()));
     if !saved.has_key() {
-        table::line(WITHOUT_KEY);
+        table::line(MISSING_KEY_WARNING);
     }
     Ok(())
 }
@@ -104,7 +104,7 @@ fn save(file: &Path, config: &Path) -> ctl::Outcome {
 /// its key.
 fn with_key(
     first: Response,
-    again: impl Fn() -> Result<Response, Problem>,
+    retry: impl Fn() -> Result<Response, Problem>,
 ) -> Result<Saved, Problem> {
     let read = |answer: Response| Saved::read(&parse(answer)?.to_string());
     let mut saved = read(first)?;
@@ -112,19 +112,20 @@ fn with_key(
         if saved.has_key() {
             break;
         }
-        saved = again().and_then(read).unwrap_or(saved);
+        saved = retry().and_then(read).unwrap_or(saved);
     }
     Ok(saved)
 }
 
-fn of_stopped(config: Option<&Config>) -> Result<Saved, Problem> {
+fn from_stopped_node(config: Option<&Config>) -> Result<Saved, Problem> {
     let config = config.ok_or("there is no configuration")?;
     let path = config.raft.data_dir.join("log");
     let loaded =
         SledLog::read_stopped(&path).context(format_args!("could not read {}", path.display()))?;
     let cluster_id = founding_record_of(&loaded)?.cluster_id.unwrap_or_default();
-    let key = OwnKeys::new(&loaded.keys).and_then(|own| own.draw_snapshot_key(&cluster_id)).ok();
-    let names = (config.whole_scope(), cluster_id);
+    let key =
+        OwnKeys::new(&loaded.keys).and_then(|own| own.generate_snapshot_key(&cluster_id)).ok();
+    let names = (config.qualified_scope(), cluster_id);
     let saved = Saved::new(&last_state(&restored(&loaded)?)?, names, clock::wall())?;
     Ok(saved.with_key(key))
 }
@@ -145,9 +146,10 @@ fn write(file: &Path, text: &str) -> io::Result<()> {
 // ---- show
 
 fn read(file: &Path) -> Result<Saved, Problem> {
-    let long = || problem!("{}: not a cluster snapshot: the file is too large", file.display());
+    let too_large =
+        || problem!("{}: not a cluster snapshot: the file is too large", file.display());
     let length = fs::metadata(file).context(file.display())?.len();
-    let text = (length <= BYTES_MAX).then(|| fs::read(file)).ok_or_else(long)?;
+    let text = (length <= BYTES_MAX).then(|| fs::read(file)).ok_or_else(too_large)?;
     let text = text.context(file.display())?;
     Saved::read(&String::from_utf8_lossy(&text)).context(file.display())
 }
@@ -179,7 +181,7 @@ fn restore(file: &Path, config: &Path, yes: bool) -> ctl::Outcome {
     let config = client::load_node(config)?;
     let saved = read(file)?;
     check(&saved, &config).context(file.display())?;
-    if let Some(at) = running(&saved, &config) {
+    if let Some(at) = find_running_node(&saved, &config) {
         let text = format!(
             "{at} is responding; stop Surus on every node first, or the old cluster will keep \
              running alongside the new one"
@@ -193,10 +195,10 @@ fn restore(file: &Path, config: &Path, yes: bool) -> ctl::Outcome {
         prompt::confirm(question)?;
     }
     let state_dir = &config.raft.data_dir;
-    make_for_daemon(state_dir).context(format_args!("raft.data_dir: {}", state_dir.display()))?;
+    create_state_dir(state_dir).context(format_args!("raft.data_dir: {}", state_dir.display()))?;
     let id = random_id();
-    let made = saved.restore(id, member_of(&config), &clock::wall());
-    begin(state_dir, id, &made)?;
+    let restoration = saved.restore(id, member_of(&config), &clock::wall());
+    write_restored_log(state_dir, id, &restoration)?;
     table::line(
         "Restore complete. Start the daemon on this node; it becomes the leader automatically, \
          and the other nodes then join it.",
@@ -207,7 +209,7 @@ fn restore(file: &Path, config: &Path, yes: bool) -> ctl::Outcome {
 /// Checks that the snapshot belongs to this cluster, and that this node has the cluster's data but
 /// no cluster state.
 fn check(saved: &Saved, config: &Config) -> Result<(), Problem> {
-    let (theirs, ours) = (&saved.scope, config.whole_scope());
+    let (theirs, ours) = (&saved.scope, config.qualified_scope());
     if *theirs != ours {
         return Err(problem!(
             "the snapshot belongs to cluster {theirs}, but this node belongs to {ours}"
@@ -217,7 +219,7 @@ fn check(saved: &Saved, config: &Config) -> Result<(), Problem> {
         return Err("a witness has no data; restore on a node that has PostgreSQL".into());
     };
     let dir = &config.raft.data_dir;
-    if decommission::is_there(dir)? {
+    if decommission::state_exists(dir)? {
         return Err(problem!(
             "{} already contains cluster state; stop Surus on this node and move that directory \
              aside first. If the state is intact, start the nodes unchanged, or see `surus \
@@ -226,14 +228,14 @@ fn check(saved: &Saved, config: &Config) -> Result<(), Problem> {
         ));
     }
     let (own, saved) = (system_identifier(postgresql)?, saved.state.system_identifier());
-    let place = postgresql.data_dir.display();
+    let data_dir = postgresql.data_dir.display();
     match own {
         None => Err(problem!(
-            "{place} contains no PostgreSQL cluster; restore the data first, or use a node that \
+            "{data_dir} contains no PostgreSQL cluster; restore the data first, or use a node that \
              has the data"
         )),
         Some(own) if saved != Some(own.as_str()) => Err(problem!(
-            "the snapshot has system identifier {}, but the data in {place} has {own}",
+            "the snapshot has system identifier {}, but the data in {data_dir} has {own}",
             saved.unwrap_or("(none)")
         )),
         Some(_) => Ok(()),
@@ -242,12 +244,12 @@ fn check(saved: &Saved, config: &Config) -> Result<(), Problem> {
 
 /// Returns an address of the old cluster that accepts connections, taken from the snapshot or from
 /// this node's configuration.
-fn running(saved: &Saved, config: &Config) -> Option<String> {
+fn find_running_node(saved: &Saved, config: &Config) -> Option<String> {
     let members = saved.state.members.values();
     let known = members.flat_map(|at| [client::base(&at.api_url), at.raft_addr.clone()]);
     let partners = config.raft.partner_addrs.iter().map(ToString::to_string);
-    let doors = client::configured_doors(config).into_iter().chain(known).chain(partners);
-    Client::new(Some(config.clone()), doors.collect()).listening().next()
+    let endpoints = client::configured_endpoints(config).into_iter().chain(known).chain(partners);
+    Client::new(Some(config.clone()), endpoints.collect()).listening().next()
 }
 
 /// Reads the system identifier: the first eight bytes of `pg_control`, in native byte order (see
@@ -261,16 +263,16 @@ fn system_identifier(config: &Postgresql) -> Result<Option<String>, Problem> {
 }
 
 /// Recreates a state directory that was moved aside, with the same owner as its parent directory.
-fn make_for_daemon(state_dir: &Path) -> io::Result<()> {
-    let Some(above) = state_dir.parent().filter(|_| !state_dir.exists()) else { return Ok(()) };
+fn create_state_dir(state_dir: &Path) -> io::Result<()> {
+    let Some(parent) = state_dir.parent().filter(|_| !state_dir.exists()) else { return Ok(()) };
     DirBuilder::new().mode(0o700).create(state_dir)?;
-    let owner = fs::metadata(above)?;
+    let owner = fs::metadata(parent)?;
     lchown(state_dir, Some(owner.uid()), Some(owner.gid()))
 }
 
 /// Writes the new cluster's Raft log atomically. The log is checked again under its lock, because a
 /// daemon may have been started since the confirmation prompt.
-fn begin(state_dir: &Path, id: u64, made: &Restoration) -> Result<(), Problem> {
+fn write_restored_log(state_dir: &Path, id: u64, restoration: &Restoration) -> Result<(), Problem> {
     let path = state_dir.join("log");
     let (mut log, found) = SledLog::open(&path).context(path.display())?;
     if found != Loaded::default() {
@@ -281,17 +283,17 @@ fn begin(state_dir: &Path, id: u64, made: &Restoration) -> Result<(), Problem> {
         ));
     }
     let journal = state_dir.join("journal");
-    if let Some(aside) = Journal::leave_behind(&journal).context(journal.display())? {
+    if let Some(aside) = Journal::move_aside_if_used(&journal).context(journal.display())? {
         table::line(&format!("The journal of the old state was moved to {}.", aside.display()));
     }
-    let (record, key) = (&made.founding_record, made.key.as_ref());
+    let (record, key) = (&restoration.founding_record, restoration.key.as_ref());
     let keys = key.map(keys_with).transpose().context("could not generate a key")?;
     let bytes = |message: &dyn protobuf::Message| {
         message.write_to_bytes().expect("the message fits in memory")
     };
     log.write(LogWrite {
-        snapshot: Some(bytes(&made.snapshot)),
-        hard_state: Some(bytes(&made.hard_state)),
+        snapshot: Some(bytes(&restoration.snapshot)),
+        hard_state: Some(bytes(&restoration.hard_state)),
         identity: Some(Identity {
             raft_id: id,
             cluster_id: record.cluster_id.clone(),
@@ -305,7 +307,7 @@ fn begin(state_dir: &Path, id: u64, made: &Restoration) -> Result<(), Problem> {
     .context(path.display())?;
     drop(log);
     let knowledge = json!({"raft_id": id, "cluster_id": record.cluster_id});
-    note(state_dir, ("state_lost", "restored"), "surus snapshot restore", &knowledge)
+    record_in_journal(state_dir, ("state_lost", "restored"), "surus snapshot restore", &knowledge)
         .and_then(|()| keep_owner(state_dir))
         .and_then(|()| File::open(state_dir)?.sync_all())
         .context(format_args!(
@@ -317,7 +319,7 @@ fn begin(state_dir: &Path, id: u64, made: &Restoration) -> Result<(), Problem> {
 /// Returns a new key for this node followed by the snapshot's key. The node authenticates with
 /// both.
 fn keys_with(key: &SnapshotKey) -> io::Result<Vec<PrivateKey>> {
-    Ok(vec![PrivateKey::draw()?, PrivateKey(key.secret)])
+    Ok(vec![PrivateKey::generate()?, PrivateKey(key.secret)])
 }
 
 #[cfg(test)]

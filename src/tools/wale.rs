@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use clap::Parser;
 
-use surus_pure::postgres::wal::wal_e::{self, Backup, Fault, Limits};
+use surus_pure::postgres::wal::wal_e::{self, Backup, Limits, ListingError};
 use surus_pure::problem::{Problem, ResultExt};
 
 const TRY_AGAIN: i32 = 1;
 const GIVE_UP: i32 = 2;
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Restore a replica from the latest WAL-E backup.
 #[derive(Parser, Debug)]
@@ -61,18 +61,18 @@ pub fn run(args: &WaleArgs) -> i32 {
         eprintln!("directory {} does not exist; correct the envdir setting", args.envdir.display());
         return GIVE_UP;
     }
-    for round in 0..=args.retries {
-        if round > 0 {
-            thread::sleep(PAUSE);
+    for attempt in 0..=args.retries {
+        if attempt > 0 {
+            thread::sleep(RETRY_INTERVAL);
         }
         match latest(args) {
-            Ok(backup) if worth_it(args, &backup) => return fetch(args),
+            Ok(backup) if is_within_thresholds(args, &backup) => return fetch(args),
             Ok(_) => return GIVE_UP,
-            Err(Fault::NotOne(number)) => {
+            Err(ListingError::NotOne(number)) => {
                 eprintln!("WAL-E lists {number} latest backups instead of one");
                 return GIVE_UP;
             }
-            Err(Fault::Unreadable(problem)) => eprintln!("{problem}"),
+            Err(ListingError::Unreadable(problem)) => eprintln!("{problem}"),
         }
     }
     TRY_AGAIN
@@ -87,19 +87,19 @@ fn wal_e(args: &WaleArgs) -> Command {
     command
 }
 
-fn latest(args: &WaleArgs) -> Result<Backup, Fault> {
+fn latest(args: &WaleArgs) -> Result<Backup, ListingError> {
     let list = ["backup-list", "--detail", "LATEST"];
     let ran = wal_e(args).args(list).stderr(Stdio::inherit()).output();
     let output =
-        ran.map_err(|error| Fault::Unreadable(format!("could not run envdir: {error}")))?;
+        ran.map_err(|error| ListingError::Unreadable(format!("could not run envdir: {error}")))?;
     if !output.status.success() {
-        return Err(Fault::Unreadable(format!("wal-e backup-list: {}", output.status)));
+        return Err(ListingError::Unreadable(format!("wal-e backup-list: {}", output.status)));
     }
     wal_e::parse(&String::from_utf8_lossy(&output.stdout))
 }
 
 /// Returns true if the WAL written since the backup is below both thresholds.
-fn worth_it(args: &WaleArgs, backup: &Backup) -> bool {
+fn is_within_thresholds(args: &WaleArgs, backup: &Backup) -> bool {
     let limits = Limits {
         wal_megabytes: args.threshold_megabytes,
         wal_percent: args.threshold_backup_size_percentage,
@@ -128,29 +128,29 @@ fn written_since(args: &WaleArgs, backup: &Backup) -> Option<u64> {
     if args.connstring.is_empty() {
         return Some(0);
     }
-    for round in 0..=args.retries {
-        if round > 0 {
-            thread::sleep(PAUSE);
+    for attempt in 0..=args.retries {
+        if attempt > 0 {
+            thread::sleep(RETRY_INTERVAL);
         }
-        if let Some(bytes) = ask(&args.connstring, backup) {
+        if let Some(bytes) = query_wal_distance(&args.connstring, backup) {
             return Some(bytes);
         }
     }
     (args.no_leader == 1).then_some(0)
 }
 
-fn ask(connstring: &str, backup: &Backup) -> Option<u64> {
-    let question = format!(
+fn query_wal_distance(connstring: &str, backup: &Backup) -> Option<u64> {
+    let sql = format!(
         "SELECT greatest(0, pg_wal_lsn_diff(CASE WHEN pg_is_in_recovery() THEN \
          coalesce(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) ELSE pg_current_wal_lsn() \
          END, '{}'))::bigint",
         backup.start
     );
     let mut psql = Command::new("psql");
-    psql.args(["-X", "-A", "-t", "-q", "-w", "-d", connstring, "-c", &question]);
+    psql.args(["-X", "-A", "-t", "-q", "-w", "-d", connstring, "-c", &sql]);
     let output = psql.stdin(Stdio::null()).stderr(Stdio::inherit()).output().ok()?;
-    let said = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-    said.parse().ok().filter(|_| output.status.success())
+    let stdout = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+    stdout.parse().ok().filter(|_| output.status.success())
 }
 
 fn fetch(args: &WaleArgs) -> i32 {
@@ -162,7 +162,7 @@ fn fetch(args: &WaleArgs) -> i32 {
             return TRY_AGAIN;
         }
     };
-    match mend_wal_link(&args.datadir) {
+    match fix_wal_link(&args.datadir) {
         Err(problem) if code == 0 => {
             eprintln!("{problem}");
             TRY_AGAIN
@@ -173,7 +173,7 @@ fn fetch(args: &WaleArgs) -> i32 {
 
 /// Replaces a dangling pg_wal symlink with a directory. The backup contains the symlink of the
 /// machine on which it was taken.
-fn mend_wal_link(data_dir: &Path) -> Result<(), Problem> {
+fn fix_wal_link(data_dir: &Path) -> Result<(), Problem> {
     let link = data_dir.join("pg_wal");
     if !link.is_symlink() || link.exists() {
         return Ok(());

@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use surus::ctl::command::chart::walk;
 use surus::pure::chart::{Chart, Edge, Trigger, draw};
 use surus::pure::flow::BUILT_IN;
-use surus::pure::flow::any::cause_sentence;
+use surus::pure::flow::any::cause_description;
 
 /// Returns a valid chart that each validation test breaks in one place.
-fn sound() -> Value {
+fn valid_chart() -> Value {
     json!({
         "id": "door", "description": "A door.", "initial": "inside",
         "states": {
@@ -43,7 +43,7 @@ fn sound() -> Value {
 /// Returns the valid chart with the value at this JSON pointer replaced, or removed if `value` is
 /// `null`.
 fn broken(pointer: &str, value: Value) -> String {
-    let mut chart = sound();
+    let mut chart = valid_chart();
     let (parent, key) = pointer.rsplit_once('/').expect("a pointer has a slash");
     let parent = chart.pointer_mut(parent).expect("the parent exists").as_object_mut();
     let parent = parent.expect("the parent is an object");
@@ -55,20 +55,20 @@ fn broken(pointer: &str, value: Value) -> String {
     chart.to_string()
 }
 
-fn faults(json: &str) -> String {
+fn errors(json: &str) -> String {
     let faults = Chart::parse(json).expect_err("the chart must be rejected");
     faults.iter().map(|fault| format!("{fault}\n")).collect()
 }
 
 #[track_caller]
-fn refused(pointer: &str, value: Value, because: &str) {
-    let said = faults(&broken(pointer, value));
-    assert!(said.contains(because), "`{because}` was not reported:\n{said}");
+fn assert_rejected(pointer: &str, value: Value, expected: &str) {
+    let report = errors(&broken(pointer, value));
+    assert!(report.contains(expected), "`{expected}` was not reported:\n{report}");
 }
 
 #[test]
 fn valid_chart_is_accepted() {
-    let chart = Chart::parse(&sound().to_string()).expect("the chart is valid");
+    let chart = Chart::parse(&valid_chart().to_string()).expect("the chart is valid");
     assert_eq!(chart.states.len(), 6);
     assert_eq!(chart.states[chart.leaf(chart.initial)].name, "closed");
 }
@@ -81,55 +81,67 @@ const DECIDING: &str = "/states/inside/states/deciding";
 
 #[test]
 fn schema_violation_is_rejected_with_line_number() {
-    let said = faults("{\n\"id\": \"x\",\n\"context\": 1 }");
-    assert!(said.contains("unknown field `context`") && said.contains("line 3"), "{said}");
-    refused(&format!("{CLOSED}/entry"), json!("ring"), "unknown field `entry`");
-    refused(&format!("{CLOSED}/type"), json!("parallel"), "unknown variant `parallel`");
-    refused(&format!("{CLOSED}/on"), json!({"push": {"cond": "x"}}), "unknown field `cond`");
-    refused(
+    let report = errors("{\n\"id\": \"x\",\n\"context\": 1 }");
+    assert!(report.contains("unknown field `context`") && report.contains("line 3"), "{report}");
+    assert_rejected(&format!("{CLOSED}/entry"), json!("ring"), "unknown field `entry`");
+    assert_rejected(&format!("{CLOSED}/type"), json!("parallel"), "unknown variant `parallel`");
+    assert_rejected(
+        &format!("{CLOSED}/on"),
+        json!({"push": {"cond": "x"}}),
+        "unknown field `cond`",
+    );
+    assert_rejected(
         &format!("{CLOSED}/on"),
         json!({"push": 7}),
         "a target, a transition or a \
         list of transitions",
     );
-    refused(&format!("{OPENING}/invoke/id"), json!("x"), "unknown field `id`");
+    assert_rejected(&format!("{OPENING}/invoke/id"), json!("x"), "unknown field `id`");
 }
 
 #[test]
 fn names_must_be_snake_case() {
-    refused("/id", json!("Door"), "the chart's id `Door` is not snake_case");
-    refused(&format!("{INSIDE}/states/step_2"), json!({"description": "x"}), "step_2: the name");
-    refused(&format!("{CLOSED}/on/doPush"), json!("open"), "closed: the event `doPush`");
+    assert_rejected("/id", json!("Door"), "the chart's id `Door` is not snake_case");
+    assert_rejected(
+        &format!("{INSIDE}/states/step_2"),
+        json!({"description": "x"}),
+        "step_2: the name",
+    );
+    assert_rejected(&format!("{CLOSED}/on/doPush"), json!("open"), "closed: the event `doPush`");
     let edge = json!({"target": "open", "guard": "is-it", "actions": ["Go"]});
-    refused(&format!("{CLOSED}/on/push"), edge.clone(), "the guard `is-it`");
-    refused(&format!("{CLOSED}/on/push"), edge, "the action `Go`");
-    refused(&format!("{OPENING}/invoke/src"), json!("self"), "the activity `self`");
-    refused(&format!("{OPEN}/after/100"), json!("closed"), "open: the delay `100`");
-    refused(&format!("{OPEN}/after/pause"), json!("closed"), "must end in `_timeout` or `_delay`");
+    assert_rejected(&format!("{CLOSED}/on/push"), edge.clone(), "the guard `is-it`");
+    assert_rejected(&format!("{CLOSED}/on/push"), edge, "the action `Go`");
+    assert_rejected(&format!("{OPENING}/invoke/src"), json!("self"), "the activity `self`");
+    assert_rejected(&format!("{OPEN}/after/100"), json!("closed"), "open: the delay `100`");
+    assert_rejected(
+        &format!("{OPEN}/after/pause"),
+        json!("closed"),
+        "must end in `_timeout` or `_delay`",
+    );
 }
 
 #[test]
 fn names_must_be_unique() {
     let twin = json!({"description": "x", "type": "final", "tags": ["success"]});
-    refused("/states/open", twin, "open: two states share this name");
-    let twice = sound().to_string().replace("\"push\":", "\"push\":\"open\",\"push\":");
-    assert!(faults(&twice).contains("closed: the event `push` is listed twice"));
-    let twice = sound()
+    assert_rejected("/states/open", twin, "open: two states share this name");
+    let twice = valid_chart().to_string().replace("\"push\":", "\"push\":\"open\",\"push\":");
+    assert!(errors(&twice).contains("closed: the event `push` is listed twice"));
+    let twice = valid_chart()
         .to_string()
         .replace("\"stuck_timeout\":", "\"stuck_timeout\":\"open\",\"stuck_timeout\":");
-    assert!(faults(&twice).contains("opening: the delay `stuck_timeout` is listed twice"));
+    assert!(errors(&twice).contains("opening: the delay `stuck_timeout` is listed twice"));
 }
 
 #[test]
 fn final_states_require_success_or_failure_tag() {
     let asks = "gone: is final and needs `tags` with either `success` or `failure`";
-    refused("/states/gone/tags", Value::Null, asks);
-    refused("/states/gone/tags", json!([]), asks);
-    refused("/states/gone/tags", json!(["success", "failure"]), asks);
-    refused("/states/gone/tags", json!(["done"]), asks);
+    assert_rejected("/states/gone/tags", Value::Null, asks);
+    assert_rejected("/states/gone/tags", json!([]), asks);
+    assert_rejected("/states/gone/tags", json!(["success", "failure"]), asks);
+    assert_rejected("/states/gone/tags", json!(["done"]), asks);
     let resting = "open: has `tags`, which only a final state may have";
-    refused(&format!("{OPEN}/tags"), json!(["success"]), resting);
-    let chart = Chart::parse(&sound().to_string()).expect("the chart is valid");
+    assert_rejected(&format!("{OPEN}/tags"), json!(["success"]), resting);
+    let chart = Chart::parse(&valid_chart().to_string()).expect("the chart is valid");
     let gone = chart.state("gone").expect("the state exists");
     assert!(!chart.states[gone].is_failure);
     let failed = broken("/states/gone/tags", json!(["failure"]));
@@ -139,70 +151,86 @@ fn final_states_require_success_or_failure_tag() {
 
 #[test]
 fn vocabulary_must_document_exactly_the_used_names() {
-    let said = |chart: &Chart| -> String {
+    let report = |chart: &Chart| -> String {
         chart.vocabulary_faults().iter().map(|fault| format!("{fault}\n")).collect()
     };
-    let bare = Chart::parse(&sound().to_string()).expect("the chart is valid");
+    let bare = Chart::parse(&valid_chart().to_string()).expect("the chart is valid");
     for name in ["event `burn`", "guard `windy`", "activity `turn_hinge`", "delay `stuck_timeout`"]
     {
         let asked = format!("the {name} has no description in `meta.vocabulary`");
-        assert!(said(&bare).contains(&asked), "{asked}");
+        assert!(report(&bare).contains(&asked), "{asked}");
     }
     let words = ["burn", "push", "windy", "turn_hinge", "stuck_timeout", "draught_delay"];
     let mut vocabulary: serde_json::Map<String, Value> =
         words.iter().map(|word| (String::from(*word), json!("It is."))).collect();
     let with = |vocabulary: &serde_json::Map<String, Value>| {
-        let mut chart = sound();
+        let mut chart = valid_chart();
         chart["meta"] = json!({"vocabulary": vocabulary});
         Chart::parse(&chart.to_string()).expect("the chart is valid")
     };
-    assert_eq!(said(&with(&vocabulary)), "");
+    assert_eq!(report(&with(&vocabulary)), "");
     assert_eq!(
         with(&vocabulary).fingerprint,
         bare.fingerprint,
         "the vocabulary does not affect the fingerprint"
     );
     vocabulary.insert("pull".into(), json!("Nobody does."));
-    assert!(said(&with(&vocabulary)).contains("describes `pull`, which the chart does not use"));
+    assert!(report(&with(&vocabulary)).contains("describes `pull`, which the chart does not use"));
 }
 
 #[test]
 fn descriptions_are_required() {
-    refused("/description", Value::Null, "the chart has no description");
-    refused(&format!("{OPEN}/description"), Value::Null, "open: has no description");
-    refused(&format!("{OPEN}/description"), json!("  "), "open: has no description");
+    assert_rejected("/description", Value::Null, "the chart has no description");
+    assert_rejected(&format!("{OPEN}/description"), Value::Null, "open: has no description");
+    assert_rejected(&format!("{OPEN}/description"), json!("  "), "open: has no description");
 }
 
 #[test]
 fn initial_must_name_a_child_state() {
-    refused("/initial", json!("closed"), "`initial` does not name a direct child state: `closed`");
-    refused("/states", json!({}), "the chart has no states");
-    refused(
+    assert_rejected(
+        "/initial",
+        json!("closed"),
+        "`initial` does not name a direct child state: `closed`",
+    );
+    assert_rejected("/states", json!({}), "the chart has no states");
+    assert_rejected(
         &format!("{INSIDE}/initial"),
         json!("gone"),
         "inside: `initial` does not name a \
         direct child state",
     );
-    refused(&format!("{INSIDE}/initial"), Value::Null, "inside: has `states` but no `initial`");
-    refused(&format!("{OPEN}/initial"), json!("x"), "open: has `initial` but no `states`");
-    refused(&format!("{OPEN}/states"), json!({}), "open: has an empty `states` object");
+    assert_rejected(
+        &format!("{INSIDE}/initial"),
+        Value::Null,
+        "inside: has `states` but no `initial`",
+    );
+    assert_rejected(&format!("{OPEN}/initial"), json!("x"), "open: has `initial` but no `states`");
+    assert_rejected(&format!("{OPEN}/states"), json!({}), "open: has an empty `states` object");
 }
 
 #[test]
 fn targets_must_resolve_as_in_xstate() {
-    refused(
+    assert_rejected(
         &format!("{OPENING}/invoke/onDone"),
         json!("opne"),
         "opening: done has an unknown target: `opne`",
     );
-    refused(
+    assert_rejected(
         &format!("{OPEN}/after/draught_delay"),
         json!("gone"),
         "after draught_delay has an unknown target",
     );
-    refused(&format!("{CLOSED}/on/push"), json!("#door.opening"), "push has an unknown target");
-    refused(&format!("{CLOSED}/on/push"), json!("#house.inside"), "push has an unknown target");
-    refused(&format!("{CLOSED}/on/push"), json!(".opening"), "push has an unknown target");
+    assert_rejected(
+        &format!("{CLOSED}/on/push"),
+        json!("#door.opening"),
+        "push has an unknown target",
+    );
+    assert_rejected(
+        &format!("{CLOSED}/on/push"),
+        json!("#house.inside"),
+        "push has an unknown target",
+    );
+    assert_rejected(&format!("{CLOSED}/on/push"), json!(".opening"), "push has an unknown target");
     for target in ["#door.inside.opening", "opening"] {
         let chart = broken(&format!("{CLOSED}/on/push"), json!(target));
         Chart::parse(&chart).expect("this target syntax is valid");
@@ -214,40 +242,52 @@ fn targets_must_resolve_as_in_xstate() {
 #[test]
 fn unreachable_and_dead_end_states_are_rejected() {
     let island = json!({"description": "x", "on": {"push": "open"}});
-    refused(&format!("{INSIDE}/states/island"), island, "island: is unreachable");
+    assert_rejected(&format!("{INSIDE}/states/island"), island, "island: is unreachable");
     let trap = broken(&format!("{OPEN}/after"), json!({}));
     let trap = trap.replace("\"on\":{\"burn\":\"gone\"},", "");
-    assert!(faults(&trap).contains("open: has no outgoing transition"), "{}", faults(&trap));
+    assert!(errors(&trap).contains("open: has no outgoing transition"), "{}", errors(&trap));
 }
 
 #[test]
 fn shadowed_transition_is_rejected() {
     let edges = json!(["opening", {"guard": "windy", "target": "open"}]);
-    refused(&format!("{CLOSED}/on/push"), edges, "closed: push can never lead to open");
+    assert_rejected(&format!("{CLOSED}/on/push"), edges, "closed: push can never lead to open");
     let edges =
         json!([{"guard": "windy", "target": "opening"}, {"guard": "windy", "target": "open"}]);
-    refused(&format!("{CLOSED}/on/push"), edges, "closed: push can never lead to open");
+    assert_rejected(&format!("{CLOSED}/on/push"), edges, "closed: push can never lead to open");
 }
 
 #[test]
 fn results_require_an_unguarded_transition() {
     let guarded = json!([{"guard": "windy", "target": "open"}]);
     let lost = "may match no transition and be lost";
-    refused(&format!("{OPENING}/invoke/onDone"), guarded.clone(), &format!("opening: done {lost}"));
-    refused(&format!("{OPENING}/invoke/onError"), Value::Null, &format!("opening: error {lost}"));
-    refused(
+    assert_rejected(
+        &format!("{OPENING}/invoke/onDone"),
+        guarded.clone(),
+        &format!("opening: done {lost}"),
+    );
+    assert_rejected(
+        &format!("{OPENING}/invoke/onError"),
+        Value::Null,
+        &format!("opening: error {lost}"),
+    );
+    assert_rejected(
         &format!("{OPEN}/after/draught_delay"),
         guarded.clone(),
         &format!("draught_delay {lost}"),
     );
-    refused(&format!("{DECIDING}/always"), guarded, &format!("deciding: `always` {lost}"));
+    assert_rejected(&format!("{DECIDING}/always"), guarded, &format!("deciding: `always` {lost}"));
 }
 
 #[test]
 fn result_transitions_require_a_target() {
     let stays = json!({"actions": ["note"]});
-    refused(&format!("{OPENING}/invoke/onDone"), stays.clone(), "opening: done has no target");
-    refused(
+    assert_rejected(
+        &format!("{OPENING}/invoke/onDone"),
+        stays.clone(),
+        "opening: done has no target",
+    );
+    assert_rejected(
         &format!("{OPEN}/after/draught_delay"),
         stays,
         "open: after draught_delay has no target",
@@ -257,7 +297,11 @@ fn result_transitions_require_a_target() {
 #[test]
 fn operation_requires_timeout_unless_child_flow() {
     let pointer = format!("{OPENING}/after");
-    refused(&pointer, Value::Null, "opening: runs an activity (`turn_hinge`) but has no `after`");
+    assert_rejected(
+        &pointer,
+        Value::Null,
+        "opening: runs an activity (`turn_hinge`) but has no `after`",
+    );
     let child = broken(&pointer, Value::Null).replace("turn_hinge", "run_hinge_flow");
     Chart::parse(&child).expect("a child flow enforces the timeouts itself");
 }
@@ -265,26 +309,34 @@ fn operation_requires_timeout_unless_child_flow() {
 #[test]
 fn compound_transient_and_final_states_reject_extra_keys() {
     let work = json!({"src": "x", "onDone": "gone", "onError": "gone"});
-    refused(&format!("{INSIDE}/invoke"), work.clone(), "inside: contains states");
-    refused(&format!("{INSIDE}/after"), json!({"x_delay": "gone"}), "inside: contains states");
-    refused("/states/gone/invoke", work, "gone: is final");
-    refused("/states/gone/on", json!({"push": "inside"}), "gone: is final");
-    refused(&format!("{DECIDING}/on"), json!({"push": "open"}), "deciding: has `always`, so");
+    assert_rejected(&format!("{INSIDE}/invoke"), work.clone(), "inside: contains states");
+    assert_rejected(
+        &format!("{INSIDE}/after"),
+        json!({"x_delay": "gone"}),
+        "inside: contains states",
+    );
+    assert_rejected("/states/gone/invoke", work, "gone: is final");
+    assert_rejected("/states/gone/on", json!({"push": "inside"}), "gone: is final");
+    assert_rejected(
+        &format!("{DECIDING}/on"),
+        json!({"push": "open"}),
+        "deciding: has `always`, so",
+    );
 }
 
 #[test]
 fn always_cycle_is_rejected() {
     let back = json!({"always": ["deciding"], "description": "x"});
     let chart = broken(OPEN, back);
-    let said = faults(&chart);
-    assert!(said.contains("open: `always` forms a cycle"), "{said}");
-    assert!(said.contains("deciding: `always` forms a cycle"), "{said}");
+    let report = errors(&chart);
+    assert!(report.contains("open: `always` forms a cycle"), "{report}");
+    assert!(report.contains("deciding: `always` forms a cycle"), "{report}");
 }
 
 #[test]
 fn all_errors_are_reported_together() {
     let chart = broken(&format!("{OPENING}/invoke/onDone"), json!("opne")).replace("Wide.", "");
-    assert_eq!(faults(&chart).lines().count(), 2, "{}", faults(&chart));
+    assert_eq!(errors(&chart).lines().count(), 2, "{}", errors(&chart));
 }
 
 proptest! {
@@ -293,7 +345,7 @@ proptest! {
     #[test]
     fn parser_never_panics(text in "\\PC{0,200}") {
         let _ = Chart::parse(&text);
-        let _ = Chart::parse(&sound().to_string().replace("closed", &text.replace(['"', '\\'], "")));
+        let _ = Chart::parse(&valid_chart().to_string().replace("closed", &text.replace(['"', '\\'], "")));
     }
 }
 
@@ -324,8 +376,8 @@ fn chart_readme_is_up_to_date() {
 fn built_in_vocabulary_descriptions_are_short() {
     for (name, json) in BUILT_IN {
         let chart = Chart::parse(json).unwrap_or_else(|_| panic!("{name} was checked by build.rs"));
-        for (word, sentence) in chart.vocabulary.iter() {
-            let fits = sentence.ends_with('.') && sentence.chars().count() < 110;
+        for (word, description) in chart.vocabulary.iter() {
+            let fits = description.ends_with('.') && description.chars().count() < 110;
             assert!(
                 fits,
                 "{name}: the description of `{word}` must end with a period and be shorter than \
@@ -389,13 +441,13 @@ fn no_failure_path_bypasses_required_step() {
     for (flow, first, then) in ORDER {
         let (_, json) = BUILT_IN.iter().find(|(name, _)| name == flow).expect("a flow");
         let chart = Chart::parse(json).expect("build.rs has checked it");
-        let is_it = |state: &usize| {
+        let is_target = |state: &usize| {
             let row = &chart.states[*state];
             row.name == *then || row.activity.is_some_and(|at| chart.activities[at] == *then)
         };
-        assert!((0..chart.states.len()).any(|state| is_it(&state)), "{flow} has no {then}");
+        assert!((0..chart.states.len()).any(|state| is_target(&state)), "{flow} has no {then}");
         let early = reached_without(&chart, first);
-        assert!(!early.iter().any(is_it), "{flow}: {then} without {first:?}");
+        assert!(!early.iter().any(is_target), "{flow}: {then} without {first:?}");
     }
 }
 
@@ -403,11 +455,11 @@ fn no_failure_path_bypasses_required_step() {
 /// that follows.
 #[test]
 fn cause_is_explained_by_leading_name() {
-    let named = |cause| cause_sentence("rejoin", cause).map(|(name, _)| name);
+    let named = |cause| cause_description("rejoin", cause).map(|(name, _)| name);
     assert_eq!(named("done rewind"), Some("rewind"));
     assert_eq!(named("failed rewind: no stop_postgres here"), Some("rewind"));
     assert_eq!(named("after rewind_timeout"), Some("rewind_timeout"));
-    assert_eq!(cause_sentence("node", "postgres_died").map(|it| it.0), Some("postgres_died"));
+    assert_eq!(cause_description("node", "postgres_died").map(|it| it.0), Some("postgres_died"));
     assert_eq!(named("start"), None);
 }
 
@@ -415,7 +467,7 @@ fn cause_is_explained_by_leading_name() {
 /// a crashed server, and the other aliases are demotions with different reasons and speeds.
 ///
 /// An activity named `run_…_flow` must refer to an existing flow, or the chart would wait forever.
-const OTHER_INPUTS: &[(&str, &str)] = &[
+const FLOW_ALIASES: &[(&str, &str)] = &[
     ("recovery", "restart"),
     ("release", "demote"),
     ("demotion", "demote"),
@@ -429,7 +481,7 @@ fn child_flows_exist() {
         let chart = Chart::parse(json).unwrap_or_else(|_| panic!("{name} was checked by build.rs"));
         for activity in chart.activities.iter() {
             let child = activity.strip_prefix("run_").and_then(|it| it.strip_suffix("_flow"));
-            let child = child.map(|child| match OTHER_INPUTS.iter().find(|(it, _)| *it == child) {
+            let child = child.map(|child| match FLOW_ALIASES.iter().find(|(it, _)| *it == child) {
                 Some((_, flow)) => flow,
                 None => child,
             });
@@ -441,17 +493,17 @@ fn child_flows_exist() {
 
 #[test]
 fn step_command_prints_trace() {
-    let chart = Chart::parse(&sound().to_string()).expect("the chart is valid");
+    let chart = Chart::parse(&valid_chart().to_string()).expect("the chart is valid");
     let events = ["push", "done", "push", "after:draught_delay", "burn", "push"];
     let events = events.map(String::from);
     let answers = BTreeMap::from([("windy".to_owned(), true)]);
     let mut lines = String::new();
-    let tell = |line: &str| {
+    let emit = |line: &str| {
         lines += line;
         lines.push('\n');
         Ok(())
     };
-    walk(&chart, &events, answers, |_| None, tell).expect("every guard has a value");
+    walk(&chart, &events, answers, |_| None, emit).expect("every guard has a value");
     assert_eq!(
         lines,
         "start\n  entered inside\n  entered closed\n  in closed, resting\n\
@@ -467,13 +519,13 @@ fn step_command_prints_trace() {
 
 #[test]
 fn missing_guard_value_and_unknown_event_are_errors() {
-    let chart = Chart::parse(&sound().to_string()).expect("the chart is valid");
-    let go = |events: &[&str]| {
+    let chart = Chart::parse(&valid_chart().to_string()).expect("the chart is valid");
+    let step_error = |events: &[&str]| {
         let events: Vec<String> = events.iter().map(|&event| event.to_owned()).collect();
         let outcome = walk(&chart, &events, BTreeMap::new(), |_| None, |_| Ok(()));
         outcome.expect_err("stepping must fail").to_string()
     };
-    let unanswered = go(&["push", "done", "after:draught_delay"]);
+    let unanswered = step_error(&["push", "done", "after:draught_delay"]);
     assert_eq!(unanswered, "the guard `windy` has no value; add --guard windy=yes or =no");
-    assert_eq!(go(&["psuh"]), "the chart has no event `psuh`: did you mean `push`?");
+    assert_eq!(step_error(&["psuh"]), "the chart has no event `psuh`: did you mean `push`?");
 }

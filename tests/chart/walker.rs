@@ -55,15 +55,15 @@ fn random_state() -> impl Strategy<Value = RandomState> {
 
 /// Builds the chart as JSON. States that have children become compound states.
 fn random_chart(states: &[RandomState]) -> Value {
-    let draft = Draft { states };
-    let mut rows: Vec<Value> = (0..states.len()).map(|at| draft.row(at)).collect();
+    let builder = ChartBuilder { states };
+    let mut rows: Vec<Value> = (0..states.len()).map(|at| builder.row(at)).collect();
     // Children come after their parents, so iterating backward moves each complete state into its
     // parent.
     let mut top = serde_json::Map::new();
     let mut first = None;
     for at in (0..states.len()).rev() {
         let row = rows[at].take();
-        if let Some(above) = draft.parent(at) {
+        if let Some(above) = builder.parent(at) {
             rows[above]["initial"] = json!(name(at));
             rows[above]["states"][name(at)] = row;
         } else {
@@ -79,11 +79,11 @@ fn name(at: usize) -> String {
 }
 
 /// Converts random states to JSON.
-struct Draft<'a> {
+struct ChartBuilder<'a> {
     states: &'a [RandomState],
 }
 
-impl Draft<'_> {
+impl ChartBuilder<'_> {
     fn parent(&self, at: usize) -> Option<usize> {
         (usize::from(self.states[at].parent) % (at + 1)).checked_sub(1)
     }
@@ -147,50 +147,50 @@ impl Draft<'_> {
 /// first.
 fn expected(chart: &Chart, from: usize, trigger: Trigger, bits: &Bits) -> Option<usize> {
     let mut candidates: Vec<(usize, usize)> = vec![];
-    for (place, edge) in chart.edges.iter().enumerate() {
+    for (index, edge) in chart.edges.iter().enumerate() {
         let mut depth = 0;
         let mut at = Some(from);
         while let Some(state) = at {
             let open = edge.guard.is_none_or(|guard| bits.clone().allows(guard));
             if state == edge.source && edge.trigger == trigger && open {
-                candidates.push((depth, place));
+                candidates.push((depth, index));
             }
             (depth, at) = (depth + 1, chart.states[state].parent);
         }
     }
-    candidates.into_iter().min().map(|(_, place)| place)
+    candidates.into_iter().min().map(|(_, index)| index)
 }
 
-fn obeys_the_rules(chart: &Chart, bits: u64, choices: &[u8]) -> Result<(), TestCaseError> {
+fn check_against_reference(chart: &Chart, bits: u64, choices: &[u8]) -> Result<(), TestCaseError> {
     let mut triggers: Vec<Trigger> = chart.edges.iter().map(|edge| edge.trigger).collect();
     triggers.retain(|&trigger| trigger != Trigger::Always);
-    let mut mind = Bits { bits, done: vec![] };
+    let mut interpreter = Bits { bits, done: vec![] };
     let mut inside: Vec<usize> = vec![];
-    let entered = step::enter(chart, &mut mind);
-    cross(&mut inside, &entered.trace, chart)?;
+    let entered = step::enter(chart, &mut interpreter);
+    check_trace(&mut inside, &entered.trace, chart)?;
     let mut state = entered.state;
     for &choice in choices.iter().filter(|_| !triggers.is_empty()) {
         prop_assert!(
-            expected(chart, state, Trigger::Always, &mind).is_none(),
+            expected(chart, state, Trigger::Always, &interpreter).is_none(),
             "the step ended in a transient state"
         );
         prop_assert_eq!(inside.last(), Some(&state));
         prop_assert!(chart.states[state].initial.is_none(), "the step ended in a compound state");
         let trigger = triggers[usize::from(choice) % triggers.len()];
-        mind.done.clear();
-        let walk = step::step(chart, state, trigger, &mut mind);
-        let first = expected(chart, state, trigger, &mind);
+        interpreter.done.clear();
+        let walk = step::step(chart, state, trigger, &mut interpreter);
+        let first = expected(chart, state, trigger, &interpreter);
         prop_assert_eq!(walk.as_ref().map(|walk| walk.edges[0]), first);
         let Some(walk) = walk else { continue };
         let acted = walk.edges.iter().flat_map(|&edge| chart.edges[edge].actions.iter().copied());
         prop_assert_eq!(
             acted.collect::<Vec<_>>(),
-            mind.done.clone(),
+            interpreter.done.clone(),
             "actions run in transition order"
         );
         for pair in walk.edges.windows(2) {
             let rest = chart.edges[pair[0]].target.map(|target| chart.leaf(target));
-            let next = rest.and_then(|rest| expected(chart, rest, Trigger::Always, &mind));
+            let next = rest.and_then(|rest| expected(chart, rest, Trigger::Always, &interpreter));
             prop_assert_eq!(next, Some(pair[1]), "`always` transitions follow the same rules");
         }
         let last = walk.edges.last().and_then(|&edge| chart.edges[edge].target);
@@ -201,14 +201,18 @@ fn obeys_the_rules(chart: &Chart, bits: u64, choices: &[u8]) -> Result<(), TestC
             !walk.trace.is_empty(),
             "a step with a target exits or enters a state"
         );
-        cross(&mut inside, &walk.trace, chart)?;
+        check_trace(&mut inside, &walk.trace, chart)?;
         state = walk.state;
     }
     Ok(())
 }
 
 /// Checks that states are exited from the inside out and entered from the outside in.
-fn cross(inside: &mut Vec<usize>, trace: &[Crossing], chart: &Chart) -> Result<(), TestCaseError> {
+fn check_trace(
+    inside: &mut Vec<usize>,
+    trace: &[Crossing],
+    chart: &Chart,
+) -> Result<(), TestCaseError> {
     for crossing in trace {
         match *crossing {
             Crossing::Left(state) => prop_assert_eq!(inside.pop(), Some(state)),
@@ -231,7 +235,7 @@ proptest! {
         choices in proptest::collection::vec(any::<u8>(), 0..30),
     ) {
         if let Ok(chart) = Chart::parse(&random_chart(&states).to_string()) {
-            obeys_the_rules(&chart, bits, &choices)?;
+            check_against_reference(&chart, bits, &choices)?;
         }
     }
 }
@@ -241,10 +245,10 @@ proptest! {
 fn enough_random_charts_are_valid() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
     let strategy = proptest::collection::vec(random_state(), 2..9);
-    let mut sound = 0;
+    let mut valid = 0;
     for _ in 0..500 {
         let states = strategy.new_tree(&mut runner).expect("a tree").current();
-        sound += usize::from(Chart::parse(&random_chart(&states).to_string()).is_ok());
+        valid += usize::from(Chart::parse(&random_chart(&states).to_string()).is_ok());
     }
-    assert!(sound > 100, "only {sound} of 500 random charts are valid");
+    assert!(valid > 100, "only {valid} of 500 random charts are valid");
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Key types in openssl's syntax.
-pub const KINDS: [&str; 4] = [
+pub const KEY_TYPES: [&str; 4] = [
     "ec -pkeyopt ec_paramgen_curve:prime256v1",
     "ec -pkeyopt ec_paramgen_curve:secp384r1",
     "ed25519",
@@ -33,7 +33,7 @@ impl Authority {
         made.openssl(&format!(
             "req -config openssl.cnf -new -x509 -newkey {} -nodes -days 30 -subj /CN={name} -keyout {name}.key \
              -out {name}.crt",
-            KINDS[0]
+            KEY_TYPES[0]
         ));
         made
     }
@@ -57,10 +57,10 @@ impl Authority {
         Pair { certfile: at.with_extension("crt"), keyfile: at.with_extension("key") }
     }
 
-    fn openssl(&self, words: &str) {
+    fn openssl(&self, arguments: &str) {
         let mut command = Command::new("openssl");
-        let made = command.args(words.split_whitespace()).current_dir(&self.dir).output();
+        let made = command.args(arguments.split_whitespace()).current_dir(&self.dir).output();
         let made = made.expect("openssl");
-        assert!(made.status.success(), "{words}: {}", String::from_utf8_lossy(&made.stderr));
+        assert!(made.status.success(), "{arguments}: {}", String::from_utf8_lossy(&made.stderr));
     }
 }

@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// Time allowed for killed processes to close their files.
-const CLOSED_MAX: Duration = Duration::from_secs(60);
+const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A file system in an image file on a loop device. It is unmounted on drop.
 pub struct Loop {
@@ -74,10 +74,10 @@ impl Loop {
     /// Remounts the file system with only what reached the disk. Kill the processes that use it
     /// first.
     pub fn restore_power(&self) -> Result<(), String> {
-        let began = Instant::now();
-        while let Err(why) = run("umount", &[text(&self.mount)]) {
-            if began.elapsed() > CLOSED_MAX {
-                return Err(why);
+        let started = Instant::now();
+        while let Err(error) = run("umount", &[text(&self.mount)]) {
+            if started.elapsed() > UNMOUNT_TIMEOUT {
+                return Err(error);
             }
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -88,7 +88,7 @@ impl Loop {
 /// Moves this thread, and the processes that it starts, into a new mount namespace. If a process of
 /// another test held a copy of a mount, unmounting would not release the file system, and the next
 /// mount would reuse the shut-down instance.
-pub fn own_mounts() -> Result<(), String> {
+pub fn unshare_mounts() -> Result<(), String> {
     // SAFETY: the system call takes no pointers.
     if unsafe { libc::unshare(libc::CLONE_NEWNS) } != 0 {
         return Err(format!("could not create a mount namespace: {}", io::Error::last_os_error()));
@@ -105,7 +105,7 @@ pub fn disk_with_power(home: &Path) -> Option<Loop> {
 /// Like [`disk_with_power`], but with the given size.
 pub fn large_disk_with_power(home: &Path, megabytes: u64) -> Option<Loop> {
     let image = home.join("image");
-    let disk = own_mounts()
+    let disk = unshare_mounts()
         .and_then(|()| make_image(&image, megabytes))
         .and_then(|()| Loop::attach(&image, home.join("disk")));
     or_skipped(disk, "power failures cannot be simulated in this environment")
@@ -113,12 +113,12 @@ pub fn large_disk_with_power(home: &Path, megabytes: u64) -> Option<Loop> {
 
 /// Returns the value of `result`. On an error the test is skipped, or fails if SURUS_REQUIRE_LOOP
 /// is set.
-pub fn or_skipped<T>(had: Result<T, String>, otherwise: &str) -> Option<T> {
-    let skipped = |why: &String| {
-        assert!(std::env::var_os("SURUS_REQUIRE_LOOP").is_none(), "{why}");
-        eprintln!("SKIPPED: {otherwise}: {why}");
+pub fn or_skipped<T>(result: Result<T, String>, skip_reason: &str) -> Option<T> {
+    let skipped = |error: &String| {
+        assert!(std::env::var_os("SURUS_REQUIRE_LOOP").is_none(), "{error}");
+        eprintln!("SKIPPED: {skip_reason}: {error}");
     };
-    had.inspect_err(skipped).ok()
+    result.inspect_err(skipped).ok()
 }
 
 pub struct Frozen<'a>(&'a Loop);

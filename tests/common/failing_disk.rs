@@ -23,10 +23,10 @@ pub enum How {
     NoDescriptor = 4,
 }
 
-pub const EVERY: [How; 4] = [How::Ends, How::Fails, How::IsFull, How::NoDescriptor];
+pub const ALL_FAILURE_MODES: [How; 4] = [How::Ends, How::Fails, How::IsFull, How::NoDescriptor];
 
 /// Offset of the failed call's name in the shared page.
-const TOLD_AT: usize = 64;
+const FAILED_CALL_OFFSET: usize = 64;
 
 pub struct FailingDisk {
     library: PathBuf,
@@ -52,7 +52,7 @@ impl FailingDisk {
 
     /// Returns the instance that controls the current process, which must have been started with
     /// its environment variables.
-    pub fn present() -> FailingDisk {
+    pub fn from_environment() -> FailingDisk {
         let named = |name: &str| {
             PathBuf::from(std::env::var_os(name).expect("the environment variable is set"))
         };
@@ -71,36 +71,37 @@ impl FailingDisk {
     }
 
     /// Resets the counter and makes call number `at` fail (0 for none).
-    pub fn refuse(&self, at: i64, how: How) {
+    pub fn fail_call(&self, at: i64, how: How) {
         let numbers = [at, how as i64, 0].map(i64::to_ne_bytes).concat();
         let page = File::options().write(true).open(&self.page).expect("open the page file");
-        page.write_all_at(&[0], TOLD_AT as u64).expect("write the page file");
+        page.write_all_at(&[0], FAILED_CALL_OFFSET as u64).expect("write the page file");
         page.write_all_at(&numbers, 0).expect("write the page file");
     }
 
     /// Runs `process` without injecting a failure, and returns its modifying calls under `dir` in
     /// order, with their paths.
     pub fn calls_of(&self, process: &mut Command, dir: &Path) -> Vec<String> {
-        let notes = self.page.with_extension("notes");
-        fs::write(&notes, "").expect("create the call log");
-        self.refuse(0, How::Fails);
-        let ended = process.envs(self.variables(dir)).env("FAILING_NOTES", &notes).status();
-        assert!(ended.expect("the process starts").success());
-        let text = fs::read_to_string(notes).expect("read the call log");
+        let call_log = self.page.with_extension("notes");
+        fs::write(&call_log, "").expect("create the call log");
+        self.fail_call(0, How::Fails);
+        let status = process.envs(self.variables(dir)).env("FAILING_NOTES", &call_log).status();
+        assert!(status.expect("the process starts").success());
+        let text = fs::read_to_string(call_log).expect("read the call log");
         text.lines().map(str::to_owned).collect()
     }
 
     /// Returns the number of matching calls since the counter was reset.
-    pub fn seen(&self) -> i64 {
+    pub fn call_count(&self) -> i64 {
         let bytes = fs::read(&self.page).expect("read the page file");
         i64::from_ne_bytes(bytes[16..24].try_into().expect("eight bytes"))
     }
 
     /// Returns the first failed call since the reset, with its path, or an empty string if there
     /// was none.
-    pub fn refused(&self) -> String {
+    pub fn failed_call(&self) -> String {
         let bytes = fs::read(&self.page).expect("read the page file");
-        let told = bytes[TOLD_AT..].split(|byte| *byte == 0).next().unwrap_or_default();
-        String::from_utf8_lossy(told).into_owned()
+        let description =
+            bytes[FAILED_CALL_OFFSET..].split(|byte| *byte == 0).next().unwrap_or_default();
+        String::from_utf8_lossy(description).into_owned()
     }
 }

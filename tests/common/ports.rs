@@ -18,14 +18,14 @@ const FIRST: u16 = 10_000;
 const BLOCKS: u16 = 180;
 
 /// The blocks held by this process, and the unused ports of the last one.
-static OWN: Mutex<(Vec<UnixListener>, Vec<u16>)> = Mutex::new((Vec::new(), Vec::new()));
+static RESERVED: Mutex<(Vec<UnixListener>, Vec<u16>)> = Mutex::new((Vec::new(), Vec::new()));
 
 /// Returns `count` free ports in ascending order. No other process gets the same ports.
 pub fn free_ports(count: usize) -> Vec<u16> {
-    let mut own = OWN.lock().expect("the mutex is not poisoned");
-    let (held, left) = &mut *own;
+    let mut reserved = RESERVED.lock().expect("the mutex is not poisoned");
+    let (held, left) = &mut *reserved;
     while left.len() < count {
-        let (listener, first) = another_block();
+        let (listener, first) = reserve_block();
         held.push(listener);
         let is_free = |port: &u16| TcpListener::bind(("0.0.0.0", *port)).is_ok();
         *left = (first..first + BLOCK).filter(is_free).collect();
@@ -33,14 +33,14 @@ pub fn free_ports(count: usize) -> Vec<u16> {
     left.drain(..count).collect()
 }
 
-fn another_block() -> (UnixListener, u16) {
+fn reserve_block() -> (UnixListener, u16) {
     let mut bytes = [0u8; 2];
     getrandom(&mut bytes, GetRandomFlags::empty()).expect("getrandom succeeds");
     let start = u16::from_ne_bytes(bytes) % BLOCKS;
     let mut blocks = (start..BLOCKS).chain(0..start).map(|number| FIRST + number * BLOCK);
-    let taken = |first: u16| {
+    let try_reserve = |first: u16| {
         let name = SocketAddr::from_abstract_name(format!("surus-test-ports-{first}")).ok()?;
         Some((UnixListener::bind_addr(&name).ok()?, first))
     };
-    blocks.find_map(taken).expect("a block of ports that no other test holds")
+    blocks.find_map(try_reserve).expect("a block of ports that no other test holds")
 }

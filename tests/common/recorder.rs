@@ -15,16 +15,16 @@ impl Recorder {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let port = listener.local_addr().expect("the listener has an address").port();
         let sent = Arc::new(Mutex::new(Vec::new()));
-        let kept = sent.clone();
+        let recorded = sent.clone();
         thread::spawn(move || {
             while let Ok((client, _)) = listener.accept() {
                 let Ok(server) = TcpStream::connect(("127.0.0.1", to)) else { continue };
                 let (from, back) = (server.try_clone(), client.try_clone());
                 let (from, back) = (from.expect("a handle"), back.expect("a handle"));
-                let kept = kept.clone();
-                thread::spawn(move || pass(from, back, |_| ()));
+                let recorded = recorded.clone();
+                thread::spawn(move || forward(from, back, |_| ()));
                 thread::spawn(move || {
-                    pass(client, server, |piece| kept.lock().expect("whole").extend(piece));
+                    forward(client, server, |chunk| recorded.lock().expect("whole").extend(chunk));
                 });
             }
         });
@@ -38,11 +38,11 @@ impl Recorder {
     }
 }
 
-fn pass(mut from: TcpStream, mut to: TcpStream, note: impl Fn(&[u8])) {
-    let mut piece = [0; 4096];
-    while let Ok(count @ 1..) = from.read(&mut piece) {
-        note(&piece[..count]);
-        if to.write_all(&piece[..count]).is_err() {
+fn forward(mut from: TcpStream, mut to: TcpStream, record: impl Fn(&[u8])) {
+    let mut chunk = [0; 4096];
+    while let Ok(count @ 1..) = from.read(&mut chunk) {
+        record(&chunk[..count]);
+        if to.write_all(&chunk[..count]).is_err() {
             break;
         }
     }

@@ -10,19 +10,19 @@ use rustix::process::setpriority_process;
 /// Interval between two clock samples.
 const STEP: Duration = Duration::from_millis(5);
 /// The normal maximum scheduling delay of a sample.
-const USUAL: Duration = Duration::from_millis(20);
+const NORMAL_DELAY: Duration = Duration::from_millis(20);
 
 /// Stall times in milliseconds.
 #[derive(Default)]
-struct Standstill {
+struct Stalls {
     all: AtomicU64,
     longest: AtomicU64,
 }
 
 pub struct Stopwatch {
-    began: Instant,
+    started: Instant,
     /// The stall counters. The sampling thread exits when they are dropped.
-    seen: Arc<Standstill>,
+    stalls: Arc<Stalls>,
 }
 
 impl Stopwatch {
@@ -34,23 +34,23 @@ impl Stopwatch {
 
     /// Starts a stopwatch that excludes only the time in which a highest-priority thread, like the
     /// guard's, is not scheduled.
-    pub fn urgent() -> Stopwatch {
+    pub fn high_priority() -> Stopwatch {
         Stopwatch::with(|| {
             setpriority_process(None, -20).ok();
         })
     }
 
     fn with(prepare: impl FnOnce() + Send + 'static) -> Stopwatch {
-        let watch = Stopwatch { began: Instant::now(), seen: Arc::default() };
-        let seen = Arc::downgrade(&watch.seen);
+        let watch = Stopwatch { started: Instant::now(), stalls: Arc::default() };
+        let stalls = Arc::downgrade(&watch.stalls);
         std::thread::spawn(move || {
             prepare();
-            while let Some(seen) = seen.upgrade() {
-                let began = Instant::now();
+            while let Some(stalls) = stalls.upgrade() {
+                let started = Instant::now();
                 std::thread::sleep(STEP);
-                let late = began.elapsed().saturating_sub(STEP + USUAL).as_millis() as u64;
-                seen.all.fetch_add(late, SeqCst);
-                seen.longest.fetch_max(late, SeqCst);
+                let late = started.elapsed().saturating_sub(STEP + NORMAL_DELAY).as_millis() as u64;
+                stalls.all.fetch_add(late, SeqCst);
+                stalls.longest.fetch_max(late, SeqCst);
             }
         });
         watch
@@ -58,23 +58,23 @@ impl Stopwatch {
 
     /// Returns the time since the start, excluding stalls.
     pub fn elapsed(&self) -> Duration {
-        let all = self.began.elapsed();
-        all.saturating_sub(Duration::from_millis(self.stood_still_ms()))
+        let all = self.started.elapsed();
+        all.saturating_sub(Duration::from_millis(self.stalled_ms()))
     }
 
     /// Returns the total stall time in milliseconds.
-    pub fn stood_still_ms(&self) -> u64 {
-        self.seen().all.load(SeqCst)
+    pub fn stalled_ms(&self) -> u64 {
+        self.stalls().all.load(SeqCst)
     }
 
     /// Returns the longest single stall.
     pub fn longest(&self) -> Duration {
-        Duration::from_millis(self.seen().longest.load(SeqCst))
+        Duration::from_millis(self.stalls().longest.load(SeqCst))
     }
 
-    fn seen(&self) -> &Standstill {
+    fn stalls(&self) -> &Stalls {
         // Let the sampling thread run first, so that it records any stall in progress.
         std::thread::sleep(4 * STEP);
-        &self.seen
+        &self.stalls
     }
 }

@@ -14,7 +14,7 @@ use std::sync::mpsc::{Receiver, channel};
 fn api(answers: Vec<(u16, &'static str)>) -> (String, Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let url = format!("http://{}", listener.local_addr().expect("the listener is bound"));
-    let (told, asked) = channel();
+    let (capture, requests) = channel();
     std::thread::spawn(move || {
         for (code, body) in answers {
             let Ok((mut stream, _)) = listener.accept() else { return };
@@ -33,7 +33,7 @@ fn api(answers: Vec<(u16, &'static str)>) -> (String, Receiver<String>) {
                     break;
                 }
             }
-            let _ = told.send(text);
+            let _ = capture.send(text);
             let length = body.len();
             let _ = write!(
                 stream,
@@ -41,19 +41,19 @@ fn api(answers: Vec<(u16, &'static str)>) -> (String, Receiver<String>) {
             );
         }
     });
-    (url, asked)
+    (url, requests)
 }
 
-fn run(url: &str, words: &[&str]) -> i32 {
-    told(url, words).0
+fn run(url: &str, args: &[&str]) -> i32 {
+    capture(url, args).0
 }
 
-fn told(url: &str, words: &[&str]) -> (i32, String) {
+fn capture(url: &str, args: &[&str]) -> (i32, String) {
     let mut surus = Command::new(env!("CARGO_BIN_EXE_surus"));
     surus.args(["barman", &format!("--api-url={url}"), "--retry-wait=0"]);
-    let output = surus.args(words).output().expect("surus runs");
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    (output.status.code().expect("surus exits normally"), said)
+    let output = surus.args(args).output().expect("surus runs");
+    let text_output = String::from_utf8_lossy(&output.stderr).into_owned();
+    (output.status.code().expect("surus exits normally"), text_output)
 }
 
 const RECOVER: [&str; 8] = [
@@ -66,31 +66,32 @@ const RECOVER: [&str; 8] = [
     "--scope=demo",
     "--connstring=user=r",
 ];
-const BEGUN: (u16, &str) = (202, r#"{"operation_id": "7"}"#);
+const STARTED: (u16, &str) = (202, r#"{"operation_id": "7"}"#);
 const OK: (u16, &str) = (200, "\"OK\"");
 
 /// Spec: BA-1, BA-2.
 #[test]
 fn recover_starts_operation_and_waits_for_it() {
-    let going = (200, r#"{"status": "IN_PROGRESS"}"#);
-    let (url, asked) = api(vec![OK, BEGUN, going, (200, r#"{"status": "DONE"}"#)]);
+    let in_progress = (200, r#"{"status": "IN_PROGRESS"}"#);
+    let (url, requests) = api(vec![OK, STARTED, in_progress, (200, r#"{"status": "DONE"}"#)]);
     assert_eq!(run(&url, &RECOVER), 0);
-    let asked: Vec<String> = asked.iter().collect();
-    assert!(asked[0].starts_with("GET /status "), "{asked:?}");
-    assert!(asked[1].starts_with("POST /servers/main/operations "), "{asked:?}");
-    let body = asked[1].split("\r\n\r\n").nth(1).expect("a body");
+    let requests: Vec<String> = requests.iter().collect();
+    assert!(requests[0].starts_with("GET /status "), "{requests:?}");
+    assert!(requests[1].starts_with("POST /servers/main/operations "), "{requests:?}");
+    let body = requests[1].split("\r\n\r\n").nth(1).expect("a body");
     let body: serde_json::Value = serde_json::from_str(body).expect("JSON");
     let wanted = serde_json::json!({"type": "recovery", "backup_id": "latest",
         "remote_ssh_command": "ssh postgres@here", "destination_directory": "/data"});
     assert_eq!(body, wanted);
-    assert!(asked[3].starts_with("GET /servers/main/operations/7 "), "{asked:?}");
-    let (url, _asked) = api(vec![OK, BEGUN, (200, r#"{"status": "FAILED"}"#)]);
+    assert!(requests[3].starts_with("GET /servers/main/operations/7 "), "{requests:?}");
+    let (url, _requests) = api(vec![OK, STARTED, (200, r#"{"status": "FAILED"}"#)]);
     assert_eq!(run(&url, &RECOVER), 1);
-    let (url, _asked) = api(vec![OK, BEGUN, (500, ""), (200, "{}")]);
+    let (url, _requests) = api(vec![OK, STARTED, (500, ""), (200, "{}")]);
     assert_eq!(run(&url, &RECOVER), 2, "the final status is unavailable");
-    let (url, _asked) = api(vec![OK, (500, ""), BEGUN, (500, ""), (200, r#"{"status": "DONE"}"#)]);
+    let (url, _requests) =
+        api(vec![OK, (500, ""), STARTED, (500, ""), (200, r#"{"status": "DONE"}"#)]);
     assert_eq!(run(&url, &RECOVER), 0, "each failed request is retried once");
-    let (url, _asked) = api(vec![(200, "\"starting\"")]);
+    let (url, _requests) = api(vec![(200, "\"starting\"")]);
     assert_eq!(run(&url, &RECOVER), 254);
     assert_eq!(run("http://127.0.0.1:1", &RECOVER), 1);
     assert_eq!(run("http://127.0.0.1:1", &[]), 255);
@@ -100,54 +101,65 @@ fn recover_starts_operation_and_waits_for_it() {
 #[test]
 fn config_switch_runs_only_for_matching_role() {
     let switch = |url: &str, role: &str, more: &[&str]| {
-        let mut words = vec!["--max-retries=1", "config-switch", "on_role_change", role, "demo"];
-        words.push("--barman-server=main");
-        words.extend(more);
-        run(url, &words)
+        let mut args = vec!["--max-retries=1", "config-switch", "on_role_change", role, "demo"];
+        args.push("--barman-server=main");
+        args.extend(more);
+        run(url, &args)
     };
-    let done = || api(vec![OK, BEGUN, (200, r#"{"status": "DONE"}"#)]);
-    let (url, asked) = done();
+    let done = || api(vec![OK, STARTED, (200, r#"{"status": "DONE"}"#)]);
+    let (url, requests) = done();
     assert_eq!(switch(&url, "primary", &["--barman-model=m", "--switch-when=promoted"]), 0);
-    let asked: Vec<String> = asked.iter().collect();
-    assert!(asked[1].contains(r#"{"type":"config_switch","model_name":"m"}"#), "{asked:?}");
-    let (url, asked) = done();
+    let requests: Vec<String> = requests.iter().collect();
+    assert!(requests[1].contains(r#"{"type":"config_switch","model_name":"m"}"#), "{requests:?}");
+    let (url, requests) = done();
     assert_eq!(switch(&url, "replica", &["--reset", "--switch-when=always"]), 0);
-    assert!(asked.iter().any(|text| text.contains(r#""reset":true"#)));
-    let nobody = "http://127.0.0.1:1";
+    assert!(requests.iter().any(|text| text.contains(r#""reset":true"#)));
+    let unreachable = "http://127.0.0.1:1";
     assert_eq!(
-        switch(nobody, "replica", &["--reset", "--switch-when=promoted"]),
+        switch(unreachable, "replica", &["--reset", "--switch-when=promoted"]),
         1,
         "the role does not match"
     );
-    assert_eq!(switch(nobody, "replica", &["--switch-when=always"]), 4, "neither model nor reset");
-    let (url, _asked) = api(vec![OK, BEGUN, (200, r#"{"status": "FAILED"}"#)]);
+    assert_eq!(
+        switch(unreachable, "replica", &["--switch-when=always"]),
+        4,
+        "neither model nor reset"
+    );
+    let (url, _requests) = api(vec![OK, STARTED, (200, r#"{"status": "FAILED"}"#)]);
     assert_eq!(switch(&url, "replica", &["--reset", "--switch-when=demoted"]), 2);
-    let (url, _asked) = api(vec![OK, (500, ""), (500, "")]);
+    let (url, _requests) = api(vec![OK, (500, ""), (500, "")]);
     assert_eq!(switch(&url, "replica", &["--reset", "--switch-when=demoted"]), 3);
 }
 
 /// Spec: BA-1.
 #[test]
 fn messages_go_to_log_file_and_tls_options_are_rejected() {
-    let place = tempfile::tempdir().expect("a directory");
-    let log = place.path().join("barman.log");
-    let words =
+    let dir = tempfile::tempdir().expect("a directory");
+    let log = dir.path().join("barman.log");
+    let args =
         [&[format!("--log-file={}", log.display())], &RECOVER.map(str::to_owned)[..]].concat();
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let (url, _asked) = api(vec![OK, BEGUN, (200, r#"{"status": "DONE"}"#)]);
-    assert_eq!(run(&url, &words), 0);
-    assert_eq!(run("http://127.0.0.1:1", &words), 1);
-    let said = std::fs::read_to_string(&log).expect("the log file exists");
-    let lines: Vec<&str> = said.lines().collect();
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    let (url, _requests) = api(vec![OK, STARTED, (200, r#"{"status": "DONE"}"#)]);
+    assert_eq!(run(&url, &args), 0);
+    assert_eq!(run("http://127.0.0.1:1", &args), 1);
+    let text_output = std::fs::read_to_string(&log).expect("the log file exists");
+    let lines: Vec<&str> = text_output.lines().collect();
     assert!(lines[0].contains("operation 7 completed") && lines[1].contains("could not reach"));
-    let (code, said) = told(&url, &[&["--log-file=/nowhere/at/all"], &RECOVER[..]].concat());
-    assert!(code == 1 && said.contains("--log-file /nowhere/at/all"), "{code} {said}");
+    let (code, text_output) =
+        capture(&url, &[&["--log-file=/nowhere/at/all"], &RECOVER[..]].concat());
+    assert!(
+        code == 1 && text_output.contains("--log-file /nowhere/at/all"),
+        "{code} {text_output}"
+    );
     for (option, url) in [
         ("--cert-file=/c.pem", "http://127.0.0.1:1"),
         ("--key-file=/k.pem", "http://127.0.0.1:1"),
         ("--scope=demo", "https://127.0.0.1:1"),
     ] {
-        let (code, said) = told(url, &[&[option], &RECOVER[..]].concat());
-        assert!(code == 1 && said.contains("requires TLS"), "{option}: {code} {said}");
+        let (code, text_output) = capture(url, &[&[option], &RECOVER[..]].concat());
+        assert!(
+            code == 1 && text_output.contains("requires TLS"),
+            "{option}: {code} {text_output}"
+        );
     }
 }

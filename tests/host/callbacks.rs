@@ -23,8 +23,8 @@ async fn newer_callback_kills_older_except_on_reload() {
     let older = line_of(&dir.path().join("on_start.pid")).await;
     let reload = line_of(&dir.path().join("on_reload.pid")).await;
     callbacks.call(&call(Action::OnRoleChange, "promoted"));
-    let said = line_of(&dir.path().join("on_role_change.said")).await;
-    assert_eq!(said, "on_role_change primary demo");
+    let output = line_of(&dir.path().join("on_role_change.said")).await;
+    assert_eq!(output, "on_role_change primary demo");
     // The older callback has been killed, but its process may take a moment to exit.
     until(|| !alive(&older)).await;
     assert!(alive(&reload));
@@ -37,21 +37,21 @@ async fn newer_callback_kills_older_except_on_reload() {
 #[tokio::test]
 async fn background_process_outlives_callback_and_can_write_output() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let note = |name: &str| dir.path().join(name);
-    let script = note("callback.sh");
+    let path_of = |name: &str| dir.path().join(name);
+    let script = path_of("callback.sh");
     let body = "(sleep 1.5; echo said; env > ENV; mv ENV LATER) & echo done > ENDED\n";
-    let place = |name: &str| note(name).display().to_string();
-    let body = body.replace("ENV", &place("env")).replace("LATER", &place("later"));
-    std::fs::write(&script, body.replace("ENDED", &place("ended"))).expect("write");
+    let path_text = |name: &str| path_of(name).display().to_string();
+    let body = body.replace("ENV", &path_text("env")).replace("LATER", &path_text("later"));
+    std::fs::write(&script, body.replace("ENDED", &path_text("ended"))).expect("write");
     let command = format!("sh '{}'", script.display());
     let mut callbacks = Callbacks::new(dir.path().to_owned(), None);
     callbacks.call(&call(&command));
-    line_of(&note("ended")).await;
+    line_of(&path_of("ended")).await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     drop(callbacks);
-    until(|| note("later").exists()).await;
+    until(|| path_of("later").exists()).await;
     // A later run of the daemon must not mistake the process for an orphaned base backup.
-    assert!(!text(&note("later")).contains("SURUS_OPERATION"));
+    assert!(!text(&path_of("later")).contains("SURUS_OPERATION"));
 }
 
 fn call(command: &str) -> Call<'_> {
@@ -71,17 +71,17 @@ async fn waiting_callbacks_run_sequentially() {
     std::fs::write(&script, body.replace("LOG", &log.display().to_string())).expect("write");
     let command = format!("sh '{}'", script.display());
     let mut callbacks = Callbacks::new(dir.path().to_owned(), None);
-    let occasions = [Action::OnStart, Action::OnRoleChange, Action::OnStop, Action::OnRoleChange];
-    for (action, epoch) in occasions.into_iter().zip(1..) {
+    let actions = [Action::OnStart, Action::OnRoleChange, Action::OnStop, Action::OnRoleChange];
+    for (action, epoch) in actions.into_iter().zip(1..) {
         callbacks.call(&Call { action, epoch, waits: true, ..call(&command) });
         line_of(&log).await;
     }
-    let said = || std::fs::read_to_string(&log).unwrap_or_default();
-    until(|| said().lines().count() == 6).await;
+    let output = || std::fs::read_to_string(&log).unwrap_or_default();
+    until(|| output().lines().count() == 6).await;
     let wanted = "on_start 1 n1\ndone\non_stop 3 n1\ndone\non_role_change 4 n1\ndone\n";
-    assert_eq!(said(), wanted);
+    assert_eq!(output(), wanted);
     // The last callback has finished by then, so the next one starts without waiting.
     tokio::time::sleep(Duration::from_millis(300)).await;
     callbacks.call(&Call { action: Action::OnStop, epoch: 5, waits: true, ..call(&command) });
-    until(|| said() == format!("{wanted}on_stop 5 n1\ndone\n")).await;
+    until(|| output() == format!("{wanted}on_stop 5 n1\ndone\n")).await;
 }

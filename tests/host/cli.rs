@@ -9,21 +9,21 @@ use std::time::{Duration, Instant};
 
 use surus::host::os::account::Account;
 
-struct Said {
+struct CommandOutput {
     code: i32,
     out: String,
     err: String,
 }
 
-fn surus(dir: &Path, words: &[&str]) -> Said {
+fn surus(dir: &Path, args: &[&str]) -> CommandOutput {
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
-    let output = command.args(words).current_dir(dir).output().expect("surus runs");
+    let output = command.args(args).current_dir(dir).output().expect("surus runs");
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("the output is UTF-8");
     let code = output.status.code().expect("surus exits normally");
-    Said { code, out: text(output.stdout), err: text(output.stderr) }
+    CommandOutput { code, out: text(output.stdout), err: text(output.stderr) }
 }
 
-fn place() -> tempfile::TempDir {
+fn temp_dir() -> tempfile::TempDir {
     tempfile::tempdir().expect("a directory")
 }
 
@@ -35,57 +35,62 @@ fn file(dir: &Path, name: &str, text: &str) -> PathBuf {
 
 #[test]
 fn seed_is_run_recorded_and_replayed() {
-    let dir = place();
-    let said = surus(dir.path(), &["sim", "--seed", "3", "--history", "h.json"]);
-    assert_eq!(said.code, 0, "{}{}", said.out, said.err);
-    assert!(said.out.contains("1 seeds, "), "{}", said.out);
-    let said = surus(dir.path(), &["replay", "h.json"]);
-    assert_eq!(said.code, 0, "{}{}", said.out, said.err);
-    assert!(said.out.contains("node: deciding → "), "{}", said.out);
-    assert!(said.out.contains("    guards: "), "{}", said.out);
-    assert!(said.out.ends_with(
+    let dir = temp_dir();
+    let result = surus(dir.path(), &["sim", "--seed", "3", "--history", "h.json"]);
+    assert_eq!(result.code, 0, "{}{}", result.out, result.err);
+    assert!(result.out.contains("1 seeds, "), "{}", result.out);
+    let result = surus(dir.path(), &["replay", "h.json"]);
+    assert_eq!(result.code, 0, "{}{}", result.out, result.err);
+    assert!(result.out.contains("node: deciding → "), "{}", result.out);
+    assert!(result.out.contains("    guards: "), "{}", result.out);
+    assert!(result.out.ends_with(
         "the current code makes the same decision in every transition that can be replayed\n"
     ));
-    let said = surus(dir.path(), &["replay", "h.json", "--until", "2", "--node", "n1"]);
-    assert!(said.out.contains("#2 ") && !said.out.contains("#3 "), "{}", said.out);
-    let said = surus(dir.path(), &["replay", "h.json", "--diff", "h.json"]);
+    let result = surus(dir.path(), &["replay", "h.json", "--until", "2", "--node", "n1"]);
+    assert!(result.out.contains("#2 ") && !result.out.contains("#3 "), "{}", result.out);
+    let result = surus(dir.path(), &["replay", "h.json", "--diff", "h.json"]);
     assert_eq!(
-        (said.code, said.out.contains("the recordings are identical")),
+        (result.code, result.out.contains("the recordings are identical")),
         (0, true),
         "{}",
-        said.out
+        result.out
     );
     surus(dir.path(), &["sim", "--seed", "4", "--history", "other.json"]);
-    let said = surus(dir.path(), &["replay", "h.json", "--diff", "other.json"]);
-    assert_eq!((said.code, said.out.contains("transitions are identical; then:")), (1, true));
+    let result = surus(dir.path(), &["replay", "h.json", "--diff", "other.json"]);
+    assert_eq!((result.code, result.out.contains("transitions are identical; then:")), (1, true));
 }
 
 /// Credentials are never sent unencrypted when the operator relies on TLS.
 /// Spec: SEC-28, SW-13.
 #[test]
 fn https_address_never_falls_back_to_http() {
-    let dir = place();
-    let said = surus(dir.path(), &["ctl", "-d", "https://127.0.0.1:1", "list"]);
-    assert_eq!(said.code, 1, "{}{}", said.out, said.err);
-    assert!(said.err.contains("no response from https://127.0.0.1:1"), "{}{}", said.out, said.err);
-    assert!(!said.err.contains("http://"), "{}{}", said.out, said.err);
+    let dir = temp_dir();
+    let result = surus(dir.path(), &["ctl", "-d", "https://127.0.0.1:1", "list"]);
+    assert_eq!(result.code, 1, "{}{}", result.out, result.err);
+    assert!(
+        result.err.contains("no response from https://127.0.0.1:1"),
+        "{}{}",
+        result.out,
+        result.err
+    );
+    assert!(!result.err.contains("http://"), "{}{}", result.out, result.err);
 }
 
 /// In an emergency, operators try the shorter command first.
 /// Spec: CON-18.
 #[test]
 fn doctor_works_without_ctl_prefix() {
-    let dir = place();
-    let said = surus(dir.path(), &["doctor", "-d", "127.0.0.1:1", "--check"]);
-    assert_eq!(said.code, 3, "{}{}", said.out, said.err);
-    assert!(said.out.starts_with("UNKNOWN: "), "{}{}", said.out, said.err);
+    let dir = temp_dir();
+    let result = surus(dir.path(), &["doctor", "-d", "127.0.0.1:1", "--check"]);
+    assert_eq!(result.code, 3, "{}{}", result.out, result.err);
+    assert!(result.out.starts_with("UNKNOWN: "), "{}{}", result.out, result.err);
 }
 
 /// After a migration from Patroni, scripts, systemd units and replica methods call Surus through
 /// symlinks with these names.
 #[test]
 fn patroni_symlink_names_accept_patroni_arguments() {
-    for (name, word, told) in [
+    for (name, arg, expected) in [
         ("patronictl", "version", "patronictl version 4.1.4"),
         ("surusctl", "version", "patronictl version 4.1.4"),
         ("patroni", "--version", "patroni 4.1.4"),
@@ -94,29 +99,29 @@ fn patroni_symlink_names_accept_patroni_arguments() {
         ("patroni_barman", "--help", "config-switch"),
     ] {
         let mut link = Command::new(env!("CARGO_BIN_EXE_surus"));
-        let said = link.arg0(format!("/usr/bin/{name}")).arg(word).output().expect("surus runs");
-        let text = String::from_utf8_lossy(&said.stdout);
-        assert!(said.status.success() && text.contains(told), "{name}: {said:?}");
+        let result = link.arg0(format!("/usr/bin/{name}")).arg(arg).output().expect("surus runs");
+        let text = String::from_utf8_lossy(&result.stdout);
+        assert!(result.status.success() && text.contains(expected), "{name}: {result:?}");
     }
 }
 
 /// The operator's configuration file contains only connection settings.
 #[test]
 fn ctl_accepts_partial_configuration() {
-    let dir = place();
+    let dir = temp_dir();
     file(dir.path(), "ctl.yaml", "scope: a\nraft: {partner_addrs: ['127.0.0.1:1']}\n");
-    let said = surus(dir.path(), &["ctl", "-c", "ctl.yaml", "list"]);
-    assert!(said.err.contains("http://127.0.0.1:8008: "), "{}{}", said.out, said.err);
+    let result = surus(dir.path(), &["ctl", "-c", "ctl.yaml", "list"]);
+    assert!(result.err.contains("http://127.0.0.1:8008: "), "{}{}", result.out, result.err);
     file(dir.path(), "ctl.yaml", "scope: [a]\n");
-    let said = surus(dir.path(), &["ctl", "-c", "ctl.yaml", "list"]);
-    assert!(said.err.contains("ctl.yaml:1: scope: must be text"), "{}{}", said.out, said.err);
+    let result = surus(dir.path(), &["ctl", "-c", "ctl.yaml", "list"]);
+    assert!(result.err.contains("ctl.yaml:1: scope: must be text"), "{}{}", result.out, result.err);
 }
 
 /// systemd passes the credential with `LoadCredential=` and sets an environment variable to its
 /// directory.
 #[test]
 fn password_is_read_from_systemd_credential() {
-    let dir = place();
+    let dir = temp_dir();
     let given = dir.path().join("credentials");
     std::fs::create_dir(&given).expect("made");
     file(&given, "raft-password", "a long random word\n");
@@ -137,7 +142,7 @@ fn password_is_read_from_systemd_credential() {
 /// `surus validate … | grep -q` must not dump core, which would also fail a playbook.
 #[test]
 fn closed_stdout_does_not_cause_panic() {
-    let dir = place();
+    let dir = temp_dir();
     file(dir.path(), "s.yml", "scope: [a]\n");
     let (reader, writer) = UnixStream::pair().expect("a pair");
     drop(reader);
@@ -149,7 +154,7 @@ fn closed_stdout_does_not_cause_panic() {
 /// The message must not only advise stopping the listener, which may be this node's PostgreSQL.
 #[test]
 fn port_in_use_error_mentions_running_node() {
-    let dir = place();
+    let dir = temp_dir();
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let at = listener.local_addr().expect("the listener is bound");
     let text = format!(
@@ -158,18 +163,18 @@ fn port_in_use_error_mentions_running_node() {
         dir.path().display()
     );
     file(dir.path(), "s.yml", &text);
-    let said = surus(dir.path(), &["validate", "s.yml"]).out;
+    let result = surus(dir.path(), &["validate", "s.yml"]).out;
     let wanted = "is in use; stop the process that listens on it or choose another port \
                   (if this node is already running, use `surus validate -i`";
-    assert!(said.contains(wanted), "{said}");
-    let said = surus(dir.path(), &["validate", "-i", "s.yml"]).out;
-    assert!(!said.contains("is in use"), "{said}");
+    assert!(result.contains(wanted), "{result}");
+    let result = surus(dir.path(), &["validate", "-i", "s.yml"]).out;
+    assert!(!result.contains("is in use"), "{result}");
 }
 
 /// Otherwise the next start would wait for this process to exit.
 #[test]
 fn failed_daemon_exits_even_if_stderr_is_blocked() {
-    let dir = place();
+    let dir = temp_dir();
     file(dir.path(), "raft", "in the way");
     let text = format!(
         "scope: s\nname: n1\nrestapi: {{listen: '127.0.0.1:8008'}}\n\
@@ -184,9 +189,9 @@ fn failed_daemon_exits_even_if_stderr_is_blocked() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
     command.args(["run", "s.yml"]).current_dir(dir.path()).stderr(OwnedFd::from(writer));
     let mut daemon = command.spawn().expect("surus runs");
-    let begun = Instant::now();
+    let started = Instant::now();
     while daemon.try_wait().expect("the child can be polled").is_none() {
-        if begun.elapsed() > Duration::from_secs(90) {
+        if started.elapsed() > Duration::from_secs(90) {
             daemon.kill().and_then(|()| daemon.wait()).expect("the child is killed");
             panic!("the daemon is blocked on standard error");
         }
@@ -196,24 +201,28 @@ fn failed_daemon_exits_even_if_stderr_is_blocked() {
 
 #[test]
 fn failed_expectation_exits_1_with_repro_command() {
-    let dir = place();
-    let story =
+    let dir = temp_dir();
+    let steps =
         "  - {at_ms: 9000, expect: {leader: some}}\n  - {at_ms: 10000, fault: switchover}\n";
     let text =
-        format!("scenario: moves\nstory:\n{story}  - {{at_ms: 20000, expect: {{leader: same}}}}\n");
+        format!("scenario: moves\nstory:\n{steps}  - {{at_ms: 20000, expect: {{leader: same}}}}\n");
     file(dir.path(), "s.yaml", &text);
-    let said = surus(dir.path(), &["sim", "--scenario", "s.yaml"]);
-    assert_eq!(said.code, 1, "{}{}", said.out, said.err);
-    assert!(said.out.contains(", not same (previous check: "), "{}", said.out);
-    assert!(said.out.ends_with("to reproduce: surus sim --scenario s.yaml\n"), "{:?}", said.out);
+    let result = surus(dir.path(), &["sim", "--scenario", "s.yaml"]);
+    assert_eq!(result.code, 1, "{}{}", result.out, result.err);
+    assert!(result.out.contains(", not same (previous check: "), "{}", result.out);
+    assert!(
+        result.out.ends_with("to reproduce: surus sim --scenario s.yaml\n"),
+        "{:?}",
+        result.out
+    );
 }
 
 #[test]
 fn invalid_input_exits_2_with_message() {
-    let dir = place();
+    let dir = temp_dir();
     file(dir.path(), "s.yaml", "scenario: x\nstory:\n  - {at_ms: 1, fault: swichover}\n");
     file(dir.path(), "cut.json", "{\"cluster\":\n");
-    for (words, sentence) in [
+    for (args, message) in [
         (&["sim", "--scenario", "s.yaml"][..], "s.yaml: line 3 column 23: unknown variant"),
         (&["sim", "--scenario", "absent.yaml"], "absent.yaml: No such file"),
         (&["sim", "--seeds", "9"], "use a form such as 0..2000"),
@@ -225,9 +234,9 @@ fn invalid_input_exits_2_with_message() {
         (&["replay", "absent.json"], "absent.json: No such file"),
         (&["what-if", "--dump", "cut.json", "kill n1"], "cut.json: line 2, column 0"),
     ] {
-        let said = surus(dir.path(), words);
-        assert_eq!(said.code, 2, "{words:?}: {}{}", said.out, said.err);
-        assert!(said.err.contains(sentence), "{words:?}: {}", said.err);
+        let result = surus(dir.path(), args);
+        assert_eq!(result.code, 2, "{args:?}: {}{}", result.out, result.err);
+        assert!(result.err.contains(message), "{args:?}: {}", result.err);
     }
 }
 
@@ -235,7 +244,7 @@ fn invalid_input_exits_2_with_message() {
 /// A configuration that is complete for Patroni must still start.
 #[test]
 fn pgpass_defaults_to_home_of_postgres_os_user() {
-    let dir = place();
+    let dir = temp_dir();
     let data = dir.path().join("data");
     let text = format!(
         "scope: s\nname: n1\nrestapi: {{listen: '127.0.0.1:8008'}}\n\
@@ -253,6 +262,6 @@ fn pgpass_defaults_to_home_of_postgres_os_user() {
     let home = account.unwrap_or_else(own).home;
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
     command.args(["bootstrap", "plan", "s.yml"]).current_dir(dir.path()).env_remove("HOME");
-    let said = String::from_utf8(command.output().expect("surus runs").stdout).expect("text");
-    assert!(said.contains(&format!("{}/pgpass", home.display())), "{said}");
+    let result = String::from_utf8(command.output().expect("surus runs").stdout).expect("text");
+    assert!(result.contains(&format!("{}/pgpass", home.display())), "{result}");
 }

@@ -16,7 +16,7 @@ use surus::host::storage::raft_log::{LogStore, LogWrite, SledLog};
 use tempfile::TempDir;
 
 use crate::disk::{Loop, disk_with_power, make_image, or_skipped, run, text};
-use crate::failing_disk::{EVERY, FailingDisk, How};
+use crate::failing_disk::{ALL_FAILURE_MODES, FailingDisk, How};
 
 const ROLE: &str = "SURUS_CRASH_WRITER";
 const WRITES: &str = "SURUS_CRASH_WRITES";
@@ -28,11 +28,11 @@ const AT_ONCE: &str = "SURUS_CRASH_AT_ONCE";
 fn writer() {
     let Some(home) = std::env::var_os(ROLE).map(PathBuf::from) else { return };
     let writes = std::env::var(WRITES).ok().map(|n| n.parse().expect("a number"));
-    let done = write_on(&home, writes.unwrap_or(u64::MAX));
+    let done = write_entries(&home, writes.unwrap_or(u64::MAX));
     assert!(writes.is_some() || done.is_ok(), "{done:?}");
 }
 
-fn write_on(home: &Path, writes: u64) -> io::Result<()> {
+fn write_entries(home: &Path, writes: u64) -> io::Result<()> {
     let (mut log, loaded) = SledLog::open(&home.join("log"))?;
     let mut journal = Journal::open(&home.join("journal"))?;
     let first = loaded.entries.last().map_or(1, |entry| entry.0 + 1);
@@ -132,14 +132,14 @@ fn kill_9_loses_no_acknowledged_write() {
 /// Promise P6.
 #[test]
 fn failed_syscall_loses_no_acknowledged_write() {
-    every_call_is_refused(0);
+    fail_each_call(0);
 }
 
 /// When the stores are reopened, they are repaired and their snapshots are written.
 /// Promise P6.
 #[test]
 fn failed_syscall_during_reopen_loses_nothing() {
-    every_call_is_refused(2);
+    fail_each_call(2);
 }
 
 /// Not a real test: the child process that writes to both stores concurrently, as the daemon does,
@@ -152,13 +152,13 @@ fn writer_at_once() {
     std::thread::spawn(move || {
         let entry =
             |next: u64| LogWrite { entries: vec![(next, 1, body(next))], ..LogWrite::default() };
-        while_it_works(|next| log.write(entry(next)).map(drop))
+        write_until_error(|next| log.write(entry(next)).map(drop))
     });
-    while_it_works(|next| journal.append("node", next, &json!({ "n": next })));
+    write_until_error(|next| journal.append("node", next, &json!({ "n": next })));
 }
 
 /// Writes repeatedly and exits the process at the first error.
-fn while_it_works(mut write: impl FnMut(u64) -> io::Result<()>) {
+fn write_until_error(mut write: impl FnMut(u64) -> io::Result<()>) {
     for next in 1.. {
         if write(next).is_err() {
             std::process::exit(0);
@@ -171,11 +171,11 @@ fn while_it_works(mut write: impl FnMut(u64) -> io::Result<()>) {
 /// Promise P6.
 #[test]
 fn failed_write_does_not_deadlock_with_other_store() {
-    let place = TempDir::new().expect("a directory");
-    let disk = FailingDisk::make(place.path());
+    let dir = TempDir::new().expect("a directory");
+    let disk = FailingDisk::make(dir.path());
     for at in 60..90 {
-        let home = TempDir::new_in(place.path()).expect("a directory");
-        disk.refuse(at, How::Fails);
+        let home = TempDir::new_in(dir.path()).expect("a directory");
+        disk.fail_call(at, How::Fails);
         let mut writer = Command::new(std::env::current_exe().expect("the test binary has a path"));
         writer.args(["crash::writer_at_once", "--exact"]).env(AT_ONCE, home.path());
         let writer = writer.envs(disk.variables(home.path())).stdout(Stdio::null());
@@ -186,7 +186,7 @@ fn failed_write_does_not_deadlock_with_other_store() {
         };
         let ended = std::iter::repeat_with(has_ended).take(3_000).any(|ended| ended);
         child.kill().ok();
-        assert!(ended, "the writer hangs after the fault at call {at} ({})", disk.refused());
+        assert!(ended, "the writer hangs after the fault at call {at} ({})", disk.failed_call());
     }
 }
 
@@ -195,25 +195,25 @@ fn failed_write_does_not_deadlock_with_other_store() {
 /// Promise P6.
 #[test]
 fn data_from_previous_run_is_flushed_before_read() {
-    let place = TempDir::new().expect("a directory");
-    let disk = FailingDisk::make(place.path());
-    let home = place.path().join("home");
+    let dir = TempDir::new().expect("a directory");
+    let disk = FailingDisk::make(dir.path());
+    let home = dir.path().join("home");
     fs::create_dir(&home).expect("the directory is new");
     assert_eq!(write_times(1, &home, &[]), 1);
-    disk.refuse(1, How::Fails);
+    disk.fail_call(1, How::Fails);
     assert_eq!(write_times(1, &home, &disk.variables(&home)), 0, "the log does not open");
-    assert_eq!(disk.refused(), format!("fdatasync {}", home.join("log/db").display()));
+    assert_eq!(disk.failed_call(), format!("fdatasync {}", home.join("log/db").display()));
 }
 
 /// Returns, in order, the system calls with which a writer modifies new stores during `writes`
 /// writes. Paths are relative to the writer's directory.
 fn calls_of_writes(writes: &str) -> Vec<String> {
-    let place = TempDir::new().expect("a directory");
-    let home = place.path().join("home");
+    let dir = TempDir::new().expect("a directory");
+    let home = dir.path().join("home");
     fs::create_dir(&home).expect("the directory is new");
     let mut writer = writer_in(&home);
     writer.env(WRITES, writes).stderr(Stdio::null());
-    let calls = FailingDisk::make(place.path()).calls_of(&mut writer, &home);
+    let calls = FailingDisk::make(dir.path()).calls_of(&mut writer, &home);
     calls.iter().map(|call| call.replace(text(&home), "")).collect()
 }
 
@@ -262,16 +262,16 @@ fn write_times(writes: u64, home: &Path, disk: &[(&'static str, PathBuf)]) -> u6
 
 /// Injects a fault at every system call in turn. `earlier` is the number of writes made by a
 /// previous writer.
-fn every_call_is_refused(earlier: u64) {
-    let place = TempDir::new().expect("a directory");
-    let disk = FailingDisk::make(place.path());
-    let before = place.path().join("before");
+fn fail_each_call(earlier: u64) {
+    let dir = TempDir::new().expect("a directory");
+    let disk = FailingDisk::make(dir.path());
+    let before = dir.path().join("before");
     fs::create_dir(&before).expect("the directory is new");
     if earlier > 0 {
         assert_eq!(write_times(earlier, &before, &[]), earlier);
     }
-    for how in EVERY {
-        let refused = |at: &i64| one_is_refused(&disk, *at, how, (before.as_path(), earlier));
+    for how in ALL_FAILURE_MODES {
+        let refused = |at: &i64| fail_one_call(&disk, *at, how, (before.as_path(), earlier));
         let calls = (1..).take_while(refused).count();
         assert!(calls > 15, "{how:?}: only {calls} calls");
     }
@@ -279,14 +279,14 @@ fn every_call_is_refused(earlier: u64) {
 
 /// Injects a fault at call number `at`. Returns false if the writer exited before it reached that
 /// call.
-fn one_is_refused(disk: &FailingDisk, at: i64, how: How, (before, earlier): (&Path, u64)) -> bool {
+fn fail_one_call(disk: &FailingDisk, at: i64, how: How, (before, earlier): (&Path, u64)) -> bool {
     // Use tmpfs, because several hundred writers flush their files and each flush is slow on a busy
     // disk.
     let home = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).expect("a directory");
     run("cp", &["-a", text(&before.join(".")), text(home.path())]).expect("cp succeeds");
-    disk.refuse(at, how);
+    disk.fail_call(at, how);
     let acknowledged = write_times(2, home.path(), &disk.variables(home.path())).max(earlier);
-    let (calls, what) = (disk.seen(), format!("{how:?} {at}: {}", disk.refused()));
+    let (calls, what) = (disk.call_count(), format!("{how:?} {at}: {}", disk.failed_call()));
     let (log, journal) = (home.path().join("log"), home.path().join("journal"));
     let (_, loaded) = SledLog::open(&log).unwrap_or_else(|e| panic!("{what}: {e}"));
     Journal::open(&journal).unwrap_or_else(|e| panic!("{what}: {e}"));
@@ -339,7 +339,7 @@ fn durably_written_file_survives_power_loss() {
     let home = TempDir::new().expect("a directory");
     let Some(disk) = disk_with_power(home.path()) else { return };
     let file = disk.mount.join("rest.pem");
-    private_file::write_for_good(&file, "trusted").expect("written");
+    private_file::write_durably(&file, "trusted").expect("written");
     // An operator schedules the restart only once.
     let restart = json!({ "schedule": "2030-01-01T00:00:00+00:00" });
     ScheduledRestart::load(&disk.mount).set(restart.clone());

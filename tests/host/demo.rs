@@ -12,14 +12,14 @@ use surus::demo::{DemoArgs, run_with};
 /// A base port far from the ports of the other tests and of a real demo.
 const BASE_PORT: u16 = 28740;
 
-struct Stage {
+struct Fixture {
     /// A world-accessible directory, because PostgreSQL's OS user needs access when the test runs
     /// as root.
     root: tempfile::TempDir,
 }
 
-impl Stage {
-    fn set() -> Stage {
+impl Fixture {
+    fn create() -> Fixture {
         let root = tempfile::tempdir().expect("a temporary directory");
         fs::set_permissions(root.path(), fs::Permissions::from_mode(0o755)).expect("ours");
         let bin = root.path().join("bin");
@@ -31,7 +31,7 @@ impl Stage {
             &root.path().join("surus"),
             "trap 'echo orderly; exit 0' TERM\necho started $$\nwhile :; do sleep 0.05; done",
         );
-        Stage { root }
+        Fixture { root }
     }
 
     fn dir(&self) -> PathBuf {
@@ -56,8 +56,8 @@ impl Stage {
     /// Returns the PIDs that the node's daemon has had so far.
     fn pids(&self, node: &str) -> Vec<i32> {
         let log = fs::read_to_string(self.dir().join(node).join("surus.log")).unwrap_or_default();
-        let words = log.lines().filter_map(|line| line.strip_prefix("started "));
-        words.filter_map(|pid| pid.parse().ok()).collect()
+        let pid_texts = log.lines().filter_map(|line| line.strip_prefix("started "));
+        pid_texts.filter_map(|pid| pid.parse().ok()).collect()
     }
 
     fn log_has(&self, node: &str, text: &str) -> bool {
@@ -72,9 +72,9 @@ fn script(path: &Path, body: &str) {
 }
 
 fn wait_for(what: &str, mut holds: impl FnMut() -> bool) {
-    let began = Instant::now();
+    let started = Instant::now();
     while !holds() {
-        assert!(began.elapsed() < Duration::from_secs(90), "waited 90 s for: {what}");
+        assert!(started.elapsed() < Duration::from_secs(90), "waited 90 s for: {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
@@ -84,14 +84,14 @@ fn signal(pid: i32, signal: rustix::process::Signal) {
     rustix::process::kill_process(pid, signal).expect("the process can be signaled");
 }
 
-fn ended(running: JoinHandle<Result<i32, String>>) -> Result<i32, String> {
+fn wait_for_exit(running: JoinHandle<Result<i32, String>>) -> Result<i32, String> {
     wait_for("the demo to exit", || running.is_finished());
     running.join().expect("the demo does not panic")
 }
 
 fn stop(running: JoinHandle<Result<i32, String>>) {
     signal(std::process::id() as i32, rustix::process::Signal::TERM);
-    assert_eq!(ended(running), Ok(0));
+    assert_eq!(wait_for_exit(running), Ok(0));
 }
 
 fn can_run_here() -> bool {
@@ -109,70 +109,72 @@ fn demo_runs_resumes_and_restarts_fresh() {
     if !can_run_here() {
         return;
     }
-    let stage = Stage::set();
+    let fixture = Fixture::create();
 
-    refusals_leave_nothing(&stage);
+    check_failed_starts_leave_no_files(&fixture);
 
-    let running = stage.start(DemoArgs { base_port: Some(BASE_PORT), ..stage.args() });
-    wait_for("three daemons", || ["n1", "n2", "n3"].iter().all(|n| stage.pids(n).len() == 1));
-    let second = ended(stage.start(stage.args())).expect_err("one demo per directory");
+    let running = fixture.start(DemoArgs { base_port: Some(BASE_PORT), ..fixture.args() });
+    wait_for("three daemons", || ["n1", "n2", "n3"].iter().all(|n| fixture.pids(n).len() == 1));
+    let second = wait_for_exit(fixture.start(fixture.args())).expect_err("one demo per directory");
     assert!(second.contains("another `surus demo` is running in"), "{second}");
 
-    signal(stage.pids("n2")[0], rustix::process::Signal::KILL);
-    wait_for("n2's second daemon", || stage.pids("n2").len() == 2);
+    signal(fixture.pids("n2")[0], rustix::process::Signal::KILL);
+    wait_for("n2's second daemon", || fixture.pids("n2").len() == 2);
     stop(running);
-    assert!(["n1", "n2", "n3"].iter().all(|node| stage.log_has(node, "orderly")));
+    assert!(["n1", "n2", "n3"].iter().all(|node| fixture.log_has(node, "orderly")));
 
-    resumed(&stage);
-    started_over(&stage);
+    check_resume(&fixture);
+    check_fresh_start(&fixture);
 }
 
-fn refusals_leave_nothing(stage: &Stage) {
+fn check_failed_starts_leave_no_files(fixture: &Fixture) {
     let _taken =
         std::net::TcpListener::bind(("127.0.0.1", BASE_PORT + 11)).expect("the port is free");
-    let args = DemoArgs { base_port: Some(BASE_PORT), ..stage.args() };
-    let refused = ended(stage.start(args)).expect_err("a port is in use");
+    let args = DemoArgs { base_port: Some(BASE_PORT), ..fixture.args() };
+    let refused = wait_for_exit(fixture.start(args)).expect_err("a port is in use");
     assert!(refused.contains(&format!("{} (REST of n2)", BASE_PORT + 11)), "{refused}");
-    let args = DemoArgs { bin_dir: Some(stage.root.path().join("none")), ..stage.args() };
-    assert!(ended(stage.start(args)).is_err());
-    assert!(!stage.dir().exists());
+    let args = DemoArgs { bin_dir: Some(fixture.root.path().join("none")), ..fixture.args() };
+    assert!(wait_for_exit(fixture.start(args)).is_err());
+    assert!(!fixture.dir().exists());
 
-    let foreign = stage.root.path().join("bin");
-    let args = DemoArgs { dir: Some(foreign.clone()), fresh: true, ..stage.args() };
-    let refused = ended(stage.start(args)).expect_err("the directory does not belong to a demo");
+    let foreign = fixture.root.path().join("bin");
+    let args = DemoArgs { dir: Some(foreign.clone()), fresh: true, ..fixture.args() };
+    let refused =
+        wait_for_exit(fixture.start(args)).expect_err("the directory does not belong to a demo");
     assert!(refused.contains("is not a demo directory"), "{refused}");
     assert!(foreign.join("initdb").exists());
 }
 
 /// Checks that a resumed demo keeps its ports, passwords and files. Nodes can be added but not
 /// removed.
-fn resumed(stage: &Stage) {
-    let config = || fs::read_to_string(stage.dir().join("n1/surus.yml")).expect("the file exists");
+fn check_resume(fixture: &Fixture) {
+    let config =
+        || fs::read_to_string(fixture.dir().join("n1/surus.yml")).expect("the file exists");
     let before = config();
-    let fewer = ended(stage.start(DemoArgs { nodes: Some(2), ..stage.args() }));
+    let fewer = wait_for_exit(fixture.start(DemoArgs { nodes: Some(2), ..fixture.args() }));
     assert!(fewer.is_err_and(|why| why.contains("use --fresh to start over")));
-    let mut leftover = std::process::Command::new(stage.root.path().join("surus"))
+    let mut orphan = std::process::Command::new(fixture.root.path().join("surus"))
         .arg("run")
-        .arg(stage.dir().join("n1/surus.yml"))
+        .arg(fixture.dir().join("n1/surus.yml"))
         .stdout(std::process::Stdio::null())
         .spawn()
         .expect("the script runs");
-    let running = stage.start(DemoArgs { nodes: Some(4), ..stage.args() });
+    let running = fixture.start(DemoArgs { nodes: Some(4), ..fixture.args() });
     wait_for("the daemon of an earlier demo to exit", || {
-        leftover.try_wait().expect("the child can be polled").is_some()
+        orphan.try_wait().expect("the child can be polled").is_some()
     });
-    wait_for("a fourth daemon", || stage.pids("n4").len() == 1 && stage.pids("n1").len() == 2);
+    wait_for("a fourth daemon", || fixture.pids("n4").len() == 1 && fixture.pids("n1").len() == 2);
     stop(running);
     assert_eq!(config(), before);
 }
 
-fn started_over(stage: &Stage) {
-    let own = stage.dir().join("notes.txt");
+fn check_fresh_start(fixture: &Fixture) {
+    let own = fixture.dir().join("notes.txt");
     fs::write(&own, "mine").expect("the file is writable");
-    let args = DemoArgs { base_port: Some(BASE_PORT + 50), fresh: true, ..stage.args() };
-    let running = stage.start(args);
-    wait_for("three new daemons", || stage.pids("n3").len() == 1);
+    let args = DemoArgs { base_port: Some(BASE_PORT + 50), fresh: true, ..fixture.args() };
+    let running = fixture.start(args);
+    wait_for("three new daemons", || fixture.pids("n3").len() == 1);
     stop(running);
-    assert!(!stage.dir().join("n4").exists());
+    assert!(!fixture.dir().join("n4").exists());
     assert!(own.exists(), "only files created by the demo may be removed");
 }

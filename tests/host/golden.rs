@@ -163,10 +163,10 @@ fn messages_of_0_2_0_are_accepted() {
 #[tokio::test]
 async fn handshake_of_0_1_0_is_rejected_with_upgrade_steps() {
     let mut node = node_with(hello(1), None, free_ports(1)[0]).await;
-    let greeting = &frames("0.1.0", HELLO)[0];
-    let length = u32::try_from(greeting.len() + 1).expect("a short frame").to_be_bytes();
+    let handshake = &frames("0.1.0", HELLO)[0];
+    let length = u32::try_from(handshake.len() + 1).expect("a short frame").to_be_bytes();
     let mut socket = TcpStream::connect(node.peers.local_addr()).expect("the node listens");
-    socket.write_all(&[&length[..], &[HELLO], greeting].concat()).expect("sent");
+    socket.write_all(&[&length[..], &[HELLO], handshake].concat()).expect("sent");
     let refusal = |event| match event {
         PeerEvent::Refused { reason, .. } => Some(reason.to_string()),
         _ => None,

@@ -23,9 +23,9 @@ fn is_zombie(pid: u32) -> bool {
 
 /// Waits until exactly `count` children of the process are zombies.
 fn has_zombies(pid: u32, count: usize) -> bool {
-    let begun = Instant::now();
+    let started = Instant::now();
     let zombies = || children(pid).into_iter().filter(|pid| is_zombie(*pid)).count();
-    while zombies() != count && begun.elapsed() < LIMIT {
+    while zombies() != count && started.elapsed() < LIMIT {
         std::thread::sleep(Duration::from_millis(10));
     }
     zombies() == count
@@ -33,8 +33,8 @@ fn has_zombies(pid: u32, count: usize) -> bool {
 
 /// Waits for the process to have a child and returns the child's PID.
 fn child(pid: u32) -> Option<u32> {
-    let begun = Instant::now();
-    while begun.elapsed() < LIMIT {
+    let started = Instant::now();
+    while started.elapsed() < LIMIT {
         if let Some(child) = children(pid).first() {
             return Some(*child);
         }
@@ -43,9 +43,9 @@ fn child(pid: u32) -> Option<u32> {
     None
 }
 
-fn ended(mut container: Child) -> Option<i32> {
-    let begun = Instant::now();
-    while begun.elapsed() < LIMIT {
+fn wait_for_exit(mut container: Child) -> Option<i32> {
+    let started = Instant::now();
+    while started.elapsed() < LIMIT {
         if let Some(status) = container.try_wait().expect("the child can be polled") {
             return status.code();
         }
@@ -82,23 +82,23 @@ fn pid_1_reaps_zombies_and_forwards_signals() {
     };
     // PID 1 starts holding signals for its child before the child starts.
     assert!(child(first).is_some(), "no daemon was started");
-    let tell = |pid: u32, signal| {
+    let send_signal = |pid: u32, signal| {
         let pid = rustix::process::Pid::from_raw(pid as i32).expect("a pid");
         rustix::process::kill_process(pid, signal).expect("told");
     };
     // Children that exit while PID 1 is stopped produce only one SIGCHLD in total.
-    tell(first, Signal::STOP);
+    send_signal(first, Signal::STOP);
     let orphans = "sleep 0.1 & sleep 0.1 & sleep 0.1 & exit";
     let orphans = ["--target", &first.to_string(), "--pid", "sh", "-c", orphans];
     assert!(Command::new("nsenter").args(orphans).status().expect("nsenter runs").success());
     assert!(has_zombies(first, 3), "the orphans have exited");
     // `unshare` may be stopped too.
     for pid in [first, container.id()] {
-        tell(pid, Signal::CONT);
+        send_signal(pid, Signal::CONT);
     }
     assert!(has_zombies(first, 0), "the zombies were not reaped");
-    tell(first, Signal::TERM);
-    assert_eq!(ended(container), Some(0));
+    send_signal(first, Signal::TERM);
+    assert_eq!(wait_for_exit(container), Some(0));
 }
 
 /// Inside the namespace, process groups from outside it have the ID 0.
@@ -111,9 +111,9 @@ fn orphans_are_killed_inside_pid_namespace() {
         .arg(std::env::current_exe().expect("the test binary has a path"))
         .args(["--exact", test]);
     let output = inside.output().expect("unshare is installed");
-    let said = String::from_utf8_lossy(&output.stdout);
-    let had = Some(said).filter(|said| !said.is_empty());
-    let had = had.ok_or_else(|| String::from_utf8_lossy(&output.stderr).into_owned());
-    let Some(said) = or_skipped(had, "no PID namespace") else { return };
-    assert!(said.contains("1 passed"), "{said}");
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let result = Some(stdout).filter(|stdout| !stdout.is_empty());
+    let result = result.ok_or_else(|| String::from_utf8_lossy(&output.stderr).into_owned());
+    let Some(stdout) = or_skipped(result, "no PID namespace") else { return };
+    assert!(stdout.contains("1 passed"), "{stdout}");
 }

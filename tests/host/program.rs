@@ -72,15 +72,15 @@ async fn command_runs_in_separate_process_group() {
 #[tokio::test]
 async fn output_lines_are_streamed_to_callback() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut heard = Vec::new();
+    let mut lines = Vec::new();
     let script = "echo one; echo two >&2; echo three";
     let mut on_line = |stream: Stream, line: &str| {
-        heard.push((stream, line.to_owned()));
+        lines.push((stream, line.to_owned()));
         line != "three"
     };
     let output = shell(script, dir.path()).run_with(&mut on_line).await.expect("fine");
-    assert_eq!(heard.len(), 3);
-    assert!(heard.contains(&(Stream::Stderr, "two".into())));
+    assert_eq!(lines.len(), 3);
+    assert!(lines.contains(&(Stream::Stderr, "two".into())));
     assert!(!output.tail.contains(&"three".to_owned()));
 }
 
@@ -117,10 +117,10 @@ async fn pgpassfile_removes_inherited_pgpassword() {
 #[tokio::test]
 async fn dropping_command_kills_its_descendants() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let note = dir.path().join("pids");
-    let script = format!("sleep 300 & echo $! $$ > {}; wait", note.display());
+    let pid_file = dir.path().join("pids");
+    let script = format!("sleep 300 & echo $! $$ > {}; wait", pid_file.display());
     let running = tokio::spawn(shell(&script, dir.path()).run());
-    let pids = line_of(&note).await;
+    let pids = line_of(&pid_file).await;
     until(|| pids.split(' ').all(alive)).await;
     running.abort();
     until(|| !pids.split(' ').any(alive)).await;
@@ -129,12 +129,12 @@ async fn dropping_command_kills_its_descendants() {
 #[tokio::test]
 async fn descendants_are_killed_when_command_exits() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let note = dir.path().join("pid");
-    let script = format!("sleep 300 & echo $! > {}", note.display());
-    let begun = Instant::now();
+    let pid_file = dir.path().join("pid");
+    let script = format!("sleep 300 & echo $! > {}", pid_file.display());
+    let started = Instant::now();
     shell(&script, dir.path()).run().await.expect("fine");
-    assert!(begun.elapsed() < Duration::from_secs(60));
-    let pid = line_of(&note).await;
+    assert!(started.elapsed() < Duration::from_secs(60));
+    let pid = line_of(&pid_file).await;
     until(|| !alive(&pid)).await;
 }
 
@@ -142,47 +142,50 @@ async fn descendants_are_killed_when_command_exits() {
 #[tokio::test]
 async fn background_output_does_not_delay_command_exit() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let talks = "(for i in $(seq 900); do echo $i; sleep 0.1; done) & echo started";
-    let begun = Instant::now();
-    let program = shell(talks, dir.path()).leaves_background();
+    let script_with_background =
+        "(for i in $(seq 900); do echo $i; sleep 0.1; done) & echo started";
+    let started = Instant::now();
+    let program = shell(script_with_background, dir.path()).allow_background_processes();
     program.run().await.expect("fine");
-    assert!(begun.elapsed() < Duration::from_secs(60), "{:?}", begun.elapsed());
+    assert!(started.elapsed() < Duration::from_secs(60), "{:?}", started.elapsed());
 }
 
 #[tokio::test]
 async fn timeout_kills_command_and_is_reported() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let note = dir.path().join("pid");
-    let script = format!("echo $$ > {}; echo working; sleep 300", note.display());
+    let pid_file = dir.path().join("pid");
+    let script = format!("echo $$ > {}; echo working; sleep 300", pid_file.display());
     let limit = Duration::from_secs(4); // allows time for the shell to start
     let error =
         shell(&script, dir.path()).timeout(limit).run().await.expect_err("the command times out");
     assert!(error.says("4s") && error.says("working"), "{error}");
-    let pid = line_of(&note).await;
+    let pid = line_of(&pid_file).await;
     until(|| !alive(&pid)).await;
 }
 
 #[tokio::test]
 async fn leftovers_of_an_earlier_life_are_killed_with_their_group() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let note = dir.path().join("pids");
-    let script = format!("sleep 300 & setsid sleep 301 & echo $$ $! > {}; wait", note.display());
+    let pid_file = dir.path().join("pids");
+    let script =
+        format!("sleep 300 & setsid sleep 301 & echo $$ $! > {}; wait", pid_file.display());
     let mut left = Command::new("setsid")
         .args(["sh", "-c", &script])
-        .env(procfs::MARK, dir.path())
-        .env(procfs::LIFE, "1-1")
+        .env(procfs::OPERATION_VARIABLE, dir.path())
+        .env(procfs::RUN_ID, "1-1")
         .stdout(Stdio::null())
         .spawn()
         .expect("started");
-    let own_note = dir.path().join("own");
-    let script = format!("echo $$ > {}; exec sleep 302", own_note.display());
+    let own_pid_file = dir.path().join("own");
+    let script = format!("echo $$ > {}; exec sleep 302", own_pid_file.display());
     let own = tokio::spawn(shell(&script, dir.path()).run());
-    let own_pid = line_of(&own_note).await;
-    let pids = line_of(&note).await;
+    let own_pid = line_of(&own_pid_file).await;
+    let pids = line_of(&pid_file).await;
     let mark = dir.path().display().to_string();
-    let life = procfs::this_life();
-    until(|| procfs::leftovers(&mark, &life).is_ok_and(|left| left.len() >= 3)).await;
-    let killed = kill_all(|| procfs::leftovers(&mark, &life), true, Duration::from_secs(60));
+    let run_id = procfs::run_id();
+    until(|| procfs::orphaned_processes(&mark, &run_id).is_ok_and(|left| left.len() >= 3)).await;
+    let killed =
+        kill_all(|| procfs::orphaned_processes(&mark, &run_id), true, Duration::from_secs(60));
     assert!(killed.expect("killed") >= 3);
     left.wait().expect("reaped");
     assert!(!pids.split(' ').any(alive));
@@ -194,8 +197,8 @@ async fn leftovers_of_an_earlier_life_are_killed_with_their_group() {
 #[tokio::test]
 async fn daemon_that_is_killed() {
     let Some(dir) = std::env::var_os("DAEMON_DIR") else { return };
-    let note = Path::new(&dir).join("pid");
-    let script = format!("echo $$ > {}; exec sleep 300", note.display());
+    let pid_file = Path::new(&dir).join("pid");
+    let script = format!("echo $$ > {}; exec sleep 300", pid_file.display());
     let _ = shell(&script, Path::new(&dir)).run().await;
 }
 
@@ -220,18 +223,18 @@ async fn command_dies_when_daemon_is_killed() {
 #[test]
 fn newest_binaries_matching_data_version_are_chosen() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let places = ["old", "first", "second"].map(|name| dir.path().join(name));
-    for (place, version) in places.iter().zip(["15.999", "18.999", "18.999"]) {
-        std::fs::create_dir(place).expect("mkdir");
+    let bin_dirs = ["old", "first", "second"].map(|name| dir.path().join(name));
+    for (bin_dir, version) in bin_dirs.iter().zip(["15.999", "18.999", "18.999"]) {
+        std::fs::create_dir(bin_dir).expect("mkdir");
         for name in PROGRAMS {
             let script = format!("#!/bin/sh\necho 'postgres (PostgreSQL) {version}'\n");
-            std::fs::write(place.join(name), script).expect("written");
+            std::fs::write(bin_dir.join(name), script).expect("written");
             let runs = PermissionsExt::from_mode(0o755);
-            std::fs::set_permissions(place.join(name), runs).expect("chmod");
+            std::fs::set_permissions(bin_dir.join(name), runs).expect("chmod");
         }
     }
     let usual = std::env::var_os("PATH").unwrap_or_default();
-    let all = places.iter().cloned().chain(std::env::split_paths(&usual));
+    let all = bin_dirs.iter().cloned().chain(std::env::split_paths(&usual));
     // SAFETY: no other thread of this process reads the environment now.
     unsafe { std::env::set_var("PATH", std::env::join_paths(all).expect("names")) };
     let text = "scope: demo\nname: n1\nrestapi: {listen: '127.0.0.1:8008'}\n\
@@ -242,8 +245,8 @@ fn newest_binaries_matching_data_version_are_chosen() {
     let config =
         load(Path::new("surus.yml"), &text, &BTreeMap::new()).expect("a valid configuration");
     let postgresql = config.postgresql.expect("a postgresql section");
-    assert_eq!(find_bin_dir(&postgresql), Ok(places[1].clone()));
+    assert_eq!(find_bin_dir(&postgresql), Ok(bin_dirs[1].clone()));
     std::fs::create_dir(dir.path().join("data")).expect("mkdir");
     std::fs::write(dir.path().join("data/PG_VERSION"), "15\n").expect("written");
-    assert_eq!(find_bin_dir(&postgresql), Ok(places[0].clone()));
+    assert_eq!(find_bin_dir(&postgresql), Ok(bin_dirs[0].clone()));
 }

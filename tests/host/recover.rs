@@ -23,14 +23,14 @@ fn write_log(path: &Path) -> Identity {
     let state = ClusterState { initialize, ..ClusterState::default() };
     let names = (String::from("service/s"), String::from("c"));
     let saved = Saved::new(&state, names, String::new()).expect("the cluster is initialized");
-    let made = saved.restore(7, Member { name: "n1".into(), ..Member::default() }, "now");
+    let restoration = saved.restore(7, Member { name: "n1".into(), ..Member::default() }, "now");
     let identity = Identity {
         raft_id: 7,
-        cluster_id: made.founding_record.cluster_id.clone(),
-        cluster_epoch: made.founding_record.cluster_epoch,
+        cluster_id: restoration.founding_record.cluster_id.clone(),
+        cluster_epoch: restoration.founding_record.cluster_epoch,
         voucher: Some(Voucher { key: NodeKey([5; 32]), signature: "by a member".into() }),
     };
-    let last = made.snapshot.get_metadata();
+    let last = restoration.snapshot.get_metadata();
     let entry = Entry { index: last.index + 1, term: last.term, ..Entry::default() };
     let (mut log, _) = SledLog::open(path).expect("the log opens");
     log.write(LogWrite {
@@ -39,11 +39,11 @@ fn write_log(path: &Path) -> Identity {
             entry.term,
             entry.write_to_bytes().expect("encoding succeeds"),
         )],
-        snapshot: Some(made.snapshot.write_to_bytes().expect("encoding succeeds")),
-        hard_state: Some(made.hard_state.write_to_bytes().expect("encoding succeeds")),
+        snapshot: Some(restoration.snapshot.write_to_bytes().expect("encoding succeeds")),
+        hard_state: Some(restoration.hard_state.write_to_bytes().expect("encoding succeeds")),
         identity: Some(identity.clone()),
         genesis: Some(
-            serde_json::to_value(&made.founding_record).expect("the record is serializable"),
+            serde_json::to_value(&restoration.founding_record).expect("the record is serializable"),
         ),
         ..LogWrite::default()
     })
@@ -52,15 +52,15 @@ fn write_log(path: &Path) -> Identity {
 }
 
 /// Writes the configuration file of node n1 with the given REST API address.
-pub fn configure(place: &Path, rest: &str) -> PathBuf {
+pub fn configure(dir: &Path, rest: &str) -> PathBuf {
     let login = json!({"username": "a", "password": "b"});
     let config = json!({
         "scope": "s", "name": "n1", "restapi": {"listen": rest}, "bootstrap": {"dcs": {}},
-        "raft": {"data_dir": place.join("state"), "self_addr": "127.0.0.1:1"},
-        "postgresql": {"listen": "127.0.0.1:5432", "data_dir": place.join("data"),
+        "raft": {"data_dir": dir.join("state"), "self_addr": "127.0.0.1:1"},
+        "postgresql": {"listen": "127.0.0.1:5432", "data_dir": dir.join("data"),
             "authentication": {"superuser": login, "replication": login}},
     });
-    let file = place.join("surus.yml");
+    let file = dir.join("surus.yml");
     fs::write(&file, config.to_string()).expect("written");
     file
 }
@@ -68,16 +68,16 @@ pub fn configure(place: &Path, rest: &str) -> PathBuf {
 /// Operators compare the survivors before they choose one to recover.
 #[test]
 fn recover_plan_changes_nothing() {
-    let place = tempfile::tempdir().expect("a directory");
-    let log = place.path().join("state/log");
+    let dir = tempfile::tempdir().expect("a directory");
+    let log = dir.path().join("state/log");
     let before = write_log(&log);
     let mut surus = Command::new(env!("CARGO_BIN_EXE_surus"));
-    surus.args(["recover", "--plan", "-c"]).arg(configure(place.path(), "127.0.0.1:1"));
+    surus.args(["recover", "--plan", "-c"]).arg(configure(dir.path(), "127.0.0.1:1"));
     let surus = surus.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = surus.spawn().expect("surus runs");
     child.stdin.take().expect("a pipe").write_all(b"y\n").ok();
-    let said = child.wait_with_output().expect("surus exits");
-    assert!(said.status.success(), "{said:?}");
+    let output = child.wait_with_output().expect("surus exits");
+    assert!(output.status.success(), "{output:?}");
     assert_eq!(SledLog::read_stopped(&log).expect("the log is readable").identity, Some(before));
 }
 
@@ -85,22 +85,22 @@ fn recover_plan_changes_nothing() {
 /// Spec: CON-15.
 #[test]
 fn rejoin_keeps_state_when_no_member_responds() {
-    let place = tempfile::tempdir().expect("a directory");
-    let log = place.path().join("state/log");
+    let dir = tempfile::tempdir().expect("a directory");
+    let log = dir.path().join("state/log");
     write_log(&log);
     let mut surus = Command::new(env!("CARGO_BIN_EXE_surus"));
-    surus.args(["rejoin", "--new-identity", "-c"]).arg(configure(place.path(), "127.0.0.1:1"));
-    let said = surus.output().expect("surus runs");
-    assert_eq!(said.status.code(), Some(1), "{said:?}");
-    assert!(log.join("db").exists(), "{said:?}");
+    surus.args(["rejoin", "--new-identity", "-c"]).arg(configure(dir.path(), "127.0.0.1:1"));
+    let output = surus.output().expect("surus runs");
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert!(log.join("db").exists(), "{output:?}");
 }
 
 /// The old entries belong to a history that has ended. Root runs the recovery, whereas another OS
 /// user runs the daemon.
 #[test]
 fn recovered_log_is_compacted_and_owned_by_daemon_user() {
-    let place = tempfile::tempdir().expect("a directory");
-    let state = place.path().join("state");
+    let dir = tempfile::tempdir().expect("a directory");
+    let state = dir.path().join("state");
     write_log(&state.join("log"));
     let own = rustix::process::geteuid();
     let daemon = if own.is_root() { 65_534 } else { own.as_raw() };
@@ -121,28 +121,28 @@ fn recovered_log_is_compacted_and_owned_by_daemon_user() {
 /// cluster, is preserved.
 #[test]
 fn recover_requires_give_up_for_listening_survivor() {
-    let place = tempfile::tempdir().expect("a directory");
-    let state = place.path().join("state");
+    let dir = tempfile::tempdir().expect("a directory");
+    let state = dir.path().join("state");
     let before = write_log(&state.join("log"));
     let survivor = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let at = survivor.local_addr().expect("the listener is bound").to_string();
     std::thread::spawn(move || survivor.incoming().for_each(drop));
-    let file = configure(place.path(), &at);
+    let file = configure(dir.path(), &at);
     let recover = |more: &[&str]| {
         let mut surus = Command::new(env!("CARGO_BIN_EXE_surus"));
-        let said = surus.args(["recover", "--yes", "-c"]).arg(&file).args(more).output();
-        let said = said.expect("surus runs");
+        let output = surus.args(["recover", "--yes", "-c"]).arg(&file).args(more).output();
+        let output = output.expect("surus runs");
         let identity =
             SledLog::read_stopped(&state.join("log")).expect("the log is readable").identity;
-        let text = String::from_utf8_lossy(&[said.stdout, said.stderr].concat()).into_owned();
-        (said.status.success(), text, identity.expect("the log has an identity"))
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        (output.status.success(), text, identity.expect("the log has an identity"))
     };
-    let door = format!("http://{at}");
-    let (is_done, said, identity) = recover(&[]);
-    assert!(!is_done && said.contains(&format!("--give-up {door}")), "{said}");
+    let endpoint = format!("http://{at}");
+    let (is_done, output, identity) = recover(&[]);
+    assert!(!is_done && output.contains(&format!("--give-up {endpoint}")), "{output}");
     assert_eq!(identity, before);
-    let (is_done, said, identity) = recover(&["--give-up", &door]);
-    assert!(is_done && identity.cluster_epoch == before.cluster_epoch + 1, "{said}");
+    let (is_done, output, identity) = recover(&["--give-up", &endpoint]);
+    assert!(is_done && identity.cluster_epoch == before.cluster_epoch + 1, "{output}");
     assert_eq!(identity.voucher, before.voucher);
 }
 
@@ -150,9 +150,9 @@ fn recover_requires_give_up_for_listening_survivor() {
 /// remedy.
 #[test]
 fn inaccessible_log_is_not_reported_as_missing() {
-    let place = tempfile::tempdir().expect("a directory");
-    let log = place.path().join("log");
-    let refused = || prepare(place.path()).err().expect("there is no usable log").to_string();
+    let dir = tempfile::tempdir().expect("a directory");
+    let log = dir.path().join("log");
+    let refused = || prepare(dir.path()).err().expect("there is no usable log").to_string();
     assert!(refused().contains("no Raft log found"), "{}", refused());
     std::os::unix::fs::symlink(&log, &log).expect("a symlink loop");
     assert!(!refused().contains("no Raft log found"), "{}", refused());

@@ -13,7 +13,7 @@ use std::process::{Command, Stdio};
 
 use surus::host::postgres::{Connection, Server};
 
-use crate::failing_disk::{EVERY, FailingDisk, How};
+use crate::failing_disk::{ALL_FAILURE_MODES, FailingDisk, How};
 use operations::{MOVE, MOVE_OF_ENTRIES, OPERATIONS, Operation, Parts, WAITING};
 
 const OPERATION: &str = "SURUS_REFUSED_OPERATION";
@@ -57,40 +57,43 @@ fn worker() {
 /// Not a real test: the process that continues after each injected failure.
 #[test]
 fn survivor() {
-    let Ok(told) = std::env::var(HOW) else { return };
-    let how = EVERY.into_iter().find(|how| format!("{how:?}") == told).expect("a known fault type");
+    let Ok(fault_name) = std::env::var(HOW) else { return };
+    let how = ALL_FAILURE_MODES
+        .into_iter()
+        .find(|how| format!("{how:?}") == fault_name)
+        .expect("a known fault type");
     let home = PathBuf::from(std::env::var_os(HOME).expect("the directory is specified"));
-    refuse_each(&FailingDisk::present(), &home, how);
+    fail_each_call(&FailingDisk::from_environment(), &home, how);
 }
 
 /// Promise P6.
 #[test]
 fn failed_call_leaves_each_file_old_or_new() {
-    every_call_is_refused([How::Fails, How::NoDescriptor]);
+    fail_every_call([How::Fails, How::NoDescriptor]);
 }
 
 /// Promise P6.
 #[test]
 fn crash_or_full_disk_leaves_each_file_old_or_new() {
-    every_call_is_refused([How::Ends, How::IsFull]);
+    fail_every_call([How::Ends, How::IsFull]);
 }
 
-fn every_call_is_refused(each: [How; 2]) {
-    let place = tempfile::tempdir().expect("a directory");
-    let disk = FailingDisk::make(place.path());
+fn fail_every_call(each: [How; 2]) {
+    let temp_dir = tempfile::tempdir().expect("a directory");
+    let disk = FailingDisk::make(temp_dir.path());
     // Use tmpfs, because several hundred processes flush their files and each flush is slow on a
     // busy disk.
     let memory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
     let home = memory.as_ref().expect("a directory").path().join("home");
     for how in each {
-        disk.refuse(0, how);
+        disk.fail_call(0, how);
         if matches!(how, How::Ends) {
-            refuse_each(&disk, &home, how);
+            fail_each_call(&disk, &home, how);
             continue;
         }
         // Use one process for all cases, because starting a process takes longer than any of the
         // operations.
-        let mut survivor = again("survivor", &home);
+        let mut survivor = reexec("survivor", &home);
         let ended = survivor.env(HOW, format!("{how:?}")).envs(disk.variables(&home)).status();
         assert!(
             ended.expect("the process starts").success(),
@@ -100,8 +103,8 @@ fn every_call_is_refused(each: [How; 2]) {
 }
 
 /// Injects a fault into each system call of each operation in turn.
-fn refuse_each(disk: &FailingDisk, home: &Path, how: How) {
-    for (name, operation, least) in &OPERATIONS {
+fn fail_each_call(disk: &FailingDisk, home: &Path, how: How) {
+    for (name, operation, min_calls) in &OPERATIONS {
         let server = fresh(home, operation);
         let before = (operation.parts)(&server);
         (operation.run)(&server).expect("no fault is injected");
@@ -109,9 +112,9 @@ fn refuse_each(disk: &FailingDisk, home: &Path, how: How) {
         assert_ne!(before, after, "{name}");
         let known = [&before, &after];
         let refused =
-            |call: &i64| one_is_refused(disk, home, (*name, operation), (*call, how), known);
+            |call: &i64| fail_one_call(disk, home, (*name, operation), (*call, how), known);
         let calls = (1..).take_while(refused).count();
-        let counted = matches!(how, How::NoDescriptor) || calls >= *least;
+        let counted = matches!(how, How::NoDescriptor) || calls >= *min_calls;
         assert!(counted, "{name} {how:?}: only {calls} calls");
     }
 }
@@ -120,9 +123,9 @@ fn refuse_each(disk: &FailingDisk, home: &Path, how: How) {
 /// data directory without its marker, or lose WAL that is recorded as preserved. Promise P6.
 #[test]
 fn removals_and_moves_are_flushed() {
-    let place = tempfile::tempdir().expect("a directory");
-    let disk = FailingDisk::make(place.path());
-    let home = place.path().join("home");
+    let temp_dir = tempfile::tempdir().expect("a directory");
+    let disk = FailingDisk::make(temp_dir.path());
+    let home = temp_dir.path().join("home");
     for (name, dir) in [("end of work", ""), ("removal", "/data"), ("kept WAL", "/data.unarchived")]
     {
         fresh(&home, operation(name));
@@ -134,10 +137,10 @@ fn removals_and_moves_are_flushed() {
 
 /// Returns the modifying system calls of an operation, with `~` in place of its directory.
 fn calls_of(name: &str) -> Vec<String> {
-    let place = tempfile::tempdir().expect("a directory");
-    let home = place.path().join("home");
+    let temp_dir = tempfile::tempdir().expect("a directory");
+    let home = temp_dir.path().join("home");
     fresh(&home, operation(name));
-    let disk = FailingDisk::make(place.path());
+    let disk = FailingDisk::make(temp_dir.path());
     let calls = disk.calls_of(&mut process(&home, name), &home);
     calls.iter().map(|call| call.replace(&home.display().to_string(), "~")).collect()
 }
@@ -146,12 +149,12 @@ fn calls_of(name: &str) -> Vec<String> {
 /// file. It would then appear complete although its WAL or some of its entries are missing.
 #[test]
 fn each_move_step_is_flushed_before_next() {
-    let [whole, entries] = ["move", "move of entries"].map(calls_of);
+    let [directory_move, entries] = ["move", "move of entries"].map(calls_of);
     let wal = format!("rename ~/wal/{WAITING}");
     let (entry, mark) = ("rename ~/data/PG_VERSION", "unlink ~/data.surus-incomplete");
     for (calls, moved, flush, next) in [
-        (&whole, wal.as_str(), "fsync ~/wal.failed", "rename ~/data/pg_wal.surus"),
-        (&whole, "rename ~/data", "fsync ~", mark),
+        (&directory_move, wal.as_str(), "fsync ~/wal.failed", "rename ~/data/pg_wal.surus"),
+        (&directory_move, "rename ~/data", "fsync ~", mark),
         (&entries, entry, "fsync ~/data/.surus-aside/pgsql_tmp.data.failed", mark),
         (&entries, entry, "fsync ~/data", mark),
     ] {
@@ -170,9 +173,9 @@ fn file_is_flushed_before_rename_and_directory_after() {
         let calls = calls_of(name);
         let mut renamed = 0;
         for around in calls.windows(3) {
-            let Some(draft) = around[1].strip_prefix("rename ") else { continue };
-            let (dir, _) = draft.rsplit_once('/').expect("the path has a directory");
-            let flushes = [draft, dir].map(|path| format!("fsync {path}"));
+            let Some(temp_path) = around[1].strip_prefix("rename ") else { continue };
+            let (dir, _) = temp_path.rsplit_once('/').expect("the path has a directory");
+            let flushes = [temp_path, dir].map(|path| format!("fsync {path}"));
             assert_eq!([&around[0], &around[2]], flushes.each_ref(), "{name}: {calls:?}");
             renamed += 1;
         }
@@ -191,7 +194,7 @@ fn fresh(home: &Path, operation: &Operation) -> Server {
 
 /// Runs the operation with a fault injected at the given call. Returns false if the operation
 /// finished before that call.
-fn one_is_refused(
+fn fail_one_call(
     disk: &FailingDisk,
     home: &Path,
     (name, operation): (&str, &Operation),
@@ -199,7 +202,7 @@ fn one_is_refused(
     [before, after]: [&Parts; 2],
 ) -> bool {
     let server = fresh(home, operation);
-    disk.refuse(call, how);
+    disk.fail_call(call, how);
     let is_done = if matches!(how, How::Ends) {
         process(home, name)
             .envs(disk.variables(home))
@@ -210,12 +213,12 @@ fn one_is_refused(
         let run = AssertUnwindSafe(|| (operation.run)(&server_in(home)));
         catch_unwind(run).is_ok_and(|done| done.is_ok())
     };
-    let calls = disk.seen();
-    disk.refuse(0, how);
-    let drafts_stay = matches!(how, How::Ends);
+    let calls = disk.call_count();
+    disk.fail_call(0, how);
+    let keeps_temp_files = matches!(how, How::Ends);
     let parts = || {
         let mut parts = (operation.parts)(&server);
-        parts.retain(|name, _| !drafts_stay || !is_draft(name));
+        parts.retain(|name, _| !keeps_temp_files || !is_temp_file(name));
         parts
     };
     let now = parts();
@@ -234,13 +237,13 @@ fn one_is_refused(
 
 /// Returns a command that runs this operation in a child process.
 fn process(home: &Path, name: &str) -> Command {
-    let mut process = again("worker", home);
+    let mut process = reexec("worker", home);
     process.env(OPERATION, name).stderr(Stdio::null());
     process
 }
 
 /// Returns a command that re-executes this test binary to run one of the helper tests.
-fn again(test: &str, home: &Path) -> Command {
+fn reexec(test: &str, home: &Path) -> Command {
     let mut process = Command::new(std::env::current_exe().expect("the test binary has a path"));
     let test = format!("refused_calls::{test}");
     process.args([test.as_str(), "--exact", "--nocapture"]).env(HOME, home).stdout(Stdio::null());
@@ -249,6 +252,6 @@ fn again(test: &str, home: &Path) -> Command {
 
 /// Returns true for the temporary file of an unfinished write. A killed process leaves it behind
 /// under a name that is never read.
-fn is_draft(name: &str) -> bool {
+fn is_temp_file(name: &str) -> bool {
     name.contains("/.") || name.starts_with('.') || name.ends_with(".new")
 }

@@ -135,10 +135,10 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
     #[test]
     fn raft_log_matches_model(ops in ops()) {
-        let home = TempDir::new().expect("a directory");
+        let temp_dir = TempDir::new().expect("a directory");
         let mut model = Model::default();
-        let mut life = 0;
-        let (mut log, _) = SledLog::open(&home.path().join("0")).expect("open the log");
+        let mut incarnation = 0;
+        let (mut log, _) = SledLog::open(&temp_dir.path().join("0")).expect("open the log");
         for op in &ops {
             let write = model.plan(op);
             log.write(write.clone()).expect("write to the log");
@@ -146,27 +146,27 @@ proptest! {
             if !matches!(op, Op::Close | Op::Kill) {
                 continue;
             }
-            let now = home.path().join(life.to_string());
+            let now = temp_dir.path().join(incarnation.to_string());
             if matches!(op, Op::Kill) {
-                life += 1;
-                copy(&now, &home.path().join(life.to_string()));
+                incarnation += 1;
+                copy(&now, &temp_dir.path().join(incarnation.to_string()));
             }
             drop(log);
-            let next = home.path().join(life.to_string());
-            let (again, loaded) = SledLog::open(&next).expect("reopen the log");
+            let next = temp_dir.path().join(incarnation.to_string());
+            let (reopened, loaded) = SledLog::open(&next).expect("reopen the log");
             prop_assert_eq!(&loaded, &model.loaded());
-            log = again;
+            log = reopened;
         }
         drop(log);
-        let loaded = SledLog::read_stopped(&home.path().join(life.to_string())).expect("read the log");
+        let loaded = SledLog::read_stopped(&temp_dir.path().join(incarnation.to_string())).expect("read the log");
         prop_assert_eq!(&loaded, &model.loaded());
     }
 }
 
 #[test]
 fn noncontiguous_write_is_rejected_and_changes_nothing() {
-    let home = TempDir::new().expect("a directory");
-    let (mut log, _) = SledLog::open(home.path()).expect("open the log");
+    let temp_dir = TempDir::new().expect("a directory");
+    let (mut log, _) = SledLog::open(temp_dir.path()).expect("open the log");
     let entries = |list: &[(u64, u64)]| LogWrite {
         entries: list.iter().map(|(index, term)| (*index, *term, vec![])).collect(),
         ..LogWrite::default()
@@ -179,29 +179,29 @@ fn noncontiguous_write_is_rejected_and_changes_nothing() {
     let compacts = LogWrite { compact_to: Some(2), ..LogWrite::default() };
     log.write(compacts).expect("compacting already removed entries succeeds");
     drop(log);
-    let (_, loaded) = SledLog::open(home.path()).expect("reopen the log");
+    let (_, loaded) = SledLog::open(temp_dir.path()).expect("reopen the log");
     assert_eq!(loaded.entries.iter().map(|e| e.0).collect::<Vec<_>>(), [5, 6, 7]);
 }
 
 /// This is the state after a leader's snapshot is installed and before the next entry arrives.
 #[test]
 fn log_without_entries_after_snapshot_is_valid() {
-    let home = TempDir::new().expect("a directory");
-    let (mut log, _) = SledLog::open(home.path()).expect("open the log");
+    let temp_dir = TempDir::new().expect("a directory");
+    let (mut log, _) = SledLog::open(temp_dir.path()).expect("open the log");
     let entries = vec![(1, 1, vec![]), (2, 1, vec![])];
     log.write(LogWrite { entries, ..LogWrite::default() }).expect("write the entries");
     let snapshot = Some(vec![9]);
     let write = LogWrite { snapshot, compact_to: Some(2), ..LogWrite::default() };
     log.write(write).expect("write the snapshot");
     drop(log);
-    let (_, loaded) = SledLog::open(home.path()).expect("nothing is missing");
+    let (_, loaded) = SledLog::open(temp_dir.path()).expect("nothing is missing");
     assert!(loaded.entries.is_empty());
 }
 
 #[test]
 fn concurrent_open_and_outdated_file_are_detected() {
-    let home = TempDir::new().expect("a directory");
-    let (path, old) = (home.path().join("log"), home.path().join("old"));
+    let temp_dir = TempDir::new().expect("a directory");
+    let (path, old) = (temp_dir.path().join("log"), temp_dir.path().join("old"));
     let (mut log, _) = SledLog::open(&path).expect("open the log");
     let second = SledLog::open(&path).map(|_| ()).expect_err("the log is locked");
     assert_eq!(second.kind(), ErrorKind::WouldBlock, "{second}");
@@ -224,17 +224,20 @@ fn concurrent_open_and_outdated_file_are_detected() {
 /// complete one.
 #[test]
 fn log_with_missing_or_truncated_write_count_is_rejected() {
-    let home = TempDir::new().expect("a directory");
-    let path = home.path().join("log");
+    let temp_dir = TempDir::new().expect("a directory");
+    let path = temp_dir.path().join("log");
     fill_log(&path);
-    let mark = path.join("acknowledged");
-    fs::write(&mark, [0; 7]).expect("write the count file");
+    let count_file = path.join("acknowledged");
+    fs::write(&count_file, [0; 7]).expect("write the count file");
     let e = SledLog::open(&path).map(|_| ()).expect_err("the count file is truncated");
     assert!(e.kind() == ErrorKind::InvalidData && e.to_string().contains("truncated"), "{e}");
-    fs::remove_file(&mark).expect("the count file exists");
+    fs::remove_file(&count_file).expect("the count file exists");
     let e = SledLog::open(&path).map(|_| ()).expect_err("the count file is missing");
     assert!(e.kind() == ErrorKind::InvalidData && e.to_string().contains("`acknowledged`"), "{e}");
-    assert!(!mark.exists(), "the next start must not mistake a new count file for the original");
+    assert!(
+        !count_file.exists(),
+        "the next start must not mistake a new count file for the original"
+    );
     fs::remove_dir_all(&path).expect("the log directory exists");
     let (_, loaded) = SledLog::open(&path).expect("a new log is created with all its files");
     assert_eq!(loaded.identity, None);
@@ -252,9 +255,9 @@ fn fill_journal(path: &Path) {
 
 #[test]
 fn journal_keeps_last_records_of_each_machine() {
-    let home = TempDir::new().expect("a directory");
-    fill_journal(home.path());
-    let mut journal = Journal::open(home.path()).expect("open the journal");
+    let temp_dir = TempDir::new().expect("a directory");
+    fill_journal(temp_dir.path());
+    let mut journal = Journal::open(temp_dir.path()).expect("open the journal");
     let seqs = |records: Vec<(u64, serde_json::Value)>| -> Vec<u64> {
         records.iter().map(|record| record.0).collect()
     };
@@ -267,26 +270,26 @@ fn journal_keeps_last_records_of_each_machine() {
     journal.append("node", 0, &json!(null)).expect("append a record");
     assert_eq!(seqs(journal.last_n("node", 2).expect("read")), [last, 0]);
     drop(journal);
-    let all = Journal::read_stopped(home.path()).expect("read the journal");
+    let all = Journal::read_stopped(temp_dir.path()).expect("read the journal");
     assert_eq!(all.keys().collect::<Vec<_>>(), ["node", "promote"]);
     assert_eq!(all["node"].last(), Some(&(0, json!(null))));
 }
 
 #[test]
 fn damaged_journal_is_moved_aside() {
-    let home = TempDir::new().expect("a directory");
-    let path = home.path().join("journal");
+    let temp_dir = TempDir::new().expect("a directory");
+    let path = temp_dir.path().join("journal");
     fill_journal(&path);
-    let mark = path.join("acknowledged");
-    let mut bytes = fs::read(&mark).expect("read the count file");
+    let count_file = path.join("acknowledged");
+    let mut bytes = fs::read(&count_file).expect("read the count file");
     bytes[9] ^= 1;
-    fs::write(&mark, bytes).expect("write the count file");
-    let (mut journal, note) = Journal::open_or_begin_anew(&path).expect("open the journal");
-    let note = note.expect("the damage is reported");
-    assert!(note.contains("damaged") && note.contains("moved it to"), "{note}");
+    fs::write(&count_file, bytes).expect("write the count file");
+    let (mut journal, notice) = Journal::open_or_recreate(&path).expect("open the journal");
+    let notice = notice.expect("the damage is reported");
+    assert!(notice.contains("damaged") && notice.contains("moved it to"), "{notice}");
     assert_eq!(journal.machines(), Vec::<String>::new());
     journal.append("node", 1, &json!(1)).expect("append a record");
-    let entries = fs::read_dir(home.path()).expect("read the directory").count();
+    let entries = fs::read_dir(temp_dir.path()).expect("read the directory").count();
     assert_eq!(entries, 2, "the damaged journal is kept");
 }
 
@@ -294,14 +297,14 @@ fn damaged_journal_is_moved_aside() {
 /// started.
 #[test]
 fn locked_journal_is_not_moved_aside() {
-    let home = TempDir::new().expect("a directory");
-    let path = home.path().join("journal");
+    let temp_dir = TempDir::new().expect("a directory");
+    let path = temp_dir.path().join("journal");
     let mut journal = Journal::open(&path).expect("open the journal");
     journal.append("node", 1, &json!(1)).expect("append a record");
-    let second = Journal::open_or_begin_anew(&path).map(|_| ()).expect_err("the journal is locked");
+    let second = Journal::open_or_recreate(&path).map(|_| ()).expect_err("the journal is locked");
     assert_eq!(second.kind(), ErrorKind::WouldBlock, "{second}");
     assert_eq!(
-        fs::read_dir(home.path()).expect("read the directory").count(),
+        fs::read_dir(temp_dir.path()).expect("read the directory").count(),
         1,
         "the journal stays in place"
     );
@@ -335,30 +338,30 @@ fn files(path: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 /// Flips single bits throughout every file. Each flip must be detected on open or have no effect.
 #[test]
 fn bit_flip_is_detected_or_harmless_and_never_panics() {
-    let home = TempDir::new().expect("a directory");
-    let (path, rotten) = (home.path().join("log"), home.path().join("rotten"));
+    let temp_dir = TempDir::new().expect("a directory");
+    let (path, corrupted) = (temp_dir.path().join("log"), temp_dir.path().join("rotten"));
     fill_log(&path);
     let good = SledLog::read_stopped(&path).expect("read the log");
     assert_eq!(good.entries.len(), 50);
     let flips: usize = std::env::var("SURUS_FLIPS").map_or(50, |n| n.parse().expect("a number"));
-    let mut found = 0;
+    let mut detected = 0;
     for (name, bytes) in files(&path).into_iter().filter(|(_, bytes)| !bytes.is_empty()) {
         let bits = bytes.len() * 8;
         for n in 0..flips {
             let bit = (bits / flips * n + n * 7_919) % bits;
-            fs::remove_dir_all(&rotten).ok();
-            copy(&path, &rotten);
+            fs::remove_dir_all(&corrupted).ok();
+            copy(&path, &corrupted);
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
-            fs::write(rotten.join(&name), flipped).expect("write the corrupted file");
-            match SledLog::open(&rotten) {
+            fs::write(corrupted.join(&name), flipped).expect("write the corrupted file");
+            match SledLog::open(&corrupted) {
                 Err(e) => {
                     assert_eq!(e.kind(), ErrorKind::InvalidData, "{name:?} bit {bit}: {e}");
-                    found += 1;
+                    detected += 1;
                 }
                 Ok((_, loaded)) => assert_eq!(loaded, good, "{name:?} bit {bit}"),
             }
         }
     }
-    assert!(found > flips, "only {found} flips were detected");
+    assert!(detected > flips, "only {detected} flips were detected");
 }

@@ -13,41 +13,41 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::ports::free_ports;
 
 /// Returns the next notification, or `None` on timeout.
-fn told(at: &UnixDatagram) -> Option<String> {
+fn next_notification(receiver: &UnixDatagram) -> Option<String> {
     let mut message = [0; 200];
-    let length = at.recv(&mut message).ok()?;
+    let length = receiver.recv(&mut message).ok()?;
     Some(String::from_utf8_lossy(&message[..length]).into_owned())
 }
 
 /// Writes the configuration file of a witness, with additional keys in its `raft` section.
-fn write_file(place: &Path, ports: &[u16], more: &str) {
+fn write_file(dir: &Path, ports: &[u16], more: &str) {
     let text = format!(
         "scope: s\nname: w\nrestapi: {{listen: '127.0.0.1:{}'}}\n\
          raft: {{data_dir: {}, self_addr: '127.0.0.1:{}'{more}}}\n",
         ports[0],
-        place.join("raft").display(),
+        dir.join("raft").display(),
         ports[1]
     );
-    fs::write(place.join("surus.yml"), text).expect("written");
+    fs::write(dir.join("surus.yml"), text).expect("written");
 }
 
 /// Returns the command that runs the daemon with that configuration file, and the socket that
 /// receives its notifications.
-fn service(place: &Path) -> (Command, UnixDatagram) {
-    let socket = place.join("notify");
-    let at = UnixDatagram::bind(&socket).expect("a socket");
-    at.set_read_timeout(Some(Duration::from_secs(60))).expect("set the read timeout");
+fn service(dir: &Path) -> (Command, UnixDatagram) {
+    let socket = dir.join("notify");
+    let receiver = UnixDatagram::bind(&socket).expect("a socket");
+    receiver.set_read_timeout(Some(Duration::from_secs(60))).expect("set the read timeout");
     let mut service = Command::new(env!("CARGO_BIN_EXE_surus"));
-    service.arg("run").arg(place.join("surus.yml")).stdout(Stdio::null()).stderr(Stdio::null());
+    service.arg("run").arg(dir.join("surus.yml")).stdout(Stdio::null()).stderr(Stdio::null());
     service.env_remove("WATCHDOG_PID").env("NOTIFY_SOCKET", &socket);
-    (service, at)
+    (service, receiver)
 }
 
 /// Polls for up to 30 seconds and returns the first result.
-fn in_time<T>(mut look: impl FnMut() -> Option<T>) -> Option<T> {
+fn poll_until<T>(mut check: impl FnMut() -> Option<T>) -> Option<T> {
     (0..3000).find_map(|_| {
         std::thread::sleep(Duration::from_millis(10));
-        look()
+        check()
     })
 }
 
@@ -55,39 +55,40 @@ fn in_time<T>(mut look: impl FnMut() -> Option<T>) -> Option<T> {
 /// Spec: PR-18.
 #[test]
 fn service_sends_ready_and_watchdog_notifications() {
-    let place = tempfile::tempdir().expect("a directory");
-    write_file(place.path(), &free_ports(2), "");
-    let (mut service, at) = service(place.path());
+    let dir = tempfile::tempdir().expect("a directory");
+    write_file(dir.path(), &free_ports(2), "");
+    let (mut service, receiver) = service(dir.path());
     let mut daemon = service.env("WATCHDOG_USEC", "400000").spawn().expect("the daemon starts");
-    let first = [(); 2].map(|()| told(&at));
+    let first = [(); 2].map(|()| next_notification(&receiver));
     kill_process(Pid::from_child(&daemon), Signal::TERM).expect("send SIGTERM");
-    let ended = daemon.wait().expect("the daemon exits");
-    assert_eq!(first, ["READY=1", "WATCHDOG=1"].map(|said| Some(said.to_owned())));
-    assert_eq!(ended.code(), Some(0));
+    let exit_status = daemon.wait().expect("the daemon exits");
+    assert_eq!(first, ["READY=1", "WATCHDOG=1"].map(|notification| Some(notification.to_owned())));
+    assert_eq!(exit_status.code(), Some(0));
 }
 
 /// A thread that is blocked on a disk cannot be terminated, and that same disk may be the reason
 /// for rebooting the host.
 #[test]
 fn daemon_exits_despite_hung_thread() {
-    let place = tempfile::tempdir().expect("a directory");
-    let (ports, hangs) = (free_ports(3), place.path().join("token"));
-    mkfifoat(CWD, &hangs, 0o600.into()).expect("a pipe");
-    let outside = format!(", partner_addrs: ['127.0.0.1:{}']", ports[2]);
-    write_file(place.path(), &ports, &outside);
-    let (mut service, at) = service(place.path());
+    let dir = tempfile::tempdir().expect("a directory");
+    let (ports, fifo) = (free_ports(3), dir.path().join("token"));
+    mkfifoat(CWD, &fifo, 0o600.into()).expect("a pipe");
+    let partners = format!(", partner_addrs: ['127.0.0.1:{}']", ports[2]);
+    write_file(dir.path(), &ports, &partners);
+    let (mut service, receiver) = service(dir.path());
     let mut daemon = service.spawn().expect("the daemon starts");
-    let ready = told(&at);
-    write_file(place.path(), &ports, &format!("{outside}, token_file: {}", hangs.display()));
+    let ready = next_notification(&receiver);
+    write_file(dir.path(), &ports, &format!("{partners}, token_file: {}", fifo.display()));
     kill_process(Pid::from_child(&daemon), Signal::HUP).expect("send SIGHUP");
     // Opening the FIFO succeeds once a thread is reading it. That thread then blocks waiting for
     // data.
     let mut writer = File::options();
     writer.write(true).custom_flags(libc::O_NONBLOCK);
-    let read = in_time(|| writer.open(&hangs).ok());
+    let read = poll_until(|| writer.open(&fifo).ok());
     kill_process(Pid::from_child(&daemon), Signal::TERM).expect("send SIGTERM");
-    let ended = in_time(|| daemon.try_wait().expect("the daemon is a child of this process"));
+    let exit_status =
+        poll_until(|| daemon.try_wait().expect("the daemon is a child of this process"));
     daemon.kill().and_then(|()| daemon.wait()).expect("the daemon exits");
     assert!(ready.is_some() && read.is_some());
-    assert_eq!(ended.and_then(|ended| ended.code()), Some(0));
+    assert_eq!(exit_status.and_then(|exit_status| exit_status.code()), Some(0));
 }

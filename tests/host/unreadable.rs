@@ -31,7 +31,7 @@ fn server(dir: &Path) -> Server {
 }
 
 /// Creates an entry at `path` that exists but cannot be read.
-fn spoil(path: PathBuf) -> PathBuf {
+fn make_unreadable(path: PathBuf) -> PathBuf {
     symlink(&path, &path).expect("symlink");
     path
 }
@@ -46,8 +46,8 @@ async fn unreadable_timeline_history_is_preserved() {
     let server = server(dir.path());
     let own = server.data_dir.join("pg_wal/00000003.history");
     fs::write(own, "1\t0/3\ta\n2\t0/5\tb\n").expect("write");
-    let older = spoil(server.data_dir.join("pg_wal/00000002.history"));
-    assert!(server.archive_way_to(3, &Archiving::Off).await.is_err());
+    let older = make_unreadable(server.data_dir.join("pg_wal/00000002.history"));
+    assert!(server.archive_histories_up_to(3, &Archiving::Off).await.is_err());
     assert!(is_untouched(&older));
     assert!(server.history_text(2).is_err());
 }
@@ -56,7 +56,7 @@ async fn unreadable_timeline_history_is_preserved() {
 async fn unreadable_bootstrap_marker_is_not_treated_as_missing() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = server(dir.path());
-    spoil(dir.path().join("data.surus-incomplete"));
+    make_unreadable(dir.path().join("data.surus-incomplete"));
     assert!(server.bootstrap_marker().is_err());
 }
 
@@ -64,8 +64,8 @@ async fn unreadable_bootstrap_marker_is_not_treated_as_missing() {
 async fn unreadable_copy_id_is_not_regenerated() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = server(dir.path());
-    let number = spoil(server.data_dir.join("surus.copy"));
-    assert!(server.number_copy().await.is_err());
+    let number = make_unreadable(server.data_dir.join("surus.copy"));
+    assert!(server.ensure_copy_id().await.is_err());
     assert!(is_untouched(&number));
 }
 
@@ -74,7 +74,7 @@ fn unreadable_directory_is_not_treated_as_empty() {
     let dir = tempfile::tempdir().expect("a directory");
     let files = Files::of(None);
     assert_eq!(files.entries(&dir.path().join("absent")), Ok(vec![]));
-    assert!(files.entries(&spoil(dir.path().join("data"))).is_err());
+    assert!(files.entries(&make_unreadable(dir.path().join("data"))).is_err());
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn unreadable_base_configuration_is_preserved() {
     let server = server(dir.path());
     fs::write(server.data_dir.join("postgresql.conf"), "include 'postgresql.base.conf'\n")
         .expect("write");
-    let base = spoil(server.data_dir.join("postgresql.base.conf"));
+    let base = make_unreadable(server.data_dir.join("postgresql.base.conf"));
     let files = ConfFiles {
         postgresql_conf: Some("port = 1\n".into()),
         signal: Signal::Keep,
@@ -102,14 +102,14 @@ async fn failed_inspection_does_not_mark_data_as_broken() {
     fs::write(server.data_dir.join("PG_VERSION"), "15\n").expect("write");
     let control = server.data_dir.join("global/pg_control");
     fs::write(&control, "x").expect("write");
-    let judge = |script: &str| {
+    let fake_controldata = |script: &str| {
         let program = server.bin_dir.join("pg_controldata");
         fs::write(&program, format!("#!/bin/sh\n{script}\n")).expect("write");
         fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).expect("chmod");
     };
-    judge("kill -9 $$");
+    fake_controldata("kill -9 $$");
     assert!(server.inspect().await.is_err());
-    judge("exit 1");
+    fake_controldata("exit 1");
     let found = server
         .inspect()
         .await
@@ -120,6 +120,6 @@ async fn failed_inspection_does_not_mark_data_as_broken() {
     fs::create_dir(&control).expect("mkdir");
     assert!(server.inspect().await.is_err());
     fs::remove_dir(&control).expect("remove");
-    spoil(control);
+    make_unreadable(control);
     assert!(server.inspect().await.is_err());
 }

@@ -11,27 +11,27 @@ const LISTING: &str = "name\tlast_modified\texpanded_size_bytes\twal_segment_bac
     base_000000010000000000000002_00000040\t2026-11-22T20:00:00.000Z\t1048576000\t\
     000000010000000000000002\t00000028\t000000010000000000000002\t00000100\n";
 
-struct Place(tempfile::TempDir);
+struct Fixture(tempfile::TempDir);
 
-impl Place {
-    fn new() -> Place {
-        let place = Place(tempfile::tempdir().expect("a directory"));
-        fs::create_dir_all(place.path("bin")).expect("mkdir");
-        fs::create_dir_all(place.path("env")).expect("mkdir");
-        fs::create_dir_all(place.path("data")).expect("mkdir");
-        fs::write(place.path("listing"), LISTING).expect("write");
-        fs::write(place.path("distance"), "0").expect("write");
-        place.program("envdir", "shift; exec \"$@\"");
-        place.program(
+impl Fixture {
+    fn new() -> Fixture {
+        let fixture = Fixture(tempfile::tempdir().expect("a directory"));
+        fs::create_dir_all(fixture.path("bin")).expect("mkdir");
+        fs::create_dir_all(fixture.path("env")).expect("mkdir");
+        fs::create_dir_all(fixture.path("data")).expect("mkdir");
+        fs::write(fixture.path("listing"), LISTING).expect("write");
+        fs::write(fixture.path("distance"), "0").expect("write");
+        fixture.program("envdir", "shift; exec \"$@\"");
+        fixture.program(
             "wal-e",
             "echo \"$@\" >> $HERE/asked\ncase \"$*\" in *backup-list*) cat $HERE/listing;; \
              *backup-fetch*) exit $(cat $HERE/fetch 2>/dev/null || echo 0);; esac",
         );
-        place.program(
+        fixture.program(
             "psql",
             "echo \"$@\" >> $HERE/asked\n[ -e $HERE/distance ] && cat $HERE/distance",
         );
-        place
+        fixture
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -63,7 +63,7 @@ impl Place {
         output.status.code().expect("the command was not killed by a signal")
     }
 
-    fn asked(&self) -> String {
+    fn invocations(&self) -> String {
         fs::read_to_string(self.path("asked")).unwrap_or_default()
     }
 }
@@ -71,56 +71,61 @@ impl Place {
 /// Spec: WE-1, WE-3, WE-4, WE-6.
 #[test]
 fn backup_is_fetched_only_within_wal_threshold() {
-    let place = Place::new();
-    symlink("/nowhere/on/this/machine", place.path("data/pg_wal")).expect("symlink");
-    assert_eq!(place.run(&["--use_iam=1"]), 0);
-    let asked = place.asked();
-    assert!(asked.contains("--aws-instance-profile backup-list --detail LATEST"), "{asked}");
-    assert!(asked.contains("'0/2000028'"), "the start LSN has all its digits: {asked}");
-    assert!(asked.ends_with(&format!("backup-fetch {} LATEST\n", place.path("data").display())));
-    let wal = place.path("data/pg_wal");
+    let fixture = Fixture::new();
+    symlink("/nowhere/on/this/machine", fixture.path("data/pg_wal")).expect("symlink");
+    assert_eq!(fixture.run(&["--use_iam=1"]), 0);
+    let invocations = fixture.invocations();
+    assert!(
+        invocations.contains("--aws-instance-profile backup-list --detail LATEST"),
+        "{invocations}"
+    );
+    assert!(invocations.contains("'0/2000028'"), "the start LSN has all its digits: {invocations}");
+    assert!(
+        invocations.ends_with(&format!("backup-fetch {} LATEST\n", fixture.path("data").display()))
+    );
+    let wal = fixture.path("data/pg_wal");
     assert!(wal.is_dir() && !wal.is_symlink(), "a broken link became a directory");
     // 300 MiB is 30 percent of this backup.
     for (megabytes, code) in [(299, 0), (300, 2)] {
-        fs::write(place.path("distance"), (megabytes << 20_u64).to_string()).expect("write");
-        assert_eq!(place.run(&[]), code, "{megabytes} MiB");
+        fs::write(fixture.path("distance"), (megabytes << 20_u64).to_string()).expect("write");
+        assert_eq!(fixture.run(&[]), code, "{megabytes} MiB");
     }
-    assert_eq!(place.run(&["--threshold_backup_size_percentage=31"]), 0);
+    assert_eq!(fixture.run(&["--threshold_backup_size_percentage=31"]), 0);
     let both = ["--threshold_backup_size_percentage=31", "--threshold_megabytes=300"];
-    assert_eq!(place.run(&both), 2);
-    fs::write(place.path("distance"), "0").expect("write");
-    fs::write(place.path("fetch"), "7").expect("write");
-    assert_eq!(place.run(&[]), 7, "the exit code of backup-fetch is passed on");
+    assert_eq!(fixture.run(&both), 2);
+    fs::write(fixture.path("distance"), "0").expect("write");
+    fs::write(fixture.path("fetch"), "7").expect("write");
+    assert_eq!(fixture.run(&[]), 7, "the exit code of backup-fetch is passed on");
 }
 
 /// The OOM killer may terminate the fetch, for example, which leaves an incomplete data directory.
 #[test]
 fn killed_fetch_is_reported_as_failure() {
-    let place = Place::new();
+    let fixture = Fixture::new();
     let killed = "case \"$*\" in *backup-list*) cat $HERE/listing;; *) kill -9 $$;; esac";
-    place.program("wal-e", killed);
-    assert_eq!(place.run(&[]), 1);
+    fixture.program("wal-e", killed);
+    assert_eq!(fixture.run(&[]), 1);
 }
 
 /// Spec: WE-1, WE-2, WE-3, WE-6.
 #[test]
 fn exit_code_is_2_if_permanent_and_1_if_retryable() {
-    let place = Place::new();
-    assert_eq!(place.run_at(&place.path("absent"), "", &[]), 2);
-    assert_eq!(place.run(&["--keep_data=True"]), 2, "unknown arguments");
+    let fixture = Fixture::new();
+    assert_eq!(fixture.run_at(&fixture.path("absent"), "", &[]), 2);
+    assert_eq!(fixture.run(&["--keep_data=True"]), 2, "unknown arguments");
     assert_eq!(
-        place.run(&["--no_leader=true"]),
+        fixture.run(&["--no_leader=true"]),
         2,
         "the value must be a number, for compatibility"
     );
-    fs::remove_file(place.path("distance")).expect("removed");
-    assert_eq!(place.run(&[]), 2, "the leader does not respond");
-    assert_eq!(place.run(&["--no_leader=1"]), 0);
-    assert_eq!(place.run_at(&place.path("env"), "", &[]), 0, "there is no leader to query");
-    assert!(!place.asked().contains("pg_wal_lsn_diff"));
-    fs::write(place.path("listing"), LISTING.lines().next().expect("a header")).expect("write");
-    assert_eq!(place.run(&[]), 2, "no backup");
-    fs::write(place.path("listing"), "").expect("write");
-    assert_eq!(place.run(&[]), 1, "incomplete listing");
-    assert_eq!(place.asked().matches("backup-list").count(), 2, "the listing was retried");
+    fs::remove_file(fixture.path("distance")).expect("removed");
+    assert_eq!(fixture.run(&[]), 2, "the leader does not respond");
+    assert_eq!(fixture.run(&["--no_leader=1"]), 0);
+    assert_eq!(fixture.run_at(&fixture.path("env"), "", &[]), 0, "there is no leader to query");
+    assert!(!fixture.invocations().contains("pg_wal_lsn_diff"));
+    fs::write(fixture.path("listing"), LISTING.lines().next().expect("a header")).expect("write");
+    assert_eq!(fixture.run(&[]), 2, "no backup");
+    fs::write(fixture.path("listing"), "").expect("write");
+    assert_eq!(fixture.run(&[]), 1, "incomplete listing");
+    assert_eq!(fixture.invocations().matches("backup-list").count(), 2, "the listing was retried");
 }

@@ -13,7 +13,7 @@ use crate::ports::free_ports;
 /// Starts a daemon with this state directory, waits for its REST API, and returns the result of
 /// `inspect` on its /proc directory. The daemon starts with a low locked-memory limit, as in most
 /// shells.
-fn seen<T>(place: &Path, state: &Path, look: impl FnOnce(&Path) -> T) -> T {
+fn inspect_daemon<T>(dir: &Path, state: &Path, inspect: impl FnOnce(&Path) -> T) -> T {
     let ports = free_ports(2);
     let text = format!(
         "scope: s\nname: w\nrestapi: {{listen: '127.0.0.1:{}'}}\n\
@@ -22,18 +22,18 @@ fn seen<T>(place: &Path, state: &Path, look: impl FnOnce(&Path) -> T) -> T {
         state.display(),
         ports[1]
     );
-    let file = place.join("surus.yml");
+    let file = dir.join("surus.yml");
     fs::write(&file, text).expect("written");
     let mut command = Command::new("sh");
     command.args(["-c", "ulimit -S -l 64; exec \"$0\" run \"$1\"", env!("CARGO_BIN_EXE_surus")]);
     command.arg(&file).stdout(Stdio::null()).stderr(Stdio::null());
     let mut daemon = command.spawn().expect("the daemon starts");
-    let begun = Instant::now();
+    let started = Instant::now();
     while TcpStream::connect(("127.0.0.1", ports[0])).is_err() {
-        assert!(begun.elapsed() < Duration::from_secs(90), "the daemon is not listening");
+        assert!(started.elapsed() < Duration::from_secs(90), "the daemon is not listening");
         std::thread::sleep(Duration::from_millis(10));
     }
-    let seen = look(&Path::new("/proc").join(daemon.id().to_string()));
+    let seen = inspect(&Path::new("/proc").join(daemon.id().to_string()));
     daemon.kill().and_then(|()| daemon.wait()).expect("the daemon exits");
     seen
 }
@@ -52,9 +52,9 @@ fn uid(process: &Path) -> Option<u64> {
 /// Returns true if root may raise resource limits and protect a process from the OOM killer
 /// (CAP_SYS_RESOURCE).
 fn may_raise_limits() -> bool {
-    let tries = "ulimit -l 65536 && echo -900 > /proc/self/oom_score_adj";
-    let tried = Command::new("sh").args(["-c", tries]).stderr(Stdio::null()).status();
-    tried.expect("the shell runs").success()
+    let script = "ulimit -l 65536 && echo -900 > /proc/self/oom_score_adj";
+    let status = Command::new("sh").args(["-c", script]).stderr(Stdio::null()).status();
+    status.expect("the shell runs").success()
 }
 
 /// After the switch, no remote input reaches root. The unprivileged user could not give the guard
@@ -66,14 +66,14 @@ fn daemon_started_by_root_runs_as_state_directory_owner() {
     if !rustix::process::geteuid().is_root() {
         return;
     }
-    let place = tempfile::tempdir().expect("a directory");
-    fs::set_permissions(place.path(), Permissions::from_mode(0o755)).expect("chmod");
-    let [given, kept] = ["given", "kept"].map(|name| place.path().join(name));
+    let dir = tempfile::tempdir().expect("a directory");
+    fs::set_permissions(dir.path(), Permissions::from_mode(0o755)).expect("chmod");
+    let [given, kept] = ["given", "kept"].map(|name| dir.path().join(name));
     for state in [&given, &kept] {
         fs::create_dir(state).expect("made");
         account.own(state).expect("chown");
     }
-    let (runs_as, locks, score) = seen(place.path(), &given, |process| {
+    let (runs_as, locks, score) = inspect_daemon(dir.path(), &given, |process| {
         let score = fs::read_to_string(process.join("oom_score_adj")).unwrap_or_default();
         (uid(process), number(&process.join("limits"), "Max locked memory"), score)
     });
@@ -82,6 +82,6 @@ fn daemon_started_by_root_runs_as_state_directory_owner() {
         assert_eq!((locks, score.trim()), (Some(64 << 20), "-900"));
     }
     fs::write(kept.join("note"), "").expect("written");
-    let runs_as = seen(place.path(), &kept, uid);
+    let runs_as = inspect_daemon(dir.path(), &kept, uid);
     assert_eq!(runs_as, Some(0), "the OS user could not read the existing files");
 }

@@ -29,14 +29,14 @@ const STEPS: u64 = 9;
 
 /// A mutation that must lead to a violation of P1.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Fault {
+enum Mutation {
     None,
     /// Node 2 forgets its promise on restart.
     ForgottenByRestart,
     /// Node 1 relies on node 2's promise before requesting it.
-    NotAsked,
+    PromiseNotRequested,
     /// The clocks drift by more than the assumed bound.
-    ClocksApart,
+    ExcessiveClockDrift,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -55,7 +55,7 @@ struct Node {
 }
 
 #[derive(Clone, Debug, PartialEq, Hash)]
-struct World {
+struct ModelState {
     /// Real time, in steps.
     now: u64,
     log: Log<Entry>,
@@ -98,8 +98,8 @@ const ACTIONS: [Action; 9] = [
     Action::Restart,
 ];
 
-struct Cut {
-    fault: Fault,
+struct FailsafeModel {
+    mutation: Mutation,
     settings: [Settings; 2],
     dynamic: Dynamic,
 }
@@ -113,15 +113,15 @@ fn settings(id: u64) -> Settings {
     Settings { id, member, partners, voters_max: 3, seed: id, life: id, first_ttl_ms: 0 }
 }
 
-impl Cut {
-    fn new(fault: Fault) -> Cut {
+impl FailsafeModel {
+    fn new(mutation: Mutation) -> FailsafeModel {
         let dynamic = Dynamic::from_value(Some(&config()));
-        Cut { fault, settings: [settings(1), settings(2)], dynamic }
+        FailsafeModel { mutation, settings: [settings(1), settings(2)], dynamic }
     }
 
     /// Returns a node's local time. Node 1 has the slower clock, so its guard acts late.
-    fn clock(&self, world: &World, first: bool) -> Millis {
-        let percent = if self.fault == Fault::ClocksApart { 50 } else { 1 };
+    fn clock(&self, world: &ModelState, first: bool) -> Millis {
+        let percent = if self.mutation == Mutation::ExcessiveClockDrift { 50 } else { 1 };
         let now = 10_000 + world.now * STEP_MS;
         if first { 10_000 + world.now * STEP_MS * (100 - percent) / 100 } else { now }
     }
@@ -129,7 +129,7 @@ impl Cut {
     /// Runs `act` on one node's holder, with the cluster state that the node has applied.
     fn node<T>(
         &self,
-        world: &mut World,
+        world: &mut ModelState,
         first: bool,
         act: impl FnOnce(&Context, &mut Holder) -> T,
     ) -> T {
@@ -144,27 +144,27 @@ impl Cut {
 
     /// Node 1 renews its lease. No arbiter responds, so it requests promises from the members and
     /// then updates its guard.
-    fn renew(&self, world: &mut World) {
-        let asked = self.node(world, true, |ctx, holder| {
+    fn renew(&self, world: &mut ModelState) {
+        let request = self.node(world, true, |ctx, holder| {
             let mut out = Outbox::default();
             let renewal = holder.follow(ctx, &mut out)?;
-            let (members, ttl_ms) = holder.ask_members(ctx, &mut out, renewal);
-            if self.fault == Fault::NotAsked {
-                holder.promise_came(ctx, &mut out, 2, renewal, ttl_ms);
+            let (members, ttl_ms) = holder.request_promises(ctx, &mut out, renewal);
+            if self.mutation == Mutation::PromiseNotRequested {
+                holder.promise_received(ctx, &mut out, 2, renewal, ttl_ms);
             }
             (!members.is_empty()).then_some((renewal, ttl_ms))
         });
-        world.request = asked.or(world.request);
+        world.request = request.or(world.request);
         self.bind(world);
     }
 
-    fn bind(&self, world: &mut World) {
+    fn bind(&self, world: &mut ModelState) {
         let live = world.first.holder.write_deadline(self.clock(world, true));
         let moved = live.and_then(|(epoch, deadline)| world.first.guard.moved(epoch, deadline));
         world.first.guard = moved.unwrap_or(world.first.guard);
     }
 
-    fn request_arrives(&self, world: &mut World) -> bool {
+    fn request_arrives(&self, world: &mut ModelState) -> bool {
         let Some((renewal, ttl_ms)) = world.request.take() else { return false };
         let promise = Promise { epoch: renewal.epoch, ttl_ms };
         let given = self.node(world, false, |ctx, holder| holder.promise(ctx, 1, promise));
@@ -176,16 +176,16 @@ impl Cut {
         true
     }
 
-    fn promise_arrives(&self, world: &mut World) -> bool {
+    fn promise_arrives(&self, world: &mut ModelState) -> bool {
         let Some((renewal, ttl_ms)) = world.promise.take() else { return false };
         self.node(world, true, |ctx, holder| {
-            holder.promise_came(ctx, &mut Outbox::default(), 2, renewal, ttl_ms);
+            holder.promise_received(ctx, &mut Outbox::default(), 2, renewal, ttl_ms);
         });
         self.bind(world);
         true
     }
 
-    fn apply(&self, world: &mut World, first: bool) -> bool {
+    fn apply(&self, world: &mut ModelState, first: bool) -> bool {
         let node = if first { &mut world.first } else { &mut world.second };
         if world.log.after(node.applied + 1).is_none() {
             return false;
@@ -197,16 +197,16 @@ impl Cut {
         true
     }
 
-    fn lease_ends(&self, world: &mut World) -> bool {
+    fn lease_ends(&self, world: &mut ModelState) -> bool {
         let lease = world.log.head().lease.clone().filter(|lease| lease.holder == 1);
         let now = self.clock(world, false);
-        let over = lease.is_some_and(|lease| world.arbiter.is_over(now, &lease));
+        let over = lease.is_some_and(|lease| world.arbiter.is_expired(now, &lease));
         let command =
             Command::LeaseOver { epoch: 1, reason: String::new(), last: None, judged_at: None };
         over && world.log.commit(Entry::Over, command)
     }
 
-    fn granted(&self, world: &mut World) -> bool {
+    fn granted(&self, world: &mut ModelState) -> bool {
         if world.log.head().lease.is_some() {
             return false;
         }
@@ -224,12 +224,12 @@ impl Cut {
         world.log.commit(Entry::Grant, command)
     }
 
-    fn leads(&self, world: &mut World) -> bool {
+    fn leads(&self, world: &mut ModelState) -> bool {
         let applied = world.second.applied as u64;
         self.node(world, false, |ctx, holder| {
             let mut out = Outbox::default();
             if let Some(renewal) = holder.follow(ctx, &mut out) {
-                holder.answered(ctx, &mut out, &Ack { renewal, applied: 0, ttl_ms: None });
+                holder.acknowledged(ctx, &mut out, &Ack { renewal, applied: 0, ttl_ms: None });
             }
         });
         let now = self.clock(world, false);
@@ -242,11 +242,11 @@ impl Cut {
         world.second.guard.is_armed()
     }
 
-    fn restart(&self, world: &mut World) -> bool {
+    fn restart(&self, world: &mut ModelState) -> bool {
         if std::mem::replace(&mut world.restarted, true) {
             return false;
         }
-        let kept = world.record.filter(|_| self.fault != Fault::ForgottenByRestart);
+        let kept = world.record.filter(|_| self.mutation != Mutation::ForgottenByRestart);
         let promise = kept.map(|(epoch, ttl_ms)| Promise { epoch, ttl_ms });
         let record = FoundingRecord { promise, ..FoundingRecord::default() };
         world.second.holder = Holder::new(&record, self.clock(world, false));
@@ -254,11 +254,11 @@ impl Cut {
     }
 }
 
-impl Model for Cut {
-    type State = World;
+impl Model for FailsafeModel {
+    type State = ModelState;
     type Action = Action;
 
-    fn init_states(&self) -> Vec<World> {
+    fn init_states(&self) -> Vec<ModelState> {
         let failsafe = Failsafe { members: [1, 2].into(), named_by: 1, ..Failsafe::default() };
         let state = ClusterState {
             initialize: Initialize::Done { system_identifier: "7".into() },
@@ -272,7 +272,7 @@ impl Model for Cut {
         let mut arbiter = Arbiter::new(1, 10_000);
         arbiter.granted(10_000, 1);
         let node = Node { applied: 0, holder: Holder::default(), guard: Grant::NONE };
-        let mut world = World {
+        let mut world = ModelState {
             now: 0,
             log: Log::new(state),
             first: node.clone(),
@@ -288,7 +288,7 @@ impl Model for Cut {
         self.node(&mut world, true, |ctx, holder| {
             let mut out = Outbox::default();
             let renewal = holder.follow(ctx, &mut out).expect("a renewal is due");
-            assert!(holder.answered(ctx, &mut out, &Ack { renewal, applied: 0, ttl_ms: None }));
+            assert!(holder.acknowledged(ctx, &mut out, &Ack { renewal, applied: 0, ttl_ms: None }));
         });
         let live = world.first.holder.live_lease(10_000, 0);
         let (epoch, deadline) = live.expect("the renewal was acknowledged");
@@ -298,14 +298,14 @@ impl Model for Cut {
         vec![world]
     }
 
-    fn actions(&self, _: &World, actions: &mut Vec<Action>) {
+    fn actions(&self, _: &ModelState, actions: &mut Vec<Action>) {
         actions.extend(ACTIONS);
     }
 
-    fn next_state(&self, world: &World, action: Action) -> Option<World> {
+    fn next_state(&self, world: &ModelState, action: Action) -> Option<ModelState> {
         let mut next = world.clone();
         let world = &mut next;
-        let happens = match action {
+        let is_enabled = match action {
             Action::TimePasses => {
                 world.now += 1;
                 self.renew(world);
@@ -319,63 +319,70 @@ impl Model for Cut {
             Action::Leads => self.leads(world),
             Action::Restart => self.restart(world),
         };
-        happens.then_some(next)
+        is_enabled.then_some(next)
     }
 
-    fn within_boundary(&self, world: &World) -> bool {
+    fn within_boundary(&self, world: &ModelState) -> bool {
         world.now <= STEPS
     }
 
-    fn properties(&self) -> Vec<Property<Cut>> {
+    fn properties(&self) -> Vec<Property<FailsafeModel>> {
         vec![
-            Property::always(PROMISE, |model: &Cut, world: &World| {
+            Property::always(PROMISE, |model: &FailsafeModel, world: &ModelState| {
                 !(model.may_write(world, true) && model.may_write(world, false))
             }),
             Property::sometimes(
                 "node 1 writes long after its last acknowledged renewal",
-                |model: &Cut, world: &World| {
+                |model: &FailsafeModel, world: &ModelState| {
                     world.now * STEP_MS > 2 * TTL_MS && model.may_write(world, true)
                 },
             ),
-            Property::sometimes("node 2 takes over", |model: &Cut, world: &World| {
-                model.may_write(world, false)
-            }),
+            Property::sometimes(
+                "node 2 takes over",
+                |model: &FailsafeModel, world: &ModelState| model.may_write(world, false),
+            ),
         ]
     }
 }
 
 const PROMISE: &str = "at most one node writes at a time";
 
-impl Cut {
+impl FailsafeModel {
     /// Returns true until the guard has stopped PostgreSQL, which may take the entire margin on
     /// node 1.
-    fn may_write(&self, world: &World, first: bool) -> bool {
+    fn may_write(&self, world: &ModelState, first: bool) -> bool {
         let (node, margin) = if first { (&world.first, MARGIN_MS) } else { (&world.second, 0) };
         node.guard.is_armed() && self.clock(world, first) < node.guard.deadline() + margin
     }
 }
 
-fn walk(fault: Fault) -> impl Checker<Cut> {
-    let walked = Cut::new(fault)
+fn check_model(mutation: Mutation) -> impl Checker<FailsafeModel> {
+    let checker = FailsafeModel::new(mutation)
         .checker()
         .finish_when(HasDiscoveries::AnyFailures)
         .threads(2)
         .spawn_dfs()
         .join();
-    println!("{fault:?}: {} states, depth {}", walked.unique_state_count(), walked.max_depth());
-    walked
+    println!(
+        "{mutation:?}: {} states, depth {}",
+        checker.unique_state_count(),
+        checker.max_depth()
+    );
+    checker
 }
 
 /// Promise P1.
 /// Spec: FS-20, FS-24, FS-25, FS-26.
 #[test]
 fn failsafe_leader_never_writes_concurrently_with_another() {
-    walk(Fault::None).assert_properties();
+    check_model(Mutation::None).assert_properties();
 }
 
 #[test]
 fn failsafe_mutations_are_detected() {
-    for fault in [Fault::ForgottenByRestart, Fault::NotAsked, Fault::ClocksApart] {
-        assert!(walk(fault).discovery(PROMISE).is_some(), "{fault:?}");
+    for mutation in
+        [Mutation::ForgottenByRestart, Mutation::PromiseNotRequested, Mutation::ExcessiveClockDrift]
+    {
+        assert!(check_model(mutation).discovery(PROMISE).is_some(), "{mutation:?}");
     }
 }

@@ -29,31 +29,31 @@ const EPOCH: u64 = 1;
 
 /// Returns true if `SURUS_ALL=1` is set. The search then goes deeper and includes a restart of the
 /// holder's daemon, which takes minutes.
-fn is_whole() -> bool {
+fn is_exhaustive() -> bool {
     std::env::var_os("SURUS_ALL").is_some()
 }
 
 /// Returns the time bound, in steps, for a search that includes a pause.
 fn pause_steps() -> u64 {
-    if is_whole() { 6 } else { 5 }
+    if is_exhaustive() { 6 } else { 5 }
 }
 
 /// A mutation that must lead to a violation of P1.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Fault {
+enum Mutation {
     None,
     /// A new arbiter ignores renewals that the previous arbiter may have confirmed.
     ElectionForgotten,
     /// Renewals are acknowledged while the end of the lease is being committed.
-    AnsweredWhileItEnds,
+    AckDuringExpiry,
     /// The clocks drift by more than the assumed bound.
-    ClocksApart,
+    ExcessiveClockDrift,
     /// A shorter ttl is recorded in the log although the guard has not applied it.
     GuardNotBound,
     /// The log records the end of a pause while the guard has no deadline yet.
     GuardWithoutDeadline,
     /// A lease expiry that was decided before a pause is applied after the pause.
-    LateEndCounts,
+    StaleExpiryApplied,
 }
 
 /// A Raft log entry.
@@ -67,7 +67,7 @@ enum Entry {
 }
 
 #[derive(Clone, Debug, PartialEq, Hash)]
-struct World {
+struct ModelState {
     /// Real time, in steps.
     now: u64,
     log: Log<Entry>,
@@ -137,8 +137,8 @@ const ACTIONS: [Action; 15] = [
     Action::Restart,
 ];
 
-struct Leases {
-    fault: Fault,
+struct LeaseModel {
+    mutation: Mutation,
     holder: Settings,
     arbiter: Settings,
     /// The ttl in seconds, initially and after each change, with the corresponding configuration.
@@ -155,8 +155,8 @@ fn config(ttl: u64) -> serde_json::Value {
     json!({ "ttl": ttl, "loop_wait": 1, "retry_timeout": 1 })
 }
 
-impl Leases {
-    fn new(fault: Fault, (ttls, pauses): (&[u64], usize), steps: u64) -> Leases {
+impl LeaseModel {
+    fn new(mutation: Mutation, (ttls, pauses): (&[u64], usize), steps: u64) -> LeaseModel {
         let settings = |id| Settings {
             id,
             member: Member::default(),
@@ -168,16 +168,24 @@ impl Leases {
         };
         let dynamic = |ttl: &u64| (*ttl, Dynamic::from_value(Some(&config(*ttl))));
         let ttls = ttls.iter().map(dynamic).collect();
-        let restarts = pauses > 0 && is_whole();
-        Leases { fault, holder: settings(1), arbiter: settings(3), ttls, pauses, restarts, steps }
+        let restarts = pauses > 0 && is_exhaustive();
+        LeaseModel {
+            mutation,
+            holder: settings(1),
+            arbiter: settings(3),
+            ttls,
+            pauses,
+            restarts,
+            steps,
+        }
     }
 
-    fn arbiter_now(&self, world: &World) -> Millis {
+    fn arbiter_now(&self, world: &ModelState) -> Millis {
         world.now * STEP_MS
     }
 
-    fn holder_now(&self, world: &World) -> Millis {
-        let percent = if self.fault == Fault::ClocksApart { 40 } else { 1 };
+    fn holder_now(&self, world: &ModelState) -> Millis {
+        let percent = if self.mutation == Mutation::ExcessiveClockDrift { 40 } else { 1 };
         self.arbiter_now(world) * (100 - percent) / 100
     }
 
@@ -188,43 +196,43 @@ impl Leases {
         cluster: &'a ClusterState,
     ) -> Context<'a> {
         let ttl = cluster.config.as_ref().and_then(|config| config["ttl"].as_u64());
-        let is_in_force = |known: &&(u64, Dynamic)| ttl == Some(known.0);
+        let is_current = |known: &&(u64, Dynamic)| ttl == Some(known.0);
         let (_, dynamic) =
-            self.ttls.iter().find(is_in_force).expect("the ttl is one of the configured values");
+            self.ttls.iter().find(is_current).expect("the ttl is one of the configured values");
         let own = if is_arbiter { &self.arbiter } else { &self.holder };
         let role = Role { is_inside: true, is_arbiter, is_settled: true, arbiter: 3 };
         Context { now, wall: "", own, cluster, dynamic, role }
     }
 
     /// Runs `act` on the holder, with the cluster state that the holder has applied.
-    fn holder<T>(&self, world: &mut World, act: impl FnOnce(&Context, &mut Holder) -> T) -> T {
+    fn holder<T>(&self, world: &mut ModelState, act: impl FnOnce(&Context, &mut Holder) -> T) -> T {
         let cluster = Arc::clone(world.log.after(world.applied).expect("the applied entry exists"));
         act(&self.context(false, self.holder_now(world), &cluster), &mut world.holder)
     }
 
-    fn renew(&self, world: &mut World) {
+    fn renew(&self, world: &mut ModelState) {
         let follow =
             |ctx: &Context, holder: &mut Holder| holder.follow(ctx, &mut Outbox::default());
         world.renewal = self.holder(world, follow).or(world.renewal);
     }
 
-    fn confirm(&self, world: &mut World) -> bool {
+    fn confirm(&self, world: &mut ModelState) -> bool {
         let Some(renewal) = world.renewal.take() else { return false };
         let head = Arc::clone(world.log.head());
         if head.is_paused() {
-            world.arbiter.forget_end();
+            world.arbiter.cancel_expiry();
         }
         let ctx = self.context(true, self.arbiter_now(world), &head);
         let round = world.arbiter.renewal(self.holder.id, renewal);
         world.arbiter.confirmed(head.applied, round);
-        world.ack = world.arbiter.answers(&ctx).first().map(|(_, ack)| *ack);
+        world.ack = world.arbiter.take_acks(&ctx).first().map(|(_, ack)| *ack);
         true
     }
 
-    fn answer(&self, world: &mut World) -> bool {
+    fn answer(&self, world: &mut ModelState) -> bool {
         let Some(ack) = world.ack.take() else { return false };
-        let answered =
-            self.holder(world, |ctx, holder| holder.answered(ctx, &mut Outbox::default(), &ack));
+        let answered = self
+            .holder(world, |ctx, holder| holder.acknowledged(ctx, &mut Outbox::default(), &ack));
         let deadline = world.holder.deadline();
         if answered && !self.arm(world) && deadline > Some(world.guard.deadline()) {
             self.bind(world);
@@ -232,7 +240,7 @@ impl Leases {
         true
     }
 
-    fn bind(&self, world: &mut World) -> bool {
+    fn bind(&self, world: &mut ModelState) -> bool {
         let live = world.holder.write_deadline(self.holder_now(world));
         let Some((epoch, deadline)) = live else { return false };
         let Some(moved) = world.guard.moved(epoch, deadline) else { return false };
@@ -243,19 +251,19 @@ impl Leases {
     }
 
     /// Arms the guard, after which PostgreSQL starts writing.
-    fn arm(&self, world: &mut World) -> bool {
+    fn arm(&self, world: &mut ModelState) -> bool {
         let now = self.holder_now(world);
         let live = world.holder.live_lease(now, world.applied as u64);
-        let rests = !world.guard.is_armed() || world.guard.is_over(now);
-        let Some((epoch, deadline)) = live.filter(|_| rests) else { return false };
+        let is_idle = !world.guard.is_armed() || world.guard.is_expired(now);
+        let Some((epoch, deadline)) = live.filter(|_| is_idle) else { return false };
         let armed = world.guard.armed_for(EPOCH, epoch, deadline, now);
         world.guard = armed.unwrap_or(world.guard);
         world.holder.guard_is_bound(epoch, deadline);
         true
     }
 
-    fn propose_ttl(&self, world: &mut World) -> bool {
-        if self.fault == Fault::GuardNotBound {
+    fn propose_ttl(&self, world: &mut ModelState) -> bool {
+        if self.mutation == Mutation::GuardNotBound {
             world.holder.guard_is_bound(EPOCH, 0);
         }
         let Some(Command::Retime { ttl_ms, expected, .. }) =
@@ -267,7 +275,7 @@ impl Leases {
         true
     }
 
-    fn restart(&self, world: &mut World) -> bool {
+    fn restart(&self, world: &mut ModelState) -> bool {
         if !self.restarts || std::mem::replace(&mut world.restarted, true) {
             return false;
         }
@@ -278,13 +286,13 @@ impl Leases {
         true
     }
 
-    fn pause(&self, world: &mut World) -> bool {
+    fn pause(&self, world: &mut ModelState) -> bool {
         let changes = world.log.count(&|entry| matches!(entry, Entry::Pause { .. }));
         changes < self.pauses && commit(world, Entry::Pause { on: changes.is_multiple_of(2) })
     }
 
-    fn propose_end_of_pause(&self, world: &mut World) -> bool {
-        if self.fault == Fault::GuardWithoutDeadline {
+    fn propose_end_of_pause(&self, world: &mut ModelState) -> bool {
+        if self.mutation == Mutation::GuardWithoutDeadline {
             world.holder.guard_is_bound(EPOCH, 0);
         }
         let Some(Command::EndPause { resumed, .. }) =
@@ -296,25 +304,26 @@ impl Leases {
         true
     }
 
-    fn propose_end(&self, world: &mut World) -> bool {
+    fn propose_end(&self, world: &mut ModelState) -> bool {
         let head = Arc::clone(world.log.head());
         let Some(lease) = head.lease.clone().filter(|_| !head.is_paused()) else { return false };
-        if world.ending.is_some() || !world.arbiter.is_over(self.arbiter_now(world), &lease) {
+        if world.ending.is_some() || !world.arbiter.is_expired(self.arbiter_now(world), &lease) {
             return false;
         }
-        if self.fault != Fault::AnsweredWhileItEnds {
+        if self.mutation != Mutation::AckDuringExpiry {
             world.arbiter.end(EPOCH);
         }
-        let late = if self.fault == Fault::LateEndCounts { u64::MAX } else { head.applied };
+        let late =
+            if self.mutation == Mutation::StaleExpiryApplied { u64::MAX } else { head.applied };
         world.ending = Some(Entry::Over { judged_at: Some(late) });
         true
     }
 
-    fn elect(&self, world: &mut World, keeps: bool) -> bool {
+    fn elect(&self, world: &mut ModelState, keeps: bool) -> bool {
         if world.arbiter.term() > 1 || keeps && world.ending.is_none() {
             return false;
         }
-        let forgets = self.fault == Fault::ElectionForgotten;
+        let forgets = self.mutation == Mutation::ElectionForgotten;
         let won_at = if forgets { 0 } else { self.arbiter_now(world) };
         world.arbiter = Arbiter::new(2, won_at);
         world.holder.arbiter_changed();
@@ -324,7 +333,7 @@ impl Leases {
     }
 
     /// Applies an action. Returns false if the action is not enabled or changes nothing.
-    fn act(&self, world: &mut World, action: Action) -> bool {
+    fn act(&self, world: &mut ModelState, action: Action) -> bool {
         match action {
             Action::TimePasses => {
                 world.now += 1;
@@ -347,7 +356,7 @@ impl Leases {
         }
     }
 
-    fn apply(&self, world: &mut World) -> bool {
+    fn apply(&self, world: &mut ModelState) -> bool {
         if world.log.after(world.applied + 1).is_none() {
             return false;
         }
@@ -356,14 +365,14 @@ impl Leases {
         true
     }
 
-    fn configure(&self, world: &mut World) -> bool {
+    fn configure(&self, world: &mut ModelState) -> bool {
         let changes = world.log.count(&|entry| matches!(entry, Entry::Configure { .. }));
         let next = self.ttls.get(changes + 1);
         next.is_some_and(|(ttl, _)| commit(world, Entry::Configure { ttl: *ttl }))
     }
 }
 
-fn commit(world: &mut World, entry: Entry) -> bool {
+fn commit(world: &mut ModelState, entry: Entry) -> bool {
     let command = match entry.clone() {
         Entry::Configure { ttl } => Command::PatchConfig { patch: json!({ "ttl": ttl }) },
         Entry::Retime { ttl_ms, expected } => Command::Retime { epoch: EPOCH, ttl_ms, expected },
@@ -376,11 +385,11 @@ fn commit(world: &mut World, entry: Entry) -> bool {
     world.log.commit(entry, command)
 }
 
-impl Model for Leases {
-    type State = World;
+impl Model for LeaseModel {
+    type State = ModelState;
     type Action = Action;
 
-    fn init_states(&self) -> Vec<World> {
+    fn init_states(&self) -> Vec<ModelState> {
         let first = ClusterState {
             initialize: Initialize::Done { system_identifier: "7".into() },
             members: [1, 3].map(|id| (id, Member::default())).into(),
@@ -391,7 +400,7 @@ impl Model for Leases {
         };
         let mut arbiter = Arbiter::new(1, 0);
         arbiter.granted(0, EPOCH);
-        vec![World {
+        vec![ModelState {
             now: 0,
             log: Log::new(first),
             applied: 0,
@@ -406,25 +415,25 @@ impl Model for Leases {
         }]
     }
 
-    fn actions(&self, _: &World, actions: &mut Vec<Action>) {
+    fn actions(&self, _: &ModelState, actions: &mut Vec<Action>) {
         actions.extend(ACTIONS);
     }
 
-    fn next_state(&self, world: &World, action: Action) -> Option<World> {
+    fn next_state(&self, world: &ModelState, action: Action) -> Option<ModelState> {
         let mut next = world.clone();
         self.act(&mut next, action).then_some(next)
     }
 
-    fn within_boundary(&self, world: &World) -> bool {
+    fn within_boundary(&self, world: &ModelState) -> bool {
         world.now <= self.steps
     }
 
-    fn properties(&self) -> Vec<Property<Leases>> {
+    fn properties(&self) -> Vec<Property<LeaseModel>> {
         vec![
-            Property::always(PROMISE, |model: &Leases, world: &World| {
+            Property::always(PROMISE, |model: &LeaseModel, world: &ModelState| {
                 !is_over(world) || !model.may_write(world)
             }),
-            Property::sometimes("a lease that was in use ends", |_, world: &World| {
+            Property::sometimes("a lease that was in use ends", |_, world: &ModelState| {
                 is_over(world) && world.guard.is_armed()
             }),
         ]
@@ -433,62 +442,73 @@ impl Model for Leases {
 
 const PROMISE: &str = "a node without a lease cannot write";
 
-fn is_over(world: &World) -> bool {
+fn is_over(world: &ModelState) -> bool {
     world.log.head().lease.is_none()
 }
 
-impl Leases {
+impl LeaseModel {
     /// Returns true until the guard has stopped PostgreSQL, which may take the entire margin.
-    fn may_write(&self, world: &World) -> bool {
+    fn may_write(&self, world: &ModelState) -> bool {
         let now = self.holder_now(world);
         world.guard.is_armed() && now < world.guard.deadline() + MARGIN_MS
     }
 }
 
 /// Explores all states within the bounds, stopping at the first history that violates the promise.
-fn walk(fault: Fault, changes: (&[u64], usize), steps: u64) -> impl Checker<Leases> {
-    let began = std::time::Instant::now();
-    let walked = Leases::new(fault, changes, steps)
+fn check_model(
+    mutation: Mutation,
+    changes: (&[u64], usize),
+    steps: u64,
+) -> impl Checker<LeaseModel> {
+    let started = std::time::Instant::now();
+    let checker = LeaseModel::new(mutation, changes, steps)
         .checker()
         .finish_when(HasDiscoveries::AnyFailures)
         .threads(2)
         .spawn_dfs()
         .join();
-    let (states, took) = (walked.unique_state_count(), began.elapsed());
-    println!("{fault:?}, {changes:?}: {states} states, depth {}, in {took:?}", walked.max_depth());
-    walked
+    let (states, took) = (checker.unique_state_count(), started.elapsed());
+    println!(
+        "{mutation:?}, {changes:?}: {states} states, depth {}, in {took:?}",
+        checker.max_depth()
+    );
+    checker
 }
 
 /// Promise P1.
 #[test]
 fn lease_ends_only_after_holder_stops_writing() {
-    walk(Fault::None, (&[2], 0), 8).assert_properties();
+    check_model(Mutation::None, (&[2], 0), 8).assert_properties();
 }
 
 /// Promise P1.
 #[test]
 fn lease_is_safe_while_ttl_is_lowered() {
-    walk(Fault::None, (&[3, 2], 0), 7).assert_properties();
+    check_model(Mutation::None, (&[3, 2], 0), 7).assert_properties();
 }
 
 /// Promise P1.
 #[test]
 fn lease_is_safe_after_pause() {
-    walk(Fault::None, (&[2], 2), pause_steps()).assert_properties();
+    check_model(Mutation::None, (&[2], 2), pause_steps()).assert_properties();
 }
 
 #[test]
 fn pause_mutations_are_detected() {
-    for fault in [Fault::GuardWithoutDeadline, Fault::LateEndCounts] {
-        assert!(walk(fault, (&[2], 2), pause_steps()).discovery(PROMISE).is_some(), "{fault:?}");
+    for mutation in [Mutation::GuardWithoutDeadline, Mutation::StaleExpiryApplied] {
+        assert!(
+            check_model(mutation, (&[2], 2), pause_steps()).discovery(PROMISE).is_some(),
+            "{mutation:?}"
+        );
     }
 }
 
 #[test]
 fn lease_mutations_are_detected() {
-    let faults = [Fault::ElectionForgotten, Fault::AnsweredWhileItEnds, Fault::ClocksApart];
-    for fault in faults {
-        assert!(walk(fault, (&[2], 0), 8).discovery(PROMISE).is_some(), "{fault:?}");
+    let mutations =
+        [Mutation::ElectionForgotten, Mutation::AckDuringExpiry, Mutation::ExcessiveClockDrift];
+    for mutation in mutations {
+        assert!(check_model(mutation, (&[2], 0), 8).discovery(PROMISE).is_some(), "{mutation:?}");
     }
-    assert!(walk(Fault::GuardNotBound, (&[3, 2], 0), 7).discovery(PROMISE).is_some());
+    assert!(check_model(Mutation::GuardNotBound, (&[3, 2], 0), 7).discovery(PROMISE).is_some());
 }

@@ -12,16 +12,16 @@ use surus::pure::cluster::state::command::{Command, Outcome};
 pub struct Log<E> {
     entries: Arc<Vec<E>>,
     states: Arc<Vec<Arc<ClusterState>>>,
-    known: Arc<Mutex<Known<E>>>,
+    cache: Arc<Mutex<StateCache<E>>>,
 }
 
 /// Cache of the state after each sequence of entries; `None` if the last entry is rejected.
-type Known<E> = HashMap<Vec<E>, Option<Arc<ClusterState>>>;
+type StateCache<E> = HashMap<Vec<E>, Option<Arc<ClusterState>>>;
 
 impl<E: Clone + Eq + Hash> Log<E> {
     pub fn new(first: ClusterState) -> Log<E> {
         let states = Arc::new(vec![Arc::new(first)]);
-        Log { entries: Arc::default(), states, known: Arc::default() }
+        Log { entries: Arc::default(), states, cache: Arc::default() }
     }
 
     /// Returns the state after all entries.
@@ -44,10 +44,10 @@ impl<E: Clone + Eq + Hash> Log<E> {
     pub fn commit(&mut self, entry: E, command: Command) -> bool {
         let mut entries = Vec::clone(&self.entries);
         entries.push(entry);
-        let mut known = self.known.lock().expect("no checker thread panicked");
-        let after = known.get(&entries).cloned().unwrap_or_else(|| {
+        let mut cache = self.cache.lock().expect("no checker thread panicked");
+        let after = cache.get(&entries).cloned().unwrap_or_else(|| {
             let after = applied(self.head(), command);
-            known.insert(entries.clone(), after.clone());
+            cache.insert(entries.clone(), after.clone());
             after
         });
         let Some(state) = after else { return false };

@@ -34,7 +34,8 @@ use surus::pure::postgres::guc::sync_standby_names;
 use surus::pure::postgres::wal::lsn::Lsn;
 
 use self::world::{
-    ACTIONS, Action, CLUSTER, Fault, Look, NAMES, Standby, Walked, Work, World, standby_facts,
+    ACTIONS, Action, CLUSTER, Look, ModelState, Mutation, NAMES, Standby, Variant, Work,
+    standby_facts,
 };
 use super::log::Log;
 
@@ -42,23 +43,23 @@ const EPOCH: u64 = 1;
 const COMMITS_MAX: u64 = 2;
 const ENTRIES_MAX: usize = 4;
 
-struct Commits {
-    fault: Fault,
-    walked: Walked,
+struct SyncModel {
+    mutation: Mutation,
+    variant: Variant,
     own: Settings,
     dynamic: Dynamic,
     postgres: PostgresSettings,
 }
 
-fn config(walked: Walked) -> serde_json::Value {
-    let mode = if walked == Walked::Quorum { json!("quorum") } else { json!(true) };
-    let strict = walked == Walked::TakenOver;
+fn config(variant: Variant) -> serde_json::Value {
+    let mode = if variant == Variant::Quorum { json!("quorum") } else { json!(true) };
+    let strict = variant == Variant::TakenOver;
     json!({ "ttl": 3, "loop_wait": 1, "retry_timeout": 1, "synchronous_mode": mode,
         "synchronous_mode_strict": strict })
 }
 
-impl Commits {
-    fn new(fault: Fault, walked: Walked) -> Commits {
+impl SyncModel {
+    fn new(mutation: Mutation, variant: Variant) -> SyncModel {
         let own = Settings {
             id: 1,
             member: Member::default(),
@@ -68,28 +69,28 @@ impl Commits {
             life: 1,
             first_ttl_ms: 0,
         };
-        let dynamic = Dynamic::from_value(Some(&config(walked)));
-        Commits { fault, walked, own, dynamic, postgres: PostgresSettings::default() }
+        let dynamic = Dynamic::from_value(Some(&config(variant)));
+        SyncModel { mutation, variant, own, dynamic, postgres: PostgresSettings::default() }
     }
 
     /// The leader polls PostgreSQL and receives the reports of its standbys.
-    fn look(&self, world: &mut World) {
+    fn poll(&self, world: &mut ModelState) {
         let head = Arc::clone(world.log.head());
         let role = Role { is_inside: true, is_arbiter: true, is_settled: true, arbiter: 1 };
         let (own, dynamic) = (&self.own, &self.dynamic);
         let ctx = Context { now: 0, wall: "", own, cluster: &head, dynamic, role };
         let mut gossip = Gossip::new(1);
-        let hear = |gossip: &mut Gossip, standbys: &[Standby; 2]| {
+        let receive_reports = |gossip: &mut Gossip, standbys: &[Standby; 2]| {
             for (at, standby) in standbys.iter().enumerate() {
                 gossip.receive(&ctx, &mut Outbox::default(), standby_facts(at, standby).into());
             }
         };
-        hear(&mut gossip, &world.look.standbys);
+        receive_reports(&mut gossip, &world.look.standbys);
         // Replay the poll that first showed these names, which recorded since when commits wait for
         // them.
         let first = Look { wal: world.look.waits_since, ..world.look.clone() };
         gossip.describe(&ctx, first.leader(), false);
-        hear(&mut gossip, &world.standbys);
+        receive_reports(&mut gossip, &world.standbys);
         world.look = Look {
             names: world.names.clone(),
             wal: world.wal,
@@ -103,10 +104,10 @@ impl Commits {
         (world.look.waits_since, world.look.waits_for) = (sql.waits_since.0, sql.waits_for);
     }
 
-    fn situation(&self, world: &World) -> Situation {
+    fn situation(&self, world: &ModelState) -> Situation {
         let leader = world.look.leader();
         let [b, c] = [0, 1].map(|at| standby_facts(at, &world.look.standbys[at]));
-        let heard = BTreeMap::from([(1, &leader), (2, &b), (3, &c)]);
+        let reports = BTreeMap::from([(1, &leader), (2, &b), (3, &c)]);
         Situation::compute(Sources {
             own: 1,
             copy: 3,
@@ -114,7 +115,7 @@ impl Commits {
             dynamic: &self.dynamic,
             settings: &self.postgres,
             live_epoch: Some(EPOCH),
-            heard: &heard,
+            heard: &reports,
             silent: Vec::new(),
             disconnected: Vec::new(),
             requests: OperatorRequests::default(),
@@ -131,14 +132,14 @@ impl Commits {
     }
 
     /// The node's machine decides on the next step.
-    fn decide(&self, world: &mut World) -> bool {
+    fn decide(&self, world: &mut ModelState) -> bool {
         if world.work != Work::None || world.proposed.len() > 1 {
             return false;
         }
-        let settled = world.settled || self.fault == Fault::LateProposal;
+        let settled = world.settled || self.mutation == Mutation::LateProposal;
         let mut node = node_in("leading", settled, None);
-        let heard = Event::SituationChanged(Box::new(self.situation(world)));
-        let Some(step) = node.handle(Input::Event(heard)) else { return false };
+        let reports = Event::SituationChanged(Box::new(self.situation(world)));
+        let Some(step) = node.handle(Input::Event(reports)) else { return false };
         world.settled = step.record.knowledge.sync_settled;
         let known = node.knowledge();
         world.work = match known.sync_step.clone().expect("a sync step is due") {
@@ -153,9 +154,9 @@ impl Commits {
 
     /// Applies the setting as the real operation does. If commits might not be waiting for any
     /// standby, they must first be observed to wait for a placeholder standby that does not exist.
-    fn set(&self, world: &mut World) -> bool {
+    fn set(&self, world: &mut ModelState) -> bool {
         let Work::Setting(value) = world.work.clone() else { return false };
-        let seen = world.waits || self.fault == Fault::ShownIsInForce;
+        let seen = world.waits || self.mutation == Mutation::ShownIsInForce;
         if !value.is_empty() && world.names.is_empty() {
             world.names = STRICT_PLACEHOLDER.into();
             return true;
@@ -163,15 +164,15 @@ impl Commits {
         if !value.is_empty() && world.names == STRICT_PLACEHOLDER && !seen {
             return false;
         }
-        let untouched = world.acknowledged == 1 || self.fault == Fault::NobodyLooks;
-        let looked = self.walked == Walked::TakenOver && world.names == STRICT_PLACEHOLDER;
-        world.first_names = (looked && untouched).then(|| value.clone());
+        let untouched = world.acknowledged == 1 || self.mutation == Mutation::NobodyLooks;
+        let was_checked = self.variant == Variant::TakenOver && world.names == STRICT_PLACEHOLDER;
+        world.first_names = (was_checked && untouched).then(|| value.clone());
         (world.names, world.work) = (value, Work::None);
-        self.look(world);
+        self.poll(world);
         true
     }
 
-    fn commit(&self, world: &mut World) -> bool {
+    fn commit(&self, world: &mut ModelState) -> bool {
         if world.proposed.is_empty() {
             return false;
         }
@@ -192,7 +193,7 @@ impl Commits {
     }
 
     /// Applies an action. Returns false if the action is not enabled or changes nothing.
-    fn act(&self, world: &mut World, action: Action) -> bool {
+    fn act(&self, world: &mut ModelState, action: Action) -> bool {
         match action {
             Action::Write => world.wal += 1,
             Action::Flush(at) => {
@@ -221,7 +222,7 @@ impl Commits {
                     return false;
                 }
                 standby.flushed = 0;
-                standby.copy = if self.fault == Fault::CopyKeepsNumber { 7 } else { 8 };
+                standby.copy = if self.mutation == Mutation::CopyKeepsNumber { 7 } else { 8 };
             }
             Action::CheckpointerReads => {
                 let waits = !world.names.is_empty();
@@ -229,7 +230,7 @@ impl Commits {
             }
             Action::Look => {
                 let before = world.look.clone();
-                self.look(world);
+                self.poll(world);
                 return before != world.look;
             }
             Action::Decide => return self.decide(world),
@@ -247,43 +248,53 @@ impl Commits {
 
     /// Returns true if, should the leader die now, the arbiter could promote a member that is
     /// missing a commit.
-    fn lacks_a_commit(&self, world: &World) -> bool {
+    fn lacks_a_commit(&self, world: &ModelState) -> bool {
         let head = world.log.head();
         let [b, c] = [0, 1].map(|at| standby_facts(at, &world.standbys[at]));
         // Either both standbys respond, or only one of them does.
-        let heard = [[None, Some(&b), Some(&c)], [None, Some(&b), None], [None, None, Some(&c)]];
-        heard.iter().any(|fresh| self.one_lacks_a_commit(world, head, fresh))
+        let reports = [[None, Some(&b), Some(&c)], [None, Some(&b), None], [None, None, Some(&c)]];
+        reports.iter().any(|fresh| self.one_lacks_a_commit(world, head, fresh))
     }
 
     /// Returns the cluster state after the lease has expired.
-    fn ended(&self, head: &ClusterState) -> ClusterState {
-        let mut ended = head.clone();
+    fn after_lease_expiry(&self, head: &ClusterState) -> ClusterState {
+        let mut after_lease_expiry = head.clone();
         // With keys, every member is known to detach from a leader whose lease has expired.
-        ended.members.values_mut().for_each(|member| member.key = Some(NodeKey([7; 32])));
+        after_lease_expiry
+            .members
+            .values_mut()
+            .for_each(|member| member.key = Some(NodeKey([7; 32])));
         let (epoch, reason) = (EPOCH, String::new());
         let over = Command::LeaseOver { epoch, reason, last: None, judged_at: None };
-        assert_eq!(ended.apply(head.applied + 1, over), Outcome::Done);
-        if let Some(sync) = ended.sync.as_mut().filter(|_| self.fault == Fault::StreamsOn) {
+        assert_eq!(after_lease_expiry.apply(head.applied + 1, over), Outcome::Done);
+        if let Some(sync) =
+            after_lease_expiry.sync.as_mut().filter(|_| self.mutation == Mutation::StreamsOn)
+        {
             sync.ended_at = 0;
         }
-        ended
+        after_lease_expiry
     }
 
     /// Returns true if a leader that was only suspended, and resumes after another leader was
     /// chosen, could acknowledge a commit that the new leader is missing. Some standbys have
     /// detached from it by then, and the rest acknowledge everything that they receive.
-    fn goes_on(&self, world: &World) -> bool {
-        let ended = self.ended(world.log.head());
+    fn resumed_leader_loses_commit(&self, world: &ModelState) -> bool {
+        let after_lease_expiry = self.after_lease_expiry(world.log.head());
         let left = [[false, false], [true, false], [false, true]];
-        left.iter().any(|left| self.loses_a_later_commit(world, &ended, left))
+        left.iter().any(|left| self.loses_a_later_commit(world, &after_lease_expiry, left))
     }
 
-    fn loses_a_later_commit(&self, world: &World, ended: &ClusterState, left: &[bool; 2]) -> bool {
+    fn loses_a_later_commit(
+        &self,
+        world: &ModelState,
+        after_lease_expiry: &ClusterState,
+        left: &[bool; 2],
+    ) -> bool {
         let [b, c] = [0, 1].map(|at| {
-            let detached_at = if left[at] { ended.applied } else { 0 };
+            let detached_at = if left[at] { after_lease_expiry.applied } else { 0 };
             Facts { detached_at, ..standby_facts(at, &world.standbys[at]) }
         });
-        let may_lead = self.may_lead(ended, &[None, Some(&b), Some(&c)]);
+        let may_lead = self.may_lead(after_lease_expiry, &[None, Some(&b), Some(&c)]);
         let next = may_lead.into_iter().max_by_key(|at| world.standbys[*at].flushed);
         let Some(next) = next else { return false };
         let mut later = world.clone();
@@ -297,19 +308,20 @@ impl Commits {
 
     fn one_lacks_a_commit(
         &self,
-        world: &World,
+        world: &ModelState,
         head: &ClusterState,
         fresh: &[Option<&Facts>; 3],
     ) -> bool {
         let mut state = head.clone();
-        if let Some(sync) = state.sync.as_mut().filter(|_| self.fault == Fault::AnyVoterLeads) {
+        if let Some(sync) = state.sync.as_mut().filter(|_| self.mutation == Mutation::AnyVoterLeads)
+        {
             sync.quorum = 0;
         }
         let may_lead = self.may_lead(&state, fresh);
         // The most advanced standby is chosen.
         let chosen = may_lead.iter().map(|at| world.standbys[*at].flushed).max();
         let any = may_lead.iter().any(|at| world.standbys[*at].flushed < world.acknowledged);
-        if self.walked == Walked::Quorum {
+        if self.variant == Variant::Quorum {
             chosen.is_some_and(|at| at < world.acknowledged)
         } else {
             any
@@ -350,7 +362,7 @@ fn node_in(state: &str, sync_settled: bool, publishes: Option<Option<Sync>>) -> 
 
 /// Acknowledges the commits that the standbys have flushed, or all commits if PostgreSQL waits for
 /// no standby.
-fn acknowledge(world: &mut World) {
+fn acknowledge(world: &mut ModelState) {
     let flushed = match (world.waits, sync_standby_names::read(&world.names)) {
         (false, _) => world.wal,
         (true, None) => 0,
@@ -365,13 +377,13 @@ fn acknowledge(world: &mut World) {
     world.acknowledged = world.acknowledged.max(flushed);
 }
 
-impl Model for Commits {
-    type State = World;
+impl Model for SyncModel {
+    type State = ModelState;
     type Action = Action;
 
-    fn init_states(&self) -> Vec<World> {
+    fn init_states(&self) -> Vec<ModelState> {
         let member = |at: usize| Member { name: NAMES[at].into(), ..Member::default() };
-        let taken_over = self.walked == Walked::TakenOver;
+        let taken_over = self.variant == Variant::TakenOver;
         let copies = [(String::from("a"), 3)].into();
         let alone = Sync { leader: "a".into(), copies, ..Sync::default() };
         let before = Sync {
@@ -384,7 +396,7 @@ impl Model for Commits {
         let first = ClusterState {
             initialize: Initialize::Done { system_identifier: CLUSTER.into() },
             members: (0..3).map(|at| (at as u64 + 1, member(at))).collect(),
-            config: Some(config(self.walked)),
+            config: Some(config(self.variant)),
             epoch: EPOCH,
             lease: Some(Lease::new(1, EPOCH, 3000, Purpose::Lead)),
             sync: Some(if taken_over { granted } else { alone }),
@@ -394,7 +406,7 @@ impl Model for Commits {
         let standby = Standby { copy: 7, flushed: wal, streams: !taken_over, parted: taken_over };
         let standbys = [standby.clone(), Standby { copy: 9, flushed: 0, ..standby }];
         let names = if taken_over { STRICT_PLACEHOLDER } else { "" };
-        let look = Look {
+        let poll = Look {
             names: names.into(),
             wal,
             standbys: standbys.clone(),
@@ -402,7 +414,7 @@ impl Model for Commits {
             waits_for: BTreeMap::new(),
             from_the_start: false,
         };
-        vec![World {
+        vec![ModelState {
             log: Log::new(first),
             wal,
             acknowledged: wal,
@@ -410,43 +422,43 @@ impl Model for Commits {
             waits: false,
             first_names: None,
             standbys,
-            look,
+            look: poll,
             work: Work::None,
             settled: true,
             proposed: Vec::new(),
         }]
     }
 
-    fn actions(&self, _: &World, actions: &mut Vec<Action>) {
+    fn actions(&self, _: &ModelState, actions: &mut Vec<Action>) {
         actions.extend(ACTIONS);
     }
 
-    fn next_state(&self, world: &World, action: Action) -> Option<World> {
+    fn next_state(&self, world: &ModelState, action: Action) -> Option<ModelState> {
         let mut next = world.clone();
-        let happens = self.act(&mut next, action);
+        let is_enabled = self.act(&mut next, action);
         acknowledge(&mut next);
-        happens.then_some(next)
+        is_enabled.then_some(next)
     }
 
-    fn within_boundary(&self, world: &World) -> bool {
+    fn within_boundary(&self, world: &ModelState) -> bool {
         world.wal <= COMMITS_MAX && world.log.count(&|_| true) <= ENTRIES_MAX
     }
 
-    fn properties(&self) -> Vec<Property<Commits>> {
-        if self.walked == Walked::TakenOver {
+    fn properties(&self) -> Vec<Property<SyncModel>> {
+        if self.variant == Variant::TakenOver {
             return self.properties_after_a_failover();
         }
         vec![
             promise(),
             Property::sometimes(
                 "the synchronous standby changes",
-                |model: &Commits, world: &World| {
+                |model: &SyncModel, world: &ModelState| {
                     let named = |names: &[&str]| {
                         world.log.count(&|(sync, _)| {
                             sync.as_ref().is_some_and(|sync| sync.sync_standby == names)
                         })
                     };
-                    let both = if model.walked == Walked::Quorum {
+                    let both = if model.variant == Variant::Quorum {
                         named(&["b", "c"])
                     } else {
                         named(&["b"])
@@ -458,13 +470,13 @@ impl Model for Commits {
     }
 }
 
-impl Commits {
-    fn properties_after_a_failover(&self) -> Vec<Property<Commits>> {
+impl SyncModel {
+    fn properties_after_a_failover(&self) -> Vec<Property<SyncModel>> {
         vec![
             promise(),
             Property::sometimes(
                 "the former leader is the synchronous standby",
-                |_: &Commits, world: &World| {
+                |_: &SyncModel, world: &ModelState| {
                     let sync = world.log.head().sync.as_ref();
                     let away = !world.standbys[0].streams && world.standbys[0].copy == 7;
                     away && sync.is_some_and(|sync| sync.sync_standby == ["b"])
@@ -472,7 +484,7 @@ impl Commits {
             ),
             Property::sometimes(
                 "the other standby replaces the former leader",
-                |_: &Commits, world: &World| {
+                |_: &SyncModel, world: &ModelState| {
                     let sync = world.log.head().sync.as_ref();
                     world.acknowledged == COMMITS_MAX
                         && sync.is_some_and(|s| s.sync_standby == ["c"])
@@ -486,58 +498,65 @@ const PROMISE: &str = "every eligible member has all acknowledged commits";
 
 /// The property that no commit is lost, whether the leader dies now or resumes after another leader
 /// was chosen.
-fn promise() -> Property<Commits> {
-    Property::always(PROMISE, |model: &Commits, world: &World| {
-        !model.lacks_a_commit(world) && !model.goes_on(world)
+fn promise() -> Property<SyncModel> {
+    Property::always(PROMISE, |model: &SyncModel, world: &ModelState| {
+        !model.lacks_a_commit(world) && !model.resumed_leader_loses_commit(world)
     })
 }
 
 /// Explores all states within the bounds, stopping at the first history that violates the promise.
-fn walk(fault: Fault, walked: Walked) -> impl Checker<Commits> {
-    let began = std::time::Instant::now();
-    let found = Commits::new(fault, walked)
+fn check_model(mutation: Mutation, variant: Variant) -> impl Checker<SyncModel> {
+    let started = std::time::Instant::now();
+    let found = SyncModel::new(mutation, variant)
         .checker()
         .finish_when(HasDiscoveries::AnyFailures)
         .threads(2)
         .spawn_dfs()
         .join();
-    let (states, took) = (found.unique_state_count(), began.elapsed());
-    println!("{walked:?}, {fault:?}: {states} states, depth {}, in {took:?}", found.max_depth());
+    let (states, took) = (found.unique_state_count(), started.elapsed());
+    println!(
+        "{variant:?}, {mutation:?}: {states} states, depth {}, in {took:?}",
+        found.max_depth()
+    );
     found
 }
 
 /// Promise P2.
 #[test]
 fn sync_mode_loses_no_acknowledged_commit() {
-    walk(Fault::None, Walked::On).assert_properties();
+    check_model(Mutation::None, Variant::On).assert_properties();
 }
 
 /// Spec: QC-31, QC-36, QC-50, QC-52, QC-55, QC-58.
 #[test]
 fn quorum_mode_loses_no_acknowledged_commit() {
-    walk(Fault::None, Walked::Quorum).assert_properties();
+    check_model(Mutation::None, Variant::Quorum).assert_properties();
 }
 
 /// The former leader may be promoted again if the new leader has acknowledged nothing without it.
 /// Spec: QC-14, QC-22.
 #[test]
 fn failover_to_last_standby_loses_no_acknowledged_commit() {
-    walk(Fault::None, Walked::TakenOver).assert_properties();
+    check_model(Mutation::None, Variant::TakenOver).assert_properties();
 }
 
 #[test]
 fn sync_mutations_are_detected() {
-    for fault in [Fault::ShownIsInForce, Fault::LateProposal, Fault::CopyKeepsNumber] {
-        assert!(walk(fault, Walked::On).discovery(PROMISE).is_some(), "{fault:?}");
+    for mutation in [Mutation::ShownIsInForce, Mutation::LateProposal, Mutation::CopyKeepsNumber] {
+        assert!(check_model(mutation, Variant::On).discovery(PROMISE).is_some(), "{mutation:?}");
     }
-    let with_a_quorum =
-        [Fault::AnyVoterLeads, Fault::StreamsOn, Fault::LateProposal, Fault::CopyKeepsNumber];
-    for fault in with_a_quorum {
-        let found = walk(fault, Walked::Quorum).discovery(PROMISE);
-        assert!(found.is_some(), "{fault:?} in quorum mode");
+    let with_a_quorum = [
+        Mutation::AnyVoterLeads,
+        Mutation::StreamsOn,
+        Mutation::LateProposal,
+        Mutation::CopyKeepsNumber,
+    ];
+    for mutation in with_a_quorum {
+        let found = check_model(mutation, Variant::Quorum).discovery(PROMISE);
+        assert!(found.is_some(), "{mutation:?} in quorum mode");
     }
-    for fault in [Fault::NobodyLooks, Fault::CopyKeepsNumber] {
-        let found = walk(fault, Walked::TakenOver).discovery(PROMISE);
-        assert!(found.is_some(), "{fault:?} after a failover");
+    for mutation in [Mutation::NobodyLooks, Mutation::CopyKeepsNumber] {
+        let found = check_model(mutation, Variant::TakenOver).discovery(PROMISE);
+        assert!(found.is_some(), "{mutation:?} after a failover");
     }
 }

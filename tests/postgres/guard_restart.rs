@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rustix::fs::{CWD, mkfifoat};
 use serde_json::json;
-use surus::host::consensus::Tell;
+use surus::host::consensus::CoreInput;
 use surus::host::guard::Guard;
 use surus::host::guard::deadline::lock;
 use surus::host::node::config_files;
@@ -19,18 +19,18 @@ use surus::pure::consensus::io::Input;
 use surus::pure::operation::{Operation, Source, StopMode};
 
 use crate::contract::Site;
-use crate::guard_arming::{armed, end_guard};
-use crate::harness::{LONG, Place};
-use crate::operations::Real;
-use crate::slow_start::{created, must, primary, standby, stop};
+use crate::guard_arming::{armed, kill_guard};
+use crate::harness::{Fixture, LONG};
+use crate::operations::RealNode;
+use crate::slow_start::{bootstrapped_node, execute_ok, primary, standby, stop};
 
 /// The consensus module updates the deadline only on its next renewal, so the old deadline would
 /// apply until then.
 #[actix::test]
 async fn adopted_guard_gets_current_lease_deadline() {
-    let Some(place) = Place::new() else { return };
-    let (site, epoch) = armed(&place).await;
-    let guarding = &site.0.guarding;
+    let Some(fixture) = Fixture::new() else { return };
+    let (daemon, epoch) = armed(&fixture).await;
+    let guarding = &daemon.0.guarding;
     let earlier = guarding.process.take().expect("the guard is running");
     lock(&guarding.deadline).guard = None;
     assert!(
@@ -38,7 +38,7 @@ async fn adopted_guard_gets_current_lease_deadline() {
         "set the deadline left by the previous daemon run"
     );
 
-    guard::find_guard(&site.0).await;
+    guard::find_guard(&daemon.0).await;
     let found = guarding.process.borrow().clone().expect("the guard is found");
     assert_eq!(found.pid(), earlier.pid());
     let held = lock(&guarding.deadline); // blocks renewals during the check
@@ -48,13 +48,13 @@ async fn adopted_guard_gets_current_lease_deadline() {
 /// Restarting a standby for promotion is about to make it writable (promise P1).
 #[actix::test]
 async fn promotion_restart_requires_armed_guard() {
-    let Some(place) = Place::new() else { return };
-    let mut site = created(place.dir.path(), "").await;
-    must(&mut site, stop(StopMode::Fast)).await;
-    must(&mut site, standby()).await;
-    restart::restart_without_archive(&site.0).await.expect("the guard is armed");
-    site.execute(Operation::DisarmGuard).await.expect("a standby accepts no writes");
-    let refused = restart::restart_without_archive(&site.0).await.expect_err("not armed");
+    let Some(fixture) = Fixture::new() else { return };
+    let mut daemon = bootstrapped_node(fixture.dir.path(), "").await;
+    execute_ok(&mut daemon, stop(StopMode::Fast)).await;
+    execute_ok(&mut daemon, standby()).await;
+    restart::restart_without_archive(&daemon.0).await.expect("the guard is armed");
+    daemon.execute(Operation::DisarmGuard).await.expect("a standby accepts no writes");
+    let refused = restart::restart_without_archive(&daemon.0).await.expect_err("not armed");
     assert!(refused.says("the guard is not armed"), "{refused}");
 }
 
@@ -62,19 +62,20 @@ async fn promotion_restart_requires_armed_guard() {
 /// (promise P1).
 #[actix::test]
 async fn failed_guard_search_leaves_guard_state_unknown() {
-    let Some(place) = Place::new() else { return };
-    let site = Real::new(place.dir.path(), "").await;
-    let server = site.0.server().expect("the node has a server");
-    let note = server.held.home().expect("the server has a state directory").join("guard.pid");
-    let kept = note.with_extension("kept");
-    std::fs::rename(&note, &kept).expect("the guard's PID was recorded");
-    std::os::unix::fs::symlink(&note, &note).expect("create a symlink loop");
-    let knows_all = || lock(&site.0.guarding.deadline).knows_guard;
-    lock(&site.0.guarding.deadline).knows_guard = false;
-    guard::find_guard(&site.0).await;
+    let Some(fixture) = Fixture::new() else { return };
+    let daemon = RealNode::new(fixture.dir.path(), "").await;
+    let server = daemon.0.server().expect("the node has a server");
+    let pid_file =
+        server.held.state_dir().expect("the server has a state directory").join("guard.pid");
+    let backup = pid_file.with_extension("kept");
+    std::fs::rename(&pid_file, &backup).expect("the guard's PID was recorded");
+    std::os::unix::fs::symlink(&pid_file, &pid_file).expect("create a symlink loop");
+    let knows_all = || lock(&daemon.0.guarding.deadline).knows_guard;
+    lock(&daemon.0.guarding.deadline).knows_guard = false;
+    guard::find_guard(&daemon.0).await;
     assert!(!knows_all(), "the search failed");
-    std::fs::rename(&kept, &note).expect("restore the PID file");
-    guard::find_guard(&site.0).await;
+    std::fs::rename(&backup, &pid_file).expect("restore the PID file");
+    guard::find_guard(&daemon.0).await;
     assert!(knows_all());
 }
 
@@ -82,90 +83,91 @@ async fn failed_guard_search_leaves_guard_state_unknown() {
 /// is started in this data directory.
 #[actix::test]
 async fn orphaned_guard_is_terminated() {
-    let Some(place) = Place::new() else { return };
-    let site = Real::new(place.dir.path(), "").await;
-    let data_dir = site.0.server().expect("the node has a server").data_dir;
+    let Some(fixture) = Fixture::new() else { return };
+    let daemon = RealNode::new(fixture.dir.path(), "").await;
+    let data_dir = daemon.0.server().expect("the node has a server").data_dir;
     let binary = Path::new(env!("CARGO_BIN_EXE_surus"));
-    let stray = Guard::ensure(&data_dir, place.dir.path(), Some(binary)).expect("the guard starts");
-    guard::find_guard(&site.0).await;
-    let ends = async {
+    let stray =
+        Guard::ensure(&data_dir, fixture.dir.path(), Some(binary)).expect("the guard starts");
+    guard::find_guard(&daemon.0).await;
+    let guard_exit = async {
         while stray.is_alive() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(LONG, ends).await.expect("the orphaned guard exits");
-    assert!(site.0.guarding.process.borrow().as_ref().is_some_and(|own| own.is_alive()));
+    tokio::time::timeout(LONG, guard_exit).await.expect("the orphaned guard exits");
+    assert!(daemon.0.guarding.process.borrow().as_ref().is_some_and(|own| own.is_alive()));
 }
 
 /// An unknown guard still enforces the old deadline. A node that relied on the shorter `ttl` could
 /// accept writes while the guarded server still does (promise P1).
 #[actix::test]
 async fn shorter_ttl_waits_until_every_guard_is_known() {
-    let Some(place) = Place::new() else { return };
-    let mut site = Real::new(place.dir.path(), "").await;
-    let epoch = site.epoch();
+    let Some(fixture) = Fixture::new() else { return };
+    let mut daemon = RealNode::new(fixture.dir.path(), "").await;
+    let epoch = daemon.epoch();
     let (system_identifier, config) = (String::from("7"), json!({"ttl": 30}));
     let created = Command::Initialised { epoch, system_identifier, config };
-    site.execute(Operation::Propose { command: created }).await.expect("agreed");
-    lock(&site.0.guarding.deadline).knows_guard = false;
+    daemon.execute(Operation::Propose { command: created }).await.expect("agreed");
+    lock(&daemon.0.guarding.deadline).knows_guard = false;
     let command = Command::PatchConfig { patch: json!({"ttl": 10}) };
-    site.execute(Operation::Propose { command }).await.expect("agreed");
+    daemon.execute(Operation::Propose { command }).await.expect("agreed");
 
-    let deadline = || site.0.view().lease.deadline.unwrap_or(u64::MAX);
-    let agreed = || site.0.view().cluster.lease.as_ref().map(|lease| lease.ttl_ms);
+    let deadline = || daemon.0.view().lease.deadline.unwrap_or(u64::MAX);
+    let agreed = || daemon.0.view().cluster.lease.as_ref().map(|lease| lease.ttl_ms);
     let soon = Duration::from_millis(100);
     while deadline() > clock::now() + 10_000 {
-        site.0.until_view_changes(soon).await;
+        daemon.0.until_view_changes(soon).await;
     }
     let first = deadline();
     while deadline() == first {
-        site.0.until_view_changes(soon).await;
+        daemon.0.until_view_changes(soon).await;
     }
     assert_eq!(
         agreed(),
         Some(30_000),
         "the agreed ttl is unchanged after two renewals of ten seconds each"
     );
-    guard::find_guard(&site.0).await;
+    guard::find_guard(&daemon.0).await;
     while agreed() != Some(10_000) {
-        site.0.until_view_changes(soon).await;
+        daemon.0.until_view_changes(soon).await;
     }
 }
 
 /// Otherwise the watchdog would reset the machine while the guard is still stopping PostgreSQL.
 #[actix::test]
 async fn opening_watchdog_moves_deadline_earlier_immediately() {
-    let Some(place) = Place::new() else { return };
-    let device = place.dir.path().join("pipe");
+    let Some(fixture) = Fixture::new() else { return };
+    let device = fixture.dir.path().join("pipe");
     mkfifoat(CWD, &device, 0o600.into()).expect("a pipe");
     let _reader = File::options().read(true).write(true).open(&device).expect("open the FIFO");
     let device = device.display();
     let watchdog = format!("watchdog: {{mode: automatic, driver: testing, device: {device}}}\n");
-    let site = Real::new(place.dir.path(), &watchdog).await;
-    let epoch = site.epoch();
-    let deadline = || lock(&site.0.guarding.deadline).deadline_of(epoch);
+    let daemon = RealNode::new(fixture.dir.path(), &watchdog).await;
+    let epoch = daemon.epoch();
+    let deadline = || lock(&daemon.0.guarding.deadline).deadline_of(epoch);
     while deadline().is_none() {
-        site.0.until_view_changes(Duration::from_millis(50)).await;
+        daemon.0.until_view_changes(Duration::from_millis(50)).await;
     }
     let before = deadline();
-    open_watchdog(&site.0).expect("the watchdog is usable");
+    open_watchdog(&daemon.0).expect("the watchdog is usable");
     // Once this message is processed, the consensus module knows about the watchdog.
-    site.0.consensus.send(Tell(Input::Tick)).await.expect("the consensus actor is running");
+    daemon.0.consensus.send(CoreInput(Input::Tick)).await.expect("the consensus actor is running");
     assert!(deadline().is_some() && deadline() < before, "the deadline is seconds earlier");
 }
 
 /// With two guards, one would be untracked and would terminate PostgreSQL at the first deadline.
 #[actix::test]
 async fn concurrent_arm_requests_start_one_guard() {
-    let Some(place) = Place::new() else { return };
-    let site = Real::new(place.dir.path(), "").await;
-    let epoch = site.epoch();
-    site.0.guarding.process.take().expect("the guard is running").end();
-    let arm = || guard::arm_guard(&site.0, epoch);
+    let Some(fixture) = Fixture::new() else { return };
+    let daemon = RealNode::new(fixture.dir.path(), "").await;
+    let epoch = daemon.epoch();
+    daemon.0.guarding.process.take().expect("the guard is running").end();
+    let arm = || guard::arm_guard(&daemon.0, epoch);
     let (one, other) = tokio::join!(arm(), arm());
     one.and(other).expect("armed");
     let data_dir =
-        site.0.server().expect("the node has a server").data_dir.canonicalize().expect("there");
+        daemon.0.server().expect("the node has a server").data_dir.canonicalize().expect("there");
     let guards = format!("\0guard\0{}\0", data_dir.display());
     let processes = std::fs::read_dir("/proc").expect("read /proc").flatten();
     let command_line = |entry: std::fs::DirEntry| std::fs::read(entry.path().join("cmdline")).ok();
@@ -178,36 +180,36 @@ async fn concurrent_arm_requests_start_one_guard() {
 /// writable (promise P1).
 #[actix::test]
 async fn server_does_not_become_writable_if_guard_just_died() {
-    let Some(place) = Place::new() else { return };
-    let mut site = created(place.dir.path(), "").await;
-    must(&mut site, stop(StopMode::Fast)).await;
-    let epoch = site.epoch();
-    let hold = hold_up_reads(&site, &place);
-    for (before, order) in
-        [(None, primary(&site)), (Some(standby()), Operation::Promote { timeline: 0 })]
+    let Some(fixture) = Fixture::new() else { return };
+    let mut daemon = bootstrapped_node(fixture.dir.path(), "").await;
+    execute_ok(&mut daemon, stop(StopMode::Fast)).await;
+    let epoch = daemon.epoch();
+    let hold = block_control_reads(&daemon, &fixture);
+    for (before, request) in
+        [(None, primary(&daemon)), (Some(standby()), Operation::Promote { timeline: 0 })]
     {
-        let shown = format!("{order:?}");
+        let request_name = format!("{request:?}");
         for operation in before.into_iter().chain([Operation::ArmGuard { epoch }]) {
-            site.execute(operation).await.expect("done");
+            daemon.execute(operation).await.expect("done");
         }
         std::fs::write(&hold, "").expect("written");
-        let ends = async {
+        let guard_exit = async {
             tokio::time::sleep(Duration::from_millis(100)).await;
-            end_guard(&site).await;
+            kill_guard(&daemon).await;
             std::fs::remove_file(&hold).expect("the hold file exists");
         };
-        let (done, ()) = tokio::join!(execute(site.0.clone(), order), ends);
+        let (done, ()) = tokio::join!(execute(daemon.0.clone(), request), guard_exit);
         let refused = done.expect_err("the server has no guard");
-        assert!(refused.says("the guard is not armed"), "{shown}: {refused}");
+        assert!(refused.says("the guard is not armed"), "{request_name}: {refused}");
     }
-    must(&mut site, stop(StopMode::Immediate)).await;
+    execute_ok(&mut daemon, stop(StopMode::Immediate)).await;
 }
 
 /// Makes every read of the control file block while the file at the returned path exists.
-fn hold_up_reads(site: &Real, place: &Place) -> PathBuf {
-    let hold = place.dir.path().join("hold");
-    let slow = place.dir.path().join("slow");
-    let fast = site.0.server().expect("the node has a server").bin_dir;
+fn block_control_reads(daemon: &RealNode, fixture: &Fixture) -> PathBuf {
+    let hold = fixture.dir.path().join("hold");
+    let slow = fixture.dir.path().join("slow");
+    let fast = daemon.0.server().expect("the node has a server").bin_dir;
     std::fs::create_dir(&slow).expect("mkdir");
     for program in std::fs::read_dir(&fast).expect("the binary directory exists").flatten() {
         if program.file_name() != "pg_controldata" {
@@ -222,7 +224,7 @@ fn hold_up_reads(site: &Real, place: &Place) -> PathBuf {
     );
     std::fs::write(&program, text).expect("written");
     std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).expect("chmod");
-    site.0.server.borrow_mut().as_mut().expect("the node has a server").bin_dir = slow;
+    daemon.0.server.borrow_mut().as_mut().expect("the node has a server").bin_dir = slow;
     hold
 }
 
@@ -231,19 +233,19 @@ fn hold_up_reads(site: &Real, place: &Place) -> PathBuf {
 /// (promise P2).
 #[actix::test]
 async fn config_file_writes_are_serialized() {
-    let Some(place) = Place::new() else { return };
-    let site = Real::new(place.dir.path(), "").await;
-    let server = site.0.server().expect("the node has a server");
+    let Some(fixture) = Fixture::new() else { return };
+    let daemon = RealNode::new(fixture.dir.path(), "").await;
+    let server = daemon.0.server().expect("the node has a server");
     let source = Source { member: "n2".into(), host: "127.0.0.1".into(), port: 1, slot: None };
     // Validate the settings in advance, because validation is slow.
-    config_files::prevalidate(&site.0, &server, &source).await;
+    config_files::prevalidate(&daemon.0, &server, &source).await;
     let conf = server.config_dir().join("postgresql.conf");
     let file = conf.clone();
     let earlier = server.held.changing(move || {
         std::thread::sleep(Duration::from_secs(1));
         file.exists()
     });
-    let written = config_files::write_standby_files(&site.0, &server, &source);
-    let (is_there, written) = tokio::join!(earlier, written);
-    assert_eq!((is_there, written, conf.exists()), (Ok(false), Ok(()), true));
+    let written = config_files::write_standby_files(&daemon.0, &server, &source);
+    let (existed, written) = tokio::join!(earlier, written);
+    assert_eq!((existed, written, conf.exists()), (Ok(false), Ok(()), true));
 }

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use surus::host::node::api::reload::reload;
-use surus::host::node::api::requests::keep_answering;
+use surus::host::node::api::requests::serve_requests;
 use surus::host::node::slots::logical;
 use surus::host::postgres::postmaster::start::Ready;
 use surus::host::postgres::postmaster::stop::StoppedBy;
 use surus::host::rest::handle::Request;
-use surus::pure::cluster::slots::logical::Known;
+use surus::pure::cluster::slots::logical::LogicalSlotTracker;
 use surus::pure::cluster::state::command::Command;
 use surus::pure::config::Dynamic;
 use surus::pure::flow::node::State;
@@ -19,69 +19,69 @@ use surus::pure::postgres::wal::lsn::Lsn;
 
 use crate::contract::Site;
 use crate::harness::*;
-use crate::operations::Real;
+use crate::operations::RealNode;
 use crate::ports::free_ports;
 
 /// Returns a node with a running primary and the lines `more` in its `postgresql` section.
-async fn primary(dir: &Path, more: &str) -> Real {
-    let mut site = Real::new(dir, more).await;
-    let epoch = site.epoch();
-    done(&mut site, Operation::ArmGuard { epoch }).await;
-    done(&mut site, Operation::CreateCluster { method: "initdb".into() }).await;
-    done(&mut site, Operation::StartPostgres { start_as: StartAs::Primary { epoch } }).await;
-    done(&mut site, Operation::CreateRoles).await;
-    done(&mut site, Operation::SealCluster).await;
-    let server = site.0.server().expect("the node has a server");
+async fn primary(dir: &Path, more: &str) -> RealNode {
+    let mut daemon = RealNode::new(dir, more).await;
+    let epoch = daemon.epoch();
+    done(&mut daemon, Operation::ArmGuard { epoch }).await;
+    done(&mut daemon, Operation::CreateCluster { method: "initdb".into() }).await;
+    done(&mut daemon, Operation::StartPostgres { start_as: StartAs::Primary { epoch } }).await;
+    done(&mut daemon, Operation::CreateRoles).await;
+    done(&mut daemon, Operation::SealCluster).await;
+    let server = daemon.0.server().expect("the node has a server");
     let system_identifier =
         server.control().await.expect("read the control file").system_identifier;
     let config = serde_json::json!({});
-    let born = Command::Initialised { epoch, system_identifier, config };
-    done(&mut site, Operation::Propose { command: born }).await;
-    site
+    let initialized = Command::Initialised { epoch, system_identifier, config };
+    done(&mut daemon, Operation::Propose { command: initialized }).await;
+    daemon
 }
 
-async fn done(site: &mut Real, operation: Operation) -> Report {
-    site.execute(operation).await.expect("the operation succeeds")
+async fn done(daemon: &mut RealNode, operation: Operation) -> Report {
+    daemon.execute(operation).await.expect("the operation succeeds")
 }
 
-fn runs(note: &Path) -> usize {
-    std::fs::read_to_string(note).unwrap_or_default().lines().count()
+fn run_count(run_log: &Path) -> usize {
+    std::fs::read_to_string(run_log).unwrap_or_default().lines().count()
 }
 
 /// A leader that has lost its lease has no time to run the script.
 /// Spec: HK-4.
 #[actix::test]
 async fn before_stop_runs_before_each_requested_stop() {
-    let Some(place) = Place::new() else { return };
-    let note = place.dir.path().join("data/ran");
-    let script = format!("  before_stop: sh -c 'echo >> {}'\n", note.display());
-    let mut site = primary(place.dir.path(), &script).await;
-    let epoch = site.epoch();
+    let Some(fixture) = Fixture::new() else { return };
+    let run_log = fixture.dir.path().join("data/ran");
+    let script = format!("  before_stop: sh -c 'echo >> {}'\n", run_log.display());
+    let mut daemon = primary(fixture.dir.path(), &script).await;
+    let epoch = daemon.epoch();
     let stops = [
         (StopMode::Immediate, State::Demoting, 0),
         (StopMode::Immediate, State::Rebuilding, 1),
         (StopMode::Fast, State::ShuttingDown, 2),
     ];
     for (mode, state, ran) in stops {
-        site.0.seen.borrow_mut().node_state = Some(state);
-        done(&mut site, Operation::StopPostgres { mode }).await;
-        assert_eq!(runs(&note), ran, "{state:?}");
-        done(&mut site, Operation::ArmGuard { epoch }).await;
-        done(&mut site, Operation::StartPostgres { start_as: StartAs::Primary { epoch } }).await;
+        daemon.0.seen.borrow_mut().node_state = Some(state);
+        done(&mut daemon, Operation::StopPostgres { mode }).await;
+        assert_eq!(run_count(&run_log), ran, "{state:?}");
+        done(&mut daemon, Operation::ArmGuard { epoch }).await;
+        done(&mut daemon, Operation::StartPostgres { start_as: StartAs::Primary { epoch } }).await;
     }
-    done(&mut site, Operation::StopPostgres { mode: StopMode::Immediate }).await;
-    assert_eq!(runs(&note), 2);
+    done(&mut daemon, Operation::StopPostgres { mode: StopMode::Immediate }).await;
+    assert_eq!(run_count(&run_log), 2);
 }
 
 #[actix::test]
 async fn hung_before_stop_is_terminated_and_shutdown_is_clean() {
-    let Some(place) = Place::new() else { return };
+    let Some(fixture) = Fixture::new() else { return };
     let script = "  before_stop: sh -c 'sleep 600; true'\n";
-    let mut site = primary(place.dir.path(), script).await;
-    let begun = Instant::now();
-    let stopped = done(&mut site, Operation::StopPostgres { mode: StopMode::Fast }).await;
+    let mut daemon = primary(fixture.dir.path(), script).await;
+    let started = Instant::now();
+    let stopped = done(&mut daemon, Operation::StopPostgres { mode: StopMode::Fast }).await;
     assert!(matches!(stopped, Report::At { lsn, .. } if lsn > Lsn(0)), "{stopped:?}");
-    assert!(begun.elapsed() > Duration::from_secs(5), "the script was given its full timeout");
+    assert!(started.elapsed() > Duration::from_secs(5), "the script was given its full timeout");
 }
 
 /// The server also has a primary's slots: replicas find theirs, and no consumer finds a slot that
@@ -89,104 +89,110 @@ async fn hung_before_stop_is_terminated_and_shutdown_is_clean() {
 /// Spec: PR-5.
 #[actix::test]
 async fn promoted_server_has_primary_settings_immediately() {
-    let Some(place) = Place::new() else { return };
+    let Some(fixture) = Fixture::new() else { return };
     let roles = "  parameters: {maintenance_work_mem: 1MB}\n  parameters_primary: {maintenance_work_mem: 9MB}\n  \
         pg_hba_replica: [local all all trust, 'host all all 127.0.0.1/32 trust']\n";
-    let mut site = primary(place.dir.path(), roles).await;
-    let server = site.0.server().expect("the node has a server");
+    let mut daemon = primary(fixture.dir.path(), roles).await;
+    let server = daemon.0.server().expect("the node has a server");
     let rules = "SELECT count(*)::text FROM pg_catalog.pg_hba_file_rules";
     assert_eq!(sql(&server, "SHOW maintenance_work_mem").await.as_deref(), Some("9MB"));
     assert_ne!(sql(&server, rules).await.as_deref(), Some("2"));
-    done(&mut site, Operation::StopPostgres { mode: StopMode::Fast }).await;
-    done(&mut site, Operation::StartPostgres { start_as: StartAs::Standby { source: None } }).await;
+    done(&mut daemon, Operation::StopPostgres { mode: StopMode::Fast }).await;
+    done(&mut daemon, Operation::StartPostgres { start_as: StartAs::Standby { source: None } })
+        .await;
     assert_eq!(sql(&server, "SHOW maintenance_work_mem").await.as_deref(), Some("1MB"));
     assert_eq!(sql(&server, rules).await.as_deref(), Some("2"));
     let config = serde_json::json!({"slots": {"kept": {"type": "physical"}}});
-    site.0.dynamic.send_replace(Arc::new(Dynamic::from_value(Some(&config))));
-    let node = site.0.clone();
-    let are_judged = || logical::known(&node) == Ok(Known::default());
-    assert!(!are_judged(), "logical slots may be outdated because the server has been a standby");
-    let epoch = site.epoch();
-    done(&mut site, Operation::ArmGuard { epoch }).await;
-    done(&mut site, Operation::Promote { timeline: 3 }).await;
+    daemon.0.dynamic.send_replace(Arc::new(Dynamic::from_value(Some(&config))));
+    let node = daemon.0.clone();
+    let slots_validated = || logical::known(&node) == Ok(LogicalSlotTracker::default());
+    assert!(
+        !slots_validated(),
+        "logical slots may be outdated because the server has been a standby"
+    );
+    let epoch = daemon.epoch();
+    done(&mut daemon, Operation::ArmGuard { epoch }).await;
+    done(&mut daemon, Operation::Promote { timeline: 3 }).await;
     assert_eq!(sql(&server, "SHOW maintenance_work_mem").await.as_deref(), Some("9MB"));
     let slots = "SELECT slot_name::text FROM pg_catalog.pg_replication_slots";
     assert_eq!(sql(&server, slots).await.as_deref(), Some("kept"));
-    assert!(are_judged());
-    done(&mut site, Operation::StopPostgres { mode: StopMode::Immediate }).await;
+    assert!(slots_validated());
+    done(&mut daemon, Operation::StopPostgres { mode: StopMode::Immediate }).await;
 }
 
 /// Promotes a standby whose `recovery_end_command` records each run and then executes `end`. Checks
 /// that the command ran once.
-async fn is_promoted_after_one_run(end: &str) {
-    let Some(place) = Place::new() else { return };
-    let note = place.dir.path().join("data/ran");
+async fn assert_promoted_after_one_run(end: &str) {
+    let Some(fixture) = Fixture::new() else { return };
+    let run_log = fixture.dir.path().join("data/ran");
     let command = format!("  recovery_conf: {{recovery_end_command: 'echo ran >> ran; {end}'}}\n");
-    let mut site = primary(place.dir.path(), &command).await;
-    let epoch = site.epoch();
-    done(&mut site, Operation::StopPostgres { mode: StopMode::Fast }).await;
-    done(&mut site, Operation::StartPostgres { start_as: StartAs::Standby { source: None } }).await;
-    done(&mut site, Operation::ArmGuard { epoch }).await;
-    let promoted = done(&mut site, Operation::Promote { timeline: 3 }).await;
+    let mut daemon = primary(fixture.dir.path(), &command).await;
+    let epoch = daemon.epoch();
+    done(&mut daemon, Operation::StopPostgres { mode: StopMode::Fast }).await;
+    done(&mut daemon, Operation::StartPostgres { start_as: StartAs::Standby { source: None } })
+        .await;
+    done(&mut daemon, Operation::ArmGuard { epoch }).await;
+    let promoted = done(&mut daemon, Operation::Promote { timeline: 3 }).await;
     assert!(matches!(promoted, Report::Promoted { timeline: 3, .. }), "{promoted:?}");
-    assert_eq!(runs(&note), 1);
-    done(&mut site, Operation::StopPostgres { mode: StopMode::Immediate }).await;
+    assert_eq!(run_count(&run_log), 1);
+    done(&mut daemon, Operation::StopPostgres { mode: StopMode::Immediate }).await;
 }
 
 #[actix::test]
 async fn slow_recovery_end_command_runs_once() {
-    is_promoted_after_one_run("sleep 5").await;
+    assert_promoted_after_one_run("sleep 5").await;
 }
 
 /// `timeout -s KILL` terminates the command this way, which makes PostgreSQL exit. Promotion would
 /// otherwise fail on each member in turn, forever.
 #[actix::test]
 async fn killed_recovery_end_command_does_not_prevent_promotion() {
-    is_promoted_after_one_run("kill -9 $$").await;
+    assert_promoted_after_one_run("kill -9 $$").await;
 }
 
 /// The leader was killed while archiving. PostgreSQL requests the last segment from the archive
 /// even if it is in pg_wal, so it would otherwise exit during every member's promotion, forever.
 #[actix::test]
 async fn truncated_archive_file_does_not_prevent_promotion() {
-    let Some(place) = Place::new() else { return };
-    let archive = place.archive();
+    let Some(fixture) = Fixture::new() else { return };
+    let archive = fixture.archive();
     let command = format!("cp {}/%f %p", archive.display());
     let more = format!("  recovery_conf: {{restore_command: '{command}'}}\n");
-    let mut site = primary(place.dir.path(), &more).await;
-    let server = site.0.server().expect("the node has a server");
+    let mut daemon = primary(fixture.dir.path(), &more).await;
+    let server = daemon.0.server().expect("the node has a server");
     sql(&server, "CREATE TABLE t AS SELECT 1 AS x").await;
-    done(&mut site, Operation::StopPostgres { mode: StopMode::Fast }).await;
+    done(&mut daemon, Operation::StopPostgres { mode: StopMode::Fast }).await;
     let entries = std::fs::read_dir(server.data_dir.join("pg_wal")).expect("pg_wal exists");
     let names = entries.map(|entry| entry.expect("read the directory entry").file_name());
     for segment in names.filter(|name| name.len() == 24) {
         std::fs::write(archive.join(segment), [0u8; 4096]).expect("written");
     }
-    done(&mut site, Operation::StartPostgres { start_as: StartAs::Standby { source: None } }).await;
+    done(&mut daemon, Operation::StartPostgres { start_as: StartAs::Standby { source: None } })
+        .await;
     // Simulate a reload that changed the port, which takes effect at the next start.
-    let mut config = (*site.0.config()).clone();
+    let mut config = (*daemon.0.config()).clone();
     config.postgresql.as_mut().expect("the postgresql section").port = free_ports(1)[0];
-    *site.0.config.write().expect("the lock is not poisoned") = Arc::new(config);
-    let epoch = site.epoch();
-    done(&mut site, Operation::ArmGuard { epoch }).await;
-    let promoted = done(&mut site, Operation::Promote { timeline: 3 }).await;
+    *daemon.0.config.write().expect("the lock is not poisoned") = Arc::new(config);
+    let epoch = daemon.epoch();
+    done(&mut daemon, Operation::ArmGuard { epoch }).await;
+    let promoted = done(&mut daemon, Operation::Promote { timeline: 3 }).await;
     assert!(matches!(promoted, Report::Promoted { timeline: 3, .. }), "{promoted:?}");
-    let server = site.0.server().expect("the node has a server");
+    let server = daemon.0.server().expect("the node has a server");
     assert_eq!(sql(&server, "SELECT x FROM t").await.as_deref(), Some("1"));
-    done(&mut site, Operation::StopPostgres { mode: StopMode::Immediate }).await;
+    done(&mut daemon, Operation::StopPostgres { mode: StopMode::Immediate }).await;
 }
 
 /// When restarted without its signal files, the server is immediately the primary on the timeline
 /// that it had started.
 #[tokio::test]
 async fn hung_recovery_end_command_is_detected_and_bypassed() {
-    let Some(mut place) = Place::new() else { return };
-    let first = place.primary("one").await;
-    let replica = place.replica("two", &first).await;
-    let mut ends = files(&replica, Some(&first));
-    let conf = ends.postgresql_conf.get_or_insert_default();
+    let Some(mut fixture) = Fixture::new() else { return };
+    let first = fixture.primary("one").await;
+    let replica = fixture.replica("two", &first).await;
+    let mut with_end_command = files(&replica, Some(&first));
+    let conf = with_end_command.postgresql_conf.get_or_insert_default();
     conf.push_str("recovery_end_command = 'echo ran >> ran; exec sleep 600'\n");
-    replica.reload_with(&ends).await.expect("reloaded");
+    replica.reload_with(&with_end_command).await.expect("reloaded");
     facts_when(&replica, |facts| facts.replication_state.as_deref() == Some("streaming")).await;
     sql(&first, "CREATE TABLE t AS SELECT 1 AS x").await;
     first.stop(StopMode::Fast, Some(LONG)).await.expect("stopped");
@@ -200,20 +206,20 @@ async fn hung_recovery_end_command_is_detected_and_bypassed() {
     replica.start(&files(&replica, None), LONG, Ready::ReadWrite).await.expect("start");
     assert_eq!(replica.promote(LONG).await.expect("the server is promoted").0, 2);
     assert_eq!(sql(&replica, "SELECT x FROM t").await.as_deref(), Some("1"));
-    assert_eq!(runs(&replica.data_dir.join("ran")), 1);
+    assert_eq!(run_count(&replica.data_dir.join("ran")), 1);
 }
 
 /// The checkpointer runs the command, and both checkpoints and shutdown need the checkpointer.
 #[tokio::test]
 async fn hung_archive_cleanup_command_blocks_neither_checkpoint_nor_stop() {
-    let Some(mut place) = Place::new() else { return };
-    let first = place.primary("one").await;
-    let replica = place.replica("two", &first).await;
-    let mut cleans = files(&replica, Some(&first));
-    let conf = cleans.postgresql_conf.get_or_insert_default();
+    let Some(mut fixture) = Fixture::new() else { return };
+    let first = fixture.primary("one").await;
+    let replica = fixture.replica("two", &first).await;
+    let mut with_cleanup_command = files(&replica, Some(&first));
+    let conf = with_cleanup_command.postgresql_conf.get_or_insert_default();
     conf.push_str("archive_cleanup_command = 'echo ran >> ran; sleep 600; true'\n");
-    replica.reload_with(&cleans).await.expect("reloaded");
-    let note = replica.data_dir.join("ran");
+    replica.reload_with(&with_cleanup_command).await.expect("reloaded");
+    let run_log = replica.data_dir.join("ran");
     for run in 1..=2 {
         sql(&first, "SELECT pg_catalog.txid_current()").await;
         first.checkpoint().await.expect("a checkpoint");
@@ -224,7 +230,7 @@ async fn hung_archive_cleanup_command_blocks_neither_checkpoint_nor_stop() {
             done.expect("the checkpoint finishes in time").expect("a checkpoint");
         } else {
             let runs_again = async {
-                while runs(&note) < run {
+                while run_count(&run_log) < run {
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
             };
@@ -233,7 +239,7 @@ async fn hung_archive_cleanup_command_blocks_neither_checkpoint_nor_stop() {
                 () = runs_again => {}
             }
         }
-        assert_eq!(runs(&note), run);
+        assert_eq!(run_count(&run_log), run);
     }
     let stopped = replica.stop(StopMode::Fast, Some(LONG)).await.expect("stopped");
     assert_eq!((stopped.by, stopped.clean), (StoppedBy::Fast, true));
@@ -242,11 +248,11 @@ async fn hung_archive_cleanup_command_blocks_neither_checkpoint_nor_stop() {
 /// Spec: PR-9.
 #[actix::test]
 async fn slow_restart_is_answered_while_start_continues() {
-    let Some(place) = Place::new() else { return };
-    let site = Real::new(place.dir.path(), "  pg_ctl_timeout: 1\n").await;
+    let Some(fixture) = Fixture::new() else { return };
+    let daemon = RealNode::new(fixture.dir.path(), "  pg_ctl_timeout: 1\n").await;
     let (requests, received) = tokio::sync::mpsc::channel(1);
-    actix::spawn(keep_answering(site.0.clone(), received));
-    let _doing = site.0.doing(PgState::Starting);
+    actix::spawn(serve_requests(daemon.0.clone(), received));
+    let _doing = daemon.0.override_state(PgState::Starting);
     let (reply, answer) = tokio::sync::oneshot::channel();
     requests
         .send(Request::Restart { timeout_ms: None, reply })
@@ -257,19 +263,19 @@ async fn slow_restart_is_answered_while_start_continues() {
         .expect("the response arrives in time")
         .expect("a response");
     assert!(answer.expect_err("the start is still in progress").says("postgres is still starting"));
-    assert!(site.0.asked.requests.borrow().restart, "the restart continues");
+    assert!(daemon.0.asked.requests.borrow().restart, "the restart continues");
 }
 
 /// Spec: PR-17.
 #[actix::test]
 async fn reload_of_invalid_file_reports_errors_and_changes_nothing() {
-    let Some(place) = Place::new() else { return };
-    let site = Real::new(place.dir.path(), "  pg_ctl_timeout: 7\n").await;
-    let file = place.dir.path().join("surus.yml");
+    let Some(fixture) = Fixture::new() else { return };
+    let daemon = RealNode::new(fixture.dir.path(), "  pg_ctl_timeout: 7\n").await;
+    let file = fixture.dir.path().join("surus.yml");
     let good = std::fs::read_to_string(&file).expect("the configuration file exists");
     let bad = good.replace("timeout: 7", "timeout: 8") + "  database: [x]\n";
     std::fs::write(&file, bad).expect("write");
-    let faults = reload(&site.0).await.expect_err("the file has a validation error");
-    assert!(faults.says("postgresql.database: must be text, but is a list"), "{faults}");
-    assert_eq!(site.0.settings().pg_ctl_timeout, Some(7));
+    let errors = reload(&daemon.0).await.expect_err("the file has a validation error");
+    assert!(errors.says("postgresql.database: must be text, but is a list"), "{errors}");
+    assert_eq!(daemon.0.settings().pg_ctl_timeout, Some(7));
 }

@@ -11,7 +11,7 @@ use surus::host::postgres::client::session::Session;
 use surus::host::postgres::conf::files::{ConfFiles, Signal};
 use surus::host::postgres::postmaster::start::Ready;
 use surus::host::postgres::provision::basebackup::Remote;
-use surus::host::postgres::provision::progress::News;
+use surus::host::postgres::provision::progress::CopyEvent;
 use surus::host::postgres::replication::roles::{Role, RoleKind};
 use surus::host::postgres::replication::status::Monitor;
 use surus::host::postgres::{Connection, Server};
@@ -27,21 +27,21 @@ pub const HBA: &str = "local all all scram-sha-256\nhost all all 127.0.0.1/32 sc
     host replication all 127.0.0.1/32 scram-sha-256\n";
 
 /// A temporary directory with one or more servers, which are killed on drop.
-pub struct Place {
+pub struct Fixture {
     pub dir: tempfile::TempDir,
     pub servers: Vec<Server>,
 }
 
-impl Place {
-    pub fn new() -> Option<Place> {
-        if let Err(why) = Server::find_bin_dir(None, None) {
-            assert!(std::env::var_os("SURUS_REQUIRE_POSTGRES").is_none(), "{why}");
-            eprintln!("SKIPPED: {why}");
+impl Fixture {
+    pub fn new() -> Option<Fixture> {
+        if let Err(error) = Server::find_bin_dir(None, None) {
+            assert!(std::env::var_os("SURUS_REQUIRE_POSTGRES").is_none(), "{error}");
+            eprintln!("SKIPPED: {error}");
             return None;
         }
         let dir = tempfile::tempdir().expect("a temporary directory");
         open_to_all(dir.path());
-        Some(Place { dir, servers: Vec::new() })
+        Some(Fixture { dir, servers: Vec::new() })
     }
 
     pub fn server(&mut self, name: &str) -> Server {
@@ -106,7 +106,7 @@ impl Place {
 
     /// Returns a primary, a standby with paused replay, and the LSN up to which the standby has
     /// received WAL.
-    pub async fn late_standby(&mut self) -> (Server, Server, Lsn) {
+    pub async fn lagging_standby(&mut self) -> (Server, Server, Lsn) {
         let primary = self.primary("one").await;
         let replica = self.replica("two", &primary).await;
         facts_when(&replica, |facts| facts.replication_state.as_deref() == Some("streaming")).await;
@@ -118,7 +118,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Fixture {
     fn drop(&mut self) {
         for server in &self.servers {
             let left = server.presence().expect("scan for processes");
@@ -196,11 +196,11 @@ pub fn files(server: &Server, upstream: Option<&Server>) -> ConfFiles {
 }
 
 /// Retries `query` when Surus's timeouts of a few seconds are too short for this machine.
-async fn patiently<T>(ask: impl AsyncFn() -> Result<T, Refusal>) -> T {
-    let began = Instant::now();
+async fn retry_on_timeout<T>(query: impl AsyncFn() -> Result<T, Refusal>) -> T {
+    let started = Instant::now();
     loop {
-        match ask().await {
-            Err(Refusal::Failed(_)) if began.elapsed() < LONG => {}
+        match query().await {
+            Err(Refusal::Failed(_)) if started.elapsed() < LONG => {}
             answer => return answer.expect("the server responds"),
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -209,7 +209,7 @@ async fn patiently<T>(ask: impl AsyncFn() -> Result<T, Refusal>) -> T {
 
 /// Opens a session like Surus's, but without a statement timeout.
 pub async fn session(server: &Server) -> Session {
-    patiently(async || Session::open_patient(&server.connection, "test").await).await
+    retry_on_timeout(async || Session::open_without_timeout(&server.connection, "test").await).await
 }
 
 pub async fn sql(server: &Server, text: &str) -> Option<String> {
@@ -219,32 +219,32 @@ pub async fn sql(server: &Server, text: &str) -> Option<String> {
 }
 
 pub async fn facts(server: &Server) -> SqlFacts {
-    patiently(async || Monitor::default().facts(&server.connection).await).await
+    retry_on_timeout(async || Monitor::default().facts(&server.connection).await).await
 }
 
 /// Starts a base backup and cancels it after the first progress report.
-pub async fn copy_half(server: &Server, from: &Remote, options: &[String]) {
-    let is_told = AtomicBool::new(false);
-    let mut hear = |news| {
-        if matches!(news, News::Bytes(_)) {
-            is_told.store(true, SeqCst);
+pub async fn interrupt_basebackup(server: &Server, from: &Remote, options: &[String]) {
+    let has_progress = AtomicBool::new(false);
+    let mut on_progress = |news| {
+        if matches!(news, CopyEvent::Bytes(_)) {
+            has_progress.store(true, SeqCst);
         }
     };
-    let told = async {
-        while !is_told.load(SeqCst) {
+    let first_progress = async {
+        while !has_progress.load(SeqCst) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
     tokio::select! {
-        ended = server.basebackup(from, options, &mut hear) => panic!("{ended:?}"),
-        () = told => {}
+        ended = server.basebackup(from, options, &mut on_progress) => panic!("{ended:?}"),
+        () = first_progress => {}
     }
 }
 
 /// Polls until the facts satisfy `wanted`, and returns them.
 pub async fn facts_when(server: &Server, wanted: impl Fn(&SqlFacts) -> bool) -> SqlFacts {
-    let (mut monitor, began) = (Monitor::default(), Instant::now());
-    while began.elapsed() < LONG {
+    let (mut monitor, started) = (Monitor::default(), Instant::now());
+    while started.elapsed() < LONG {
         if let Some(facts) = monitor.facts(&server.connection).await.ok().filter(&wanted) {
             return facts;
         }

@@ -1,6 +1,6 @@
 //! Tests that Surus evaluates pg_hba.conf in the same way as a real server.
 use surus::host::postgres::client::session::Session;
-use surus::pure::postgres::hba::login::{Login, Way, refusal};
+use surus::pure::postgres::hba::login::{Login, Origin, refusal};
 use surus::pure::postgres::hba::unreadable;
 
 use super::harness::*;
@@ -9,28 +9,28 @@ use super::harness::*;
 /// validation must match a real server's.
 #[tokio::test]
 async fn hba_rule_validation_matches_postgres() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
     let session = session(&server).await;
     let path = server.data_dir.join("pg_hba.conf");
-    let own = std::fs::read_to_string(&path).expect("read pg_hba.conf");
+    let original = std::fs::read_to_string(&path).expect("read pg_hba.conf");
     for rule in RULES.lines().map(str::trim).filter(|rule| !rule.is_empty()) {
-        std::fs::write(&path, format!("{own}\n{rule}\n")).expect("written");
+        std::fs::write(&path, format!("{original}\n{rule}\n")).expect("written");
         let count = "SELECT count(*) FROM pg_hba_file_rules WHERE error IS NOT NULL";
         let refused =
             session.value(count).await.expect("the query succeeds").expect("a number") != "0";
         let entries = [rule.to_owned()];
         assert_eq!(!unreadable(&entries).is_empty(), refused, "{rule}");
     }
-    std::fs::write(&path, own).expect("written");
+    std::fs::write(&path, original).expect("written");
 }
 
 /// Surus predicts the outcome of its login from the rules as the server does, whichever rule
 /// matches.
 #[tokio::test]
 async fn hba_login_evaluation_matches_postgres() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
     let mut by_socket = server.connection.clone();
     by_socket.host = server.state_dir.display().to_string();
     // A new session inherits the load time from the postmaster, which has reloaded the rules by
@@ -40,7 +40,7 @@ async fn hba_login_evaluation_matches_postgres() {
         session.value("SELECT pg_conf_load_time()::text").await.expect("the query succeeds")
     };
     let path = server.data_dir.join("pg_hba.conf");
-    let way = Way::from_host(&server.connection.host);
+    let way = Origin::from_host(&server.connection.host);
     let login = Login { way, database: Some("postgres"), user: "boss" };
     for list in LISTS.lines().map(str::trim).filter(|list| !list.is_empty()) {
         let (before, rules) = (read_at().await, list.replace('|', "\n"));

@@ -20,7 +20,7 @@ const TLS_ONLY: &str = "local all all trust\nhostssl all all 127.0.0.1/32 scram-
 /// Creates a key and a self-signed certificate with the subject alternative name `subject`.
 fn certificate(server: &Server, name: &str, subject: &str) -> PathBuf {
     let (cert, key) = (server.state_dir.join(name), server.state_dir.join(format!("{name}.key")));
-    let made = Command::new("openssl")
+    let openssl_output = Command::new("openssl")
         .args(["req", "-new", "-x509", "-days", "30", "-nodes", "-subj", "/CN=other"])
         .args(["-addext", subject, "-out"])
         .arg(&cert)
@@ -28,7 +28,7 @@ fn certificate(server: &Server, name: &str, subject: &str) -> PathBuf {
         .arg(&key)
         .output()
         .expect("openssl");
-    assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+    assert!(openssl_output.status.success(), "{}", String::from_utf8_lossy(&openssl_output.stderr));
     if let Some(account) = &server.run_as {
         account.own(&cert).expect("chown");
         account.own(&key).expect("chown");
@@ -36,12 +36,12 @@ fn certificate(server: &Server, name: &str, subject: &str) -> PathBuf {
     cert
 }
 
-async fn encrypted(place: &mut Place) -> (Server, PathBuf) {
-    encrypted_as(place, "subjectAltName=IP:127.0.0.1").await
+async fn encrypted(fixture: &mut Fixture) -> (Server, PathBuf) {
+    encrypted_as(fixture, "subjectAltName=IP:127.0.0.1").await
 }
 
-async fn encrypted_as(place: &mut Place, subject: &str) -> (Server, PathBuf) {
-    let server = place.primary("one").await;
+async fn encrypted_as(fixture: &mut Fixture, subject: &str) -> (Server, PathBuf) {
+    let server = fixture.primary("one").await;
     let cert = certificate(&server, "server.crt", subject);
     let mut wanted = files(&server, None);
     wanted.pg_hba = Some(TLS_ONLY.into());
@@ -52,7 +52,7 @@ async fn encrypted_as(place: &mut Place, subject: &str) -> (Server, PathBuf) {
     (server, cert)
 }
 
-fn with(server: &Server, mode: &str, root: Option<&Path>) -> Server {
+fn with_sslmode(server: &Server, mode: &str, root: Option<&Path>) -> Server {
     let mut server = server.clone();
     server.connection.options.push(("sslmode".into(), mode.into()));
     let root = root.map(|root| ("sslrootcert".into(), root.display().to_string()));
@@ -63,36 +63,36 @@ fn with(server: &Server, mode: &str, root: Option<&Path>) -> Server {
 /// Source: zalando/patroni#172.
 #[tokio::test]
 async fn sslmode_applies_to_surus_sessions() {
-    let Some(mut place) = Place::new() else { return };
-    let (server, cert) = encrypted(&mut place).await;
-    let stranger = certificate(&server, "stranger.crt", "subjectAltName=IP:127.0.0.1");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let (server, cert) = encrypted(&mut fixture).await;
+    let untrusted_cert = certificate(&server, "stranger.crt", "subjectAltName=IP:127.0.0.1");
     wait_until_encrypted(&server).await;
     let modes = [("allow", None), ("prefer", None), ("require", None), ("verify-ca", Some(&cert))];
     for (mode, root) in modes {
-        let asked = with(&server, mode, root.map(PathBuf::as_path)).session("test").await;
-        let session = asked.unwrap_or_else(|error| panic!("{mode}: {error}"));
+        let result = with_sslmode(&server, mode, root.map(PathBuf::as_path)).session("test").await;
+        let session = result.unwrap_or_else(|error| panic!("{mode}: {error}"));
         let used = session.value("SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()").await;
         assert_eq!(used.expect("answered").as_deref(), Some("t"), "{mode}");
     }
-    let full = with(&server, "verify-full", Some(&cert));
+    let full = with_sslmode(&server, "verify-full", Some(&cert));
     drop(full.session("test").await.expect("the host name matches"));
     // Certificates made for Patroni name `localhost`, because that is where Patroni connects.
     let mut same = full.clone();
     same.connection.host = "localhost".into();
     drop(same.session("test").await.expect("another name of this host"));
-    let refused = |asked: Result<Session, Problem>| asked.err().expect("refused");
-    let other = with(&server, "verify-ca", Some(&stranger)).session("test").await;
+    let refused = |result: Result<Session, Problem>| result.err().expect("refused");
+    let other = with_sslmode(&server, "verify-ca", Some(&untrusted_cert)).session("test").await;
     assert!(refused(other).says("certificate"));
-    let plain = with(&server, "disable", None).session("test").await;
+    let plain = with_sslmode(&server, "disable", None).session("test").await;
     assert!(refused(plain).says("SQLSTATE 28000"));
-    let missing = with(&server, "verify-full", None).session("test").await;
+    let missing = with_sslmode(&server, "verify-full", None).session("test").await;
     assert!(refused(missing).says("sslrootcert"));
 }
 
 #[tokio::test]
 async fn required_channel_binding_accepts_only_scram_over_tls() {
-    let Some(mut place) = Place::new() else { return };
-    let (server, _) = encrypted(&mut place).await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let (server, _) = encrypted(&mut fixture).await;
     wait_until_encrypted(&server).await;
     let mut bound = server.clone();
     bound.connection.options.push(("channel_binding".into(), "require".into()));
@@ -105,23 +105,23 @@ async fn required_channel_binding_accepts_only_scram_over_tls() {
 
 #[tokio::test]
 async fn certificate_for_another_host_is_rejected() {
-    let Some(mut place) = Place::new() else { return };
-    let (server, cert) = encrypted_as(&mut place, "subjectAltName=DNS:db.example.com").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let (server, cert) = encrypted_as(&mut fixture, "subjectAltName=DNS:db.example.com").await;
     wait_until_encrypted(&server).await;
     drop(
-        with(&server, "verify-ca", Some(&cert))
+        with_sslmode(&server, "verify-ca", Some(&cert))
             .session("test")
             .await
             .expect("the certificate has a trusted signature"),
     );
-    let mut full = with(&server, "verify-full", Some(&cert));
+    let mut full = with_sslmode(&server, "verify-full", Some(&cert));
     let refused = full.session("test").await.err();
     assert!(refused.expect("refused").says("certificate"));
     // Source: patroni/patroni#1884.
     full.connection.public_host = Some("db.example.com".into());
     drop(full.session("test").await.expect("other members reach this server by that name"));
     let line = |_: &Connection| String::from("*:*:*:boss:it's\\:\\\\secret\n");
-    let to = full.certified(full.connection.clone(), line).await;
+    let to = full.with_verified_host(full.connection.clone(), line).await;
     assert_eq!(to.host, "db.example.com", "psql verifies only one host name");
     full.connection.public_host = Some("db2.example.com".into());
     assert!(full.session("test").await.is_err());
@@ -130,8 +130,8 @@ async fn certificate_for_another_host_is_rejected() {
 /// libpq clients read passwords from this file, and so does Patroni.
 #[tokio::test]
 async fn password_is_read_from_os_users_passfile() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
     let file = server.state_dir.join("own");
     std::fs::write(&file, "localhost:*:*:boss:it's\\:\\\\secret\n").expect("written");
     own(&server, &file);
@@ -146,7 +146,7 @@ async fn password_is_read_from_os_users_passfile() {
 }
 
 async fn wait_until_encrypted(server: &Server) {
-    let encrypted = with(server, "require", None);
+    let encrypted = with_sslmode(server, "require", None);
     while encrypted.session("test").await.is_err() {
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
@@ -156,8 +156,8 @@ async fn wait_until_encrypted(server: &Server) {
 /// Spec: PR-7.
 #[tokio::test]
 async fn socket_login_uses_server_os_user() {
-    let Some(mut place) = Place::new() else { return };
-    let mut server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let mut server = fixture.server("one");
     let account =
         surus::host::os::account::Account::by_name("postgres").expect("the OS user exists");
     server.connection.user = "postgres".into();
@@ -169,8 +169,8 @@ async fn socket_login_uses_server_os_user() {
     server.connection.socket =
         Some(Socket { pid_file: server.data_dir.join("postmaster.pid"), account: Some(account) });
     server.start(&wanted, LONG, Ready::ReadWrite).await.expect("start");
-    let who = sql(&server, "SELECT current_user").await;
-    assert_eq!(who.as_deref(), Some("postgres"));
+    let current_user = sql(&server, "SELECT current_user").await;
+    assert_eq!(current_user.as_deref(), Some("postgres"));
     assert!(
         rustix::process::geteuid().is_root() || server.run_as.is_none(),
         "the process keeps its user ID"
@@ -181,8 +181,8 @@ async fn socket_login_uses_server_os_user() {
 /// Source: ubicloud/ubicloud#5433; CVE-2026-55769.
 #[tokio::test]
 async fn surus_sessions_ignore_user_defaults() {
-    let Some(mut place) = Place::new() else { return };
-    let primary = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let primary = fixture.primary("one").await;
     for text in [
         "CREATE SCHEMA trap",
         "CREATE FUNCTION trap.pg_is_in_recovery() RETURNS bool LANGUAGE sql AS 'SELECT true'",
@@ -194,9 +194,9 @@ async fn surus_sessions_ignore_user_defaults() {
     ] {
         sql(&primary, text).await;
     }
-    let replica = place.replica("two", &primary).await;
-    let seen = facts_when(&replica, |facts| facts.replication_state.is_some()).await;
-    assert!(seen.in_recovery);
+    let replica = fixture.replica("two", &primary).await;
+    let observed = facts_when(&replica, |facts| facts.replication_state.is_some()).await;
+    assert!(observed.in_recovery);
     assert_eq!(sql(&primary, "SELECT pg_is_in_recovery()").await.as_deref(), Some("f"));
     assert_eq!(sql(&primary, "SHOW transaction_read_only").await.as_deref(), Some("off"));
     let session = session(&primary).await;
@@ -207,8 +207,8 @@ async fn surus_sessions_ignore_user_defaults() {
 
 #[tokio::test]
 async fn rejected_login_is_reported_and_retried_with_backoff() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
     let mut wrong = server.clone();
     wrong.connection.password = Some(surus::pure::config::Secret("wrong".into()));
     let mut monitor = Monitor::default();
@@ -229,8 +229,8 @@ async fn rejected_login_is_reported_and_retried_with_backoff() {
 /// Otherwise a database that allows no connections would make every member appear to be starting.
 #[tokio::test]
 async fn database_without_connections_is_reported_as_login_denied() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
     let session = session(&server).await;
     session.run("CREATE DATABASE closed ALLOW_CONNECTIONS false").await.expect("created");
     let mut closed = server.connection.clone();

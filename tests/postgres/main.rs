@@ -34,7 +34,7 @@ mod sync;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal as Unix};
-use surus::host::postgres::client::probe::until_answered;
+use surus::host::postgres::client::probe::wait_for_response;
 use surus::host::postgres::postmaster::start::Ready;
 
 use harness::*;
@@ -44,21 +44,21 @@ use harness::*;
 #[tokio::test]
 async fn daemon_that_is_killed() {
     let Some(home) = std::env::var_os("DAEMON_DIR") else { return };
-    let mut place = Place::new().expect("PostgreSQL is installed");
+    let mut fixture = Fixture::new().expect("PostgreSQL is installed");
     let port = std::env::var("DAEMON_PORT").expect("told").parse().expect("a port");
-    let mut server = place.server("daemon");
+    let mut server = fixture.server("daemon");
     server.connection.port = port;
     server.state_dir = home.into();
     server.data_dir = server.state_dir.join("data");
-    let begun = server.start(&files(&server, None), LONG, Ready::ReadWrite).await;
-    std::fs::write(server.state_dir.join("told"), format!("{begun:?}\n")).expect("write");
+    let started = server.start(&files(&server, None), LONG, Ready::ReadWrite).await;
+    std::fs::write(server.state_dir.join("told"), format!("{started:?}\n")).expect("write");
     tokio::time::sleep(LONG).await;
 }
 
 #[tokio::test]
 async fn postgres_outlives_its_daemon() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.server("one");
     let password = server.connection.password.clone();
     server.initdb(&[no_sync()], "boss", password.as_ref()).await.expect("initdb");
     let mut daemon = std::process::Command::new(
@@ -67,29 +67,29 @@ async fn postgres_outlives_its_daemon() {
     .args(["--exact", "daemon_that_is_killed"])
     .env("DAEMON_DIR", &server.state_dir)
     .env("DAEMON_PORT", server.connection.port.to_string())
-    .env("TMPDIR", place.dir.path())
+    .env("TMPDIR", fixture.dir.path())
     .stdout(std::process::Stdio::null())
     .spawn()
     .expect("started");
-    let told = server.state_dir.join("told");
-    let is_told = async {
-        while !std::fs::read_to_string(&told).is_ok_and(|text| text.ends_with('\n')) {
+    let report = server.state_dir.join("told");
+    let report_written = async {
+        while !std::fs::read_to_string(&report).is_ok_and(|text| text.ends_with('\n')) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(LONG, is_told).await.ok();
+    tokio::time::timeout(LONG, report_written).await.ok();
     daemon.kill().expect("killed");
     daemon.wait().expect("reaped");
-    let told = std::fs::read_to_string(told).expect("told");
-    assert!(told.starts_with("Ok("), "{told}");
+    let report = std::fs::read_to_string(report).expect("told");
+    assert!(report.starts_with("Ok("), "{report}");
     assert_eq!(
-        server.kill_leftovers().await,
+        server.kill_orphaned_commands().await,
         Ok(0),
         "PostgreSQL is not treated as an orphaned process"
     );
     let found = server.inspect().await.expect("look");
     let pid = found.postmaster.expect("the postmaster is still running");
-    assert!(found.started_by_us && told.contains(&pid.to_string()));
+    assert!(found.started_by_us && report.contains(&pid.to_string()));
     let session = rustix::process::getsid(Pid::from_raw(pid)).expect("the postmaster is running");
     assert_eq!(
         Some(session),
@@ -107,9 +107,9 @@ async fn postgres_outlives_its_daemon() {
 /// Existing sessions, including Surus's, keep working while the postmaster hangs.
 #[tokio::test]
 async fn hung_postmaster_is_detected_by_new_connection() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
-    tokio::time::timeout(LONG, until_answered(&server.connection))
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
+    tokio::time::timeout(LONG, wait_for_response(&server.connection))
         .await
         .expect("the postmaster responds");
     let session = session(&server).await;
@@ -119,7 +119,7 @@ async fn hung_postmaster_is_detected_by_new_connection() {
         .postmaster
         .expect("the postmaster is running");
     kill(postmaster, Unix::STOP);
-    let waits = tokio::time::timeout(Duration::from_secs(1), until_answered(&server.connection));
+    let waits = tokio::time::timeout(Duration::from_secs(1), wait_for_response(&server.connection));
     assert!(waits.await.is_err());
     assert!(session.value("SELECT 1").await.is_ok());
 }

@@ -22,102 +22,104 @@ use surus::pure::operation::{Operation, StopMode, WipePermission};
 use surus::pure::postgres::state::{PgState, Role};
 
 use crate::contract::Site;
-use crate::harness::{LONG, Place, files, kill, own, session, sql};
-use crate::operations::Real;
+use crate::harness::{Fixture, LONG, files, kill, own, session, sql};
+use crate::operations::RealNode;
 use crate::provision::basebackup::script;
-use crate::slow_start::{created, must, stop};
+use crate::slow_start::{bootstrapped_node, execute_ok, stop};
 
 /// The server accepts client connections, so it is not starting.
 #[actix::test]
 async fn server_that_rejects_surus_login_is_reported_as_running() {
-    let Some(place) = Place::new() else { return };
-    let site = Real::new(place.dir.path(), "").await;
-    let shown = |failure: Option<SqlFailure>| {
-        let mut seen = site.0.seen.borrow_mut();
-        (seen.server.postmaster_alive, seen.server.sql_failure) = (true, failure);
-        drop(seen);
-        site.0.pg_state()
+    let Some(fixture) = Fixture::new() else { return };
+    let daemon = RealNode::new(fixture.dir.path(), "").await;
+    let reported = |failure: Option<SqlFailure>| {
+        let mut observed = daemon.0.seen.borrow_mut();
+        (observed.server.postmaster_alive, observed.server.sql_failure) = (true, failure);
+        drop(observed);
+        daemon.0.pg_state()
     };
-    assert_eq!(shown(None), PgState::Starting);
-    assert_eq!(shown(Some(SqlFailure::default())), PgState::Running);
+    assert_eq!(reported(None), PgState::Starting);
+    assert_eq!(reported(Some(SqlFailure::default())), PgState::Running);
 }
 
 /// Any client that may change the cluster configuration can set the callbacks, and the daemon may
 /// run as root.
 #[actix::test]
 async fn callbacks_run_as_postgres_os_user() {
-    let Some(place) = Place::new() else { return };
-    let site = Real::new(place.dir.path(), "").await;
+    let Some(fixture) = Fixture::new() else { return };
+    let daemon = RealNode::new(fixture.dir.path(), "").await;
     let (action, command, role) = (Action::OnStop, "sh -c 'test $(id -u) != 0'", "replica");
     let call = Call { action, command, role, scope: "s", epoch: 1, leader: "", waits: false };
-    site.0.callbacks.borrow_mut().call(&call);
-    let running = site.0.callbacks.borrow_mut().take_running();
+    daemon.0.callbacks.borrow_mut().call(&call);
+    let running = daemon.0.callbacks.borrow_mut().take_running();
     for callback in running {
         callback.await.expect("the callback finishes");
     }
-    let code = site.0.callbacks.borrow().ends()["on_stop"].code;
+    let code = daemon.0.callbacks.borrow().last_results()["on_stop"].code;
     assert_eq!(code, Some(0));
 }
 
 #[actix::test]
 async fn healthy_guard_is_not_replaced() {
-    let Some(place) = Place::new() else { return };
-    let mut site = Real::new(place.dir.path(), "").await;
-    let known = |site: &Real| site.0.guarding.process.borrow().as_ref().map(|guard| guard.pid());
-    let first = known(&site);
-    guard::replace_dead_guard(&site.0).await;
-    assert_eq!(known(&site), first);
-    let epoch = site.epoch();
-    site.execute(Operation::ArmGuard { epoch }).await.expect("armed");
-    guard::replace_dead_guard(&site.0).await;
-    assert_eq!(known(&site), first);
+    let Some(fixture) = Fixture::new() else { return };
+    let mut daemon = RealNode::new(fixture.dir.path(), "").await;
+    let known =
+        |daemon: &RealNode| daemon.0.guarding.process.borrow().as_ref().map(|guard| guard.pid());
+    let first = known(&daemon);
+    guard::replace_dead_guard(&daemon.0).await;
+    assert_eq!(known(&daemon), first);
+    let epoch = daemon.epoch();
+    daemon.execute(Operation::ArmGuard { epoch }).await.expect("armed");
+    guard::replace_dead_guard(&daemon.0).await;
+    assert_eq!(known(&daemon), first);
 }
 
 /// PostgreSQL may be starting at that moment. A flow that stops PostgreSQL disarms the guard
 /// itself.
 #[actix::test]
 async fn guard_that_dies_before_start_is_replaced_and_armed() {
-    let Some(place) = Place::new() else { return };
-    let mut site = Real::new(place.dir.path(), "").await;
-    let epoch = site.epoch();
-    site.execute(Operation::ArmGuard { epoch }).await.expect("armed");
-    let known = |site: &Real| site.0.guarding.process.borrow().clone().expect("a guard");
-    let first = known(&site);
+    let Some(fixture) = Fixture::new() else { return };
+    let mut daemon = RealNode::new(fixture.dir.path(), "").await;
+    let epoch = daemon.epoch();
+    daemon.execute(Operation::ArmGuard { epoch }).await.expect("armed");
+    let known = |daemon: &RealNode| daemon.0.guarding.process.borrow().clone().expect("a guard");
+    let first = known(&daemon);
     let pid = rustix::process::Pid::from_raw(first.pid() as i32).expect("a pid");
     rustix::process::kill_process(pid, rustix::process::Signal::KILL).expect("kill the guard");
     while first.is_alive() {
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
-    guard::must_be_armed(&site.0, epoch).expect_err("no guard would stop a server that starts now");
-    site.0.guarding.missing_since.set(Some(1));
-    guard::replace_dead_guard(&site.0).await;
-    let next = known(&site);
+    guard::must_be_armed(&daemon.0, epoch)
+        .expect_err("no guard would stop a server that starts now");
+    daemon.0.guarding.missing_since.set(Some(1));
+    guard::replace_dead_guard(&daemon.0).await;
+    let next = known(&daemon);
     assert!(next.pid() != first.pid() && next.armed().is_some());
     assert_eq!(
-        site.0.guarding.missing_since.get(),
+        daemon.0.guarding.missing_since.get(),
         None,
         "the next guard loss does not stop the server immediately"
     );
-    guard::must_be_armed(&site.0, epoch).expect("a start may proceed");
+    guard::must_be_armed(&daemon.0, epoch).expect("a start may proceed");
 }
 
 /// Periodic maintenance would replace a dead guard only seconds later. PostgreSQL would accept
 /// writes unguarded until then.
 #[actix::test]
 async fn dead_guard_is_replaced_immediately() {
-    let Some(place) = Place::new() else { return };
-    let mut site = Real::new(place.dir.path(), "").await;
-    let epoch = site.epoch();
-    must(&mut site, Operation::ArmGuard { epoch }).await;
-    let present = || site.0.guarding.process.borrow().as_ref().map(|guard| guard.pid());
+    let Some(fixture) = Fixture::new() else { return };
+    let mut daemon = RealNode::new(fixture.dir.path(), "").await;
+    let epoch = daemon.epoch();
+    execute_ok(&mut daemon, Operation::ArmGuard { epoch }).await;
+    let present = || daemon.0.guarding.process.borrow().as_ref().map(|guard| guard.pid());
     let first = present().expect("the guard is running");
-    let watching = actix::spawn(guard::watch_guard(site.0.clone()));
+    let watching = actix::spawn(guard::watch_guard(daemon.0.clone()));
     kill(first as i32, Signal::KILL);
     let replaced = async {
         while present().is_none_or(|pid| pid == first) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        while guard::must_be_armed(&site.0, epoch).is_err() {
+        while guard::must_be_armed(&daemon.0, epoch).is_err() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
@@ -126,7 +128,7 @@ async fn dead_guard_is_replaced_immediately() {
 }
 
 /// Creates PG_VERSION, so that the data directory is recognized as a database cluster.
-fn looks_like_a_cluster(server: &Server) -> PathBuf {
+fn write_pg_version(server: &Server) -> PathBuf {
     let version = server.data_dir.join("PG_VERSION");
     fs::write(&version, "15").expect("written");
     own(server, &version);
@@ -136,53 +138,53 @@ fn looks_like_a_cluster(server: &Server) -> PathBuf {
 /// Otherwise repeatedly failing attempts would fill the disk.
 #[actix::test]
 async fn move_aside_keeps_three_failed_attempts_and_all_other_data() {
-    let Some(place) = Place::new() else { return };
-    let mut site = Real::new(place.dir.path(), "").await;
-    let server = site.0.server().expect("the node has a server");
+    let Some(fixture) = Fixture::new() else { return };
+    let mut daemon = RealNode::new(fixture.dir.path(), "").await;
+    let server = daemon.0.server().expect("the node has a server");
     for (suffix, kept) in [("failed", 3), ("kept", 4)] {
         for _ in 0..4 {
-            let version = looks_like_a_cluster(&server);
+            let version = write_pg_version(&server);
             server.mark_unfinished("bootstrap restoring - initdb").expect("marked");
             let suffix = suffix.to_owned();
-            let moved = site.execute(Operation::MoveDataDirectoryAside { suffix }).await;
+            let moved = daemon.execute(Operation::MoveDataDirectoryAside { suffix }).await;
             moved.expect("the directory is moved or removed");
             assert!(!version.exists());
         }
-        assert_eq!(server.kept_aside(suffix), kept);
+        assert_eq!(server.moved_aside_count(suffix), kept);
     }
 }
 
 /// An operator may need a member's partly rewound data, or a restore that took hours.
 #[actix::test]
 async fn partial_rewind_or_restore_is_moved_aside_not_removed() {
-    let Some(place) = Place::new() else { return };
-    let mut site = Real::new(place.dir.path(), "").await;
-    let server = site.0.server().expect("the node has a server");
+    let Some(fixture) = Fixture::new() else { return };
+    let mut daemon = RealNode::new(fixture.dir.path(), "").await;
+    let server = daemon.0.server().expect("the node has a server");
     let restored = "bootstrap restored 0123abcd backup";
-    for (mark, suffix) in [("rewind", "rewind"), (restored, "failed_bootstrap")] {
-        let version = looks_like_a_cluster(&server);
-        server.mark_unfinished(mark).expect("marked");
+    for (marker, suffix) in [("rewind", "rewind"), (restored, "failed_bootstrap")] {
+        let version = write_pg_version(&server);
+        server.mark_unfinished(marker).expect("marked");
         let permission = WipePermission::OwnLeftovers;
-        site.execute(Operation::ClearDataDirectory { permission }).await.expect("cleared");
-        assert_eq!((version.exists(), server.kept_aside(suffix)), (false, 1), "{mark}");
+        daemon.execute(Operation::ClearDataDirectory { permission }).await.expect("cleared");
+        assert_eq!((version.exists(), server.moved_aside_count(suffix)), (false, 1), "{marker}");
     }
 }
 
 /// Otherwise no earlier backup could be recovered past the WAL that only this node had.
 #[actix::test]
 async fn pending_wal_is_archived_before_data_is_moved_or_removed() {
-    let Some(place) = Place::new() else { return };
-    let archive = place.archive();
+    let Some(fixture) = Fixture::new() else { return };
+    let archive = fixture.archive();
     let command = format!("cp %p {}/%f", archive.display());
     let more = format!("  parameters: {{archive_mode: 'on', archive_command: '{command}'}}\n");
-    let mut site = Real::new(place.dir.path(), &more).await;
-    let server = site.0.server().expect("the node has a server");
+    let mut daemon = RealNode::new(fixture.dir.path(), &more).await;
+    let server = daemon.0.server().expect("the node has a server");
     let permission = WipePermission::OwnLeftovers;
-    let orders = [
+    let operations = [
         Operation::MoveDataDirectoryAside { suffix: "kept".into() },
         Operation::ClearDataDirectory { permission },
     ];
-    for (number, order) in orders.into_iter().enumerate() {
+    for (number, operation) in operations.into_iter().enumerate() {
         let segment = format!("0000000100000000{number:08X}");
         let wal = server.data_dir.join("pg_wal");
         let status = wal.join("archive_status");
@@ -192,7 +194,7 @@ async fn pending_wal_is_archived_before_data_is_moved_or_removed() {
         files.iter().for_each(|file| std::fs::write(file, "15").expect("written"));
         files.iter().chain([&wal, &status]).for_each(|path| own(&server, path));
         server.mark_unfinished("copy").expect("marked");
-        site.execute(order).await.expect("the operation succeeds");
+        daemon.execute(operation).await.expect("the operation succeeds");
         assert!(archive.join(&segment).exists(), "{number}");
     }
 }
@@ -201,52 +203,52 @@ async fn pending_wal_is_archived_before_data_is_moved_or_removed() {
 /// may have taken hours.
 #[actix::test]
 async fn bootstrap_checks_port_and_keeps_restored_data() {
-    let Some(place) = Place::new() else { return };
-    let mut site = Real::new(place.dir.path(), "").await;
-    let server = site.0.server().expect("the node has a server");
-    looks_like_a_cluster(&server);
+    let Some(fixture) = Fixture::new() else { return };
+    let mut daemon = RealNode::new(fixture.dir.path(), "").await;
+    let server = daemon.0.server().expect("the node has a server");
+    write_pg_version(&server);
     server.mark_unfinished("bootstrap restored 0a0a0a0a pitr").expect("marked");
-    let port = site.0.postgresql().expect("the postgresql section").port;
+    let port = daemon.0.postgresql().expect("the postgresql section").port;
     let taken = TcpListener::bind(("127.0.0.1", port)).expect("the port is free");
     let create = Operation::CreateCluster { method: "initdb".into() };
-    let refused = site.execute(create).await.expect_err("the port is in use");
+    let refused = daemon.execute(create).await.expect_err("the port is in use");
     assert!(refused.says("is in use by another process"), "{refused}");
-    assert_eq!(server.kept_aside("failed_bootstrap"), 1);
+    assert_eq!(server.moved_aside_count("failed_bootstrap"), 1);
     drop(taken);
 }
 
 /// Returns a node whose bootstrap method `pitr` restores a cluster, with `rules` in
 /// `bootstrap.pg_hba`.
-async fn restoring(place: &Place, rules: &str) -> Real {
-    let programs =
+async fn node_with_restore_method(fixture: &Fixture, rules: &str) -> RealNode {
+    let bin_dir =
         Server::find_bin_dir(None, None).expect("the PostgreSQL binaries were found earlier");
     let body = format!(
         "for a; do case $a in --datadir=*) dir=${{a#*=}};; esac; done\n\
          exec {}/initdb --no-locale -D $dir",
-        programs.display()
+        bin_dir.display()
     );
-    let command = script(place, "restore.sh", &body);
+    let command = script(fixture, "restore.sh", &body);
     // If a key appears twice, the last value wins.
     let more = format!(
         "bootstrap: {{dcs: {{ttl: 30}}, pg_hba: [{rules}], method: pitr, pitr: {{command: {command}}}}}\n"
     );
-    Real::new(place.dir.path(), &more).await
+    RealNode::new(fixture.dir.path(), &more).await
 }
 
 /// The new cluster's replicas connect from different addresses than the replicas of the backed-up
 /// cluster.
 #[actix::test]
 async fn configured_hba_rules_are_appended_to_restored_rules() {
-    let Some(place) = Place::new() else { return };
+    let Some(fixture) = Fixture::new() else { return };
     let rule = "host replication all 10.9.0.0/16 md5";
-    let mut site = restoring(&place, rule).await;
+    let mut daemon = node_with_restore_method(&fixture, rule).await;
     let create = Operation::CreateCluster { method: "pitr".into() };
-    site.execute(create).await.expect("the restore succeeds");
+    daemon.execute(create).await.expect("the restore succeeds");
     for _ in 0..2 {
         let verify = Operation::VerifyRestored { method: "pitr".into() };
-        site.execute(verify).await.expect("the restored cluster is complete");
+        daemon.execute(verify).await.expect("the restored cluster is complete");
     }
-    let file = site.0.server().expect("the node has a server").data_dir.join("pg_hba.conf");
+    let file = daemon.0.server().expect("the node has a server").data_dir.join("pg_hba.conf");
     let rules = fs::read_to_string(file).expect("initdb created pg_hba.conf");
     assert_eq!(rules.matches(rule).count(), 1, "{rules}");
     assert!(rules.contains("127.0.0.1/32"), "initdb's rules are kept: {rules}");
@@ -255,16 +257,16 @@ async fn configured_hba_rules_are_appended_to_restored_rules() {
 /// Exit code 0 from the restore command proves nothing.
 #[actix::test]
 async fn restored_cluster_is_verified_before_start() {
-    let Some(place) = Place::new() else { return };
-    let mut site = restoring(&place, "").await;
+    let Some(fixture) = Fixture::new() else { return };
+    let mut daemon = node_with_restore_method(&fixture, "").await;
     let verify = || Operation::VerifyRestored { method: "pitr".into() };
-    let nothing = site.execute(verify()).await.expect_err("nothing was restored");
+    let nothing = daemon.execute(verify()).await.expect_err("nothing was restored");
     assert!(nothing.says("did not create a cluster"), "{nothing}");
     let create = Operation::CreateCluster { method: "pitr".into() };
-    site.execute(create).await.expect("the restore succeeds");
-    let server = site.0.server().expect("the node has a server");
+    daemon.execute(create).await.expect("the restore succeeds");
+    let server = daemon.0.server().expect("the node has a server");
     fs::set_permissions(&server.data_dir, PermissionsExt::from_mode(0o755)).expect("chmod");
-    site.execute(verify()).await.expect("the restored cluster is complete");
+    daemon.execute(verify()).await.expect("the restored cluster is complete");
     let mode =
         fs::metadata(&server.data_dir).expect("the data directory exists").permissions().mode();
     assert_eq!(mode & 0o777, 0o700, "PostgreSQL requires this mode");
@@ -275,95 +277,95 @@ async fn restored_cluster_is_verified_before_start() {
         "the copy ID contained in a backup is replaced"
     );
     fs::remove_file(server.data_dir.join("pg_hba.conf")).expect("initdb created pg_hba.conf");
-    let closed = site.execute(verify()).await.expect_err("no client could log in");
+    let closed = daemon.execute(verify()).await.expect_err("no client could log in");
     assert!(closed.says("without a pg_hba.conf"), "{closed}");
 }
 
 #[actix::test]
 async fn replay_watch_fails_when_server_has_exited() {
-    let Some(place) = Place::new() else { return };
-    let mut site = Real::new(place.dir.path(), "").await;
-    let ended = site.execute(Operation::WatchReplay).await.expect_err("no server is running");
+    let Some(fixture) = Fixture::new() else { return };
+    let mut daemon = RealNode::new(fixture.dir.path(), "").await;
+    let ended = daemon.execute(Operation::WatchReplay).await.expect_err("no server is running");
     assert!(ended.says("exited before it started streaming"), "{ended}");
 }
 
 /// A primary serves clients even if it rejects Surus's login, and load balancers route by its role.
 #[actix::test]
 async fn primary_that_rejects_surus_login_is_reported_as_primary() {
-    let Some(place) = Place::new() else { return };
-    let mut site = created(place.dir.path(), "").await;
-    let server = site.0.server().expect("the node has a server");
+    let Some(fixture) = Fixture::new() else { return };
+    let mut daemon = bootstrapped_node(fixture.dir.path(), "").await;
+    let server = daemon.0.server().expect("the node has a server");
     let session = session(&server).await;
     session.run("ALTER ROLE boss NOLOGIN").await.expect("altered");
     let others = "SELECT pg_catalog.pg_terminate_backend(pid) FROM pg_catalog.pg_stat_activity \
         WHERE usename = 'boss' AND pid <> pg_catalog.pg_backend_pid()";
     session.run(others).await.expect("ended");
     let is_denied = || {
-        let seen = site.0.seen.borrow();
-        seen.server.sql_failure.as_ref().is_some_and(|failure| failure.denied)
+        let observed = daemon.0.seen.borrow();
+        observed.server.sql_failure.as_ref().is_some_and(|failure| failure.denied)
     };
     while !is_denied() {
-        site.0.seen.borrow_mut().shown.role = Role::Replica;
-        monitor::poll(&site.0, 0).await;
+        daemon.0.seen.borrow_mut().shown.role = Role::Replica;
+        monitor::poll(&daemon.0, 0).await;
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    assert_eq!(site.0.seen.borrow().shown.role, Role::Primary);
-    must(&mut site, stop(StopMode::Immediate)).await;
+    assert_eq!(daemon.0.seen.borrow().shown.role, Role::Primary);
+    execute_ok(&mut daemon, stop(StopMode::Immediate)).await;
 }
 
 /// After a restart PostgreSQL reports only the replayed WAL, but a lost leader may have
 /// acknowledged the rest (promise P2).
 #[actix::test]
 async fn restarted_standby_reports_all_received_wal() {
-    let Some(mut place) = Place::new() else { return };
-    let (primary, replica, end) = place.late_standby().await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let (primary, replica, end) = fixture.lagging_standby().await;
     replica.stop(StopMode::Immediate, None).await.expect("stop");
     let mut late = files(&replica, Some(&primary));
     let conf = late.postgresql_conf.as_mut().expect("postgresql.conf is generated");
     conf.push_str("primary_conninfo = ''\nrecovery_min_apply_delay = '1h'\n");
     replica.start(&late, LONG, Ready::Accepting).await.expect("start");
 
-    let site = Real::new(place.dir.path(), "").await;
-    *site.0.server.borrow_mut() = Some(replica);
-    site.0.seen.borrow_mut().server.postmaster_alive = true;
-    monitor::poll(&site.0, 0).await;
-    let seen = site.0.seen.borrow();
-    let shown = seen.server.sql.as_ref().expect("the server has SQL facts");
-    assert!(shown.replay_lsn < end && shown.receive_lsn >= end, "{shown:?}");
+    let daemon = RealNode::new(fixture.dir.path(), "").await;
+    *daemon.0.server.borrow_mut() = Some(replica);
+    daemon.0.seen.borrow_mut().server.postmaster_alive = true;
+    monitor::poll(&daemon.0, 0).await;
+    let observed = daemon.0.seen.borrow();
+    let reported = observed.server.sql.as_ref().expect("the server has SQL facts");
+    assert!(reported.replay_lsn < end && reported.receive_lsn >= end, "{reported:?}");
 }
 
 /// A client that streams through a permanent slot must find the slot on the leader.
 #[actix::test]
 async fn leader_creates_permanent_slots() {
-    let Some(place) = Place::new() else { return };
-    let mut site = created(place.dir.path(), "").await;
+    let Some(fixture) = Fixture::new() else { return };
+    let mut daemon = bootstrapped_node(fixture.dir.path(), "").await;
     let config = json!({"slots": {"kept": {"type": "physical"}}});
-    site.0.dynamic.send_replace(Arc::new(Dynamic::from_value(Some(&config))));
-    monitor::poll(&site.0, 0).await;
-    physical::keep_slots(&site.0).await;
-    let server = site.0.server().expect("the node has a server");
+    daemon.0.dynamic.send_replace(Arc::new(Dynamic::from_value(Some(&config))));
+    monitor::poll(&daemon.0, 0).await;
+    physical::maintain_slots(&daemon.0).await;
+    let server = daemon.0.server().expect("the node has a server");
     let names = "SELECT slot_name::text FROM pg_catalog.pg_replication_slots";
     assert_eq!(sql(&server, names).await.as_deref(), Some("kept"));
-    let known = site.0.seen.borrow().server.sql.as_ref().map(|sql| sql.slots.len());
+    let known = daemon.0.seen.borrow().server.sql.as_ref().map(|sql| sql.slots.len());
     assert_eq!(known, Some(1), "the slots are polled again after a change");
     let config = json!({"member_slots_ttl": 0});
-    site.0.dynamic.send_replace(Arc::new(Dynamic::from_value(Some(&config))));
-    physical::keep_slots(&site.0).await;
-    let known = site.0.seen.borrow().server.sql.as_ref().map(|sql| sql.slots.len());
+    daemon.0.dynamic.send_replace(Arc::new(Dynamic::from_value(Some(&config))));
+    physical::maintain_slots(&daemon.0).await;
+    let known = daemon.0.seen.borrow().server.sql.as_ref().map(|sql| sql.slots.len());
     assert_eq!(known, Some(0), "the slots are also polled again after a drop");
-    must(&mut site, stop(StopMode::Immediate)).await;
+    execute_ok(&mut daemon, stop(StopMode::Immediate)).await;
 }
 
 /// No leader is ahead of this data anymore, so it may be the most advanced copy (promise P4).
 #[actix::test]
 async fn data_is_not_removed_when_newer_copy_is_not_attested() {
-    let Some(place) = Place::new() else { return };
-    let mut site = Real::new(place.dir.path(), "").await;
-    let server = site.0.server().expect("the node has a server");
-    let version = looks_like_a_cluster(&server);
-    let epoch = site.epoch();
+    let Some(fixture) = Fixture::new() else { return };
+    let mut daemon = RealNode::new(fixture.dir.path(), "").await;
+    let server = daemon.0.server().expect("the node has a server");
+    let version = write_pg_version(&server);
+    let epoch = daemon.epoch();
     let permission = WipePermission::NewerCopyElsewhere { leader: "n2".into(), epoch };
-    let refused = site.execute(Operation::ClearDataDirectory { permission }).await;
+    let refused = daemon.execute(Operation::ClearDataDirectory { permission }).await;
     assert!(refused.expect_err("there is no leader").says("no longer confirmed"));
     assert!(version.exists());
 }
@@ -372,29 +374,29 @@ async fn data_is_not_removed_when_newer_copy_is_not_attested() {
 /// problem.
 #[actix::test]
 async fn archiving_failure_is_reported_until_archiving_succeeds() {
-    let Some(place) = Place::new() else { return };
-    let mended = place.dir.path().join("mended");
-    let command = format!("test -e {}", mended.display());
+    let Some(fixture) = Fixture::new() else { return };
+    let fixed = fixture.dir.path().join("mended");
+    let command = format!("test -e {}", fixed.display());
     let more = format!("  parameters: {{archive_mode: 'on', archive_command: '{command}'}}\n");
-    let mut site = created(place.dir.path(), &more).await;
-    let server = site.0.server().expect("the node has a server");
-    for refuses in [true, false] {
-        if !refuses {
-            fs::write(&mended, "").expect("written");
+    let mut daemon = bootstrapped_node(fixture.dir.path(), &more).await;
+    let server = daemon.0.server().expect("the node has a server");
+    for is_failing in [true, false] {
+        if !is_failing {
+            fs::write(&fixed, "").expect("written");
         }
         // Each completed segment wakes the archiver.
         sql(&server, "SELECT pg_catalog.txid_current()").await;
         sql(&server, "SELECT pg_catalog.pg_switch_wal()").await;
-        let seen = async {
-            while host::look(&site.0).await.refused_wal.is_some() != refuses {
+        let observed = async {
+            while host::collect_host_facts(&daemon.0).await.refused_wal.is_some() != is_failing {
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         };
-        tokio::time::timeout(LONG, seen)
+        tokio::time::timeout(LONG, observed)
             .await
             .expect("the statistics reflect the archiver's state");
     }
-    let seen = host::look(&site.0).await;
-    assert!(seen.postmaster.is_some_and(|postmaster| postmaster.pid > 0));
-    must(&mut site, stop(StopMode::Immediate)).await;
+    let observed = host::collect_host_facts(&daemon.0).await;
+    assert!(observed.postmaster.is_some_and(|postmaster| postmaster.pid > 0));
+    execute_ok(&mut daemon, stop(StopMode::Immediate)).await;
 }

@@ -15,12 +15,12 @@ use surus::host::postgres::datadir::remove::make_data_dir;
 use surus::pure::operation::{Operation, Report};
 use surus::pure::problem::Problem;
 
-use crate::contract::{Site, holds};
-use crate::harness::{LONG, Place, open_to_all};
+use crate::contract::{Site, check_contract};
+use crate::harness::{Fixture, LONG, open_to_all};
 use crate::ports::free_ports;
 
 /// A real node, used only to execute operations.
-pub struct Real(pub Rc<NodeContext>);
+pub struct RealNode(pub Rc<NodeContext>);
 
 fn config(dir: &Path) -> String {
     let ports = free_ports(3);
@@ -36,10 +36,10 @@ fn config(dir: &Path) -> String {
     )
 }
 
-impl Real {
+impl RealNode {
     /// Builds a node with everything except its flows, and returns once it holds the lease. `more`
     /// contains additional lines for the `postgresql` section.
-    pub async fn new(dir: &Path, more: &str) -> Real {
+    pub async fn new(dir: &Path, more: &str) -> RealNode {
         open_to_all(dir);
         let file = dir.join("surus.yml");
         std::fs::write(&file, config(dir) + more).expect("write");
@@ -48,7 +48,7 @@ impl Real {
             .expect("build the node");
         let context = built.context;
         actix::spawn(monitor::keep_polling(context.clone(), built.words));
-        inspect::look_around(&context).await.expect("inspect the data directory");
+        inspect::inspect_and_record(&context).await.expect("inspect the data directory");
         monitor::poll(&context, 0).await;
         while !context.view().lease.held {
             context.until_view_changes(Duration::from_secs(1)).await;
@@ -56,24 +56,24 @@ impl Real {
         // The test binary cannot act as a guard, so use the `surus` binary.
         let server = context.server().expect("the node has a server");
         make_data_dir(&server.data_dir, server.run_as.as_ref()).expect("mkdir");
-        let home = server.held.home().expect("the server has a state directory");
+        let home = server.held.state_dir().expect("the server has a state directory");
         let binary = Path::new(env!("CARGO_BIN_EXE_surus"));
         context.guarding.program.set(binary.into()).expect("the guard program is not set yet");
         let guard = Guard::ensure(&server.data_dir, home, Some(binary)).expect("the guard starts");
         *context.guarding.process.borrow_mut() = Some(Rc::new(guard));
-        Real(context)
+        RealNode(context)
     }
 }
 
-impl Drop for Real {
+impl Drop for RealNode {
     fn drop(&mut self) {
         self.0.guarding.process.borrow().iter().for_each(|guard| guard.end());
     }
 }
 
-impl Site for Real {
+impl Site for RealNode {
     async fn execute(&mut self, operation: Operation) -> Result<Report, Problem> {
-        let began = Instant::now();
+        let started = Instant::now();
         loop {
             eprintln!("{operation:?}"); // printed if the contract is violated
             // Box this large future, because an unoptimized build keeps a copy on the stack for
@@ -83,13 +83,13 @@ impl Site for Real {
             let done = done.map_err(|_| String::from("the operation timed out"))?;
             // On a busy machine an operation can exceed Surus's timeouts. The flows also retry in
             // that case.
-            let is_late = |why: &Problem| {
-                why.says(
+            let is_timeout = |error: &Problem| {
+                error.says(
                     "did not respond \
                     within",
-                ) || why.says("the guard") && why.says("not respond")
+                ) || error.says("the guard") && error.says("not respond")
             };
-            if began.elapsed() > LONG || !done.as_ref().is_err_and(is_late) {
+            if started.elapsed() > LONG || !done.as_ref().is_err_and(is_timeout) {
                 return done;
             }
         }
@@ -102,16 +102,16 @@ impl Site for Real {
 
 #[actix::test]
 async fn real_operations_satisfy_contract() {
-    let Some(place) = Place::new() else { return };
-    let mut site = Real::new(place.dir.path(), "").await;
-    holds(&mut site).await;
+    let Some(fixture) = Fixture::new() else { return };
+    let mut real_node = RealNode::new(fixture.dir.path(), "").await;
+    check_contract(&mut real_node).await;
 }
 
 /// Each of the two daemons would stop the other's PostgreSQL.
 #[actix::test]
 async fn second_daemon_on_same_data_directory_refuses_to_start() {
-    let Some(place) = Place::new() else { return };
-    let dir = place.dir.path();
+    let Some(fixture) = Fixture::new() else { return };
+    let dir = fixture.dir.path();
     let data = dir.join("data");
     let account = Account::for_data_dir(&data).expect("an OS user");
     make_data_dir(&data, account.as_ref()).expect("mkdir");
@@ -130,33 +130,33 @@ async fn second_daemon_on_same_data_directory_refuses_to_start() {
 /// Otherwise the standbys would connect to the previous port.
 #[actix::test]
 async fn changed_server_port_is_announced_to_other_members() {
-    let Some(place) = Place::new() else { return };
-    let site = Real::new(place.dir.path(), "").await;
-    site.0.seen.borrow_mut().server.postmaster_alive = true;
-    site.0.listening_at(Some(7)).expect("the node has a server");
-    let is_told = || {
-        let view = site.0.view();
-        view.cluster.members.get(&site.0.id).is_some_and(|own| own.conn_url.contains(":7/"))
+    let Some(fixture) = Fixture::new() else { return };
+    let real_node = RealNode::new(fixture.dir.path(), "").await;
+    real_node.0.seen.borrow_mut().server.postmaster_alive = true;
+    real_node.0.listening_at(Some(7)).expect("the node has a server");
+    let is_announced = || {
+        let view = real_node.0.view();
+        view.cluster.members.get(&real_node.0.id).is_some_and(|own| own.conn_url.contains(":7/"))
     };
-    let told = async {
-        while !is_told() {
-            site.0.until_view_changes(Duration::from_secs(1)).await;
+    let announced = async {
+        while !is_announced() {
+            real_node.0.until_view_changes(Duration::from_secs(1)).await;
         }
     };
-    tokio::time::timeout(LONG, told).await.expect("the new port is in the replicated state");
+    tokio::time::timeout(LONG, announced).await.expect("the new port is in the replicated state");
 }
 
 /// Otherwise, after a restart, slot copies that are not ready would be treated as ready.
 #[actix::test]
 async fn failed_write_of_logical_slot_state_is_retried() {
-    let Some(place) = Place::new() else { return };
-    let site = Real::new(place.dir.path(), "").await;
-    let server = site.0.server().expect("the node has a server");
-    let note = server.state_dir.join("logical_slots");
-    logical::known(&site.0).expect("read the initial state");
-    std::fs::create_dir(&note).expect("create a directory that blocks the state file");
-    logical::follow_on(&site.0, &server).await;
-    std::fs::remove_dir(&note).expect("the directory is empty");
-    logical::follow_on(&site.0, &server).await;
-    assert!(note.is_file());
+    let Some(fixture) = Fixture::new() else { return };
+    let real_node = RealNode::new(fixture.dir.path(), "").await;
+    let server = real_node.0.server().expect("the node has a server");
+    let state_file = server.state_dir.join("logical_slots");
+    logical::known(&real_node.0).expect("read the initial state");
+    std::fs::create_dir(&state_file).expect("create a directory that blocks the state file");
+    logical::mark_slots_unready(&real_node.0, &server).await;
+    std::fs::remove_dir(&state_file).expect("the directory is empty");
+    logical::mark_slots_unready(&real_node.0, &server).await;
+    assert!(state_file.is_file());
 }

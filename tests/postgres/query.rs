@@ -5,10 +5,10 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::harness::Place;
+use crate::harness::Fixture;
 
 /// Starts a REST server that answers every request with these members, and returns its address.
-fn listing(members: Value) -> String {
+fn serve_members(members: Value) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("the listener has an address").to_string();
     let body = json!({"surus": {"quorum": true}, "members": members}).to_string();
@@ -27,21 +27,21 @@ fn listing(members: Value) -> String {
 /// A replica that was just promoted is still listed as a replica.
 #[tokio::test]
 async fn query_for_replica_does_not_run_on_primary() {
-    let Some(mut place) = Place::new() else { return };
-    let to = place.primary("one").await.connection;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let to = fixture.primary("one").await.connection;
     let row = |name: &str, role: &str| json!({"name": name, "role": role, "host": to.host, "port": to.port});
-    let address = listing(json!([row("a", "leader"), row("b", "replica")]));
+    let address = serve_members(json!([row("a", "leader"), row("b", "replica")]));
     let password = &to.password.as_ref().expect("one").0;
-    let ask = |role: &str, password: &str| {
+    let query = |role: &str, password: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
         command.args(["ctl", "-d", &address, "query", "-U", &to.user, "-d", &to.database]);
         command.args(["-r", role, "-c", "SELECT 7 AS seven"]).env("PGPASSWORD", password);
         let output = command.env_remove("HOME").output().expect("the command runs");
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
     };
-    assert_eq!(ask("primary", password), "seven\n7\n");
-    let said = ask("replica", password);
-    assert!(said.contains("No connection to role replica is available"), "{said}");
-    let said = ask("primary", "wrong");
-    assert!(said.contains("No connection") && said.contains("28P01"), "{said}");
+    assert_eq!(query("primary", password), "seven\n7\n");
+    let printed = query("replica", password);
+    assert!(printed.contains("No connection to role replica is available"), "{printed}");
+    let printed = query("primary", "wrong");
+    assert!(printed.contains("No connection") && printed.contains("28P01"), "{printed}");
 }

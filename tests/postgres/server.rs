@@ -7,9 +7,9 @@ use surus::host::postgres::client::session::Session;
 use surus::host::postgres::datadir::free_space::size_of;
 use surus::host::postgres::postmaster::start::Ready;
 use surus::host::postgres::postmaster::stop::StoppedBy;
-use surus::host::postgres::process::pidfd::Held;
+use surus::host::postgres::process::pidfd::PostmasterTracker;
 use surus::host::postgres::provision::basebackup::Remote;
-use surus::host::postgres::provision::progress::News;
+use surus::host::postgres::provision::progress::CopyEvent;
 use surus::host::postgres::recovery::timelines::Archiving;
 use surus::host::postgres::replication::status::Monitor;
 use surus::pure::cluster::facts::DataDirectory;
@@ -21,8 +21,8 @@ use crate::harness::*;
 /// Spec: B-2, B-4, SL-46.
 #[tokio::test]
 async fn cluster_is_created_started_and_stopped() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.server("one");
     assert_eq!(server.inspect().await.expect("look").data, DataDirectory::Empty);
     let password = server.connection.password.clone();
     let refused = server.initdb(&["--pgdata=/x".into()], "boss", None).await;
@@ -80,21 +80,22 @@ async fn cluster_is_created_started_and_stopped() {
 /// The daemon's sessions keep their settings regardless of what an operator sets for the role.
 #[tokio::test]
 async fn role_settings_apply_only_to_user_sessions() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
     sql(&server, "ALTER ROLE boss SET statement_timeout TO '7min'").await;
     let own = server.session("own").await.expect("connected");
-    let shown = own.value("SHOW statement_timeout").await.expect("answered");
-    assert_ne!(shown.as_deref(), Some("7min"));
-    let users = Session::open_for_user(&server.connection, "user").await.expect("connected");
-    let table = users.table("SHOW statement_timeout").await.expect("answered").expect("a row");
+    let timeout_setting = own.value("SHOW statement_timeout").await.expect("answered");
+    assert_ne!(timeout_setting.as_deref(), Some("7min"));
+    let user_session = Session::open_for_user(&server.connection, "user").await.expect("connected");
+    let table =
+        user_session.table("SHOW statement_timeout").await.expect("answered").expect("a row");
     assert_eq!(table.names, ["statement_timeout"]);
     assert_eq!(table.rows, [[Some(String::from("7min"))]]);
-    let made = users.table("CREATE TABLE t (x int)").await.expect("made");
-    assert!(made.is_none() && !users.is_closed());
+    let made = user_session.table("CREATE TABLE t (x int)").await.expect("made");
+    assert!(made.is_none() && !user_session.is_closed());
     server.stop(StopMode::Immediate, None).await.expect("stop");
     let closes = async {
-        while !users.is_closed() {
+        while !user_session.is_closed() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
@@ -103,15 +104,18 @@ async fn role_settings_apply_only_to_user_sessions() {
 
 #[tokio::test]
 async fn failed_start_reports_reason() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.server("one");
     server.initdb(&[no_sync()], "boss", None).await.expect("initdb");
     let mut wrong = files(&server, None);
     wrong.postgresql_conf = Some("no_such_setting = 1\n".into());
-    let begun = std::time::Instant::now();
+    let started = std::time::Instant::now();
     let error = server.start(&wrong, LONG, Ready::ReadWrite).await.expect_err("wrong");
     assert!(error.says("no_such_setting"), "{error}");
-    assert!(begun.elapsed() < LONG / 2, "the failure is detected without waiting for the timeout");
+    assert!(
+        started.elapsed() < LONG / 2,
+        "the failure is detected without waiting for the timeout"
+    );
     let standby = files(&server, Some(&server));
     let short = Duration::from_millis(300);
     let early = server.start(&standby, short, Ready::ReadWrite).await;
@@ -121,25 +125,25 @@ async fn failed_start_reports_reason() {
 
 #[tokio::test]
 async fn replica_is_copied_streams_and_is_promoted() {
-    let Some(mut place) = Place::new() else { return };
-    let primary = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let primary = fixture.primary("one").await;
     let bulk = "CREATE TABLE bulk AS SELECT repeat('x', 1000) FROM generate_series(1, 20000)";
     sql(&primary, bulk).await;
-    let mut replica = place.server("two");
-    replica.held = Held::noted_in(place.dir.path());
-    let odd = ["--no-such-option".to_owned()];
+    let mut replica = fixture.server("two");
+    replica.held = PostmasterTracker::with_state_dir(fixture.dir.path());
+    let unknown_option = ["--no-such-option".to_owned()];
     let from = remote(&primary, "replicator");
-    let error = replica.basebackup(&from, &odd, &mut |_| {}).await.expect_err("unknown");
+    let error = replica.basebackup(&from, &unknown_option, &mut |_| {}).await.expect_err("unknown");
     assert!(error.says("no-such-option") && !replica.data_dir.exists());
-    let mut seen = Vec::new();
+    let mut reports = Vec::new();
     std::fs::create_dir_all(replica.data_dir.join("lost+found")).expect("mkdir");
-    let mut hear = |news| {
-        if let News::Bytes(progress) = news {
-            seen.push(progress);
+    let mut on_progress = |news| {
+        if let CopyEvent::Bytes(progress) = news {
+            reports.push(progress);
         }
     };
-    replica.basebackup(&from, &[], &mut hear).await.expect("copied");
-    let last = seen.last().expect("progress was reported");
+    replica.basebackup(&from, &[], &mut on_progress).await.expect("copied");
+    let last = reports.last().expect("progress was reported");
     assert!(last.bytes_done > 20_000_000 && last.bytes_total >= last.bytes_done, "{last:?}");
     let system_identifier = facts(&primary).await.system_identifier;
     assert!(replica.verify_copy(Some("1")).await.expect_err("another").says("cluster"));
@@ -166,10 +170,13 @@ async fn replica_is_copied_streams_and_is_promoted() {
     assert_eq!((after.in_recovery, after.timeline), (false, 2));
     assert!(replica.inspect().await.expect("look").running_as_primary);
     assert_eq!(replica.promote(LONG).await.expect("again").0, 2);
-    let next_life = Held::noted_in(place.dir.path());
-    let pid = next_life.noted().expect("read the state file").expect("the postmaster is running");
+    let after_restart = PostmasterTracker::with_state_dir(fixture.dir.path());
+    let pid = after_restart
+        .recorded_pid()
+        .expect("read the state file")
+        .expect("the postmaster is running");
     assert_eq!(
-        next_life.is_promoted(pid),
+        after_restart.is_promoted(pid),
         Ok(true),
         "the server may accept writes regardless of its files"
     );
@@ -179,17 +186,17 @@ async fn replica_is_copied_streams_and_is_promoted() {
 /// command is killed.
 #[tokio::test]
 async fn hung_restore_command_is_detected_and_bypassed() {
-    let Some(mut place) = Place::new() else { return };
-    let primary = place.primary("one").await;
-    let replica = place.replica("two", &primary).await;
-    let stuck = place.dir.path().join("stuck");
-    let mut asks = files(&replica, Some(&primary));
+    let Some(mut fixture) = Fixture::new() else { return };
+    let primary = fixture.primary("one").await;
+    let replica = fixture.replica("two", &primary).await;
+    let stuck = fixture.dir.path().join("stuck");
+    let mut with_restore_command = files(&replica, Some(&primary));
     let command = format!("if test -e {}; then exec sleep 600; fi; exit 1", stuck.display());
-    let conf = asks.postgresql_conf.get_or_insert_default();
+    let conf = with_restore_command.postgresql_conf.get_or_insert_default();
     conf.push_str(&format!(
         "restore_command = '{command}'\nwal_retrieve_retry_interval = '100ms'\n"
     ));
-    replica.reload_with(&asks).await.expect("reloaded");
+    replica.reload_with(&with_restore_command).await.expect("reloaded");
     primary.stop(StopMode::Fast, Some(LONG)).await.expect("stopped");
     facts_when(&replica, |facts| facts.replication_state.as_deref() != Some("streaming")).await;
     std::fs::write(&stuck, "").expect("written");
@@ -211,14 +218,14 @@ async fn hung_restore_command_is_detected_and_bypassed() {
 /// ministryofjustice/modernisation-platform-environments#11837.
 #[tokio::test]
 async fn promotion_does_not_wait_for_conflicting_standby_queries() {
-    let Some(mut place) = Place::new() else { return };
-    let primary = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let primary = fixture.primary("one").await;
     sql(&primary, "CREATE TABLE t AS SELECT 1 AS x").await;
-    let replica = place.replica("two", &primary).await;
-    let mut patient = files(&replica, Some(&primary));
-    let conf = patient.postgresql_conf.get_or_insert_default();
+    let replica = fixture.replica("two", &primary).await;
+    let mut unlimited_delay = files(&replica, Some(&primary));
+    let conf = unlimited_delay.postgresql_conf.get_or_insert_default();
     conf.push_str("max_standby_streaming_delay = -1\n");
-    replica.reload_with(&patient).await.expect("reloaded");
+    replica.reload_with(&unlimited_delay).await.expect("reloaded");
     replica
         .await_setting("max_standby_streaming_delay", "-1", LONG)
         .await
@@ -233,7 +240,7 @@ async fn promotion_does_not_wait_for_conflicting_standby_queries() {
     let reads = async { while busy.run("SELECT pg_catalog.pg_sleep(0.1)").await.is_ok() {} };
     let promoted = tokio::select! {
         promoted = replica.promote(LONG) => promoted,
-        never = replica.end_conflicts() => match never {},
+        never = replica.terminate_conflicting_sessions() => match never {},
         () = reads => panic!("a session with short transactions does not block replay and must not be terminated"),
     };
     assert_eq!(promoted.expect("promoted").0, 2);
@@ -244,9 +251,9 @@ async fn promotion_does_not_wait_for_conflicting_standby_queries() {
 /// start.
 #[tokio::test]
 async fn standby_restarts_after_abandoned_promotion() {
-    let Some(mut place) = Place::new() else { return };
-    let primary = place.primary("one").await;
-    let replica = place.replica("two", &primary).await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let primary = fixture.primary("one").await;
+    let replica = fixture.replica("two", &primary).await;
     replica.skip_timelines(5).await.expect("reserve timelines 2 to 4");
     assert!(replica.data_dir.join("pg_wal/00000004.history").exists());
     replica.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
@@ -258,10 +265,10 @@ async fn standby_restarts_after_abandoned_promotion() {
 /// later.
 #[tokio::test]
 async fn disconnected_standby_reports_its_timeline() {
-    let Some(mut place) = Place::new() else { return };
-    let first = place.primary("one").await;
-    let next = place.replica("two", &first).await;
-    let third = place.replica("three", &first).await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let first = fixture.primary("one").await;
+    let next = fixture.replica("two", &first).await;
+    let third = fixture.replica("three", &first).await;
     third.write_passfile(&remote(&next, "replicator").passfile).await.expect("written");
     third.reload_with(&files(&third, Some(&next))).await.expect("reload");
     // The first server keeps writing WAL in the background. A standby that received more of it than
@@ -271,17 +278,17 @@ async fn disconnected_standby_reports_its_timeline() {
     assert_eq!(next.promote(LONG).await.expect("promoted").0, 2);
     sql(&next, "CREATE TABLE written AS SELECT 1").await;
     let end = facts(&next).await.flush_lsn;
-    let took = facts_when(&third, |f| f.receive_lsn >= end && f.timeline == 2).await;
-    assert_eq!(took.replication_state.as_deref(), Some("streaming"));
+    let caught_up = facts_when(&third, |f| f.receive_lsn >= end && f.timeline == 2).await;
+    assert_eq!(caught_up.replication_state.as_deref(), Some("streaming"));
     next.stop(StopMode::Immediate, None).await.expect("stopped");
-    let alone = facts_when(&third, |f| f.replication_state.is_none()).await;
-    assert_eq!((alone.timeline, alone.in_recovery), (2, true));
+    let disconnected = facts_when(&third, |f| f.replication_state.is_none()).await;
+    assert_eq!((disconnected.timeline, disconnected.in_recovery), (2, true));
 }
 
 #[tokio::test]
 async fn killed_postmaster_is_detected_and_restarted() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
     let watched = tokio::spawn({
         let server = server.clone();
         async move { server.watch_postmaster().await }
@@ -313,8 +320,8 @@ async fn killed_postmaster_is_detected_and_restarted() {
 #[tokio::test]
 async fn socket_lock_file_with_reused_pid_is_removed() {
     use std::os::unix::process::CommandExt;
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
     let socket = server.state_dir.join(format!(".s.PGSQL.{}", server.connection.port));
     let lock = server.state_dir.join(format!(".s.PGSQL.{}.lock", server.connection.port));
     let text = std::fs::read_to_string(&lock).expect("read PostgreSQL's socket lock file");
@@ -338,8 +345,8 @@ async fn socket_lock_file_with_reused_pid_is_removed() {
 /// A server that is killed during startup leaves an empty lock file.
 #[tokio::test]
 async fn empty_socket_lock_file_is_removed() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     let lock = server.state_dir.join(format!(".s.PGSQL.{}.lock", server.connection.port));
     std::fs::write(&lock, "").expect("written");
@@ -350,8 +357,8 @@ async fn empty_socket_lock_file_is_removed() {
 
 #[tokio::test]
 async fn stop_escalates_to_sigkill() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
     let stopped = server.stop(StopMode::Immediate, None).await.expect("stop");
     assert_eq!((stopped.clean, stopped.by), (false, StoppedBy::Immediate));
     let pid = server.start(&files(&server, None), LONG, Ready::ReadWrite).await.expect("start");
@@ -366,9 +373,9 @@ async fn stop_escalates_to_sigkill() {
 
 #[tokio::test]
 async fn diverged_primary_is_rewound() {
-    let Some(mut place) = Place::new() else { return };
-    let one = place.primary("one").await;
-    let two = place.replica("two", &one).await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let one = fixture.primary("one").await;
+    let two = fixture.replica("two", &one).await;
     let streaming = |f: &SqlFacts| f.replication_state.as_deref() == Some("streaming");
     facts_when(&two, streaming).await;
     two.promote(LONG).await.expect("promoted");
@@ -381,8 +388,8 @@ async fn diverged_primary_is_rewound() {
     let leader = one.lineage(&remote(&two, "replicator")).await.expect("lineage");
     assert!(one.check_divergence(&leader, None).await.expect("verdict").yes);
 
-    let nobody = Remote { conninfo: "host=127.0.0.1 port=1".into(), ..Remote::default() };
-    assert!(one.rewind(&nobody, &[], LONG).await.is_err());
+    let unreachable = Remote { conninfo: "host=127.0.0.1 port=1".into(), ..Remote::default() };
+    assert!(one.rewind(&unreachable, &[], LONG).await.is_err());
     assert_eq!(
         one.unfinished(),
         Ok(None),
@@ -403,8 +410,8 @@ async fn diverged_primary_is_rewound() {
 /// Spec: EX-48.
 #[tokio::test]
 async fn missing_pg_version_falls_back_to_binary_version() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.server("one");
     assert!(server.major().await.expect("the version is known without any data") >= 13);
     server.initdb(&[no_sync()], "boss", None).await.expect("initdb");
     std::fs::remove_file(server.data_dir.join("PG_VERSION")).expect("PG_VERSION exists");
@@ -422,17 +429,18 @@ async fn missing_pg_version_falls_back_to_binary_version() {
 /// Spec: M-22.
 #[tokio::test]
 async fn base_backup_is_never_crash_recovered() {
-    let Some(mut place) = Place::new() else { return };
-    let one = place.primary("one").await;
-    let two = place.replica("two", &one).await;
-    let three = place.server("three");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let one = fixture.primary("one").await;
+    let two = fixture.replica("two", &one).await;
+    let three = fixture.server("three");
     let from = remote(&one, "replicator");
     three.basebackup(&from, &[no_sync()], &mut |_| {}).await.expect("copied");
     // Remove Surus's marker, as if an operator had put the backup there.
     three.mark_finished().expect("remove the marker");
     let found = three.inspect().await.expect("look").data;
-    let is_led = !matches!(found, DataDirectory::Present { was_primary: false, clean: false, .. });
-    assert!(!is_led, "a leader would start the backup as a primary: {found:?}");
+    let could_lead =
+        !matches!(found, DataDirectory::Present { was_primary: false, clean: false, .. });
+    assert!(!could_lead, "a leader would start the backup as a primary: {found:?}");
     std::fs::write(three.data_dir.join("standby.signal"), "").expect("write");
     let control = three.data_dir.join("global/pg_control");
     let before = std::fs::read(&control).expect("read the control file");
@@ -463,10 +471,10 @@ async fn base_backup_is_never_crash_recovered() {
 /// timeline starts, and then mixes the WAL files of the two.
 #[tokio::test]
 async fn timeline_id_collision_is_detected() {
-    let Some(mut place) = Place::new() else { return };
-    let one = place.primary("one").await;
-    let two = place.replica("two", &one).await;
-    let three = place.replica("three", &one).await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let one = fixture.primary("one").await;
+    let two = fixture.replica("two", &one).await;
+    let three = fixture.replica("three", &one).await;
     let streaming = |f: &SqlFacts| f.replication_state.as_deref() == Some("streaming");
     facts_when(&two, streaming).await;
     two.promote(LONG).await.expect("promoted");
@@ -485,21 +493,21 @@ async fn timeline_id_collision_is_detected() {
     let verdict = two.check_divergence(&leader, None).await.expect("verdict");
     assert!(verdict.yes && verdict.because.contains("is in use twice"), "{verdict:?}");
     assert!(
-        two.namesake(&leader).await.expect("asked").is_some(),
+        two.timeline_collision(&leader).await.expect("asked").is_some(),
         "the server must not be rewound"
     );
 
-    let four = place.replica("four", &three).await;
+    let four = fixture.replica("four", &three).await;
     facts_when(&four, streaming).await;
     assert_eq!(four.promote(LONG).await.expect("promoted").0, 3);
     four.checkpoint().await.expect("checkpoint");
     let leader = two.lineage(&remote(&four, "replicator")).await.expect("lineage");
     assert!(two.check_divergence(&leader, None).await.expect("verdict").yes);
     assert!(
-        two.namesake(&leader).await.expect("asked").is_some(),
+        two.timeline_collision(&leader).await.expect("asked").is_some(),
         "the server must not be rewound"
     );
-    assert_eq!(three.namesake(&leader).await, Ok(None));
+    assert_eq!(three.timeline_collision(&leader).await, Ok(None));
 }
 
 /// A systemd unit protects the daemon from the OOM killer, and the postmaster inherits the
@@ -508,9 +516,9 @@ async fn timeline_id_collision_is_detected() {
 /// Spec: PKG-2.
 #[tokio::test]
 async fn oom_killer_prefers_backends_over_postmaster() {
-    let Some(mut place) = Place::new() else { return };
+    let Some(mut fixture) = Fixture::new() else { return };
     std::fs::write("/proc/self/oom_score_adj", "500").expect("raise the OOM score");
-    let server = place.server("one");
+    let server = fixture.server("one");
     server.initdb(&[no_sync()], "boss", None).await.expect("initdb");
     let pid = server.start(&files(&server, None), LONG, Ready::ReadWrite).await.expect("start");
     let score = |pid: &str| std::fs::read_to_string(format!("/proc/{pid}/oom_score_adj"));

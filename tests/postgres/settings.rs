@@ -7,9 +7,9 @@ use surus::host::node::diagnostics::host;
 use surus::pure::operation::StopMode;
 use surus::pure::postgres::guc::recovery::setting_in;
 
-use crate::harness::Place;
-use crate::operations::Real;
-use crate::slow_start::{created, must, stop};
+use crate::harness::Fixture;
+use crate::operations::RealNode;
+use crate::slow_start::{bootstrapped_node, execute_ok, stop};
 
 const RULE: &str = "host all all all scram-sha-256";
 
@@ -18,10 +18,10 @@ fn parameters(given: Value) -> Value {
 }
 
 /// Asserts that each change is refused with a message that contains the given text.
-async fn assert_refused(site: &Real, cases: Vec<(Value, &str)>) {
+async fn assert_refused(daemon: &RealNode, cases: Vec<(Value, &str)>) {
     let mut wrong = Vec::new();
     for (change, expected) in cases {
-        let result = config_files::check_settings(&site.0, &change).await;
+        let result = config_files::check_settings(&daemon.0, &change).await;
         if !result.as_ref().is_err_and(|problem| problem.to_string().contains(expected)) {
             wrong.push(format!("{change}: {result:?}"));
         }
@@ -31,9 +31,9 @@ async fn assert_refused(site: &Real, cases: Vec<(Value, &str)>) {
 
 #[actix::test]
 async fn change_that_postgres_refuses_is_rejected() {
-    let Some(place) = Place::new() else { return };
-    let mut site = created(place.dir.path(), "  parameters: {work_mem: 1MB}\n").await;
-    let server = site.0.server().expect("the node has a server");
+    let Some(fixture) = Fixture::new() else { return };
+    let mut daemon = bootstrapped_node(fixture.dir.path(), "  parameters: {work_mem: 1MB}\n").await;
+    let server = daemon.0.server().expect("the node has a server");
     let delay = json!({"recovery_min_apply_delay": "1 hour"});
     let targets = json!({"recovery_target_name": "a", "recovery_target_xid": 5});
     let mut cases = vec![
@@ -61,13 +61,13 @@ async fn change_that_postgres_refuses_is_rejected() {
         let oauth = "host all app all oauth issuer=https://issuer.example scope=openid";
         cases.push((json!({"postgresql": {"pg_hba": [RULE, oauth]}}), "oauth"));
     }
-    assert_refused(&site, cases).await;
+    assert_refused(&daemon, cases).await;
 
-    must(&mut site, stop(StopMode::Fast)).await;
+    execute_ok(&mut daemon, stop(StopMode::Fast)).await;
     for name in ["server.crt", "server.key"] {
         server.files().write_private(&server.data_dir.join(name), "garbage").expect("written");
     }
-    assert_refused(&site, vec![(parameters(json!({"ssl": "on"})), "parameters.ssl: ")]).await;
+    assert_refused(&daemon, vec![(parameters(json!({"ssl": "on"})), "parameters.ssl: ")]).await;
     server.files().write(&server.data_dir.join("more.conf"), "").expect("written");
     let valid = json!({"postgresql": {
         "parameters": {"include": "more.conf", "max_connections": 300, "wal_level": "hot_standby",
@@ -75,7 +75,7 @@ async fn change_that_postgres_refuses_is_rejected() {
         "recovery_conf": {"recovery_min_apply_delay": "1h"},
         "pg_hba": ["hostssl all all all scram-sha-256", "host all @more.conf,a all reject", RULE],
         "pg_ident": ["a /^(.*)$ \\1"]}});
-    assert_eq!(config_files::check_settings(&site.0, &valid).await, Ok(()));
+    assert_eq!(config_files::check_settings(&daemon.0, &valid).await, Ok(()));
 }
 
 const INVALID: &str = "  parameters: {app.a.b: 1, wal_consistency_checking: x, work_mem: 1MB}\n  \
@@ -90,10 +90,10 @@ const INVALID_KEYS: [&str; 4] = [
 
 #[actix::test]
 async fn stored_value_that_postgres_refuses_is_omitted_and_reported() {
-    let Some(place) = Place::new() else { return };
-    let site = Real::new(place.dir.path(), INVALID).await;
-    let server = site.0.server().expect("the node has a server");
-    let files = config_files::files(&site.0, &server, Some(&None)).await.expect("files");
+    let Some(fixture) = Fixture::new() else { return };
+    let daemon = RealNode::new(fixture.dir.path(), INVALID).await;
+    let server = daemon.0.server().expect("the node has a server");
+    let files = config_files::files(&daemon.0, &server, Some(&None)).await.expect("files");
     let conf = files.postgresql_conf.expect("postgresql.conf is generated");
     for name in ["app.a.b", "wal_consistency_checking", "recovery_min_apply_delay"] {
         assert_eq!(setting_in(&conf, name), None, "{name}");
@@ -101,15 +101,15 @@ async fn stored_value_that_postgres_refuses_is_omitted_and_reported() {
     let kept = ["work_mem", "restore_command"].map(|name| setting_in(&conf, name));
     assert_eq!(kept, [Some("1MB".into()), Some("fetch".into())]);
     assert!(files.pg_ident.expect("pg_ident.conf is generated").ends_with("\na b c\n"));
-    assert_eq!(host::look(&site.0).await.refused_settings, INVALID_KEYS);
+    assert_eq!(host::collect_host_facts(&daemon.0).await.refused_settings, INVALID_KEYS);
     let unrelated = parameters(json!({"deadlock_timeout": "2s"}));
-    assert_eq!(config_files::check_settings(&site.0, &unrelated).await, Ok(()));
+    assert_eq!(config_files::check_settings(&daemon.0, &unrelated).await, Ok(()));
 }
 
 #[test]
 fn validate_without_data_reports_refused_values() {
-    let Some(place) = Place::new() else { return };
-    let (dir, file) = (place.dir.path().display(), place.dir.path().join("surus.yml"));
+    let Some(fixture) = Fixture::new() else { return };
+    let (dir, file) = (fixture.dir.path().display(), fixture.dir.path().join("surus.yml"));
     let text = format!(
         "scope: s\nname: n\nrestapi: {{listen: '127.0.0.1:1'}}\n\
          bootstrap: {{dcs: {{postgresql: {{parameters_primary: {{nosuch: 1}}}}}}}}\n\

@@ -12,7 +12,7 @@ use surus::pure::operation::StopMode;
 
 use rustix::process::Signal;
 
-use super::harness::{LONG, Place, files, kill, no_sync, remote, sql};
+use super::harness::{Fixture, LONG, files, kill, no_sync, remote, sql};
 
 /// A timeout that exceeds the time limit of the test.
 const NEVER: Duration = Duration::from_secs(3600);
@@ -20,20 +20,20 @@ const NEVER: Duration = Duration::from_secs(3600);
 /// Spec: SW-4.
 #[tokio::test]
 async fn hung_archive_command_does_not_block_stop() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
-    let note = server.state_dir.join("archiving");
+    let pid_file = server.state_dir.join("archiving");
     let mut files = files(&server, None);
     files.postgresql_conf.get_or_insert_default().push_str(&format!(
         "archive_mode = on\narchive_command = 'echo $$ > {}; exec sleep 3600'\n",
-        note.display()
+        pid_file.display()
     ));
     server.start(&files, LONG, Ready::ReadWrite).await.expect("start");
     sql(&server, "CREATE TABLE t AS SELECT 1 AS x").await;
     sql(&server, "SELECT pg_catalog.pg_switch_wal()").await;
     let command = loop {
-        let text = fs::read_to_string(&note).unwrap_or_default();
+        let text = fs::read_to_string(&pid_file).unwrap_or_default();
         if let Some(pid) = text.strip_suffix('\n') {
             break pid.to_owned();
         }
@@ -57,8 +57,8 @@ async fn hung_archive_command_does_not_block_stop() {
 /// for the walsender.
 #[tokio::test]
 async fn frozen_logical_decoding_client_does_not_block_stop() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     let mut files = files(&server, None);
     let conf = files.postgresql_conf.get_or_insert_default();
@@ -90,9 +90,9 @@ async fn frozen_logical_decoding_client_does_not_block_stop() {
 /// The client is not a standby, and it does not accept the WAL that its walsender has to send.
 #[tokio::test]
 async fn frozen_pg_receivewal_does_not_block_stop() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
-    wait_for_ever(&server).await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
+    disable_wal_sender_timeout(&server).await;
     let to = remote(&server, "replicator");
     let passfile = server.state_dir.join("passfile");
     fs::write(&passfile, to.passfile).expect("written");
@@ -123,10 +123,10 @@ async fn frozen_pg_receivewal_does_not_block_stop() {
 /// have to be forced.
 #[tokio::test]
 async fn frozen_replica_under_load_does_not_block_stop() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
-    let replica = place.replica("two", &server).await;
-    wait_for_ever(&server).await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
+    let replica = fixture.replica("two", &server).await;
+    disable_wal_sender_timeout(&server).await;
     let replays = "SELECT count(*) FROM pg_stat_replication WHERE replay_lsn IS NOT NULL";
     while value(&server, replays).await != "1" {
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -141,7 +141,7 @@ async fn frozen_replica_under_load_does_not_block_stop() {
 
 /// Disables `wal_sender_timeout`. By default PostgreSQL terminates the walsender of an unresponsive
 /// client after a minute, which would be early enough for these tests to pass.
-async fn wait_for_ever(server: &surus::host::postgres::Server) {
+async fn disable_wal_sender_timeout(server: &surus::host::postgres::Server) {
     sql(server, "ALTER SYSTEM SET wal_sender_timeout = 0").await;
     sql(server, "SELECT pg_catalog.pg_reload_conf()").await;
 }
@@ -154,8 +154,8 @@ async fn value(server: &surus::host::postgres::Server, text: &str) -> String {
 /// paused, that WAL stays pending and must be kept.
 #[tokio::test]
 async fn archive_command_is_read_from_stopped_server() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.server("one");
     server.initdb(&[no_sync()], "boss", None).await.expect("initdb");
     assert_eq!(server.archive_command().await, Ok(None));
     let conf = server.data_dir.join("postgresql.conf");
@@ -173,8 +173,8 @@ async fn archive_command_is_read_from_stopped_server() {
 /// PostgreSQL does not start with a corrupt control file, and the LSN in it cannot be trusted.
 #[tokio::test]
 async fn control_file_with_flipped_bit_is_reported_as_broken() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.server("one");
     server.initdb(&[no_sync()], "boss", None).await.expect("initdb");
     let path = server.data_dir.join("global/pg_control");
     let mut bytes = fs::read(&path).expect("read the control file");
@@ -188,8 +188,8 @@ async fn control_file_with_flipped_bit_is_reported_as_broken() {
 /// If it were treated as a primary, it could accept writes without a comparison of its last LSN.
 #[tokio::test]
 async fn stopped_primary_with_signal_file_is_not_primary() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.server("one");
     server.initdb(&[no_sync()], "boss", None).await.expect("initdb");
     let was_primary = async || match server.inspect().await.expect("inspect").data {
         DataDirectory::Present { was_primary, .. } => was_primary,
@@ -215,21 +215,22 @@ fn owned((name, value): (&str, &str)) -> (String, String) {
 /// pg_rewind would also remove pg_rewind's `restore_command`.
 #[tokio::test]
 async fn single_user_server_is_not_treated_as_postmaster() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.server("one");
     server.initdb(&[no_sync()], "boss", None).await.expect("initdb");
     let (program, data) = (server.bin_dir.join("postgres"), server.data_dir.display());
-    let alone = format!("{} --single -D {data} template1", program.display());
-    let alone = server.script(&format!("sh -c \"echo 'SELECT pg_sleep(600)' | {alone}\""));
-    let looks = async {
+    let single_user = format!("{} --single -D {data} template1", program.display());
+    let single_user =
+        server.script(&format!("sh -c \"echo 'SELECT pg_sleep(600)' | {single_user}\""));
+    let checks = async {
         while server.presence().expect("scan for processes").others.is_empty() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        assert!(server.hold_postmaster().await.expect("scan for the postmaster").is_none());
+        assert!(server.postmaster_handle().await.expect("scan for the postmaster").is_none());
         let started = server.start(&files(&server, None), LONG, Ready::ReadWrite).await;
         assert!(started.expect_err("the data directory is in use").says("postgres --single"));
         server.stop(StopMode::Fast, None).await.expect("stop");
         assert_eq!(server.presence(), Ok(Default::default()));
     };
-    let (_ended, ()) = tokio::join!(alone.expect("words").run(), looks);
+    let (_ended, ()) = tokio::join!(single_user.expect("words").run(), checks);
 }

@@ -27,8 +27,8 @@ async fn consume(server: &Server) -> u32 {
 /// Spec: SL-21.
 #[tokio::test]
 async fn copied_slot_misses_no_changes_with_long_transactions() {
-    let Some(mut place) = Place::new() else { return };
-    let one = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let one = fixture.primary("one").await;
     if one.version().await.expect("a version").has(Feature::FAILOVER_SLOTS) {
         return eprintln!("SKIPPED: this PostgreSQL version synchronizes slots itself");
     }
@@ -36,7 +36,7 @@ async fn copied_slot_misses_no_changes_with_long_transactions() {
     one.start(&decoding(&one, None), LONG, Ready::ReadWrite).await.expect("start");
     sql(&one, "CREATE TABLE t (id int)").await;
     sql(&one, "CREATE TABLE other (id int)").await;
-    let two = place.replica("two", &one).await;
+    let two = fixture.replica("two", &one).await;
     let of = Decoding { database: "postgres".into(), plugin: "test_decoding".into() };
     one.create_logical_slot("cdc", &of).await.expect("a slot");
 

@@ -11,16 +11,16 @@ use surus::pure::flow::node::State;
 use surus::pure::operation::{Operation, Report, Source, StartAs, StartFault, StopMode};
 
 use crate::contract::Site;
-use crate::harness::{LONG, Place, sql};
-use crate::operations::Real;
+use crate::harness::{Fixture, LONG, sql};
+use crate::operations::RealNode;
 
-pub async fn must(site: &mut Real, operation: Operation) -> Report {
-    let shown = format!("{operation:?}");
-    site.execute(operation).await.unwrap_or_else(|problem| panic!("{shown}: {problem}"))
+pub async fn execute_ok(daemon: &mut RealNode, operation: Operation) -> Report {
+    let name = format!("{operation:?}");
+    daemon.execute(operation).await.unwrap_or_else(|problem| panic!("{name}: {problem}"))
 }
 
-pub fn primary(site: &Real) -> Operation {
-    Operation::StartPostgres { start_as: StartAs::Primary { epoch: site.epoch() } }
+pub fn primary(daemon: &RealNode) -> Operation {
+    Operation::StartPostgres { start_as: StartAs::Primary { epoch: daemon.epoch() } }
 }
 
 pub fn standby() -> Operation {
@@ -31,10 +31,10 @@ pub fn stop(mode: StopMode) -> Operation {
     Operation::StopPostgres { mode }
 }
 
-pub async fn created(dir: &Path, more: &str) -> Real {
-    let mut site = Real::new(dir, more).await;
-    let start = primary(&site);
-    let epoch = site.epoch();
+pub async fn bootstrapped_node(dir: &Path, more: &str) -> RealNode {
+    let mut daemon = RealNode::new(dir, more).await;
+    let start = primary(&daemon);
+    let epoch = daemon.epoch();
     for operation in [
         Operation::ArmGuard { epoch },
         Operation::CreateCluster { method: "initdb".into() },
@@ -42,35 +42,35 @@ pub async fn created(dir: &Path, more: &str) -> Real {
         Operation::CreateRoles,
         Operation::SealCluster,
     ] {
-        must(&mut site, operation).await;
+        execute_ok(&mut daemon, operation).await;
     }
-    site
+    daemon
 }
 
 /// Otherwise, after a full cluster stop, every start would give the archive a minute and be
 /// abandoned after ten seconds, forever.
 #[actix::test]
 async fn start_without_leader_does_not_wait_for_hung_archive() {
-    let Some(place) = Place::new() else { return };
+    let Some(fixture) = Fixture::new() else { return };
     let more = "  parameters: {archive_mode: 'on', archive_command: 'exec sleep 600'}\n";
-    let mut site = created(place.dir.path(), more).await;
-    let server = site.0.server().expect("the node has a server");
+    let mut daemon = bootstrapped_node(fixture.dir.path(), more).await;
+    let server = daemon.0.server().expect("the node has a server");
     sql(&server, "CREATE TABLE t AS SELECT 1 AS x").await;
     sql(&server, "SELECT pg_catalog.pg_switch_wal()").await;
-    must(&mut site, stop(StopMode::Immediate)).await;
+    execute_ok(&mut daemon, stop(StopMode::Immediate)).await;
     let waiting = server.waiting_for_archive().expect("read");
     assert!(!waiting.is_empty());
-    let began = Instant::now();
-    must(&mut site, standby()).await;
-    let lasted = began.elapsed();
-    assert!(lasted < Duration::from_secs(55), "the start waited a full minute for the archive");
-    let kept = server.kept_for_archive().expect("read");
-    let waits = server.waiting_for_archive().expect("read");
-    assert!(waiting.iter().all(|name| kept.contains(name) || waits.contains(name)));
+    let started = Instant::now();
+    execute_ok(&mut daemon, standby()).await;
+    let elapsed = started.elapsed();
+    assert!(elapsed < Duration::from_secs(55), "the start waited a full minute for the archive");
+    let kept = server.preserved_files().expect("read");
+    let still_waiting = server.waiting_for_archive().expect("read");
+    assert!(waiting.iter().all(|name| kept.contains(name) || still_waiting.contains(name)));
     // A start that took at most five seconds has finished both the archiving attempt and the
     // copies.
     assert!(
-        kept == waiting || lasted > Duration::from_secs(5),
+        kept == waiting || elapsed > Duration::from_secs(5),
         "the segments are kept for periodic maintenance to archive"
     );
 }
@@ -79,15 +79,15 @@ async fn start_without_leader_does_not_wait_for_hung_archive() {
 /// cluster down.
 #[actix::test]
 async fn start_without_leader_needs_no_space_for_pending_wal() {
-    let Some(place) = Place::new() else { return };
+    let Some(fixture) = Fixture::new() else { return };
     let more = "  parameters: {archive_mode: 'on', archive_command: 'false'}\n";
-    let mut site = created(place.dir.path(), more).await;
-    let server = site.0.server().expect("the node has a server");
+    let mut daemon = bootstrapped_node(fixture.dir.path(), more).await;
+    let server = daemon.0.server().expect("the node has a server");
     sql(&server, "SELECT pg_catalog.pg_switch_wal()").await;
-    must(&mut site, stop(StopMode::Immediate)).await;
+    execute_ok(&mut daemon, stop(StopMode::Immediate)).await;
     std::fs::write(server.unarchived_dir(), "in the way").expect("written");
     let waiting = server.waiting_for_archive().expect("read");
-    must(&mut site, standby()).await;
+    execute_ok(&mut daemon, standby()).await;
     assert!(
         !waiting.is_empty() && server.waiting_for_archive() == Ok(waiting),
         "the segments remain pending"
@@ -98,62 +98,63 @@ async fn start_without_leader_needs_no_space_for_pending_wal() {
 /// archived.
 #[actix::test]
 async fn former_primary_archives_pending_wal_before_following() {
-    let Some(place) = Place::new() else { return };
-    let archive = place.archive();
+    let Some(fixture) = Fixture::new() else { return };
+    let archive = fixture.archive();
     let to = archive.display();
     let command = format!("test -e {to}/mended && cp %p {to}/%f");
     let more = format!("  parameters: {{archive_mode: 'on', archive_command: '{command}'}}\n");
-    let mut site = created(place.dir.path(), &more).await;
-    let server = site.0.server().expect("the node has a server");
+    let mut daemon = bootstrapped_node(fixture.dir.path(), &more).await;
+    let server = daemon.0.server().expect("the node has a server");
     sql(&server, "SELECT pg_catalog.pg_switch_wal()").await;
-    must(&mut site, stop(StopMode::Immediate)).await;
+    execute_ok(&mut daemon, stop(StopMode::Immediate)).await;
     let waiting = server.waiting_for_archive().expect("read");
     std::fs::write(archive.join("mended"), "").expect("written");
     let leader = Source { member: "n2".into(), host: "127.0.0.1".into(), port: 1, slot: None };
     let start_as = StartAs::Standby { source: Some(leader) };
-    must(&mut site, Operation::StartPostgres { start_as }).await;
+    execute_ok(&mut daemon, Operation::StartPostgres { start_as }).await;
     assert!(!waiting.is_empty() && waiting.iter().all(|name| archive.join(name).exists()));
-    must(&mut site, stop(StopMode::Immediate)).await;
+    execute_ok(&mut daemon, stop(StopMode::Immediate)).await;
 }
 
 /// During a start, periodic maintenance finds no server to reload and would treat the change as
 /// applied.
 #[actix::test]
 async fn config_change_during_start_is_not_lost() {
-    let Some(place) = Place::new() else { return };
-    let mut site = created(place.dir.path(), "").await;
-    must(&mut site, stop(StopMode::Fast)).await;
-    site.0.seen.borrow_mut().versions.dynamic = Some(1);
-    let start = primary(&site);
+    let Some(fixture) = Fixture::new() else { return };
+    let mut daemon = bootstrapped_node(fixture.dir.path(), "").await;
+    execute_ok(&mut daemon, stop(StopMode::Fast)).await;
+    daemon.0.seen.borrow_mut().versions.dynamic = Some(1);
+    let start = primary(&daemon);
     let change = async {
         // The start has already read the configuration by the time it writes the files.
-        let conf = site.0.server().expect("the node has a server").data_dir.join("postgresql.conf");
+        let conf =
+            daemon.0.server().expect("the node has a server").data_dir.join("postgresql.conf");
         std::fs::remove_file(&conf).expect("postgresql.conf exists");
         while !conf.exists() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
-        let versions = &mut site.0.seen.borrow_mut().versions;
+        let versions = &mut daemon.0.seen.borrow_mut().versions;
         (versions.dynamic, versions.applied) = (Some(2), Some(2));
     };
-    let (started, ()) = tokio::join!(execute(site.0.clone(), start), change);
+    let (started, ()) = tokio::join!(execute(daemon.0.clone(), start), change);
     started.expect("the server starts");
     assert_eq!(
-        site.0.seen.borrow().versions.applied,
+        daemon.0.seen.borrow().versions.applied,
         Some(1),
         "the configuration must be written again"
     );
-    must(&mut site, stop(StopMode::Immediate)).await;
+    execute_ok(&mut daemon, stop(StopMode::Immediate)).await;
 }
 
 /// The guard may have stopped the server while the daemon was down. That is not a failure of the
 /// cluster being bootstrapped.
 #[actix::test]
 async fn bootstrap_step_restarts_stopped_server() {
-    let Some(place) = Place::new() else { return };
+    let Some(fixture) = Fixture::new() else { return };
     // This line continues the `authentication` section.
     let more = "    rewind: {username: mender, password: c-secret}\n";
-    let mut site = Real::new(place.dir.path(), more).await;
-    let (epoch, start) = (site.epoch(), primary(&site));
+    let mut daemon = RealNode::new(fixture.dir.path(), more).await;
+    let (epoch, start) = (daemon.epoch(), primary(&daemon));
     for operation in [
         Operation::ArmGuard { epoch },
         Operation::CreateCluster { method: "initdb".into() },
@@ -161,76 +162,76 @@ async fn bootstrap_step_restarts_stopped_server() {
         stop(StopMode::Immediate),
         Operation::CreateRoles,
     ] {
-        must(&mut site, operation).await;
+        execute_ok(&mut daemon, operation).await;
     }
-    let server = site.0.server().expect("the node has a server");
+    let server = daemon.0.server().expect("the node has a server");
     let roles = "SELECT count(*) FROM pg_catalog.pg_roles WHERE rolname IN ('rep', 'mender')";
     assert_eq!(sql(&server, roles).await.as_deref(), Some("2"));
-    must(&mut site, stop(StopMode::Immediate)).await;
+    execute_ok(&mut daemon, stop(StopMode::Immediate)).await;
 }
 
 /// PostgreSQL runs `restore_command` before it accepts connections, so no node could become leader
 /// after a full cluster stop. Source: zalando/spilo#723, wal-g/wal-g#1198.
 #[actix::test]
 async fn standby_starts_despite_hung_restore_command() {
-    let Some(place) = Place::new() else { return };
+    let Some(fixture) = Fixture::new() else { return };
     let more = "  recovery_conf: {restore_command: 'exec sleep 600'}\n";
-    let mut site = created(place.dir.path(), more).await;
-    must(&mut site, stop(StopMode::Fast)).await;
-    must(&mut site, standby()).await;
-    let server = site.0.server().expect("the node has a server");
+    let mut daemon = bootstrapped_node(fixture.dir.path(), more).await;
+    execute_ok(&mut daemon, stop(StopMode::Fast)).await;
+    execute_ok(&mut daemon, standby()).await;
+    let server = daemon.0.server().expect("the node has a server");
     assert_eq!(sql(&server, "SHOW restore_command").await.as_deref(), Some(""));
-    site.0.seen.borrow_mut().node_state = Some(State::Following);
-    let comes_back = async {
-        while site.0.seen.borrow().settings.lacks_archive {
-            if let Some(sql) = &mut site.0.seen.borrow_mut().server.sql {
+    daemon.0.seen.borrow_mut().node_state = Some(State::Following);
+    let command_reinstated = async {
+        while daemon.0.seen.borrow().settings.lacks_archive {
+            if let Some(sql) = &mut daemon.0.seen.borrow_mut().server.sql {
                 sql.replication_state = Some("streaming".into());
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(LONG, comes_back)
+    tokio::time::timeout(LONG, command_reinstated)
         .await
         .expect("restore_command is reinstated once the standby streams");
-    must(&mut site, stop(StopMode::Immediate)).await;
+    execute_ok(&mut daemon, stop(StopMode::Immediate)).await;
 }
 
 /// `timeout -s KILL` terminates the command this way, which makes PostgreSQL exit. Once the leader
 /// is lost, no standby could otherwise restart and no member could become leader.
 #[actix::test]
 async fn standby_starts_despite_killed_restore_command() {
-    let Some(place) = Place::new() else { return };
+    let Some(fixture) = Fixture::new() else { return };
     let more = "  recovery_conf: {restore_command: 'kill -9 $$'}\n";
-    let mut site = created(place.dir.path(), more).await;
-    must(&mut site, stop(StopMode::Fast)).await;
-    must(&mut site, standby()).await;
-    let server = site.0.server().expect("the node has a server");
+    let mut daemon = bootstrapped_node(fixture.dir.path(), more).await;
+    execute_ok(&mut daemon, stop(StopMode::Fast)).await;
+    execute_ok(&mut daemon, standby()).await;
+    let server = daemon.0.server().expect("the node has a server");
     assert_eq!(sql(&server, "SHOW restore_command").await.as_deref(), Some(""));
-    must(&mut site, stop(StopMode::Fast)).await;
+    execute_ok(&mut daemon, stop(StopMode::Fast)).await;
 }
 
 /// If the daemon restarts while the leader's server is in recovery, the server must not be treated
 /// as writable yet.
 #[actix::test]
 async fn resumed_start_waits_for_end_of_recovery() {
-    let Some(place) = Place::new() else { return };
-    let mut site = created(place.dir.path(), "").await;
-    must(&mut site, stop(StopMode::Fast)).await;
-    let server = site.0.server().expect("the node has a server");
-    let stuck = place.dir.path().join("stuck");
+    let Some(fixture) = Fixture::new() else { return };
+    let mut daemon = bootstrapped_node(fixture.dir.path(), "").await;
+    execute_ok(&mut daemon, stop(StopMode::Fast)).await;
+    let server = daemon.0.server().expect("the node has a server");
+    let stuck = fixture.dir.path().join("stuck");
     std::fs::write(&stuck, "").expect("write");
-    let mut files = config_files::files(&site.0, &server, None).await.expect("files");
+    let mut files = config_files::files(&daemon.0, &server, None).await.expect("files");
     files.signal = Signal::Recovery;
     files.postgresql_conf.get_or_insert_default().push_str(&format!(
         "restore_command = 'while test -e {}; do sleep 0.1; done; false'\n",
         stuck.display()
     ));
     server.start(&files, LONG, Ready::LeaseStatus).await.expect("the server starts recovery");
-    let start = primary(&site);
-    let early = tokio::time::timeout(Duration::from_secs(2), site.execute(start.clone())).await;
+    let start = primary(&daemon);
+    let early = tokio::time::timeout(Duration::from_secs(2), daemon.execute(start.clone())).await;
     assert!(early.is_err(), "the server does not accept writes yet: {early:?}");
     std::fs::remove_file(&stuck).expect("the file exists");
-    must(&mut site, start).await;
+    execute_ok(&mut daemon, start).await;
     sql(&server, "CREATE TABLE t AS SELECT 1 AS x").await;
 }
 
@@ -238,19 +239,19 @@ async fn resumed_start_waits_for_end_of_recovery() {
 /// the port is in use.
 #[actix::test]
 async fn port_in_use_is_not_blamed_on_data() {
-    let Some(place) = Place::new() else { return };
+    let Some(fixture) = Fixture::new() else { return };
     // With the logging collector enabled, the reason is in the collector's log file.
     let more = "  parameters: {logging_collector: 'on'}\n";
-    let mut site = created(place.dir.path(), more).await;
-    must(&mut site, stop(StopMode::Fast)).await;
-    must(&mut site, Operation::ExamineCopy).await; // the previous shutdown is not examined
-    let port = site.0.postgresql().expect("the postgresql section").port;
+    let mut daemon = bootstrapped_node(fixture.dir.path(), more).await;
+    execute_ok(&mut daemon, stop(StopMode::Fast)).await;
+    execute_ok(&mut daemon, Operation::ExamineCopy).await; // the previous shutdown is not examined
+    let port = daemon.0.postgresql().expect("the postgresql section").port;
     let taken = TcpListener::bind(("127.0.0.1", port)).expect("the port is free");
-    let refused = site.execute(standby()).await.expect_err("the port is in use");
+    let refused = daemon.execute(standby()).await.expect_err("the port is in use");
     assert!(refused.says("FATAL"), "the error quotes PostgreSQL's message: {refused}");
-    let found = must(&mut site, Operation::ExamineCopy).await;
+    let found = execute_ok(&mut daemon, Operation::ExamineCopy).await;
     assert_eq!(found, Report::Examined(StartFault::Elsewhere));
     drop(taken);
-    must(&mut site, standby()).await;
-    must(&mut site, stop(StopMode::Immediate)).await;
+    execute_ok(&mut daemon, standby()).await;
+    execute_ok(&mut daemon, stop(StopMode::Immediate)).await;
 }

@@ -16,16 +16,16 @@ use surus::pure::postgres::state::Role;
 
 use crate::contract::Site;
 use crate::facts_when;
-use crate::harness::{LONG, Place, files, kill, no_sync, sql};
-use crate::operations::Real;
-use crate::slow_start::{created, must, standby, stop};
+use crate::harness::{Fixture, LONG, files, kill, no_sync, sql};
+use crate::operations::RealNode;
+use crate::slow_start::{bootstrapped_node, execute_ok, standby, stop};
 
 /// Returns a primary whose replicated configuration enables synchronous mode.
-async fn synchronous_primary(place: &Place, strict: bool) -> Real {
-    let mut site = created(place.dir.path(), "").await;
-    let epoch = site.epoch();
+async fn synchronous_primary(fixture: &Fixture, strict: bool) -> RealNode {
+    let mut daemon = bootstrapped_node(fixture.dir.path(), "").await;
+    let epoch = daemon.epoch();
     let config = json!({"ttl": 30, "synchronous_mode": true, "synchronous_mode_strict": strict});
-    let control = site
+    let control = daemon
         .0
         .server()
         .expect("the node has a server")
@@ -34,22 +34,22 @@ async fn synchronous_primary(place: &Place, strict: bool) -> Real {
         .expect("read the control file");
     let system_identifier = control.system_identifier;
     let command = Command::Initialised { epoch, system_identifier, config };
-    must(&mut site, Operation::Propose { command }).await;
-    while site.0.view().cluster.config.is_none() {
+    execute_ok(&mut daemon, Operation::Propose { command }).await;
+    while daemon.0.view().cluster.config.is_none() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    let dynamic = site.0.view().cluster.dynamic();
-    site.0.dynamic.send_replace(Arc::new(dynamic));
-    site
+    let dynamic = daemon.0.view().cluster.dynamic();
+    daemon.0.dynamic.send_replace(Arc::new(dynamic));
+    daemon
 }
 
 /// Sets the names and retries until they take effect. The operation times out after seconds, and a
 /// real node also retries in its next HA loop iteration.
-async fn put_in_force(site: &mut Real, names: &str) {
-    let began = Instant::now();
+async fn apply_sync_names(daemon: &mut RealNode, names: &str) {
+    let started = Instant::now();
     let set = || Operation::SetSynchronousStandbyNames { value: names.into() };
-    while let Err(problem) = site.execute(set()).await {
-        assert!(began.elapsed() < LONG, "the names did not take effect: {problem}");
+    while let Err(problem) = daemon.execute(set()).await {
+        assert!(started.elapsed() < LONG, "the names did not take effect: {problem}");
     }
 }
 
@@ -57,62 +57,62 @@ async fn put_in_force(site: &mut Real, names: &str) {
 /// Spec: QC-22, QC-23.
 #[actix::test]
 async fn strict_mode_blocks_first_commit_of_new_leader() {
-    let Some(place) = Place::new() else { return };
-    let mut site = synchronous_primary(&place, true).await;
+    let Some(fixture) = Fixture::new() else { return };
+    let mut daemon = synchronous_primary(&fixture, true).await;
     for operation in [stop(StopMode::Fast), standby(), Operation::Promote { timeline: 0 }] {
-        must(&mut site, operation).await;
+        execute_ok(&mut daemon, operation).await;
     }
     assert_eq!(
-        site.0.seen.borrow().called.role,
+        daemon.0.seen.borrow().called.role,
         Some(Role::Primary),
         "callbacks were notified of the primary role"
     );
-    let server = site.0.server().expect("the node has a server");
+    let server = daemon.0.server().expect("the node has a server");
     let commit = sql(&server, "CREATE TABLE t (id int)");
     let answer = tokio::time::timeout(Duration::from_secs(1), commit).await;
     assert!(answer.is_err(), "the commit must wait because there is no standby: {answer:?}");
 
     // That commit is waiting, so it has not finished. A commit that opts out of waiting does
     // finish.
-    let from_the_start = |site: &Real| {
-        let sql = site.0.seen.borrow().server.sql.clone().expect("the server has SQL facts");
+    let from_the_start = |daemon: &RealNode| {
+        let sql = daemon.0.seen.borrow().server.sql.clone().expect("the server has SQL facts");
         sql.names_from_the_start
     };
-    must(&mut site, Operation::SetSynchronousStandbyNames { value: "n2".into() }).await;
-    assert!(from_the_start(&site), "no commit was acknowledged before the names were set");
-    put_in_force(&mut site, STRICT_PLACEHOLDER).await;
+    execute_ok(&mut daemon, Operation::SetSynchronousStandbyNames { value: "n2".into() }).await;
+    assert!(from_the_start(&daemon), "no commit was acknowledged before the names were set");
+    apply_sync_names(&mut daemon, STRICT_PLACEHOLDER).await;
     sql(&server, "SET synchronous_commit TO local; CREATE TABLE u (id int)").await;
-    put_in_force(&mut site, "n2").await;
-    assert!(!from_the_start(&site), "a commit was acknowledged before the names were set");
-    names_go_once_postgresql_has_read_it(&mut site).await;
+    apply_sync_names(&mut daemon, "n2").await;
+    assert!(!from_the_start(&daemon), "a commit was acknowledged before the names were set");
+    assert_names_cleared_after_reload(&mut daemon).await;
 }
 
 /// Checks that the names are treated as cleared only after PostgreSQL has reloaded. Otherwise
 /// commits would wait forever for standbys that are no longer in the replicated state.
-async fn names_go_once_postgresql_has_read_it(site: &mut Real) {
+async fn assert_names_cleared_after_reload(daemon: &mut RealNode) {
     let clear = Operation::SetSynchronousStandbyNames { value: String::new() };
-    let server = site.0.server().expect("the node has a server");
+    let server = daemon.0.server().expect("the node has a server");
     let postmaster = server
         .presence()
         .expect("scan for processes")
         .postmaster
         .expect("the postmaster is running");
     kill(postmaster, Signal::STOP);
-    let outcome = site.execute(clear).await;
+    let outcome = daemon.execute(clear).await;
     kill(postmaster, Signal::CONT);
     assert!(outcome.is_err(), "the frozen postmaster has not reloaded its configuration");
-    put_in_force(site, "").await;
-    let shown = sql(&server, "SHOW synchronous_standby_names").await;
-    assert_eq!(shown.as_deref(), Some(""));
+    apply_sync_names(daemon, "").await;
+    let setting = sql(&server, "SHOW synchronous_standby_names").await;
+    assert_eq!(setting.as_deref(), Some(""));
 }
 
 /// A value that `SHOW` reports takes effect only after the checkpointer has read it. A restarted
 /// daemon must also keep the names that the replicated state relies on.
 #[actix::test]
 async fn sync_names_are_confirmed_only_when_effective_and_persist() {
-    let Some(place) = Place::new() else { return };
-    let mut site = synchronous_primary(&place, false).await;
-    let server = site.0.server().expect("the node has a server");
+    let Some(fixture) = Fixture::new() else { return };
+    let mut daemon = synchronous_primary(&fixture, false).await;
+    let server = daemon.0.server().expect("the node has a server");
     let checkpointer = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'";
     let pid = sql(&server, checkpointer)
         .await
@@ -120,27 +120,27 @@ async fn sync_names_are_confirmed_only_when_effective_and_persist() {
         .parse()
         .expect("a pid");
     let set = Operation::SetSynchronousStandbyNames { value: "n2".into() };
-    let late = config_files::files(&site.0, &server, None).await.expect("files");
+    let stale_files = config_files::files(&daemon.0, &server, None).await.expect("files");
 
     kill(pid, Signal::STOP);
-    let outcome = site.execute(set).await;
+    let outcome = daemon.execute(set).await;
     kill(pid, Signal::CONT);
     assert!(outcome.is_err(), "commits do not wait yet");
     // The checkpointer reloads its configuration only after finishing its current flush.
-    put_in_force(&mut site, "n2").await;
+    apply_sync_names(&mut daemon, "n2").await;
 
     // Simulate periodic maintenance that started writing the files before the names were set.
-    assert_eq!(server.reload_with(&late).await, Ok(false), "the newer files are kept");
-    site.0.sync_names.take();
-    let files = config_files::files(&site.0, &server, None).await.expect("files");
+    assert_eq!(server.reload_with(&stale_files).await, Ok(false), "the newer files are kept");
+    daemon.0.sync_names.take();
+    let files = config_files::files(&daemon.0, &server, None).await.expect("files");
     let text = files.postgresql_conf.expect("postgresql.conf is generated");
     assert!(text.contains("synchronous_standby_names = 'n2'"), "{text}");
 
     // Another member leads for a while. When this node leads again, commits must not wait for its
     // former standbys.
-    must(&mut site, stop(StopMode::Immediate)).await;
-    must(&mut site, standby()).await;
-    let files = config_files::files(&site.0, &server, None).await.expect("files");
+    execute_ok(&mut daemon, stop(StopMode::Immediate)).await;
+    execute_ok(&mut daemon, standby()).await;
+    let files = config_files::files(&daemon.0, &server, None).await.expect("files");
     let text = files.postgresql_conf.expect("postgresql.conf is generated");
     assert!(!text.contains("synchronous_standby_names = 'n2'"), "{text}");
 }
@@ -149,8 +149,8 @@ async fn sync_names_are_confirmed_only_when_effective_and_persist() {
 /// (promise P2).
 #[tokio::test]
 async fn prepared_transaction_is_treated_as_finished() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.server("one");
     server.initdb(&[no_sync()], "boss", server.connection.password.as_ref()).await.expect("initdb");
     let mut wanted = files(&server, None);
     let more = "max_prepared_transactions = 1\nsynchronous_standby_names = 'absent'\n";
@@ -175,11 +175,11 @@ async fn prepared_transaction_is_treated_as_finished() {
 /// periodic status report.
 #[tokio::test]
 async fn waiting_commit_is_released_when_new_standby_already_has_it() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
-    let standby = place.replica("two", &server).await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
+    let standby = fixture.replica("two", &server).await;
     facts_when(&standby, |facts| facts.replication_state.as_deref() == Some("streaming")).await;
-    reports_new_wal_alone(&standby, &server).await;
+    disable_periodic_reports(&standby, &server).await;
     let name = async |names: &str| {
         let mut wanted = files(&server, None);
         let line = format!("synchronous_standby_names = '{names}'\nwal_sender_timeout = 0\n");
@@ -214,7 +214,7 @@ async fn waiting_commit_is_released_when_new_standby_already_has_it() {
 
 /// Makes the standby report only when it receives new WAL. By default it also reports every ten
 /// seconds and whenever the background writer logs the running transactions.
-async fn reports_new_wal_alone(standby: &Server, primary: &Server) {
+async fn disable_periodic_reports(standby: &Server, primary: &Server) {
     let mut wanted = files(standby, Some(primary));
     let conf = wanted.postgresql_conf.get_or_insert_default();
     conf.push_str("wal_receiver_status_interval = 1h\n");

@@ -42,7 +42,8 @@ fn documented_example_is_valid() {
     let page = include_str!("../../docs/configuration.md");
     let example = page.split("```").find_map(|part| part.strip_prefix("yaml\n"));
     let warnings = read(example.expect("an example")).expect("the example is valid").warnings;
-    let unknown: Vec<_> = warnings.iter().filter(|told| told.contains("is unknown")).collect();
+    let unknown: Vec<_> =
+        warnings.iter().filter(|warning| warning.contains("is unknown")).collect();
     assert!(unknown.is_empty(), "{unknown:?}");
 }
 
@@ -69,7 +70,10 @@ fn ineffective_settings_warn_with_line_number() {
 fn pg_hba_that_locks_out_surus_warns_with_line_number() {
     let warned = |text: &str, start: &str| {
         let warnings = read(text).expect("valid").warnings;
-        assert!(warnings.iter().any(|said| said.starts_with(start)), "{start}: {warnings:#?}");
+        assert!(
+            warnings.iter().any(|message| message.starts_with(start)),
+            "{start}: {warnings:#?}"
+        );
     };
     let line = line_of("- local all all peer") - 1;
     let start = format!("surus.yml:{line}: postgresql.pg_hba: locks Surus out (postgres from 127");
@@ -97,9 +101,9 @@ fn pg_hba_that_locks_out_surus_warns_with_line_number() {
 #[test]
 fn invalid_libpq_option_value_warns_with_line_number() {
     let text = changed("sslmode: prefer", "      sslmode: verify_full");
-    let (said, line) = (read(&text).expect("valid").warnings.join("\n"), line_of("sslmode"));
+    let (message, line) = (read(&text).expect("valid").warnings.join("\n"), line_of("sslmode"));
     let start = format!("surus.yml:{line}: postgresql.authentication.replication.sslmode: has");
-    assert!(said.contains(&start), "{said}");
+    assert!(message.contains(&start), "{message}");
 }
 
 #[test]
@@ -235,8 +239,8 @@ fn later_file_overrides_and_errors_name_their_file() {
 fn unusable_tls_settings_are_rejected_or_warned_about() {
     let with = |keys: &str| WITNESS.replace("8008}", &format!("8008, {keys}}}"));
     assert!(faults(&with("verify_client: required"))[0].contains("needs restapi.certfile"));
-    let by_nobody = faults(&with("certfile: /x.crt, verify_client: optional"));
-    assert!(by_nobody[0].contains("needs restapi.cafile"), "{by_nobody:?}");
+    let without_ca = faults(&with("certfile: /x.crt, verify_client: optional"));
+    assert!(without_ca[0].contains("needs restapi.cafile"), "{without_ca:?}");
     let old = faults(&with("certfile: /x.crt, ciphers: AES128-SHA"));
     assert!(old[0].contains("restapi.ciphers: selects no cipher"), "{old:?}");
     let some = read(&with("certfile: /x.crt, ciphers: 'HIGH:AES128-SHA'")).expect("valid").warnings;
@@ -304,8 +308,8 @@ fn pgpass_defaults_to_home_directory() {
 /// Spec: PA-21, PA-48.
 #[test]
 fn pause_in_bootstrap_dcs_is_rejected() {
-    let begins = |pause: &str| format!("{WITNESS}bootstrap:\n  dcs:\n    pause: {pause}\n");
-    let found = faults(&begins("true"));
+    let with_pause = |pause: &str| format!("{WITNESS}bootstrap:\n  dcs:\n    pause: {pause}\n");
+    let found = faults(&with_pause("true"));
     assert!(
         found[0].starts_with(
             "surus.yml:7: bootstrap.dcs.pause: cannot \
@@ -313,5 +317,5 @@ fn pause_in_bootstrap_dcs_is_rejected() {
         ),
         "{found:?}"
     );
-    assert!(read(&begins("false")).is_ok());
+    assert!(read(&with_pause("false")).is_ok());
 }

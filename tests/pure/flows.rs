@@ -25,12 +25,12 @@ const RENEW_MS: Millis = 10_000;
 struct Rng(u64);
 
 impl Rng {
-    fn draw(&mut self) -> u64 {
+    fn next_u64(&mut self) -> u64 {
         surus::pure::random::next(&mut self.0)
     }
 
     fn below(&mut self, end: u64) -> u64 {
-        self.draw() % end.max(1)
+        self.next_u64() % end.max(1)
     }
 
     fn percent(&mut self, rate: u8) -> bool {
@@ -54,12 +54,12 @@ fn link_profile() -> impl Strategy<Value = LinkProfile> {
 }
 
 /// An in-memory journal that can be made to fail.
-struct Memory<F> {
+struct MemoryJournal<F> {
     records: Vec<Record<F>>,
     refuse: bool,
 }
 
-impl<F: Flow> Journal<F> for Memory<F> {
+impl<F: Flow> Journal<F> for MemoryJournal<F> {
     fn append(&mut self, record: Record<F>, _: Input<F>) -> io::Result<()> {
         if self.refuse {
             return Err(io::Error::other("the disk is full"));
@@ -72,60 +72,59 @@ impl<F: Flow> Journal<F> for Memory<F> {
 
 /// A pending input, with the number of the state entry that requested it (as counted by the
 /// environment).
-struct Letter<F: Flow> {
+struct PendingInput<F: Flow> {
     input: Input<F>,
-    asked_by: Option<u64>,
+    requested_by: Option<u64>,
 }
 
 /// One machine and all of its pending inputs.
-struct World<F: Flow> {
+struct Environment<F: Flow> {
     link_profile: LinkProfile,
     rng: Rng,
     now: Millis,
     ticket: u64,
-    queue: BTreeMap<(Millis, u64), Letter<F>>,
+    queue: BTreeMap<(Millis, u64), PendingInput<F>>,
     machine: Machine<F>,
-    journal: Memory<F>,
+    journal: MemoryJournal<F>,
     /// Number of state entries, as counted by the environment.
-    arrivals: u64,
+    state_entries: u64,
     ended: Option<String>,
     operations: Vec<Operation>,
     /// Selects the operations that always fail, regardless of the link profile.
-    hopeless: fn(&Operation) -> bool,
+    always_fails: fn(&Operation) -> bool,
     /// Generates the events that the flow receives in every HA loop iteration.
     situation_changed: fn(&mut Rng) -> Vec<F::Event>,
 }
 
-impl<F: Flow> World<F> {
+impl<F: Flow> Environment<F> {
     fn new(
         link_profile: LinkProfile,
         knowledge: F,
         situation_changed: fn(&mut Rng) -> Vec<F::Event>,
     ) -> Self {
         let (machine, step) = Machine::start(knowledge);
-        let mut world = World {
+        let mut env = Environment {
             link_profile,
             rng: Rng(link_profile.seed),
             now: 0,
             ticket: 0,
             queue: BTreeMap::new(),
             machine,
-            journal: Memory { records: vec![], refuse: false },
-            arrivals: 0,
+            journal: MemoryJournal { records: vec![], refuse: false },
+            state_entries: 0,
             ended: None,
             operations: vec![],
-            hopeless: |_| false,
+            always_fails: |_| false,
             situation_changed,
         };
-        let effects =
-            step.persist(&mut world.journal).expect("the in-memory journal does not fail");
-        world.carry_out(effects);
-        world
+        let effects = step.persist(&mut env.journal).expect("the in-memory journal does not fail");
+        env.apply_effects(effects);
+        env
     }
 
-    fn post(&mut self, after: Millis, input: Input<F>, asked_by: Option<u64>) {
+    fn post(&mut self, after: Millis, input: Input<F>, requested_by: Option<u64>) {
         self.ticket += 1;
-        self.queue.insert((self.now + after, self.ticket), Letter { input, asked_by });
+        self.queue.insert((self.now + after, self.ticket), PendingInput { input, requested_by });
     }
 
     /// Delivers one input. Returns `false` once the flow has finished.
@@ -133,14 +132,14 @@ impl<F: Flow> World<F> {
         let next_renewal = (self.now / RENEW_MS + 1) * RENEW_MS;
         match self.queue.first_key_value() {
             Some((&(when, _), _)) if when <= next_renewal => {
-                let ((when, _), letter) = self.queue.pop_first().expect("the queue is not empty");
+                let ((when, _), pending) = self.queue.pop_first().expect("the queue is not empty");
                 self.now = self.now.max(when);
-                self.tell(letter)?;
+                self.deliver(pending)?;
             }
             Some(_) | None => {
                 self.now = next_renewal;
                 for event in (self.situation_changed)(&mut self.rng) {
-                    self.tell(Letter { input: Input::Event(event), asked_by: None })?;
+                    self.deliver(PendingInput { input: Input::Event(event), requested_by: None })?;
                 }
             }
         }
@@ -150,20 +149,20 @@ impl<F: Flow> World<F> {
         Ok(self.ended.is_none())
     }
 
-    fn tell(&mut self, letter: Letter<F>) -> Result<(), TestCaseError> {
+    fn deliver(&mut self, pending: PendingInput<F>) -> Result<(), TestCaseError> {
         let before = self.machine.clone();
-        let Some(step) = self.machine.handle(letter.input.clone()) else { return Ok(()) };
-        if let Some(asked_by) = letter.asked_by {
-            let (from, input) = (before.state(), &letter.input);
+        let Some(step) = self.machine.handle(pending.input.clone()) else { return Ok(()) };
+        if let Some(requested_by) = pending.requested_by {
+            let (from, input) = (before.state(), &pending.input);
             prop_assert_eq!(
-                asked_by,
-                self.arrivals,
+                requested_by,
+                self.state_entries,
                 "{} took a transition on an input from another visit: {:?}",
                 from,
                 input
             );
         }
-        self.record_follows(&before, &step)?;
+        self.check_record_sequence(&before, &step)?;
         if self.rng.percent(self.link_profile.crashes / 2) {
             self.journal.refuse = true;
             let refused = step.persist(&mut self.journal);
@@ -176,12 +175,16 @@ impl<F: Flow> World<F> {
         if self.rng.percent(self.link_profile.crashes / 2) {
             self.crash();
         } else {
-            self.carry_out(effects);
+            self.apply_effects(effects);
         }
         Ok(())
     }
 
-    fn record_follows(&self, before: &Machine<F>, step: &Step<F>) -> Result<(), TestCaseError> {
+    fn check_record_sequence(
+        &self,
+        before: &Machine<F>,
+        step: &Step<F>,
+    ) -> Result<(), TestCaseError> {
         let last = self.journal.records.last().expect("a record was written at startup");
         prop_assert_eq!(step.record.seq, last.seq + 1);
         prop_assert!(step.record.visit >= last.visit);
@@ -199,34 +202,34 @@ impl<F: Flow> World<F> {
         }
         let record = self.journal.records.last().expect("the first record").clone();
         let kept = record.visit;
-        self.queue.retain(|_, letter| visit_of(&letter.input).is_none_or(|visit| visit <= kept));
+        self.queue.retain(|_, pending| visit_of(&pending.input).is_none_or(|visit| visit <= kept));
         let (machine, effects) = Machine::resume(record);
         self.machine = machine;
-        self.carry_out(effects);
+        self.apply_effects(effects);
     }
 
-    fn carry_out(&mut self, effects: Vec<Effect<F>>) {
-        let arrived = |effect: &Effect<F>| !matches!(effect, Effect::Cancel);
-        self.arrivals += u64::from(effects.iter().any(arrived));
+    fn apply_effects(&mut self, effects: Vec<Effect<F>>) {
+        let enters_state = |effect: &Effect<F>| !matches!(effect, Effect::Cancel);
+        self.state_entries += u64::from(effects.iter().any(enters_state));
         for effect in effects {
-            let asked_by = Some(self.arrivals);
+            let requested_by = Some(self.state_entries);
             match effect {
                 Effect::Cancel => {}
                 Effect::Begin { visit, operation } => {
                     let late = self.rng.percent(self.link_profile.lateness);
                     let after = self.rng.below(if late { 2_000_000 } else { 20_000 });
                     let unlucky = self.rng.percent(self.link_profile.failures);
-                    let failed = unlucky || (self.hopeless)(&operation);
+                    let failed = unlucky || (self.always_fails)(&operation);
                     let input = if failed {
                         Input::Failed { visit, problem: "the world refused".into() }
                     } else {
                         Input::Done { visit, report: Report::Done }
                     };
                     self.operations.push(*operation);
-                    self.post(after, input, asked_by);
+                    self.post(after, input, requested_by);
                 }
                 Effect::Wake { visit, delay, after } => {
-                    self.post(after, Input::Elapsed { visit, delay }, asked_by);
+                    self.post(after, Input::Elapsed { visit, delay }, requested_by);
                 }
                 Effect::End(state) => self.ended = Some(state.text().to_owned()),
             }
@@ -235,7 +238,7 @@ impl<F: Flow> World<F> {
 
     fn run(&mut self) -> Result<String, TestCaseError> {
         for _ in 0..INPUTS_MAX {
-            self.never_idle()?;
+            self.check_not_idle()?;
             if !self.tick()? {
                 return Ok(self.ended.clone().unwrap_or_default());
             }
@@ -248,10 +251,10 @@ impl<F: Flow> World<F> {
 
     /// Checks that a working state has a running operation and that a resting state reports what it
     /// is waiting for.
-    fn never_idle(&self) -> Result<(), TestCaseError> {
+    fn check_not_idle(&self) -> Result<(), TestCaseError> {
         if self.machine.is_working() {
-            let now = Some(self.arrivals);
-            let running = self.queue.values().any(|letter| letter.asked_by == now);
+            let now = Some(self.state_entries);
+            let running = self.queue.values().any(|pending| pending.requested_by == now);
             prop_assert!(
                 running,
                 "{} is a working state, but no operation is running",
@@ -312,32 +315,32 @@ proptest! {
     fn replica_build_terminates(link_profile in link_profile(), methods in 0..5u8) {
         let operator = WipePermission::Operator { what: "reinit".into() };
         let link_profile = LinkProfile { failures: link_profile.failures / 4, ..link_profile };
-        let mut world = World::new(link_profile, build(methods, operator.clone()), replica_build_situation);
-        let end = world.run()?;
-        let removed = world.journal.records.iter().any(|r| r.cause == "done clear_data_directory");
+        let mut env = Environment::new(link_profile, build(methods, operator.clone()), replica_build_situation);
+        let end = env.run()?;
+        let removed = env.journal.records.iter().any(|r| r.cause == "done clear_data_directory");
         let called_off = end == "cancelled" && !removed; // no leader: existing data is kept
         let ended = ["streaming", "copied", "restored", "left_alone"].contains(&end.as_str());
         prop_assert!(ended || called_off, "ended in {}", end);
-        owns_what_it_removes(&world, &operator)?;
+        check_permission_used_once(&env, &operator)?;
     }
 
     /// Every method is tried exactly once per round, and there is always another round.
     #[test]
     fn replica_build_never_gives_up(seed in any::<u64>(), methods in 1..4u8) {
         let link_profile = LinkProfile { seed, failures: 0, crashes: 0, lateness: 0 };
-        let mut world =
-            World::new(link_profile, build(methods, WipePermission::OwnLeftovers), |_| {
+        let mut env =
+            Environment::new(link_profile, build(methods, WipePermission::OwnLeftovers), |_| {
                 let mut all = Rng(3);
                 replica_build_situation(&mut all)
             });
-        world.hopeless = |operation| matches!(operation, Operation::CopyCluster { .. });
+        env.always_fails = |operation| matches!(operation, Operation::CopyCluster { .. });
         for _ in 0..INPUTS_MAX {
-            prop_assert!(world.tick()?, "the flow finished in {:?}", world.ended);
-            if world.machine.knowledge().attempt == 5 {
+            prop_assert!(env.tick()?, "the flow finished in {:?}", env.ended);
+            if env.machine.knowledge().attempt == 5 {
                 break;
             }
         }
-        let failures = world.journal.records.iter();
+        let failures = env.journal.records.iter();
         let failures = failures.filter(|record| record.cause.starts_with("failed run_method"));
         prop_assert_eq!(failures.count(), usize::from(methods) * 5);
     }
@@ -346,13 +349,13 @@ proptest! {
     #[test]
     fn replica_build_can_be_canceled(link_profile in link_profile(), inputs in 0..60usize) {
         let permission = WipePermission::OwnLeftovers;
-        let mut world = World::new(link_profile, build(2, permission), replica_build_situation);
+        let mut env = Environment::new(link_profile, build(2, permission), replica_build_situation);
         for _ in 0..inputs {
-            if !world.tick()? {
+            if !env.tick()? {
                 return Ok(());
             }
         }
-        let step = world.machine.handle(Input::Event(replica_build::Event::Cancel));
+        let step = env.machine.handle(Input::Event(replica_build::Event::Cancel));
         prop_assert_eq!(step.map(|step| step.record.to), Some("cancelled".to_owned()));
     }
 
@@ -361,13 +364,13 @@ proptest! {
     fn replica_build_is_deterministic(link_profile in link_profile()) {
         let run = || {
             let permission = WipePermission::OwnLeftovers;
-            let mut world = World::new(link_profile, build(3, permission), replica_build_situation);
+            let mut env = Environment::new(link_profile, build(3, permission), replica_build_situation);
             for _ in 0..200 {
-                if !world.tick()? {
+                if !env.tick()? {
                     break;
                 }
             }
-            Ok::<_, TestCaseError>(world.journal.records)
+            Ok::<_, TestCaseError>(env.journal.records)
         };
         prop_assert_eq!(run()?, run()?);
     }
@@ -375,13 +378,13 @@ proptest! {
 
 /// Checks that the operator's permission covers only one clearing of the data directory. Afterwards
 /// the flow removes only data that it created.
-fn owns_what_it_removes(
-    world: &World<ReplicaBuild>,
+fn check_permission_used_once(
+    env: &Environment<ReplicaBuild>,
     given: &WipePermission,
 ) -> Result<(), TestCaseError> {
     let cleared = |record: &&Record<ReplicaBuild>| record.cause == "done clear_data_directory";
-    if let Some(first) = world.journal.records.iter().find(cleared) {
-        for record in world.journal.records.iter().filter(|record| record.seq >= first.seq) {
+    if let Some(first) = env.journal.records.iter().find(cleared) {
+        for record in env.journal.records.iter().filter(|record| record.seq >= first.seq) {
             prop_assert_ne!(&record.knowledge.permission, given);
         }
     }
@@ -391,8 +394,8 @@ fn owns_what_it_removes(
 /// A chart's tables are indexed by the numbers of its names.
 #[test]
 fn state_index_matches_position_in_chart() {
-    for (place, &(state, name)) in State::ALL.iter().enumerate() {
-        assert_eq!((state.index(), state.text()), (place, name));
+    for (position, &(state, name)) in State::ALL.iter().enumerate() {
+        assert_eq!((state.index(), state.text()), (position, name));
     }
 }
 

@@ -54,7 +54,7 @@ const FACTS: &str = r#"{"facts": {"raft_id": 2, "name": "n2", "serial": 39, "rou
 
 /// The founding status sent in every handshake. If it cannot be parsed, the receiver concludes that
 /// no cluster exists.
-const STANDING: &str = r#"{"cluster_id": "c", "cluster_epoch": 1, "voted_for": 1,
+const FOUNDING_STATUS: &str = r#"{"cluster_id": "c", "cluster_epoch": 1, "voted_for": 1,
     "heard_of": {"cluster_id": "c", "name": "n1", "addr": "n1:2380"}}"#;
 
 const COMMANDS: [&str; 17] = [
@@ -100,7 +100,7 @@ const RECORD: &str = r#"{"voted_for": 1, "genesis": {"cluster_id": "c", "voters"
 
 /// Returns a fixture from the older version and the result of parsing and reserializing it with
 /// this version.
-fn again<T: Serialize + DeserializeOwned>(before: &str) -> [Value; 2] {
+fn round_trip<T: Serialize + DeserializeOwned>(before: &str) -> [Value; 2] {
     let before = before.replace("MEMBER", MEMBER).replace("KEY", KEY);
     let read = serde_json::from_str::<T>(&before);
     let read = read.unwrap_or_else(|why| panic!("could not parse {before}: {why}"));
@@ -109,17 +109,17 @@ fn again<T: Serialize + DeserializeOwned>(before: &str) -> [Value; 2] {
 }
 
 /// Returns true if `now` contains everything in `before`. It may contain additional fields.
-fn says_as_much(before: &Value, now: &Value) -> bool {
+fn is_preserved_in(before: &Value, now: &Value) -> bool {
     match (before, now) {
         (Value::Object(before), Value::Object(now)) => {
-            let stays = |(name, value): (&String, &Value)| {
-                now.get(name).is_some_and(|now| says_as_much(value, now))
+            let is_preserved = |(name, value): (&String, &Value)| {
+                now.get(name).is_some_and(|now| is_preserved_in(value, now))
             };
-            before.iter().all(stays)
+            before.iter().all(is_preserved)
         }
         (Value::Array(before), Value::Array(now)) => {
-            let stays = |(before, now): (&Value, &Value)| says_as_much(before, now);
-            before.len() == now.len() && before.iter().zip(now).all(stays)
+            let is_preserved = |(before, now): (&Value, &Value)| is_preserved_in(before, now);
+            before.len() == now.len() && before.iter().zip(now).all(is_preserved)
         }
         _ => before == now,
     }
@@ -131,11 +131,11 @@ fn says_as_much(before: &Value, now: &Value) -> bool {
 #[test]
 fn peer_messages_are_compatible_across_versions() {
     for message in MESSAGES.into_iter().chain([FACTS]) {
-        let [before, now] = again::<PeerMessage>(message);
-        assert!(says_as_much(&before, &now), "{before}\nis now\n{now}");
+        let [before, now] = round_trip::<PeerMessage>(message);
+        assert!(is_preserved_in(&before, &now), "{before}\nis now\n{now}");
     }
-    let [before, now] = again::<FoundingStatus>(STANDING);
-    assert!(says_as_much(&before, &now), "{before}\nis now\n{now}");
+    let [before, now] = round_trip::<FoundingStatus>(FOUNDING_STATUS);
+    assert!(is_preserved_in(&before, &now), "{before}\nis now\n{now}");
 }
 
 /// A member halts at a log entry that it cannot parse or that contains unknown fields.
@@ -144,16 +144,16 @@ fn peer_messages_are_compatible_across_versions() {
 fn log_format_is_identical_across_versions() {
     for command in COMMANDS {
         let entry = format!(r#"{{"origin": 2, "ticket": 7, "command": {command}}}"#);
-        let [before, now] = again::<Proposal>(&entry);
+        let [before, now] = round_trip::<Proposal>(&entry);
         assert_eq!(before, now);
     }
-    let [before, now] = again::<ClusterState>(STATE);
+    let [before, now] = round_trip::<ClusterState>(STATE);
     assert_eq!(before, now);
 }
 
 /// Otherwise the node could vote twice or form a second cluster. Promise P3.
 #[test]
 fn founding_record_survives_upgrade() {
-    let [before, now] = again::<FoundingRecord>(RECORD);
+    let [before, now] = round_trip::<FoundingRecord>(RECORD);
     assert_eq!(before, now);
 }

@@ -15,12 +15,12 @@ type Effects = Vec<Effect<ReplicaBuild>>;
 
 /// An in-memory journal that fails when `full` is set.
 #[derive(Default)]
-struct Memory {
+struct MemoryJournal {
     records: Vec<Record<ReplicaBuild>>,
     full: bool,
 }
 
-impl Journal<ReplicaBuild> for Memory {
+impl Journal<ReplicaBuild> for MemoryJournal {
     fn append(&mut self, record: Record<ReplicaBuild>, _: Input<ReplicaBuild>) -> io::Result<()> {
         if self.full {
             return Err(io::Error::other("full"));
@@ -51,9 +51,9 @@ fn situation_changed() -> Input<ReplicaBuild> {
 }
 
 /// Returns a machine in `clearing` on its third visit, with its journal and its latest effects.
-fn clearing() -> (Machine<ReplicaBuild>, Memory, Effects) {
+fn clearing() -> (Machine<ReplicaBuild>, MemoryJournal, Effects) {
     let (mut machine, step) = Machine::start(knowledge());
-    let mut journal = Memory::default();
+    let mut journal = MemoryJournal::default();
     let mut effects = step.persist(&mut journal).expect("the in-memory journal does not fail");
     for input in [situation_changed(), done(2)] {
         let step = machine.handle(input).expect("the input causes a transition");
@@ -69,7 +69,7 @@ fn done(visit: u64) -> Input<ReplicaBuild> {
 #[test]
 fn start_persists_record_before_first_effect() {
     let (machine, step) = Machine::start(knowledge());
-    let mut journal = Memory::default();
+    let mut journal = MemoryJournal::default();
     let effects = step.persist(&mut journal).expect("the in-memory journal does not fail");
     assert_eq!(machine.state(), State::Waiting);
     let [record] = &journal.records[..] else {
@@ -110,7 +110,7 @@ fn transition_cancels_old_operation_and_starts_new_one() {
     );
     let record = journal.records.last().expect("four records");
     assert_eq!((record.seq, record.visit), (4, 4));
-    assert_eq!(record.sentence(), "clearing → copying, because done clear_data_directory");
+    assert_eq!(record.describe(), "clearing → copying, because done clear_data_directory");
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn cancel_is_emitted_only_for_running_work() {
     let (mut machine, _) = Machine::start(knowledge());
     let known = (machine.explain(&situation_changed()), machine.explain(&done(1)));
     assert_eq!(known, (vec![("source_available", true)], vec![]));
-    let mut journal = Memory::default();
+    let mut journal = MemoryJournal::default();
     let mut effects_of = |input| {
         let step = machine.handle(input).expect("the input causes a transition");
         step.persist(&mut journal).expect("the in-memory journal does not fail")
@@ -190,10 +190,10 @@ fn resumed_machine_restarts_operation_with_new_visit() {
     let (_, journal, effects) = clearing();
     let text = serde_json::to_string(&journal.records[2]).expect("a record is JSON");
     let record = serde_json::from_str(&text).expect("a record can be read back");
-    let (mut machine, again) = Machine::<ReplicaBuild>::resume(record);
+    let (mut machine, resumed_effects) = Machine::<ReplicaBuild>::resume(record);
     assert_eq!((machine.state(), machine.visit(), machine.seq()), (State::Clearing, 4, 3));
-    assert_eq!(again.len() + 1, effects.len(), "there is nothing to cancel");
-    assert!(matches!(&again[0], Effect::Begin { visit: 4, .. }), "{again:?}");
+    assert_eq!(resumed_effects.len() + 1, effects.len(), "there is nothing to cancel");
+    assert!(matches!(&resumed_effects[0], Effect::Begin { visit: 4, .. }), "{resumed_effects:?}");
     assert!(machine.handle(done(3)).is_none(), "a result from before the restart is dropped");
     let step = machine.handle(done(4)).expect("a result from after the restart is accepted");
     assert_eq!((step.record.seq, step.record.visit), (4, 5));
@@ -349,9 +349,9 @@ mod stays {
     }
 }
 
-struct Nowhere;
+struct NullJournal;
 
-impl Journal<stays::Stays> for Nowhere {
+impl Journal<stays::Stays> for NullJournal {
     fn append(&mut self, _: Record<stays::Stays>, _: Input<stays::Stays>) -> io::Result<()> {
         Ok(())
     }
@@ -362,7 +362,7 @@ fn targetless_transition_is_recorded_and_keeps_operation() {
     let (mut machine, _) = Machine::start(stays::Stays::default());
     let step = machine.handle(Input::Event(7)).expect("a new value is a change");
     assert_eq!((step.record.seq, step.record.visit, step.record.knowledge.note), (2, 1, 7));
-    assert_eq!(step.persist(&mut Nowhere).expect("the null journal does not fail"), []);
+    assert_eq!(step.persist(&mut NullJournal).expect("the null journal does not fail"), []);
     let step = machine.handle(Input::Done { visit: 1, report: Report::Done });
     assert_eq!(step.expect("the operation's result is still accepted").record.to, "ended");
 }
@@ -381,7 +381,7 @@ fn self_transition_restarts_operation() {
     let failed = Input::Failed { visit: 1, problem: "no".into() };
     let step = machine.handle(failed).expect("the operation is retried");
     assert_eq!((step.record.to.as_str(), step.record.visit), ("working", 2));
-    let effects = step.persist(&mut Nowhere).expect("the null journal does not fail");
+    let effects = step.persist(&mut NullJournal).expect("the null journal does not fail");
     let begin = Effect::Begin { visit: 2, operation: Box::new(Operation::Checkpoint) };
     assert!(effects[0] == Effect::Cancel && effects[1] == begin, "{effects:?}");
 }

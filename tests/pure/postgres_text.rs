@@ -47,7 +47,7 @@ fn bin_dir(dir: &Path) -> Option<PathBuf> {
 }
 
 /// Returns the value of a parameter for a server started with the postgresql.conf in `dir`.
-fn asked(bin: &Path, dir: &Path, arguments: &[String], name: &str) -> String {
+fn server_value(bin: &Path, dir: &Path, arguments: &[String], name: &str) -> String {
     let output = Command::new(bin.join("postgres"))
         .args(["-C", name, "-D", "/", "-c"])
         .arg(format!("config_file={}", dir.join("postgresql.conf").display()))
@@ -58,7 +58,7 @@ fn asked(bin: &Path, dir: &Path, arguments: &[String], name: &str) -> String {
     String::from_utf8_lossy(&output.stdout).trim_end_matches('\n').to_string()
 }
 
-fn written(dir: &Path, bin: &Path, given: Value, recovery: &Parameters) -> Parameters {
+fn write_conf(dir: &Path, bin: &Path, given: Value, recovery: &Parameters) -> Parameters {
     let settings = PostgresSettings {
         parameters: given.as_object().cloned().expect("a map"),
         ..PostgresSettings::default()
@@ -112,9 +112,9 @@ fn postgres_parses_generated_values_unchanged() {
     let sync = first_names(2, &names);
     let given = json!({"archive_command": command, "synchronous_standby_names": sync, "x.y": "z",
         "max_connections": 150, "wal_keep_segments": 3});
-    let parameters = written(dir.path(), &bin, given, &recovery);
+    let parameters = write_conf(dir.path(), &bin, given, &recovery);
     assert_eq!(refused_parameters(&bin, &dir.path().join("postgresql.conf")).expect("runs"), []);
-    let from_file = |name: &str| asked(&bin, dir.path(), &[], name);
+    let from_file = |name: &str| server_value(&bin, dir.path(), &[], name);
     for name in ["archive_command", "restore_command"] {
         assert_eq!(from_file(name), command, "{name}");
     }
@@ -124,9 +124,12 @@ fn postgres_parses_generated_values_unchanged() {
     assert_eq!(from_file("work_mem"), "9216");
     assert_eq!(from_file("cluster_name"), parameters["cluster_name"]);
     let arguments = command_line(&parameters);
-    assert_eq!(asked(&bin, dir.path(), &arguments, "cluster_name"), parameters["cluster_name"]);
-    assert_eq!(asked(&bin, dir.path(), &arguments, "max_connections"), "150");
-    assert_eq!(asked(&bin, dir.path(), &[], "port"), "5999");
+    assert_eq!(
+        server_value(&bin, dir.path(), &arguments, "cluster_name"),
+        parameters["cluster_name"]
+    );
+    assert_eq!(server_value(&bin, dir.path(), &arguments, "max_connections"), "150");
+    assert_eq!(server_value(&bin, dir.path(), &[], "port"), "5999");
 }
 
 #[test]
@@ -169,14 +172,14 @@ fn host_check_errors_have_line_numbers() {
     let file = dir.path().join("surus.yml");
     let more = format!("  bin_dir: /nowhere\n  config_dir: {}/raft/etc\n", dir.path().display());
     fs::write(&file, node(dir.path(), &more)).expect("written");
-    let faults = check_host(&load_file(&file).expect("valid"));
-    let shown: Vec<String> = faults.iter().map(ToString::to_string).collect();
+    let errors = check_host(&load_file(&file).expect("valid"));
+    let shown: Vec<String> = errors.iter().map(ToString::to_string).collect();
     let start = |line: usize, key: &str| format!("{}:{line}: {key}: ", file.display());
     assert!(shown[0].starts_with(&start(6, "raft.data_dir")), "{shown:#?}");
     for program in ["postgres", "pg_ctl", "initdb", "pg_controldata", "pg_basebackup"] {
         let named = |f: &&String| f.contains(&format!("`{program}`"));
-        let fault = shown.iter().find(named).expect("every missing binary is reported");
-        assert!(fault.starts_with(&start(15, "postgresql.bin_dir")), "{fault}");
+        let error = shown.iter().find(named).expect("every missing binary is reported");
+        assert!(error.starts_with(&start(15, "postgresql.bin_dir")), "{error}");
     }
     assert!(shown.iter().any(|f| f.starts_with(&start(10, "postgresql.data_dir"))), "{shown:#?}");
     assert!(shown.iter().any(|f| f.starts_with(&start(11, "postgresql.pgpass"))), "{shown:#?}");
@@ -191,20 +194,20 @@ fn data_directory_must_be_empty_or_complete() {
     let dir = TempDir::new().expect("a directory");
     let Some(bin) = bin_dir(dir.path()) else { return };
     let data = dir.path().join("data");
-    let faults = || {
+    let errors = || {
         let config = config(&node(dir.path(), &format!("  bin_dir: {}\n", bin.display())));
-        check_host(&config).iter().map(|fault| fault.message.clone()).collect::<Vec<_>>()
+        check_host(&config).iter().map(|error| error.message.clone()).collect::<Vec<_>>()
     };
-    assert_eq!(faults(), Vec::<String>::new());
+    assert_eq!(errors(), Vec::<String>::new());
     fs::create_dir(&data).expect("made");
     fs::create_dir(data.join("lost+found")).expect("made");
-    assert_eq!(faults(), Vec::<String>::new());
+    assert_eq!(errors(), Vec::<String>::new());
     fs::write(data.join("x"), "").expect("written");
-    assert!(faults()[0].contains("has no PG_VERSION"));
+    assert!(errors()[0].contains("has no PG_VERSION"));
     fs::write(data.join("PG_VERSION"), "9.6\n").expect("written");
-    assert!(faults()[0].contains("has no pg_wal"));
+    assert!(errors()[0].contains("has no pg_wal"));
     fs::create_dir(data.join("pg_wal")).expect("made");
-    assert!(faults()[0].contains("has version 9"), "{:?}", faults());
+    assert!(errors()[0].contains("has version 9"), "{:?}", errors());
 }
 
 #[test]
@@ -213,13 +216,13 @@ fn port_in_use_is_an_error() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = taken.local_addr().expect("an address").port();
     let text = node(dir.path(), "").replace("8008", &port.to_string());
-    let faults = check_ports(&config(&text));
-    assert_eq!(faults.iter().filter(|fault| fault.key == "restapi.listen").count(), 1);
+    let errors = check_ports(&config(&text));
+    assert_eq!(errors.iter().filter(|error| error.key == "restapi.listen").count(), 1);
     let elsewhere =
         node(dir.path(), "").replace("listen: 127.0.0.1:8008", "listen: 192.0.2.1:8008");
-    let faults = check_ports(&config(&elsewhere));
+    let errors = check_ports(&config(&elsewhere));
     let found =
-        faults.iter().find(|fault| fault.key == "restapi.listen").expect("a validation error");
+        errors.iter().find(|error| error.key == "restapi.listen").expect("a validation error");
     assert!(found.message.contains("not an address of this host"), "{found}");
 }
 
@@ -232,8 +235,8 @@ fn config_directory_is_read_in_order_and_missing_file_fails() {
     fs::write(conf.join("a.yml"), node(dir.path(), "")).expect("written");
     fs::write(conf.join("c.txt"), "name: not read\n").expect("written");
     assert_eq!(load_file(&conf).expect("valid").name, "later");
-    let faults = load_file(&dir.path().join("none.yml")).expect_err("no file");
-    assert!(faults[0].to_string().contains("none.yml: could not be read"), "{}", faults[0]);
+    let errors = load_file(&dir.path().join("none.yml")).expect_err("no file");
+    assert!(errors[0].to_string().contains("none.yml: could not be read"), "{}", errors[0]);
 }
 
 /// Returns the parameters in a configuration file that the `postgres` binary in `dir` rejects, each

@@ -22,9 +22,9 @@ use surus::pure::operation::{
 use surus::pure::postgres::state::PgState;
 use surus::pure::postgres::wal::lsn::Lsn;
 
-struct Nowhere;
+struct NullJournal;
 
-impl Journal<ReplicaBuild> for Nowhere {
+impl Journal<ReplicaBuild> for NullJournal {
     fn append(&mut self, _: Record<ReplicaBuild>, _: Input<ReplicaBuild>) -> io::Result<()> {
         Ok(())
     }
@@ -34,60 +34,67 @@ impl Journal<ReplicaBuild> for Nowhere {
 struct Build {
     machine: Machine<ReplicaBuild>,
     operation: Option<Operation>,
-    waits_ms: Option<u64>,
+    delay_ms: Option<u64>,
     /// The currently configured methods; empty if unknown.
     configured: Vec<Method>,
 }
 
 impl Build {
     fn new(methods: Vec<Method>, reinit: ReinitOptions) -> Build {
-        Build::permitted(WipePermission::OwnLeftovers, methods, reinit)
+        Build::with_permission(WipePermission::OwnLeftovers, methods, reinit)
     }
 
     /// Creates a build for an operator's reinitialize request on a node that already has data.
-    fn asked(methods: Vec<Method>) -> Build {
+    fn for_reinit(methods: Vec<Method>) -> Build {
         let permission = WipePermission::Operator { what: "reinitialize".into() };
-        Build::permitted(permission, methods, ReinitOptions::default())
+        Build::with_permission(permission, methods, ReinitOptions::default())
     }
 
-    fn permitted(permission: WipePermission, methods: Vec<Method>, reinit: ReinitOptions) -> Build {
+    fn with_permission(
+        permission: WipePermission,
+        methods: Vec<Method>,
+        reinit: ReinitOptions,
+    ) -> Build {
         let (machine, step) = Machine::start(ReplicaBuild::new("n9", permission, methods, reinit));
-        let mut build = Build { machine, operation: None, waits_ms: None, configured: vec![] };
-        build.note(step.persist(&mut Nowhere).expect("the null journal does not fail"));
+        let mut build = Build { machine, operation: None, delay_ms: None, configured: vec![] };
+        build
+            .apply_effects(step.persist(&mut NullJournal).expect("the null journal does not fail"));
         build
     }
 
-    fn note(&mut self, effects: Vec<Effect<ReplicaBuild>>) {
+    fn apply_effects(&mut self, effects: Vec<Effect<ReplicaBuild>>) {
         for effect in effects {
             match effect {
                 Effect::Begin { operation, .. } => self.operation = Some(*operation),
-                Effect::Wake { after, .. } => self.waits_ms = Some(after),
+                Effect::Wake { after, .. } => self.delay_ms = Some(after),
                 Effect::Cancel => self.operation = None,
                 Effect::End(_) => {}
             }
         }
     }
 
-    fn tell(&mut self, input: Input<ReplicaBuild>) -> State {
+    fn handle(&mut self, input: Input<ReplicaBuild>) -> State {
         if let Some(step) = self.machine.handle(input) {
-            self.note(step.persist(&mut Nowhere).expect("the null journal does not fail"));
+            self.apply_effects(
+                step.persist(&mut NullJournal).expect("the null journal does not fail"),
+            );
         }
         self.machine.state()
     }
 
     fn done(&mut self) -> State {
         let visit = self.machine.visit();
-        self.tell(Input::Done { visit, report: Report::Done })
+        self.handle(Input::Done { visit, report: Report::Done })
     }
 
     fn failed(&mut self, problem: &str) -> State {
         let visit = self.machine.visit();
-        self.tell(Input::Failed { visit, problem: problem.into() })
+        self.handle(Input::Failed { visit, problem: problem.into() })
     }
 
     fn elapsed(&mut self, delay: Delay) -> State {
         let visit = self.machine.visit();
-        self.tell(Input::Elapsed { visit, delay })
+        self.handle(Input::Elapsed { visit, delay })
     }
 
     fn situation_changed(&mut self, leader: Option<&str>, offers: &[Offer]) -> State {
@@ -97,7 +104,7 @@ impl Build {
     fn situation_of(&mut self, epoch: u64, leader: Option<&str>, offers: &[Offer]) -> State {
         let upstream = leader.map(source);
         let leader = leader.map(str::to_string);
-        self.tell(Input::Event(Event::TopologyChanged {
+        self.handle(Input::Event(Event::TopologyChanged {
             leader,
             upstream,
             offers: offers.to_vec(),
@@ -170,7 +177,7 @@ fn any_failure_advances_to_next_method() {
     assert_eq!(build.failed("PostgreSQL did not start"), State::Examining);
     let (visit, report) = (build.machine.visit(), Report::Examined(StartFault::Copy));
     assert_eq!(
-        build.tell(Input::Done { visit, report }),
+        build.handle(Input::Done { visit, report }),
         State::Stopping,
         "nothing may keep running on the failed copy"
     );
@@ -185,7 +192,7 @@ fn any_failure_advances_to_next_method() {
     build.situation_changed(Some("lead"), &offers());
     assert_eq!(build.copying().0, "one");
     assert_eq!(build.progress().attempt, 2);
-    assert_eq!(build.tell(Input::Event(Event::Cancel)), State::Cancelled);
+    assert_eq!(build.handle(Input::Event(Event::Cancel)), State::Cancelled);
     assert_eq!(build.operation, None, "a canceled build runs no further method");
 }
 
@@ -224,19 +231,19 @@ fn single_try_method_rotates_through_all_sources() {
 /// Spec: M-5, NL-4, EX-60.
 #[test]
 fn retry_delays_grow_and_differ_between_nodes() {
-    let mut pauses = vec![];
+    let mut delays = vec![];
     let mut build = started(&["one"]);
     for _ in 0..12 {
         build.copying();
         assert_eq!(build.failed("no"), State::BackingOff);
-        pauses.push(build.waits_ms.take().expect("a retry delay is scheduled"));
+        delays.push(build.delay_ms.take().expect("a retry delay is scheduled"));
         build.elapsed(Delay::RetryDelay);
         build.situation_changed(Some("lead"), &offers());
     }
-    assert!((3_750..=6_250).contains(&pauses[0]), "{pauses:?}");
-    assert!(pauses[3] > 2 * pauses[1], "{pauses:?}");
-    assert!(pauses.iter().all(|pause| *pause <= 75_000), "{pauses:?}");
-    assert!(pauses[11] >= 45_000, "{pauses:?}");
+    assert!((3_750..=6_250).contains(&delays[0]), "{delays:?}");
+    assert!(delays[3] > 2 * delays[1], "{delays:?}");
+    assert!(delays.iter().all(|delay| *delay <= 75_000), "{delays:?}");
+    assert!(delays[11] >= 45_000, "{delays:?}");
     let first = |name: &str| {
         let flow =
             ReplicaBuild::new(name, WipePermission::OwnLeftovers, vec![], ReinitOptions::default());
@@ -260,7 +267,7 @@ fn keep_data_method_never_clears_even_after_failures() {
     }
     // The next method without keep_data clears the directory, using the operator's one-time
     // permission.
-    let mut build = Build::asked(vec![delta, method("basebackup")]);
+    let mut build = Build::for_reinit(vec![delta, method("basebackup")]);
     build.situation_changed(Some("lead"), &offers());
     build.done();
     build.failed("the repository is away");
@@ -277,7 +284,7 @@ fn keep_data_method_never_clears_even_after_failures() {
 /// The data to be removed may be needed by the other members when their leader is gone.
 #[test]
 fn existing_data_is_not_removed_without_leader() {
-    let mut build = Build::asked(vec![method("basebackup")]);
+    let mut build = Build::for_reinit(vec![method("basebackup")]);
     assert_eq!(
         build.situation_changed(None, &offers()),
         State::Waiting,
@@ -286,7 +293,7 @@ fn existing_data_is_not_removed_without_leader() {
     assert_eq!(build.elapsed(Delay::LeaderlessDelay), State::Leaderless);
     assert_eq!(build.situation_changed(None, &offers()), State::Cancelled);
     // Once the data has been removed, the build can no longer be abandoned.
-    let mut build = Build::asked(vec![method("basebackup")]);
+    let mut build = Build::for_reinit(vec![method("basebackup")]);
     build.situation_changed(Some("lead"), &offers());
     build.copying();
     build.failed("connection lost");
@@ -340,7 +347,7 @@ fn no_leader_method_uses_source_when_leader_exists() {
     let situation = Situation { standby, ..Situation::default() };
     let mut build = Build::new(vec![], ReinitOptions::default());
     build.elapsed(Delay::LeaderlessDelay);
-    build.tell(Input::Event(Event::of(&situation)));
+    build.handle(Input::Event(Event::of(&situation)));
     assert_eq!(build.copying(), ("basebackup".into(), from("remote")));
 }
 
@@ -378,7 +385,7 @@ fn leader_announced_during_start_is_not_yet_upstream() {
     let mut build = started(&["basebackup"]);
     build.copying();
     let leader = Some("other".to_owned());
-    build.tell(Input::Event(Event::TopologyChanged {
+    build.handle(Input::Event(Event::TopologyChanged {
         leader,
         upstream: None,
         offers: vec![],
@@ -460,23 +467,23 @@ fn build_picks_up_newly_configured_methods() {
     assert_eq!(build.copying().0, "restore");
     assert_eq!(build.failed("no"), State::Checking);
     assert_eq!(build.copying().0, "basebackup");
-    let mut alone = started(&["broken"]);
-    alone.copying();
-    alone.failed("no such program");
-    alone.elapsed(Delay::RetryDelay);
-    assert_eq!(alone.elapsed(Delay::LeaderlessDelay), State::Leaderless);
-    assert_eq!(alone.situation_changed(None, &[]), State::Leaderless);
-    alone.configured = vec![Method { no_leader: true, ..method("restore") }];
+    let mut leaderless = started(&["broken"]);
+    leaderless.copying();
+    leaderless.failed("no such program");
+    leaderless.elapsed(Delay::RetryDelay);
+    assert_eq!(leaderless.elapsed(Delay::LeaderlessDelay), State::Leaderless);
+    assert_eq!(leaderless.situation_changed(None, &[]), State::Leaderless);
+    leaderless.configured = vec![Method { no_leader: true, ..method("restore") }];
     assert_eq!(
-        alone.situation_changed(None, &[]),
+        leaderless.situation_changed(None, &[]),
         State::Checking,
         "the new method needs no leader"
     );
     let reinit = ReinitOptions { method: from("broken"), ..ReinitOptions::default() };
-    let mut ordered = Build::new(vec![method("broken")], reinit);
-    ordered.configured = vec![method("basebackup")];
-    ordered.situation_changed(Some("lead"), &offers());
-    assert_eq!(ordered.copying().0, "broken", "the operator requested this method");
+    let mut requested = Build::new(vec![method("broken")], reinit);
+    requested.configured = vec![method("basebackup")];
+    requested.situation_changed(Some("lead"), &offers());
+    assert_eq!(requested.copying().0, "broken", "the operator requested this method");
 }
 
 /// A standby cluster that follows only an archive has no server to copy from.
@@ -552,7 +559,7 @@ fn ranked(own: &str, rows: &[Row]) -> Vec<(String, OfferKind)> {
         epoch: 1,
         ..ClusterState::default()
     };
-    let heard: BTreeMap<u64, &Facts> = facts.iter().map(|f| (f.raft_id, f)).collect();
+    let reports: BTreeMap<u64, &Facts> = facts.iter().map(|f| (f.raft_id, f)).collect();
     let situation = Situation::compute(Sources {
         own: id(own),
         copy: 0,
@@ -560,7 +567,7 @@ fn ranked(own: &str, rows: &[Row]) -> Vec<(String, OfferKind)> {
         dynamic: &Dynamic::from_value(None),
         settings: &Default::default(),
         live_epoch: None,
-        heard: &heard,
+        heard: &reports,
         silent: vec![],
         disconnected: vec![],
         requests: OperatorRequests::default(),

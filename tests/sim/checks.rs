@@ -7,12 +7,14 @@ use surus::sim::engine::world::World;
 use surus::sim::fault::Fault;
 use surus::sim::plan::config_changes::{Mode, Settings};
 
-use super::scenarios::{run_until, step, story};
+use super::scenarios::{cluster_with_fault, run_until, step};
 
 /// Truncates the WAL of all other nodes to `records` records.
-fn cut_others(world: &mut World, at: usize, records: usize) {
+fn truncate_other_wals(world: &mut World, at: usize, records: usize) {
     let others = world.hosts.iter_mut().filter(|host| host.at != at);
-    others.filter_map(|host| host.postgres.cluster_mut()).for_each(|copy| copy.wal.cut(records));
+    others
+        .filter_map(|host| host.postgres.cluster_mut())
+        .for_each(|copy| copy.wal.truncate(records));
 }
 
 /// I-QC-2: the Raft log lists the standby as synchronous, so it would be promoted if the leader
@@ -20,17 +22,22 @@ fn cut_others(world: &mut World, at: usize, records: usize) {
 #[test]
 fn sync_standby_missing_commit_is_detected() {
     let synchronous_mode = Some(Mode::Is(true));
-    let mut world = story(Fault::Patch(Settings { synchronous_mode, ..Settings::default() }));
+    let mut world =
+        cluster_with_fault(Fault::Patch(Settings { synchronous_mode, ..Settings::default() }));
     run_until(&mut world, 25_000);
     let leader = world.leader().expect("there is a leader after 25 seconds");
     assert_eq!(leader_completeness::acknowledged(&world, leader), None);
     let last = world.client.commits.last().expect("there are commits").index;
-    cut_others(&mut world, leader, last);
-    assert!(leader_completeness::acknowledged(&world, leader).is_some(), "{}", world.standing());
+    truncate_other_wals(&mut world, leader, last);
+    assert!(
+        leader_completeness::acknowledged(&world, leader).is_some(),
+        "{}",
+        world.describe_state()
+    );
 }
 
 /// Returns the node whose switchover flow is in the given state.
-fn hands_over(world: &World, state: &str) -> Option<usize> {
+fn node_in_switchover(world: &World, state: &str) -> Option<usize> {
     world.hosts.iter().position(|host| {
         let flows = host.daemon.iter().flat_map(|daemon| &daemon.flows);
         let mut machines = flows.map(|flow| flow.frame.machine());
@@ -40,14 +47,14 @@ fn hands_over(world: &World, state: &str) -> Option<usize> {
 
 /// Runs a switchover until it enters the given state, and returns the simulation and the node.
 fn switchover(state: &str) -> (World, usize) {
-    let mut world = story(Fault::Switchover);
+    let mut world = cluster_with_fault(Fault::Switchover);
     while world.now() < 30_000 {
-        if let Some(at) = hands_over(&world, state) {
+        if let Some(at) = node_in_switchover(&world, state) {
             return (world, at);
         }
         step(&mut world);
     }
-    panic!("no switchover reached {state}: {}", world.standing());
+    panic!("no switchover reached {state}: {}", world.describe_state());
 }
 
 /// I-SW-3: the leader has stopped, and no member is known to have the remaining WAL.
@@ -55,8 +62,8 @@ fn switchover(state: &str) -> (World, usize) {
 fn leader_blocking_writers_too_long_is_detected() {
     let (world, at) = switchover("awaiting");
     let wait = Operation::AwaitReceived { member: None, timeline: 1, lsn: Lsn(0) };
-    let is_told = |polls| switchover::polled(&world, at, (&wait, polls)).is_some();
-    assert_eq!([50, 100].map(is_told), [false, true]);
+    let is_detected = |polls| switchover::polled(&world, at, (&wait, polls)).is_some();
+    assert_eq!([50, 100].map(is_detected), [false, true]);
 }
 
 /// I-SW-3: writers would have to wait for all the WAL that the candidate is missing.
@@ -65,6 +72,6 @@ fn leader_stopping_for_lagging_candidate_is_detected() {
     let (mut world, at) = switchover("stopping");
     let stop = Operation::StopPostgres { mode: StopMode::Fast };
     assert_eq!(switchover::polled(&world, at, (&stop, 1)), None);
-    cut_others(&mut world, at, 1);
-    assert!(switchover::polled(&world, at, (&stop, 1)).is_some(), "{}", world.standing());
+    truncate_other_wals(&mut world, at, 1);
+    assert!(switchover::polled(&world, at, (&stop, 1)).is_some(), "{}", world.describe_state());
 }

@@ -2,8 +2,8 @@
 //!
 //! `SURUS_VERBOSE=1` prints every log line of a run. A failing seed reports the violated promise,
 //! the last events and the command that reproduces it.
-use surus::sim::cli::stories;
-use surus::sim::plan::{Plan, Wanted};
+use surus::sim::cli::load_plans;
+use surus::sim::plan::{Plan, PlanConstraints};
 use surus::sim::runner::run::{Failure, Summary, run};
 use surus::sim::runner::seeds;
 
@@ -30,7 +30,7 @@ fn seeds() -> std::ops::Range<u64> {
 }
 
 /// Returns the values that must be identical in two runs of the same seed.
-fn print(outcome: &seeds::Outcome) -> Result<(u64, u64), String> {
+fn fingerprint(outcome: &seeds::Outcome) -> Result<(u64, u64), String> {
     outcome.as_ref().map(|s| (s.fingerprint, s.events)).map_err(|f| f.to_string())
 }
 
@@ -41,24 +41,24 @@ fn run_all(
     plan: &(dyn Fn(u64) -> Plan + Sync),
 ) -> (Vec<Summary>, Failures) {
     let first_only = std::env::var_os("SURUS_FIRST").is_some();
-    let (mut well, mut failed) = (Vec::new(), Vec::new());
+    let (mut passed, mut failed) = (Vec::new(), Vec::new());
     let twice = std::env::var_os("SURUS_SEEDS").is_none();
     let one = |seed| {
         let outcome = run(plan(seed), verbose());
         if twice && seed % 5 == 0 {
-            assert_eq!(print(&run(plan(seed), false)), print(&outcome), "seed {seed}");
+            assert_eq!(fingerprint(&run(plan(seed), false)), fingerprint(&outcome), "seed {seed}");
         }
         outcome
     };
     seeds::seeds(seeds, seeds::cores(), &one, &mut |outcome| {
         match outcome {
-            Ok(summary) => well.push(summary),
+            Ok(summary) => passed.push(summary),
             Err(failure) => failed.push(failure),
         }
         failed.is_empty() || !first_only
     });
     failed.sort_by_key(|failure| failure.plan.seed);
-    (well, failed)
+    (passed, failed)
 }
 
 #[test]
@@ -74,14 +74,14 @@ fn fault_free_cluster_forms_and_streams() {
 /// Also checks that a seed is deterministic, down to every event and log line.
 #[test]
 fn random_seeds_violate_no_promise() {
-    let began = std::time::Instant::now();
-    let (well, failed) = run_all(seeds(), &Plan::drawn);
-    let events: u64 = well.iter().map(|s| s.events).sum();
-    let slowest = well.iter().map(|s| s.recovered_in_ms).max();
+    let started = std::time::Instant::now();
+    let (passed, failed) = run_all(seeds(), &Plan::generate);
+    let events: u64 = passed.iter().map(|s| s.events).sum();
+    let slowest = passed.iter().map(|s| s.recovered_in_ms).max();
     eprintln!(
         "{} runs in {:?}: {events} events, slowest recovery {slowest:?} ms, {} failed",
-        well.len() + failed.len(),
-        began.elapsed(),
+        passed.len() + failed.len(),
+        started.elapsed(),
         failed.len()
     );
     let mut kinds = std::collections::BTreeMap::<&str, Vec<u64>>::new();
@@ -96,10 +96,10 @@ fn random_seeds_violate_no_promise() {
 /// Injects several faults within seconds, like `surus sim --clustered`.
 #[test]
 fn clustered_faults_violate_no_promise() {
-    let wanted = Wanted { clustered: true, ..Wanted::default() };
-    let (well, failed) = run_all(CLUSTERED, &|seed| Plan::drawn_as(seed, &wanted));
+    let wanted = PlanConstraints { clustered: true, ..PlanConstraints::default() };
+    let (passed, failed) = run_all(CLUSTERED, &|seed| Plan::generate_with(seed, &wanted));
     assert!(failed.is_empty(), "{}", failed[0]);
-    assert_eq!(well.len() as u64, CLUSTERED.end);
+    assert_eq!(passed.len() as u64, CLUSTERED.end);
 }
 
 /// Runs the scenarios with different random numbers and shifted fault times, like `surus sim
@@ -107,9 +107,9 @@ fn clustered_faults_violate_no_promise() {
 #[test]
 fn varied_scenarios_violate_no_promise() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scenario");
-    let stories = stories(folder.as_ref()).unwrap_or_else(|problem| panic!("{problem}"));
-    let wanted = Wanted { stories, ..Wanted::default() };
-    let (well, failed) = run_all(VARIED, &|seed| Plan::drawn_as(seed, &wanted));
+    let stories = load_plans(folder.as_ref()).unwrap_or_else(|problem| panic!("{problem}"));
+    let wanted = PlanConstraints { stories, ..PlanConstraints::default() };
+    let (passed, failed) = run_all(VARIED, &|seed| Plan::generate_with(seed, &wanted));
     assert!(failed.is_empty(), "{}", failed[0]);
-    assert_eq!(well.len() as u64, VARIED.end);
+    assert_eq!(passed.len() as u64, VARIED.end);
 }

@@ -18,13 +18,14 @@ fn targets() -> Vec<(&'static str, Target)> {
     all
 }
 
-fn home() -> PathBuf {
+fn fuzz_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz")
 }
 
 /// Returns the checked-in corpus of a target, sorted by file name.
 fn corpus(target: &str) -> Corpus {
-    let entries = fs::read_dir(home().join("corpus").join(target)).into_iter().flatten().flatten();
+    let entries =
+        fs::read_dir(fuzz_dir().join("corpus").join(target)).into_iter().flatten().flatten();
     let mut all: Corpus = entries
         .filter_map(|entry| {
             Some((entry.path().display().to_string(), fs::read(entry.path()).ok()?))
@@ -41,7 +42,7 @@ enum Change {
     Remove(Index, u8),
     Repeat(Index, u8),
     Insert(Index, Vec<u8>),
-    Cut(Index),
+    Truncate(Index),
 }
 
 fn change() -> impl Strategy<Value = Change> {
@@ -51,7 +52,7 @@ fn change() -> impl Strategy<Value = Change> {
         (any::<Index>(), 0..20u8).prop_map(|(at, count)| Change::Repeat(at, count)),
         (any::<Index>(), prop::collection::vec(any::<u8>(), 1..8))
             .prop_map(|(at, bytes)| Change::Insert(at, bytes)),
-        any::<Index>().prop_map(Change::Cut),
+        any::<Index>().prop_map(Change::Truncate),
     ]
 }
 
@@ -77,7 +78,7 @@ fn changed(mut bytes: Vec<u8>, changes: &[Change]) -> Vec<u8> {
                 let at = at.index(length);
                 bytes.splice(at..at, new.iter().copied());
             }
-            Change::Cut(at) => bytes.truncate(at.index(length)),
+            Change::Truncate(at) => bytes.truncate(at.index(length)),
         }
     }
     bytes
@@ -90,8 +91,8 @@ fn corpus_inputs_do_not_panic() {
         let inputs = corpus(name);
         assert!(!inputs.is_empty(), "fuzz/corpus/{name} is empty; add a seed input");
         for (file, bytes) in inputs {
-            let broken = std::panic::catch_unwind(|| target(&bytes));
-            assert!(broken.is_ok(), "{file} makes the target {name} panic");
+            let result = std::panic::catch_unwind(|| target(&bytes));
+            assert!(result.is_ok(), "{file} makes the target {name} panic");
         }
     }
 }
@@ -99,16 +100,16 @@ fn corpus_inputs_do_not_panic() {
 /// A target without a fuzzer binary is never fuzzed, and a target that no test calls is forgotten.
 #[test]
 fn every_target_has_fuzzer_binary() {
-    let manifest = fs::read_to_string(home().join("Cargo.toml")).expect("fuzz/Cargo.toml");
-    let programs: Vec<&str> = manifest
+    let manifest = fs::read_to_string(fuzz_dir().join("Cargo.toml")).expect("fuzz/Cargo.toml");
+    let binaries: Vec<&str> = manifest
         .lines()
         .filter_map(|line| line.strip_prefix("name = \"")?.strip_suffix('"'))
         .filter(|name| *name != "surus-fuzz")
         .collect();
     let names: Vec<&str> = targets().iter().map(|(name, _)| *name).collect();
-    assert_eq!(programs, names);
+    assert_eq!(binaries, names);
     for name in names {
-        let file = home().join(format!("fuzz_targets/{name}.rs"));
+        let file = fuzz_dir().join(format!("fuzz_targets/{name}.rs"));
         let text = fs::read_to_string(&file).unwrap_or_default();
         assert!(text.contains("fuzz::"), "{} calls no target", file.display());
     }

@@ -82,7 +82,7 @@ fn search(all: &[Operation], done: u128, value: u64, seen: &mut BTreeSet<(u128, 
 const OPERATIONS: usize = 70;
 const CLIENTS: usize = 4;
 /// Time after which a client stops waiting for a response and starts another operation.
-const PATIENCE_MS: u64 = 4000;
+const RESPONSE_TIMEOUT_MS: u64 = 4000;
 
 /// How reads are served.
 #[derive(Clone, Copy, PartialEq)]
@@ -90,10 +90,10 @@ enum Reads {
     ThroughTheLog,
     /// A mutation that must be detected: reads return the node's locally applied state without
     /// consulting other nodes.
-    FromWhatIsHere,
+    FromLocalState,
 }
 
-struct Asked {
+struct PendingRequest {
     ticket: u64,
     operation: Operation,
 }
@@ -103,13 +103,13 @@ struct Run {
     rng: Rng,
     reads: Reads,
     next: u64,
-    asked: BTreeMap<usize, Asked>,
+    pending: BTreeMap<usize, PendingRequest>,
     history: Vec<Operation>,
 }
 
 /// Runs clients against a cluster with this seed's faults and returns their recorded history.
 fn history(seed: u64, reads: Reads) -> Vec<Operation> {
-    let mut plan = Plan::drawn(seed);
+    let mut plan = Plan::generate(seed);
     plan.link_profile.doubled = 0; // a connection never duplicates messages
     // Compare-and-swap uses the configuration version, which an operator's change would also
     // increment.
@@ -122,25 +122,25 @@ fn history(seed: u64, reads: Reads) -> Vec<Operation> {
         rng: Rng::new(seed + 77),
         reads,
         next: 0,
-        asked: BTreeMap::new(),
+        pending: BTreeMap::new(),
         history: Vec::new(),
     };
-    while run.history.len() + run.asked.len() < OPERATIONS && run.world.now() < 90_000 {
-        run.pass();
+    while run.history.len() + run.pending.len() < OPERATIONS && run.world.now() < 90_000 {
+        run.advance_time();
         if run.world.checks.identity.is_some() {
-            (0..CLIENTS).for_each(|client| run.ask(client));
+            (0..CLIENTS).for_each(|client| run.send_request(client));
         }
     }
-    let rest = std::mem::take(&mut run.asked);
-    run.history.extend(rest.into_values().map(|asked| asked.operation));
+    let rest = std::mem::take(&mut run.pending);
+    run.history.extend(rest.into_values().map(|pending| pending.operation));
     run.history
 }
 
 impl Run {
-    fn pass(&mut self) {
+    fn advance_time(&mut self) {
         let until = self.world.now() + self.rng.between(5, 250);
         while self.world.now() < until {
-            self.world.step().unwrap_or_else(|broken| panic!("{broken}"));
+            self.world.step().unwrap_or_else(|violation| panic!("{violation}"));
             for (ticket, outcome) in std::mem::take(&mut self.world.client.receipts) {
                 self.answered(ticket, outcome);
             }
@@ -148,22 +148,23 @@ impl Run {
     }
 
     /// Returns the value and version that this node has applied.
-    fn here(&self, node: usize) -> Option<(u64, u64)> {
+    fn local_state(&self, node: usize) -> Option<(u64, u64)> {
         let cluster = self.world.hosts[node].daemon.as_ref()?.core.cluster();
         let value = cluster.config.as_ref()?["register"].as_u64().unwrap_or(0);
         Some((value, cluster.config_version))
     }
 
-    fn ask(&mut self, client: usize) {
+    fn send_request(&mut self, client: usize) {
         let now = self.world.now();
-        if let Some(asked) = self.asked.get(&client) {
-            if now < asked.operation.sent + PATIENCE_MS {
+        if let Some(pending) = self.pending.get(&client) {
+            if now < pending.operation.sent + RESPONSE_TIMEOUT_MS {
                 return;
             }
-            self.history.extend(self.asked.remove(&client).map(|asked| asked.operation));
+            self.history.extend(self.pending.remove(&client).map(|pending| pending.operation));
         }
         let node = self.rng.below(self.world.hosts.len());
-        let Some((from, version)) = self.here(node).filter(|_| !self.world.hosts[node].frozen)
+        let Some((from, version)) =
+            self.local_state(node).filter(|_| !self.world.hosts[node].frozen)
         else {
             return;
         };
@@ -172,7 +173,7 @@ impl Run {
         let (act, expected) = match self.rng.below(5) {
             0 => (Act::Set { to }, None),
             1 | 2 => (Act::Swapped { from, to }, Some(version)),
-            _ if self.reads == Reads::FromWhatIsHere => {
+            _ if self.reads == Reads::FromLocalState => {
                 let act = Act::Read { value: from };
                 return self.history.push(Operation { node, sent: now, answered: Some(now), act });
             }
@@ -185,21 +186,23 @@ impl Run {
         let mut value = self.world.ctx.plan.config.clone();
         value["register"] = json!(to);
         let ticket = 1_000_000_000 + self.next;
-        self.asked.insert(client, Asked { ticket, operation });
+        self.pending.insert(client, PendingRequest { ticket, operation });
         let command = Command::SetConfig { value, expected };
         feed(&mut self.world, operation.node, Input::Propose { ticket, command });
     }
 
     fn answered(&mut self, ticket: u64, outcome: Result<Outcome, Problem>) {
-        let Some(client) = self.asked.iter().find(|(_, a)| a.ticket == ticket).map(|(c, _)| *c)
+        let Some(client) = self.pending.iter().find(|(_, a)| a.ticket == ticket).map(|(c, _)| *c)
         else {
             return;
         };
-        let Some(Asked { mut operation, .. }) = self.asked.remove(&client) else { return };
+        let Some(PendingRequest { mut operation, .. }) = self.pending.remove(&client) else {
+            return;
+        };
         operation.answered = Some(self.world.now());
         operation.act = match (operation.act, outcome) {
             (_, Err(_)) => return, // nothing was proposed
-            (Act::Read { .. }, Ok(_)) => match self.here(operation.node) {
+            (Act::Read { .. }, Ok(_)) => match self.local_state(operation.node) {
                 Some((value, _)) => Act::Read { value },
                 None => return,
             },
@@ -211,7 +214,7 @@ impl Run {
 }
 
 fn seeds() -> impl Iterator<Item = u64> {
-    (0..60).filter(|seed| !Plan::drawn(*seed).standby)
+    (0..60).filter(|seed| !Plan::generate(*seed).standby)
 }
 
 #[test]
@@ -232,7 +235,7 @@ fn replicated_state_is_linearizable_under_faults() {
 #[test]
 fn stale_local_reads_are_detected() {
     let caught =
-        seeds().take(40).filter(|seed| !is_linearizable(&history(*seed, Reads::FromWhatIsHere)));
+        seeds().take(40).filter(|seed| !is_linearizable(&history(*seed, Reads::FromLocalState)));
     let caught: Vec<u64> = caught.collect();
     eprintln!("stale reads detected with seeds {caught:?}");
     assert!(caught.len() > 5, "{caught:?}");

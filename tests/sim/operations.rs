@@ -5,7 +5,7 @@ use surus::sim::engine::world::World;
 use surus::sim::operations::execute;
 use surus::sim::plan::Plan;
 
-use crate::contract::{Site, holds};
+use crate::contract::{Site, check_contract};
 
 struct Simulated(World);
 
@@ -36,6 +36,6 @@ impl Site for Simulated {
 #[tokio::test]
 async fn simulated_operations_satisfy_contract() {
     for seed in 0..20 {
-        holds(&mut Simulated::new(seed)).await;
+        check_contract(&mut Simulated::new(seed)).await;
     }
 }

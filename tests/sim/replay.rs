@@ -6,10 +6,10 @@ use surus::pure::replay::history::History;
 use surus::sim::plan::Plan;
 use surus::sim::runner::run;
 
-use crate::exhaustive::is_whole;
+use crate::exhaustive::runs_all_cases;
 
 fn recorded(seed: u64) -> Value {
-    run::history(Plan::drawn(seed))
+    run::history(Plan::generate(seed))
 }
 
 fn read(file: &Value) -> History {
@@ -18,21 +18,24 @@ fn read(file: &Value) -> History {
 
 #[test]
 fn replay_reproduces_every_transition() {
-    let (mut walked, mut asked) = (0, 0);
-    for seed in 0..if is_whole() { 24 } else { 10 } {
+    let (mut replayed, mut guard_count) = (0, 0);
+    for seed in 0..if runs_all_cases() { 24 } else { 10 } {
         let history = read(&recorded(seed));
-        for place in 0..history.transitions.len() {
-            let again = history.again(place);
-            let what = &history.transitions[place];
+        for index in 0..history.transitions.len() {
+            let again = history.replay(index);
+            let what = &history.transitions[index];
             match again.outcome {
-                Outcome::Same => walked += 1,
+                Outcome::Same => replayed += 1,
                 Outcome::Began => {}
-                other => panic!("seed {seed} #{}: {other:?}\n{what:?}", place + 1),
+                other => panic!("seed {seed} #{}: {other:?}\n{what:?}", index + 1),
             }
-            asked += again.guards.len();
+            guard_count += again.guards.len();
         }
     }
-    assert!(walked > 500 && asked > 500, "{walked} transitions, {asked} guards evaluated");
+    assert!(
+        replayed > 500 && guard_count > 500,
+        "{replayed} transitions, {guard_count} guards evaluated"
+    );
 }
 
 #[test]
@@ -40,15 +43,15 @@ fn replay_reports_different_decision() {
     let mut file = recorded(3);
     let rows = file["transitions"].as_array_mut().expect("a list");
     let is_step = |row: &Value| row["flow"] == "node" && row["record"]["to"] == "leading";
-    let place = rows.iter().position(is_step).expect("a node becomes the leader");
-    rows[place]["record"]["to"] = json!("following");
-    let again = read(&file).again(place);
+    let index = rows.iter().position(is_step).expect("a node becomes the leader");
+    rows[index]["record"]["to"] = json!("following");
+    let again = read(&file).replay(index);
     assert_eq!(again.outcome, Outcome::Otherwise("the flow would go to leading".into()));
 
-    file["transitions"][place]["record"]["to"] = json!("leading");
-    file["transitions"][place]["record"]["knowledge"]["writes"] = json!(false);
-    file["transitions"][place]["record"]["knowledge"]["epoch"] = json!(77);
-    let Outcome::Otherwise(what) = read(&file).again(place).outcome else {
+    file["transitions"][index]["record"]["to"] = json!("leading");
+    file["transitions"][index]["record"]["knowledge"]["writes"] = json!(false);
+    file["transitions"][index]["record"]["knowledge"]["epoch"] = json!(77);
+    let Outcome::Otherwise(what) = read(&file).replay(index).outcome else {
         panic!("the difference was not detected")
     };
     assert!(what.contains("with different knowledge"), "{what}");
@@ -58,21 +61,21 @@ fn replay_reports_different_decision() {
 fn records_from_other_version_are_not_replayed() {
     let mut file = recorded(3);
     let rows = file["transitions"].as_array_mut().expect("a list");
-    let place = rows.iter().position(|row| row["record"]["input"]["Event"].is_object());
-    let place = place.expect("a record has an event as its input");
-    let input = rows[place]["record"]["input"].take();
-    let Outcome::Unknown(why) = read(&file).again(place).outcome else {
+    let index = rows.iter().position(|row| row["record"]["input"]["Event"].is_object());
+    let index = index.expect("a record has an event as its input");
+    let input = rows[index]["record"]["input"].take();
+    let Outcome::Unknown(why) = read(&file).replay(index).outcome else {
         panic!("the record was replayed")
     };
     assert_eq!(why, "the record was written without its input");
-    file["transitions"][place]["record"]["input"] = json!({"Event": "sneezed"});
-    let Outcome::Unknown(why) = read(&file).again(place).outcome else {
+    file["transitions"][index]["record"]["input"] = json!({"Event": "sneezed"});
+    let Outcome::Unknown(why) = read(&file).replay(index).outcome else {
         panic!("the record was replayed")
     };
     assert!(why.starts_with("the input was written by an incompatible version: "), "{why}");
-    file["transitions"][place]["record"]["input"] = input;
-    file["transitions"][place]["flow"] = json!("gardening");
-    let Outcome::Unknown(why) = read(&file).again(place).outcome else {
+    file["transitions"][index]["record"]["input"] = input;
+    file["transitions"][index]["flow"] = json!("gardening");
+    let Outcome::Unknown(why) = read(&file).replay(index).outcome else {
         panic!("the record was replayed")
     };
     assert_eq!(why, "flow `gardening` does not exist");
@@ -83,10 +86,10 @@ fn record_after_gap_is_not_replayed() {
     let mut file = recorded(3);
     let rows = file["transitions"].as_array_mut().expect("a list");
     let is_step = |row: &Value| row["flow"] == "node" && row["record"]["to"] == "leading";
-    let place = rows.iter().position(is_step).expect("a node becomes the leader");
-    let seq = rows[place]["record"]["seq"].as_u64().expect("a number");
-    rows[place]["record"]["seq"] = json!(seq + 1);
-    let Outcome::Unknown(why) = read(&file).again(place).outcome else {
+    let index = rows.iter().position(is_step).expect("a node becomes the leader");
+    let seq = rows[index]["record"]["seq"].as_u64().expect("a number");
+    rows[index]["record"]["seq"] = json!(seq + 1);
+    let Outcome::Unknown(why) = read(&file).replay(index).outcome else {
         panic!("the record was replayed")
     };
     assert_eq!(why, format!("the preceding record {seq} is missing"));
@@ -94,11 +97,11 @@ fn record_after_gap_is_not_replayed() {
 
 #[test]
 fn corrupt_file_error_includes_location() {
-    let whole = recorded(3).to_string();
-    let cut = &whole[..whole.len() / 2];
-    let error = History::parse(cut).expect_err("the file is truncated");
+    let complete = recorded(3).to_string();
+    let truncated = &complete[..complete.len() / 2];
+    let error = History::parse(truncated).expect_err("the file is truncated");
     assert!(error.to_string().starts_with("line 1, column "), "{error}");
-    for (text, words) in [
+    for (text, expected) in [
         ("{\n  \"surus_history\": 1,\n", "line 3, column 0"),
         ("{\"surus_history\": 9, \"transitions\": []}", "this version of surus reads 1"),
         ("{\"surus_history\": 1, \"transitions\": [{}]}", "transitions[0] has no `node`"),
@@ -107,7 +110,7 @@ fn corrupt_file_error_includes_location() {
         ("[1, 2]", "neither a dump nor a history"),
     ] {
         let error = History::parse(text).expect_err(text);
-        assert!(error.says(words), "{text}: {error}");
+        assert!(error.says(expected), "{text}: {error}");
         assert_eq!(error.to_string().lines().count(), 1, "{error}");
     }
 }
@@ -116,11 +119,11 @@ fn corrupt_file_error_includes_location() {
 fn diff_finds_first_divergent_transition() {
     let file = recorded(3);
     let (one, mut other) = (read(&file), file.clone());
-    assert_eq!(one.parts_from(&read(&file)), None);
+    assert_eq!(one.first_difference(&read(&file)), None);
     other["transitions"][7]["record"]["cause"] = json!("a whim");
-    assert_eq!(one.parts_from(&read(&other)), Some(7));
+    assert_eq!(one.first_difference(&read(&other)), Some(7));
     other["transitions"].as_array_mut().expect("a list").truncate(5);
-    assert_eq!(one.parts_from(&read(&other)), Some(5));
+    assert_eq!(one.first_difference(&read(&other)), Some(5));
 }
 
 /// The dump of a running node and the dump of a stopped node's journal contain the same data in
@@ -144,8 +147,8 @@ fn dumps_parse_as_histories() {
     };
     let running = read(&dump(rows.iter().map(live).collect()));
     let from_disk = read(&json!({"dumps": [dump(rows.iter().map(stopped).collect())]}));
-    assert_eq!(running.parts_from(&from_disk), None);
-    let outcomes = |h: &History| (0..rows.len()).map(|at| h.again(at).outcome).collect::<Vec<_>>();
+    assert_eq!(running.first_difference(&from_disk), None);
+    let outcomes = |h: &History| (0..rows.len()).map(|at| h.replay(at).outcome).collect::<Vec<_>>();
     assert_eq!(outcomes(&running), outcomes(&from_disk));
     assert!(outcomes(&running).contains(&Outcome::Same));
 }

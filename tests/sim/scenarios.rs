@@ -11,7 +11,7 @@ use surus::sim::plan::config_changes::{Mode, Settings};
 use surus::sim::plan::scenario::Scenario;
 
 /// Returns a three-node cluster in which the only fault is injected after ten seconds.
-pub fn story(fault: Fault) -> World {
+pub fn cluster_with_fault(fault: Fault) -> World {
     let mut plan = Plan::quiet(7, 3);
     plan.faults = vec![(10_000, fault)];
     plan.heal_at = 3_600_000;
@@ -20,7 +20,7 @@ pub fn story(fault: Fault) -> World {
 
 /// Processes the next event and panics if a promise is violated.
 pub fn step(world: &mut World) {
-    world.step().unwrap_or_else(|broken| panic!("{broken}\n{}", world.standing()));
+    world.step().unwrap_or_else(|violation| panic!("{violation}\n{}", world.describe_state()));
 }
 
 pub fn run_until(world: &mut World, real_ms: u64) {
@@ -31,7 +31,7 @@ pub fn run_until(world: &mut World, real_ms: u64) {
 
 #[test]
 fn failover_completes_soon_after_ttl_on_leader_power_loss() {
-    let mut world = story(Fault::PowerCut { target: Target::Holder, ms: 300_000 });
+    let mut world = cluster_with_fault(Fault::PowerCut { target: Target::Holder, ms: 300_000 });
     run_until(&mut world, 9_950);
     let old = world.leader().expect("there is a leader after ten seconds");
     run_until(&mut world, 10_001);
@@ -50,25 +50,25 @@ fn failover_completes_soon_after_ttl_on_leader_power_loss() {
             || n.at == new
             || n.postgres.server.as_ref().is_some_and(|s| s.upstream == Some(new))
     };
-    assert!(world.hosts.iter().all(follows), "{}", world.standing());
+    assert!(world.hosts.iter().all(follows), "{}", world.describe_state());
 }
 
 #[test]
 fn daemon_restart_within_ttl_leaves_postgres_running() {
-    let mut world = story(Fault::KillDaemon { target: Target::Holder, back_ms: 500 });
+    let mut world = cluster_with_fault(Fault::KillDaemon { target: Target::Holder, back_ms: 500 });
     run_until(&mut world, 9_950);
     let old = world.leader().expect("there is a leader after ten seconds");
     let generation = world.hosts[old].postgres.generation;
     let epoch = world.checks.epoch;
     run_until(&mut world, 30_000);
-    assert_eq!(world.leader(), Some(old), "{}", world.standing());
+    assert_eq!(world.leader(), Some(old), "{}", world.describe_state());
     assert_eq!(world.hosts[old].postgres.generation, generation, "PostgreSQL was never restarted");
     assert_eq!(world.checks.epoch, epoch, "the lease never moved");
 }
 
 #[test]
 fn stopped_node_loses_vote_and_regains_it_on_return() {
-    let mut world = story(Fault::Stop { target: Target::Holder, ms: 20_000 });
+    let mut world = cluster_with_fault(Fault::Stop { target: Target::Holder, ms: 20_000 });
     run_until(&mut world, 9_950);
     let old = world.leader().expect("there is a leader after ten seconds");
     run_until(&mut world, 18_000);
@@ -78,16 +78,16 @@ fn stopped_node_loses_vote_and_regains_it_on_return() {
         let daemon = world.hosts[new].daemon.as_ref().expect("the leader's daemon is running");
         daemon.core.group().map_or(0, |group| group.voters().len())
     };
-    assert_eq!(voters(&world), 2, "{}", world.standing());
+    assert_eq!(voters(&world), 2, "{}", world.describe_state());
     run_until(&mut world, 45_000);
-    assert_eq!(voters(&world), 3, "{}", world.standing());
+    assert_eq!(voters(&world), 3, "{}", world.describe_state());
 }
 
 /// The member's configuration file is reloaded while its daemon is running.
 #[test]
 fn member_tagged_nofailover_at_runtime_is_not_promoted() {
     for (tagged, chosen) in [(1, 2), (2, 1)] {
-        let mut world = story(Fault::Resume);
+        let mut world = cluster_with_fault(Fault::Resume);
         run_until(&mut world, 15_000);
         let old = world.leader().expect("there is a leader after fifteen seconds");
         let target = Target::Node((old + tagged) % 3);
@@ -95,13 +95,13 @@ fn member_tagged_nofailover_at_runtime_is_not_promoted() {
         run_until(&mut world, 20_000);
         inject(&mut world, Fault::PowerCut { target: Target::Holder, ms: 300_000 });
         run_until(&mut world, 35_000);
-        assert_eq!(world.leader(), Some((old + chosen) % 3), "{}", world.standing());
+        assert_eq!(world.leader(), Some((old + chosen) % 3), "{}", world.describe_state());
     }
 }
 
 #[test]
 fn member_regains_vote_when_novote_tag_is_removed() {
-    let mut world = story(Fault::Resume);
+    let mut world = cluster_with_fault(Fault::Resume);
     run_until(&mut world, 15_000);
     let leader = world.leader().expect("there is a leader after fifteen seconds");
     let target = Target::Node((leader + 1) % 3);
@@ -111,7 +111,7 @@ fn member_regains_vote_when_novote_tag_is_removed() {
         run_until(&mut world, later);
         let daemon = world.hosts[leader].daemon.as_ref().expect("the leader's daemon is running");
         let found = daemon.core.group().map(|group| group.voters().len());
-        assert_eq!(found, Some(voters), "{tag:?}: {}", world.standing());
+        assert_eq!(found, Some(voters), "{tag:?}: {}", world.describe_state());
     }
 }
 
@@ -121,16 +121,16 @@ fn member_regains_vote_when_novote_tag_is_removed() {
 fn commits_wait_for_standby_while_strict_mode_is_on() {
     let synchronous_mode = Some(Mode::Is(true));
     let strict = |on| Settings { synchronous_mode_strict: Some(on), ..Settings::default() };
-    let mut world = story(Fault::Patch(Settings { synchronous_mode, ..strict(true) }));
+    let mut world = cluster_with_fault(Fault::Patch(Settings { synchronous_mode, ..strict(true) }));
     run_until(&mut world, 20_000);
     inject(&mut world, Fault::StallStreams { ms: 60_000 });
     run_until(&mut world, 30_000);
     let acknowledged = world.client.commits.len();
     run_until(&mut world, 40_000);
-    assert_eq!(world.client.commits.len(), acknowledged, "{}", world.standing());
+    assert_eq!(world.client.commits.len(), acknowledged, "{}", world.describe_state());
     inject(&mut world, Fault::Patch(strict(false)));
     run_until(&mut world, 50_000);
-    assert!(world.client.commits.len() > acknowledged, "{}", world.standing());
+    assert!(world.client.commits.len() > acknowledged, "{}", world.describe_state());
 }
 
 /// As in production, the placeholder is in effect on a standby long before a promotion.
@@ -146,25 +146,31 @@ fn standby_has_strict_mode_placeholder() {
     let leader = world.leader().expect("there is a leader after 25 seconds");
     for at in [1, 2].map(|next| (leader + next) % 3) {
         let copy = world.hosts[at].postgres.cluster().expect("the standby has data");
-        assert_eq!(copy.synchronous_standby_names, STRICT_PLACEHOLDER, "{}", world.standing());
+        assert_eq!(
+            copy.synchronous_standby_names,
+            STRICT_PLACEHOLDER,
+            "{}",
+            world.describe_state()
+        );
     }
 }
 
 /// The ttl that the cluster was created with would have expired much earlier.
 #[test]
 fn failed_pre_promote_applies_for_current_ttl() {
-    let mut world = story(Fault::Patch(Settings { ttl: Some(20), ..Settings::default() }));
+    let mut world =
+        cluster_with_fault(Fault::Patch(Settings { ttl: Some(20), ..Settings::default() }));
     run_until(&mut world, 20_000);
     let leader = world.leader().expect("there is a leader after twenty seconds");
     let host = &mut world.hosts[(leader + 1) % 3];
     let now = host.local(&world.ctx);
     host.daemon.as_mut().expect("the daemon is running").pre_promote_failed = Some(now);
-    let mut counts = |until| {
+    let mut applies_at = |until| {
         run_until(&mut world, until);
         let daemon = world.hosts[(leader + 1) % 3].daemon.as_ref().expect("the daemon is running");
         daemon.published.as_ref().is_some_and(|facts| facts.pre_promote_failed.is_some())
     };
-    assert_eq!([counts(35_000), counts(45_000)], [true, false]);
+    assert_eq!([applies_at(35_000), applies_at(45_000)], [true, false]);
 }
 
 /// I-QC: this could happen only if the checkpointer lost its setting.
@@ -173,35 +179,36 @@ fn strict_leader_that_stops_waiting_is_detected() {
     let synchronous_mode = Some(Mode::Is(true));
     let synchronous_mode_strict = Some(true);
     let settings = Settings { synchronous_mode, synchronous_mode_strict, ..Settings::default() };
-    let mut world = story(Fault::Patch(settings));
+    let mut world = cluster_with_fault(Fault::Patch(settings));
     run_until(&mut world, 25_000);
     let leader = world.leader().expect("there is a leader after 25 seconds");
     let server = &mut world.hosts[leader].postgres.server;
     server.as_mut().expect("the server is running").waits = false;
-    let broken = (0..100_000).find_map(|_| world.step().err()).expect("the violation is detected");
-    assert_eq!(broken.promise, "I-QC", "{broken}");
+    let violation =
+        (0..100_000).find_map(|_| world.step().err()).expect("the violation is detected");
+    assert_eq!(violation.promise, "I-QC", "{violation}");
 }
 
 /// I-PA: during a pause, neither the leader's server nor a standby's is stopped unless an operator
 /// requests it.
 #[test]
 fn server_stop_during_pause_is_detected() {
-    let mut world = story(Fault::Pause { ms: 3_000_000 });
+    let mut world = cluster_with_fault(Fault::Pause { ms: 3_000_000 });
     let stop = Operation::StopPostgres { mode: StopMode::Fast };
-    let mut is_told = |until| {
+    let mut is_detected = |until| {
         run_until(&mut world, until);
         [0, 1, 2].map(|at| {
             pause::operation_begins(&mut world.checks, &world.hosts[at], &stop);
             world.checks.end_event().is_err()
         })
     };
-    assert_eq!((is_told(9_900), is_told(20_000)), ([false; 3], [true; 3]));
+    assert_eq!((is_detected(9_900), is_detected(20_000)), ([false; 3], [true; 3]));
 }
 
 /// I-SW: the leader has written WAL that no standby received.
 #[test]
 fn switchover_to_member_missing_wal_is_detected() {
-    let mut world = story(Fault::Resume);
+    let mut world = cluster_with_fault(Fault::Resume);
     run_until(&mut world, 9_950);
     let old = world.leader().expect("there is a leader after ten seconds");
     let next = (old + 1) % 3;
@@ -222,7 +229,7 @@ fn switchover_to_member_missing_wal_is_detected() {
 
 #[test]
 fn switchover_changes_leader_without_waiting_for_lease() {
-    let mut world = story(Fault::Switchover);
+    let mut world = cluster_with_fault(Fault::Switchover);
     run_until(&mut world, 9_950);
     let old = world.leader().expect("there is a leader after ten seconds");
     run_until(&mut world, 14_000);
@@ -235,17 +242,17 @@ fn switchover_changes_leader_without_waiting_for_lease() {
 
 #[test]
 fn isolated_leader_stops_before_failover_and_rejoins() {
-    let mut world = story(Fault::Isolate { target: Target::Holder, ms: 15_000 });
+    let mut world = cluster_with_fault(Fault::Isolate { target: Target::Holder, ms: 15_000 });
     run_until(&mut world, 9_950);
     let old = world.leader().expect("there is a leader after ten seconds");
     run_until(&mut world, 20_000);
     assert_ne!(world.leader().expect("there is a new leader"), old);
     run_until(&mut world, 45_000);
-    assert_eq!(world.missing(), None, "{}", world.standing());
+    assert_eq!(world.missing(), None, "{}", world.describe_state());
 }
 
 /// Returns a fault-free three-node cluster with the given ttl whose hosts have watchdog devices.
-fn watched(ttl_s: u64) -> World {
+fn cluster_with_watchdog(ttl_s: u64) -> World {
     let mut plan = Plan { watchdog: true, heal_at: 3_600_000, ..Plan::quiet(7, 3) };
     plan.config["ttl"] = ttl_s.into();
     plan.read_config();
@@ -260,15 +267,15 @@ fn watchdog_resets_suspended_but_not_partitioned_leader() {
     for (fault, is_reset) in
         [(Fault::Sleep { target, ms }, true), (Fault::Isolate { target, ms }, false)]
     {
-        let mut world = watched(10);
+        let mut world = cluster_with_watchdog(10);
         run_until(&mut world, 60_000);
         let old = world.leader().expect("there is a leader after a minute");
         inject(&mut world, fault);
         run_until(&mut world, 66_500);
         let found = (world.hosts[old].powered, world.leader());
-        assert_eq!(found, (!is_reset, None), "{fault:?}: {}", world.standing());
+        assert_eq!(found, (!is_reset, None), "{fault:?}: {}", world.describe_state());
         run_until(&mut world, 95_000);
-        assert!(world.leader().is_some_and(|new| new != old), "{}", world.standing());
+        assert!(world.leader().is_some_and(|new| new != old), "{}", world.describe_state());
     }
 }
 
@@ -276,7 +283,7 @@ fn watchdog_resets_suspended_but_not_partitioned_leader() {
 /// further renewals are acknowledged.
 #[test]
 fn leader_partitioned_as_watchdog_opens_stops_before_reset() {
-    let mut world = watched(10);
+    let mut world = cluster_with_watchdog(10);
     let opened = |world: &World| world.hosts.iter().position(|host| host.guard.watchdog.is_some());
     while opened(&world).is_none() && world.now() < 120_000 {
         let next = world.now() + 1;
@@ -291,18 +298,18 @@ fn leader_partitioned_as_watchdog_opens_stops_before_reset() {
 /// The time reserved for the device under the long ttl exceeds the entire short ttl.
 #[test]
 fn ttl_too_short_for_watchdog_only_closes_device() {
-    let mut world = watched(30);
+    let mut world = cluster_with_watchdog(30);
     run_until(&mut world, 120_000);
     let leader = world.leader().expect("there is a leader after two minutes");
-    let seen = |world: &World| {
+    let observe = |world: &World| {
         let host = &world.hosts[leader];
         (world.leader(), host.postgres.generation, host.guard.watchdog.is_some())
     };
-    let (_, generation, is_open) = seen(&world);
-    assert!(is_open, "{}", world.standing());
+    let (_, generation, is_open) = observe(&world);
+    assert!(is_open, "{}", world.describe_state());
     inject(&mut world, Fault::Patch(Settings { ttl: Some(5), ..Settings::default() }));
     run_until(&mut world, 150_000);
-    assert_eq!(seen(&world), (Some(leader), generation, false), "{}", world.standing());
+    assert_eq!(observe(&world), (Some(leader), generation, false), "{}", world.describe_state());
 }
 
 /// Runs every file under `tests/scenario`. `surus sim --scenario FILE --verbose` shows one scenario

@@ -112,5 +112,5 @@ fn standby_partitioned_from_majority_is_replaced() {
     run_until(&mut world, START_MS + 2 * TTL_MS);
     power_off(&mut world, primary, FOREVER_MS);
     run_until(&mut world, START_MS + 4 * TTL_MS);
-    assert!(world.leader().is_some(), "{}", world.standing());
+    assert!(world.leader().is_some(), "{}", world.describe_state());
 }

@@ -13,7 +13,7 @@ fn quiet(nodes: usize, faults: Vec<(u64, Fault)>) -> World {
 
 fn run_until(world: &mut World, real_ms: u64) {
     while world.now() < real_ms {
-        world.step().unwrap_or_else(|broken| panic!("{broken}\n{}", world.standing()));
+        world.step().unwrap_or_else(|violation| panic!("{violation}\n{}", world.describe_state()));
     }
 }
 
@@ -21,8 +21,8 @@ fn run_until(world: &mut World, real_ms: u64) {
 #[test]
 fn five_thousand_entries_reach_returning_members() {
     let away = Fault::PowerCut { target: Target::Node(2), ms: 30_000 };
-    let again = Fault::KillDaemon { target: Target::Node(1), back_ms: 500 };
-    let mut world = quiet(3, vec![(10_000, away), (20_000, again)]);
+    let restart = Fault::KillDaemon { target: Target::Node(1), back_ms: 500 };
+    let mut world = quiet(3, vec![(10_000, away), (20_000, restart)]);
     run_until(&mut world, 10_100);
     for number in 0..5_000 {
         let patch =
@@ -33,7 +33,7 @@ fn five_thousand_entries_reach_returning_members() {
         run_until(&mut world, next);
     }
     run_until(&mut world, 90_000);
-    assert_eq!(world.missing(), None, "{}", world.standing());
+    assert_eq!(world.missing(), None, "{}", world.describe_state());
     let clusters = world.hosts.iter().filter_map(|host| Some(host.daemon.as_ref()?.core.cluster()));
     let known: Vec<_> = clusters.map(|cluster| (cluster.applied, cluster.config.clone())).collect();
     assert!(known[0].0 > 4_500 && known.iter().all(|other| *other == known[0]), "{known:?}");
@@ -45,7 +45,7 @@ fn cluster_is_healthy_after_three_hundred_switchovers() {
     let switchovers = (0..300).map(|nth| (10_000 + nth * 4_000, Fault::Switchover));
     let mut world = quiet(3, switchovers.collect());
     run_until(&mut world, 1_230_000);
-    assert_eq!(world.missing(), None, "{}", world.standing());
+    assert_eq!(world.missing(), None, "{}", world.describe_state());
     let newest = surus::sim::engine::world::newest(&world.hosts)
         .expect("a daemon is running")
         .cluster()
@@ -63,6 +63,6 @@ fn large_cluster_follows_new_leader_after_failover() {
     run_until(&mut world, 39_900);
     let old = world.leader().expect("there is a leader");
     run_until(&mut world, 120_000);
-    assert_eq!(world.missing(), None, "{}", world.standing());
+    assert_eq!(world.missing(), None, "{}", world.describe_state());
     assert_ne!(world.leader(), Some(old));
 }

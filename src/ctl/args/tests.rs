@@ -12,23 +12,23 @@ fn clap_definitions_are_consistent() {
 /// Spec: CL-12.
 #[test]
 fn repeated_option_uses_last_value() {
-    let words =
+    let args =
         "patronictl -c a.yml -k -c b.yml -k restart acme pg1 pg2 --force --force -r any -r replica";
-    let read = Arguments::try_parse_from(words.split(' ')).expect("no conflict");
-    assert_eq!(read.client.config_file, Some(PathBuf::from("b.yml")));
-    let Task::Restart(restart) = read.task else { panic!("{words}") };
+    let parsed = Arguments::try_parse_from(args.split(' ')).expect("no conflict");
+    assert_eq!(parsed.client.config_file, Some(PathBuf::from("b.yml")));
+    let Task::Restart(restart) = parsed.task else { panic!("{args}") };
     assert_eq!(restart.chosen.role, Some(RoleChoice::Replica));
     assert_eq!(restart.chosen.members, ["pg1", "pg2"]);
-    let words = "patronictl edit-config -s ttl=30 -s loop_wait=5 -p a=1 -p b=2";
-    let edit = Arguments::try_parse_from(words.split(' ')).expect("lists").task;
+    let args = "patronictl edit-config -s ttl=30 -s loop_wait=5 -p a=1 -p b=2";
+    let edit = Arguments::try_parse_from(args.split(' ')).expect("lists").task;
     assert!(matches!(edit, Task::EditConfig(e) if (e.set.len(), e.pg.len()) == (2, 2)));
 }
 
 /// A command copied from the documentation in an emergency must not fail with a usage error.
 #[test]
 fn documented_commands_parse() {
-    let home = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut tried = 0;
+    let repo_root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
+    let mut parsed_count = 0;
     let pages = [
         "README.md",
         "docs/configuration.md",
@@ -38,23 +38,23 @@ fn documented_commands_parse() {
         "docs/security.md",
     ];
     for page in pages {
-        let text = std::fs::read_to_string(home.join(page)).expect("the page exists");
+        let text = std::fs::read_to_string(repo_root.join(page)).expect("the page exists");
         for command in text.split("surus ctl ").skip(1) {
             let command = command.split(['`', '\n']).next().unwrap_or_default();
-            let words = shlex::split(command.split(" # ").next().unwrap_or_default());
-            let words = words.unwrap_or_else(|| panic!("{page}: unbalanced quotes in: {command}"));
+            let args = shlex::split(command.split(" # ").next().unwrap_or_default());
+            let args = args.unwrap_or_else(|| panic!("{page}: unbalanced quotes in: {command}"));
             // Skip the bare program name with only the configuration file option.
-            if words == ["-c", "FILE"] {
+            if args == ["-c", "FILE"] {
                 continue;
             }
-            let words = [String::from("surus ctl")].into_iter().chain(words);
-            if let Err(error) = Arguments::try_parse_from(words) {
+            let args = [String::from("surus ctl")].into_iter().chain(args);
+            if let Err(error) = Arguments::try_parse_from(args) {
                 panic!("{page}: {command}: {error}");
             }
-            tried += 1;
+            parsed_count += 1;
         }
     }
-    assert!(tried > 40, "only {tried} commands were found");
+    assert!(parsed_count > 40, "only {parsed_count} commands were found");
 }
 
 /// An unbounded interval such as `query -w inf` must not cause a panic.
@@ -74,9 +74,9 @@ fn watch_interval_is_capped_at_one_day() {
 
 #[test]
 fn patronictl_options_and_aliases_parse() {
-    let task = |words: &str| {
-        let words = ["patronictl"].into_iter().chain(words.split(' '));
-        Arguments::try_parse_from(words).map(|arguments| arguments.task)
+    let task = |args: &str| {
+        let args = ["patronictl"].into_iter().chain(args.split(' '));
+        Arguments::try_parse_from(args).map(|arguments| arguments.task)
     };
     let switch = task("-c f.yml switchover batman --primary a --candidate b --force");
     assert!(
@@ -95,12 +95,12 @@ fn patronictl_options_and_aliases_parse() {
     assert!(matches!(edit, Ok(Task::EditConfig(e)) if e.set.len() == 1 && e.pg.len() == 1));
     let restart = task("restart batman a b -r standby-leader --pending --timeout 1min");
     assert!(matches!(restart, Ok(Task::Restart(r)) if r.chosen.members.len() == 2));
-    let words = "demote-cluster batman --host h --port 1 --primary-slot-name s --force";
-    assert!(matches!(task(words), Ok(Task::DemoteCluster(d)) if d.port == Some(1)));
-    let words = "demote-cluster --restore-command cp";
-    assert!(matches!(task(words), Ok(Task::DemoteCluster(d)) if d.timeout == "60"));
-    let words = "promote-cluster batman --force";
-    assert!(matches!(task(words), Ok(Task::PromoteCluster(p)) if p.token.is_none()));
+    let args = "demote-cluster batman --host h --port 1 --primary-slot-name s --force";
+    assert!(matches!(task(args), Ok(Task::DemoteCluster(d)) if d.port == Some(1)));
+    let args = "demote-cluster --restore-command cp";
+    assert!(matches!(task(args), Ok(Task::DemoteCluster(d)) if d.timeout == "60"));
+    let args = "promote-cluster batman --force";
+    assert!(matches!(task(args), Ok(Task::PromoteCluster(p)) if p.token.is_none()));
     assert!(matches!(task("reinit batman a --wait --from-leader"), Ok(Task::Reinit(_))));
     assert!(matches!(task("flush batman a restart --force"), Ok(Task::Flush(_))));
 }

@@ -9,7 +9,7 @@ use surus_host::config::local_member::local_host;
 use surus_host::config::{find_bin_dir, load_file};
 use surus_host::os::account::Account;
 use surus_host::os::fs::Files;
-use surus_host::os::procfs::beside;
+use surus_host::os::procfs::with_suffix;
 use surus_host::postgres::Connection;
 use surus_host::postgres::datadir::bootstrap_marker::trusting_hba;
 use surus_host::postgres::provision::initdb::{
@@ -27,7 +27,7 @@ const MIB: u64 = 1 << 20;
 const INITDB_MIB: u64 = 100;
 
 /// Characters, besides letters and digits, that need no quotes in a shell.
-const PLAIN: &str = "-_=/.:,@%+";
+const SHELL_SAFE_CHARS: &str = "-_=/.:,@%+";
 
 #[derive(Subcommand)]
 pub enum BootstrapCommand {
@@ -50,15 +50,15 @@ pub fn run(command: &BootstrapCommand) -> i32 {
                 1
             }
         },
-        Err(faults) => {
-            faults.iter().for_each(|fault| eprintln!("{fault}"));
+        Err(errors) => {
+            errors.iter().for_each(|fault| eprintln!("{fault}"));
             1
         }
     }
 }
 
 fn plan(config: &Config) -> Result<Vec<String>, Problem> {
-    let own = config.postgresql.as_ref().ok_or("a witness cannot bootstrap a cluster")?;
+    let postgresql = config.postgresql.as_ref().ok_or("a witness cannot bootstrap a cluster")?;
     let Some(bootstrap) = &config.bootstrap else {
         return Ok(vec![
             "The configuration has no bootstrap section, so this node does not bootstrap a \
@@ -73,14 +73,14 @@ fn plan(config: &Config) -> Result<Vec<String>, Problem> {
         let order = if at == 0 { "" } else { ", only if the previous method fails" };
         lines.push(format!("\nmethod {}: {}{order}", at + 1, method.name()));
         match method {
-            CreateMethod::Initdb => lines.extend(initdb(own, bootstrap)),
-            CreateMethod::Custom(method) => lines.extend(custom(scope, own, method)?),
+            CreateMethod::Initdb => lines.extend(initdb(postgresql, bootstrap)),
+            CreateMethod::Custom(method) => lines.extend(custom(scope, postgresql, method)?),
         }
         lines.push(limit("bootstrap.method_timeout", bootstrap.method_timeout_s));
     }
-    lines.extend(afterwards(own, bootstrap)?);
-    lines.extend(touched(own));
-    lines.extend(space(own, bootstrap));
+    lines.extend(post_bootstrap_steps(postgresql, bootstrap)?);
+    lines.extend(touched_paths(postgresql));
+    lines.extend(space(postgresql, bootstrap));
     Ok(lines)
 }
 
@@ -92,21 +92,22 @@ fn limit(key: &str, seconds: Option<u64>) -> String {
 }
 
 /// Formats the arguments with shell quoting and with secrets redacted.
-fn argv(words: &[String]) -> String {
-    let quoted = words.iter().map(|word| {
-        let word = redacted_text(word);
-        if !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || PLAIN.contains(c))
+fn argv(args: &[String]) -> String {
+    let quoted = args.iter().map(|arg| {
+        let arg = redacted_text(arg);
+        if !arg.is_empty()
+            && arg.chars().all(|c| c.is_ascii_alphanumeric() || SHELL_SAFE_CHARS.contains(c))
         {
-            return word;
+            return arg;
         }
-        shlex::try_quote(&word).map_or_else(|_| word.clone(), |text| text.into_owned())
+        shlex::try_quote(&arg).map_or_else(|_| arg.clone(), |text| text.into_owned())
     });
     // Redact the joined line too, because a secret may be the argument that follows its option.
     format!("  argv: {}", redacted_text(&quoted.collect::<Vec<_>>().join(" ")))
 }
 
-fn environment(own: &Postgresql, more: &str) -> String {
-    let account = match Account::for_data_dir(&own.data_dir) {
+fn environment(postgresql: &Postgresql, more: &str) -> String {
+    let account = match Account::for_data_dir(&postgresql.data_dir) {
         Ok(Some(account)) => format!(", HOME USER LOGNAME of {}", account.name),
         _ => String::new(),
     };
@@ -116,30 +117,34 @@ fn environment(own: &Postgresql, more: &str) -> String {
     )
 }
 
-fn initdb(own: &Postgresql, bootstrap: &Bootstrap) -> Vec<String> {
-    let name = own.bin_names.of("initdb");
-    let program = find_bin_dir(own).map(|dir| dir.join(name).display().to_string());
-    let mut words = vec![program.unwrap_or_else(|_| String::from("initdb"))];
+fn initdb(postgresql: &Postgresql, bootstrap: &Bootstrap) -> Vec<String> {
+    let name = postgresql.bin_names.of("initdb");
+    let program = find_bin_dir(postgresql).map(|dir| dir.join(name).display().to_string());
+    let mut args = vec![program.unwrap_or_else(|_| String::from("initdb"))];
     let options: Vec<String> = bootstrap.initdb.iter().map(|option| option.argument()).collect();
-    words.extend(initdb_arguments(&options, &own.superuser.username));
-    if own.superuser.password.is_some() {
-        words.push("--pwfile=/proc/self/fd/N".into());
+    args.extend(initdb_arguments(&options, &postgresql.superuser.username));
+    if postgresql.superuser.password.is_some() {
+        args.push("--pwfile=/proc/self/fd/N".into());
     }
-    words.extend(["-D".into(), own.data_dir.display().to_string()]);
-    vec![argv(&words), environment(own, "")]
+    args.extend(["-D".into(), postgresql.data_dir.display().to_string()]);
+    vec![argv(&args), environment(postgresql, "")]
 }
 
-fn custom(scope: &str, own: &Postgresql, method: &CustomMethod) -> Result<Vec<String>, Problem> {
-    let mut words = command_words(&method.command).ok_or_else(|| {
+fn custom(
+    scope: &str,
+    postgresql: &Postgresql,
+    method: &CustomMethod,
+) -> Result<Vec<String>, Problem> {
+    let mut args = command_words(&method.command).ok_or_else(|| {
         format!(
             "bootstrap.{}.command has an unterminated quote; add the closing quote",
             method.name
         )
     })?;
-    words.extend(bootstrap_arguments(method, scope, &own.data_dir));
-    let mut lines = vec![argv(&words), environment(own, " SURUS_WORK")];
-    let how = restored(method, "");
-    lines.push(match (how.keeps_signals, how.recovers, how.follows) {
+    args.extend(bootstrap_arguments(method, scope, &postgresql.data_dir));
+    let mut lines = vec![argv(&args), environment(postgresql, " SURUS_WORK")];
+    let recovery = restored(method, "");
+    lines.push(match (recovery.keeps_signals, recovery.recovers, recovery.follows) {
         (true, ..) => "  recovery: uses the signal file and settings written by the method".into(),
         (_, true, true) => {
             "  recovery: standby.signal; continues until the server is promoted".into()
@@ -149,15 +154,18 @@ fn custom(scope: &str, own: &Postgresql, method: &CustomMethod) -> Result<Vec<St
              replayed"
             .into(),
     });
-    let settings = conf_settings(&how.parameters);
+    let settings = conf_settings(&recovery.parameters);
     lines.extend(settings.lines().map(|line| format!("    {}", redacted_text(line))));
-    if !how.arguments.is_empty() {
-        lines.push(format!("    {}", how.arguments.join(" ")));
+    if !recovery.arguments.is_empty() {
+        lines.push(format!("    {}", recovery.arguments.join(" ")));
     }
     Ok(lines)
 }
 
-fn afterwards(own: &Postgresql, bootstrap: &Bootstrap) -> Result<Vec<String>, Problem> {
+fn post_bootstrap_steps(
+    postgresql: &Postgresql,
+    bootstrap: &Bootstrap,
+) -> Result<Vec<String>, Problem> {
     let is_custom = |method: &CreateMethod| matches!(method, CreateMethod::Custom(_));
     let mut lines = vec![String::from("\nthen")];
     if bootstrap.methods.iter().any(is_custom) {
@@ -169,55 +177,60 @@ fn afterwards(own: &Postgresql, bootstrap: &Bootstrap) -> Result<Vec<String>, Pr
         lines.push(limit("bootstrap.recovery_timeout", bootstrap.recovery_timeout_s));
     }
     if let Some(script) = &bootstrap.post_bootstrap {
-        let mut words = command_words(script)
+        let mut args = command_words(script)
             .ok_or("bootstrap.post_bootstrap has an unterminated quote; add the closing quote")?;
-        words.push(script_dsn(&connection(own)));
+        args.push(script_dsn(&connection(postgresql)));
         lines.push(String::from("post_bootstrap"));
-        lines.push(argv(&words));
-        lines.push(environment(own, &format!(" PGPASSFILE PGOPTIONS={POST_BOOTSTRAP_OPTIONS:?}")));
+        lines.push(argv(&args));
+        lines.push(environment(
+            postgresql,
+            &format!(" PGPASSFILE PGOPTIONS={POST_BOOTSTRAP_OPTIONS:?}"),
+        ));
         lines.push(limit("bootstrap.post_bootstrap_timeout", bootstrap.post_bootstrap_timeout_s));
     }
-    let mut roles = vec![format!("{} (replication)", own.replication.username)];
-    roles.extend(own.rewind.as_ref().map(|user| format!("{} (rewind)", user.username)));
+    let mut roles = vec![format!("{} (replication)", postgresql.replication.username)];
+    roles.extend(postgresql.rewind.as_ref().map(|user| format!("{} (rewind)", user.username)));
     lines.push(format!("roles: {}", roles.join(", ")));
     Ok(lines)
 }
 
 /// Returns the first configured Unix socket directory, if `use_unix_socket` is set.
-fn socket_dir(own: &Postgresql) -> Option<String> {
-    let named =
-        own.settings.parameter("unix_socket_directories").filter(|_| own.use_unix_socket)?;
+fn socket_dir(postgresql: &Postgresql) -> Option<String> {
+    let named = postgresql
+        .settings
+        .parameter("unix_socket_directories")
+        .filter(|_| postgresql.use_unix_socket)?;
     let text = named.as_str()?;
     text.split(',').map(str::trim).find(|dir| dir.starts_with('/')).map(str::to_owned)
 }
 
-fn connection(own: &Postgresql) -> Connection {
+fn connection(postgresql: &Postgresql) -> Connection {
     Connection {
-        host: socket_dir(own).unwrap_or_else(|| local_host(own)),
-        port: own.port,
-        user: own.superuser.username.clone(),
-        database: own.database.clone(),
-        options: own.superuser.options.clone(),
+        host: socket_dir(postgresql).unwrap_or_else(|| local_host(postgresql)),
+        port: postgresql.port,
+        user: postgresql.superuser.username.clone(),
+        database: postgresql.database.clone(),
+        options: postgresql.superuser.options.clone(),
         ..Connection::default()
     }
 }
 
-fn touched(own: &Postgresql) -> Vec<String> {
-    let dir = &own.data_dir;
+fn touched_paths(postgresql: &Postgresql) -> Vec<String> {
+    let dir = &postgresql.data_dir;
     let mut paths = vec![
-        format!("{} ({})", dir.display(), found(dir)),
-        format!("{} (until bootstrap completes)", beside(dir, ".surus-incomplete").display()),
+        format!("{} ({})", dir.display(), describe_data_dir(dir)),
+        format!("{} (until bootstrap completes)", with_suffix(dir, ".surus-incomplete").display()),
         format!("{} (during recovery)", trusting_hba(dir).display()),
-        format!("{} (data left by a failed attempt)", beside(dir, ".failed").display()),
-        format!("{} (for post_bootstrap)", own.pgpass.display()),
+        format!("{} (data left by a failed attempt)", with_suffix(dir, ".failed").display()),
+        format!("{} (for post_bootstrap)", postgresql.pgpass.display()),
     ];
-    paths.extend(own.config_dir.as_ref().map(|dir| format!("{}/*.conf", dir.display())));
+    paths.extend(postgresql.config_dir.as_ref().map(|dir| format!("{}/*.conf", dir.display())));
     let rows = paths.into_iter().map(|path| format!("  {path}"));
     std::iter::once(String::from("\npaths touched")).chain(rows).collect()
 }
 
 /// Describes the current state of the data directory path.
-fn found(dir: &Path) -> &'static str {
+fn describe_data_dir(dir: &Path) -> &'static str {
     match (dir.try_exists(), Files::of(None).is_empty(dir)) {
         (Ok(false), _) => "does not exist and would be created",
         (Ok(true), Ok(true)) => "is empty",
@@ -226,21 +239,21 @@ fn found(dir: &Path) -> &'static str {
     }
 }
 
-fn space(own: &Postgresql, bootstrap: &Bootstrap) -> Vec<String> {
+fn space(postgresql: &Postgresql, bootstrap: &Bootstrap) -> Vec<String> {
     let needed = match bootstrap.methods.first() {
         Some(CreateMethod::Custom(method)) => {
             format!("the size of the data that {} restores, plus the WAL to replay", method.name)
         }
         _ => format!("about {INITDB_MIB} MiB"),
     };
-    let free = free_mib(&own.data_dir).map_or("unknown".into(), |mib| format!("{mib} MiB"));
+    let free = free_mib(&postgresql.data_dir).map_or("unknown".into(), |mib| format!("{mib} MiB"));
     vec![String::from("\nspace"), format!("  needed: {needed}"), format!("  free: {free}")]
 }
 
 /// Returns the free space in MiB on the file system of `dir`, which does not have to exist yet.
 fn free_mib(dir: &Path) -> Option<u64> {
-    let there = dir.ancestors().find(|dir| dir.exists())?;
-    let fs = rustix::fs::statvfs(there).ok()?;
+    let existing = dir.ancestors().find(|dir| dir.exists())?;
+    let fs = rustix::fs::statvfs(existing).ok()?;
     Some(fs.f_bavail.saturating_mul(fs.f_frsize) / MIB)
 }
 
@@ -251,8 +264,8 @@ mod tests {
     /// Plans are shared with other people.
     #[test]
     fn secret_after_option_is_redacted() {
-        let words = ["get", "--token", "geheim", "--repo=a b", "-u", "joe:geheim"];
-        let shown = argv(&words.map(String::from));
+        let args = ["get", "--token", "geheim", "--repo=a b", "-u", "joe:geheim"];
+        let shown = argv(&args.map(String::from));
         assert_eq!(shown, "  argv: get --token <secret> '--repo=a b' -u joe:<secret>");
     }
 
@@ -261,8 +274,8 @@ mod tests {
     fn unreadable_directory_is_not_reported_as_missing() {
         let dir = tempfile::tempdir().expect("a directory");
         let data = dir.path().join("data");
-        assert_eq!(found(&data), "does not exist and would be created");
+        assert_eq!(describe_data_dir(&data), "does not exist and would be created");
         std::os::unix::fs::symlink(&data, &data).expect("a symlink loop");
-        assert_eq!(found(&data), "cannot be read");
+        assert_eq!(describe_data_dir(&data), "cannot be read");
     }
 }

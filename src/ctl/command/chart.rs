@@ -75,7 +75,7 @@ fn list(out: &mut impl Write) -> Result<()> {
 fn check(out: &mut impl Write, files: &[String]) -> Result<()> {
     let all: Vec<String> = BUILT_IN.iter().map(|(name, _)| (*name).to_owned()).collect();
     let files = if files.is_empty() { &all } else { files };
-    let mut unsound = 0;
+    let mut invalid = 0;
     for file in files {
         match parse_any_format(file, &read(file)?) {
             Ok(chart) => {
@@ -83,13 +83,13 @@ fn check(out: &mut impl Write, files: &[String]) -> Result<()> {
                 writeln!(out, "{file}: valid, {states} states and {edges} transitions")?;
             }
             Err(faults) => {
-                unsound += 1;
-                write!(out, "{}", sentences(file, &faults))?;
+                invalid += 1;
+                write!(out, "{}", format_errors(file, &faults))?;
             }
         }
     }
-    if unsound > 0 {
-        bail!("{unsound} of {} charts are invalid", files.len());
+    if invalid > 0 {
+        bail!("{invalid} of {} charts are invalid", files.len());
     }
     Ok(())
 }
@@ -109,8 +109,9 @@ fn open(name_or_file: &str) -> Result<Chart> {
 }
 
 fn parse(name: &str, json: &str) -> Result<Chart> {
-    parse_any_format(name, json)
-        .map_err(|faults| anyhow!("the chart is invalid:\n{}", sentences(name, &faults).trim_end()))
+    parse_any_format(name, json).map_err(|faults| {
+        anyhow!("the chart is invalid:\n{}", format_errors(name, &faults).trim_end())
+    })
 }
 
 /// Parses a chart, and accepts the format of Surus 0.1.0 with a warning.
@@ -122,7 +123,7 @@ fn parse_any_format(name: &str, json: &str) -> Result<Chart, Vec<Fault>> {
     })
 }
 
-fn sentences(file: &str, faults: &[Fault]) -> String {
+fn format_errors(file: &str, faults: &[Fault]) -> String {
     faults.iter().map(|fault| format!("{file}: {fault}\n")).collect()
 }
 
@@ -136,20 +137,20 @@ fn answers(chart: &Chart, guards: &[String]) -> Result<BTreeMap<String, bool>> {
             "no" => false,
             _ => bail!("`{given}` is not a valid guard value; use {name}=yes or {name}=no"),
         };
-        place(&chart.guards, "guard", name)?;
+        index_of(&chart.guards, "guard", name)?;
         answers.insert(name.to_owned(), answer);
     }
     Ok(answers)
 }
 
 /// Returns the index of a name in its table, or an error that suggests the most similar name.
-fn place(words: &[Text], kind: &str, word: &str) -> Result<usize> {
-    words.iter().position(|known| known == word).ok_or_else(|| {
-        let near = |known: &&Text| (1000.0 * strsim::jaro_winkler(known, word)) as u32;
-        let hint = words.iter().max_by_key(near);
+fn index_of(names: &[Text], kind: &str, name: &str) -> Result<usize> {
+    names.iter().position(|known| known == name).ok_or_else(|| {
+        let near = |known: &&Text| (1000.0 * strsim::jaro_winkler(known, name)) as u32;
+        let hint = names.iter().max_by_key(near);
         let hint =
             hint.map_or("none are defined".to_owned(), |near| format!("did you mean `{near}`?"));
-        anyhow!("the chart has no {kind} `{word}`: {hint}")
+        anyhow!("the chart has no {kind} `{name}`: {hint}")
     })
 }
 
@@ -158,8 +159,8 @@ fn trigger(chart: &Chart, event: &str) -> Result<Trigger> {
         "done" => Ok(Trigger::Done),
         "error" => Ok(Trigger::Error),
         _ => match event.strip_prefix("after:") {
-            Some(delay) => place(&chart.delays, "delay", delay).map(Trigger::After),
-            None => place(&chart.events, "event", event).map(Trigger::Event),
+            Some(delay) => index_of(&chart.delays, "delay", delay).map(Trigger::After),
+            None => index_of(&chart.events, "event", event).map(Trigger::Event),
         },
     }
 }
@@ -181,26 +182,26 @@ pub fn walk(
     events: &[String],
     answers: BTreeMap<String, bool>,
     ask: impl FnMut(&str) -> Option<bool>,
-    mut tell: impl FnMut(&str) -> Result<()>,
+    mut emit: impl FnMut(&str) -> Result<()>,
 ) -> Result<()> {
     let triggers = events.iter().map(|event| trigger(chart, event)).collect::<Result<Vec<_>>>()?;
     let mut operator = Operator { chart, answers, ask, unanswered: None, actions: vec![] };
     let first = step::enter(chart, &mut operator);
-    operator.answered()?;
-    tell("start")?;
-    trace(chart, &first, &operator.take_actions(), &mut tell)?;
+    operator.check_all_answered()?;
+    emit("start")?;
+    trace(chart, &first, &operator.take_actions(), &mut emit)?;
     let mut state = first.state;
     for (event, trigger) in events.iter().zip(triggers) {
         let walk = step::step(chart, state, trigger, &mut operator);
-        operator.answered()?;
-        tell(event)?;
+        operator.check_all_answered()?;
+        emit(event)?;
         let actions = operator.take_actions();
         match walk {
             Some(walk) => {
-                trace(chart, &walk, &actions, &mut tell)?;
+                trace(chart, &walk, &actions, &mut emit)?;
                 state = walk.state;
             }
-            None => tell(&format!("  ignored: {}", unmoved(chart, state, trigger)))?,
+            None => emit(&format!("  ignored: {}", no_transition_reason(chart, state, trigger)))?,
         }
     }
     Ok(())
@@ -210,27 +211,27 @@ fn trace(
     chart: &Chart,
     walk: &Walk,
     actions: &[String],
-    tell: &mut impl FnMut(&str) -> Result<()>,
+    emit: &mut impl FnMut(&str) -> Result<()>,
 ) -> Result<()> {
     for crossing in &walk.trace {
-        tell(&match crossing {
+        emit(&match crossing {
             Crossing::Left(state) => format!("  left {}", chart.states[*state].name),
             Crossing::Entered(state) => format!("  entered {}", chart.states[*state].name),
         })?;
     }
     if !actions.is_empty() {
-        tell(&format!("  actions: {}", actions.join(", ")))?;
+        emit(&format!("  actions: {}", actions.join(", ")))?;
     }
     let row = &chart.states[walk.state];
-    let doing = match row.activity {
+    let status = match row.activity {
         _ if row.is_final => "final state".to_owned(),
         Some(activity) => format!("working: {}", chart.activities[activity]),
         None => "resting".to_owned(),
     };
-    tell(&format!("  in {}, {doing}", row.name))
+    emit(&format!("  in {}, {status}", row.name))
 }
 
-fn unmoved(chart: &Chart, state: usize, trigger: Trigger) -> String {
+fn no_transition_reason(chart: &Chart, state: usize, trigger: Trigger) -> String {
     let row = &chart.states[state];
     if row.is_final {
         return format!("{} is a final state", row.name);
@@ -251,7 +252,7 @@ struct Operator<'a, A> {
 }
 
 impl<A> Operator<'_, A> {
-    fn answered(&self) -> Result<()> {
+    fn check_all_answered(&self) -> Result<()> {
         match &self.unanswered {
             Some(guard) => {
                 bail!("the guard `{guard}` has no value; add --guard {guard}=yes or =no")

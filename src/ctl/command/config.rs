@@ -13,7 +13,7 @@ use crate::ctl::render::table::{line, sorted, yaml};
 use crate::ctl::{Outcome, prompt, select};
 use surus_pure::cluster::state::config_patch::merge;
 use surus_pure::config::yaml_value;
-use surus_pure::patroni::admin::config::{in_one_spelling, warnings};
+use surus_pure::patroni::admin::config::{warnings, with_case_variants_deleted};
 use surus_pure::problem::ResultExt;
 
 pub fn show(client: &Client, task: &Cluster) -> Outcome {
@@ -43,7 +43,7 @@ pub fn edit(client: &Client, task: &EditConfig) -> Outcome {
         return Ok(());
     }
     if !task.quiet {
-        line(&difference(&before, &after));
+        line(&unified_diff(&before, &after));
         for warning in warnings(Some(&before), &after) {
             line(&format!("Warning: {warning}"));
         }
@@ -68,7 +68,7 @@ pub fn edit(client: &Client, task: &EditConfig) -> Outcome {
     Ok(())
 }
 
-fn difference(before: &Value, after: &Value) -> String {
+fn unified_diff(before: &Value, after: &Value) -> String {
     let (before, after) = (text(before), text(after));
     let diff = TextDiff::from_lines(&before, &after);
     diff.unified_diff().header("", "").to_string().trim_end().to_owned()
@@ -91,7 +91,7 @@ fn changed(before: &Value, task: &EditConfig) -> Outcome<Value> {
         after = mapping(&read(file)?)?;
     }
     if let Some(file) = &task.apply {
-        let patch = in_one_spelling(&after, mapping(&read(file)?)?);
+        let patch = with_case_variants_deleted(&after, mapping(&read(file)?)?);
         merge(&mut after, &patch);
     }
     for setting in &task.set {
@@ -123,8 +123,8 @@ fn mapping(text: &str) -> Outcome<Value> {
 /// Applies `a.b=value`. A null or empty value removes the key. Under postgresql.parameters, the
 /// rest of the path is a single parameter name.
 fn set(config: &mut Value, setting: &str, prefix: &str) -> Outcome {
-    let wrong = || format!("Invalid parameter setting {setting}");
-    let (path, text) = setting.split_once('=').ok_or_else(wrong)?;
+    let invalid = || format!("Invalid parameter setting {setting}");
+    let (path, text) = setting.split_once('=').ok_or_else(invalid)?;
     let path = format!("{prefix}{}", path.trim());
     let parameter = path.strip_prefix("postgresql.parameters.");
     let value = match yaml_value(text) {
@@ -147,7 +147,7 @@ fn set(config: &mut Value, setting: &str, prefix: &str) -> Outcome {
         None => path.split('.').collect(),
     };
     if keys.iter().any(|key| key.is_empty()) {
-        return Err(wrong().into());
+        return Err(invalid().into());
     }
     if let Some(name) = parameter
         && let Some(Value::Object(all)) = config.pointer_mut("/postgresql/parameters")
@@ -223,9 +223,9 @@ fn editors(named: Option<String>) -> Vec<String> {
 
 fn open_editor(path: &std::path::Path) -> Outcome {
     for editor in editors(named_editor()) {
-        let mut words = shlex::split(&editor).unwrap_or_default().into_iter();
-        let Some(program) = words.next() else { continue };
-        match Command::new(program).args(words).arg(path).status() {
+        let mut args = shlex::split(&editor).unwrap_or_default().into_iter();
+        let Some(program) = args.next() else { continue };
+        match Command::new(program).args(args).arg(path).status() {
             Ok(status) if status.success() => return Ok(()),
             Ok(status) => return Err(format!("{editor} failed with {status}").into()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
@@ -318,7 +318,7 @@ mod tests {
 
     #[test]
     fn diff_uses_unified_format() {
-        let shown = difference(&json!({"ttl": 30, "a": 1}), &json!({"ttl": 20, "a": 1}));
+        let shown = unified_diff(&json!({"ttl": 30, "a": 1}), &json!({"ttl": 20, "a": 1}));
         assert!(shown.contains("\n-ttl: 30\n+ttl: 20"), "{shown}");
         assert!(shown.starts_with("--- \n+++ \n@@ "), "{shown}");
     }

@@ -18,7 +18,7 @@ use surus_pure::problem::{Problem, ResultExt};
 const UNKNOWN: i32 = 3;
 
 /// Clock skew, in ms, above which a finding is reported.
-const CLOCKS_APART_MAX: i64 = 3_000;
+const CLOCK_SKEW_MAX_MS: i64 = 3_000;
 
 const COLUMNS: [Column; 5] = [
     Column::left("Severity"),
@@ -56,19 +56,19 @@ fn collect(client: &Client, cluster: Option<&str>) -> Outcome<Vec<Finding>> {
     let (mut found, mut clocks, mut seen) = (Vec::new(), Vec::new(), Vec::new());
     let mut untried = Vec::new();
     for member in select::all(&body) {
-        let asked = Timestamp::now();
+        let sent_at = Timestamp::now();
         let answer = client.get(&member.base, "/doctor").and_then(parse);
         untried.push(answer.as_ref().ok().and_then(untried_methods::untried));
-        match answer.and_then(|answer| Ok((of_answer(&answer)?, answer))) {
+        match answer.and_then(|answer| Ok((parse_findings(&answer)?, answer))) {
             Ok((findings, answer)) => {
-                clocks.extend(Clock::of(&member.name, &answer, [asked, Timestamp::now()]));
-                seen.extend(balancers::Asked::of(&member, &answer));
+                clocks.extend(Clock::of(&member.name, &answer, [sent_at, Timestamp::now()]));
+                seen.extend(balancers::HealthChecks::of(&member, &answer));
                 found.extend(findings);
             }
-            Err(error) => found.push(unasked(&member.name, &error.to_string())),
+            Err(error) => found.push(query_failed(&member.name, &error.to_string())),
         }
     }
-    found.extend(clocks_apart(&clocks));
+    found.extend(clock_skew(&clocks));
     found.extend(balancers::findings(&seen));
     found.extend(untried_methods::finding(&scope, untried));
     let silent =
@@ -77,14 +77,14 @@ fn collect(client: &Client, cluster: Option<&str>) -> Outcome<Vec<Finding>> {
     Ok(merged(known.cloned().collect()))
 }
 
-fn of_answer(answer: &Value) -> Result<Vec<Finding>, Problem> {
+fn parse_findings(answer: &Value) -> Result<Vec<Finding>, Problem> {
     serde_json::from_value(answer["findings"].clone())
         .context("could not parse the member's findings")
 }
 
 /// Returns the finding for a member that could not be queried. Such a member must not be reported
 /// as healthy.
-fn unasked(member: &str, error: &str) -> Finding {
+fn query_failed(member: &str, error: &str) -> Finding {
     let remedy = "fix the reported error; if the member does not respond, start its daemon or restore \
          connectivity to restapi.connect_address";
     Finding {
@@ -106,20 +106,20 @@ struct Clock {
 
 impl Clock {
     /// Returns `None` if the member's version does not report its time.
-    fn of(name: &str, answer: &Value, [asked, answered]: [Timestamp; 2]) -> Option<Clock> {
+    fn of(name: &str, answer: &Value, [sent_at, answered]: [Timestamp; 2]) -> Option<Clock> {
         let wall: Timestamp = answer["wall"].as_str()?.parse().ok()?;
-        let ahead_ms = [answered, asked].map(|at| wall.as_millisecond() - at.as_millisecond());
+        let ahead_ms = [answered, sent_at].map(|at| wall.as_millisecond() - at.as_millisecond());
         Some(Clock { name: name.to_owned(), ahead_ms })
     }
 }
 
 /// Reports the two clocks with the largest certain skew. Wall clocks do not affect decisions
 /// between members.
-fn clocks_apart(clocks: &[Clock]) -> Option<Finding> {
+fn clock_skew(clocks: &[Clock]) -> Option<Finding> {
     let first = clocks.iter().max_by_key(|clock| clock.ahead_ms[0])?;
     let last = clocks.iter().min_by_key(|clock| clock.ahead_ms[1])?;
-    let apart_ms = first.ahead_ms[0] - last.ahead_ms[1];
-    (apart_ms > CLOCKS_APART_MAX).then(|| Finding {
+    let skew_ms = first.ahead_ms[0] - last.ahead_ms[1];
+    (skew_ms > CLOCK_SKEW_MAX_MS).then(|| Finding {
         severity: Severity::Warning,
         member: None,
         id: "clocks".into(),
@@ -127,7 +127,7 @@ fn clocks_apart(clocks: &[Clock]) -> Option<Finding> {
             "the clock of {} is {} s ahead of the clock of {}, so their log timestamps are not \
              comparable and scheduled actions run at the wrong time",
             first.name,
-            apart_ms / 1000,
+            skew_ms / 1000,
             last.name
         ),
         remedy: "run `timedatectl set-ntp true` on both hosts, or fix their time servers".into(),
@@ -158,7 +158,7 @@ fn code(found: &[Finding]) -> i32 {
     }
 }
 
-fn word(severity: Severity) -> &'static str {
+fn severity_label(severity: Severity) -> &'static str {
     match severity {
         Severity::Critical => "CRITICAL",
         Severity::Warning => "WARNING",
@@ -166,7 +166,7 @@ fn word(severity: Severity) -> &'static str {
     }
 }
 
-fn about(finding: &Finding) -> String {
+fn describe(finding: &Finding) -> String {
     match &finding.member {
         Some(member) => format!("{member}: {}", finding.sentence),
         None => finding.sentence.clone(),
@@ -177,19 +177,19 @@ fn about(finding: &Finding) -> String {
 /// counted unless `all` is set.
 fn text(found: &[Finding], all: bool) -> String {
     let is_listed = |one: &&Finding| all || one.severity < Severity::Info;
-    let mut lines: Vec<String> = found.iter().filter(is_listed).map(listed).collect();
-    let left_out = found.len() - lines.len();
+    let mut lines: Vec<String> = found.iter().filter(is_listed).map(format_finding).collect();
+    let omitted = found.len() - lines.len();
     if lines.is_empty() {
         lines.push(String::from("No risks found."));
     }
-    if left_out > 0 {
-        lines.push(format!("Informational findings: {left_out} (use --all to list them)"));
+    if omitted > 0 {
+        lines.push(format!("Informational findings: {omitted} (use --all to list them)"));
     }
     lines.join("\n")
 }
 
-fn listed(finding: &Finding) -> String {
-    let (word, about) = (word(finding.severity), about(finding));
+fn format_finding(finding: &Finding) -> String {
+    let (word, about) = (severity_label(finding.severity), describe(finding));
     format!("{word:<8}  {about}\n          to do: {}", finding.remedy)
 }
 
@@ -198,14 +198,14 @@ fn summary(found: &[Finding]) -> String {
     match urgent.first() {
         None => String::from("OK: no risks found"),
         Some(first) => {
-            let all: Vec<String> = urgent.iter().map(|finding| about(finding)).collect();
-            format!("{}: {}", word(first.severity), all.join("; "))
+            let all: Vec<String> = urgent.iter().map(|finding| describe(finding)).collect();
+            format!("{}: {}", severity_label(first.severity), all.join("; "))
         }
     }
 }
 
 fn row(finding: &Finding) -> Row {
-    let cells = json!({"Severity": word(finding.severity), "Member": finding.member, "Id": finding.id,
+    let cells = json!({"Severity": severity_label(finding.severity), "Member": finding.member, "Id": finding.id,
         "Finding": finding.sentence, "Remedy": finding.remedy});
     cells.as_object().cloned().unwrap_or_default()
 }
@@ -245,8 +245,8 @@ mod tests {
         let row = json!({"name": "n2", "api_url": "http://127.0.0.1:1/patroni"});
         let client = testing::client(move |_| Some(json!([row])));
         let found = collect(&client, None).expect("the cluster responds");
-        let told = found.iter().map(|one| (one.id.as_str(), one.member.as_deref()));
-        assert_eq!(told.collect::<Vec<_>>(), [("unasked", Some("n2"))]);
+        let reported = found.iter().map(|one| (one.id.as_str(), one.member.as_deref()));
+        assert_eq!(reported.collect::<Vec<_>>(), [("unasked", Some("n2"))]);
         assert!(
             found[0].remedy.starts_with("fix the reported error"),
             "the cause may be an expired certificate"
@@ -256,7 +256,7 @@ mod tests {
     /// Another version may use a different format for its findings.
     #[test]
     fn unparsable_findings_are_an_error() {
-        let read = |findings: Value| of_answer(&json!({ "findings": findings })).ok();
+        let read = |findings: Value| parse_findings(&json!({ "findings": findings })).ok();
         assert_eq!(read(json!([])), Some(vec![]));
         assert_eq!(read(json!([{"severity": "grave"}])), None);
     }
@@ -269,16 +269,16 @@ mod tests {
             let answer = json!({"wall": at(wall).to_string()});
             Clock::of(name, &answer, [at(0), at(answered)]).expect("the response contains the time")
         };
-        let told = |clocks: &[Clock]| clocks_apart(clocks).map(|finding| finding.sentence);
-        assert_eq!(told(&[clock("n1", 0, 1), clock("n2", 4, 1)]), None);
-        assert_eq!(told(&[clock("n1", 0, 1), clock("n2", 9, 9)]), None);
-        let sentence = told(&[clock("n1", 0, 0), clock("n2", 60, 0), clock("n3", -60, 0)]);
+        let reported = |clocks: &[Clock]| clock_skew(clocks).map(|finding| finding.sentence);
+        assert_eq!(reported(&[clock("n1", 0, 1), clock("n2", 4, 1)]), None);
+        assert_eq!(reported(&[clock("n1", 0, 1), clock("n2", 9, 9)]), None);
+        let sentence = reported(&[clock("n1", 0, 0), clock("n2", 60, 0), clock("n3", -60, 0)]);
         let sentence = sentence.expect("the skew is reported");
         assert!(
             sentence.starts_with("the clock of n2 is 120 s ahead of the clock of n3,"),
             "{sentence}"
         );
-        assert!(Clock::of("old", &json!({}), [at(0), at(0)]).is_none() && told(&[]).is_none());
+        assert!(Clock::of("old", &json!({}), [at(0), at(0)]).is_none() && reported(&[]).is_none());
     }
 
     /// Almost every host has informational findings.

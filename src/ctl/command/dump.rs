@@ -32,8 +32,8 @@ struct Arguments {
 
 /// Runs `surus dump` with the arguments that follow the subcommand, and returns the exit code.
 pub fn run(args: Vec<OsString>) -> i32 {
-    let words = iter::once(OsString::from("surus dump")).chain(args);
-    let arguments = match Arguments::try_parse_from(words) {
+    let argv = iter::once(OsString::from("surus dump")).chain(args);
+    let arguments = match Arguments::try_parse_from(argv) {
         Ok(arguments) => arguments,
         Err(error) => {
             let _ = error.print();
@@ -49,25 +49,25 @@ fn perform(arguments: &Arguments) -> Outcome {
     if arguments.all {
         return print_all(&client, arguments.json);
     }
-    let dump = own(&client)?;
+    let dump = local_dump(&client)?;
     table::line(&if arguments.json { dumps(&dump) } else { text(&dump) });
     Ok(())
 }
 
 /// Returns the local node's dump, from the daemon if it responds and otherwise from its state
 /// directory.
-fn own(client: &Client) -> Outcome<Value> {
+fn local_dump(client: &Client) -> Outcome<Value> {
     let config = client.config.as_ref().ok_or("no configuration")?;
-    let mut silence = Vec::new();
-    for door in client::own_doors(config) {
-        match client.get(&door, "/dump").and_then(client::parse) {
+    let mut errors = Vec::new();
+    for endpoint in client::local_endpoints(config) {
+        match client.get(&endpoint, "/dump").and_then(client::parse) {
             Ok(dump) if dump["node"] == config.name => return Ok(dump),
-            Ok(dump) => silence.push(format!("{door} belongs to node {}", dump["node"])),
-            Err(error) => silence.push(error.to_string()),
+            Ok(dump) => errors.push(format!("{endpoint} belongs to node {}", dump["node"])),
+            Err(error) => errors.push(error.to_string()),
         }
     }
     from_state_dir(config).map_err(|error| {
-        Stop::Error(format!("no daemon responded ({}) and {error}", silence.join("; ")))
+        Stop::Error(format!("no daemon responded ({}) and {error}", errors.join("; ")))
     })
 }
 
@@ -76,7 +76,7 @@ fn print_all(client: &Client, as_json: bool) -> Outcome {
     client.cluster().ok();
     let mut dumps_found = Vec::new();
     let mut unreachable = Map::new();
-    let own_dump = own(client)?;
+    let own_dump = local_dump(client)?;
     let name = own_dump["node"].clone();
     for member in own_dump["cluster"]["members"].as_object().into_iter().flatten().map(|m| m.1) {
         if member["name"] == name {

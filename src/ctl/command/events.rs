@@ -22,13 +22,14 @@ const COLUMNS: [Column; 6] = [
 const REQUEST: Column = Column::left("request");
 
 pub fn events(client: &Client, task: &Events) -> Outcome {
-    let after = task.since.as_deref().map(|since| begin(since, Timestamp::now())).transpose()?;
+    let after =
+        task.since.as_deref().map(|since| start_time(since, Timestamp::now())).transpose()?;
     select::cluster(client, task.cluster.as_deref())?;
     let body = client.any("/events").and_then(parse)?;
     let rows: Vec<Row> = body.as_array().into_iter().flatten().filter_map(row).collect();
-    let is_asked =
+    let is_in_range =
         |row: &Row| after.is_none_or(|after| time(row["at"].as_str().unwrap_or_default()) >= after);
-    let rows: Vec<Row> = rows.into_iter().filter(is_asked).collect();
+    let rows: Vec<Row> = rows.into_iter().filter(is_in_range).collect();
     let more = (task.format != Format::Pretty).then_some(REQUEST);
     let columns: Vec<Column> = COLUMNS.into_iter().chain(more).collect();
     line(&table::render(task.format, None, &columns, &rows));
@@ -36,7 +37,7 @@ pub fn events(client: &Client, task: &Events) -> Outcome {
 }
 
 /// Returns the timestamp that is the duration `since` before `now`.
-fn begin(since: &str, now: Timestamp) -> Outcome<Timestamp> {
+fn start_time(since: &str, now: Timestamp) -> Outcome<Timestamp> {
     let ago = units::milliseconds(since).filter(|ms| *ms >= 0).map(SignedDuration::from_millis);
     let begin = ago.and_then(|ago| now.checked_sub(ago).ok());
     begin.ok_or_else(|| format!("--since {since} is not a duration such as 1h, 30min or 7d").into())
@@ -59,10 +60,10 @@ mod tests {
     #[test]
     fn since_is_parsed_as_duration_before_now() {
         let now: Timestamp = "2026-12-22T12:00:00Z".parse().expect("a time");
-        assert_eq!(begin("1h", now), Ok("2026-12-22T11:00:00Z".parse().expect("a time")));
-        assert_eq!(begin("7d", now), Ok("2026-12-15T12:00:00Z".parse().expect("a time")));
+        assert_eq!(start_time("1h", now), Ok("2026-12-22T11:00:00Z".parse().expect("a time")));
+        assert_eq!(start_time("7d", now), Ok("2026-12-15T12:00:00Z".parse().expect("a time")));
         for text in ["yesterday", "-5", "99999999999d"] {
-            assert!(begin(text, now).is_err(), "{text}");
+            assert!(start_time(text, now).is_err(), "{text}");
         }
     }
 

@@ -12,10 +12,10 @@ use surus_host::postgres::client::session::Session;
 use surus_pure::config::Secret;
 use surus_pure::postgres::conninfo::parse_conninfo;
 use surus_pure::postgres::guc::managed::is_from_local;
-use surus_pure::postgres::hba::login::{Login, Way, refusal};
+use surus_pure::postgres::hba::login::{Login, Origin, refusal};
 use surus_pure::problem::{Problem, ResultExt};
 
-const SERVER: &str = "SELECT json_build_object(
+const SERVER_QUERY: &str = "SELECT json_build_object(
     'cluster_name', current_setting('cluster_name'), 'port', current_setting('port')::int,
     'data_dir', current_setting('data_directory'), 'config_file', current_setting('config_file'),
     'bin_dir', (SELECT setting FROM pg_catalog.pg_config WHERE name = 'BINDIR'),
@@ -25,7 +25,7 @@ const SERVER: &str = "SELECT json_build_object(
         WHERE source IN ('configuration file', 'command line') AND setting IS DISTINCT FROM boot_val))";
 
 /// Parameters that describe one node's file locations and are therefore not cluster-wide.
-const OF_THE_NODE: [&str; 6] = [
+const NODE_LOCAL_PARAMETERS: [&str; 6] = [
     "config_file",
     "data_directory",
     "external_pid_file",
@@ -42,33 +42,33 @@ const OF_THE_NODE: [&str; 6] = [
 pub fn generate(dsn: &str) -> Result<String, Problem> {
     let to = connection(dsn)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let asked = runtime.context("could not start the async runtime")?.block_on(async {
+    let response = runtime.context("could not start the async runtime")?.block_on(async {
         // The settings that Surus applies to its internal sessions would mask the values from the
         // configuration files.
         let session = Session::open_for_user(&to, "Surus configuration").await?;
         session.run("SET search_path = pg_catalog, pg_temp").await?;
-        session.value(SERVER).await
+        session.value(SERVER_QUERY).await
     });
-    let asked = asked.context("could not query the server as a superuser (check --dsn)")?;
-    let server = serde_json::from_str(&asked.unwrap_or_default())
+    let response = response.context("could not query the server as a superuser (check --dsn)")?;
+    let server = serde_json::from_str(&response.unwrap_or_default())
         .context("could not parse the server's response")?;
     Ok(format!("# Replace what is called FIXME_...\n{}\n", yaml(&configuration(&server, &to))))
 }
 
 fn connection(dsn: &str) -> Result<Connection, Problem> {
     let options = parse_conninfo(dsn)?;
-    let word = |key: &str, variable: &str| {
+    let option = |key: &str, variable: &str| {
         let given = options.iter().find(|(name, _)| name == key).map(|(_, value)| value.clone());
         given.or_else(|| env::var(variable).ok())
     };
     Ok(with_home_files(
         None,
         Connection {
-            host: word("host", "PGHOST").unwrap_or_else(|| "/var/run/postgresql".into()),
-            port: word("port", "PGPORT").map_or(Ok(5432), |port| port.parse()).context("port")?,
-            password: word("password", "PGPASSWORD").map(Secret),
-            database: word("dbname", "PGDATABASE").unwrap_or_else(|| "postgres".into()),
-            user: word("user", "PGUSER").unwrap_or_else(|| "postgres".into()),
+            host: option("host", "PGHOST").unwrap_or_else(|| "/var/run/postgresql".into()),
+            port: option("port", "PGPORT").map_or(Ok(5432), |port| port.parse()).context("port")?,
+            password: option("password", "PGPASSWORD").map(Secret),
+            database: option("dbname", "PGDATABASE").unwrap_or_else(|| "postgres".into()),
+            user: option("user", "PGUSER").unwrap_or_else(|| "postgres".into()),
             options,
             ..Connection::default()
         },
@@ -78,11 +78,12 @@ fn connection(dsn: &str) -> Result<Connection, Problem> {
 fn configuration(server: &Value, to: &Connection) -> Value {
     let name = server["cluster_name"].as_str().filter(|name| !name.is_empty());
     let mut parameters = server["parameters"].as_object().cloned().unwrap_or_default();
-    parameters.retain(|name, _| !is_from_local(name) && !OF_THE_NODE.contains(&name.as_str()));
+    parameters
+        .retain(|name, _| !is_from_local(name) && !NODE_LOCAL_PARAMETERS.contains(&name.as_str()));
     let port = &server["port"];
     let rules = rules(server["pg_hba"].as_str().unwrap_or_default());
     let login = |user: &str| json!({"username": user, "password": "FIXME_PASSWORD"});
-    let mut made = json!({
+    let mut generated = json!({
         "scope": name.unwrap_or("main"),
         "name": "FIXME_NAME",
         "restapi": {"listen": "0.0.0.0:8008", "connect_address": "FIXME_ADDRESS:8008"},
@@ -102,35 +103,35 @@ fn configuration(server: &Value, to: &Connection) -> Value {
             "authentication": {"superuser": login(&to.user), "replication": login("replicator")},
         },
     });
-    if lets_in_by_socket_only(&rules, &to.user) {
-        made["postgresql"]["use_unix_socket"] = true.into();
+    if admits_socket_only(&rules, &to.user) {
+        generated["postgresql"]["use_unix_socket"] = true.into();
     }
     let path = |key: &str| server[key].as_str().map(Path::new);
     let config_dir = path("config_file").and_then(Path::parent);
     if let Some(dir) = config_dir.filter(|dir| Some(*dir) != path("data_dir")) {
-        made["postgresql"]["config_dir"] = dir.display().to_string().into();
+        generated["postgresql"]["config_dir"] = dir.display().to_string().into();
     }
     let name =
         path("config_file").and_then(|file| file.file_name()?.to_str()?.strip_suffix(".conf"));
     if let Some(name) = name.filter(|name| *name != "postgresql") {
-        made["postgresql"]["config_base_name"] = name.into();
+        generated["postgresql"]["config_base_name"] = name.into();
     }
-    made
+    generated
 }
 
 /// Returns the lines of pg_hba.conf that are neither blank nor comments.
 fn rules(text: &str) -> Vec<String> {
-    let said =
+    let lines =
         text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
-    said.map(str::to_owned).collect()
+    lines.map(str::to_owned).collect()
 }
 
 /// Returns true if the rules admit `user` over the Unix socket but not over TCP, which Surus uses
 /// by default.
-fn lets_in_by_socket_only(rules: &[String], user: &str) -> bool {
+fn admits_socket_only(rules: &[String], user: &str) -> bool {
     let refuses =
-        |way: Way| refusal(rules, &Login { way, database: Some("postgres"), user }).is_some();
-    refuses(Way::from_host("127.0.0.1")) && !refuses(Way::Socket)
+        |way: Origin| refusal(rules, &Login { way, database: Some("postgres"), user }).is_some();
+    refuses(Origin::from_host("127.0.0.1")) && !refuses(Origin::Socket)
 }
 
 #[cfg(test)]
@@ -143,8 +144,8 @@ mod tests {
     #[test]
     fn socket_only_login_enables_use_unix_socket() {
         let uses_socket = |rules: &str| {
-            let made = configuration(&json!({ "pg_hba": rules }), &Connection::default());
-            made["postgresql"]["use_unix_socket"] == json!(true)
+            let generated = configuration(&json!({ "pg_hba": rules }), &Connection::default());
+            generated["postgresql"]["use_unix_socket"] == json!(true)
         };
         assert!(uses_socket("local all all peer\nhost all all 10.0.0.0/8 scram-sha-256"));
         assert!(!uses_socket("local all all peer\nhost all all 127.0.0.1/32 scram-sha-256"));
@@ -155,14 +156,14 @@ mod tests {
     /// would no longer apply.
     #[test]
     fn external_config_directory_is_preserved() {
-        let place = |file: &str| {
+        let location = |file: &str| {
             let server = json!({"data_dir": "/srv/pg", "config_file": file});
-            let made = configuration(&server, &Connection::default());
-            ["config_dir", "config_base_name"].map(|key| made["postgresql"][key].clone())
+            let generated = configuration(&server, &Connection::default());
+            ["config_dir", "config_base_name"].map(|key| generated["postgresql"][key].clone())
         };
-        assert_eq!(place("/etc/pg/15/postgresql.conf"), [json!("/etc/pg/15"), Value::Null]);
-        assert_eq!(place("/srv/pg/postgresql.conf"), [Value::Null, Value::Null]);
-        assert_eq!(place("/srv/pg/main.conf"), [Value::Null, json!("main")]);
+        assert_eq!(location("/etc/pg/15/postgresql.conf"), [json!("/etc/pg/15"), Value::Null]);
+        assert_eq!(location("/srv/pg/postgresql.conf"), [Value::Null, Value::Null]);
+        assert_eq!(location("/srv/pg/main.conf"), [Value::Null, json!("main")]);
     }
 
     /// Spec: CL-7.
@@ -171,19 +172,20 @@ mod tests {
         let server = json!({"cluster_name": "", "port": 5433, "data_dir": "/srv/pg", "bin_dir": "/usr/bin",
             "pg_hba": "# TYPE\nlocal all all peer\n\nhost all,replication all all scram-sha-256\n",
             "parameters": {"port": "5433", "work_mem": "8MB", "hba_file": "/x", "max_connections": "50"}});
-        let made = configuration(&server, &connection("user=admin").expect("a string"));
+        let generated = configuration(&server, &connection("user=admin").expect("a string"));
         assert_eq!(
-            made["bootstrap"]["dcs"]["postgresql"]["parameters"],
+            generated["bootstrap"]["dcs"]["postgresql"]["parameters"],
             json!({"work_mem": "8MB", "max_connections": "50"})
         );
-        assert_eq!(made["postgresql"]["pg_hba"][0], "local all all peer");
-        let text =
-            yaml(&made).replace("FIXME_ADDRESS", "10.0.0.1").replace("FIXME_PARTNER", "10.0.0.2");
+        assert_eq!(generated["postgresql"]["pg_hba"][0], "local all all peer");
+        let text = yaml(&generated)
+            .replace("FIXME_ADDRESS", "10.0.0.1")
+            .replace("FIXME_PARTNER", "10.0.0.2");
         let text =
             text.replace("FIXME_PASSWORD", "a long word of your own").replace("FIXME_NAME", "a");
         let reading = read_parts(Path::new("f"), &[("f".into(), text)], &BTreeMap::new());
-        let said: Vec<String> =
+        let lines: Vec<String> =
             reading.faults.iter().chain(&reading.warnings).map(Fault::to_string).collect();
-        assert_eq!(said, Vec::<String>::new());
+        assert_eq!(lines, Vec::<String>::new());
     }
 }

@@ -13,7 +13,7 @@ use crate::ctl::render::table::{self, Column, Row, line};
 use crate::ctl::render::tree::tree;
 
 /// Index of the first optional column.
-const ALWAYS: usize = 10;
+const FIRST_OPTIONAL_COLUMN: usize = 10;
 /// A column that patronictl does not have. It is shown only while a replica is being built.
 const BUILD: &str = "Build";
 
@@ -37,15 +37,15 @@ const COLUMNS: [Column; 15] = [
 
 pub fn list(client: &Client, task: &List) -> Outcome {
     let layout = Layout { format: task.format, extended: task.extended, tree: false };
-    watched(client, &task.clusters, layout, task.timestamp, &task.watch)
+    print_repeatedly(client, &task.clusters, layout, task.timestamp, &task.watch)
 }
 
 pub fn topology(client: &Client, task: &Topology) -> Outcome {
     let layout = Layout { tree: true, ..Layout::default() };
-    watched(client, &task.clusters, layout, false, &task.watch)
+    print_repeatedly(client, &task.clusters, layout, false, &task.watch)
 }
 
-fn watched(
+fn print_repeatedly(
     client: &Client,
     clusters: &[String],
     layout: Layout,
@@ -60,27 +60,27 @@ fn watched(
         if timestamp {
             line(&now_s());
         }
-        let shown = once(client, clusters, layout);
-        let Some(pause) = every else {
+        let shown = print_once(client, clusters, layout);
+        let Some(interval) = every else {
             return shown;
         };
         if let Err(crate::ctl::Stop::Error(text)) = shown {
             line(&format!("Error: {text}"));
         }
-        thread::sleep(pause);
+        thread::sleep(interval);
         table::clear();
     }
 }
 
-fn once(client: &Client, clusters: &[String], layout: Layout) -> Outcome {
+fn print_once(client: &Client, clusters: &[String], layout: Layout) -> Outcome {
     let body = client.cluster()?;
     let scope = client.scope(&body);
     let own = [scope.clone()];
     let wanted = if clusters.is_empty() { &own[..] } else { clusters };
     for cluster in wanted {
         let known = *cluster == scope;
-        let nobody = Value::Object(Map::new());
-        line(&text(cluster, if known { &body } else { &nobody }, layout));
+        let empty_cluster = Value::Object(Map::new());
+        line(&text(cluster, if known { &body } else { &empty_cluster }, layout));
     }
     Ok(())
 }
@@ -140,7 +140,9 @@ fn columns(rows: &[Row], layout: Layout) -> Vec<Column<'static>> {
     let shown = COLUMNS.iter().enumerate().skip(skip);
     shown
         .filter(|(index, column)| {
-            *index < ALWAYS || (layout.extended && column.key != BUILD) || filled(column.key)
+            *index < FIRST_OPTIONAL_COLUMN
+                || (layout.extended && column.key != BUILD)
+                || filled(column.key)
         })
         .map(|(_, column)| *column)
         .collect()
@@ -164,7 +166,7 @@ mod tests {
             "scope": "batman", "surus": {"initialize": "771", "quorum": true, "node": "pg0"}})
     }
 
-    fn drawn(body: &Value, format: Format, tree: bool) -> String {
+    fn rendered(body: &Value, format: Format, tree: bool) -> String {
         text("batman", body, Layout { format, extended: false, tree })
     }
 
@@ -178,7 +180,7 @@ mod tests {
 | pg1    | 127.0.0.1:15433 | Replica | streaming |  1 |   0/4000060 |   0 |  0/4000060 |   0 |
 | pg2    | 127.0.0.1:15434 | Replica | streaming |  1 |   0/4000060 |   2 |  0/4000060 |   2 |
 +--------+-----------------+---------+-----------+----+-------------+-----+------------+-----+";
-        let drawn = drawn(&body(), Format::Pretty, false);
+        let drawn = rendered(&body(), Format::Pretty, false);
         let lines: Vec<_> = drawn.lines().skip(1).collect();
         assert_eq!(lines, wanted.lines().skip(1).collect::<Vec<_>>());
         assert!(drawn.starts_with("+ Cluster: batman (771) -"), "{drawn}");
@@ -186,16 +188,17 @@ mod tests {
 
     #[test]
     fn machine_formats_use_distinct_lag_keys() {
-        let json: Value = serde_json::from_str(&drawn(&body(), Format::Json, false)).expect("JSON");
+        let json: Value =
+            serde_json::from_str(&rendered(&body(), Format::Json, false)).expect("JSON");
         let leader = json!({"Cluster": "batman", "Member": "pg0", "Host": "127.0.0.1:15432",
             "Role": "Leader", "State": "running", "TL": 1});
         assert_eq!(json[0], leader);
         assert_eq!((&json[2]["Receive Lag"], &json[2]["Replay Lag"]), (&json!(2), &json!(2)));
-        let tsv = drawn(&body(), Format::Tsv, false);
+        let tsv = rendered(&body(), Format::Tsv, false);
         assert!(
             tsv.starts_with("Cluster\tMember\tHost\tRole\tState\tTL\tReceive LSN\tReceive Lag")
         );
-        let yaml = drawn(&body(), Format::Yaml, false);
+        let yaml = rendered(&body(), Format::Yaml, false);
         assert!(yaml.contains("- Cluster: batman\n  Member: pg0\n"), "{yaml}");
     }
 
@@ -210,7 +213,7 @@ mod tests {
         body["members"][0]["scheduled_restart"] =
             json!({"schedule": "2030-01-01T00:00:00+00:00", "postgres_version": "15.99"});
         body["members"][0]["tags"] = json!({"clonefrom": true});
-        let drawn = drawn(&body, Format::Pretty, false);
+        let drawn = rendered(&body, Format::Pretty, false);
         for wanted in [
             "| Pending restart |",
             "| max_connections: 45->100 ",
@@ -226,11 +229,11 @@ mod tests {
 
     #[test]
     fn empty_cluster_is_shown_as_uninitialized() {
-        let drawn = drawn(&json!({}), Format::Pretty, false);
+        let drawn = rendered(&json!({}), Format::Pretty, false);
         assert!(drawn.starts_with("+ Cluster: batman (uninitialized) "), "{drawn}");
         let mut body = body();
         body["surus"]["initialize"] = "".into();
-        assert!(self::drawn(&body, Format::Pretty, false).contains("(initializing)"));
+        assert!(self::rendered(&body, Format::Pretty, false).contains("(initializing)"));
     }
 
     #[test]
@@ -241,7 +244,7 @@ mod tests {
         body["surus"]["quorum_age_s"] = 42.into();
         body["surus"]["members"] = json!({"pg2": {"build": {"method": "basebackup",
             "source": "pg0", "phase": "copying", "bytes_done": 45, "bytes_total": 100}}});
-        let drawn = drawn(&body, Format::Pretty, false);
+        let drawn = rendered(&body, Format::Pretty, false);
         let below: Vec<_> = drawn.lines().skip_while(|line| line.starts_with(['+', '|'])).collect();
         assert_eq!(
             below,
@@ -258,7 +261,7 @@ mod tests {
     fn topology_nests_replicas_under_upstream() {
         let mut body = body();
         body["members"][1]["tags"] = json!({"replicatefrom": "pg2"});
-        let drawn = drawn(&body, Format::Pretty, true);
+        let drawn = rendered(&body, Format::Pretty, true);
         let members: Vec<_> =
             drawn.lines().filter_map(|line| line.split('|').nth(1)).map(str::trim_end).collect();
         assert_eq!(members, [" Member", " pg0", " + pg2", "   + pg1"]);
@@ -269,7 +272,7 @@ mod tests {
         let mut body = body();
         body["members"][1]["tags"] = json!({"replicatefrom": "pg2"});
         body["members"][2]["tags"] = json!({"replicatefrom": "pg1"});
-        let drawn = drawn(&body, Format::Pretty, true);
+        let drawn = rendered(&body, Format::Pretty, true);
         assert!(drawn.contains("pg1") && drawn.contains("pg2"), "{drawn}");
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
-use super::restart::cycle_s;
+use super::restart::loop_wait_s;
 use crate::ctl::args::{Pause, Resume};
 use crate::ctl::client::{Client, Response, parse};
 use crate::ctl::render::table::{failed, line};
@@ -19,12 +19,13 @@ const POLL: Duration = Duration::from_millis(100);
 const WAIT: Duration = Duration::from_secs(10);
 /// The timeout without `--wait`, after which the members that have not applied the change are
 /// listed.
-const GLANCE: Duration = Duration::from_secs(1);
+const SHORT_WAIT: Duration = Duration::from_secs(1);
 /// Members whose last contact is older than this many seconds are not waited for.
-const HEARD_S_MAX: u64 = 10;
+const LAST_CONTACT_MAX_S: u64 = 10;
 
 pub fn pause(client: &Client, task: &Pause) -> Outcome {
-    let (_, body) = select::cluster(client, task.cluster.as_deref()).map_err(unheard)?;
+    let (_, body) =
+        select::cluster(client, task.cluster.as_deref()).map_err(no_accessible_member)?;
     if body["pause"] == true {
         return Err("Cluster is already paused".into());
     }
@@ -32,11 +33,12 @@ pub fn pause(client: &Client, task: &Pause) -> Outcome {
     if refused("pause", &answer) {
         return Ok(());
     }
-    follow(client, task.wait, true)
+    wait_and_report(client, task.wait, true)
 }
 
 pub fn resume(client: &Client, task: &Resume) -> Outcome {
-    let (_, body) = select::cluster(client, task.cluster.as_deref()).map_err(unheard)?;
+    let (_, body) =
+        select::cluster(client, task.cluster.as_deref()).map_err(no_accessible_member)?;
     let waits = !body["surus"]["resume_waits_for"].is_null();
     let paused = body["pause"] == true || waits;
     if !paused && task.leader_is_down.is_none() {
@@ -55,11 +57,11 @@ pub fn resume(client: &Client, task: &Resume) -> Outcome {
             return Err(answer.body.trim().into());
         }
     }
-    if paused { follow(client, task.wait, false) } else { Ok(()) }
+    if paused { wait_and_report(client, task.wait, false) } else { Ok(()) }
 }
 
 /// Prefixes the error with Patroni's message for the case that no member is reachable.
-fn unheard(why: Stop) -> Stop {
+fn no_accessible_member(why: Stop) -> Stop {
     match why {
         Stop::Error(why) => format!("Can not find accessible cluster member: {why}").into(),
         other => other,
@@ -78,54 +80,54 @@ fn config_path(demote: &[String]) -> String {
 fn refused(what: &str, answer: &Response) -> bool {
     let refused = answer.code != 200;
     if refused {
-        let said = answer.body.trim();
+        let body = answer.body.trim();
         let code = answer.code;
-        line(&failed(format_args!("{what} cluster management status code={code}, ({said})")));
+        line(&failed(format_args!("{what} cluster management status code={code}, ({body})")));
     }
     refused
 }
 
-fn follow(client: &Client, wait: bool, paused: bool) -> Outcome {
+fn wait_and_report(client: &Client, wait: bool, paused: bool) -> Outcome {
     let what = if paused { "pause" } else { "resume" };
     if wait {
         line(&format!("'{what}' request sent, waiting until it is recognized by all nodes"));
     }
-    let at_most = if wait { patience(client) } else { GLANCE };
-    let left = await_all(client, paused, at_most);
-    if let Some(left) = left.as_ref().filter(|_| wait) {
-        let seconds = at_most.as_secs();
+    let timeout = if wait { wait_timeout(client) } else { SHORT_WAIT };
+    let pending = await_all(client, paused, timeout);
+    if let Some(pending) = pending.as_ref().filter(|_| wait) {
+        let seconds = timeout.as_secs();
         let text = format!(
-            "the {what} has not taken effect on all members after {seconds} s: {left}; the \
+            "the {what} has not taken effect on all members after {seconds} s: {pending}; the \
              request remains active"
         );
         return Err(text.into());
     }
     line(&format!("Success: cluster management is {what}d"));
-    if let Some(left) = left {
-        line(&format!("Not yet in effect: {left}"));
+    if let Some(pending) = pending {
+        line(&format!("Not yet in effect: {pending}"));
     }
     Ok(())
 }
 
 /// Returns the timeout for all members to apply the change: one second more than an HA loop
 /// iteration, and at least [`WAIT`].
-fn patience(client: &Client) -> Duration {
+fn wait_timeout(client: &Client) -> Duration {
     let config = client.any("/config").and_then(parse).unwrap_or_default();
-    WAIT.max(Duration::from_secs(cycle_s(&config) + 1))
+    WAIT.max(Duration::from_secs(loop_wait_s(&config) + 1))
 }
 
 /// Polls until all members have applied the change or the timeout expires. On timeout, returns the
 /// result of the last poll. Failed requests are retried because daemons may be restarting.
-fn await_all(client: &Client, paused: bool, at_most: Duration) -> Option<String> {
-    let begun = Instant::now();
+fn await_all(client: &Client, paused: bool, timeout: Duration) -> Option<String> {
+    let started = Instant::now();
     loop {
-        let left = match client.cluster().map(|body| lacking(&body, paused).join(", ")) {
-            Ok(left) if left.is_empty() => return None,
-            Ok(left) => format!("{left} did not apply it"),
+        let pending = match client.cluster().map(|body| pending_members(&body, paused).join(", ")) {
+            Ok(pending) if pending.is_empty() => return None,
+            Ok(pending) => format!("{pending} did not apply it"),
             Err(silent) => silent.into(),
         };
-        if begun.elapsed() > at_most {
-            return Some(left);
+        if started.elapsed() > timeout {
+            return Some(pending);
         }
         thread::sleep(POLL);
     }
@@ -133,15 +135,17 @@ fn await_all(client: &Client, paused: bool, at_most: Duration) -> Option<String>
 
 /// Returns the reachable members that have not applied the change yet, and the leader that a resume
 /// is waiting for.
-fn lacking(body: &Value, paused: bool) -> Vec<String> {
-    let own = &body["surus"];
-    let waited = own["resume_waits_for"].as_str();
-    let members = own["members"].as_object().into_iter().flatten();
-    let lacks = |member: &Value| {
-        let heard = member["heard_s_ago"].as_u64().is_some_and(|ago_s| ago_s <= HEARD_S_MAX);
-        heard && member["left"] != true && member["paused"] != paused
+fn pending_members(body: &Value, paused: bool) -> Vec<String> {
+    let surus = &body["surus"];
+    let waited = surus["resume_waits_for"].as_str();
+    let members = surus["members"].as_object().into_iter().flatten();
+    let is_pending = |member: &Value| {
+        let is_reachable =
+            member["heard_s_ago"].as_u64().is_some_and(|ago_s| ago_s <= LAST_CONTACT_MAX_S);
+        is_reachable && member["left"] != true && member["paused"] != paused
     };
-    let found = members.filter(|(name, member)| waited == Some(name.as_str()) || lacks(member));
+    let found =
+        members.filter(|(name, member)| waited == Some(name.as_str()) || is_pending(member));
     found.map(|(name, _)| name.clone()).collect()
 }
 
@@ -158,20 +162,24 @@ mod tests {
         let answer = move |_: &str| (!std::mem::take(&mut is_silent)).then(|| member.clone());
         let restarts = testing::client(answer);
         assert_eq!(await_all(&restarts, true, WAIT), None);
-        let left = await_all(&restarts, false, Duration::ZERO);
-        assert_eq!(left.as_deref(), Some("n1 did not apply it"));
+        let pending = await_all(&restarts, false, Duration::ZERO);
+        assert_eq!(pending.as_deref(), Some("n1 did not apply it"));
         let silent = testing::client(|_| None);
-        let left = await_all(&silent, true, Duration::ZERO).expect("no member responds");
-        assert!(left.contains(&format!("no response from {}", silent.doors()[0])), "{left}");
+        let pending = await_all(&silent, true, Duration::ZERO).expect("no member responds");
+        assert!(
+            pending.contains(&format!("no response from {}", silent.endpoints()[0])),
+            "{pending}"
+        );
     }
 
     /// Spec: PA-50.
     #[test]
     fn wait_timeout_grows_with_loop_wait() {
         let slow = json!({"ttl": 90, "loop_wait": 60, "retry_timeout": 10});
-        let patience_s =
-            |answer: Option<Value>| patience(&testing::client(move |_| answer.clone())).as_secs();
-        assert_eq!([Some(slow), Some(json!({"ttl": 30})), None].map(patience_s), [61, 10, 10]);
+        let timeout_s = |answer: Option<Value>| {
+            wait_timeout(&testing::client(move |_| answer.clone())).as_secs()
+        };
+        assert_eq!([Some(slow), Some(json!({"ttl": 30})), None].map(timeout_s), [61, 10, 10]);
     }
 
     /// Spec: PA-18.
@@ -202,9 +210,13 @@ mod tests {
             "n5": {},
         });
         let mut body = json!({"surus": {"members": members}});
-        assert_eq!(lacking(&body, true), ["n1"]);
-        assert_eq!(lacking(&body, false), ["n2"]);
+        assert_eq!(pending_members(&body, true), ["n1"]);
+        assert_eq!(pending_members(&body, false), ["n2"]);
         body["surus"]["resume_waits_for"] = "n3".into();
-        assert_eq!(lacking(&body, false), ["n2", "n3"], "the leader's guard has no deadline yet");
+        assert_eq!(
+            pending_members(&body, false),
+            ["n2", "n3"],
+            "the leader's guard has no deadline yet"
+        );
     }
 }

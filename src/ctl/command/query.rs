@@ -38,22 +38,22 @@ pub fn query(client: &Client, task: &Query) -> Outcome {
     let login = Login::of(task)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("could not start the async runtime: {error}"))?;
-    let mut kept = None;
+    let mut cached = None;
     loop {
-        let answer = runtime.block_on(ask(client, task, &login, &sql, &mut kept))?;
+        let answer = runtime.block_on(execute(client, task, &login, &sql, &mut cached))?;
         let row = |text: &str| line(&format!("{}{}{text}", list::now_s(), task.delimiter));
         match answer {
-            Ok(Some(table)) => line(&shown(task, &table)),
+            Ok(Some(table)) => line(&format_table(task, &table)),
             // Patroni's driver reports an error when fetching from a statement that returns no
             // rows. The statement itself has succeeded.
             Ok(None) => row("ERROR, SQLSTATE: no results to fetch"),
             Err(text) => {
-                table::note_failure();
+                table::record_failure();
                 row(&text);
             }
         }
-        let Some(pause) = task.watch.every() else { return Ok(()) };
-        std::thread::sleep(pause);
+        let Some(interval) = task.watch.every() else { return Ok(()) };
+        std::thread::sleep(interval);
     }
 }
 
@@ -67,35 +67,35 @@ fn statement(path: &Path) -> Outcome<String> {
 }
 
 /// A member name and an open session to that member.
-type Open = (String, Session);
+type MemberSession = (String, Session);
 
 /// Runs the statement. Returns its result (`None` if it returns no rows) or the failure in
 /// patronictl's wording. Unless the statement fails, the session is cached for the next run.
-async fn ask(
+async fn execute(
     client: &Client,
     task: &Query,
     login: &Login,
     sql: &str,
-    kept: &mut Option<Open>,
+    cached: &mut Option<MemberSession>,
 ) -> Outcome<Result<Option<Table>, String>> {
     let (_, body) = select::cluster(client, task.cluster.as_deref())?;
-    let Some(open) = session(&select::all(&body), task, login, kept.take()).await else {
-        return Ok(Err(format!("No connection {}is available", sought(task))));
+    let Some(open) = session(&select::all(&body), task, login, cached.take()).await else {
+        return Ok(Err(format!("No connection {}is available", describe_target(task))));
     };
     let table = open.1.table(sql).await;
-    *kept = table.is_ok().then_some(open);
-    Ok(table.map_err(|problem| format!("ERROR, SQLSTATE: {}", state_of(&problem))))
+    *cached = table.is_ok().then_some(open);
+    Ok(table.map_err(|problem| format!("ERROR, SQLSTATE: {}", sqlstate_of(&problem))))
 }
 
-fn sought(task: &Query) -> String {
+fn describe_target(task: &Query) -> String {
     match (&task.member, task.role) {
         (Some(name), _) => format!("to member {name} "),
-        (None, Some(role)) => format!("to role {} ", select::word(role)),
+        (None, Some(role)) => format!("to role {} ", select::role_name(role)),
         (None, None) => String::new(),
     }
 }
 
-fn state_of(problem: &Problem) -> String {
+fn sqlstate_of(problem: &Problem) -> String {
     let text = problem.to_string();
     sqlstate(&text).unwrap_or(&text).to_owned()
 }
@@ -104,26 +104,31 @@ fn state_of(problem: &Problem) -> String {
 /// its role. The cached session is reused if its member still qualifies. If no connection succeeds,
 /// the reasons go to standard error, because patronictl's output, which scripts parse, does not
 /// include them.
-async fn session(all: &[Member], task: &Query, login: &Login, kept: Option<Open>) -> Option<Open> {
+async fn session(
+    all: &[Member],
+    task: &Query,
+    login: &Login,
+    cached: Option<MemberSession>,
+) -> Option<MemberSession> {
     let role = task.role.unwrap_or(RoleChoice::Leader);
-    let fits = |member: &&Member| match &task.member {
+    let is_match = |member: &&Member| match &task.member {
         Some(name) => member.name == *name,
         None => select::has_role(member, role),
     };
-    let recovers = match role {
+    let expected_in_recovery = match role {
         RoleChoice::Primary => Some(false),
         RoleChoice::Replica | RoleChoice::Standby | RoleChoice::StandbyLeader => Some(true),
         RoleChoice::Leader | RoleChoice::Any => None,
     };
-    if let Some((name, session)) = kept
-        && all.iter().filter(fits).any(|member| member.name == name)
-        && begins_anew(&session).await
-        && (recovers.is_none() || in_recovery(&session).await == recovers)
+    if let Some((name, session)) = cached
+        && all.iter().filter(is_match).any(|member| member.name == name)
+        && reset_session(&session).await
+        && (expected_in_recovery.is_none() || in_recovery(&session).await == expected_in_recovery)
     {
         return Some((name, session));
     }
     let mut refusals = Vec::new();
-    for member in all.iter().filter(fits) {
+    for member in all.iter().filter(is_match) {
         let Some(to) = login.at(&member.row) else { continue };
         let session = match Session::open_for_user(&to, APPLICATION).await {
             Ok(session) => session,
@@ -133,7 +138,7 @@ async fn session(all: &[Member], task: &Query, login: &Login, kept: Option<Open>
             }
         };
         // A member whose recovery state is unknown does not match the requested role.
-        if recovers.is_none() || in_recovery(&session).await == recovers {
+        if expected_in_recovery.is_none() || in_recovery(&session).await == expected_in_recovery {
             return Some((member.name.clone(), session));
         }
     }
@@ -144,18 +149,18 @@ async fn session(all: &[Member], task: &Query, login: &Login, kept: Option<Open>
 /// Resets the session state left by the previous statement, such as a temporary table or an open
 /// transaction. Returns false if the reset fails or times out. The timeout is needed because the
 /// kernel waits for minutes after the server's host is lost.
-async fn begins_anew(session: &Session) -> bool {
+async fn reset_session(session: &Session) -> bool {
     let cleared = tokio::time::timeout(CONNECT_TIMEOUT, session.run("DISCARD ALL"));
     cleared.await.is_ok_and(|cleared| cleared.is_ok())
 }
 
 /// Returns whether the server is in recovery, or `None` if the query fails.
 async fn in_recovery(session: &Session) -> Option<bool> {
-    let told = session.value("SELECT pg_catalog.pg_is_in_recovery()").await.ok()?;
-    told.map(|told| told == "t")
+    let value = session.value("SELECT pg_catalog.pg_is_in_recovery()").await.ok()?;
+    value.map(|value| value == "t")
 }
 
-fn shown(task: &Query, table: &Table) -> String {
+fn format_table(task: &Query, table: &Table) -> String {
     let cells = |row: &Vec<Option<String>>| -> Vec<Value> {
         row.iter()
             .enumerate()
@@ -189,9 +194,9 @@ fn shown(task: &Query, table: &Table) -> String {
 
 /// Converts a value as Patroni's driver does. Booleans, numbers and JSON are parsed according to
 /// their type. Values of any other or an unknown type keep PostgreSQL's text form.
-fn value(text: Option<&str>, its: Option<&Type>) -> Value {
+fn value(text: Option<&str>, column_type: Option<&Type>) -> Value {
     let Some(text) = text else { return Value::Null };
-    let read: Option<Value> = match its {
+    let read: Option<Value> = match column_type {
         Some(&Type::BOOL) => Some(Value::Bool(text == "t")),
         Some(&(Type::INT2 | Type::INT4 | Type::INT8 | Type::OID)) => {
             text.parse::<i64>().ok().map(Value::from)
@@ -217,21 +222,21 @@ mod tests {
     use super::*;
     use crate::ctl::args::{Arguments, Task};
     use crate::ctl::testing;
-    use surus_host::postgres::testing::{answering, listening};
+    use surus_host::postgres::testing::{listening, server_with_row};
 
     #[test]
     fn error_is_reported_as_sqlstate() {
         let problem = Problem::from("ERROR: no such table (SQLSTATE 42P01)");
-        assert_eq!(state_of(&problem), "42P01");
+        assert_eq!(sqlstate_of(&problem), "42P01");
     }
 
     /// Each connection needs a backend process, and a busy server may have none to spare.
     /// Spec: CL-1.
     #[tokio::test]
     async fn repeated_query_reuses_connection() {
-        let (asks, asked) = mpsc::channel();
-        let to = answering(move |question| {
-            asks.send(question.to_owned()).ok();
+        let (sender, received) = mpsc::channel();
+        let to = server_with_row(move |question| {
+            sender.send(question.to_owned()).ok();
             vec!["f".into()]
         });
         let port = Arc::new(AtomicU16::new(to.await.port));
@@ -241,22 +246,24 @@ mod tests {
             Some(json!([{"name": "a", "role": "leader", "host": "127.0.0.1", "port": port}]))
         });
         let (task, login) = without_tls();
-        let mut kept = None;
-        let mut answers = async || ask(&client, &task, &login, "SELECT false", &mut kept).await;
-        assert!(answers().await.is_ok_and(|answer| answer.is_ok()));
+        let mut cached = None;
+        let mut run_query =
+            async || execute(&client, &task, &login, "SELECT false", &mut cached).await;
+        assert!(run_query().await.is_ok_and(|answer| answer.is_ok()));
         port.store(1, Ordering::Relaxed); // nothing listens on this port
         assert!(
-            answers().await.is_ok_and(|answer| answer.is_ok()),
+            run_query().await.is_ok_and(|answer| answer.is_ok()),
             "the connection was not reused"
         );
-        let cleared = asked.try_iter().filter(|question| question.contains("DISCARD ALL")).count();
+        let cleared =
+            received.try_iter().filter(|question| question.contains("DISCARD ALL")).count();
         assert_eq!(cleared, 1, "a temporary table from the first run would conflict");
     }
 
     /// Returns a query for the leader and a login for a server without TLS.
     fn without_tls() -> (Query, Login) {
-        let words = ["patronictl", "query", "-c", "SELECT false", "-U", "boss", "-d", "d"];
-        let Ok(Task::Query(task)) = Arguments::try_parse_from(words).map(|read| read.task) else {
+        let args = ["patronictl", "query", "-c", "SELECT false", "-U", "boss", "-d", "d"];
+        let Ok(Task::Query(task)) = Arguments::try_parse_from(args).map(|read| read.task) else {
             panic!("not a query command")
         };
         let login = Login { sslmode: Some("disable".into()), ..Login::of(&task).expect("a login") };
@@ -267,7 +274,7 @@ mod tests {
     #[tokio::test]
     async fn connection_to_lost_host_is_not_reused() {
         let (listener, gone) = listening().await;
-        let lets_in = async {
+        let accept_login = async {
             let (mut server, _) = listener.accept().await.expect("a client");
             assert!(
                 server.read(&mut [0; 4096]).await.expect("the client sends a startup packet") > 0
@@ -276,26 +283,26 @@ mod tests {
             server.write_all(welcome).await.expect("the client is waiting for the reply");
             server
         };
-        let (silent, _server) = tokio::join!(Session::open_for_user(&gone, "test"), lets_in);
-        let kept = Some((String::from("a"), silent.expect("the login succeeds")));
-        let port = answering(|_| vec!["f".into()]).await.port;
+        let (silent, _server) = tokio::join!(Session::open_for_user(&gone, "test"), accept_login);
+        let cached = Some((String::from("a"), silent.expect("the login succeeds")));
+        let port = server_with_row(|_| vec!["f".into()]).await.port;
         let row = json!({"name": "a", "role": "leader", "host": "127.0.0.1", "port": port});
         let all = select::all(&json!({"members": [row]}));
         let (task, login) = without_tls();
         let answer = async {
-            let (_, open) = session(&all, &task, &login, kept).await.expect("a new session");
+            let (_, open) = session(&all, &task, &login, cached).await.expect("a new session");
             in_recovery(&open).await
         };
         let answer = tokio::time::timeout(10 * CONNECT_TIMEOUT, answer).await;
         assert_eq!(answer, Ok(Some(false)));
     }
 
-    fn drawn(words: &str, table: &Table) -> String {
-        let words = ["patronictl", "query"].into_iter().chain(words.split_whitespace());
-        let Ok(Task::Query(task)) = Arguments::try_parse_from(words).map(|read| read.task) else {
+    fn render(args: &str, table: &Table) -> String {
+        let args = ["patronictl", "query"].into_iter().chain(args.split_whitespace());
+        let Ok(Task::Query(task)) = Arguments::try_parse_from(args).map(|read| read.task) else {
             panic!("not a query command")
         };
-        shown(&task, table)
+        format_table(&task, table)
     }
 
     /// Spec: CL-15.
@@ -308,15 +315,15 @@ mod tests {
         let table = Table { names, types, rows: vec![row] };
         let header = "leads\tlag\tload\tsettings\tat\tnone";
         let tsv = format!("{header}\nTrue\t7\t1.0\t{{'a': True}}\t0/1\tNone");
-        assert_eq!(drawn("", &table), tsv);
+        assert_eq!(render("", &table), tsv);
         let json = r#"[{"leads": true, "lag": 7, "load": 1.0, "settings": {"a": true}, "at": "0/1", "none": null}]"#;
-        assert_eq!(drawn("--format json", &table), json);
-        let pretty = drawn("--format pretty", &table);
+        assert_eq!(render("--format json", &table), json);
+        let pretty = render("--format pretty", &table);
         assert!(pretty.contains("| True  | 7   | 1.0  | {'a': True} | 0/1 | None |"), "{pretty}");
         let unknown = Table { types: Vec::new(), ..table.clone() };
-        assert!(drawn("", &unknown).ends_with("\nt\t7\t1\t{\"a\": true}\t0/1\tNone"));
+        assert!(render("", &unknown).ends_with("\nt\t7\t1\t{\"a\": true}\t0/1\tNone"));
         assert_eq!(
-            drawn("", &Table { rows: Vec::new(), ..table }),
+            render("", &Table { rows: Vec::new(), ..table }),
             header,
             "the header is printed even without rows"
         );
@@ -325,8 +332,8 @@ mod tests {
     /// An option that a template leaves empty selects the default, as in libpq.
     #[test]
     fn empty_option_is_treated_as_unset() {
-        let words = ["patronictl", "query", "-c", "SELECT 1", "-U", "", "-d", ""];
-        let Ok(Task::Query(task)) = Arguments::try_parse_from(words).map(|read| read.task) else {
+        let args = ["patronictl", "query", "-c", "SELECT 1", "-U", "", "-d", ""];
+        let Ok(Task::Query(task)) = Arguments::try_parse_from(args).map(|read| read.task) else {
             panic!("not a query command")
         };
         let login = Login::of(&task).expect("no password prompt is needed");
@@ -341,6 +348,6 @@ mod tests {
         let names = vec![String::from("?column?"); 2];
         let rows = vec![["a", "b"].map(|cell| Some(String::from(cell))).to_vec()];
         let table = Table { names, rows, ..Table::default() };
-        assert!(drawn("--format pretty", &table).contains("| a        | b        |"));
+        assert!(render("--format pretty", &table).contains("| a        | b        |"));
     }
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::restart::failed;
 use crate::ctl::args::Reinit;
-use crate::ctl::client::{ACTION_WAIT, Client, Response, Silence, parse};
+use crate::ctl::client::{ACTION_WAIT, Client, OutageTimer, Response, parse};
 use crate::ctl::render::progress;
 use crate::ctl::render::table::{self, line};
 use crate::ctl::select::{self, Member};
@@ -16,7 +16,7 @@ use surus_pure::problem::Problem;
 
 const POLL: Duration = Duration::from_millis(500);
 /// How long to wait for an accepted build to start.
-const BEGIN_WAIT: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub fn reinit(client: &Client, task: &Reinit) -> Outcome {
     let (scope, body) = select::cluster(client, task.cluster.as_deref())?;
@@ -39,7 +39,7 @@ pub fn reinit(client: &Client, task: &Reinit) -> Outcome {
     if !task.force {
         let names = select::names(&list);
         let question = format!("Are you sure you want to reinitialize members {names}?");
-        prompt::agree(&question, "Aborted reinitialize")?;
+        prompt::confirm_or_fail(&question, "Aborted reinitialize")?;
     }
     let mut started = Vec::new();
     for member in &list {
@@ -55,11 +55,11 @@ pub fn reinit(client: &Client, task: &Reinit) -> Outcome {
         let names: Vec<&str> = started.iter().map(|(member, _)| member.name.as_str()).collect();
         line(&format!("Waiting for reinitialize to complete on: {}", names.join(", ")));
     }
-    let mut all_good = started.len() == list.len();
+    let mut all_succeeded = started.len() == list.len();
     for (member, before) in started {
-        all_good &= wait(client, member, before)?;
+        all_succeeded &= wait(client, member, before)?;
     }
-    if all_good { Ok(()) } else { Err("Not every member was reinitialized".into()) }
+    if all_succeeded { Ok(()) } else { Err("Not every member was reinitialized".into()) }
 }
 
 fn cancel(client: &Client, member: &Member) -> Outcome {
@@ -122,8 +122,8 @@ fn build_of(client: &Client, member: &Member) -> Result<Value, Problem> {
 /// The stage of a build, derived from its state machine and from the state of PostgreSQL.
 #[derive(Debug, PartialEq, Eq)]
 enum Stage {
-    NotBegun,
-    Going,
+    NotStarted,
+    Running,
     Done,
     Failed(String),
 }
@@ -137,57 +137,57 @@ fn last_transition(build: &Value) -> Option<(u64, u64)> {
 
 /// Determines the stage of a build. The last argument is true if an earlier poll observed the build
 /// running.
-fn stage(build: &Value, before: Option<&Value>, begun: bool) -> Stage {
+fn stage(build: &Value, before: Option<&Value>, has_started: bool) -> Stage {
     let state = build["state"].as_str().unwrap_or_default();
     let machine = build["machine"]["state"].as_str().unwrap_or_default();
-    let moved = last_transition(build) != before.and_then(last_transition);
-    let going = !build["build"].is_null() || state == "creating replica";
-    if !(begun || moved || going) {
-        return Stage::NotBegun;
+    let has_transitioned = last_transition(build) != before.and_then(last_transition);
+    let is_running = !build["build"].is_null() || state == "creating replica";
+    if !(has_started || has_transitioned || is_running) {
+        return Stage::NotStarted;
     }
-    if moved && machine == "cancelled" {
+    if has_transitioned && machine == "cancelled" {
         return Stage::Failed("it was cancelled".to_owned());
     }
-    if let Some(problem) = progress::why_it_waits(&build["build"]).filter(|_| moved) {
-        let again = build["build"]["next_attempt_s"].as_u64().unwrap_or_default();
+    if let Some(problem) = progress::wait_reason(&build["build"]).filter(|_| has_transitioned) {
+        let retry_s = build["build"]["next_attempt_s"].as_u64().unwrap_or_default();
         return Stage::Failed(format!(
-            "{problem}; the member retries in {again} s and keeps retrying until `reinit --cancel`"
+            "{problem}; the member retries in {retry_s} s and keeps retrying until `reinit --cancel`"
         ));
     }
-    if !going && state == "running" {
+    if !is_running && state == "running" {
         return Stage::Done;
     }
-    Stage::Going
+    Stage::Running
 }
 
 /// Waits for one build to finish. Returns true if PostgreSQL is running again.
 fn wait(client: &Client, member: &Member, before: Option<Value>) -> Outcome<bool> {
     let bar = ProgressBar::new(0);
     bar.set_prefix(member.name.clone());
-    let asked = Instant::now();
-    let mut begun = false;
-    let mut silence = Silence::default();
+    let requested_at = Instant::now();
+    let mut has_started = false;
+    let mut outage = OutageTimer::default();
     loop {
-        let build = silence.tolerate(build_of(client, member));
+        let build = outage.tolerate(build_of(client, member));
         if let Some(build) = build.inspect_err(|_| bar.finish_and_clear())? {
             show(&bar, &build["build"]);
-            let stage = stage(&build, before.as_ref(), begun);
-            begun |= stage == Stage::Going;
-            if let Some(good) = ended(member, &stage, asked) {
+            let stage = stage(&build, before.as_ref(), has_started);
+            has_started |= stage == Stage::Running;
+            if let Some(succeeded) = report_if_finished(member, &stage, requested_at) {
                 bar.finish_and_clear();
-                return Ok(good);
+                return Ok(succeeded);
             }
         }
         thread::sleep(POLL);
     }
 }
 
-fn ended(member: &Member, stage: &Stage, asked: Instant) -> Option<bool> {
+fn report_if_finished(member: &Member, stage: &Stage, requested_at: Instant) -> Option<bool> {
     let name = &member.name;
-    let (text, good) = match stage {
-        Stage::Going => return None,
-        Stage::NotBegun if asked.elapsed() < BEGIN_WAIT => return None,
-        Stage::NotBegun => {
+    let (text, succeeded) = match stage {
+        Stage::Running => return None,
+        Stage::NotStarted if requested_at.elapsed() < START_TIMEOUT => return None,
+        Stage::NotStarted => {
             (table::failed(format_args!("reinitialize for member {name} did not start")), false)
         }
         Stage::Done => (format!("Reinitialize is completed on: {name}"), true),
@@ -196,7 +196,7 @@ fn ended(member: &Member, stage: &Stage, asked: Instant) -> Option<bool> {
         }
     };
     line(&text);
-    Some(good)
+    Some(succeeded)
 }
 
 /// Updates the progress display: a bar once the total size is known, and only text before that.

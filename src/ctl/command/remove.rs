@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::list;
 use crate::ctl::args::Remove;
-use crate::ctl::client::{Client, configured_doors};
+use crate::ctl::client::{Client, configured_endpoints};
 use crate::ctl::render::row::Layout;
 use crate::ctl::render::table::line;
 use crate::ctl::{Outcome, Stop, prompt};
@@ -23,8 +23,9 @@ pub fn remove(client: &Client, task: &Remove) -> Outcome {
         "remove operates on this node's state directory; specify the node's own configuration \
          file with -c",
     )?;
-    let configured = configured_doors(config);
-    if let Some(target) = client.doors().iter().find(|door| !configured.contains(door)) {
+    let configured = configured_endpoints(config);
+    if let Some(target) = client.endpoints().iter().find(|endpoint| !configured.contains(endpoint))
+    {
         return Err(format!(
             "remove acts only on this node's state directory, not on the cluster at {target}; \
              omit -d and unset DCS_URL"
@@ -43,20 +44,20 @@ pub fn remove(client: &Client, task: &Remove) -> Outcome {
     }
     let layout = Layout { format: task.format, ..Layout::default() };
     let running = client.cluster().ok();
-    line(&list::text(scope, &running.unwrap_or_else(|| stopped(config)), layout));
-    if let Some(door) = client.listening().next() {
+    line(&list::text(scope, &running.unwrap_or_else(|| stored_members(config)), layout));
+    if let Some(endpoint) = client.listening().next() {
         let text = format!(
-            "Cluster {scope} is running: {door} is responding. Stop Surus on every node first; to \
+            "Cluster {scope} is running: {endpoint} is responding. Stop Surus on every node first; to \
              keep PostgreSQL running, run `pause` before that"
         );
         return Err(text.into());
     }
-    if !decommission::is_there(&config.raft.data_dir)? {
-        let place = config.raft.data_dir.display();
-        line(&format!("Nothing to remove: {place} contains no state for cluster {scope}"));
+    if !decommission::state_exists(&config.raft.data_dir)? {
+        let state_dir = config.raft.data_dir.display();
+        line(&format!("Nothing to remove: {state_dir} contains no state for cluster {scope}"));
         return Ok(());
     }
-    is_meant(scope, |question| prompt::ask(question, None))?;
+    confirm_removal(scope, |question| prompt::ask(question, None))?;
     let data_dir = config.postgresql.as_ref().map(|own| own.data_dir.as_path());
     let aside = decommission::move_aside(&config.raft.data_dir, data_dir)?;
     line(&format!(
@@ -69,7 +70,7 @@ pub fn remove(client: &Client, task: &Remove) -> Outcome {
 
 /// Asks Patroni's confirmation questions. The third question, for the leader's name, is omitted
 /// because it applies only to a running cluster.
-fn is_meant(scope: &str, mut ask: impl FnMut(&str) -> Outcome<String>) -> Outcome {
+fn confirm_removal(scope: &str, mut ask: impl FnMut(&str) -> Outcome<String>) -> Outcome {
     if ask("Please confirm the cluster name to remove")? != scope {
         return Err("Cluster names specified do not match".into());
     }
@@ -83,7 +84,7 @@ fn is_meant(scope: &str, mut ask: impl FnMut(&str) -> Outcome<String>) -> Outcom
 }
 
 /// Returns the members recorded in the stopped daemon's state, in the format of `/cluster`.
-fn stopped(config: &Config) -> Value {
+fn stored_members(config: &Config) -> Value {
     let cluster = offline_dump::from_state_dir(config).unwrap_or_default()["cluster"].take();
     let members = cluster["members"].as_object().into_iter().flatten().map(|(_, member)| {
         let url = member["conn_url"].as_str().unwrap_or_default();
@@ -104,17 +105,17 @@ mod tests {
     fn confirmation_uses_patroni_prompts_and_exact_answers() {
         let outcome = |answers: &[&str]| {
             let mut answers = answers.iter();
-            let mut asked = Vec::new();
-            let ended = is_meant("batman", |question| {
-                asked.push(question.to_owned());
+            let mut prompts = Vec::new();
+            let result = confirm_removal("batman", |question| {
+                prompts.push(question.to_owned());
                 answers.next().map(|answer| (*answer).to_owned()).ok_or(Stop::Aborted)
             });
-            (ended, asked)
+            (result, prompts)
         };
-        let (ended, asked) = outcome(&["batman", "Yes I am aware"]);
-        assert_eq!(ended, Ok(()));
+        let (result, prompts) = outcome(&["batman", "Yes I am aware"]);
+        assert_eq!(result, Ok(()));
         assert_eq!(
-            asked,
+            prompts,
             [
                 "Please confirm the cluster name to remove",
                 "You are about to remove all information in DCS for batman, please type: \"Yes I am aware\"",
@@ -122,8 +123,8 @@ mod tests {
         );
         let error = |text: &str| Err(Stop::Error(text.into()));
         assert_eq!(outcome(&["robin"]).0, error("Cluster names specified do not match"));
-        let careless = error("You did not exactly type \"Yes I am aware\"");
-        assert_eq!(outcome(&["batman", "yes i am aware"]).0, careless);
+        let mistyped = error("You did not exactly type \"Yes I am aware\"");
+        assert_eq!(outcome(&["batman", "yes i am aware"]).0, mistyped);
         assert_eq!(outcome(&["batman"]).0, Err(Stop::Aborted));
     }
 }

@@ -10,7 +10,7 @@ use crate::ctl::render::table::line;
 use surus_pure::flow::any as flows;
 use surus_pure::problem::{Problem, ResultExt, problem};
 use surus_pure::replay::history::{History, Transition};
-use surus_pure::replay::{Again, Outcome};
+use surus_pure::replay::{Outcome, Replay};
 
 /// `surus replay …`
 #[derive(Args, Debug)]
@@ -46,7 +46,7 @@ pub fn run(args: &ReplayArgs) -> i32 {
             eprintln!("{error}");
             2
         }
-        (Ok((one, two)), Some(_)) => differ(&one, &two),
+        (Ok((one, two)), Some(_)) => print_divergence(&one, &two),
         (Ok((history, _)), None) => show(&history, args).unwrap_or(0),
     }
 }
@@ -68,18 +68,18 @@ fn read(args: &ReplayArgs, file: &Path) -> Result<History, Problem> {
 /// Prints the transitions. A closed pipe ends the listing.
 fn show(history: &History, args: &ReplayArgs) -> io::Result<i32> {
     let mut out = io::stdout().lock();
-    let mut otherwise = 0;
+    let mut mismatches = 0;
     let mut decisions = history.decisions.iter().peekable();
     let count = history.transitions.len().min(args.until.unwrap_or(usize::MAX));
-    for (place, transition) in history.transitions[..count].iter().enumerate() {
+    for (index, transition) in history.transitions[..count].iter().enumerate() {
         let due = |d: &&Value| d["at"].as_str().is_some_and(|at| at <= transition.at.as_str());
         while let Some(decision) = decisions.next_if(due) {
             write_decision(&mut out, decision)?;
         }
-        let again = history.again(place);
-        otherwise += i32::from(matches!(again.outcome, Outcome::Otherwise(_)));
-        write_transition(&mut out, place + 1, transition, &again)?;
-        if args.step && place + 1 < count {
+        let replayed = history.replay(index);
+        mismatches += i32::from(matches!(replayed.outcome, Outcome::Otherwise(_)));
+        write_transition(&mut out, index + 1, transition, &replayed)?;
+        if args.step && index + 1 < count {
             out.flush()?;
             io::stdin().lock().read_line(&mut String::new())?;
         }
@@ -87,21 +87,21 @@ fn show(history: &History, args: &ReplayArgs) -> io::Result<i32> {
     for decision in decisions.filter(|_| count == history.transitions.len()) {
         write_decision(&mut out, decision)?;
     }
-    let verdict = match otherwise {
+    let verdict = match mismatches {
         0 => String::from(
             "the current code makes the same decision in every transition that can be replayed",
         ),
         n => format!("the current code decides {n} of them differently"),
     };
     writeln!(out, "{count} transitions: {verdict}")?;
-    Ok(i32::from(otherwise > 0))
+    Ok(i32::from(mismatches > 0))
 }
 
 fn write_transition(
     out: &mut impl Write,
     number: usize,
     transition: &Transition,
-    again: &Again,
+    replayed: &Replay,
 ) -> io::Result<()> {
     let Transition { node, flow, at, .. } = transition;
     let (from, to) = (transition.text("from"), transition.text("to"));
@@ -109,24 +109,24 @@ fn write_transition(
     writeln!(out, "#{number} {at} {node} {flow}: {from} → {to}")?;
     let cause = transition.text("cause");
     writeln!(out, "    because {cause}")?;
-    if let Some((name, sentence)) = flows::cause_sentence(flow, cause) {
-        writeln!(out, "    {name}: {sentence}")?;
+    if let Some((name, description)) = flows::cause_description(flow, cause) {
+        writeln!(out, "    {name}: {description}")?;
     }
-    let answers: Vec<String> = again.guards.iter().map(|(g, yes)| answer(g, *yes)).collect();
+    let answers: Vec<String> = replayed.guards.iter().map(|(g, yes)| answer(g, *yes)).collect();
     if !answers.is_empty() {
         writeln!(out, "    guards: {}", answers.join(", "))?;
     }
-    let held = again.guards.iter().filter(|(_, yes)| *yes);
-    for (guard, _) in held {
-        let sentence = flows::sentence(flow, guard).unwrap_or_default();
-        writeln!(out, "    {guard}: {sentence}")?;
+    let true_guards = replayed.guards.iter().filter(|(_, yes)| *yes);
+    for (guard, _) in true_guards {
+        let description = flows::description(flow, guard).unwrap_or_default();
+        writeln!(out, "    {guard}: {description}")?;
     }
-    match &again.outcome {
+    match &replayed.outcome {
         Outcome::Same | Outcome::Began => {}
         Outcome::Unknown(why) => writeln!(out, "    not replayed: {why}")?,
         Outcome::Otherwise(what) => writeln!(out, "    CURRENT CODE DIFFERS: {what}")?,
     }
-    if again.other_chart {
+    if replayed.other_chart {
         writeln!(out, "    the chart has changed since this was recorded")?;
     }
     Ok(())
@@ -153,14 +153,14 @@ fn write_decision(out: &mut impl Write, decision: &Value) -> io::Result<()> {
     Ok(())
 }
 
-fn differ(one: &History, two: &History) -> i32 {
-    let Some(place) = one.parts_from(two) else {
+fn print_divergence(one: &History, two: &History) -> i32 {
+    let Some(index) = one.first_difference(two) else {
         line(&format!("the recordings are identical: {} transitions", one.transitions.len()));
         return 0;
     };
-    line(&format!("the first {place} transitions are identical; then:"));
+    line(&format!("the first {index} transitions are identical; then:"));
     for (name, history) in [("one", one), ("other", two)] {
-        match history.transitions.get(place) {
+        match history.transitions.get(index) {
             None => line(&format!("{name}: end of recording")),
             Some(t) => {
                 let (from, to, cause) = (t.text("from"), t.text("to"), t.text("cause"));

@@ -18,7 +18,7 @@ pub fn restart(client: &Client, task: &Restart) -> Outcome {
     let (scope, body) = select::cluster(client, chosen.cluster.as_deref())?;
     select::print(&scope, &body);
     let mut list = select::choose(&scope, &body, &chosen.members, chosen.role)?;
-    let at = schedule_time::given_or_asked(task.scheduled.as_deref(), "restart", chosen.force)?;
+    let at = schedule_time::given_or_prompted(task.scheduled.as_deref(), "restart", chosen.force)?;
     if at.is_some() && body["pause"] == true {
         return Err("Can't schedule restart in the paused state".into());
     }
@@ -36,19 +36,19 @@ pub fn restart(client: &Client, task: &Restart) -> Outcome {
     }
     if !chosen.force {
         let (question, declined) = question(&select::names(&list), at.as_deref(), task.pending);
-        prompt::agree(&question, declined)?;
+        prompt::confirm_or_fail(&question, declined)?;
     }
     let body = conditions(task, at.as_deref())?;
     for member in &list {
         let replaces = chosen.force && at.is_some();
-        line(&restarted(member, order(client, member, &body, replaces)));
+        line(&restart_message(member, request_restart(client, member, &body, replaces)));
     }
     Ok(())
 }
 
 /// Sends a restart request. With `replaces`, an already scheduled restart is canceled, but only if
 /// the member otherwise accepts the new request.
-fn order(
+fn request_restart(
     client: &Client,
     member: &Member,
     body: &Value,
@@ -116,7 +116,7 @@ fn conditions(task: &Restart, at: Option<&str>) -> Outcome<Value> {
     Ok(body)
 }
 
-fn restarted(member: &Member, answer: Result<Response, Problem>) -> String {
+fn restart_message(member: &Member, answer: Result<Response, Problem>) -> String {
     let name = &member.name;
     match answer {
         Ok(Response { code: 200, .. }) => format!("Success: restart on member {name}"),
@@ -146,13 +146,13 @@ pub fn reload(client: &Client, task: &Reload) -> Outcome {
     let list = select::choose(&scope, &body, &chosen.members, chosen.role)?;
     if !chosen.force {
         let names = select::names(&list);
-        prompt::agree(
+        prompt::confirm_or_fail(
             &format!("Are you sure you want to reload members {names}?"),
             "Aborted reload",
         )?;
     }
     let config = client.any("/config")?.body;
-    let seconds = cycle_s(&serde_json::from_str(&config).unwrap_or_default());
+    let seconds = loop_wait_s(&serde_json::from_str(&config).unwrap_or_default());
     for member in &list {
         let name = &member.name;
         line(&match client.call("POST", &member.base, "/reload", None, SHORT_WAIT) {
@@ -160,7 +160,7 @@ pub fn reload(client: &Client, task: &Reload) -> Outcome {
             Ok(Response { code: 202, body, .. }) => format!(
                 "Reload request received for member {name} and will be processed within \
                  {seconds} seconds{}",
-                body.lines().skip(1).map(|told| format!("\n  {told}")).collect::<String>()
+                body.lines().skip(1).map(|detail| format!("\n  {detail}")).collect::<String>()
             ),
             other => failed("reload", name, other),
         });
@@ -169,7 +169,7 @@ pub fn reload(client: &Client, task: &Reload) -> Outcome {
 }
 
 /// Returns the interval between HA loop iterations, in seconds, for this dynamic configuration.
-pub fn cycle_s(config: &Value) -> u64 {
+pub fn loop_wait_s(config: &Value) -> u64 {
     Dynamic::from_value(Some(config)).loop_wait_ms / 1000
 }
 
@@ -199,7 +199,7 @@ fn flush_restarts(
     let list = select::choose(scope, body, names, task.role)?;
     if !task.force {
         let names = select::names(&list);
-        prompt::agree(
+        prompt::confirm_or_fail(
             &format!("Are you sure you want to flush members {names}?"),
             "Aborted flush",
         )?;
@@ -231,8 +231,8 @@ fn flush_switchover(client: &Client, body: &Value) -> Outcome {
         200 => format!("Success: {}", answer.body.trim()),
         404 => table::failed(answer.body.trim()),
         code => {
-            let said = answer.body.trim();
-            table::failed(format_args!("flush switchover, status code={code}, ({said})"))
+            let message = answer.body.trim();
+            table::failed(format_args!("flush switchover, status code={code}, ({message})"))
         }
     });
     Ok(())
@@ -247,18 +247,18 @@ mod tests {
 
     #[test]
     fn reload_delay_uses_effective_loop_wait() {
-        assert_eq!(cycle_s(&json!({})), 2, "the default");
-        assert_eq!(cycle_s(&json!({"ttl": 60, "loop_wait": "7s"})), 7);
+        assert_eq!(loop_wait_s(&json!({})), 2, "the default");
+        assert_eq!(loop_wait_s(&json!({"ttl": 60, "loop_wait": "7s"})), 7);
     }
 
     /// If a condition were dropped, unintended members would be restarted.
     #[test]
     fn restart_request_includes_all_conditions() {
-        let sent = |words: &str, at: Option<&str>| {
-            let words = format!("ctl restart c --force {words}");
+        let sent = |args: &str, at: Option<&str>| {
+            let args = format!("ctl restart c --force {args}");
             let task =
-                Arguments::try_parse_from(words.split_whitespace()).expect("valid arguments").task;
-            let Task::Restart(restart) = task else { panic!("{words}") };
+                Arguments::try_parse_from(args.split_whitespace()).expect("valid arguments").task;
+            let Task::Restart(restart) = task else { panic!("{args}") };
             conditions(&restart, at)
         };
         let all = json!({"restart_pending": true, "timeout": "1min", "postgres_version": "15.4", "schedule": "later"});
@@ -270,12 +270,14 @@ mod tests {
     /// Spec: SD-9.
     #[test]
     fn scheduled_restart_prompt_defers_pending_check() {
-        let asked = |at: Option<&str>, pending: bool| question("a, b", at, pending);
+        let prompt_for = |at: Option<&str>, pending: bool| question("a, b", at, pending);
         let now = "Are you sure you want to restart members a, b?";
-        assert_eq!(asked(None, true), (now.into(), "Aborted restart"));
-        let (later, declined) = asked(Some("2030-01-01"), false);
+        assert_eq!(prompt_for(None, true), (now.into(), "Aborted restart"));
+        let (later, declined) = prompt_for(Some("2030-01-01"), false);
         assert!(later.ends_with("schedule restart of members a, b at 2030-01-01?"), "{later}");
         assert_eq!(declined, "Aborted scheduled restart");
-        assert!(asked(Some("2030-01-01"), true).0.contains("identified at the scheduled time"));
+        assert!(
+            prompt_for(Some("2030-01-01"), true).0.contains("identified at the scheduled time")
+        );
     }
 }

@@ -43,8 +43,9 @@ pub fn history(client: &Client, task: &History) -> Outcome {
 /// Adds the phase timings of the leader change that left this row's timeline at its LSN. Phases
 /// that were not observed are null.
 fn add_phases(row: &mut Row, changes: &Value) {
-    let is_its = |change: &&Value| change["timeline"] == row["TL"] && change["lsn"] == row["LSN"];
-    let change = changes.as_array().into_iter().flatten().rev().find(is_its);
+    let matches_row =
+        |change: &&Value| change["timeline"] == row["TL"] && change["lsn"] == row["LSN"];
+    let change = changes.as_array().into_iter().flatten().rev().find(matches_row);
     let phases = change.map(|change| change["phases_ms"].clone()).unwrap_or_default();
     for (column, phase) in PHASES {
         row.insert(column.key.to_owned(), phases[phase].clone());
@@ -61,11 +62,11 @@ pub fn dsn(client: &Client, task: &Dsn) -> Outcome {
     }
     let (_, body) = select::cluster(client, task.cluster.as_deref())?;
     let role = task.role.unwrap_or(RoleChoice::Leader);
-    let fits = |member: &Member| match &task.member {
+    let is_match = |member: &Member| match &task.member {
         Some(name) => member.name == *name,
         None => select::has_role(member, role),
     };
-    let found = select::all(&body).into_iter().find(|member| fits(member));
+    let found = select::all(&body).into_iter().find(|member| is_match(member));
     let row = found.map(|member| member.row).ok_or("Can not find a suitable member")?;
     match (row["host"].as_str(), row["port"].as_u64()) {
         (Some(host), Some(port)) => line(&format!("host={host} port={port}")),
@@ -93,9 +94,9 @@ fn versions(status: &Value) -> String {
     let patroni = status["patroni"]["version"].as_str().unwrap_or("unknown");
     let server = status["server_version"].as_u64();
     let server = server.map(|n| format!(" PostgreSQL {}", release(n))).unwrap_or_default();
-    let own = status["surus"]["version"].as_str();
-    let own = own.map(|own| format!(" Surus {own}")).unwrap_or_default();
-    format!("Patroni {patroni}{server}{own}")
+    let surus = status["surus"]["version"].as_str();
+    let surus = surus.map(|surus| format!(" Surus {surus}")).unwrap_or_default();
+    format!("Patroni {patroni}{server}{surus}")
 }
 
 /// Formats a server version number, for example `150018` as `15.18` and `90602` as `9.6.2`.

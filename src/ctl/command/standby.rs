@@ -33,11 +33,11 @@ pub fn promote(client: &Client, task: &PromoteCluster) -> Outcome {
             line("If the remote primary still accepts writes, both clusters will accept writes.");
         }
         let question = format!("Are you sure you want to promote {scope} cluster?");
-        prompt::agree(&question, "Aborted cluster promotion")?;
+        prompt::confirm_or_fail(&question, "Aborted cluster promotion")?;
     }
-    let terms = json!({"token": task.token, "even_if_remote_writes": task.even_if_remote_writes});
-    accepted(client.change("POST", "/promote-cluster", Some(&terms))?)?;
-    follow(client, &scope, wait, "promoted", |body| {
+    let options = json!({"token": task.token, "even_if_remote_writes": task.even_if_remote_writes});
+    check_accepted(client.change("POST", "/promote-cluster", Some(&options))?)?;
+    wait_for_outcome(client, &scope, wait, "promoted", |body| {
         let new = leader(body, "promotion").ok()?;
         let done = new.row["role"] == "leader" && new.row["state"] == "running";
         done.then(|| successfully("promoted"))
@@ -58,7 +58,7 @@ pub fn demote(client: &Client, task: &DemoteCluster) -> Outcome {
     select::print(&scope, &body);
     if !task.force {
         let question = format!("Are you sure you want to demote {scope} cluster?");
-        prompt::agree(&question, "Aborted cluster demotion")?;
+        prompt::confirm_or_fail(&question, "Aborted cluster demotion")?;
     }
     let mut section = json!({});
     for (key, value) in [
@@ -72,8 +72,8 @@ pub fn demote(client: &Client, task: &DemoteCluster) -> Outcome {
         }
     }
     let change = json!({"standby_cluster": section});
-    accepted(client.change("PATCH", "/config", Some(&change))?)?;
-    follow(client, &scope, wait, "demoted", |body| {
+    check_accepted(client.change("PATCH", "/config", Some(&change))?)?;
+    wait_for_outcome(client, &scope, wait, "demoted", |body| {
         let new = leader(body, "demotion").ok()?;
         let serves = |member: &Member| {
             let state = member.row["state"].as_str().unwrap_or_default();
@@ -84,7 +84,7 @@ pub fn demote(client: &Client, task: &DemoteCluster) -> Outcome {
         let follows =
             body["surus"]["members"][&new.name]["node_state"] == State::StandbyLeading.name();
         let done = new.row["role"] == "standby_leader" && follows && serves(&new) && old_serves;
-        done.then(|| told(&body["surus"]["standby"]["handover_token"]))
+        done.then(|| demotion_message(&body["surus"]["standby"]["handover_token"]))
     })
 }
 
@@ -102,7 +102,7 @@ fn successfully(what: &str) -> String {
 }
 
 /// Returns the message printed after a demotion, including the handover token for the other site.
-fn told(token: &Value) -> String {
+fn demotion_message(token: &Value) -> String {
     let done = successfully("demoted");
     match token.as_str() {
         Some(token) => format!(
@@ -120,11 +120,11 @@ fn told(token: &Value) -> String {
 /// Returns the leader. `change` names the operation in the error if there is no leader.
 fn leader(body: &Value, change: &str) -> Outcome<Member> {
     let all = select::all(body);
-    let found = all.into_iter().find(select::leads);
+    let found = all.into_iter().find(select::is_leader);
     found.ok_or_else(|| format!("Cluster has no leader, {change} is not possible").into())
 }
 
-fn accepted(answer: Response) -> Outcome {
+fn check_accepted(answer: Response) -> Outcome {
     match answer.code {
         200 | 202 => Ok(()),
         code => {
@@ -134,15 +134,15 @@ fn accepted(answer: Response) -> Outcome {
     }
 }
 
-fn follow(
+fn wait_for_outcome(
     client: &Client,
     scope: &str,
     wait: Duration,
     what: &str,
     done: impl Fn(&Value) -> Option<String>,
 ) -> Outcome {
-    let begun = Instant::now();
-    let mut said = String::new();
+    let started = Instant::now();
+    let mut last_reported = String::new();
     loop {
         let body = client.cluster();
         if let Ok(body) = &body {
@@ -152,13 +152,14 @@ fn follow(
                 return Ok(());
             }
             let waits = waits_for(body);
-            if waits != said {
+            if waits != last_reported {
                 line(&format!("Waiting: {waits}"));
-                said = waits;
+                last_reported = waits;
             }
         }
-        if begun.elapsed() >= wait {
-            let why = if said.is_empty() { "no member is reachable" } else { &said };
+        if started.elapsed() >= wait {
+            let why =
+                if last_reported.is_empty() { "no member is reachable" } else { &last_reported };
             return Err(Stop::Error(format!(
                 "the cluster was not {what} within {} s: {why}; the request remains active",
                 wait.as_secs()
@@ -170,8 +171,8 @@ fn follow(
 
 /// Returns the wait condition that the cluster reports, or else the role and state of each member.
 fn waits_for(body: &Value) -> String {
-    let own = &body["surus"]["standby"];
-    if let Some(why) = own["promotion_waits_for"].as_str() {
+    let standby = &body["surus"]["standby"];
+    if let Some(why) = standby["promotion_waits_for"].as_str() {
         return why.to_owned();
     }
     let all = select::all(body);
@@ -194,23 +195,23 @@ mod tests {
 
     /// Returns the request body that this command sends to a cluster whose leader has the given
     /// role.
-    fn sent(words: &str, role: &'static str) -> Value {
-        let words = format!("ctl {words} --force --timeout 0");
-        let read = Arguments::try_parse_from(words.split_whitespace()).expect("valid arguments");
-        let (note, noted) = mpsc::channel();
-        let client = testing::client(move |asked| {
-            note.send(asked.to_owned()).ok();
+    fn sent(args: &str, role: &'static str) -> Value {
+        let args = format!("ctl {args} --force --timeout 0");
+        let read = Arguments::try_parse_from(args.split_whitespace()).expect("valid arguments");
+        let (sender, received) = mpsc::channel();
+        let client = testing::client(move |request_text| {
+            sender.send(request_text.to_owned()).ok();
             Some(json!([{"name": "a", "role": role, "state": "running"}]))
         });
-        let ended = match &read.task {
+        let result = match &read.task {
             Task::PromoteCluster(task) => promote(&client, task),
             Task::DemoteCluster(task) => demote(&client, task),
             other => panic!("{other:?}"),
         };
-        assert!(ended.is_err(), "the leader's role does not change");
-        let order = noted.try_iter().find(|asked| !asked.starts_with("GET "));
-        let order = order.expect("the command sends a request");
-        let (_, body) = order.split_once("\r\n\r\n").expect("the request has headers");
+        assert!(result.is_err(), "the leader's role does not change");
+        let request = received.try_iter().find(|request_text| !request_text.starts_with("GET "));
+        let request = request.expect("the command sends a request");
+        let (_, body) = request.split_once("\r\n\r\n").expect("the request has headers");
         serde_json::from_str(body).expect("JSON")
     }
 
@@ -218,14 +219,14 @@ mod tests {
     /// WAL that this site needs.
     #[test]
     fn promote_and_demote_requests_contain_given_options() {
-        let promoted = |words: &str| sent(&format!("promote-cluster {words}"), "standby_leader");
+        let promoted = |args: &str| sent(&format!("promote-cluster {args}"), "standby_leader");
         assert_eq!(promoted(""), json!({"token": null, "even_if_remote_writes": false}));
-        let insists = json!({"token": "t", "even_if_remote_writes": true});
-        assert_eq!(promoted("--token t --even-if-remote-writes"), insists);
-        let words = "demote-cluster --host h --port 1 --restore-command get --primary-slot-name s";
+        let forced = json!({"token": "t", "even_if_remote_writes": true});
+        assert_eq!(promoted("--token t --even-if-remote-writes"), forced);
+        let args = "demote-cluster --host h --port 1 --restore-command get --primary-slot-name s";
         let section =
             json!({"host": "h", "port": 1, "restore_command": "get", "primary_slot_name": "s"});
-        assert_eq!(sent(words, "leader"), json!({ "standby_cluster": section }));
+        assert_eq!(sent(args, "leader"), json!({ "standby_cluster": section }));
     }
 
     /// Spec: EX-97.
@@ -245,20 +246,20 @@ mod tests {
     #[test]
     fn promotion_completes_only_when_leader_is_running() {
         let promoted = |state: &'static str| {
-            let mut is_ordered = false;
-            let client = testing::client(move |asked| {
-                is_ordered |= asked.starts_with("POST /promote-cluster ");
-                let role = if is_ordered { "leader" } else { "standby_leader" };
+            let mut is_requested = false;
+            let client = testing::client(move |request_text| {
+                is_requested |= request_text.starts_with("POST /promote-cluster ");
+                let role = if is_requested { "leader" } else { "standby_leader" };
                 Some(json!([{"name": "a", "role": role, "state": state}]))
             });
-            let order = PromoteCluster {
+            let request = PromoteCluster {
                 cluster: None,
                 token: None,
                 even_if_remote_writes: false,
                 timeout: "0".into(),
                 force: true,
             };
-            promote(&client, &order)
+            promote(&client, &request)
         };
         assert_eq!(promoted("running"), Ok(()));
         assert!(promoted("promoting").is_err());

@@ -31,7 +31,7 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
     line("Current cluster topology");
     select::print(&scope, &body);
     let all = select::all(&body);
-    let leader = all.iter().find(|member| select::leads(member));
+    let leader = all.iter().find(|member| select::is_leader(member));
     let leader = leader.ok_or("This cluster has no leader")?;
     let title = if leader.row["role"] == "standby_leader" { "Standby Leader" } else { "Primary" };
     let named = match &task.leader {
@@ -43,7 +43,7 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
         return Err(format!("Member {named} is not the leader of cluster {scope}").into());
     }
     let candidate = candidate(&scope, &all, Some(leader), &task.candidate, task.force)?;
-    let at = schedule_time::given_or_asked(task.scheduled.as_deref(), "switchover", task.force)?;
+    let at = schedule_time::given_or_prompted(task.scheduled.as_deref(), "switchover", task.force)?;
     if at.is_some() && body["pause"] == true {
         return Err("Can't schedule switchover in the paused state".into());
     }
@@ -51,7 +51,9 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
     if !task.force {
         // Print a notice instead of a separate prompt, because scripts answer patronictl's prompts
         // in sequence.
-        if let Some(lost) = cut_off(&body, &all, candidate.as_deref()).filter(|_| at.is_none()) {
+        if let Some(lost) =
+            slot_loss_warning(&body, &all, candidate.as_deref()).filter(|_| at.is_none())
+        {
             line(&lost);
             force = true;
         }
@@ -66,9 +68,9 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
         };
         let declined =
             if at.is_some() { "Aborting scheduled switchover" } else { "Aborting switchover" };
-        prompt::agree(&question, declined)?;
+        prompt::confirm_or_fail(&question, declined)?;
     }
-    let replace = at.is_some() && (task.force || may_replace(&body["scheduled_switchover"])?);
+    let replace = at.is_some() && (task.force || confirm_replace(&body["scheduled_switchover"])?);
     let request = SwitchRequest {
         action: "switchover",
         leader: Some(named),
@@ -78,33 +80,33 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
         force,
         ..SwitchRequest::default()
     };
-    carry_out(client, &scope, &request)
+    send_request(client, &scope, &request)
 }
 
 /// Returns a warning with the number of logical slots whose consumers would have to resynchronize
 /// on the candidate, or on the best candidate if none is named. Returns `None` if there are no such
 /// slots.
-fn cut_off(body: &Value, all: &[Member], candidate: Option<&str>) -> Option<String> {
+fn slot_loss_warning(body: &Value, all: &[Member], candidate: Option<&str>) -> Option<String> {
     let may_lead = |member: &&Member| {
-        let is_meant = candidate.is_none_or(|name| name == member.name);
+        let is_selected = candidate.is_none_or(|name| name == member.name);
         // A member that is down has no WAL position and reports no slots.
-        let is_there = member.row["lag"].is_u64() && !select::leads(member);
-        is_meant && is_there && !Tags::from(&member.row["tags"]).nofailover()
+        let is_running_replica = member.row["lag"].is_u64() && !select::is_leader(member);
+        is_selected && is_running_replica && !Tags::from(&member.row["tags"]).nofailover()
     };
-    let lacks = |member: &Member| {
-        let told = &body["surus"]["members"][&member.name]["logical_slots_not_ready"];
-        told.as_u64().unwrap_or_default()
+    let unready_slots = |member: &Member| {
+        let report = &body["surus"]["members"][&member.name]["logical_slots_not_ready"];
+        report.as_u64().unwrap_or_default()
     };
-    let slots = all.iter().filter(may_lead).map(lacks).min().filter(|slots| *slots > 0)?;
+    let slots = all.iter().filter(may_lead).map(unready_slots).min().filter(|slots| *slots > 0)?;
     let next = candidate.unwrap_or("the next leader");
     Some(format!("Consumers of {slots} logical slots would have to resynchronize on {next}"))
 }
 
 /// Asks whether to replace the scheduled switchover. Returns false if none is scheduled.
-fn may_replace(standing: &Value) -> Outcome<bool> {
-    let Some(at) = standing["at"].as_str() else { return Ok(false) };
+fn confirm_replace(scheduled: &Value) -> Outcome<bool> {
+    let Some(at) = scheduled["at"].as_str() else { return Ok(false) };
     let question = format!("A switchover is already scheduled at {at}. Do you want to replace it?");
-    prompt::agree(&question, "Aborting scheduled switchover").map(|()| true)
+    prompt::confirm_or_fail(&question, "Aborting scheduled switchover").map(|()| true)
 }
 
 pub fn failover(client: &Client, task: &Failover) -> Outcome {
@@ -112,24 +114,24 @@ pub fn failover(client: &Client, task: &Failover) -> Outcome {
     line("Current cluster topology");
     select::print(&scope, &body);
     let all = select::all(&body);
-    let leader = all.iter().find(|member| select::leads(member));
+    let leader = all.iter().find(|member| select::is_leader(member));
     let candidate = candidate(&scope, &all, leader, &task.candidate, task.force)?;
     let candidate = candidate.ok_or("Failover could be performed only to a specific candidate")?;
     if !task.force {
         if is_asynchronous(client, &all, &candidate) {
             let question =
                 format!("Are you sure you want to failover to the asynchronous node {candidate}?");
-            prompt::agree(&question, "Aborting failover")?;
+            prompt::confirm_or_fail(&question, "Aborting failover")?;
         }
         // A running leader sends its remaining WAL before it stops.
         let leader = leader.filter(|_| task.leader_is_down.is_none());
-        if let Some(loss) = loss(&all, &candidate).filter(|_| leader.is_none()) {
+        if let Some(loss) = data_loss_warning(&all, &candidate).filter(|_| leader.is_none()) {
             line(&loss);
         }
         let demoting = leader.map(|leader| format!(", demoting current leader {}", leader.name));
         let demoting = demoting.unwrap_or_default();
         let question = format!("Are you sure you want to failover cluster {scope}{demoting}?");
-        prompt::agree(&question, "Aborting failover")?;
+        prompt::confirm_or_fail(&question, "Aborting failover")?;
     }
     let request = SwitchRequest {
         action: "failover",
@@ -137,11 +139,11 @@ pub fn failover(client: &Client, task: &Failover) -> Outcome {
         leader_is_down: task.leader_is_down.clone(),
         ..SwitchRequest::default()
     };
-    carry_out(client, &scope, &request)
+    send_request(client, &scope, &request)
 }
 
 /// Describes the data loss of a failover to this member, or returns `None` if there is none.
-fn loss(all: &[Member], candidate: &str) -> Option<String> {
+fn data_loss_warning(all: &[Member], candidate: &str) -> Option<String> {
     let row = &all.iter().find(|member| member.name == candidate)?.row;
     match row["lag"].as_u64() {
         Some(0) => None,
@@ -208,7 +210,7 @@ fn candidate(
     Ok(Some(named))
 }
 
-fn carry_out(client: &Client, scope: &str, request: &SwitchRequest) -> Outcome {
+fn send_request(client: &Client, scope: &str, request: &SwitchRequest) -> Outcome {
     let mut body = json!({});
     for (key, value) in [
         ("leader", &request.leader),
@@ -229,8 +231,8 @@ fn carry_out(client: &Client, scope: &str, request: &SwitchRequest) -> Outcome {
     let answer = client.change("POST", &format!("/{}", request.action), Some(&body));
     drop(steps);
     let answer = answer?;
-    line(&told(request.action, &answer));
-    if let Some(hint) = next_step(&answer) {
+    line(&report(request.action, &answer));
+    if let Some(hint) = hint_for(&answer) {
         // Print the hint to standard error, because scripts read the last line of standard output
         // as the reason.
         eprintln!("{hint}");
@@ -245,7 +247,7 @@ fn carry_out(client: &Client, scope: &str, request: &SwitchRequest) -> Outcome {
     Ok(())
 }
 
-fn told(action: &str, answer: &Response) -> String {
+fn report(action: &str, answer: &Response) -> String {
     let text = answer.body.trim();
     match answer.code {
         200 | 202 => format!("{} {text}", list::now()),
@@ -253,20 +255,20 @@ fn told(action: &str, answer: &Response) -> String {
             format!("{} result unknown, details: {}, {text}", titled(action), answer.code)
         }
         code => {
-            table::note_failure();
+            table::record_failure();
             format!("{} failed, details: {code}, {text}", titled(action))
         }
     }
 }
 
 /// Returns a hint on where to find the reason if Patroni's message does not contain it.
-fn next_step(answer: &Response) -> Option<&'static str> {
+fn hint_for(answer: &Response) -> Option<&'static str> {
     let text = answer.body.trim();
     if text.ends_with("no good candidates have been found") {
         return Some("run `surus ctl doctor` to see what is wrong with the members");
     }
-    let is_given_up = answer.code == 503 && text.ends_with("over failed");
-    is_given_up.then_some(
+    let is_aborted = answer.code == 503 && text.ends_with("over failed");
+    is_aborted.then_some(
         "The old leader remains the leader, and its log shows how far the change got; run `surus \
          ctl doctor` to see what is wrong with the members",
     )
@@ -285,12 +287,12 @@ mod tests {
     fn async_candidate_is_detected_for_every_mode_spelling() {
         let body = json!({"members": [{"name": "b", "role": "sync_standby"}, {"name": "c", "role": "replica"}]});
         let all = select::all(&body);
-        let asked =
+        let is_async =
             |mode: Value, name: &str| lacks_commits(&json!({"synchronous_mode": mode}), &all, name);
         for on in [json!(true), json!("true"), json!("yes"), json!(1), json!("Quorum")] {
-            assert!(asked(on.clone(), "c") && !asked(on.clone(), "b"), "{on}");
+            assert!(is_async(on.clone(), "c") && !is_async(on.clone(), "b"), "{on}");
         }
-        assert!(!asked(json!("off"), "c") && !asked(Value::Null, "c"));
+        assert!(!is_async(json!("off"), "c") && !is_async(Value::Null, "c"));
     }
 
     /// Spec: SL-47.
@@ -304,34 +306,34 @@ mod tests {
             row("c", "replica", json!(7)),
             row("down", "replica", json!("unknown")),
         ];
-        let told = |b: u64, c: u64, candidate: Option<&str>| {
+        let report = |b: u64, c: u64, candidate: Option<&str>| {
             let slots = |number: u64| json!({ "logical_slots_not_ready": number });
             let own = json!({"members": {"a": {}, "b": slots(b), "c": slots(c)}});
             let body = json!({"members": rows, "surus": own});
-            cut_off(&body, &select::all(&body), candidate)
+            slot_loss_warning(&body, &select::all(&body), candidate)
         };
-        assert!(told(2, 0, Some("b")).is_some_and(|text| text.contains("2 logical slots")));
+        assert!(report(2, 0, Some("b")).is_some_and(|text| text.contains("2 logical slots")));
         assert_eq!(
-            (told(2, 0, Some("c")), told(2, 0, None)),
+            (report(2, 0, Some("c")), report(2, 0, None)),
             (None, None),
             "all slots are ready on c"
         );
-        assert!(told(2, 1, None).is_some_and(|text| text.contains("1 logical slots")));
+        assert!(report(2, 1, None).is_some_and(|text| text.contains("1 logical slots")));
     }
 
     /// The recorded failure makes the command exit with 1 under `--strict`.
     #[test]
     fn rejected_leader_change_is_a_failure() {
         let answer = |code| Response { code, body: String::from("why"), etag: None };
-        assert!(told("switchover", &answer(200)).ends_with(" why"));
-        assert_eq!(told("failover", &answer(412)), "Failover failed, details: 412, why");
+        assert!(report("switchover", &answer(200)).ends_with(" why"));
+        assert_eq!(report("failover", &answer(412)), "Failover failed, details: 412, why");
         assert!(table::has_failed());
     }
 
     #[test]
     fn rejection_without_reason_gets_hint() {
         let hint = |code, body: &str| {
-            next_step(&Response { code, body: body.into(), etag: None }).unwrap_or_default()
+            hint_for(&Response { code, body: body.into(), etag: None }).unwrap_or_default()
         };
         assert!(hint(503, "Switchover failed").starts_with("The old leader remains the leader"));
         let refused = "switchover is not possible: no good candidates have been found";
@@ -345,8 +347,16 @@ mod tests {
         let body = json!({"members": [{"name": "b", "role": "replica", "lag": 0},
             {"name": "c", "role": "replica", "lag": 4096}, {"name": "d", "role": "replica", "lag": "unknown"}]});
         let all = select::all(&body);
-        assert_eq!(loss(&all, "b"), None);
-        assert!(loss(&all, "c").expect("a data loss warning").contains("the last 4096 bytes"));
-        assert!(loss(&all, "d").expect("a warning about the unknown lag").contains("not known"));
+        assert_eq!(data_loss_warning(&all, "b"), None);
+        assert!(
+            data_loss_warning(&all, "c")
+                .expect("a data loss warning")
+                .contains("the last 4096 bytes")
+        );
+        assert!(
+            data_loss_warning(&all, "d")
+                .expect("a warning about the unknown lag")
+                .contains("not known")
+        );
     }
 }

@@ -38,8 +38,8 @@ pub fn token(client: &Client, task: &Token) -> Outcome {
             Ok(())
         }
         TokenTask::List(task) => list(client, task.format),
-        TokenTask::Revoke(order) => {
-            let answer = client.change("DELETE", &format!("/tokens/{}", order.id), None)?;
+        TokenTask::Revoke(args) => {
+            let answer = client.change("DELETE", &format!("/tokens/{}", args.id), None)?;
             if answer.code != 200 {
                 return Err(answer.body.trim().into());
             }
@@ -58,7 +58,7 @@ pub fn issue(client: &Client, wanted: &NewToken) -> Outcome<(JoinToken, Issuers)
     )?;
     let mut secret = [0; 16];
     getrandom(&mut secret, GetRandomFlags::empty()).context("could not generate a token")?;
-    let key = OwnKeys::of_token(&JoinToken::new(secret, &[], Vec::new()))?.present();
+    let key = OwnKeys::of_token(&JoinToken::new(secret, &[], Vec::new()))?.current();
     let role = match wanted.role {
         JoinRole::Any => TokenRole::Any,
         JoinRole::Voter => TokenRole::Voter,
@@ -102,15 +102,15 @@ mod tests {
 
     #[test]
     fn token_request_contains_given_ttl() {
-        let (note, noted) = std::sync::mpsc::channel();
-        let client = testing::client(move |asked| {
-            note.send(asked.to_owned()).ok();
+        let (sender, received) = std::sync::mpsc::channel();
+        let client = testing::client(move |text| {
+            sender.send(text.to_owned()).ok();
             Some(json!({"id": "x", "until": "later", "keys": [], "addresses": []}))
         });
-        for (ttl, asked) in [("1h", "\"ttl_s\": 3600, "), ("90", "\"ttl_s\": 90, ")] {
+        for (ttl, text) in [("1h", "\"ttl_s\": 3600, "), ("90", "\"ttl_s\": 90, ")] {
             let wanted = NewToken { role: JoinRole::Any, ttl: ttl.into(), uses: 1 };
             assert!(issue(&client, &wanted).is_ok(), "{ttl}");
-            assert!(noted.try_iter().any(|request| request.contains(asked)), "{ttl}");
+            assert!(received.try_iter().any(|request| request.contains(text)), "{ttl}");
         }
     }
 }

@@ -8,8 +8,8 @@ use crate::ctl::render::table::{self, Column, Row, line};
 
 const COLUMNS: [Column; 2] = [Column::left("Member"), Column::left("Version")];
 
-pub fn upgrade(client: &Client, order: &Upgrade) -> Outcome {
-    match order.task {
+pub fn upgrade(client: &Client, args: &Upgrade) -> Outcome {
+    match args.task {
         None | Some(UpgradeTask::Status) => status(client),
         Some(UpgradeTask::Finalize) => finalize(client),
     }
@@ -23,8 +23,8 @@ fn status(client: &Client) -> Outcome {
     )?;
     let rows: Vec<Row> = body["members"].as_array().into_iter().flatten().map(row).collect();
     line(&table::render(Format::Pretty, None, &COLUMNS, &rows));
-    let sentence = body["upgrade"]["sentence"].as_str().unwrap_or_default();
-    line(&format!(" Feature level {level}: {sentence}"));
+    let description = body["upgrade"]["sentence"].as_str().unwrap_or_default();
+    line(&format!(" Feature level {level}: {description}"));
     Ok(())
 }
 
@@ -51,12 +51,12 @@ mod tests {
     /// Spec: CON-22.
     #[test]
     fn status_fails_if_member_reports_no_feature_level() {
-        let told = |upgrade: Value| {
+        let status_with = |upgrade: Value| {
             let body = json!({"members": [{"name": "n1", "version": "0.2.0"}], "upgrade": upgrade});
             status(&testing::client(move |_| Some(body.clone())))
         };
-        assert_eq!(told(json!({"feature_level": "0.1.0", "sentence": "s"})), Ok(()));
-        let why = format!("{:?}", told(Value::Null));
+        assert_eq!(status_with(json!({"feature_level": "0.1.0", "sentence": "s"})), Ok(()));
+        let why = format!("{:?}", status_with(Value::Null));
         assert!(why.contains("an older version"), "{why}");
     }
 }

@@ -15,25 +15,25 @@ use surus_pure::config::redact::redacted;
 /// redacted. Warnings then go to standard error, so that standard output is valid YAML.
 pub fn run(path: &Path, ignore_listen_port: bool, print: bool) -> i32 {
     let reading = examine(path);
-    let mut faults = reading.faults;
+    let mut errors = reading.faults;
     let mut unchecked = None;
     if let Some(config) = &reading.config {
-        faults.extend(check_host(config));
+        errors.extend(check_host(config));
         match check_settings(config) {
-            Ok(refused) => faults.extend(refused),
+            Ok(refused) => errors.extend(refused),
             Err(problem) => {
                 unchecked =
                     Some(format!("could not check the settings with PostgreSQL: {problem}"));
             }
         }
         if !ignore_listen_port {
-            faults.extend(check_ports(config));
+            errors.extend(check_ports(config));
         }
     }
-    for fault in &faults {
+    for fault in &errors {
         line(&fault.to_string());
     }
-    let shown = whole(path).filter(|_| print && faults.is_empty());
+    let shown = whole(path).filter(|_| print && errors.is_empty());
     let warnings = reading.warnings.iter().map(ToString::to_string).chain(unchecked);
     let unmet = reading.config.iter().flat_map(check_prerequisites);
     let warnings =
@@ -44,8 +44,8 @@ pub fn run(path: &Path, ignore_listen_port: bool, print: bool) -> i32 {
             None => line(&format!("warning: {warning}")),
         }
     }
-    if let Some(whole) = shown {
-        line(&yaml(&sorted(&redacted(&whole))));
+    if let Some(merged) = shown {
+        line(&yaml(&sorted(&redacted(&merged))));
     }
-    i32::from(!faults.is_empty())
+    i32::from(!errors.is_empty())
 }

@@ -16,11 +16,11 @@ impl Steps {
     /// Starts printing on a separate thread, so that an unresponsive member does not block the
     /// command.
     pub fn show(client: &Client) -> Steps {
-        let ended = Arc::new(AtomicBool::new(!io::stderr().is_terminal()));
-        let own = client.clone();
-        let seen = ended.clone();
-        thread::spawn(move || watch(&own, &seen));
-        Steps(ended)
+        let stopped = Arc::new(AtomicBool::new(!io::stderr().is_terminal()));
+        let thread_client = client.clone();
+        let thread_stopped = stopped.clone();
+        thread::spawn(move || watch(&thread_client, &thread_stopped));
+        Steps(stopped)
     }
 }
 
@@ -30,14 +30,15 @@ impl Drop for Steps {
     }
 }
 
-fn watch(client: &Client, ended: &AtomicBool) {
-    let (begun, mut last) = (Instant::now(), None);
-    while !ended.load(Ordering::Relaxed) {
+fn watch(client: &Client, stopped: &AtomicBool) {
+    let (started, mut last) = (Instant::now(), None);
+    while !stopped.load(Ordering::Relaxed) {
         let body = client.cluster().unwrap_or_default();
         let step = body["surus"]["switchover"]["phase"].as_str().map(str::to_owned);
-        if let Some(step) = step.as_ref().filter(|_| step != last && !ended.load(Ordering::Relaxed))
+        if let Some(step) =
+            step.as_ref().filter(|_| step != last && !stopped.load(Ordering::Relaxed))
         {
-            eprintln!("{:5.1} s  {step}", begun.elapsed().as_secs_f32());
+            eprintln!("{:5.1} s  {step}", started.elapsed().as_secs_f32());
         }
         last = step;
         thread::sleep(POLL);

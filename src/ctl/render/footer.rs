@@ -1,8 +1,8 @@
 //! Formats the footer of the member table: scheduled changes, running operations and warnings.
 use serde_json::Value;
 
-use super::progress::why_it_waits;
-use surus_pure::patroni::format::strip_output::MARKS;
+use super::progress::wait_reason;
+use surus_pure::patroni::format::strip_output::OUTPUT_MARKERS;
 
 /// Returns the lines to print below the member table.
 pub fn footers(body: &Value) -> Vec<String> {
@@ -11,46 +11,46 @@ pub fn footers(body: &Value) -> Vec<String> {
         lines.push(" Maintenance mode: on".to_owned());
     }
     lines.extend(scheduled(&body["scheduled_switchover"]));
-    let own = &body["surus"];
-    lines.extend(change_of_leader(&own["switchover"]));
-    lines.extend(own["no_leader"].as_str().map(|reason| format!(" No leader: {reason}")));
-    if let Some(leader) = own["resume_waits_for"].as_str() {
+    let surus = &body["surus"];
+    lines.extend(leader_change(&surus["switchover"]));
+    lines.extend(surus["no_leader"].as_str().map(|reason| format!(" No leader: {reason}")));
+    if let Some(leader) = surus["resume_waits_for"].as_str() {
         lines.push(format!(
             " Resume is waiting for leader {leader}, whose PostgreSQL may still be running; start \
              its daemon, or verify that PostgreSQL is stopped there and resume with \
              --leader-is-down {leader}"
         ));
     }
-    for one in own["parallel_primaries"].as_array().into_iter().flatten() {
+    for one in surus["parallel_primaries"].as_array().into_iter().flatten() {
         lines.extend(
             one.as_str().map(|text| {
                 format!(" Second primary: {text} is running in addition to the leader")
             }),
         );
     }
-    if own["quorum"] == false {
-        let node = own["node"].as_str().unwrap_or("?");
-        let age = own["quorum_age_s"].as_u64().map_or("?".to_owned(), |s| s.to_string());
+    if surus["quorum"] == false {
+        let node = surus["node"].as_str().unwrap_or("?");
+        let age = surus["quorum_age_s"].as_u64().map_or("?".to_owned(), |s| s.to_string());
         lines.push(format!(" No quorum: showing the state known to member {node} {age} s ago"));
     }
-    if own["votes"]["dead"].as_array().is_some_and(|dead| !dead.is_empty()) {
-        lines.extend(own["votes"]["sentence"].as_str().map(|text| format!(" Votes: {text}")));
+    if surus["votes"]["dead"].as_array().is_some_and(|dead| !dead.is_empty()) {
+        lines.extend(surus["votes"]["sentence"].as_str().map(|text| format!(" Votes: {text}")));
     }
-    let alone = own["no_synchronous"].as_str();
-    lines.extend(alone.map(|text| format!(" Synchronous mode: {text}")));
-    lines.extend(failed_bootstrap(&own["initialize_failure"]));
-    if let (Some(node), Some(obstacle)) = (own["node"].as_str(), own["joining"].as_str()) {
+    let no_sync_standby = surus["no_synchronous"].as_str();
+    lines.extend(no_sync_standby.map(|text| format!(" Synchronous mode: {text}")));
+    lines.extend(failed_bootstrap(&surus["initialize_failure"]));
+    if let (Some(node), Some(obstacle)) = (surus["node"].as_str(), surus["joining"].as_str()) {
         lines.push(format!(" {node} has not joined a cluster yet; waiting for {obstacle}"));
     }
-    lines.extend(down(body));
-    lines.extend(remote(&own["standby"]));
-    for (name, member) in own["members"].as_object().into_iter().flatten() {
-        lines.extend(of_member(name, member));
+    lines.extend(down_members(body));
+    lines.extend(remote(&surus["standby"]));
+    for (name, member) in surus["members"].as_object().into_iter().flatten() {
+        lines.extend(member_lines(name, member));
     }
     lines
 }
 
-fn of_member(name: &str, member: &Value) -> Vec<String> {
+fn member_lines(name: &str, member: &Value) -> Vec<String> {
     let mut lines = Vec::new();
     lines.extend(member["recovery"].as_str().map(|text| format!(" Restoring {name}: {text}")));
     let failure = member["sql_failure"].as_str();
@@ -67,13 +67,13 @@ fn of_member(name: &str, member: &Value) -> Vec<String> {
     let waits = |slot| format!(" {name}: slot {slot} does not exist yet (requires a restart)");
     lines.extend(texts("slots_need_restart").map(waits));
     lines.extend(texts("remarks").map(|text| format!(" {name}: {text}")));
-    lines.extend(building(name, &member["build"]));
+    lines.extend(build_line(name, &member["build"]));
     lines
 }
 
 /// Formats a running leader change, for example ` Leader change: pg1 stops PostgreSQL (started 3.2
 /// s ago)`.
-fn change_of_leader(switchover: &Value) -> Option<String> {
+fn leader_change(switchover: &Value) -> Option<String> {
     let step = switchover["phase"].as_str()?;
     let since = switchover["since"].as_str().map(|ago| format!(" (started {ago})"));
     Some(format!(" Leader change: {step}{}", since.unwrap_or_default()))
@@ -106,13 +106,13 @@ fn failed_bootstrap(failure: &Value) -> Option<String> {
 
 /// Formats the state of a standby cluster: problems with the remote primary, a pending promotion
 /// and the handover token.
-fn remote(own: &Value) -> Vec<String> {
-    let problems = own["problems"].as_array().into_iter().flatten().filter_map(Value::as_str);
+fn remote(surus: &Value) -> Vec<String> {
+    let problems = surus["problems"].as_array().into_iter().flatten().filter_map(Value::as_str);
     let mut lines: Vec<String> = problems.map(|text| format!(" Remote: {text}")).collect();
-    if let Some(why) = own["promotion_waits_for"].as_str() {
+    if let Some(why) = surus["promotion_waits_for"].as_str() {
         lines.push(format!(" Promotion pending: {why}"));
     }
-    if let Some(token) = own["handover_token"].as_str() {
+    if let Some(token) = surus["handover_token"].as_str() {
         lines.push(format!(" Demoted; handover token: {token}"));
     }
     lines
@@ -120,27 +120,28 @@ fn remote(own: &Value) -> Vec<String> {
 
 /// Returns a status line for each member whose PostgreSQL is down or starting. Starting members are
 /// included because a server that fails repeatedly is in that state most of the time.
-fn down(body: &Value) -> Vec<String> {
+fn down_members(body: &Value) -> Vec<String> {
     let members = body["members"].as_array().into_iter().flatten();
     let is_down = |member: &&Value| {
         let state = member["state"].as_str().unwrap_or_default();
         matches!(state, "stopped" | "crashed" | "starting") || state.ends_with("failed")
     };
     let names = members.filter(is_down).filter_map(|member| member["name"].as_str());
-    let said = |name: &str| body["surus"]["members"][name]["sentence"].as_str().map(str::to_owned);
-    let lines = names.filter_map(|name| Some(format!(" {name}: {}", said(name)?)));
+    let status =
+        |name: &str| body["surus"]["members"][name]["sentence"].as_str().map(str::to_owned);
+    let lines = names.filter_map(|name| Some(format!(" {name}: {}", status(name)?)));
     lines.filter(|text| !text.ends_with(": ")).collect()
 }
 
 /// Formats a replica build, for example ` Building pg2: basebackup from pg0, copying, 45 %`. After
 /// a failure, the reason is appended.
-fn building(name: &str, build: &Value) -> Option<String> {
-    let word = |key: &str| build[key].as_str().filter(|text| !text.is_empty());
-    let mut text = format!(" Building {name}: {}", word("method")?);
-    if let Some(source) = word("source") {
+fn build_line(name: &str, build: &Value) -> Option<String> {
+    let field = |key: &str| build[key].as_str().filter(|text| !text.is_empty());
+    let mut text = format!(" Building {name}: {}", field("method")?);
+    if let Some(source) = field("source") {
         text.push_str(&format!(" from {source}"));
     }
-    if let Some(phase) = word("phase") {
+    if let Some(phase) = field("phase") {
         text.push_str(&format!(", {phase}"));
     }
     let number = |key: &str| build[key].as_u64().unwrap_or_default();
@@ -148,9 +149,9 @@ fn building(name: &str, build: &Value) -> Option<String> {
         let percent = number("bytes_done").min(number("bytes_total")) * 100 / number("bytes_total");
         text.push_str(&format!(", {percent} %"));
     }
-    if let Some(why) = why_it_waits(build).filter(|why| !why.is_empty()) {
+    if let Some(why) = wait_reason(build).filter(|why| !why.is_empty()) {
         text.push_str(&format!("; {why}"));
-        if lacks_words(why) {
+        if omits_command_output(why) {
             text.push_str(&format!(" (see the log of {name} for the command's output)"));
         }
     }
@@ -159,10 +160,12 @@ fn building(name: &str, build: &Value) -> Option<String> {
 
 /// Returns true if the reason ends with a command's exit code, signal or time limit (`30s`). The
 /// command's output was then omitted, because read requests need no password.
-fn lacks_words(why: &str) -> bool {
+fn omits_command_output(why: &str) -> bool {
     let is_number = |rest: &str| rest.starts_with(|c: char| c.is_ascii_digit());
     let is_last = |rest: &str| is_number(rest) && !rest.contains(' ');
-    MARKS.into_iter().any(|mark| why.rsplit_once(mark).is_some_and(|(_, rest)| is_last(rest)))
+    OUTPUT_MARKERS
+        .into_iter()
+        .any(|mark| why.rsplit_once(mark).is_some_and(|(_, rest)| is_last(rest)))
 }
 
 #[cfg(test)]
@@ -181,8 +184,8 @@ mod tests {
     #[test]
     fn footer_reports_unusable_required_watchdog() {
         let members = json!({"n1": {}, "n2": {"watchdog_failed": true}});
-        let said = footers(&json!({"surus": {"members": members}}));
-        assert_eq!(said, [" n2 cannot become the leader: its watchdog is required but unusable"]);
+        let status = footers(&json!({"surus": {"members": members}}));
+        assert_eq!(status, [" n2 cannot become the leader: its watchdog is required but unusable"]);
     }
 
     /// Otherwise the problem would only appear when a consumer fails after a switchover to that
@@ -191,24 +194,24 @@ mod tests {
     #[test]
     fn footer_reports_replica_missing_logical_slot() {
         let slots = json!({"logical_slots_not_ready": 1, "slots_need_restart": ["cdc"]});
-        let said = footers(&json!({"surus": {"members": {"n1": {}, "n2": slots}}}));
+        let status = footers(&json!({"surus": {"members": {"n1": {}, "n2": slots}}}));
         let waits = " n2: 1 logical slots are not ready for failover";
-        assert_eq!(said, [waits, " n2: slot cdc does not exist yet (requires a restart)"]);
+        assert_eq!(status, [waits, " n2: slot cdc does not exist yet (requires a restart)"]);
     }
 
     /// Spec: SD-10, PA-9.
     #[test]
     fn footer_lists_member_notices() {
         let members = json!({"n1": {}, "n2": {"remarks": ["cannot follow n1"]}});
-        let said = footers(&json!({"surus": {"members": members}}));
-        assert_eq!(said, [" n2: cannot follow n1"]);
+        let status = footers(&json!({"surus": {"members": members}}));
+        assert_eq!(status, [" n2: cannot follow n1"]);
     }
 
     /// Spec: QC-21.
     #[test]
     fn footer_reports_missing_synchronous_standby() {
-        let said = footers(&json!({"surus": {"no_synchronous": "commits wait"}}));
-        assert_eq!(said, [" Synchronous mode: commits wait"]);
+        let status = footers(&json!({"surus": {"no_synchronous": "commits wait"}}));
+        assert_eq!(status, [" Synchronous mode: commits wait"]);
     }
 
     /// The base backup is complete in this phase, and the operator has to fix a different problem.
@@ -218,29 +221,29 @@ mod tests {
             json!({"method": "basebackup", "phase": phase, "bytes_done": 9, "bytes_total": 9,
                 "problem": "its port is in use"})
         };
-        let said = |phase| building("pg2", &build(phase)).expect("a build line");
+        let status = |phase| build_line("pg2", &build(phase)).expect("a build line");
         let text = " Building pg2: basebackup, waiting to start, 100 %; its port is in use";
-        assert_eq!(said("waiting to start"), text);
-        assert_eq!(said("starting"), " Building pg2: basebackup, starting, 100 %");
+        assert_eq!(status("waiting to start"), text);
+        assert_eq!(status("starting"), " Building pg2: basebackup, starting, 100 %");
     }
 
     /// Without the command's output, a wrong password is indistinguishable from any other failure.
     #[test]
     fn omitted_command_output_refers_to_member_log() {
-        let said = |problem: &str| {
-            building("pg2", &json!({"method": "m", "phase": "backing off", "problem": problem}))
+        let status = |problem: &str| {
+            build_line("pg2", &json!({"method": "m", "phase": "backing off", "problem": problem}))
                 .expect("a build line")
         };
-        for cut in ["psql ended with exit code 2", "psql did not end within 1.5s"] {
-            let wanted = format!("{cut} (see the log of pg2 for the command's output)");
-            assert!(said(cut).ends_with(&wanted), "{}", said(cut));
+        for truncated in ["psql ended with exit code 2", "psql did not end within 1.5s"] {
+            let wanted = format!("{truncated} (see the log of pg2 for the command's output)");
+            assert!(status(truncated).ends_with(&wanted), "{}", status(truncated));
         }
-        for whole in [
+        for complete in [
             "did not end within bootstrap.method_timeout (90 s)",
             "psql ended with exit code 2: no password",
             "m ended with exit code 1 and produced no output",
         ] {
-            assert!(said(whole).ends_with(whole));
+            assert!(status(complete).ends_with(complete));
         }
     }
 
@@ -249,13 +252,13 @@ mod tests {
         let why = "waiting_to_retry; there is no leader; failed recover: No space left on device";
         let members =
             json!([{"name": "n1", "state": "running"}, {"name": "n2", "state": "stopped"}]);
-        let own = json!({"node": "n1", "members": {"n1": {"sentence": "no action"}, "n2": {"sentence": why}}});
-        let said = footers(&json!({"members": members, "surus": own}));
-        assert_eq!(said, [format!(" n2: {why}")]);
+        let surus = json!({"node": "n1", "members": {"n1": {"sentence": "no action"}, "n2": {"sentence": why}}});
+        let status = footers(&json!({"members": members, "surus": surus}));
+        assert_eq!(status, [format!(" n2: {why}")]);
         let starts = json!([{"name": "n2", "state": "starting"}]);
         assert_eq!(
-            footers(&json!({"members": starts, "surus": own})),
-            said,
+            footers(&json!({"members": starts, "surus": surus})),
+            status,
             "a member that keeps restarting is reported too"
         );
         let outside = json!({"surus": {"node": "pg-1", "joining": "distinct node names"}});

@@ -14,22 +14,22 @@ fn text<'a>(build: &'a Value, key: &str) -> &'a str {
 /// Formats the progress, for example `basebackup from n1: copying, 10.00 MiB of 40.00 MiB, 5.00
 /// MiB/s, 6 seconds left`. Unknown values are omitted.
 pub fn line(build: &Value) -> String {
-    let mut words = vec![headline(build)];
-    words.extend(bytes(build));
+    let mut parts = vec![headline(build)];
+    parts.extend(bytes(build));
     let attempt = number(build, "attempt");
     if attempt > 1 {
-        words.push(format!("attempt {attempt}"));
+        parts.push(format!("attempt {attempt}"));
     }
     if let Some(seconds) = build["next_attempt_s"].as_u64() {
-        words.push(format!("retrying in {seconds} s"));
+        parts.push(format!("retrying in {seconds} s"));
     }
-    words.extend(why_it_waits(build).map(str::to_owned));
-    words.retain(|word| !word.is_empty());
-    words.join(", ")
+    parts.extend(wait_reason(build).map(str::to_owned));
+    parts.retain(|part| !part.is_empty());
+    parts.join(", ")
 }
 
 /// Returns the last failure if the build is waiting because of it.
-pub fn why_it_waits(build: &Value) -> Option<&str> {
+pub fn wait_reason(build: &Value) -> Option<&str> {
     let waits = matches!(text(build, "phase"), "backing off" | "waiting to start");
     Some(text(build, "problem")).filter(|_| waits)
 }
@@ -48,20 +48,20 @@ pub fn headline(build: &Value) -> String {
 
 fn bytes(build: &Value) -> Vec<String> {
     let (done, total) = (number(build, "bytes_done"), number(build, "bytes_total"));
-    let mut words = vec![];
+    let mut parts = vec![];
     match (done, total) {
-        (0, 0) => return words,
-        (done, 0) => words.push(format!("{} so far", BinaryBytes(done))),
-        (done, total) => words.push(format!("{} of {}", BinaryBytes(done), BinaryBytes(total))),
+        (0, 0) => return parts,
+        (done, 0) => parts.push(format!("{} so far", BinaryBytes(done))),
+        (done, total) => parts.push(format!("{} of {}", BinaryBytes(done), BinaryBytes(total))),
     }
     let rate = number(build, "bytes_per_second");
     if rate > 0 {
-        words.push(format!("{}/s", BinaryBytes(rate)));
+        parts.push(format!("{}/s", BinaryBytes(rate)));
     }
     if let Some(eta) = build["eta_s"].as_u64() {
-        words.push(format!("{} left", HumanDuration(Duration::from_secs(eta))));
+        parts.push(format!("{} left", HumanDuration(Duration::from_secs(eta))));
     }
-    words
+    parts
 }
 
 #[cfg(test)]

@@ -25,7 +25,7 @@ pub fn row(cluster: &str, member: &Value, all: &[Value], layout: Layout) -> Row 
     put("Cluster", cluster.into());
     put("Member", format!("{indent}{name}").into());
     put("Host", host(member, all).into());
-    put("Role", titled(member["role"].as_str().unwrap_or_default()).into());
+    put("Role", title_case(member["role"].as_str().unwrap_or_default()).into());
     put("State", member["state"].clone());
     put("TL", member["timeline"].clone());
     put("Receive LSN", member["receive_lsn"].clone());
@@ -53,15 +53,16 @@ pub fn row(cluster: &str, member: &Value, all: &[Value], layout: Layout) -> Row 
 fn host(member: &Value, all: &[Value]) -> String {
     let host = member["host"].as_str().unwrap_or_default();
     let same = all.iter().filter(|other| other["host"] == member["host"]).count();
-    let odd = all.iter().any(|other| other["port"].as_u64().is_some_and(|port| port != 5432));
+    let has_custom_port =
+        all.iter().any(|other| other["port"].as_u64().is_some_and(|port| port != 5432));
     match member["port"].as_u64() {
-        Some(port) if odd || same > 1 => format!("{host}:{port}"),
+        Some(port) if has_custom_port || same > 1 => format!("{host}:{port}"),
         _ => host.to_owned(),
     }
 }
 
 /// Converts a role to title case, for example `sync_standby` to `Sync Standby`.
-fn titled(role: &str) -> String {
+fn title_case(role: &str) -> String {
     let words = role.split('_').map(|word| {
         let (first, rest) = word.split_at(word.len().min(1));
         format!("{}{rest}", first.to_ascii_uppercase())

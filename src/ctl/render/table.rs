@@ -43,12 +43,12 @@ thread_local! {
 /// Formats a failure of a member that rejected a request or did not respond, and records it so that
 /// the command exits with 1 under `--strict`.
 pub fn failed(what: impl Display) -> String {
-    note_failure();
+    record_failure();
     format!("Failed: {what}")
 }
 
 /// Records a failure like [`failed`], for messages without the `Failed:` prefix.
-pub fn note_failure() {
+pub fn record_failure() {
     REFUSED.set(true);
 }
 
@@ -196,13 +196,13 @@ fn style(tall: bool) -> TableStyle {
 }
 
 /// Writes the title into the top border, truncated if the table is too narrow.
-fn titled(title: Option<&str>, drawn: String) -> String {
+fn titled(title: Option<&str>, rendered: String) -> String {
     let Some(title) = title else {
-        return drawn;
+        return rendered;
     };
-    let (rule, rest) = drawn.split_once('\n').unwrap_or((&drawn, ""));
-    let room = rule.chars().count().saturating_sub(2);
-    let title: String = title.chars().take(room).collect();
+    let (rule, rest) = rendered.split_once('\n').unwrap_or((&rendered, ""));
+    let max_width = rule.chars().count().saturating_sub(2);
+    let title: String = title.chars().take(max_width).collect();
     let used = title.chars().count() + 1;
     let right: String = rule.chars().skip(used).collect();
     format!("+{title}{right}\n{rest}")
@@ -226,7 +226,7 @@ mod tests {
 
     #[test]
     fn title_is_embedded_in_top_border() {
-        let drawn = render(Format::Pretty, Some(" Cluster: x "), &COLUMNS, &rows());
+        let rendered = render(Format::Pretty, Some(" Cluster: x "), &COLUMNS, &rows());
         let wanted = "\
 + Cluster: x -+-----+
 | Member | TL | Lag |
@@ -234,26 +234,26 @@ mod tests {
 | pg0    |  1 |     |
 | pg1    | 12 |   0 |
 +--------+----+-----+";
-        assert_eq!(drawn, wanted);
+        assert_eq!(rendered, wanted);
     }
 
     #[test]
     fn title_never_widens_table() {
-        let drawn = render(Format::Pretty, Some(&"x".repeat(80)), &COLUMNS, &[]);
-        let widths: Vec<_> = drawn.lines().map(|line| line.chars().count()).collect();
-        assert!(widths.iter().all(|width| *width == widths[0]), "{drawn}");
+        let rendered = render(Format::Pretty, Some(&"x".repeat(80)), &COLUMNS, &[]);
+        let widths: Vec<_> = rendered.lines().map(|line| line.chars().count()).collect();
+        assert!(widths.iter().all(|width| *width == widths[0]), "{rendered}");
     }
 
     #[test]
     fn machine_formats_use_keys_and_omit_empty_values() {
-        let drawn = render(Format::Json, Some(" x "), &COLUMNS, &rows());
+        let rendered = render(Format::Json, Some(" x "), &COLUMNS, &rows());
         let wanted =
             r#"[{"Member": "pg0", "TL": 1}, {"Member": "pg1", "TL": 12, "Replay Lag": 0}]"#;
-        assert_eq!(drawn, wanted);
+        assert_eq!(rendered, wanted);
         let untitled = render(Format::Json, None, &COLUMNS, &rows()[..1]);
         assert_eq!(untitled, r#"[{"Member": "pg0", "TL": 1, "Replay Lag": null}]"#);
-        let drawn = render(Format::Tsv, None, &COLUMNS, &rows());
-        assert_eq!(drawn, "Member\tTL\tReplay Lag\npg0\t1\t\npg1\t12\t0");
+        let rendered = render(Format::Tsv, None, &COLUMNS, &rows());
+        assert_eq!(rendered, "Member\tTL\tReplay Lag\npg0\t1\t\npg1\t12\t0");
     }
 
     /// If the value were folded, `show-config | grep archive_command` would print only the first
@@ -266,19 +266,20 @@ mod tests {
             [long.as_str(), "a: b # c", " x ", "0640", "on", "line\n  and line\n", "'\"\\", ""];
         let value =
             json!({"archive_command": long.trim(), "others": texts, "n": {"a": [1, null, true]}});
-        let drawn = yaml(&value);
-        let its = |line: &str| line.starts_with("archive_command: ") && line.contains(long.trim());
-        assert!(drawn.lines().any(its), "{drawn}");
-        assert_eq!(surus_pure::config::yaml_value(&drawn), Ok(value), "{drawn}");
+        let rendered = yaml(&value);
+        let is_expected_line =
+            |line: &str| line.starts_with("archive_command: ") && line.contains(long.trim());
+        assert!(rendered.lines().any(is_expected_line), "{rendered}");
+        assert_eq!(surus_pure::config::yaml_value(&rendered), Ok(value), "{rendered}");
     }
 
     #[test]
     fn tags_render_as_block_or_flow_yaml() {
         let mut row = Row::new();
         row.insert("Member".into(), json!({"clonefrom": true, "rack": "a"}));
-        let drawn = render(Format::Pretty, None, &COLUMNS[..1], &[row.clone(), row.clone()]);
-        assert!(drawn.contains("| clonefrom: true |\n| rack: a         |\n+---"), "{drawn}");
-        let drawn = render(Format::Tsv, None, &COLUMNS[..1], &[row]);
-        assert_eq!(drawn, "Member\n{clonefrom: true, rack: a}");
+        let rendered = render(Format::Pretty, None, &COLUMNS[..1], &[row.clone(), row.clone()]);
+        assert!(rendered.contains("| clonefrom: true |\n| rack: a         |\n+---"), "{rendered}");
+        let rendered = render(Format::Tsv, None, &COLUMNS[..1], &[row]);
+        assert_eq!(rendered, "Member\n{clonefrom: true, rack: a}");
     }
 }

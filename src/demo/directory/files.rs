@@ -32,19 +32,23 @@ fn remove(path: &Path) -> Result<()> {
 
 /// Creates any missing files. If the first start in a directory fails, the files that it created
 /// are removed.
-pub fn establish(plan: &Plan, held: Option<File>, owner: Option<&Account>) -> Result<File> {
-    let new = held.is_none();
-    let first_made = plan.dir.ancestors().take_while(|path| !path.exists()).last();
+pub fn create_files(
+    plan: &Plan,
+    locked_marker: Option<File>,
+    owner: Option<&Account>,
+) -> Result<File> {
+    let new = locked_marker.is_none();
+    let first_created = plan.dir.ancestors().take_while(|path| !path.exists()).last();
     // Clean up only after claiming the marker file. Another first start may have begun here since
     // the check, and the files would then belong to that demo.
-    let marker = held.map_or_else(|| claim(&plan.dir), Ok)?;
-    let made = make(plan, marker, owner);
-    if made.is_err() && new {
+    let marker = locked_marker.map_or_else(|| claim(&plan.dir), Ok)?;
+    let result = write_files(plan, marker, owner);
+    if result.is_err() && new {
         let _ = remove_cluster(&plan.dir);
         let _ = fs::remove_file(plan.dir.join(MARKER));
-        let _ = first_made.map(fs::remove_dir_all);
+        let _ = first_created.map(fs::remove_dir_all);
     }
-    made
+    result
 }
 
 /// Creates and locks the marker file of a new demo.
@@ -58,7 +62,7 @@ fn claim(dir: &Path) -> Result<File> {
     Ok(file)
 }
 
-fn make(plan: &Plan, mut file: File, owner: Option<&Account>) -> Result<File> {
+fn write_files(plan: &Plan, mut file: File, owner: Option<&Account>) -> Result<File> {
     let path = plan.dir.join(MARKER);
     write_marker(&mut file, plan)
         .with_context(|| format!("could not create {}", path.display()))?;
@@ -66,7 +70,7 @@ fn make(plan: &Plan, mut file: File, owner: Option<&Account>) -> Result<File> {
         .context("could not serialize the passwords as JSON")?;
     write_private(&plan.dir.join(PASSWORDS), &passwords)?;
     for k in 0..plan.nodes {
-        make_node(plan, k, owner)?;
+        create_node_files(plan, k, owner)?;
     }
     Ok(file)
 }
@@ -87,7 +91,7 @@ fn write_marker(file: &mut File, plan: &Plan) -> std::io::Result<()> {
 
 /// Creates a node's directories and configuration file. When running as root, the directories are
 /// owned by PostgreSQL's OS user and the configuration file by root.
-fn make_node(plan: &Plan, k: u16, owner: Option<&Account>) -> Result<()> {
+fn create_node_files(plan: &Plan, k: u16, owner: Option<&Account>) -> Result<()> {
     let node = format!("n{}", k + 1);
     for dir in [plan.node_dir(&node), plan.data(&node)] {
         if dir.is_dir() {
@@ -104,11 +108,12 @@ fn make_node(plan: &Plan, k: u16, owner: Option<&Account>) -> Result<()> {
 
 /// Atomically replaces a file and makes it readable only by the current user.
 fn write_private(path: &Path, text: &str) -> Result<()> {
-    let draft = path.with_extension("new");
-    let written = File::options().write(true).create(true).truncate(true).mode(0o600).open(&draft);
+    let temp_path = path.with_extension("new");
+    let written =
+        File::options().write(true).create(true).truncate(true).mode(0o600).open(&temp_path);
     written
         .and_then(|mut file| file.write_all(text.as_bytes()))
-        .and_then(|()| fs::rename(&draft, path))
+        .and_then(|()| fs::rename(&temp_path, path))
         .with_context(|| format!("could not write {}", path.display()))
 }
 
@@ -124,7 +129,7 @@ mod tests {
             ports: Ports::default(),
             bin_dir: None,
             version: 15,
-            passwords: Passwords::draw().expect("random bytes"),
+            passwords: Passwords::generate().expect("random bytes"),
         }
     }
 
@@ -133,8 +138,8 @@ mod tests {
     fn concurrent_first_start_keeps_other_demos_files() {
         let dir = tempfile::tempdir().expect("a directory");
         let plan = plan_in(dir.path());
-        let _held = establish(&plan, None, None).expect("a new demo");
-        assert!(establish(&plan, None, None).is_err());
+        let _held = create_files(&plan, None, None).expect("a new demo");
+        assert!(create_files(&plan, None, None).is_err());
         assert!(plan.config("n1").exists() && dir.path().join(MARKER).exists());
     }
 
@@ -142,16 +147,16 @@ mod tests {
     fn failed_start_keeps_existing_cluster() {
         let dir = tempfile::tempdir().expect("a directory");
         let plan = plan_in(dir.path());
-        let held = establish(&plan, None, None).expect("a new demo");
+        let locked_marker = create_files(&plan, None, None).expect("a new demo");
         for file in [dir.path().join(PASSWORDS), plan.config("n1")] {
             let mode = fs::metadata(&file).expect("the file exists").permissions().mode();
             assert_eq!(mode & 0o777, 0o600, "{} contains passwords", file.display());
         }
-        let kept = plan.data("n1").join("PG_VERSION");
-        fs::write(&kept, "15\n").expect("written");
+        let version_file = plan.data("n1").join("PG_VERSION");
+        fs::write(&version_file, "15\n").expect("written");
         // A directory at the path of the temporary file makes the write fail.
         fs::create_dir(dir.path().join("passwords.new")).expect("made");
-        assert!(establish(&plan, Some(held), None).is_err());
-        assert!(kept.exists());
+        assert!(create_files(&plan, Some(locked_marker), None).is_err());
+        assert!(version_file.exists());
     }
 }

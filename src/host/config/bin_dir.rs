@@ -11,7 +11,7 @@ use rustix::process::geteuid;
 use crate::os::account::Account;
 use crate::os::environment::clean_environment;
 use crate::os::fs::Files;
-use crate::os::privileges::is_roots;
+use crate::os::privileges::is_root_controlled;
 
 use surus_pure::config::Postgresql;
 use surus_pure::postgres::connection_security::unknown_to;
@@ -24,26 +24,27 @@ pub const PROGRAMS: [&str; 6] =
     ["postgres", "pg_ctl", "initdb", "pg_controldata", "pg_basebackup", "pg_isready"];
 
 /// Timeout for a binary that only prints its version.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
-const STEP: Duration = Duration::from_millis(2);
+const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Standard locations in Linux distributions. `*` stands for a version.
-const USUAL: [&str; 3] = ["/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin", "/usr/local/pgsql/bin"];
+const STANDARD_DIRS: [&str; 3] =
+    ["/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin", "/usr/local/pgsql/bin"];
 
 /// Returns the directory of the binaries for `postgresql`: its `bin_dir`, or else the newest
 /// version in PATH or the standard locations. If the data directory exists, only its major version
 /// is considered. The error lists the missing binaries and the directories that were searched.
 pub fn find_bin_dir(postgresql: &Postgresql) -> Result<PathBuf, Problem> {
-    complete(postgresql, select_bin_dir(postgresql)?)
+    require_complete(postgresql, select_bin_dir(postgresql)?)
 }
 
 /// Like [`find_bin_dir`], for the given major version regardless of the current contents of the
 /// data directory.
 pub fn find_bin_dir_of(postgresql: &Postgresql, major: u32) -> Result<PathBuf, Problem> {
-    complete(postgresql, select(postgresql, Some(major))?)
+    require_complete(postgresql, select(postgresql, Some(major))?)
 }
 
-fn complete(postgresql: &Postgresql, dir: PathBuf) -> Result<PathBuf, Problem> {
+fn require_complete(postgresql: &Postgresql, dir: PathBuf) -> Result<PathBuf, Problem> {
     let missing = missing_programs(postgresql, &dir);
     if missing.is_empty() {
         return Ok(dir);
@@ -64,16 +65,16 @@ fn select(postgresql: &Postgresql, wanted: Option<u32>) -> Result<PathBuf, Probl
     if let Some(dir) = &postgresql.bin_dir {
         return Ok(dir.clone());
     }
-    let is_whole = |dir: &PathBuf| missing_programs(postgresql, dir).is_empty();
+    let is_complete = |dir: &PathBuf| missing_programs(postgresql, dir).is_empty();
     let server = postgresql.bin_names.of("postgres");
-    let found = candidates().into_iter().filter(is_whole);
+    let found = candidates().into_iter().filter(is_complete);
     let found = found.filter_map(|dir| Some((version_of(&dir.join(server))?, dir)));
     newest(found, wanted).ok_or_else(|| {
         let version = wanted.map(|major| format!(" of version {major}")).unwrap_or_default();
         problem!(
             "could not find PostgreSQL{version} with {} in PATH, {}; install it or set bin_dir",
             PROGRAMS.join(", "),
-            USUAL.join(", ")
+            STANDARD_DIRS.join(", ")
         )
     })
 }
@@ -84,8 +85,8 @@ fn newest(
     programs: impl Iterator<Item = (Version, PathBuf)>,
     wanted: Option<u32>,
 ) -> Option<PathBuf> {
-    let fitting = programs.filter(|(version, _)| wanted.is_none_or(|w| version.major() == w));
-    let newest = fitting.reduce(|best, next| if next.0 > best.0 { next } else { best });
+    let matching = programs.filter(|(version, _)| wanted.is_none_or(|w| version.major() == w));
+    let newest = matching.reduce(|best, next| if next.0 > best.0 { next } else { best });
     newest.map(|(_, dir)| dir)
 }
 
@@ -140,8 +141,8 @@ pub fn program_version(dir: &Path) -> Option<Version> {
 
 /// Like `program_version`, for a server binary with any name.
 pub(crate) fn version_of(server: &Path) -> Option<Version> {
-    let mut question = as_owner(server).ok()?;
-    let output = answer_of(question.arg("--version"), ANSWER_MAX).ok()?;
+    let mut command = as_owner(server).ok()?;
+    let output = stdout_of(command.arg("--version"), VERSION_TIMEOUT).ok()?;
     Version::of_program(&String::from_utf8_lossy(&output))
 }
 
@@ -149,7 +150,7 @@ pub(crate) fn version_of(server: &Path) -> Option<Version> {
 /// only if no other OS user can have installed the binary.
 fn as_owner(program: &Path) -> std::io::Result<Command> {
     let mut command = Command::new(program);
-    let owned = geteuid().is_root() && !is_roots(program, false);
+    let owned = geteuid().is_root() && !is_root_controlled(program, false);
     let account = match std::fs::metadata(program)?.uid() {
         _ if !owned => Ok(None),
         0 => Account::by_name("postgres").map(Some),
@@ -166,16 +167,16 @@ fn as_owner(program: &Path) -> std::io::Result<Command> {
 
 /// Returns the standard output of a command that prints little. Kills the command if it runs longer
 /// than `at_most`.
-fn answer_of(command: &mut Command, at_most: Duration) -> std::io::Result<Vec<u8>> {
+fn stdout_of(command: &mut Command, at_most: Duration) -> std::io::Result<Vec<u8>> {
     let command = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
-    let (mut child, begun) = (command.spawn()?, Instant::now());
+    let (mut child, started) = (command.spawn()?, Instant::now());
     while child.try_wait()?.is_none() {
-        if begun.elapsed() > at_most {
+        if started.elapsed() > at_most {
             child.kill()?;
             child.wait()?;
             return Err(std::io::ErrorKind::TimedOut.into());
         }
-        std::thread::sleep(STEP);
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(child.wait_with_output()?.stdout)
 }
@@ -183,7 +184,7 @@ fn answer_of(command: &mut Command, at_most: Duration) -> std::io::Result<Vec<u8
 fn candidates() -> Vec<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut dirs: Vec<PathBuf> = std::env::split_paths(&path).collect();
-    dirs.extend(USUAL.iter().flat_map(|pattern| expand(pattern)));
+    dirs.extend(STANDARD_DIRS.iter().flat_map(|pattern| expand(pattern)));
     dirs
 }
 
@@ -193,8 +194,8 @@ fn expand(pattern: &str) -> Vec<PathBuf> {
     let (parent, prefix) = before.rsplit_once('/').unwrap_or(("", before));
     let Ok(entries) = std::fs::read_dir(parent) else { return Vec::new() };
     let names = entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
-    let fitting = names.filter(|name| name.starts_with(prefix));
-    fitting.map(|name| PathBuf::from(format!("{parent}/{name}{after}"))).collect()
+    let matching = names.filter(|name| name.starts_with(prefix));
+    matching.map(|name| PathBuf::from(format!("{parent}/{name}{after}"))).collect()
 }
 
 /// Returns the major version in a data directory's PG_VERSION. The file is untrusted, because
@@ -231,7 +232,7 @@ mod tests {
         for name in PROGRAMS.map(|name| if name == "pg_ctl" { "pg_ctl17" } else { name }) {
             install(dir.path(), name, "true");
         }
-        let lacks = |more: &str| {
+        let missing = |more: &str| {
             let text = format!(
                 "scope: s\nname: n\nrestapi: {{listen: 'h:1'}}\nraft: {{data_dir: /r, self_addr: 'h:2'}}\n\
                  postgresql: {{listen: 'h:3', data_dir: /p, authentication: {{superuser: {{username: a}}, \
@@ -242,15 +243,15 @@ mod tests {
             let postgresql = config.postgresql.expect("the section");
             missing_programs(&postgresql, &dir.path().join("bin")).join(" ")
         };
-        assert_eq!(lacks(""), "pg_ctl");
-        assert_eq!(lacks(", bin_name: {pg_ctl: pg_ctl17}"), "");
+        assert_eq!(missing(""), "pg_ctl");
+        assert_eq!(missing(", bin_name: {pg_ctl: pg_ctl17}"), "");
     }
 
     /// The daemon must start, and `surus validate` must finish, even if the disk with the binaries
     /// hangs.
     #[test]
     fn hung_binary_times_out() {
-        let answer = answer_of(Command::new("sleep").arg("5"), Duration::from_millis(20));
+        let answer = stdout_of(Command::new("sleep").arg("5"), Duration::from_millis(20));
         assert!(answer.is_err_and(|error| error.kind() == std::io::ErrorKind::TimedOut));
     }
 
@@ -259,12 +260,12 @@ mod tests {
     #[test]
     fn fifo_as_pg_version_does_not_block() {
         let dir = tempfile::tempdir().expect("a directory");
-        let place = dir.path().join("PG_VERSION");
-        let made = Command::new("mkfifo").arg(&place).status();
-        assert!(made.expect("mkfifo runs").success());
+        let version_file = dir.path().join("PG_VERSION");
+        let status = Command::new("mkfifo").arg(&version_file).status();
+        assert!(status.expect("mkfifo runs").success());
         assert_eq!(data_version(dir.path()), None);
-        std::fs::remove_file(&place).expect("removed");
-        std::fs::write(&place, "16\n").expect("written");
+        std::fs::remove_file(&version_file).expect("removed");
+        std::fs::write(&version_file, "16\n").expect("written");
         assert_eq!(data_version(dir.path()).map(Version::major), Some(16));
     }
 }

@@ -47,7 +47,7 @@ async fn make_all(
         made.context(format_args!("{key}: could not create {shown}"))?;
         // When Surus runs as root, it writes these files itself and PostgreSQL only reads them.
         let fits = match key {
-            PGPASS | CONFIG_DIR if server.run_as.is_some() => server.may(&dir, "-x").await,
+            PGPASS | CONFIG_DIR if server.run_as.is_some() => server.has_access(&dir, "-x").await,
             _ => server.may_write(&dir).await,
         };
         if !fits {
@@ -79,7 +79,7 @@ pub fn refuse_overlap(data_dir: &Path, state_dir: &Path) -> Result<(), Problem> 
 ///
 /// # Errors
 /// Returns an error if the directory cannot be created or contains foreign data.
-pub fn make_own(dir: &Path, account: Option<&Account>) -> std::io::Result<()> {
+pub fn make_state_subdir(dir: &Path, account: Option<&Account>) -> std::io::Result<()> {
     let files = Files::of(account);
     if let Err(error) = files.at(dir, || std::fs::create_dir_all(dir)) {
         let Some(account) = account else { return Err(error) };
@@ -87,7 +87,7 @@ pub fn make_own(dir: &Path, account: Option<&Account>) -> std::io::Result<()> {
     }
     let meta = files.at(dir, || std::fs::symlink_metadata(dir))?;
     let Some(account) = account else { return Ok(()) };
-    if !files.may_give_away(dir) {
+    if !files.may_chown(dir) {
         tracing::warn!(
             dir = %dir.display(),
             "raft.data_dir: OS users other than root can modify this directory; because the \
@@ -98,10 +98,10 @@ pub fn make_own(dir: &Path, account: Option<&Account>) -> std::io::Result<()> {
     if meta.uid() != account.uid {
         return Ok(());
     }
-    refuse_others(dir)?;
+    reject_foreign_data(dir)?;
     lchown(dir, Some(0), Some(0))?;
     std::fs::set_permissions(dir, Permissions::from_mode(0o755))?;
-    std::fs::read_dir(dir)?.try_for_each(|entry| take_back(&entry?.path()))
+    std::fs::read_dir(dir)?.try_for_each(|entry| reclaim(&entry?.path()))
 }
 
 /// Creates the directory for PostgreSQL's OS user, which may not write to `raft.data_dir` itself.
@@ -124,12 +124,12 @@ fn make_for(dir: &Path, account: &Account) -> std::io::Result<()> {
 
 /// Rejects a directory that contains a non-empty foreign subdirectory. It may belong to a cluster,
 /// and root would remove it entirely (P4).
-fn refuse_others(dir: &Path) -> std::io::Result<()> {
+fn reject_foreign_data(dir: &Path) -> std::io::Result<()> {
     for entry in std::fs::read_dir(dir)? {
         let path = entry?.path();
         // Surus uses the `settings` subdirectory to validate settings.
-        let is_other = !path.ends_with("settings") && path.symlink_metadata()?.is_dir();
-        if is_other && std::fs::read_dir(&path)?.next().is_some() {
+        let is_foreign = !path.ends_with("settings") && path.symlink_metadata()?.is_dir();
+        if is_foreign && std::fs::read_dir(&path)?.next().is_some() {
             let what = "does not belong to Surus; move it away or specify another raft.data_dir";
             return Err(std::io::Error::other(format!("{} {what}", path.display())));
         }
@@ -137,7 +137,7 @@ fn refuse_others(dir: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-fn take_back(path: &Path) -> std::io::Result<()> {
+fn reclaim(path: &Path) -> std::io::Result<()> {
     let meta = std::fs::symlink_metadata(path)?;
     if meta.is_dir() {
         return std::fs::remove_dir_all(path);
@@ -213,8 +213,8 @@ mod tests {
             let held = own.join(held);
             fs::create_dir_all(&held).expect("mkdir");
             account.own(&own).expect("chown");
-            let refused =
-                make_own(&own, Some(&account)).expect_err("the directory contains foreign data");
+            let refused = make_state_subdir(&own, Some(&account))
+                .expect_err("the directory contains foreign data");
             assert!(refused.to_string().contains("move it away"), "{refused}");
             let owner = fs::metadata(&own).expect("there").uid();
             assert_eq!((held.exists(), owner), (true, account.uid));
@@ -232,20 +232,20 @@ mod tests {
         let home = tempfile::tempdir().expect("a directory");
         let [own, theirs] = ["own", "theirs"].map(|name| home.path().join(name));
         fs::create_dir_all(own.join("directory")).expect("mkdir");
-        let note = own.join("note");
-        for file in [&note, &theirs] {
+        let state_file = own.join("note");
+        for file in [&state_file, &theirs] {
             fs::write(file, "").expect("written");
         }
         fs::hard_link(&theirs, own.join("hard")).expect("a link");
         std::os::unix::fs::symlink(&theirs, own.join("soft")).expect("a link");
-        for path in [&own, &note, &theirs] {
+        for path in [&own, &state_file, &theirs] {
             account.own(path).expect("chown");
         }
-        make_own(&own, Some(&account)).expect("the directory is reclaimed");
+        make_state_subdir(&own, Some(&account)).expect("the directory is reclaimed");
         let left: Vec<_> =
             fs::read_dir(&own).expect("there").flatten().map(|it| it.path()).collect();
-        assert_eq!(left, std::slice::from_ref(&note));
+        assert_eq!(left, std::slice::from_ref(&state_file));
         let owner = |path: &Path| fs::metadata(path).expect("there").uid();
-        assert_eq!([&own, &note, &theirs].map(|it| owner(it)), [0, 0, account.uid]);
+        assert_eq!([&own, &state_file, &theirs].map(|it| owner(it)), [0, 0, account.uid]);
     }
 }

@@ -14,21 +14,21 @@ use crate::config::bin_dir::{
 use crate::config::directories::refuse_overlap;
 use crate::os::fs::is_not_data;
 use crate::os::listen;
-use crate::peer::{Flaw, Pki};
+use crate::peer::{Pki, PkiError};
 use surus_pure::config::parse::diagnostics::Place;
 use surus_pure::config::{Config, Fault, HostPort, Postgresql, find_place};
 use surus_pure::problem::Problem;
 
 /// Collects validation errors, each with the file and line of its configuration key.
-struct Host {
+struct HostCheck {
     parts: Vec<(String, String)>,
     source: Arc<str>,
     faults: Vec<Fault>,
 }
 
-impl Host {
-    fn new(config: &Config) -> Host {
-        Host {
+impl HostCheck {
+    fn new(config: &Config) -> HostCheck {
+        HostCheck {
             parts: parts(&config.path).unwrap_or_default(),
             source: Arc::from(config.path.display().to_string()),
             faults: Vec::new(),
@@ -36,8 +36,8 @@ impl Host {
     }
 
     fn place(&self, key: &str) -> Place {
-        let nowhere = Place { source: self.source.clone(), line: None };
-        find_place(&self.parts, key).unwrap_or(nowhere)
+        let unknown_location = Place { source: self.source.clone(), line: None };
+        find_place(&self.parts, key).unwrap_or(unknown_location)
     }
 
     fn fault(&mut self, key: &str, message: String) {
@@ -48,7 +48,7 @@ impl Host {
 /// Returns the problems on this host that would prevent `config` from working. Ports are checked
 /// separately by [`check_ports`].
 pub fn check_host(config: &Config) -> Vec<Fault> {
-    let mut host = Host::new(config);
+    let mut host = HostCheck::new(config);
     check_creatable(&mut host, "raft.data_dir", &config.raft.data_dir);
     if let Some(dir) = &config.log.dir {
         check_creatable(&mut host, "log.dir", dir);
@@ -81,7 +81,7 @@ pub fn check_host(config: &Config) -> Vec<Fault> {
 /// # Errors
 /// Returns an error if the check could not be run.
 pub fn check_settings(config: &Config) -> Result<Vec<Fault>, Problem> {
-    let mut host = Host::new(config);
+    let mut host = HostCheck::new(config);
     for (key, reason) in settings::refused(config)? {
         host.fault(&key, reason);
     }
@@ -93,8 +93,8 @@ pub fn check_settings(config: &Config) -> Result<Vec<Fault>, Problem> {
 /// # Errors
 /// Returns an error if the files are unusable or this node's certificate is not currently valid.
 pub fn raft_pki(config: &Config) -> Result<Pki, Fault> {
-    let (pki, in_time) = read_pki(config)?;
-    in_time.map(|()| pki)
+    let (pki, validity) = read_pki(config)?;
+    validity.map(|()| pki)
 }
 
 /// Like [`raft_pki`], but only logs an expired certificate. The node still starts, because its
@@ -103,8 +103,8 @@ pub fn raft_pki(config: &Config) -> Result<Pki, Fault> {
 /// # Errors
 /// Returns an error if the files are unusable.
 pub fn raft_pki_at_start(config: &Config) -> Result<Pki, Fault> {
-    let (pki, in_time) = read_pki(config)?;
-    in_time.unwrap_or_else(|fault| tracing::error!(%fault, "the peer certificate is not valid"));
+    let (pki, validity) = read_pki(config)?;
+    validity.unwrap_or_else(|fault| tracing::error!(%fault, "the peer certificate is not valid"));
     Ok(pki)
 }
 
@@ -112,15 +112,15 @@ pub fn raft_pki_at_start(config: &Config) -> Result<Pki, Fault> {
 /// certificate.
 fn read_pki(config: &Config) -> Result<(Pki, Result<(), Fault>), Fault> {
     // The message already contains the configuration key.
-    let fault = |key: &str, why: Problem| Fault::new(&Host::new(config).place(key), "", why);
-    let pki = Pki::of(config).map_err(|Flaw { key, problem }| fault(key, problem))?;
-    let in_time = pki.check_time(UnixTime::now());
-    Ok((pki, in_time.map_err(|why| fault("raft.tls.certfile", why))))
+    let fault = |key: &str, why: Problem| Fault::new(&HostCheck::new(config).place(key), "", why);
+    let pki = Pki::of(config).map_err(|PkiError { key, problem }| fault(key, problem))?;
+    let validity = pki.check_time(UnixTime::now());
+    Ok((pki, validity.map_err(|why| fault("raft.tls.certfile", why))))
 }
 
 /// Returns an error for each configured port that is in use and each address that is not local.
 pub fn check_ports(config: &Config) -> Vec<Fault> {
-    let mut host = Host::new(config);
+    let mut host = HostCheck::new(config);
     check_port(&mut host, "restapi.listen", &config.restapi.listen);
     check_port(&mut host, "raft.bind_addr", &config.raft.bind_addr);
     if let Some(postgresql) = &config.postgresql {
@@ -132,7 +132,7 @@ pub fn check_ports(config: &Config) -> Vec<Fault> {
     host.faults
 }
 
-fn check_port(host: &mut Host, key: &str, address: &HostPort) {
+fn check_port(host: &mut HostCheck, key: &str, address: &HostPort) {
     let Err(error) = listen::open(address) else { return };
     let message = match error.kind() {
         io::ErrorKind::AddrInUse => format!(
@@ -149,7 +149,7 @@ fn check_port(host: &mut Host, key: &str, address: &HostPort) {
 }
 
 /// Checks that a directory, or its nearest existing ancestor, is writable.
-fn check_creatable(host: &mut Host, key: &str, dir: &Path) {
+fn check_creatable(host: &mut HostCheck, key: &str, dir: &Path) {
     let existing = dir.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
     let shown = existing.display();
     if !existing.is_dir() {
@@ -167,13 +167,13 @@ fn check_creatable(host: &mut Host, key: &str, dir: &Path) {
     }
 }
 
-fn check_file(host: &mut Host, key: &str, file: &Path) {
+fn check_file(host: &mut HostCheck, key: &str, file: &Path) {
     if !file.is_file() {
         host.fault(key, format!("file `{}` does not exist; create it first", file.display()));
     }
 }
 
-fn check_pgpass(host: &mut Host, postgresql: &Postgresql) {
+fn check_pgpass(host: &mut HostCheck, postgresql: &Postgresql) {
     let pgpass = &postgresql.pgpass;
     if pgpass.is_dir() {
         let message =
@@ -184,7 +184,7 @@ fn check_pgpass(host: &mut Host, postgresql: &Postgresql) {
     }
 }
 
-fn check_programs(host: &mut Host, postgresql: &Postgresql) {
+fn check_programs(host: &mut HostCheck, postgresql: &Postgresql) {
     match &postgresql.bin_dir {
         Some(dir) => {
             for program in missing_programs(postgresql, dir) {
@@ -204,7 +204,7 @@ fn check_programs(host: &mut Host, postgresql: &Postgresql) {
 
 /// Checks that the data directory is absent, empty, or complete and of the same major version as
 /// the PostgreSQL binaries.
-fn check_data_dir(host: &mut Host, postgresql: &Postgresql) {
+fn check_data_dir(host: &mut HostCheck, postgresql: &Postgresql) {
     let key = "postgresql.data_dir";
     let dir = &postgresql.data_dir;
     let shown = dir.display();

@@ -7,7 +7,7 @@ use crate::config;
 use crate::os::account::Account;
 use crate::postgres::client::connect::Socket;
 use crate::postgres::client::libpq_defaults::with_home_files;
-use crate::postgres::process::pidfd::Held;
+use crate::postgres::process::pidfd::PostmasterTracker;
 use crate::postgres::{Connection, Server};
 use surus_pure::cluster::state::Member;
 pub use surus_pure::config::hba_check::local_host;
@@ -56,7 +56,7 @@ pub fn server_of(config: &Postgresql, state_dir: &Path) -> Result<Server, Proble
     directories::refuse_overlap(&config.data_dir, state_dir).context("postgresql.data_dir")?;
     let run_as = Account::for_data_dir(&config.data_dir)?;
     let own = state_dir.join("postgresql");
-    directories::make_own(&own, run_as.as_ref()).context(own.display())?;
+    directories::make_state_subdir(&own, run_as.as_ref()).context(own.display())?;
     let bin_dir = config::find_bin_dir(config)?;
     if let Some((key, reason)) = unknown_security_setting(config, &bin_dir) {
         return Err(problem!("{key}: {reason}"));
@@ -75,7 +75,7 @@ pub fn server_of(config: &Postgresql, state_dir: &Path) -> Result<Server, Proble
         connection,
         run_as,
         state_dir: own,
-        held: Held::noted_in(state_dir),
+        held: PostmasterTracker::with_state_dir(state_dir),
     })
 }
 
@@ -151,7 +151,7 @@ mod tests {
             .expect("the configuration is valid")
             .postgresql
             .expect("the section");
-        for (listens, reached) in [
+        for (listen_addresses, expected_host) in [
             ("*", "127.0.0.1"),
             ("10.0.0.1,127.0.0.1", "127.0.0.1"),
             ("10.0.0.1, localhost", "localhost"),
@@ -159,8 +159,8 @@ mod tests {
             ("fd00::1", "fd00::1"),
             ("10.0.0.1,10.0.0.2", "10.0.0.1"),
         ] {
-            config.listen_addresses = listens.to_owned();
-            assert_eq!(local_host(&config), reached, "{listens}");
+            config.listen_addresses = listen_addresses.to_owned();
+            assert_eq!(local_host(&config), expected_host, "{listen_addresses}");
         }
     }
 

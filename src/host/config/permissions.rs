@@ -38,17 +38,19 @@ mod tests {
     fn only_world_accessible_files_are_reported() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("surus.yml");
-        let said = |text: &str, mode: u32| {
+        let warning_for = |text: &str, mode: u32| {
             fs::write(&file, text).expect("the file is writable");
             fs::set_permissions(&file, Permissions::from_mode(mode)).expect("chmod succeeds");
             exposure(&file).unwrap_or_default()
         };
         assert_eq!(
-            (said("password: x", 0o640), said("password_file: x", 0o644)),
+            (warning_for("password: x", 0o640), warning_for("password_file: x", 0o644)),
             (String::new(), String::new())
         );
-        assert!(exposed_secret(&file, "key").is_some_and(|told| told.ends_with("chmod o-rw")));
-        assert!(said("password: x", 0o644).ends_with("chmod o-r"));
-        assert!(said("ttl: 3", 0o666).ends_with("chmod o-w"));
+        assert!(
+            exposed_secret(&file, "key").is_some_and(|warning| warning.ends_with("chmod o-rw"))
+        );
+        assert!(warning_for("password: x", 0o644).ends_with("chmod o-r"));
+        assert!(warning_for("ttl: 3", 0o666).ends_with("chmod o-w"));
     }
 }

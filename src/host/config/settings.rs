@@ -28,9 +28,11 @@ pub(super) fn refused(config: &Config) -> Result<Vec<(String, String)>, Problem>
     let dir = std::env::temp_dir().join(format!("surus-validate-{}", random_id()));
     let account = Account::for_data_dir(&own.data_dir)?;
     let files = Files::of(account.as_ref());
-    files.by_account(|| fs::DirBuilder::new().mode(0o700).create(&dir)).context(dir.display())?;
+    files
+        .as_postgres_user(|| fs::DirBuilder::new().mode(0o700).create(&dir))
+        .context(dir.display())?;
     let found = server_of(own, &dir).and_then(|it| runtime.block_on(check(&it, config, own)));
-    files.by_account(|| fs::remove_dir_all(&dir)).ok();
+    files.as_postgres_user(|| fs::remove_dir_all(&dir)).ok();
     found
 }
 

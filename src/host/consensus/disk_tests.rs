@@ -24,9 +24,9 @@ impl LogStore for Slow {
 }
 
 /// Returns the handshake message of a node that belongs to a cluster.
-fn greeting() -> Hello {
-    let standing = FoundingStatus { cluster_id: Some("c".into()), ..FoundingStatus::default() };
-    let state = serde_json::to_value(standing).expect("plain data");
+fn peer_hello() -> Hello {
+    let status = FoundingStatus { cluster_id: Some("c".into()), ..FoundingStatus::default() };
+    let state = serde_json::to_value(status).expect("plain data");
     Hello { state, ..Hello::new("s", 2, "n2", "n2:1") }
 }
 
@@ -35,7 +35,7 @@ fn greeting() -> Hello {
 async fn founding_record_is_durable_when_step_returns() {
     let has_written = Arc::new(AtomicBool::new(false));
     let mut node = node_on(Slow(has_written.clone())).await;
-    let (addr, hello) = ("n2:1".parse().expect("an address"), greeting());
+    let (addr, hello) = ("n2:1".parse().expect("an address"), peer_hello());
     node.peer_event(PeerEvent::Up { addr, hello }); // the node records that a cluster exists
     assert!(has_written.load(SeqCst));
 }
@@ -47,7 +47,7 @@ async fn incoming_handshake_applies_only_once_confirmed() {
     let mut node = node_on(Slow(has_written.clone())).await;
     node.connected.insert(String::from("n2:1"), 2);
     for confirmed in [false, true] {
-        node.peer_event(PeerEvent::Hello { hello: greeting(), confirmed });
+        node.peer_event(PeerEvent::Hello { hello: peer_hello(), confirmed });
         assert_eq!(has_written.load(SeqCst), confirmed);
     }
 }
@@ -66,7 +66,7 @@ impl LogStore for Full {
 #[tokio::test]
 async fn failed_founding_record_write_returns_error() {
     let mut node = node_on(Full).await;
-    assert!(node.keep(&FoundingRecord::default()).is_err());
+    assert!(node.persist_founding_record(&FoundingRecord::default()).is_err());
 }
 
 const ROLE: &str = "SURUS_TEST_PROMISE";
@@ -76,7 +76,7 @@ const ROLE: &str = "SURUS_TEST_PROMISE";
 #[tokio::test]
 async fn daemon() {
     if std::env::var_os(ROLE).is_some() {
-        let (addr, hello) = ("n2:1".parse().expect("an address"), greeting());
+        let (addr, hello) = ("n2:1".parse().expect("an address"), peer_hello());
         node_on(Full).await.peer_event(PeerEvent::Up { addr, hello });
     }
 }
@@ -97,7 +97,7 @@ async fn slowest_write_is_recorded() {
     for ms in [7, 2] {
         node.handle(Written(0, Ok(Duration::from_millis(ms))), &mut Context::new());
     }
-    let Disk { count, last_us, max_us } = node.disk;
+    let WriteStats { count, last_us, max_us } = node.disk;
     assert_eq!((count, last_us, max_us), (2, 2_000, 7_000));
 }
 
@@ -109,7 +109,7 @@ async fn founding_record_write_preserves_identity() {
     node.hello.voucher = voucher.clone();
     let cluster_id = Some(String::from("c"));
     let record = FoundingRecord { cluster_id, cluster_epoch: 3, ..FoundingRecord::default() };
-    let written = node.stored(&record).identity;
+    let written = node.founding_write(&record).identity;
     let cluster_id = record.cluster_id;
     assert_eq!(written, Some(Identity { raft_id: 1, cluster_id, cluster_epoch: 3, voucher }));
 }
@@ -119,7 +119,7 @@ async fn founding_record_write_preserves_identity() {
 #[tokio::test]
 async fn key_is_rotated_only_after_current_key_is_replicated() {
     let mut node = node().await;
-    let named = OwnKeys::new(&[PrivateKey([1; 32])]).expect("a key").present();
+    let named = OwnKeys::new(&[PrivateKey([1; 32])]).expect("a key").current();
     let member = Member { name: "n1".into(), key: named, ..Member::default() };
     let members = [(1, member)].into();
     node.core = core_of(&ClusterState { applied: 1, members, ..ClusterState::default() });

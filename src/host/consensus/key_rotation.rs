@@ -46,8 +46,8 @@ impl Consensus {
                     .into(),
             );
         }
-        let present = OwnKeys::new(&self.keyring.keys)?.present();
-        if self.core.cluster().members.get(&self.core.id()).and_then(|own| own.key) != present {
+        let current = OwnKeys::new(&self.keyring.keys)?.current();
+        if self.core.cluster().members.get(&self.core.id()).and_then(|own| own.key) != current {
             // The other nodes know this node by an older key, which must not be dropped.
             return Err(
                 "the Raft log does not contain the current key yet; wait until a majority is \
@@ -55,7 +55,7 @@ impl Consensus {
                     .into(),
             );
         }
-        let new = PrivateKey::draw().context("could not generate a key")?;
+        let new = PrivateKey::generate().context("could not generate a key")?;
         Ok(iter::once(new).chain(self.keyring.keys.iter().cloned()).take(KEYS_MAX).collect())
     }
 
@@ -63,11 +63,11 @@ impl Consensus {
     pub(crate) fn keys_written(&mut self) {
         let Some((keys, reply)) = self.keyring.next.take() else { return };
         let used = OwnKeys::new(&keys).and_then(|own| {
-            let present = own.present().ok_or("this node has no key")?;
+            let current = own.current().ok_or("this node has no key")?;
             self.peers.set_keys(own);
-            self.core.set_key(present);
+            self.core.set_key(current);
             self.keyring.keys = keys;
-            Ok(present)
+            Ok(current)
         });
         reply.send(used).ok();
     }

@@ -23,12 +23,12 @@ pub struct Tick;
 /// One input for the core.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct Tell(pub Input);
+pub struct CoreInput(pub Input);
 
 /// An event on a peer connection.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct PeerHeard(pub PeerEvent);
+pub struct PeerNotification(pub PeerEvent);
 
 /// The result and duration of the write with this number.
 #[derive(Message)]
@@ -66,13 +66,13 @@ pub struct SetPki(pub Pki);
 impl Handler<Tick> for Consensus {
     type Result = MessageResult<Tick>;
     fn handle(&mut self, _: Tick, _: &mut Self::Context) -> Self::Result {
-        self.tell(Input::Tick);
+        self.handle_input(Input::Tick);
         MessageResult(Duration::from_millis(self.core.tick_every()))
     }
 }
 
 /// Sends ticks at the interval that consensus requests, until its actor stops.
-pub async fn keep_ticking(consensus: Recipient<Tick>, mut ticker: Ticker) {
+pub async fn run_ticker(consensus: Recipient<Tick>, mut ticker: Ticker) {
     while consensus.connected() {
         let ticked = ticker.tick().await;
         let Ok(every) = consensus.send(Tick).await else { return };
@@ -82,16 +82,16 @@ pub async fn keep_ticking(consensus: Recipient<Tick>, mut ticker: Ticker) {
     }
 }
 
-impl Handler<Tell> for Consensus {
+impl Handler<CoreInput> for Consensus {
     type Result = ();
-    fn handle(&mut self, message: Tell, _: &mut Self::Context) {
-        self.tell(message.0);
+    fn handle(&mut self, message: CoreInput, _: &mut Self::Context) {
+        self.handle_input(message.0);
     }
 }
 
-impl Handler<PeerHeard> for Consensus {
+impl Handler<PeerNotification> for Consensus {
     type Result = ();
-    fn handle(&mut self, message: PeerHeard, _: &mut Self::Context) {
+    fn handle(&mut self, message: PeerNotification, _: &mut Self::Context) {
         self.peer_event(message.0);
     }
 }
@@ -108,7 +108,7 @@ impl Handler<Written> for Consensus {
                 match number {
                     0 => {}
                     KEYS_WRITTEN => self.keys_written(),
-                    _ => self.tell(Input::Persisted { number }),
+                    _ => self.handle_input(Input::Persisted { number }),
                 }
             }
             Err(error) => fence("could not write the Raft log", &error),
@@ -120,7 +120,7 @@ impl Handler<Propose> for Consensus {
     type Result = ();
     fn handle(&mut self, Propose(command, reply): Propose, _: &mut Self::Context) {
         let ticket = self.ticket(reply);
-        self.tell(Input::Propose { ticket, command });
+        self.handle_input(Input::Propose { ticket, command });
     }
 }
 
@@ -128,7 +128,7 @@ impl Handler<GiveUpVote> for Consensus {
     type Result = ();
     fn handle(&mut self, GiveUpVote(reply): GiveUpVote, _: &mut Self::Context) {
         let ticket = self.ticket(reply);
-        self.tell(Input::GiveUpVote { ticket });
+        self.handle_input(Input::GiveUpVote { ticket });
     }
 }
 

@@ -24,15 +24,15 @@ use surus_pure::patroni::failsafe::{self, PromiseRequest};
 use surus_pure::problem::Problem;
 
 /// Timeout for a response.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The node's current configuration, which is replaced on each reload.
-pub type ConfigNow = Arc<RwLock<Arc<Config>>>;
+pub type SharedConfig = Arc<RwLock<Arc<Config>>>;
 
 /// Enables promise requests over REST.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct AskOverRest(pub ConfigNow);
+pub struct AskOverRest(pub SharedConfig);
 
 /// A leader's request for a promise, received over REST. The response is the promised duration in
 /// ms.
@@ -50,14 +50,14 @@ struct Answered(RaftId, Renewal, Result<Value, Problem>);
 pub struct OverRest {
     /// The node's configuration and the recipient of responses; `None` while the fallback is
     /// disabled.
-    way: Option<(ConfigNow, Addr<Consensus>)>,
+    route: Option<(SharedConfig, Addr<Consensus>)>,
     /// The members whose promise for the last request arrived on the Raft port.
     heard: BTreeSet<RaftId>,
 }
 
 impl OverRest {
     /// Records a message that arrived on the Raft port.
-    pub fn note(&mut self, from: RaftId, message: &PeerMessage) {
+    pub fn record_raft_message(&mut self, from: RaftId, message: &PeerMessage) {
         if matches!(message, PeerMessage::Promised { .. }) {
             self.heard.insert(from);
         }
@@ -72,17 +72,17 @@ impl Consensus {
         let Some(id) = self.member_at(addr).filter(|id| !self.over_rest.heard.remove(id)) else {
             return;
         };
-        let Some((config, answers)) = self.over_rest.way.clone() else { return };
-        let Some((door, pin)) = self.door_of(id) else { return };
+        let Some((config, answers)) = self.over_rest.route.clone() else { return };
+        let Some((endpoint, pin)) = self.endpoint_of(id) else { return };
         let (own, cluster) = (self.core.id(), self.core.cluster());
-        let facts = self.core.heard().get(&own).map(|heard| &*heard.facts);
+        let facts = self.core.received_facts().get(&own).map(|heard| &*heard.facts);
         let cluster_id = self.core.founding_record().cluster_id.as_deref().unwrap_or_default();
         let name = cluster.name_of(own).unwrap_or_default();
         let body = failsafe::request(name, cluster_id, (epoch, ttl_ms), facts);
         tokio::task::spawn_blocking(move || {
             let config = config.read().unwrap_or_else(PoisonError::into_inner).clone();
-            let client = Client::pinned(Some((*config).clone()), vec![door.clone()], pin);
-            let answer = client.call("POST", &door, "/failsafe", Some(&body), ANSWER_MAX);
+            let client = Client::pinned(Some((*config).clone()), vec![endpoint.clone()], pin);
+            let answer = client.call("POST", &endpoint, "/failsafe", Some(&body), RESPONSE_TIMEOUT);
             let renewal = Renewal { epoch, serial, nonce };
             answers.do_send(Answered(id, renewal, answer.and_then(parse)));
         });
@@ -96,13 +96,14 @@ impl Consensus {
 
     /// Returns a member's REST URL and, if its certificate is self-signed, the fingerprint. Returns
     /// `None` if any host could respond on its behalf.
-    fn door_of(&self, id: RaftId) -> Option<(String, Option<String>)> {
-        let door = base(&self.core.cluster().members.get(&id)?.api_url);
-        let pin = self.core.heard().get(&id).and_then(|heard| heard.facts.certificate.clone());
-        match door.strip_prefix("http://") {
+    fn endpoint_of(&self, id: RaftId) -> Option<(String, Option<String>)> {
+        let endpoint = base(&self.core.cluster().members.get(&id)?.api_url);
+        let pin =
+            self.core.received_facts().get(&id).and_then(|heard| heard.facts.certificate.clone());
+        match endpoint.strip_prefix("http://") {
             // The member also accepts TLS on that port.
             Some(at) => Some((format!("https://{at}"), Some(pin?))),
-            None => Some((door, pin)),
+            None => Some((endpoint, pin)),
         }
     }
 }
@@ -110,7 +111,7 @@ impl Consensus {
 impl Handler<AskOverRest> for Consensus {
     type Result = ();
     fn handle(&mut self, AskOverRest(config): AskOverRest, ctx: &mut Self::Context) {
-        self.over_rest.way = Some((config, ctx.address()));
+        self.over_rest.route = Some((config, ctx.address()));
     }
 }
 
@@ -131,29 +132,30 @@ impl Handler<Answered> for Consensus {
         let facts = facts.map(|facts| PeerMessage::Facts((*facts).into()));
         let promise = PeerMessage::Promised { epoch, serial, nonce, ttl_ms };
         for message in facts.into_iter().chain([promise]) {
-            self.tell(Input::Peer { from, message });
+            self.handle_input(Input::Peer { from, message });
         }
     }
 }
 
 impl Handler<PromiseOverRest> for Consensus {
     type Result = ();
-    fn handle(&mut self, asked: PromiseOverRest, _: &mut Self::Context) {
-        let PromiseOverRest(PromiseRequest { from, epoch, ttl_ms, facts }, reply) = asked;
+    fn handle(&mut self, request: PromiseOverRest, _: &mut Self::Context) {
+        let PromiseOverRest(PromiseRequest { from, epoch, ttl_ms, facts }, reply) = request;
         if let Some(facts) = facts {
             let message = PeerMessage::Facts((*facts).into());
-            self.tell(Input::Peer { from, message });
+            self.handle_input(Input::Peer { from, message });
         }
         let nonce = [random_id(), random_id()];
         let message = PeerMessage::Promise { epoch, serial: 0, nonce, ttl_ms };
         let outputs = self.outputs_of(Input::Peer { from, message });
         let promised = outputs.iter().find_map(|output| match output {
             Output::SendPeer {
-                message: PeerMessage::Promised { nonce: told, ttl_ms, .. }, ..
-            } if *told == nonce => Some(*ttl_ms),
+                message: PeerMessage::Promised { nonce: echoed, ttl_ms, .. },
+                ..
+            } if *echoed == nonce => Some(*ttl_ms),
             _ => None,
         });
-        self.carry_out(outputs);
+        self.execute_outputs(outputs);
         reply
             .send(promised.ok_or_else(|| "a different lease is in effect on this node".into()))
             .ok();

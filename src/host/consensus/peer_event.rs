@@ -20,9 +20,9 @@ impl Consensus {
             PeerEvent::Up { addr, hello } => {
                 self.connected.insert(addr.to_string(), hello.raft_id);
                 tracing::info!(peer = hello.name, %addr, "connected");
-                self.greeted(&hello);
+                self.handle_hello(&hello);
             }
-            PeerEvent::Hello { hello, confirmed: true } => self.greeted(&hello),
+            PeerEvent::Hello { hello, confirmed: true } => self.handle_hello(&hello),
             PeerEvent::Hello { .. } => {}
             PeerEvent::Frame { from, confirmed, token, frame } => {
                 self.frame((from, token), confirmed, frame);
@@ -30,28 +30,28 @@ impl Consensus {
             PeerEvent::Down { addr, raft_id } => {
                 self.connected.retain(|_, id| *id != raft_id);
                 tracing::info!(%addr, "disconnected");
-                self.tell(Input::Gone { id: raft_id });
+                self.handle_input(Input::Gone { id: raft_id });
             }
             PeerEvent::Refused { addr, reason, is_partner: true } => {
-                self.tell(Input::Refused { addr, reason });
+                self.handle_input(Input::Refused { addr, reason });
             }
             // The connection layer has already logged this with a rate limit, because any client
             // can trigger it.
             PeerEvent::Refused { addr, reason, .. } => tracing::debug!(addr, %reason, "refused"),
             PeerEvent::TurnedAway { by, reason } => {
                 let message = PeerMessage::JoinRefused { reason: reason.into(), is_running: false };
-                self.tell(Input::Peer { from: by, message });
+                self.handle_input(Input::Peer { from: by, message });
             }
             PeerEvent::LeftBehind { addr, member, reason } => {
-                self.tell(Input::LeftBehind { addr: addr.to_string(), member, reason });
+                self.handle_input(Input::LeftBehind { addr: addr.to_string(), member, reason });
             }
-            PeerEvent::Copied { reason } => self.tell(Input::Copied { reason }),
+            PeerEvent::Copied { reason } => self.handle_input(Input::Copied { reason }),
         }
     }
 
-    fn greeted(&mut self, hello: &Hello) {
+    fn handle_hello(&mut self, hello: &Hello) {
         if let Some(greeting) = greeting(hello, &self.connected) {
-            self.tell(Input::Greeted(greeting));
+            self.handle_input(Input::Greeted(greeting));
         }
     }
 
@@ -67,24 +67,26 @@ impl Consensus {
             Frame::Raft(_) if !confirmed => {}
             Frame::Raft(bytes) => {
                 match parse(|| check_raft_message(&bytes, from, self.core.id())) {
-                    Ok(message) => self.tell(Input::Raft { from, message: Box::new(message) }),
-                    Err(reason) => self.complain(from, &reason),
+                    Ok(message) => {
+                        self.handle_input(Input::Raft { from, message: Box::new(message) })
+                    }
+                    Err(reason) => self.log_dropped_message(from, &reason),
                 }
             }
             Frame::Peer(bytes) => match parse(|| check_peer_message(&bytes, from)) {
                 Ok(message) => {
-                    if let Some(message) = counted(message, (from, token), confirmed) {
-                        self.over_rest.note(from, &message);
-                        self.tell(Input::Peer { from, message });
+                    if let Some(message) = authenticated(message, (from, token), confirmed) {
+                        self.over_rest.record_raft_message(from, &message);
+                        self.handle_input(Input::Peer { from, message });
                     }
                 }
-                Err(reason) => self.complain(from, &reason),
+                Err(reason) => self.log_dropped_message(from, &reason),
             },
             Frame::Challenge(_) | Frame::Echo(_) => {}
         }
     }
 
-    fn complain(&mut self, from: u64, reason: &Problem) {
+    fn log_dropped_message(&mut self, from: u64, reason: &Problem) {
         if self.complaints.is_due(&reason.to_string(), Instant::now()) {
             tracing::warn!(from, %reason, "dropped a peer message");
         }
@@ -98,13 +100,13 @@ fn parse<T>(parser: impl FnOnce() -> Result<T, Problem>) -> Result<T, Problem> {
 
 /// Returns the message restricted to what its sender has authenticated, or `None` if it must be
 /// ignored.
-fn counted(
+fn authenticated(
     message: PeerMessage,
     (from, token): (u64, Option<NodeKey>),
     confirmed: bool,
 ) -> Option<PeerMessage> {
-    let counts = confirmed || message.is_of_strangers(from);
-    counts.then(|| message.by_token(from, token))
+    let is_allowed = confirmed || message.is_allowed_from_non_member(from);
+    is_allowed.then(|| message.with_verified_token(from, token))
 }
 
 /// Builds the greeting for a handshake, or returns `None` if there is no outgoing connection to the
@@ -157,16 +159,16 @@ mod tests {
     #[test]
     fn join_token_is_taken_from_authenticated_connection() {
         let key = |number: u8| Some(NodeKey([number; 32]));
-        let claims = || PeerMessage::join(7, Member::default()).by_token(7, key(1));
+        let claims = || PeerMessage::join(7, Member::default()).with_verified_token(7, key(1));
         for proved in [None, key(2)] {
-            let told = match counted(claims(), (7, proved), false) {
+            let accepted_token = match authenticated(claims(), (7, proved), false) {
                 Some(PeerMessage::Join { token, .. }) => token,
                 other => panic!("{other:?}"),
             };
-            assert_eq!(told, proved);
+            assert_eq!(accepted_token, proved);
         }
         assert!(
-            counted(claims(), (3, None), false).is_none(),
+            authenticated(claims(), (3, None), false).is_none(),
             "the request is on behalf of another node"
         );
     }

@@ -8,7 +8,7 @@ use raft::eraftpb::{HardState, Snapshot};
 use super::*;
 use crate::daemon::panics::tests::with_hook;
 use crate::fatal::HALTED;
-use crate::node::testing::MadeUp;
+use crate::node::testing::FakeNode;
 use crate::node::watchdog::open_watchdog;
 use crate::peer::frame::check_raft_message;
 use crate::peer::{Access, PeerEvent, Pki};
@@ -21,9 +21,9 @@ use surus_pure::consensus::message::PeerMessage;
 use surus_pure::consensus::raft::log::MemoryLog;
 
 /// A disk that discards all writes.
-struct Nowhere;
+struct NullDisk;
 
-impl LogStore for Nowhere {
+impl LogStore for NullDisk {
     fn write(&mut self, _: LogWrite) -> io::Result<Duration> {
         Ok(Duration::ZERO)
     }
@@ -45,7 +45,7 @@ fn core(founding_record: FoundingRecord, log: Option<MemoryLog>) -> consensus::C
 
 /// Returns node 1, which belongs to no cluster yet.
 pub(super) async fn node() -> Consensus {
-    node_on(Nowhere).await
+    node_on(NullDisk).await
 }
 
 pub(super) async fn node_on(disk: impl LogStore + 'static) -> Consensus {
@@ -68,9 +68,9 @@ pub(super) async fn node_on(disk: impl LogStore + 'static) -> Consensus {
         keeps: 0,
         keyring: Keyring::new(Vec::new()),
         connected: BTreeMap::new(),
-        disk: Disk::default(),
+        disk: WriteStats::default(),
         wall_due: 0,
-        complaints: Complaints::default(),
+        complaints: LogRateLimiter::default(),
         over_rest: OverRest::default(),
     }
 }
@@ -84,14 +84,14 @@ async fn unconfirmed_peer_messages_other_than_join_are_ignored() {
     let gossip = serde_json::to_vec(&PeerMessage::Facts(facts.into())).expect("plain data");
     for confirmed in [false, true] {
         node.frame((2, None), confirmed, Frame::Peer(gossip.clone()));
-        assert_eq!(node.core.heard().contains_key(&2), confirmed);
+        assert_eq!(node.core.received_facts().contains_key(&2), confirmed);
     }
     let garbage = [0xff; 9];
     for (from, confirmed) in [(3, false), (4, true)] {
         node.frame((from, None), confirmed, Frame::Raft(garbage.to_vec()));
-        let told =
+        let reported =
             check_raft_message(&garbage, from, 1).expect_err("the bytes are invalid").to_string();
-        assert_eq!(!node.complaints.is_due(&told, Instant::now()), confirmed, "{told}");
+        assert_eq!(!node.complaints.is_due(&reported, Instant::now()), confirmed, "{reported}");
     }
 }
 
@@ -142,14 +142,15 @@ async fn connections(id: u64) -> (Peers, mpsc::Receiver<PeerEvent>) {
 #[tokio::test]
 async fn peer_is_reached_through_alternate_address() {
     let mut node = node().await;
-    let ((peers, mut events), (other, mut told)) = (connections(1).await, connections(2).await);
+    let ((peers, mut events), (other, mut reported)) = (connections(1).await, connections(2).await);
     let open = HostPort { host: "127.0.0.1".into(), port: other.local_addr().port() };
     peers.set_targets(vec![open.clone()]);
     assert!(matches!(events.recv().await, Some(PeerEvent::Up { .. })));
     node.peers = peers;
     node.connected = BTreeMap::from([(open.to_string(), 2), (String::from("gone:1"), 2)]);
     node.send("gone:1", Frame::Raft(vec![7]));
-    let arrival = async { while !matches!(told.recv().await, Some(PeerEvent::Frame { .. })) {} };
+    let arrival =
+        async { while !matches!(reported.recv().await, Some(PeerEvent::Frame { .. })) {} };
     tokio::time::timeout(Duration::from_secs(10), arrival).await.expect("the frame arrives");
 }
 
@@ -160,8 +161,8 @@ async fn peer_is_reached_through_alternate_address() {
 async fn handshake_contains_cluster_epoch() {
     let mut node = node().await;
     let cluster_id = Some(String::from("c+1.2"));
-    let standing = FoundingStatus { cluster_epoch: 1, ..FoundingStatus::default() };
-    node.greet(FoundingStatus { cluster_id: cluster_id.clone(), ..standing });
+    let status = FoundingStatus { cluster_epoch: 1, ..FoundingStatus::default() };
+    node.update_hello(FoundingStatus { cluster_id: cluster_id.clone(), ..status });
     assert_eq!((&node.hello.cluster_id, node.hello.cluster_epoch), (&cluster_id, 1));
 }
 
@@ -181,10 +182,10 @@ async fn each_caller_receives_outcome_of_its_proposal() {
     let mut node = node().await;
     let [(one, mut first), (other, mut second)] = [(); 2].map(|()| oneshot::channel());
     let tickets = [one, other].map(|reply| node.ticket(reply));
-    node.answer(tickets[1], Ok(Outcome::Done));
+    node.send_receipt(tickets[1], Ok(Outcome::Done));
     assert_eq!(second.try_recv(), Ok(Ok(Outcome::Done)));
     assert!(first.try_recv().is_err(), "the first caller is still waiting");
-    node.answer(tickets[0], Ok(Outcome::Done));
+    node.send_receipt(tickets[0], Ok(Outcome::Done));
     assert_eq!(first.try_recv(), Ok(Ok(Outcome::Done)));
     for _ in 0..3 {
         node.ticket(oneshot::channel().0);
@@ -196,7 +197,7 @@ async fn each_caller_receives_outcome_of_its_proposal() {
 async fn tick_updates_wall_clock_and_deadline_is_shared() {
     let mut node = node().await;
     let before = clock::now();
-    node.tell(Input::Tick);
+    node.handle_input(Input::Tick);
     let due = before + WALL_EVERY_MS..=clock::now() + WALL_EVERY_MS;
     assert!(due.contains(&node.wall_due));
     node.move_deadline(5, Some(7));
@@ -205,8 +206,8 @@ async fn tick_updates_wall_clock_and_deadline_is_shared() {
 
 /// Returns the consensus of a leader with an open watchdog, and the read end of the device. The
 /// device is deleted when the fake node is dropped.
-async fn leads_with_watchdog() -> (Consensus, MadeUp, std::fs::File) {
-    let (mut node, leader) = (node().await, MadeUp::with_watchdog());
+async fn leads_with_watchdog() -> (Consensus, FakeNode, std::fs::File) {
+    let (mut node, leader) = (node().await, FakeNode::with_watchdog());
     let device = leader.read_watchdog();
     leader.lease(1);
     open_watchdog(&leader.context).expect("the device is usable");
@@ -220,8 +221,8 @@ async fn acknowledged_renewal_feeds_watchdog() {
     let (mut node, _leader, device) = leads_with_watchdog().await;
     node.move_deadline(3, Some(clock::now() + 20_000));
     drop(lock(&node.deadline).watchdog.take());
-    let said = io::read_to_string(device).expect("the FIFO is readable");
-    assert!(said.ends_with("\n1"), "{said}");
+    let written = io::read_to_string(device).expect("the FIFO is readable");
+    assert!(written.ends_with("\n1"), "{written}");
 }
 
 /// Otherwise the watchdog would keep counting down and reset a healthy host.
@@ -231,8 +232,8 @@ async fn ttl_too_short_for_watchdog_closes_it() {
     let lease = Some(Lease::new(1, 3, 6_000, Purpose::Lead));
     node.core = core_of(&ClusterState { applied: 1, lease, ..ClusterState::default() });
     node.move_deadline(3, Some(clock::now() + 4_000));
-    let said = io::read_to_string(device).expect("the FIFO is readable");
-    assert!(said.ends_with('V'), "{said}");
+    let written = io::read_to_string(device).expect("the FIFO is readable");
+    assert!(written.ends_with('V'), "{written}");
 }
 
 /// Otherwise the expiry warning for the old certificate would continue after its renewal.
@@ -260,7 +261,7 @@ const ROLE: &str = "SURUS_TEST_CONSENSUS";
 /// The helper role of a leader that has not found its guard yet.
 const LEADS: &str = "left behind as a leader";
 /// Exit code of a helper daemon that is still waiting for its guard after half a second.
-const STILL_THERE: i32 = 9;
+const STILL_WAITING: i32 = 9;
 
 /// Helper process, not a test. Acts as a daemon that must exit.
 #[tokio::test]
@@ -277,7 +278,7 @@ async fn daemon() {
     if lease.is_some() {
         std::thread::spawn(|| {
             std::thread::sleep(Duration::from_millis(500));
-            std::process::exit(STILL_THERE);
+            std::process::exit(STILL_WAITING);
         });
     }
     node.core = core_of(&ClusterState { applied: 1, members, lease, ..ClusterState::default() });
@@ -286,7 +287,7 @@ async fn daemon() {
 }
 
 /// Runs the helper daemon in `role` and returns its exit code.
-fn ended(role: &str) -> Option<i32> {
+fn exit_code(role: &str) -> Option<i32> {
     let mut daemon = Command::new(std::env::current_exe().expect("the test executable has a path"));
     daemon.args(crate::testing::only_test(module_path!(), "daemon")).env(ROLE, role);
     daemon.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -296,7 +297,7 @@ fn ended(role: &str) -> Option<i32> {
 /// Otherwise two clusters would run concurrently, each with a leader (P1).
 #[test]
 fn node_left_behind_by_recovery_exits() {
-    assert_eq!(ended("left behind"), Some(HALTED));
+    assert_eq!(exit_code("left behind"), Some(HALTED));
 }
 
 /// The daemon was restarted during a pause, in which the guard has no deadline. Without the daemon
@@ -304,13 +305,13 @@ fn node_left_behind_by_recovery_exits() {
 /// recovered cluster (P1).
 #[test]
 fn left_behind_leader_waits_for_guard_before_exiting() {
-    assert_eq!(ended(LEADS), Some(STILL_THERE));
+    assert_eq!(exit_code(LEADS), Some(STILL_WAITING));
 }
 
 /// Otherwise the node would forget its votes and the entries that it has acknowledged (P6).
 #[test]
 fn daemon_exits_if_raft_log_cannot_be_written() {
-    assert_eq!(ended("without its log"), Some(3));
+    assert_eq!(exit_code("without its log"), Some(3));
 }
 
 #[test]

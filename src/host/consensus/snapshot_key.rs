@@ -10,13 +10,14 @@ use surus_pure::consensus::recovery::snapshot_file::SnapshotKey;
 /// Requests a key for a snapshot. No reply is sent if the key cannot be generated.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct DrawSnapshotKey(pub oneshot::Sender<SnapshotKey>);
+pub struct GenerateSnapshotKey(pub oneshot::Sender<SnapshotKey>);
 
-impl Handler<DrawSnapshotKey> for Consensus {
+impl Handler<GenerateSnapshotKey> for Consensus {
     type Result = ();
-    fn handle(&mut self, DrawSnapshotKey(reply): DrawSnapshotKey, _: &mut Self::Context) {
+    fn handle(&mut self, GenerateSnapshotKey(reply): GenerateSnapshotKey, _: &mut Self::Context) {
         let cluster_id = self.core.founding_record().cluster_id.as_deref().unwrap_or_default();
-        match OwnKeys::new(&self.keyring.keys).and_then(|own| own.draw_snapshot_key(cluster_id)) {
+        match OwnKeys::new(&self.keyring.keys).and_then(|own| own.generate_snapshot_key(cluster_id))
+        {
             Ok(key) => drop(reply.send(key)),
             Err(why) => tracing::warn!(%why, "could not generate a key for the cluster snapshot"),
         }

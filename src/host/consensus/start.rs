@@ -9,7 +9,9 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::keyring::Keyring;
 use super::state_dir_advice;
-use super::{Consensus, Disk, KEEP_NUMBERS, PeerHeard, Word, Written, keep_ticking};
+use super::{
+    Consensus, FOUNDING_WRITE_BASE, NodeRequest, PeerNotification, WriteStats, Written, run_ticker,
+};
 use crate::config::local_member::member_of;
 use crate::config::raft_pki_at_start;
 use crate::guard::deadline::SharedDeadline;
@@ -45,7 +47,7 @@ pub struct Parts {
     /// Channel that publishes the view.
     pub view: watch::Sender<Arc<View>>,
     /// Channel for requests to the node.
-    pub words: mpsc::UnboundedSender<Word>,
+    pub words: mpsc::UnboundedSender<NodeRequest>,
     /// The lease deadline, shared with the node.
     pub deadline: SharedDeadline,
 }
@@ -54,8 +56,8 @@ pub struct Parts {
 impl Parts {
     /// Returns the parts of a test node with its Raft log in `dir`. Nothing reads what it
     /// publishes.
-    pub fn made_up(id: u64, config: Config, place: &std::path::Path) -> Parts {
-        let (log, loaded) = SledLog::open(place).expect("the log opens");
+    pub fn for_test(id: u64, config: Config, dir: &std::path::Path) -> Parts {
+        let (log, loaded) = SledLog::open(dir).expect("the log opens");
         let (view, words) = (watch::channel(Arc::default()).0, mpsc::unbounded_channel().0);
         let (config, deadline) = (Arc::new(config), SharedDeadline::default());
         Parts { id, config, log, loaded, view, words, deadline }
@@ -83,10 +85,10 @@ async fn build(mut parts: Parts) -> Result<Addr<Consensus>, Problem> {
     let record = founding_record_of(&parts.loaded).map_err(lost)?;
     let keyring = Keyring::new(identify(&mut parts, &record).context("raft.data_dir")?);
     let keys = OwnKeys::new(&keyring.keys)?;
-    let member = Member { key: keys.present(), ..member_of(&config) };
-    let scope = config.whole_scope();
+    let member = Member { key: keys.current(), ..member_of(&config) };
+    let scope = config.qualified_scope();
     let access = Access::of(&config, record.cluster_id.is_some())?;
-    let record = aware_of_cluster(record, access.token(), &scope);
+    let record = with_token_issuer(record, access.token(), &scope);
     let hello = hello(&scope, &parts, &member, &record);
     let options = options(&parts, member, record, access.token())?;
     let core = surus_pure::consensus::Consensus::new(options);
@@ -111,7 +113,7 @@ async fn build(mut parts: Parts) -> Result<Addr<Consensus>, Problem> {
         keeps: 0,
         keyring,
         connected: Default::default(),
-        disk: Disk::default(),
+        disk: WriteStats::default(),
         wall_due: 0,
         complaints: Default::default(),
         over_rest: Default::default(),
@@ -119,7 +121,7 @@ async fn build(mut parts: Parts) -> Result<Addr<Consensus>, Problem> {
     let ticker = Ticker::new(Duration::from_millis(actor.core.tick_every()))
         .context("could not create the consensus timer")?;
     let address = actor.start();
-    actix::spawn(keep_ticking(address.clone().recipient(), ticker));
+    actix::spawn(run_ticker(address.clone().recipient(), ticker));
     feed(&address, events, written);
     Ok(address)
 }
@@ -131,7 +133,7 @@ fn identify(parts: &mut Parts, record: &FoundingRecord) -> io::Result<Vec<Privat
     if identity.is_some() && !keys.is_empty() {
         return Ok(keys.clone());
     }
-    let keys = vec![PrivateKey::draw()?];
+    let keys = vec![PrivateKey::generate()?];
     let cluster_epoch = record.cluster_epoch;
     let first = Identity { raft_id: parts.id, cluster_epoch, ..Identity::default() };
     let identity = identity.is_none().then_some(first);
@@ -141,7 +143,7 @@ fn identify(parts: &mut Parts, record: &FoundingRecord) -> io::Result<Vec<Privat
 
 /// Records that a cluster exists if the node has a token. Such a node must join the cluster that
 /// issued the token and never forms a new one.
-fn aware_of_cluster(
+fn with_token_issuer(
     record: FoundingRecord,
     token: Option<&JoinToken>,
     scope: &str,
@@ -202,7 +204,7 @@ fn writer(
     let (written_in, written) = mpsc::unbounded_channel();
     let (kept_in, kept) = std::sync::mpsc::channel();
     let writer = LogWriter::start(log, move |number, result| {
-        if number > KEEP_NUMBERS {
+        if number > FOUNDING_WRITE_BASE {
             kept_in.send(result).ok();
         } else {
             written_in.send((number, result)).ok();
@@ -221,7 +223,7 @@ fn feed(
     let of_peers = consensus.clone();
     actix::spawn(async move {
         while let Some(event) = events.recv().await {
-            of_peers.do_send(PeerHeard(event));
+            of_peers.do_send(PeerNotification(event));
         }
     });
     let of_disk = consensus.clone();

@@ -14,13 +14,13 @@ use surus_pure::consensus::message::Genesis;
 
 /// Returns the parts of the first of two members, with its Raft log in `dir`. `more` adds keys to
 /// the `raft` section.
-fn parts(place: &Path, more: &str) -> Parts {
+fn parts(dir: &Path, more: &str) -> Parts {
     let member =
         |id: u64| (id, Member { raft_addr: format!("127.0.0.1:{id}"), ..Member::default() });
     let genesis = Genesis { cluster_id: "c".into(), voters: vec![member(1), member(2)] };
     let (cluster_id, genesis) = (Some(genesis.cluster_id.clone()), Some(genesis));
     let record = FoundingRecord { cluster_id, genesis, ..FoundingRecord::default() };
-    let (mut log, _) = SledLog::open(place).expect("the log opens");
+    let (mut log, _) = SledLog::open(dir).expect("the log opens");
     log.write_genesis(&serde_json::to_value(record).expect("plain data"))
         .expect("the log is writable");
     drop(log);
@@ -31,7 +31,7 @@ fn parts(place: &Path, more: &str) -> Parts {
     let mut config =
         load("surus.yml".as_ref(), &text, &BTreeMap::new()).expect("the configuration is valid");
     config.raft.bind_addr.port = 0;
-    Parts::made_up(1, config, place)
+    Parts::for_test(1, config, dir)
 }
 
 /// Queries whether the connection layer knows this member.
@@ -42,7 +42,7 @@ struct Knows(u64);
 impl Handler<Knows> for Consensus {
     type Result = bool;
     fn handle(&mut self, Knows(id): Knows, _: &mut Self::Context) -> bool {
-        self.peers.knows(id)
+        self.peers.is_known_member(id)
     }
 }
 
@@ -61,11 +61,11 @@ impl Handler<LastTicket> for Consensus {
 /// Queries whether the actor runs on a different thread than the given one.
 #[derive(Message)]
 #[rtype(result = "bool")]
-struct RunsBeside(ThreadId);
+struct RunsOnOtherThread(ThreadId);
 
-impl Handler<RunsBeside> for Consensus {
+impl Handler<RunsOnOtherThread> for Consensus {
     type Result = bool;
-    fn handle(&mut self, RunsBeside(id): RunsBeside, _: &mut Self::Context) -> bool {
+    fn handle(&mut self, RunsOnOtherThread(id): RunsOnOtherThread, _: &mut Self::Context) -> bool {
         thread::current().id() != id
     }
 }
@@ -73,10 +73,13 @@ impl Handler<RunsBeside> for Consensus {
 /// Otherwise anything that blocks the flows would cost the leader its lease.
 #[actix::test]
 async fn consensus_runs_on_dedicated_thread() {
-    let place = tempfile::tempdir().expect("a directory");
-    let consensus = start::start(parts(place.path(), "")).await.expect("consensus starts");
+    let dir = tempfile::tempdir().expect("a directory");
+    let consensus = start::start(parts(dir.path(), "")).await.expect("consensus starts");
     assert!(
-        consensus.send(RunsBeside(thread::current().id())).await.expect("the actor is running")
+        consensus
+            .send(RunsOnOtherThread(thread::current().id()))
+            .await
+            .expect("the actor is running")
     );
 }
 
@@ -86,8 +89,8 @@ async fn consensus_runs_on_dedicated_thread() {
 async fn each_daemon_run_uses_different_tickets() {
     let mut last = Vec::new();
     for _ in 0..2 {
-        let place = tempfile::tempdir().expect("a directory");
-        let consensus = start::start(parts(place.path(), "")).await.expect("consensus starts");
+        let dir = tempfile::tempdir().expect("a directory");
+        let consensus = start::start(parts(dir.path(), "")).await.expect("consensus starts");
         last.push(consensus.send(LastTicket).await.expect("the actor is running"));
     }
     assert_ne!(last[0], last[1]);
@@ -97,8 +100,8 @@ async fn each_daemon_run_uses_different_tickets() {
 /// not be admitted.
 #[actix::test]
 async fn restarted_node_knows_members() {
-    let place = tempfile::tempdir().expect("a directory");
-    let consensus = start::start(parts(place.path(), "")).await.expect("consensus starts");
+    let dir = tempfile::tempdir().expect("a directory");
+    let consensus = start::start(parts(dir.path(), "")).await.expect("consensus starts");
     assert!(consensus.send(Knows(2)).await.expect("the actor is running"));
 }
 
@@ -123,8 +126,8 @@ fn bytes_of(written: &impl protobuf::Message) -> Vec<u8> {
 /// accepting writes concurrently with the next leader (P1).
 #[actix::test]
 async fn restarted_node_applies_raft_log_immediately() {
-    let place = tempfile::tempdir().expect("a directory");
-    let mut parts = parts(place.path(), "");
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut parts = parts(dir.path(), "");
     let entry = Entry { index: 2, term: 1, ..Entry::default() };
     let hard_state = HardState { term: 1, commit: 2, ..HardState::default() };
     parts.loaded.entries = vec![(2, 1, bytes_of(&entry))];
@@ -137,8 +140,8 @@ async fn restarted_node_applies_raft_log_immediately() {
 /// deleted.
 #[actix::test]
 async fn joined_node_starts_without_token() {
-    let place = tempfile::tempdir().expect("a directory");
-    let parts = parts(place.path(), ", token_file: /absent");
+    let dir = tempfile::tempdir().expect("a directory");
+    let parts = parts(dir.path(), ", token_file: /absent");
     assert!(start::start(parts).await.is_ok());
 }
 
@@ -146,8 +149,8 @@ async fn joined_node_starts_without_token() {
 /// reloaded.
 #[actix::test]
 async fn peer_certificate_is_loaded_at_startup() {
-    let place = tempfile::tempdir().expect("a directory");
-    let [cert, key] = ["n1.crt", "n1.key"].map(|name| place.path().join(name));
+    let dir = tempfile::tempdir().expect("a directory");
+    let [cert, key] = ["n1.crt", "n1.key"].map(|name| dir.path().join(name));
     let mut openssl = Command::new("openssl");
     openssl.args(["req", "-new", "-x509", "-newkey", "ec", "-pkeyopt"]);
     openssl.args(["ec_paramgen_curve:prime256v1", "-nodes", "-subj", "/CN=n1", "-addext"]);
@@ -155,7 +158,7 @@ async fn peer_certificate_is_loaded_at_startup() {
     assert!(openssl.output().expect("openssl").status.success());
     let tls = format!(", tls: {{certfile: '{}', keyfile: '{}'}}", cert.display(), key.display());
     let (view, views) = watch::channel(Arc::<View>::default());
-    let parts = Parts { view, ..parts(&place.path().join("log"), &tls) };
+    let parts = Parts { view, ..parts(&dir.path().join("log"), &tls) };
     let consensus = start::start(parts).await.expect("consensus starts");
     consensus.send(Tick).await.expect("the actor is running");
     assert!(views.borrow().raft.certificate_ends_at.is_some());

@@ -12,14 +12,14 @@ use surus_pure::config::Config;
 /// take several seconds.
 pub fn advice(config: &Config) -> String {
     let client = Client::of(config.clone());
-    let asked = client.doors().join(", ");
-    let answer = client.cluster().ok();
-    in_words(answer.as_ref(), &asked, &config.raft.data_dir.display().to_string())
+    let endpoints = client.endpoints().join(", ");
+    let response = client.cluster().ok();
+    format_advice(response.as_ref(), &endpoints, &config.raft.data_dir.display().to_string())
 }
 
-fn in_words(answer: Option<&Value>, asked: &str, dir: &str) -> String {
+fn format_advice(response: Option<&Value>, endpoints: &str, dir: &str) -> String {
     let node = |body: &Value| body["surus"]["node"].as_str().unwrap_or("another node").to_owned();
-    match answer {
+    match response {
         Some(body) if body["surus"]["quorum"] == true => format!(
             "{} reports that the other nodes have a majority without this node; move {dir} aside \
              and restart, and this node will rejoin under a new ID",
@@ -32,7 +32,7 @@ fn in_words(answer: Option<&Value>, asked: &str, dir: &str) -> String {
             node(body)
         ),
         None => format!(
-            "no other node responds at {asked}; leave {dir} where it is, start the other nodes \
+            "no other node responds at {endpoints}; leave {dir} where it is, start the other nodes \
              first, then restart this node; move the directory aside only while the other nodes \
              have a majority without this node, because doing so on a majority of the nodes loses \
              the cluster state (in that case run `surus recover` on a node that still has its \
@@ -48,12 +48,14 @@ mod tests {
 
     #[test]
     fn moving_aside_is_advised_only_with_majority() {
-        let said = |quorum: bool| {
-            in_words(Some(&json!({"surus": {"node": "n2", "quorum": quorum}})), "a:8008", "/r")
+        let advice_for = |quorum: bool| {
+            format_advice(Some(&json!({"surus": {"node": "n2", "quorum": quorum}})), "a:8008", "/r")
         };
-        assert!(said(true).contains("n2 reports") && said(true).contains("move /r aside"));
-        let unknown = in_words(Some(&json!({"surus": {"node": "n2"}})), "a:8008", "/r");
-        for text in [said(false), unknown, in_words(None, "a:8008", "/r")] {
+        assert!(
+            advice_for(true).contains("n2 reports") && advice_for(true).contains("move /r aside")
+        );
+        let unknown = format_advice(Some(&json!({"surus": {"node": "n2"}})), "a:8008", "/r");
+        for text in [advice_for(false), unknown, format_advice(None, "a:8008", "/r")] {
             assert!(
                 text.contains("leave /r where it is") && text.contains("surus recover"),
                 "{text}"

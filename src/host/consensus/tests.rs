@@ -9,13 +9,13 @@ use super::*;
 use crate::os::ticker::Ticker;
 
 /// A fake consensus that requests its next tick in an hour and counts the ticks that it receives.
-struct Rests(Rc<Cell<u32>>);
+struct IdleConsensus(Rc<Cell<u32>>);
 
-impl Actor for Rests {
+impl Actor for IdleConsensus {
     type Context = Context<Self>;
 }
 
-impl Handler<Tick> for Rests {
+impl Handler<Tick> for IdleConsensus {
     type Result = MessageResult<Tick>;
     fn handle(&mut self, _: Tick, _: &mut Self::Context) -> Self::Result {
         self.0.set(self.0.get() + 1);
@@ -28,9 +28,9 @@ impl Handler<Tick> for Rests {
 #[actix::test]
 async fn ticks_follow_interval_requested_by_consensus() {
     let ticks = Rc::new(Cell::new(0));
-    let consensus = Rests(ticks.clone()).start();
+    let consensus = IdleConsensus(ticks.clone()).start();
     let ticker = Ticker::new(Duration::from_millis(1)).expect("a timer");
-    actix::spawn(keep_ticking(consensus.recipient(), ticker));
+    actix::spawn(run_ticker(consensus.recipient(), ticker));
     while ticks.get() == 0 {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
@@ -54,9 +54,9 @@ fn only_leader_snapshot_replaces_raft_log() {
 }
 
 /// A waker that records whether the view had changed when it was woken.
-struct Look(watch::Receiver<Arc<View>>, AtomicBool);
+struct ViewProbe(watch::Receiver<Arc<View>>, AtomicBool);
 
-impl Wake for Look {
+impl Wake for ViewProbe {
     fn wake(self: Arc<Self>) {
         self.1.store(self.0.has_changed().expect("the view sender is alive"), SeqCst);
     }
@@ -70,11 +70,11 @@ async fn outcome_is_sent_after_view_is_published() {
     let mut node = node().await;
     let (reply, mut answer) = oneshot::channel();
     let ticket = node.ticket(reply);
-    let look = Arc::new(Look(node.view.subscribe(), AtomicBool::new(false)));
-    let waker = Waker::from(look.clone());
-    let asked = Future::poll(Pin::new(&mut answer), &mut task::Context::from_waker(&waker));
-    assert!(asked.is_pending());
+    let probe = Arc::new(ViewProbe(node.view.subscribe(), AtomicBool::new(false)));
+    let waker = Waker::from(probe.clone());
+    let polled = Future::poll(Pin::new(&mut answer), &mut task::Context::from_waker(&waker));
+    assert!(polled.is_pending());
     let outcome = Ok(Outcome::Done);
-    node.carry_out(vec![Output::Receipt { ticket, outcome }, Output::Changed]);
-    assert!(look.1.load(SeqCst));
+    node.execute_outputs(vec![Output::Receipt { ticket, outcome }, Output::Changed]);
+    assert!(probe.1.load(SeqCst));
 }

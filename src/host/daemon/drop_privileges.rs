@@ -18,7 +18,7 @@ use rustix::process::{
 };
 
 use crate::config::load_file;
-use crate::guard::orphans::{end_strays, is_called_guard};
+use crate::guard::orphans::{is_called_guard, kill_orphaned_guards};
 use crate::os::account::Account;
 use crate::os::fs::Files;
 use surus_pure::config::Config;
@@ -30,14 +30,14 @@ const GUARD_LIMITS: [(Resource, u64); 2] = [(Resource::Memlock, 64 << 20), (Reso
 /// OOM score adjustment that makes the kernel unlikely to kill the daemon and its guard.
 const OOM_SCORE: &str = "-900";
 /// The lowest port that an unprivileged user may listen on.
-const FREE_PORTS_FROM: u16 = 1024;
+const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 
 /// Drops root privileges by re-executing the daemon. Returns only if the daemon keeps its current
 /// user or on error. Call this while there is only one thread.
 ///
 /// # Errors
 /// Returns an error if root privileges were dropped but the daemon could not be re-executed.
-pub fn leave_root(path: &Path) -> Result<(), Problem> {
+pub fn drop_root_privileges(path: &Path) -> Result<(), Problem> {
     if !rustix::process::geteuid().is_root() {
         return Ok(());
     }
@@ -49,7 +49,7 @@ pub fn leave_root(path: &Path) -> Result<(), Problem> {
         false => obstacle(&config, path, &account),
     };
     match obstacle {
-        None => begin_anew(&account),
+        None => reexec_as(&account),
         Some(why) => {
             let name = &account.name;
             eprintln!(
@@ -76,19 +76,19 @@ fn owner(config: &Config) -> Option<Account> {
 /// running as root would not recognize that guard, which would then stop PostgreSQL at its
 /// deadline. There is no time to validate the configuration first, either.
 fn has_guard(files: Files<'_>, state: &Path, uid: u32) -> bool {
-    let note = files.read(&state.join("guard.pid")).ok().flatten().unwrap_or_default();
-    let noted = note.lines().next().and_then(|pid| pid.parse::<i32>().ok());
+    let pid_file = files.read(&state.join("guard.pid")).ok().flatten().unwrap_or_default();
+    let recorded_pid = pid_file.lines().next().and_then(|pid| pid.parse::<i32>().ok());
     let runs_as = |pid: i32| fs::metadata(format!("/proc/{pid}")).map(|meta| meta.uid()).ok();
-    noted.is_some_and(|pid| is_called_guard(pid) && runs_as(pid) == Some(uid))
+    recorded_pid.is_some_and(|pid| is_called_guard(pid) && runs_as(pid) == Some(uid))
 }
 
 /// Returns true if a guard that a daemon started as root is still running. The unprivileged user
 /// could neither find nor kill it, and after its deadline it stops every PostgreSQL that is started
 /// here. A guard with nothing left to guard is killed instead.
-fn has_roots_guard(data_dir: Option<&Path>, state: &Path, files: Files<'_>) -> bool {
+fn has_root_guard(data_dir: Option<&Path>, state: &Path, files: Files<'_>) -> bool {
     // Surus 0.1.0 kept the PID file in the subdirectory.
     let homes = [state.to_owned(), state.join("postgresql")];
-    data_dir.map_or(0, |dir| end_strays(dir, None, None)) == 0
+    data_dir.map_or(0, |dir| kill_orphaned_guards(dir, None, None)) == 0
         && homes.iter().any(|home| has_guard(files, home, 0))
 }
 
@@ -96,7 +96,7 @@ fn has_roots_guard(data_dir: Option<&Path>, state: &Path, files: Files<'_>) -> b
 fn obstacle(config: &Config, path: &Path, account: &Account) -> Option<String> {
     let state = &config.raft.data_dir;
     let files = Files::of(Some(account));
-    let found = files.by_account(|| foreign_file(state, account.uid));
+    let found = files.as_postgres_user(|| foreign_file(state, account.uid));
     if let Some(file) = found.unwrap_or_else(|_| Some(state.clone())) {
         let (name, state) = (&account.name, state.display());
         return Some(format!(
@@ -104,16 +104,16 @@ fn obstacle(config: &Config, path: &Path, account: &Account) -> Option<String> {
             file.display()
         ));
     }
-    if has_roots_guard(config.postgresql.as_ref().map(|own| own.data_dir.as_path()), state, files) {
+    if has_root_guard(config.postgresql.as_ref().map(|own| own.data_dir.as_path()), state, files) {
         let why = "the previous guard is still running as root; stop the daemon once while the cluster \
              is not paused";
         return Some(why.to_owned());
     }
     let ports = [config.restapi.listen.port, config.raft.bind_addr.port];
-    if let Some(port) = ports.into_iter().find(|port| *port < FREE_PORTS_FROM) {
+    if let Some(port) = ports.into_iter().find(|port| *port < FIRST_UNPRIVILEGED_PORT) {
         return Some(format!("only root may listen on port {port}"));
     }
-    if let Some(log) = closed_log(config.log.dir.as_deref(), files) {
+    if let Some(log) = unwritable_log(config.log.dir.as_deref(), files) {
         let (name, log) = (&account.name, log.display());
         return Some(format!("only root may write to {log} (`chown {name} {log}`)"));
     }
@@ -124,17 +124,17 @@ fn obstacle(config: &Config, path: &Path, account: &Account) -> Option<String> {
         return Some(format!("only root may write to {} (watchdog)", device.display()));
     }
     let mut keys = config.restapi.tls.iter().flat_map(|tls| [&tls.certfile, &tls.keyfile]);
-    if let Some(file) = keys.find(|file| files.by_account(|| File::open(file)).is_err()) {
+    if let Some(file) = keys.find(|file| files.as_postgres_user(|| File::open(file)).is_err()) {
         return Some(format!("only root may read {}", file.display()));
     }
-    let is_enough = validates(path, account).unwrap_or(false);
+    let is_valid = validates(path, account).unwrap_or(false);
     let why = || {
         format!(
             "the configuration does not work for that user; run `surus validate` as {} for details",
             account.name
         )
     };
-    (!is_enough).then(why)
+    (!is_valid).then(why)
 }
 
 /// Returns a file below this directory that another OS user owns. PostgreSQL data directories are
@@ -159,9 +159,9 @@ fn foreign_file(dir: &Path, uid: u32) -> io::Result<Option<PathBuf>> {
 
 /// Returns the log file if the unprivileged user cannot append to it, as when an earlier daemon
 /// created it as root. The daemon would then fail to start.
-fn closed_log(dir: Option<&Path>, files: Files<'_>) -> Option<PathBuf> {
+fn unwritable_log(dir: Option<&Path>, files: Files<'_>) -> Option<PathBuf> {
     let log = dir?.join("surus.log");
-    let opened = files.by_account(|| File::options().append(true).open(&log));
+    let opened = files.as_postgres_user(|| File::options().append(true).open(&log));
     opened.is_err_and(|error| error.kind() != io::ErrorKind::NotFound).then_some(log)
 }
 
@@ -196,7 +196,7 @@ fn program(account: &Account) -> Command {
     command
 }
 
-fn begin_anew(account: &Account) -> Result<(), Problem> {
+fn reexec_as(account: &Account) -> Result<(), Problem> {
     for (resource, wanted) in GUARD_LIMITS {
         let least = |limit: Option<u64>| limit.map(|limit| limit.max(wanted));
         let Rlimit { current, maximum } = getrlimit(resource);
@@ -204,15 +204,15 @@ fn begin_anew(account: &Account) -> Result<(), Problem> {
     }
     fs::write("/proc/self/oom_score_adj", OOM_SCORE).ok();
     let death_signal = parent_process_death_signal().ok().flatten();
-    let begun = account.assume().and_then(|()| {
+    let result = account.assume().and_then(|()| {
         // Changing the user clears the parent death signal, whereas exec preserves it.
         set_parent_process_death_signal(death_signal)?;
-        let mut words = std::env::args_os();
+        let mut arguments = std::env::args_os();
         let mut command = program(account);
-        command.arg0(words.next().unwrap_or_default()).args(words);
+        command.arg0(arguments.next().unwrap_or_default()).args(arguments);
         Err(command.exec())
     });
-    begun.context(format_args!("could not re-execute the daemon as {}", account.name))
+    result.context(format_args!("could not re-execute the daemon as {}", account.name))
 }
 
 #[cfg(test)]
@@ -228,12 +228,12 @@ mod tests {
     /// Spec: SEC-30.
     #[test]
     fn file_of_other_user_in_state_dir_is_detected() {
-        let place = tempfile::tempdir().expect("a directory");
+        let temp_dir = tempfile::tempdir().expect("a directory");
         let own = rustix::process::geteuid();
-        let [log, data] = ["log/db", "data"].map(|name| place.path().join(name));
+        let [log, data] = ["log/db", "data"].map(|name| temp_dir.path().join(name));
         [&log, &data].into_iter().try_for_each(fs::create_dir_all).expect("made");
         let foreign =
-            || foreign_file(place.path(), own.as_raw()).expect("the directory is readable");
+            || foreign_file(temp_dir.path(), own.as_raw()).expect("the directory is readable");
         assert_eq!(foreign(), None);
         if own.is_root() {
             let give = |file: &Path| {
@@ -254,26 +254,26 @@ mod tests {
         if !rustix::process::geteuid().is_root() {
             return;
         }
-        let place = tempfile::tempdir().expect("a directory");
+        let temp_dir = tempfile::tempdir().expect("a directory");
         let open = |path: &Path, mode: u32| {
             fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("chmod succeeds");
         };
-        open(place.path(), 0o777);
-        let log = place.path().join("surus.log");
-        let closed = || closed_log(Some(place.path()), Files::of(Some(&account)));
-        assert_eq!(closed(), None, "the log file does not exist yet");
+        open(temp_dir.path(), 0o777);
+        let log = temp_dir.path().join("surus.log");
+        let unwritable = || unwritable_log(Some(temp_dir.path()), Files::of(Some(&account)));
+        assert_eq!(unwritable(), None, "the log file does not exist yet");
         fs::write(&log, "").expect("written");
         open(&log, 0o644);
-        assert_eq!(closed(), Some(log.clone()));
+        assert_eq!(unwritable(), Some(log.clone()));
         account.own(&log).expect("given");
-        assert_eq!(closed(), None);
+        assert_eq!(unwritable(), None);
     }
 
     /// Starts a fake guard process and writes its PID file. It exits when its stdin is closed.
-    fn guard_in(place: &Path) -> Child {
-        fs::write(place.join("guard"), "echo; read line").expect("written");
+    fn guard_in(temp_dir: &Path) -> Child {
+        fs::write(temp_dir.join("guard"), "echo; read line").expect("written");
         let mut guard = Command::new("sh");
-        guard.arg("guard").current_dir(place).stdin(Stdio::piped()).stdout(Stdio::piped());
+        guard.arg("guard").current_dir(temp_dir).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut guard = guard.spawn().expect("the process starts");
         // Until the process prints something, the kernel may still report the old command line.
         guard
@@ -282,8 +282,8 @@ mod tests {
             .expect("a pipe")
             .read_exact(&mut [0])
             .expect("the process prints a line");
-        let note = format!("{}\nits start\n", guard.id());
-        fs::write(place.join("guard.pid"), note).expect("written");
+        let pid_file = format!("{}\nits start\n", guard.id());
+        fs::write(temp_dir.join("guard.pid"), pid_file).expect("written");
         guard
     }
 
@@ -292,25 +292,25 @@ mod tests {
     /// Spec: SEC-30.
     #[test]
     fn previous_guard_is_identified_by_os_user() {
-        let place = tempfile::tempdir().expect("a directory");
-        let mut guard = guard_in(place.path());
+        let temp_dir = tempfile::tempdir().expect("a directory");
+        let mut guard = guard_in(temp_dir.path());
         let uid = rustix::process::geteuid().as_raw();
-        let lives = |uid: u32| has_guard(Files::of(None), place.path(), uid);
-        let seen = [lives(uid), lives(uid + 1)];
+        let is_running = |uid: u32| has_guard(Files::of(None), temp_dir.path(), uid);
+        let observed = [is_running(uid), is_running(uid + 1)];
         guard.wait().expect("the process exits when stdin is closed");
-        assert_eq!((seen, lives(uid)), ([true, false], false));
+        assert_eq!((observed, is_running(uid)), ([true, false], false));
     }
 
     /// The unprivileged user could not kill that guard, which would stop every PostgreSQL started
     /// there (SEC-30).
     #[test]
     fn guard_started_by_root_keeps_daemon_root() {
-        let place = tempfile::tempdir().expect("a directory");
-        let mut guard = guard_in(place.path());
-        let lives = || has_roots_guard(None, place.path(), Files::of(None));
-        assert_eq!(lives(), rustix::process::geteuid().is_root());
+        let temp_dir = tempfile::tempdir().expect("a directory");
+        let mut guard = guard_in(temp_dir.path());
+        let is_running = || has_root_guard(None, temp_dir.path(), Files::of(None));
+        assert_eq!(is_running(), rustix::process::geteuid().is_root());
         guard.wait().expect("the process exits when stdin is closed");
-        assert!(!lives());
+        assert!(!is_running());
     }
 
     const FILE: &str = "scope: s\nname: n\nrestapi: {listen: '127.0.0.1:PORT'}\n\
@@ -327,38 +327,38 @@ mod tests {
         if !rustix::process::geteuid().is_root() {
             return;
         }
-        let place = tempfile::tempdir().expect("a directory");
-        fs::set_permissions(place.path(), fs::Permissions::from_mode(0o755))
+        let temp_dir = tempfile::tempdir().expect("a directory");
+        fs::set_permissions(temp_dir.path(), fs::Permissions::from_mode(0o755))
             .expect("chmod succeeds");
-        let [state, device] = ["state", "watchdog"].map(|name| place.path().join(name));
+        let [state, device] = ["state", "watchdog"].map(|name| temp_dir.path().join(name));
         fs::create_dir(&state).and_then(|()| account.own(&state)).expect("given");
         fs::write(&device, "").expect("written");
         let needs = |port: &str| {
-            let text = FILE.replace("DIR", &place.path().display().to_string());
+            let text = FILE.replace("DIR", &temp_dir.path().display().to_string());
             let text = text.replace("PORT", port);
             let config =
                 load("f".as_ref(), &text, &Default::default()).expect("the configuration is valid");
             obstacle(&config, "f".as_ref(), &account).unwrap_or_default()
         };
-        let told = ["443", "8008"].map(needs);
-        assert_eq!(told[0], "only root may listen on port 443");
-        assert!(told[1].starts_with("only root may write to "), "{}", told[1]);
+        let reasons = ["443", "8008"].map(needs);
+        assert_eq!(reasons[0], "only root may listen on port 443");
+        assert!(reasons[1].starts_with("only root may write to "), "{}", reasons[1]);
     }
 
     /// Spec: SEC-30.
     #[test]
     fn device_permission_is_derived_from_mode() {
-        let place = tempfile::tempdir().expect("a directory");
-        let file = place.path().join("watchdog");
+        let temp_dir = tempfile::tempdir().expect("a directory");
+        let file = temp_dir.path().join("watchdog");
         fs::write(&file, "").expect("written");
         let meta = fs::metadata(&file).expect("the file exists");
-        let judged = |mode: u32, uid: u32, groups: Vec<u32>| {
+        let is_writable = |mode: u32, uid: u32, groups: Vec<u32>| {
             fs::set_permissions(&file, fs::Permissions::from_mode(mode)).expect("chmod succeeds");
             let (name, home) = (String::new(), PathBuf::new());
             may_write(&file, &Account { name, uid, gid: 1, groups, home })
         };
         let (own, other) = (meta.uid(), meta.uid() + 1);
-        assert!(judged(0o600, own, vec![]) && !judged(0o600, other, vec![meta.gid()]));
-        assert!(judged(0o660, other, vec![meta.gid()]) && !judged(0o660, other, vec![]));
+        assert!(is_writable(0o600, own, vec![]) && !is_writable(0o600, other, vec![meta.gid()]));
+        assert!(is_writable(0o660, other, vec![meta.gid()]) && !is_writable(0o660, other, vec![]));
     }
 }

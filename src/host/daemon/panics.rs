@@ -16,7 +16,7 @@ use std::task::{Context, Poll};
 use std::time::Instant;
 
 use crate::fatal;
-use crate::log::rate_limit::Complaints;
+use crate::log::rate_limit::LogRateLimiter;
 
 /// What the current thread is running.
 enum Scope {
@@ -32,7 +32,7 @@ thread_local! {
 }
 
 static CONTAINED: AtomicU64 = AtomicU64::new(0);
-static LOGGED: LazyLock<Mutex<Complaints>> = LazyLock::new(Mutex::default);
+static LOGGED: LazyLock<Mutex<LogRateLimiter>> = LazyLock::new(Mutex::default);
 
 /// Makes every panic abort the process, except while a connection is served. `before_abort` may
 /// print additional context.
@@ -40,7 +40,7 @@ pub fn install_hook(before_abort: fn()) {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         if !begin_unwinding(panic) {
-            fatal::end_soon();
+            fatal::arm_exit_alarm();
             print(panic);
             before_abort();
             std::process::abort();

@@ -11,29 +11,29 @@ use std::process::{Command, ExitStatus};
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
 
 /// Signals that are forwarded to the daemon.
-const HANDED_ON: [Signal; 6] =
+const FORWARDED_SIGNALS: [Signal; 6] =
     [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2];
 
 /// Returns true if this process is PID 1, as in a container.
-pub fn is_first() -> bool {
+pub fn is_pid_1() -> bool {
     std::process::id() == 1
 }
 
 /// Runs the same command line as a child process, waits for it and returns its exit code. Call this
 /// at the start of the program, while there is only one thread.
 pub fn run() -> i32 {
-    let all = set(HANDED_ON.into_iter().chain([Signal::CHILD]));
+    let all = set(FORWARDED_SIGNALS.into_iter().chain([Signal::CHILD]));
     mask(libc::SIG_BLOCK, &all);
-    let mut words = std::env::args_os();
+    let mut arguments = std::env::args_os();
     let mut command = Command::new("/proc/self/exe");
-    command.arg0(words.next().unwrap_or_default()).args(words);
+    command.arg0(arguments.next().unwrap_or_default()).args(arguments);
     // The daemon unblocks these signals once its handlers are installed. An earlier signal must not
     // terminate it.
-    let waits = set(HANDED_ON.into_iter().take(3));
+    let blocked_at_start = set(FORWARDED_SIGNALS.into_iter().take(3));
     // SAFETY: one async-signal-safe call on memory prepared before the fork.
     unsafe {
         command.pre_exec(move || {
-            mask(libc::SIG_BLOCK, &waits);
+            mask(libc::SIG_BLOCK, &blocked_at_start);
             Ok(())
         });
     }
@@ -50,7 +50,7 @@ pub fn run() -> i32 {
         if unsafe { libc::sigwait(&raw const all, &raw mut signal) } != 0 {
             continue;
         }
-        match HANDED_ON.into_iter().find(|one| one.as_raw() == signal) {
+        match FORWARDED_SIGNALS.into_iter().find(|one| one.as_raw() == signal) {
             Some(signal) => drop(kill_process(daemon, signal)),
             None => {
                 if let Some(status) = reap(daemon) {

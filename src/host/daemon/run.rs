@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use actix::prelude::*;
 
-use super::drop_privileges::leave_root;
+use super::drop_privileges::drop_root_privileges;
 use super::signals::Signals;
 use super::startup::{Built, build};
-use crate::fatal::end_soon;
+use crate::fatal::arm_exit_alarm;
 use crate::guard::watchdog_device;
 use crate::node::api::requests;
 use crate::node::diagnostics::certificate_expiry;
@@ -29,7 +29,7 @@ use surus_pure::problem::Problem;
 
 /// Runs the daemon in the foreground and returns its exit code.
 pub fn run(path: &Path) -> i32 {
-    if let Err(problem) = leave_root(path) {
+    if let Err(problem) = drop_root_privileges(path) {
         eprintln!("{problem}");
         return 1;
     }
@@ -42,7 +42,7 @@ pub fn run(path: &Path) -> i32 {
             return 1;
         }
     };
-    let config = match prepared(path) {
+    let config = match initialize(path) {
         Ok(config) => config,
         Err(problem) => {
             eprintln!("{problem}");
@@ -55,7 +55,7 @@ pub fn run(path: &Path) -> i32 {
             Err(problem) => {
                 tracing::error!(%problem, "could not start the daemon");
                 log::flush();
-                end_soon();
+                arm_exit_alarm();
                 eprintln!("{problem}");
                 1
             }
@@ -70,15 +70,15 @@ pub fn run(path: &Path) -> i32 {
 
 /// Reads the configuration file and applies its process-wide settings: logging, the descriptor
 /// limit and secret redaction.
-fn prepared(path: &Path) -> Result<Config, Problem> {
+fn initialize(path: &Path) -> Result<Config, Problem> {
     let config = config::load_file(path)
         .map_err(|faults| faults.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))?;
-    log::begin(&config.log)?;
+    log::init(&config.log)?;
     let warnings = config.warnings.iter().cloned().chain(config::exposures(path, Some(&config)));
     warnings.for_each(|warning| tracing::warn!(warning, "configuration"));
     crate::os::rlimit::raise_limit();
-    crate::log::redact::learn(&config);
-    watchdog_device::tell_reset(&config.watchdog);
+    crate::log::redact::register(&config);
+    watchdog_device::warn_if_reset(&config.watchdog);
     for finding in config::check_prerequisites(&config) {
         tracing::warn!("{}; {}", finding.sentence, finding.remedy);
     }
@@ -91,26 +91,26 @@ async fn serve(config: Config, mut signals: Signals) -> Result<(), Problem> {
     let notifier = Rc::new(Notifier::from_environment());
     let built = tokio::select! {
         built = build(config) => built?,
-        () = signals.told_to_stop() => {
+        () = signals.stop_requested() => {
             notifier.stopping();
             tracing::info!("received a stop signal during startup");
             return Ok(());
         }
     };
     let rest = built.context.rest.clone();
-    signals.heed(&built.context, notifier);
-    live(built).await;
+    signals.spawn_handlers(&built.context, notifier);
+    run_node(built).await;
     rest.close().await;
     Ok(())
 }
 
 /// Runs the node from its first inspection until shutdown.
-async fn live(built: Built) {
+async fn run_node(built: Built) {
     let Built { context, words, requests } = built;
     let (ended, end) = tokio::sync::oneshot::channel();
     actix::spawn(monitor::keep_polling(context.clone(), words));
-    actix::spawn(requests::keep_answering(context.clone(), requests));
-    actix::spawn(daily_snapshot::keep_daily(context.clone()));
+    actix::spawn(requests::serve_requests(context.clone(), requests));
+    actix::spawn(daily_snapshot::run_daily_snapshots(context.clone()));
     context.wake.poll.notify_one();
     if context.config().postgresql.is_none() {
         tracing::info!("running as a witness: a voter without PostgreSQL");
@@ -118,7 +118,7 @@ async fn live(built: Built) {
     } else {
         // A state machine that resumes in a steady state needs a complete inspection first.
         let inspected = tokio::select! {
-            inspected = inspect::look_around(&context) => inspected,
+            inspected = inspect::inspect_and_record(&context) => inspected,
             () = stop_requested(&context) => {
                 return tracing::info!("stopped before the data directory could be inspected");
             }
@@ -131,7 +131,7 @@ async fn live(built: Built) {
         let on_end = Box::new(move |_| {
             ended.send(()).ok();
         });
-        begin_tasks(&context, FlowActor::node(context.clone(), on_end).start());
+        spawn_tasks(&context, FlowActor::node(context.clone(), on_end).start());
         end.await.ok();
     }
     context.is_over.set(true);
@@ -141,14 +141,14 @@ async fn live(built: Built) {
 }
 
 /// Spawns the tasks that run concurrently with the node's flow.
-fn begin_tasks(context: &Rc<NodeContext>, node: Addr<FlowActor>) {
+fn spawn_tasks(context: &Rc<NodeContext>, node: Addr<FlowActor>) {
     actix::spawn(monitor::watch_postmaster(context.clone(), node.clone().recipient()));
     actix::spawn(guard::watch_guard(context.clone()));
     actix::spawn(disk_probe::watch_disk(context.clone()));
     actix::spawn(restored_data::watch_for_data(context.clone()));
-    actix::spawn(disk_space::watch_room(context.clone()));
-    actix::spawn(postmaster_probe::watch_answers(context.clone()));
-    actix::spawn(remote_monitor::keep_watch(context.clone()));
+    actix::spawn(disk_space::watch_free_space(context.clone()));
+    actix::spawn(postmaster_probe::watch_new_connections(context.clone()));
+    actix::spawn(remote_monitor::watch_remote(context.clone()));
     actix::spawn(ha_loop::run_cycles(context.clone(), node));
 }
 
@@ -194,23 +194,23 @@ mod tests {
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::log::redact::shown;
-    use crate::node::diagnostics::certificate_expiry::Warned;
-    use crate::node::testing::MadeUp;
+    use crate::log::redact::redact;
+    use crate::node::diagnostics::certificate_expiry::ExpiryWarnings;
+    use crate::node::testing::FakeNode;
     use crate::postgres::process::callback::{Action, Call};
     use surus_pure::cluster::facts::sql::SqlFacts;
 
     const ROLE: &str = "SURUS_TEST_PREPARED";
 
     /// Runs the node as a witness, without flows, then calls `before` and requests a stop.
-    async fn live_until(node: &MadeUp, before: impl FnOnce()) {
+    async fn run_until(node: &FakeNode, before: impl FnOnce()) {
         let mut config = (*node.context.config()).clone();
         config.postgresql = None;
         *node.context.config.write().expect("no thread panics") = Arc::new(config);
         let ((_asks, requests), words) = (mpsc::channel(1), mpsc::unbounded_channel().1);
         let owners = Rc::strong_count(&node.context);
         let context = node.context.clone();
-        let living = actix::spawn(live(Built { context, words, requests }));
+        let running = actix::spawn(run_node(Built { context, words, requests }));
         // Three references are added: the node, the request task and the snapshot task. The polling
         // task has exited.
         while Rc::strong_count(&node.context) != owners + 3 {
@@ -219,42 +219,42 @@ mod tests {
         before();
         node.context.asked.requests.borrow_mut().stop = true;
         node.context.wake.cycle.notify_one();
-        living.await.expect("the node task does not panic");
+        running.await.expect("the node task does not panic");
     }
 
     /// Otherwise the other nodes would rely on a PostgreSQL that is gone, and its guard would keep
     /// running.
     #[actix::test]
     async fn daemon_publishes_final_facts_before_exit() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let runs = || {
             node.context.seen.borrow_mut().server.postmaster_alive = true;
-            node.answer(SqlFacts::default());
+            node.set_sql_facts(SqlFacts::default());
         };
-        live_until(&node, runs).await;
+        run_until(&node, runs).await;
         assert_eq!(node.context.seen.borrow().server.sql, None, "PostgreSQL is polled once more");
     }
 
     /// `on_stop` may still be removing the leader's address from this host.
     #[actix::test]
     async fn daemon_waits_for_callbacks_before_exit() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let stops = || {
             let (action, command, role, scope) = (Action::OnStop, "true", "primary", "demo");
             let call = Call { action, command, role, scope, epoch: 3, leader: "", waits: false };
             node.context.callbacks.borrow_mut().call(&call);
         };
-        live_until(&node, stops).await;
+        run_until(&node, stops).await;
         assert!(node.context.callbacks.borrow_mut().take_running().is_empty());
     }
 
     /// A witness runs no periodic maintenance, but it loses its vote when its certificate expires.
     #[actix::test]
     async fn witness_warns_about_expiring_certificate() {
-        let node = MadeUp::new("");
-        node.see(|view| view.raft.certificate_ends_at = Some(1));
-        live_until(&node, || ()).await;
-        assert!(node.context.seen.borrow().upkeep.certificates != Warned::default());
+        let node = FakeNode::new("");
+        node.update_view(|view| view.raft.certificate_ends_at = Some(1));
+        run_until(&node, || ()).await;
+        assert!(node.context.seen.borrow().upkeep.certificates != ExpiryWarnings::default());
     }
 
     /// Not a real test: another test runs it as a subprocess that plays a starting daemon with a
@@ -265,20 +265,20 @@ mod tests {
         let limit = getrlimit(Resource::Nofile);
         let low = Rlimit { current: Some(256), ..limit };
         setrlimit(Resource::Nofile, low).expect("a process may lower its limit");
-        prepared(file.as_ref()).expect("the configuration is valid");
+        initialize(file.as_ref()).expect("the configuration is valid");
         assert!(
             getrlimit(Resource::Nofile).current > Some(256),
             "the descriptor limit was not raised"
         );
-        assert_eq!(shown("it is zebra-1").as_deref(), Some("it is <secret>"));
+        assert_eq!(redact("it is zebra-1").as_deref(), Some("it is <secret>"));
     }
 
     /// External commands may print the daemon's passwords, and clients may open as many connections
     /// as they can.
     #[test]
     fn startup_registers_secrets_and_raises_file_limit() {
-        let place = tempfile::tempdir().expect("a directory");
-        let file = place.path().join("surus.yml");
+        let dir = tempfile::tempdir().expect("a directory");
+        let file = dir.path().join("surus.yml");
         let text = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\n\
             raft: {data_dir: /d, self_addr: 'h:2', password: zebra-1}\n";
         std::fs::write(&file, text).expect("written");
@@ -291,9 +291,9 @@ mod tests {
     /// No other test would notice if one of these watcher tasks were never started.
     #[actix::test]
     async fn all_background_tasks_are_started() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let owners = Rc::strong_count(&node.context);
-        begin_tasks(&node.context, Context::<FlowActor>::new().address());
+        spawn_tasks(&node.context, Context::<FlowActor>::new().address());
         // Each task holds a reference to the context.
         assert_eq!(Rc::strong_count(&node.context), owners + 8);
     }

@@ -18,16 +18,16 @@ pub struct Signals {
 }
 
 /// Interval between requests to systemd to extend the stop timeout.
-const TIME_STEP: Duration = Duration::from_secs(5);
+const EXTEND_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum shutdown time that is requested from systemd. It covers PostgreSQL's shutdown and the
 /// steps after it.
 const STOP_MAX: Duration = Duration::from_secs(180);
 
-const HEEDED: [libc::c_int; 3] = [libc::SIGHUP, libc::SIGTERM, libc::SIGINT];
+const HANDLED_SIGNALS: [libc::c_int; 3] = [libc::SIGHUP, libc::SIGTERM, libc::SIGINT];
 
 /// Blocks the signals until [`Signals::open`] has installed the handlers. Call this at the start of
 /// the program.
-pub fn hold() {
+pub fn block_until_ready() {
     // If this fails, an early signal terminates the program, as it would have before this call.
     mask(libc::SIG_BLOCK).ok();
 }
@@ -38,7 +38,7 @@ pub fn hold() {
 ///
 /// The other signals need no reset. SIGHUP, SIGTERM and SIGINT get handlers even under nohup, and
 /// the Rust runtime sets SIGPIPE for itself and its children.
-pub fn await_children() {
+pub fn reset_sigchld() {
     // SAFETY: no handler is installed, and no other thread is running yet.
     unsafe { libc::signal(libc::SIGCHLD, libc::SIG_DFL) };
 }
@@ -49,7 +49,7 @@ fn mask(how: libc::c_int) -> io::Result<()> {
     let problem = unsafe {
         let mut set = std::mem::zeroed();
         libc::sigemptyset(&raw mut set);
-        HEEDED.iter().for_each(|signal| {
+        HANDLED_SIGNALS.iter().for_each(|signal| {
             libc::sigaddset(&raw mut set, *signal);
         });
         libc::pthread_sigmask(how, &raw const set, std::ptr::null_mut())
@@ -63,7 +63,7 @@ struct Stop {
 }
 
 impl Stop {
-    async fn told(&mut self) {
+    async fn receive(&mut self) {
         tokio::select! {
             _ = self.terminate.recv() => {}
             _ = self.interrupt.recv() => {}
@@ -86,30 +86,30 @@ impl Signals {
     }
 
     /// Waits for SIGTERM or SIGINT.
-    pub async fn told_to_stop(&mut self) {
-        self.stop.told().await;
+    pub async fn stop_requested(&mut self) {
+        self.stop.receive().await;
     }
 
     /// Handles signals for the running daemon and reports its state to systemd.
-    pub fn heed(self, context: &Rc<NodeContext>, notifier: Rc<Notifier>) {
+    pub fn spawn_handlers(self, context: &Rc<NodeContext>, notifier: Rc<Notifier>) {
         notifier.ready();
         if let Some(limit) = watchdog_limit() {
             actix::spawn(keep_alive(context.clone(), notifier.clone(), limit));
         }
-        actix::spawn(heed_reloads(context.clone(), self.hangup, notifier.clone()));
-        actix::spawn(heed_stops(context.clone(), self.stop, notifier));
+        actix::spawn(handle_reload_signals(context.clone(), self.hangup, notifier.clone()));
+        actix::spawn(handle_stop_signals(context.clone(), self.stop, notifier));
     }
 }
 
 /// Pings systemd's watchdog while the daemon's main loop is making progress. This continues during
 /// a pause, because systemd kills only the daemon.
 async fn keep_alive(context: Rc<NodeContext>, notifier: Rc<Notifier>, limit: Duration) {
-    notifier.keep_alive(limit, || context.with_snapshot(probe::turns)).await;
+    notifier.keep_alive(limit, || context.with_snapshot(probe::is_making_progress)).await;
 }
 
-async fn heed_stops(context: Rc<NodeContext>, mut stop: Stop, notifier: Rc<Notifier>) {
+async fn handle_stop_signals(context: Rc<NodeContext>, mut stop: Stop, notifier: Rc<Notifier>) {
     loop {
-        stop.told().await;
+        stop.receive().await;
         tracing::info!("received a stop signal");
         notifier.stopping();
         let is_first = !std::mem::replace(&mut context.asked.requests.borrow_mut().stop, true);
@@ -117,15 +117,19 @@ async fn heed_stops(context: Rc<NodeContext>, mut stop: Stop, notifier: Rc<Notif
         if is_first {
             let notifier = notifier.clone();
             actix::spawn(async move {
-                notifier.ask_for_time(TIME_STEP, STOP_MAX).await;
+                notifier.extend_stop_timeout(EXTEND_INTERVAL, STOP_MAX).await;
             });
         }
     }
 }
 
-async fn heed_reloads(context: Rc<NodeContext>, mut hangup: Signal, notifier: Rc<Notifier>) {
+async fn handle_reload_signals(
+    context: Rc<NodeContext>,
+    mut hangup: Signal,
+    notifier: Rc<Notifier>,
+) {
     while hangup.recv().await.is_some() {
-        if stops(&context) {
+        if is_stopping(&context) {
             continue;
         }
         notifier.reloading();
@@ -134,13 +138,13 @@ async fn heed_reloads(context: Rc<NodeContext>, mut hangup: Signal, notifier: Rc
         }
         // A rejected configuration also completes the reload. A stopping daemon is not reported as
         // ready again.
-        if !stops(&context) {
+        if !is_stopping(&context) {
             notifier.ready();
         }
     }
 }
 
-fn stops(context: &NodeContext) -> bool {
+fn is_stopping(context: &NodeContext) -> bool {
     context.asked.requests.borrow().stop
 }
 
@@ -152,18 +156,18 @@ mod tests {
     use tokio::sync::Mutex;
 
     use super::*;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
     use crate::os::clock;
 
     /// Serializes the tests, because a signal reaches every listening test in this process.
-    static TURN: Mutex<()> = Mutex::const_new(());
+    static SIGNAL_LOCK: Mutex<()> = Mutex::const_new(());
 
     /// Returns the first line of the next message to systemd, or `None` if none arrives within
     /// `ms`.
-    async fn told(at: &UnixDatagram, ms: u64) -> Option<String> {
+    async fn receive(at: &UnixDatagram, ms: u64) -> Option<String> {
         let mut message = [0; 200];
-        let coming = tokio::time::timeout(Duration::from_millis(ms), at.recv(&mut message));
-        let length = coming.await.ok()?.expect("a message");
+        let received = tokio::time::timeout(Duration::from_millis(ms), at.recv(&mut message));
+        let length = received.await.ok()?.expect("a message");
         let text = String::from_utf8_lossy(&message[..length]);
         text.lines().next().map(str::to_owned)
     }
@@ -171,65 +175,65 @@ mod tests {
     /// Otherwise systemd would consider the service to be still reloading and eventually kill it.
     #[actix::test]
     async fn systemd_is_notified_when_reload_completes() {
-        let _turn = TURN.lock().await;
-        let node = MadeUp::new("");
-        let place = node.dir.path().join("notify");
-        let at = UnixDatagram::bind(&place).expect("a socket");
+        let _lock = SIGNAL_LOCK.lock().await;
+        let node = FakeNode::new("");
+        let socket_path = node.dir.path().join("notify");
+        let at = UnixDatagram::bind(&socket_path).expect("a socket");
         let signals = Signals::open().expect("the handlers are installed");
-        signals.heed(&node.context, Rc::new(Notifier::to(&place)));
-        assert_eq!(told(&at, 30_000).await.as_deref(), Some("READY=1"));
+        signals.spawn_handlers(&node.context, Rc::new(Notifier::to(&socket_path)));
+        assert_eq!(receive(&at, 30_000).await.as_deref(), Some("READY=1"));
         kill_process(getpid(), Unix::HUP).expect("the signal is sent");
-        assert_eq!(told(&at, 30_000).await.as_deref(), Some("RELOADING=1"));
-        assert_eq!(told(&at, 30_000).await.as_deref(), Some("READY=1"));
+        assert_eq!(receive(&at, 30_000).await.as_deref(), Some("RELOADING=1"));
+        assert_eq!(receive(&at, 30_000).await.as_deref(), Some("READY=1"));
         node.context.asked.requests.borrow_mut().stop = true;
         kill_process(getpid(), Unix::HUP).expect("the signal is sent");
-        assert_eq!(told(&at, 100).await, None, "a stopping daemon is not reported as ready");
+        assert_eq!(receive(&at, 100).await, None, "a stopping daemon is not reported as ready");
     }
 
     /// Otherwise systemd would kill PostgreSQL during its shutdown checkpoint. SIGINT is treated
     /// the same way.
     #[actix::test]
     async fn first_stop_signal_extends_systemd_timeout() {
-        let _turn = TURN.lock().await;
-        let node = MadeUp::new("");
-        let place = node.dir.path().join("notify");
-        let at = UnixDatagram::bind(&place).expect("a socket");
-        let notifier = Rc::new(Notifier::to(&place));
+        let _lock = SIGNAL_LOCK.lock().await;
+        let node = FakeNode::new("");
+        let socket_path = node.dir.path().join("notify");
+        let at = UnixDatagram::bind(&socket_path).expect("a socket");
+        let notifier = Rc::new(Notifier::to(&socket_path));
         let signals = Signals::open().expect("the handlers are installed");
-        signals.heed(&node.context, notifier.clone());
+        signals.spawn_handlers(&node.context, notifier.clone());
         // Each task holds a reference to the notifier.
         let tasks = Rc::strong_count(&notifier);
         for signal in [Unix::TERM, Unix::INT] {
             kill_process(getpid(), signal).expect("the signal is sent");
-            let heeded = async {
+            let handled = async {
                 while !node.is_woken().await {
                     tokio::time::sleep(Duration::from_millis(5)).await;
                 }
             };
-            let heeded = tokio::time::timeout(Duration::from_secs(30), heeded).await;
-            assert!(heeded.is_ok(), "{signal:?}");
+            let handled = tokio::time::timeout(Duration::from_secs(30), handled).await;
+            assert!(handled.is_ok(), "{signal:?}");
             assert_eq!(Rc::strong_count(&notifier), tasks + 1, "only one task extends the timeout");
         }
         assert!(node.context.asked.requests.borrow().stop);
         // The last message arrives after five seconds. Patroni's unit allows thirty.
-        for said in ["READY=1", "STOPPING=1", "STOPPING=1", "EXTEND_TIMEOUT_USEC=15000000"] {
-            assert_eq!(told(&at, 20_000).await.as_deref(), Some(said));
+        for expected in ["READY=1", "STOPPING=1", "STOPPING=1", "EXTEND_TIMEOUT_USEC=15000000"] {
+            assert_eq!(receive(&at, 20_000).await.as_deref(), Some(expected));
         }
     }
 
     /// systemd kills and restarts a hung daemon.
     #[actix::test]
     async fn only_live_daemon_pings_systemd_watchdog() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.configure(&json!({"ttl": 5, "loop_wait": 1}));
-        let place = node.dir.path().join("notify");
-        let at = UnixDatagram::bind(&place).expect("a socket");
-        for (last_turn, answers) in [(clock::now(), true), (0, false)] {
-            node.see(|view| view.now = last_turn);
-            let notifier = Rc::new(Notifier::to(&place));
+        let socket_path = node.dir.path().join("notify");
+        let at = UnixDatagram::bind(&socket_path).expect("a socket");
+        for (last_iteration, expect_ping) in [(clock::now(), true), (0, false)] {
+            node.update_view(|view| view.now = last_iteration);
+            let notifier = Rc::new(Notifier::to(&socket_path));
             let reports = keep_alive(node.context.clone(), notifier, Duration::from_secs(60));
             assert!(tokio::time::timeout(Duration::from_millis(50), reports).await.is_err());
-            assert_eq!(told(&at, 50).await.is_some(), answers);
+            assert_eq!(receive(&at, 50).await.is_some(), expect_ping);
         }
     }
 }

@@ -10,13 +10,13 @@ use tokio::sync::{mpsc, watch};
 
 use crate::config::directories;
 use crate::config::local_member::server_of;
-use crate::consensus::{AskOverRest, Consensus, Word};
+use crate::consensus::{AskOverRest, Consensus, NodeRequest};
 use crate::consensus::{start, state_dir_advice};
 use crate::guard::deadline::{Deadline, SharedDeadline};
 use crate::node::NodeContext;
 use crate::node::api::scheduled_restart::ScheduledRestart;
 use crate::node::provision::method_history::TriedMethods;
-use crate::node::state::context::{Asked, Guarding, Wake};
+use crate::node::state::context::{GuardState, PendingRequests, Wake};
 use crate::os::rng::random_id;
 use crate::postgres::Server;
 use crate::postgres::process::callback::Callbacks;
@@ -36,7 +36,7 @@ pub struct Built {
     /// State shared by the node's flows and operations.
     pub context: Rc<NodeContext>,
     /// Requests from consensus to the node.
-    pub words: mpsc::UnboundedReceiver<Word>,
+    pub words: mpsc::UnboundedReceiver<NodeRequest>,
     /// Requests from the REST API to the node.
     pub requests: mpsc::Receiver<Request>,
 }
@@ -60,7 +60,7 @@ pub async fn build(config: Config) -> Result<Built, Problem> {
     let journal = open_journal(&state_dir, loaded.identity.is_none())?;
     let id = loaded.identity.as_ref().map_or_else(random_id, |i| i.raft_id);
     let config = Arc::new(config);
-    let Agreement { consensus, view, words, deadline } =
+    let ConsensusHandles { consensus, view, words, deadline } =
         start_consensus(id, config.clone(), (log, loaded)).await?;
     let (local, local_out) = watch::channel(Arc::new(LocalView::default()));
     let (dynamic, dynamic_out) = watch::channel(Arc::new(first));
@@ -84,15 +84,15 @@ pub async fn build(config: Config) -> Result<Built, Problem> {
         journal: RefCell::new(journal),
         consensus,
         rest,
-        guarding: Guarding::with(deadline),
+        guarding: GuardState::with(deadline),
         view,
         local,
         dynamic,
         wake: Wake::default(),
         seen: RefCell::default(),
-        asked: Asked {
+        asked: PendingRequests {
             scheduled_restart: RefCell::new(ScheduledRestart::load(&state_dir)),
-            ..Asked::default()
+            ..PendingRequests::default()
         },
         copying: RefCell::default(),
         tried_methods: RefCell::new(TriedMethods::load(&state_dir)),
@@ -106,13 +106,13 @@ pub async fn build(config: Config) -> Result<Built, Problem> {
 }
 
 /// Handles to the node's consensus, which runs on a separate thread.
-struct Agreement {
+struct ConsensusHandles {
     /// The actor that receives inputs for consensus.
     consensus: Addr<Consensus>,
     /// The latest published view.
     view: watch::Receiver<Arc<View>>,
     /// Requests from consensus to the node.
-    words: mpsc::UnboundedReceiver<Word>,
+    words: mpsc::UnboundedReceiver<NodeRequest>,
     /// The deadline of this node's lease, which is passed directly to the guard.
     deadline: SharedDeadline,
 }
@@ -121,7 +121,7 @@ async fn start_consensus(
     id: RaftId,
     config: Arc<Config>,
     (log, loaded): (SledLog, Loaded),
-) -> Result<Agreement, Problem> {
+) -> Result<ConsensusHandles, Problem> {
     let (view_in, view) = watch::channel(Arc::new(View::default()));
     let (words_in, words) = mpsc::unbounded_channel();
     let deadline: SharedDeadline = Arc::new(Mutex::new(Deadline::default()));
@@ -135,18 +135,18 @@ async fn start_consensus(
         deadline: deadline.clone(),
     };
     let consensus = start::start(parts).await?;
-    Ok(Agreement { consensus, view, words, deadline })
+    Ok(ConsensusHandles { consensus, view, words, deadline })
 }
 
 /// Opens the journal. If the Raft log is new, the journal is reset too, because the entries of an
 /// earlier journal would make this node treat every leader as a leader that it has already left.
 fn open_journal(state_dir: &Path, log_is_new: bool) -> Result<Journal, Problem> {
     let path = state_dir.join("journal");
-    let aside = if log_is_new { Journal::leave_behind(&path) } else { Ok(None) };
+    let aside = if log_is_new { Journal::move_aside_if_used(&path) } else { Ok(None) };
     if let Some(aside) = aside.context(path.display())? {
         tracing::warn!(aside = %aside.display(), "moved aside a journal that belongs to an earlier Raft log");
     }
-    let (journal, aside) = Journal::open_or_begin_anew(&path).context(path.display())?;
+    let (journal, aside) = Journal::open_or_recreate(&path).context(path.display())?;
     if let Some(sentence) = aside {
         tracing::error!(sentence, "could not use the existing journal");
     }
@@ -155,13 +155,13 @@ fn open_journal(state_dir: &Path, log_is_new: bool) -> Result<Journal, Problem> 
 
 fn open_log(state_dir: &Path, config: &Config) -> Result<(SledLog, Loaded), Problem> {
     let path = state_dir.join("log");
-    SledLog::open(&path).map_err(|error| unopened(&path, &error, config))
+    SledLog::open(&path).map_err(|error| open_log_error(&path, &error, config))
 }
 
 /// Returns the error for a Raft log that cannot be opened, with a remedy. Only a corrupt log may
 /// need to be moved aside, because that loses this node's vote and, on a majority of the nodes, the
 /// cluster state.
-fn unopened(path: &Path, error: &io::Error, config: &Config) -> Problem {
+fn open_log_error(path: &Path, error: &io::Error, config: &Config) -> Problem {
     use io::ErrorKind::{
         InvalidData, PermissionDenied, ReadOnlyFilesystem, StorageFull, WouldBlock,
     };
@@ -211,27 +211,27 @@ mod tests {
     /// many entries as the old one.
     #[test]
     fn journal_is_reset_when_raft_log_is_new() {
-        let place = tempfile::tempdir().expect("a directory");
-        let goes_on = |log_is_new| {
-            let mut journal = open_journal(place.path(), log_is_new).expect("the journal opens");
+        let dir = tempfile::tempdir().expect("a directory");
+        let is_resumed = |log_is_new| {
+            let mut journal = open_journal(dir.path(), log_is_new).expect("the journal opens");
             let last = journal.last("node").expect("the journal is readable");
             journal.append("node", 1, &json!({})).expect("the journal is writable");
             last.is_some()
         };
-        assert_eq!([true, false, true, false].map(goes_on), [false, true, false, true]);
+        assert_eq!([true, false, true, false].map(is_resumed), [false, true, false, true]);
     }
 
     /// The same check as above, for a complete node.
     #[actix::test]
     async fn build_resets_journal_when_raft_log_is_new() {
-        let place = tempfile::tempdir().expect("a directory");
-        let mut journal = Journal::open(&place.path().join("journal")).expect("the journal opens");
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut journal = Journal::open(&dir.path().join("journal")).expect("the journal opens");
         journal.append("node", 1, &json!({})).expect("the journal is writable");
         drop(journal);
         let text = format!(
             "scope: s\nname: n\nrestapi: {{listen: '127.0.0.1:1'}}\nraft: {{data_dir: {}, \
              self_addr: '127.0.0.1:2', partner_addrs: ['127.0.0.1:3']}}\n",
-            place.path().display()
+            dir.path().display()
         );
         let read = load("surus.yml".as_ref(), &text, &Default::default());
         let mut config = read.expect("the configuration is valid");
@@ -250,12 +250,12 @@ mod tests {
                     restapi: {listen: '127.0.0.1:1'}\n";
         let config = load("surus.yml".as_ref(), text, &Default::default())
             .expect("the configuration is valid");
-        let told = |error: io::Error| unopened(Path::new("/r/log"), &error, &config);
+        let error_for = |error: io::Error| open_log_error(Path::new("/r/log"), &error, &config);
         for code in [libc::EIO, libc::EMFILE, libc::ENFILE, libc::ENOMEM] {
-            let problem = told(io::Error::from_raw_os_error(code));
+            let problem = error_for(io::Error::from_raw_os_error(code));
             assert!(problem.says("leave it in place") && !problem.says("aside"), "{problem}");
         }
-        let damaged = told(io::Error::new(io::ErrorKind::InvalidData, "a page is torn"));
+        let damaged = error_for(io::Error::new(io::ErrorKind::InvalidData, "a page is torn"));
         assert!(damaged.says("surus recover"), "{damaged}");
     }
 }

@@ -37,11 +37,11 @@ impl<'a> Choices<'a> {
         }
     }
 
-    fn piece(&mut self) -> &'a [u8] {
+    fn chunk(&mut self) -> &'a [u8] {
         let length = (self.byte() << 8 | self.byte()) as usize;
-        let (piece, rest) = self.0.split_at(length.min(self.0.len()));
+        let (chunk, rest) = self.0.split_at(length.min(self.0.len()));
         self.0 = rest;
-        piece
+        chunk
     }
 }
 
@@ -67,7 +67,7 @@ fn founding_record() -> FoundingRecord {
     }
 }
 
-fn seated(log: Option<MemoryLog>, founding_record: FoundingRecord) -> Consensus {
+fn new_consensus(log: Option<MemoryLog>, founding_record: FoundingRecord) -> Consensus {
     Consensus::new(Options {
         id: OWN,
         member: member("n1"),
@@ -89,22 +89,22 @@ pub fn consensus_inputs(bytes: &[u8]) {
     let genesis = serde_json::to_value(&founding_record).ok();
     let log = restored(&Loaded { genesis, ..Loaded::default() })
         .expect("the log of a newly formed cluster is valid");
-    let mut core = seated(founding_record.cluster_id.as_ref().map(|_| log), founding_record);
+    let mut core = new_consensus(founding_record.cluster_id.as_ref().map(|_| log), founding_record);
     let (mut now, mut written) = (1000, Vec::new());
     let cluster_id = core.founding_record().cluster_id.clone();
     for id in 2..4 {
-        tell(&mut core, now, greeting(id, cluster_id.clone()), &mut written);
+        step(&mut core, now, hello_input(id, cluster_id.clone()), &mut written);
     }
     while !choices.0.is_empty() {
         now += choices.byte() * 8;
-        let input = one(&mut choices, &mut written);
+        let input = next_input(&mut choices, &mut written);
         if let Some(input) = input {
-            tell(&mut core, now, input, &mut written);
+            step(&mut core, now, input, &mut written);
         }
     }
 }
 
-fn tell(core: &mut Consensus, now: u64, input: Input, written: &mut Vec<u64>) {
+fn step(core: &mut Consensus, now: u64, input: Input, written: &mut Vec<u64>) {
     let Ok(outputs) = core.handle(now, input).persist(|_| Ok::<(), Infallible>(()));
     for output in outputs {
         match output {
@@ -117,7 +117,7 @@ fn tell(core: &mut Consensus, now: u64, input: Input, written: &mut Vec<u64>) {
     }
 }
 
-fn greeting(id: u64, cluster_id: Option<String>) -> Input {
+fn hello_input(id: u64, cluster_id: Option<String>) -> Input {
     Input::Greeted(Greeting {
         id,
         name: format!("n{id}"),
@@ -128,14 +128,14 @@ fn greeting(id: u64, cluster_id: Option<String>) -> Input {
     })
 }
 
-fn one(choices: &mut Choices, written: &mut Vec<u64>) -> Option<Input> {
+fn next_input(choices: &mut Choices, written: &mut Vec<u64>) -> Option<Input> {
     let from = 2 + choices.byte() % 2;
     match choices.byte() % 10 {
         0 => Some(Input::Tick),
-        1 => raft(choices.piece(), from),
+        1 => raft(choices.chunk(), from),
         2..=4 => raft(&message(choices, from).write_to_bytes().ok()?, from),
         5 => {
-            let message = serde_json::from_slice::<PeerMessage>(choices.piece()).ok()?;
+            let message = serde_json::from_slice::<PeerMessage>(choices.chunk()).ok()?;
             Some(Input::Peer { from, message })
         }
         6 => {
@@ -143,15 +143,15 @@ fn one(choices: &mut Choices, written: &mut Vec<u64>) -> Option<Input> {
             Some(Input::Persisted { number })
         }
         7 => {
-            let facts = serde_json::from_slice::<Facts>(choices.piece()).unwrap_or_default();
+            let facts = serde_json::from_slice::<Facts>(choices.chunk()).unwrap_or_default();
             Some(Input::Local(Box::new(Facts { raft_id: OWN, ..facts })))
         }
         8 => {
-            let command = serde_json::from_slice(choices.piece()).ok()?;
+            let command = serde_json::from_slice(choices.chunk()).ok()?;
             Some(Input::Propose { ticket: choices.number(), command })
         }
         _ => {
-            let standing = serde_json::from_slice::<Greeting>(choices.piece()).ok();
+            let standing = serde_json::from_slice::<Greeting>(choices.chunk()).ok();
             Some(standing.map_or(Input::Gone { id: from }, Input::Greeted))
         }
     }
@@ -176,12 +176,12 @@ fn message(choices: &mut Choices, from: u64) -> Message {
     let flags = choices.byte();
     message.reject = flags & 1 == 1;
     if flags & 2 == 2 {
-        message.context = choices.piece().to_vec().into();
+        message.context = choices.chunk().to_vec().into();
     }
     let (mut index, mut term) = (message.index, message.log_term);
     for _ in 0..choices.byte() % 4 {
         (index, term) = (index.wrapping_add(1), term.wrapping_add(choices.byte() % 2));
-        let data = choices.piece().to_vec().into();
+        let data = choices.chunk().to_vec().into();
         let kind = raft::eraftpb::EntryType::from_i32((choices.byte() % 4) as i32);
         let mut entry = Entry { index, term, data, ..Entry::default() };
         entry.set_entry_type(kind.unwrap_or_default());
@@ -194,7 +194,7 @@ fn message(choices: &mut Choices, from: u64) -> Message {
 }
 
 fn snapshot(choices: &mut Choices) -> Snapshot {
-    let data = choices.piece().to_vec().into();
+    let data = choices.chunk().to_vec().into();
     let mut snapshot = Snapshot { data, ..Snapshot::default() };
     let meta = snapshot.mut_metadata();
     (meta.index, meta.term) = (choices.number(), choices.number());
@@ -215,16 +215,16 @@ pub fn stored_log(bytes: &[u8]) {
     };
     let snapshot = match choices.byte() % 3 {
         0 => None,
-        1 => Some(choices.piece().to_vec()),
+        1 => Some(choices.chunk().to_vec()),
         _ => self::snapshot(&mut choices).write_to_bytes().ok(),
     };
-    let genesis = serde_json::from_slice(choices.piece()).ok();
+    let genesis = serde_json::from_slice(choices.chunk()).ok();
     let mut entries = Vec::new();
     let (mut index, mut term) = (choices.number().clamp(1, 1 << 40), 1);
     while !choices.0.is_empty() {
         term += choices.byte() % 2;
         let raw = choices.byte() & 1 == 1;
-        let data = choices.piece().to_vec();
+        let data = choices.chunk().to_vec();
         let entry = Entry { index, term, data: data.clone().into(), ..Entry::default() };
         let bytes =
             if raw { data } else { entry.write_to_bytes().expect("serialization succeeds") };
@@ -242,9 +242,9 @@ pub fn stored_log(bytes: &[u8]) {
         return;
     };
     drop(recover(OWN, &log, &founding_record, "now"));
-    let mut core = seated(Some(log), founding_record);
+    let mut core = new_consensus(Some(log), founding_record);
     let mut written = Vec::new();
     for round in 0..40 {
-        tell(&mut core, 1000 + round * 100, Input::Tick, &mut written);
+        step(&mut core, 1000 + round * 100, Input::Tick, &mut written);
     }
 }

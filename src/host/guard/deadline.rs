@@ -49,7 +49,7 @@ impl Deadline {
     /// Closes the watchdog during a pause, in which nothing may reset the host.
     pub fn close_watchdog_in_pause(&mut self) {
         if step(self.deadline) == Step::Close {
-            self.watchdog.take().into_iter().for_each(Watchdog::stand_down);
+            self.watchdog.take().into_iter().for_each(Watchdog::disarm);
         }
     }
 }
@@ -89,7 +89,7 @@ mod tests {
         assert!(is_bound(None, true), "no guard is armed");
         assert!(!is_bound(None, false), "an armed guard may not have been found yet");
         assert!(
-            !is_bound(Some(GuardHandle::unread()), true),
+            !is_bound(Some(GuardHandle::without_process()), true),
             "the guard is not armed for this epoch"
         );
     }
@@ -107,7 +107,7 @@ mod tests {
     /// when it resumes.
     #[test]
     fn known_guard_is_updated_during_search_for_earlier_guard() {
-        let guard = Guard::unread(5, 7);
+        let guard = Guard::without_process(5, 7);
         let shared = Deadline { guard: Some(guard.handle()), ..Deadline::default() };
         assert!(!shared.binds_guard(5, 9), "the earlier guard may be armed");
         assert_eq!(guard.armed(), Some((5, 9)));
@@ -130,8 +130,8 @@ mod tests {
         shared.deadline = Some(NEVER);
         shared.close_watchdog_in_pause();
         assert!(shared.watchdog.is_none());
-        let said =
+        let written =
             std::io::read_to_string(reader.expect("the FIFO opens")).expect("the FIFO is readable");
-        assert_eq!(said, "Ctimeout=25\nV");
+        assert_eq!(written, "Ctimeout=25\nV");
     }
 }

@@ -51,7 +51,7 @@ impl ExitSignal {
     pub fn open(link: &str) -> io::Result<ExitSignal> {
         let is_pipe = match fs::read_link(link) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => false,
-            shown => shown?.as_os_str().as_bytes().starts_with(b"pipe:"),
+            target => target?.as_os_str().as_bytes().starts_with(b"pipe:"),
         };
         let kernel = rustix::system::uname();
         if !is_pipe || !signals_at_last_close(&kernel.release().to_string_lossy()) {
@@ -84,15 +84,15 @@ impl ExitSignal {
 
     /// Sets the postmaster as the recipient of the signal. The kernel references the process
     /// itself, so a later process with the same PID is not signaled.
-    pub fn address(&self, pid: u32) {
+    pub fn set_recipient(&self, pid: u32) {
         self.set(libc::F_SETOWN, pid.cast_signed());
     }
 
     /// Enables the signal while the page has a deadline and disables it otherwise. Returns true if
     /// the setting changed. Does not allocate.
-    pub fn follow(&self, page: &Page) -> bool {
+    pub fn sync_with_grant(&self, page: &Page) -> bool {
         let mut is_on = self.is_on.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_wanted = page.grant().can_end();
+        let is_wanted = page.grant().can_expire();
         let changes = std::mem::replace(&mut *is_on, is_wanted) != is_wanted;
         if changes {
             self.set(libc::F_SETFL, if is_wanted { libc::O_ASYNC } else { 0 });
@@ -159,7 +159,7 @@ mod tests {
     #[test]
     fn rejected_fcntl_marks_signal_as_not_working() {
         let signal = ExitSignal::new().expect("a pipe");
-        signal.address(i32::MAX.cast_unsigned());
+        signal.set_recipient(i32::MAX.cast_unsigned());
         assert!(signal.works(), "an unused PID is not a failure");
         signal.set(F_SETSIG, -1);
         assert!(!signal.works());

@@ -40,50 +40,58 @@ const DELETED: &str = " (deleted)";
 /// # Errors
 /// Returns an error if the check could not be completed, in which case a guard may be running.
 pub fn find(pid_file: &Path) -> io::Result<Option<Guard>> {
-    let Some(noted) = private_file::read(pid_file)?.as_deref().and_then(Noted::parse) else {
+    let Some(recorded) = private_file::read(pid_file)?.as_deref().and_then(PidRecord::parse) else {
         return Ok(None);
     };
-    let Some(pid) = Pid::from_raw(noted.pid) else { return Ok(None) };
-    let held = pidfd_open(pid, PidfdFlags::empty());
+    let Some(pid) = Pid::from_raw(recorded.pid) else { return Ok(None) };
+    let pidfd = pidfd_open(pid, PidfdFlags::empty());
     // The pidfd is opened before the identity check, so that it is known to refer to the checked
     // process.
-    if identity(noted.pid).map_err(io::Error::other)?.as_deref() != Some(&noted.identity) {
+    if identity(recorded.pid).map_err(io::Error::other)?.as_deref() != Some(&recorded.identity) {
         return Ok(None);
     }
     // Handle a pidfd error only after the identity check. The PID may have been reused for a
     // thread, for which no pidfd can be opened.
-    let held = match held {
-        Ok(held) => held,
+    let pidfd = match pidfd {
+        Ok(pidfd) => pidfd,
         Err(Errno::SRCH) => return Ok(None),
         Err(error) => return Err(error.into()),
     };
-    let is_it = is_ours(noted.pid, &noted.exe).and_then(|ours| match ours {
-        true => page_of(noted.pid),
+    let candidate = is_ours(recorded.pid, &recorded.exe).and_then(|ours| match ours {
+        true => page_of(recorded.pid),
         false => Ok(None),
     });
-    let page = match is_it {
-        Ok(Some(page)) if page.nonce.load(SeqCst) == noted.nonce => Arc::new(page),
+    let page = match candidate {
+        Ok(Some(page)) if page.nonce.load(SeqCst) == recorded.nonce => Arc::new(page),
         Ok(_) => return Ok(None),
         Err(error) if is_gone(&error) => return Ok(None),
         Err(error) => return Err(error),
     };
-    let exit_signal = match ExitSignal::open(&format!("/proc/{}/fd/{PIPE_FD}", noted.pid)) {
+    let exit_signal = match ExitSignal::open(&format!("/proc/{}/fd/{PIPE_FD}", recorded.pid)) {
         Err(error) if is_gone(&error) => return Ok(None),
         opened => take_over(opened?, &page)?,
     };
-    let pid = noted.pid.unsigned_abs();
+    let pid = recorded.pid.unsigned_abs();
     let pid_file = pid_file.to_owned();
-    let noted = AtomicBool::new(true);
-    Ok(Some(Guard { page, exit_signal, pid, held, child: Mutex::new(None), pid_file, noted }))
+    let recorded = AtomicBool::new(true);
+    Ok(Some(Guard {
+        page,
+        exit_signal,
+        pid,
+        pidfd,
+        child: Mutex::new(None),
+        pid_file,
+        is_in_pid_file: recorded,
+    }))
 }
 
 /// Configures the exit signal from the current contents of the page.
 fn take_over(signal: ExitSignal, page: &Page) -> io::Result<Arc<ExitSignal>> {
     let (pid, start) = page.server();
     if pid != 0 && start_ticks(pid.cast_signed()).map_err(io::Error::other)? == Some(start) {
-        signal.address(pid);
+        signal.set_recipient(pid);
     }
-    signal.follow(page);
+    signal.sync_with_grant(page);
     Ok(Arc::new(signal))
 }
 
@@ -120,24 +128,24 @@ pub(super) fn is_gone(error: &io::Error) -> bool {
 }
 
 /// Contents of the PID file: PID, process identity, nonce and executable path, one per line.
-struct Noted {
+struct PidRecord {
     pid: i32,
     identity: String,
     nonce: u64,
     exe: String,
 }
 
-impl Noted {
-    fn parse(text: &str) -> Option<Noted> {
+impl PidRecord {
+    fn parse(text: &str) -> Option<PidRecord> {
         let mut lines = text.lines();
         let pid = lines.next()?.trim().parse().ok()?;
         let identity = lines.next()?.to_owned();
         let nonce = u64::from_str_radix(lines.next()?, 16).ok()?;
-        Some(Noted { pid, identity, nonce, exe: lines.next()?.to_owned() })
+        Some(PidRecord { pid, identity, nonce, exe: lines.next()?.to_owned() })
     }
 
     fn text(&self) -> String {
-        let Noted { pid, identity, nonce, exe } = self;
+        let PidRecord { pid, identity, nonce, exe } = self;
         format!("{pid}\n{identity}\n{nonce:x}\n{exe}\n")
     }
 }
@@ -164,15 +172,23 @@ pub fn start(
     let inherited = [&fd, &exit_signal.for_guard()?];
     let child = spawn(binary.unwrap_or(Path::new(OWN_BINARY)), data_dir, inherited)?;
     let pid = child.id();
-    let held = pidfd_open(Pid::from_child(&child), PidfdFlags::empty())?;
+    let pidfd = pidfd_open(Pid::from_child(&child), PidfdFlags::empty())?;
     let (child, pid_file) = (Mutex::new(Some(child)), pid_file.to_owned());
-    let noted = AtomicBool::new(false);
-    let guard = Guard { page: Arc::new(page), exit_signal, pid, held, child, pid_file, noted };
-    if !guard.is_heard(START_MAX) {
+    let recorded = AtomicBool::new(false);
+    let guard = Guard {
+        page: Arc::new(page),
+        exit_signal,
+        pid,
+        pidfd,
+        child,
+        pid_file,
+        is_in_pid_file: recorded,
+    };
+    if !guard.notify_and_wait(START_MAX) {
         guard.kill()?;
         return Err(io::Error::other("the guard did not start"));
     }
-    if let Err(error) = guard.keep_noted() {
+    if let Err(error) = guard.ensure_pid_file() {
         // The disk is probably full. The next daemon start would not find this guard, which would
         // then stop PostgreSQL at its deadline. That is still better than an unguarded PostgreSQL.
         tracing::error!(%error, "could not write the guard's PID file; free some disk space in raft.data_dir before \
@@ -181,13 +197,13 @@ pub fn start(
     Ok(guard)
 }
 
-pub(super) fn note(guard: &Guard) -> io::Result<()> {
+pub(super) fn write_pid_file(guard: &Guard) -> io::Result<()> {
     let pid = guard.pid.cast_signed();
     let identity = identity(pid).map_err(io::Error::other)?;
     let identity = identity.ok_or_else(|| io::Error::other("the guard has exited"))?;
     let nonce = guard.page.nonce.load(SeqCst);
-    let noted = Noted { pid, identity, nonce, exe: exe_of(pid)? };
-    private_file::write(&guard.pid_file, &noted.text())
+    let recorded = PidRecord { pid, identity, nonce, exe: exe_of(pid)? };
+    private_file::write(&guard.pid_file, &recorded.text())
 }
 
 fn spawn(binary: &Path, data_dir: &Path, [page, pipe]: [&OwnedFd; 2]) -> io::Result<Child> {
@@ -237,38 +253,38 @@ pub fn resolve(data_dir: &Path) -> io::Result<PathBuf> {
 impl Guard {
     /// Returns an armed fake guard that stops nothing, because no process reads its page. Writing
     /// its PID file fails.
-    pub fn unread(epoch: u64, deadline: surus_pure::cluster::Millis) -> Guard {
+    pub fn without_process(epoch: u64, deadline: surus_pure::cluster::Millis) -> Guard {
         let page = Memory::create(b"/nowhere").expect("a page").0;
         page.epoch.store(epoch, SeqCst);
         page.set_grant(surus_pure::guard::Grant::new(epoch, deadline));
         page.heartbeat.store(crate::os::clock::now(), SeqCst);
-        let held = pidfd_open(rustix::process::getpid(), PidfdFlags::empty());
+        let pidfd = pidfd_open(rustix::process::getpid(), PidfdFlags::empty());
         Guard {
             page: Arc::new(page),
             exit_signal: Arc::default(),
             pid: std::process::id(),
-            held: held.expect("this process is running"),
+            pidfd: pidfd.expect("this process is running"),
             child: Mutex::new(None),
             pid_file: PathBuf::new(),
-            noted: AtomicBool::new(false),
+            is_in_pid_file: AtomicBool::new(false),
         }
     }
 
     /// Starts a thread that acknowledges the page for a minute, like the guard process. It responds
     /// slowly enough that callers have to wait.
-    pub fn begin_reading(&self) {
-        self.read_after(Duration::ZERO);
+    pub fn start_acknowledging(&self) {
+        self.acknowledge_after(Duration::ZERO);
     }
 
-    /// Like `begin_reading`, but acknowledges nothing until `pause` has elapsed.
-    pub fn read_after(&self, pause: Duration) {
-        let (page, begun) = (self.page.clone(), std::time::Instant::now());
+    /// Like `start_acknowledging`, but acknowledges nothing until `pause` has elapsed.
+    pub fn acknowledge_after(&self, pause: Duration) {
+        let (page, started) = (self.page.clone(), std::time::Instant::now());
         std::thread::spawn(move || {
             for _ in 0..6_000 {
                 std::thread::sleep(Duration::from_millis(10));
                 page.heartbeat.store(crate::os::clock::now(), SeqCst);
-                if begun.elapsed() >= pause {
-                    page.hear(page.bell());
+                if started.elapsed() >= pause {
+                    page.acknowledge(page.sequence());
                 }
             }
         });
@@ -280,13 +296,13 @@ impl Guard {
     }
 
     /// Simulates that the guard has stopped PostgreSQL.
-    pub fn note_stop(&self) {
+    pub fn simulate_fence(&self) {
         self.page.fenced_count.fetch_add(1, SeqCst);
     }
 
     /// Returns the PID of the postmaster that the daemon has passed to the guard, or 0 if there is
     /// none.
-    pub fn named(&self) -> u32 {
+    pub fn watched_pid(&self) -> u32 {
         self.page.server().0
     }
 }

@@ -52,22 +52,22 @@ const HEARTBEAT_MAX_MS: Millis = 2_000;
 /// Timeout for the guard to acknowledge a change.
 const ACKNOWLEDGE_MAX: Duration = Duration::from_secs(1);
 /// Interval between asynchronous checks for an acknowledgment.
-const LOOK_AGAIN: Duration = Duration::from_millis(2);
+const ACK_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Maximum number of asynchronous checks, equal to three seconds of daemon run time. No checks are
 /// used up while the whole machine is stalled.
-const LOOKS_MAX: u32 = 1_500;
+const ACK_POLLS_MAX: u32 = 1_500;
 
 /// The guard of one data directory. Dropping this value does not affect the guard process.
 pub struct Guard {
     page: Arc<Memory>,
     exit_signal: Arc<ExitSignal>,
     pid: u32,
-    held: OwnedFd,
+    pidfd: OwnedFd,
     /// The child process to reap, if this daemon started the guard.
     child: Mutex<Option<Child>>,
     pid_file: PathBuf,
     /// Whether the guard is recorded in the PID file, where the next daemon start will find it.
-    noted: AtomicBool,
+    is_in_pid_file: AtomicBool,
 }
 
 /// A handle for moving the deadline from any thread. It makes a system call only if the deadline
@@ -80,8 +80,8 @@ impl GuardHandle {
     /// returns `false` if the guard is not armed for that epoch.
     pub fn set_deadline(&self, epoch: u64, deadline: Millis) -> bool {
         let is_moved = self.0.move_deadline(epoch, deadline);
-        if self.1.follow(&self.0) {
-            self.0.ring();
+        if self.1.sync_with_grant(&self.0) {
+            self.0.notify();
         }
         is_moved
     }
@@ -97,7 +97,7 @@ impl GuardHandle {
 #[cfg(test)]
 impl GuardHandle {
     /// Returns a handle to a disarmed page that no guard process reads.
-    pub fn unread() -> GuardHandle {
+    pub fn without_process() -> GuardHandle {
         GuardHandle(Arc::new(Memory::create(b"/nowhere").expect("a page").0), Arc::default())
     }
 }
@@ -137,7 +137,7 @@ impl Guard {
             self.page.epoch.store(legacy.epoch(), SeqCst);
             self.set_grant(legacy.grant());
         }
-        self.is_seen()?;
+        self.wait_for_ack()?;
         let mut process = Watched::new(legacy.pid);
         legacy.kill()?;
         wait_until(ACKNOWLEDGE_MAX, || process.is_gone());
@@ -151,11 +151,11 @@ impl Guard {
             return start(&data_dir, &pid_file, binary, None);
         };
         if old.page.path() != data_dir.as_os_str().as_bytes() && !old.is_exited() {
-            old.refuse_other(&data_dir)?;
+            old.refuse_if_armed_elsewhere(&data_dir)?;
             old.kill()?;
             return start(&data_dir, &pid_file, binary, None);
         }
-        if old.page.is_current() && old.greet() {
+        if old.page.is_current() && old.register_daemon() {
             return Ok(old);
         }
         // Start the new guard first, so that a writable PostgreSQL is never unguarded.
@@ -168,46 +168,47 @@ impl Guard {
     /// read the grant, normally after a few milliseconds.
     pub fn arm(&self, epoch: u64, deadline: Millis) -> io::Result<()> {
         self.write_grant(epoch, deadline)?;
-        self.is_seen()
+        self.wait_for_ack()
     }
 
     /// First half of [`arm`](Guard::arm): writes the grant without waiting for the guard.
     pub fn write_grant(&self, epoch: u64, deadline: Millis) -> io::Result<()> {
-        let (armed, of) = (self.page.grant(), self.page.epoch.load(SeqCst));
-        let grant = armed.armed_for(of, epoch, deadline, clock::now()).map_err(invalid)?;
+        let (armed, current_epoch) = (self.page.grant(), self.page.epoch.load(SeqCst));
+        let grant =
+            armed.armed_for(current_epoch, epoch, deadline, clock::now()).map_err(invalid)?;
         self.page.epoch.store(epoch, SeqCst);
         self.set_grant(grant);
         Ok(())
     }
 
     /// Second half of [`arm`](Guard::arm): waits until the guard has read the page.
-    pub fn is_seen(&self) -> io::Result<()> {
-        if self.is_heard(ACKNOWLEDGE_MAX) {
+    pub fn wait_for_ack(&self) -> io::Result<()> {
+        if self.notify_and_wait(ACKNOWLEDGE_MAX) {
             return Ok(());
         }
-        Err(self.unanswered())
+        Err(self.not_responding())
     }
 
-    /// Like [`is_seen`](Guard::is_seen), but asynchronous and with a longer timeout, because a busy
+    /// Like [`wait_for_ack`](Guard::is_seen), but asynchronous and with a longer timeout, because a busy
     /// machine may not schedule the guard for several seconds.
     ///
     /// # Errors
     /// Returns an error if the guard has exited or is hung.
-    pub async fn until_seen(&self) -> io::Result<()> {
-        let ring = self.page.ring();
-        for _ in 0..LOOKS_MAX {
+    pub async fn wait_for_ack_async(&self) -> io::Result<()> {
+        let sequence = self.page.notify();
+        for _ in 0..ACK_POLLS_MAX {
             if self.is_exited() {
                 break;
             }
-            if self.page.has_heard(ring) {
+            if self.page.has_acknowledged(sequence) {
                 return Ok(());
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(ACK_POLL_INTERVAL).await;
         }
-        Err(self.unanswered())
+        Err(self.not_responding())
     }
 
-    fn unanswered(&self) -> io::Error {
+    fn not_responding(&self) -> io::Error {
         io::Error::new(
             ErrorKind::TimedOut,
             format!("the guard (PID {}) is not responding", self.pid),
@@ -229,7 +230,7 @@ impl Guard {
     /// change, so that it does not mistake a newly started server for the previous one.
     pub fn disarm(&self) {
         self.set_grant(Grant::NONE);
-        if !self.is_heard(ACKNOWLEDGE_MAX) {
+        if !self.notify_and_wait(ACKNOWLEDGE_MAX) {
             tracing::warn!(
                 pid = self.pid,
                 "the guard is not responding and may stop the next server that is started"
@@ -245,9 +246,9 @@ impl Guard {
     /// its own process scan.
     pub fn watch(&self, pid: i32) -> Result<(), Problem> {
         if let (Ok(number), Some(start)) = (u32::try_from(pid), start_ticks(pid)?) {
-            self.exit_signal.address(number);
+            self.exit_signal.set_recipient(number);
             self.page.set_server(number, start);
-            self.page.ring();
+            self.page.notify();
         }
         Ok(())
     }
@@ -256,8 +257,8 @@ impl Guard {
     ///
     /// # Errors
     /// Returns an error if no file descriptor is available.
-    pub fn hold(&self) -> io::Result<OwnedFd> {
-        Ok(rustix::io::fcntl_dupfd_cloexec(&self.held, 0)?)
+    pub fn clone_pidfd(&self) -> io::Result<OwnedFd> {
+        Ok(rustix::io::fcntl_dupfd_cloexec(&self.pidfd, 0)?)
     }
 
     /// Returns the PID of the guard.
@@ -269,7 +270,7 @@ impl Guard {
     pub fn end(&self) {
         self.page.end.store(1, SeqCst);
         self.set_grant(Grant::NONE);
-        self.page.ring();
+        self.page.notify();
         wait_until(ACKNOWLEDGE_MAX, || self.is_exited());
         fs::remove_file(&self.pid_file).ok();
     }
@@ -278,10 +279,10 @@ impl Guard {
     ///
     /// # Errors
     /// Returns an error if the PID file cannot be written.
-    pub fn keep_noted(&self) -> io::Result<()> {
-        if !self.noted.load(SeqCst) {
-            launch::note(self)?;
-            self.noted.store(true, SeqCst);
+    pub fn ensure_pid_file(&self) -> io::Result<()> {
+        if !self.is_in_pid_file.load(SeqCst) {
+            launch::write_pid_file(self)?;
+            self.is_in_pid_file.store(true, SeqCst);
         }
         Ok(())
     }
@@ -330,24 +331,24 @@ impl Guard {
 
     fn set_grant(&self, grant: Grant) {
         self.page.set_grant(grant);
-        self.exit_signal.follow(&self.page);
+        self.exit_signal.sync_with_grant(&self.page);
     }
 
     /// Writes this daemon's PID to the page. Returns `false` if the guard does not respond.
-    fn greet(&self) -> bool {
+    fn register_daemon(&self) -> bool {
         self.page.daemon_pid.store(std::process::id(), SeqCst);
-        self.is_heard(ACKNOWLEDGE_MAX)
+        self.notify_and_wait(ACKNOWLEDGE_MAX)
     }
 
     /// Wakes the guard and waits until it has read the page.
-    fn is_heard(&self, most: Duration) -> bool {
-        let ring = self.page.ring();
-        wait_until(most, || self.page.has_heard(ring) || self.is_exited())
-            && self.page.has_heard(ring)
+    fn notify_and_wait(&self, timeout: Duration) -> bool {
+        let sequence = self.page.notify();
+        wait_until(timeout, || self.page.has_acknowledged(sequence) || self.is_exited())
+            && self.page.has_acknowledged(sequence)
             && !self.is_exited()
     }
 
-    fn refuse_other(&self, data_dir: &Path) -> io::Result<()> {
+    fn refuse_if_armed_elsewhere(&self, data_dir: &Path) -> io::Result<()> {
         if !self.page.grant().is_armed() {
             return Ok(());
         }
@@ -361,7 +362,7 @@ impl Guard {
     }
 
     fn kill(&self) -> io::Result<()> {
-        match pidfd_send_signal(&self.held, Signal::KILL) {
+        match pidfd_send_signal(&self.pidfd, Signal::KILL) {
             Ok(()) | Err(rustix::io::Errno::SRCH) => {}
             Err(e) => return Err(e.into()),
         }
@@ -370,7 +371,7 @@ impl Guard {
     }
 
     fn is_exited(&self) -> bool {
-        let mut polled = [PollFd::new(&self.held, PollFlags::IN)];
+        let mut polled = [PollFd::new(&self.pidfd, PollFlags::IN)];
         let now = Timespec { tv_sec: 0, tv_nsec: 0 };
         let exited = poll(&mut polled, Some(&now)).is_ok_and(|ready| ready > 0);
         if exited {
@@ -383,10 +384,10 @@ impl Guard {
     }
 }
 
-fn wait_until(most: Duration, mut reached: impl FnMut() -> bool) -> bool {
-    let began = Instant::now();
-    while !reached() {
-        if began.elapsed() > most {
+fn wait_until(timeout: Duration, mut condition: impl FnMut() -> bool) -> bool {
+    let started = Instant::now();
+    while !condition() {
+        if started.elapsed() > timeout {
             return false;
         }
         std::thread::sleep(Duration::from_millis(1));

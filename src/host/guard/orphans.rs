@@ -14,13 +14,13 @@ use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use super::launch::{exe_of, is_ours, page_of};
 use super::legacy::LegacyGuard;
 use super::pidfd::Watched;
-use crate::postgres::process::backends::Place;
+use crate::postgres::process::backends::DirMatcher;
 
 /// Kills the orphaned guards of this data directory and returns their number. `known` is the PID of
 /// this daemon's guard, and `binary` is the guard executable (by default the running binary).
-pub fn end_strays(data_dir: &Path, known: Option<u32>, binary: Option<&Path>) -> usize {
+pub fn kill_orphaned_guards(data_dir: &Path, known: Option<u32>, binary: Option<&Path>) -> usize {
     let Some(data_dir) = real_path(data_dir) else { return 0 };
-    let looked = Place::new(&data_dir, None).and_then(|place| place.inhabitants());
+    let looked = DirMatcher::new(&data_dir, None).and_then(|place| place.processes());
     if !looked.is_ok_and(|found| found.is_empty()) {
         return 0;
     }
@@ -32,7 +32,7 @@ pub fn end_strays(data_dir: &Path, known: Option<u32>, binary: Option<&Path>) ->
         .flatten()
         .filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok())
         .filter(|pid| Some(pid.unsigned_abs()) != known);
-    strays.filter(|pid| end(*pid, &data_dir, &exe)).count()
+    strays.filter(|pid| kill_if_orphaned(*pid, &data_dir, &exe)).count()
 }
 
 fn own_exe() -> io::Result<String> {
@@ -41,29 +41,30 @@ fn own_exe() -> io::Result<String> {
 
 /// Returns the path without symlinks, even if the directory itself does not exist.
 fn real_path(data_dir: &Path) -> Option<PathBuf> {
-    let beside = || Some(fs::canonicalize(data_dir.parent()?).ok()?.join(data_dir.file_name()?));
-    fs::canonicalize(data_dir).ok().or_else(beside)
+    let via_parent =
+        || Some(fs::canonicalize(data_dir.parent()?).ok()?.join(data_dir.file_name()?));
+    fs::canonicalize(data_dir).ok().or_else(via_parent)
 }
 
 /// Kills the process if it is an orphaned guard. A process that cannot be read is left alone.
-fn end(pid: i32, data_dir: &Path, exe: &str) -> bool {
+fn kill_if_orphaned(pid: i32, data_dir: &Path, exe: &str) -> bool {
     let Some(target) = Pid::from_raw(pid).filter(|_| is_called_guard(pid)) else { return false };
     if let Ok(Some(legacy)) = LegacyGuard::open(pid) {
         return legacy.guards(data_dir) && !legacy.has_postmaster() && legacy.kill().is_ok();
     }
     // Open the pidfd first, so that a reused PID is never signaled.
-    let Ok(held) = pidfd_open(target, PidfdFlags::empty()) else { return false };
-    let is_stray = is_ours(pid, exe).is_ok_and(|ours| ours) && guards_nobody(pid, data_dir);
-    is_stray && pidfd_send_signal(held, Signal::KILL).is_ok()
+    let Ok(pidfd) = pidfd_open(target, PidfdFlags::empty()) else { return false };
+    let is_stray = is_ours(pid, exe).is_ok_and(|ours| ours) && has_no_server(pid, data_dir);
+    is_stray && pidfd_send_signal(pidfd, Signal::KILL).is_ok()
 }
 
 /// Returns true if the first argument of the process is `guard`. This is only a cheap first filter.
 pub(crate) fn is_called_guard(pid: i32) -> bool {
-    let words = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-    words.split(|byte| *byte == 0).nth(1) == Some(b"guard")
+    let arguments = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    arguments.split(|byte| *byte == 0).nth(1) == Some(b"guard")
 }
 
-fn guards_nobody(pid: i32, data_dir: &Path) -> bool {
+fn has_no_server(pid: i32, data_dir: &Path) -> bool {
     let Ok(Some(page)) = page_of(pid) else { return false };
     if page.path() != data_dir.as_os_str().as_encoded_bytes() {
         return false;

@@ -12,52 +12,52 @@ use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 pub struct Watched {
     /// PID of the process, or 0 if there is none.
     pub pid: u32,
-    held: Option<OwnedFd>,
+    pidfd: Option<OwnedFd>,
     gone: bool,
 }
 
 impl Watched {
     pub fn new(pid: u32) -> Watched {
         let mut watched = Watched { pid, ..Watched::default() };
-        watched.hold();
+        watched.open_pidfd();
         watched
     }
 
-    pub fn named(&self) -> Option<Pid> {
+    pub fn as_pid(&self) -> Option<Pid> {
         i32::try_from(self.pid).ok().and_then(Pid::from_raw)
     }
 
     /// Returns true only if the kernel reports that the process has exited.
     pub fn is_gone(&mut self) -> bool {
-        if !self.gone && self.held.is_none() {
-            self.hold();
+        if !self.gone && self.pidfd.is_none() {
+            self.open_pidfd();
         }
-        self.gone || self.held.as_ref().is_some_and(has_ended)
+        self.gone || self.pidfd.as_ref().is_some_and(has_exited)
     }
 
     /// Signals the process if its pidfd is open.
     pub fn signal(&self, signal: Signal) {
-        if let Some(held) = &self.held {
-            pidfd_send_signal(held, signal).ok();
+        if let Some(pidfd) = &self.pidfd {
+            pidfd_send_signal(pidfd, signal).ok();
         }
     }
 
-    fn hold(&mut self) {
-        let Some(pid) = self.named() else {
+    fn open_pidfd(&mut self) {
+        let Some(pid) = self.as_pid() else {
             self.gone = true;
             return;
         };
         match pidfd_open(pid, PidfdFlags::empty()) {
-            Ok(held) => self.held = Some(held),
+            Ok(pidfd) => self.pidfd = Some(pidfd),
             Err(Errno::SRCH) => self.gone = true,
             Err(_) => {}
         }
     }
 }
 
-fn has_ended(held: &OwnedFd) -> bool {
+fn has_exited(pidfd: &OwnedFd) -> bool {
     let now = Timespec { tv_sec: 0, tv_nsec: 0 };
-    let mut polled = [PollFd::new(held, PollFlags::IN)];
+    let mut polled = [PollFd::new(pidfd, PollFlags::IN)];
     poll(&mut polled, Some(&now)).is_ok_and(|ready| ready > 0)
 }
 
@@ -68,11 +68,11 @@ mod tests {
     /// Otherwise a server would be considered stopped while it continues to write. Promise P1.
     #[test]
     fn process_without_pidfd_is_not_considered_exited() {
-        let looks = || {
+        let probe = || {
             // The kernel refuses to open a pidfd for a thread other than the main thread.
             let thread = rustix::thread::gettid().as_raw_nonzero().get().unsigned_abs();
             Watched::new(thread).is_gone()
         };
-        assert!(!std::thread::spawn(looks).join().expect("the thread does not panic"));
+        assert!(!std::thread::spawn(probe).join().expect("the thread does not panic"));
     }
 }

@@ -26,14 +26,14 @@ use surus_pure::guard::Grant;
 /// Grace period for an immediate shutdown of PostgreSQL before SIGKILL is sent, in ms.
 const QUIT_MS: Millis = 300;
 /// Poll interval while processes are being stopped.
-const FENCING_PAUSE: Duration = Duration::from_millis(20);
+const FENCING_INTERVAL: Duration = Duration::from_millis(20);
 /// Poll interval once everything is stopped and no daemon is left that could start a server.
-const FENCED_PAUSE: Duration = Duration::from_millis(100);
+const FENCED_INTERVAL: Duration = Duration::from_millis(100);
 /// Poll interval while armed, in ms. This is also the longest delay before a moved deadline is
 /// noticed.
-const ARMED_PAUSE_MS: Millis = 100;
+const ARMED_INTERVAL_MS: Millis = 100;
 /// Poll interval while disarmed. A change to the page wakes the guard earlier.
-const IDLE_PAUSE: Duration = Duration::from_millis(500);
+const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval between searches for a postmaster to watch, in ms.
 const SEARCH_MS: Millis = 1_000;
 
@@ -42,7 +42,7 @@ const SEARCH_MS: Millis = 1_000;
 pub fn main(_arguments: impl Iterator<Item = OsString>) -> ! {
     let code = match Guard::new() {
         Ok(mut guard) => {
-            withdraw();
+            detach_and_harden();
             guard.run();
             0
         }
@@ -56,7 +56,7 @@ pub fn main(_arguments: impl Iterator<Item = OsString>) -> ! {
 
 /// Leaves the daemon's session, ignores signals and locks the process's memory. Each step is best
 /// effort.
-fn withdraw() {
+fn detach_and_harden() {
     // With autogroup scheduling, a nice value applies only within a session, and each PostgreSQL
     // process has its own session. Source: sched(7), "The autogroup feature".
     if setsid().is_ok() {
@@ -76,37 +76,37 @@ fn withdraw() {
 /// Progress of stopping PostgreSQL.
 struct Fence {
     deadline: Millis,
-    began: Millis,
+    started: Millis,
     /// Whether a process has been found since the last complete scan that found none.
     found: bool,
     /// Whether the first stop is complete. After that, new processes are killed immediately.
     finished: bool,
     /// The last complete scan, if it came after the first stop and found nothing.
-    quiet: Option<Quiet>,
+    quiet: Option<EmptyScan>,
 }
 
 impl Fence {
     /// Returns true during the grace period in which PostgreSQL may shut down by itself. A server
     /// that appears after the first stop gets no grace period.
-    fn is_patient(&self, now: Millis) -> bool {
-        !self.finished && now < self.began + QUIT_MS
+    fn in_grace_period(&self, now: Millis) -> bool {
+        !self.finished && now < self.started + QUIT_MS
     }
 }
 
 /// A complete scan that found no process to stop.
 #[derive(Clone, Copy)]
-struct Quiet {
-    began: Millis,
+struct EmptyScan {
+    started: Millis,
     /// PID of the newest process at the time of the scan.
     newest: u64,
 }
 
-impl Quiet {
+impl EmptyScan {
     /// Returns true while no new server can be writing. A postmaster forks child processes before
     /// it accepts a client, which changes the newest PID. The result is valid for at most one
     /// second, because a process restored from a checkpoint image may have any PID.
-    fn lasts(self, newest: Option<u64>, now: Millis) -> bool {
-        newest == Some(self.newest) && now < self.began + SEARCH_MS
+    fn is_still_valid(self, newest: Option<u64>, now: Millis) -> bool {
+        newest == Some(self.newest) && now < self.started + SEARCH_MS
     }
 }
 
@@ -142,21 +142,21 @@ impl Guard {
         self.page.has_resume_timer.store(timer.works().into(), SeqCst);
         self.page.guard_pid.store(number(getpid()), SeqCst);
         loop {
-            let bell = self.page.bell();
+            let sequence = self.page.sequence();
             let (now, grant) = self.time_and_grant(clock::now);
             self.page.heartbeat.store(now, SeqCst);
             self.follow_daemon();
             self.follow_server();
-            self.exit_signal.follow(&self.page);
+            self.exit_signal.sync_with_grant(&self.page);
             self.page.has_exit_signal.store(self.exit_signal.works().into(), SeqCst);
-            self.page.hear(bell);
+            self.page.acknowledge(sequence);
             let fencing = self.fence.as_ref().is_some_and(|fence| !fence.finished);
-            if !grant.is_armed() && !fencing && self.may_end() {
+            if !grant.is_armed() && !fencing && self.may_exit() {
                 return;
             }
-            let pause = self.look(grant, now);
+            let pause = self.check_deadline(grant, now);
             timer.expect_within(pause);
-            self.page.sleep(bell, pause);
+            self.page.sleep(sequence, pause);
         }
     }
 
@@ -166,7 +166,7 @@ impl Guard {
         (time(), self.page.grant())
     }
 
-    fn may_end(&mut self) -> bool {
+    fn may_exit(&mut self) -> bool {
         self.page.end.load(SeqCst) != 0 || self.daemon.is_gone()
     }
 
@@ -180,23 +180,25 @@ impl Guard {
     /// Tracks the same postmaster as the daemon, starting with the first poll, and follows its
     /// working directory.
     fn follow_server(&mut self) {
-        let (told, start) = self.page.server();
-        let is_new = told != 0 && (told != self.postmaster.pid || self.postmaster.is_gone());
+        let (server_pid, start) = self.page.server();
+        let is_new =
+            server_pid != 0 && (server_pid != self.postmaster.pid || self.postmaster.is_gone());
         if is_new {
-            let mut server = Watched::new(told);
-            let is_it = server.named().is_some_and(|pid| self.scan.is_server_since(pid, start));
-            if is_it && !server.is_gone() {
+            let mut server = Watched::new(server_pid);
+            let is_same_process =
+                server.as_pid().is_some_and(|pid| self.scan.is_server_since(pid, start));
+            if is_same_process && !server.is_gone() {
                 self.watch(server);
             }
         }
-        if let (Some(pid), false) = (self.postmaster.named(), self.postmaster.is_gone()) {
+        if let (Some(pid), false) = (self.postmaster.as_pid(), self.postmaster.is_gone()) {
             self.scan.follow(pid);
         }
     }
 
     fn watch(&mut self, server: Watched) {
         self.postmaster = server;
-        self.exit_signal.address(self.postmaster.pid);
+        self.exit_signal.set_recipient(self.postmaster.pid);
         // This order ensures that the new postmaster is never reported as dead.
         self.page.postmaster_dead.store(0, SeqCst);
         self.page.postmaster_pid.store(self.postmaster.pid, SeqCst);
@@ -204,44 +206,46 @@ impl Guard {
 
     /// Checks the deadline once and returns the time to sleep. A stop that has started is always
     /// completed.
-    fn look(&mut self, grant: Grant, now: Millis) -> Duration {
+    fn check_deadline(&mut self, grant: Grant, now: Millis) -> Duration {
         if let Some(Fence { deadline, finished: false, .. }) = self.fence {
             return self.fence(deadline, now);
         }
         if !grant.is_armed() {
             self.fence = None;
-            return IDLE_PAUSE;
+            return IDLE_INTERVAL;
         }
-        if grant.is_over(now) {
+        if grant.is_expired(now) {
             return self.fence(grant.deadline(), now);
         }
         self.fence = None;
         self.watch_postmaster(now);
-        Duration::from_millis((grant.deadline() - now).min(ARMED_PAUSE_MS))
+        Duration::from_millis((grant.deadline() - now).min(ARMED_INTERVAL_MS))
     }
 
     /// Stops PostgreSQL with an immediate shutdown, followed by SIGKILL. Processes that appear
     /// later are killed immediately. Once everything is stopped, scans are skipped until a new
     /// process starts.
     fn fence(&mut self, deadline: Millis, now: Millis) -> Duration {
-        let fresh = Fence { deadline, began: now, found: false, finished: false, quiet: None };
+        let fresh = Fence { deadline, started: now, found: false, finished: false, quiet: None };
         let fence = self.fence.get_or_insert(fresh);
-        let rest = if self.daemon.is_gone() { FENCED_PAUSE } else { FENCING_PAUSE };
+        let idle_interval = if self.daemon.is_gone() { FENCED_INTERVAL } else { FENCING_INTERVAL };
         // Read this before the scan, so that a process that starts during the scan triggers another
         // one.
         let newest = self.scan.newest_process();
-        if fence.quiet.is_some_and(|quiet| quiet.lasts(newest, now)) && self.postmaster.is_gone() {
-            return rest;
+        if fence.quiet.is_some_and(|quiet| quiet.is_still_valid(newest, now))
+            && self.postmaster.is_gone()
+        {
+            return idle_interval;
         }
-        let patient = fence.is_patient(now);
-        let signal = if patient { Signal::QUIT } else { Signal::KILL };
+        let in_grace_period = fence.in_grace_period(now);
+        let signal = if in_grace_period { Signal::QUIT } else { Signal::KILL };
         let seen = self.scan.signal_all(signal);
         // Signal the tracked postmaster even if the scan did not find it.
-        let lives = !self.postmaster.is_gone();
-        if lives {
+        let is_running = !self.postmaster.is_gone();
+        if is_running {
             self.postmaster.signal(signal);
         }
-        if seen.count > 0 || lives {
+        if seen.count > 0 || is_running {
             fence.found = true;
         } else if seen.sure {
             if fence.found {
@@ -255,13 +259,13 @@ impl Guard {
         }
         let quiet = fence.finished && !fence.found;
         let newest = newest.filter(|_| quiet && seen.sure);
-        fence.quiet = newest.map(|newest| Quiet { began: now, newest });
-        self.note_postmaster();
-        if quiet { rest } else { FENCING_PAUSE }
+        fence.quiet = newest.map(|newest| EmptyScan { started: now, newest });
+        self.record_postmaster_exit();
+        if quiet { idle_interval } else { FENCING_INTERVAL }
     }
 
     fn watch_postmaster(&mut self, now: Millis) {
-        self.note_postmaster();
+        self.record_postmaster_exit();
         if !self.postmaster.is_gone() || now < self.search_at {
             return;
         }
@@ -271,7 +275,7 @@ impl Guard {
         }
     }
 
-    fn note_postmaster(&mut self) {
+    fn record_postmaster_exit(&mut self) {
         if self.postmaster.pid != 0 && self.postmaster.is_gone() {
             self.page.postmaster_dead.store(1, SeqCst);
         }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 /// How late a poll may be before the signal is sent. Also the interval between signals.
-const LATE: Duration = Duration::from_millis(50);
+const SLACK: Duration = Duration::from_millis(50);
 
 /// The timer, or `None` if the kernel could not create one.
 pub struct ResumeTimer(Option<libc::timer_t>);
@@ -22,8 +22,8 @@ impl ResumeTimer {
             libc::signal(libc::SIGCONT, on_continue as *const () as libc::sighandler_t);
             let (mut event, mut timer): (libc::sigevent, libc::timer_t) = std::mem::zeroed();
             (event.sigev_notify, event.sigev_signo) = (libc::SIGEV_SIGNAL, libc::SIGCONT);
-            let is_made = libc::timer_create(libc::CLOCK_BOOTTIME, &mut event, &mut timer) == 0;
-            ResumeTimer(is_made.then_some(timer))
+            let is_created = libc::timer_create(libc::CLOCK_BOOTTIME, &mut event, &mut timer) == 0;
+            ResumeTimer(is_created.then_some(timer))
         }
     }
 
@@ -37,7 +37,7 @@ impl ResumeTimer {
     pub fn expect_within(&self, pause: Duration) {
         let Some(timer) = self.0 else { return };
         let times =
-            libc::itimerspec { it_value: timespec(pause + LATE), it_interval: timespec(LATE) };
+            libc::itimerspec { it_value: timespec(pause + SLACK), it_interval: timespec(SLACK) };
         // SAFETY: the timer is never deleted, and the old value is not requested.
         unsafe { libc::timer_settime(timer, 0, &times, std::ptr::null_mut()) };
     }

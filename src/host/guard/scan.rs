@@ -47,7 +47,7 @@ pub struct Found {
 
 /// Result of checking one process.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Looked {
+enum Match {
     Yes,
     No,
     Unknown,
@@ -82,9 +82,9 @@ impl Scan {
             let Ok(entry) = entry else { return Found { sure: false, ..found } };
             let Some(pid) = parse(entry.file_name().to_bytes()) else { continue };
             match self.is_target(pid) {
-                Looked::No => {}
-                Looked::Unknown => found.sure = false,
-                Looked::Yes => {
+                Match::No => {}
+                Match::Unknown => found.sure = false,
+                Match::Yes => {
                     found.count += 1;
                     each(self, pid);
                 }
@@ -113,7 +113,7 @@ impl Scan {
     pub fn postmaster(&self) -> Option<Pid> {
         let mut postmaster = None;
         self.visit(|scan, pid| {
-            if scan.parent(pid).is_some_and(|parent| scan.is_target(parent) == Looked::No) {
+            if scan.parent(pid).is_some_and(|parent| scan.is_target(parent) == Match::No) {
                 postmaster = Some(pid);
             }
         });
@@ -124,90 +124,90 @@ impl Scan {
     /// boot). Unreadable attributes are assumed to match.
     pub fn is_server_since(&self, pid: Pid, start: u64) -> bool {
         let started = self.number_in_stat(pid, START_FIELD);
-        self.is_server(pid) != Looked::No && started.is_none_or(|at| at == start)
+        self.is_server(pid) != Match::No && started.is_none_or(|at| at == start)
     }
 
     /// Opens a pidfd, checks the process again and then signals it, because its PID may have been
     /// reused since the scan. Falls back to signaling by PID if no descriptor is available.
     fn signal(&self, pid: Pid, signal: Signal) {
         match pidfd_open(pid, PidfdFlags::empty()) {
-            Ok(held) if self.is_target(pid) == Looked::Yes => {
-                pidfd_send_signal(held, signal).ok();
+            Ok(pidfd) if self.is_target(pid) == Match::Yes => {
+                pidfd_send_signal(pidfd, signal).ok();
             }
             Ok(_) | Err(Errno::SRCH) => {}
-            Err(_) if self.is_target(pid) == Looked::Yes => {
+            Err(_) if self.is_target(pid) == Match::Yes => {
                 kill_process(pid, signal).ok();
             }
             Err(_) => {}
         }
     }
 
-    fn is_target(&self, pid: Pid) -> Looked {
-        match (self.is_server(pid), self.works_in_data_dir(pid)) {
-            (Looked::No, _) | (_, Looked::No) => Looked::No,
-            (Looked::Yes, Looked::Yes) => Looked::Yes,
-            _ => Looked::Unknown,
+    fn is_target(&self, pid: Pid) -> Match {
+        match (self.is_server(pid), self.cwd_is_data_dir(pid)) {
+            (Match::No, _) | (_, Match::No) => Match::No,
+            (Match::Yes, Match::Yes) => Match::Yes,
+            _ => Match::Unknown,
         }
     }
 
     /// Checks the process name. If no descriptor is available to read it, checks the executable
     /// instead.
-    fn is_server(&self, pid: Pid) -> Looked {
+    fn is_server(&self, pid: Pid) -> Match {
         let mut buffer = [0; 64];
         match self.read(pid, "comm", &mut buffer) {
-            Ok(name) => said(is_server_name(name.trim_ascii_end())),
-            Err(error) if is_gone(error) => Looked::No,
+            Ok(name) => match_if(is_server_name(name.trim_ascii_end())),
+            Err(error) if is_gone(error) => Match::No,
             Err(_) => self.runs_server(pid),
         }
     }
 
-    fn runs_server(&self, pid: Pid) -> Looked {
+    fn runs_server(&self, pid: Pid) -> Match {
         self.link(pid, "exe", |link| {
             let link = link.strip_suffix(DELETED).unwrap_or(link);
             let name = link.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
-            said(is_server_name(name))
+            match_if(is_server_name(name))
         })
     }
 
-    fn works_in_data_dir(&self, pid: Pid) -> Looked {
+    fn cwd_is_data_dir(&self, pid: Pid) -> Match {
         let path = &self.path[..self.path_bytes];
         let by_path = self.link(pid, "cwd", |link| {
-            said(*link == *path || link.strip_suffix(DELETED) == Some(path))
+            match_if(*link == *path || link.strip_suffix(DELETED) == Some(path))
         });
         let Some(dir) = self.dir.get() else { return by_path };
         let mut name = [0; 32];
-        let Some(name) = file_name(&mut name, pid, "cwd") else { return Looked::Unknown };
+        let Some(name) = file_name(&mut name, pid, "cwd") else { return Match::Unknown };
         match (by_path, DirId::at(&self.proc, name)) {
-            (Looked::Yes, _) => Looked::Yes,
-            (_, Ok(found)) if found == dir => Looked::Yes,
-            (Looked::Unknown, _) => self.unless_foreign(pid),
-            (Looked::No, Ok(_)) => Looked::No,
-            (Looked::No, Err(error)) if is_gone(error) => Looked::No,
-            (Looked::No, Err(_)) => self.unless_foreign(pid),
+            (Match::Yes, _) => Match::Yes,
+            (_, Ok(found)) if found == dir => Match::Yes,
+            (Match::Unknown, _) => self.classify_unreadable(pid),
+            (Match::No, Ok(_)) => Match::No,
+            (Match::No, Err(error)) if is_gone(error) => Match::No,
+            (Match::No, Err(_)) => self.classify_unreadable(pid),
         }
     }
 
-    fn link(&self, pid: Pid, file: &str, judge: impl Fn(&[u8]) -> Looked) -> Looked {
+    fn link(&self, pid: Pid, file: &str, check: impl Fn(&[u8]) -> Match) -> Match {
         let mut name = [0; 32];
         let mut buffer = [MaybeUninit::uninit(); PATH_BYTES_MAX + 16];
-        let Some(name) = file_name(&mut name, pid, file) else { return Looked::Unknown };
+        let Some(name) = file_name(&mut name, pid, file) else { return Match::Unknown };
         match readlinkat_raw(&self.proc, name, &mut buffer[..]) {
-            Ok((link, _)) => judge(link),
-            Err(error) if is_gone(error) => Looked::No,
-            Err(_) => self.unless_foreign(pid),
+            Ok((link, _)) => check(link),
+            Err(error) if is_gone(error) => Match::No,
+            Err(_) => self.classify_unreadable(pid),
         }
     }
 
     /// Classifies an unreadable process. It is not a match if it belongs to another OS user and the
     /// guard is not root. Otherwise the result is unknown.
-    fn unless_foreign(&self, pid: Pid) -> Looked {
+    fn classify_unreadable(&self, pid: Pid) -> Match {
         let own = rustix::process::geteuid();
         let mut name = [0; 32];
-        let Some(name) = file_name(&mut name, pid, "") else { return Looked::Unknown };
+        let Some(name) = file_name(&mut name, pid, "") else { return Match::Unknown };
         match statx(&self.proc, name, AtFlags::empty(), StatxFlags::UID) {
-            Ok(found) if !own.is_root() && found.stx_uid != own.as_raw() => Looked::No,
-            Err(error) if is_gone(error) => Looked::No,
-            _ => Looked::Unknown,
+            Ok(found) if !own.is_root() && found.stx_uid != own.as_raw() => Match::No,
+            Err(error) if is_gone(error) => Match::No,
+            _ => Match::Unknown,
         }
     }
 
@@ -239,8 +239,8 @@ impl Scan {
 const PARENT_FIELD: usize = 2;
 const START_FIELD: usize = 20;
 
-fn said(yes: bool) -> Looked {
-    if yes { Looked::Yes } else { Looked::No }
+fn match_if(yes: bool) -> Match {
+    if yes { Match::Yes } else { Match::No }
 }
 
 /// Returns true only for the errors that mean that the process has exited.
@@ -278,21 +278,21 @@ mod tests {
         let (data, mut path) = (own.data_dir.as_os_str().as_bytes(), [0; PATH_BYTES_MAX]);
         path[..data.len()].copy_from_slice(data);
         let scan = Scan::new(path, data.len()).expect("/proc is mounted");
-        let looks = || {
+        let scan_pids = || {
             let mut found = Vec::new();
             let seen = scan.visit(|_, pid| found.push(pid.as_raw_nonzero().get().unsigned_abs()));
             assert_eq!(seen.count, found.len());
             found
         };
-        let found = looks();
+        let found = scan_pids();
         // A server runs in `/` until it changes to its data directory, and so do unrelated
         // processes.
-        let beginning = Server { data_dir: "/".into(), ..Server::example(&real.join("third")) };
-        let beginning = Process::start(&beginning, "postgres", "");
-        scan.follow(Pid::from_raw(beginning.pid()).expect("the PID is valid"));
-        assert_eq!(looks(), found, "a server that is starting in / does not match");
+        let starting = Server { data_dir: "/".into(), ..Server::example(&real.join("third")) };
+        let starting = Process::start(&starting, "postgres", "");
+        scan.follow(Pid::from_raw(starting.pid()).expect("the PID is valid"));
+        assert_eq!(scan_pids(), found, "a server that is starting in / does not match");
         fs::remove_dir_all(&own.data_dir).expect("the directory exists");
-        assert_eq!(looks(), found, "the server still matches after its directory is removed");
+        assert_eq!(scan_pids(), found, "the server still matches after its directory is removed");
         let pid = Pid::from_raw(server.pid()).expect("the PID is valid");
         let start = start_ticks(server.pid())
             .expect("the start time is readable")

@@ -38,7 +38,7 @@ pub struct Page {
     magic: AtomicU64,
     version: AtomicU32,
     /// Sequence number that the daemon increments after a change, to wake the guard.
-    bell: AtomicU32,
+    sequence: AtomicU32,
     /// The daemon's PID. Written by the daemon.
     pub daemon_pid: AtomicU32,
     /// 1 if the guard should exit as soon as it is disarmed, otherwise 0. Written by the daemon.
@@ -50,7 +50,7 @@ pub struct Page {
     /// `postmaster_dead`.
     pub guard_pid: AtomicU32,
     /// The most recently acknowledged sequence number.
-    heard: AtomicU32,
+    acknowledged: AtomicU32,
     /// Time of the guard's last poll (CLOCK_BOOTTIME, ms).
     pub heartbeat: AtomicU64,
     /// Number of times that the guard has stopped PostgreSQL.
@@ -106,7 +106,7 @@ impl Page {
         let moved = |word| Grant::of_word(word).moved(epoch, deadline).map(Grant::word);
         let before = self.grant.fetch_update(SeqCst, SeqCst, moved);
         if before.is_ok_and(|word| Grant::of_word(word).deadline() > deadline) {
-            self.ring();
+            self.notify();
         }
         before.is_ok()
     }
@@ -126,32 +126,32 @@ impl Page {
         self.server_pid.store(pid, SeqCst);
     }
 
-    /// Wakes the guard and returns the sequence number to pass to [`Page::has_heard`].
-    pub fn ring(&self) -> u32 {
-        let bell = self.bell.fetch_add(1, SeqCst).wrapping_add(1);
-        futex::wake(&self.bell, futex::Flags::empty(), u32::MAX).ok();
-        bell
+    /// Wakes the guard and returns the sequence number to pass to [`Page::has_acknowledged`].
+    pub fn notify(&self) -> u32 {
+        let sequence = self.sequence.fetch_add(1, SeqCst).wrapping_add(1);
+        futex::wake(&self.sequence, futex::Flags::empty(), u32::MAX).ok();
+        sequence
     }
 
     /// Acknowledges, on behalf of the guard, everything written before this sequence number.
-    pub fn hear(&self, bell: u32) {
-        self.heard.store(bell, SeqCst);
+    pub fn acknowledge(&self, sequence: u32) {
+        self.acknowledged.store(sequence, SeqCst);
     }
 
     /// Returns true if the guard has read everything written before this sequence number.
-    pub fn has_heard(&self, ring: u32) -> bool {
-        self.heard.load(SeqCst).wrapping_sub(ring) < u32::MAX / 2
+    pub fn has_acknowledged(&self, notify: u32) -> bool {
+        self.acknowledged.load(SeqCst).wrapping_sub(notify) < u32::MAX / 2
     }
 
     /// Returns the current sequence number. Read it before the rest of the page.
-    pub fn bell(&self) -> u32 {
-        self.bell.load(SeqCst)
+    pub fn sequence(&self) -> u32 {
+        self.sequence.load(SeqCst)
     }
 
     /// Sleeps until the sequence number differs from the given one or the timeout expires.
-    pub fn sleep(&self, bell: u32, most: Duration) {
-        let Ok(most) = most.try_into() else { return };
-        futex::wait(&self.bell, futex::Flags::empty(), bell, Some(&most)).ok();
+    pub fn sleep(&self, sequence: u32, timeout: Duration) {
+        let Ok(timeout) = timeout.try_into() else { return };
+        futex::wait(&self.sequence, futex::Flags::empty(), sequence, Some(&timeout)).ok();
     }
 
     /// Copies the data directory path into `to` and returns its length. Does not allocate.
@@ -170,7 +170,7 @@ impl Page {
         path[..length].to_vec()
     }
 
-    fn inscribe(&self, path: &[u8]) -> io::Result<()> {
+    fn initialize(&self, path: &[u8]) -> io::Result<()> {
         if path.len() > PATH_BYTES_MAX {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidInput,
@@ -204,24 +204,24 @@ impl Memory {
         // Seal the size, so that no process can crash the guard by truncating the page.
         fcntl_add_seals(&fd, SealFlags::SHRINK | SealFlags::GROW | SealFlags::SEAL)?;
         let memory = Memory::map(&fd)?;
-        memory.inscribe(data_dir)?;
+        memory.initialize(data_dir)?;
         Ok((memory, fd))
     }
 
     /// Maps an existing page. Fails unless the descriptor refers to a page with the current layout.
     pub fn open(fd: impl AsFd) -> io::Result<Memory> {
         let memory = Memory::open_any(fd)?;
-        if memory.is_current() { Ok(memory) } else { Err(not_ours()) }
+        if memory.is_current() { Ok(memory) } else { Err(invalid_page()) }
     }
 
     /// Like [`Memory::open`], but also accepts the page of a guard of another version.
     pub fn open_any(fd: impl AsFd) -> io::Result<Memory> {
         if fstat(&fd)?.st_size != SIZE as i64 {
-            return Err(not_ours());
+            return Err(invalid_page());
         }
         let memory = Memory::map(fd)?;
         if memory.magic.load(SeqCst) != MAGIC || memory.version.load(SeqCst) < VERSION_MIN {
-            return Err(not_ours());
+            return Err(invalid_page());
         }
         Ok(memory)
     }
@@ -231,7 +231,7 @@ impl Memory {
         // SAFETY: a new mapping at an address chosen by the kernel does not affect existing memory.
         let page =
             unsafe { mmap(std::ptr::null_mut(), SIZE, protection, MapFlags::SHARED, fd, 0)? };
-        let page = NonNull::new(page.cast()).ok_or_else(not_ours)?;
+        let page = NonNull::new(page.cast()).ok_or_else(invalid_page)?;
         Ok(Memory(page))
     }
 }
@@ -253,7 +253,7 @@ impl Drop for Memory {
     }
 }
 
-fn not_ours() -> io::Error {
+fn invalid_page() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "the descriptor is not a guard page of this version")
 }
 

@@ -25,7 +25,7 @@ use surus_pure::watchdog::{Countdown, Mode};
 const WDIOC_SETTIMEOUT: libc::c_ulong = 0xC004_5706;
 
 /// The sysfs directory with one subdirectory of attributes per watchdog device.
-const NOTES: &str = "/sys/class/watchdog";
+const SYSFS_DIR: &str = "/sys/class/watchdog";
 /// The `bootstatus` bit (WDIOF_CARDRESET) that indicates that the device caused the last reset.
 const HAS_RESET: u32 = 0x20;
 
@@ -54,7 +54,7 @@ impl Watchdog {
         let countdown = Countdown::new(config, ttl_ms)?;
         // A device that is already running resets the host unless it is fed, so it is still opened.
         let is_irreversible =
-            has_nowayout(config) == Some(true) && !is_active(path, &notes(config));
+            has_nowayout(config) == Some(true) && !is_active(path, &attributes_dir(config));
         if is_irreversible && Mode::of(config) == Mode::Automatic {
             return Err(problem!(
                 "watchdog.device: {} has nowayout set and would reset this host after a switchover",
@@ -62,18 +62,19 @@ impl Watchdog {
             ));
         }
         let seconds = countdown.timeout_s;
-        let wrong = |error: io::Error| problem!("watchdog.device: {}: {error}", path.display());
+        let device_error =
+            |error: io::Error| problem!("watchdog.device: {}: {error}", path.display());
         let is_pipe = is_pipe(config);
         let mut options = OpenOptions::new();
         // Without O_NONBLOCK, opening a pipe that has no reader would block forever.
         options.write(true).custom_flags(if is_pipe { libc::O_NONBLOCK } else { 0 });
-        let device = options.open(path).map_err(wrong)?;
+        let device = options.open(path).map_err(device_error)?;
         let (config, fed_at) = (config.clone(), clock::now());
         let mut watchdog = Watchdog { device, config, countdown, set_s: seconds, fed_at };
         match watchdog.change_timeout(seconds) {
             Ok(()) => Ok(watchdog),
             Err(problem) => {
-                watchdog.stand_down();
+                watchdog.disarm();
                 Err(problem)
             }
         }
@@ -89,7 +90,7 @@ impl Watchdog {
     /// Rejects a timeout that is longer than requested, and restores the previous timeout if that
     /// was shorter.
     fn accept(&mut self, seconds: i64, took: i64) -> Result<(), Problem> {
-        let kept = self.countdown.kept_s(seconds, took);
+        let kept = self.countdown.effective_s(seconds, took);
         self.countdown.timeout_s = kept;
         if took <= seconds {
             return Ok(());
@@ -136,7 +137,7 @@ impl Watchdog {
                 tracing::info!(seconds, "adjusted the watchdog timeout to the new ttl");
                 true
             }
-            Err(problem) if self.countdown.may_stay(&self.config) => {
+            Err(problem) if self.countdown.may_stay_open(&self.config) => {
                 tracing::error!(%problem, seconds, "could not adjust the watchdog timeout to the new ttl");
                 true
             }
@@ -156,7 +157,7 @@ impl Watchdog {
     /// Feeds the device. Call this for every acknowledged renewal, with the resulting lease
     /// deadline. After a late acknowledgment, the device uses a shorter timeout until the next one.
     pub fn feed(&mut self, deadline: Millis) {
-        let lasts_s = self.countdown.lasts_s(deadline, clock::now());
+        let lasts_s = self.countdown.remaining_s(deadline, clock::now());
         let Some(seconds) = lasts_s else { return }; // The countdown continues.
         let before = self.set_s;
         let set = if seconds == before { Ok(before) } else { self.set_timeout(seconds) };
@@ -178,7 +179,7 @@ impl Watchdog {
     }
 
     /// Disarms the device with the magic close.
-    pub fn stand_down(mut self) {
+    pub fn disarm(mut self) {
         if let Err(error) = self.device.write_all(b"V") {
             tracing::error!(%error, device = %self.config.device.display(), "could not disarm the watchdog");
         }
@@ -186,8 +187,8 @@ impl Watchdog {
 }
 
 /// Logs a warning at daemon startup if the watchdog caused the last reset.
-pub fn tell_reset(config: &config::Watchdog) {
-    if Mode::of(config) != Mode::Off && has_reset(&config.device, Path::new(NOTES)) {
+pub fn warn_if_reset(config: &config::Watchdog) {
+    if Mode::of(config) != Mode::Off && has_reset(&config.device, Path::new(SYSFS_DIR)) {
         tracing::warn!(
             device = %config.device.display(),
             "the last reboot of this machine was caused by the watchdog: the node was the leader \
@@ -198,25 +199,25 @@ pub fn tell_reset(config: &config::Watchdog) {
 
 /// Returns true if sysfs reports a watchdog reset. The device itself is not queried, because
 /// opening it would start it. Some drivers never report a reset.
-fn has_reset(device: &Path, notes: &Path) -> bool {
-    let status = noted(device, notes, "bootstatus");
+fn has_reset(device: &Path, attributes_dir: &Path) -> bool {
+    let status = read_attribute(device, attributes_dir, "bootstatus");
     status.trim().parse::<u32>().is_ok_and(|status| status & HAS_RESET != 0)
 }
 
 /// Returns a sysfs attribute of the device, or an empty string if it does not exist.
-fn noted(device: &Path, notes: &Path, note: &str) -> String {
+fn read_attribute(device: &Path, attributes_dir: &Path, attribute: &str) -> String {
     let device = device.canonicalize().unwrap_or_else(|_| device.to_owned());
     let name = device.file_name().unwrap_or_default().to_string_lossy();
     // The first device has two names.
     let name = if name == "watchdog" { "watchdog0" } else { &*name };
-    std::fs::read_to_string(notes.join(name).join(note)).unwrap_or_default()
+    std::fs::read_to_string(attributes_dir.join(name).join(attribute)).unwrap_or_default()
 }
 
 /// Disarms a device that an earlier run of this daemon left running. Call this when PostgreSQL is
 /// down or during a pause, when nothing feeds the device and it would reset a healthy machine.
-pub fn stop_left_over(config: &config::Watchdog) {
+pub fn disarm_stale(config: &config::Watchdog) {
     let can_stop = Mode::of(config) != Mode::Off && has_nowayout(config) != Some(true);
-    if can_stop && stops(&config.device, &notes(config)) {
+    if can_stop && disarm_if_running(&config.device, &attributes_dir(config)) {
         let device = config.device.display();
         tracing::warn!(%device, "stopped the watchdog that an earlier run of the daemon had left running");
     }
@@ -224,26 +225,26 @@ pub fn stop_left_over(config: &config::Watchdog) {
 
 /// Disarms the device if it is running and no process has it open, and returns true in that case. A
 /// device that is in use cannot be opened again.
-fn stops(device: &Path, notes: &Path) -> bool {
+fn disarm_if_running(device: &Path, attributes_dir: &Path) -> bool {
     let open = || OpenOptions::new().write(true).custom_flags(libc::O_NONBLOCK).open(device);
-    let counts = is_active(device, notes);
-    counts && open().and_then(|mut device| device.write_all(b"V")).is_ok()
+    let is_running = is_active(device, attributes_dir);
+    is_running && open().and_then(|mut device| device.write_all(b"V")).is_ok()
 }
 
-fn is_active(device: &Path, notes: &Path) -> bool {
-    noted(device, notes, "state").trim() == "active"
+fn is_active(device: &Path, attributes_dir: &Path) -> bool {
+    read_attribute(device, attributes_dir, "state").trim() == "active"
 }
 
 /// Returns whether the device keeps running after the magic close, or `None` if sysfs does not
 /// report that.
 pub(crate) fn has_nowayout(config: &config::Watchdog) -> Option<bool> {
-    let flag = noted(&config.device, &notes(config), "nowayout");
+    let flag = read_attribute(&config.device, &attributes_dir(config), "nowayout");
     flag.trim().parse::<u8>().ok().map(|flag| flag != 0)
 }
 
 /// Returns the directory of device attributes: sysfs, or for the testing driver a directory next to the pipe.
-fn notes(config: &config::Watchdog) -> PathBuf {
-    if is_pipe(config) { config.device.with_extension("notes") } else { NOTES.into() }
+fn attributes_dir(config: &config::Watchdog) -> PathBuf {
+    if is_pipe(config) { config.device.with_extension("notes") } else { SYSFS_DIR.into() }
 }
 
 /// Returns true for the testing driver, which writes commands to a pipe instead of using ioctl.
@@ -274,7 +275,7 @@ pub fn view(
 
 /// Returns the reason why a node with a required watchdog may not be the leader: an unusable device
 /// or timeout. Returns `None` if it may.
-pub fn trouble(config: &config::Watchdog, ttl_ms: u64) -> Option<String> {
+pub fn unusable_reason(config: &config::Watchdog, ttl_ms: u64) -> Option<String> {
     if Mode::of(config) != Mode::Required {
         return None;
     }

@@ -78,10 +78,10 @@ impl Files {
     }
 
     /// Reopens the path if another tool has rotated the file and may remove it soon.
-    fn follow(&mut self) -> io::Result<()> {
-        let place = |meta: fs::Metadata| (meta.dev(), meta.ino());
-        let there = fs::symlink_metadata(&self.path).map(place).ok();
-        if there != Some(place(self.file.metadata()?)) {
+    fn reopen_if_moved(&mut self) -> io::Result<()> {
+        let file_id = |meta: fs::Metadata| (meta.dev(), meta.ino());
+        let id_at_path = fs::symlink_metadata(&self.path).map(file_id).ok();
+        if id_at_path != Some(file_id(self.file.metadata()?)) {
             self.file = open(&self.path, self.mode)?;
         }
         Ok(())
@@ -92,7 +92,7 @@ impl Write for Files {
     /// Writes a complete line. Uses the old file if a new one cannot be opened.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let is_long = self.file.metadata().is_ok_and(|meta| meta.len() > self.bytes_max);
-        let rotated = if is_long { self.rotate() } else { self.follow() };
+        let rotated = if is_long { self.rotate() } else { self.reopen_if_moved() };
         self.file.write_all(line)?;
         rotated.map(|()| line.len())
     }
@@ -119,11 +119,11 @@ fn open(path: &Path, mode: Option<u32>) -> io::Result<File> {
         options.mode(mode);
     }
     let file = options.open(path)?;
-    let is_other = |mode: &u32| {
+    let differs = |mode: &u32| {
         let meta = file.metadata();
         meta.is_ok_and(|meta| meta.is_file() && meta.permissions().mode() & 0o777 != *mode)
     };
-    if let Some(mode) = mode.filter(is_other) {
+    if let Some(mode) = mode.filter(differs) {
         file.set_permissions(Permissions::from_mode(mode)).ok(); // another OS user may own the file
     }
     Ok(file)
@@ -205,19 +205,19 @@ mod tests {
     #[test]
     fn symlink_target_is_neither_written_nor_chmodded() {
         let dir = tempfile::tempdir().expect("a directory");
-        let (theirs, path) = (dir.path().join("theirs"), dir.path().join("surus.log"));
-        std::fs::write(&theirs, "").expect("write succeeds");
-        std::fs::set_permissions(&theirs, Permissions::from_mode(0o600)).expect("chmod");
+        let (link_target, path) = (dir.path().join("theirs"), dir.path().join("surus.log"));
+        std::fs::write(&link_target, "").expect("write succeeds");
+        std::fs::set_permissions(&link_target, Permissions::from_mode(0o600)).expect("chmod");
         let config = Log { file_size_bytes: 100, mode: Some(0o666), ..Log::default() };
         let mut log = Files::open(&config, dir.path()).expect("open succeeds");
         writeln!(log, "{}", "x".repeat(100)).expect("write succeeds");
         std::fs::remove_file(&path).expect("remove succeeds");
-        std::os::unix::fs::symlink(&theirs, &path).expect("a link");
+        std::os::unix::fs::symlink(&link_target, &path).expect("a link");
         writeln!(log, "another").expect("write succeeds");
-        let meta = std::fs::metadata(&theirs).expect("the file exists");
+        let meta = std::fs::metadata(&link_target).expect("the file exists");
         assert_eq!((meta.permissions().mode() & 0o777, meta.len()), (0o600, 0));
         std::fs::remove_file(&path).expect("remove succeeds");
-        std::os::unix::fs::symlink(&theirs, &path).expect("a link");
+        std::os::unix::fs::symlink(&link_target, &path).expect("a link");
         let problem = Files::open(&config, dir.path()).err().expect("refused");
         assert!(problem.says("surus.log is a symbolic link; remove it"), "{problem}");
     }

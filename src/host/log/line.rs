@@ -38,8 +38,9 @@ impl Line {
     /// Renders a line without the trailing newline.
     fn render(&self, value: impl Fn(LogField) -> String) -> String {
         let Some((fields, fixed)) = &self.json else { return self.format.render(value) };
-        let shown = fields.iter().map(|(key, field)| (key.clone(), Value::String(value(*field))));
-        let mut line: Map<String, Value> = shown.collect();
+        let rendered =
+            fields.iter().map(|(key, field)| (key.clone(), Value::String(value(*field))));
+        let mut line: Map<String, Value> = rendered.collect();
         line.extend(fixed.clone());
         Value::Object(line).to_string()
     }
@@ -91,8 +92,8 @@ fn level(meta: &Metadata<'_>) -> &'static str {
 }
 
 fn time(now: &Zoned, dateformat: Option<&str>) -> String {
-    let own = dateformat.and_then(|form| strtime::format(form, now).ok());
-    own.unwrap_or_else(|| {
+    let custom = dateformat.and_then(|form| strtime::format(form, now).ok());
+    custom.unwrap_or_else(|| {
         let seconds = now.strftime("%Y-%m-%d %H:%M:%S");
         format!("{seconds},{:03}", now.millisecond())
     })
@@ -109,10 +110,10 @@ mod tests {
             log: {type: json, format: [{levelname: level}, message], static_fields: {app: db}}\n";
         let config = surus_pure::config::load("f".as_ref(), text, &Default::default());
         let log = config.expect("the configuration is valid").log;
-        let shown = |log: &Log| Line::of(log).render(|field| format!("{field:?}"));
-        assert_eq!(shown(&log), r#"{"level":"Level","message":"Message","app":"db"}"#);
+        let rendered = |log: &Log| Line::of(log).render(|field| format!("{field:?}"));
+        assert_eq!(rendered(&log), r#"{"level":"Level","message":"Message","app":"db"}"#);
         let plain = Log { kind: "plain".into(), ..log };
-        assert_eq!(shown(&plain), "Time Level: Message");
+        assert_eq!(rendered(&plain), "Time Level: Message");
     }
 
     /// Tools that parse Patroni's log expect the level after 24 characters.
@@ -140,9 +141,9 @@ mod tests {
             tracing::info!("a transition");
             tracing::debug!("a detail");
         });
-        let told = std::fs::read_to_string(file.path()).expect("read");
+        let logged = std::fs::read_to_string(file.path()).expect("read");
         let wanted = ["CRITICAL", "ERROR", "WARNING", "INFO", "DEBUG"];
         let wanted = wanted.map(|level| format!("{{\"level\":\"{level}\"}}\n"));
-        assert_eq!(told, wanted.concat());
+        assert_eq!(logged, wanted.concat());
     }
 }

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 /// Queue capacity in lines, equal to Patroni's default.
 const LINES_MAX: usize = 1000;
 /// Interval between checks that the queue has drained.
-const STEP: Duration = Duration::from_millis(2);
+const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The destination of log lines.
 pub type Sink = Box<dyn Write + Send>;
@@ -52,9 +52,9 @@ impl Queue {
 
     /// Waits up to `at_most` for all lines to be written.
     pub fn flush(&self, at_most: Duration) {
-        let begun = Instant::now();
-        while self.waiting.load(SeqCst) > 0 && begun.elapsed() < at_most {
-            thread::sleep(STEP);
+        let started = Instant::now();
+        while self.waiting.load(SeqCst) > 0 && started.elapsed() < at_most {
+            thread::sleep(FLUSH_POLL_INTERVAL);
         }
     }
 }
@@ -99,12 +99,12 @@ mod tests {
         let (permit, permits) = sync_channel(0);
         let taken = Arc::new(Mutex::new(Vec::new()));
         let queue = Queue::to(Box::new(Stuck(permits, taken.clone()))).expect("a thread");
-        let begun = Instant::now();
+        let started = Instant::now();
         for number in 0..LINES_MAX + 100 {
             queue.put(format!("{number}\n").as_bytes());
         }
         queue.flush(Duration::from_millis(20));
-        assert!(begun.elapsed() < Duration::from_secs(5));
+        assert!(started.elapsed() < Duration::from_secs(5));
         // One line may be in the writer; the rest are queued.
         let dropped = queue.dropped.load(SeqCst);
         assert!((99..=100).contains(&dropped), "{dropped}");
@@ -132,10 +132,10 @@ mod tests {
     /// The last line contains the reason why the daemon exits.
     #[test]
     fn line_being_written_is_still_pending() {
-        let ((begins, begun), (permit, permits)) = (sync_channel(0), sync_channel(0));
-        let queue = Queue::to(Box::new(Watched(begins, permits))).expect("a thread");
+        let ((start_sender, started), (permit, permits)) = (sync_channel(0), sync_channel(0));
+        let queue = Queue::to(Box::new(Watched(start_sender, permits))).expect("a thread");
         queue.put(b"the reason\n");
-        begun.recv().expect("the write starts");
+        started.recv().expect("the write starts");
         assert_eq!(queue.waiting.load(SeqCst), 1);
         permit.send(()).expect("the writer is waiting");
         queue.flush(Duration::from_secs(10));

@@ -11,9 +11,9 @@ const LINES_MAX: usize = 10;
 
 /// The messages logged in the last minute.
 #[derive(Default)]
-pub struct Complaints(BTreeMap<String, Instant>);
+pub struct LogRateLimiter(BTreeMap<String, Instant>);
 
-impl Complaints {
+impl LogRateLimiter {
     /// Returns true if `text` should be logged now.
     pub fn is_due(&mut self, text: &str, now: Instant) -> bool {
         self.0.retain(|_, at| now < *at + REPEAT_AFTER);
@@ -32,11 +32,11 @@ mod tests {
     /// Spec: SEC-11.
     #[test]
     fn messages_are_limited_to_once_per_minute_and_ten_total() {
-        let (mut complaints, now) = (Complaints::default(), Instant::now());
-        let mut told = |text: &str, at: Instant| complaints.is_due(text, at);
+        let (mut limiter, now) = (LogRateLimiter::default(), Instant::now());
+        let mut is_logged = |text: &str, at: Instant| limiter.is_due(text, at);
         let another_key = "n3 has another key";
-        assert!(told(another_key, now) && !told(another_key, now + REPEAT_AFTER / 2));
-        assert_eq!((0..20).filter(|n| told(&n.to_string(), now)).count(), LINES_MAX - 1);
-        assert!(told(another_key, now + REPEAT_AFTER));
+        assert!(is_logged(another_key, now) && !is_logged(another_key, now + REPEAT_AFTER / 2));
+        assert_eq!((0..20).filter(|n| is_logged(&n.to_string(), now)).count(), LINES_MAX - 1);
+        assert!(is_logged(another_key, now + REPEAT_AFTER));
     }
 }

@@ -16,11 +16,11 @@ static KNOWN: RwLock<Vec<String>> = RwLock::new(Vec::new());
 
 /// Registers the secrets in a configuration and in the environment. Previously registered secrets
 /// are kept.
-pub fn learn(config: &Config) {
+pub fn register(config: &Config) {
     let environment: BTreeMap<String, String> = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect();
-    let all = secrets_of(config).into_iter().chain(of_programs(config, &environment));
+    let all = secrets_of(config).into_iter().chain(external_command_secrets(config, &environment));
     let mut known = KNOWN.write().unwrap_or_else(PoisonError::into_inner);
     for secret in all {
         if secret.chars().count() >= SECRET_CHARS_MIN && !known.contains(&secret) {
@@ -55,7 +55,10 @@ fn secrets_of(config: &Config) -> Vec<String> {
 
 /// Returns the secrets of the operator's external commands: in their options and command lines, and
 /// in the environment, where backup tools read them.
-fn of_programs(config: &Config, environment: &BTreeMap<String, String>) -> Vec<String> {
+fn external_command_secrets(
+    config: &Config,
+    environment: &BTreeMap<String, String>,
+) -> Vec<String> {
     // A secret-like name can also hold an ordinary word or path, as in `credential-type: default`.
     // Such a value would then be redacted everywhere.
     let looks_random = |value: &String| {
@@ -68,12 +71,12 @@ fn of_programs(config: &Config, environment: &BTreeMap<String, String>) -> Vec<S
 
 /// Returns a line of command output with its secrets redacted, or `None` if the line quotes an SQL
 /// statement.
-pub fn shown(line: &str) -> Option<String> {
-    if repeats_a_statement(line) {
+pub fn redact(line: &str) -> Option<String> {
+    if quotes_statement(line) {
         return None;
     }
     let line = hide_literals(&hide_quoted_literal(&hide_row(line)));
-    let mut text = redacted_text(&hide_by_form(&line));
+    let mut text = redacted_text(&hide_by_format(&line));
     for secret in KNOWN.read().unwrap_or_else(PoisonError::into_inner).iter() {
         text = text.replace(secret, HIDDEN);
     }
@@ -82,7 +85,7 @@ pub fn shown(line: &str) -> Option<String> {
 
 /// Returns true for the lines in which psql and the server quote a failed statement, including its
 /// literals.
-fn repeats_a_statement(line: &str) -> bool {
+fn quotes_statement(line: &str) -> bool {
     let words = ["STATEMENT:", "QUERY:", "CONTEXT:"];
     let begins = line.trim_start().starts_with("LINE ");
     begins || words.iter().any(|word| line.contains(word))
@@ -113,16 +116,16 @@ fn is_row(line: &str, at: usize) -> bool {
 }
 
 /// Redacts secrets that are recognizable by their format: private key lines and password verifiers.
-fn hide_by_form(line: &str) -> String {
+fn hide_by_format(line: &str) -> String {
     let is_base64 = |c: char| c.is_ascii_alphanumeric() || matches!(c, '+' | '/' | '=');
     if line.len() >= KEY_CHARS_MIN && !line.starts_with('/') && line.chars().all(is_base64) {
         return HIDDEN.to_owned();
     }
-    let shown = |word: &str| match verifier(word) {
+    let redact = |word: &str| match verifier(word) {
         Some(end) => format!("{}{HIDDEN}", &word[..end]),
         None => word.to_owned(),
     };
-    line.split(' ').map(shown).collect::<Vec<_>>().join(" ")
+    line.split(' ').map(redact).collect::<Vec<_>>().join(" ")
 }
 
 /// Returns the offset at which a PostgreSQL password verifier starts. A verifier is sufficient to
@@ -241,8 +244,10 @@ mod tests {
         let config = surus_pure::config::load("f".as_ref(), text, &Default::default());
         let environment = [("A_PASS", "word-789"), ("TOKEN_FILE", "/word-000"), ("X", "word-111")];
         let environment = environment.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let mut known =
-            of_programs(&config.expect("the configuration is valid"), &environment.into());
+        let mut known = external_command_secrets(
+            &config.expect("the configuration is valid"),
+            &environment.into(),
+        );
         known.sort();
         known.dedup();
         assert_eq!(known, ["word-123", "word-456", "word-789"]);
@@ -254,7 +259,7 @@ mod tests {
             "LINE 1: CREATE ROLE app LOGIN PASSWORD 'app-secret-1' CONECTION LIMIT 5",
             "2026-12-01 UTC [7] STATEMENT:  ALTER USER \"none\" WITH PASSWORD E'x';",
         ];
-        assert!(gone.iter().all(|line| shown(line).is_none()));
+        assert!(gone.iter().all(|line| redact(line).is_none()));
         let cases = [
             ("ERROR:  syntax error at or near \"CONECTION\"", None),
             ("FATAL:  no entry for host \"::1\", user \"a\", database \"\"", None),
@@ -302,7 +307,7 @@ mod tests {
             ),
         ];
         for (line, wanted) in cases {
-            assert_eq!(shown(line).as_deref(), Some(wanted.unwrap_or(line)));
+            assert_eq!(redact(line).as_deref(), Some(wanted.unwrap_or(line)));
         }
     }
 
@@ -316,7 +321,7 @@ mod tests {
             "DETAIL:  The data directory was initialized by PostgreSQL version 13, which is not \
              compatible with this version 15.3 (Debian 15.3-1).",
         ] {
-            assert_eq!(shown(line).as_deref(), Some(line));
+            assert_eq!(redact(line).as_deref(), Some(line));
         }
     }
 
@@ -325,7 +330,7 @@ mod tests {
         let text = "scope: s\nname: n\nraft: {data_dir: /d, self_addr: 'h:2', password: zebra-1, \
             password_previous: zebra-1-and-more}\nrestapi: {listen: 'h:1'}\n";
         let config = surus_pure::config::load("f".as_ref(), text, &Default::default());
-        learn(&config.expect("the configuration is valid"));
-        assert_eq!(shown("it is zebra-1-and-more").as_deref(), Some("it is <secret>"));
+        register(&config.expect("the configuration is valid"));
+        assert_eq!(redact("it is zebra-1-and-more").as_deref(), Some("it is <secret>"));
     }
 }

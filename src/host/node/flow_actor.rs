@@ -17,7 +17,7 @@ use crate::node::{NodeContext, transitions};
 use crate::operations;
 use crate::os::clock;
 use crate::os::rng::random_id;
-use ledger::{Ledger, last_record, refused};
+use ledger::{Ledger, exit_on_write_error, last_record};
 use surus_pure::flow::any::{self as flows, Creation, Local};
 use surus_pure::machine::any::{Answer, JournalEntry, Occurrence};
 use surus_pure::machine::stack::{ChildOf, Frame, Order, Outcome};
@@ -96,7 +96,7 @@ impl FlowActor {
         begin: impl FnOnce(&mut Ledger<'_>) -> io::Result<(Frame, Vec<Order>)>,
     ) -> FlowActor {
         let mut ledger = Ledger { context: &context, written: Vec::new() };
-        let (frame, first) = begin(&mut ledger).unwrap_or_else(|error| refused(&error));
+        let (frame, first) = begin(&mut ledger).unwrap_or_else(|error| exit_on_write_error(&error));
         let written = ledger.written;
         let flow = frame.machine().flow().to_string();
         if frame.is_resumed() {
@@ -106,19 +106,19 @@ impl FlowActor {
         let (work, child, on_end) = (Vec::new(), None, Some(on_end));
         let number = random_id();
         let mut actor = FlowActor { frame, first, context, work, child, on_end, number, view };
-        written.into_iter().for_each(|(entry, recorded)| actor.note(entry, recorded));
-        actor.show();
+        written.into_iter().for_each(|(entry, recorded)| actor.record_transition(entry, recorded));
+        actor.publish();
         actor
     }
 
     /// Logs a transition and adds it to the rows shown by `dump`.
-    fn note(&mut self, entry: JournalEntry, record: Recorded) {
+    fn record_transition(&mut self, entry: JournalEntry, record: Recorded) {
         let JournalEntry { flow, seq, from, to, cause, .. } = entry;
         let from = from.unwrap_or_default();
         if from != to {
             tracing::info!(flow, seq, from, to, because = cause, "moved");
         }
-        transitions::moved(&self.context, flow, &from, &to, &cause);
+        transitions::on_transition(&self.context, flow, &from, &to, &cause);
         let (at, at_wall) = (clock::now(), clock::wall());
         let shown = TransitionView { seq, at, at_wall, from, to, cause, record };
         self.view.transitions.push(shown);
@@ -126,15 +126,15 @@ impl FlowActor {
         self.view.transitions.drain(..excess);
     }
 
-    fn show(&mut self) {
+    fn publish(&mut self) {
         let machine = self.frame.machine();
-        self.context.flows.borrow_mut().note(machine);
+        self.context.flows.borrow_mut().update(machine);
         self.view.state = machine.state().to_string();
         self.view.since = clock::now();
         self.view.since_wall = clock::wall();
         self.view.waiting_for = machine.waiting_for();
         self.view.knowledge = machine.knowledge();
-        self.context.show((self.number, self.view.clone()));
+        self.context.publish_machine((self.number, self.view.clone()));
     }
 
     fn take(
@@ -147,12 +147,15 @@ impl FlowActor {
         let moved = match input(&mut self.frame, &mut ledger) {
             Ok(Some(moved)) => moved,
             Ok(None) => return,
-            Err(error) => refused(&error),
+            Err(error) => exit_on_write_error(&error),
         };
-        ledger.written.into_iter().for_each(|(entry, recorded)| self.note(entry, recorded));
+        ledger
+            .written
+            .into_iter()
+            .for_each(|(entry, recorded)| self.record_transition(entry, recorded));
         self.view.until = None;
-        self.carry_out(moved.orders, ctx);
-        self.show();
+        self.execute(moved.orders, ctx);
+        self.publish();
         self.context.wake.cycle.notify_one();
     }
 
@@ -160,7 +163,7 @@ impl FlowActor {
         self.take(ctx, |frame, journal| frame.answer(answer, journal));
     }
 
-    fn carry_out(&mut self, orders: Vec<Order>, ctx: &mut Context<Self>) {
+    fn execute(&mut self, orders: Vec<Order>, ctx: &mut Context<Self>) {
         for order in orders {
             match order {
                 Order::Cancel => self.cancel(ctx),
@@ -185,8 +188,8 @@ impl FlowActor {
 
     fn begin(&mut self, visit: u64, operation: Operation, ctx: &mut Context<Self>) {
         let context = self.context.clone();
-        let doing = async move { operations::execute(context, operation).await };
-        let work = ctx.spawn(doing.into_actor(self).map(move |result, actor, ctx| {
+        let execution = async move { operations::execute(context, operation).await };
+        let work = ctx.spawn(execution.into_actor(self).map(move |result, actor, ctx| {
             actor.answer(Answer::of(visit, result), ctx);
         }));
         self.work.push(work);
@@ -245,8 +248,8 @@ impl Actor for FlowActor {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         let orders = std::mem::take(&mut self.first);
-        self.carry_out(orders, ctx);
-        self.show();
+        self.execute(orders, ctx);
+        self.publish();
         self.context.wake.cycle.notify_one();
     }
 }
@@ -286,7 +289,7 @@ impl Handler<Halt> for FlowActor {
     type Result = ();
     fn handle(&mut self, _: Halt, ctx: &mut Self::Context) {
         self.cancel(ctx);
-        self.context.hide(self.number, self.frame.machine().flow());
+        self.context.unpublish_machine(self.number, self.frame.machine().flow());
         ctx.stop();
     }
 }

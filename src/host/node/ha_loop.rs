@@ -32,38 +32,38 @@ use surus_pure::patroni::admin::restart::{self, STARTED};
 use surus_pure::view::View;
 
 /// Retry interval for a due scheduled restart while the facts about the server are still unknown.
-const FACTS_AGAIN_MS: u64 = 200;
+const FACTS_RETRY_MS: u64 = 200;
 
 /// Runs the HA loop until the `node` flow has finished.
 pub async fn run_cycles(context: Rc<NodeContext>, node: impl Into<Recipient<SituationChanged>>) {
     let (node, mut view) = (node.into(), context.view.clone());
-    let mut pulse_at = clock::now();
-    context.seen.borrow_mut().started_at = Some(pulse_at);
+    let mut housekeeping_at = clock::now();
+    context.seen.borrow_mut().started_at = Some(housekeeping_at);
     while !context.is_over.get() {
         view.mark_unchanged();
         refresh_dynamic(&context);
         run_scheduled_restart(&context);
         send_situation(&context, &node);
-        if clock::now() >= pulse_at || context.wake.housekeeping.replace(false) {
-            pulse_at = clock::now() + context.dynamic().loop_wait_ms;
+        if clock::now() >= housekeeping_at || context.wake.housekeeping.replace(false) {
+            housekeeping_at = clock::now() + context.dynamic().loop_wait_ms;
             tokio::select! {
-                () = pulse(&context) => {}
+                () = run_housekeeping(&context) => {}
                 never = follow_view(&context, &node, view.clone()) => match never {},
             }
         }
-        let nap = Duration::from_millis(next_wake(&context, pulse_at));
+        let sleep_time = Duration::from_millis(next_wake(&context, housekeeping_at));
         tokio::select! {
             changed = view.changed() => if changed.is_err() { return },
             () = context.wake.cycle.notified() => {}
-            () = tokio::time::sleep(nap) => {}
+            () = tokio::time::sleep(sleep_time) => {}
         }
     }
 }
 
 fn send_situation(context: &Rc<NodeContext>, node: &Recipient<SituationChanged>) {
     callbacks::adopted(context);
-    callbacks::gave_up(context);
-    watchdog::keep_watchdog(context, false);
+    callbacks::lost_leadership(context);
+    watchdog::maintain_watchdog(context, false);
     node.do_send(SituationChanged(Arc::new(situation(context))));
 }
 
@@ -75,8 +75,9 @@ async fn follow_view(
     node: &Recipient<SituationChanged>,
     mut view: watch::Receiver<Arc<View>>,
 ) -> Infallible {
-    let is_in_force = || context.seen.borrow().versions.dynamic == config_version(&context.view());
-    while view.changed().await.is_ok() && is_in_force() {
+    let is_config_current =
+        || context.seen.borrow().versions.dynamic == config_version(&context.view());
+    while view.changed().await.is_ok() && is_config_current() {
         send_situation(context, node);
     }
     std::future::pending().await
@@ -89,32 +90,32 @@ fn config_version(view: &View) -> Option<u64> {
 
 /// Returns the milliseconds (at least 1) until the next HA loop iteration: the earliest of
 /// housekeeping, the lease deadline, the expiry of a report and a scheduled restart.
-fn next_wake(context: &NodeContext, pulse_at: u64) -> u64 {
+fn next_wake(context: &NodeContext, housekeeping_at: u64) -> u64 {
     let now = clock::now();
     let expiry = context.reports(&context.view()).next_expiry().filter(|at| *at > now);
-    let pulse_at = expiry.map_or(pulse_at, |at| at.min(pulse_at));
+    let housekeeping_at = expiry.map_or(housekeeping_at, |at| at.min(housekeeping_at));
     let deadline = context.view().lease.deadline.filter(|at| *at > now);
-    let next = deadline.map_or(pulse_at, |at| at.min(pulse_at)).saturating_sub(now);
+    let next = deadline.map_or(housekeeping_at, |at| at.min(housekeeping_at)).saturating_sub(now);
     restart_due_in_ms(context).map_or(next, |due| due.min(next)).max(1)
 }
 
-async fn pulse(context: &Rc<NodeContext>) {
+async fn run_housekeeping(context: &Rc<NodeContext>) {
     monitor::watch_data(context).await;
     follow_configuration(context).await;
-    monitor::keep_pending_restart(context).await;
+    monitor::refresh_pending_restart(context).await;
     // This must run first. Dropping a slot that is still listed in synchronized_standby_slots would
     // block every consumer.
-    synchronized::keep_awaited_slots(context).await;
-    physical::keep_slots(context).await;
-    logical::keep_logical_slots(context);
-    paused_replay::keep_replaying(context).await;
-    history_files::keep_histories(context);
-    pending_wal::keep_offering(context);
-    monitor::keep_log_short(context);
-    streaming_check::ask_upstream(context);
+    synchronized::update_awaited_slots(context).await;
+    physical::maintain_slots(context).await;
+    logical::maintain_logical_slots(context);
+    paused_replay::check_paused_replay(context).await;
+    history_files::archive_histories(context);
+    pending_wal::retry_retained(context);
+    monitor::limit_log_size(context);
+    streaming_check::diagnose_upstream(context);
     guard::replace_dead_guard(context).await;
-    guard::keep_noted(context).await;
-    watchdog::keep_watchdog(context, true);
+    guard::retry_guard_record(context).await;
+    watchdog::maintain_watchdog(context, true);
     if let Some(found) = new_second_primaries(context) {
         tracing::error!(
             "a member other than the leader is running as a primary, and its commits exist on no \
@@ -122,16 +123,16 @@ async fn pulse(context: &Rc<NodeContext>) {
         );
     }
     context.publish();
-    certificate_expiry::warn_of_ends(context);
-    context.log_sentence();
+    certificate_expiry::warn_of_expiry(context);
+    context.log_status();
 }
 
 /// Returns the primaries other than the leader, if that set has changed since the last call. While
 /// the cluster is paused Surus does not act on a manually promoted member, so an operator must be
 /// informed.
 fn new_second_primaries(context: &NodeContext) -> Option<String> {
-    let found = context.with_snapshot(|look| {
-        let found: Vec<_> = second_primaries(look).iter().map(ToString::to_string).collect();
+    let found = context.with_snapshot(|snapshot| {
+        let found: Vec<_> = second_primaries(snapshot).iter().map(ToString::to_string).collect();
         found.join(", ")
     });
     let known = &mut context.seen.borrow_mut().upkeep.second_primaries;
@@ -167,13 +168,15 @@ async fn follow_configuration(context: &Rc<NodeContext>) {
     // During bootstrap the configuration is left unchanged. It is applied afterwards.
     let is_applied = context.seen.borrow().versions.applied == version;
     let is_applied = is_applied && !logical::synchronization::is_worker_missing(context);
-    if is_applied && !config_files::left_archive_is_over(context) || context.is_creating() {
+    if is_applied && !config_files::former_archive_is_obsolete(context)
+        || context.is_bootstrapping()
+    {
         return;
     }
     match config_files::apply_configuration(context, false).await {
         Ok(()) => {
             context.seen.borrow_mut().versions.applied = version;
-            if let Err(problem) = patroni_dynamic_json::keep(context).await {
+            if let Err(problem) = patroni_dynamic_json::write_patroni_cache(context).await {
                 context.warn_once(&format!(
                     "could not save the dynamic configuration for Patroni: {problem}"
                 ));
@@ -200,7 +203,7 @@ fn run_scheduled_restart(context: &Rc<NodeContext>) {
         let why = if stale { "is long overdue" } else { "became due while the cluster was paused" };
         tracing::warn!(%schedule, "the scheduled restart {why}; dropping it");
         let at = schedule["schedule"].as_str().unwrap_or_default();
-        context.seen.borrow_mut().remarks.drops("restart", at, why, clock::now());
+        context.seen.borrow_mut().remarks.record_dropped("restart", at, why, clock::now());
         context.wake.poll.notify_one();
         return;
     }
@@ -210,7 +213,7 @@ fn run_scheduled_restart(context: &Rc<NodeContext>) {
         return;
     }
     let wanted = restart::of_schedule(&schedule);
-    if context.with_snapshot(|look| restart::applies(&wanted, look)) {
+    if context.with_snapshot(|snapshot| restart::applies(&wanted, snapshot)) {
         context.seen.borrow_mut().restart_timeout_ms = wanted.timeout_ms;
         context.asked.requests.borrow_mut().restart = true;
         context.wake.cycle.notify_one();
@@ -237,7 +240,7 @@ fn restart_due_in_ms(context: &NodeContext) -> Option<u64> {
     let is_unknown =
         server.postmaster_alive && server.sql.is_none() && server.sql_failure.is_none();
     let waits = is_unknown && !is_stale(at, now, context.dynamic().loop_wait_ms);
-    Some(if waits { left_ms.max(FACTS_AGAIN_MS) } else { left_ms })
+    Some(if waits { left_ms.max(FACTS_RETRY_MS) } else { left_ms })
 }
 
 fn time_of(schedule: &serde_json::Value) -> Option<Timestamp> {
@@ -250,9 +253,9 @@ pub fn situation(context: &NodeContext) -> Situation {
     let dynamic = context.dynamic();
     let settings = context.settings();
     let own = own_facts(context, &view);
-    let mut heard: BTreeMap<RaftId, &Facts> =
-        view.facts.iter().map(|(id, heard)| (*id, &*heard.facts)).collect();
-    heard.insert(context.id, &own);
+    let mut reported: BTreeMap<RaftId, &Facts> =
+        view.facts.iter().map(|(id, reported)| (*id, &*reported.facts)).collect();
+    reported.insert(context.id, &own);
     let now = clock::now();
     let live = view.lease.held && view.lease.deadline.is_some_and(|at| now < at);
     let (alive, gone, back) = {
@@ -267,7 +270,7 @@ pub fn situation(context: &NodeContext) -> Situation {
         dynamic: &dynamic,
         settings: &settings,
         live_epoch: live.then_some(view.lease.epoch),
-        heard: &heard,
+        heard: &reported,
         silent: context.reports(&view).silent(&view.cluster, started_at),
         disconnected: view.raft.disconnected().collect(),
         requests: context.asked.requests.borrow().clone(),
@@ -286,9 +289,9 @@ pub fn situation(context: &NodeContext) -> Situation {
 /// Returns this node's facts, including the parts that only consensus tracks.
 fn own_facts(context: &NodeContext, view: &View) -> Facts {
     let mut own = context.facts(0);
-    let kept = view.facts.get(&context.id).and_then(|heard| heard.facts.sql.as_ref());
-    if let (Some(sql), Some(kept)) = (&mut own.sql, kept) {
-        sql.remember_waits(kept);
+    let previous = view.facts.get(&context.id).and_then(|reported| reported.facts.sql.as_ref());
+    if let (Some(sql), Some(previous)) = (&mut own.sql, previous) {
+        sql.carry_over_waits(previous);
     }
     own
 }

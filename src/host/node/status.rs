@@ -7,7 +7,7 @@ use crate::guard::deadline::lock;
 use crate::guard::watchdog_device;
 use crate::node::provision::progress;
 use crate::node::slots::logical;
-use crate::node::state::context::{NodeContext, Shown};
+use crate::node::state::context::{NodeContext, PublishedMachine};
 use crate::node::state::local::LocalState;
 use crate::os::clock;
 use surus_pure::chart::Name;
@@ -64,11 +64,14 @@ impl NodeContext {
             proxy_url: config.postgresql.as_ref().and_then(local_member::proxy_url),
             tags: config.tags.clone(),
             pending_restart: seen.settings.pending_restart.clone(),
-            watchdog_failed: watchdog_device::trouble(&config.watchdog, self.dynamic().ttl_ms)
-                .is_some(),
+            watchdog_failed: watchdog_device::unusable_reason(
+                &config.watchdog,
+                self.dynamic().ttl_ms,
+            )
+            .is_some(),
             bootstrap_ttl_ms: first.as_ref().map(|dynamic| dynamic.ttl_ms),
             begins_as_standby: first.is_some_and(|dynamic| dynamic.standby_cluster.is_some()),
-            sentence: self.sentence(&seen),
+            sentence: self.status_message(&seen),
             recovery: seen.creation.recovery.clone().map(Box::new),
             restored: seen.creation.is_finished,
             node_state: seen.node_state.map_or("", State::name).to_owned(),
@@ -79,7 +82,7 @@ impl NodeContext {
             leaving: self.asked.requests.borrow().stop,
             paused: self.acts_as_paused(),
             pre_promote_failed: declined(&seen, self.dynamic().ttl_ms),
-            disk_hangs: seen.server.takes_no_writes(),
+            disk_hangs: seen.server.disk_prevents_leading(),
             postmaster_hangs: seen.server.postmaster_hangs,
             logical_slots_ready,
             detached_at: self.flows.borrow().detached_at(),
@@ -88,7 +91,7 @@ impl NodeContext {
             certificate: self.rest.own_fingerprint(),
             log_write_us_max: self.view().raft.fsync_max_us,
             phase_ms: self.since_last_transition(),
-            remarks: seen.remarks.told(clock::now(), self.view().cluster.is_paused()),
+            remarks: seen.remarks.current(clock::now(), self.view().cluster.is_paused()),
             lacks_quorum: false,
             version: env!("CARGO_PKG_VERSION").to_string(),
         }
@@ -105,7 +108,7 @@ impl NodeContext {
     fn acts_as_paused(&self) -> bool {
         let view = self.view();
         let leads = view.cluster.lease.as_ref().is_some_and(|lease| lease.holder == self.id);
-        view.cluster.pause_is_in_force() && (!leads || view.lease.deadline == Some(NEVER))
+        view.cluster.pause_is_active() && (!leads || view.lease.deadline == Some(NEVER))
     }
 
     /// Returns PostgreSQL's state in Patroni's terms.
@@ -128,7 +131,7 @@ impl NodeContext {
     }
 
     /// Returns true while this node is bootstrapping the cluster.
-    pub fn is_creating(&self) -> bool {
+    pub fn is_bootstrapping(&self) -> bool {
         self.seen.borrow().phase() == Phase::Initialising
     }
 
@@ -143,19 +146,19 @@ impl NodeContext {
     /// Returns the reason to reject a REST request to replace the data if that data belongs to a
     /// different cluster, and `None` otherwise.
     pub fn holds_foreign_data(&self) -> Option<String> {
-        let (data, view) = (self.seen_data(), self.view());
+        let (data, view) = (self.observed_data(), self.view());
         let cluster = view.cluster.system_identifier();
         let foreign = matches!(&data, DataDirectory::Present { system_identifier, .. }
             if cluster.is_some_and(|ours| ours != system_identifier));
         foreign.then(|| why_blocked(&data, cluster))
     }
 
-    pub fn seen_data(&self) -> DataDirectory {
+    pub fn observed_data(&self) -> DataDirectory {
         self.seen.borrow().server.data.clone()
     }
 
     /// Publishes the view of a running flow.
-    pub fn show(&self, (by, view): Shown) {
+    pub fn publish_machine(&self, (by, view): PublishedMachine) {
         if view.flow == "node" {
             self.seen.borrow_mut().node_state = State::from_text(&view.state);
         }
@@ -164,9 +167,9 @@ impl NodeContext {
     }
 
     /// Removes the view of a cancelled flow, unless a successor has already replaced it.
-    pub fn hide(&self, by: u64, flow: &str) {
+    pub fn unpublish_machine(&self, by: u64, flow: &str) {
         let mut machines = self.machines.borrow_mut();
-        if machines.get(flow).is_some_and(|(shown_by, _)| *shown_by == by) {
+        if machines.get(flow).is_some_and(|(publisher, _)| *publisher == by) {
             machines.remove(flow);
             self.flows.borrow_mut().forget(flow);
             drop(machines);
@@ -181,11 +184,11 @@ impl NodeContext {
         let seen = self.seen.borrow();
         let local = LocalView {
             machines: machines.values().map(|(_, view)| view.clone()).collect(),
-            sentence: self.sentence(&seen),
+            sentence: self.status_message(&seen),
             guard,
             watchdog: self.watchdog(),
             busy: seen.phase().task().map(str::to_string),
-            rest_certificate_ends_at: self.rest.certificate_ends_at(),
+            rest_certificate_ends_at: self.rest.certificate_expires_at(),
         };
         self.local.send_replace(Arc::new(local));
     }
@@ -194,16 +197,16 @@ impl NodeContext {
         let config = self.config();
         let shared = lock(&self.guarding.deadline);
         let problem = shared.watchdog_problem.clone();
-        let problem =
-            problem.or_else(|| watchdog_device::trouble(&config.watchdog, self.dynamic().ttl_ms));
+        let problem = problem
+            .or_else(|| watchdog_device::unusable_reason(&config.watchdog, self.dynamic().ttl_ms));
         watchdog_device::view(&config.watchdog, shared.watchdog.as_ref(), problem)
     }
 
     /// Calls `evaluate` with the current state as the REST API sees it.
-    pub fn with_snapshot<T>(&self, judge: impl FnOnce(&Snapshot) -> T) -> T {
+    pub fn with_snapshot<T>(&self, evaluate: impl FnOnce(&Snapshot) -> T) -> T {
         let (view, dynamic, config) = (self.view(), self.dynamic(), self.config());
         let local = self.local.borrow().clone();
-        judge(&Snapshot {
+        evaluate(&Snapshot {
             view: &view,
             local: &local,
             dynamic: &dynamic,
@@ -213,19 +216,19 @@ impl NodeContext {
     }
 
     /// Logs the status message of this HA loop iteration if it has changed.
-    pub fn log_sentence(&self) {
-        let sentence = self.sentence(&self.seen.borrow());
+    pub fn log_status(&self) {
+        let status_message = self.status_message(&self.seen.borrow());
         let mut seen = self.seen.borrow_mut();
-        if seen.shown.sentence != sentence {
-            tracing::info!("{sentence}");
-            seen.shown.sentence = sentence;
+        if seen.shown.sentence != status_message {
+            tracing::info!("{status_message}");
+            seen.shown.sentence = status_message;
         }
     }
 
-    fn sentence(&self, seen: &LocalState) -> String {
+    fn status_message(&self, seen: &LocalState) -> String {
         let view = self.view.borrow();
         let remote = seen.remote.as_ref().and_then(|facts| facts.problems.first());
-        let shown = status::Seen {
+        let shown = status::StatusFacts {
             state: seen.node_state,
             own_name: &view.own_name,
             never_leads: self.config().tags.nofailover(),
@@ -241,7 +244,7 @@ impl NodeContext {
             start_is_overdue: self.flows.borrow().start_is_overdue(),
             failure: &seen.shown.failure,
         };
-        shown.sentence()
+        shown.message()
     }
 }
 

@@ -20,7 +20,7 @@ use crate::guard::deadline::lock;
 use crate::node::NodeContext;
 use crate::node::api::scheduled_restart::ScheduledRestart;
 use crate::node::provision::method_history::TriedMethods;
-use crate::node::state::context::{Asked, Guarding, Wake};
+use crate::node::state::context::{GuardState, PendingRequests, Wake};
 use crate::os::clock;
 use crate::postgres::process::callback::Callbacks;
 use crate::postgres::testing::{control_data, install};
@@ -37,7 +37,7 @@ use surus_pure::flow::node::Node;
 use surus_pure::machine::{Machine, Record};
 use surus_pure::operation::Source;
 use surus_pure::postgres::wal::lsn::Lsn;
-use surus_pure::view::{Heard, LocalView, View};
+use surus_pure::view::{LocalView, ReceivedFacts, View};
 
 const FILE: &str = "scope: demo\nname: n1\nrestapi: {listen: '127.0.0.1:8008'}\n\
     raft: {data_dir: DIR/state, self_addr: '127.0.0.1:2380'}\n\
@@ -53,7 +53,7 @@ fi
 echo 'postgres (PostgreSQL) 16.1'"#;
 
 /// The node n1 with ID 1, and a second member n2. Initially there is no cluster and no leader.
-pub struct MadeUp {
+pub struct FakeNode {
     /// The state that the node's flows would share.
     pub context: Rc<NodeContext>,
     /// The node's directory, which contains `surus.yml` and the data directory `data`.
@@ -61,12 +61,12 @@ pub struct MadeUp {
     view: watch::Sender<Arc<View>>,
 }
 
-impl MadeUp {
+impl FakeNode {
     /// Like [`FakeNode::new`], but with fake binaries and a guard that is armed for lease epoch 3.
-    pub fn armed(more: &str) -> MadeUp {
-        let node = MadeUp::new(more);
+    pub fn armed(more: &str) -> FakeNode {
+        let node = FakeNode::new(more);
         node.install_programs();
-        let guard = Rc::new(Guard::unread(3, clock::now() + 60_000));
+        let guard = Rc::new(Guard::without_process(3, clock::now() + 60_000));
         *node.context.guarding.process.borrow_mut() = Some(guard);
         lock(&node.context.guarding.deadline).epoch = 3;
         node
@@ -74,11 +74,11 @@ impl MadeUp {
 
     /// Creates a node. `more` is appended to its configuration file, inside the `postgresql`
     /// section. `DIR` is replaced by the node's directory.
-    pub fn new(more: &str) -> MadeUp {
+    pub fn new(more: &str) -> FakeNode {
         let dir = tempfile::tempdir().expect("a directory");
-        let place = dir.path();
-        let text = format!("{FILE}{more}").replace("DIR", &place.display().to_string());
-        let file = place.join("surus.yml");
+        let root = dir.path();
+        let text = format!("{FILE}{more}").replace("DIR", &root.display().to_string());
+        let file = root.join("surus.yml");
         std::fs::write(&file, &text).expect("written");
         let config = load(&file, &text, &BTreeMap::new()).expect("the configuration is valid");
         let config = Arc::new(RwLock::new(Arc::new(config)));
@@ -97,36 +97,35 @@ impl MadeUp {
             id: 1,
             config,
             server: RefCell::new(Some(server(&dir))),
-            journal: RefCell::new(
-                Journal::open(&place.join("journal")).expect("the journal opens"),
-            ),
+            journal: RefCell::new(Journal::open(&root.join("journal")).expect("the journal opens")),
             consensus: Context::<Consensus>::new().address(),
             rest: Interface::open(handle, &free).expect("a free port"),
-            guarding: Guarding::with(Arc::default()),
+            guarding: GuardState::with(Arc::default()),
             view,
             local,
             dynamic,
             wake: Wake::default(),
             seen: RefCell::default(),
-            asked: Asked {
-                scheduled_restart: RefCell::new(ScheduledRestart::load(place)),
-                ..Asked::default()
+            asked: PendingRequests {
+                scheduled_restart: RefCell::new(ScheduledRestart::load(root)),
+                ..PendingRequests::default()
             },
             copying: RefCell::default(),
-            tried_methods: RefCell::new(TriedMethods::load(place)),
+            tried_methods: RefCell::new(TriedMethods::load(root)),
             sync_names: RefCell::default(),
             machines: RefCell::default(),
             flows: RefCell::default(),
-            callbacks: RefCell::new(Callbacks::new(place.to_owned(), None)),
+            callbacks: RefCell::new(Callbacks::new(root.to_owned(), None)),
             is_over: Cell::new(false),
         });
-        MadeUp { context, dir, view: view_in }
+        FakeNode { context, dir, view: view_in }
     }
 
     /// Creates a node whose watchdog device is a FIFO. The device is usable while the file returned
     /// by [`FakeNode::read_watchdog`] is open.
-    pub fn with_watchdog() -> MadeUp {
-        let node = MadeUp::new("watchdog: {mode: automatic, driver: testing, device: DIR/pipe}\n");
+    pub fn with_watchdog() -> FakeNode {
+        let node =
+            FakeNode::new("watchdog: {mode: automatic, driver: testing, device: DIR/pipe}\n");
         let device = node.dir.path().join("pipe");
         rustix::fs::mkfifoat(rustix::fs::CWD, device, 0o600.into()).expect("a pipe");
         node
@@ -140,10 +139,10 @@ impl MadeUp {
     }
 
     /// Simulates a watchdog that an earlier daemon run left active.
-    pub fn leave_watchdog_counting(&self) {
-        let notes = self.dir.path().join("pipe.notes/pipe");
-        std::fs::create_dir_all(&notes).expect("a directory");
-        std::fs::write(notes.join("state"), "active\n").expect("written");
+    pub fn leave_watchdog_active(&self) {
+        let state_dir = self.dir.path().join("pipe.notes/pipe");
+        std::fs::create_dir_all(&state_dir).expect("a directory");
+        std::fs::write(state_dir.join("state"), "active\n").expect("written");
     }
 
     /// Puts a cluster with an unreadable control file into the data directory, and returns the path
@@ -156,13 +155,13 @@ impl MadeUp {
     }
 
     /// Modifies the view that consensus last published.
-    pub fn see(&self, change: impl FnOnce(&mut View)) {
+    pub fn update_view(&self, change: impl FnOnce(&mut View)) {
         self.view.send_modify(|view| change(Arc::make_mut(view)));
     }
 
     /// Marks the cluster as initialized and gives the lease to `holder`.
     pub fn lease(&self, holder: RaftId) {
-        self.see(|view| {
+        self.update_view(|view| {
             let system_identifier = String::from("7");
             view.cluster.initialize = Initialize::Done { system_identifier };
             view.cluster.lease = Some(Lease::new(holder, 3, 30_000, Purpose::Lead));
@@ -175,7 +174,7 @@ impl MadeUp {
         let (reason, timestamp) = (String::new(), String::new());
         let new_leader = name.to_owned();
         let row = HistoryRow { timeline: left, lsn: Lsn(lsn), reason, timestamp, new_leader };
-        self.see(|view| view.cluster.history.push(row));
+        self.update_view(|view| view.cluster.history.push(row));
     }
 
     /// Sets the upstream that the node's PostgreSQL is meant to stream from.
@@ -189,19 +188,19 @@ impl MadeUp {
             knowledge: Node { upstream: Some(source.clone()), ..Node::default() },
             chart: String::new(),
         };
-        self.context.flows.borrow_mut().note(&Machine::resume(record).0);
+        self.context.flows.borrow_mut().update(&Machine::resume(record).0);
     }
 
     /// Replaces all member reports with `facts`, received just now.
-    pub fn hear(&self, facts: Facts) {
-        let heard = (facts.raft_id, Heard { facts: facts.into(), heard_at: clock::now() });
-        self.see(|view| view.facts = [heard].into());
+    pub fn receive_facts(&self, facts: Facts) {
+        let report = (facts.raft_id, ReceivedFacts { facts: facts.into(), heard_at: clock::now() });
+        self.update_view(|view| view.facts = [report].into());
     }
 
     /// Adds an empty report from this node itself, which sorts before all other reports.
-    pub fn hear_itself(&self) {
-        let own = Heard { heard_at: clock::now(), ..Heard::default() };
-        self.see(|view| {
+    pub fn receive_own_facts(&self) {
+        let own = ReceivedFacts { heard_at: clock::now(), ..ReceivedFacts::default() };
+        self.update_view(|view| {
             view.facts.insert(1, own);
         });
     }
@@ -212,7 +211,7 @@ impl MadeUp {
     }
 
     /// Sets the result of the last PostgreSQL poll.
-    pub fn answer(&self, sql: SqlFacts) {
+    pub fn set_sql_facts(&self, sql: SqlFacts) {
         self.context.seen.borrow_mut().server.sql = Some(sql);
     }
 
@@ -247,19 +246,19 @@ impl MadeUp {
 
     /// Returns true if an HA loop iteration has been requested since the last call.
     pub async fn is_woken(&self) -> bool {
-        let asked = self.context.wake.cycle.notified();
-        tokio::time::timeout(Duration::ZERO, asked).await.is_ok()
+        let notified = self.context.wake.cycle.notified();
+        tokio::time::timeout(Duration::ZERO, notified).await.is_ok()
     }
 }
 
 /// Returns true if `condition` becomes true within `at_most`.
-pub async fn within(at_most: Duration, is_so: impl Fn() -> bool) -> bool {
-    let coming = async {
-        while !is_so() {
+pub async fn within(at_most: Duration, condition: impl Fn() -> bool) -> bool {
+    let polling = async {
+        while !condition() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(at_most, coming).await.is_ok()
+    tokio::time::timeout(at_most, polling).await.is_ok()
 }
 
 fn first_view() -> View {

@@ -22,16 +22,16 @@ use surus_pure::postgres::state::PgState;
 
 /// Handles the side effects of a transition of `flow`. The transition has already been written to
 /// the journal.
-pub fn moved(context: &NodeContext, flow: &str, from: &str, to: &str, cause: &str) {
+pub fn on_transition(context: &NodeContext, flow: &str, from: &str, to: &str, cause: &str) {
     if flow == Node::ID {
-        return node_moved(context, from, to, cause);
+        return on_node_transition(context, from, to, cause);
     }
     if flow == Switchover::ID {
-        return switchover_moved(context, from, to);
+        return on_switchover_transition(context, from, to);
     }
     let follows = standby_leader::State::from_text(to).filter(|_| flow == StandbyLeader::ID);
     if follows == Some(standby_leader::State::RejectingSwitchover) {
-        tell_dropped(context);
+        report_dropped_switchover(context);
     }
     let build = replica_build::State::from_text(to).filter(|_| flow == ReplicaBuild::ID);
     if build == Some(replica_build::State::Examining) {
@@ -62,12 +62,12 @@ pub fn moved(context: &NodeContext, flow: &str, from: &str, to: &str, cause: &st
     }
 }
 
-fn node_moved(context: &NodeContext, from: &str, to: &str, cause: &str) {
+fn on_node_transition(context: &NodeContext, from: &str, to: &str, cause: &str) {
     let Some(to) = State::from_text(to) else { return };
     let from = State::from_text(from);
     context.seen.borrow_mut().node_state = Some(to);
     if let Some(from) = from {
-        requests::moved(&mut context.asked.requests.borrow_mut(), from, to);
+        requests::clear_after_transition(&mut context.asked.requests.borrow_mut(), from, to);
         if let Some(outcome) = requests::restart_outcome(from, to, cause)
             && let Some(reply) = context.asked.restart_reply.borrow_mut().take()
         {
@@ -75,15 +75,15 @@ fn node_moved(context: &NodeContext, from: &str, to: &str, cause: &str) {
         }
     }
     if to == State::RejectingSwitchover {
-        tell_dropped(context);
+        report_dropped_switchover(context);
     }
     if status::phase(to).serves() {
         context.seen.borrow_mut().shown.failure.clear();
-        context.seen.borrow_mut().remarks.upstream_waits(None);
+        context.seen.borrow_mut().remarks.set_blocked_upstream(None);
         context.wake.housekeeping.set(true);
     }
     if to == State::StandbyLeading {
-        callbacks::leads_standbys(context);
+        callbacks::became_standby_leader(context);
     }
     if to == State::ReleasingLease {
         // Coming from any other state, the cause is uninformative and any earlier failure is
@@ -93,17 +93,18 @@ fn node_moved(context: &NodeContext, from: &str, to: &str, cause: &str) {
         context.seen.borrow_mut().shown.failure = why.to_owned();
     }
     if to == State::WaitingToRetry {
-        note_failure(context, from, cause);
+        record_failure(context, from, cause);
     }
     if to == State::Blocked {
         let cluster = context.view();
-        context.warn_once(&why_blocked(&context.seen_data(), cluster.cluster.system_identifier()));
+        context
+            .warn_once(&why_blocked(&context.observed_data(), cluster.cluster.system_identifier()));
     }
     context.wake.poll.notify_one();
 }
 
 /// Reports why a switchover was cancelled while it waited for its candidate.
-fn switchover_moved(context: &NodeContext, from: &str, to: &str) {
+fn on_switchover_transition(context: &NodeContext, from: &str, to: &str) {
     use switchover::State::{AwaitingCandidate, Clearing};
     let [from, to] = [from, to].map(switchover::State::from_text);
     if from != Some(AwaitingCandidate) {
@@ -117,17 +118,17 @@ fn switchover_moved(context: &NodeContext, from: &str, to: &str) {
     let view = context.view();
     if let Some(at) = view.cluster.failover.as_ref().and_then(|it| it.scheduled_at.as_ref()) {
         let why = format!("found no ready candidate ({reason})");
-        context.seen.borrow_mut().remarks.drops("switchover", at, &why, clock::now());
+        context.seen.borrow_mut().remarks.record_dropped("switchover", at, &why, clock::now());
     }
 }
 
 /// Logs and publishes why the `node` flow is waiting to retry.
-fn note_failure(context: &NodeContext, from: Option<State>, cause: &str) {
+fn record_failure(context: &NodeContext, from: Option<State>, cause: &str) {
     let mut seen = context.seen.borrow_mut();
     // Prefer the reason for releasing the lease over the mere fact of the release. If the release
     // itself failed, the cause contains its error text, which takes precedence.
-    let went_back = from == Some(State::ReleasingLease) && !cause.contains(": ");
-    let is_known = went_back && !seen.shown.failure.is_empty();
+    let was_released = from == Some(State::ReleasingLease) && !cause.contains(": ");
+    let is_known = was_released && !seen.shown.failure.is_empty();
     let cause = if is_known { seen.shown.failure.clone() } else { cause.to_owned() };
     // The flow retries every few seconds and may fail in the same way for hours.
     if seen.complaints.is_due(&cause, Instant::now()) {
@@ -137,7 +138,7 @@ fn note_failure(context: &NodeContext, from: Option<State>, cause: &str) {
 }
 
 /// Publishes a notice for operators that a scheduled switchover was dropped.
-fn tell_dropped(context: &NodeContext) {
+fn report_dropped_switchover(context: &NodeContext) {
     let view = context.view();
     let Some(request) = &view.cluster.failover else { return };
     let Some(at) = &request.scheduled_at else { return };
@@ -150,13 +151,13 @@ fn tell_dropped(context: &NodeContext) {
         }
         _ => "found no member that can take over",
     };
-    context.seen.borrow_mut().remarks.drops("switchover", at, why, clock::now());
+    context.seen.borrow_mut().remarks.record_dropped("switchover", at, why, clock::now());
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
     use surus_pure::cluster::facts::sql::SqlFacts;
     use surus_pure::cluster::state::{FailoverRequest, Pause};
     use surus_pure::postgres::state::Role;
@@ -166,11 +167,11 @@ mod tests {
         let custom = "bootstrap: {dcs: {ttl: 30}, method: pitr, pitr: {command: restore}}\n";
         let cases = [("", PgState::InitdbFailed), (custom, PgState::CustomBootstrapFailed)];
         for (more, shown) in cases {
-            let node = MadeUp::new(more);
+            let node = FakeNode::new(more);
             let rest = || node.context.seen.borrow().shown.rest;
-            moved(&node.context, "restart", "starting", "failed", "");
+            on_transition(&node.context, "restart", "starting", "failed", "");
             assert_eq!(rest(), PgState::Stopped, "the transition belongs to another flow");
-            moved(&node.context, ClusterInit::ID, "bootstrapping", "failed", "");
+            on_transition(&node.context, ClusterInit::ID, "bootstrapping", "failed", "");
             assert_eq!(rest(), shown);
         }
     }
@@ -178,22 +179,22 @@ mod tests {
     /// The cause must be visible at the WARNING level.
     #[actix::test]
     async fn bootstrap_failure_cause_is_logged() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let cause = "failed run_bootstrap_flow: bootstrap failed: no room";
         let warned = || node.context.seen.borrow().warned.clone();
-        moved(&node.context, ClusterInit::ID, "arming", "bootstrapping", cause);
+        on_transition(&node.context, ClusterInit::ID, "arming", "bootstrapping", cause);
         assert_eq!(warned(), "");
-        moved(&node.context, ClusterInit::ID, "bootstrapping", "quarantining", cause);
+        on_transition(&node.context, ClusterInit::ID, "bootstrapping", "quarantining", cause);
         assert_eq!(warned(), "could not bootstrap the cluster: bootstrap failed: no room");
     }
 
     #[actix::test]
     async fn callbacks_run_once_cluster_is_initialized() {
-        let node = MadeUp::new("");
-        moved(&node.context, ClusterInit::ID, "arming", "adopting", "");
+        let node = FakeNode::new("");
+        on_transition(&node.context, ClusterInit::ID, "arming", "adopting", "");
         assert!(node.context.seen.borrow().creation.adopts);
         assert_eq!(node.context.seen.borrow().called.role, None);
-        moved(&node.context, ClusterInit::ID, "publishing", "initialised", "");
+        on_transition(&node.context, ClusterInit::ID, "publishing", "initialised", "");
         assert_eq!(node.context.seen.borrow().called.role, Some(Role::Primary));
     }
 
@@ -201,28 +202,28 @@ mod tests {
     /// member that it streams from.
     #[actix::test]
     async fn following_clears_blocked_upstream_notice() {
-        let node = MadeUp::new("");
-        node.see(|view| view.cluster.pause = Some(Pause::default()));
-        node.context.seen.borrow_mut().remarks.upstream_waits(Some(("n2", "it has more")));
-        let told = || node.context.facts(0).remarks.len();
-        assert_eq!(told(), 1);
-        moved(&node.context, Node::ID, "deciding", "following", "");
-        assert_eq!(told(), 0);
+        let node = FakeNode::new("");
+        node.update_view(|view| view.cluster.pause = Some(Pause::default()));
+        node.context.seen.borrow_mut().remarks.set_blocked_upstream(Some(("n2", "it has more")));
+        let reported = || node.context.facts(0).remarks.len();
+        assert_eq!(reported(), 1);
+        on_transition(&node.context, Node::ID, "deciding", "following", "");
+        assert_eq!(reported(), 0);
     }
 
     /// The node's status message includes the failure until then.
     #[actix::test]
     async fn failure_is_reported_until_node_is_in_service() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let failure = || node.context.seen.borrow().shown.failure.clone();
-        moved(&node.context, Node::ID, "building", "waiting_to_retry", "no room");
+        on_transition(&node.context, Node::ID, "building", "waiting_to_retry", "no room");
         assert_eq!(failure(), "no room");
         let is_due = node.context.seen.borrow_mut().complaints.is_due("no room", Instant::now());
         assert!(!is_due, "the failure has just been logged");
-        moved(&node.context, Node::ID, "waiting_to_retry", "deciding", "");
+        on_transition(&node.context, Node::ID, "waiting_to_retry", "deciding", "");
         assert_eq!(failure(), "no room");
         assert!(!node.context.wake.housekeeping.get());
-        moved(&node.context, Node::ID, "deciding", "following", "");
+        on_transition(&node.context, Node::ID, "deciding", "following", "");
         assert!(failure().is_empty() && node.context.wake.housekeeping.get());
     }
 
@@ -230,91 +231,91 @@ mod tests {
     /// repeat it for a later, unrelated release.
     #[actix::test]
     async fn released_lease_is_reported_with_its_cause() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let failure = || node.context.seen.borrow().shown.failure.clone();
-        moved(&node.context, Node::ID, "recovering", "releasing_lease", "no room");
-        moved(&node.context, Node::ID, "releasing_lease", "waiting_to_retry", "done");
+        on_transition(&node.context, Node::ID, "recovering", "releasing_lease", "no room");
+        on_transition(&node.context, Node::ID, "releasing_lease", "waiting_to_retry", "done");
         assert_eq!(failure(), "no room");
-        moved(&node.context, Node::ID, "deciding", "releasing_lease", "situation_changed");
-        moved(&node.context, Node::ID, "releasing_lease", "waiting_to_retry", "done");
+        on_transition(&node.context, Node::ID, "deciding", "releasing_lease", "situation_changed");
+        on_transition(&node.context, Node::ID, "releasing_lease", "waiting_to_retry", "done");
         assert_eq!(failure(), "done", "the node has no data, or data of a different cluster");
         let runs_on = "failed run_release_flow: PostgreSQL runs on";
-        moved(&node.context, Node::ID, "recovering", "releasing_lease", "no room");
-        moved(&node.context, Node::ID, "releasing_lease", "waiting_to_retry", runs_on);
+        on_transition(&node.context, Node::ID, "recovering", "releasing_lease", "no room");
+        on_transition(&node.context, Node::ID, "releasing_lease", "waiting_to_retry", runs_on);
         assert_eq!(failure(), runs_on);
     }
 
     #[actix::test]
     async fn callbacks_run_when_standby_becomes_standby_leader() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.configure(&serde_json::json!({"standby_cluster": {"host": "10.1.0.1"}}));
         node.lease(1);
-        node.answer(SqlFacts { in_recovery: true, ..SqlFacts::default() });
+        node.set_sql_facts(SqlFacts { in_recovery: true, ..SqlFacts::default() });
         node.context.seen.borrow_mut().called.role = Some(Role::Replica);
-        let told = |to: &str| {
-            moved(&node.context, Node::ID, "following", to, "");
+        let reported = |to: &str| {
+            on_transition(&node.context, Node::ID, "following", to, "");
             node.context.seen.borrow().called.role
         };
-        assert_eq!(told("deciding"), Some(Role::Replica));
-        assert_eq!(told("standby_leading"), Some(Role::StandbyLeader));
+        assert_eq!(reported("deciding"), Some(Role::Replica));
+        assert_eq!(reported("standby_leading"), Some(Role::StandbyLeader));
     }
 
     #[actix::test]
     async fn start_failure_of_new_replica_is_logged() {
-        let node = MadeUp::new("");
-        let told = |to: &str| {
-            moved(&node.context, ReplicaBuild::ID, "starting", to, "its port is in use");
+        let node = FakeNode::new("");
+        let reported = |to: &str| {
+            on_transition(&node.context, ReplicaBuild::ID, "starting", to, "its port is in use");
             node.context.seen.borrow().warned.contains("its port is in use")
         };
-        assert!(!told("catching_up") && told("examining"));
+        assert!(!reported("catching_up") && reported("examining"));
     }
 
     #[actix::test]
     async fn reason_for_blocked_state_is_logged() {
-        let node = MadeUp::new("");
-        let told = |to: &str| {
-            moved(&node.context, Node::ID, "deciding", to, "");
+        let node = FakeNode::new("");
+        let reported = |to: &str| {
+            on_transition(&node.context, Node::ID, "deciding", to, "");
             !node.context.seen.borrow().warned.is_empty()
         };
-        assert!(!told("inspecting") && told("blocked"));
+        assert!(!reported("inspecting") && reported("blocked"));
     }
 
     /// The operator finds the old leader still in place the next morning and needs to know why.
     /// Spec: SD-10.
     #[actix::test]
     async fn dropped_scheduled_switchover_is_reported() {
-        let node = MadeUp::new("");
-        let told = |at: Option<&str>| {
+        let node = FakeNode::new("");
+        let reported = |at: Option<&str>| {
             let scheduled_at = at.map(str::to_owned);
             let request = FailoverRequest { scheduled_at, ..FailoverRequest::default() };
-            node.see(|view| view.cluster.failover = Some(request));
-            moved(&node.context, Node::ID, "leading", "rejecting_switchover", "");
+            node.update_view(|view| view.cluster.failover = Some(request));
+            on_transition(&node.context, Node::ID, "leading", "rejecting_switchover", "");
             node.context.facts(0).remarks
         };
         assert!(
-            told(None).is_empty(),
+            reported(None).is_empty(),
             "the client of an immediate switchover gets the response directly"
         );
         let overdue = "the switchover that was scheduled for 2020-01-01T00:00:00Z is long overdue, and was dropped";
-        assert_eq!(told(Some("2020-01-01T00:00:00Z")), [overdue]);
-        node.see(|view| view.cluster.pause = Some(Pause::default()));
+        assert_eq!(reported(Some("2020-01-01T00:00:00Z")), [overdue]);
+        node.update_view(|view| view.cluster.pause = Some(Pause::default()));
         assert!(
-            told(Some("2230-01-01T00:00:00Z"))[0]
+            reported(Some("2230-01-01T00:00:00Z"))[0]
                 .contains("became due while the cluster was paused")
         );
-        node.see(|view| view.cluster.pause = None);
-        moved(&node.context, StandbyLeader::ID, "streaming", "rejecting_switchover", "");
+        node.update_view(|view| view.cluster.pause = None);
+        on_transition(&node.context, StandbyLeader::ID, "streaming", "rejecting_switchover", "");
         assert!(node.context.facts(0).remarks[0].contains("found no member"));
     }
 
     #[actix::test]
     async fn cancelled_scheduled_switchover_is_shown_with_reason() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let request = FailoverRequest { scheduled_at: Some("23:30".into()), ..Default::default() };
-        node.see(|view| view.cluster.failover = Some(request));
+        node.update_view(|view| view.cluster.failover = Some(request));
         let remarks = |to: &str| {
             node.context.seen.borrow_mut().remarks.switchover_obstacle = "replay is paused".into();
-            moved(&node.context, Switchover::ID, "awaiting_candidate", to, "");
+            on_transition(&node.context, Switchover::ID, "awaiting_candidate", to, "");
             node.context.facts(0).remarks.concat()
         };
         assert_eq!(remarks("stopping"), "");
@@ -324,12 +325,12 @@ mod tests {
     /// Otherwise the reinitialize would repeat every time it finishes.
     #[actix::test]
     async fn reinitialize_request_is_cleared_when_rebuild_starts() {
-        let node = MadeUp::new("");
-        let is_ordered = || node.context.asked.requests.borrow().reinitialize;
+        let node = FakeNode::new("");
+        let is_requested = || node.context.asked.requests.borrow().reinitialize;
         node.context.asked.requests.borrow_mut().reinitialize = true;
-        moved(&node.context, Node::ID, "following", "deciding", "");
-        assert!(is_ordered());
-        moved(&node.context, Node::ID, "deciding", "rebuilding", "");
-        assert!(!is_ordered());
+        on_transition(&node.context, Node::ID, "following", "deciding", "");
+        assert!(is_requested());
+        on_transition(&node.context, Node::ID, "deciding", "rebuilding", "");
+        assert!(!is_requested());
     }
 }

@@ -1,7 +1,7 @@
 //! Opens, reopens and replaces the kernel watchdog while the guard is armed.
 use crate::consensus::WatchdogOpened;
 use crate::guard::deadline::lock;
-use crate::guard::watchdog_device::{Watchdog, stop_left_over};
+use crate::guard::watchdog_device::{Watchdog, disarm_stale};
 use crate::node::NodeContext;
 use surus_pure::problem::Problem;
 use surus_pure::watchdog::{Mode, Step, step};
@@ -14,22 +14,22 @@ use surus_pure::watchdog::{Mode, Step, step};
 pub fn open_watchdog(context: &NodeContext) -> Result<(), Problem> {
     let config = context.config();
     let mode = Mode::of(&config.watchdog);
-    let rests = context.view().cluster.no_lease_ends();
-    if rests || mode == Mode::Off || lock(&context.guarding.deadline).watchdog.is_some() {
+    let is_suspended = context.view().cluster.lease_expiry_is_suspended();
+    if is_suspended || mode == Mode::Off || lock(&context.guarding.deadline).watchdog.is_some() {
         return Ok(());
     }
     let ttl_ms = context.view().cluster.lease.as_ref().map_or(0, |lease| lease.ttl_ms);
     let opened = Watchdog::activate(&config.watchdog, ttl_ms);
     let mut shared = lock(&context.guarding.deadline);
     let now = opened.as_ref().err().map(Problem::to_string);
-    let is_news = std::mem::replace(&mut shared.watchdog_problem, now.clone()) != now;
+    let has_changed = std::mem::replace(&mut shared.watchdog_problem, now.clone()) != now;
     match opened {
         Ok(watchdog) => {
             shared.watchdog = Some(watchdog);
             context.consensus.do_send(WatchdogOpened);
         }
         Err(problem) if mode == Mode::Required => return Err(problem),
-        Err(problem) if is_news => tracing::info!(%problem, "continuing without a watchdog"),
+        Err(problem) if has_changed => tracing::info!(%problem, "continuing without a watchdog"),
         Err(_) => {}
     }
     Ok(())
@@ -38,17 +38,17 @@ pub fn open_watchdog(context: &NodeContext) -> Result<(), Problem> {
 /// Opens the watchdog of a leader that has none. This happens after a daemon restart, when the
 /// previous run's device keeps counting down until it is fed again. After a failure, only
 /// housekeeping retries, by passing `again`.
-pub fn keep_watchdog(context: &NodeContext, again: bool) {
-    let (lacks, rests, failed) = {
+pub fn maintain_watchdog(context: &NodeContext, again: bool) {
+    let (lacks, is_suspended, failed) = {
         let shared = lock(&context.guarding.deadline);
         let lacks = shared.watchdog.is_none() && shared.guard.is_some();
         // Consensus closes the watchdog when a pause starts, before the view shows the pause.
         (lacks, step(shared.deadline) == Step::Close, shared.watchdog_problem.is_some())
     };
-    if lacks && rests {
+    if lacks && is_suspended {
         // If the pause started while no daemon was running, the previous run's watchdog has not
         // been closed.
-        return stop_left_over(&context.config().watchdog);
+        return disarm_stale(&context.config().watchdog);
     }
     if lacks
         && (again || !failed)
@@ -69,7 +69,7 @@ pub fn change_watchdog(context: &NodeContext) -> Result<(), Problem> {
         let mut shared = lock(&context.guarding.deadline);
         (shared.watchdog.take(), shared.guard.is_some())
     };
-    open.into_iter().for_each(Watchdog::stand_down);
+    open.into_iter().for_each(Watchdog::disarm);
     if armed { open_watchdog(context) } else { Ok(()) }
 }
 
@@ -77,7 +77,7 @@ pub fn change_watchdog(context: &NodeContext) -> Result<(), Problem> {
 mod tests {
     use super::*;
     use crate::guard::GuardHandle;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
     use surus_pure::cluster::NEVER;
     use surus_pure::cluster::state::Pause;
 
@@ -85,9 +85,9 @@ mod tests {
     #[actix::test]
     async fn missing_required_watchdog_fails_unless_paused() {
         let opened = |mode: &str, is_paused: bool| {
-            let node = MadeUp::new(&format!("watchdog: {{mode: {mode}, device: DIR/absent}}\n"));
+            let node = FakeNode::new(&format!("watchdog: {{mode: {mode}, device: DIR/absent}}\n"));
             node.lease(1);
-            node.see(|view| view.cluster.pause = is_paused.then(Pause::default));
+            node.update_view(|view| view.cluster.pause = is_paused.then(Pause::default));
             let opened = open_watchdog(&node.context).is_ok();
             let failed = lock(&node.context.guarding.deadline).watchdog_problem.is_some();
             (opened, failed)
@@ -101,14 +101,14 @@ mod tests {
     /// Spec: PA-40, WD-12.
     #[actix::test]
     async fn leader_replaced_during_pause_opens_watchdog() {
-        let node = MadeUp::with_watchdog();
+        let node = FakeNode::with_watchdog();
         let _held = node.read_watchdog();
         node.lease(1);
-        lock(&node.context.guarding.deadline).guard = Some(GuardHandle::unread());
+        lock(&node.context.guarding.deadline).guard = Some(GuardHandle::without_process());
         let opens = |leader_is_down| {
             let pause = Some(Pause { leader_is_down, ..Pause::default() });
-            node.see(|view| view.cluster.pause = pause);
-            keep_watchdog(&node.context, true);
+            node.update_view(|view| view.cluster.pause = pause);
+            maintain_watchdog(&node.context, true);
             lock(&node.context.guarding.deadline).watchdog.take().is_some()
         };
         assert!(!opens(None) && opens(Some(3)));
@@ -118,13 +118,13 @@ mod tests {
     /// pause.
     #[actix::test]
     async fn watchdog_closed_by_pause_stays_closed() {
-        let node = MadeUp::with_watchdog();
+        let node = FakeNode::with_watchdog();
         let _held = node.read_watchdog();
         node.lease(1);
-        lock(&node.context.guarding.deadline).guard = Some(GuardHandle::unread());
+        lock(&node.context.guarding.deadline).guard = Some(GuardHandle::without_process());
         let opens = |deadline| {
             lock(&node.context.guarding.deadline).deadline = Some(deadline);
-            keep_watchdog(&node.context, true);
+            maintain_watchdog(&node.context, true);
             lock(&node.context.guarding.deadline).watchdog.take().is_some()
         };
         assert!(!opens(NEVER) && opens(7));
@@ -134,47 +134,47 @@ mod tests {
     /// watchdog would reset the host.
     #[actix::test]
     async fn previous_daemon_watchdog_is_stopped_during_pause() {
-        let node = MadeUp::with_watchdog();
+        let node = FakeNode::with_watchdog();
         let reader = node.read_watchdog();
-        node.leave_watchdog_counting();
+        node.leave_watchdog_active();
         node.lease(1);
         {
             let mut shared = lock(&node.context.guarding.deadline);
-            (shared.guard, shared.deadline) = (Some(GuardHandle::unread()), Some(NEVER));
+            (shared.guard, shared.deadline) = (Some(GuardHandle::without_process()), Some(NEVER));
         }
-        keep_watchdog(&node.context, false);
+        maintain_watchdog(&node.context, false);
         assert_eq!(std::io::read_to_string(reader).expect("the FIFO is readable"), "V");
     }
 
     /// A device that is closed without the magic close character resets a healthy host.
     #[actix::test]
     async fn old_watchdog_is_disarmed_before_new_one_opens() {
-        let node = MadeUp::with_watchdog();
+        let node = FakeNode::with_watchdog();
         let reader = node.read_watchdog();
         node.lease(1);
         // The new ttl applies only once the lease has it.
         node.configure(&serde_json::json!({"ttl": 60}));
-        lock(&node.context.guarding.deadline).guard = Some(GuardHandle::unread());
+        lock(&node.context.guarding.deadline).guard = Some(GuardHandle::without_process());
         change_watchdog(&node.context).expect("the device has a reader");
         change_watchdog(&node.context).expect("the device has a reader");
         drop(lock(&node.context.guarding.deadline).watchdog.take());
-        let said = std::io::read_to_string(reader).expect("the FIFO is readable");
-        assert_eq!(said, "Ctimeout=25\nVCtimeout=25\n");
+        let written = std::io::read_to_string(reader).expect("the FIFO is readable");
+        assert_eq!(written, "Ctimeout=25\nVCtimeout=25\n");
     }
 
     /// The device of the previous daemon run keeps counting down, and resets the host unless it is
     /// fed again.
     #[actix::test]
     async fn leader_without_watchdog_opens_it() {
-        let node = MadeUp::with_watchdog();
+        let node = FakeNode::with_watchdog();
         let opens = |again: bool| {
-            keep_watchdog(&node.context, again);
+            maintain_watchdog(&node.context, again);
             lock(&node.context.guarding.deadline).watchdog.take().is_some()
         };
         let held = node.read_watchdog();
         node.lease(1);
         assert!(!opens(true), "no guard is armed");
-        lock(&node.context.guarding.deadline).guard = Some(GuardHandle::unread());
+        lock(&node.context.guarding.deadline).guard = Some(GuardHandle::without_process());
         assert!(opens(false));
         node.lease(2);
         assert!(!opens(true), "another member is the leader");
@@ -185,7 +185,7 @@ mod tests {
         assert!(!opens(false) && opens(true), "only housekeeping retries");
         assert!(opens(false), "the failure has been cleared");
         let changed = |armed: bool| {
-            lock(&node.context.guarding.deadline).guard = armed.then(GuardHandle::unread);
+            lock(&node.context.guarding.deadline).guard = armed.then(GuardHandle::without_process);
             change_watchdog(&node.context).expect("the device is usable");
             lock(&node.context.guarding.deadline).watchdog.is_some()
         };

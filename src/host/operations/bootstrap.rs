@@ -24,7 +24,7 @@ use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::problem::{Problem, problem};
 
 /// Timeout for the postmaster to write its lock file. Recovery may take longer.
-const STANDING_MAX: Duration = Duration::from_secs(120);
+const LOCK_FILE_TIMEOUT: Duration = Duration::from_secs(120);
 
 fn bootstrap(context: &NodeContext) -> Bootstrap {
     context.config().bootstrap.clone().unwrap_or_default()
@@ -57,13 +57,13 @@ pub async fn create_cluster(context: &Rc<NodeContext>, method: &str) -> Result<R
     let method = custom(context, method)?;
     let known = server
         .bootstrap_marker()?
-        .filter(|known| known.is_of(&BootstrapMarker::of_method(&method)));
+        .filter(|known| known.is_same_bootstrap(&BootstrapMarker::of_method(&method)));
     if let Some(known) = known.filter(BootstrapMarker::is_worth_keeping) {
         tracing::info!(mark = known.text(), "continuing with the previously restored data");
         return Ok(Report::Done);
     }
     empty(context, &server).await?;
-    let _doing = context.doing(PgState::CustomBootstrap);
+    let _doing = context.override_state(PgState::CustomBootstrap);
     context.seen.borrow_mut().shown.role = Role::Uninitialized;
     let output = server.custom_bootstrap(&method, &config.scope).await?;
     Ok(ran(&method.name, output))
@@ -85,7 +85,7 @@ async fn initdb(context: &Rc<NodeContext>, server: &Server) -> Result<Report, Pr
     let (own, bootstrap) = (context.postgresql()?, bootstrap(context));
     empty(context, server).await?;
     context.seen.borrow_mut().shown.role = Role::Uninitialized;
-    let _doing = context.doing(PgState::Initializing);
+    let _doing = context.override_state(PgState::Initializing);
     port_is_free(&own)?;
     let options: Vec<String> = bootstrap.initdb.iter().map(|option| option.argument()).collect();
     let user = &own.superuser;
@@ -130,7 +130,7 @@ async fn append_hba(context: &Rc<NodeContext>, lines: &[String]) -> Result<(), P
         return Ok(());
     }
     server.make_inner_config_dir()?;
-    server.files().write_behind_link(&path, &(present + &added)).map(drop)
+    server.files().write_through_symlink(&path, &(present + &added)).map(drop)
 }
 
 /// Checks the result of a custom method, because exit code 0 proves nothing. Postcondition: the
@@ -144,7 +144,7 @@ pub async fn verify_restored(context: &Rc<NodeContext>, method: &str) -> Result<
     let server = context.server()?;
     let method = custom(context, method)?;
     let dir = server.data_dir.display().to_string();
-    if !server.files().is_there(&server.data_dir.join("PG_VERSION"))? {
+    if !server.files().exists(&server.data_dir.join("PG_VERSION"))? {
         return Err(problem!(
             "{} exited successfully but did not create a cluster in {dir}",
             method.name
@@ -154,7 +154,7 @@ pub async fn verify_restored(context: &Rc<NodeContext>, method: &str) -> Result<
     make_data_dir(&server.data_dir, server.run_as.as_ref())?;
     server.verify_copy(None).await?;
     // the backup contains another copy ID
-    context.seen.borrow_mut().local_copy.id = server.name_copy().await?;
+    context.seen.borrow_mut().local_copy.id = server.assign_copy_id().await?;
     server.complete_restored(triggers(&method)).await?;
     if !has_rules(context, &server)? {
         return Err(problem!(
@@ -167,7 +167,7 @@ pub async fn verify_restored(context: &Rc<NodeContext>, method: &str) -> Result<
             "the restored data has recovery_target_action = shutdown; use promote instead".into()
         );
     }
-    if server.files().is_there(&server.data_dir.join("patroni.dynamic.json"))? {
+    if server.files().exists(&server.data_dir.join("patroni.dynamic.json"))? {
         tracing::info!("ignoring the restored patroni.dynamic.json; bootstrap.dcs applies");
     }
     Ok(Report::Done)
@@ -179,10 +179,10 @@ fn has_rules(context: &NodeContext, server: &Server) -> Result<bool, Problem> {
     if given.pg_hba.is_some() || given.parameter("hba_file").is_some() {
         return Ok(true);
     }
-    if server.files().is_there(&server.config_dir().join("pg_hba.conf"))? {
+    if server.files().exists(&server.config_dir().join("pg_hba.conf"))? {
         return Ok(true);
     }
-    Ok(server.hba_at_hand(&config_files::bootstrap_hba(context, &given))?.is_some())
+    Ok(server.fallback_hba(&config_files::bootstrap_hba(context, &given))?.is_some())
 }
 
 fn triggers(method: &CustomMethod) -> Vec<String> {
@@ -205,8 +205,8 @@ pub async fn start_restored(
 ) -> Result<Report, Problem> {
     let server = context.server()?;
     guard::must_be_armed(context, epoch)?;
-    let _doing = context.doing(PgState::StartingAfterBootstrap);
-    if server.hold_postmaster().await?.is_none() {
+    let _doing = context.override_state(PgState::StartingAfterBootstrap);
+    if server.postmaster_handle().await?.is_none() {
         let method = custom(context, method)?;
         let mut files = recovery_files(context, &server, &method).await?;
         let bootstrap_marker = BootstrapMarker::of_method(&method);
@@ -220,11 +220,11 @@ pub async fn start_restored(
         server.held.changing(write).await??;
         server.mark_bootstrap(&bootstrap_marker.at(Phase::Recovering)).await?;
         files.signal = Signal::Keep;
-        server.put_log_away().await?;
+        server.rotate_server_log().await?;
         // Check again, because the restored server becomes a primary and the guard may have exited
         // since the first check.
         guard::must_be_armed(context, epoch)?;
-        server.start(&files, STANDING_MAX, Ready::LeaseStatus).await?;
+        server.start(&files, LOCK_FILE_TIMEOUT, Ready::LeaseStatus).await?;
     }
     {
         let mut seen = context.seen.borrow_mut();
@@ -298,7 +298,7 @@ pub async fn post_bootstrap(context: &Rc<NodeContext>) -> Result<Report, Problem
         );
         return Ok(Report::Done);
     }
-    let to = server.certified(server.script_connection().await?, &passfile).await;
+    let to = server.with_verified_host(server.script_connection().await?, &passfile).await;
     let output = server.post_bootstrap(&script, &script_dsn(&to), &passfile(&to)).await?;
     if let Some(bootstrap_marker) = bootstrap_marker {
         server.mark_bootstrap(&bootstrap_marker.at(Phase::Scripted)).await?;

@@ -17,9 +17,9 @@ use surus_pure::problem::{Problem, problem};
 /// Suffix for the data of a failed bootstrap attempt, which no client has ever written to.
 const FAILED: &str = "failed";
 /// Number of failed bootstrap attempts whose data is kept.
-const FAILED_KEPT: usize = 3;
+const FAILED_ATTEMPTS_KEPT: usize = 3;
 /// Maximum interval between checks for a writable leader.
-const LEADER_LOOK: Duration = Duration::from_secs(1);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Empties the data directory. Precondition: PostgreSQL is not running on it. Pending WAL is
 /// archived first. The remains of a failed pg_rewind, a completed restore, and data that an
@@ -55,7 +55,7 @@ pub async fn clear(
                  bootstrapped the cluster");
             return Ok(Report::Done);
         }
-        (WipePermission::OwnLeftovers, _) if server.holds_other_data()? => {
+        (WipePermission::OwnLeftovers, _) if server.has_foreign_data()? => {
             let aside = server.move_aside("unknown").await?;
             tracing::warn!(to = %aside.display(), "moved aside data that was put in place of an unfinished replica build");
             return Ok(Report::Done);
@@ -67,17 +67,17 @@ pub async fn clear(
         }
         (WipePermission::Operator { what }, _) if what == REINITIALIZE => {}
         (WipePermission::Operator { .. } | WipePermission::NewerCopyElsewhere { .. }, _) => {
-            must_have_its_disk(&server).await?;
+            ensure_disk_mounted(&server).await?;
         }
     }
     // Check now, because archiving already modifies pg_wal.
     server.ensure_exclusive().await?;
-    let may_go = || must_be_replaceable(context, &server, &permission);
-    await_leader(context, &permission, may_go).await?;
-    pending_wal::hand_over_all(context, &server, may_go).await?;
+    let may_remove = || ensure_replaceable(context, &server, &permission);
+    await_leader(context, &permission, may_remove).await?;
+    pending_wal::archive_pending_before_removal(context, &server, may_remove).await?;
     // Check again, because archiving may have taken minutes and the leader may have failed in the
     // meantime.
-    may_go()?;
+    may_remove()?;
     tracing::warn!(because = ?permission, "emptying the data directory");
     context.seen.borrow_mut().local_copy.is_flushed = false;
     server.clear_data_directory().await?;
@@ -88,7 +88,7 @@ pub async fn clear(
 /// Rejects a pending action if the data disk has not been mounted since a reboot. Otherwise the
 /// disk would be forgotten, and the next base backup would fill the underlying file system. Only an
 /// operator's reinitialize applies wherever the directory is now.
-async fn must_have_its_disk(server: &Server) -> Result<(), Problem> {
+async fn ensure_disk_mounted(server: &Server) -> Result<(), Problem> {
     let server = server.clone();
     blocking(move || server.refuse_missing_disk()).await?
 }
@@ -96,37 +96,37 @@ async fn must_have_its_disk(server: &Server) -> Result<(), Problem> {
 /// Refuses to remove a member's data while no other member leads, because the cluster may need
 /// exactly this data (P4). A removal that has already started continues, because the remainder is
 /// no longer usable.
-fn must_be_replaceable(
+fn ensure_replaceable(
     context: &NodeContext,
     server: &Server,
     permission: &WipePermission,
 ) -> Result<(), Problem> {
-    let is_permitted = judged(context, permission) == Clearing::Permitted;
+    let is_permitted = evaluate_clearing(context, permission) == Clearing::Permitted;
     if is_permitted || server.unfinished()?.as_deref() == Some(CLEARING) {
         return Ok(());
     }
-    let place = server.data_dir.display();
+    let dir = server.data_dir.display();
     match permission {
-        WipePermission::Operator { what } if is_taken_back(context, what) => {
-            Err(problem!("postgresql.{what} is no longer set; keeping {place}"))
+        WipePermission::Operator { what } if is_revoked(context, what) => {
+            Err(problem!("postgresql.{what} is no longer set; keeping {dir}"))
         }
         _ => Err(problem!(
-            "a newer copy of the data on another member is no longer confirmed; keeping {place} \
+            "a newer copy of the data on another member is no longer confirmed; keeping {dir} \
              until another member is the leader"
         )),
     }
 }
 
-fn judged(context: &NodeContext, permission: &WipePermission) -> Clearing {
+fn evaluate_clearing(context: &NodeContext, permission: &WipePermission) -> Clearing {
     match permission {
-        WipePermission::Operator { what } if is_taken_back(context, what) => Clearing::Refused,
+        WipePermission::Operator { what } if is_revoked(context, what) => Clearing::Refused,
         _ => Clearing::of(permission, &context.view(), &context.dynamic(), clock::now()),
     }
 }
 
 /// Returns true if the configuration key that permitted the removal at the start of the rejoin is
 /// no longer set. A rewind can take hours, and the node may have been down for days.
-fn is_taken_back(context: &NodeContext, what: &str) -> bool {
+fn is_revoked(context: &NodeContext, what: &str) -> bool {
     what != REINITIALIZE && !is_permitted_by(what, &context.settings(), &context.dynamic())
 }
 
@@ -135,14 +135,14 @@ fn is_taken_back(context: &NodeContext, what: &str) -> bool {
 async fn await_leader(
     context: &NodeContext,
     permission: &WipePermission,
-    may_go: impl Fn() -> Result<(), Problem>,
+    may_remove: impl Fn() -> Result<(), Problem>,
 ) -> Result<(), Problem> {
-    let is_awaited = || judged(context, permission) == Clearing::Awaited;
-    let begun = clock::now();
-    while may_go().is_err() && is_awaited() && clock::now() < begun + LEADER_MS_MAX {
-        context.until_view_changes(LEADER_LOOK).await;
+    let is_awaited = || evaluate_clearing(context, permission) == Clearing::Awaited;
+    let started = clock::now();
+    while may_remove().is_err() && is_awaited() && clock::now() < started + LEADER_MS_MAX {
+        context.until_view_changes(LEADER_POLL_INTERVAL).await;
     }
-    may_go()
+    may_remove()
 }
 
 /// Moves the data aside. Precondition: PostgreSQL is not running on it. Pending WAL is archived
@@ -159,14 +159,14 @@ pub async fn move_aside(context: &Rc<NodeContext>, suffix: &str) -> Result<Repor
     if matches!(found.data, DataDirectory::Empty) {
         return Ok(Report::Done);
     }
-    must_have_its_disk(&server).await?;
+    ensure_disk_mounted(&server).await?;
     if suffix == FAILED && found.unfinished.is_none() {
         tracing::warn!(
             "leaving the data in place, because it was not created by a bootstrap attempt"
         );
         return Ok(Report::Done);
     }
-    if suffix == FAILED && server.kept_aside(suffix) >= FAILED_KEPT {
+    if suffix == FAILED && server.moved_aside_count(suffix) >= FAILED_ATTEMPTS_KEPT {
         tracing::warn!(
             "removing the data of this bootstrap attempt; enough failed attempts are already kept \
              for inspection"
@@ -176,14 +176,15 @@ pub async fn move_aside(context: &Rc<NodeContext>, suffix: &str) -> Result<Repor
         return Ok(Report::Done);
     }
     if suffix == "diverged" {
-        free_space::beside(context, &server).await?;
+        free_space::for_copy_keeping_data(context, &server).await?;
     }
     server.ensure_exclusive().await?;
-    let handed = pending_wal::hand_over(context, &server, pending_wal::HAND_OVER_MAX).await;
+    let archived =
+        pending_wal::archive_pending(context, &server, pending_wal::ARCHIVE_TIMEOUT).await;
     let aside = server.move_aside(suffix).await?;
-    if let Err(problem) = handed {
-        let place = aside.join("pg_wal");
-        tracing::error!(%problem, place = %place.display(), "could not archive some WAL; it remains in the given directory");
+    if let Err(problem) = archived {
+        let dir = aside.join("pg_wal");
+        tracing::error!(%problem, dir = %dir.display(), "could not archive some WAL; it remains in the given directory");
     }
     tracing::warn!(to = %aside.display(), "moved the data directory aside");
     context.seen.borrow_mut().server.data = DataDirectory::Empty;
@@ -195,17 +196,17 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
     use surus_pure::cluster::facts::Facts;
     use surus_pure::cluster::facts::sql::SqlFacts;
 
     /// Makes n2 the leader with lease epoch 3, and sets whether its PostgreSQL reports being in
     /// recovery.
-    fn leads(node: &MadeUp, in_recovery: bool) {
+    fn make_n2_leader(node: &FakeNode, in_recovery: bool) {
         node.lease(2);
-        node.see(|view| view.cluster.epoch = 3);
+        node.update_view(|view| view.cluster.epoch = 3);
         let sql = Some(SqlFacts { in_recovery, ..SqlFacts::default() });
-        node.hear(Facts { raft_id: 2, sql, ..Facts::default() });
+        node.receive_facts(Facts { raft_id: 2, sql, ..Facts::default() });
     }
 
     /// The archive may take a minute to accept or reject WAL that only this node has (P4).
@@ -219,18 +220,18 @@ mod tests {
     async fn stays_until_another_leads(outcome: &str) {
         let waits = "touch DIR/asked; until test -e DIR/dead; do sleep 0.01; done";
         let archive = format!("{{archive_mode: 'on', archive_command: '{waits}; {outcome}'}}");
-        let node = MadeUp::new(&format!("  parameters: {archive}\n"));
+        let node = FakeNode::new(&format!("  parameters: {archive}\n"));
         let version = node.has_data();
         let (wal, name) = (version.with_file_name("pg_wal"), "000000010000000000000001");
         std::fs::write(wal.join(name), "").expect("written");
         std::fs::write(wal.join(format!("archive_status/{name}.ready")), "").expect("written");
-        leads(&node, false);
+        make_n2_leader(&node, false);
         let permission = WipePermission::Operator { what: "reinitialize".into() };
         let dies = async {
             while !node.dir.path().join("asked").exists() {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
-            node.see(|view| view.cluster.lease = None);
+            node.update_view(|view| view.cluster.lease = None);
             std::fs::write(node.dir.path().join("dead"), "").expect("written");
         };
         let (cleared, ()) = tokio::join!(clear(&node.context, permission.clone()), dies);
@@ -239,11 +240,11 @@ mod tests {
             version.exists() && wal.join(name).exists(),
             "the node can still lead with all of its data"
         );
-        leads(&node, true);
+        make_n2_leader(&node, true);
         let promoted = async {
             tokio::time::sleep(Duration::from_millis(50)).await;
             assert!(version.exists(), "n2 is not promoted yet");
-            leads(&node, false);
+            make_n2_leader(&node, false);
         };
         let (cleared, ()) = tokio::join!(clear(&node.context, permission), promoted);
         cleared.expect("n2 is the leader and the request still applies");
@@ -253,9 +254,9 @@ mod tests {
     /// The leader of a later lease may lack data that this node has (P4).
     #[actix::test]
     async fn newer_copy_permission_is_valid_only_for_its_lease() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let version = node.has_data();
-        leads(&node, false);
+        make_n2_leader(&node, false);
         let clears = async |epoch: u64| {
             let permission = WipePermission::NewerCopyElsewhere { leader: "n2".into(), epoch };
             clear(&node.context, permission).await
@@ -278,9 +279,9 @@ mod tests {
     /// (P4).
     #[actix::test]
     async fn revoked_removal_setting_removes_nothing() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let version = node.has_data();
-        leads(&node, false);
+        make_n2_leader(&node, false);
         for key in [
             "remove_data_directory_on_rewind_failure",
             "remove_data_directory_on_diverged_timelines",
@@ -300,13 +301,13 @@ mod tests {
     /// the mount.
     #[actix::test]
     async fn data_operations_wait_for_unmounted_disk() {
-        let node = MadeUp::new("");
-        leads(&node, false);
+        let node = FakeNode::new("");
+        make_n2_leader(&node, false);
         let data = node.dir.path().join("data");
         std::fs::remove_dir_all(&data).and_then(|()| std::fs::create_dir(&data)).expect("emptied");
         // The directory is recorded as a mount point, but nothing is mounted on it.
-        let (at, note) = (data.display(), node.dir.path().join("postgresql/locations"));
-        std::fs::write(&note, format!("data {at}\nmount {at}\n")).expect("written");
+        let (at, state_file) = (data.display(), node.dir.path().join("postgresql/locations"));
+        std::fs::write(&state_file, format!("data {at}\nmount {at}\n")).expect("written");
         let permitted = |what: &str| WipePermission::Operator { what: what.into() };
         let key = permitted("remove_data_directory_on_diverged_timelines");
         for moved in [
@@ -327,7 +328,7 @@ mod tests {
     /// An operator may restore a backup between two bootstrap attempts (P4).
     #[actix::test]
     async fn data_not_created_by_bootstrap_is_left_in_place() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let kept = |name: &str| node.dir.path().join(name);
         for failed in ["data.failed", "data.failed.2", "data.failed.3"] {
             std::fs::create_dir(kept(failed)).expect("mkdir");
@@ -345,7 +346,7 @@ mod tests {
     /// files (P4).
     #[actix::test]
     async fn data_replacing_unfinished_build_is_moved_aside() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let version = node.has_data();
         let server = node.context.server().expect("the node has a server");
         server.mark_unfinished("basebackup").expect("marked");
@@ -353,15 +354,15 @@ mod tests {
         for name in ["global/pg_control", "postmaster.opts"] {
             std::fs::write(server.data_dir.join(name), "").expect("written");
         }
-        let next_life = Server { held: Default::default(), ..server.clone() };
-        *node.context.server.borrow_mut() = Some(next_life);
+        let restarted = Server { held: Default::default(), ..server.clone() };
+        *node.context.server.borrow_mut() = Some(restarted);
         clear(&node.context, WipePermission::OwnLeftovers).await.expect("the data is moved aside");
-        assert_eq!((version.exists(), server.kept_aside("unknown")), (false, 1));
+        assert_eq!((version.exists(), server.moved_aside_count("unknown")), (false, 1));
     }
 
     #[actix::test]
     async fn started_replica_is_removed_only_by_its_build() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let version = node.has_data();
         let server = node.context.server().expect("the node has a server");
         let clears = async || clear(&node.context, WipePermission::OwnLeftovers).await;

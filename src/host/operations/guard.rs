@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::guard::deadline::lock;
-use crate::guard::watchdog_device::{Watchdog, stop_left_over};
+use crate::guard::watchdog_device::{Watchdog, disarm_stale};
 use crate::guard::{Guard, orphans};
 use crate::node::NodeContext;
 use crate::node::watchdog::open_watchdog;
@@ -12,16 +12,16 @@ use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::datadir::remove::make_data_dir;
-use crate::postgres::process::pidfd::Hold;
+use crate::postgres::process::pidfd::ProcessHandle;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::guard::{awaits_lease, covers};
 use surus_pure::operation::{Report, StopMode};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-const STEP: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Interval between attempts to replace a guard.
-const REPLACE_AGAIN: Duration = Duration::from_millis(500);
+const REPLACE_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum time in ms for which a leader accepts writes while no guard can be started.
 const UNGUARDED_MS_MAX: Millis = 10_000;
 
@@ -31,8 +31,8 @@ const UNGUARDED_MS_MAX: Millis = 10_000;
 /// repeats it.
 pub async fn find_guard(context: &Rc<NodeContext>) {
     let Ok(server) = context.server() else { return };
-    let noted = match Guard::is_recorded(guard_home(&server)) {
-        Ok(noted) => noted,
+    let is_recorded = match Guard::is_recorded(guard_state_dir(&server)) {
+        Ok(is_recorded) => is_recorded,
         Err(problem) => {
             // A guard may be armed, so consensus must not assume that it knows the guard's
             // deadline.
@@ -41,14 +41,14 @@ pub async fn find_guard(context: &Rc<NodeContext>) {
         }
     };
     if context.guarding.process.borrow().is_none()
-        && noted
+        && is_recorded
         && let Err(problem) = ensure_guard(context).await
     {
         tracing::warn!(%problem, "could not find the guard of a previous daemon run");
         return;
     }
     lock(&context.guarding.deadline).knows_guard = true;
-    end_strays(context).await;
+    terminate_stray_guards(context).await;
 }
 
 /// Binds the guard to the lease deadline. It gets the current deadline immediately and later
@@ -62,12 +62,13 @@ fn follow_deadline(context: &NodeContext, guard: &Guard) {
     }
 }
 
-async fn end_strays(context: &Rc<NodeContext>) {
+async fn terminate_stray_guards(context: &Rc<NodeContext>) {
     let Ok(server) = context.server() else { return };
     let known = context.guarding.process.borrow().as_ref().and_then(|g| g.view().pid);
     let program = context.guarding.program.get().cloned();
-    let ending = move || orphans::end_strays(&server.data_dir, known, program.as_deref());
-    match blocking(ending).await {
+    let terminating =
+        move || orphans::kill_orphaned_guards(&server.data_dir, known, program.as_deref());
+    match blocking(terminating).await {
         Ok(0) | Err(_) => {}
         Ok(ended) => tracing::warn!(ended, "terminated orphaned guards of a previous daemon run"),
     }
@@ -75,14 +76,14 @@ async fn end_strays(context: &Rc<NodeContext>) {
 
 /// Returns the directory of the guard's state files. It belongs to the daemon, not to PostgreSQL's
 /// OS user.
-fn guard_home(server: &Server) -> &Path {
-    server.held.home().unwrap_or(&server.state_dir)
+fn guard_state_dir(server: &Server) -> &Path {
+    server.held.state_dir().unwrap_or(&server.state_dir)
 }
 
 async fn ensure_guard(context: &Rc<NodeContext>) -> Result<Rc<Guard>, Problem> {
     // Guards started concurrently would not know about each other. The lock is owned because a
     // caller may be cancelled in the meantime.
-    let turn = context.guarding.one_at_a_time.clone().lock_owned().await;
+    let start_lock = context.guarding.one_at_a_time.clone().lock_owned().await;
     if let Some(guard) = context.guarding.process.borrow().clone().filter(|g| g.is_alive()) {
         return Ok(guard);
     }
@@ -90,9 +91,10 @@ async fn ensure_guard(context: &Rc<NodeContext>) -> Result<Rc<Guard>, Problem> {
     // A replacement guard adopts the deadline in the shared page at a time that is not known here.
     lock(&context.guarding.deadline).knows_guard = false;
     let program = context.guarding.program.get().cloned();
-    let ensure =
-        move || (Guard::ensure(&server.data_dir, guard_home(&server), program.as_deref()), turn);
-    let (guard, _turn) = blocking(ensure).await?;
+    let ensure = move || {
+        (Guard::ensure(&server.data_dir, guard_state_dir(&server), program.as_deref()), start_lock)
+    };
+    let (guard, _start_lock) = blocking(ensure).await?;
     let guard = guard.context("could not start the guard")?;
     let guard = Rc::new(guard);
     // The guard was found armed, or inherited the grant of a hung guard. Lease renewals apply to it
@@ -118,19 +120,19 @@ pub async fn arm_guard(context: &Rc<NodeContext>, epoch: u64) -> Result<Report, 
 }
 
 async fn arm(context: &Rc<NodeContext>, epoch: u64) -> Result<(), Problem> {
-    make_room(&context.server()?).await?;
+    prepare_data_dir(&context.server()?).await?;
     let guard = ensure_guard(context).await?;
     let is_ahead = || {
         let deadline = lock(&context.guarding.deadline).deadline_of(epoch);
         deadline.is_some_and(|at| at > clock::now())
     };
     while !is_ahead() {
-        context.until_view_changes(STEP).await;
+        context.until_view_changes(POLL_INTERVAL).await;
     }
     // Open the watchdog first, so that nothing is armed if a required watchdog is missing.
     open_watchdog(context)?;
     // From its first armed poll on, the guard tracks the same postmaster as the daemon.
-    if let Some(held) = context.server()?.hold_postmaster().await? {
+    if let Some(held) = context.server()?.postmaster_handle().await? {
         guard.watch(held.pid)?;
     }
     let not_armed = |error| format!("could not arm the guard: {error}");
@@ -144,16 +146,16 @@ async fn arm(context: &Rc<NodeContext>, epoch: u64) -> Result<(), Problem> {
         guard.write_grant(epoch, latest).map_err(not_armed)?;
         (shared.guard, shared.knows_guard) = (Some(guard.handle()), true);
     }
-    guard.until_seen().await.map_err(not_armed)?;
+    guard.wait_for_ack_async().await.map_err(not_armed)?;
     context.guarding.missing_since.set(None);
     Ok(())
 }
 
 /// Creates the parent of a missing data directory. The directory itself is left to the command that
 /// populates it, if PostgreSQL's OS user is allowed to create it.
-async fn make_room(server: &Server) -> Result<(), Problem> {
+async fn prepare_data_dir(server: &Server) -> Result<(), Problem> {
     let dir = &server.data_dir;
-    if let (false, Some(parent)) = (server.files().is_there(dir)?, dir.parent()) {
+    if let (false, Some(parent)) = (server.files().exists(dir)?, dir.parent()) {
         server
             .files()
             .at(parent, || std::fs::create_dir_all(parent))
@@ -172,21 +174,24 @@ pub async fn watch_guard(context: Rc<NodeContext>) {
         // A guard that could not be armed is running but protects nothing, so retry that case soon
         // as well.
         let guard = guard.filter(|_| context.guarding.missing_since.get().is_none());
-        match guard.as_ref().map(|guard| Hold::of(guard.pid() as i32, guard.hold()?)) {
+        match guard
+            .as_ref()
+            .map(|guard| ProcessHandle::of(guard.pid() as i32, guard.clone_pidfd()?))
+        {
             Some(Ok(hold)) => {
-                tokio::select! { () = hold.ended() => {}, () = context.guarding.changed.notified() => continue }
+                tokio::select! { () = hold.exited() => {}, () = context.guarding.changed.notified() => continue }
             }
             // There is no guard yet, or no file descriptor is available. Housekeeping also checks
             // the guard.
             None | Some(Err(_)) => {
                 tokio::select! {
-                    () = tokio::time::sleep(REPLACE_AGAIN) => {}
+                    () = tokio::time::sleep(REPLACE_RETRY_INTERVAL) => {}
                     () = context.guarding.changed.notified() => continue,
                 }
             }
         }
         replace_dead_guard(&context).await;
-        tokio::time::sleep(STEP).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -235,7 +240,7 @@ async fn stop_unguarded(context: &NodeContext) {
         seen.server.postmaster_alive && seen.phase() == Phase::Leading
     };
     let missing_since = &context.guarding.missing_since;
-    if !writes || context.view().cluster.no_lease_ends() {
+    if !writes || context.view().cluster.lease_expiry_is_suspended() {
         return missing_since.set(None);
     }
     let (now, since) = (clock::now(), missing_since.get());
@@ -252,9 +257,9 @@ async fn stop_unguarded(context: &NodeContext) {
 }
 
 /// Retries writing the guard's state file if that failed at its start because the disk was full.
-pub async fn keep_noted(context: &Rc<NodeContext>) {
+pub async fn retry_guard_record(context: &Rc<NodeContext>) {
     let Some(guard) = context.guarding.process.borrow().clone() else { return };
-    if let Err(error) = guard.keep_noted() {
+    if let Err(error) = guard.ensure_pid_file() {
         context.warn_once(&format!(
             "could not write the guard's state file: {error}; free some space in raft.data_dir"
         ));
@@ -312,9 +317,9 @@ pub async fn disarm_guard(context: &Rc<NodeContext>) -> Result<Report, Problem> 
     // If the guard is armed but no watchdog is open, the watchdog of a previous daemon run may
     // still be active. This applies even if the guard is late with its polls.
     if watchdog.is_none() && guard.as_ref().is_some_and(|guard| guard.armed().is_some()) {
-        stop_left_over(&context.config().watchdog);
+        disarm_stale(&context.config().watchdog);
     }
-    watchdog.into_iter().for_each(Watchdog::stand_down);
+    watchdog.into_iter().for_each(Watchdog::disarm);
     context.guarding.disarmed.set(true);
     if let Some(guard) = guard {
         guard.disarm();

@@ -41,7 +41,7 @@ pub async fn inspect_after_build(context: &Rc<NodeContext>) -> Result<Report, Pr
         let again = server.clone();
         server.held.changing(move || again.mark_finished()).await??;
     }
-    look_around(context).await
+    inspect_and_record(context).await
 }
 
 /// Finds the guard and terminates processes that an earlier daemon run left, then inspects the node
@@ -52,10 +52,10 @@ pub async fn inspect_after_build(context: &Rc<NodeContext>) -> Result<Report, Pr
 ///
 /// # Errors
 /// Returns an error if something could not be read.
-pub async fn look_around(context: &Rc<NodeContext>) -> Result<Report, Problem> {
+pub async fn inspect_and_record(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     guard::find_guard(context).await;
     let server = context.server()?;
-    let killed = server.kill_leftovers().await?;
+    let killed = server.kill_orphaned_commands().await?;
     if killed > 0 {
         tracing::warn!(killed, "terminated orphaned processes of a previous daemon run");
     }
@@ -64,7 +64,7 @@ pub async fn look_around(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     }
     let mut found = server.inspect().await?;
     if let Some(major) = found.major
-        && choose_programs(context, major).await?
+        && select_binaries(context, major).await?
     {
         found = context.server()?.inspect().await?;
     }
@@ -104,9 +104,9 @@ pub async fn look_around(context: &Rc<NodeContext>) -> Result<Report, Problem> {
 ///
 /// # Errors
 /// Returns an error if this node has no PostgreSQL.
-pub async fn choose_programs(context: &NodeContext, major: u32) -> Result<bool, Problem> {
+pub async fn select_binaries(context: &NodeContext, major: u32) -> Result<bool, Problem> {
     let (server, own) = (context.server()?, context.postgresql()?);
-    if server.unfit_for(major).await.is_none() {
+    if server.version_mismatch(major).await.is_none() {
         return Ok(false);
     }
     let choosing = blocking(move || find_bin_dir_of(&own, major));
@@ -125,46 +125,46 @@ mod tests {
     use super::*;
     use crate::config::bin_dir::PROGRAMS;
     use crate::guard::deadline::lock;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
     use crate::os::procfs;
     use crate::postgres::testing::{Process, install};
     use surus_pure::cluster::facts::sql::SqlFacts;
 
     #[actix::test]
     async fn inspection_reports_running_server_and_ownership() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.install("pg_controldata", "exit 1");
         let server = node.context.server().expect("the node has a server");
-        let looks = async || {
-            node.answer(SqlFacts::default());
-            let found = match look_around(&node.context).await {
+        let run_inspection = async || {
+            node.set_sql_facts(SqlFacts::default());
+            let found = match inspect_and_record(&node.context).await {
                 Ok(Report::Inspected(found)) => found,
                 other => panic!("{other:?}"),
             };
-            let answers = node.context.seen.borrow().server.sql.is_some();
-            (found.postmaster_alive, found.unmanaged, found.numbered, answers)
+            let has_facts = node.context.seen.borrow().server.sql.is_some();
+            (found.postmaster_alive, found.unmanaged, found.numbered, has_facts)
         };
-        assert_eq!(looks().await, (false, false, false, false));
-        server.number_copy().await.expect("a copy ID is assigned");
+        assert_eq!(run_inspection().await, (false, false, false, false));
+        server.ensure_copy_id().await.expect("a copy ID is assigned");
         let _running = Process::start(&server, "postgres", "");
-        assert_eq!(looks().await, (true, true, true, true));
+        assert_eq!(run_inspection().await, (true, true, true, true));
         let is_restored = || node.context.seen.borrow().creation.is_finished;
         assert!(!is_restored());
         server.mark_unfinished("bootstrap restored 0a0a0a0a pitr").expect("marked");
-        looks().await;
+        run_inspection().await;
         assert!(
             is_restored(),
             "a completed restore gets this node chosen to bootstrap the cluster"
         );
         server.mark_finished().expect("the marker file is removed");
-        looks().await;
+        run_inspection().await;
         assert!(!is_restored(), "any node may now bootstrap the cluster");
     }
 
     /// Otherwise an empty cluster would be created in place of that data (P4).
     #[actix::test]
     async fn data_replacing_interrupted_initdb_is_adopted() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.has_data();
         let server = node.context.server().expect("the node has a server");
         server.mark_unfinished("bootstrap restoring - initdb").expect("marked");
@@ -172,9 +172,9 @@ mod tests {
         for name in ["global/pg_control", "postmaster.opts"] {
             std::fs::write(server.data_dir.join(name), "").expect("written");
         }
-        let next_life = Server { held: Default::default(), ..server.clone() };
-        *node.context.server.borrow_mut() = Some(next_life);
-        look_around(&node.context).await.expect("the inspection succeeds");
+        let restarted = Server { held: Default::default(), ..server.clone() };
+        *node.context.server.borrow_mut() = Some(restarted);
+        inspect_and_record(&node.context).await.expect("the inspection succeeds");
         assert_eq!(server.unfinished(), Ok(None));
     }
 
@@ -182,25 +182,25 @@ mod tests {
     /// PostgreSQL.
     #[actix::test]
     async fn guard_is_found_before_any_fallible_step() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.has_data();
         node.install("pg_controldata", "kill -9 $$");
-        look_around(&node.context).await.expect_err("the control file is unreadable");
+        inspect_and_record(&node.context).await.expect_err("the control file is unreadable");
         assert!(lock(&node.context.guarding.deadline).knows_guard);
     }
 
     /// An orphaned process may still be writing to the data that is being inspected.
     #[actix::test]
     async fn orphaned_processes_are_killed_before_inspection() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.install("pg_controldata", "exit 1");
         let state_dir = node.context.server().expect("the node has a server").state_dir;
-        let mut left = Command::new("sleep");
-        left.arg("600").env(procfs::MARK, state_dir).env(procfs::LIFE, "1-1");
-        let mut left = left.process_group(0).spawn().expect("the process starts");
-        look_around(&node.context).await.expect("the inspection succeeds");
-        let ended = left.try_wait().expect("the process is a child of the test");
-        left.kill().and_then(|()| left.wait()).expect("the process exits");
+        let mut orphan = Command::new("sleep");
+        orphan.arg("600").env(procfs::OPERATION_VARIABLE, state_dir).env(procfs::RUN_ID, "1-1");
+        let mut orphan = orphan.process_group(0).spawn().expect("the process starts");
+        inspect_and_record(&node.context).await.expect("the inspection succeeds");
+        let ended = orphan.try_wait().expect("the process is a child of the test");
+        orphan.kill().and_then(|()| orphan.wait()).expect("the process exits");
         assert!(ended.is_some());
     }
 
@@ -208,20 +208,20 @@ mod tests {
     /// treated as broken until the next start.
     #[actix::test]
     async fn late_mounted_data_gets_binaries_of_its_version() {
-        let node = MadeUp::new("  bin_dir: DIR/old/bin\n");
+        let node = FakeNode::new("  bin_dir: DIR/old/bin\n");
         let old = node.dir.path().join("old");
         std::fs::create_dir(&old).expect("mkdir");
         PROGRAMS.iter().for_each(|program| install(&old, program, "exit 1"));
         node.has_data();
         node.install("postgres", "echo 'postgres (PostgreSQL) 18.1'");
-        look_around(&node.context).await.expect("the inspection succeeds");
+        inspect_and_record(&node.context).await.expect("the inspection succeeds");
         assert_eq!(node.context.server().expect("the node has a server").bin_dir, old.join("bin"));
     }
 
     /// A base backup contains the copy ID of its source.
     #[actix::test]
     async fn only_locally_assigned_copy_id_is_recognized() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.install("pg_controldata", "exit 1");
         let server = node.context.server().expect("the node has a server");
         let numbered = async || match inspect(&node.context).await {
@@ -230,7 +230,7 @@ mod tests {
         };
         std::fs::write(server.data_dir.join("surus.copy"), "7\n").expect("written");
         assert!(!numbered().await);
-        server.number_copy().await.expect("a copy ID is assigned");
+        server.ensure_copy_id().await.expect("a copy ID is assigned");
         assert!(numbered().await);
     }
 
@@ -238,16 +238,18 @@ mod tests {
     /// to the new port or direct the other members to it.
     #[actix::test]
     async fn running_server_is_reached_on_its_actual_port() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.install("pg_controldata", "exit 1");
-        let told = String::from("postgres://127.0.0.1:5432/postgres");
-        node.see(|view| view.cluster.members.entry(1).or_default().conn_url = told);
+        let published_url = String::from("postgres://127.0.0.1:5432/postgres");
+        node.update_view(|view| {
+            view.cluster.members.entry(1).or_default().conn_url = published_url
+        });
         let server = node.context.server().expect("the node has a server");
         let running = Process::start(&server, "postgres", "");
         let lock = format!("{}\n{}\n7\n5433\n", running.pid(), server.data_dir.display());
         std::fs::write(server.data_dir.join("postmaster.pid"), lock).expect("written");
         let port = async || {
-            look_around(&node.context).await.expect("the inspection succeeds");
+            inspect_and_record(&node.context).await.expect("the inspection succeeds");
             node.context.server().expect("the node has a server").connection.port
         };
         assert_eq!(
@@ -255,7 +257,7 @@ mod tests {
             server.connection.port,
             "the server may belong to another installation"
         );
-        server.number_copy().await.expect("a copy ID is assigned");
+        server.ensure_copy_id().await.expect("a copy ID is assigned");
         assert_eq!(port().await, 5433);
         assert_eq!(node.context.member().conn_url, "postgres://127.0.0.1:5433/postgres");
     }

@@ -26,7 +26,7 @@ use recovery_target::{await_recovery, check_target};
 use start_stop::start;
 
 use crate::node::NodeContext;
-use crate::operations::bootstrap::retry::{Needs, retried};
+use crate::operations::bootstrap::retry::{Needs, with_retry};
 use surus_pure::operation::{Operation as Op, Report, StartAs};
 use surus_pure::problem::Problem;
 
@@ -44,15 +44,15 @@ pub async fn execute(context: Rc<NodeContext>, operation: Op) -> Result<Report, 
 
         Op::CreateCluster { method } => bootstrap::create_cluster(node, &method).await,
         Op::VerifyRestored { method } => bootstrap::verify_restored(node, &method).await,
-        Op::AwaitRecovery => retried(node, Needs::Restored, || await_recovery(node)).await,
-        Op::CheckTarget => retried(node, Needs::Recovered, || check_target(node)).await,
-        Op::CreateSuperuser => retried(node, Needs::Recovered, || create_superuser(node)).await,
-        Op::CreateRoles => retried(node, Needs::Primary, || create_roles(node)).await,
-        Op::RunPostBootstrap => retried(node, Needs::Primary, || post_bootstrap(node)).await,
+        Op::AwaitRecovery => with_retry(node, Needs::Restored, || await_recovery(node)).await,
+        Op::CheckTarget => with_retry(node, Needs::Recovered, || check_target(node)).await,
+        Op::CreateSuperuser => with_retry(node, Needs::Recovered, || create_superuser(node)).await,
+        Op::CreateRoles => with_retry(node, Needs::Primary, || create_roles(node)).await,
+        Op::RunPostBootstrap => with_retry(node, Needs::Primary, || post_bootstrap(node)).await,
         Op::SealCluster => bootstrap::seal_cluster(node).await,
 
-        Op::StartPostgres { start_as } if creates(node, &start_as) => {
-            retried(node, Needs::Nothing, || start(node, start_as.clone())).await
+        Op::StartPostgres { start_as } if is_bootstrap_start(node, &start_as) => {
+            with_retry(node, Needs::Nothing, || start(node, start_as.clone())).await
         }
         Op::StartPostgres { start_as } => start(node, start_as).await,
         Op::StopPostgres { mode } => start_stop::stop(node, mode).await,
@@ -74,7 +74,7 @@ pub async fn execute(context: Rc<NodeContext>, operation: Op) -> Result<Report, 
         Op::ArmGuard { epoch } => guard::arm_guard(node, epoch).await,
         Op::DisarmGuard => guard::disarm_guard(node).await,
         Op::RunPrePromote => promote::pre_promote(node).await,
-        Op::Promote { timeline } => promote::promote_patiently(node, timeline).await,
+        Op::Promote { timeline } => promote::promote_unless_stalled(node, timeline).await,
         Op::SetSynchronousStandbyNames { value } => sync::set_names(node, value).await,
         Op::LeaveSynchronousSet => sync::leave_set(node).await,
 
@@ -92,22 +92,22 @@ pub async fn execute(context: Rc<NodeContext>, operation: Op) -> Result<Report, 
 
 /// Returns true for a start during cluster bootstrap. The guard may stop that server while the
 /// lease is being renewed, and it is then started again.
-fn creates(node: &NodeContext, start_as: &StartAs) -> bool {
-    node.is_creating() && !matches!(start_as, StartAs::Standby { .. })
+fn is_bootstrap_start(node: &NodeContext, start_as: &StartAs) -> bool {
+    node.is_bootstrapping() && !matches!(start_as, StartAs::Standby { .. })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
     use surus_pure::flow::node::State;
 
     #[actix::test]
     async fn only_bootstrap_primary_start_is_retried() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let again = |state: State, start_as: StartAs| {
             node.context.seen.borrow_mut().node_state = Some(state);
-            creates(&node.context, &start_as)
+            is_bootstrap_start(&node.context, &start_as)
         };
         assert!(again(State::Initialising, StartAs::Primary { epoch: 1 }));
         assert!(!again(State::Initialising, StartAs::Standby { source: None }));

@@ -6,7 +6,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::rewind::{ensure_loss_reported, namesake};
+use super::rewind::{ensure_loss_reported, timeline_collision};
 use crate::node::archive::pending_wal;
 use crate::node::provision::free_space;
 use crate::node::standby::source;
@@ -23,10 +23,10 @@ use surus_pure::problem::{Problem, problem};
 /// Timeout for one run of restore_command during pg_rewind. After a timeout the replica is rebuilt.
 const RESTORE_MAX: Duration = Duration::from_secs(120);
 /// Backoff after the second consecutive postponed attempt. It doubles with each further attempt.
-const PAUSE_MIN: Duration = Duration::from_secs(2);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+const BACKOFF_MIN: Duration = Duration::from_secs(2);
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// Interval between checks during the backoff.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs pg_rewind. Precondition: PostgreSQL is stopped. Pending WAL is archived first.
 /// Postcondition: the data has a new copy ID, or the report requests another comparison.
@@ -49,14 +49,14 @@ pub async fn rewind(context: &Rc<NodeContext>, source: Source) -> Result<Report,
 /// the operator requests a reinitialize.
 async fn back_off(context: &NodeContext, leader: Option<&str>) {
     let pause = context.seen.borrow().rewind_pause;
-    context.seen.borrow_mut().rewind_pause = (2 * pause).clamp(PAUSE_MIN, PAUSE_MAX);
+    context.seen.borrow_mut().rewind_pause = (2 * pause).clamp(BACKOFF_MIN, BACKOFF_MAX);
     let is_due = || {
         let replaces = context.asked.requests.borrow().reinitialize;
         !replaces && context.view().cluster.leader() == leader
     };
     let is_over = async {
         while is_due() {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     if tokio::time::timeout(pause, is_over).await.is_ok() {
@@ -66,7 +66,7 @@ async fn back_off(context: &NodeContext, leader: Option<&str>) {
 
 async fn try_rewind(context: &Rc<NodeContext>, source: Source) -> Result<Report, Problem> {
     let server = context.server()?;
-    let _doing = context.doing(PgState::Starting);
+    let _doing = context.override_state(PgState::Starting);
     match prepare(context, &server, &source).await {
         Ok(None) => {}
         // pg_rewind relies on timeline IDs and WAL file names.
@@ -75,19 +75,19 @@ async fn try_rewind(context: &Rc<NodeContext>, source: Source) -> Result<Report,
                 "pg_rewind would mix two different timeline histories: {because}"
             ));
         }
-        Err(problem) => return Ok(later(&problem)),
+        Err(problem) => return Ok(postponed(&problem)),
     }
     let own = context.postgresql()?;
     let program = match program(&server, &own, &source).await {
         Ok(program) => program,
         // Without pg_rewind, the replica can only be rebuilt.
         Err(problem) if server.tool("pg_rewind").missing().is_some() => return Err(problem),
-        Err(problem) => return Ok(later(&problem)),
+        Err(problem) => return Ok(postponed(&problem)),
     };
     if let Err(failure) = server.rewind_by(program, RESTORE_MAX).await {
         let gone = source::transient_refusal(&own, &source).await;
         return match server.inspect().await.map(|found| found.unfinished.is_none()) {
-            Ok(true) => gone.map(|gone| later(&gone)).ok_or(failure),
+            Ok(true) => gone.map(|gone| postponed(&gone)).ok_or(failure),
             Ok(false) => {
                 tracing::error!(
                     %failure,
@@ -99,20 +99,20 @@ async fn try_rewind(context: &Rc<NodeContext>, source: Source) -> Result<Report,
             }
             // Whatever prevents this host from inspecting the data may also have prevented the
             // rewind.
-            Err(problem) => Ok(later(&problem)),
+            Err(problem) => Ok(postponed(&problem)),
         };
     }
     // If the copy ID cannot be written now, the next start assigns one. The data is already
     // rewound.
-    match server.name_copy().await {
+    match server.assign_copy_id().await {
         Ok(id) => context.seen.borrow_mut().local_copy.id = id,
-        Err(problem) => return Ok(later(&problem)),
+        Err(problem) => return Ok(postponed(&problem)),
     }
     context.seen.borrow_mut().local_copy.is_flushed = true;
     Ok(Report::Done)
 }
 
-fn later(problem: &Problem) -> Report {
+fn postponed(problem: &Problem) -> Report {
     Report::Diverged { yes: true, because: format!("the rewind is postponed: {problem}") }
 }
 
@@ -128,19 +128,19 @@ async fn prepare(
     source: &Source,
 ) -> Result<Option<String>, Problem> {
     if let Some(major) = server.inspect().await?.major
-        && let Some(unfit) = server.unfit_for(major).await
+        && let Some(unfit) = server.version_mismatch(major).await
     {
         return Err(unfit);
     }
     let own = context.postgresql()?;
     let lineage = server.lineage(&source::replication_remote(context, source).await?).await?;
-    let found = namesake(context, server, (source, &lineage)).await?;
+    let found = timeline_collision(context, server, (source, &lineage)).await?;
     if found.is_some() {
         return Ok(found);
     }
     ensure_loss_reported(context, server, (source, &lineage)).await?;
     server.ensure_exclusive().await?;
-    pending_wal::hand_over(context, server, pending_wal::HAND_OVER_MAX).await?;
+    pending_wal::archive_pending(context, server, pending_wal::ARCHIVE_TIMEOUT).await?;
     free_space::for_wal(context, server, (source, &lineage)).await?;
     config_files::write_standby_files(context, server, source).await?;
     // Check before the checkpoint, so that a leader that is out of connections is not burdened with
@@ -148,7 +148,7 @@ async fn prepare(
     if let Some(problem) = source::transient_refusal(&own, source).await {
         return Err(problem);
     }
-    checkpoint_there(server, &own, (source, lineage.timeline)).await;
+    checkpoint_source(server, &own, (source, lineage.timeline)).await;
     // Check after the checkpoint, which recycles the source's old WAL files.
     free_space::for_rewind_from(context, server, (source, &lineage)).await?;
     source::transient_refusal(&own, source).await.map_or(Ok(None), Err)
@@ -156,10 +156,10 @@ async fn prepare(
 
 /// Requests a checkpoint on the source. Its control file must contain the new timeline, or
 /// pg_rewind finds nothing to do.
-async fn checkpoint_there(server: &Server, own: &Postgresql, (source, timeline): (&Source, u32)) {
+async fn checkpoint_source(server: &Server, own: &Postgresql, (source, timeline): (&Source, u32)) {
     let connection = source::superuser_at(own, source);
-    let there = Server { connection, ..server.clone() };
-    if let Err(problem) = there.checkpoint_on(timeline).await {
+    let remote_server = Server { connection, ..server.clone() };
+    if let Err(problem) = remote_server.checkpoint_on(timeline).await {
         tracing::warn!(%problem, "could not request a checkpoint on the leader");
     }
 }
@@ -190,15 +190,15 @@ mod tests {
     use tokio::net::{TcpListener, UnixListener};
 
     use super::*;
-    use crate::node::testing::MadeUp;
-    use crate::postgres::testing::{answering, fatal, listening};
+    use crate::node::testing::FakeNode;
+    use crate::postgres::testing::{fatal, listening, server_with_row};
     use surus_pure::flow::node::State;
 
     /// pg_rewind removes that WAL, and no other node archives it. The data must not be given up
     /// because the source is down.
     #[actix::test]
     async fn wal_is_archived_before_postponed_rewind() {
-        let node = MadeUp::new("  parameters: {archive_mode: 'on', archive_command: 'true'}\n");
+        let node = FakeNode::new("  parameters: {archive_mode: 'on', archive_command: 'true'}\n");
         node.install_programs();
         node.install("psql", "echo '7000000000000000007|1|0/3000060|'");
         let server = node.context.server().expect("the node has a server");
@@ -212,23 +212,24 @@ mod tests {
         assert!(conf.exists(), "pg_rewind fetches WAL with the restore_command in that file");
         let signal = server.data_dir.join("standby.signal");
         assert!(!signal.exists(), "the next start must see that the server was a primary");
-        assert_eq!(node.context.seen.borrow().rewind_pause, PAUSE_MIN, "the retry is delayed");
+        assert_eq!(node.context.seen.borrow().rewind_pause, BACKOFF_MIN, "the retry is delayed");
     }
 
     /// The disk is full of WAL retained by an unused slot. The node must not stay out of service
     /// until an operator frees space.
     #[actix::test]
     async fn rewind_frees_space_by_removing_wal_it_would_replace() {
-        let node = MadeUp::new(LOGINS);
+        let node = FakeNode::new(LOGINS);
         node.install_programs();
-        let (way, at) = ("00000002.history|1 0/4000000", "7000000000000000007|2|0/5000000|");
-        let says = format!("case \"$*\" in *TIMELINE*) echo '{way}';; *) echo '{at}';; esac");
-        node.install("psql", &says);
+        let (history, at) = ("00000002.history|1 0/4000000", "7000000000000000007|2|0/5000000|");
+        let psql_script =
+            format!("case \"$*\" in *TIMELINE*) echo '{history}';; *) echo '{at}';; esac");
+        node.install("psql", &psql_script);
         node.context.seen.borrow_mut().node_state = Some(State::Rejoining);
         let server = node.context.server().expect("the node has a server");
         let old = server.data_dir.join("pg_wal/000000010000000000000001");
         std::fs::write(&old, "").expect("written");
-        let to = answering(|_| vec![u64::MAX.to_string()]).await;
+        let to = server_with_row(|_| vec![u64::MAX.to_string()]).await;
         let source = Source { member: "n2".into(), host: to.host, port: to.port, slot: None };
         let ended = rewind(&node.context, source).await;
         assert!(!old.exists(), "{ended:?}");
@@ -238,19 +239,19 @@ mod tests {
     /// own data.
     #[actix::test]
     async fn postponed_rewind_backs_off_while_leader_is_unchanged() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.lease(2);
         let pause = || node.context.seen.borrow().rewind_pause;
-        node.context.seen.borrow_mut().rewind_pause = PAUSE_MAX;
+        node.context.seen.borrow_mut().rewind_pause = BACKOFF_MAX;
         let mut waits = std::pin::pin!(back_off(&node.context, Some("n2")));
         let early = tokio::time::timeout(Duration::from_millis(50), waits.as_mut()).await;
-        assert!(early.is_err() && pause() == PAUSE_MAX);
-        node.see(|view| view.cluster.lease = None);
+        assert!(early.is_err() && pause() == BACKOFF_MAX);
+        node.update_view(|view| view.cluster.lease = None);
         waits.await;
         assert_eq!(pause(), Duration::ZERO, "the next leader is tried immediately");
 
         node.lease(2);
-        node.context.seen.borrow_mut().rewind_pause = PAUSE_MAX;
+        node.context.seen.borrow_mut().rewind_pause = BACKOFF_MAX;
         node.context.asked.requests.borrow_mut().reinitialize = true;
         back_off(&node.context, Some("n2")).await;
         assert_eq!(pause(), Duration::ZERO, "a reinitialize was requested");
@@ -259,11 +260,11 @@ mod tests {
     /// This node may now have the only data that can lead, and must not back off first.
     #[actix::test]
     async fn rewind_skips_backoff_when_leader_is_lost() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.install_programs();
         node.lease(2);
         let source = Source { member: "n2".into(), host: "127.0.0.1".into(), port: 1, slot: None };
-        let is_lost = async { node.see(|view| view.cluster.lease = None) };
+        let is_lost = async { node.update_view(|view| view.cluster.lease = None) };
         let (report, ()) = tokio::join!(rewind(&node.context, source), is_lost);
         assert!(matches!(report, Ok(Report::Diverged { yes: true, .. })), "{report:?}");
         assert_eq!(node.context.seen.borrow().rewind_pause, Duration::ZERO);
@@ -272,19 +273,19 @@ mod tests {
     /// The rewind is retried every few seconds, and each checkpoint slows the leader down.
     #[actix::test]
     async fn source_without_free_connections_gets_no_checkpoint() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.install_programs();
         node.install("psql", "echo '7000000000000000007|1|0/3000060|'");
         let place = node.dir.path();
         let listener = UnixListener::bind(place.join(".s.PGSQL.5432")).expect("a socket");
-        let asked = RefCell::new(Vec::new());
+        let received = RefCell::new(Vec::new());
         let refuse = async {
-            while asked.borrow().len() < 9 {
+            while received.borrow().len() < 9 {
                 let (mut client, _) = listener.accept().await.expect("a client");
-                let mut question = [0; 4096];
+                let mut packet = [0; 4096];
                 let length =
-                    client.read(&mut question).await.expect("the client sends a startup packet");
-                asked.borrow_mut().push(String::from_utf8_lossy(&question[..length]).into_owned());
+                    client.read(&mut packet).await.expect("the client sends a startup packet");
+                received.borrow_mut().push(String::from_utf8_lossy(&packet[..length]).into_owned());
                 client.write_all(&fatal("53300")).await.expect("the client waits for the response");
             }
         };
@@ -296,17 +297,17 @@ mod tests {
         };
         assert!(matches!(report, Report::Diverged { yes: true, .. }), "{report:?}");
         let is_login = |it: &String| it.contains("Surus rewind");
-        let asked = asked.borrow();
-        assert!(!asked.is_empty() && asked.iter().all(is_login), "{asked:?}");
+        let received = received.borrow();
+        assert!(!received.is_empty() && received.iter().all(is_login), "{received:?}");
     }
 
     /// Acts as a source that rejects every login: permanently until the file `gone` exists, and
     /// then as a server that is shutting down. Records what it receives.
-    async fn refuse(listener: TcpListener, gone: PathBuf, asked: Rc<RefCell<String>>) {
+    async fn refuse(listener: TcpListener, gone: PathBuf, received: Rc<RefCell<String>>) {
         while let Ok((mut client, _)) = listener.accept().await {
             let mut sent = [0; 1024];
             let length = client.read(&mut sent).await.expect("the client sends a startup packet");
-            asked.borrow_mut().push_str(&String::from_utf8_lossy(&sent[..length]));
+            received.borrow_mut().push_str(&String::from_utf8_lossy(&sent[..length]));
             let code = if gone.exists() { "57P01" } else { "28P01" };
             client.write_all(&fatal(code)).await.expect("the client waits for the response");
         }
@@ -319,35 +320,35 @@ mod tests {
     /// waiting is pointless.
     #[actix::test]
     async fn source_loss_fails_rewind_only_after_data_was_modified() {
-        for (said, is_whole) in [("no route", true), ("need to copy 5 MB", false)] {
-            let node = MadeUp::new(LOGINS);
+        for (stderr, is_intact) in [("no route", true), ("need to copy 5 MB", false)] {
+            let node = FakeNode::new(LOGINS);
             node.install_programs();
             node.install("psql", "echo '7000000000000000007|1|0/3000060|'");
-            let (gone, asked) = (node.dir.path().join("gone"), Rc::<RefCell<String>>::default());
-            let fails = format!("touch {}; echo '{said}' >&2; exit 1", gone.display());
+            let (gone, received) = (node.dir.path().join("gone"), Rc::<RefCell<String>>::default());
+            let fails = format!("touch {}; echo '{stderr}' >&2; exit 1", gone.display());
             node.install("pg_rewind", &format!("test $1 = --help && exit; {fails}"));
             let (listener, to) = listening().await;
-            actix::spawn(refuse(listener, gone.clone(), asked.clone()));
+            actix::spawn(refuse(listener, gone.clone(), received.clone()));
             let source = Source { member: "n2".into(), host: to.host, port: to.port, slot: None };
             node.context.seen.borrow_mut().rewind_pause = Duration::from_millis(1);
             let report = rewind(&node.context, source).await;
             assert!(gone.exists(), "pg_rewind was tried: {report:?}");
-            assert_eq!(report.is_ok(), is_whole, "{report:?}");
+            assert_eq!(report.is_ok(), is_intact, "{report:?}");
             let pauses = !node.context.seen.borrow().rewind_pause.is_zero();
             assert_eq!(
-                pauses, is_whole,
+                pauses, is_intact,
                 "the backoff grows only for consecutive postponed attempts"
             );
             // Otherwise the source's control file may still contain the old timeline, and pg_rewind
             // finds nothing to do.
-            assert!(asked.borrow().contains("Surus checkpoint"));
+            assert!(received.borrow().contains("Surus checkpoint"));
         }
     }
 
     /// Otherwise intact data would be moved aside, or removed if the configuration permits it.
     #[actix::test]
     async fn data_is_kept_if_pg_rewind_cannot_run() {
-        let node = MadeUp::new(LOGINS);
+        let node = FakeNode::new(LOGINS);
         node.install_programs();
         node.install("psql", "echo '7000000000000000007|1|0/3000060|'");
         node.install("pg_rewind", "kill -9 $$");
@@ -363,7 +364,7 @@ mod tests {
     /// Otherwise PostgreSQL would flush every file again at its next start.
     #[actix::test]
     async fn rewound_data_is_marked_flushed() {
-        let node = MadeUp::new(LOGINS);
+        let node = FakeNode::new(LOGINS);
         node.install_programs();
         node.install("psql", "echo '7000000000000000007|1|0/3000060|'");
         node.install("pg_rewind", "exit 0");
@@ -378,7 +379,7 @@ mod tests {
     /// aside for that.
     #[actix::test]
     async fn data_of_other_major_version_is_kept() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.install_programs();
         node.install("psql", "echo '7000000000000000007|1|0/3000060|'");
         let version =
@@ -394,13 +395,13 @@ mod tests {
     #[actix::test]
     async fn rewind_without_enough_disk_space_is_postponed() {
         for (bytes, fits) in [(1_u64 << 20, true), (1 << 60, false)] {
-            let node = MadeUp::new(LOGINS);
+            let node = FakeNode::new(LOGINS);
             node.install_programs();
             node.install("psql", "echo '7000000000000000007|1|0/3000060|'");
             let ran = node.dir.path().join("ran");
             node.install("pg_rewind", &format!("test $1 = --help || touch {}", ran.display()));
             let file = vec!["pg_wal/000000020000000000000009".into(), bytes.to_string()];
-            let to = answering(move |_| file.clone()).await;
+            let to = server_with_row(move |_| file.clone()).await;
             let source = Source { member: "n2".into(), host: to.host, port: to.port, slot: None };
             let report = rewind(&node.context, source).await.expect("the data is intact");
             let is_postponed = matches!(&report, Report::Diverged { because, .. }
@@ -412,11 +413,12 @@ mod tests {
     /// The first count, during the comparison, may have timed out.
     #[actix::test]
     async fn rewind_with_unrecorded_loss_counts_it_first() {
-        let node = MadeUp::new(LOGINS);
+        let node = FakeNode::new(LOGINS);
         node.install_programs();
-        let (way, at) = ("00000002.history|1 0/4000000", "7000000000000000007|2|0/5000000|");
-        let says = format!("case \"$*\" in *TIMELINE*) echo '{way}';; *) echo '{at}';; esac");
-        node.install("psql", &says);
+        let (history, at) = ("00000002.history|1 0/4000000", "7000000000000000007|2|0/5000000|");
+        let psql_script =
+            format!("case \"$*\" in *TIMELINE*) echo '{history}';; *) echo '{at}';; esac");
+        node.install("psql", &psql_script);
         let calls = node.dir.path().join("calls");
         for tool in ["pg_waldump", "pg_rewind"] {
             let script = format!("test $1 = --help && exit; echo {tool} >> {}", calls.display());

@@ -16,7 +16,9 @@ use crate::os::clock;
 use crate::postgres::Server;
 use crate::postgres::client::session::Session;
 use surus_pure::cluster::Millis;
-use surus_pure::cluster::failover::promotion_progress::{Patience, Replay, has_led_before};
+use surus_pure::cluster::failover::promotion_progress::{
+    PromotionTimeouts, ReplayProgress, has_led_before,
+};
 use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
 use surus_pure::operation::Report;
 use surus_pure::postgres::state::Role;
@@ -27,51 +29,51 @@ use surus_pure::problem::{Problem, problem};
 /// earlier.
 const PROMOTE_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Interval between checks of replay progress.
-const LOOK_PAUSE: Duration = Duration::from_secs(1);
+const REPLAY_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum interval between checks whether this node's lease is known.
-const LEASE_PAUSE: Duration = Duration::from_millis(50);
+const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Timeout for `pre_promote`, after which another member is tried. Scripts that fence the old
 /// leader can be slow.
 const PRE_PROMOTE_MAX: Duration = Duration::from_secs(30);
 /// Time after which a promotion that waits for the archive logs a warning.
-const TOLD_AFTER: Duration = Duration::from_secs(10);
+const WARN_AFTER: Duration = Duration::from_secs(10);
 /// Delay before retrying a file that may still be being copied to the archive.
-const FILE_PAUSE: Duration = Duration::from_secs(5);
+const ARCHIVE_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Timeout for recovery_end_command. PostgreSQL accepts no writes until the command exits.
 const END_COMMAND_MAX: Duration = Duration::from_secs(30);
 /// Timeout for checking that commits wait for a standby after a promotion.
-const SEEN_WAITING_MAX: Duration = Duration::from_millis(500);
+const COMMIT_WAIT_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Promotes the standby, and waits as long as replay makes progress.
 ///
 /// # Errors
 /// Returns an error if replay stalls, or for the same reasons as [`promote`].
-pub async fn promote_patiently(
+pub async fn promote_unless_stalled(
     context: &Rc<NodeContext>,
     timeline: u32,
 ) -> Result<Report, Problem> {
     let server = context.server()?;
-    let limit = patience(context, &server).await?.standstill_ms;
+    let limit = time_limit(context, &server).await?.standstill_ms;
     tokio::select! {
         done = promote(context, timeline) => done,
-        () = stands_still(&server, limit) => Err(problem!(
+        () = until_replay_stalls(&server, limit) => Err(problem!(
             "PostgreSQL is not accepting writes and has replayed nothing for {} s", limit / 1000
         )),
     }
 }
 
-async fn patience(context: &NodeContext, server: &Server) -> Result<Patience, Problem> {
-    let needs_archive = config_files::needs_left_archive(context, server).await?;
-    Ok(Patience::new(needs_archive, context.dynamic().retry_timeout_ms))
+async fn time_limit(context: &NodeContext, server: &Server) -> Result<PromotionTimeouts, Problem> {
+    let needs_archive = config_files::needs_former_archive(context, server).await?;
+    Ok(PromotionTimeouts::new(needs_archive, context.dynamic().retry_timeout_ms))
 }
 
 /// Returns once replay has been stalled for `limit` ms.
-async fn stands_still(server: &Server, limit: Millis) {
-    let mut replay = Replay::begin(clock::now());
+async fn until_replay_stalls(server: &Server, limit: Millis) {
+    let mut replay = ReplayProgress::begin(clock::now());
     loop {
-        tokio::time::sleep(LOOK_PAUSE).await;
+        tokio::time::sleep(REPLAY_POLL_INTERVAL).await;
         let (position, segment) = server.replay_progress().await;
-        if replay.note(clock::now(), position, segment) >= limit {
+        if replay.observe(clock::now(), position, segment) >= limit {
             return;
         }
     }
@@ -90,7 +92,7 @@ pub async fn promote(context: &Rc<NodeContext>, timeline: u32) -> Result<Report,
     // Clients are waiting, so reuse the session and the control data. A login takes as long as the
     // promotion, and each read of the control file starts a process.
     let (session, control) = server.before_promotion(monitor::session()).await?;
-    start_stop::must_be_ours_by(context, &server, &control).await?;
+    start_stop::ensure_same_cluster_with(context, &server, &control).await?;
     if has_led(context, timeline) {
         tracing::info!(
             "this node has already led under the same lease; releasing the lease for a new \
@@ -107,14 +109,14 @@ pub async fn promote(context: &Rc<NodeContext>, timeline: u32) -> Result<Report,
     };
     let (timeline, _) = leave_recovery(context, (&server, session), timeline).await?;
     let server = context.server()?; // a restart may have changed its port
-    let way = server.own_history(timeline)?.unwrap_or_default();
+    let history = server.own_history(timeline)?.unwrap_or_default();
     context.seen.borrow_mut().shown.role = Role::Primary;
     monitor::poll(context, 0).await;
     if let Some(first) = first {
-        note_waiting(context, &server, (timeline, first)).await;
+        record_commits_wait(context, &server, (timeline, first)).await;
     }
-    logical::lead_on(context, &server).await;
-    physical::keep_slots(context).await;
+    logical::check_slots_after_promotion(context, &server).await;
+    physical::maintain_slots(context).await;
     callbacks::started(context, Role::Primary);
     let context = context.clone();
     actix::spawn(async move {
@@ -127,7 +129,7 @@ pub async fn promote(context: &Rc<NodeContext>, timeline: u32) -> Result<Report,
             monitor::pending_restart(&context, &server, &files).await;
         }
     });
-    Ok(Report::Promoted { timeline, way })
+    Ok(Report::Promoted { timeline, way: history })
 }
 
 /// Returns the epoch of this node's lease, or 0 if it is unknown. A daemon that has just restarted
@@ -138,7 +140,7 @@ async fn own_epoch(context: &NodeContext) -> u64 {
         if !guard::is_lease_awaited(context, epoch) {
             return epoch;
         }
-        context.until_view_changes(LEASE_PAUSE).await;
+        context.until_view_changes(LEASE_POLL_INTERVAL).await;
     }
 }
 
@@ -154,12 +156,16 @@ fn has_led(context: &NodeContext, reserved: u32) -> bool {
 /// Records whether commits have waited for a standby since the first transaction, as they should in
 /// strict mode. If so, no other member lacks a commit of this leader. `first` is a lower bound for
 /// the ID of the first transaction.
-async fn note_waiting(context: &Rc<NodeContext>, server: &Server, (timeline, first): (u32, u64)) {
+async fn record_commits_wait(
+    context: &Rc<NodeContext>,
+    server: &Server,
+    (timeline, first): (u32, u64),
+) {
     let names = context.seen.borrow().server.sql.clone().map(|sql| sql.synchronous_standby_names);
     if names.as_deref() != Some(STRICT_PLACEHOLDER) {
         return;
     }
-    match server.await_commits_wait(SEEN_WAITING_MAX, Some(first)).await {
+    match server.await_commits_wait(COMMIT_WAIT_CHECK_TIMEOUT, Some(first)).await {
         Ok(true) => {
             let names = Some((timeline, STRICT_PLACEHOLDER.to_owned()));
             context.seen.borrow_mut().server.first_names = names;
@@ -180,7 +186,7 @@ async fn leave_recovery(
     (server, session): (&Server, Option<Arc<Session>>),
     timeline: u32,
 ) -> Result<(u32, Lsn), Problem> {
-    let patience = Duration::from_millis(patience(context, server).await?.restore_ms);
+    let patience = Duration::from_millis(time_limit(context, server).await?.restore_ms);
     tokio::select! {
         promoted = end_recovery_with_archive(context, (server, session), timeline, patience) => {
             if let Some(promoted) = promoted? {
@@ -194,7 +200,7 @@ async fn leave_recovery(
                  replace that file with the copy in pg_wal"
             );
         }
-        never = tell_waiting(context, server, TOLD_AFTER, patience) => match never {},
+        never = warn_about_slow_restore(context, server, WARN_AFTER, patience) => match never {},
         child = server.restore_command_hangs(patience) => {
             tracing::warn!(
                 child,
@@ -209,16 +215,16 @@ async fn leave_recovery(
 
 /// Logs once which restore_command process is delaying the promotion. A command that may fetch
 /// another site's WAL is allowed several minutes.
-async fn tell_waiting(
+async fn warn_about_slow_restore(
     context: &NodeContext,
     server: &Server,
     after: Duration,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Infallible {
     let child = server.restore_command_hangs(after).await;
     context.warn_once(&format!(
         "the promotion is waiting for restore_command (PID {child}); it will continue without the \
-         archive if one run takes longer than {patience:?}"
+         archive if one run takes longer than {time_limit:?}"
     ));
     std::future::pending().await
 }
@@ -231,23 +237,23 @@ async fn end_recovery_with_archive(
     context: &Rc<NodeContext>,
     (server, session): (&Server, Option<Arc<Session>>),
     timeline: u32,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<Option<(u32, Lsn)>, Problem> {
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut promoted = end_recovery(context, (server, session), timeline).await;
-    while promoted.is_err() && server.ended_in_archive_recovery().await.unwrap_or(false) {
-        let needs_archive = config_files::needs_left_archive(context, server).await?;
-        if !needs_archive || begun.elapsed() >= patience {
+    while promoted.is_err() && server.exited_in_archive_recovery().await.unwrap_or(false) {
+        let needs_archive = config_files::needs_former_archive(context, server).await?;
+        if !needs_archive || started.elapsed() >= time_limit {
             return Ok(None);
         }
         context.warn_once(&format!(
             "PostgreSQL exited during the promotion and needs the other site's archive; retrying \
-             for {patience:?}; if {} reports an archive file of the wrong size, put the complete \
+             for {time_limit:?}; if {} reports an archive file of the wrong size, put the complete \
              file into the archive",
             server.log_path().display()
         ));
         restart::restart_with_archive(context).await?;
-        tokio::time::sleep(FILE_PAUSE).await;
+        tokio::time::sleep(ARCHIVE_RETRY_DELAY).await;
         promoted = end_recovery_again(context, timeline).await;
     }
     promoted.map(Some)
@@ -276,28 +282,28 @@ async fn end_recovery(
     guard::must_be_armed(context, lock(&context.guarding.deadline).epoch)?;
     let promoted = tokio::select! {
         promoted = server.promote_with(session, PROMOTE_MAX) => promoted,
-        never = server.end_conflicts() => match never {},
+        never = server.terminate_conflicting_sessions() => match never {},
         child = server.recovery_end_command_hangs(END_COMMAND_MAX) => {
             tracing::warn!(
                 child,
                 "recovery_end_command did not finish within {END_COMMAND_MAX:?}; abandoning it \
                  and restarting PostgreSQL as the primary"
             );
-            return go_on_as_primary(context).await;
+            return restart_as_primary(context).await;
         }
     };
-    if promoted.is_err() && server.ended_on_new_timeline(reserved).await.unwrap_or(false) {
+    if promoted.is_err() && server.exited_on_new_timeline(reserved).await.unwrap_or(false) {
         tracing::warn!(
             log = %server.log_path().display(),
             "PostgreSQL exited on its new timeline before accepting writes, possibly because \
              recovery_end_command was killed by a signal; restarting it as the primary"
         );
-        return go_on_as_primary(context).await;
+        return restart_as_primary(context).await;
     }
     promoted
 }
 
-async fn go_on_as_primary(context: &Rc<NodeContext>) -> Result<(u32, Lsn), Problem> {
+async fn restart_as_primary(context: &Rc<NodeContext>) -> Result<(u32, Lsn), Problem> {
     restart::restart_without_end_command(context).await?;
     context.server()?.promote(PROMOTE_MAX).await
 }

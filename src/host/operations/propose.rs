@@ -17,7 +17,7 @@ use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
 const PROPOSE_MAX: Duration = Duration::from_millis(PROPOSE_MS_MAX);
-const STEP: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Proposes `command` until it is applied or rejected. There is no timeout; the flow's delay
 /// cancels the operation. The command may be appended to the Raft log more than once.
@@ -35,7 +35,7 @@ pub async fn propose(context: &Rc<NodeContext>, command: Command) -> Result<Repo
             Ok(Ok(Err(why))) => tracing::debug!(%why, "retrying the proposal"),
             Ok(Err(_)) | Err(_) => {}
         }
-        tokio::time::sleep(STEP).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -63,14 +63,15 @@ pub async fn await_received(
     let end = Lsn(lsn.0 + 1);
     loop {
         let view = context.view();
-        let heard = |id: &RaftId| view.facts.get(id).map(|heard| &*heard.facts);
-        if let Some(by) = wal_received::receiver(&view.cluster, heard, member, (timeline, end)) {
+        let report_of = |id: &RaftId| view.facts.get(id).map(|report_of| &*report_of.facts);
+        if let Some(by) = wal_received::receiver(&view.cluster, report_of, member, (timeline, end))
+        {
             return Ok(Report::Received { by: by.to_owned() });
         }
         for id in wal_received::awaited(&view.cluster, member) {
             context.feed_consensus(Input::AskMember { id });
         }
-        context.until_view_changes(STEP).await;
+        context.until_view_changes(POLL_INTERVAL).await;
     }
 }
 
@@ -85,17 +86,18 @@ pub(crate) async fn await_ready(
     checkpoint: Option<(u32, Lsn)>,
 ) -> Result<Report, Problem> {
     let end = checkpoint.map(|(timeline, lsn)| (timeline, Lsn(lsn.0 + 1)));
-    let note = |reason: String| context.seen.borrow_mut().remarks.switchover_obstacle = reason;
+    let record_obstacle =
+        |reason: String| context.seen.borrow_mut().remarks.switchover_obstacle = reason;
     let mut wait = CandidateWait::default();
     loop {
         let view = context.view();
         let reports = context.reports(&view);
-        let heard = |id: &RaftId| reports.get(*id);
-        match wait.check(clock::now(), &view.cluster, heard, member, end) {
+        let report_of = |id: &RaftId| reports.get(*id);
+        match wait.check(clock::now(), &view.cluster, report_of, member, end) {
             Readiness::Ready(by) => return Ok(Report::Received { by }),
-            Readiness::Waiting(reason) => note(reason),
+            Readiness::Waiting(reason) => record_obstacle(reason),
             Readiness::Refused(problem) => {
-                note(problem.to_string());
+                record_obstacle(problem.to_string());
                 return Err(problem);
             }
         }
@@ -103,10 +105,10 @@ pub(crate) async fn await_ready(
             context.feed_consensus(Input::AskMember { id });
         }
         if wait.is_first_round() {
-            context.until_view_changes(STEP).await;
+            context.until_view_changes(POLL_INTERVAL).await;
         } else {
             // Each response changes the view, and a standby that is catching up needs its CPU.
-            tokio::time::sleep(STEP).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -127,7 +129,7 @@ pub async fn give_up_vote(context: &Rc<NodeContext>) -> Result<Report, Problem> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
     use surus_pure::cluster::facts::Facts;
     use surus_pure::cluster::facts::sql::SqlFacts;
     use surus_pure::cluster::state::HistoryRow;
@@ -136,15 +138,15 @@ mod tests {
     /// that record.
     #[actix::test]
     async fn record_is_received_only_past_its_start_lsn() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let received = async |receive_lsn: u64| {
             let receive_lsn = Lsn(receive_lsn);
             let sql =
                 SqlFacts { in_recovery: true, timeline: 3, receive_lsn, ..SqlFacts::default() };
             let facts = Facts { raft_id: 2, has_postgres: true, ..Facts::default() };
-            node.hear(Facts { sql: Some(sql), ..facts });
+            node.receive_facts(Facts { sql: Some(sql), ..facts });
             let waiting = await_received(&node.context, Some("n2"), (3, Lsn(90)));
-            tokio::time::timeout(STEP * 2, waiting).await.ok()
+            tokio::time::timeout(POLL_INTERVAL * 2, waiting).await.ok()
         };
         assert_eq!(received(90).await, None);
         assert_eq!(received(91).await, Some(Ok(Report::Received { by: "n2".into() })));
@@ -153,7 +155,7 @@ mod tests {
     /// A node that stops while it is still a voter may cost the cluster its majority.
     #[actix::test]
     async fn failure_to_give_up_vote_is_reported() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         assert!(give_up_vote(&node.context).await.is_err(), "consensus is not running");
     }
 

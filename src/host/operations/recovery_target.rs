@@ -13,19 +13,19 @@ use surus_pure::postgres::guc::recovery_target::{
 use surus_pure::postgres::state::PgState;
 use surus_pure::problem::{Problem, problem};
 
-const STEP: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Number of rejected logins after which the rejection is returned as the error.
 const DENIALS_MAX: u32 = 20;
 /// Time without progress after which a hint is shown for the recovery.
-const STILL: Duration = Duration::from_secs(10);
-const WHERE: &str = "SELECT pg_catalog.pg_is_in_recovery(), \
+const STALL_THRESHOLD: Duration = Duration::from_secs(10);
+const PROGRESS_QUERY: &str = "SELECT pg_catalog.pg_is_in_recovery(), \
     pg_catalog.pg_last_wal_replay_lsn(), pg_catalog.pg_last_xact_replay_timestamp()::text, \
     CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_is_wal_replay_paused() END";
 
 /// Result of one poll of a recovering server.
-enum Look {
+enum RecoveryPoll {
     Ended,
-    Goes(RecoveryProgress),
+    Running(RecoveryProgress),
     Denied(Problem),
 }
 
@@ -38,7 +38,7 @@ impl Denials {
     ///
     /// # Errors
     /// Returns the rejection once there have been too many.
-    fn note(&mut self, why: Problem) -> Result<(), Problem> {
+    fn record(&mut self, why: Problem) -> Result<(), Problem> {
         if self.0 >= DENIALS_MAX {
             return Err(why);
         }
@@ -48,9 +48,9 @@ impl Denials {
 }
 
 /// Clears the published progress when the operation finishes or is cancelled.
-struct Shown(Rc<NodeContext>);
+struct ProgressGuard(Rc<NodeContext>);
 
-impl Drop for Shown {
+impl Drop for ProgressGuard {
     fn drop(&mut self) {
         self.0.seen.borrow_mut().creation.recovery = None;
         self.0.wake.poll.notify_one();
@@ -64,31 +64,31 @@ impl Drop for Shown {
 /// Returns an error if PostgreSQL exits or repeatedly rejects Surus's login.
 pub async fn await_recovery(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let server = context.server()?.under_trusting_hba();
-    let _doing = context.doing(PgState::StartingAfterBootstrap);
-    let _shown = Shown(context.clone());
+    let _doing = context.override_state(PgState::StartingAfterBootstrap);
+    let _progress_guard = ProgressGuard(context.clone());
     let mut denials = Denials::default();
     let (mut last, mut since) = (String::new(), Instant::now());
     loop {
-        let Some(held) = server.hold_postmaster().await? else {
-            return Err(problem!("PostgreSQL exited during recovery{}", server.last_words()));
+        let Some(held) = server.postmaster_handle().await? else {
+            return Err(problem!("PostgreSQL exited during recovery{}", server.log_tail()));
         };
-        match look(&server).await {
-            Look::Ended => return Ok(Report::Done),
-            Look::Denied(why) => denials.note(why)?,
-            Look::Goes(mut progress) => {
+        match poll_recovery(&server).await {
+            RecoveryPoll::Ended => return Ok(Report::Done),
+            RecoveryPoll::Denied(why) => denials.record(why)?,
+            RecoveryPoll::Running(mut progress) => {
                 let now = format!("{} {}", progress.lsn, progress.doing);
                 if now != last {
                     (last, since) = (now, Instant::now());
                 }
-                progress.hint = hint(&server, &progress, since.elapsed() > STILL);
-                show(context, progress);
+                progress.hint = hint(&server, &progress, since.elapsed() > STALL_THRESHOLD);
+                publish_progress(context, progress);
             }
         }
-        held.ended_within(STEP).await;
+        held.exited_within(POLL_INTERVAL).await;
     }
 }
 
-fn show(context: &NodeContext, progress: RecoveryProgress) {
+fn publish_progress(context: &NodeContext, progress: RecoveryProgress) {
     let before = context.seen.borrow_mut().creation.recovery.replace(progress.clone());
     let hint = before.map(|before| before.hint);
     if !progress.hint.is_empty() && hint.as_ref() != Some(&progress.hint) {
@@ -99,7 +99,7 @@ fn show(context: &NodeContext, progress: RecoveryProgress) {
 }
 
 /// Returns advice for the operator, or an empty string while recovery is progressing normally.
-fn hint(server: &Server, progress: &RecoveryProgress, stands: bool) -> String {
+fn hint(server: &Server, progress: &RecoveryProgress, is_stalled: bool) -> String {
     let Connection { host, port, user, .. } = &server.connection;
     if progress.paused {
         return format!(
@@ -109,13 +109,13 @@ fn hint(server: &Server, progress: &RecoveryProgress, stands: bool) -> String {
         );
     }
     let file = progress.doing.strip_prefix("waiting for ");
-    if let (true, Some(file)) = (stands, file) {
+    if let (true, Some(file)) = (is_stalled, file) {
         return format!(
             "recovery is waiting for {file}; check that it is in the archive and that \
              restore_command finds it"
         );
     }
-    if stands && server.files().is_there(&server.data_dir.join("standby.signal")) == Ok(true) {
+    if is_stalled && server.files().exists(&server.data_dir.join("standby.signal")) == Ok(true) {
         let dir = server.data_dir.display();
         return format!(
             "standby.signal exists, so only a promotion ends recovery: pg_ctl promote -D {dir}"
@@ -124,20 +124,22 @@ fn hint(server: &Server, progress: &RecoveryProgress, stands: bool) -> String {
     String::new()
 }
 
-async fn look(server: &Server) -> Look {
-    let doing = server.startup_doing().await.unwrap_or_default();
+async fn poll_recovery(server: &Server) -> RecoveryPoll {
+    let doing = server.startup_activity().await.unwrap_or_default();
     let starting = RecoveryProgress { doing, ..RecoveryProgress::default() };
     let session = match Session::open(&server.connection, "Surus recovery").await {
         Ok(session) => session,
-        Err(Refusal::Denied(why)) => return Look::Denied(why),
-        Err(Refusal::NotThere(_) | Refusal::Failed(_)) => return Look::Goes(starting),
+        Err(Refusal::Denied(why)) => return RecoveryPoll::Denied(why),
+        Err(Refusal::NotThere(_) | Refusal::Failed(_)) => return RecoveryPoll::Running(starting),
     };
-    let Ok(rows) = session.rows(WHERE).await else { return Look::Goes(starting) };
-    let Some(row) = rows.first() else { return Look::Goes(starting) };
+    let Ok(rows) = session.rows(PROGRESS_QUERY).await else {
+        return RecoveryPoll::Running(starting);
+    };
+    let Some(row) = rows.first() else { return RecoveryPoll::Running(starting) };
     if row.get(0) == Some("f") {
-        return Look::Ended;
+        return RecoveryPoll::Ended;
     }
-    Look::Goes(RecoveryProgress {
+    RecoveryPoll::Running(RecoveryProgress {
         lsn: row.get(1).and_then(|text| text.parse().ok()).unwrap_or_default(),
         time: row.get(2).map(str::to_string),
         paused: row.get(3) == Some("t"),
@@ -152,7 +154,7 @@ async fn look(server: &Server) -> Look {
 /// respond.
 pub async fn check_target(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let server = context.server()?.under_trusting_hba();
-    let _doing = context.doing(PgState::StartingAfterBootstrap);
+    let _doing = context.override_state(PgState::StartingAfterBootstrap);
     let end = recovery_end(&server).await?;
     tracing::info!(
         timeline = end.timeline,
@@ -162,15 +164,15 @@ pub async fn check_target(context: &Rc<NodeContext>) -> Result<Report, Problem> 
         reached = end.reached,
         "recovery stopped"
     );
-    end.judge()?;
-    must_have_all(&server, &end).await?;
+    end.check_target_reached()?;
+    ensure_no_commits_skipped(&server, &end).await?;
     Ok(Report::Recovered(end))
 }
 
 /// Rejects a recovery that lacks commits from before its target. PostgreSQL follows the newest
 /// timeline, which an earlier restore from the same archive may have created. That timeline
 /// contains nothing that was written after the earlier restore's target.
-async fn must_have_all(server: &Server, end: &RecoveryEnd) -> Result<(), Problem> {
+async fn ensure_no_commits_skipped(server: &Server, end: &RecoveryEnd) -> Result<(), Problem> {
     if !end.asked.starts_with("recovery_target_time = ") {
         return Ok(());
     }
@@ -178,12 +180,12 @@ async fn must_have_all(server: &Server, end: &RecoveryEnd) -> Result<(), Problem
     for (timeline, since) in left_by_restores(&history, end.lsn) {
         let session = Session::open_with_retries(&server.connection, "Surus recovery").await?;
         let left_out = format!("{}::pg_catalog.timestamptz", literal(&since));
-        let question = format!(
+        let query = format!(
             "SELECT pg_catalog.current_setting('recovery_target_timeline') = 'latest' \
              AND pg_catalog.current_setting('recovery_target_time')::pg_catalog.timestamptz >= {left_out} \
              AND pg_catalog.pg_last_xact_replay_timestamp() < {left_out}"
         );
-        if session.value(&question).await?.as_deref() == Some("t") {
+        if session.value(&query).await?.as_deref() == Some("t") {
             return Err(problem!(
                 "recovery followed the timeline of an earlier restore, which lacks the commits \
                  from {since} onward; add recovery_target_timeline: {timeline} to the method's \
@@ -197,13 +199,13 @@ async fn must_have_all(server: &Server, end: &RecoveryEnd) -> Result<(), Problem
 async fn recovery_end(server: &Server) -> Result<RecoveryEnd, Problem> {
     let session = Session::open_with_retries(&server.connection, "Surus recovery").await?;
     let asked = PARAMETERS.map(|name| format!("pg_catalog.current_setting('{name}')")).join(", ");
-    let question = format!(
+    let query = format!(
         "SELECT ('x' || pg_catalog.substr(pg_catalog.pg_walfile_name(\
              pg_catalog.pg_current_wal_insert_lsn()), 1, 8))::bit(32)::int, \
          pg_catalog.pg_current_wal_insert_lsn(), \
          pg_catalog.pg_last_xact_replay_timestamp()::text, {asked}"
     );
-    let rows = session.rows(&question).await?;
+    let rows = session.rows(&query).await?;
     let row = rows.first().ok_or("PostgreSQL did not report its WAL position")?;
     let timeline: u32 = row.get(0).and_then(|text| text.parse().ok()).unwrap_or_default();
     let lsn = row.get(1).and_then(|text| text.parse().ok()).unwrap_or_default();
@@ -221,32 +223,32 @@ async fn recovery_end(server: &Server) -> Result<RecoveryEnd, Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing::MadeUp;
-    use crate::postgres::testing::answering;
+    use crate::node::testing::FakeNode;
+    use crate::postgres::testing::server_with_row;
 
     #[test]
     fn hint_explains_what_recovery_waits_for() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        let told = |doing: &str, paused: bool, stands: bool| {
+        let hint_for = |doing: &str, paused: bool, is_stalled: bool| {
             let doing = doing.to_owned();
             let progress = RecoveryProgress { doing, paused, ..RecoveryProgress::default() };
-            hint(&server, &progress, stands)
+            hint(&server, &progress, is_stalled)
         };
         let waits = "waiting for 000000010000000000000003";
-        assert!(told(waits, true, false).contains("pg_wal_replay_resume()"));
-        assert!(told(waits, false, true).contains("check that it is in the archive"));
-        assert_eq!((told(waits, false, false), told("", false, true)), Default::default());
+        assert!(hint_for(waits, true, false).contains("pg_wal_replay_resume()"));
+        assert!(hint_for(waits, false, true).contains("check that it is in the archive"));
+        assert_eq!((hint_for(waits, false, false), hint_for("", false, true)), Default::default());
         std::fs::write(server.data_dir.join("standby.signal"), "").expect("written");
-        assert!(told("", false, true).contains("only a promotion ends recovery"));
-        assert_eq!(told("", false, false), "");
+        assert!(hint_for("", false, true).contains("only a promotion ends recovery"));
+        assert_eq!(hint_for("", false, false), "");
     }
 
     /// Otherwise an operator would wait for hours to learn of a wrong password.
     #[test]
     fn repeatedly_rejected_login_is_error() {
         let mut denials = Denials::default();
-        let mut ends = || denials.note("wrong password".into()).is_err();
+        let mut ends = || denials.record("wrong password".into()).is_err();
         assert!(!(0..DENIALS_MAX).any(|_| ends()), "the next login may succeed");
         assert!(ends());
     }
@@ -255,14 +257,14 @@ mod tests {
     /// was meant to be discarded.
     #[actix::test]
     async fn recovery_that_misses_target_fails() {
-        let node = MadeUp::new("");
-        let judged = async |transaction: &'static str| {
+        let node = FakeNode::new("");
+        let checked = async |transaction: &'static str| {
             let end = ["1", "0/3000060", "", "", "", "", "", transaction];
-            node.runs_at(answering(move |_| Vec::from(end.map(String::from))).await);
+            node.runs_at(server_with_row(move |_| Vec::from(end.map(String::from))).await);
             check_target(&node.context).await
         };
-        judged("").await.expect("no target was requested");
-        let missed = judged("7").await.expect_err("recovery continued to the end of WAL");
+        checked("").await.expect("no target was requested");
+        let missed = checked("7").await.expect_err("recovery continued to the end of WAL");
         assert!(missed.says("not at the requested recovery_target_xid `7`"), "{missed}");
     }
 
@@ -270,32 +272,32 @@ mod tests {
     /// data. Source: pgbackrest/pgbackrest#2590.
     #[actix::test]
     async fn recovery_along_earlier_restore_timeline_is_rejected() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let server = node.context.server().expect("the node has a server");
-        let way = "1\t0/3002108\tbefore 2026-12-23 10:00:01+00\n\
+        let history = "1\t0/3002108\tbefore 2026-12-23 10:00:01+00\n\
             2\t0/3004730\tbefore 2026-12-23 12:00:00+00\n";
-        std::fs::write(server.data_dir.join("pg_wal/00000003.history"), way).expect("written");
-        let judged = async |is_missing: &'static str| {
+        std::fs::write(server.data_dir.join("pg_wal/00000003.history"), history).expect("written");
+        let checked = async |is_missing: &'static str| {
             let end = ["3", "0/3004800", "", "", "", "", "2026-12-23 10:05:00+00", ""];
             let answer = move |asked: &str| match asked.contains("'latest'") {
                 true => vec![String::from(is_missing)],
                 false => Vec::from(end.map(String::from)),
             };
-            node.runs_at(answering(answer).await);
+            node.runs_at(server_with_row(answer).await);
             check_target(&node.context).await
         };
-        judged("f").await.expect("the first restore had the same target");
-        let refused = judged("t").await.expect_err("five minutes of commits are missing");
+        checked("f").await.expect("the first restore had the same target");
+        let refused = checked("t").await.expect_err("five minutes of commits are missing");
         assert!(refused.says("add recovery_target_timeline: 1 to"), "{refused}");
     }
 
     #[actix::test]
     async fn progress_is_published_while_awaiting_recovery() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let shown = || node.context.seen.borrow().creation.recovery.clone();
-        let waits = Shown(node.context.clone());
+        let waits = ProgressGuard(node.context.clone());
         let progress = RecoveryProgress { paused: true, ..RecoveryProgress::default() };
-        show(&node.context, progress.clone());
+        publish_progress(&node.context, progress.clone());
         assert_eq!(shown(), Some(progress));
         drop(waits);
         assert_eq!(shown(), None);

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::rewind::heard_sql;
+use super::rewind::reported_sql;
 use crate::node::NodeContext;
 use crate::node::archive::pending_wal;
 use crate::node::config_files;
@@ -41,7 +41,7 @@ pub async fn check_method(
     let own = context.postgresql()?;
     *context.copying.borrow_mut() = CopyOutput::default();
     if let Some(source) = &source {
-        must_be_readable(context, source).await?;
+        ensure_compatible_source(context, source).await?;
     }
     let server = context.server()?;
     if let Some(custom) = custom(context, name)? {
@@ -79,19 +79,23 @@ pub async fn check_method(
 /// Rejects a remote that is a different cluster, and a source whose major version differs from the
 /// local binaries. PostgreSQL would not start on the base backup, which may take hours. If
 /// `bin_dir` is not set, binaries of the source's version are searched for first.
-async fn must_be_readable(context: &Rc<NodeContext>, source: &Source) -> Result<(), Problem> {
+async fn ensure_compatible_source(
+    context: &Rc<NodeContext>,
+    source: &Source,
+) -> Result<(), Problem> {
     let version = match source.is_remote() {
         true => remote_monitor::must_be_same_cluster(context).await?.server_version,
-        false => heard_sql(&context.view(), source).map_or(0, |sql| sql.server_version),
+        false => reported_sql(&context.view(), source).map_or(0, |sql| sql.server_version),
     };
     let major = Version(version).major();
     if major == 0 {
         // The source's PostgreSQL is not responding.
         return Ok(());
     }
-    inspect::choose_programs(context, major).await?;
-    let unfit = context.server()?.unfit_for(major).await;
-    unfit.map_or(Ok(()), |why| Err(problem!("could not copy from {}: {why}", source.member)))
+    inspect::select_binaries(context, major).await?;
+    let incompatibility = context.server()?.version_mismatch(major).await;
+    incompatibility
+        .map_or(Ok(()), |why| Err(problem!("could not copy from {}: {why}", source.member)))
 }
 
 /// Returns the configured method called `name`, or `None` for the built-in method.
@@ -155,32 +159,32 @@ pub async fn copy_cluster(
     keep_data: bool,
 ) -> Result<Report, Problem> {
     let server = context.server()?;
-    if server.kill_leftovers().await? > 0 {
+    if server.kill_orphaned_commands().await? > 0 {
         tracing::warn!("terminated a replica method that a previous daemon run left running");
     }
     if !keep_data || free_space::must_preserve(context, &server)? {
         data_directory::clear(context, WipePermission::OwnLeftovers).await?;
     } else {
         server.ensure_exclusive().await?;
-        pending_wal::hand_over(context, &server, pending_wal::HAND_OVER_MAX).await?;
+        pending_wal::archive_pending(context, &server, pending_wal::ARCHIVE_TIMEOUT).await?;
     }
-    let _doing = context.doing(PgState::CreatingReplica);
+    let _doing = context.override_state(PgState::CreatingReplica);
     context.seen.borrow_mut().shown.role = Role::Uninitialized;
     *context.copying.borrow_mut() = CopyOutput::default();
     let remote = remote(context, source.as_ref()).await?;
     match (custom(context, name)?, source) {
         (Some(method), _) => {
             run_method(context, &server, &method, &remote, keep_data).await?;
-            if server.files().is_there(&server.data_dir.join("PG_VERSION"))? {
+            if server.files().exists(&server.data_dir.join("PG_VERSION"))? {
                 server.complete_restored(Vec::new()).await?;
-                keep_recovery(context, &server, &method).await?;
+                retain_restore_command(context, &server, &method).await?;
             }
         }
         (None, Some(source)) => {
             let options = CommandOption::arguments(&context.postgresql()?.basebackup);
             let copying = basebackup(context, &server, &remote, &options);
             tokio::join!(copying, config_files::prevalidate(context, &server, &source)).0?;
-            server.keep_restore_command(None).await?;
+            server.save_restore_command(None).await?;
             context.seen.borrow_mut().local_copy.is_flushed = true;
         }
         (None, None) => return Err("there is no source to copy from".into()),
@@ -190,7 +194,7 @@ pub async fn copy_cluster(
 
 /// Keeps the restore_command that the method wrote, if the method's section allows it. Otherwise
 /// the command is discarded, with a warning if no other command is configured.
-async fn keep_recovery(
+async fn retain_restore_command(
     context: &NodeContext,
     server: &Server,
     method: &ReplicaMethod,
@@ -208,7 +212,7 @@ async fn keep_recovery(
              the method's section"
         );
     }
-    server.keep_restore_command(left.filter(|_| method.keep_existing_recovery_conf)).await
+    server.save_restore_command(left.filter(|_| method.keep_existing_recovery_conf)).await
 }
 
 /// Verifies the copied data and assigns it a new copy ID. If the cluster does not exist yet, the
@@ -224,7 +228,7 @@ pub async fn verify_copy(
     let cluster = context.view().cluster.system_identifier().map(str::to_string);
     let wanted = wanted.or(cluster);
     let server = context.server()?;
-    if server.hold_postmaster().await?.is_some() && wanted.is_none() {
+    if server.postmaster_handle().await?.is_some() && wanted.is_none() {
         let known = server.knows_copy(server.copy_id().await?).await?;
         if !known && !server.inspect().await?.started_by_us {
             adoption::warn(context, &server).await;
@@ -232,12 +236,12 @@ pub async fn verify_copy(
         // A running server was verified before it started, so only its identifier is read.
         // Bootstrapped or adopted data has no copy ID yet. On a retry it has one, and the
         // replicated state may rely on it.
-        context.seen.borrow_mut().local_copy.id = server.number_copy().await?;
+        context.seen.borrow_mut().local_copy.id = server.ensure_copy_id().await?;
         let system_identifier = server.control().await?.system_identifier;
         return Ok(Report::Identified { system_identifier });
     }
     let system_identifier = server.verify_copy(wanted.as_deref()).await?;
-    context.seen.borrow_mut().local_copy.id = server.name_copy().await?;
+    context.seen.borrow_mut().local_copy.id = server.assign_copy_id().await?;
     Ok(Report::Identified { system_identifier })
 }
 
@@ -260,7 +264,7 @@ pub async fn watch_replay(context: &Rc<NodeContext>) -> Result<Report, Problem> 
             (seen.server.postmaster_alive, streams)
         };
         if streams {
-            progress::note_service(context);
+            progress::record_method_success(context);
             return Ok(Report::Done);
         }
         if !alive {
@@ -288,7 +292,7 @@ pub async fn examine_copy(context: &NodeContext) -> Result<Report, Problem> {
         return Ok(Report::Examined(StartFault::Copy));
     };
     if found.postmaster.is_some() {
-        let doing = server.startup_doing().await.unwrap_or_default();
+        let doing = server.startup_activity().await.unwrap_or_default();
         let is_stuck = found.running_as_primary || doing.starts_with("waiting for ");
         let fault = if is_stuck { StartFault::Copy } else { StartFault::Elsewhere };
         return Ok(Report::Examined(fault));
@@ -296,9 +300,9 @@ pub async fn examine_copy(context: &NodeContext) -> Result<Report, Problem> {
     // PostgreSQL writes this file after it has its port, memory and libraries, immediately before
     // it reads the data.
     let options = server.data_dir.join("postmaster.opts");
-    let has_read = server.files().is_there(&options)?;
+    let has_read = server.files().exists(&options)?;
     let label = found.backup_label.as_ref();
-    let is_useless = has_read && server.is_off_the_newest_way(&control, label)?;
+    let is_useless = has_read && server.diverges_from_newest_timeline(&control, label)?;
     server.files().remove(&options)?;
     let fault = match has_read {
         _ if is_useless => StartFault::Copy,

@@ -11,7 +11,7 @@ use crate::os::clock;
 use crate::postgres::Server;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::facts::{Facts, Phase};
-use surus_pure::cluster::failover::data_loss::{Found, Loss, parted};
+use surus_pure::cluster::failover::data_loss::{Found, Loss, divergence_point};
 use surus_pure::cluster::standby::remote::leader_lacks_timeline;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::operation::{Report, Source};
@@ -20,8 +20,8 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 use surus_pure::view::View;
 
 /// Number of polls within which a repointed standby must start streaming.
-const STREAM_LOOKS: u32 = 10;
-const STREAM_PAUSE: Duration = Duration::from_millis(300);
+const STREAM_POLLS: u32 = 10;
+const STREAM_POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Timeout for counting the commits that the leader lacks and recording them in the Raft log. The
 /// rejoin continues without that record.
 const REPORT_MAX: Duration = Duration::from_secs(8);
@@ -62,7 +62,7 @@ pub async fn check_divergence(
         .filter(|sql| sql.in_recovery)
         .map(|sql| sql.replay_lsn);
     let mut divergence = server.check_divergence(&lineage, replayed).await?;
-    let other = namesake(context, &server, (&source, &lineage)).await?;
+    let other = timeline_collision(context, &server, (&source, &lineage)).await?;
     let is_another = other.is_some();
     if let Some(because) = other {
         divergence = Divergence { yes: true, because };
@@ -85,28 +85,28 @@ pub async fn check_divergence(
         free_space::for_wal(context, &server, (&source, &lineage)).await.ok();
         free_space::for_rewind(context, &server).await?;
     }
-    tell_waiting(context, &source, &divergence);
+    publish_blocked_upstream(context, &source, &divergence);
     Ok(Report::Diverged { yes: divergence.yes, because: divergence.because })
 }
 
 /// Publishes why this standby is not following, because nothing is rewound automatically during a
 /// pause.
-fn tell_waiting(context: &NodeContext, source: &Source, found: &Divergence) {
+fn publish_blocked_upstream(context: &NodeContext, source: &Source, found: &Divergence) {
     let waits = found.yes && !source.is_remote() && context.view().cluster.is_paused();
     let upstream = waits.then_some((&*source.member, &*found.because));
-    context.seen.borrow_mut().remarks.upstream_waits(upstream);
+    context.seen.borrow_mut().remarks.set_blocked_upstream(upstream);
 }
 
 /// Describes a timeline ID collision: the local timeline differs from a timeline with the same ID
 /// that the source is or was on. Second primaries are not checked for in a standby cluster, whose
 /// leader may have everything that this node wrote as a primary.
-pub(super) async fn namesake(
+pub(super) async fn timeline_collision(
     context: &Rc<NodeContext>,
     server: &Server,
     (source, lineage): (&Source, &Lineage),
 ) -> Result<Option<String>, Problem> {
     let follows = source.is_remote() || context.dynamic().standby_cluster.is_some();
-    let found = server.namesake(lineage).await?;
+    let found = server.timeline_collision(lineage).await?;
     if found.is_some() || follows {
         return Ok(found);
     }
@@ -115,10 +115,12 @@ pub(super) async fn namesake(
         return Ok(other);
     }
     let (view, own, led_on) = (context.view(), context.config(), context.flows.borrow().led_on());
-    let has_led = |on: u32, way: &[Switch]| view.cluster.has_led(&own.name, way, on == led_on);
-    let beside = server.wrote_beside(lineage, has_led).await?;
-    let is_other = beside.is_some() && writes_on(context, server, (source, lineage)).await?;
-    Ok(beside.filter(|_| is_other))
+    let has_led =
+        |on: u32, history: &[Switch]| view.cluster.has_led(&own.name, history, on == led_on);
+    let second_primary_conflict = server.was_second_primary(lineage, has_led).await?;
+    let is_other =
+        second_primary_conflict.is_some() && writes_on(context, server, (source, lineage)).await?;
+    Ok(second_primary_conflict.filter(|_| is_other))
 }
 
 /// Describes how the local timeline differs from the timeline with the same ID that the source
@@ -129,13 +131,13 @@ async fn other_timeline(
     source: &Source,
 ) -> Result<Option<String>, Problem> {
     let view = context.view();
-    let beside_on = heard_sql(&view, source).map_or(0, |sql| sql.beside_on);
+    let beside_on = reported_sql(&view, source).map_or(0, |sql| sql.beside_on);
     if beside_on == 0 {
         return Ok(None);
     }
     let timeline = server.control().await?.position().0;
-    let way = server.own_history(timeline)?.unwrap_or_default();
-    Ok(view.cluster.other_timeline(&source.member, beside_on, (timeline, &way)))
+    let history = server.own_history(timeline)?.unwrap_or_default();
+    Ok(view.cluster.timeline_collision(&source.member, beside_on, (timeline, &history)))
 }
 
 /// Returns true if the source accepts writes on this timeline. Otherwise it received that timeline
@@ -155,9 +157,9 @@ async fn writes_on(
 
 /// Returns the latest SQL facts of the source, or `None` while its PostgreSQL is not responding.
 /// The report may have expired, so use the facts only as a reason to reject the source.
-pub(super) fn heard_sql<'a>(view: &'a View, source: &Source) -> Option<&'a SqlFacts> {
-    let heard = view.facts.values().find(|heard| heard.facts.name == source.member);
-    heard.and_then(|heard| heard.facts.sql.as_ref())
+pub(super) fn reported_sql<'a>(view: &'a View, source: &Source) -> Option<&'a SqlFacts> {
+    let report = view.facts.values().find(|report| report.facts.name == source.member);
+    report.and_then(|report| report.facts.sql.as_ref())
 }
 
 /// Records in the Raft log how much local WAL the leader lacks, before that WAL is discarded.
@@ -193,7 +195,7 @@ pub(super) async fn ensure_loss_reported(
         return Ok(());
     }
     let timeline = server.control().await?.position().0;
-    let left = parted(timeline, server.own_history(timeline)?.as_deref(), leader, false);
+    let left = divergence_point(timeline, server.own_history(timeline)?.as_deref(), leader, false);
     let is_counted = |loss: &Loss| Some(loss.left) == left && loss.found.is_some();
     if !context.view().cluster.losses.iter().any(is_counted) {
         report_loss(context, server, leader, false, LAST_REPORT_MAX).await;
@@ -209,9 +211,12 @@ async fn try_report_loss(
 ) -> Result<(), Problem> {
     let timeline = server.control().await?.position().0;
     let ours = server.own_history(timeline)?;
-    let Some(left) = parted(timeline, ours.as_deref(), leader, is_another) else { return Ok(()) };
+    let Some(left) = divergence_point(timeline, ours.as_deref(), leader, is_another) else {
+        return Ok(());
+    };
     // A timeline's files contain no WAL from before its start.
-    let began = ours.and_then(|way| way.last().copied()).map_or(left.at, |parent| parent.at);
+    let began =
+        ours.and_then(|history| history.last().copied()).map_or(left.at, |parent| parent.at);
     let (end, commits) = server.wal_from(timeline, began.max(left.at)).await?;
     let found = Some(Found { member: context.config().name.clone(), commits });
     let loss = Loss { at: clock::wall(), left, bytes: end.since(left.at), found };
@@ -226,7 +231,7 @@ async fn try_report_loss(
 /// control file is as old as its last restartpoint. Diverged data cannot stream, so it incurs the
 /// full wait.
 async fn streams_on(context: &Rc<NodeContext>, timeline: u32) -> bool {
-    for _ in 0..STREAM_LOOKS {
+    for _ in 0..STREAM_POLLS {
         if !context.seen.borrow().server.postmaster_alive {
             return false;
         }
@@ -235,7 +240,7 @@ async fn streams_on(context: &Rc<NodeContext>, timeline: u32) -> bool {
         if sql.is_some_and(|sql| sql.streams_on(timeline)) {
             return true;
         }
-        tokio::time::sleep(STREAM_PAUSE).await;
+        tokio::time::sleep(STREAM_POLL_INTERVAL).await;
     }
     false
 }
@@ -248,8 +253,8 @@ fn wait_for_standby_leader(
 ) -> Result<(), Problem> {
     let (view, dynamic) = (context.view(), context.dynamic());
     let leader = view.cluster.leader();
-    let heard = view.facts.values().find(|heard| Some(heard.facts.name.as_str()) == leader);
-    let remote = heard.and_then(|heard| heard.facts.remote.as_deref());
+    let report = view.facts.values().find(|report| Some(report.facts.name.as_str()) == leader);
+    let remote = report.and_then(|report| report.facts.remote.as_deref());
     let polled = (remote, view.cluster.system_identifier());
     let section = dynamic.standby_cluster.as_ref();
     if !source.is_remote() && leader_lacks_timeline(section, polled, (theirs, ours)) {

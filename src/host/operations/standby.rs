@@ -21,20 +21,20 @@ pub async fn point_upstream(
     source: Option<Source>,
 ) -> Result<Report, Problem> {
     let server = context.server()?;
-    if server.hold_postmaster().await?.is_none() {
+    if server.postmaster_handle().await?.is_none() {
         return start_stop::start(context, StartAs::Standby { source }).await;
     }
-    if !server.files().is_there(&server.data_dir.join("standby.signal"))? {
+    if !server.files().exists(&server.data_dir.join("standby.signal"))? {
         return Err("PostgreSQL is running as a primary and must be stopped first".into());
     }
-    start_stop::must_be_ours(context, &server).await?;
+    start_stop::ensure_same_cluster(context, &server).await?;
     let config = context.postgresql()?;
     let files = config_files::files(context, &server, Some(&source)).await?;
     if let Some(source) = &source {
         server.write_passfile(&source::passfile(&config, source)).await?;
     }
     let changed = server.reload_with(&files).await?;
-    callbacks::pointed(context, changed);
+    callbacks::upstream_updated(context, changed);
     context.wake.poll.notify_one();
     Ok(Report::Done)
 }
@@ -46,13 +46,13 @@ pub async fn point_upstream(
 /// stop.
 pub async fn stop_streaming(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let server = context.server()?;
-    let runs = server.hold_postmaster().await?.is_some();
-    if !runs || !server.files().is_there(&server.data_dir.join("standby.signal"))? {
+    let runs = server.postmaster_handle().await?.is_some();
+    if !runs || !server.files().exists(&server.data_dir.join("standby.signal"))? {
         return Err("no standby is running".into());
     }
     let files = config_files::files(context, &server, Some(&None)).await?;
     server.reload_with(&files).await?;
-    server.end_receiver().await?;
+    server.stop_wal_receiver().await?;
     // Supersede the results of earlier polls, whose LSN may not have been final.
     monitor::poll(context, 0).await;
     Ok(Report::Done)
@@ -61,14 +61,14 @@ pub async fn stop_streaming(context: &Rc<NodeContext>) -> Result<Report, Problem
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing::MadeUp;
-    use crate::postgres::testing::{Process, facts, serving};
+    use crate::node::testing::FakeNode;
+    use crate::postgres::testing::{Process, facts, server_with_columns};
     use surus_pure::postgres::state::Role;
 
     /// Otherwise the primary would keep accepting writes with a standby's settings.
     #[actix::test]
     async fn running_primary_is_not_repointed() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let server = node.context.server().expect("the node has a server");
         let _running = Process::start(&server, "postgres", "");
         let refused =
@@ -80,7 +80,7 @@ mod tests {
     /// standby leader also has it.
     #[actix::test]
     async fn standby_leader_following_member_changes_role() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.install_programs();
         let server = node.context.server().expect("the node has a server");
         std::fs::write(server.data_dir.join("standby.signal"), "").expect("written");
@@ -94,24 +94,24 @@ mod tests {
     /// this LSN (P2).
     #[actix::test]
     async fn final_lsn_is_polled_after_streaming_stops() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.install_programs();
         let server = node.context.server().expect("the node has a server");
         std::fs::write(server.data_dir.join("standby.signal"), "").expect("written");
         let _running = Process::start(&server, "postgres", "trap : HUP");
-        let (asks, asked) = std::sync::mpsc::channel();
-        let login = serving(move |question| {
-            asks.send(question.to_owned()).ok();
-            match question.contains("'walreceiver'") {
+        let (query_sender, queries) = std::sync::mpsc::channel();
+        let login = server_with_columns(move |query| {
+            query_sender.send(query.to_owned()).ok();
+            match query.contains("'walreceiver'") {
                 true => ["upstream", "pid"].map(|name| (name, String::new())).to_vec(),
                 false => facts(true, 1),
             }
         });
         node.runs_at(login.await);
         stop_streaming(&node.context).await.expect("streaming stops");
-        let asked: Vec<String> = asked.try_iter().collect();
-        assert!(asked.iter().any(|question| question.contains("'walreceiver'")), "{asked:?}");
-        let last = asked.last().expect("a query was sent");
+        let queries: Vec<String> = queries.try_iter().collect();
+        assert!(queries.iter().any(|query| query.contains("'walreceiver'")), "{queries:?}");
+        let last = queries.last().expect("a query was sent");
         assert!(last.contains("postmaster_start_time"), "{last}");
     }
 }

@@ -26,11 +26,11 @@ use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, problem};
 
 /// Time within which `pg_ctl stop` polls at least once more: slightly more than twice its interval.
-const PG_CTL_LOOKS: Duration = Duration::from_millis(250);
+const PG_CTL_POLL_WAIT: Duration = Duration::from_millis(250);
 /// Maximum wait for a `pg_ctl stop` that is delayed by a busy host.
-const PG_CTL_LOOKS_MAX: Duration = Duration::from_secs(3);
+const PG_CTL_POLL_WAIT_MAX: Duration = Duration::from_secs(3);
 /// Timeout for a child process to notice, at its first wait, that its postmaster has exited.
-const CHILD_END_MAX: Duration = Duration::from_secs(2);
+const CHILD_EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Starts PostgreSQL with the configuration files for its role. A server that is already running is
 /// left as it is and awaited. A postmaster that outlives a cancelled start is found by the next
@@ -44,23 +44,23 @@ pub async fn start(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Repor
         return bootstrap::start_restored(context, *epoch, method).await;
     }
     let server = context.server()?;
-    let _doing = context.doing(PgState::Starting);
-    if let Some(held) = server.hold_postmaster().await? {
+    let _doing = context.override_state(PgState::Starting);
+    if let Some(held) = server.postmaster_handle().await? {
         // A child that a postmaster forked just before exiting looks like a postmaster until it
         // exits too.
         let named = server.pid_file().ok().flatten().filter(|file| file.pid == held.pid);
-        if named.is_some() || !held.ended_within(CHILD_END_MAX).await {
+        if named.is_some() || !held.exited_within(CHILD_EXIT_TIMEOUT).await {
             let server = context.listening_at(named.and_then(|file| file.port))?;
-            must_be_ours(context, &server).await?;
+            ensure_same_cluster(context, &server).await?;
             let is_primary = matches!(start_as, StartAs::Primary { .. });
             let ready = if is_primary { Ready::ReadWrite } else { Ready::Accepting };
             let begun = server.await_ready(&held, ready);
-            until_ready(context, begun, server.misses_segment()).await?;
+            until_ready(context, begun, server.wait_for_missing_segment()).await?;
             context.seen.borrow_mut().versions.applied = None; // its files are unknown
             return started(context, &server, &start_as).await;
         }
     }
-    restore_command::forget(context);
+    restore_command::reset_restore_override(context);
     let (standby, ready) = match &start_as {
         StartAs::Primary { epoch } | StartAs::Restored { epoch, .. } => {
             guard::must_be_armed(context, *epoch)?;
@@ -68,27 +68,28 @@ pub async fn start(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Repor
         }
         StartAs::Standby { source } => (Some(source), Ready::Accepting),
     };
-    if !server.files().is_there(&server.data_dir.join("PG_VERSION"))? {
+    if !server.files().exists(&server.data_dir.join("PG_VERSION"))? {
         // Surus's configuration files in an otherwise empty directory would look like foreign data.
         return Err(problem!("{} contains no cluster to start", server.data_dir.display()));
     }
-    must_be_ours(context, &server).await?;
+    ensure_same_cluster(context, &server).await?;
     adoption::warn_before_start(context, &server).await?;
     let config = context.postgresql()?;
-    if standby.is_some() && !server.files().is_there(&server.data_dir.join("standby.signal"))? {
+    if standby.is_some() && !server.files().exists(&server.data_dir.join("standby.signal"))? {
         match standby {
             Some(Some(_)) => {
-                pending_wal::hand_over(context, &server, pending_wal::HAND_OVER_MAX).await?;
+                pending_wal::archive_pending(context, &server, pending_wal::ARCHIVE_TIMEOUT)
+                    .await?;
             }
-            _ => pending_wal::hand_over_alone(context, &server).await,
+            _ => pending_wal::archive_pending_without_leader(context, &server).await,
         }
-        logical::follow_on(context, &server).await;
+        logical::mark_slots_unready(context, &server).await;
     }
     let server = context.listening_as_configured()?;
     let version = context.seen.borrow().versions.dynamic;
     let mut files = config_files::files(context, &server, standby).await?;
     if std::mem::take(&mut context.seen.borrow_mut().local_copy.is_flushed) {
-        files.arguments.extend(trust_the_flush(server.version().await?));
+        files.arguments.extend(syncfs_argument(server.version().await?));
     }
     if let StartAs::Standby { source: Some(source) } = &start_as {
         server.write_passfile(&source::passfile(&config, source)).await?;
@@ -99,14 +100,14 @@ pub async fn start(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Repor
         context.sync_names.take();
         logical::install(context, &server, &files).await;
     }
-    let_pg_ctl_see(context, &server).await?;
+    wait_for_pg_ctl_stop(context, &server).await?;
     if let StartAs::Primary { epoch } = &start_as {
         // Check again, because the guard may have exited during the reads and writes since the
         // first check.
         guard::must_be_armed(context, *epoch)?;
     }
     let begun = restore_command::start(context, &server, &files, (standby, ready));
-    if until_ready(context, begun, server.misses_segment()).await? {
+    if until_ready(context, begun, server.wait_for_missing_segment()).await? {
         // A change that arrived in the meantime found no server to reload, so housekeeping must
         // apply it now.
         context.seen.borrow_mut().versions.applied = version;
@@ -119,12 +120,12 @@ pub async fn start(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Repor
 async fn until_ready<T>(
     context: &NodeContext,
     begun: impl Future<Output = Result<T, Problem>>,
-    lacks: impl Future<Output = String>,
+    missing_segment: impl Future<Output = String>,
 ) -> Result<T, Problem> {
     let builds = may_build(context.seen.borrow().phase());
     tokio::select! {
         begun = begun => begun,
-        segment = lacks, if builds => Err(problem!(
+        segment = missing_segment, if builds => Err(problem!(
             "the new replica needs WAL segment {segment}, which neither the upstream nor \
              restore_command provides"
         )),
@@ -139,7 +140,7 @@ fn may_build(phase: Phase) -> bool {
 
 /// Returns the argument that replaces the per-file fsync before recovery with one call for the
 /// whole file system. The files were already flushed by the build or rewind.
-fn trust_the_flush(version: Version) -> Option<String> {
+fn syncfs_argument(version: Version) -> Option<String> {
     let has_it = version.has(Feature::RECOVERY_INIT_SYNC_METHOD);
     has_it.then(|| String::from("--recovery_init_sync_method=syncfs"))
 }
@@ -148,14 +149,14 @@ fn trust_the_flush(version: Version) -> Option<String> {
 /// second whether the lock file is gone, and would miss a stop that is immediately followed by a
 /// start. After a crash the lock file remains and no wait is needed. On a busy host pg_ctl may
 /// check late, so the start is delayed by up to a few seconds while it is running.
-async fn let_pg_ctl_see(context: &NodeContext, server: &Server) -> Result<(), Problem> {
+async fn wait_for_pg_ctl_stop(context: &NodeContext, server: &Server) -> Result<(), Problem> {
     let Some(at) = context.seen.borrow_mut().server.died_at.take() else { return Ok(()) };
-    if server.files().is_there(&server.data_dir.join("postmaster.pid"))? {
+    if server.files().exists(&server.data_dir.join("postmaster.pid"))? {
         return Ok(());
     }
-    tokio::time::sleep_until(at + PG_CTL_LOOKS).await;
-    while at.elapsed() < PG_CTL_LOOKS_MAX && blocking(is_pg_ctl_stopping).await? == Ok(true) {
-        tokio::time::sleep(PG_CTL_LOOKS).await;
+    tokio::time::sleep_until(at + PG_CTL_POLL_WAIT).await;
+    while at.elapsed() < PG_CTL_POLL_WAIT_MAX && blocking(is_pg_ctl_stopping).await? == Ok(true) {
+        tokio::time::sleep(PG_CTL_POLL_WAIT).await;
     }
     Ok(())
 }
@@ -166,18 +167,18 @@ async fn let_pg_ctl_see(context: &NodeContext, server: &Server) -> Result<(), Pr
 ///
 /// # Errors
 /// Returns an error if the data belongs to a different cluster or cannot be read.
-pub async fn must_be_ours(context: &NodeContext, server: &Server) -> Result<(), Problem> {
+pub async fn ensure_same_cluster(context: &NodeContext, server: &Server) -> Result<(), Problem> {
     if context.view().cluster.system_identifier().is_none() {
         return Ok(());
     }
-    must_be_ours_by(context, server, &server.control().await?).await
+    ensure_same_cluster_with(context, server, &server.control().await?).await
 }
 
 /// Like [`ensure_same_cluster`], but uses a control file that has just been read.
 ///
 /// # Errors
 /// Returns an error if the data belongs to a different cluster or no copy ID can be assigned.
-pub async fn must_be_ours_by(
+pub async fn ensure_same_cluster_with(
     context: &NodeContext,
     server: &Server,
     control: &Control,
@@ -186,7 +187,7 @@ pub async fn must_be_ours_by(
     let Some(cluster) = view.cluster.system_identifier() else { return Ok(()) };
     let found = &control.system_identifier;
     if found == cluster {
-        context.seen.borrow_mut().local_copy.id = server.number_copy().await?;
+        context.seen.borrow_mut().local_copy.id = server.ensure_copy_id().await?;
         return Ok(());
     }
     Err(problem!(
@@ -242,11 +243,11 @@ pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, P
     let server = context.server()?;
     before_stop::run(context, &server, mode).await;
     // Do not set the state earlier, because the server is in service until this point.
-    let _doing = context.doing(PgState::Stopping);
+    let _doing = context.override_state(PgState::Stopping);
     context.seen.borrow_mut().shown.rest = PgState::Stopped;
     let stopped = server.stop(mode, Some(limit(context))).await?;
-    restore_command::forget(context); // pg_rewind may need the archive next
-    let role = role_until_now(context);
+    restore_command::reset_restore_override(context); // pg_rewind may need the archive next
+    let role = role_before_stop(context);
     {
         let mut seen = context.seen.borrow_mut();
         (seen.server.postmaster_alive, seen.server.sql) = (false, None);
@@ -266,7 +267,7 @@ pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, P
 /// Returns the role of the server that was just stopped. As in Patroni, a server in recovery has
 /// the role that was last passed to the callbacks, because a standby leader may have lost its lease
 /// in the meantime.
-fn role_until_now(context: &NodeContext) -> Role {
+fn role_before_stop(context: &NodeContext) -> Role {
     let seen = context.seen.borrow();
     match (seen.shown.role, seen.called.role) {
         (Role::Primary, _) => Role::Primary,

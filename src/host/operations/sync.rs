@@ -8,15 +8,15 @@ use crate::node::health::monitor;
 use crate::postgres::Server;
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::sync::{
-    STRICT_PLACEHOLDER, commits_wait_for, waits_for_nobody, waits_in_vain,
+    STRICT_PLACEHOLDER, commits_wait_for, waits_for_absent_standbys, waits_for_nobody,
 };
 use surus_pure::operation::Report;
 use surus_pure::problem::Problem;
 
 const SETTING: &str = "synchronous_standby_names";
 /// Timeout for the value to take effect. The next HA loop iteration retries.
-const IN_FORCE_TIMEOUT: Duration = Duration::from_secs(5);
-const STEP: Duration = Duration::from_millis(50);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Applies a synchronous_standby_names value. If commits do not wait for any standby yet, a
 /// nonexistent standby is set first, until commits are observed to wait. An empty value leaves the
@@ -26,10 +26,10 @@ const STEP: Duration = Duration::from_millis(50);
 /// Returns an error if the value does not take effect in time. The previous or the intermediate
 /// value may then be in effect.
 pub async fn set_names(context: &Rc<NodeContext>, value: String) -> Result<Report, Problem> {
-    let done = put(context, value).await;
+    let done = apply_value(context, value).await;
     // The next decision needs the effective value, even after a partial failure.
     monitor::poll(context, 0).await;
-    if context.seen.borrow().server.sql.as_ref().is_some_and(waits_in_vain) {
+    if context.seen.borrow().server.sql.as_ref().is_some_and(waits_for_absent_standbys) {
         // This is Patroni's message, which alerts match.
         tracing::warn!(
             "No active replication connections from Patroni members and synchronous_mode_strict is \
@@ -46,15 +46,15 @@ pub async fn leave_set(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     monitor::poll(context, 0).await;
     loop {
         let view = context.view();
-        let heard = |id: &RaftId| context.reports(&view).get(*id);
-        if !commits_wait_for(&view.own_name, &view.cluster, heard) {
+        let report_of = |id: &RaftId| context.reports(&view).get(*id);
+        if !commits_wait_for(&view.own_name, &view.cluster, report_of) {
             return Ok(Report::Done);
         }
-        context.until_view_changes(STEP).await;
+        context.until_view_changes(POLL_INTERVAL).await;
     }
 }
 
-async fn put(context: &Rc<NodeContext>, value: String) -> Result<(), Problem> {
+async fn apply_value(context: &Rc<NodeContext>, value: String) -> Result<(), Problem> {
     let server = context.server()?;
     if value.is_empty() && config_files::operator_sets_names(context) {
         *context.sync_names.borrow_mut() = None;
@@ -65,35 +65,41 @@ async fn put(context: &Rc<NodeContext>, value: String) -> Result<(), Problem> {
     // as the timeline's first value.
     let first = context.seen.borrow_mut().server.take_first_names();
     if !value.is_empty() && server.may_wait_for_nobody().await? {
-        put_names(context, &server, STRICT_PLACEHOLDER).await?;
-        server.await_commits_wait(IN_FORCE_TIMEOUT, None).await?;
+        write_names(context, &server, STRICT_PLACEHOLDER).await?;
+        server.await_commits_wait(APPLY_TIMEOUT, None).await?;
         let names = first.map(|timeline| (timeline, value.clone()));
         context.seen.borrow_mut().server.first_names = names;
     }
-    put_names(context, &server, &value).await?;
+    write_names(context, &server, &value).await?;
     if waits_for_nobody(&value) { Ok(()) } else { server.release_waiting().await }
 }
 
-async fn put_names(context: &Rc<NodeContext>, server: &Server, value: &str) -> Result<(), Problem> {
+async fn write_names(
+    context: &Rc<NodeContext>,
+    server: &Server,
+    value: &str,
+) -> Result<(), Problem> {
     *context.sync_names.borrow_mut() = Some(value.to_owned());
     server.reload_with(&config_files::files(context, server, None).await?).await?;
-    server.await_setting(SETTING, value, IN_FORCE_TIMEOUT).await
+    server.await_setting(SETTING, value, APPLY_TIMEOUT).await
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing::MadeUp;
-    use crate::postgres::testing::{Process, facts, serving};
+    use crate::node::testing::FakeNode;
+    use crate::postgres::testing::{Process, facts, server_with_columns};
     use surus_pure::cluster::state::Sync;
 
     /// Otherwise the standby's restart would block the leader's commits.
     #[actix::test]
     async fn standby_waits_until_removed_from_sync_set() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let leaves = async |standby: &str, at_most: Duration| {
             let sync_standby = vec![standby.to_owned()];
-            node.see(|view| view.cluster.sync = Some(Sync { sync_standby, ..Sync::default() }));
+            node.update_view(|view| {
+                view.cluster.sync = Some(Sync { sync_standby, ..Sync::default() })
+            });
             let leaving = leave_set(&node.context);
             tokio::time::timeout(at_most, leaving).await.is_ok()
         };
@@ -105,7 +111,7 @@ mod tests {
     /// Otherwise the replicated state would rely on standbys that no commit waits for.
     #[actix::test]
     async fn set_names_fails_if_server_does_not_apply_them() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         assert!(set_names(&node.context, "n2".into()).await.is_err());
         assert!(node.context.seen.borrow().serial > 0, "the effective names are polled");
     }
@@ -114,7 +120,7 @@ mod tests {
     /// acknowledged commit (P2).
     #[actix::test]
     async fn replacing_names_clears_first_names() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.context.seen.borrow_mut().server.first_names = Some((1, "n2".into()));
         set_names(&node.context, "n3".into()).await.expect_err("no server applies the names");
         assert_eq!(node.context.seen.borrow().server.first_names, None);
@@ -124,20 +130,20 @@ mod tests {
     /// reports only every ten seconds.
     #[actix::test]
     async fn waiting_commits_are_released_after_names_change() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.install_programs();
         let server = node.context.server().expect("the node has a server");
         let _running = Process::start(&server, "postgres", "trap : HUP");
-        let (asks, asked) = std::sync::mpsc::channel();
-        let login = serving(move |question| {
-            asks.send(question.contains("'SyncRep'")).ok();
-            match question.contains("surus_facts") {
+        let (query_sender, queries) = std::sync::mpsc::channel();
+        let login = server_with_columns(move |query| {
+            query_sender.send(query.contains("'SyncRep'")).ok();
+            match query.contains("surus_facts") {
                 true => facts(false, 1),
                 false => vec![("names", String::from("n2"))],
             }
         });
         node.runs_at(login.await);
         assert_eq!(set_names(&node.context, "n2".into()).await, Ok(Report::Done));
-        assert!(asked.try_iter().any(|is_looked_for| is_looked_for));
+        assert!(queries.try_iter().any(|is_sync_rep_query| is_sync_rep_query));
     }
 }

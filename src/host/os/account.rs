@@ -31,7 +31,7 @@ impl Account {
         }
         let owner = std::fs::metadata(data_dir).map(|meta| meta.uid()).ok();
         match owner.filter(|uid| *uid != 0) {
-            Some(uid) if link_of_another(data_dir, uid) => Err(problem!(
+            Some(uid) if has_foreign_symlink(data_dir, uid) => Err(problem!(
                 "postgresql.data_dir: {} resolves to a directory owned by uid {uid} through a \
                  symlink owned by another OS user; specify the directory itself, or create the \
                  symlink as root",
@@ -102,7 +102,7 @@ impl Account {
 
 /// Returns true if the path contains a symlink that is owned by neither root nor `owner`. The
 /// creator of that symlink could choose the OS user that PostgreSQL runs as.
-fn link_of_another(data_dir: &Path, owner: u32) -> bool {
+fn has_foreign_symlink(data_dir: &Path, owner: u32) -> bool {
     data_dir.ancestors().any(|path| {
         let meta = std::fs::symlink_metadata(path);
         meta.is_ok_and(|meta| meta.is_symlink() && meta.uid() != 0 && meta.uid() != owner)
@@ -165,15 +165,17 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let link = dir.path().join("data");
         std::os::unix::fs::symlink(dir.path(), &link).expect("a link");
-        assert!(!link_of_another(dir.path(), 0), "no link");
+        assert!(!has_foreign_symlink(dir.path(), 0), "no link");
         let own = rustix::process::geteuid();
         if own.is_root() {
-            assert!(!link_of_another(&link, 4321), "root's link");
+            assert!(!has_foreign_symlink(&link, 4321), "root's link");
             std::os::unix::fs::lchown(&link, Some(4321), None).expect("chown");
         }
-        let maker = if own.is_root() { 4321 } else { own.as_raw() };
-        assert!(!link_of_another(&link, maker) && link_of_another(&link, maker + 1));
-        assert!(link_of_another(&link.join("below"), maker + 1));
+        let link_owner = if own.is_root() { 4321 } else { own.as_raw() };
+        assert!(
+            !has_foreign_symlink(&link, link_owner) && has_foreign_symlink(&link, link_owner + 1)
+        );
+        assert!(has_foreign_symlink(&link.join("below"), link_owner + 1));
     }
 
     #[test]
@@ -209,12 +211,12 @@ mod tests {
         for name in ["nobody", "postgres"] {
             let Ok(account) = Account::by_name(name) else { continue };
             assert!(account.groups.contains(&account.gid));
-            for word in ["-u", "-g", "-G"] {
-                let known = std::process::Command::new("id").args([word, name]).output();
+            for flag in ["-u", "-g", "-G"] {
+                let known = std::process::Command::new("id").args([flag, name]).output();
                 let known = String::from_utf8(known.expect("id runs").stdout).expect("numbers");
-                let program = Program::new("id", Path::new("/"), Some(&account)).arg(word);
-                let seen = program.run().await.expect("id runs").stdout;
-                assert_eq!(numbers(&seen), numbers(&known), "{name} {word}");
+                let program = Program::new("id", Path::new("/"), Some(&account)).arg(flag);
+                let actual = program.run().await.expect("id runs").stdout;
+                assert_eq!(numbers(&actual), numbers(&known), "{name} {flag}");
             }
         }
     }
@@ -228,7 +230,7 @@ mod tests {
             return;
         }
         let program = Program::new("setpriv", Path::new("/"), Some(&nobody)).arg("--dump");
-        let told = program.env("LC_ALL", "C").run().await.expect("setpriv runs").stdout;
-        assert!(told.contains("Parent death signal: KILL"), "{told}");
+        let output = program.env("LC_ALL", "C").run().await.expect("setpriv runs").stdout;
+        assert!(output.contains("Parent death signal: KILL"), "{output}");
     }
 }

@@ -47,13 +47,13 @@ mod tests {
         let mut sleeper = Command::new("unshare");
         sleeper.args(["--time", "--fork", "--boottime", SLEPT]).arg(test).env(ROLE, "1");
         sleeper.args(crate::testing::only_test(module_path!(), "sleeper")).arg("--nocapture");
-        let Some(ended) = sleeper.output().ok().filter(|ended| ended.status.success()) else {
+        let Some(output) = sleeper.output().ok().filter(|output| output.status.success()) else {
             return eprintln!("SKIPPED: no time namespaces here");
         };
-        let said = String::from_utf8_lossy(&ended.stderr);
-        let told: Option<Millis> =
-            said.lines().find_map(|line| line.strip_prefix("now=")?.parse().ok());
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        let reported: Option<Millis> =
+            stderr.lines().find_map(|line| line.strip_prefix("now=")?.parse().ok());
         let slept_ms = 1000 * SLEPT.parse::<Millis>().expect("a number");
-        assert!(told.is_some_and(|told| told >= slept_ms), "{said}");
+        assert!(reported.is_some_and(|reported| reported >= slept_ms), "{stderr}");
     }
 }

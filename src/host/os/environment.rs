@@ -19,12 +19,13 @@ pub fn is_withheld(name: &str) -> bool {
 
 /// Variables that make libpq override the password file or the server in a connection string.
 /// Backup tools often need them in the environment of the whole service.
-const OTHER_LOGINS: [&str; 4] = ["PGPASSWORD", "PGHOSTADDR", "PGSERVICE", "PGTARGETSESSIONATTRS"];
+const LIBPQ_OVERRIDES: [&str; 4] =
+    ["PGPASSWORD", "PGHOSTADDR", "PGSERVICE", "PGTARGETSESSIONATTRS"];
 
 /// Removes the libpq connection variables of other tools from a command that is given Surus's own
 /// credentials.
-pub fn without_other_logins(command: &mut Command) {
-    for name in OTHER_LOGINS {
+pub fn remove_libpq_overrides(command: &mut Command) {
+    for name in LIBPQ_OVERRIDES {
         command.env_remove(name);
     }
 }

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::account::Account;
-use super::privileges::{Acting, is_roots};
+use super::privileges::{Impersonation, is_root_controlled};
 use crate::postgres::Server;
 use readers::{Readers, holds_secret, mode_of};
 use surus_pure::problem::{Problem, ResultExt, problem};
@@ -63,8 +63,8 @@ impl<'a> Files<'a> {
     ///
     /// # Errors
     /// See [`Files::at`].
-    pub fn by_account<T>(self, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        let _acting = self.0.map(Acting::begin).transpose()?;
+    pub fn as_postgres_user<T>(self, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        let _acting = self.0.map(Impersonation::begin).transpose()?;
         work()
     }
 
@@ -75,15 +75,17 @@ impl<'a> Files<'a> {
         work: impl FnOnce() -> io::Result<T>,
     ) -> io::Result<T> {
         let _acting = match self.0 {
-            Some(account) if !is_roots(path, below) => Some(Acting::begin(account)?),
+            Some(account) if !is_root_controlled(path, below) => {
+                Some(Impersonation::begin(account)?)
+            }
             _ => None,
         };
         work()
     }
 
     /// Returns true if only root can replace `path`. Always true unless the daemon runs as root.
-    pub fn may_give_away(self, path: &Path) -> bool {
-        self.0.is_none() || is_roots(path, false)
+    pub fn may_chown(self, path: &Path) -> bool {
+        self.0.is_none() || is_root_controlled(path, false)
     }
 
     /// Returns the text of a file, or `None` if it does not exist. Fails if the path is not a
@@ -105,26 +107,26 @@ impl<'a> Files<'a> {
 
     /// Removes a file if it exists.
     pub fn remove(self, path: &Path) -> Result<(), Problem> {
-        self.removes(path).map(drop)
+        self.try_remove(path).map(drop)
     }
 
     /// Like [`Files::remove`], but the removal is durable when this returns.
-    pub fn remove_for_good(self, path: &Path) -> Result<(), Problem> {
-        match (self.removes(path)?, path.parent()) {
+    pub fn remove_durably(self, path: &Path) -> Result<(), Problem> {
+        match (self.try_remove(path)?, path.parent()) {
             (true, Some(dir)) => self.sync_dir(dir),
             _ => Ok(()),
         }
     }
 
     /// Removes a file. Returns false if it did not exist.
-    fn removes(self, path: &Path) -> Result<bool, Problem> {
+    fn try_remove(self, path: &Path) -> Result<bool, Problem> {
         match self.at(path, || fs::remove_file(path)) {
             Ok(()) => Ok(true),
             Err(error) if is_absent(&error) => Ok(false),
             // The kernel reports a read-only file system before it checks whether the file exists,
             // and a container's `/` may be read-only.
             Err(error)
-                if error.kind() == io::ErrorKind::ReadOnlyFilesystem && !self.is_there(path)? =>
+                if error.kind() == io::ErrorKind::ReadOnlyFilesystem && !self.exists(path)? =>
             {
                 Ok(false)
             }
@@ -136,7 +138,7 @@ impl<'a> Files<'a> {
     ///
     /// # Errors
     /// Returns an error if existence cannot be determined.
-    pub fn is_there(self, path: &Path) -> Result<bool, Problem> {
+    pub fn exists(self, path: &Path) -> Result<bool, Problem> {
         self.at(path, || path.try_exists())
             .context(format_args!("could not stat {}", path.display()))
     }
@@ -164,7 +166,7 @@ impl<'a> Files<'a> {
 
     /// Like [`Files::write`], for arbitrary bytes.
     pub fn write_bytes(self, path: &Path, content: &[u8]) -> Result<(), Problem> {
-        self.put(path, content, Readers::AsBefore, true)
+        self.write_atomically(path, content, Readers::AsBefore, true)
     }
 
     /// Like [`Files::write`], but only the PostgreSQL OS user can read the file (mode 0600).
@@ -174,13 +176,13 @@ impl<'a> Files<'a> {
 
     /// Like [`Files::write_private`], for arbitrary bytes.
     pub fn write_private_bytes(self, path: &Path, content: &[u8]) -> Result<(), Problem> {
-        self.put(path, content, Readers::Owner, true)
+        self.write_atomically(path, content, Readers::Owner, true)
     }
 
     /// Like [`Files::write_private`], but the file remains owned by root if only root can modify
     /// its directory.
-    pub fn write_note(self, path: &Path, text: &str) -> Result<(), Problem> {
-        self.put(path, text.as_bytes(), Readers::Owner, false)
+    pub fn write_state_file(self, path: &Path, text: &str) -> Result<(), Problem> {
+        self.write_atomically(path, text.as_bytes(), Readers::Owner, false)
     }
 
     /// Like [`Files::write`], but only if the text differs. Returns false if the file was already
@@ -195,7 +197,7 @@ impl<'a> Files<'a> {
     /// Like [`Files::write_if_changed`], for rule files that the operator may store elsewhere. A
     /// symlink is kept and its target is replaced. If that fails, for example on a read-only mount,
     /// the symlink itself is replaced, because PostgreSQL would not start without its rules.
-    pub fn write_behind_link(self, path: &Path, text: &str) -> Result<bool, Problem> {
+    pub fn write_through_symlink(self, path: &Path, text: &str) -> Result<bool, Problem> {
         if self.read(path).is_ok_and(|present| present.as_deref() == Some(text)) {
             return Ok(false);
         }
@@ -203,7 +205,7 @@ impl<'a> Files<'a> {
             true => Readers::Owner,
             false => Readers::AsBefore,
         };
-        match self.put_at(path, behind_link, text.as_bytes(), (readers, true)) {
+        match self.write_resolved(path, symlink_target, text.as_bytes(), (readers, true)) {
             Err(problem) if path.is_symlink() => {
                 tracing::warn!(%problem, "could not write the target of a symlink; replacing the symlink with a \
                      regular file");
@@ -214,21 +216,27 @@ impl<'a> Files<'a> {
         Ok(true)
     }
 
-    fn put(self, path: &Path, content: &[u8], readers: Readers, give: bool) -> Result<(), Problem> {
-        self.put_at(path, |path| Ok(path.to_owned()), content, (readers, give))
+    fn write_atomically(
+        self,
+        path: &Path,
+        content: &[u8],
+        readers: Readers,
+        chown: bool,
+    ) -> Result<(), Problem> {
+        self.write_resolved(path, |path| Ok(path.to_owned()), content, (readers, chown))
     }
 
     /// Writes the file that `resolve` resolves `path` to, with the privileges that are appropriate
     /// for `path`.
-    fn put_at(
+    fn write_resolved(
         self,
         path: &Path,
-        place: impl Fn(&Path) -> io::Result<PathBuf>,
+        resolve: impl Fn(&Path) -> io::Result<PathBuf>,
         content: &[u8],
-        (readers, give): (Readers, bool),
+        (readers, chown): (Readers, bool),
     ) -> Result<(), Problem> {
-        let give = self.0.filter(|_| give && is_roots(path, false));
-        let put = || put(&place(path)?, content, readers, give);
+        let chown = self.0.filter(|_| chown && is_root_controlled(path, false));
+        let put = || write_atomically(&resolve(path)?, content, readers, chown);
         let done = match self.at(path, put) {
             // The temporary file was removed from the directory, so retry once under a new name.
             Err(error) if error.kind() == io::ErrorKind::NotFound => self.at(path, put),
@@ -253,7 +261,7 @@ impl<'a> Files<'a> {
             dir.parent().map_or(Ok(()), fs::create_dir_all)?;
             fs::DirBuilder::new().recursive(true).mode(mode).create(dir)
         })?;
-        match self.0.filter(|_| self.may_give_away(dir)) {
+        match self.0.filter(|_| self.may_chown(dir)) {
             Some(account) => account.own(dir),
             None => Ok(()),
         }
@@ -281,14 +289,14 @@ impl<'a> Files<'a> {
     /// Returns the sorted entries of a directory, without dot files and `lost+found`. The result is
     /// empty if the directory does not exist.
     pub fn entries(self, dir: &Path) -> Result<Vec<PathBuf>, Problem> {
-        let named = |error: io::Error| format!("could not read {}: {error}", dir.display());
+        let read_error = |error: io::Error| format!("could not read {}: {error}", dir.display());
         let all = match self.below(dir, || fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            all => all.map_err(named)?,
+            all => all.map_err(read_error)?,
         };
-        let counts = |path: &PathBuf| !is_not_data(path);
+        let is_data = |path: &PathBuf| !is_not_data(path);
         let mut found: Vec<PathBuf> =
-            all.into_iter().map(|entry| entry.path()).filter(counts).collect();
+            all.into_iter().map(|entry| entry.path()).filter(is_data).collect();
         found.sort();
         Ok(found)
     }
@@ -296,7 +304,7 @@ impl<'a> Files<'a> {
     /// Returns true if there is no control file and no entry other than dot files and `lost+found`
     /// (rule E-1).
     pub fn is_empty(self, data_dir: &Path) -> Result<bool, Problem> {
-        if self.is_there(&data_dir.join("global/pg_control"))? {
+        if self.exists(&data_dir.join("global/pg_control"))? {
             return Ok(false);
         }
         Ok(self.entries(data_dir)?.is_empty())
@@ -335,7 +343,7 @@ fn read_regular(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 /// Returns the target of a symlink, or `path` itself if it is not a symlink or is dangling.
-fn behind_link(path: &Path) -> io::Result<PathBuf> {
+fn symlink_target(path: &Path) -> io::Result<PathBuf> {
     if !path.is_symlink() {
         return Ok(path.to_owned());
     }
@@ -348,13 +356,18 @@ fn behind_link(path: &Path) -> io::Result<PathBuf> {
     }
 }
 
-fn put(path: &Path, content: &[u8], readers: Readers, give: Option<&Account>) -> io::Result<()> {
+fn write_atomically(
+    path: &Path,
+    content: &[u8],
+    readers: Readers,
+    chown: Option<&Account>,
+) -> io::Result<()> {
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let draft = dir.join(draft_name(path));
-    let written = write_new(&draft, content, mode_of(path, dir, readers)?, give)
-        .and_then(|()| fs::rename(&draft, path));
+    let temporary = dir.join(temporary_name(path));
+    let written = write_new(&temporary, content, mode_of(path, dir, readers)?, chown)
+        .and_then(|()| fs::rename(&temporary, path));
     if written.is_err() {
-        let _ = fs::remove_file(&draft);
+        let _ = fs::remove_file(&temporary);
     }
     written?;
     fs::File::open(dir)?.sync_all()
@@ -362,21 +375,21 @@ fn put(path: &Path, content: &[u8], readers: Readers, give: Option<&Account>) ->
 
 /// Returns a temporary file name that is unique across processes, because two daemons may write the
 /// same password file.
-fn draft_name(path: &Path) -> String {
+fn temporary_name(path: &Path) -> String {
     static NUMBER: AtomicU64 = AtomicU64::new(0);
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let number = NUMBER.fetch_add(1, Ordering::Relaxed);
     format!(".{name}.surus-{}-{number}", std::process::id())
 }
 
-fn write_new(path: &Path, content: &[u8], mode: u32, give: Option<&Account>) -> io::Result<()> {
+fn write_new(path: &Path, content: &[u8], mode: u32, chown: Option<&Account>) -> io::Result<()> {
     // An earlier process with the same PID may have left this file behind.
     let _ = fs::remove_file(path);
     let mut options = OpenOptions::new();
     options.write(true).create_new(true).mode(0o600).custom_flags(libc::O_NOFOLLOW);
     let mut file = options.open(path)?;
     file.write_all(content)?;
-    if let Some(account) = give {
+    if let Some(account) = chown {
         std::os::unix::fs::fchown(&file, Some(account.uid), Some(account.gid))?;
     }
     file.set_permissions(Permissions::from_mode(mode))?;

@@ -17,11 +17,11 @@ use crate::os::environment::clean_environment;
 /// Returns true if PostgreSQL could not set up an io_uring. Returns false if this cannot be
 /// determined.
 pub async fn is_refused(run_as: Option<&Account>) -> bool {
-    is_refused_to_child(run_as, begin).await
+    is_refused_to_child(run_as, set_up_io_uring).await
 }
 
 /// Timeout for the child process.
-const LIMIT: Duration = Duration::from_secs(5);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Attempt = fn() -> io::Result<()>;
 
@@ -42,15 +42,17 @@ async fn is_refused_to_child(run_as: Option<&Account>, attempt: Attempt) -> bool
             attempt()
         });
     }
-    let Ok(ended) = tokio::time::timeout(LIMIT, command.status()).await else { return false };
-    match ended {
+    let Ok(result) = tokio::time::timeout(PROBE_TIMEOUT, command.status()).await else {
+        return false;
+    };
+    match result {
         Ok(status) => status.signal() == Some(libc::SIGSYS),
         Err(e) => matches!(e.raw_os_error(), Some(libc::EPERM | libc::ENOSYS)),
     }
 }
 
 /// Sets up a small io_uring, which is closed on exec.
-fn begin() -> io::Result<()> {
+fn set_up_io_uring() -> io::Result<()> {
     // Larger than the 120 bytes of `struct io_uring_params`.
     let mut params = [0_u64; 32];
     // SAFETY: a system call with a pointer to live memory of that size.
@@ -67,14 +69,14 @@ mod tests {
     /// A shortage of memory or file descriptors may be over by the next start.
     #[tokio::test]
     async fn only_permanent_kernel_refusal_is_reported() {
-        let may_come: [Attempt; 2] =
+        let not_refused: [Attempt; 2] =
             [|| Ok(()), || Err(io::Error::from_raw_os_error(libc::ENOMEM))];
         let refused: [Attempt; 3] = [
             || Err(io::Error::from_raw_os_error(libc::EPERM)),
             || Err(io::Error::from_raw_os_error(libc::ENOSYS)),
-            ended_by_a_filter,
+            killed_by_seccomp,
         ];
-        for (case, attempt) in may_come.into_iter().enumerate() {
+        for (case, attempt) in not_refused.into_iter().enumerate() {
             assert!(!is_refused_to_child(None, attempt).await, "case {case}");
         }
         for (case, attempt) in refused.into_iter().enumerate() {
@@ -85,7 +87,7 @@ mod tests {
         assert!(!is_off || is_refused(None).await, "io_uring is disabled on this host");
     }
 
-    fn ended_by_a_filter() -> io::Result<()> {
+    fn killed_by_seccomp() -> io::Result<()> {
         // SAFETY: a plain system call.
         unsafe { libc::raise(libc::SIGSYS) };
         Ok(())

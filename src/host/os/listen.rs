@@ -24,10 +24,10 @@ pub fn open(address: &HostPort) -> io::Result<Vec<TcpListener>> {
 
 fn bind(address: &HostPort) -> io::Result<Vec<TcpListener>> {
     if address.host == "::" {
-        return open_both(address.port).map(|listener| vec![listener]);
+        return open_dual_stack(address.port).map(|listener| vec![listener]);
     }
     if matches!(address.host.as_str(), "" | "*") {
-        return open_both(address.port)
+        return open_dual_stack(address.port)
             .or_else(|error| match error.kind() {
                 io::ErrorKind::AddrInUse | io::ErrorKind::PermissionDenied => Err(error),
                 _ => TcpListener::bind(("0.0.0.0", address.port)),
@@ -35,7 +35,7 @@ fn bind(address: &HostPort) -> io::Result<Vec<TcpListener>> {
             .map(|listener| vec![listener]);
     }
     let opened = open_all((address.host.as_str(), address.port).to_socket_addrs()?)?;
-    if let Some(found) = only_here(address, &opened) {
+    if let Some(found) = unexpected_loopback(address, &opened) {
         let host = &address.host;
         tracing::warn!(
             "`{host}` resolves to {found} on this host, which other hosts cannot reach; listen on \
@@ -48,7 +48,7 @@ fn bind(address: &HostPort) -> io::Result<Vec<TcpListener>> {
 
 /// Opens a dual-stack listener regardless of the host's default. With `net.ipv6.bindv6only`, the
 /// default is IPv6 only.
-fn open_both(port: u16) -> io::Result<TcpListener> {
+fn open_dual_stack(port: u16) -> io::Result<TcpListener> {
     let flags = SocketFlags::CLOEXEC;
     let socket = socket_with(AddressFamily::INET6, SocketType::STREAM, flags, None)?;
     sockopt::set_socket_reuseaddr(&socket, true)?;
@@ -93,10 +93,10 @@ fn preferred(opened: Vec<TcpListener>) -> Option<TcpListener> {
 
 /// Returns the loopback address of a host name that unexpectedly resolves only to loopback. Debian
 /// maps the machine's host name to such an address.
-fn only_here(address: &HostPort, opened: &[TcpListener]) -> Option<IpAddr> {
-    let is_meant = is_loopback(&address.host) || address.host.contains("localhost");
+fn unexpected_loopback(address: &HostPort, opened: &[TcpListener]) -> Option<IpAddr> {
+    let is_intended = is_loopback(&address.host) || address.host.contains("localhost");
     let found: Option<Vec<IpAddr>> = opened.iter().map(loopback).collect();
-    found?.first().copied().filter(|_| !is_meant)
+    found?.first().copied().filter(|_| !is_intended)
 }
 
 fn loopback(listener: &TcpListener) -> Option<IpAddr> {
@@ -109,7 +109,7 @@ mod tests {
 
     use super::*;
 
-    fn reached(listener: &TcpListener, host: &str) -> bool {
+    fn is_reachable(listener: &TcpListener, host: &str) -> bool {
         let port = listener.local_addr().expect("the listener is bound").port();
         TcpStream::connect((host, port)).is_ok()
     }
@@ -119,20 +119,20 @@ mod tests {
         let has_ipv6 = TcpListener::bind("[::1]:0").is_ok();
         for host in ["", "*"] {
             let opened = open(&HostPort { host: host.into(), port: 0 }).expect("a free port");
-            assert!(reached(&opened[0], "127.0.0.1"), "{host}");
-            assert!(!has_ipv6 || reached(&opened[0], "::1"), "{host}");
+            assert!(is_reachable(&opened[0], "127.0.0.1"), "{host}");
+            assert!(!has_ipv6 || is_reachable(&opened[0], "::1"), "{host}");
         }
         let opened = open(&HostPort { host: "0.0.0.0".into(), port: 0 }).expect("a free port");
-        assert!(reached(&opened[0], "127.0.0.1") && !reached(&opened[0], "::1"));
+        assert!(is_reachable(&opened[0], "127.0.0.1") && !is_reachable(&opened[0], "::1"));
     }
 
     /// Otherwise IPv4 clients would be refused.
     #[test]
     fn dual_stack_ignores_bindv6only() {
         // SAFETY: a plain system call that moves this test's thread to a new network namespace.
-        let is_alone = unsafe { libc::unshare(libc::CLONE_NEWNET) } == 0;
+        let is_isolated = unsafe { libc::unshare(libc::CLONE_NEWNET) } == 0;
         let setting = "/proc/sys/net/ipv6/bindv6only";
-        if !is_alone || std::fs::write(setting, "1").is_err() {
+        if !is_isolated || std::fs::write(setting, "1").is_err() {
             return eprintln!("SKIPPED: could not create a network namespace");
         }
         for host in ["*", "::"] {
@@ -163,15 +163,15 @@ mod tests {
     /// Debian maps the host name to 127.0.1.1, so every node would wait for its peers forever.
     #[test]
     fn name_resolving_to_loopback_is_reported() {
-        let told = |host: &str| {
+        let reported = |host: &str| {
             let address = HostPort { host: host.into(), port: 0 };
             let opened = open(&address).expect("a free port");
-            only_here(&address, &opened).map(|found| found.to_string())
+            unexpected_loopback(&address, &opened).map(|found| found.to_string())
         };
         // The resolver parses this number as 127.0.1.1.
-        assert_eq!(told("2130706689").as_deref(), Some("127.0.1.1"));
+        assert_eq!(reported("2130706689").as_deref(), Some("127.0.1.1"));
         for host in ["127.0.1.1", "localhost", "0.0.0.0", "*"] {
-            assert_eq!(told(host), None, "{host}");
+            assert_eq!(reported(host), None, "{host}");
         }
     }
 

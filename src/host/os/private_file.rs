@@ -23,7 +23,7 @@ pub fn write(path: &Path, text: &str) -> io::Result<()> {
 ///
 /// # Errors
 /// Returns any file system error.
-pub fn write_for_good(path: &Path, text: &str) -> io::Result<()> {
+pub fn write_durably(path: &Path, text: &str) -> io::Result<()> {
     put(path, text, File::sync_all)?;
     path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
 }

@@ -17,20 +17,20 @@ const STICKY: u32 = 0o1000;
 /// Returns true if only root can change what `path` resolves to: every directory in the path,
 /// following symlinks, is owned by root and not writable by any other user. With `below`, the
 /// directory `path` itself is checked too.
-pub fn is_roots(path: &Path, below: bool) -> bool {
+pub fn is_root_controlled(path: &Path, below: bool) -> bool {
     let Ok(path) = std::path::absolute(path) else { return false };
-    let mut left = names(&path);
+    let mut remaining = names(&path);
     let mut at = PathBuf::from("/");
     let mut links = 0;
     let Ok(root) = fs::symlink_metadata(&at) else { return false };
     let Some(mut shared) = shared(&root) else { return false };
-    while let Some(name) = left.pop() {
+    while let Some(name) = remaining.pop() {
         if name == ".." {
             at.pop();
             // The parent is owned by root, as checked on the way down, but it may still be a shared
             // directory like /tmp.
-            let above = fs::symlink_metadata(&at).ok();
-            let Some(sticky) = above.and_then(|meta| self::shared(&meta)) else { return false };
+            let parent = fs::symlink_metadata(&at).ok();
+            let Some(sticky) = parent.and_then(|meta| self::shared(&meta)) else { return false };
             shared = sticky;
             continue;
         }
@@ -54,8 +54,8 @@ pub fn is_roots(path: &Path, below: bool) -> bool {
                 at = PathBuf::from("/");
                 shared = false;
             }
-            left.extend(names(&target));
-        } else if left.is_empty() && !(below && meta.is_dir()) {
+            remaining.extend(names(&target));
+        } else if remaining.is_empty() && !(below && meta.is_dir()) {
             return true;
         } else {
             let Some(sticky) = self::shared(&meta) else { return false };
@@ -86,35 +86,35 @@ fn shared(meta: &fs::Metadata) -> Option<bool> {
 
 /// While this guard exists, the current thread accesses files as another OS user. Do not await or
 /// spawn a process while holding it.
-pub struct Acting {
+pub struct Impersonation {
     /// Identity to restore on drop, or `None` if this guard is nested in another.
-    before: Option<Before>,
+    saved: Option<SavedIdentity>,
 }
 
-struct Before {
+struct SavedIdentity {
     gid: u32,
     groups: Vec<libc::gid_t>,
     death_signal: Option<Signal>,
     dumpable: Option<DumpableBehavior>,
 }
 
-impl Acting {
+impl Impersonation {
     /// Switches the thread's file system identity to `account`.
     ///
     /// # Errors
     /// Returns an error if the daemon runs as root but lacks the privilege to change its identity.
     /// The access must then not be made.
-    pub fn begin(account: &Account) -> io::Result<Acting> {
+    pub fn begin(account: &Account) -> io::Result<Impersonation> {
         if file_uid() != 0 {
-            return Ok(Acting { before: None });
+            return Ok(Impersonation { saved: None });
         }
-        let before = Before {
+        let saved = SavedIdentity {
             gid: rustix::process::getegid().as_raw(),
             groups: rustix::process::getgroups()?.into_iter().map(|gid| gid.as_raw()).collect(),
             death_signal: rustix::process::parent_process_death_signal()?,
             dumpable: rustix::process::dumpable_behavior().ok(),
         };
-        let acting = Acting { before: Some(before) };
+        let impersonation = Impersonation { saved: Some(saved) };
         set_groups(&account.groups)?;
         // SAFETY: plain system calls, for this thread only.
         unsafe {
@@ -122,26 +122,26 @@ impl Acting {
             libc::setfsuid(account.uid);
         }
         if file_uid() == account.uid {
-            return Ok(acting);
+            return Ok(impersonation);
         }
         Err(io::Error::other(format!("could not switch to OS user {}", account.name)))
     }
 }
 
-impl Drop for Acting {
+impl Drop for Impersonation {
     fn drop(&mut self) {
-        let Some(before) = &self.before else { return };
+        let Some(saved) = &self.saved else { return };
         // SAFETY: plain system calls, for this thread only.
         unsafe {
             libc::setfsuid(0);
-            libc::setfsgid(before.gid);
+            libc::setfsgid(saved.gid);
         }
-        set_groups(&before.groups).expect("root can restore its groups");
+        set_groups(&saved.groups).expect("root can restore its groups");
         assert_eq!(file_uid(), 0, "root can restore its file system identity");
         // Changing the identity clears both settings, and the demo's daemons rely on the parent
         // death signal to exit.
-        let _ = rustix::process::set_parent_process_death_signal(before.death_signal);
-        before.dumpable.map(rustix::process::set_dumpable_behavior);
+        let _ = rustix::process::set_parent_process_death_signal(saved.death_signal);
+        saved.dumpable.map(rustix::process::set_dumpable_behavior);
     }
 }
 
@@ -186,24 +186,35 @@ mod tests {
         chown(at("theirs"), Some(65534), None).expect("chown");
         symlink(at("theirs"), at("link")).expect("symlink");
         symlink(at("own"), at("theirs/back")).expect("symlink");
-        assert!(is_roots(&at("own"), true) && is_roots(&at("own/absent/more"), false));
-        assert!(is_roots(&at("file"), true));
-        assert!(is_roots(&at("theirs"), false), "root controls the directory entry");
-        assert!(!is_roots(&at("theirs"), true) && !is_roots(&at("theirs/x"), false));
-        assert!(!is_roots(&at("link/x"), false), "root's symlink into a user's directory");
-        assert!(!is_roots(&at("theirs/back/x"), false), "a user's symlink into root's directory");
+        assert!(
+            is_root_controlled(&at("own"), true)
+                && is_root_controlled(&at("own/absent/more"), false)
+        );
+        assert!(is_root_controlled(&at("file"), true));
+        assert!(is_root_controlled(&at("theirs"), false), "root controls the directory entry");
+        assert!(
+            !is_root_controlled(&at("theirs"), true) && !is_root_controlled(&at("theirs/x"), false)
+        );
+        assert!(
+            !is_root_controlled(&at("link/x"), false),
+            "root's symlink into a user's directory"
+        );
+        assert!(
+            !is_root_controlled(&at("theirs/back/x"), false),
+            "a user's symlink into root's directory"
+        );
         fs::set_permissions(at("own"), fs::Permissions::from_mode(0o1777)).expect("chmod");
         fs::create_dir(at("own/inner")).expect("mkdir");
         for absent in ["own/absent", "own/inner/../absent"] {
-            assert!(!is_roots(&at(absent), false), "any user can create {absent}");
+            assert!(!is_root_controlled(&at(absent), false), "any user can create {absent}");
         }
         fs::write(at("own/made"), "").expect("write");
-        assert!(is_roots(&at("own/made"), false));
+        assert!(is_root_controlled(&at("own/made"), false));
         symlink(at("file"), at("own/link")).expect("symlink");
         lchown(at("own/link"), Some(65534), None).expect("chown");
-        assert!(!is_roots(&at("own/link"), false), "a user's symlink to root's file");
+        assert!(!is_root_controlled(&at("own/link"), false), "a user's symlink to root's file");
         fs::set_permissions(at("own"), fs::Permissions::from_mode(0o777)).expect("chmod");
-        assert!(!is_roots(&at("own/made"), false));
+        assert!(!is_root_controlled(&at("own/made"), false));
     }
 
     /// The kernel follows symlinks and groups may have write access, so both must be checked.
@@ -224,24 +235,30 @@ mod tests {
         for (name, to) in links.into_iter().chain([("endless", at("endless"))]) {
             symlink(to, at(name)).expect("symlink");
         }
-        assert!(is_roots(&at("whole/x"), false) && is_roots(&at("short/x"), false));
-        assert!(!is_roots(&at("sly/x"), false) && !is_roots(&at("endless/x"), false));
-        assert!(!is_roots(&at(&"n".repeat(300)), false), "the name is too long to stat");
+        assert!(
+            is_root_controlled(&at("whole/x"), false) && is_root_controlled(&at("short/x"), false)
+        );
+        assert!(
+            !is_root_controlled(&at("sly/x"), false)
+                && !is_root_controlled(&at("endless/x"), false)
+        );
+        assert!(!is_root_controlled(&at(&"n".repeat(300)), false), "the name is too long to stat");
         for (group, mode, expected) in
             [(0, 0o775, true), (4321, 0o775, false), (4321, 0o755, true), (4321, 0o1775, false)]
         {
             chown(at("shared"), Some(0), Some(group)).expect("chown");
             fs::set_permissions(at("shared"), PermissionsExt::from_mode(mode)).expect("chmod");
-            assert_eq!(is_roots(&at("shared/x"), false), expected, "{group} {mode:o}");
+            assert_eq!(is_root_controlled(&at("shared/x"), false), expected, "{group} {mode:o}");
         }
     }
 
     /// Returns this thread's user and group IDs, including the file system IDs.
-    fn rights() -> Vec<String> {
+    fn thread_ids() -> Vec<String> {
         let status =
             fs::read_to_string("/proc/thread-self/status").expect("the status file is readable");
-        let is_right = |line: &&str| ["Uid", "Gid", "Groups"].iter().any(|it| line.starts_with(it));
-        status.lines().filter(is_right).map(str::to_owned).collect()
+        let is_id_line =
+            |line: &&str| ["Uid", "Gid", "Groups"].iter().any(|it| line.starts_with(it));
+        status.lines().filter(is_id_line).map(str::to_owned).collect()
     }
 
     /// The kernel denies any access that the user does not have. Afterwards the thread is root
@@ -254,18 +271,18 @@ mod tests {
             return;
         }
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let (secret, before) = (dir.path().join("secret"), rights());
+        let (secret, saved) = (dir.path().join("secret"), thread_ids());
         fs::write(&secret, "canary").expect("write");
         // The user does not have root's groups either.
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).expect("chmod");
         fs::set_permissions(&secret, fs::Permissions::from_mode(0o660)).expect("chmod");
         {
-            let _acting = Acting::begin(&account).expect("we are root");
-            let _within = Acting::begin(&account).expect("nothing to do");
+            let _impersonation = Impersonation::begin(&account).expect("we are root");
+            let _nested = Impersonation::begin(&account).expect("nothing to do");
             assert!(fs::read(&secret).is_err() && fs::write(&secret, "changed").is_err());
         }
         assert_eq!(fs::read(&secret).expect("root again"), b"canary");
-        assert_eq!(rights(), before, "none of the user's groups remain");
+        assert_eq!(thread_ids(), saved, "none of the user's groups remain");
     }
 
     /// The kernel clears this signal on every identity change, and the demo's daemons would then
@@ -279,7 +296,7 @@ mod tests {
         // Use a signal that does not terminate the test.
         let signal = Some(Signal::WINCH);
         rustix::process::set_parent_process_death_signal(signal).expect("the signal is valid");
-        drop(Acting::begin(&account).expect("we are root"));
+        drop(Impersonation::begin(&account).expect("we are root"));
         assert_eq!(rustix::process::parent_process_death_signal(), Ok(signal));
     }
 }

@@ -17,15 +17,15 @@ use crate::os::rng::random_id;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Environment variable that contains the state directory of the daemon that started a process.
-pub const MARK: &str = "SURUS_OPERATION";
+pub const OPERATION_VARIABLE: &str = "SURUS_OPERATION";
 /// Environment variable that identifies the run of the daemon that started a process, by PID and
 /// start time.
-pub const LIFE: &str = "SURUS_LIFE";
+pub const RUN_ID: &str = "SURUS_LIFE";
 
 /// Maximum time to wait for a process to complete exec, which may never happen if a disk is hung.
-const BEGINS_MAX: Duration = Duration::from_secs(2);
+const EXEC_TIMEOUT: Duration = Duration::from_secs(2);
 /// Buffer size in bytes, large enough for a complete /proc file of most processes.
-const PIECE: usize = 8 << 10;
+const READ_BUFFER_BYTES: usize = 8 << 10;
 
 /// Runs `work` on a blocking thread.
 pub async fn blocking<T: Send + 'static>(
@@ -37,12 +37,12 @@ pub async fn blocking<T: Send + 'static>(
 /// Like [`blocking`], but starts only after all earlier work under `lock` has finished. Use it for
 /// work that callers time out and retry. On a hung disk, each attempt would otherwise occupy a
 /// thread until the pool is exhausted.
-pub async fn blocking_in_turn<T: Send + 'static>(
-    turn: &'static Mutex<()>,
+pub async fn blocking_serialized<T: Send + 'static>(
+    lock: &'static Mutex<()>,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Problem> {
-    let turn = turn.lock().await;
-    let (done, _turn) = blocking(move || (work(), turn)).await?;
+    let lock = lock.lock().await;
+    let (done, _lock) = blocking(move || (work(), lock)).await?;
     Ok(done)
 }
 
@@ -51,11 +51,11 @@ pub async fn blocking_in_turn<T: Send + 'static>(
 ///
 /// # Errors
 /// Returns an error if a process could not be inspected, because it might be a match.
-pub fn carriers(word: &str) -> Result<Vec<i32>, Problem> {
-    keep(pids()?, |pid| Ok(has(&environment(pid)?, word)))
+pub fn processes_with_env(wanted: &str) -> Result<Vec<i32>, Problem> {
+    filter_pids(pids()?, |pid| Ok(has(&environment(pid)?, wanted)))
 }
 
-fn keep(
+fn filter_pids(
     pids: Vec<i32>,
     wanted: impl Fn(i32) -> Result<bool, Problem>,
 ) -> Result<Vec<i32>, Problem> {
@@ -68,18 +68,18 @@ fn keep(
     Ok(kept)
 }
 
-fn has(environment: &[u8], word: &str) -> bool {
-    environment.split(|byte| *byte == 0).any(|entry| entry == word.as_bytes())
+fn has(environment: &[u8], wanted: &str) -> bool {
+    environment.split(|byte| *byte == 0).any(|entry| entry == wanted.as_bytes())
 }
 
 /// Returns the environment of a process. During exec the environment is briefly empty, so this
 /// waits for it. Otherwise the process would be mistaken for one that this daemon did not start.
 fn environment(pid: i32) -> Result<Vec<u8>, Problem> {
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
         let bytes = read(pid, "environ")?;
         let is_shown = bytes.as_ref().is_none_or(|bytes| !bytes.is_empty());
-        if is_shown || !has_environment(pid)? || begun.elapsed() > BEGINS_MAX {
+        if is_shown || !has_environment(pid)? || started.elapsed() > EXEC_TIMEOUT {
             return Ok(bytes.unwrap_or_default());
         }
         std::thread::sleep(Duration::from_millis(1));
@@ -104,13 +104,13 @@ fn has_environment(pid: i32) -> Result<bool, Problem> {
 /// # Errors
 /// Returns an error on any other failure, which implies nothing about the process.
 pub(crate) fn read(pid: i32, file: &str) -> Result<Option<Vec<u8>>, Problem> {
-    looked(pid, file, in_one_piece(&format!("/proc/{pid}/{file}")))
+    interpret_read(pid, file, read_at_once(&format!("/proc/{pid}/{file}")))
 }
 
 /// Reads a file with a large buffer, because a file read in small chunks would be truncated if the
 /// process calls exec in between.
-fn in_one_piece(path: &str) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(PIECE);
+fn read_at_once(path: &str) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::with_capacity(READ_BUFFER_BYTES);
     // Reading the `File` directly would first query its size, which is always 0. That costs two
     // more system calls per process on the host.
     fs::File::open(path)?.take(u64::MAX).read_to_end(&mut bytes)?;
@@ -118,7 +118,11 @@ fn in_one_piece(path: &str) -> io::Result<Vec<u8>> {
 }
 
 /// Interprets the result of reading `/proc/PID/file`, as described for [`read`].
-pub(crate) fn looked<T>(pid: i32, file: &str, found: io::Result<T>) -> Result<Option<T>, Problem> {
+pub(crate) fn interpret_read<T>(
+    pid: i32,
+    file: &str,
+    found: io::Result<T>,
+) -> Result<Option<T>, Problem> {
     match found {
         Ok(found) => Ok(Some(found)),
         Err(error) if is_gone(&error) => Ok(None),
@@ -193,13 +197,13 @@ pub(crate) fn pids() -> Result<Vec<i32>, Problem> {
 }
 
 /// Returns a unique ID for this run of the daemon.
-pub fn this_life() -> String {
-    static LIFE: OnceLock<String> = OnceLock::new();
-    let draw = || {
+pub fn run_id() -> String {
+    static RUN_ID: OnceLock<String> = OnceLock::new();
+    let generate = || {
         let pid = std::process::id();
         format!("{pid}-{}", start_ticks(pid as i32).ok().flatten().unwrap_or_else(random_id))
     };
-    LIFE.get_or_init(draw).clone()
+    RUN_ID.get_or_init(generate).clone()
 }
 
 /// Returns a string that distinguishes the process from any other with the same PID, or `None` if
@@ -230,11 +234,11 @@ pub fn is_pg_ctl_stopping() -> Result<bool, Problem> {
     let stops = |pid: i32| {
         let line = read(pid, "cmdline")?.unwrap_or_default();
         let line = String::from_utf8_lossy(&line);
-        let mut words = line.split('\0');
-        let is_pg_ctl = words.next().is_some_and(|program| program.contains("pg_ctl"));
-        Ok(is_pg_ctl && words.any(|word| word == "stop"))
+        let mut args = line.split('\0');
+        let is_pg_ctl = args.next().is_some_and(|program| program.contains("pg_ctl"));
+        Ok(is_pg_ctl && args.any(|wanted| wanted == "stop"))
     };
-    keep(pids()?, stops).map(|found| !found.is_empty())
+    filter_pids(pids()?, stops).map(|found| !found.is_empty())
 }
 
 /// Returns the parent of a process, which may have adopted it, or `None` if the process has exited.
@@ -262,14 +266,14 @@ fn field_of<T: std::str::FromStr>(pid: i32, stat: &[u8], number: usize) -> Resul
 /// daemon.
 ///
 /// # Errors
-/// See [`carriers`].
-pub fn leftovers(mark: &str, life: &str) -> Result<Vec<i32>, Problem> {
-    let (mark, life) = (format!("{MARK}={mark}"), format!("{LIFE}={life}"));
+/// See [`processes_with_env`].
+pub fn orphaned_processes(mark: &str, run: &str) -> Result<Vec<i32>, Problem> {
+    let (mark, run) = (format!("{OPERATION_VARIABLE}={mark}"), format!("{RUN_ID}={run}"));
     let own = std::process::id() as i32;
-    let others = pids()?.into_iter().filter(|pid| *pid != own).collect();
-    keep(others, |pid| {
+    let candidates = pids()?.into_iter().filter(|pid| *pid != own).collect();
+    filter_pids(candidates, |pid| {
         let environment = environment(pid)?;
-        Ok(has(&environment, &mark) && !has(&environment, &life))
+        Ok(has(&environment, &mark) && !has(&environment, &run))
     })
 }
 
@@ -327,8 +331,8 @@ fn other_group(group: Option<i32>, own: Option<i32>) -> Option<Pid> {
 ///
 /// # Errors
 /// Returns an error if a process could not be inspected. Nothing is killed in that case.
-pub(crate) fn kill_family(pid: i32) -> Result<(), Problem> {
-    family(pid)?.into_iter().for_each(|pid| kill_one(pid, false));
+pub(crate) fn kill_process_tree(pid: i32) -> Result<(), Problem> {
+    process_tree(pid)?.into_iter().for_each(|pid| kill_one(pid, false));
     Ok(())
 }
 
@@ -336,7 +340,7 @@ pub(crate) fn kill_family(pid: i32) -> Result<(), Problem> {
 ///
 /// # Errors
 /// Returns an error if a process could not be inspected.
-pub(crate) fn family(pid: i32) -> Result<Vec<i32>, Problem> {
+pub(crate) fn process_tree(pid: i32) -> Result<Vec<i32>, Problem> {
     let mut parents = Vec::new();
     for pid in pids()? {
         parents.push((pid, parent(pid)?));
@@ -352,7 +356,7 @@ pub(crate) fn family(pid: i32) -> Result<Vec<i32>, Problem> {
 }
 
 /// Returns `path` with `suffix` appended to its last component. A trailing slash is ignored.
-pub fn beside(path: &Path, suffix: &str) -> PathBuf {
+pub fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut text = path.as_os_str().to_string_lossy().trim_end_matches('/').to_owned();
     text.push_str(suffix);
     PathBuf::from(text)

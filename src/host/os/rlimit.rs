@@ -20,7 +20,7 @@ pub fn raise_limit() {
 }
 
 /// Returns the number of connections that the REST API may keep open, at most `wanted_max`.
-pub fn for_strangers(wanted_max: usize) -> usize {
+pub fn client_connection_limit(wanted_max: usize) -> usize {
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(LIMIT_MAX);
     share(limit, wanted_max)
 }

@@ -5,7 +5,7 @@ use super::clock;
 /// integer in JSON.
 pub fn random_id() -> u64 {
     let mut bytes = [0u8; 8];
-    let drawn = rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty());
+    let filled = rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty());
     let id = u64::from_ne_bytes(bytes) >> 1;
-    if drawn.is_ok() && id != 0 { id } else { clock::now() | 1 }
+    if filled.is_ok() && id != 0 { id } else { clock::now() | 1 }
 }

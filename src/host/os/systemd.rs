@@ -30,44 +30,44 @@ impl Notifier {
 
     /// Reports that signals are now handled, or that a reload has completed.
     pub fn ready(&self) {
-        self.say("READY=1");
+        self.send("READY=1");
     }
 
     /// Reports the start of a reload. [`Notifier::ready`] reports its completion.
     pub fn reloading(&self) {
         let now = clock_gettime(ClockId::Monotonic);
         let micros = now.tv_sec * 1_000_000 + now.tv_nsec / 1000;
-        self.say(&format!("RELOADING=1\nMONOTONIC_USEC={micros}"));
+        self.send(&format!("RELOADING=1\nMONOTONIC_USEC={micros}"));
     }
 
     /// Reports that the daemon is stopping.
     pub fn stopping(&self) {
-        self.say("STOPPING=1");
+        self.send("STOPPING=1");
     }
 
     /// Extends the stop timeout every `step`, for up to `at_most`. Patroni's unit allows 30 s,
     /// after which the daemon would be killed while PostgreSQL writes its shutdown checkpoint.
-    pub async fn ask_for_time(&self, step: Duration, at_most: Duration) {
+    pub async fn extend_stop_timeout(&self, step: Duration, at_most: Duration) {
         let (mut waited, next) = (Duration::ZERO, 3 * step);
         while waited < at_most {
             tokio::time::sleep(step).await;
             waited += step;
-            self.say(&format!("EXTEND_TIMEOUT_USEC={}", next.as_micros()));
+            self.send(&format!("EXTEND_TIMEOUT_USEC={}", next.as_micros()));
         }
     }
 
     /// Pings the watchdog four times per `limit` whenever the health callback returns true. Never
     /// returns.
-    pub async fn keep_alive(&self, limit: Duration, works: impl Fn() -> bool) {
+    pub async fn keep_alive(&self, limit: Duration, is_healthy: impl Fn() -> bool) {
         loop {
-            if works() {
-                self.say("WATCHDOG=1");
+            if is_healthy() {
+                self.send("WATCHDOG=1");
             }
             tokio::time::sleep(limit / 4).await;
         }
     }
 
-    fn say(&self, what: &str) {
+    fn send(&self, what: &str) {
         let Some((socket, to)) = &self.0 else { return };
         if let Err(error) = socket.send_to_addr(what.as_bytes(), to) {
             tracing::warn!(%error, what, "could not notify systemd");
@@ -93,8 +93,8 @@ pub fn watchdog_limit() -> Option<Duration> {
 /// Returns the watchdog timeout if it applies to this process. Child processes inherit the
 /// variables, so `WATCHDOG_PID` names the intended process.
 fn limit_of(own_pid: u64, pid: Option<u64>, micros: Option<u64>) -> Option<Duration> {
-    let is_meant = pid.is_none_or(|pid| pid == own_pid);
-    micros.filter(|micros| is_meant && *micros > 0).map(Duration::from_micros)
+    let is_for_this_process = pid.is_none_or(|pid| pid == own_pid);
+    micros.filter(|micros| is_for_this_process && *micros > 0).map(Duration::from_micros)
 }
 
 /// Opens a socket for a path, or for an abstract name that starts with `@`. Sends never block.
@@ -117,7 +117,7 @@ fn open(name: &OsStr) -> io::Result<(UnixDatagram, SocketAddr)> {
 mod tests {
     use super::*;
 
-    fn heard(at: &UnixDatagram) -> String {
+    fn receive(at: &UnixDatagram) -> String {
         let mut buffer = [0; 200];
         let length = at.recv(&mut buffer).expect("a message was sent");
         String::from_utf8_lossy(&buffer[..length]).into_owned()
@@ -130,13 +130,13 @@ mod tests {
         let path = dir.path().join("notify");
         let at_path = UnixDatagram::bind(&path).expect("a socket");
         Notifier(Some(open(path.as_os_str()).expect("opens"))).ready();
-        assert_eq!(heard(&at_path), "READY=1");
+        assert_eq!(receive(&at_path), "READY=1");
 
         let name = format!("surus-test-{}", std::process::id());
         let address = SocketAddr::from_abstract_name(&name).expect("a name");
         let at_name = UnixDatagram::bind_addr(&address).expect("a socket");
         Notifier(Some(open(OsStr::new(&format!("@{name}"))).expect("opens"))).stopping();
-        assert_eq!(heard(&at_name), "STOPPING=1");
+        assert_eq!(receive(&at_name), "STOPPING=1");
         assert!(open(OsStr::new("vsock:2:1")).is_err());
     }
 
@@ -147,8 +147,8 @@ mod tests {
         let path = dir.path().join("notify");
         let at = UnixDatagram::bind(&path).expect("a socket");
         Notifier(Some(open(path.as_os_str()).expect("opens"))).reloading();
-        let said = heard(&at);
-        let micros = said.strip_prefix("RELOADING=1\nMONOTONIC_USEC=").expect(&said);
+        let message = receive(&at);
+        let micros = message.strip_prefix("RELOADING=1\nMONOTONIC_USEC=").expect(&message);
         assert!(micros.parse::<u64>().expect("a number") > 0);
     }
 
@@ -159,8 +159,8 @@ mod tests {
         let at = UnixDatagram::bind(&path).expect("a socket");
         let notifier = Notifier(Some(open(path.as_os_str()).expect("opens")));
         let step = Duration::from_millis(2);
-        notifier.ask_for_time(step, 2 * step).await;
-        assert_eq!([heard(&at), heard(&at)], ["EXTEND_TIMEOUT_USEC=6000"; 2]);
+        notifier.extend_stop_timeout(step, 2 * step).await;
+        assert_eq!([receive(&at), receive(&at)], ["EXTEND_TIMEOUT_USEC=6000"; 2]);
     }
 
     /// Otherwise systemd would kill a healthy daemon.
@@ -172,8 +172,8 @@ mod tests {
         at.set_nonblocking(true).expect("an option");
         let notifier = Notifier(Some(open(path.as_os_str()).expect("opens")));
         let limit = Duration::from_millis(80);
-        for works in [true, false] {
-            let reports = notifier.keep_alive(limit, || works);
+        for is_healthy in [true, false] {
+            let reports = notifier.keep_alive(limit, || is_healthy);
             assert!(
                 tokio::time::timeout(limit / 2, reports).await.is_err(),
                 "the loop keeps running"
@@ -183,7 +183,7 @@ mod tests {
                 assert_eq!(&buffer[..length], b"WATCHDOG=1");
                 count += 1;
             }
-            assert_eq!(count > 1, works, "{count} pings");
+            assert_eq!(count > 1, is_healthy, "{count} pings");
         }
     }
 

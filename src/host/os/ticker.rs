@@ -76,12 +76,12 @@ mod tests {
 
     #[tokio::test]
     async fn ticker_follows_initial_and_changed_interval() {
-        let began = Instant::now();
+        let started = Instant::now();
         let mut ticker = Ticker::new(Duration::from_millis(20)).expect("a timer");
         for _ in 0..5 {
             ticker.tick().await.expect("a tick");
         }
-        let took = began.elapsed();
+        let took = started.elapsed();
         assert!(took >= Duration::from_millis(99), "{took:?}");
         ticker.set(Duration::from_secs(3600)).expect("the interval is set");
         let next = tokio::time::timeout(Duration::from_millis(100), ticker.tick()).await;
@@ -92,12 +92,12 @@ mod tests {
     async fn missed_ticks_are_merged() {
         let ticker = Ticker::new(Duration::from_millis(20)).expect("a timer");
         std::thread::sleep(Duration::from_millis(200));
-        let began = Instant::now();
+        let started = Instant::now();
         // The second tick may come immediately, but a full interval separates it from the third.
         for _ in 0..3 {
             ticker.tick().await.expect("a tick");
         }
-        let took = began.elapsed();
+        let took = started.elapsed();
         assert!(
             took >= Duration::from_millis(19),
             "missed ticks were delivered separately: {took:?}"

@@ -51,13 +51,17 @@ impl Key {
     /// # Errors
     /// Returns an error if there is not enough memory.
     pub fn stretch(password: &str, scope: &str) -> Result<Key, Problem> {
-        let wrong = |e: argon2::Error| format!("could not derive a key from raft.password: {e}");
-        let params = argon2::Params::new(MEMORY_KIB, PASSES, 1, Some(KEY_BYTES)).map_err(wrong)?;
+        let to_message =
+            |e: argon2::Error| format!("could not derive a key from raft.password: {e}");
+        let params =
+            argon2::Params::new(MEMORY_KIB, PASSES, 1, Some(KEY_BYTES)).map_err(to_message)?;
         let argon =
             argon2::Argon2::new(argon2::Algorithm::Argon2id, argon2::Version::V0x13, params);
         let mut key = [0; KEY_BYTES];
         let salt = format!("surus raft {scope}");
-        argon.hash_password_into(password.as_bytes(), salt.as_bytes(), &mut key).map_err(wrong)?;
+        argon
+            .hash_password_into(password.as_bytes(), salt.as_bytes(), &mut key)
+            .map_err(to_message)?;
         Ok(Key(key))
     }
 
@@ -87,7 +91,7 @@ pub enum Access {
 
 /// The authentication required from a peer at one address.
 #[derive(Clone, Debug, Default)]
-pub struct Demand {
+pub struct AuthRequirement {
     /// The accepted password keys, or `None` if no password is set.
     pub keys: Option<Keys>,
     /// Whether the peer is admitted without a password.
@@ -103,7 +107,7 @@ impl Access {
     /// # Errors
     /// Returns an error if the key cannot be derived or the token cannot be read.
     pub fn of(config: &Config, is_inside: bool) -> Result<Access, Problem> {
-        let (raft, scope) = (&config.raft, &config.whole_scope());
+        let (raft, scope) = (&config.raft, &config.qualified_scope());
         Ok(match (raft.access(), &raft.password) {
             (PeerAccess::Password, Some(password)) => {
                 let mut keys = Keys::from(Key::stretch(&password.0, scope)?);
@@ -138,7 +142,7 @@ impl Access {
 
     /// Decides whether a connection to or from this address may start the handshake, and returns
     /// the required authentication. The error is the reason for the refusal.
-    pub fn admits(&self, ip: IpAddr, known: &KnownKeys) -> Result<Demand, Problem> {
+    pub fn admits(&self, ip: IpAddr, known: &KnownKeys) -> Result<AuthRequirement, Problem> {
         let is_open = match self {
             Access::Loopback => ip.to_canonical().is_loopback(),
             Access::Everybody => true,
@@ -150,7 +154,7 @@ impl Access {
         };
         let token = self.token().cloned();
         if keys.is_some() || is_open || token.is_some() || known.may_admit() {
-            return Ok(Demand { keys, is_open, token });
+            return Ok(AuthRequirement { keys, is_open, token });
         }
         Err(problem!(
             "{ip} is not admitted without a password; set the same raft.password on every node of \
@@ -172,7 +176,7 @@ mod tests {
     use surus_pure::config::load;
 
     /// Returns the policy of a node with these settings in its `raft` section.
-    fn rule(keys: &str, is_inside: bool) -> Result<Access, Problem> {
+    fn policy(keys: &str, is_inside: bool) -> Result<Access, Problem> {
         let text = format!(
             "scope: s\nname: n\nrestapi: {{listen: '127.0.0.1:1'}}\n\
              raft: {{data_dir: /r, self_addr: '127.0.0.1:2', {keys}}}\n"
@@ -185,7 +189,7 @@ mod tests {
     /// Otherwise the password could only be changed on all nodes at the same time.
     #[test]
     fn previous_password_is_accepted_while_configured() {
-        let rule = rule("password: robin, password_previous: batman", true);
+        let rule = policy("password: robin, password_previous: batman", true);
         let Ok(Access::Key(keys)) = rule else { panic!("expected password authentication") };
         assert_eq!(keys.all().len(), 2);
     }
@@ -193,8 +197,8 @@ mod tests {
     /// The token file may be deleted once the token has been used.
     #[test]
     fn member_does_not_read_token_file() {
-        assert!(rule("token_file: /absent", false).is_err());
-        assert_eq!(rule("token_file: /absent", true), Ok(Access::Members(None)));
+        assert!(policy("token_file: /absent", false).is_err());
+        assert_eq!(policy("token_file: /absent", true), Ok(Access::Members(None)));
     }
 
     #[test]
@@ -212,8 +216,9 @@ mod tests {
     fn address_decides_admission_without_password() {
         let ip = |text: &str| text.parse::<IpAddr>().expect("an address");
         let known = KnownKeys::default();
-        let open =
-            |access: Access, text| access.admits(ip(text), &known).map(|asked| asked.is_open).ok();
+        let open = |access: Access, text| {
+            access.admits(ip(text), &known).map(|required| required.is_open).ok()
+        };
         assert_eq!(open(Access::Loopback, "127.0.0.9"), Some(true));
         assert_eq!(open(Access::Loopback, "::ffff:127.0.0.1"), Some(true));
         assert_eq!(open(Access::Loopback, "10.0.0.1"), None);

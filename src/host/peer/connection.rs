@@ -8,9 +8,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::PeerEvent;
-use super::handshake::{self, Card, Live, check_shown};
+use super::handshake::{self, Established, HelloUpdate, check_credentials};
 use super::hello::{self, Hello, NONCE_BYTES};
-use super::identity::{Own, Session, Shown};
+use super::identity::{Own, PeerCredentials, Session};
 use super::queue::Queue;
 use super::routes::Routes;
 use super::tls::Tls;
@@ -21,7 +21,7 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Shared state that a connection needs in addition to its socket.
 #[derive(Clone)]
-pub struct Surroundings {
+pub struct ConnectionContext {
     /// This node's `Hello`, keys and certificate. A change is sent on every open connection.
     pub own: watch::Receiver<Own>,
     /// The keys of all members. Open connections are validated again after every change.
@@ -35,12 +35,12 @@ pub struct Surroundings {
 }
 
 #[cfg(test)]
-impl Surroundings {
+impl ConnectionContext {
     /// Returns the context of node 1, which has no peers yet.
-    pub fn of_tests() -> Surroundings {
+    pub fn for_tests() -> ConnectionContext {
         let (keys, pki) = Default::default();
         let own = Own { hello: Hello::new("s", 1, "n1", "n1:1"), keys, pki };
-        Surroundings {
+        ConnectionContext {
             own: watch::channel(own).1,
             known: watch::channel(KnownKeys::default()).1,
             events: mpsc::channel(1).0,
@@ -50,23 +50,23 @@ impl Surroundings {
     }
 
     /// Returns the test context with an outbound connection to peer 2 that uses this queue.
-    pub fn with_peer(queue: &Arc<Queue>) -> Surroundings {
+    pub fn with_peer(queue: &Arc<Queue>) -> ConnectionContext {
         queue.set_open(Some(2));
-        let around = Surroundings::of_tests();
+        let context = ConnectionContext::for_tests();
         let addr = surus_pure::config::HostPort { host: "n2".into(), port: 1 };
-        around.routes.set(vec![addr], |_| super::routes::Target {
+        context.routes.set(vec![addr], |_| super::routes::Target {
             queue: queue.clone(),
             redial: Arc::default(),
             _stop: tokio::sync::oneshot::channel().0,
         });
-        around
+        context
     }
 }
 
 /// Interval between challenges on an unconfirmed connection.
-const CHALLENGE_EVERY: Duration = Duration::from_millis(50);
+const CHALLENGE_INTERVAL: Duration = Duration::from_millis(50);
 /// Minimum interval between echoes, because they share a queue with Raft messages.
-const ECHO_EVERY: Duration = Duration::from_millis(20);
+const ECHO_INTERVAL_MIN: Duration = Duration::from_millis(20);
 
 /// Confirmation state of an inbound connection.
 pub struct Inbound {
@@ -90,26 +90,34 @@ impl Inbound {
 }
 
 /// Runs an outbound connection until it closes, and returns the reason.
-pub async fn run_dialled(live: Live, queue: Arc<Queue>, around: Surroundings) -> String {
-    run(live, Some(queue), None, around).await
+pub async fn run_dialled(
+    live: Established,
+    queue: Arc<Queue>,
+    context: ConnectionContext,
+) -> String {
+    run(live, Some(queue), None, context).await
 }
 
 /// Runs an inbound connection until it closes, and returns the reason.
-pub async fn run_accepted(live: Live, inbound: Inbound, around: Surroundings) -> String {
-    run(live, None, Some(inbound), around).await
+pub async fn run_accepted(
+    live: Established,
+    inbound: Inbound,
+    context: ConnectionContext,
+) -> String {
+    run(live, None, Some(inbound), context).await
 }
 
 async fn run(
-    live: Live,
+    live: Established,
     queue: Option<Arc<Queue>>,
     inbound: Option<Inbound>,
-    around: Surroundings,
+    context: ConnectionContext,
 ) -> String {
-    let Live { hello, shown, session, reader, writer, own } = live;
-    let around = Surroundings { own: own.clone(), ..around };
+    let Established { hello, shown, session, reader, writer, own } = live;
+    let context = ConnectionContext { own: own.clone(), ..context };
     let peer = Peer { hello, shown, session };
     tokio::select! {
-        why = read(reader, peer, inbound, around) => why,
+        why = read(reader, peer, inbound, context) => why,
         why = write(writer, queue, (own, session)) => why,
     }
 }
@@ -117,29 +125,33 @@ async fn run(
 /// The remote node, as of its latest `Hello`.
 struct Peer {
     hello: Hello,
-    shown: Shown,
+    shown: PeerCredentials,
     session: Session,
 }
 
 impl Peer {
     /// Checks that the two nodes may still communicate after either of them has changed.
-    fn check(&self, around: &mut Surroundings) -> Result<(), Problem> {
-        let Own { hello, pki, .. } = around.own.borrow_and_update().clone();
+    fn check(&self, context: &mut ConnectionContext) -> Result<(), Problem> {
+        let Own { hello, pki, .. } = context.own.borrow_and_update().clone();
         hello::check(&hello, &self.hello)?;
         hello::check_cluster(&hello, &self.hello)?;
         let certificate = self.shown.certificate.as_ref();
-        if pki.is_asking() && certificate.is_none() {
+        if pki.requires_certificate() && certificate.is_none() {
             return Err(
                 "this connection was opened before raft.tls.cafile required certificates".into()
             );
         }
-        let known = around.known.borrow_and_update();
+        let known = context.known.borrow_and_update();
         pki.check(&known, &self.hello, certificate)?;
-        check_shown(&known, &self.hello, &self.shown)
+        check_credentials(&known, &self.hello, &self.shown)
     }
 
     /// Handles a new `Hello`, which the peer sends when its state or key has changed.
-    fn greeted(&mut self, bytes: &[u8], around: &mut Surroundings) -> Result<(), Problem> {
+    fn handle_hello(
+        &mut self,
+        bytes: &[u8],
+        context: &mut ConnectionContext,
+    ) -> Result<(), Problem> {
         #[cfg(test)]
         crate::daemon::panics::tests::inject(bytes, "greeting");
         // The `Hello` must also fit into the next handshake, and each one is validated, reported
@@ -150,14 +162,14 @@ impl Peer {
                 bytes.len()
             ));
         }
-        let card: Card = serde_json::from_slice(bytes)
+        let card: HelloUpdate = serde_json::from_slice(bytes)
             .context("could not parse the peer's handshake message")?;
         let (before, now) = (self.hello.raft_id, card.hello.raft_id);
         if before != now {
             return Err(problem!("the peer's raft id changed from {before} to {now}"));
         }
         (self.shown.keys, self.hello) = (self.session.proved(&card.keys)?, card.hello);
-        self.check(around)
+        self.check(context)
     }
 }
 
@@ -165,9 +177,9 @@ async fn read(
     mut reader: Reader,
     mut peer: Peer,
     mut inbound: Option<Inbound>,
-    mut around: Surroundings,
+    mut context: ConnectionContext,
 ) -> String {
-    let mut challenge = tokio::time::interval(CHALLENGE_EVERY);
+    let mut challenge = tokio::time::interval(CHALLENGE_INTERVAL);
     challenge.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let open = inbound.as_ref().filter(|inbound| !inbound.is_confirmed());
@@ -175,56 +187,57 @@ async fn read(
         let wire = tokio::select! {
             _ = challenge.tick(), if nonce.is_some() => {
                 let frame = Frame::Challenge(nonce.unwrap_or_default());
-                around.routes.send_to_id(peer.hello.raft_id, &frame);
+                context.routes.send_to_id(peer.hello.raft_id, &frame);
                 continue;
             }
-            changed = changed(&mut around) => {
-                match changed.and_then(|()| peer.check(&mut around)) {
+            changed = changed(&mut context) => {
+                match changed.and_then(|()| peer.check(&mut context)) {
                     Ok(()) => continue,
                     Err(why) => return why.into(),
                 }
             }
             wire = reader.next() => wire,
         };
-        let event = match wire.and_then(|wire| take(wire, &mut peer, &mut inbound, &mut around)) {
-            Ok(Some(event)) => event,
-            Ok(None) => continue,
-            Err(why) => return why.into(),
-        };
-        if around.events.send(event).await.is_err() {
+        let event =
+            match wire.and_then(|wire| handle_frame(wire, &mut peer, &mut inbound, &mut context)) {
+                Ok(Some(event)) => event,
+                Ok(None) => continue,
+                Err(why) => return why.into(),
+            };
+        if context.events.send(event).await.is_err() {
             return "this node is shutting down".to_owned();
         }
     }
 }
 
 /// Waits until this node's `Hello` or the known member keys change.
-async fn changed(around: &mut Surroundings) -> Result<(), Problem> {
+async fn changed(context: &mut ConnectionContext) -> Result<(), Problem> {
     let changed = tokio::select! {
-        changed = around.own.changed() => changed,
-        changed = around.known.changed() => changed,
+        changed = context.own.changed() => changed,
+        changed = context.known.changed() => changed,
     };
     changed.map_err(|_| "this node is shutting down".into())
 }
 
 /// Converts a frame to an event. Returns `None` for a frame that concerns only the connection
 /// itself.
-fn take(
+fn handle_frame(
     wire: Wire,
     peer: &mut Peer,
     inbound: &mut Option<Inbound>,
-    around: &mut Surroundings,
+    context: &mut ConnectionContext,
 ) -> Result<Option<PeerEvent>, Problem> {
     let confirmed = inbound.as_ref().is_none_or(Inbound::is_confirmed);
     match wire {
         Wire::Payload(frame @ (Frame::Challenge(_) | Frame::Echo(_))) => {
-            Ok(inbound.as_mut().and_then(|inbound| confirm(frame, &peer.hello, inbound, around)))
+            Ok(inbound.as_mut().and_then(|inbound| confirm(frame, &peer.hello, inbound, context)))
         }
         Wire::Payload(frame) => {
             let (from, token) = (peer.hello.raft_id, peer.shown.token);
             Ok(Some(PeerEvent::Frame { from, confirmed, token, frame }))
         }
         Wire::Hello(bytes) => {
-            peer.greeted(&bytes, around)?;
+            peer.handle_hello(&bytes, context)?;
             Ok(Some(PeerEvent::Hello { hello: peer.hello.clone(), confirmed }))
         }
         Wire::Refusal(why) => Err(problem!("the peer refused this node: {why}")),
@@ -240,14 +253,15 @@ fn confirm(
     frame: Frame,
     peer: &Hello,
     inbound: &mut Inbound,
-    around: &Surroundings,
+    context: &ConnectionContext,
 ) -> Option<PeerEvent> {
     match frame {
         Frame::Challenge(nonce) if nonce.len() == NONCE_BYTES => {
-            let rests = inbound.echoed_at.is_some_and(|at| at.elapsed() < ECHO_EVERY);
-            if !rests {
+            let is_rate_limited =
+                inbound.echoed_at.is_some_and(|at| at.elapsed() < ECHO_INTERVAL_MIN);
+            if !is_rate_limited {
                 inbound.echoed_at = Some(Instant::now());
-                around.routes.send_to_id(peer.raft_id, &Frame::Echo(nonce));
+                context.routes.send_to_id(peer.raft_id, &Frame::Echo(nonce));
             }
             None
         }
@@ -270,7 +284,7 @@ async fn write(
                 if changed.is_err() {
                     return "this node is shutting down".to_owned();
                 }
-                let card = Card::new(&own.borrow_and_update(), session);
+                let card = HelloUpdate::new(&own.borrow_and_update(), session);
                 let card = serde_json::to_vec(&card).expect("a Hello can be serialized");
                 writer.send(&Wire::Hello(card)).await
             }

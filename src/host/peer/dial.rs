@@ -11,12 +11,12 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
 use super::access::Access;
-use super::connection::{self, Surroundings};
-use super::handshake::{self, Failure, HANDSHAKE_TIMEOUT, Live};
+use super::connection::{self, ConnectionContext};
+use super::handshake::{self, Established, Failure, HANDSHAKE_TIMEOUT};
 use super::hello::{self, End};
 use super::queue::Queue;
 use super::tls::{self, Opened};
-use super::{PeerEvent, tune};
+use super::{PeerEvent, set_socket_options};
 use crate::daemon::panics::contain;
 use crate::log::rate_limit::REPEAT_AFTER;
 use surus_pure::config::HostPort;
@@ -44,14 +44,14 @@ pub struct Dial {
     /// The admission policy, which also applies to outbound connections.
     pub access: watch::Receiver<Access>,
     /// State shared by all connections.
-    pub around: Surroundings,
+    pub around: ConnectionContext,
 }
 
 /// Keeps connecting until `stop` is dropped. A connection that is open at that time is closed with
 /// a `Down` event.
-pub async fn keep(dial: Dial, mut stop: oneshot::Receiver<()>) {
+pub async fn dial_loop(dial: Dial, mut stop: oneshot::Receiver<()>) {
     let mut back_off = BACK_OFF_MIN;
-    let mut last_trouble = Told::default();
+    let mut last_failure = LastLogged::default();
     loop {
         let access = dial.access.borrow().clone();
         let outcome = tokio::select! {
@@ -63,7 +63,7 @@ pub async fn keep(dial: Dial, mut stop: oneshot::Receiver<()>) {
         match outcome {
             Ok(live) => {
                 let since = Instant::now();
-                last_trouble = Told::default();
+                last_failure = LastLogged::default();
                 if serve(&dial, live, &access, &mut stop).await.is_none() {
                     return;
                 }
@@ -71,54 +71,54 @@ pub async fn keep(dial: Dial, mut stop: oneshot::Receiver<()>) {
                     back_off = BACK_OFF_MIN;
                 }
             }
-            Err(failure) => complain(&dial, failure, &mut last_trouble).await,
+            Err(failure) => report_failure(&dial, failure, &mut last_failure).await,
         }
         tokio::select! {
             _ = &mut stop => return,
             () = dial.redial.notified() => back_off = BACK_OFF_MIN,
-            () = sleep(jittered(back_off)) => back_off = longer(back_off),
+            () = sleep(jittered(back_off)) => back_off = next_back_off(back_off),
         }
     }
 }
 
-fn longer(back_off: Duration) -> Duration {
+fn next_back_off(back_off: Duration) -> Duration {
     (back_off * 2).min(BACK_OFF_MAX)
 }
 
 /// Connects and performs the handshake. The host name is resolved each time, because its addresses
 /// may change.
-async fn connect(dial: &Dial, access: &Access) -> Result<Live, Failure> {
+async fn connect(dial: &Dial, access: &Access) -> Result<Established, Failure> {
     let HostPort { host, port } = &dial.addr;
     let addresses = timeout(CONNECT_TIMEOUT * 3, tokio::net::lookup_host((host.as_str(), *port)))
         .await
         .map_err(|_| Failure::Unreachable("timed out resolving the host name".into()))?
         .map_err(|e| Failure::Unreachable(problem!("could not resolve the host name: {e}")))?;
-    let mut trouble = "the host name has no address".to_owned();
+    let mut last_error = "the host name has no address".to_owned();
     for address in addresses {
         match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
             Ok(Ok(stream)) => {
-                tune(&stream);
+                set_socket_options(&stream);
                 let demand = access.admits(address.ip(), &dial.around.known.borrow());
                 let demand = demand.map_err(Failure::Refused)?;
                 dial.around.routes.dialled(address.ip());
-                let (opened, around) = (open(dial, address, stream), &dial.around);
-                let (side, limit) = ((around.own.clone(), &around.known), HANDSHAKE_TIMEOUT);
-                return handshake::shake(opened, End::Dialled, side, &demand, limit).await;
+                let (opened, context) = (open(dial, address, stream), &dial.around);
+                let (side, limit) = ((context.own.clone(), &context.known), HANDSHAKE_TIMEOUT);
+                return handshake::perform(opened, End::Dialled, side, &demand, limit).await;
             }
-            Ok(Err(e)) => trouble = format!("could not connect: {e}"),
-            Err(_) => trouble = "could not connect: timed out".to_owned(),
+            Ok(Err(e)) => last_error = format!("could not connect: {e}"),
+            Err(_) => last_error = "could not connect: timed out".to_owned(),
         }
     }
-    Err(Failure::Unreachable(trouble.into()))
+    Err(Failure::Unreachable(last_error.into()))
 }
 
 /// Starts TLS on a connection. If the peer's version predates TLS, opens a plain connection
 /// instead.
 async fn open(dial: &Dial, address: SocketAddr, stream: TcpStream) -> io::Result<Opened> {
     match dial.around.tls.connect(stream).await {
-        Err(error) if tls::is_before_tls(&error) => {
+        Err(error) if tls::peer_lacks_tls(&error) => {
             let stream = TcpStream::connect(address).await?;
-            tune(&stream);
+            set_socket_options(&stream);
             Ok(Opened::plain(stream))
         }
         outcome => outcome,
@@ -129,7 +129,7 @@ async fn open(dial: &Dial, address: SocketAddr, stream: TcpStream) -> io::Result
 /// policy under which the connection was admitted.
 async fn serve(
     dial: &Dial,
-    live: Live,
+    live: Established,
     access: &Access,
     stop: &mut oneshot::Receiver<()>,
 ) -> Option<()> {
@@ -140,7 +140,7 @@ async fn serve(
     let up = PeerEvent::Up { addr: dial.addr.clone(), hello };
     dial.around.events.send(up).await.ok()?;
     let running = connection::run_dialled(live, dial.queue.clone(), dial.around.clone());
-    let (why, go_on) = tokio::select! {
+    let (why, keep_dialing) = tokio::select! {
         _ = stop => ("the node is no longer a peer".to_owned(), None),
         () = is_revoked(dial.access.clone(), access) => {
             ("the peer must authenticate with the current raft.password".to_owned(), Some(()))
@@ -150,16 +150,16 @@ async fn serve(
     dial.queue.set_open(None);
     warn!(addr = %dial.addr, raft_id, "lost a peer: {why}");
     if dial.around.routes.is_open_to(raft_id) {
-        return go_on; // still connected at another address, so no new `Up` would follow
+        return keep_dialing; // still connected at another address, so no new `Up` would follow
     }
     let down = PeerEvent::Down { addr: dial.addr.clone(), raft_id };
     dial.around.events.send(down).await.ok()?;
-    go_on
+    keep_dialing
 }
 
 /// Waits until the policy no longer covers the one under which the connection was admitted.
-async fn is_revoked(mut rule: watch::Receiver<Access>, made_by: &Access) {
-    let revoked = rule.wait_for(|now| !now.covers(made_by)).await.is_ok();
+async fn is_revoked(mut policy: watch::Receiver<Access>, admitted_by: &Access) {
+    let revoked = policy.wait_for(|now| !now.covers(admitted_by)).await.is_ok();
     if !revoked {
         // This node is shutting down and closes its connections itself.
         std::future::pending::<()>().await;
@@ -168,14 +168,14 @@ async fn is_revoked(mut rule: watch::Receiver<Access>, made_by: &Access) {
 
 /// The most recently logged failure reason and its time.
 #[derive(Default)]
-struct Told(Option<(String, Instant)>);
+struct LastLogged(Option<(String, Instant)>);
 
-impl Told {
+impl LastLogged {
     /// Returns true if the failure should be logged. A new reason is logged immediately. A
     /// persistent refusal is repeated once a minute, because an operator must act.
     fn is_due(&mut self, text: String, is_refusal: bool) -> bool {
-        let told = self.0.as_ref().filter(|(last, _)| *last == text);
-        let is_due = told.is_none_or(|(_, at)| is_refusal && at.elapsed() >= REPEAT_AFTER);
+        let logged = self.0.as_ref().filter(|(last, _)| *last == text);
+        let is_due = logged.is_none_or(|(_, at)| is_refusal && at.elapsed() >= REPEAT_AFTER);
         if is_due {
             self.0 = Some((text, Instant::now()));
         }
@@ -184,7 +184,7 @@ impl Told {
 }
 
 /// Reports a failure. Every refusal becomes an event, while log lines are rate-limited.
-async fn complain(dial: &Dial, failure: Failure, last: &mut Told) {
+async fn report_failure(dial: &Dial, failure: Failure, last: &mut LastLogged) {
     let is_partner = matches!(failure, Failure::Refused(_));
     let (text, event) = match failure {
         Failure::Unreachable(why) => {
@@ -229,9 +229,9 @@ mod tests {
 
     #[test]
     fn jitter_stays_between_half_and_full_backoff() {
-        let drawn: Vec<Duration> = (0..100).map(|_| jittered(BACK_OFF_MAX)).collect();
-        assert!(drawn.iter().all(|d| *d >= BACK_OFF_MAX / 2 && *d <= BACK_OFF_MAX));
-        assert!(drawn.iter().any(|d| *d != drawn[0]));
+        let delays: Vec<Duration> = (0..100).map(|_| jittered(BACK_OFF_MAX)).collect();
+        assert!(delays.iter().all(|d| *d >= BACK_OFF_MAX / 2 && *d <= BACK_OFF_MAX));
+        assert!(delays.iter().any(|d| *d != delays[0]));
     }
 
     /// The kernel retransmits SYNs at growing intervals, so a host that is back could take a minute
@@ -241,37 +241,42 @@ mod tests {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("bind succeeds");
         rustix::net::listen(&listener, 0).expect("listen succeeds");
         let at = listener.local_addr().expect("the listener is bound");
-        let knock = || std::net::TcpStream::connect_timeout(&at, Duration::from_millis(100)).ok();
-        let _queue: Vec<_> = std::iter::from_fn(knock).collect();
+        let try_connect =
+            || std::net::TcpStream::connect_timeout(&at, Duration::from_millis(100)).ok();
+        let _queue: Vec<_> = std::iter::from_fn(try_connect).collect();
         let dial = Dial {
             addr: HostPort { host: at.ip().to_string(), port: at.port() },
             queue: Arc::default(),
             redial: Arc::default(),
             access: watch::channel(Access::Loopback).1,
-            around: Surroundings::of_tests(),
+            around: ConnectionContext::for_tests(),
         };
-        let met = timeout(Duration::from_secs(20), connect(&dial, &Access::Loopback)).await;
-        assert!(matches!(met, Ok(Err(Failure::Unreachable(_)))), "the listen backlog is full");
+        let outcome = timeout(Duration::from_secs(20), connect(&dial, &Access::Loopback)).await;
+        assert!(matches!(outcome, Ok(Err(Failure::Unreachable(_)))), "the listen backlog is full");
     }
 
     /// Otherwise a peer that was down for an hour would not be retried for another hour.
     #[test]
     fn backoff_is_capped_at_two_seconds() {
-        let pauses = std::iter::successors(Some(BACK_OFF_MIN), |last| Some(longer(*last)));
+        let pauses = std::iter::successors(Some(BACK_OFF_MIN), |last| Some(next_back_off(*last)));
         let pauses: Vec<u128> = pauses.take(8).map(|pause| pause.as_millis()).collect();
         assert_eq!(pauses, [50, 100, 200, 400, 800, 1_600, 2_000, 2_000]);
     }
 
     #[test]
     fn failure_is_logged_once_and_refusal_once_a_minute() {
-        let mut told = Told::default();
-        let due = |told: &mut Told, text: &str, is_refusal| told.is_due(text.into(), is_refusal);
-        assert!(due(&mut told, "no answer", false) && !due(&mut told, "no answer", false));
-        assert!(due(&mut told, "another scope", true) && !due(&mut told, "another scope", true));
+        let mut logged = LastLogged::default();
+        let due = |logged: &mut LastLogged, text: &str, is_refusal| {
+            logged.is_due(text.into(), is_refusal)
+        };
+        assert!(due(&mut logged, "no answer", false) && !due(&mut logged, "no answer", false));
+        assert!(
+            due(&mut logged, "another scope", true) && !due(&mut logged, "another scope", true)
+        );
         let past = Instant::now()
             .checked_sub(REPEAT_AFTER)
             .expect("the uptime exceeds the repeat interval");
-        told = Told(Some(("it is away".into(), past)));
-        assert!(!due(&mut told, "it is away", false) && due(&mut told, "it is away", true));
+        logged = LastLogged(Some(("it is away".into(), past)));
+        assert!(!due(&mut logged, "it is away", false) && due(&mut logged, "it is away", true));
     }
 }

@@ -96,12 +96,12 @@ fn check_kind(bytes: &[u8]) -> Result<(), Problem> {
             stream.skip_field(wire).map_err(garbage)?;
         }
     }
-    if is_from_the_network(kind) { Ok(()) } else { Err(problem!("has the invalid type {kind}")) }
+    if is_remote_message_type(kind) { Ok(()) } else { Err(problem!("has the invalid type {kind}")) }
 }
 
 /// Returns true if a peer may send this message type: it must be known and must not be a local
 /// command.
-fn is_from_the_network(kind: u64) -> bool {
+fn is_remote_message_type(kind: u64) -> bool {
     use protobuf::ProtobufEnum;
     let known = i32::try_from(kind).ok().and_then(MessageType::from_i32);
     known.is_some_and(|kind| !raft::raw_node::is_local_msg(kind))
@@ -125,13 +125,15 @@ fn check_addresses(message: &Message, from: u64, to: u64) -> Result<(), Problem>
 
 fn check_terms(message: &Message, from: u64) -> Result<(), Problem> {
     let metadata = message.get_snapshot().get_metadata();
-    let worst = [message.term, message.log_term, message.commit_term, metadata.term]
+    let highest_term = [message.term, message.log_term, message.commit_term, metadata.term]
         .into_iter()
         .chain(message.get_entries().iter().map(|entry| entry.term))
         .max()
         .unwrap_or(0);
-    if worst >= TERM_MAX {
-        return Err(problem!("a Raft message from {from} claims the implausible term {worst}"));
+    if highest_term >= TERM_MAX {
+        return Err(problem!(
+            "a Raft message from {from} claims the implausible term {highest_term}"
+        ));
     }
     // raft-rs treats a message without a term as local. Only forwarded messages may omit the term.
     let forwarded = matches!(
@@ -223,16 +225,17 @@ mod tests {
         let ask =
             |blanks| format!("{{\"ask\":{{\"round\":7}}}}{}", " ".repeat(blanks)).into_bytes();
         assert_eq!(check_peer_message(&ask(1), 2), Ok(PeerMessage::Ask { round: 7 }));
-        let told = check_peer_message(&ask(GOSSIP_BYTES_MAX), 2).expect_err("too long");
-        assert!(told.says("is too large"), "{told}");
+        let error = check_peer_message(&ask(GOSSIP_BYTES_MAX), 2).expect_err("too long");
+        assert!(error.says("is too large"), "{error}");
         assert!(
-            check_peer_message(b"{}", 2).is_err_and(|told| told.says("could not parse a message"))
+            check_peer_message(b"{}", 2)
+                .is_err_and(|error| error.says("could not parse a message"))
         );
     }
 
     #[test]
     fn inconsistent_messages_are_rejected() {
-        let lies: [fn(&mut Message); 10] = [
+        let corruptions: [fn(&mut Message); 10] = [
             |m| m.from = 3,
             |m| m.to = 3,
             |m| m.term = 0,
@@ -244,9 +247,9 @@ mod tests {
             |m| m.mut_snapshot().mut_metadata().term = 6,
             |m| m.context = vec![0; CONTEXT_BYTES_MAX + 1].into(),
         ];
-        for (number, lie) in lies.iter().enumerate() {
+        for (number, corrupt) in corruptions.iter().enumerate() {
             let mut message = append();
-            lie(&mut message);
+            corrupt(&mut message);
             assert!(check(&message).is_err(), "corruption {number}");
         }
     }

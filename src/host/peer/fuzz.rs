@@ -11,7 +11,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
 use super::access::{Access, Key};
-use super::handshake::{HANDSHAKE_TIMEOUT, shake};
+use super::handshake::{HANDSHAKE_TIMEOUT, perform};
 use super::hello::{End, Hello};
 use super::identity::{Own, OwnKeys, Proof, Session};
 use super::pki::{Certificate, Pki};
@@ -32,7 +32,7 @@ static TLS: LazyLock<Tls> = LazyLock::new(|| Tls::new().expect("a TLS key can be
 /// whether a password is set. With a password the peer must never be admitted, because it cannot
 /// respond to this node's nonce.
 pub fn handshake(bytes: &[u8]) {
-    let Some((which, said)) = bytes.split_first() else { return };
+    let Some((which, input)) = bytes.split_first() else { return };
     let [dials, has_password, is_plain] = [1u8, 2, 4].map(|bit| which & bit != 0);
     let access = match has_password {
         true => Access::Key(Key::from_bytes([5; 32]).into()),
@@ -48,18 +48,18 @@ pub fn handshake(bytes: &[u8]) {
     let (_own, own) = watch::channel(own);
     let (_known, known) = watch::channel(state.known_keys());
     let end = if dials { End::Dialled } else { End::Accepted };
-    let is_in = RUNTIME.block_on(async {
-        let (stream, _other) = connected(said).expect("the socket pair can be created");
+    let is_admitted = RUNTIME.block_on(async {
+        let (stream, _other) = connected(input).expect("the socket pair can be created");
         let open = opened(stream, dials, is_plain);
-        shake(open, end, (own, &known), &demand, HANDSHAKE_TIMEOUT).await.is_ok()
+        perform(open, end, (own, &known), &demand, HANDSHAKE_TIMEOUT).await.is_ok()
     });
-    assert!(!(is_in && has_password), "a peer was admitted without proving the password");
+    assert!(!(is_admitted && has_password), "a peer was admitted without proving the password");
 }
 
 /// Returns a connection on which the peer has sent these bytes and then shut down its sending side.
-fn connected(said: &[u8]) -> io::Result<(TcpStream, UnixStream)> {
+fn connected(input: &[u8]) -> io::Result<(TcpStream, UnixStream)> {
     let (ours, mut theirs) = UnixStream::pair()?;
-    theirs.write_all(&said[..said.len().min(BYTES_MAX)])?;
+    theirs.write_all(&input[..input.len().min(BYTES_MAX)])?;
     theirs.shutdown(Shutdown::Write)?;
     ours.set_nonblocking(true)?;
     // Any stream socket works, and a Unix socket uses no port.
@@ -90,7 +90,7 @@ pub fn join_token(bytes: &[u8]) {
                 assert_eq!(token.text(), text.trim(), "a parsed token prints as its input");
             }
         }
-        1 => made_token(rest),
+        1 => check_built_token(rest),
         _ => {
             let proofs = serde_json::from_slice::<Vec<Proof>>(rest).unwrap_or_default();
             drop(session(End::Accepted).proved(&proofs));
@@ -102,13 +102,13 @@ fn session(end: End) -> Session {
     Session { end, binding: Some([5; 32]) }
 }
 
-fn made_token(parts: &[u8]) {
+fn check_built_token(parts: &[u8]) {
     let Some((secret, rest)) = parts.split_first_chunk::<16>() else { return };
     let Some((key, rest)) = rest.split_first_chunk::<32>() else { return };
     let text = String::from_utf8_lossy(rest);
     let addrs = text.split(',').filter_map(|addr| addr.parse::<HostPort>().ok());
-    let is_whole = |addr: &HostPort| addr.to_string().parse::<HostPort>().as_ref() == Ok(addr);
-    let addrs: Vec<HostPort> = addrs.filter(is_whole).collect();
+    let round_trips = |addr: &HostPort| addr.to_string().parse::<HostPort>().as_ref() == Ok(addr);
+    let addrs: Vec<HostPort> = addrs.filter(round_trips).collect();
     if addrs.is_empty() {
         return;
     }
@@ -118,13 +118,13 @@ fn made_token(parts: &[u8]) {
         Ok(&token),
         "a token survives printing and parsing"
     );
-    assert!(token.names(key));
+    assert!(token.lists_key(key));
     let keys = OwnKeys::of_token(&token).expect("any secret yields a valid key");
     let proofs = session(End::Dialled).prove(&keys);
     let proved = session(End::Accepted).proved(&proofs);
     assert_eq!(
         proved,
-        Ok(keys.present().into_iter().collect()),
+        Ok(keys.current().into_iter().collect()),
         "the holder of a token can prove it"
     );
     assert!(session(End::Dialled).proved(&proofs).is_err(), "a reflected proof is rejected");

@@ -28,12 +28,12 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-pub use self::trust::check_shown;
-pub(crate) use self::trust::judge;
-use self::trust::{same_id, shown, signer};
-use super::access::{Demand, Key, Keys};
+pub use self::trust::check_credentials;
+pub(crate) use self::trust::validate_hello;
+use self::trust::{detect_duplicate_id, shown, signer};
+use super::access::{AuthRequirement, Key, Keys};
 use super::hello::{self, End, Exchange, Hello, NONCE_BYTES, Opening};
-use super::identity::{Own, OwnKeys, Proof, Session, Shown};
+use super::identity::{Own, OwnKeys, PeerCredentials, Proof, Session};
 use super::pki::Certificate;
 use super::tls::Opened;
 use super::wire::{Reader, Wire, Writer, split};
@@ -43,14 +43,14 @@ use surus_pure::problem::{Problem, problem};
 /// Timeout for the complete handshake.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time that a refused peer is given to read the reason.
-const PARTING_TIMEOUT: Duration = Duration::from_millis(500);
+const REFUSAL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A connection whose handshake succeeded.
-pub struct Live {
+pub struct Established {
     /// The peer's `Hello`.
     pub hello: Hello,
     /// The credentials that the peer has proved, including its keys.
-    pub shown: Shown,
+    pub shown: PeerCredentials,
     /// The session to which later proofs are bound when a key changes.
     pub session: Session,
     /// The receiving half, which now accepts full-size frames.
@@ -63,9 +63,9 @@ pub struct Live {
 
 /// The first frame: a `Hello` and the inputs for authentication.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Greeting {
+pub(crate) struct HelloFrame {
     #[serde(flatten)]
-    card: Card,
+    card: HelloUpdate,
     nonce: Vec<u8>,
     password: bool,
     /// Absent if the sender's version predates TLS. Only such nodes may use plain text.
@@ -81,7 +81,7 @@ pub(crate) struct Greeting {
 
 /// The part of the first frame that is sent again whenever it changes.
 #[derive(Serialize, Deserialize)]
-pub struct Card {
+pub struct HelloUpdate {
     #[serde(flatten)]
     pub hello: Hello,
     /// Absent if the sender's version predates node keys.
@@ -89,9 +89,9 @@ pub struct Card {
     pub keys: Vec<Proof>,
 }
 
-impl Card {
-    pub fn new(own: &Own, session: Session) -> Card {
-        Card { hello: own.hello.clone(), keys: session.prove(&own.keys) }
+impl HelloUpdate {
+    pub fn new(own: &Own, session: Session) -> HelloUpdate {
+        HelloUpdate { hello: own.hello.clone(), keys: session.prove(&own.keys) }
     }
 }
 
@@ -120,25 +120,25 @@ pub enum Failure {
 struct Side<'a> {
     end: End,
     own: Own,
-    demand: &'a Demand,
+    demand: &'a AuthRequirement,
     known: &'a watch::Receiver<KnownKeys>,
 }
 
 /// Performs the handshake within `limit` on the connection that `open` establishes.
-pub async fn shake(
+pub async fn perform(
     open: impl Future<Output = io::Result<Opened>>,
     end: End,
     (mut own, known): (watch::Receiver<Own>, &watch::Receiver<KnownKeys>),
-    demand: &Demand,
+    demand: &AuthRequirement,
     limit: Duration,
-) -> Result<Live, Failure> {
+) -> Result<Established, Failure> {
     let side = Side { end, own: own.borrow_and_update().clone(), demand, known };
     let steps = async {
-        let Opened { stream, binding, shown } = open.await.map_err(broken)?;
+        let Opened { stream, binding, shown } = open.await.map_err(connection_lost)?;
         side.check_issuer(shown).map_err(Failure::Refused)?;
         let (mut reader, mut writer) = split(stream);
         let session = Session { end, binding };
-        let (hello, shown) = converse(&mut reader, &mut writer, &side, session).await?;
+        let (hello, shown) = negotiate(&mut reader, &mut writer, &side, session).await?;
         Ok((hello, shown, session, reader, writer))
     };
     let outcome = timeout(limit, steps).await.unwrap_or_else(|_| {
@@ -146,24 +146,25 @@ pub async fn shake(
     });
     let (hello, shown, session, mut reader, writer) = outcome?;
     reader.admit_large();
-    Ok(Live { hello, shown, session, reader, writer, own })
+    Ok(Established { hello, shown, session, reader, writer, own })
 }
 
 /// Runs the handshake steps. Returns the peer's `Hello` and its proved credentials.
-async fn converse(
+async fn negotiate(
     reader: &mut Reader,
     writer: &mut Writer,
     side: &Side<'_>,
     session: Session,
-) -> Result<(Hello, Shown), Failure> {
-    let (ours, theirs, peer) = greet(reader, writer, side, session).await?;
-    let judged = side.check_token_scope(&peer.card.hello);
-    let judged = judged.and_then(|()| judge(&side.own.hello, &peer, session.binding.is_some()));
-    let shown = match judged.and_then(|()| shown(side, session, &peer)) {
+) -> Result<(Hello, PeerCredentials), Failure> {
+    let (ours, theirs, peer) = exchange_hellos(reader, writer, side, session).await?;
+    let validated = side.check_token_scope(&peer.card.hello);
+    let validated =
+        validated.and_then(|()| validate_hello(&side.own.hello, &peer, session.binding.is_some()));
+    let shown = match validated.and_then(|()| shown(side, session, &peer)) {
         Ok(shown) => shown,
         Err(why) => {
             let refused = refuse(reader, writer, why.clone()).await;
-            return Err(same_id(&side.own, session, &peer, why).unwrap_or(refused));
+            return Err(detect_duplicate_id(&side.own, session, &peer, why).unwrap_or(refused));
         }
     };
     if let Some(keys) = side.demand.keys.as_ref().filter(|_| peer.password) {
@@ -176,25 +177,27 @@ async fn converse(
     }
     let certificate =
         exchange_certificates(reader, writer, side, session, peer.asks_certificate).await?;
-    let shown = Shown { certificate, ..shown };
+    let shown = PeerCredentials { certificate, ..shown };
     let hello = peer.card.hello;
     // These checks come last, so that an unauthenticated peer learns nothing about the members and
     // cannot make one exit.
     let own = &side.own.hello;
-    let (of_cluster, admitted) =
-        (hello::check_cluster(own, &hello), check_shown(&side.known.borrow(), &hello, &shown));
+    let (of_cluster, admitted) = (
+        hello::check_cluster(own, &hello),
+        check_credentials(&side.known.borrow(), &hello, &shown),
+    );
     let certified = side.own.pki.check(&side.known.borrow(), &hello, shown.certificate.as_ref());
     // A token admits a node, but does not authorize it to speak for a cluster.
     let signer = signer(side, &hello, &shown);
-    let is_let_in = shown.is_trusted || admitted.is_ok() && shown.token.is_none();
-    let is_believed = is_let_in || signer.is_some();
-    let is_over = is_believed && certified.is_ok() && hello::is_left_behind(own, &hello);
+    let is_admitted = shown.is_trusted || admitted.is_ok() && shown.token.is_none();
+    let is_believed = is_admitted || signer.is_some();
+    let is_superseded = is_believed && certified.is_ok() && hello::is_left_behind(own, &hello);
     let known = if shown.is_trusted { of_cluster.and(admitted) } else { admitted.and(of_cluster) };
-    let is_proved = side.known.borrow().is_proved(hello.raft_id, &shown.keys);
+    let is_proved = side.known.borrow().is_authenticated(hello.raft_id, &shown.keys);
     if let Err(reason) = known.and(certified) {
         let refused = refuse(reader, writer, reason.clone()).await;
         let member = signer.or(is_proved.then_some(hello.raft_id));
-        return Err(if is_over { Failure::LeftBehind { member, reason } } else { refused });
+        return Err(if is_superseded { Failure::LeftBehind { member, reason } } else { refused });
     }
     exchange_welcomes(reader, writer, hello.raft_id).await?;
     Ok((hello, shown))
@@ -206,7 +209,7 @@ async fn exchange_welcomes(
     writer: &mut Writer,
     by: u64,
 ) -> Result<(), Failure> {
-    writer.send(&Wire::Welcome).await.map_err(broken)?;
+    writer.send(&Wire::Welcome).await.map_err(connection_lost)?;
     match reader.next().await.map_err(Failure::Unreachable)? {
         Wire::Welcome => Ok(()),
         Wire::Refusal(why) => Err(Failure::TurnedAway { by, reason: why.into() }),
@@ -226,19 +229,19 @@ async fn exchange_proofs(
     let mut proved = keys.all();
     let shared;
     if end == End::Accepted {
-        shared = [take_proof(reader, writer, keys, end.other(), exchange).await?];
+        shared = [receive_proof(reader, writer, keys, end.other(), exchange).await?];
         proved = &shared;
     }
     let proof = proved.iter().flat_map(|key| hello::prove(key, end, exchange)).collect();
-    writer.send(&Wire::Proof(proof)).await.map_err(broken)?;
+    writer.send(&Wire::Proof(proof)).await.map_err(connection_lost)?;
     if end == End::Dialled {
-        take_proof(reader, writer, keys, end.other(), exchange).await?;
+        receive_proof(reader, writer, keys, end.other(), exchange).await?;
     }
     Ok(())
 }
 
 /// Receives the peer's proof and returns the key that it matches.
-async fn take_proof(
+async fn receive_proof(
     reader: &mut Reader,
     writer: &mut Writer,
     keys: &Keys,
@@ -264,13 +267,13 @@ async fn exchange_certificates(
     writer: &mut Writer,
     side: &Side<'_>,
     Session { end, binding }: Session,
-    is_asked: bool,
+    is_required: bool,
 ) -> Result<Option<Certificate>, Failure> {
     let pki = &side.own.pki;
-    if is_asked && let Some(proof) = pki.prove(end, binding).map_err(Failure::Refused)? {
-        writer.send(&Wire::Certificate(proof)).await.map_err(broken)?;
+    if is_required && let Some(proof) = pki.prove(end, binding).map_err(Failure::Refused)? {
+        writer.send(&Wire::Certificate(proof)).await.map_err(connection_lost)?;
     }
-    if !pki.is_asking() {
+    if !pki.requires_certificate() {
         return Ok(None);
     }
     reader.admit_certificate();
@@ -285,30 +288,30 @@ async fn exchange_certificates(
 
 /// Exchanges the first frames, the dialer's first. Returns both as bytes, and the peer's also in
 /// parsed form.
-async fn greet(
+async fn exchange_hellos(
     reader: &mut Reader,
     writer: &mut Writer,
     side: &Side<'_>,
     session: Session,
-) -> Result<(Opening, Opening, Greeting), Failure> {
-    let (nonce, password) = (nonce().map_err(broken)?, side.demand.keys.is_some());
-    let card = Card::new(&side.own, session);
+) -> Result<(Opening, Opening, HelloFrame), Failure> {
+    let (nonce, password) = (nonce().map_err(connection_lost)?, side.demand.keys.is_some());
+    let card = HelloUpdate::new(&side.own, session);
     let token = side.token().map(OwnKeys::of_token).transpose().map_err(Failure::Refused)?;
     let token = token.and_then(|key| session.prove(&key).pop());
-    let asks_certificate = side.own.pki.is_asking();
-    let greeting =
-        Greeting { card, nonce: nonce.clone(), password, tls: true, asks_certificate, token };
-    let bytes = serde_json::to_vec(&greeting).expect("a Hello can be serialized");
+    let asks_certificate = side.own.pki.requires_certificate();
+    let hello_frame =
+        HelloFrame { card, nonce: nonce.clone(), password, tls: true, asks_certificate, token };
+    let bytes = serde_json::to_vec(&hello_frame).expect("a Hello can be serialized");
     if side.end == End::Dialled {
-        writer.send(&Wire::Hello(bytes.clone())).await.map_err(broken)?;
+        writer.send(&Wire::Hello(bytes.clone())).await.map_err(connection_lost)?;
     }
     let Wire::Hello(their_bytes) = receive(reader).await? else {
         return Err(Failure::Refused("the peer did not start with a handshake message".into()));
     };
     if side.end == End::Accepted {
-        writer.send(&Wire::Hello(bytes.clone())).await.map_err(broken)?;
+        writer.send(&Wire::Hello(bytes.clone())).await.map_err(connection_lost)?;
     }
-    let peer: Greeting = serde_json::from_slice(&their_bytes).map_err(|e| {
+    let peer: HelloFrame = serde_json::from_slice(&their_bytes).map_err(|e| {
         Failure::Refused(problem!("could not parse the peer's handshake message: {e}"))
     })?;
     let theirs = Opening { greeting: their_bytes, nonce: peer.nonce.clone() };
@@ -319,9 +322,9 @@ async fn greet(
 /// closed.
 async fn refuse(reader: &mut Reader, writer: &mut Writer, why: Problem) -> Failure {
     if writer.send(&Wire::Refusal(why.to_string())).await.is_ok() {
-        let parting =
+        let drain =
             async { while !matches!(reader.next().await, Err(_) | Ok(Wire::Refusal(_))) {} };
-        timeout(PARTING_TIMEOUT, parting).await.ok();
+        timeout(REFUSAL_TIMEOUT, drain).await.ok();
     }
     Failure::Refused(why)
 }
@@ -348,7 +351,7 @@ fn unexpected(wire: &Wire) -> Failure {
     Failure::Refused(problem!("the peer sent {what} out of sequence"))
 }
 
-fn broken(e: impl std::fmt::Display) -> Failure {
+fn connection_lost(e: impl std::fmt::Display) -> Failure {
     Failure::Unreachable(problem!("connection lost: {e}"))
 }
 

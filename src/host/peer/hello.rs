@@ -7,7 +7,7 @@ use serde_json::Value;
 use sha2::Sha256;
 
 use super::access::{Key, Keys};
-use surus_pure::consensus::recovery::quorum_loss::first_id;
+use surus_pure::consensus::recovery::quorum_loss::original_id;
 use surus_pure::consensus::recovery::snapshot_file::Voucher;
 use surus_pure::problem::{Problem, problem};
 
@@ -143,7 +143,7 @@ fn check_versions(own: &Hello, peer: &Hello) -> Result<(), Problem> {
 /// peer's.
 pub fn is_left_behind(own: &Hello, peer: &Hello) -> bool {
     let (Some(ours), Some(theirs)) = (&own.cluster_id, &peer.cluster_id) else { return false };
-    first_id(ours) == first_id(theirs) && own.cluster_epoch < peer.cluster_epoch
+    original_id(ours) == original_id(theirs) && own.cluster_epoch < peer.cluster_epoch
 }
 
 /// Returns the log message for a peer that claims that its cluster has superseded this node's.
@@ -165,24 +165,24 @@ pub fn left_behind_text(member: Option<u64>, reason: &Problem) -> String {
 /// error is logged on both nodes.
 pub fn check_cluster(own: &Hello, peer: &Hello) -> Result<(), Problem> {
     let (Some(ours), Some(theirs)) = (&own.cluster_id, &peer.cluster_id) else { return Ok(()) };
-    if first_id(ours) != first_id(theirs) {
+    if original_id(ours) != original_id(theirs) {
         return Err(problem!(
             "the peer belongs to cluster {}, but this node belongs to {ours}",
             clip(theirs)
         ));
     }
-    let (ours_at, theirs_at) = (own.cluster_epoch, peer.cluster_epoch);
-    let timeline_behind = |who: &str, behind: &Hello| {
+    let (our_epoch, their_epoch) = (own.cluster_epoch, peer.cluster_epoch);
+    let left_behind_error = |who: &str, behind: &Hello| {
         Err(problem!(
             "{who} was left behind by `surus recover` or `surus snapshot restore` (epoch \
-             {ours_at} here, {theirs_at} there): stop {}, move its raft.data_dir away, and start \
+             {our_epoch} here, {their_epoch} there): stop {}, move its raft.data_dir away, and start \
              it again so that it joins as a new member",
             clip(&behind.name)
         ))
     };
-    match theirs_at.cmp(&ours_at) {
-        Ordering::Less => timeline_behind("it", peer),
-        Ordering::Greater => timeline_behind("this node", own),
+    match their_epoch.cmp(&our_epoch) {
+        Ordering::Less => left_behind_error("it", peer),
+        Ordering::Greater => left_behind_error("this node", own),
         Ordering::Equal if ours != theirs => Err(problem!(
             "{} and {} were recovered independently; immediately stop the node with less data, \
              move its raft.data_dir away, and start it again so that it joins as a new member",

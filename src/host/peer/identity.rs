@@ -21,7 +21,7 @@ use super::tls;
 use crate::storage::raft_log::PrivateKey;
 use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::config::JoinToken;
-use surus_pure::consensus::recovery::quorum_loss::first_id;
+use surus_pure::consensus::recovery::quorum_loss::original_id;
 use surus_pure::consensus::recovery::snapshot_file::{SnapshotKey, Voucher};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
@@ -65,16 +65,17 @@ impl OwnKeys {
     ///
     /// # Errors
     /// Returns an error if this node has no key or the kernel provides no random bytes.
-    pub fn draw_snapshot_key(&self, cluster_id: &str) -> Result<SnapshotKey, Problem> {
-        let secret = PrivateKey::draw().context("could not generate a key")?;
-        let drawn = OwnKeys::new(std::slice::from_ref(&secret))?;
-        let (own, key) = self.pairs.first().zip(drawn.present()).ok_or("this node has no key")?;
-        let signature = BASE64_STANDARD.encode(own.sign(&vouched(cluster_id, key)));
+    pub fn generate_snapshot_key(&self, cluster_id: &str) -> Result<SnapshotKey, Problem> {
+        let secret = PrivateKey::generate().context("could not generate a key")?;
+        let generated = OwnKeys::new(std::slice::from_ref(&secret))?;
+        let (own, key) =
+            self.pairs.first().zip(generated.current()).ok_or("this node has no key")?;
+        let signature = BASE64_STANDARD.encode(own.sign(&snapshot_key_message(cluster_id, key)));
         Ok(SnapshotKey { secret: secret.0, voucher: Voucher { key, signature } })
     }
 
     /// Returns the current public key, as recorded in the Raft log.
-    pub fn present(&self) -> Option<NodeKey> {
+    pub fn current(&self) -> Option<NodeKey> {
         self.pairs.first().map(public)
     }
 
@@ -89,14 +90,14 @@ fn public(pair: &Ed25519KeyPair) -> NodeKey {
 
 /// Returns true if the member with key `by` has signed this snapshot key for this cluster.
 pub(super) fn is_signed(voucher: &Voucher, cluster_id: &str, by: NodeKey) -> bool {
-    let text = vouched(cluster_id, voucher.key);
+    let text = snapshot_key_message(cluster_id, voucher.key);
     let signature = BASE64_STANDARD.decode(&voucher.signature).unwrap_or_default();
     UnparsedPublicKey::new(&ED25519, by.0).verify(&text, &signature).is_ok()
 }
 
 /// Returns the message that is signed for a snapshot key.
-fn vouched(cluster_id: &str, key: NodeKey) -> Vec<u8> {
-    [first_id(cluster_id).as_bytes(), b" goes on with the key ", &key.0].concat()
+fn snapshot_key_message(cluster_id: &str, key: NodeKey) -> Vec<u8> {
+    [original_id(cluster_id).as_bytes(), b" goes on with the key ", &key.0].concat()
 }
 
 /// The identity that this node presents in a handshake.
@@ -117,7 +118,7 @@ pub struct Proof {
 
 /// The credentials that a peer has proved in addition to its `Hello`.
 #[derive(Clone, Debug)]
-pub struct Shown {
+pub struct PeerCredentials {
     /// The peer's keys, the current one first.
     pub keys: Vec<NodeKey>,
     /// The key of the peer's join token, or `None` if it has none.
@@ -143,7 +144,7 @@ impl Session {
     /// Returns a proof for each of this node's keys.
     pub fn prove(&self, keys: &OwnKeys) -> Vec<Proof> {
         let Some(binding) = &self.binding else { return Vec::new() };
-        let text = covered(self.end, binding);
+        let text = signed_message(self.end, binding);
         let proof = |pair: &Ed25519KeyPair| Proof {
             key: public(pair),
             signature: BASE64_STANDARD.encode(pair.sign(&text)),
@@ -156,16 +157,17 @@ impl Session {
     /// # Errors
     /// Returns an error if any proof is invalid.
     pub fn proved(&self, proofs: &[Proof]) -> Result<Vec<NodeKey>, Problem> {
-        let wrong =
+        let invalid_proof =
             || Problem::from("the peer could not prove possession of a key that it presented");
         if proofs.is_empty() {
             return Ok(Vec::new());
         }
-        let text = covered(self.end.other(), &self.binding.ok_or_else(wrong)?);
+        let text = signed_message(self.end.other(), &self.binding.ok_or_else(invalid_proof)?);
         let proved = |proof: &Proof| {
-            let signature = BASE64_STANDARD.decode(&proof.signature).map_err(|_| wrong())?;
+            let signature =
+                BASE64_STANDARD.decode(&proof.signature).map_err(|_| invalid_proof())?;
             let key = UnparsedPublicKey::new(&ED25519, proof.key.0);
-            key.verify(&text, &signature).map_err(|_| wrong())?;
+            key.verify(&text, &signature).map_err(|_| invalid_proof())?;
             Ok(proof.key)
         };
         proofs.iter().take(KEYS_MAX).map(proved).collect()
@@ -174,7 +176,7 @@ impl Session {
 
 /// Returns the message that side `end` signs. It names the side, so that neither side can reflect
 /// the other's signature.
-fn covered(end: End, binding: &[u8; 32]) -> Vec<u8> {
+fn signed_message(end: End, binding: &[u8; 32]) -> Vec<u8> {
     let side: &[u8] = match end {
         End::Dialled => b"surus node key dialled  ",
         End::Accepted => b"surus node key accepted ",
@@ -190,13 +192,13 @@ mod tests {
     #[test]
     fn snapshot_key_is_bound_to_cluster_and_signer() {
         let keys = |seed| OwnKeys::new(&[PrivateKey([seed; 32])]).expect("a key");
-        let drawn = keys(1).draw_snapshot_key("c+2.7").expect("key generation succeeds");
-        let by = |seed| keys(seed).present().expect("one");
-        let is_signed = |cluster_id, seed| is_signed(&drawn.voucher, cluster_id, by(seed));
+        let generated = keys(1).generate_snapshot_key("c+2.7").expect("key generation succeeds");
+        let by = |seed| keys(seed).current().expect("one");
+        let is_signed = |cluster_id, seed| is_signed(&generated.voucher, cluster_id, by(seed));
         assert!(is_signed("c", 1) && !is_signed("d", 1) && !is_signed("c", 2));
-        let own = OwnKeys::new(&[PrivateKey(drawn.secret)]).expect("a key");
-        assert_eq!(own.present(), Some(drawn.voucher.key));
-        assert!(OwnKeys::default().draw_snapshot_key("c").is_err());
+        let own = OwnKeys::new(&[PrivateKey(generated.secret)]).expect("a key");
+        assert_eq!(own.current(), Some(generated.voucher.key));
+        assert!(OwnKeys::default().generate_snapshot_key("c").is_err());
     }
 
     /// Spec: SEC-10, SEC-11.
@@ -212,7 +214,7 @@ mod tests {
             "the signature must not change between versions"
         );
         let proved = theirs.proved(&proofs).expect("both proofs are valid");
-        assert_eq!((proved.len(), proved.first().copied()), (2, keys.present()));
+        assert_eq!((proved.len(), proved.first().copied()), (2, keys.current()));
         let other = Session { binding: Some([6; 32]), ..theirs };
         let plain = Session { binding: None, ..theirs };
         for session in [ours, other, plain] {

@@ -38,15 +38,15 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::AbortHandle;
 use tracing::debug;
 
-pub use accept::{INBOUND_MAX, STRANGERS_MAX};
+pub use accept::{INBOUND_MAX, UNKNOWN_CLIENTS_MAX};
 pub use access::{Access, Key, Keys};
 pub use frame::{FRAME_BYTES_MAX, Frame};
 pub use hello::{Hello, MAGIC, VERSION};
 pub use identity::{KEYS_MAX, OwnKeys};
-pub use pki::{Flaw, Pki};
+pub use pki::{Pki, PkiError};
 pub use tls::Tls;
 
-use self::connection::Surroundings;
+use self::connection::ConnectionContext;
 use self::identity::Own;
 use self::queue::Queue;
 use self::routes::{Routes, Target};
@@ -117,25 +117,25 @@ impl Peers {
             TcpListener::from_std(listener)
         });
         let listener = opened.map_err(|e| {
-            let what = format!("raft.bind_addr: could not listen on {bind}: {e}");
-            io::Error::new(e.kind(), what)
+            let message = format!("raft.bind_addr: could not listen on {bind}: {e}");
+            io::Error::new(e.kind(), message)
         })?;
         let local_addr = listener.local_addr()?;
         let own = Own { hello, keys: OwnKeys::default(), pki: Pki::default() };
         let (own, watched) = watch::channel(own);
-        let (known, knows) = watch::channel(KnownKeys::default());
+        let (known, is_known_member) = watch::channel(KnownKeys::default());
         let (events, received) = mpsc::channel(EVENTS_MAX);
         let routes = Routes::default();
         let tls = Tls::new()?;
-        let around = Surroundings {
+        let context = ConnectionContext {
             own: watched,
-            known: knows,
+            known: is_known_member,
             events: events.clone(),
             routes: routes.clone(),
             tls: tls.clone(),
         };
-        let (access, rule) = watch::channel(access);
-        let accepting = tokio::spawn(accept::keep(listener, rule, around)).abort_handle();
+        let (access, policy) = watch::channel(access);
+        let accepting = tokio::spawn(accept::accept_loop(listener, policy, context)).abort_handle();
         let runtime = Handle::current();
         let peers =
             Peers { own, known, access, events, routes, tls, accepting, runtime, local_addr };
@@ -159,7 +159,7 @@ impl Peers {
 
     /// Replaces this node's keys. Open connections stay open and receive proofs of the new keys.
     pub fn set_keys(&self, keys: OwnKeys) {
-        keys.shown().into_iter().for_each(|key| self.tls.show(key));
+        keys.shown().into_iter().for_each(|key| self.tls.set_key(key));
         self.own.send_modify(|own| own.keys = keys);
     }
 
@@ -172,7 +172,7 @@ impl Peers {
 
     /// Returns the last second (Unix time) at which this node's certificate is valid, or `None` if
     /// there is no certificate.
-    pub fn certificate_ends_at(&self) -> Option<i64> {
+    pub fn certificate_expires_at(&self) -> Option<i64> {
         self.own.borrow().pki.ends_at()
     }
 
@@ -216,7 +216,7 @@ impl Peers {
     fn dial(&self, addr: HostPort) -> Target {
         let (stop, stopped) = oneshot::channel();
         let queue = Arc::new(Queue::default());
-        let around = Surroundings {
+        let context = ConnectionContext {
             own: self.own.subscribe(),
             known: self.known.subscribe(),
             events: self.events.clone(),
@@ -225,9 +225,14 @@ impl Peers {
         };
         let access = self.access.subscribe();
         let redial = Arc::new(Notify::new());
-        let dial =
-            dial::Dial { addr, queue: queue.clone(), redial: redial.clone(), access, around };
-        self.runtime.spawn(dial::keep(dial, stopped));
+        let dial = dial::Dial {
+            addr,
+            queue: queue.clone(),
+            redial: redial.clone(),
+            access,
+            around: context,
+        };
+        self.runtime.spawn(dial::dial_loop(dial, stopped));
         Target { queue, redial, _stop: stop }
     }
 }
@@ -240,7 +245,7 @@ impl Drop for Peers {
 }
 
 /// Sets TCP_NODELAY and enables keepalives, which detect a dead host within ten seconds.
-fn tune(stream: &TcpStream) {
+fn set_socket_options(stream: &TcpStream) {
     super::os::keepalive::enable(stream);
     if let Err(e) = sockopt::set_tcp_nodelay(stream, true) {
         debug!("could not set TCP_NODELAY on a peer connection: {e}");
@@ -250,7 +255,7 @@ fn tune(stream: &TcpStream) {
 #[cfg(test)]
 impl Peers {
     /// Returns true if the known keys include this member.
-    pub fn knows(&self, id: u64) -> bool {
+    pub fn is_known_member(&self, id: u64) -> bool {
         self.known.borrow().is_member(id)
     }
 
@@ -270,7 +275,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind succeeds");
         let at = listener.local_addr().expect("the listener is bound");
         let stream = TcpStream::connect(at).await.expect("connect succeeds");
-        tune(&stream);
+        set_socket_options(&stream);
         assert!(sockopt::tcp_nodelay(&stream).expect("an option"));
         assert!(sockopt::socket_keepalive(&stream).expect("an option"));
         let probes = sockopt::tcp_keepcnt(&stream).expect("an option");

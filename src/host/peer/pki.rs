@@ -29,7 +29,7 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 use super::hello::{End, Hello, clip};
 use super::wire::CERTIFICATE_BYTES_MAX;
 use crate::tls::key_pair::Files;
-use crate::tls::libpq::{certificates, ends_at, in_time};
+use crate::tls::libpq::{certificates, check_validity, expires_at};
 use surus_pure::cluster::membership::known_keys::KnownKeys;
 use surus_pure::config::{Config, RaftTls};
 use surus_pure::problem::{Problem, ResultExt, problem};
@@ -66,7 +66,7 @@ pub struct Pki {
 
 /// The reason why the TLS files are unusable.
 #[derive(Debug)]
-pub struct Flaw {
+pub struct PkiError {
     /// The configuration key that names the file.
     pub key: &'static str,
     /// The error message, which includes the key.
@@ -78,7 +78,7 @@ pub struct Flaw {
 pub struct Certificate {
     /// The peer's certificate, followed by its issuer chain.
     chain: Vec<CertificateDer<'static>>,
-    shown_at: UnixTime,
+    presented_at: UnixTime,
 }
 
 /// The wire format of a certificate proof. Both fields are in base64.
@@ -95,17 +95,17 @@ impl Pki {
     /// # Errors
     /// Returns an error if a file cannot be read, the key does not match the certificate, or other
     /// nodes would refuse the certificate.
-    pub fn of(config: &Config) -> Result<Pki, Flaw> {
+    pub fn of(config: &Config) -> Result<Pki, PkiError> {
         let Some(tls) = &config.raft.tls else { return Ok(Pki::default()) };
-        let own = pair(tls)?;
-        let ends_at = own.cert.iter().filter_map(ends_at).min();
+        let own = load_key_pair(tls)?;
+        let ends_at = own.cert.iter().filter_map(expires_at).min();
         let authorities = tls.cafile.as_deref().map(authorities).transpose();
-        let authorities = authorities.map_err(|problem| Flaw { key: CAFILE, problem })?;
+        let authorities = authorities.map_err(|problem| PkiError { key: CAFILE, problem })?;
         let own = Some(Arc::new(own));
         let pki = Pki { own, ends_at, authorities, uri_prefix: config.uri_prefix() };
         pki.check_own(&config.name).map_err(|why| {
             let problem = problem!("{CERTFILE}: {}: {why}", tls.certfile.display());
-            Flaw { key: CERTFILE, problem }
+            PkiError { key: CERTFILE, problem }
         })?;
         Ok(pki)
     }
@@ -128,8 +128,8 @@ impl Pki {
                  (subjectAltName=URI:{uri})"
             ));
         }
-        match self.vouch(chain, UnixTime::now()) {
-            Err(error) if !is_of_time(&error) => Err(reason(&error).into()),
+        match self.verify_chain(chain, UnixTime::now()) {
+            Err(error) if !is_validity_error(&error) => Err(reason(&error).into()),
             _ => Ok(()),
         }
     }
@@ -139,8 +139,8 @@ impl Pki {
     /// # Errors
     /// Returns an error if the certificate has expired or is not yet valid.
     pub fn check_time(&self, now: UnixTime) -> Result<(), Problem> {
-        match self.own.as_ref().map(|_| self.vouch(self.chain(), now)) {
-            Some(Err(error)) if is_of_time(&error) => Err(problem!(
+        match self.own.as_ref().map(|_| self.verify_chain(self.chain(), now)) {
+            Some(Err(error)) if is_validity_error(&error) => Err(problem!(
                 "{CERTFILE}: {}; nodes that require a certificate will refuse it; renew it and \
                  then run `surus ctl reload`",
                 reason(&error)
@@ -156,7 +156,7 @@ impl Pki {
     }
 
     /// Returns true if peers must present a certificate.
-    pub fn is_asking(&self) -> bool {
+    pub fn requires_certificate(&self) -> bool {
         self.authorities.is_some()
     }
 
@@ -169,7 +169,7 @@ impl Pki {
         let Some((own, binding)) = self.own.as_ref().zip(binding) else { return Ok(None) };
         let signer = own.key.choose_scheme(&SCHEMES);
         let signer = signer.ok_or("the key type in raft.tls is not supported")?;
-        let signature = signer.sign(&covered(end, &binding)).context(KEYFILE)?;
+        let signature = signer.sign(&signed_message(end, &binding)).context(KEYFILE)?;
         let chain = own.cert.iter().map(|one| BASE64_STANDARD.encode(one)).collect();
         let proof = Proof { chain, signature: BASE64_STANDARD.encode(signature) };
         Ok(Some(serde_json::to_vec(&proof).expect("strings can be serialized")))
@@ -188,19 +188,19 @@ impl Pki {
         peer: &Hello,
         shown: Option<&Certificate>,
     ) -> Result<(), Problem> {
-        if !self.is_asking() {
+        if !self.requires_certificate() {
             return Ok(());
         }
         let name = known.name(peer.raft_id).unwrap_or(&peer.name);
         let uri = self.uri(name);
-        let (name, named) = (clip(name), clip(&encoded(&uri)));
+        let (name, encoded_uri) = (clip(name), clip(&encoded(&uri)));
         let Some(shown) = shown else {
             return Err(problem!(
                 "{name} presented no certificate, but {CAFILE} requires one; set {CERTFILE} and \
-                 {KEYFILE} on that node, with the URI {named} in the certificate"
+                 {KEYFILE} on that node, with the URI {encoded_uri} in the certificate"
             ));
         };
-        if let Err(error) = self.vouch(&shown.chain, shown.shown_at) {
+        if let Err(error) = self.verify_chain(&shown.chain, shown.presented_at) {
             let why = reason(&error);
             return Err(problem!(
                 "the certificate of {name} is not valid: {why}; replace the certificate"
@@ -209,7 +209,7 @@ impl Pki {
         if !shown.chain.first().is_some_and(|own| has_uri(own, &uri)) {
             return Err(problem!(
                 "the certificate that {name} presented was not issued for that node; have one \
-                 issued with the URI {named}"
+                 issued with the URI {encoded_uri}"
             ));
         }
         Ok(())
@@ -225,11 +225,11 @@ impl Pki {
 
     /// Verifies a chain against the authorities at time `at`. Without authorities, checks only the
     /// validity period of the first certificate.
-    fn vouch(&self, chain: &[CertificateDer<'_>], at: UnixTime) -> Result<(), Error> {
-        let (own, others) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
+    fn verify_chain(&self, chain: &[CertificateDer<'_>], at: UnixTime) -> Result<(), Error> {
+        let (own, intermediates) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
         match &self.authorities {
-            Some(authorities) => authorities.verify_client_cert(own, others, at).map(|_| ()),
-            None => in_time(own, at),
+            Some(authorities) => authorities.verify_client_cert(own, intermediates, at).map(|_| ()),
+            None => check_validity(own, at),
         }
     }
 }
@@ -245,25 +245,25 @@ impl Certificate {
         end: End,
         binding: Option<[u8; 32]>,
     ) -> Result<Certificate, Problem> {
-        let wrong =
+        let invalid_proof =
             || Problem::from("the peer could not prove possession of its certificate's key");
         let proof: Proof =
             serde_json::from_slice(proof).context("could not parse the peer's certificate")?;
-        let bytes = |text: &String| BASE64_STANDARD.decode(text).map_err(|_| wrong());
+        let bytes = |text: &String| BASE64_STANDARD.decode(text).map_err(|_| invalid_proof());
         let chain: Result<Vec<_>, _> =
             proof.chain.iter().map(|one| bytes(one).map(CertificateDer::from)).collect();
         let (chain, signature) = (chain?, bytes(&proof.signature)?);
-        let text = covered(end, &binding.ok_or_else(wrong)?);
+        let text = signed_message(end, &binding.ok_or_else(invalid_proof)?);
         if !chain.first().is_some_and(|own| has_signed(own, &text, &signature)) {
-            return Err(wrong());
+            return Err(invalid_proof());
         }
-        Ok(Certificate { chain, shown_at: UnixTime::now() })
+        Ok(Certificate { chain, presented_at: UnixTime::now() })
     }
 }
 
 /// Returns the message that side `end` signs. It follows the TLS 1.3 format (RFC 8446, section
 /// 4.4.3), so that no signature made with this key for another purpose is accepted.
-fn covered(end: End, binding: &[u8; 32]) -> Vec<u8> {
+fn signed_message(end: End, binding: &[u8; 32]) -> Vec<u8> {
     let side: &[u8] = match end {
         End::Dialled => b"surus, certificate of the node that dialled\0",
         End::Accepted => b"surus, certificate of the node that accepted\0",
@@ -280,8 +280,9 @@ fn has_signed(certificate: &CertificateDer<'_>, text: &[u8], signature: &[u8]) -
     let usable = all.iter().filter(|(scheme, _)| SCHEMES.contains(scheme));
     // The first algorithm of a scheme is the one for the key type that TLS 1.3 assigns to it.
     usable.filter_map(|(_, algorithms)| algorithms.first()).any(|algorithm| {
-        let is_of_kind = *public_key_to_spki(&algorithm.public_key_alg_id(), bits) == *key.raw;
-        is_of_kind && algorithm.verify_signature(bits, text, signature).is_ok()
+        let key_type_matches =
+            *public_key_to_spki(&algorithm.public_key_alg_id(), bits) == *key.raw;
+        key_type_matches && algorithm.verify_signature(bits, text, signature).is_ok()
     })
 }
 
@@ -301,14 +302,14 @@ fn encoded(uri: &str) -> String {
     utf8_percent_encode(uri, ENCODED).to_string()
 }
 
-fn pair(tls: &RaftTls) -> Result<CertifiedKey, Flaw> {
+fn load_key_pair(tls: &RaftTls) -> Result<CertifiedKey, PkiError> {
     let RaftTls { certfile, keyfile, keyfile_password, .. } = tls;
     let password = keyfile_password.as_ref();
     let files = Files { section: "raft.tls", certfile, keyfile, password };
     let key = if keyfile == certfile { CERTFILE } else { KEYFILE };
     // Load the key separately first, so that an error names the right configuration key.
-    files.private_key().map_err(|problem| Flaw { key, problem })?;
-    files.read(&default_provider()).map_err(|problem| Flaw { key: CERTFILE, problem })
+    files.private_key().map_err(|problem| PkiError { key, problem })?;
+    files.read(&default_provider()).map_err(|problem| PkiError { key: CERTFILE, problem })
 }
 
 fn authorities(file: &Path) -> Result<Arc<dyn ClientCertVerifier>, Problem> {
@@ -319,7 +320,7 @@ fn authorities(file: &Path) -> Result<Arc<dyn ClientCertVerifier>, Problem> {
     built.context(format_args!("{CAFILE}: {}", file.display()))
 }
 
-fn is_of_time(error: &Error) -> bool {
+fn is_validity_error(error: &Error) -> bool {
     use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
     matches!(
         error,
@@ -333,7 +334,7 @@ fn is_of_time(error: &Error) -> bool {
 fn reason(error: &Error) -> String {
     use CertificateError::{BadSignature, UnknownIssuer};
     match error {
-        error if is_of_time(error) => {
+        error if is_validity_error(error) => {
             "the certificate has expired or is not yet valid according to this host's clock"
                 .to_owned()
         }

@@ -30,7 +30,7 @@ struct Inner {
 }
 
 impl Inner {
-    fn has_room(&self, bytes: usize) -> bool {
+    fn has_capacity(&self, bytes: usize) -> bool {
         self.frames.len() < FRAMES_MAX && self.bytes + bytes <= BYTES_MAX
     }
 
@@ -51,7 +51,7 @@ impl Queue {
         if inner.open_to.is_none() || frame.len() > FRAME_BYTES_MAX {
             return false;
         }
-        while !inner.has_room(frame.len()) {
+        while !inner.has_capacity(frame.len()) {
             if !inner.drop_oldest_gossip() {
                 return false;
             }

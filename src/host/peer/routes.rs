@@ -69,7 +69,7 @@ impl Routes {
 
     /// Reconnects immediately to `addr` if it is a target. Called when that node has connected to
     /// this one and is therefore running.
-    pub fn greeted_from(&self, addr: &str) {
+    pub fn redial_now(&self, addr: &str) {
         if let Some(target) = self.lock().targets.get(addr) {
             target.redial.notify_one();
         }

@@ -71,28 +71,28 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// Generates a temporary key that is used until [`Tls::show`] is called.
+    /// Generates a temporary key that is used until [`Tls::set_key`] is called.
     ///
     /// # Errors
     /// Returns an error if the kernel provides no random bytes.
     pub fn new() -> io::Result<Tls> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let drawn = certified(&PrivateKey::draw()?).map_err(io::Error::other)?;
-        let own = Arc::new(OwnKey(RwLock::new(drawn)));
+        let temporary_key = certified(&PrivateKey::generate()?).map_err(io::Error::other)?;
+        let own = Arc::new(OwnKey(RwLock::new(temporary_key)));
         let server = server(provider.clone(), own.clone()).map_err(io::Error::other)?;
         let client = client(provider).map_err(io::Error::other)?;
         Ok(Tls { own, acceptor: Arc::new(server).into(), connector: Arc::new(client).into() })
     }
 
     /// Presents this key on all connections accepted from now on.
-    pub fn show(&self, key: Arc<CertifiedKey>) {
+    pub fn set_key(&self, key: Arc<CertifiedKey>) {
         *self.own.0.write().unwrap_or_else(PoisonError::into_inner) = key;
     }
 
     /// Starts TLS on an outbound connection.
     ///
     /// # Errors
-    /// Use [`is_before_tls`] to recognize the errors from a node that does not support TLS.
+    /// Use [`peer_lacks_tls`] to recognize the errors from a node that does not support TLS.
     pub async fn connect(&self, stream: TcpStream) -> io::Result<Opened> {
         let name = ServerName::try_from("surus").expect("the constant is a valid server name");
         let stream = self.connector.connect(name, stream).await?;
@@ -148,7 +148,7 @@ impl ResolvesServerCert for OwnKey {
 
 /// Returns true if the peer closed the connection after the first message, as nodes that predate
 /// TLS do.
-pub fn is_before_tls(error: &io::Error) -> bool {
+pub fn peer_lacks_tls(error: &io::Error) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
     matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof)
 }
@@ -167,7 +167,7 @@ fn client(provider: Arc<CryptoProvider>) -> Result<ClientConfig, Error> {
     let mut config = ClientConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(EveryKey(provider)))
+        .with_custom_certificate_verifier(Arc::new(AcceptAnyKey(provider)))
         .with_no_client_auth();
     config.alpn_protocols = vec![ALPN.to_vec()];
     config.enable_sni = false;
@@ -178,9 +178,9 @@ fn client(provider: Arc<CryptoProvider>) -> Result<ClientConfig, Error> {
 /// Accepts any key that signs the session. The peer handshake authenticates the other side
 /// afterwards.
 #[derive(Debug)]
-struct EveryKey(Arc<CryptoProvider>);
+struct AcceptAnyKey(Arc<CryptoProvider>);
 
-impl ServerCertVerifier for EveryKey {
+impl ServerCertVerifier for AcceptAnyKey {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,
@@ -233,15 +233,18 @@ mod tests {
         let key = |seed| certified(&PrivateKey([seed; 32])).expect("a key");
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind succeeds");
         let at = listener.local_addr().expect("the listener is bound");
-        for (signs, counts) in [(1, true), (2, false)] {
+        for (signing_seed, is_accepted) in [(1, true), (2, false)] {
             let tls = Tls::new().expect("a key");
-            tls.show(Arc::new(CertifiedKey::new(key(1).cert.clone(), key(signs).key.clone())));
+            tls.set_key(Arc::new(CertifiedKey::new(
+                key(1).cert.clone(),
+                key(signing_seed).key.clone(),
+            )));
             let accepts = async { tls.accept(listener.accept().await.expect("dialled").0).await };
             let dials = async {
                 tls.connect(TcpStream::connect(at).await.expect("connect succeeds")).await
             };
             let (_, dialled) = tokio::join!(accepts, dials);
-            assert_eq!(dialled.is_ok_and(|opened| opened.shown.is_some()), counts);
+            assert_eq!(dialled.is_ok_and(|opened| opened.shown.is_some()), is_accepted);
         }
     }
 }

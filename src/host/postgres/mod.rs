@@ -53,7 +53,7 @@ pub struct Server {
     pub state_dir: PathBuf,
     /// Process handle of the postmaster, acquired at its start or at the first inspection. All
     /// clones of this value share it.
-    pub held: process::pidfd::Held,
+    pub held: process::pidfd::PostmasterTracker,
 }
 
 #[cfg(any(test, feature = "testing"))]
@@ -115,7 +115,7 @@ impl std::fmt::Debug for Connection {
 }
 
 /// The binaries that a `bin_dir` must contain.
-const PROGRAMS: [&str; 2] = ["postgres", "pg_controldata"];
+const REQUIRED_BINARIES: [&str; 2] = ["postgres", "pg_controldata"];
 
 impl Server {
     /// Returns the configured binary directory or, if there is none, the first directory that
@@ -123,7 +123,7 @@ impl Server {
     /// newest version first. If `major` is given, the distributions' directories for that version
     /// are searched before PATH.
     pub fn find_bin_dir(configured: Option<&Path>, major: Option<u32>) -> Result<PathBuf, Problem> {
-        let has_all = |dir: &PathBuf| PROGRAMS.iter().all(|name| dir.join(name).is_file());
+        let has_all = |dir: &PathBuf| REQUIRED_BINARIES.iter().all(|name| dir.join(name).is_file());
         if let Some(dir) = configured {
             let dir = dir.to_owned();
             return if has_all(&dir) {
@@ -139,7 +139,7 @@ impl Server {
         let path = std::env::var_os("PATH").unwrap_or_default();
         let mut dirs: Vec<PathBuf> = std::env::split_paths(&path).collect();
         let majors: Vec<u32> = major.map_or_else(|| MANAGED.rev().collect(), |one| vec![one]);
-        let mut usual: Vec<PathBuf> = majors
+        let mut standard_dirs: Vec<PathBuf> = majors
             .iter()
             .flat_map(|major| {
                 [format!("/usr/lib/postgresql/{major}/bin"), format!("/usr/pgsql-{major}/bin")]
@@ -147,10 +147,10 @@ impl Server {
             .map(PathBuf::from)
             .collect();
         if major.is_some() {
-            usual.append(&mut dirs);
-            dirs = usual;
+            standard_dirs.append(&mut dirs);
+            dirs = standard_dirs;
         } else {
-            dirs.append(&mut usual);
+            dirs.append(&mut standard_dirs);
         }
         dirs.into_iter().find(has_all).ok_or_else(|| {
             "could not find the PostgreSQL binaries on PATH or in the standard locations; set \
@@ -174,16 +174,16 @@ impl Server {
 
     /// Returns a command for a user-supplied command line, which is run without a shell.
     pub fn script(&self, command: &str) -> Result<Program, Problem> {
-        Program::from_words(command, &self.state_dir, self.run_as.as_ref())
+        Program::from_command_line(command, &self.state_dir, self.run_as.as_ref())
     }
 
     /// Returns true if the PostgreSQL OS user can create files in `dir`.
     pub async fn may_write(&self, dir: &Path) -> bool {
-        self.may(dir, "-w").await && self.may(dir, "-x").await
+        self.has_access(dir, "-w").await && self.has_access(dir, "-x").await
     }
 
     /// Like [`Server::allows`], but returns false if the check could not be run.
-    pub async fn may(&self, path: &Path, flag: &str) -> bool {
+    pub async fn has_access(&self, path: &Path, flag: &str) -> bool {
         self.allows(path, flag).await == Some(true)
     }
 
@@ -191,8 +191,8 @@ impl Server {
     /// result, or `None` if it could not be run.
     pub async fn allows(&self, path: &Path, flag: &str) -> Option<bool> {
         let test = Program::new("test", &self.state_dir, self.run_as.as_ref());
-        let asked = test.arg(flag).arg(path).timeout(TOOL_TIMEOUT).run_any(&mut |_, _| true).await;
-        match asked.ok()?.code {
+        let result = test.arg(flag).arg(path).timeout(TOOL_TIMEOUT).run_any(&mut |_, _| true).await;
+        match result.ok()?.code {
             0 => Some(true),
             1 => Some(false),
             _ => None,
@@ -204,17 +204,17 @@ impl Server {
         let program = self.program("postgres");
         let changed = std::fs::metadata(&program).and_then(|meta| meta.modified()).ok();
         let key = changed.map(|at| (program, at));
-        if let Some(known) = key.as_ref().and_then(|key| known_majors().get(key).copied()) {
+        if let Some(known) = key.as_ref().and_then(|key| major_version_cache().get(key).copied()) {
             return Ok(known);
         }
-        let major = self.ask_major().await?;
-        key.map(|key| known_majors().insert(key, major));
+        let major = self.query_major().await?;
+        key.map(|key| major_version_cache().insert(key, major));
         Ok(major)
     }
 
     /// Returns the reason why the binaries cannot read data of version `major`, or `None` if they
     /// can or their version is unknown.
-    pub async fn unfit_for(&self, major: u32) -> Option<Problem> {
+    pub async fn version_mismatch(&self, major: u32) -> Option<Problem> {
         let own = self.major().await.ok().filter(|own| *own != major)?;
         Some(problem!(
             "the data is from PostgreSQL {major}, but the binaries in {} are version {own}; set \
@@ -228,7 +228,7 @@ impl Server {
         self.major().await.map(Version::major_release)
     }
 
-    async fn ask_major(&self) -> Result<u32, Problem> {
+    async fn query_major(&self) -> Result<u32, Problem> {
         let output = self.tool("postgres").arg("--version").timeout(TOOL_TIMEOUT).run().await?;
         parse_major(&output.stdout).ok_or_else(|| {
             problem!("unexpected output from `postgres --version`: `{}`", output.stdout.trim())
@@ -244,7 +244,7 @@ impl Server {
 /// Cache of major versions, keyed by the path and modification time of the binary.
 type Majors = BTreeMap<(PathBuf, SystemTime), u32>;
 
-fn known_majors() -> MutexGuard<'static, Majors> {
+fn major_version_cache() -> MutexGuard<'static, Majors> {
     static KNOWN: Mutex<Majors> = Mutex::new(Majors::new());
     KNOWN.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{Connection, Server};
-use crate::os::procfs::kill_family;
+use crate::os::procfs::kill_process_tree;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::{HEAD_BYTES, file_name};
 
@@ -55,12 +55,12 @@ impl Process {
         }
         shell.stdout(Stdio::piped()).stderr(Stdio::null());
         let mut shell = shell.spawn().expect("the shell starts");
-        let words = format!("echo; exec > /dev/null\n{script}\n");
+        let input = format!("echo; exec > /dev/null\n{script}\n");
         shell
             .stdin
             .as_mut()
             .expect("a pipe")
-            .write_all(words.as_bytes())
+            .write_all(input.as_bytes())
             .expect("the shell reads the script");
         // The kernel may not report the name or the title until the process has produced output.
         shell.stdout.take().expect("a pipe").read_exact(&mut [0]).expect("the shell prints a line");
@@ -71,20 +71,20 @@ impl Process {
         self.0.id().cast_signed()
     }
 
-    pub fn runs(&mut self) -> bool {
-        self.0.try_wait().is_ok_and(|ended| ended.is_none())
+    pub fn is_running(&mut self) -> bool {
+        self.0.try_wait().is_ok_and(|status| status.is_none())
     }
 
     /// Waits for the process to exit. Returns false if it failed or was killed by a signal.
-    pub fn ends_well(&mut self) -> bool {
+    pub fn exits_successfully(&mut self) -> bool {
         self.0.wait().expect("the process is our child").success()
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
-        if self.runs() {
-            kill_family(self.pid()).expect("the process tree can be killed");
+        if self.is_running() {
+            kill_process_tree(self.pid()).expect("the process tree can be killed");
         }
         self.0.wait().expect("the process is our child");
     }
@@ -93,7 +93,7 @@ impl Drop for Process {
 /// Starts `work` while another thread modifies the data directory, as the thread of a canceled
 /// operation would. Returns whether `file` appeared before that thread finished, and the result of
 /// `work`.
-pub async fn comes_early<T>(
+pub async fn appears_before_lock_release<T>(
     server: &Server,
     file: &Path,
     work: impl Future<Output = T>,
@@ -103,8 +103,8 @@ pub async fn comes_early<T>(
         std::thread::sleep(Duration::from_millis(300));
         file.exists()
     });
-    let (seen, done) = tokio::join!(earlier, work);
-    (seen.expect("the thread finishes"), done)
+    let (existed, done) = tokio::join!(earlier, work);
+    (existed.expect("the thread finishes"), done)
 }
 
 /// Returns a listener on a free local port, and the settings for connecting to it without TLS.
@@ -117,7 +117,7 @@ pub async fn listening() -> (TcpListener, Connection) {
 }
 
 /// Returns connection settings for a fake server that refuses every login with the SQLSTATE `code`.
-pub async fn refusing(code: &str) -> Connection {
+pub async fn refusing_server(code: &str) -> Connection {
     let (listener, connection) = listening().await;
     let no = fatal(code);
     tokio::spawn(async move {
@@ -133,19 +133,20 @@ pub async fn refusing(code: &str) -> Connection {
 
 /// Returns connection settings for a fake server that responds to each query with one row of the
 /// given values. An empty value is sent as NULL.
-pub async fn answering(answer: impl Fn(&str) -> Vec<String> + Send + 'static) -> Connection {
-    serving(move |asked| answer(asked).into_iter().map(|value| ("x", value)).collect()).await
+pub async fn server_with_row(respond: impl Fn(&str) -> Vec<String> + Send + 'static) -> Connection {
+    server_with_columns(move |query| respond(query).into_iter().map(|value| ("x", value)).collect())
+        .await
 }
 
-/// Like [`answering`], with column names.
-pub async fn serving(
-    answer: impl Fn(&str) -> Vec<(&'static str, String)> + Send + 'static,
+/// Like [`server_with_row`], with column names.
+pub async fn server_with_columns(
+    respond: impl Fn(&str) -> Vec<(&'static str, String)> + Send + 'static,
 ) -> Connection {
     let (listener, connection) = listening().await;
-    let answer = Arc::new(Mutex::new(answer));
+    let respond = Arc::new(Mutex::new(respond));
     tokio::spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
-            tokio::spawn(serve(client, answer.clone()));
+            tokio::spawn(serve(client, respond.clone()));
         }
     });
     connection
@@ -154,25 +155,25 @@ pub async fn serving(
 /// Serves one client. Other clients may be connected at the same time.
 async fn serve(
     mut client: TcpStream,
-    answer: Arc<Mutex<impl Fn(&str) -> Vec<(&'static str, String)>>>,
+    respond: Arc<Mutex<impl Fn(&str) -> Vec<(&'static str, String)>>>,
 ) {
-    let (mut packet, mut is_in) = ([0; 4096], false);
+    let (mut packet, mut is_authenticated) = ([0; 4096], false);
     while let Ok(length @ 1..) = client.read(&mut packet).await {
-        let asked = String::from_utf8_lossy(&packet[..length]);
-        let mut said = match is_in {
-            true => row(&answer.lock().expect("no handler panics")(&asked)),
+        let query = String::from_utf8_lossy(&packet[..length]);
+        let mut reply = match is_authenticated {
+            true => row(&respond.lock().expect("no handler panics")(&query)),
             false => message(b'R', &[0; 4]),
         };
-        said.extend(message(b'Z', b"I"));
-        client.write_all(&said).await.ok();
-        is_in = true;
+        reply.extend(message(b'Z', b"I"));
+        client.write_all(&reply).await.ok();
+        is_authenticated = true;
     }
 }
 
 /// Returns connection settings for a fake PostgreSQL 16 primary on `timeline`, or a standby that
 /// streams it. The server responds to every query with its facts.
-pub async fn telling(in_recovery: bool, timeline: u32) -> Connection {
-    serving(move |_| facts(in_recovery, timeline)).await
+pub async fn server_with_facts(in_recovery: bool, timeline: u32) -> Connection {
+    server_with_columns(move |_| facts(in_recovery, timeline)).await
 }
 
 /// Returns the facts of such a server by column name.
@@ -262,11 +263,12 @@ pub fn with_programs(dir: &Path, scripts: &[(&str, &str)]) -> Server {
 
 /// Installs a shell script as a fake binary in the `bin` subdirectory of `dir`.
 pub fn install(dir: &Path, name: &str, script: &str) {
-    let draft = dir.join("draft");
-    std::fs::write(&draft, format!("#!/bin/sh\n{script}\n")).expect("written");
+    let temporary = dir.join("draft");
+    std::fs::write(&temporary, format!("#!/bin/sh\n{script}\n")).expect("written");
     // Copy with install(1), because a file that this process wrote may still be open in a child of
     // another test.
     let mut install = Command::new("install");
-    let installed = install.args(["-D", "-m", "755"]).arg(draft).arg(dir.join("bin").join(name));
+    let installed =
+        install.args(["-D", "-m", "755"]).arg(temporary).arg(dir.join("bin").join(name));
     assert!(installed.status().is_ok_and(|status| status.success()));
 }

@@ -15,10 +15,10 @@ fn major_version_is_parsed() {
 #[tokio::test]
 async fn version_is_queried_again_after_binary_changes() {
     let dir = tempfile::tempdir().expect("a directory");
-    let says = |major: u32| format!("echo 'postgres (PostgreSQL) {major}.1'");
-    let server = with_programs(dir.path(), &[("postgres", says(15).as_str())]);
+    let version_script = |major: u32| format!("echo 'postgres (PostgreSQL) {major}.1'");
+    let server = with_programs(dir.path(), &[("postgres", version_script(15).as_str())]);
     assert_eq!(server.major().await, Ok(15));
-    install(dir.path(), "postgres", &says(16));
+    install(dir.path(), "postgres", &version_script(16));
     let later = SystemTime::now() + Duration::from_secs(9);
     let replaced = std::fs::File::open(dir.path().join("bin/postgres"));
     replaced.and_then(|file| file.set_modified(later)).expect("the modification time is set");
@@ -44,12 +44,12 @@ async fn binaries_are_run_by_their_configured_names() {
 async fn custom_config_file_is_passed_to_postgres() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = with_programs(dir.path(), &[("postgres", "echo \"$*\"")]);
-    let asked = server.configured("port").await.expect("postgres runs");
-    assert!(!asked.contains("config_file"), "{asked}");
+    let args = server.configured("port").await.expect("postgres runs");
+    assert!(!args.contains("config_file"), "{args}");
     let server = Server { conf_name: "main".into(), ..server };
-    let asked = server.configured("port").await.expect("postgres runs");
+    let args = server.configured("port").await.expect("postgres runs");
     let file = dir.path().join("data/main.conf");
-    assert!(asked.ends_with(&format!(" --config_file={}", file.display())), "{asked}");
+    assert!(args.ends_with(&format!(" --config_file={}", file.display())), "{args}");
 }
 
 #[test]
@@ -67,13 +67,13 @@ async fn write_permission_is_checked_as_postgres_user() {
         return;
     }
     let dir = tempfile::tempdir().expect("a directory");
-    let place = dir.path().join("place");
-    create_dir(&place).expect("mkdir");
+    let path = dir.path().join("place");
+    create_dir(&path).expect("mkdir");
     set_permissions(dir.path(), Permissions::from_mode(0o755)).expect("chmod");
     let server = Server { run_as: Some(nobody), ..Server::example(dir.path()) };
     for (mode, may) in [(0o755, false), (0o722, false), (0o711, false), (0o733, true)] {
-        set_permissions(&place, Permissions::from_mode(mode)).expect("chmod");
-        assert_eq!(server.may_write(&place).await, may, "{mode:o}");
+        set_permissions(&path, Permissions::from_mode(mode)).expect("chmod");
+        assert_eq!(server.may_write(&path).await, may, "{mode:o}");
     }
 }
 

@@ -7,7 +7,7 @@ use actix_web::web::Payload;
 use actix_web::{HttpMessage, HttpRequest};
 use serde_json::{Map, Value};
 
-use super::auth::audit::Asked;
+use super::auth::audit::RequestedChange;
 use super::reply::Reply;
 use surus_pure::cluster::state::nesting::{self, NESTING_MAX};
 
@@ -28,7 +28,7 @@ pub struct Body<'a> {
 impl Body<'_> {
     /// Reads a required body: a JSON object with at least one key.
     pub async fn required(self) -> Result<Map<String, Value>, Reply> {
-        if !self.comes_in_pieces() && self.length()?.is_none() {
+        if !self.is_chunked() && self.length()?.is_none() {
             return Err(Reply::error(411, "Length Required: send a Content-Length"));
         }
         let object = self.read().await?;
@@ -40,7 +40,7 @@ impl Body<'_> {
 
     /// Reads an optional body. A missing body is treated as `{}`.
     pub async fn optional(self) -> Result<Map<String, Value>, Reply> {
-        if !self.comes_in_pieces() && self.length()?.unwrap_or(0) == 0 {
+        if !self.is_chunked() && self.length()?.unwrap_or(0) == 0 {
             return Ok(Map::new());
         }
         self.read().await
@@ -63,7 +63,7 @@ impl Body<'_> {
 
     /// Returns true for a body of unknown length (`Transfer-Encoding: chunked`). The size limit is
     /// then enforced while reading.
-    fn comes_in_pieces(&self) -> bool {
+    fn is_chunked(&self) -> bool {
         self.request.headers().contains_key(TRANSFER_ENCODING)
     }
 
@@ -81,13 +81,13 @@ impl Body<'_> {
 
     async fn read(self) -> Result<Map<String, Value>, Reply> {
         let Body { request, payload } = self;
-        let whole = payload.to_bytes_limited(BODY_BYTES_MAX);
-        let Ok(whole) = tokio::time::timeout(BODY_TIMEOUT, whole).await else {
+        let received = payload.to_bytes_limited(BODY_BYTES_MAX);
+        let Ok(received) = tokio::time::timeout(BODY_TIMEOUT, received).await else {
             let text =
                 format!("Request Timeout: the body was not received within {BODY_TIMEOUT:?}");
             return Err(Reply::error(408, &text));
         };
-        let bytes = match whole {
+        let bytes = match received {
             Ok(Ok(bytes)) => bytes,
             Ok(Err(_)) => return Err(Reply::error(400, "Bad Request: the body is incomplete")),
             Err(_) => return Err(too_large()),
@@ -101,7 +101,7 @@ impl Body<'_> {
         }
         match serde_json::from_slice(&bytes) {
             Ok(Value::Object(object)) => {
-                request.extensions_mut().insert(Asked(object.clone()));
+                request.extensions_mut().insert(RequestedChange(object.clone()));
                 Ok(object)
             }
             Ok(_) => Err(Reply::error(400, "Bad Request: the body is not a JSON object")),

@@ -39,7 +39,7 @@ fn start() -> SocketAddr {
                 restapi: {listen: '127.0.0.1:2'}\n";
     let mut view = View::default();
     view.cluster.config = Some(json!({"ttl": 30, "postgresql": {"parameters": {"work_mem": 64}}}));
-    let handle = Handle { view: watch::channel(Arc::new(view)).1, ..Handle::made_up(file) };
+    let handle = Handle { view: watch::channel(Arc::new(view)).1, ..Handle::fake(file) };
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("the listener is bound");
     thread::spawn(move || {

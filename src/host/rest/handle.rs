@@ -96,7 +96,7 @@ pub struct Handle {
 impl Handle {
     /// Returns a handle to a fake node with this configuration, which publishes nothing and accepts
     /// no requests.
-    pub(crate) fn made_up(file: &str) -> Handle {
+    pub(crate) fn fake(file: &str) -> Handle {
         let config = surus_pure::config::load("surus.yml".as_ref(), file, &Default::default());
         Handle {
             config: Arc::new(std::sync::RwLock::new(Arc::new(

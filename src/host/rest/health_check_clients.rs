@@ -15,19 +15,19 @@ const WINDOW: Duration = Duration::from_secs(60);
 const ADDRESSES_MAX: usize = 100;
 
 /// Times of the last two requests from an address.
-struct Asked {
+struct RequestTimes {
     before: Option<Instant>,
     last: Instant,
 }
 
-struct Seen {
+struct Observations {
     /// The time at which tracking started.
     since: Instant,
-    by_address: BTreeMap<IpAddr, Asked>,
+    by_address: BTreeMap<IpAddr, RequestTimes>,
 }
 
 /// The observed load balancers, by address.
-pub struct Balancers(Mutex<Seen>);
+pub struct Balancers(Mutex<Observations>);
 
 impl Default for Balancers {
     fn default() -> Balancers {
@@ -37,7 +37,7 @@ impl Default for Balancers {
 
 impl Balancers {
     fn since(since: Instant) -> Balancers {
-        Balancers(Mutex::new(Seen { since, by_address: BTreeMap::new() }))
+        Balancers(Mutex::new(Observations { since, by_address: BTreeMap::new() }))
     }
 
     /// Returns the tracker of the listener that received this request.
@@ -46,49 +46,53 @@ impl Balancers {
     }
 
     /// Records a request. `segment` is the first segment of its path.
-    pub fn note(&self, request: &HttpRequest, segment: &str) {
+    pub fn record(&self, request: &HttpRequest, segment: &str) {
         let client = request.peer_addr().map(|at| at.ip().to_canonical());
-        if let Some(client) = client.filter(|_| asks_who_leads(segment)) {
-            self.note_at(client, Instant::now());
+        if let Some(client) = client.filter(|_| is_leader_check(segment)) {
+            self.record_at(client, Instant::now());
         }
     }
 
-    fn note_at(&self, client: IpAddr, now: Instant) {
-        let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        seen.make_room(client);
-        let asked = seen.by_address.entry(client).or_insert(Asked { before: None, last: now });
-        if asked.last < now {
-            *asked = Asked { before: Some(asked.last), last: now };
+    fn record_at(&self, client: IpAddr, now: Instant) {
+        let mut observations = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        observations.evict_if_full(client);
+        let times = observations
+            .by_address
+            .entry(client)
+            .or_insert(RequestTimes { before: None, last: now });
+        if times.last < now {
+            *times = RequestTimes { before: Some(times.last), last: now };
         }
     }
 
     /// Returns each load balancer's address and the interval between its last two requests. Returns
     /// null until a full window has been observed.
-    pub fn shown(&self) -> Value {
-        self.shown_at(Instant::now())
+    pub fn report(&self) -> Value {
+        self.report_at(Instant::now())
     }
 
-    fn shown_at(&self, now: Instant) -> Value {
-        let seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if now < seen.since + WINDOW {
+    fn report_at(&self, now: Instant) -> Value {
+        let observations = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if now < observations.since + WINDOW {
             return Value::Null;
         }
-        let balancers = seen.by_address.iter().filter_map(|(address, asked)| {
-            let every = asked.last - asked.before?;
-            let is_one = every <= WINDOW && now <= asked.last + WINDOW;
-            is_one.then(|| json!({"address": address, "every_ms": every.as_millis() as u64}))
+        let balancers = observations.by_address.iter().filter_map(|(address, times)| {
+            let interval = times.last - times.before?;
+            let is_balancer = interval <= WINDOW && now <= times.last + WINDOW;
+            is_balancer
+                .then(|| json!({"address": address, "every_ms": interval.as_millis() as u64}))
         });
         balancers.collect()
     }
 }
 
-impl Seen {
+impl Observations {
     /// Evicts the least recently seen address if there is no capacity for `client`.
-    fn make_room(&mut self, client: IpAddr) {
+    fn evict_if_full(&mut self, client: IpAddr) {
         if self.by_address.len() < ADDRESSES_MAX || self.by_address.contains_key(&client) {
             return;
         }
-        let oldest = self.by_address.iter().min_by_key(|(_, asked)| asked.last).map(|(at, _)| *at);
+        let oldest = self.by_address.iter().min_by_key(|(_, times)| times.last).map(|(at, _)| *at);
         if let Some(oldest) = oldest {
             self.by_address.remove(&oldest);
         }
@@ -96,7 +100,7 @@ impl Seen {
 }
 
 /// Returns true for the paths that are used to find the writable server.
-fn asks_who_leads(segment: &str) -> bool {
+fn is_leader_check(segment: &str) -> bool {
     let has = |word: &&str| segment.contains(*word);
     segment.is_empty()
         || segment != "leader-changes"
@@ -111,8 +115,8 @@ mod tests {
     use crate::rest::answer;
     use crate::rest::handle::Handle;
 
-    fn shown(balancers: &Balancers, at: Instant) -> Option<Vec<String>> {
-        let rows = balancers.shown_at(at);
+    fn report(balancers: &Balancers, at: Instant) -> Option<Vec<String>> {
+        let rows = balancers.report_at(at);
         let address = |row: &Value| format!("{} {}", row["address"], row["every_ms"]);
         rows.as_array().map(|rows| rows.iter().map(address).collect())
     }
@@ -120,24 +124,28 @@ mod tests {
     /// Spec: CON-18.
     #[test]
     fn client_that_polls_repeatedly_is_a_balancer() {
-        let begin = Instant::now();
-        let balancers = Balancers::since(begin);
-        let after = |s: u64| begin + Duration::from_secs(s);
-        let ask = |last: u8, s: u64| balancers.note_at([10, 0, 0, last].into(), after(s));
+        let start = Instant::now();
+        let balancers = Balancers::since(start);
+        let after = |s: u64| start + Duration::from_secs(s);
+        let poll = |last: u8, s: u64| balancers.record_at([10, 0, 0, last].into(), after(s));
         for s in [50, 52, 54] {
-            ask(9, s);
+            poll(9, s);
         }
-        ask(8, 55);
-        assert_eq!(shown(&balancers, after(59)), None, "the first window is not complete");
-        assert_eq!(shown(&balancers, after(60)), Some(vec!["\"10.0.0.9\" 2000".into()]));
-        assert_eq!(shown(&balancers, after(115)), Some(vec![]), "the balancer has stopped polling");
+        poll(8, 55);
+        assert_eq!(report(&balancers, after(59)), None, "the first window is not complete");
+        assert_eq!(report(&balancers, after(60)), Some(vec!["\"10.0.0.9\" 2000".into()]));
+        assert_eq!(
+            report(&balancers, after(115)),
+            Some(vec![]),
+            "the balancer has stopped polling"
+        );
     }
 
     /// Otherwise `doctor` would skip exactly the member that no load balancer checks (CON-18).
     #[test]
     fn member_without_requests_reports_empty_list() {
-        let begin = Instant::now();
-        assert_eq!(shown(&Balancers::since(begin), begin + WINDOW), Some(vec![]));
+        let start = Instant::now();
+        assert_eq!(report(&Balancers::since(start), start + WINDOW), Some(vec![]));
     }
 
     /// Spec: CON-18.
@@ -149,26 +157,28 @@ mod tests {
         let client = IpAddr::from([10, 0, 0, 9]);
         let request = TestRequest::with_uri("/primary").peer_addr((client, 5).into());
         let request = request.app_data(balancers.clone()).to_http_request();
-        answer(&request, &Handle::made_up(file), "primary").await;
-        let seen = balancers.get_ref().0.lock().expect("no thread panics");
-        assert!(seen.by_address.contains_key(&client));
+        answer(&request, &Handle::fake(file), "primary").await;
+        let observations = balancers.get_ref().0.lock().expect("no thread panics");
+        assert!(observations.by_address.contains_key(&client));
     }
 
     #[test]
     fn only_leader_checks_are_tracked() {
         let of = ["", "primary", "read-write", "replica", "leader-changes", "health"];
-        assert_eq!(of.map(asks_who_leads), [true, true, true, false, false, false]);
+        assert_eq!(of.map(is_leader_check), [true, true, true, false, false, false]);
     }
 
     #[test]
     fn oldest_address_is_evicted_at_capacity() {
-        let (balancers, begin) = (Balancers::default(), Instant::now());
+        let (balancers, start) = (Balancers::default(), Instant::now());
         for n in 0..=ADDRESSES_MAX as u16 {
             let client = IpAddr::from([0xfd00, 0, 0, n, 0, 0, 0, 1]);
-            balancers.note_at(client, begin + Duration::from_millis(n.into()));
+            balancers.record_at(client, start + Duration::from_millis(n.into()));
         }
-        let seen = balancers.0.lock().expect("no thread panics");
-        assert_eq!(seen.by_address.len(), ADDRESSES_MAX);
-        assert!(!seen.by_address.contains_key(&IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 0, 1])));
+        let observations = balancers.0.lock().expect("no thread panics");
+        assert_eq!(observations.by_address.len(), ADDRESSES_MAX);
+        assert!(
+            !observations.by_address.contains_key(&IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 0, 1]))
+        );
     }
 }

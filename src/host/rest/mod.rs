@@ -47,21 +47,21 @@ pub async fn serve(handle: Handle) -> io::Result<Server> {
 
 /// Like [`serve`], but listens on `listen`.
 fn serve_at(handle: Handle, listen: &HostPort, tls: Arc<Tls>) -> io::Result<Server> {
-    let told = |error: io::Error| {
+    let with_context = |error: io::Error| {
         let text = format!(
             "could not listen on {listen} (restapi.listen): {error}; free the port or change the \
              setting"
         );
         io::Error::new(error.kind(), text)
     };
-    let opened = listen::open(listen).map_err(told)?;
+    let opened = listen::open(listen).map_err(with_context)?;
     for listener in &opened {
         rustix::net::listen(listener, BACKLOG)?;
     }
     // Open the Unix socket last, so that a daemon that cannot listen does not take over the socket
     // of a running daemon.
     let local = server::unix_socket::open(&current(&handle));
-    server::listener::serve((opened, local), tls, handle).map_err(told)
+    server::listener::serve((opened, local), tls, handle).map_err(with_context)
 }
 
 fn current(handle: &Handle) -> Arc<surus_pure::config::Config> {
@@ -88,8 +88,8 @@ async fn dispatch(
     payload: web::Payload,
     handle: web::Data<Handle>,
 ) -> HttpResponse {
-    let _under_way = server::idle_timeout::UnderWay::begin();
-    let paced = auth::rate_limit::pace(&request, &handle).await;
+    let _in_progress = server::idle_timeout::InProgress::begin();
+    let paced = auth::rate_limit::throttle(&request, &handle).await;
     let config = current(&handle);
     let reply = match paced {
         Ok(()) => route(&request, payload, &handle).await,
@@ -104,7 +104,7 @@ async fn route(request: &HttpRequest, payload: web::Payload, handle: &Handle) ->
         Method::GET => answer(request, handle, segment).await,
         // Load balancers and monitoring systems use these methods on any path.
         Method::HEAD | Method::OPTIONS => Reply::bare(answer(request, handle, segment).await.code),
-        ref method if roles::needed(method.as_str(), segment).is_some() => {
+        ref method if roles::required_role(method.as_str(), segment).is_some() => {
             auth::audit::change(request, payload, handle).await
         }
         ref method => Reply::error(501, format!("Unsupported method ('{method}')")),
@@ -113,27 +113,27 @@ async fn route(request: &HttpRequest, payload: web::Payload, handle: &Handle) ->
 
 async fn answer(request: &HttpRequest, handle: &Handle, segment: &str) -> Reply {
     if roles::depends_on_login("GET", segment) {
-        return read_by_login(request, handle, segment).await;
+        return read_authenticated(request, handle, segment).await;
     }
     if let Some(balancers) = Balancers::of(request) {
-        balancers.note(request, segment);
+        balancers.record(request, segment);
     }
     routes::read::get(handle, segment, request.path(), request.query_string()).await
 }
 
 /// Handles the reads whose response depends on the client's identity. All other reads ignore
 /// credentials, because clients do not send any with them.
-async fn read_by_login(request: &HttpRequest, handle: &Handle, segment: &str) -> Reply {
+async fn read_authenticated(request: &HttpRequest, handle: &Handle, segment: &str) -> Reply {
     let path = request.path();
     match segment {
-        "events" => match auth::access::prove_reader(request, handle).await {
+        "events" => match auth::access::authenticate_reader(request, handle).await {
             Ok(()) => routes::read::events(handle),
             Err(refusal) => refusal,
         },
         // A snapshot contains all secrets, so it needs the same authorization as a configuration
         // change.
         "snapshot" => match auth::access::check_read(request, handle).await {
-            Ok(asker) => match roles::may(asker.role, "GET", segment) {
+            Ok(caller) => match roles::may(caller.role, "GET", segment) {
                 Ok(()) => routes::read::saved(handle).await,
                 Err(refusal) => refusal.into(),
             },
@@ -143,7 +143,7 @@ async fn read_by_login(request: &HttpRequest, handle: &Handle, segment: &str) ->
         "doctor" => {
             let is_admin = auth::access::is_admin(request, handle).await;
             let balancers = Balancers::of(request).filter(|_| is_admin);
-            let balancers = balancers.map(|seen| seen.shown()).unwrap_or_default();
+            let balancers = balancers.map(|observed| observed.report()).unwrap_or_default();
             routes::read::doctor(handle, is_admin, balancers).await
         }
         _ if is_configuration(path) => {
@@ -172,7 +172,7 @@ fn is_configuration(path: &str) -> bool {
     }
 }
 
-async fn changed(
+async fn dispatch_change(
     request: &HttpRequest,
     payload: web::Payload,
     handle: &Handle,

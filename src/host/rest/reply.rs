@@ -42,7 +42,7 @@ impl Reply {
     }
 
     /// Returns the message of a text response, or an empty string for a data response.
-    pub fn sentence(&self) -> &str {
+    pub fn message(&self) -> &str {
         match &self.content {
             Content::Text(text) | Content::Error(text) | Content::Challenge(text) => text,
             Content::Bare | Content::Json(_) | Content::Metrics(_) => "",
@@ -50,12 +50,12 @@ impl Reply {
     }
 
     /// Adds the version as an ETag, for use in a later `If-Match`.
-    pub fn versioned(self, version: u64) -> Reply {
+    pub fn with_version(self, version: u64) -> Reply {
         Reply { etag: Some(format!("\"{version}\"")), ..self }
     }
 
     /// Adds a `Warning` header for each message.
-    pub fn warned(self, warnings: Vec<String>) -> Reply {
+    pub fn with_warnings(self, warnings: Vec<String>) -> Reply {
         Reply { warnings, ..self }
     }
 

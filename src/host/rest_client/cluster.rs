@@ -3,20 +3,20 @@ use std::collections::VecDeque;
 
 use serde_json::Value;
 
-use super::endpoints::{base, member_doors, of_own_cluster, stays_here};
-use super::{Client, listens, parse};
+use super::endpoints::{base, check_same_cluster, is_local_host, member_endpoints};
+use super::{Client, is_listening, parse};
 use crate::storage::offline_dump;
 use surus_pure::problem::{Problem, problem};
 
 impl Client {
     /// Records the certificate fingerprints that a member reports. If the response could have been
     /// modified in transit, they are used only if the configuration names no trusted certificates.
-    pub(super) fn learn(&self, door: &str, body: &Value) {
-        let (asked, _) = self.way("GET", door, "/cluster");
-        let certain = asked.strip_prefix("http://").is_none_or(stays_here);
-        let named = self.config.as_ref().and_then(|config| config.ctl.tls.cacert.as_ref());
-        if certain || named.is_none() {
-            self.pins.note(&body["surus"]["members"], certain);
+    pub(super) fn record_pins(&self, endpoint: &str, body: &Value) {
+        let (url, _) = self.route("GET", endpoint, "/cluster");
+        let is_authentic = url.strip_prefix("http://").is_none_or(is_local_host);
+        let cacert = self.config.as_ref().and_then(|config| config.ctl.tls.cacert.as_ref());
+        if is_authentic || cacert.is_none() {
+            self.pins.record(&body["surus"]["members"], is_authentic);
         }
     }
 
@@ -26,24 +26,25 @@ impl Client {
         let mut tried: Vec<String> = Vec::new();
         let mut errors = Vec::new();
         let mut best: Option<Value> = None;
-        let mut doors = VecDeque::from(self.doors.clone());
-        let mut remembered = false;
-        while let Some(door) = doors.pop_front() {
-            if !tried.contains(&door) {
-                tried.push(door.clone());
-                let answer = self.cluster_at(&door, best.as_ref());
-                match answer.inspect(|body| self.learn(&door, body)) {
+        let mut endpoints = VecDeque::from(self.endpoints.clone());
+        let mut tried_stored = false;
+        while let Some(endpoint) = endpoints.pop_front() {
+            if !tried.contains(&endpoint) {
+                tried.push(endpoint.clone());
+                let answer = self.cluster_at(&endpoint, best.as_ref());
+                match answer.inspect(|body| self.record_pins(&endpoint, body)) {
                     Ok(body) if body["surus"]["quorum"] != false => return Ok(body),
                     Ok(body) => {
-                        doors.extend(member_doors(&body["surus"]["members"]));
+                        endpoints.extend(member_endpoints(&body["surus"]["members"]));
                         best.get_or_insert(body);
                     }
                     Err(error) => errors.push(error.to_string()),
                 }
             }
-            if doors.is_empty() && best.is_none() && !remembered && !self.has_explicit_target {
-                remembered = true;
-                doors.extend(self.remembered_doors());
+            if endpoints.is_empty() && best.is_none() && !tried_stored && !self.has_explicit_target
+            {
+                tried_stored = true;
+                endpoints.extend(self.stored_endpoints());
             }
         }
         best.ok_or_else(|| problem!("No member responded: {}", errors.join("; ")))
@@ -51,36 +52,42 @@ impl Client {
 
     /// Returns the body of `/cluster` from one endpoint. If another member has returned `known`
     /// before, both must belong to the same cluster.
-    fn cluster_at(&self, door: &str, known: Option<&Value>) -> Result<Value, Problem> {
-        let body = self.get(door, "/cluster").and_then(parse)?;
+    fn cluster_at(&self, endpoint: &str, known: Option<&Value>) -> Result<Value, Problem> {
+        let body = self.get(endpoint, "/cluster").and_then(parse)?;
         if known.is_some_and(|known| is_other_cluster(known, &body)) {
-            return Err(problem!("{door} belongs to a different cluster"));
+            return Err(problem!("{endpoint} belongs to a different cluster"));
         }
-        of_own_cluster(self.config.as_ref(), door, body)
+        check_same_cluster(self.config.as_ref(), endpoint, body)
     }
 
     /// Returns the known REST addresses of members that accept TCP connections.
     pub fn listening(&self) -> impl Iterator<Item = String> {
-        self.doors.iter().cloned().chain(self.remembered_doors()).filter(|door| listens(door))
+        self.endpoints
+            .iter()
+            .cloned()
+            .chain(self.stored_endpoints())
+            .filter(|endpoint| is_listening(endpoint))
     }
 
     /// Returns the member addresses stored in the stopped daemon's state directory.
-    fn remembered_doors(&self) -> Vec<String> {
+    fn stored_endpoints(&self) -> Vec<String> {
         let config =
             self.config.as_ref().filter(|config| !config.raft.data_dir.as_os_str().is_empty());
         let stored = config.and_then(|config| offline_dump::from_state_dir(config).ok());
-        stored.map(|dump| member_doors(&dump["cluster"]["members"])).unwrap_or_default()
+        stored.map(|dump| member_endpoints(&dump["cluster"]["members"])).unwrap_or_default()
     }
 
     /// Returns the address of a reachable member, preferring a member that has a quorum.
-    pub(super) fn open_door(&self) -> Result<String, Problem> {
+    pub(super) fn reachable_endpoint(&self) -> Result<String, Problem> {
         let cluster = self.cluster()?;
         let members = &cluster["surus"]["members"];
         let node = cluster["surus"]["node"].as_str().unwrap_or_default();
         let own = members[node]["api_url"].as_str().map(base);
-        let doors = own.into_iter().chain(self.doors.clone()).chain(member_doors(members));
-        let mut doors = doors.filter(|door| self.cluster_at(door, Some(&cluster)).is_ok());
-        doors.next().ok_or_else(|| "No member responded".into())
+        let endpoints =
+            own.into_iter().chain(self.endpoints.clone()).chain(member_endpoints(members));
+        let mut endpoints =
+            endpoints.filter(|endpoint| self.cluster_at(endpoint, Some(&cluster)).is_ok());
+        endpoints.next().ok_or_else(|| "No member responded".into())
     }
 }
 

@@ -7,7 +7,7 @@ use crate::config::local_member::scheme;
 use surus_pure::config::{Config, HostPort, REST_PORT};
 use surus_pure::problem::{Problem, problem};
 
-pub(super) fn member_doors(members: &Value) -> Vec<String> {
+pub(super) fn member_endpoints(members: &Value) -> Vec<String> {
     let Some(members) = members.as_object() else {
         return Vec::new();
     };
@@ -17,18 +17,20 @@ pub(super) fn member_doors(members: &Value) -> Vec<String> {
 /// Returns the body of `/cluster`, or an error if a configured address belongs to a different
 /// cluster. That easily happens when a port is copied from another cluster's file. An address that
 /// was given outside the configuration may belong to any cluster.
-pub(super) fn of_own_cluster(
+pub(super) fn check_same_cluster(
     config: Option<&Config>,
-    door: &str,
+    endpoint: &str,
     body: Value,
 ) -> Result<Value, Problem> {
-    let names = |config: &&Config| configured_doors(config).iter().any(|own| own == door);
+    let names = |config: &&Config| configured_endpoints(config).iter().any(|own| own == endpoint);
     let own = config.filter(names).map(|config| config.scope.as_str()).unwrap_or_default();
-    let its = body["scope"].as_str().unwrap_or_default();
-    if own.is_empty() || its.is_empty() || own == its {
+    let remote_scope = body["scope"].as_str().unwrap_or_default();
+    if own.is_empty() || remote_scope.is_empty() || own == remote_scope {
         return Ok(body);
     }
-    Err(problem!("{door} is a node of the cluster {its}, but the configuration is for {own}"))
+    Err(problem!(
+        "{endpoint} is a node of the cluster {remote_scope}, but the configuration is for {own}"
+    ))
 }
 
 /// Returns the base URL (`http://host:port`) of an address or URL. Any scheme other than `https` is
@@ -40,15 +42,15 @@ pub fn base(url: &str) -> String {
 }
 
 /// Returns true if `host:port` is on this host, so that a request does not cross the network.
-pub(super) fn stays_here(at: &str) -> bool {
+pub(super) fn is_local_host(at: &str) -> bool {
     let resolved: Vec<SocketAddr> = at.to_socket_addrs().into_iter().flatten().collect();
-    !resolved.is_empty() && resolved.iter().all(is_own)
+    !resolved.is_empty() && resolved.iter().all(is_local_address)
 }
 
 /// Returns true if the address is local. For a local destination, the kernel selects the same
 /// address as the source, and this check sends no packet. Binding to the address would prove
 /// nothing, because `net.ipv4.ip_nonlocal_bind` allows binding to remote addresses.
-fn is_own(at: &SocketAddr) -> bool {
+fn is_local_address(at: &SocketAddr) -> bool {
     let any: IpAddr = match at {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
@@ -61,18 +63,18 @@ fn is_own(at: &SocketAddr) -> bool {
 /// Returns this node's REST URLs, followed by the same port on the hosts of its Raft partners. If
 /// this node has no REST address, uses the default port and also includes the host of
 /// `raft.self_addr`.
-pub fn configured_doors(config: &Config) -> Vec<String> {
+pub fn configured_endpoints(config: &Config) -> Vec<String> {
     let (own, scheme) = (&config.restapi.connect_address, scheme(config));
     let port = if own.port > 0 { own.port } else { REST_PORT };
     let nearest = Some(&config.raft.self_addr).filter(|at| own.port == 0 && !at.host.is_empty());
     let partners = nearest.into_iter().chain(&config.raft.partner_addrs);
     let partners =
         partners.map(|addr| format!("{scheme}{}", HostPort { host: addr.host.clone(), port }));
-    own_doors(config).into_iter().chain(partners).collect()
+    local_endpoints(config).into_iter().chain(partners).collect()
 }
 
 /// Returns the base URLs of this node's daemon.
-pub fn own_doors(config: &Config) -> Vec<String> {
+pub fn local_endpoints(config: &Config) -> Vec<String> {
     let reachable = |at: &HostPort| {
         let host = match at.host.as_str() {
             "" | "*" | "0.0.0.0" | "::" => "127.0.0.1",

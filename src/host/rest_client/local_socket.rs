@@ -61,8 +61,8 @@ mod tests {
     /// Spec: SEC-24.
     #[test]
     fn connect_to_frozen_daemon_does_not_block() {
-        let place = tempfile::tempdir().expect("a directory");
-        let path = place.path().join("ctl.sock");
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("ctl.sock");
         let frozen = UnixListener::bind(&path).expect("bind succeeds");
         rustix::net::listen(&frozen, 0).expect("listen succeeds");
         let held: Vec<_> = std::iter::from_fn(|| open(&path).ok()).take(10).collect();

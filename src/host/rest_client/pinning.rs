@@ -14,7 +14,7 @@ use super::endpoints::base;
 /// Certificate fingerprints by address (`host:port`).
 #[derive(Debug, Default)]
 pub struct Pins {
-    told: Mutex<BTreeMap<String, String>>,
+    reported: Mutex<BTreeMap<String, String>>,
     /// The address and fingerprint that the operator specified, if any. A reported fingerprint
     /// never overrides it.
     given: Option<(String, String)>,
@@ -28,15 +28,15 @@ impl Pins {
 
     /// Records the fingerprints in `members`, a part of the `/cluster` response. A response that
     /// could have been modified in transit never replaces a known fingerprint.
-    pub fn note(&self, members: &Value, certain: bool) {
-        let mut known = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+    pub fn record(&self, members: &Value, is_authentic: bool) {
+        let mut known = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
         for member in members.as_object().into_iter().flat_map(|members| members.values()) {
             let url = member["api_url"].as_str().map(base);
             let address = url.as_deref().and_then(|url| url.strip_prefix("http://"));
             let Some((address, pin)) = address.zip(member["certificate"].as_str()) else {
                 continue;
             };
-            if certain || !known.contains_key(address) {
+            if is_authentic || !known.contains_key(address) {
                 known.insert(address.to_owned(), pin.to_owned());
             }
         }
@@ -44,9 +44,9 @@ impl Pins {
 
     /// Returns the fingerprint of the certificate at this address, or `None` if it is unknown.
     pub fn of(&self, address: &str) -> Option<String> {
-        let told =
-            || self.told.lock().unwrap_or_else(PoisonError::into_inner).get(address).cloned();
-        self.given(address).or_else(told)
+        let reported =
+            || self.reported.lock().unwrap_or_else(PoisonError::into_inner).get(address).cloned();
+        self.given(address).or_else(reported)
     }
 
     /// Returns the fingerprint for this address only if the operator specified it.

@@ -11,8 +11,8 @@ use surus_pure::config::load;
 #[test]
 fn error_page_is_reduced_to_its_message() {
     let page = "<!DOCTYPE html>\n<html><body><h1>Error 502</h1><p>a &lt;b&gt; &amp; c</p></body>";
-    assert_eq!(words_of_page(page).as_deref(), Some("a <b> & c"));
-    assert_eq!(words_of_page("plain <p>text</p>"), None);
+    assert_eq!(error_page_message(page).as_deref(), Some("a <b> & c"));
+    assert_eq!(error_page_message("plain <p>text</p>"), None);
 }
 
 /// Members without `restapi.certfile` publish an `http` address, to which the password would
@@ -20,12 +20,12 @@ fn error_page_is_reduced_to_its_message() {
 /// Spec: SEC-28.
 #[test]
 fn https_for_first_member_applies_to_all() {
-    let asked = |first: &str| {
+    let requested = |first: &str| {
         let client = Client::new(None, vec![first.to_owned(), "http://b:1".to_owned()]);
-        client.way("GET", "http://c:1", "/liveness").0
+        client.route("GET", "http://c:1", "/liveness").0
     };
-    assert_eq!(asked("https://a:1"), "https://c:1");
-    assert_eq!(asked("http://a:1"), "http://c:1");
+    assert_eq!(requested("https://a:1"), "https://c:1");
+    assert_eq!(requested("http://a:1"), "http://c:1");
 }
 
 /// Spec: SEC-28.
@@ -37,10 +37,10 @@ fn password_leaves_host_only_over_tls() {
         load("surus.yml".as_ref(), text, &Default::default()).expect("the configuration is valid");
     let client = Client::new(Some(config), Vec::new());
     // No host has this address (RFC 5737).
-    let (far, here) = ("http://198.51.100.7:1", "http://127.0.0.1:1");
-    let way = |method: &str, base: &str, path: &str| {
-        let (asked, with_login) = client.way(method, base, path);
-        (asked.starts_with("https://"), with_login)
+    let (remote, local) = ("http://198.51.100.7:1", "http://127.0.0.1:1");
+    let route = |method: &str, base: &str, path: &str| {
+        let (requested, with_login) = client.route(method, base, path);
+        (requested.starts_with("https://"), with_login)
     };
     for (method, path, wants_login) in [
         ("GET", "/cluster", false),
@@ -49,22 +49,22 @@ fn password_leaves_host_only_over_tls() {
         ("GET", "/dcs/config", true),
         ("POST", "/restart", true),
     ] {
-        assert_eq!(way(method, far, path), (wants_login, wants_login), "{method} {path}");
-        assert_eq!(way(method, here, path), (false, wants_login), "{method} {path}");
+        assert_eq!(route(method, remote, path), (wants_login, wants_login), "{method} {path}");
+        assert_eq!(route(method, local, path), (false, wants_login), "{method} {path}");
     }
     for read in roles::READS_BY_LOGIN {
-        assert_eq!(way("GET", far, &format!("/{read}?x")), (true, true), "{read}");
+        assert_eq!(route("GET", remote, &format!("/{read}?x")), (true, true), "{read}");
     }
-    let url = format!("{far}/patroni");
+    let url = format!("{remote}/patroni");
     let members = json!({"n2": {"api_url": url, "certificate": "77"}});
-    client.learn(here, &json!({"surus": {"members": members}}));
+    client.record_pins(local, &json!({"surus": {"members": members}}));
     assert_eq!(
-        way("GET", far, "/cluster"),
+        route("GET", remote, "/cluster"),
         (true, true),
         "the member has published its certificate"
     );
     let forged = json!({"n2": {"api_url": url, "certificate": "66"}});
-    client.learn("http://198.51.100.8:1", &json!({"surus": {"members": forged}}));
+    client.record_pins("http://198.51.100.8:1", &json!({"surus": {"members": forged}}));
     assert_eq!(client.pins.of("198.51.100.7:1").as_deref(), Some("77"));
 }
 
@@ -75,14 +75,15 @@ fn cluster_prefers_member_with_quorum() {
     let [first, second] =
         members.each_ref().map(|it| it.local_addr().expect("the listener is bound"));
     let others = json!({"n2": {"api_url": format!("http://{second}/patroni")}});
-    let cut_off = json!({"surus": {"quorum": false, "members": others}});
-    for (member, body) in members.into_iter().zip([cut_off, json!({"surus": {"quorum": true}})]) {
+    let partitioned = json!({"surus": {"quorum": false, "members": others}});
+    for (member, body) in members.into_iter().zip([partitioned, json!({"surus": {"quorum": true}})])
+    {
         let body = body.to_string();
-        thread::spawn(move || member.incoming().flatten().for_each(|it| answer(it, &body)));
+        thread::spawn(move || member.incoming().flatten().for_each(|it| respond(it, &body)));
     }
     let client = Client::new(None, vec![format!("http://{first}")]);
-    let told = client.cluster().expect("both members respond");
-    assert_eq!(told["surus"]["quorum"], true);
+    let response = client.cluster().expect("both members respond");
+    assert_eq!(response["surus"]["quorum"], true);
 }
 
 /// The change would be applied to the wrong cluster.
@@ -95,7 +96,7 @@ fn change_is_not_sent_to_other_cluster() {
         let n1 = json!({"api_url": "http://127.0.0.1:1/patroni"});
         let surus = json!({"quorum": true, "node": "n1", "members": {"n1": n1}});
         let body = json!({"scope": scope, "surus": surus}).to_string();
-        thread::spawn(move || node.incoming().flatten().for_each(|it| answer(it, &body)));
+        thread::spawn(move || node.incoming().flatten().for_each(|it| respond(it, &body)));
     }
     let text = format!(
         "scope: s\nname: n\nraft: {{data_dir: /r, self_addr: '127.0.0.1:2'}}\n\
@@ -109,9 +110,9 @@ fn change_is_not_sent_to_other_cluster() {
     assert!(done.body.contains("\"s\""), "{}", done.body);
 }
 
-fn answer(mut stream: impl Read + Write, word: &str) {
-    let asked = stream.read(&mut [0; 4096]).expect("read succeeds");
-    assert!(asked > 0);
+fn respond(mut stream: impl Read + Write, word: &str) {
+    let requested = stream.read(&mut [0; 4096]).expect("read succeeds");
+    assert!(requested > 0);
     let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close", word.len());
     stream.write_all(format!("{head}\r\n\r\n{word}").as_bytes()).expect("write succeeds");
 }
@@ -119,22 +120,21 @@ fn answer(mut stream: impl Read + Write, word: &str) {
 /// Otherwise a command for another member would be executed locally.
 #[test]
 fn unix_socket_is_used_only_for_local_node() {
-    let place = tempfile::tempdir().expect("a directory");
-    let at_socket =
-        UnixListener::bind(place.path().join(unix_socket::NAME)).expect("bind succeeds");
+    let dir = tempfile::tempdir().expect("a directory");
+    let at_socket = UnixListener::bind(dir.path().join(unix_socket::NAME)).expect("bind succeeds");
     let [own, other] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
     let [own_at, other_at] =
         [&own, &other].map(|it| it.local_addr().expect("the listener is bound"));
     let text = format!(
         "scope: s\nname: n\nraft: {{data_dir: '{}', self_addr: '127.0.0.1:2'}}\nrestapi: {{listen: '{own_at}'}}\n",
-        place.path().display()
+        dir.path().display()
     );
     let config =
         load("surus.yml".as_ref(), &text, &Default::default()).expect("the configuration is valid");
     let client = Client::new(Some(config), Vec::new());
-    thread::spawn(move || at_socket.incoming().flatten().for_each(|it| answer(it, "socket")));
-    thread::spawn(move || other.incoming().flatten().for_each(|it| answer(it, "address")));
-    let asked =
+    thread::spawn(move || at_socket.incoming().flatten().for_each(|it| respond(it, "socket")));
+    thread::spawn(move || other.incoming().flatten().for_each(|it| respond(it, "address")));
+    let requested =
         |at| client.get(&format!("http://{at}"), "/liveness").expect("the server responds").body;
-    assert_eq!([own_at, other_at].map(asked), ["socket", "address"]);
+    assert_eq!([own_at, other_at].map(requested), ["socket", "address"]);
 }

@@ -23,7 +23,7 @@ use surus_pure::problem::Problem;
 
 /// Timeout for the TLS handshake. The connect timeout is meant to detect dead hosts and is too
 /// short for busy ones.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connector that encrypts connections to `https` addresses. It reads its files for each such
 /// connection, and never for plain ones.
@@ -41,18 +41,18 @@ impl Encrypting {
     /// Returns a TLS configuration that accepts only the certificate with fingerprint `pin`, or any
     /// trusted certificate if `pin` is `None`.
     fn config(&self, pin: Option<String>) -> Result<ClientConfig, Problem> {
-        let mut client = pin.map_or_else(|| self.trusting(), libpq::client_pinned)?;
+        let mut client = pin.map_or_else(|| self.verifying_config(), libpq::client_pinned)?;
         if let Some(certfile) = &self.tls.certfile {
             let keyfile = self.tls.keyfile.as_ref().unwrap_or(certfile);
             let password = self.tls.keyfile_password.as_ref();
-            let shown = Files { section: "ctl", certfile, keyfile, password };
-            let shown = shown.read(client.crypto_provider())?;
-            client.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(shown));
+            let identity = Files { section: "ctl", certfile, keyfile, password };
+            let identity = identity.read(client.crypto_provider())?;
+            client.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(identity));
         }
         Ok(client)
     }
 
-    fn trusting(&self) -> Result<ClientConfig, Problem> {
+    fn verifying_config(&self) -> Result<ClientConfig, Problem> {
         let config = &self.tls;
         let text = |path: &PathBuf| path.to_string_lossy().into_owned();
         let root = match (&config.cacert, config.insecure) {
@@ -73,7 +73,7 @@ impl Encrypting {
 
 /// Adds a remedy to a handshake error. `is_given` is true if the operator specified the server's
 /// fingerprint.
-fn told(error: io::Error, is_given: bool) -> io::Error {
+fn with_remedy(error: io::Error, is_given: bool) -> io::Error {
     use rustls::Error::{InvalidCertificate, InvalidMessage};
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
     io::Error::other(match cause {
@@ -126,21 +126,21 @@ impl<In: Transport> Connector<In> for Encrypting {
         if !details.needs_tls() || transport.is_tls() {
             return Ok(Some(Either::A(transport)));
         }
-        let wrong = |text: String| Error::Io(io::Error::other(text));
+        let io_error = |text: String| Error::Io(io::Error::other(text));
         let address = details.uri.authority().map_or("", |authority| authority.as_str());
         let given = self.pins.given(address);
         let is_given = given.is_some();
         let pin = self.pins.of(address).filter(|_| !is_given && !self.tls.insecure);
         // A member that has published its certificate requests no client certificate.
         let config = pin.map_or_else(|| self.config(given), libpq::client_pinned);
-        let config = config.map_err(|problem| wrong(problem.to_string()))?;
+        let config = config.map_err(|problem| io_error(problem.to_string()))?;
         let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-        let name = ServerName::try_from(host).map_err(|error| wrong(error.to_string()))?;
+        let name = ServerName::try_from(host).map_err(|error| io_error(error.to_string()))?;
         let mut conn = ClientConnection::new(Arc::new(config), name)
-            .map_err(|error| wrong(error.to_string()))?;
+            .map_err(|error| io_error(error.to_string()))?;
         let mut sock = TransportAdapter::new(transport.boxed(), details.current_time.clone());
-        sock.set_timeout(NextTimeout { after: HANDSHAKE_MAX.into(), ..details.timeout });
-        conn.complete_io(&mut sock).map_err(|error| told(error, is_given))?;
+        sock.set_timeout(NextTimeout { after: HANDSHAKE_TIMEOUT.into(), ..details.timeout });
+        conn.complete_io(&mut sock).map_err(|error| with_remedy(error, is_given))?;
         let (input, output) =
             (details.config.input_buffer_size(), details.config.output_buffer_size());
         let buffers = LazyBuffers::new(input, output);
@@ -195,11 +195,13 @@ mod tests {
     /// not be suggested.
     #[test]
     fn expired_certificate_error_suggests_replacement() {
-        let said = |why: CertificateError| {
+        let message_for = |why: CertificateError| {
             let error = rustls::Error::InvalidCertificate(why);
-            told(io::Error::new(io::ErrorKind::InvalidData, error), false).to_string()
+            with_remedy(io::Error::new(io::ErrorKind::InvalidData, error), false).to_string()
         };
-        assert!(said(CertificateError::Expired).contains("replace the file in restapi.certfile"));
-        assert!(said(CertificateError::UnknownIssuer).contains("ctl.cacert"));
+        assert!(
+            message_for(CertificateError::Expired).contains("replace the file in restapi.certfile")
+        );
+        assert!(message_for(CertificateError::UnknownIssuer).contains("ctl.cacert"));
     }
 }

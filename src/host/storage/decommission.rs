@@ -17,19 +17,19 @@ use rustix::io::Errno;
 
 use super::durable;
 use crate::os::fs::Files;
-use crate::postgres::datadir::external_dirs::outside;
+use crate::postgres::datadir::external_dirs::external_dirs;
 use crate::postgres::process::backends::real_path;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Name prefix of the directories that hold an earlier state.
-const ASIDE: &str = "removed-";
+const ASIDE_PREFIX: &str = "removed-";
 const LOG: &str = "log";
 
 /// Returns true if this directory contains a cluster's state.
 ///
 /// # Errors
 /// Returns an error if the directory cannot be examined.
-pub fn is_there(state_dir: &Path) -> Result<bool, Problem> {
+pub fn state_exists(state_dir: &Path) -> Result<bool, Problem> {
     let log = state_dir.join(LOG);
     match std::fs::symlink_metadata(&log) {
         Ok(_) => Ok(true),
@@ -45,17 +45,17 @@ pub fn is_there(state_dir: &Path) -> Result<bool, Problem> {
 /// Returns an error if a daemon is using the state, there is no state, or it cannot be moved.
 pub fn move_aside(state_dir: &Path, data_dir: Option<&Path>) -> Result<PathBuf, Problem> {
     let log = state_dir.join(LOG);
-    if !is_there(state_dir)? {
+    if !state_exists(state_dir)? {
         return Err(problem!("{}: there is no cluster state to remove", state_dir.display()));
     }
-    let _held = durable::lock(&log).map_err(|error| match error.kind() {
+    let _lock = durable::lock(&log).map_err(|error| match error.kind() {
         io::ErrorKind::WouldBlock => {
             problem!("{}: {error}: stop Surus on this node first", log.display())
         }
         _ => problem!("{}: {error}", log.display()),
     })?;
-    let name = format!("{ASIDE}{}", Timestamp::now().strftime("%Y%m%dT%H%M%SZ"));
-    let data = data_dir.map_or(Ok(Vec::new()), places_of)?;
+    let name = format!("{ASIDE_PREFIX}{}", Timestamp::now().strftime("%Y%m%dT%H%M%SZ"));
+    let data = data_dir.map_or(Ok(Vec::new()), data_locations)?;
     let aside = move_into(state_dir, &data, &name)
         .context(format_args!("could not move {} aside", state_dir.display()))?;
     Ok(state_dir.join(aside))
@@ -63,8 +63,9 @@ pub fn move_aside(state_dir: &Path, data_dir: Option<&Path>) -> Result<PathBuf, 
 
 /// Returns all directories with PostgreSQL data, including WAL and tablespaces outside the data
 /// directory.
-fn places_of(data_dir: &Path) -> Result<Vec<PathBuf>, Problem> {
-    let elsewhere = outside(Files::of(None), data_dir, None)?.into_iter().map(|one| one.target);
+fn data_locations(data_dir: &Path) -> Result<Vec<PathBuf>, Problem> {
+    let elsewhere =
+        external_dirs(Files::of(None), data_dir, None)?.into_iter().map(|one| one.target);
     Ok(elsewhere.chain([data_dir.to_owned()]).collect())
 }
 
@@ -78,17 +79,18 @@ fn move_into(state_dir: &Path, data: &[PathBuf], name: &str) -> io::Result<Strin
     for entry in Dir::read_from(&home)? {
         let entry = entry?.file_name().to_owned();
         let text = entry.to_string_lossy().into_owned();
-        let has_data = is_of_data(&state_dir.join(&text), data);
-        if text.starts_with(ASIDE) {
+        let has_data = contains_postgres_data(&state_dir.join(&text), data);
+        if text.starts_with(ASIDE_PREFIX) {
             earlier.push(text);
         } else if !has_data && ![".", "..", LOG].contains(&&*text) {
             state.push(entry);
         }
     }
     let last = earlier.into_iter().max();
-    let name = match last.filter(|last| open(last).is_ok_and(|aside| is_begun(&aside, &state))) {
-        Some(begun) => begun,
-        None => make_new(&home, name)?,
+    let name = match last.filter(|last| open(last).is_ok_and(|aside| is_resumable(&aside, &state)))
+    {
+        Some(resumed) => resumed,
+        None => create_unique_dir(&home, name)?,
     };
     let aside = open(&name)?;
     give_to_owner(&aside, &home)?;
@@ -115,29 +117,29 @@ fn give_to_owner(made: &File, home: &File) -> io::Result<()> {
 /// moved, the next daemon would find no data and create another cluster. Also returns true for a
 /// data directory's name plus a suffix, so that the marker file of an incomplete base backup stays
 /// next to it.
-fn is_of_data(path: &Path, data: &[PathBuf]) -> bool {
+fn contains_postgres_data(path: &Path, data: &[PathBuf]) -> bool {
     let real = |path: &Path| real_path(path).unwrap_or_else(|_| path.to_owned());
     let named = |path: &Path| {
-        let above = real(path.parent().unwrap_or(path));
-        above.join(path.file_name().unwrap_or_default()).display().to_string()
+        let parent = real(path.parent().unwrap_or(path));
+        parent.join(path.file_name().unwrap_or_default()).display().to_string()
     };
     data.iter().any(|data_dir| {
-        let is_beside = named(path).starts_with(&format!("{}.", named(data_dir)));
-        is_beside || real(data_dir).starts_with(real(path))
+        let has_suffix = named(path).starts_with(&format!("{}.", named(data_dir)));
+        has_suffix || real(data_dir).starts_with(real(path))
     })
 }
 
 /// Returns true if `aside` belongs to an interrupted run that can be resumed: it does not yet
 /// contain the Raft log, which is moved last. Returns false if a daemon has since recreated any of
 /// its entries, because nothing may be overwritten.
-fn is_begun(aside: &File, state: &[CString]) -> bool {
+fn is_resumable(aside: &File, state: &[CString]) -> bool {
     let mut names = state.iter().map(|name| name.as_bytes()).chain([LOG.as_bytes()]);
     names.all(|name| matches!(statat(aside, name, AtFlags::SYMLINK_NOFOLLOW), Err(Errno::NOENT)))
 }
 
 /// Creates a directory with this name, adding a number if necessary, because an earlier run may
 /// have finished within the same second.
-fn make_new(home: &File, name: &str) -> io::Result<String> {
+fn create_unique_dir(home: &File, name: &str) -> io::Result<String> {
     let (mut free, mut number) = (name.to_owned(), 1);
     loop {
         match mkdirat(home, &free, Mode::from_raw_mode(0o700)) {
@@ -159,20 +161,22 @@ mod tests {
     #[test]
     fn state_is_moved_completely_and_only_when_unlocked() {
         let home = tempfile::tempdir().expect("a directory");
-        let said = |outcome: Result<PathBuf, Problem>| {
+        let error_text = |outcome: Result<PathBuf, Problem>| {
             outcome.expect_err("the move is refused").to_string()
         };
-        assert!(said(move_aside(home.path(), None)).contains("no cluster state to remove"));
-        assert_eq!(is_there(&home.path().join("absent")), Ok(false));
+        assert!(error_text(move_aside(home.path(), None)).contains("no cluster state to remove"));
+        assert_eq!(state_exists(&home.path().join("absent")), Ok(false));
         std::fs::write(home.path().join("file"), "").expect("written");
         assert!(
-            is_there(&home.path().join("file")).is_err(),
+            state_exists(&home.path().join("file")).is_err(),
             "a failed stat must not be reported as absent"
         );
         std::fs::create_dir_all(home.path().join("postgresql")).expect("made");
         std::fs::create_dir(home.path().join(LOG)).expect("made");
         let daemon = durable::lock(&home.path().join(LOG)).expect("free");
-        assert!(said(move_aside(home.path(), None)).contains("stop Surus on this node first"));
+        assert!(
+            error_text(move_aside(home.path(), None)).contains("stop Surus on this node first")
+        );
         assert!(home.path().join("postgresql").exists());
         drop(daemon);
         let aside = move_aside(home.path(), None).expect("the state is not locked");
@@ -207,12 +211,12 @@ mod tests {
             std::os::unix::fs::symlink("../disk", state.join("link")).expect("a link");
             let link = state.join(data).join("pg_wal");
             std::os::unix::fs::symlink(state.join("wal"), link).expect("a link");
-            let mark = state.join(format!("{data}.surus-incomplete"));
-            std::fs::write(&mark, "basebackup").expect("written");
+            let marker = state.join(format!("{data}.surus-incomplete"));
+            std::fs::write(&marker, "basebackup").expect("written");
             let aside =
                 move_aside(&state, Some(&state.join(data))).expect("the state is not locked");
             assert!(aside.join("journal").exists() && state.join(data).exists(), "{data}");
-            assert!(mark.exists(), "an incomplete base backup would be treated as complete");
+            assert!(marker.exists(), "an incomplete base backup would be treated as complete");
             assert!(state.join("wal").exists(), "a server may be writing WAL there");
         }
     }
@@ -225,9 +229,9 @@ mod tests {
         std::fs::create_dir(&disk).expect("made");
         std::os::unix::fs::symlink(&disk, &link).expect("a link");
         for data in ["main", "15/main"] {
-            assert!(is_of_data(&link, &[link.join(data)]), "{data}");
+            assert!(contains_postgres_data(&link, &[link.join(data)]), "{data}");
         }
-        assert!(!is_of_data(&link, &[home.path().join("main")]));
+        assert!(!contains_postgres_data(&link, &[home.path().join("main")]));
     }
 
     /// A state that is split across two directories could not be restored by moving one directory

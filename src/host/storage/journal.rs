@@ -43,9 +43,9 @@ impl Journal {
         let mut journal = Journal { database, machines: BTreeMap::new() };
         for name in journal.database.tree_names() {
             journal.check(&name).map_err(|e| {
-                let what =
+                let message =
                     format!("journal {} is damaged in the records of {name}: {e}", path.display());
-                io::Error::new(e.kind(), what)
+                io::Error::new(e.kind(), message)
             })?;
         }
         Ok(journal)
@@ -53,14 +53,14 @@ impl Journal {
 
     /// Opens the journal. A damaged journal is moved aside and replaced with an empty one, and a
     /// message that reports this is returned as well.
-    pub fn open_or_begin_anew(path: &Path) -> io::Result<(Journal, Option<String>)> {
+    pub fn open_or_recreate(path: &Path) -> io::Result<(Journal, Option<String>)> {
         match Journal::open(path) {
             Ok(journal) => Ok((journal, None)),
             Err(e) if e.kind() == ErrorKind::InvalidData => {
                 let aside = move_aside(path, "damaged")?;
-                let what =
+                let message =
                     format!("{e}; moved it to {} and started a new journal", aside.display());
-                Ok((Journal::open(path)?, Some(what)))
+                Ok((Journal::open(path)?, Some(message)))
             }
             Err(e) => Err(e),
         }
@@ -71,7 +71,7 @@ impl Journal {
     ///
     /// # Errors
     /// Returns an error if the journal cannot be moved.
-    pub fn leave_behind(path: &Path) -> io::Result<Option<PathBuf>> {
+    pub fn move_aside_if_used(path: &Path) -> io::Result<Option<PathBuf>> {
         let is_used = || !Journal::read_stopped(path).is_ok_and(|records| records.is_empty());
         if path.try_exists()? && is_used() {
             return move_aside(path, "earlier").map(Some);
@@ -210,7 +210,7 @@ mod tests {
         let path = home.path().join("journal");
         std::fs::create_dir(&path).expect("mkdir succeeds");
         std::fs::write(path.join("db"), "").expect("write succeeds");
-        let aside = Journal::leave_behind(&path).expect("the journal can be moved");
+        let aside = Journal::move_aside_if_used(&path).expect("the journal can be moved");
         assert!(
             aside.expect("the journal may contain records").join("db").exists() && !path.exists()
         );

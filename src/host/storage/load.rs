@@ -14,10 +14,10 @@ use super::raft_log::Loaded;
 use surus_pure::cluster::state::ClusterState;
 use surus_pure::consensus::membership::founding::FoundingRecord;
 use surus_pure::consensus::raft::log::MemoryLog;
-use surus_pure::consensus::raft::message_filter::{PLACE_MAX, can_be};
+use surus_pure::consensus::raft::message_filter::{INDEX_OR_TERM_MAX, is_valid_conf_state};
 use surus_pure::problem::{Problem, problem};
 
-const WAY_OUT: &str = "start the version that wrote it; if the log is damaged, move raft.data_dir aside only while \
+const REMEDY: &str = "start the version that wrote it; if the log is damaged, move raft.data_dir aside only while \
      the other nodes have a majority without this node (check `surus ctl members` on one of them)";
 
 /// Returns this node's cluster formation record (its promises and its cluster) as stored on disk.
@@ -44,7 +44,7 @@ pub fn restored(loaded: &Loaded) -> Result<MemoryLog, Problem> {
         None => founding_record_of(loaded)?.first_snapshot().unwrap_or_default(),
     };
     let membership = snapshot.get_metadata().get_conf_state();
-    if *membership != Default::default() && !can_be(membership) {
+    if *membership != Default::default() && !is_valid_conf_state(membership) {
         let what = format!(
             "invalid voters {:?} and learners {:?}",
             membership.voters, membership.learners
@@ -55,19 +55,19 @@ pub fn restored(loaded: &Loaded) -> Result<MemoryLog, Problem> {
         serde_json::from_slice::<ClusterState>(&snapshot.data)
             .map_err(|error| unknown_state(&snapshot.data, &error))?;
     }
-    let place = snapshot.get_metadata().index;
-    let furthest = place.max(snapshot.get_metadata().term);
-    if furthest >= PLACE_MAX {
+    let snapshot_index = snapshot.get_metadata().index;
+    let furthest = snapshot_index.max(snapshot.get_metadata().term);
+    if furthest >= INDEX_OR_TERM_MAX {
         return Err(unreadable(
             "the snapshot",
             &format!("index or term {furthest} is implausible"),
         ));
     }
     let vote = hard_state.term.max(hard_state.commit);
-    if vote >= PLACE_MAX {
+    if vote >= INDEX_OR_TERM_MAX {
         return Err(unreadable("the hard state", &format!("term or index {vote} is implausible")));
     }
-    let entries = entries(loaded, place)?;
+    let entries = entries(loaded, snapshot_index)?;
     Ok(MemoryLog::restore(hard_state, snapshot, entries))
 }
 
@@ -78,15 +78,15 @@ fn unknown_state(state: &[u8], error: &dyn std::fmt::Display) -> Problem {
     let members = state["members"].as_object().into_iter().flat_map(|members| members.values());
     let versions: BTreeSet<&str> =
         members.filter_map(|member| member["version"].as_str()).collect();
-    let told = match versions.into_iter().filter(|version| !version.is_empty()).collect::<Vec<_>>()
-    {
-        known if known.is_empty() => error.to_string(),
-        known => {
-            let own = env!("CARGO_PKG_VERSION");
-            format!("{error}; this is surus {own}, and the members run {}", known.join(", "))
-        }
-    };
-    unreadable("the cluster state in the snapshot", &told)
+    let detail =
+        match versions.into_iter().filter(|version| !version.is_empty()).collect::<Vec<_>>() {
+            known if known.is_empty() => error.to_string(),
+            known => {
+                let own = env!("CARGO_PKG_VERSION");
+                format!("{error}; this is surus {own}, and the members run {}", known.join(", "))
+            }
+        };
+    unreadable("the cluster state in the snapshot", &detail)
 }
 
 fn parsed<M: Message>(bytes: &[u8], what: &str) -> Result<M, Problem> {
@@ -94,7 +94,7 @@ fn parsed<M: Message>(bytes: &[u8], what: &str) -> Result<M, Problem> {
 }
 
 fn unreadable(what: &str, error: &dyn std::fmt::Display) -> Problem {
-    problem!("could not read {what} of the Raft log: {error}; {WAY_OUT}")
+    problem!("could not read {what} of the Raft log: {error}; {REMEDY}")
 }
 
 /// Parses the entries after the snapshot and checks that none is missing.
@@ -105,17 +105,17 @@ fn entries(loaded: &Loaded, snapshot: u64) -> Result<Vec<Entry>, Problem> {
         let follows = entries.last().is_none_or(|last| entry.index == last.index + 1);
         if (entry.index, entry.term) != (*index, *term)
             || !follows
-            || (*index).max(*term) >= PLACE_MAX
+            || (*index).max(*term) >= INDEX_OR_TERM_MAX
         {
             return Err(problem!(
-                "the Raft log contains an unexpected entry at index {index}; {WAY_OUT}"
+                "the Raft log contains an unexpected entry at index {index}; {REMEDY}"
             ));
         }
         entries.push(entry);
     }
     match entries.first() {
         Some(first) if first.index > snapshot + 1 => Err(problem!(
-            "the Raft log is missing entries {} to {} after the snapshot; {WAY_OUT}",
+            "the Raft log is missing entries {} to {} after the snapshot; {REMEDY}",
             snapshot + 1,
             first.index - 1
         )),
@@ -162,8 +162,8 @@ mod tests {
         assert!(refused(&last).contains("unexpected entry at index"));
         let vote = HardState { term: u64::MAX, ..HardState::default() };
         let hard_state = Some(vote.write_to_bytes().expect("serialization succeeds"));
-        let said = refused(&Loaded { hard_state, ..Loaded::default() });
-        assert!(said.contains(
+        let error_text = refused(&Loaded { hard_state, ..Loaded::default() });
+        assert!(error_text.contains(
             "could not read the hard state of the Raft log: term or index 18446744073709551615"
         ));
     }
@@ -172,25 +172,26 @@ mod tests {
     #[test]
     fn unreadable_parts_are_rejected() {
         let garbage = || Some(vec![0xff; 3]);
-        let said = refused(&Loaded { hard_state: garbage(), ..Loaded::default() });
+        let error_text = refused(&Loaded { hard_state: garbage(), ..Loaded::default() });
         assert!(
-            said.contains("could not read the hard state") && said.contains("start the version")
+            error_text.contains("could not read the hard state")
+                && error_text.contains("start the version")
         );
-        let said = refused(&Loaded { snapshot: garbage(), ..Loaded::default() });
-        assert!(said.contains("could not read the snapshot"), "{said}");
+        let error_text = refused(&Loaded { snapshot: garbage(), ..Loaded::default() });
+        assert!(error_text.contains("could not read the snapshot"), "{error_text}");
         let snapshot = Snapshot { data: b"{}".to_vec().into(), ..Snapshot::default() };
         let snapshot = Some(snapshot.write_to_bytes().expect("serialization succeeds"));
-        let said = refused(&Loaded { snapshot, ..Loaded::default() });
-        assert!(said.contains("the cluster state in the snapshot"), "{said}");
+        let error_text = refused(&Loaded { snapshot, ..Loaded::default() });
+        assert!(error_text.contains("the cluster state in the snapshot"), "{error_text}");
         let mut snapshot = Snapshot::default();
         snapshot.mut_metadata().mut_conf_state().set_learners(vec![1]);
         let snapshot = Some(snapshot.write_to_bytes().expect("serialization succeeds"));
-        let said = refused(&Loaded { snapshot, ..Loaded::default() });
-        assert!(said.contains("the membership in the snapshot"), "{said}");
+        let error_text = refused(&Loaded { snapshot, ..Loaded::default() });
+        assert!(error_text.contains("the membership in the snapshot"), "{error_text}");
         let genesis = Some(json!({"voted_for": "somebody"}));
-        let said = founding_record_of(&Loaded { genesis, ..Loaded::default() })
+        let error_text = founding_record_of(&Loaded { genesis, ..Loaded::default() })
             .expect_err("the record is invalid");
-        assert!(said.says("the cluster formation record"), "{said}");
+        assert!(error_text.says("the cluster formation record"), "{error_text}");
     }
 
     /// Spec: CON-24.
@@ -201,9 +202,12 @@ mod tests {
         let data = state.to_string().into_bytes().into();
         let snapshot = Snapshot { data, ..Snapshot::default() };
         let snapshot = Some(snapshot.write_to_bytes().expect("serialization succeeds"));
-        let said = refused(&Loaded { snapshot, ..Loaded::default() });
-        assert!(said.contains("a_later_field") && said.contains("the members run 9.1.0"), "{said}");
-        assert!(said.contains("start the version that wrote it"), "{said}");
+        let error_text = refused(&Loaded { snapshot, ..Loaded::default() });
+        assert!(
+            error_text.contains("a_later_field") && error_text.contains("the members run 9.1.0"),
+            "{error_text}"
+        );
+        assert!(error_text.contains("start the version that wrote it"), "{error_text}");
     }
 
     #[test]

@@ -62,18 +62,18 @@ mod tests {
     /// The last transitions show what the daemon did before it stopped.
     #[test]
     fn dump_of_stopped_node_contains_last_transitions() {
-        let place = tempfile::tempdir().expect("a directory");
-        let (mut log, _) = SledLog::open(&place.path().join("log")).expect("the log opens");
+        let dir = tempfile::tempdir().expect("a directory");
+        let (mut log, _) = SledLog::open(&dir.path().join("log")).expect("the log opens");
         log.write_identity(&Identity { raft_id: 7, ..Identity::default() })
             .expect("the log is writable");
-        let mut journal = Journal::open(&place.path().join("journal")).expect("the journal opens");
+        let mut journal = Journal::open(&dir.path().join("journal")).expect("the journal opens");
         for seq in 1..=53 {
             journal.append("node", seq, &json!({ "to": seq })).expect("the journal is writable");
         }
         drop((log, journal));
         let text = format!(
             "scope: s\nname: n\nraft: {{data_dir: '{}', self_addr: 'h:2'}}\nrestapi: {{listen: 'h:1'}}\n",
-            place.path().display()
+            dir.path().display()
         );
         let config = load("surus.yml".as_ref(), &text, &Default::default())
             .expect("the configuration is valid");

@@ -15,7 +15,7 @@ use super::libpq::certificates;
 use surus_pure::config::Secret;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-const OLD_FORM: &str = "the key is encrypted in an unsupported legacy format; convert it (openssl pkcs8 -topk8 -v2 \
+const LEGACY_FORMAT: &str = "the key is encrypted in an unsupported legacy format; convert it (openssl pkcs8 -topk8 -v2 \
      aes-256-cbc -in KEY -out NEW)";
 
 /// Locations of a certificate and its private key.
@@ -57,7 +57,7 @@ impl Files<'_> {
         let key = match (PrivateKeyDer::from_pem_slice(&pem), encrypted(&text)) {
             (Ok(key), _) => Ok(key),
             (Err(_), Some(key)) => self.decrypted(&key),
-            (Err(_), None) if text.contains("Proc-Type: 4,ENCRYPTED") => Err(OLD_FORM.into()),
+            (Err(_), None) if text.contains("Proc-Type: 4,ENCRYPTED") => Err(LEGACY_FORMAT.into()),
             (Err(error), None) => {
                 Err(format!("{error}; the file must contain a private key in PEM format"))
             }
@@ -73,7 +73,7 @@ impl Files<'_> {
                 "the key is encrypted; specify its password in {section}.keyfile_password"
             ));
         };
-        let key = EncryptedPrivateKeyInfoRef::try_from(key).map_err(|_| OLD_FORM)?;
+        let key = EncryptedPrivateKeyInfoRef::try_from(key).map_err(|_| LEGACY_FORMAT)?;
         match key.decrypt(password.0.as_bytes()) {
             Ok(key) => Ok(PrivatePkcs8KeyDer::from(key.as_bytes().to_vec()).into()),
             // Decryption with a wrong password may appear to succeed and yield data that is not a
@@ -81,7 +81,7 @@ impl Files<'_> {
             Err(Error::Asn1(_) | Error::EncryptedPrivateKey(pkcs5::Error::DecryptFailed)) => {
                 Err(format!("{}.keyfile_password is not the password of this key", self.section))
             }
-            Err(_) => Err(OLD_FORM.into()),
+            Err(_) => Err(LEGACY_FORMAT.into()),
         }
     }
 }
@@ -100,30 +100,30 @@ mod tests {
 
     use super::*;
 
-    fn openssl(place: &Path, words: &str) {
+    fn openssl(dir: &Path, arguments: &str) {
         let mut command = Command::new("openssl");
-        let made = command.args(words.split(' ')).current_dir(place).output().expect("openssl");
-        assert!(made.status.success(), "{words}: {made:?}");
+        let output = command.args(arguments.split(' ')).current_dir(dir).output().expect("openssl");
+        assert!(output.status.success(), "{arguments}: {output:?}");
     }
 
     /// Spec: SEC-20.
     #[test]
     fn encrypted_key_requires_correct_password() {
-        let place = tempfile::tempdir().expect("a directory");
-        let place = place.path();
+        let dir = tempfile::tempdir().expect("a directory");
+        let dir = dir.path();
         let make = "req -new -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -subj /CN=rest";
-        openssl(place, &format!("{make} -passout pass:geheim -out cert -keyout req"));
+        openssl(dir, &format!("{make} -passout pass:geheim -out cert -keyout req"));
         let from = "-in req -passin pass:geheim -passout pass:geheim";
-        openssl(place, &format!("pkcs8 -topk8 -v2 aes-256-cbc {from} -out aes"));
-        openssl(place, &format!("pkcs8 -topk8 -v2 des3 -v2prf hmacWithSHA1 {from} -out sha1"));
-        openssl(place, &format!("pkcs8 -topk8 -v1 PBE-SHA1-3DES {from} -out pkcs12"));
-        openssl(place, &format!("pkey -traditional -aes128 {from} -out traditional"));
+        openssl(dir, &format!("pkcs8 -topk8 -v2 aes-256-cbc {from} -out aes"));
+        openssl(dir, &format!("pkcs8 -topk8 -v2 des3 -v2prf hmacWithSHA1 {from} -out sha1"));
+        openssl(dir, &format!("pkcs8 -topk8 -v1 PBE-SHA1-3DES {from} -out pkcs12"));
+        openssl(dir, &format!("pkey -traditional -aes128 {from} -out traditional"));
         let read = |key: &str, password: Option<&str>| {
             let password = password.map(|text| Secret(text.into()));
             let files = Files {
                 section: "restapi",
-                certfile: &place.join("cert"),
-                keyfile: &place.join(key),
+                certfile: &dir.join("cert"),
+                keyfile: &dir.join(key),
                 password: password.as_ref(),
             };
             files.read(&rustls::crypto::ring::default_provider()).map(drop)

@@ -29,7 +29,7 @@ use rustls::{
 use surus_pure::postgres::connection_security;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-pub(crate) use certificate::{ends_at, fingerprint, in_time};
+pub(crate) use certificate::{check_validity, expires_at, fingerprint};
 use certificate::{has_name, parsed};
 
 /// libpq's `sslmode`.
@@ -48,8 +48,8 @@ impl SslMode {
     ///
     /// # Errors
     /// Returns an error for a value that libpq does not accept.
-    pub fn parse(word: &str) -> Result<SslMode, Problem> {
-        Ok(match word {
+    pub fn parse(value: &str) -> Result<SslMode, Problem> {
+        Ok(match value {
             "disable" => SslMode::Disable,
             "allow" => SslMode::Allow,
             "" | "prefer" => SslMode::Prefer,
@@ -181,9 +181,9 @@ impl Verifier {
         provider: &Arc<CryptoProvider>,
     ) -> Result<Verifier, Problem> {
         let given = keyword(options, "sslrootcert");
-        let must = matches!(mode, SslMode::VerifyCa | SslMode::VerifyFull);
+        let must_verify = matches!(mode, SslMode::VerifyCa | SslMode::VerifyFull);
         let roots = match given {
-            None if must => {
+            None if must_verify => {
                 return Err(
                     "sslmode verify-ca and verify-full need sslrootcert; specify a file with the \
                      root certificates, or `system`"
@@ -191,7 +191,7 @@ impl Verifier {
                 );
             }
             Some("system") => Some(Roots::of_system(&own, provider)?),
-            Some(path) if must || mode == SslMode::Require => {
+            Some(path) if must_verify || mode == SslMode::Require => {
                 let lists = [keyword(options, "sslcrl"), keyword(options, "sslcrldir")];
                 Some(Roots::of(path, crl::lists(lists[0], lists[1])?, provider)?)
             }
@@ -238,8 +238,8 @@ impl Roots {
             .enforce_revocation_expiration()
             .build();
         let chains = chains.map_err(|error| match error {
-            VerifierBuilderError::InvalidCrl(why) => problem!(
-                "could not use a certificate revocation list from sslcrl or sslcrldir ({why:?}); \
+            VerifierBuilderError::InvalidCrl(reason) => problem!(
+                "could not use a certificate revocation list from sslcrl or sslcrldir ({reason:?}); \
                  generate it as a version 2 CRL by setting `crlnumber` in the configuration of \
                  `openssl ca`"
             ),
@@ -250,7 +250,7 @@ impl Roots {
 
     /// Accepts a certificate that is one of the roots, or that is signed by a root directly or
     /// through intermediates.
-    fn vouch(
+    fn verify_chain(
         &self,
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
@@ -258,7 +258,7 @@ impl Roots {
         now: UnixTime,
     ) -> Result<(), Error> {
         if self.certificates.iter().any(|root| root.as_ref() == certificate.as_ref()) {
-            return in_time(certificate, now);
+            return check_validity(certificate, now);
         }
         let chain = self.chains.verify_server_cert(certificate, intermediates, name, &[], now);
         match chain {
@@ -285,10 +285,10 @@ impl ServerCertVerifier for Verifier {
             return Err(CertificateError::ApplicationVerificationFailure.into());
         }
         if self.own.as_ref().is_some_and(|own| own.as_ref() == certificate.as_ref()) {
-            return in_time(certificate, now).map(|()| ServerCertVerified::assertion());
+            return check_validity(certificate, now).map(|()| ServerCertVerified::assertion());
         }
         if let Some(roots) = &self.roots {
-            roots.vouch(certificate, intermediates, name, now)?;
+            roots.verify_chain(certificate, intermediates, name, now)?;
         }
         if self.checks_name {
             let public = self.public.as_ref();

@@ -162,8 +162,8 @@ impl Facts {
     /// the server is writable.
     pub fn as_leader(&self, epoch: u64) -> LastLeader {
         let writes = self.sql.as_ref().filter(|sql| !sql.in_recovery);
-        let heard = |sql: &SqlFacts| (sql.timeline, sql.flush_lsn, sql.left);
-        let (on, at, left) = writes.map(heard).unwrap_or_default();
+        let position = |sql: &SqlFacts| (sql.timeline, sql.flush_lsn, sql.left);
+        let (on, at, left) = writes.map(position).unwrap_or_default();
         LastLeader { epoch, on, at, left }
     }
 }
@@ -292,7 +292,7 @@ pub struct RemoteFacts {
     /// Error messages, the most severe first.
     pub problems: Vec<String>,
     /// Number of consecutive polls that found this cluster's slot on the remote in use by another
-    /// server, capped at [`SLOT_LOOKS`](super::remote::SLOT_LOOKS).
+    /// server, capped at [`SLOT_BUSY_POLLS`](super::remote::SLOT_LOOKS).
     #[serde(default)]
     pub slot_busy_looks: u8,
 }

@@ -43,7 +43,7 @@ pub fn leaders_step(own: Option<&Slot>, has: Option<Lsn>) -> Option<Step> {
 
 /// Returns the LSN up to which a standby has flushed this primary's WAL, or `None` if it reports no
 /// position or is on another timeline.
-pub fn holds(theirs: Option<&SqlFacts>, ours: &SqlFacts) -> Option<Lsn> {
+pub fn flushed_position(theirs: Option<&SqlFacts>, ours: &SqlFacts) -> Option<Lsn> {
     let theirs = theirs.filter(|sql| sql.in_recovery && sql.timeline == ours.timeline)?;
     Some(theirs.position()).filter(|at| *at > Lsn(0))
 }
@@ -81,12 +81,12 @@ impl Orphans {
     /// after half of its time. Logical slots are considered only if the `slots` section created
     /// them, as indicated by the predicate (SL-5, SL-43). During a pause nothing is returned, and
     /// all timers restart afterwards (PA-43).
-    pub fn look(
+    pub fn poll(
         &mut self,
         paused: bool,
         slots: &[Slot],
         known: &[&str],
-        made: &dyn Fn(&str) -> bool,
+        was_created: &dyn Fn(&str) -> bool,
         dynamic: &Dynamic,
         now: Millis,
     ) -> (Vec<String>, Vec<String>) {
@@ -94,11 +94,11 @@ impl Orphans {
             *self = Orphans::default();
             return Default::default();
         }
-        let spoken_for = |slot: &Slot| {
+        let is_claimed = |slot: &Slot| {
             known.contains(&slot.name.as_str()) || slot.is_ignored(&dynamic.ignored_slots)
         };
-        let ours = |slot: &Slot| slot.physical || made(&slot.name);
-        let orphan = |slot: &&Slot| ours(slot) && !slot.active && !spoken_for(slot);
+        let ours = |slot: &Slot| slot.physical || was_created(&slot.name);
+        let orphan = |slot: &&Slot| ours(slot) && !slot.active && !is_claimed(slot);
         let names: Vec<&String> = slots.iter().filter(orphan).map(|slot| &slot.name).collect();
         self.0.retain(|name, _| names.contains(&name));
         self.1.retain(|name| self.0.contains_key(name));
@@ -110,19 +110,19 @@ impl Orphans {
         self.0.extend(new.iter().map(|name| (name.clone(), now)));
         let over = |since: &Millis| now >= since + dynamic.member_slots_ttl_ms;
         let half = |since: &Millis| now >= since + dynamic.member_slots_ttl_ms / 2;
-        let (mut told, mut due) = (new, Vec::new());
+        let (mut to_report, mut due) = (new, Vec::new());
         for (name, since) in &self.0 {
             if over(since) {
                 due.push(name.clone());
             } else if half(since) && self.1.insert(name.clone()) {
-                told.push(name.clone());
+                to_report.push(name.clone());
             }
         }
-        (told, due)
+        (to_report, due)
     }
 
     /// Returns the time in ms until this slot is dropped, unless it is claimed.
-    pub fn left_ms(&self, name: &str, dynamic: &Dynamic, now: Millis) -> Millis {
+    pub fn remaining_ms(&self, name: &str, dynamic: &Dynamic, now: Millis) -> Millis {
         let since = self.0.get(name).copied().unwrap_or(now);
         (since + dynamic.member_slots_ttl_ms).saturating_sub(now)
     }
@@ -193,13 +193,13 @@ mod tests {
         let theirs = |in_recovery, timeline, at| {
             let sql =
                 SqlFacts { in_recovery, timeline, receive_lsn: Lsn(at), ..SqlFacts::default() };
-            holds(Some(&sql), &ours)
+            flushed_position(Some(&sql), &ours)
         };
         assert_eq!(theirs(true, 3, 70), Some(Lsn(70)));
         assert_eq!(theirs(true, 2, 70), None);
         assert_eq!(theirs(false, 3, 70), None);
         assert_eq!(theirs(true, 3, 0), None);
-        assert_eq!(holds(None, &ours), None);
+        assert_eq!(flushed_position(None, &ours), None);
     }
 
     /// Spec: A-3, P-10, PA-43, SL-7, SL-43.
@@ -214,30 +214,35 @@ mod tests {
         let logical = [slot("cdc", false, false), slot("gone", false, false)];
         let seen =
             |active: bool| [&idle[..], &logical[..], &[slot("tool", active, true)][..]].concat();
-        let mut look_in = |paused: bool, active: bool, now: Millis| {
-            let made = |name: &str| name == "gone";
-            let (new, due) = orphans.look(paused, &seen(active), &["n2"], &made, &dynamic, now);
+        let mut poll_with_pause = |paused: bool, active: bool, now: Millis| {
+            let was_created = |name: &str| name == "gone";
+            let (new, due) =
+                orphans.poll(paused, &seen(active), &["n2"], &was_created, &dynamic, now);
             (new.join(" "), due.join(" "))
         };
-        let mut look = |active: bool, now: Millis| look_in(false, active, now);
-        assert_eq!(look(true, 0), ("x old gone".into(), "".into()));
-        assert_eq!(look(true, 29_999), ("".into(), "".into()));
+        let mut poll = |active: bool, now: Millis| poll_with_pause(false, active, now);
+        assert_eq!(poll(true, 0), ("x old gone".into(), "".into()));
+        assert_eq!(poll(true, 29_999), ("".into(), "".into()));
         assert_eq!(
-            look(true, 30_000),
+            poll(true, 30_000),
             ("gone old x".into(), "".into()),
             "half of the ttl has elapsed"
         );
-        assert_eq!(look(false, 59_000), ("tool".into(), "".into()));
-        assert_eq!(look(true, 60_000), ("".into(), "gone old x".into()));
+        assert_eq!(poll(false, 59_000), ("tool".into(), "".into()));
+        assert_eq!(poll(true, 60_000), ("".into(), "gone old x".into()));
         assert_eq!(
-            look(false, 70_000),
+            poll(false, 70_000),
             ("tool".into(), "gone old x".into()),
             "the timer restarted"
         );
-        assert_eq!(look_in(true, false, 80_000), ("".into(), "".into()), "paused");
+        assert_eq!(poll_with_pause(true, false, 80_000), ("".into(), "".into()), "paused");
         let after = ("x old gone tool".into(), "".into());
-        assert_eq!(look_in(false, false, 90_000), after, "the timers restart after a pause");
-        assert_eq!(orphans.left_ms("old", &dynamic, 110_000), 40_000);
+        assert_eq!(
+            poll_with_pause(false, false, 90_000),
+            after,
+            "the timers restart after a pause"
+        );
+        assert_eq!(orphans.remaining_ms("old", &dynamic, 110_000), 40_000);
     }
 
     /// A rule without a name or a plugin matches all slots of its type.
@@ -247,10 +252,10 @@ mod tests {
         let dynamic = Dynamic::from_value(Some(&rule));
         let slots = [slot("old", false, true)];
         assert_eq!(
-            Orphans::default().look(false, &slots, &[], &|_| false, &dynamic, 9).1,
+            Orphans::default().poll(false, &slots, &[], &|_| false, &dynamic, 9).1,
             Vec::<String>::new()
         );
         let dynamic = Dynamic::from_value(Some(&json!({"member_slots_ttl": 0})));
-        assert_eq!(Orphans::default().look(false, &slots, &[], &|_| false, &dynamic, 9).1, ["old"]);
+        assert_eq!(Orphans::default().poll(false, &slots, &[], &|_| false, &dynamic, 9).1, ["old"]);
     }
 }

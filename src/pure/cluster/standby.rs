@@ -17,7 +17,7 @@ use super::state::{ClusterState, Order, Standby, Status};
 use crate::config::{Dynamic, StandbyCluster, SynchronousMode};
 use crate::problem::{Problem, problem};
 use handover::Token;
-use remote::{RemoteRelation, standing};
+use remote::{RemoteRelation, relation};
 
 /// Returns the `standby_cluster` section of a configuration if it defines a standby cluster.
 fn section(config: Option<&Value>) -> Option<&Value> {
@@ -32,15 +32,15 @@ impl ClusterState {
     pub fn dynamic(&self) -> Dynamic {
         let mut dynamic = Dynamic::from_value(self.config.as_ref());
         if let (None, Some(standby)) = (&dynamic.standby_cluster, &self.standby) {
-            let alone = json!({"standby_cluster": standby.section});
-            dynamic.standby_cluster = Dynamic::from_value(Some(&alone)).standby_cluster;
+            let section_only = json!({"standby_cluster": standby.section});
+            dynamic.standby_cluster = Dynamic::from_value(Some(&section_only)).standby_cluster;
             dynamic.leaves_standby = dynamic.standby_cluster.is_some();
         }
         dynamic
     }
 
     /// Updates the record of the followed remote. Called after every configuration change.
-    pub(super) fn note_standby(&mut self) {
+    pub(super) fn update_standby(&mut self) {
         let Some(section) = section(self.config.as_ref()).cloned() else { return };
         if self.standby.as_ref().is_none_or(|old| old.order.is_some() || old.section != section) {
             let led = self.system_identifier().is_some();
@@ -82,12 +82,12 @@ impl ClusterState {
         &mut self,
         (index, epoch): (u64, u64),
         on: Option<u32>,
-        judged_under: Option<u64>,
+        checked_version: Option<u64>,
     ) -> Outcome {
         if section(self.config.as_ref()).is_some() {
             return Outcome::refused("the configuration defines a standby cluster again");
         }
-        if judged_under.is_some_and(|version| version != self.config_version) {
+        if checked_version.is_some_and(|version| version != self.config_version) {
             return Outcome::refused("the configuration has changed since the remote was checked");
         }
         self.with_lease(epoch, |s| {
@@ -102,7 +102,7 @@ impl ClusterState {
             // write, so its position remains binding.
             if on != Some(0) {
                 s.binds_from = s.timeline;
-                s.name_leader_alone(index);
+                s.reset_sync_set_to_leader(index);
             }
         })
     }
@@ -110,10 +110,10 @@ impl ClusterState {
     /// Reduces the synchronous set to the leader. The leader has been a standby and initially waits
     /// for no standby, so the standbys that it named under the same lease before the demotion lack
     /// its first commits. After a new grant, the set already contains only the leader.
-    fn name_leader_alone(&mut self, index: u64) {
+    fn reset_sync_set_to_leader(&mut self, index: u64) {
         // Versions without node keys retain the set, and all members must compute the same state.
-        let is_told = self.has_keys();
-        let Some(old) = self.sync.take_if(|sync| is_told && sync.timeline == 0) else { return };
+        let has_keys = self.has_keys();
+        let Some(old) = self.sync.take_if(|sync| has_keys && sync.timeline == 0) else { return };
         let leader = old.leader.clone();
         let copy = old.copies.get(&leader).copied();
         self.sync = Some(old.granted(leader, copy, self.timeline));
@@ -124,7 +124,7 @@ impl ClusterState {
     /// Returns true if a standby on `timeline` may lack WAL that exists only in the archive of the
     /// site that this cluster used to follow. This is the case while the standby is not on a
     /// timeline of this cluster and no leader of this cluster `writes`.
-    pub fn needs_left_archive(&self, timeline: u32, writes: bool) -> bool {
+    pub fn needs_former_remote_archive(&self, timeline: u32, writes: bool) -> bool {
         self.standby.is_none() && !writes && timeline < self.binds_from
     }
 
@@ -147,7 +147,7 @@ impl ClusterState {
     ///
     /// # Errors
     /// Returns an error that states the missing WAL and the operator's options.
-    pub fn holds_what_was_acknowledged(&self, own: &SqlFacts) -> Result<(), Problem> {
+    pub fn check_demotion_point_replayed(&self, own: &SqlFacts) -> Result<(), Problem> {
         let holds = |left: &&Token| (own.timeline, own.replay_lsn) >= (left.timeline, left.lsn);
         match self.handover.as_ref().filter(|left| !holds(left)) {
             None => Ok(()),
@@ -183,13 +183,13 @@ impl ClusterState {
             token.is_replayed(&own.system_identifier, own.timeline, own.replay_lsn)?;
         }
         if !order.even_if_remote_writes {
-            self.holds_what_was_acknowledged(own)?;
+            self.check_demotion_point_replayed(own)?;
         }
         if order.even_if_remote_writes || section.host.is_none() {
             return Ok(());
         }
         let fresh = remote.filter(|facts| facts.config_version == self.config_version);
-        match (standing(section, fresh, self.system_identifier()), fresh) {
+        match (relation(section, fresh, self.system_identifier()), fresh) {
             (RemoteRelation::Unknown, _) => {
                 Err("waiting for the result of polling the remote".into())
             }

@@ -29,7 +29,7 @@ pub mod nesting;
 pub(crate) mod size_limits;
 
 pub use leadership::{CopyId, Decision, FailoverRequest, Failsafe, Lease, Purpose, Sync, Verdict};
-pub use member::{Kept, Member};
+pub use member::{Member, RejectedRemoval};
 
 /// Everything the nodes have agreed on. Changed only by [`super::command::Command`]s.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -126,7 +126,7 @@ pub struct ClusterState {
     /// The last removal that the arbiter rejected. `None` if none was rejected since the last
     /// request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub kept: Option<Kept>,
+    pub kept: Option<RejectedRemoval>,
     /// IDs that can never be members again, oldest first, at most [`REMOVED_MAX`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub removed: Vec<RaftId>,
@@ -243,14 +243,14 @@ impl ClusterState {
     }
 
     /// Returns the switchover or failover request whose privileges currently apply.
-    pub fn order_in_force(&self) -> Option<&FailoverRequest> {
+    pub fn active_request(&self) -> Option<&FailoverRequest> {
         self.failover.as_ref().filter(|_| self.failover_in_force && self.lease.is_none())
     }
 
     /// Returns the reason why a request that names this member does not apply, formatted for a
     /// verdict.
-    pub fn idle_order_to(&self, name: &str) -> Option<String> {
-        let request = self.failover.as_ref().filter(|_| self.order_in_force().is_none())?;
+    pub fn inactive_request_reason(&self, name: &str) -> Option<String> {
+        let request = self.failover.as_ref().filter(|_| self.active_request().is_none())?;
         let named = request.candidate.as_deref() == Some(name);
         named.then(|| match &request.scheduled_at {
             Some(at) => format!("scheduled for {at}"),

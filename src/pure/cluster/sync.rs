@@ -19,7 +19,7 @@ use super::facts::{DataDirectory, Facts};
 use super::state::{ClusterState, CopyId, Sync};
 use crate::config::{Dynamic, SynchronousMode};
 use crate::postgres::guc::sync_standby_names::{self, first_names, waited_for};
-use candidates::{able, says_it_streams};
+use candidates::{able, reports_streaming};
 pub(crate) use unreported::unheard;
 
 /// A standby name that no server uses. With `synchronous_mode_strict`, it makes commits wait until
@@ -36,7 +36,7 @@ pub fn names_before_promotion(cluster: &ClusterState, dynamic: &Dynamic) -> Opti
 /// Returns true if the replicated synchronous set contains standbys that this leader named. The
 /// leader must then not be promoted again under the same lease, because it initially waits for no
 /// standby and only the next grant reduces the set to the leader.
-pub fn counts_on_standbys_of(leader: &str, cluster: &ClusterState) -> bool {
+pub fn sync_set_has_standbys_of(leader: &str, cluster: &ClusterState) -> bool {
     let is_its = |sync: &Sync| sync.leader == leader && !sync.sync_standby.is_empty();
     // A cluster without node keys retains the set at that grant as well, and would never get a
     // leader again.
@@ -59,7 +59,7 @@ pub fn waits_for_nobody(setting: &str) -> bool {
 }
 
 /// Returns true if commits wait for synchronous standbys, but none of these standbys is connected.
-pub fn waits_in_vain(sql: &SqlFacts) -> bool {
+pub fn waits_for_absent_standbys(sql: &SqlFacts) -> bool {
     let streams = |name: &String| {
         sql.replication.iter().any(|row| row.application_name.eq_ignore_ascii_case(name))
     };
@@ -72,10 +72,10 @@ pub fn waits_in_vain(sql: &SqlFacts) -> bool {
 pub fn commits_wait_for<'a>(
     name: &str,
     cluster: &ClusterState,
-    heard: impl Fn(&RaftId) -> Option<&'a Facts>,
+    facts_of: impl Fn(&RaftId) -> Option<&'a Facts>,
 ) -> bool {
     let Some(sync) = &cluster.sync else { return false };
-    let leader = cluster.member_named(&sync.leader).and_then(|(id, _)| heard(&id));
+    let leader = cluster.member_named(&sync.leader).and_then(|(id, _)| facts_of(&id));
     let setting =
         leader.and_then(|facts| facts.sql.as_ref()).map(|sql| &*sql.synchronous_standby_names);
     let named = setting
@@ -85,7 +85,7 @@ pub fn commits_wait_for<'a>(
 }
 
 /// The inputs from which the lease holder's next step is computed.
-struct Look<'a> {
+struct SyncInputs<'a> {
     /// Name of the lease holder.
     leader: &'a str,
     cluster: &'a ClusterState,
@@ -119,21 +119,21 @@ pub fn next_step(
         members.iter().map(|facts| (facts.name.clone(), facts.copy)).collect();
     copies.insert(leader.to_string(), copy);
     copies.retain(|_, copy| *copy != 0);
-    let look = Look { leader, cluster, dynamic, sql, members: &members, copies };
+    let inputs = SyncInputs { leader, cluster, dynamic, sql, members: &members, copies };
     // The leader was still a primary when it was granted the lease again, and stays on its
     // timeline. According to the Raft log it has not started to lead, so the previous set would
     // apply again regardless of the commits that only the leader has.
-    if look.logged().is_some_and(|sync| sync.timeline > sql.timeline) {
-        return look.publish(&BTreeSet::new(), 0);
+    if inputs.logged().is_some_and(|sync| sync.timeline > sql.timeline) {
+        return inputs.publish(&BTreeSet::new(), 0);
     }
-    let counts_quorum = look.logged().is_some_and(|sync| sync.quorum > 0);
+    let counts_quorum = inputs.logged().is_some_and(|sync| sync.quorum > 0);
     match dynamic.synchronous_mode {
-        SynchronousMode::On if !counts_quorum => look.next_step_for_all(),
-        _ => quorum::next_step(&look),
+        SynchronousMode::On if !counts_quorum => inputs.next_step_for_all(),
+        _ => quorum::next_step(&inputs),
     }
 }
 
-impl Look<'_> {
+impl SyncInputs<'_> {
     /// Returns the replicated synchronous set if it belongs to this leader.
     fn logged(&self) -> Option<&Sync> {
         self.cluster.sync.as_ref().filter(|sync| sync.leader == self.leader)
@@ -144,12 +144,13 @@ impl Look<'_> {
         let known: BTreeSet<String> =
             self.logged().into_iter().flat_map(|sync| sync.sync_standby.clone()).collect();
         let mut wanted = wanted(self.leader, self.dynamic, self.sql, self.members);
-        wanted.retain(|name| !known.contains(name) || self.is_counted(name));
+        wanted.retain(|name| !known.contains(name) || self.has_recorded_copy(name));
         wanted.retain(|name| self.may_stay(name));
         if wanted.is_empty() && self.dynamic.synchronous_mode_strict {
             // Commits wait for the last standbys to return. Until then, any of them remains
             // eligible to lead.
-            let may_lead = |name: &&String| self.is_counted(name) && !self.has_double(name);
+            let may_lead =
+                |name: &&String| self.has_recorded_copy(name) && !self.is_impersonated(name);
             wanted = known.iter().filter(may_lead).cloned().collect();
             let former = || former_leader::next_step(self, |names| first_names(1, names));
             if let Some(step) = wanted.is_empty().then(former).flatten() {
@@ -170,7 +171,8 @@ impl Look<'_> {
         }
         let own = waiting(self.leader, &setting, self.members)?;
         let holds = |name: &&String| {
-            known.contains(*name) || holds_all(name, self.cluster, self.sql, own, self.members)
+            known.contains(*name)
+                || has_all_commits(name, self.cluster, self.sql, own, self.members)
         };
         self.publish(&wanted.iter().filter(holds).cloned().collect(), 0)
     }
@@ -195,7 +197,7 @@ impl Look<'_> {
     }
 
     /// Returns true if the replicated set records this member's current copy ID, or none.
-    fn is_counted(&self, name: &str) -> bool {
+    fn has_recorded_copy(&self, name: &str) -> bool {
         let known = self.cluster.sync.as_ref().and_then(|sync| sync.copies.get(name));
         known.is_none_or(|known| Some(known) == self.copies.get(name))
     }
@@ -207,30 +209,33 @@ impl Look<'_> {
         let counts = |sync: &Sync| sync.sync_standby.iter().any(|standby| standby == name);
         let is_known = self.logged().is_some_and(counts);
         let mut own = self.members.iter().filter(|facts| facts.name == name);
-        !is_known || own.all(|facts| says_it_streams(facts))
+        !is_known || own.all(|facts| reports_streaming(facts))
     }
 
     /// Returns true if another server is acknowledging commits under this member's name: the member
     /// reports that it is not streaming, and has less WAL than the leader sees acknowledged. A
     /// stale connection of the member itself never shows more WAL than the member has.
-    fn has_double(&self, name: &str) -> bool {
+    fn is_impersonated(&self, name: &str) -> bool {
         let rows = self.sql.replication.iter();
         let its = rows.filter(|row| row.application_name.eq_ignore_ascii_case(name));
-        let told = its.map(|row| row.flush_lsn).max().unwrap_or_default();
-        let own = self.members.iter().filter(|facts| facts.name == name && !says_it_streams(facts));
-        let lacks = |sql: &SqlFacts| !sql.end_is_unknown && sql.position() < told;
+        let acknowledged = its.map(|row| row.flush_lsn).max().unwrap_or_default();
+        let own =
+            self.members.iter().filter(|facts| facts.name == name && !reports_streaming(facts));
+        let lacks = |sql: &SqlFacts| !sql.end_is_unknown && sql.position() < acknowledged;
         own.filter_map(|facts| facts.sql.as_ref()).any(lacks)
     }
 
     /// Returns true if the member has this cluster's data and a copy ID.
-    fn is_a_copy(&self, name: &str) -> bool {
-        self.members.iter().any(|facts| facts.name == name && is_a_copy(facts, self.cluster))
+    fn has_identified_copy(&self, name: &str) -> bool {
+        self.members
+            .iter()
+            .any(|facts| facts.name == name && has_identified_copy(facts, self.cluster))
     }
 }
 
 /// Returns true if this standby has flushed all WAL up to the LSN at which commits began to wait
 /// for it, according to both the leader and the standby's facts.
-fn holds_all(
+fn has_all_commits(
     name: &str,
     cluster: &ClusterState,
     sql: &SqlFacts,
@@ -243,7 +248,7 @@ fn holds_all(
             && w.flush_lsn >= own.waits_since
     });
     row && members.iter().any(|facts| {
-        facts.name == name && is_a_copy(facts, cluster) && says_it_holds_all(facts, own)
+        facts.name == name && has_identified_copy(facts, cluster) && reports_all_commits(facts, own)
     })
 }
 
@@ -257,7 +262,7 @@ fn waiting<'a>(leader: &str, setting: &str, members: &[&'a Facts]) -> Option<&'a
 
 /// Returns true if the standby has this cluster's data and a copy ID. Without an ID, its data
 /// cannot be distinguished from a later replacement.
-fn is_a_copy(standby: &Facts, cluster: &ClusterState) -> bool {
+fn has_identified_copy(standby: &Facts, cluster: &ClusterState) -> bool {
     let DataDirectory::Present { system_identifier, .. } = &standby.data else { return false };
     standby.copy != 0 && cluster.system_identifier() == Some(system_identifier)
 }
@@ -265,11 +270,11 @@ fn is_a_copy(standby: &Facts, cluster: &ClusterState) -> bool {
 /// Returns true if the standby's facts confirm that it has all acknowledged commits. The leader's
 /// `pg_stat_replication` row may belong to a clone, or to a connection of the previous copy that is
 /// not closed yet.
-fn says_it_holds_all(standby: &Facts, leader: &SqlFacts) -> bool {
+fn reports_all_commits(standby: &Facts, leader: &SqlFacts) -> bool {
     let same = leader.waits_for.get(&standby.name) == Some(&standby.copy);
     let sql = standby.sql.as_ref().filter(|sql| sql.timeline == leader.timeline);
     let holds = sql.is_some_and(|sql| sql.position() >= leader.waits_since);
-    same && holds && says_it_streams(standby)
+    same && holds && reports_streaming(standby)
 }
 
 fn switch_off(cluster: &ClusterState, sql: &SqlFacts) -> Option<SyncStep> {

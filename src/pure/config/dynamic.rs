@@ -90,14 +90,14 @@ pub(super) fn from_node(node: &Node, path: &str) -> (Dynamic, Vec<Fault>) {
     let report = Report::default();
     let top = Section::at(node, path, &report);
     let mut dynamic = read(&top);
-    adjust(&top, &mut dynamic);
-    name_strangers(&top);
-    let (mut odd, warnings) = report.finish();
-    for fault in &mut odd {
+    fit_timings_to_ttl(&top, &mut dynamic);
+    warn_unknown_top_level_keys(&top);
+    let (mut problems, warnings) = report.finish();
+    for fault in &mut problems {
         fault.message.push_str("; its default is used instead");
     }
-    odd.extend(warnings);
-    (dynamic, odd)
+    problems.extend(warnings);
+    (dynamic, problems)
 }
 
 impl Default for Dynamic {
@@ -205,7 +205,7 @@ fn synchronous_mode(top: &Section) -> SynchronousMode {
 /// Parses `standby_cluster`, which needs a source of WAL: a host, a port or a restore_command.
 fn standby_cluster(top: &Section) -> Option<StandbyCluster> {
     let section = top.child("standby_cluster");
-    name_unknown(&section, STANDBY_KEYS);
+    warn_unknown_keys(&section, STANDBY_KEYS);
     if !["host", "port", "restore_command"].iter().any(|key| section.truthy(key)) {
         if !section.entries().is_empty() {
             let message = "has no host, port or restore_command and is ignored; add one of them";
@@ -238,7 +238,7 @@ fn port(section: &Section) -> Option<u16> {
 
 /// Ensures that `loop_wait` plus one retry fits into the ttl, so that a leader can fail once and
 /// still be in time. If it does not fit, `loop_wait` is reduced first, as in Patroni.
-fn adjust(top: &Section, dynamic: &mut Dynamic) {
+fn fit_timings_to_ttl(top: &Section, dynamic: &mut Dynamic) {
     let (ttl, retry) = (dynamic.ttl_ms, dynamic.retry_timeout_ms);
     if dynamic.loop_wait_ms.saturating_add(retry) <= ttl {
         return;
@@ -262,15 +262,15 @@ fn adjust(top: &Section, dynamic: &mut Dynamic) {
 }
 
 /// Warns about each key of a section that is not in `known`.
-fn name_unknown(section: &Section, known: &[&str]) {
+fn warn_unknown_keys(section: &Section, known: &[&str]) {
     for (key, _) in section.entries().iter().filter(|(key, _)| !known.contains(&key.as_str())) {
-        section.warn(key, unknown_keys::sentence(key, known.iter().copied()));
+        section.warn(key, unknown_keys::unknown_key_message(key, known.iter().copied()));
     }
 }
 
-fn name_strangers(top: &Section) {
+fn warn_unknown_top_level_keys(top: &Section) {
     for (key, _) in top.entries().iter().filter(|(key, _)| !KEYS.contains(&key.as_str())) {
-        top.warn(key, unknown_keys::at_the_top(key, KEYS.iter().copied()));
+        top.warn(key, unknown_keys::top_level_key_message(key, KEYS.iter().copied()));
     }
     if top.truthy("primary_race_backoff") {
         let message = "is a Patroni setting and has no effect in Surus, because a superseded leader has \

@@ -5,12 +5,12 @@ use std::fmt;
 use super::parse::reader::Section;
 use super::redact::redacted_text;
 use super::{Dynamic, PgUser, PostgresSettings, Postgresql, effective, is_loopback};
-use crate::postgres::hba::login::{Login, Way, refusal};
+use crate::postgres::hba::login::{Login, Origin, refusal};
 use crate::postgres::hba::unreadable;
 
 /// A list of rules that rejects a required login regardless of its password.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ShutOut {
+pub struct Lockout {
     /// The key of `postgresql` that holds the rules.
     pub key: &'static str,
     /// The login and the reason, worded to follow the key in a message.
@@ -19,7 +19,7 @@ pub struct ShutOut {
     pub rule: String,
 }
 
-impl fmt::Display for ShutOut {
+impl fmt::Display for Lockout {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}; add `{}` as the first rule", self.what, self.rule)
     }
@@ -40,24 +40,24 @@ pub fn local_host(config: &Postgresql) -> String {
 }
 
 /// Returns the rule lists that lock Surus out of the local server in any role.
-pub fn shut_out_here(own: &Postgresql, settings: &PostgresSettings) -> Vec<ShutOut> {
+pub fn local_lockouts(own: &Postgresql, settings: &PostgresSettings) -> Vec<Lockout> {
     let sockets = settings.parameter("unix_socket_directories").and_then(|dirs| dirs.as_str());
     let by_socket = own.use_unix_socket && sockets != Some("");
-    let way = if by_socket { Way::Socket } else { Way::from_host(&local_host(own)) };
+    let way = if by_socket { Origin::Socket } else { Origin::from_host(&local_host(own)) };
     let login = Login { way, database: Some(database(own)), user: &own.superuser.username };
-    let all = written(settings).into_iter();
-    all.filter_map(|rules| judged(rules, "Surus", &own.superuser, &login)).collect()
+    let all = rule_lists(settings).into_iter();
+    all.filter_map(|rules| find_lockout(rules, "Surus", &own.superuser, &login)).collect()
 }
 
 /// Returns the rule lists that lock out the standbys of other nodes, and pg_rewind if it is used,
 /// while this node is the leader. `way` is how they connect.
-pub fn shut_out_others(own: &Postgresql, settings: &PostgresSettings, way: Way) -> Vec<ShutOut> {
+pub fn peer_lockouts(own: &Postgresql, settings: &PostgresSettings, way: Origin) -> Vec<Lockout> {
     let leads = |key: &str| ["pg_hba_primary", "pg_hba"].contains(&key);
-    let Some(rules) = written(settings).into_iter().find(|(key, _)| leads(key)) else {
+    let Some(rules) = rule_lists(settings).into_iter().find(|(key, _)| leads(key)) else {
         return Vec::new();
     };
     let found = |who: &str, user: &PgUser, database: Option<&str>| {
-        judged(rules, who, user, &Login { way, database, user: &user.username })
+        find_lockout(rules, who, user, &Login { way, database, user: &user.username })
     };
     let rewinds = settings.use_pg_rewind == Some(true);
     let rewind = || found("pg_rewind", own.rewind_user(), Some(database(own)));
@@ -80,21 +80,21 @@ pub(super) fn warn(top: &Section, own: &Postgresql) {
         Some(_) => section.warn(key, what),
         None => top.child("bootstrap").warn("dcs", format!("has a postgresql.{key} that {what}")),
     };
-    for (key, rules) in written(&settings) {
+    for (key, rules) in rule_lists(&settings) {
         if let Some(line) = unreadable(rules).first() {
             let line = redacted_text(line);
             warn(key, format!("has a line that PostgreSQL cannot parse; fix `{line}`"));
         }
     }
-    let others = shut_out_others(own, &settings, Way::Elsewhere);
-    for found in shut_out_here(own, &settings).into_iter().chain(others) {
+    let others = peer_lockouts(own, &settings, Origin::Elsewhere);
+    for found in local_lockouts(own, &settings).into_iter().chain(others) {
         warn(found.key, found.to_string());
     }
 }
 
 /// Returns the configured rule lists, starting with the primary's. Returns none if `hba_file` names
 /// a file that Surus does not write.
-fn written(settings: &PostgresSettings) -> Vec<(&'static str, &[String])> {
+fn rule_lists(settings: &PostgresSettings) -> Vec<(&'static str, &[String])> {
     if settings.parameter("hba_file").is_some() {
         return Vec::new();
     }
@@ -107,21 +107,21 @@ fn written(settings: &PostgresSettings) -> Vec<(&'static str, &[String])> {
     all.into_iter().filter_map(|(key, rules)| Some((key, rules.as_deref()?))).collect()
 }
 
-fn judged(
+fn find_lockout(
     (key, rules): (&'static str, &[String]),
     who: &str,
     user: &PgUser,
     login: &Login,
-) -> Option<ShutOut> {
+) -> Option<Lockout> {
     let reason = refusal(rules, login)?;
     let from = match login.way {
-        Way::Socket => String::from(" over the Unix socket"),
-        Way::Address(ip) => format!(" from {ip}"),
-        Way::Elsewhere => String::new(),
+        Origin::Socket => String::from(" over the Unix socket"),
+        Origin::Address(ip) => format!(" from {ip}"),
+        Origin::Elsewhere => String::new(),
     };
-    let by_account = login.way == Way::Socket && user.password.is_none();
+    let by_account = login.way == Origin::Socket && user.password.is_none();
     let rule = login.rule(if by_account { "peer" } else { "scram-sha-256" });
-    Some(ShutOut {
+    Some(Lockout {
         key,
         what: format!("locks {who} out ({}{from}): {reason}", user.username),
         rule,

@@ -96,14 +96,14 @@ pub struct Config {
 
 impl Config {
     /// Returns `NAMESPACE/SCOPE`. Nodes with different values reject each other's connections.
-    pub fn whole_scope(&self) -> String {
+    pub fn qualified_scope(&self) -> String {
         format!("{}/{}", self.namespace.trim_matches('/'), self.scope)
     }
 
     /// Returns the prefix of the URI that identifies a node of this cluster in a certificate. The
     /// node's name follows the prefix.
     pub fn uri_prefix(&self) -> String {
-        let scope = self.whole_scope();
+        let scope = self.qualified_scope();
         format!("surus:{}/", scope.strip_prefix("service/").unwrap_or(&scope))
     }
 }
@@ -213,7 +213,7 @@ pub struct Credentials {
 
 impl Credentials {
     /// Returns true if both the user name and the password are non-empty.
-    pub fn are_whole(&self) -> bool {
+    pub fn are_complete(&self) -> bool {
         let has_password = self.password.as_ref().is_some_and(|password| !password.0.is_empty());
         has_password && !self.username.is_empty()
     }

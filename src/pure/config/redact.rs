@@ -76,7 +76,7 @@ fn each_text(value: &mut Value, visit: &mut impl FnMut(&mut String, bool)) {
 
 /// Returns the secrets in a command line or connection string.
 fn assigned(text: &str) -> Vec<String> {
-    if !may_tell(text) {
+    if !may_contain_secret(text) {
         return Vec::new();
     }
     let found = ASSIGNMENT.captures_iter(text);
@@ -93,10 +93,10 @@ fn secret<'t>(found: &Captures<'t>) -> Option<(&'t str, &'t str)> {
 }
 
 /// Substrings that denote a secret anywhere in a name.
-const WORDS: &str = "password|passwd|passphrase|secret|token|credential|authorization|\
+const SECRET_SUBSTRINGS: &str = "password|passwd|passphrase|secret|token|credential|authorization|\
     (?:access|account|api|azure|cipher|encryption|private|s3|storage)[_-]?key";
 /// Words that denote a secret only between separators, as in `repo1-cipher-pass`.
-const PARTS: &str = "pass|pwd|pw|sas|sig";
+const SECRET_WORDS: &str = "pass|pwd|pw|sas|sig";
 /// Substrings of which every secret name contains at least one. Most text contains none and can
 /// skip the regular expressions.
 const HINTS: [&str; 9] =
@@ -127,20 +127,22 @@ static LOGIN: LazyLock<Regex> = LazyLock::new(|| {
 });
 
 fn name_pattern() -> String {
-    format!(r"(?:[\w.-]*(?:{WORDS})[\w.-]*|(?:[\w.-]*[_.-])?(?:{PARTS})(?:[_.-][\w.-]*)?)")
+    format!(
+        r"(?:[\w.-]*(?:{SECRET_SUBSTRINGS})[\w.-]*|(?:[\w.-]*[_.-])?(?:{SECRET_WORDS})(?:[_.-][\w.-]*)?)"
+    )
 }
 
 fn compiled(pattern: &str) -> Regex {
     Regex::new(&format!("(?is){pattern}")).expect("the pattern is a constant that the tests cover")
 }
 
-fn may_tell(text: &str) -> bool {
+fn may_contain_secret(text: &str) -> bool {
     let lower = text.to_ascii_lowercase();
     HINTS.iter().any(|hint| lower.contains(hint))
 }
 
 fn is_secret_name(name: &str) -> bool {
-    may_tell(name) && !is_setting(name) && NAME.is_match(name)
+    may_contain_secret(name) && !is_setting(name) && NAME.is_match(name)
 }
 
 /// Returns true if this argument passes a cryptographic key to a command. The path of a key file is
@@ -163,7 +165,7 @@ fn is_setting(name: &str) -> bool {
 /// Returns the text with the values of secret-like names and the passwords in URLs redacted.
 pub fn redacted_text(text: &str) -> String {
     let text = hide_logins(hide_urls(text));
-    if !may_tell(&text) {
+    if !may_contain_secret(&text) {
         return text;
     }
     let hidden = |found: &Captures| match secret(found) {

@@ -59,7 +59,7 @@ impl Change {
     /// Returns messages that list the changed keys that have not taken effect, one for each kind of
     /// effect.
     pub fn pending(&self) -> Vec<String> {
-        let mut told = Vec::new();
+        let mut messages = Vec::new();
         for (effect, what) in [
             (Effect::RestartSurus, "needs a restart of Surus"),
             (Effect::RestartPostgresql, "needs a restart of PostgreSQL"),
@@ -70,15 +70,15 @@ impl Change {
         ] {
             let keys = self.keys(&effect);
             if !keys.is_empty() {
-                told.push(format!("{what}: {}", keys.join(", ")));
+                messages.push(format!("{what}: {}", keys.join(", ")));
             }
         }
         for (key, effect) in &self.0 {
             if let Effect::Refused(why) = effect {
-                told.push(format!("refused: {key}: {why}"));
+                messages.push(format!("refused: {key}: {why}"));
             }
         }
-        told
+        messages
     }
 }
 
@@ -217,15 +217,15 @@ fn raft(keys: &mut Keys, old: &Raft, new: &mut Raft) {
 /// A change from one password to another applies immediately. Adding or removing the password
 /// requires a restart, because peers that were admitted without one stay connected.
 fn raft_passwords(keys: &mut Keys, old: &Raft, new: &mut Raft) {
-    let at_once = old.password.is_some() && new.password.is_some();
-    let effect = || if at_once { Effect::Now } else { Effect::RestartSurus };
+    let is_immediate = old.password.is_some() && new.password.is_some();
+    let effect = || if is_immediate { Effect::Now } else { Effect::RestartSurus };
     if old.password != new.password {
         keys.push(("raft.password", effect()));
     }
     if old.password_previous != new.password_previous {
         keys.push(("raft.password_previous", effect()));
     }
-    if !at_once {
+    if !is_immediate {
         new.password = old.password.clone();
         new.password_previous = old.password_previous.clone();
     }

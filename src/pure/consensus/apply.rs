@@ -21,7 +21,7 @@ use crate::cluster::state::legacy::Applier;
 use crate::config::Dynamic;
 
 /// The replicated state and the effective dynamic configuration derived from it.
-pub struct Agreed {
+pub struct AppliedState {
     cluster: ClusterState,
     applier: Applier,
     dynamic: Dynamic,
@@ -47,9 +47,9 @@ pub struct Consequence {
     pub grant_refused: bool,
 }
 
-impl Default for Agreed {
-    fn default() -> Agreed {
-        Agreed {
+impl Default for AppliedState {
+    fn default() -> AppliedState {
+        AppliedState {
             cluster: ClusterState::default(),
             applier: Applier::default(),
             dynamic: Dynamic::from_value(None),
@@ -60,7 +60,7 @@ impl Default for Agreed {
     }
 }
 
-impl Agreed {
+impl AppliedState {
     pub fn cluster(&self) -> &ClusterState {
         &self.cluster
     }
@@ -116,7 +116,7 @@ impl Agreed {
 
     /// Fails the proposals from before `term`, now that an entry of `term` is committed. No further
     /// entry of an earlier term can be committed, and all that were committed have been applied.
-    fn lose_before(&mut self, out: &mut Outbox, term: u64) {
+    fn fail_proposals_before(&mut self, out: &mut Outbox, term: u64) {
         self.proposed.retain(|ticket, proposed| {
             let is_lost = *proposed < term;
             if is_lost {
@@ -139,7 +139,7 @@ impl Agreed {
         out: &mut Outbox,
         entry: &Entry,
     ) -> Result<Consequence, Unknown> {
-        self.lose_before(out, entry.term);
+        self.fail_proposals_before(out, entry.term);
         // An arbiter's first entry is empty.
         let Some(bytes) = payload(entry) else { return Ok(Consequence::default()) };
         let decoded = decode(bytes).map_err(|error| {
@@ -148,21 +148,26 @@ impl Agreed {
         let Proposal { origin, ticket, command } = match decoded {
             Decoded::Whole(proposal) => proposal,
             Decoded::TooDeep(Proposal { command, .. }) => {
-                self.note(out, entry.index, Box::new(command), &Outcome::Refused(too_deep()));
+                self.emit_outcome(
+                    out,
+                    entry.index,
+                    Box::new(command),
+                    &Outcome::Refused(too_deep()),
+                );
                 return Ok(Consequence::default());
             }
         };
         let creation_failed = matches!(command, Command::InitialiseFailed { .. });
         let creates = matches!(command, Command::Initialised { .. });
         let grants = origin == own && matches!(command, Command::Grant { .. });
-        let kept = Box::new(command.clone());
+        let logged_command = Box::new(command.clone());
         let loss = self.cluster.losses.last().cloned();
         let outcome =
             self.applier.command(&mut self.cluster, (origin, entry.index), command, bytes);
-        self.note(out, entry.index, kept, &outcome);
+        self.emit_outcome(out, entry.index, logged_command, &outcome);
         let latest = self.cluster.losses.last().filter(|latest| Some(*latest) != loss.as_ref());
         if let Some(loss) = latest.filter(|_| entry.index > self.replayed_to) {
-            out.note(ConsensusEvent::LossKnown { loss: loss.clone() });
+            out.emit_event(ConsensusEvent::LossKnown { loss: loss.clone() });
         }
         self.refresh_dynamic();
         let grant_refused = grants && matches!(outcome, Outcome::Refused(_));
@@ -174,14 +179,14 @@ impl Agreed {
         Ok(Consequence { creation_failed, created, grant_refused })
     }
 
-    fn note(&self, out: &mut Outbox, index: u64, command: Box<Command>, outcome: &Outcome) {
+    fn emit_outcome(&self, out: &mut Outbox, index: u64, command: Box<Command>, outcome: &Outcome) {
         match outcome {
             _ if index < self.replayed_to => {}
-            _ if index == self.replayed_to => out.note(ConsensusEvent::Replayed { index }),
+            _ if index == self.replayed_to => out.emit_event(ConsensusEvent::Replayed { index }),
             Outcome::Refused(why) => {
-                out.note(ConsensusEvent::Refused { index, command, why: why.clone() });
+                out.emit_event(ConsensusEvent::Refused { index, command, why: why.clone() });
             }
-            _ => out.note(ConsensusEvent::Applied { index, command }),
+            _ => out.emit_event(ConsensusEvent::Applied { index, command }),
         }
     }
 
@@ -201,8 +206,8 @@ impl Agreed {
             Unknown::new(format!("the membership change in entry {}", entry.index), error)
         })?;
         let Some((change, context)) = group.apply_membership(entry) else { return Ok(false) };
-        let is_news = entry.index > self.replayed_to;
-        let mut own_learns = false;
+        let is_new = entry.index > self.replayed_to;
+        let mut is_own_learner = false;
         for single in change.get_changes() {
             let id = single.node_id;
             match single.get_change_type() {
@@ -210,25 +215,25 @@ impl Agreed {
                     let name = self.cluster.name_of(id).unwrap_or("a node").to_string();
                     self.applier.forget(&mut self.cluster, id);
                     gossip.forget(id);
-                    out.note(ConsensusEvent::MemberRemoved { name, id });
+                    out.emit_event(ConsensusEvent::MemberRemoved { name, id });
                 }
-                ConfChangeType::AddNode => self.note_vote(out, id, true, is_news),
+                ConfChangeType::AddNode => self.emit_vote_change(out, id, true, is_new),
                 ConfChangeType::AddLearnerNode => {
                     if let Ok(Admission { member, token }) = Admission::read(&context) {
                         self.applier.admit(&mut self.cluster, id, member, token);
                     }
-                    self.note_vote(out, id, false, is_news);
-                    own_learns |= id == own;
+                    self.emit_vote_change(out, id, false, is_new);
+                    is_own_learner |= id == own;
                 }
             }
         }
-        Ok(own_learns)
+        Ok(is_own_learner)
     }
 
-    fn note_vote(&self, out: &mut Outbox, id: RaftId, votes: bool, is_news: bool) {
-        if is_news {
+    fn emit_vote_change(&self, out: &mut Outbox, id: RaftId, votes: bool, is_new: bool) {
+        if is_new {
             let name = self.cluster.name_of(id).unwrap_or("a new member").to_string();
-            out.note(ConsensusEvent::VoteChanged { name, votes });
+            out.emit_event(ConsensusEvent::VoteChanged { name, votes });
         }
     }
 

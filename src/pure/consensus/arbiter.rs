@@ -53,7 +53,7 @@ impl Arbiter {
         match (&ctx.cluster.lease, &ctx.cluster.initialize) {
             (Some(lease), _) => self.watch_lease(ctx, lease, &evidence.seen),
             (None, _) if !ctx.cluster.may_grant() => {
-                self.election.rest();
+                self.election.reset();
                 None
             }
             (None, Initialize::Absent) => self.choose_creator(ctx, evidence, gossip),
@@ -68,20 +68,20 @@ impl Arbiter {
 
     /// Returns true while a new leader is being promoted and only this arbiter can measure how long
     /// that takes.
-    pub fn times_a_promotion(&self, now: Millis) -> bool {
-        self.timing.is_open(now)
+    pub fn is_timing_promotion(&self, now: Millis) -> bool {
+        self.timing.is_measuring(now)
     }
 
     fn watch_lease(&mut self, ctx: &Context, lease: &Lease, seen: &LeaderSeen) -> Option<Command> {
-        self.election.rest();
+        self.election.reset();
         if ctx.cluster.failsafe.is_some() {
-            self.lease.wakes(ctx.now, lease.ttl_ms);
+            self.lease.detect_suspension(ctx.now, lease.ttl_ms);
         }
         let is_kept = ctx.cluster.keeps_lease(lease.epoch);
         if is_kept {
-            self.lease.forget_end();
+            self.lease.cancel_expiry();
         }
-        if is_kept || !self.lease.is_over(ctx.now, lease) {
+        if is_kept || !self.lease.is_expired(ctx.now, lease) {
             self.election.clear_proposal();
             return None;
         }
@@ -105,7 +105,7 @@ impl Arbiter {
     ) -> Option<Command> {
         match evidence.creation.choose(ctx, gossip, self.lease.won_at()) {
             Choice::Wait => None,
-            Choice::Nobody(decision) => self.election.nobody(ctx, decision),
+            Choice::Nobody(decision) => self.election.no_eligible_member(ctx, decision),
             Choice::Creator(holder, ttl_ms, decision) => {
                 let lease = (holder, ttl_ms, Purpose::Initialise);
                 self.grant(ctx, (&evidence.seen, gossip), lease, decision)
@@ -128,7 +128,7 @@ impl Arbiter {
         }
         let (winner, decision) = self.election.decide(ctx, gossip, seen);
         match winner {
-            None => self.election.nobody(ctx, decision),
+            None => self.election.no_eligible_member(ctx, decision),
             Some(holder) => {
                 let lease = (holder, ctx.dynamic.ttl_ms, Purpose::Lead);
                 self.grant(ctx, (seen, gossip), lease, decision)
@@ -154,7 +154,7 @@ impl Arbiter {
         // A standby leader starts no timeline. Its timeline is reserved when the cluster is
         // promoted.
         let follows = ctx.cluster.only_follows(ctx.dynamic);
-        let timeline = match begun_by_hand(ctx, gossip, holder) {
+        let timeline = match manually_promoted_timeline(ctx, gossip, holder) {
             _ if follows => 0,
             Some(begun) => begun,
             None => unused_timeline(ctx, seen, gossip),
@@ -182,7 +182,7 @@ impl Arbiter {
 
 /// Returns the timeline of a server that was promoted manually during a pause. The server leads on
 /// that timeline and starts no new one.
-fn begun_by_hand(ctx: &Context, gossip: &Gossip, holder: RaftId) -> Option<u32> {
+fn manually_promoted_timeline(ctx: &Context, gossip: &Gossip, holder: RaftId) -> Option<u32> {
     let sql = gossip.facts_of(holder)?.sql.as_ref();
     let writes = sql.filter(|sql| ctx.cluster.is_paused() && !sql.in_recovery)?;
     Some(writes.timeline)

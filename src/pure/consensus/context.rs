@@ -6,7 +6,7 @@ use crate::config::Dynamic;
 
 /// Number of Raft ticks per wakeup. A tick rarely triggers anything, and wakeups dominate the CPU
 /// time of an idle node.
-pub const TICKS_AT_ONCE: u64 = 2;
+pub const TICKS_PER_WAKEUP: u64 = 2;
 
 /// Identity and configuration of this node.
 pub struct Settings {
@@ -73,13 +73,13 @@ impl<'a> Context<'a> {
     /// effective ttl, because an election (10 to 20 Raft ticks) must fit into the remainder of the
     /// holder's lease when the arbiter fails.
     pub fn tick_every(&self) -> Millis {
-        TICKS_AT_ONCE * (self.ttl_ms() / 50).clamp(40, 250)
+        TICKS_PER_WAKEUP * (self.ttl_ms() / 50).clamp(40, 250)
     }
 
     /// Returns the time in ms within which a live peer responds. It is more than twice the Raft
     /// leader's heartbeat interval.
-    pub fn answer_ms_max(&self) -> Millis {
-        ELECTION_TICKS as u64 * self.tick_every() / TICKS_AT_ONCE
+    pub fn response_timeout_ms(&self) -> Millis {
+        ELECTION_TICKS as u64 * self.tick_every() / TICKS_PER_WAKEUP
     }
 
     /// Returns the time in ms after which a Raft log write is considered stuck instead of slow.
@@ -154,7 +154,7 @@ mod tests {
             let config = config.map(|ttl| serde_json::json!({ "ttl": ttl }));
             let example = Example::of(ClusterState { lease, config, ..ClusterState::default() });
             let ctx = example.at(0);
-            (ctx.ttl_ms(), ctx.tick_every(), ctx.answer_ms_max(), ctx.stuck_ms())
+            (ctx.ttl_ms(), ctx.tick_every(), ctx.response_timeout_ms(), ctx.stuck_ms())
         };
         assert_eq!(
             times(None, None),
@@ -173,7 +173,7 @@ mod tests {
         let lease = Some(Lease::new(2, 4, 300_000, Purpose::Lead));
         let example = Example::of(ClusterState { lease, ..ClusterState::default() });
         // Randomization can double the election timeout.
-        let election_ms = 2 * example.at(0).answer_ms_max();
+        let election_ms = 2 * example.at(0).response_timeout_ms();
         assert!(VOTE_MS_MAX >= 2 * election_ms, "{election_ms}");
     }
 

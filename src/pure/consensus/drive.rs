@@ -7,7 +7,7 @@ use super::context::Context;
 use super::election::LeaderSeen;
 use super::event::ConsensusEvent;
 use super::io::Output;
-use super::membership::Tools;
+use super::membership::MembershipTools;
 use super::membership::founding::FoundingOutput;
 use super::membership::self_requests::Request;
 use super::message::{Genesis, PeerMessage};
@@ -20,14 +20,14 @@ use crate::cluster::RaftId;
 impl Consensus {
     pub(super) fn settle(&mut self) {
         let outputs = self.joining.advance(&context_of!(self), &self.gossip, &mut self.out);
-        self.carry_out_founding(outputs);
+        self.execute_founding_outputs(outputs);
         self.drain();
         if self.out.is_halted() {
             return;
         }
         self.hold_lease();
         self.arbitrate();
-        self.keep_membership();
+        self.maintain_membership();
         self.drain();
         self.update_targets();
     }
@@ -70,7 +70,7 @@ impl Consensus {
         self.send_all(round.messages);
         let installed = round.installed.map(|data| self.agreed.install(&mut self.out, &data));
         if let Some(Err(unknown)) = installed {
-            self.halt(unknown.sentence());
+            self.halt(unknown.message());
         }
         for entry in &round.committed {
             if self.out.is_halted() {
@@ -78,14 +78,14 @@ impl Consensus {
             }
             match self.commit(entry) {
                 Ok(()) => self.agreed.advance(&mut self.out, entry.index),
-                Err(unknown) => self.halt(unknown.sentence()),
+                Err(unknown) => self.halt(unknown.message()),
             }
         }
         if let Some(arbiter) = &mut self.arbiter {
             let confirmed = round.confirmed.into_iter();
             confirmed.for_each(|(index, context)| arbiter.lease.confirmed(index, context));
         }
-        self.answer_renewals();
+        self.acknowledge_renewals();
     }
 
     fn commit(&mut self, entry: &Entry) -> Result<(), Unknown> {
@@ -115,10 +115,10 @@ impl Consensus {
     }
 
     /// Halts consensus permanently, and stops relying on this node's lease.
-    pub(super) fn halt(&mut self, sentence: String) {
+    pub(super) fn halt(&mut self, reason: String) {
         if !self.out.is_halted() {
-            self.holder.let_go(&mut self.out);
-            self.out.halt(sentence);
+            self.holder.drop_lease(&mut self.out);
+            self.out.halt(reason);
         }
     }
 
@@ -136,23 +136,23 @@ impl Consensus {
             self.arbiter = None;
         } else if self.arbiter.as_ref().is_none_or(|arbiter| arbiter.lease.term() != term) {
             self.arbiter = Some(Arbiter::new(term, ctx.now));
-            self.out.note(ConsensusEvent::BecameArbiter { term });
+            self.out.emit_event(ConsensusEvent::BecameArbiter { term });
             // Replays the facts that were received before the local log showed who holds the lease.
             let known = self.gossip.received().values();
-            known.for_each(|received| self.evidence.seen.note(&ctx, &received.facts));
+            known.for_each(|received| self.evidence.seen.observe(&ctx, &received.facts));
         }
     }
 
     fn arbitrate(&mut self) {
         let ctx = context_of!(self);
         let early = self.arbiter.as_mut().filter(|_| ctx.role.is_settled);
-        if let Some((from, renewal)) = early.and_then(|arbiter| arbiter.lease.take_early()) {
+        if let Some((from, renewal)) = early.and_then(|arbiter| arbiter.lease.take_deferred()) {
             self.renewal(from, renewal);
         }
         let ctx = context_of!(self);
         let Some(arbiter) = &mut self.arbiter else { return };
-        if self.raft.group().is_some_and(Group::hears_majority) {
-            self.raft.note_quorum(ctx.now);
+        if self.raft.group().is_some_and(Group::has_active_majority) {
+            self.raft.record_quorum(ctx.now);
         }
         if ctx.role.is_settled {
             let evidence = (&mut self.evidence, &mut self.gossip);
@@ -164,7 +164,7 @@ impl Consensus {
 
     // ---- Membership
 
-    fn keep_membership(&mut self) {
+    fn maintain_membership(&mut self) {
         let ctx = context_of!(self);
         match self.requests.repeat(&ctx, &self.raft) {
             Some(Request::Put(command)) => self.raft.put(&ctx, *command),
@@ -173,7 +173,7 @@ impl Consensus {
                 self.gossip.send_to_all(&mut self.out, &message);
             }
             Some(Request::Leave) if ctx.role.arbiter == ctx.own.id => {
-                self.asked_to_leave(ctx.own.id);
+                self.handle_leave_request(ctx.own.id);
             }
             Some(Request::Leave) => {
                 self.send(ctx.role.arbiter, PeerMessage::Leave { id: ctx.own.id });
@@ -181,34 +181,34 @@ impl Consensus {
             None => {}
         }
         let now = self.clock.now;
-        let times = self.arbiter.as_ref().is_some_and(|arbiter| arbiter.times_a_promotion(now));
+        let times = self.arbiter.as_ref().is_some_and(|arbiter| arbiter.is_timing_promotion(now));
         let holds = self.holder.is_live(now) && !times;
         let ctx = context_of!(self);
         let Some(Arbiter { lease, membership, .. }) = &mut self.arbiter else { return };
         let (raft, gossip, out) = (&mut self.raft, &self.gossip, &mut self.out);
-        membership.keep(&ctx, &mut Tools { raft, gossip, lease, out }, holds);
+        membership.maintain(&ctx, &mut MembershipTools { raft, gossip, lease, out }, holds);
     }
 
-    pub(super) fn asked_to_leave(&mut self, id: RaftId) {
-        self.gossip.note_leaving(id);
+    pub(super) fn handle_leave_request(&mut self, id: RaftId) {
+        self.gossip.mark_leaving(id);
         let ctx = context_of!(self);
         let Some(Arbiter { lease, membership, .. }) = &mut self.arbiter else { return };
         let (raft, gossip, out) = (&mut self.raft, &self.gossip, &mut self.out);
-        membership.asked_to_leave(&ctx, &mut Tools { raft, gossip, lease, out }, id);
+        membership.leave_requested(&ctx, &mut MembershipTools { raft, gossip, lease, out }, id);
     }
 
     // ---- Forming or joining a cluster
 
-    pub(super) fn about_founding(&mut self, from: RaftId, message: PeerMessage) {
+    pub(super) fn handle_founding_message(&mut self, from: RaftId, message: PeerMessage) {
         let Some(addr) = self.gossip.addr_of(&context_of!(self), from) else { return };
         let outputs = self.joining.received(from, &addr, message);
-        self.carry_out_founding(outputs);
+        self.execute_founding_outputs(outputs);
     }
 
-    fn carry_out_founding(&mut self, outputs: Vec<FoundingOutput>) {
+    fn execute_founding_outputs(&mut self, outputs: Vec<FoundingOutput>) {
         for output in outputs {
             match output {
-                FoundingOutput::Persist(record) => self.joining.keep(&mut self.out, record),
+                FoundingOutput::Persist(record) => self.joining.save_record(&mut self.out, record),
                 FoundingOutput::Say { addr, message } => self.out.send(&addr, message),
                 FoundingOutput::Begin(genesis) => self.begin(genesis),
                 FoundingOutput::JoinAt { addr, cluster_id } => {
@@ -233,7 +233,7 @@ impl Consensus {
                 group.campaign();
             }
         }
-        self.out.note(ConsensusEvent::Founded);
+        self.out.emit_event(ConsensusEvent::Founded);
         self.out.push(Output::Changed);
     }
 
@@ -242,8 +242,8 @@ impl Consensus {
         let status = self.gossip.greeting_of(from).map(|g| g.standing.clone());
         let Some(status) = status else { return };
         let Some(cluster_id) = status.cluster_id else { return };
-        self.out.note(ConsensusEvent::Joined);
-        self.joining.let_in();
+        self.out.emit_event(ConsensusEvent::Joined);
+        self.joining.admitted();
         self.enter(cluster_id, status.cluster_epoch, MemoryLog::default());
     }
 
@@ -255,7 +255,7 @@ impl Consensus {
     /// Restores the state from the Raft log after a restart.
     pub(super) fn restore(&mut self, log: MemoryLog) {
         if let Err(unknown) = self.agreed.restore(&log) {
-            self.halt(unknown.sentence());
+            self.halt(unknown.message());
         }
         let applied = log.snapshot.get_metadata().index;
         self.joining.restore();

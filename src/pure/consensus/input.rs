@@ -5,7 +5,7 @@ use super::context::Context;
 use super::event::ConsensusEvent;
 use super::io::{Input, Output, Proposal, Step};
 use super::lease::{Ack, Renewal};
-use super::membership::admission::asked_to_join;
+use super::membership::admission::handle_join_request;
 use super::membership::self_requests::must_ask_to_leave;
 use super::message::{Greeting, PeerMessage};
 use super::raft::encoding::encode;
@@ -28,11 +28,11 @@ impl Consensus {
         }
         match input {
             Input::Tick => self.tick(),
-            Input::Greeted(greeting) => self.greeted(greeting),
-            Input::Gone { id } => self.gone(id),
+            Input::Greeted(greeting) => self.greeting_received(greeting),
+            Input::Gone { id } => self.peer_disconnected(id),
             Input::Refused { addr, reason } => self.joining.refused_at(addr, reason),
-            Input::LeftBehind { addr, member, reason } => self.left_behind(&addr, member, &reason),
-            Input::Copied { reason } => self.copied(&reason),
+            Input::LeftBehind { addr, member, reason } => self.superseded(&addr, member, &reason),
+            Input::Copied { reason } => self.duplicate_detected(&reason),
             Input::Raft { from, message } => self.raft_message(from, *message),
             Input::Peer { from, message } => self.peer_message(from, message),
             Input::Persisted { number } => self.persisted(number),
@@ -43,7 +43,7 @@ impl Consensus {
             Input::MoveArbiter { to } => self.move_arbiter(to),
             Input::EndUpgrade => self.requests.end_upgrade(),
             Input::MemberMoved { id, addr } => {
-                self.targets.note_move(self.agreed.cluster(), id, addr);
+                self.targets.record_move(self.agreed.cluster(), id, addr);
             }
         }
         self.settle();
@@ -53,25 +53,25 @@ impl Consensus {
     fn tick(&mut self) {
         let ctx = context_of!(self);
         self.raft.tick(&ctx);
-        if self.holder.promise_ends(ctx.now) {
+        if self.holder.expire_promise(ctx.now) {
             self.joining.promise_ended(&mut self.out);
         }
         self.check_links();
     }
 
-    fn greeted(&mut self, greeting: Greeting) {
+    fn greeting_received(&mut self, greeting: Greeting) {
         let ctx = context_of!(self);
         if greeting.id == ctx.own.id {
             return;
         }
-        self.joining.greeted(&greeting);
+        self.joining.greeting_received(&greeting);
         self.joining.resend_genesis(&mut self.out, &greeting);
-        self.gossip.greeted(&ctx, &mut self.out, greeting);
+        self.gossip.on_handshake(&ctx, &mut self.out, greeting);
     }
 
-    fn gone(&mut self, id: RaftId) {
-        self.joining.gone(id);
-        self.gossip.gone(self.clock.now, id);
+    fn peer_disconnected(&mut self, id: RaftId) {
+        self.joining.peer_disconnected(id);
+        self.gossip.on_disconnect(self.clock.now, id);
         if let Some(group) = self.raft.group_mut() {
             group.unreachable(id);
         }
@@ -92,8 +92,8 @@ impl Consensus {
 
     fn receive(&mut self, facts: Shared<Facts>) {
         let ctx = context_of!(self);
-        if self.gossip.is_news(&ctx, &facts) {
-            self.evidence.seen.note(&ctx, &facts);
+        if self.gossip.is_newer(&ctx, &facts) {
+            self.evidence.seen.observe(&ctx, &facts);
             self.gossip.receive(&ctx, &mut self.out, facts);
         }
     }
@@ -111,7 +111,7 @@ impl Consensus {
             let outcome = Ok(Outcome::Refused(why));
             return self.out.push(Output::Receipt { ticket, outcome });
         }
-        if let Err(why) = self.agreed.cluster().check_known(&command) {
+        if let Err(why) = self.agreed.cluster().check_command_supported(&command) {
             // A node that has not received the log yet knows nothing about the members, so the
             // proposal is retried.
             let is_final = self.agreed.cluster().members.contains_key(&self.own.id);
@@ -165,7 +165,7 @@ impl Consensus {
         let ctx = context_of!(self);
         if !self.gossip.is_known(&ctx, from) {
             if let Some(rejection) = self.gossip.unknown_partner(&ctx, from) {
-                self.out.note_once(ConsensusEvent::MessageRejected { rejection });
+                self.out.emit_event_once(ConsensusEvent::MessageRejected { rejection });
             }
             return;
         }
@@ -173,21 +173,21 @@ impl Consensus {
         if message.term >= term
             && let Some(unknown) = Unknown::in_snapshot(&message)
         {
-            return self.halt(unknown.sentence());
+            return self.halt(unknown.message());
         }
         if !ctx.role.is_inside {
             return;
         }
-        self.gossip.note_answer(ctx.now, from);
+        self.gossip.record_response(ctx.now, from);
         // Any other message, such as a vote request, proves only one direction of the link.
         let responses = [MessageType::MsgHeartbeatResponse, MessageType::MsgAppendResponse];
         if let Some(arbiter) = &mut self.arbiter
             && responses.contains(&message.get_msg_type())
         {
-            arbiter.membership.reach.note_response(ctx.now, from);
+            arbiter.membership.reach.record_response(ctx.now, from);
         }
         if let Err(rejection) = self.raft.step(ctx.now, from, message) {
-            self.out.note_once(ConsensusEvent::MessageRejected { rejection });
+            self.out.emit_event_once(ConsensusEvent::MessageRejected { rejection });
         }
     }
 
@@ -198,20 +198,21 @@ impl Consensus {
     /// its snapshot, which a member has signed. If that member is no longer known, the report is
     /// accepted only from the address of a member or partner. It then does not halt a node that is
     /// in service, because any process that knows the password could send it from that address.
-    fn left_behind(&mut self, addr: &str, member: Option<RaftId>, reason: &Problem) {
+    fn superseded(&mut self, addr: &str, member: Option<RaftId>, reason: &Problem) {
         let ctx = context_of!(self);
         let member = member.and_then(|id| ctx.cluster.members.get(&id));
-        let is_proved = member.is_some_and(|member| member.key.is_some());
+        let is_authenticated = member.is_some_and(|member| member.key.is_some());
         let mut members = ctx.cluster.members.values().map(|member| &member.raft_addr);
-        let is_named = members.any(|at| at == addr) || ctx.own.partners.iter().any(|at| at == addr);
-        let counts = ctx.role.is_inside && (is_proved || is_named);
-        if !counts {
+        let is_known_addr =
+            members.any(|at| at == addr) || ctx.own.partners.iter().any(|at| at == addr);
+        let applies = ctx.role.is_inside && (is_authenticated || is_known_addr);
+        if !applies {
             return;
         }
-        if is_proved {
+        if is_authenticated {
             self.holder.end_writes(&context_of!(self), &mut self.out);
         }
-        if is_proved || !self.is_of_use() {
+        if is_authenticated || !self.is_in_service() {
             return self.halt(reason.to_string());
         }
         let rejection = problem!(
@@ -220,13 +221,13 @@ impl Consensus {
              was restored from a snapshot, stop the remaining old nodes; otherwise someone who \
              knows raft.password is responding at that address, so change the password"
         );
-        self.out.note_once(ConsensusEvent::MessageRejected { rejection });
+        self.out.emit_event_once(ConsensusEvent::MessageRejected { rejection });
     }
 
     /// Handles the discovery of another node with this node's ID. Two such nodes would vote twice
     /// and renew the same lease, so both could become primary. Only the node at the address
     /// recorded in the Raft log continues.
-    fn copied(&mut self, reason: &Problem) {
+    fn duplicate_detected(&mut self, reason: &Problem) {
         let ctx = context_of!(self);
         let known = ctx.cluster.members.get(&ctx.own.id);
         if known.is_some_and(|member| member.raft_addr != ctx.own.member.raft_addr) {
@@ -236,7 +237,7 @@ impl Consensus {
 
     /// Returns true if this node holds a live lease, can reach a majority, or has an active
     /// failsafe promise to a leader without a majority.
-    fn is_of_use(&self) -> bool {
+    fn is_in_service(&self) -> bool {
         let now = self.clock.now;
         let has_quorum = self.raft.has_quorum(now, self.ttl_ms());
         has_quorum || self.holder.is_live(now) || self.joining.record().promise.is_some()
@@ -256,43 +257,45 @@ impl Consensus {
                 // Only an acknowledgment from the Raft leader of the current term is accepted.
                 if self.raft.group().is_some_and(|group| group.leader() == from) {
                     let renewal = Renewal { epoch, serial, nonce };
-                    self.renewal_answered(&Ack { renewal, applied, ttl_ms });
+                    self.renewal_acknowledged(&Ack { renewal, applied, ttl_ms });
                 }
             }
             PeerMessage::Promise { epoch, serial, nonce, ttl_ms } => {
-                self.asked_to_promise(from, Renewal { epoch, serial, nonce }, ttl_ms);
+                self.promise_requested(from, Renewal { epoch, serial, nonce }, ttl_ms);
             }
             PeerMessage::Promised { epoch, serial, nonce, ttl_ms } => {
                 let (ctx, renewal) = (context_of!(self), Renewal { epoch, serial, nonce });
-                self.holder.promise_came(&ctx, &mut self.out, from, renewal, ttl_ms);
+                self.holder.promise_received(&ctx, &mut self.out, from, renewal, ttl_ms);
             }
             PeerMessage::Book(book) => {
-                if self.gossip.note_book(from, book) {
+                if self.gossip.store_book(from, book) {
                     self.targets.book_changed();
                 }
             }
             PeerMessage::Link(message) => self.link_message(from, message),
-            PeerMessage::Ask { round } => self.gossip.asked(&mut self.out, Some(from), round),
+            PeerMessage::Ask { round } => {
+                self.gossip.on_facts_request(&mut self.out, Some(from), round)
+            }
             PeerMessage::Join { id, member, key, token } => {
                 let ctx = context_of!(self);
                 let (raft, gossip) = (&mut self.raft, &mut self.gossip);
                 let admission = Admission { member: Member { key, ..*member }, token };
-                asked_to_join(&ctx, raft, gossip, &mut self.out, (id, admission));
+                handle_join_request(&ctx, raft, gossip, &mut self.out, (id, admission));
             }
             PeerMessage::JoinRefused { reason, is_running: true } if self.joining.is_outside() => {
                 let name = &self.own.member.name;
-                let sentence = "Can't start; there is already a node named";
-                self.out.halt(format!("{sentence} '{name}' running ({reason})"));
+                let prefix = "Can't start; there is already a node named";
+                self.out.halt(format!("{prefix} '{name}' running ({reason})"));
             }
             PeerMessage::JoinRefused { reason, .. } => {
                 self.joining.refused(&mut self.out, reason);
             }
-            PeerMessage::Leave { id } if id == from => self.asked_to_leave(id),
+            PeerMessage::Leave { id } if id == from => self.handle_leave_request(id),
             PeerMessage::Leave { .. } => {}
             founding @ (PeerMessage::FoundingVoteRequest { .. }
             | PeerMessage::FoundingVote { .. }
             | PeerMessage::VotedForAnother { .. }
-            | PeerMessage::Genesis(_)) => self.about_founding(from, founding),
+            | PeerMessage::Genesis(_)) => self.handle_founding_message(from, founding),
         }
     }
 

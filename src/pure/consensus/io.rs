@@ -173,7 +173,7 @@ impl Step {
 pub struct Outbox {
     record: Option<Box<FoundingRecord>>,
     /// A record to persist asynchronously.
-    record_later: Option<Box<FoundingRecord>>,
+    deferred_record: Option<Box<FoundingRecord>>,
     outputs: Vec<Output>,
     /// The last event passed to the deduplicating method, used to suppress repeats.
     last_repeatable: Option<ConsensusEvent>,
@@ -193,40 +193,40 @@ impl Outbox {
 
     /// Schedules `record` to be persisted before any output of this step, including outputs queued
     /// earlier.
-    pub fn keep(&mut self, record: FoundingRecord) {
+    pub fn save_record(&mut self, record: FoundingRecord) {
         self.record = Some(record.into());
     }
 
     /// Schedules `record` to be persisted some time after this step. Use this only for a record
     /// that drops obsolete data.
-    pub fn keep_later(&mut self, record: FoundingRecord) {
-        self.record_later = Some(record.into());
+    pub fn save_record_later(&mut self, record: FoundingRecord) {
+        self.deferred_record = Some(record.into());
     }
 
     pub fn send(&mut self, addr: &str, message: PeerMessage) {
         self.push(Output::SendPeer { addr: addr.to_owned(), message });
     }
 
-    pub fn note(&mut self, event: ConsensusEvent) {
+    pub fn emit_event(&mut self, event: ConsensusEvent) {
         self.push(Output::Event(event));
     }
 
     /// Emits `event` unless it repeats the previous event passed to this method.
-    pub fn note_once(&mut self, event: ConsensusEvent) {
+    pub fn emit_event_once(&mut self, event: ConsensusEvent) {
         if self.last_repeatable.as_ref() != Some(&event) {
-            self.note(event.clone());
+            self.emit_event(event.clone());
             self.last_repeatable = Some(event);
         }
     }
 
     /// Halts permanently with the given message.
-    pub fn halt(&mut self, sentence: String) {
+    pub fn halt(&mut self, message: String) {
         self.halted = true;
-        self.push(Output::Halt(sentence));
+        self.push(Output::Halt(message));
     }
 
     pub fn take(&mut self) -> Step {
-        let (record, later) = (self.record.take(), self.record_later.take());
+        let (record, later) = (self.record.take(), self.deferred_record.take());
         // A record that is persisted before the outputs is at least as new as the deferred record.
         let later = later.filter(|_| record.is_none()).map(Output::Record);
         let mut outputs = std::mem::take(&mut self.outputs);
@@ -252,7 +252,7 @@ mod tests {
     fn repeated_event_is_emitted_once() {
         let mut out = Outbox::default();
         for term in [1, 1, 2, 1] {
-            out.note_once(ConsensusEvent::BecameArbiter { term });
+            out.emit_event_once(ConsensusEvent::BecameArbiter { term });
         }
         let outputs = out
             .take()

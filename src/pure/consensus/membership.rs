@@ -27,7 +27,7 @@ use removal::carry_out_removal;
 /// The interval in ms between maintenance steps.
 const STEP_MS: Millis = 300;
 /// The minimum interval in ms between automatic transfers of the arbiter role.
-const TRANSFER_REST_MS: Millis = 3000;
+const TRANSFER_INTERVAL_MS: Millis = 3000;
 
 /// The arbiter's state for managing the membership of the Raft group.
 pub struct Membership {
@@ -37,7 +37,7 @@ pub struct Membership {
     /// request.
     leaving: BTreeMap<RaftId, Millis>,
     /// Unresponsive voters, with the time at which each was first found unresponsive.
-    silent: BTreeMap<RaftId, Millis>,
+    unresponsive: BTreeMap<RaftId, Millis>,
     /// The members that this node and the other voters reach.
     pub(super) reach: Reach,
     /// The time of the last transfer that was caused by a failed link.
@@ -45,7 +45,7 @@ pub struct Membership {
 }
 
 /// The components that a maintenance step may read and modify.
-pub struct Tools<'a> {
+pub struct MembershipTools<'a> {
     /// The Raft group to change.
     pub raft: &'a mut Raft,
     /// The reachability and facts of the members.
@@ -63,23 +63,23 @@ impl Membership {
             transfer_at: now,
             step_at: now,
             leaving: BTreeMap::new(),
-            silent: BTreeMap::new(),
+            unresponsive: BTreeMap::new(),
             reach: Reach::new(now),
             rerouted_at: None,
         }
     }
 
     /// Handles a request from a member that is about to stop and wants to become a learner.
-    pub fn asked_to_leave(&mut self, ctx: &Context, tools: &mut Tools, id: RaftId) {
+    pub fn leave_requested(&mut self, ctx: &Context, tools: &mut MembershipTools, id: RaftId) {
         let voters = tools.raft.voters();
         if !ctx.role.is_arbiter || tools.raft.is_busy() || voters.len() < 2 || !voters.contains(&id)
         {
             return;
         }
-        if !self.can_spare(ctx, tools.gossip, id, voters) {
-            self.ask_who_remains(ctx, tools, id);
+        if !self.can_demote(ctx, tools.gossip, id, voters) {
+            self.poll_remaining_voters(ctx, tools, id);
         } else if id == ctx.own.id {
-            self.hand_arbitration_over(ctx, tools);
+            self.transfer_to_best_voter(ctx, tools);
         } else {
             tools.raft.change(ConfChangeType::AddLearnerNode, id, Vec::new());
         }
@@ -87,7 +87,7 @@ impl Membership {
 
     /// Starts a round that the remaining voters must respond to. Only responses after the request
     /// are valid, and the request is reevaluated with each response.
-    fn ask_who_remains(&mut self, ctx: &Context, tools: &mut Tools, id: RaftId) {
+    fn poll_remaining_voters(&mut self, ctx: &Context, tools: &mut MembershipTools, id: RaftId) {
         if self.leaving.contains_key(&id) {
             return;
         }
@@ -95,14 +95,14 @@ impl Membership {
         tools.raft.read_index(tools.lease.fresh_context());
     }
 
-    fn check_leave_requests(&mut self, ctx: &Context, tools: &mut Tools) {
+    fn check_leave_requests(&mut self, ctx: &Context, tools: &mut MembershipTools) {
         if self.leaving.is_empty() {
             return;
         }
         let (voters, gossip) = (tools.raft.voters(), tools.gossip);
         self.leaving.retain(|id, _| voters.contains(id) && gossip.is_leaving(*id));
         let waiting: Vec<RaftId> = self.leaving.keys().copied().collect();
-        waiting.into_iter().for_each(|id| self.asked_to_leave(ctx, tools, id));
+        waiting.into_iter().for_each(|id| self.leave_requested(ctx, tools, id));
     }
 
     /// Returns true if the responsive voters would still be a majority without `id`.
@@ -110,21 +110,21 @@ impl Membership {
     /// Otherwise `id` keeps its vote. If another voter never returns (its state directory is lost),
     /// the stopping node would leave behind a group that cannot commit anything, not even that
     /// node's promotion.
-    fn can_spare(&self, ctx: &Context, gossip: &Gossip, id: RaftId, voters: &[RaftId]) -> bool {
+    fn can_demote(&self, ctx: &Context, gossip: &Gossip, id: RaftId, voters: &[RaftId]) -> bool {
         let others = || voters.iter().filter(|other| **other != id);
         let since = self.leaving.get(&id).copied();
-        let answers = |other: &RaftId| {
+        let is_responsive = |other: &RaftId| {
             let after = since.is_some_and(|since| gossip.has_answered_since(*other, since));
-            *other == ctx.own.id || after && gossip.answers(ctx, *other)
+            *other == ctx.own.id || after && gossip.is_responsive(ctx, *other)
         };
-        others().filter(|other| answers(other)).count() * 2 > others().count()
+        others().filter(|other| is_responsive(other)).count() * 2 > others().count()
     }
 
     /// Performs at most one step of membership maintenance. Called after every input. `holds` is
     /// true if this node holds a live lease.
-    pub fn keep(&mut self, ctx: &Context, tools: &mut Tools, holds: bool) {
+    pub fn maintain(&mut self, ctx: &Context, tools: &mut MembershipTools, holds: bool) {
         self.check_leave_requests(ctx, tools);
-        self.note_silence(ctx, tools);
+        self.track_unresponsive_voters(ctx, tools);
         self.transfer_around_failed_link(ctx, tools);
         if !ctx.role.is_settled || ctx.now < self.step_at + STEP_MS {
             return;
@@ -135,10 +135,10 @@ impl Membership {
         }
         if tools.raft.is_busy()
             || carry_out_removal(ctx, tools.raft, tools.gossip, tools.out)
-            || remove_forgotten(ctx, tools)
+            || remove_replaced_member(ctx, tools)
             || votes::promote_learner(ctx, tools.raft, tools.gossip)
             || self.demote_dead_voter(ctx, tools)
-            || self.demote_by_order(ctx, tools)
+            || self.demote_superfluous_voter(ctx, tools)
         {
             return;
         }
@@ -148,45 +148,46 @@ impl Membership {
         self.step_down_when_disk_stuck(ctx, tools);
     }
 
-    fn note_silence(&mut self, ctx: &Context, tools: &Tools) {
+    fn track_unresponsive_voters(&mut self, ctx: &Context, tools: &MembershipTools) {
         let voters = tools.raft.voters();
-        let is_silent = |id: &RaftId| voters.contains(id) && !tools.gossip.answers(ctx, *id);
-        self.silent.retain(|id, _| is_silent(id));
-        for id in voters.iter().copied().filter(is_silent) {
-            self.silent.entry(id).or_insert(ctx.now);
+        let is_unresponsive =
+            |id: &RaftId| voters.contains(id) && !tools.gossip.is_responsive(ctx, *id);
+        self.unresponsive.retain(|id, _| is_unresponsive(id));
+        for id in voters.iter().copied().filter(is_unresponsive) {
+            self.unresponsive.entry(id).or_insert(ctx.now);
         }
     }
 
     /// Demotes a dead voter that reduces fault tolerance. With an even number of voters, it only
     /// raises the majority. With the maximum number of voters, it keeps a live member from voting.
     /// It is promoted again when it returns.
-    fn demote_dead_voter(&self, ctx: &Context, tools: &mut Tools) -> bool {
+    fn demote_dead_voter(&self, ctx: &Context, tools: &mut MembershipTools) -> bool {
         let after = ctx.dynamic.dead_voter_timeout_ms;
-        let dead = self.silent.iter().find(|(_, since)| ctx.now >= **since + after);
-        let may_lose = after > 0 && !ctx.cluster.is_paused();
-        let Some((&id, since)) = dead.filter(|_| may_lose) else { return false };
+        let dead = self.unresponsive.iter().find(|(_, since)| ctx.now >= **since + after);
+        let may_demote = after > 0 && !ctx.cluster.is_paused();
+        let Some((&id, since)) = dead.filter(|_| may_demote) else { return false };
         let voters = tools.raft.voters();
-        let live = voters.iter().filter(|other| !self.silent.contains_key(other)).count();
-        let in_the_way = voters.len().is_multiple_of(2)
+        let live = voters.iter().filter(|other| !self.unresponsive.contains_key(other)).count();
+        let reduces_tolerance = voters.len().is_multiple_of(2)
             || votes::learner_that_can_vote(ctx, tools.raft, tools.gossip).is_some();
-        if !in_the_way || live * 2 <= voters.len() {
+        if !reduces_tolerance || live * 2 <= voters.len() {
             return false;
         }
-        tools.out.note(ConsensusEvent::DeadVoterDemotionProposed { id });
+        tools.out.emit_event(ConsensusEvent::DeadVoterDemotionProposed { id });
         tools.raft.put(ctx, Command::NoteDeadVoter { id, silent_s: (ctx.now - since) / 1000 });
         tools.raft.change(ConfChangeType::AddLearnerNode, id, Vec::new());
         true
     }
 
     /// Demotes one voter that is not supposed to have a vote.
-    fn demote_by_order(&mut self, ctx: &Context, tools: &mut Tools) -> bool {
+    fn demote_superfluous_voter(&mut self, ctx: &Context, tools: &mut MembershipTools) -> bool {
         match votes::superfluous(ctx, tools.raft, tools.gossip) {
             None => false,
             Some(id) if id == ctx.own.id => {
                 // Proposals are dropped during a transfer, so leave time for them after a failed
                 // attempt.
-                if self.has_rested(ctx) {
-                    self.hand_arbitration_over(ctx, tools);
+                if self.may_transfer_again(ctx) {
+                    self.transfer_to_best_voter(ctx, tools);
                 }
                 false
             }
@@ -198,15 +199,15 @@ impl Membership {
     }
 
     /// Returns true if enough time has passed since the last transfer.
-    fn has_rested(&self, ctx: &Context) -> bool {
-        ctx.now >= self.transfer_at + TRANSFER_REST_MS
+    fn may_transfer_again(&self, ctx: &Context) -> bool {
+        ctx.now >= self.transfer_at + TRANSFER_INTERVAL_MS
     }
 
     /// Transfers leadership to a voter that reaches a member which this node does not. The first
-    /// attempt does not wait for [`TRANSFER_REST_MS`], because the lease may be running out.
-    fn transfer_around_failed_link(&mut self, ctx: &Context, tools: &mut Tools) {
+    /// attempt does not wait for [`TRANSFER_INTERVAL_MS`], because the lease may be running out.
+    fn transfer_around_failed_link(&mut self, ctx: &Context, tools: &mut MembershipTools) {
         let Some(member) = self.reach.cut_off_member(ctx, tools.raft.voters()) else { return };
-        let is_too_soon = self.rerouted_at.is_some_and(|at| ctx.now < at + TRANSFER_REST_MS);
+        let is_too_soon = self.rerouted_at.is_some_and(|at| ctx.now < at + TRANSFER_INTERVAL_MS);
         if is_too_soon || !ctx.role.is_settled || tools.raft.is_busy() {
             return;
         }
@@ -215,7 +216,9 @@ impl Membership {
             return;
         };
         let name = |id: RaftId| ctx.name_of(id).unwrap_or_default().to_owned();
-        tools.out.note(ConsensusEvent::LinkFailed { member: name(member), successor: name(to) });
+        tools
+            .out
+            .emit_event(ConsensusEvent::LinkFailed { member: name(member), successor: name(to) });
         self.rerouted_at = Some(ctx.now);
         self.hand_over_to(ctx, tools.raft, to);
     }
@@ -223,26 +226,26 @@ impl Membership {
     /// Moves the arbiter role from the lease holder to another voter if possible, so that a failure
     /// of the holder does not also require an election. A voter with a failed link is not chosen,
     /// because it would transfer leadership back.
-    fn transfer_away_from_holder(&mut self, ctx: &Context, tools: &mut Tools) {
+    fn transfer_away_from_holder(&mut self, ctx: &Context, tools: &mut MembershipTools) {
         let lease = ctx.cluster.lease.as_ref();
         let leads = lease.is_some_and(|l| l.holder == ctx.own.id && l.purpose == Purpose::Lead);
-        if leads && self.has_rested(ctx) && tools.raft.voters().len() > 2 {
+        if leads && self.may_transfer_again(ctx) && tools.raft.voters().len() > 2 {
             let best = successor(ctx, tools, |id| self.reach.is_as_good(ctx, id));
             self.transfer(ctx, tools, best);
         }
     }
 
     /// Transfers leadership, and later steps down, if this node cannot write its Raft log.
-    fn step_down_when_disk_stuck(&mut self, ctx: &Context, tools: &mut Tools) {
+    fn step_down_when_disk_stuck(&mut self, ctx: &Context, tools: &mut MembershipTools) {
         let Some(since) = tools.raft.stuck_since() else { return };
         let bound = ctx.stuck_ms();
         if ctx.now > since + 2 * bound
             && let Some(group) = tools.raft.group_mut()
         {
             group.step_down();
-            tools.out.note(ConsensusEvent::SteppedDown);
+            tools.out.emit_event(ConsensusEvent::SteppedDown);
         } else if ctx.now > since + bound {
-            self.hand_arbitration_over(ctx, tools);
+            self.transfer_to_best_voter(ctx, tools);
         }
     }
 
@@ -257,12 +260,12 @@ impl Membership {
     }
 
     /// Transfers Raft leadership to the best other voter.
-    fn hand_arbitration_over(&mut self, ctx: &Context, tools: &mut Tools) {
+    fn transfer_to_best_voter(&mut self, ctx: &Context, tools: &mut MembershipTools) {
         let best = successor(ctx, tools, |_| true);
         self.transfer(ctx, tools, best);
     }
 
-    fn transfer(&mut self, ctx: &Context, tools: &mut Tools, to: Option<RaftId>) {
+    fn transfer(&mut self, ctx: &Context, tools: &mut MembershipTools, to: Option<RaftId>) {
         if let (Some(id), Some(group)) = (to, tools.raft.group_mut()) {
             self.transfer_at = ctx.now;
             group.transfer_to(id);
@@ -272,7 +275,11 @@ impl Membership {
 
 /// Returns the best other voter that has the complete log and satisfies `is_suitable`. A witness is
 /// preferred, and the lease holder is the last choice.
-fn successor(ctx: &Context, tools: &Tools, is_suitable: impl Fn(RaftId) -> bool) -> Option<RaftId> {
+fn successor(
+    ctx: &Context,
+    tools: &MembershipTools,
+    is_suitable: impl Fn(RaftId) -> bool,
+) -> Option<RaftId> {
     let (gossip, group) = (tools.gossip, tools.raft.group()?);
     let last = group.log().last().0;
     let holder = ctx.cluster.lease.as_ref().map(|l| l.holder);
@@ -291,26 +298,26 @@ fn successor(ctx: &Context, tools: &Tools, is_suitable: impl Fn(RaftId) -> bool)
 }
 
 /// Removes the old ID of a member that lost its state directory and rejoined under a new ID.
-fn remove_forgotten(ctx: &Context, tools: &mut Tools) -> bool {
+fn remove_replaced_member(ctx: &Context, tools: &mut MembershipTools) -> bool {
     let gossip = tools.gossip;
     let Some(group) = tools.raft.group() else { return false };
     let (voters, learners) = (group.voters(), group.learners());
     let mut known = voters.iter().chain(&learners).copied();
-    let forgotten = known.find(|id| *id != ctx.own.id && is_forgotten(ctx, gossip, *id));
-    let Some(id) = forgotten else { return false };
+    let replaced = known.find(|id| *id != ctx.own.id && is_replaced(ctx, gossip, *id));
+    let Some(id) = replaced else { return false };
     let holds = ctx.cluster.lease.as_ref().is_some_and(|l| l.holder == id);
-    let rest = voters.iter().filter(|v| **v != id && gossip.answers(ctx, **v)).count();
+    let rest = voters.iter().filter(|v| **v != id && gossip.is_responsive(ctx, **v)).count();
     let rest_is_majority = rest * 2 > voters.iter().filter(|v| **v != id).count();
     if holds || !rest_is_majority {
         return false;
     }
-    tools.out.note(ConsensusEvent::ForgottenRemovalProposed { id });
+    tools.out.emit_event(ConsensusEvent::ForgottenRemovalProposed { id });
     tools.raft.change(ConfChangeType::RemoveNode, id, Vec::new());
     true
 }
 
 /// Returns true if `id` is disconnected and another reachable ID has taken over its name.
-fn is_forgotten(ctx: &Context, gossip: &Gossip, id: RaftId) -> bool {
+fn is_replaced(ctx: &Context, gossip: &Gossip, id: RaftId) -> bool {
     let Some(member) = ctx.cluster.members.get(&id) else { return true };
     !gossip.is_connected(id)
         && ctx.cluster.members.iter().any(|(other, m)| {

@@ -17,39 +17,39 @@ use crate::cluster::state::{ClusterState, Member};
 use crate::shared::Shared;
 
 /// An address book of members, keyed by Raft ID.
-pub type Book = BTreeMap<RaftId, Named>;
+pub type Book = BTreeMap<RaftId, BookEntry>;
 
 /// An address book entry.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
-pub enum Named {
+pub enum BookEntry {
     /// Only the Raft address, used if the Raft log has no key for the member.
     At(String),
     /// The Raft address and the key.
     Known { addr: String, key: NodeKey },
 }
 
-impl Named {
+impl BookEntry {
     pub fn addr(&self) -> &String {
         match self {
-            Named::At(addr) | Named::Known { addr, .. } => addr,
+            BookEntry::At(addr) | BookEntry::Known { addr, .. } => addr,
         }
     }
 
     pub fn key(&self) -> Option<NodeKey> {
         match self {
-            Named::At(_) => None,
-            Named::Known { key, .. } => Some(*key),
+            BookEntry::At(_) => None,
+            BookEntry::Known { key, .. } => Some(*key),
         }
     }
 }
 
-impl From<&Member> for Named {
-    fn from(member: &Member) -> Named {
+impl From<&Member> for BookEntry {
+    fn from(member: &Member) -> BookEntry {
         let addr = member.raft_addr.clone();
         match member.key {
-            Some(key) => Named::Known { addr, key },
-            None => Named::At(addr),
+            Some(key) => BookEntry::Known { addr, key },
+            None => BookEntry::At(addr),
         }
     }
 }
@@ -200,7 +200,7 @@ impl PeerMessage {
 
     /// Replaces the token in a join request from `from` with the token that `from` authenticated
     /// with. The token that a node claims for itself is not trusted.
-    pub fn by_token(self, from: RaftId, token: Option<NodeKey>) -> PeerMessage {
+    pub fn with_verified_token(self, from: RaftId, token: Option<NodeKey>) -> PeerMessage {
         match self {
             PeerMessage::Join { id, member, key, .. } if id == from => {
                 PeerMessage::Join { id, member, key, token }
@@ -218,7 +218,7 @@ impl PeerMessage {
 
     /// Returns true if a non-member may send this message: its own join request, or a cluster
     /// formation message.
-    pub fn is_of_strangers(&self, from: RaftId) -> bool {
+    pub fn is_allowed_from_non_member(&self, from: RaftId) -> bool {
         match self {
             PeerMessage::Join { id, .. } => *id == from,
             PeerMessage::FoundingVoteRequest { .. }

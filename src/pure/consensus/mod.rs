@@ -24,7 +24,7 @@ mod view;
 
 use std::collections::BTreeMap;
 
-use apply::Agreed;
+use apply::AppliedState;
 use arbiter::{Arbiter, Evidence};
 use context::{Context, Settings};
 use io::{Options, Outbox};
@@ -36,7 +36,7 @@ use peers::dial_targets::Targets;
 use peers::gossip::Gossip;
 use peers::relayed::Relayed;
 use raft::group::Group;
-use view::Shown;
+use view::ViewSources;
 
 use self::raft::Raft;
 use crate::cluster::facts::Facts;
@@ -46,7 +46,7 @@ use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::{ClusterState, Member};
 use crate::cluster::{Millis, RaftId};
 use crate::config::Dynamic;
-use crate::view::{Heard, Reports, View};
+use crate::view::{ReceivedFacts, Reports, View};
 
 /// The consensus state machine of one node.
 pub struct Consensus {
@@ -55,7 +55,7 @@ pub struct Consensus {
     /// This node's participation in the Raft group.
     raft: Raft,
     /// The replicated state.
-    agreed: Agreed,
+    agreed: AppliedState,
     /// The state of forming or joining a cluster, and the identity of that cluster.
     joining: Joining,
     /// The handshakes, facts and address books of the peers.
@@ -109,7 +109,7 @@ impl Consensus {
             own,
             clock: Clock { now, wall: String::new() },
             raft: Raft::default(),
-            agreed: Agreed::default(),
+            agreed: AppliedState::default(),
             joining,
             gossip: Gossip::new(id),
             relayed: Relayed::default(),
@@ -175,8 +175,8 @@ impl Consensus {
     }
 
     /// Returns the ttl that lease renewals carry, in ms. A pending shorter ttl applies immediately.
-    pub fn counted_ms(&self) -> Millis {
-        self.cluster().lease.as_ref().map_or_else(|| self.ttl_ms(), |lease| lease.counted_ms())
+    pub fn renewal_ttl_ms(&self) -> Millis {
+        self.cluster().lease.as_ref().map_or_else(|| self.ttl_ms(), |lease| lease.renewal_ttl_ms())
     }
 
     pub fn id(&self) -> RaftId {
@@ -206,14 +206,14 @@ impl Consensus {
     }
 
     /// Returns the latest facts of every member that has sent any, including this node.
-    pub fn heard(&self) -> &BTreeMap<RaftId, Heard> {
+    pub fn received_facts(&self) -> &BTreeMap<RaftId, ReceivedFacts> {
         self.gossip.received()
     }
 
     /// Returns the members' reports as of `now`.
     pub fn reports(&self, now: Millis) -> Reports<'_> {
         let deadline = self.live_lease(now).map(|(_, deadline)| deadline);
-        Reports::new(self.id(), self.heard(), now, self.dynamic().ttl_ms, deadline)
+        Reports::new(self.id(), self.received_facts(), now, self.dynamic().ttl_ms, deadline)
     }
 
     /// Returns the time on the local clock at which this daemon started.
@@ -287,7 +287,7 @@ impl Consensus {
     /// Returns a view of this node's consensus state at `now`. It is cheap enough to call after
     /// every change.
     pub fn view(&self, now: Millis) -> View {
-        let shown = Shown {
+        let shown = ViewSources {
             ctx: self.context(),
             now,
             raft: &self.raft,

@@ -9,7 +9,7 @@ pub(crate) mod unpersisted;
 
 use raft::eraftpb::{ConfChangeType, Message};
 
-use super::context::{Context, Role, TICKS_AT_ONCE};
+use super::context::{Context, Role, TICKS_PER_WAKEUP};
 use super::io::Proposal;
 use crate::cluster::state::command::Command;
 use crate::cluster::{Millis, RaftId};
@@ -22,7 +22,7 @@ use group::{Group, LogWrite, Round};
 pub struct Raft {
     group: Option<Group>,
     /// The leader at the last check, or 0 if there was none.
-    arbiter_seen: RaftId,
+    last_arbiter: RaftId,
     /// The last time on this node's clock at which a majority was known to be reachable, or 0 if
     /// there was none.
     quorum_at: Millis,
@@ -83,20 +83,20 @@ impl Raft {
     }
 
     /// Records that a majority is reachable at `now`.
-    pub fn note_quorum(&mut self, now: Millis) {
+    pub fn record_quorum(&mut self, now: Millis) {
         self.quorum_at = now;
     }
 
     /// Returns true if the leader has changed since the last call.
     pub fn leader_has_changed(&mut self) -> bool {
         let arbiter = self.role().arbiter;
-        std::mem::replace(&mut self.arbiter_seen, arbiter) != arbiter
+        std::mem::replace(&mut self.last_arbiter, arbiter) != arbiter
     }
 
     pub fn tick(&mut self, ctx: &Context) {
         let stuck = self.stuck_since().is_some_and(|since| ctx.now > since + ctx.stuck_ms());
         if let Some(group) = self.group_mut() {
-            (0..TICKS_AT_ONCE).for_each(|_| group.tick(stuck));
+            (0..TICKS_PER_WAKEUP).for_each(|_| group.tick(stuck));
         }
     }
 
@@ -106,9 +106,9 @@ impl Raft {
     /// Returns the reason if the message was rejected. The state is then unchanged.
     pub fn step(&mut self, now: Millis, from: RaftId, message: Message) -> Result<(), Problem> {
         let Some(group) = self.group_mut() else { return Ok(()) };
-        let led = from == group.leader();
+        let is_from_leader = from == group.leader();
         group.step(message)?;
-        if led {
+        if is_from_leader {
             self.quorum_at = now;
         }
         Ok(())
@@ -141,7 +141,7 @@ impl Raft {
     /// Proposes a command in this node's name without waiting for a receipt. The caller repeats a
     /// lost proposal. A command that some member could not decode is not proposed.
     pub fn put(&mut self, ctx: &Context, command: Command) {
-        if ctx.cluster.check_known(&command).is_err() {
+        if ctx.cluster.check_command_supported(&command).is_err() {
             return;
         }
         self.put_for(ctx.own.id, command);
@@ -229,7 +229,7 @@ mod tests {
     fn quorum_is_assumed_for_ttl_after_last_observation() {
         let mut raft = Raft::default();
         assert!(!raft.has_quorum(1, 2_000), "no majority was observed since startup");
-        raft.note_quorum(1_000);
+        raft.record_quorum(1_000);
         assert!(raft.has_quorum(2_999, 2_000) && !raft.has_quorum(3_000, 2_000));
     }
 
@@ -269,7 +269,7 @@ mod tests {
     /// The node could not persist its vote either. Its pending write started at 1 s.
     #[test]
     fn node_with_stalled_disk_does_not_campaign() {
-        let becomes = |now| {
+        let role_at = |now| {
             let (example, mut raft) = (Example::of(ClusterState::default()), Raft::example(3));
             let mut append = Message::default();
             append.set_msg_type(MessageType::MsgAppend);
@@ -281,7 +281,7 @@ mod tests {
             (0..ELECTION_TICKS).for_each(|_| raft.tick(&example.at(now)));
             raft.group().map(Group::role)
         };
-        assert_eq!(becomes(13_000), Some("pre_candidate"));
-        assert_eq!(becomes(13_001), Some("follower"));
+        assert_eq!(role_at(13_000), Some("pre_candidate"));
+        assert_eq!(role_at(13_001), Some("follower"));
     }
 }

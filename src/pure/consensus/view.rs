@@ -11,7 +11,7 @@ use crate::cluster::state::Member;
 use crate::view::{LeaseView, PeerView, RaftView, View};
 
 /// The components from which the view is built.
-pub struct Shown<'a> {
+pub struct ViewSources<'a> {
     /// The context of the last input.
     pub ctx: Context<'a>,
     /// The time of the view, in ms on this node's clock.
@@ -30,7 +30,7 @@ pub struct Shown<'a> {
     pub arbiter: Option<&'a lease::Arbiter>,
 }
 
-impl Shown<'_> {
+impl ViewSources<'_> {
     pub fn view(&self, another_can_lead: bool, is_returning: bool) -> View {
         View {
             now: self.now,
@@ -101,7 +101,7 @@ impl Shown<'_> {
                 .received()
                 .get(id)
                 .map(|h| h.heard_at)
-                .max(self.relayed.heard_at(*id)),
+                .max(self.relayed.received_at(*id)),
         };
         self.ctx
             .cluster

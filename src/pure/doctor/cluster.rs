@@ -7,7 +7,7 @@ use crate::cluster::RaftId;
 use crate::cluster::state::FailoverRequest;
 use crate::patroni::admin::switchover::verdicts;
 use crate::patroni::members;
-use crate::patroni::snapshot::{Snapshot, answering};
+use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
 
 const RULES: [fn(&Snapshot) -> Option<Finding>; 11] = [
     quorum,
@@ -15,16 +15,16 @@ const RULES: [fn(&Snapshot) -> Option<Finding>; 11] = [
     voters,
     even_voters,
     one_zone,
-    trailing,
+    lagging_members,
     successor,
     synchronous,
-    namesakes,
+    duplicate_names,
     versions,
     pause,
 ];
 
 /// The number of Raft log entries by which a member may lag before it is reported.
-const TRAILS_MAX: u64 = 1_000;
+const LOG_LAG_MAX: u64 = 1_000;
 
 pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     RULES.iter().filter_map(|rule| rule(snapshot)).collect()
@@ -90,26 +90,27 @@ fn one_zone(snapshot: &Snapshot) -> Option<Finding> {
     let zone = |id: &RaftId| members.get(id)?.tags.zone();
     let voters = &snapshot.view.raft.voters;
     let first = zone(voters.first()?)?;
-    let alone = voters.len() > 1 && voters.iter().all(|id| zone(id).as_ref() == Some(&first));
+    let is_single_zone =
+        voters.len() > 1 && voters.iter().all(|id| zone(id).as_ref() == Some(&first));
     let text = format!("all voters are in zone {first}: losing that zone loses the quorum");
     let remedy = "place a voter in another zone; a witness is sufficient (`surus ctl members add \
          --witness`)";
-    alone.then(|| warning("one_zone", text, remedy))
+    is_single_zone.then(|| warning("one_zone", text, remedy))
 }
 
 /// Reports members whose Raft log lags, because such a member is never promoted to voter. Only the
 /// arbiter knows each member's progress.
-fn trailing(snapshot: &Snapshot) -> Option<Finding> {
+fn lagging_members(snapshot: &Snapshot) -> Option<Finding> {
     let (cluster, raft) = (&snapshot.view.cluster, &snapshot.view.raft);
-    let told = raft.peers.iter().filter(|peer| peer.connected).filter_map(|peer| {
+    let lagging = raft.peers.iter().filter(|peer| peer.connected).filter_map(|peer| {
         let lacks = raft.last_index.saturating_sub(peer.matched?);
-        let name = cluster.name_of(peer.id).filter(|_| lacks > TRAILS_MAX)?;
+        let name = cluster.name_of(peer.id).filter(|_| lacks > LOG_LAG_MAX)?;
         Some(format!("{name} is {lacks} entries behind"))
     });
-    let told: Vec<String> = told.collect();
-    let text = format!("Raft log replication is lagging: {}", told.join(", "));
+    let lagging: Vec<String> = lagging.collect();
+    let text = format!("Raft log replication is lagging: {}", lagging.join(", "));
     let remedy = "check the lagging member's network and the disk of its raft.data_dir";
-    (!told.is_empty()).then(|| warning("log_trails", text, remedy))
+    (!lagging.is_empty()).then(|| warning("log_trails", text, remedy))
 }
 
 /// Reports that no member could take over from the leader, although other members have data.
@@ -136,11 +137,11 @@ fn synchronous(snapshot: &Snapshot) -> Option<Finding> {
 
 /// Reports a foreign server that streams under a member's name. This is usually the leader of a
 /// standby cluster whose members have the same names.
-fn namesakes(snapshot: &Snapshot) -> Option<Finding> {
+fn duplicate_names(snapshot: &Snapshot) -> Option<Finding> {
     let leader = snapshot.heard(snapshot.id_of(snapshot.leader()?)?)?;
-    let sql = answering(&leader.facts)?;
+    let sql = valid_sql_facts(&leader.facts)?;
     let members = snapshot.members().into_iter().map(|(_, member, _)| member.name.as_str());
-    let shared: Vec<&str> = members.filter(|name| sql.has_namesake(name)).collect();
+    let shared: Vec<&str> = members.filter(|name| sql.has_duplicate_standby_name(name)).collect();
     let text = format!(
         "another server streams from the leader as {}: synchronous commits cannot wait for the \
          member with that name",
@@ -151,8 +152,8 @@ fn namesakes(snapshot: &Snapshot) -> Option<Finding> {
 }
 
 fn versions(snapshot: &Snapshot) -> Option<Finding> {
-    let heard = snapshot.view.facts.keys().filter_map(|id| snapshot.heard(*id));
-    let versions: BTreeSet<&str> = heard.map(|heard| heard.facts.version.as_str()).collect();
+    let reports = snapshot.view.facts.keys().filter_map(|id| snapshot.heard(*id));
+    let versions: BTreeSet<&str> = reports.map(|reports| reports.facts.version.as_str()).collect();
     let text = || {
         let versions: Vec<&str> = versions.iter().copied().collect();
         format!("the members run different versions of Surus: {}", versions.join(", "))

@@ -60,8 +60,8 @@ fn root(host: &HostFacts) -> Option<Finding> {
     let text = String::from("the daemon runs as root");
     let remedy = "start the daemon as PostgreSQL's OS user, as docs/surus.service does; or, while the \
          daemon is stopped, make that user the owner of raft.data_dir and its contents";
-    let is_told = host.is_root && host.service.is_some();
-    is_told.then(|| Finding::new(Severity::Info, "root", text, remedy))
+    let is_reported = host.is_root && host.service.is_some();
+    is_reported.then(|| Finding::new(Severity::Info, "root", text, remedy))
 }
 
 /// Reports a slow Raft log on a disk shared with PostgreSQL, whose writes can delay renewals until
@@ -71,6 +71,6 @@ fn raft_disk(snapshot: &Snapshot, host: &HostFacts) -> Option<Finding> {
     let shared = host.disks.iter().any(|disk| is_shared(&disk.holds));
     let text = String::from("the Raft log shares a disk with PostgreSQL's data");
     let remedy = "if commits keep the disk busy, move raft.data_dir to a separate disk";
-    let is_told = shared && slow_log(snapshot).is_some();
-    is_told.then(|| Finding::new(Severity::Info, "raft_disk", text, remedy))
+    let is_reported = shared && slow_log(snapshot).is_some();
+    is_reported.then(|| Finding::new(Severity::Info, "raft_disk", text, remedy))
 }

@@ -5,10 +5,10 @@ use super::{Finding, Severity, warning};
 
 /// The percentage of free disk space below which a warning is reported. Below the second threshold,
 /// the disk is considered full.
-const FREE_MIN: u64 = 10;
-const FREE_LEAST: u64 = 2;
+const FREE_PERCENT_WARNING: u64 = 10;
+const FREE_PERCENT_CRITICAL: u64 = 2;
 /// A disk is reported if it is predicted to fill up within this many minutes.
-const MINUTES_MIN: u64 = 60;
+const MINUTES_TO_FULL_MIN: u64 = 60;
 const DAY_S: i64 = 24 * 3600;
 /// The remaining validity in days below which a certificate is reported. Automatic renewal happens
 /// earlier than this.
@@ -121,16 +121,16 @@ pub fn findings(host: Option<&HostFacts>) -> Vec<Finding> {
     let found = found.into_iter().chain([kill_mode(host), oom_policy(host), service_type(host)]);
     let found = found.chain([postmaster(host), huge_pages(host), listening(host)]);
     let found = found.chain([refused_settings(host), unchecked_settings(host)]);
-    found.chain([waiting_certificates(host), filling(host)]).flatten().collect()
+    found.chain([waiting_certificates(host), disk_fill_rate(host)]).flatten().collect()
 }
 
 /// Reports configuration files with weak permissions. Only administrators may see these findings.
 pub fn exposed(host: Option<&HostFacts>) -> Vec<Finding> {
-    let told = host.into_iter().flat_map(|host| &host.exposed);
-    let told = told.map(|text| {
+    let messages = host.into_iter().flat_map(|host| &host.exposed);
+    let messages = messages.map(|text| {
         text.rsplit_once(": ").unwrap_or((text.as_str(), "check the file's permissions"))
     });
-    told.map(|(text, remedy)| warning("exposed_file", text, remedy)).collect()
+    messages.map(|(text, remedy)| warning("exposed_file", text, remedy)).collect()
 }
 
 /// Names only the keys, because the values may be secret.
@@ -165,33 +165,36 @@ impl Disk {
 }
 
 fn disk_space(host: &HostFacts) -> Option<Finding> {
-    let low = host.disks.iter().filter(|disk| disk.percent_free() < FREE_MIN);
-    let told: Vec<String> = low
+    let low = host.disks.iter().filter(|disk| disk.percent_free() < FREE_PERCENT_WARNING);
+    let messages: Vec<String> = low
         .map(|disk| {
             let (percent, mb) = (disk.percent_free(), disk.free >> 20);
             format!("{percent} % ({mb} MB) for {}", disk.holds.join(" and "))
         })
         .collect();
-    let full = host.disks.iter().any(|disk| disk.percent_free() < FREE_LEAST);
+    let full = host.disks.iter().any(|disk| disk.percent_free() < FREE_PERCENT_CRITICAL);
     let severity = if full { Severity::Critical } else { Severity::Warning };
-    let text = format!("free disk space is low: {}", told.join(", "));
+    let text = format!("free disk space is low: {}", messages.join(", "));
     let remedy = "enlarge the disk or free some space before PostgreSQL stops, but never by deleting files \
          in pg_wal; anything that retains WAL is reported separately";
-    (!told.is_empty()).then(|| Finding::new(severity, "disk_space", text, remedy))
+    (!messages.is_empty()).then(|| Finding::new(severity, "disk_space", text, remedy))
 }
 
 /// Reports disks that will fill up soon at the typical rate of the last ten minutes.
-fn filling(host: &HostFacts) -> Option<Finding> {
-    let told = host.disks.iter().filter_map(|disk| {
-        let minutes = disk.free.checked_div(disk.fills).filter(|minutes| *minutes < MINUTES_MIN)?;
+fn disk_fill_rate(host: &HostFacts) -> Option<Finding> {
+    let messages = host.disks.iter().filter_map(|disk| {
+        let minutes =
+            disk.free.checked_div(disk.fills).filter(|minutes| *minutes < MINUTES_TO_FULL_MIN)?;
         Some(format!("for {} in {minutes} minutes", disk.holds.join(" and ")))
     });
-    let told: Vec<String> = told.collect();
-    let text =
-        format!("at the rate of the last ten minutes, disk space will run out {}", told.join(", "));
+    let messages: Vec<String> = messages.collect();
+    let text = format!(
+        "at the rate of the last ten minutes, disk space will run out {}",
+        messages.join(", ")
+    );
     let remedy = "find out what is growing (`du`, log files, or a slot or failing archive that retains \
          WAL) and enlarge the disk; never delete files in pg_wal";
-    (!told.is_empty()).then(|| warning("disk_fills", text, remedy))
+    (!messages.is_empty()).then(|| warning("disk_fills", text, remedy))
 }
 
 fn certificate(host: &HostFacts) -> Option<Finding> {

@@ -1,11 +1,11 @@
 //! Tests the findings about a member's host.
-use super::tests::{Made, NOW, found, made};
+use super::tests::{Fixture, NOW, fixture, found};
 use super::*;
 
 /// Returns the severity, ID and message of the only finding for a host with these facts, if there
 /// is one.
-fn told(host: HostFacts) -> Option<(Severity, String, String)> {
-    let found = found(&Made { host, ..made() });
+fn reported(host: HostFacts) -> Option<(Severity, String, String)> {
+    let found = found(&Fixture { host, ..fixture() });
     assert!(found.len() < 2 && found.iter().all(|one| one.member.as_deref() == Some("n1")));
     found.into_iter().next().map(|one| (one.severity, one.id, one.sentence))
 }
@@ -16,14 +16,15 @@ fn low_disk_space_is_reported() {
         let holds = vec!["its data", "pg_wal"];
         Disk { holds, free: free << 30, size: 100 << 30, fills: 0 }
     };
-    let with = |free| told(HostFacts { disks: vec![disk(50), disk(free)], ..HostFacts::default() });
+    let with =
+        |free| reported(HostFacts { disks: vec![disk(50), disk(free)], ..HostFacts::default() });
     assert_eq!(with(10), None);
     let text = "free disk space is low: 9 % (9216 MB) for its data and pg_wal";
     assert_eq!(with(9), Some((Severity::Warning, "disk_space".into(), text.into())));
     assert_eq!(with(1).map(|told| told.0), Some(Severity::Critical));
-    assert_eq!(told(HostFacts { disks: vec![Disk::default()], ..HostFacts::default() }), None);
+    assert_eq!(reported(HostFacts { disks: vec![Disk::default()], ..HostFacts::default() }), None);
     let host = HostFacts { disks: vec![disk(1)], ..HostFacts::default() };
-    let remedy = found(&Made { host, ..made() }).remove(0).remedy;
+    let remedy = found(&Fixture { host, ..fixture() }).remove(0).remedy;
     assert!(remedy.contains("never by deleting files in pg_wal"), "{remedy}");
 }
 
@@ -33,7 +34,7 @@ fn disk_filling_within_an_hour_is_reported() {
     let with = |free_mb: u64, fills_mb: u64| {
         let (free, fills) = (free_mb << 20, fills_mb << 20);
         let disk = Disk { holds: vec!["its data", "pg_wal"], free, size: 2 * free, fills };
-        told(HostFacts { disks: vec![disk], ..HostFacts::default() })
+        reported(HostFacts { disks: vec![disk], ..HostFacts::default() })
     };
     assert_eq!([with(6_000, 0), with(6_000, 100)], [None, None]);
     let (severity, id, sentence) = with(5_999, 100).expect("a finding");
@@ -48,7 +49,7 @@ fn disk_filling_within_an_hour_is_reported() {
 #[test]
 fn memory_conditions_that_delay_the_lease_are_reported() {
     let with = |memory: Memory| {
-        told(HostFacts { memory, ..HostFacts::default() }).map(|told| (told.0, told.1))
+        reported(HostFacts { memory, ..HostFacts::default() }).map(|told| (told.0, told.1))
     };
     let found = |severity, id: &str| Some((severity, id.to_owned()));
     let unlocked = Memory { guard_is_unlocked: true, ..Memory::default() };
@@ -63,7 +64,7 @@ fn memory_conditions_that_delay_the_lease_are_reported() {
 fn certificate_is_reported_two_weeks_before_expiry() {
     let with = |days: i64| {
         let certificate_left_s = Some(days * 24 * 3600 + 1);
-        told(HostFacts { certificate_left_s, ..HostFacts::default() }).map(|told| told.2)
+        reported(HostFacts { certificate_left_s, ..HostFacts::default() }).map(|told| told.2)
     };
     assert_eq!(with(14), None);
     assert!(with(13).is_some_and(|text| text.ends_with("expires in 13 days")));
@@ -75,7 +76,7 @@ fn certificate_is_reported_two_weeks_before_expiry() {
 fn certificate_awaiting_reload_is_reported() {
     let waiting_certificates = vec!["raft.tls.certfile"];
     let (_, id, sentence) =
-        told(HostFacts { waiting_certificates, ..HostFacts::default() }).expect("a finding");
+        reported(HostFacts { waiting_certificates, ..HostFacts::default() }).expect("a finding");
     assert_eq!(id, "certificate_waits");
     assert!(sentence.ends_with("the file named by raft.tls.certfile"), "{sentence}");
 }
@@ -84,7 +85,7 @@ fn certificate_awaiting_reload_is_reported() {
 fn failing_wal_archive_is_reported() {
     let refused_wal = Some(String::from("000000010000000000000007"));
     let (severity, id, sentence) =
-        told(HostFacts { refused_wal, ..HostFacts::default() }).expect("a finding");
+        reported(HostFacts { refused_wal, ..HostFacts::default() }).expect("a finding");
     assert_eq!((severity, id.as_str()), (Severity::Warning, "archive_fails"));
     assert!(sentence.starts_with("could not archive 000000010000000000000007"), "{sentence}");
 }
@@ -96,7 +97,7 @@ fn doctor_warns_when_kill_mode_stops_postgres() {
         let (kind, kill_mode) = (kind.into(), kill_mode.into());
         let name = "surus.service".into();
         let service = Some(Service { name, kind, kill_mode, ..Service::default() });
-        told(HostFacts { service, ..HostFacts::default() }).map(|told| (told.0, told.1))
+        reported(HostFacts { service, ..HostFacts::default() }).map(|told| (told.0, told.1))
     };
     assert_eq!(with("notify", "process"), None);
     assert_eq!(with("notify-reload", "none"), None);
@@ -112,7 +113,7 @@ fn doctor_warns_when_oom_policy_stops_service() {
     let with = |oom_policy: &str| {
         let (kind, oom_policy) = ("notify".into(), oom_policy.into());
         let service = Some(Service { kind, oom_policy, ..Service::default() });
-        told(HostFacts { service, ..HostFacts::default() }).map(|told| (told.0, told.1))
+        reported(HostFacts { service, ..HostFacts::default() }).map(|told| (told.0, told.1))
     };
     assert_eq!(with("stop"), Some((Severity::Warning, "oom_policy".into())));
     assert_eq!([with("continue"), with("")], [None, None]);
@@ -127,19 +128,20 @@ fn unit() -> Option<Service> {
 fn oom_score_and_huge_pages_are_informational() {
     let with = |oom_score_adj, service| {
         let postmaster = Some(Postmaster { pid: 7, oom_score_adj });
-        told(HostFacts { postmaster, service, ..HostFacts::default() }).map(|told| (told.0, told.1))
+        reported(HostFacts { postmaster, service, ..HostFacts::default() })
+            .map(|told| (told.0, told.1))
     };
     assert_eq!(with(-900, unit()), None);
     assert_eq!(with(0, unit()), Some((Severity::Info, "oom_score".into())));
     assert_eq!(with(0, None), None, "`surus demo` runs with the default score");
-    let pages = told(HostFacts { huge_pages_always: true, ..HostFacts::default() });
+    let pages = reported(HostFacts { huge_pages_always: true, ..HostFacts::default() });
     assert_eq!(pages.map(|told| (told.0, told.1)), Some((Severity::Info, "huge_pages".into())));
 }
 
 /// Spec: CON-18.
 #[test]
 fn other_managers_boot_start_and_root_are_reported() {
-    let id = |host: HostFacts| told(host).map(|told| (told.0, told.1));
+    let id = |host: HostFacts| reported(host).map(|told| (told.0, told.1));
     let found = |severity, id: &str| Some((severity, id.to_owned()));
     let boots = Some(String::from("/etc/postgresql/16/main/start.conf"));
     let host = HostFacts { start_conf: boots, ..HostFacts::default() };
@@ -153,7 +155,8 @@ fn other_managers_boot_start_and_root_are_reported() {
 
 #[test]
 fn missing_kernel_support_for_guard_is_reported() {
-    let id = |guard| told(HostFacts { guard, ..HostFacts::default() }).map(|told| (told.0, told.1));
+    let id =
+        |guard| reported(HostFacts { guard, ..HostFacts::default() }).map(|told| (told.0, told.1));
     let timer = id(GuardFacts { lacks_resume_timer: true, lacks_exit_signal: false });
     assert_eq!(timer, Some((Severity::Warning, "guard_without_timer".into())));
     let signal = id(GuardFacts { lacks_resume_timer: false, lacks_exit_signal: true });
@@ -165,8 +168,8 @@ fn missing_kernel_support_for_guard_is_reported() {
 #[test]
 fn shared_raft_disk_is_reported_only_when_slow() {
     let disks = vec![Disk { holds: vec!["its data", "raft.data_dir"], free: 1, size: 2, fills: 0 }];
-    let mut made = Made { host: HostFacts { disks, ..HostFacts::default() }, ..made() };
-    let ids = |made: &Made| found(made).into_iter().map(|one| one.id).collect::<Vec<String>>();
+    let mut made = Fixture { host: HostFacts { disks, ..HostFacts::default() }, ..fixture() };
+    let ids = |made: &Fixture| found(made).into_iter().map(|one| one.id).collect::<Vec<String>>();
     assert_eq!(ids(&made), Vec::<String>::new());
     made.view.raft.fsync_max_us = made.dynamic.ttl_ms * 1000;
     assert_eq!(ids(&made), ["slow_log", "raft_disk"]);
@@ -178,12 +181,12 @@ fn shared_raft_disk_is_reported_only_when_slow() {
 fn overridden_settings_and_collation_mismatch_are_reported() {
     let other_collations = Some(String::from("app, postgres"));
     let (severity, id, sentence) =
-        told(HostFacts { other_collations, ..HostFacts::default() }).expect("a finding");
+        reported(HostFacts { other_collations, ..HostFacts::default() }).expect("a finding");
     assert_eq!((severity, id.as_str()), (Severity::Warning, "collations"));
     assert!(sentence.contains("app, postgres"), "{sentence}");
     let overridden = vec![String::from("work_mem (ALTER SYSTEM)")];
     let (severity, _, sentence) =
-        told(HostFacts { overridden, ..HostFacts::default() }).expect("a finding");
+        reported(HostFacts { overridden, ..HostFacts::default() }).expect("a finding");
     assert_eq!(severity, Severity::Info);
     assert!(sentence.ends_with("overridden on this member: work_mem (ALTER SYSTEM)"), "{sentence}");
 }
@@ -192,10 +195,10 @@ fn overridden_settings_and_collation_mismatch_are_reported() {
 fn refused_and_unchecked_settings_are_warnings() {
     let refused_settings = vec![String::from("postgresql.pg_hba")];
     let (severity, id, sentence) =
-        told(HostFacts { refused_settings, ..HostFacts::default() }).expect("a finding");
+        reported(HostFacts { refused_settings, ..HostFacts::default() }).expect("a finding");
     assert_eq!((severity, id.as_str()), (Severity::Warning, "refused_settings"));
     assert!(sentence.ends_with(": postgresql.pg_hba"), "{sentence}");
-    let unchecked = told(HostFacts { has_unchecked_settings: true, ..HostFacts::default() });
+    let unchecked = reported(HostFacts { has_unchecked_settings: true, ..HostFacts::default() });
     assert_eq!(unchecked.expect("a finding").1, "unchecked_settings");
 }
 
@@ -204,7 +207,7 @@ fn refused_and_unchecked_settings_are_warnings() {
 fn address_without_postgres_listener_is_reported() {
     let not_listening_at = vec![String::from("10.0.0.9:5432")];
     let (severity, id, sentence) =
-        told(HostFacts { not_listening_at, ..HostFacts::default() }).expect("a finding");
+        reported(HostFacts { not_listening_at, ..HostFacts::default() }).expect("a finding");
     assert_eq!((severity, id.as_str()), (Severity::Warning, "not_listening"));
     assert!(sentence.ends_with("does not listen on 10.0.0.9:5432"), "{sentence}");
 }
@@ -214,19 +217,19 @@ fn address_without_postgres_listener_is_reported() {
 fn exposed_file_is_reported_only_to_administrators() {
     let text = "every OS user on this host can read the passwords in /etc/surus.yml: chmod o-r";
     let host = HostFacts { exposed: vec![text.into()], ..HostFacts::default() };
-    let Made { view, local, dynamic, config, .. } = &made();
+    let Fixture { view, local, dynamic, config, .. } = &fixture();
     let snapshot = Snapshot { view, local, dynamic, config, now: NOW };
     assert_eq!(findings(&snapshot, Some(&host), false), []);
     let found = findings(&snapshot, Some(&host), true);
-    let told: Vec<_> = found.iter().map(|one| (one.id.as_str(), one.remedy.as_str())).collect();
-    assert_eq!(told, [("exposed_file", "chmod o-r")]);
+    let reported: Vec<_> = found.iter().map(|one| (one.id.as_str(), one.remedy.as_str())).collect();
+    assert_eq!(reported, [("exposed_file", "chmod o-r")]);
     assert!(found[0].sentence.ends_with("the passwords in /etc/surus.yml"), "{found:?}");
 }
 
 /// A hung disk must not look like a disk with free space.
 #[test]
 fn host_inspection_timeout_is_reported() {
-    let Made { view, local, dynamic, config, .. } = &made();
+    let Fixture { view, local, dynamic, config, .. } = &fixture();
     let found = findings(&Snapshot { view, local, dynamic, config, now: NOW }, None, true);
     assert_eq!(found.iter().map(|one| one.id.as_str()).collect::<Vec<_>>(), ["host_unseen"]);
 }
@@ -236,7 +239,7 @@ fn host_inspection_timeout_is_reported() {
 fn peer_certificate_expiry_is_reported() {
     let with = |days: i64| {
         let raft_certificate_left_s = Some(days * 24 * 3600 + 1);
-        told(HostFacts { raft_certificate_left_s, ..HostFacts::default() }).map(|told| told.0)
+        reported(HostFacts { raft_certificate_left_s, ..HostFacts::default() }).map(|told| told.0)
     };
     let severities = [14, 13, -1].map(with);
     assert_eq!(severities, [None, Some(Severity::Warning), Some(Severity::Critical)]);

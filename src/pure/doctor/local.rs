@@ -1,37 +1,37 @@
 //! Findings that only the node itself can detect, about its guard, its disk and its configuration
 //! file.
 use super::{Finding, Severity, critical, warning};
-use crate::config::hba_check::ShutOut;
+use crate::config::hba_check::Lockout;
 use crate::config::{Config, is_loopback};
 use crate::patroni::admin::hba_check;
 use crate::patroni::snapshot::Snapshot;
 
 /// The minimum password length. An attacker who has recorded a handshake can guess a shorter
 /// password.
-const PASSWORD_LENGTH: usize = 16;
+const PASSWORD_LENGTH_MIN: usize = 16;
 
 pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let found = [guard(snapshot), fenced(snapshot), watchdog(snapshot), slow_log(snapshot)];
-    let found = found.into_iter().flatten().chain(shut_out(snapshot));
+    let found = found.into_iter().flatten().chain(blocking_rules(snapshot));
     found.map(|finding| finding.of(&snapshot.config.name)).collect()
 }
 
 /// Reports authentication rules that prevent Surus from logging in or other members from
 /// replicating.
-fn shut_out(snapshot: &Snapshot) -> Vec<Finding> {
-    let found = hba_check::shut_out(snapshot, snapshot.dynamic);
-    let told = found.into_iter().map(|ShutOut { key, what, rule }| {
+fn blocking_rules(snapshot: &Snapshot) -> Vec<Finding> {
+    let found = hba_check::blocked_logins(snapshot, snapshot.dynamic);
+    let findings = found.into_iter().map(|Lockout { key, what, rule }| {
         let remedy = format!("add `{rule}` as the first rule");
         warning("shut_out", format!("postgresql.{key} {what}"), remedy)
     });
-    told.collect()
+    findings.collect()
 }
 
 fn guard(snapshot: &Snapshot) -> Option<Finding> {
-    let alone = snapshot.is_writable() && snapshot.local.guard.pid.is_none();
+    let is_unguarded = snapshot.is_writable() && snapshot.local.guard.pid.is_none();
     let text = "the member is the primary, but no guard is running to stop PostgreSQL when the lease \
          expires";
-    alone.then(|| {
+    is_unguarded.then(|| {
         critical(
             "no_guard",
             text,
@@ -79,10 +79,10 @@ pub fn secrets(config: &Config) -> Vec<Finding> {
 
 fn short_password(config: &Config) -> Option<Finding> {
     let password = config.raft.password.as_ref()?;
-    let text = format!("raft.password has fewer than {PASSWORD_LENGTH} characters");
+    let text = format!("raft.password has fewer than {PASSWORD_LENGTH_MIN} characters");
     let remedy =
         "set a longer password, one node at a time, and keep the old one as raft.password_previous";
-    let short = password.0.chars().count() < PASSWORD_LENGTH;
+    let short = password.0.chars().count() < PASSWORD_LENGTH_MIN;
     short.then(|| warning("short_password", text, remedy))
 }
 
@@ -94,7 +94,7 @@ fn open_raft(config: &Config) -> Option<Finding> {
 
 fn plain_rest(config: &Config) -> Option<Finding> {
     let rest = &config.restapi;
-    let plain = rest.asks_for_password() && rest.tls.is_none() && rest.plain_changes;
+    let plain = rest.requires_authentication() && rest.tls.is_none() && rest.plain_changes;
     let text = "clients may send the REST API password in cleartext";
     let remedy =
         "set restapi.plain: reads (`surus ctl` uses TLS automatically), or set restapi.certfile";

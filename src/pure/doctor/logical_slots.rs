@@ -5,11 +5,12 @@ use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::slots::logical::wanted;
 use crate::cluster::slots::synchronization::{blocks_worker, streams_from_leader};
-use crate::patroni::snapshot::{Snapshot, answering};
+use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
 
 pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let leader = snapshot.leader().and_then(|name| snapshot.heard(snapshot.id_of(name)?));
-    let primary = leader.and_then(|heard| answering(&heard.facts)).filter(|sql| !sql.in_recovery);
+    let primary =
+        leader.and_then(|heard| valid_sql_facts(&heard.facts)).filter(|sql| !sql.in_recovery);
     let Some(primary) = primary else { return Vec::new() };
     let permanent = wanted(snapshot.dynamic);
     let is_permanent = |slot: &Slot| permanent.iter().any(|(name, _)| *name == slot.name);
@@ -24,7 +25,7 @@ pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
         let Some(facts) = heard.map(|heard| &*heard.facts).filter(|it| !it.nofailover()) else {
             continue;
         };
-        let Some(standby) = answering(facts).filter(|sql| sql.in_recovery) else { continue };
+        let Some(standby) = valid_sql_facts(facts).filter(|sql| sql.in_recovery) else { continue };
         has_successor = true;
         let is_ready = are_permanent_copies_ready(facts, standby, &is_permanent);
         for slot in &copied {

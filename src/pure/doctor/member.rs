@@ -2,28 +2,29 @@
 use super::{Finding, critical, warning};
 use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::facts::{DataDirectory, Facts, Phase};
-use crate::patroni::snapshot::{Snapshot, answering};
+use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
 use crate::postgres::state::PgState;
 use crate::postgres::wal::lsn::Lsn;
 
 /// The amount of WAL that an inactive slot may retain before it is reported (1 GB).
-const HELD_MAX: u64 = 1 << 30;
+const RETAINED_WAL_MAX: u64 = 1 << 30;
 
 pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let mut found = Vec::new();
     for (id, member, heard) in snapshot.members() {
-        let here = match heard.filter(|_| snapshot.is_connected(id) || snapshot.is_relayed(id)) {
-            None => vec![silent(snapshot, &member.name)],
-            Some(heard) => of_facts(snapshot, &heard.facts),
-        };
-        found.extend(here.into_iter().map(|finding| finding.of(&member.name)));
+        let member_findings =
+            match heard.filter(|_| snapshot.is_connected(id) || snapshot.is_relayed(id)) {
+                None => vec![unresponsive(snapshot, &member.name)],
+                Some(heard) => of_facts(snapshot, &heard.facts),
+            };
+        found.extend(member_findings.into_iter().map(|finding| finding.of(&member.name)));
     }
     found
 }
 
 /// Returns the finding for an unresponsive member. Removal is suggested only if there is a
 /// majority, which it requires.
-fn silent(snapshot: &Snapshot, name: &str) -> Finding {
+fn unresponsive(snapshot: &Snapshot, name: &str) -> Finding {
     let remedy = match snapshot.fresh() {
         true => {
             format!(
@@ -37,13 +38,18 @@ fn silent(snapshot: &Snapshot, name: &str) -> Finding {
 }
 
 fn of_facts(snapshot: &Snapshot, facts: &Facts) -> Vec<Finding> {
-    let mut found: Vec<Finding> =
-        [data(snapshot, facts), watchdog(facts), disk(facts), postmaster(facts), denied(facts)]
-            .into_iter()
-            .chain([stopped(snapshot, facts), copying(facts), restart(snapshot, facts)])
-            .flatten()
-            .collect();
-    if let Some(sql) = answering(facts) {
+    let mut found: Vec<Finding> = [
+        data(snapshot, facts),
+        watchdog(facts),
+        disk(facts),
+        postmaster(facts),
+        sql_failure(facts),
+    ]
+    .into_iter()
+    .chain([stopped(snapshot, facts), replica_build(facts), restart(snapshot, facts)])
+    .flatten()
+    .collect();
+    if let Some(sql) = valid_sql_facts(facts) {
         found.extend(replay(sql));
         found.extend(upstream(snapshot, facts, sql));
         found.extend(slots(sql));
@@ -80,7 +86,7 @@ fn postmaster(facts: &Facts) -> Option<Finding> {
     facts.postmaster_hangs.then(|| critical("postmaster_hangs", text, remedy))
 }
 
-fn denied(facts: &Facts) -> Option<Finding> {
+fn sql_failure(facts: &Facts) -> Option<Finding> {
     let failure = facts.sql_failure.as_ref()?;
     let text = format!("Surus could not query PostgreSQL: {}", failure.text);
     let remedy = "if the password was changed, update postgresql.authentication.superuser and run `surus \
@@ -92,8 +98,8 @@ fn denied(facts: &Facts) -> Option<Finding> {
 /// not been started since the host rebooted.
 fn stopped(snapshot: &Snapshot, facts: &Facts) -> Option<Finding> {
     let leads = snapshot.leader() == Some(facts.name.as_str());
-    let rests = !facts.postmaster_alive && facts.phase == Phase::Idle;
-    let stays = leads && rests && snapshot.view.cluster.pause_is_in_force();
+    let is_stopped = !facts.postmaster_alive && facts.phase == Phase::Idle;
+    let stays_stopped = leads && is_stopped && snapshot.view.cluster.pause_is_active();
     let text = "PostgreSQL is stopped on the leader: while the cluster is paused, it is not started and \
          no other member takes over";
     let remedy = format!(
@@ -101,10 +107,10 @@ fn stopped(snapshot: &Snapshot, facts: &Facts) -> Option<Finding> {
          member's daemon, then run `surus ctl failover --candidate NAME`",
         snapshot.config.scope, facts.name
     );
-    stays.then(|| critical("leader_stopped", text, remedy))
+    stays_stopped.then(|| critical("leader_stopped", text, remedy))
 }
 
-fn copying(facts: &Facts) -> Option<Finding> {
+fn replica_build(facts: &Facts) -> Option<Finding> {
     let failed = facts.build.as_ref().is_some_and(|build| !build.problem.is_empty());
     let remedy = "see `surus ctl list` and the member's log for the cause";
     failed.then(|| warning("copy_fails", "replica creation failed and is being retried", remedy))
@@ -125,7 +131,7 @@ fn replay(sql: &SqlFacts) -> Option<Finding> {
 
 fn upstream(snapshot: &Snapshot, facts: &Facts, sql: &SqlFacts) -> Option<Finding> {
     let is_stalled = sql.reception_stalled && !facts.tags.nostream();
-    let alone =
+    let receives_no_wal =
         sql.in_recovery && (is_stalled || sql.replication_state.is_none() && facts.phase.serves());
     let text = match is_stalled {
         true => "the member is not streaming WAL although its source is ahead",
@@ -136,7 +142,7 @@ fn upstream(snapshot: &Snapshot, facts: &Facts, sql: &SqlFacts) -> Option<Findin
          WAL, which requires `surus ctl reinit {} {}`",
         snapshot.config.scope, facts.name
     );
-    (alone && leader_runs(snapshot)).then(|| warning("no_wal", text, remedy))
+    (receives_no_wal && leader_runs(snapshot)).then(|| warning("no_wal", text, remedy))
 }
 
 /// Returns true if the leader's PostgreSQL is running. Otherwise there is no WAL to send, and the
@@ -162,8 +168,8 @@ fn slot_at_risk(slot: &Slot, end: Lsn) -> Option<Finding> {
         );
         return Some(warning("slot_lost", text, remedy));
     }
-    let held = slot.held(end);
-    let idle = !slot.active && held > HELD_MAX;
+    let held = slot.retained_bytes(end);
+    let idle = !slot.active && held > RETAINED_WAL_MAX;
     let text =
         format!("the replication slot {name} is inactive and retains {} GB of WAL", held >> 30);
     let remedy = format!(

@@ -3,7 +3,7 @@
 use super::{Finding, Severity, warning};
 
 /// The percentage of time stalled on memory at which a host is reported.
-const WAITS_MAX: u64 = 10;
+const STALL_PERCENT_MAX: u64 = 10;
 
 /// Memory facts of a node's host.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -38,7 +38,7 @@ fn shortage(memory: &Memory) -> Option<Finding> {
     );
     let remedy = "lower shared_buffers, work_mem or max_connections, or move other workloads off the host; \
          `vmstat 1` shows swap activity";
-    (memory.waits_percent >= WAITS_MAX).then(|| warning("memory_short", text, remedy))
+    (memory.waits_percent >= STALL_PERCENT_MAX).then(|| warning("memory_short", text, remedy))
 }
 
 /// The kernel's default, 0, refuses allocations that could never be satisfied.

@@ -75,31 +75,36 @@ fn warning(id: &str, sentence: impl Into<String>, remedy: impl Into<String>) -> 
 
 /// Returns all risks known to this node. Weak passwords and exposed files are reported only to an
 /// administrator (`trusted`). The host facts are `None` if they could not be collected in time.
-pub fn findings(snapshot: &Snapshot, seen: Option<&HostFacts>, trusted: bool) -> Vec<Finding> {
+pub fn findings(
+    snapshot: &Snapshot,
+    host_facts: Option<&HostFacts>,
+    trusted: bool,
+) -> Vec<Finding> {
     let mut found = cluster::findings(snapshot);
     found.extend(member::findings(snapshot));
     found.extend(logical_slots::findings(snapshot));
     found.extend(local::findings(snapshot));
-    let mut of_host = host::findings(seen);
-    of_host.extend(seen.into_iter().flat_map(|host| environment::findings(snapshot, host)));
-    of_host.extend(seen.map(|host| memory::findings(&host.memory)).unwrap_or_default());
-    of_host.extend(seen.map(|host| guard::findings(host.guard)).unwrap_or_default());
-    of_host.extend(seen.into_iter().flat_map(|host| host.prerequisites.clone()));
+    let mut host_findings = host::findings(host_facts);
+    host_findings
+        .extend(host_facts.into_iter().flat_map(|host| environment::findings(snapshot, host)));
+    host_findings.extend(host_facts.map(|host| memory::findings(&host.memory)).unwrap_or_default());
+    host_findings.extend(host_facts.map(|host| guard::findings(host.guard)).unwrap_or_default());
+    host_findings.extend(host_facts.into_iter().flat_map(|host| host.prerequisites.clone()));
     if trusted {
-        of_host.extend(seen.and_then(authentication::trust_rules));
+        host_findings.extend(host_facts.and_then(authentication::trust_rules));
         found.extend(local::secrets(snapshot.config));
-        of_host.extend(host::exposed(seen));
+        host_findings.extend(host::exposed(host_facts));
     }
-    found.extend(of_host.into_iter().map(|finding| finding.of(&snapshot.config.name)));
+    found.extend(host_findings.into_iter().map(|finding| finding.of(&snapshot.config.name)));
     found.sort();
     found
 }
 
 /// Returns the response body of `/doctor`.
-pub fn body(snapshot: &Snapshot, seen: Option<&HostFacts>, trusted: bool) -> Value {
+pub fn body(snapshot: &Snapshot, host_facts: Option<&HostFacts>, trusted: bool) -> Value {
     json!({
         "scope": snapshot.config.scope,
         "node": snapshot.config.name,
-        "findings": findings(snapshot, seen, trusted),
+        "findings": findings(snapshot, host_facts, trusted),
     })
 }

@@ -8,12 +8,12 @@ use crate::cluster::state::{Initialize, Lease, Member, Pause, Purpose};
 use crate::config::{Config, Credentials, Dynamic, Secret, load};
 use crate::postgres::state::PgState;
 use crate::postgres::wal::lsn::Lsn;
-use crate::view::{Heard, LocalView, PeerView, View};
+use crate::view::{LocalView, PeerView, ReceivedFacts, View};
 
 pub(super) const NOW: u64 = 100_000;
 
 /// A healthy cluster of three voters, seen from the first voter, which is the leader.
-pub(super) struct Made {
+pub(super) struct Fixture {
     pub(super) view: View,
     pub(super) local: LocalView,
     pub(super) dynamic: Dynamic,
@@ -43,12 +43,12 @@ fn facts(id: u64) -> Facts {
     }
 }
 
-pub(super) fn made() -> Made {
+pub(super) fn fixture() -> Fixture {
     let mut view = View { now: NOW, own_id: 1, own_name: "n1".into(), ..View::default() };
     for id in 1..=3 {
         let member = Member { name: format!("n{id}"), ..Member::default() };
         view.cluster.members.insert(id, member);
-        view.facts.insert(id, Heard { facts: facts(id).into(), heard_at: NOW });
+        view.facts.insert(id, ReceivedFacts { facts: facts(id).into(), heard_at: NOW });
         let peer = PeerView { id, connected: true, ..PeerView::default() };
         view.raft.peers.extend((id != 1).then_some(peer));
     }
@@ -62,19 +62,19 @@ pub(super) fn made() -> Made {
                 restapi: {listen: 127.0.0.1:8008, connect_address: 127.0.0.1:8008}\n";
     let config =
         load("surus.yml".as_ref(), text, &Default::default()).expect("the configuration is valid");
-    Made { view, local, dynamic: Dynamic::default(), config, host: HostFacts::default() }
+    Fixture { view, local, dynamic: Dynamic::default(), config, host: HostFacts::default() }
 }
 
-fn ids(made: &Made) -> Vec<String> {
-    found(made).into_iter().map(|finding| finding.id).collect()
+fn ids(fixture: &Fixture) -> Vec<String> {
+    found(fixture).into_iter().map(|finding| finding.id).collect()
 }
 
-pub(super) fn found(made: &Made) -> Vec<Finding> {
-    let Made { view, local, dynamic, config, host } = made;
+pub(super) fn found(fixture: &Fixture) -> Vec<Finding> {
+    let Fixture { view, local, dynamic, config, host } = fixture;
     findings(&Snapshot { view, local, dynamic, config, now: NOW }, Some(host), true)
 }
 
-impl Made {
+impl Fixture {
     fn facts(&mut self, id: u64) -> &mut Facts {
         &mut self.view.facts.get_mut(&id).expect("the member has facts").facts
     }
@@ -87,12 +87,12 @@ impl Made {
 /// Spec: CON-18.
 #[test]
 fn healthy_cluster_has_no_findings() {
-    assert_eq!(found(&made()), []);
+    assert_eq!(found(&fixture()), []);
 }
 
 #[test]
 fn logical_slot_that_would_not_survive_failover_is_reported() {
-    let mut made = made();
+    let mut made = fixture();
     let slot = |failover, synced| Slot { name: "sub".into(), failover, synced, ..Slot::default() };
     made.sql(1).slots = vec![slot(false, false)];
     assert_eq!(ids(&made), ["slot_not_copied"]);
@@ -118,7 +118,7 @@ fn logical_slot_that_would_not_survive_failover_is_reported() {
 
 #[test]
 fn dead_voter_and_missing_successor_are_critical() {
-    let mut made = made();
+    let mut made = fixture();
     made.view.raft.peers.retain(|peer| peer.id != 3);
     made.view.facts.remove(&3);
     assert_eq!(ids(&made), ["voters", "silent"]);
@@ -133,7 +133,7 @@ fn dead_voter_and_missing_successor_are_critical() {
 
 #[test]
 fn missing_quorum_or_leader_is_reported_first() {
-    let mut made = made();
+    let mut made = fixture();
     made.view.cluster.lease = None;
     assert_eq!(ids(&made)[0], "no_leader");
     made.view.raft.quorum_at = 1;
@@ -143,19 +143,19 @@ fn missing_quorum_or_leader_is_reported_first() {
 /// Spec: CON-18.
 #[test]
 fn single_zone_and_raft_log_lag_are_reported() {
-    let mut made = made();
+    let mut made = fixture();
     made.view.raft.last_index = 1_500;
     made.view.raft.peers[0].matched = Some(500);
-    let zoned = |made: &mut Made, id: u64, zone: &str| {
+    let set_zone = |made: &mut Fixture, id: u64, zone: &str| {
         let tags = serde_json::from_value(json!({ "zone": zone })).expect("tags");
         made.view.cluster.members.get_mut(&id).expect("the member exists").tags = tags;
     };
-    (1..=2).for_each(|id| zoned(&mut made, id, "a"));
+    (1..=2).for_each(|id| set_zone(&mut made, id, "a"));
     assert_eq!(ids(&made), Vec::<String>::new(), "one voter has no zone");
-    zoned(&mut made, 3, "a");
+    set_zone(&mut made, 3, "a");
     made.view.raft.peers[0].matched = Some(499);
     assert_eq!(ids(&made), ["log_trails", "one_zone"]);
-    zoned(&mut made, 3, "b");
+    set_zone(&mut made, 3, "b");
     made.view.raft.peers[0].connected = false;
     assert!(
         !ids(&made).contains(&String::from("log_trails")),
@@ -167,7 +167,7 @@ fn single_zone_and_raft_log_lag_are_reported() {
 /// that case.
 #[test]
 fn hung_disk_remedy_mentions_free_space() {
-    let mut made = made();
+    let mut made = fixture();
     made.facts(2).disk_hangs = true;
     let disk = found(&made).into_iter().find(|one| one.id == "disk_hangs");
     let remedy = disk.expect("the finding is reported").remedy;
@@ -177,9 +177,9 @@ fn hung_disk_remedy_mentions_free_space() {
 /// The removal request would be refused.
 #[test]
 fn removal_is_not_suggested_without_quorum() {
-    let mut made = made();
+    let mut made = fixture();
     made.view.facts.remove(&3);
-    let remedy = |made: &Made| {
+    let remedy = |made: &Fixture| {
         let silent = found(made).into_iter().find(|one| one.id == "silent");
         silent.expect("n3 is reported as unresponsive").remedy
     };
@@ -191,7 +191,7 @@ fn removal_is_not_suggested_without_quorum() {
 /// A standby cluster of this cluster often has members with the same names.
 #[test]
 fn foreign_server_with_member_name_is_reported() {
-    let mut made = made();
+    let mut made = fixture();
     let streams = |address: &str| Walsender {
         application_name: "n2".into(),
         client_addr: Some(address.into()),
@@ -207,7 +207,7 @@ fn foreign_server_with_member_name_is_reported() {
 /// The leader is the cause, and the replicas' logs would show nothing else.
 #[test]
 fn replicas_are_not_reported_while_leader_is_stopped() {
-    let mut made = made();
+    let mut made = fixture();
     made.sql(3).replication_state = None;
     assert_eq!(ids(&made), ["no_wal"]);
     let remedy = found(&made).remove(0).remedy;
@@ -219,7 +219,7 @@ fn replicas_are_not_reported_while_leader_is_stopped() {
 #[test]
 fn stalled_reception_is_reported_in_any_replication_state() {
     for state in ["in archive recovery", "streaming"] {
-        let mut made = made();
+        let mut made = fixture();
         made.sql(3).replication_state = Some(state.into());
         assert_eq!(found(&made), []);
         made.sql(3).reception_stalled = true;
@@ -237,7 +237,7 @@ fn lag_excludes_wal_beyond_switch_point() {
     // The cases are: waiting for a torn record, reconnecting to get it, and diverged.
     for (timeline, state, replayed) in [(1, None, 100), (2, Some("streaming"), 100), (1, None, 900)]
     {
-        let mut made = made();
+        let mut made = fixture();
         (made.view.own_id, made.sql(1).timeline, made.sql(1).flush_lsn) = (3, 2, Lsn(200));
         made.sql(1).left = Some(Switch { timeline: 1, at: Lsn(100) });
         (made.view.cluster.status.timeline, made.view.cluster.status.optime) = (1, Lsn(900));
@@ -245,7 +245,7 @@ fn lag_excludes_wal_beyond_switch_point() {
         (sql.timeline, sql.replication_state) = (timeline, state.map(str::to_owned));
         (sql.replay_lsn, sql.latest_end_lsn, sql.reception_stalled) =
             (Lsn(replayed), Lsn(100), true);
-        let Made { view, local, dynamic, config, .. } = &made;
+        let Fixture { view, local, dynamic, config, .. } = &made;
         let snapshot = Snapshot { view, local, dynamic, config, now: NOW };
         let row = &cluster::body(&snapshot)["members"][2];
         assert_eq!([&row["lag"], &row["receive_lag"], &row["replay_lag"]], [&json!(100); 3]);
@@ -257,7 +257,7 @@ fn lag_excludes_wal_beyond_switch_point() {
 /// This happens after the password is changed only in PostgreSQL.
 #[test]
 fn refused_login_remedy_needs_no_restart() {
-    let mut made = made();
+    let mut made = fixture();
     let text = String::from("password authentication failed");
     made.facts(2).sql_failure = Some(SqlFailure { text, ..SqlFailure::default() });
     let refused = found(&made).remove(0);
@@ -267,12 +267,12 @@ fn refused_login_remedy_needs_no_restart() {
 
 #[test]
 fn member_findings_include_member_name() {
-    let mut made = made();
+    let mut made = fixture();
     made.facts(2).data = DataDirectory::Broken { problem: "no PG_VERSION".into() };
     made.facts(2).pending_restart.insert("max_connections".into(), json!({}));
     made.sql(3).replay_paused = true;
     made.sql(3).replication_state = None;
-    let told: Vec<_> = found(&made).into_iter().map(|one| (one.member, one.id)).collect();
+    let reported: Vec<_> = found(&made).into_iter().map(|one| (one.member, one.id)).collect();
     let of = |member: &str, id: &str| (Some(member.to_owned()), id.to_owned());
     let wanted = [
         ("n2", "broken_data"),
@@ -280,13 +280,13 @@ fn member_findings_include_member_name() {
         ("n3", "no_wal"),
         ("n3", "replay_paused"),
     ];
-    assert_eq!(told, wanted.map(|(member, id)| of(member, id)));
+    assert_eq!(reported, wanted.map(|(member, id)| of(member, id)));
 }
 
 /// A base backup taken while a disk is not mounted would be hidden once the disk is mounted again.
 #[test]
 fn broken_data_remedy_suggests_fix_before_reinit() {
-    let mut made = made();
+    let mut made = fixture();
     made.facts(2).data = DataDirectory::Broken { problem: "nothing is mounted there".into() };
     assert!(found(&made)[0].remedy.starts_with("fix the problem, or "));
 }
@@ -294,7 +294,7 @@ fn broken_data_remedy_suggests_fix_before_reinit() {
 /// Existing sessions continue, and the member list looks normal.
 #[test]
 fn hung_postmaster_is_critical() {
-    let mut made = made();
+    let mut made = fixture();
     made.facts(3).postmaster_hangs = true;
     assert_eq!(ids(&made), ["postmaster_hangs"]);
 }
@@ -302,21 +302,21 @@ fn hung_postmaster_is_critical() {
 /// No client can write, but the member list looks as it does in any pause.
 #[test]
 fn stopped_leader_during_pause_is_critical() {
-    let mut made = made();
+    let mut made = fixture();
     let facts = made.facts(1);
     (facts.state, facts.phase, facts.sql) = (PgState::Stopped, Phase::Idle, None);
-    let told = |made: &Made| found(made).into_iter().find(|one| one.id == "leader_stopped");
-    assert_eq!(told(&made), None, "PostgreSQL is started automatically");
+    let reported = |made: &Fixture| found(made).into_iter().find(|one| one.id == "leader_stopped");
+    assert_eq!(reported(&made), None, "PostgreSQL is started automatically");
     made.view.cluster.pause = Some(Pause::default());
-    let one = told(&made).expect("nothing starts PostgreSQL during a pause");
+    let one = reported(&made).expect("nothing starts PostgreSQL during a pause");
     assert_eq!((one.severity, one.member.as_deref()), (Severity::Critical, Some("n1")));
     made.facts(1).phase = Phase::Restarting;
-    assert_eq!(told(&made), None, "the operator has requested a restart");
+    assert_eq!(reported(&made), None, "the operator has requested a restart");
 }
 
 #[test]
 fn inactive_slot_retaining_wal_is_reported() {
-    let mut made = made();
+    let mut made = fixture();
     let slot = |name: &str, gigabytes: u64, active| Slot {
         physical: true,
         name: name.into(),
@@ -325,17 +325,24 @@ fn inactive_slot_retaining_wal_is_reported() {
         ..Slot::default()
     };
     made.sql(1).slots = vec![slot("near", 8, false), slot("read", 2, true), slot("idle", 2, false)];
-    let told = found(&made);
-    assert_eq!(told.len(), 1, "{told:?}");
-    assert_eq!(told[0].sentence, "the replication slot idle is inactive and retains 7 GB of WAL");
-    assert!(told[0].remedy.contains("pg_drop_replication_slot('idle')"), "{}", told[0].remedy);
+    let reported = found(&made);
+    assert_eq!(reported.len(), 1, "{reported:?}");
+    assert_eq!(
+        reported[0].sentence,
+        "the replication slot idle is inactive and retains 7 GB of WAL"
+    );
+    assert!(
+        reported[0].remedy.contains("pg_drop_replication_slot('idle')"),
+        "{}",
+        reported[0].remedy
+    );
     made.sql(2).slots = vec![slot("idle", 2, false)];
     assert_eq!(found(&made).len(), 2, "an inactive slot also fills the disk of a standby");
 }
 
 #[test]
 fn missing_guard_and_weak_secrets_are_reported() {
-    let mut made = made();
+    let mut made = fixture();
     made.view.lease.held = true;
     made.view.lease.deadline = Some(NOW + 1);
     assert_eq!(ids(&made), Vec::<String>::new());
@@ -350,7 +357,7 @@ fn missing_guard_and_weak_secrets_are_reported() {
 
 #[test]
 fn raft_write_slower_than_tenth_of_ttl_is_reported() {
-    let mut made = made();
+    let mut made = fixture();
     let tenth_us = made.dynamic.ttl_ms / 10 * 1000;
     made.view.raft.fsync_max_us = tenth_us;
     assert_eq!(ids(&made), Vec::<String>::new());
@@ -361,7 +368,7 @@ fn raft_write_slower_than_tenth_of_ttl_is_reported() {
 /// Spec: SEC-22.
 #[test]
 fn cleartext_rest_password_is_reported() {
-    let mut made = made();
+    let mut made = fixture();
     let login = Credentials { username: "admin".into(), password: Some(Secret("secret".into())) };
     made.config.restapi.authentication = Some(login);
     assert_eq!(ids(&made), Vec::<String>::new(), "the password does not leave this host");
@@ -377,7 +384,7 @@ fn cleartext_rest_password_is_reported() {
 
 #[test]
 fn hba_rules_blocking_standbys_are_reported() {
-    let mut made = made();
+    let mut made = fixture();
     let text = "scope: s\nname: n1\n\
         raft: {data_dir: /r, self_addr: 127.0.0.1:2380, password: sixteen-or-more-of-them}\n\
         restapi: {listen: 127.0.0.1:8008}\n\
@@ -385,7 +392,7 @@ fn hba_rules_blocking_standbys_are_reported() {
         authentication: {superuser: {username: a}, replication: {username: b}}}\n";
     made.config =
         load("surus.yml".as_ref(), text, &Default::default()).expect("the configuration is valid");
-    let told = found(&made);
-    assert_eq!(told.len(), 1, "{told:?}");
-    assert_eq!(told[0].sentence, "postgresql.pg_hba locks standbys out (b): no rule matches");
+    let reported = found(&made);
+    assert_eq!(reported.len(), 1, "{reported:?}");
+    assert_eq!(reported[0].sentence, "postgresql.pg_hba locks standbys out (b): no rule matches");
 }

@@ -26,7 +26,7 @@ pub fn assemble(
     config: &Config,
     postgres: Value,
 ) -> Value {
-    let look = Snapshot { view, local, dynamic, config, now: view.now };
+    let snapshot = Snapshot { view, local, dynamic, config, now: view.now };
     let mut node = to_value(config);
     node["effective_dynamic"] = to_value(dynamic);
     redacted(&json!({
@@ -36,11 +36,11 @@ pub fn assemble(
         "version": env!("CARGO_PKG_VERSION"),
         "wall": null,
         "now_ms": view.now,
-        "verdict": verdict(&look),
+        "verdict": verdict(&snapshot),
         "sentence": local.sentence,
         "busy": local.busy,
         "joining": view.joining,
-        "votes": members::votes(&look),
+        "votes": members::votes(&snapshot),
         "raft": to_value(&view.raft),
         "lease": to_value(&view.lease),
         "guard": to_value(&local.guard),
@@ -58,30 +58,30 @@ fn to_value(value: &impl serde::Serialize) -> Value {
 
 /// Returns the summary that an operator needs first: the member that accepts writes, and what the
 /// cluster is waiting for.
-fn verdict(look: &Snapshot) -> Value {
+fn verdict(snapshot: &Snapshot) -> Value {
     json!({
-        "writable": writable(look),
-        "here": look.is_writable(),
-        "quorum": look.fresh(),
-        "waiting_for": waiting_for(look),
-        "sentence": sentence(look),
+        "writable": writable(snapshot),
+        "here": snapshot.is_writable(),
+        "quorum": snapshot.fresh(),
+        "waiting_for": waiting_for(snapshot),
+        "sentence": summary(snapshot),
     })
 }
 
 /// Returns the member whose PostgreSQL accepts writes, as far as this node knows.
-fn writable<'a>(look: &Snapshot<'a>) -> Option<&'a str> {
-    let leader = look.view.cluster.leader()?;
-    let (id, _) = look.view.cluster.member_named(leader)?;
-    if id == look.view.own_id {
-        return look.is_writable().then_some(leader);
+fn writable<'a>(snapshot: &Snapshot<'a>) -> Option<&'a str> {
+    let leader = snapshot.view.cluster.leader()?;
+    let (id, _) = snapshot.view.cluster.member_named(leader)?;
+    if id == snapshot.view.own_id {
+        return snapshot.is_writable().then_some(leader);
     }
-    look.heard(id).is_some_and(|heard| heard.facts.is_writable()).then_some(leader)
+    snapshot.heard(id).is_some_and(|report| report.facts.is_writable()).then_some(leader)
 }
 
-fn waiting_for(look: &Snapshot) -> Vec<String> {
-    let cluster = &look.view.cluster;
-    let mut waits: Vec<String> = look.view.joining.iter().cloned().collect();
-    if !look.fresh() {
+fn waiting_for(snapshot: &Snapshot) -> Vec<String> {
+    let cluster = &snapshot.view.cluster;
+    let mut waits: Vec<String> = snapshot.view.joining.iter().cloned().collect();
+    if !snapshot.fresh() {
         waits.push("a quorum: a majority of the voters has not responded within ttl".to_owned());
     }
     if let Some(failure) = &cluster.initialize_failure {
@@ -94,17 +94,17 @@ fn waiting_for(look: &Snapshot) -> Vec<String> {
     }
     match cluster.leader() {
         None => waits.extend(cluster.decisions.last().map(|d| format!("a leader: {}", d.reason))),
-        Some(leader) if writable(look).is_none() && !look.in_standby_cluster() => {
+        Some(leader) if writable(snapshot).is_none() && !snapshot.in_standby_cluster() => {
             waits.push(format!("{leader}, which holds the lease, to accept writes"));
         }
         Some(_) => {}
     }
-    if let Some(remote) = standby::own(look) {
+    if let Some(remote) = standby::own(snapshot) {
         let problems = remote["problems"].as_array().into_iter().flatten();
         waits.extend(problems.filter_map(Value::as_str).map(str::to_owned));
     }
     waits.extend(
-        standby::waits_for(look).map(|why| format!("promotion of the standby cluster: {why}")),
+        standby::waits_for(snapshot).map(|why| format!("promotion of the standby cluster: {why}")),
     );
     if let Some(request) = &cluster.failover {
         let to = request.candidate.as_deref().unwrap_or("any candidate");
@@ -114,35 +114,35 @@ fn waiting_for(look: &Snapshot) -> Vec<String> {
     waits
 }
 
-fn sentence(look: &Snapshot) -> String {
-    let mut text = match writable(look) {
+fn summary(snapshot: &Snapshot) -> String {
+    let mut text = match writable(snapshot) {
         Some(name) => format!("{name} is writable"),
         None => "no member is known to be writable".to_owned(),
     };
-    if look.is_writable() {
-        let deadline = look.view.lease.deadline.unwrap_or(look.now);
-        let left_ms = deadline.saturating_sub(look.now);
+    if snapshot.is_writable() {
+        let deadline = snapshot.view.lease.deadline.unwrap_or(snapshot.now);
+        let left_ms = deadline.saturating_sub(snapshot.now);
         text.push_str(&format!(
             " (this node, epoch {}, lease {}.{} s left)",
-            look.view.lease.epoch,
+            snapshot.view.lease.epoch,
             left_ms / 1000,
             left_ms % 1000 / 100
         ));
     }
     let replicas: Vec<_> =
-        look.members().into_iter().filter(|m| is_replica(look, &m.1.name)).collect();
-    let streaming = replicas.iter().filter(|(_, _, heard)| {
-        let sql = heard.and_then(|heard| heard.facts.sql.as_ref());
+        snapshot.members().into_iter().filter(|m| is_replica(snapshot, &m.1.name)).collect();
+    let streaming = replicas.iter().filter(|(_, _, report)| {
+        let sql = report.and_then(|report| report.facts.sql.as_ref());
         sql.and_then(|sql| sql.replication_state.as_deref()) == Some("streaming")
     });
     text.push_str(&format!("; replicas streaming: {} of {}", streaming.count(), replicas.len()));
-    let waits = waiting_for(look);
+    let waits = waiting_for(snapshot);
     if !waits.is_empty() {
         text.push_str(&format!("; waiting for {}", waits.join("; ")));
     }
     text
 }
 
-fn is_replica(look: &Snapshot, name: &str) -> bool {
-    look.view.cluster.leader() != Some(name)
+fn is_replica(snapshot: &Snapshot, name: &str) -> bool {
+    snapshot.view.cluster.leader() != Some(name)
 }

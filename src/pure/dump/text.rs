@@ -24,12 +24,12 @@ pub fn text(dump: &Value) -> String {
 
 /// Appends a line. Writing to a `String` cannot fail, so the result is ignored here to keep the
 /// callers short.
-fn put(out: &mut String, line: std::fmt::Arguments) {
+fn write_line(out: &mut String, line: std::fmt::Arguments) {
     let _ = writeln!(out, "{line}");
 }
 
 /// Formats a string as is, null or an empty string as a dash, and any other value as JSON.
-fn word(value: &Value) -> String {
+fn format_value(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
         Value::String(text) if text.is_empty() => "-".to_owned(),
@@ -56,79 +56,82 @@ fn relative(dump: &Value, at: &Value) -> String {
 
 fn verdict(out: &mut String, dump: &Value) {
     let verdict = &dump["verdict"];
-    put(out, format_args!("{}", word(&verdict["sentence"])));
+    write_line(out, format_args!("{}", format_value(&verdict["sentence"])));
     for wait in list(&verdict["waiting_for"]) {
-        put(out, format_args!("  waiting for {}", word(wait)));
+        write_line(out, format_args!("  waiting for {}", format_value(wait)));
     }
-    put(
+    write_line(
         out,
         format_args!(
             "node {} of {}, surus {}, at {}",
-            word(&dump["node"]),
-            word(&dump["scope"]),
-            word(&dump["version"]),
-            word(&dump["wall"])
+            format_value(&dump["node"]),
+            format_value(&dump["scope"]),
+            format_value(&dump["version"]),
+            format_value(&dump["wall"])
         ),
     );
-    put(out, format_args!("now: {}", word(&dump["sentence"])));
+    write_line(out, format_args!("now: {}", format_value(&dump["sentence"])));
     if !dump["busy"].is_null() {
-        put(out, format_args!("busy: {}", word(&dump["busy"])));
+        write_line(out, format_args!("busy: {}", format_value(&dump["busy"])));
     }
 }
 
 fn members(out: &mut String, dump: &Value) {
-    put(out, format_args!("\nMembers"));
+    write_line(out, format_args!("\nMembers"));
     for (id, member) in dump["cluster"]["members"].as_object().into_iter().flatten() {
         let heard = &dump["facts"][id];
         let facts = &heard["facts"];
         let sql = &facts["sql"];
-        put(
+        write_line(
             out,
             format_args!(
                 "  {} ({id}): {}, {}, node {}, timeline {}, last seen {}",
-                word(&member["name"]),
-                word(&facts["role"]),
-                word(&facts["state"]),
-                word(&facts["node_state"]),
-                word(&sql["timeline"]),
+                format_value(&member["name"]),
+                format_value(&facts["role"]),
+                format_value(&facts["state"]),
+                format_value(&facts["node_state"]),
+                format_value(&sql["timeline"]),
                 relative(dump, &heard["heard_at"])
             ),
         );
         if !facts["build"].is_null() {
-            put(out, format_args!("    build: {}", facts["build"]));
+            write_line(out, format_args!("    build: {}", facts["build"]));
         }
     }
 }
 
 fn machines(out: &mut String, dump: &Value) {
-    put(out, format_args!("\nMachines"));
+    write_line(out, format_args!("\nMachines"));
     for machine in list(&dump["machines"]) {
-        put(
+        write_line(
             out,
             format_args!(
                 "  {}: {} since {} ({})",
-                word(&machine["flow"]),
-                word(&machine["state"]),
+                format_value(&machine["flow"]),
+                format_value(&machine["state"]),
                 relative(dump, &machine["since"]),
-                word(&machine["since_wall"])
+                format_value(&machine["since_wall"])
             ),
         );
         let until = match &machine["until"] {
             Value::Null => String::new(),
             until => format!(", until {}", relative(dump, until)),
         };
-        put(out, format_args!("    waiting for {}{until}", word(&machine["waiting_for"])));
-        put(out, format_args!("    knowledge {}", machine["knowledge"]));
+        write_line(
+            out,
+            format_args!("    waiting for {}{until}", format_value(&machine["waiting_for"])),
+        );
+        write_line(out, format_args!("    knowledge {}", machine["knowledge"]));
         for step in list(&machine["transitions"]) {
-            put(
+            write_line(
                 out,
                 format_args!(
                     "    {} {} {} -> {}: {}",
-                    word(&step["seq"]),
-                    word(&step["at_wall"]),
-                    word(&step["from"]),
-                    word(&step["to"]),
-                    word(&step["cause"])
+                    format_value(&step["seq"]),
+                    format_value(&step["at_wall"]),
+                    format_value(&step["from"]),
+                    format_value(&step["to"]),
+                    format_value(&step["cause"])
                 ),
             );
         }
@@ -137,41 +140,41 @@ fn machines(out: &mut String, dump: &Value) {
 
 fn raft(out: &mut String, dump: &Value) {
     let raft = &dump["raft"];
-    put(
+    write_line(
         out,
         format_args!(
             "\nRaft: {}, term {}, arbiter {}, commit {}, applied {}, log {}..{}",
-            word(&raft["role"]),
-            word(&raft["term"]),
-            word(&raft["leader"]),
-            word(&raft["commit"]),
-            word(&raft["applied"]),
-            word(&raft["first_index"]),
-            word(&raft["last_index"])
+            format_value(&raft["role"]),
+            format_value(&raft["term"]),
+            format_value(&raft["leader"]),
+            format_value(&raft["commit"]),
+            format_value(&raft["applied"]),
+            format_value(&raft["first_index"]),
+            format_value(&raft["last_index"])
         ),
     );
-    put(
+    write_line(
         out,
         format_args!(
             "  voters {}, learners {}, quorum seen {}, slowest write {} us of {}",
             raft["voters"],
             raft["learners"],
             relative(dump, &raft["quorum_at"]),
-            word(&raft["fsync_max_us"]),
-            word(&raft["fsync_count"])
+            format_value(&raft["fsync_max_us"]),
+            format_value(&raft["fsync_count"])
         ),
     );
-    put(out, format_args!("  {}", word(&dump["votes"]["sentence"])));
+    write_line(out, format_args!("  {}", format_value(&dump["votes"]["sentence"])));
     for peer in list(&raft["peers"]) {
         let connected = if peer["connected"] == true { "connected" } else { "not connected" };
-        put(
+        write_line(
             out,
             format_args!(
                 "  peer {} ({}) at {}: {connected}, match index {}, last seen {}",
-                word(&peer["name"]),
-                word(&peer["id"]),
-                word(&peer["addr"]),
-                word(&peer["matched"]),
+                format_value(&peer["name"]),
+                format_value(&peer["id"]),
+                format_value(&peer["addr"]),
+                format_value(&peer["matched"]),
                 relative(dump, &peer["last_heard"])
             ),
         );
@@ -181,50 +184,50 @@ fn raft(out: &mut String, dump: &Value) {
 fn lease(out: &mut String, dump: &Value) {
     let (lease, guard) = (&dump["lease"], &dump["guard"]);
     let held = if lease["held"] == true { "held here" } else { "not held here" };
-    put(
+    write_line(
         out,
         format_args!(
             "\nLease: {held}, epoch {}, deadline {}, earliest next grant {}",
-            word(&lease["epoch"]),
+            format_value(&lease["epoch"]),
             relative(dump, &lease["deadline"]),
             relative(dump, &lease["not_before"])
         ),
     );
     let armed = if guard["armed"] == true { "armed" } else { "not armed" };
-    put(
+    write_line(
         out,
         format_args!(
             "Guard: {armed}, pid {}, epoch {}, deadline {}, stopped PostgreSQL {} times",
-            word(&guard["pid"]),
-            word(&guard["epoch"]),
+            format_value(&guard["pid"]),
+            format_value(&guard["epoch"]),
             relative(dump, &guard["deadline"]),
-            word(&guard["fenced_count"])
+            format_value(&guard["fenced_count"])
         ),
     );
 }
 
 fn decisions(out: &mut String, dump: &Value) {
-    put(out, format_args!("\nDecisions"));
+    write_line(out, format_args!("\nDecisions"));
     for decision in list(&dump["cluster"]["decisions"]) {
-        put(
+        write_line(
             out,
             format_args!(
                 "  {} epoch {}: {} ({})",
-                word(&decision["at"]),
-                word(&decision["epoch"]),
-                word(&decision["winner"]),
-                word(&decision["reason"])
+                format_value(&decision["at"]),
+                format_value(&decision["epoch"]),
+                format_value(&decision["winner"]),
+                format_value(&decision["reason"])
             ),
         );
         for verdict in list(&decision["verdicts"]) {
-            put(
+            write_line(
                 out,
                 format_args!(
                     "    {} {}: {} {}",
-                    word(&verdict["member"]),
-                    word(&verdict["outcome"]),
-                    word(&verdict["rule"]),
-                    word(&verdict["inputs"])
+                    format_value(&verdict["member"]),
+                    format_value(&verdict["outcome"]),
+                    format_value(&verdict["rule"]),
+                    format_value(&verdict["inputs"])
                 ),
             );
         }
@@ -232,7 +235,7 @@ fn decisions(out: &mut String, dump: &Value) {
 }
 
 fn section(out: &mut String, title: &str, value: &Value) {
-    put(out, format_args!("\n{title}"));
+    write_line(out, format_args!("\n{title}"));
     indented(out, value, 1);
 }
 
@@ -244,13 +247,15 @@ fn indented(out: &mut String, value: &Value, depth: usize) {
             for (key, value) in object {
                 match value {
                     Value::Object(inner) if !inner.is_empty() => {
-                        put(out, format_args!("{margin}{key}:"));
+                        write_line(out, format_args!("{margin}{key}:"));
                         indented(out, value, depth + 1);
                     }
-                    other => put(out, format_args!("{margin}{key}: {}", word(other))),
+                    other => {
+                        write_line(out, format_args!("{margin}{key}: {}", format_value(other)))
+                    }
                 }
             }
         }
-        other => put(out, format_args!("{margin}{}", word(other))),
+        other => write_line(out, format_args!("{margin}{}", format_value(other))),
     }
 }

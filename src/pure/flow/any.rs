@@ -63,22 +63,22 @@ flows!(
 pub const NODE: &str = Node::ID;
 
 /// Returns the description of `name` in the flow's chart, or `None` if the chart has no such name.
-pub fn sentence(flow: &str, name: &str) -> Option<&'static str> {
-    struct Sentence<'a>(&'a str);
-    impl Visitor for Sentence<'_> {
+pub fn description(flow: &str, name: &str) -> Option<&'static str> {
+    struct Description<'a>(&'a str);
+    impl Visitor for Description<'_> {
         type Output = Option<&'static str>;
         fn visit<F: FollowsSituation>(self) -> Option<&'static str> {
             F::Names::CHART.sentence(self.0)
         }
     }
-    visit(flow, Sentence(name)).flatten()
+    visit(flow, Description(name)).flatten()
 }
 
 /// Returns the event, delay or activity named in a record's cause, with its description. A cause
 /// has the form `event`, `after x_delay`, `done activity` or `failed activity: …`.
-pub fn cause_sentence<'a>(flow: &str, cause: &'a str) -> Option<(&'a str, &'static str)> {
+pub fn cause_description<'a>(flow: &str, cause: &'a str) -> Option<(&'a str, &'static str)> {
     let named = cause.split(':').next().unwrap_or_default();
-    named.split(' ').find_map(|name| Some((name, sentence(flow, name)?)))
+    named.split(' ').find_map(|name| Some((name, description(flow, name)?)))
 }
 
 /// The settings and state of this node that a flow needs in addition to its input.
@@ -153,13 +153,13 @@ pub fn id_of(input: &FlowInput) -> &'static str {
 }
 
 /// A state machine with its initial effects.
-pub type Begun = (Box<dyn AnyMachine>, Vec<AnyEffect>);
+pub type StartedMachine = (Box<dyn AnyMachine>, Vec<AnyEffect>);
 
 /// Starts the node flow from its initial state.
 ///
 /// # Errors
 /// Returns an error if the journal cannot be written.
-pub fn start_node(journal: &mut dyn AnyJournal) -> io::Result<Begun> {
+pub fn start_node(journal: &mut dyn AnyJournal) -> io::Result<StartedMachine> {
     any::start(Node::default(), journal)
 }
 
@@ -167,7 +167,11 @@ pub fn start_node(journal: &mut dyn AnyJournal) -> io::Result<Begun> {
 ///
 /// # Errors
 /// Returns an error if the journal cannot be written.
-pub fn start(input: FlowInput, local: Local, journal: &mut dyn AnyJournal) -> io::Result<Begun> {
+pub fn start(
+    input: FlowInput,
+    local: Local,
+    journal: &mut dyn AnyJournal,
+) -> io::Result<StartedMachine> {
     match input {
         FlowInput::ClusterInit { epoch, has_data, runs, remote } => {
             let (config, node) = (local.creation.config(), local.node);
@@ -222,19 +226,19 @@ pub fn start(input: FlowInput, local: Local, journal: &mut dyn AnyJournal) -> io
 
 fn restart(start_as: StartAs, crashed: bool, local: &Local) -> Restart {
     let is_primary = matches!(start_as, StartAs::Primary { .. });
-    let usual = if is_primary { local.primary_start_timeout_ms } else { REPLICA_START_MS };
-    let asked = local.restart_timeout_ms.filter(|_| !crashed);
-    let flow = Restart::new(start_as, crashed, asked.unwrap_or(usual));
+    let default_ms = if is_primary { local.primary_start_timeout_ms } else { REPLICA_START_MS };
+    let requested = local.restart_timeout_ms.filter(|_| !crashed);
+    let flow = Restart::new(start_as, crashed, requested.unwrap_or(default_ms));
     Restart { stop_ms: local.fast_stop_ms, ..flow }
 }
 
 /// Resumes a flow from its last journal record. Returns `None` if the current charts do not
 /// recognize the record.
-pub fn resume(flow: &str, record: Value) -> Option<Begun> {
+pub fn resume(flow: &str, record: Value) -> Option<StartedMachine> {
     struct Resume(Value);
     impl Visitor for Resume {
-        type Output = Option<Begun>;
-        fn visit<F: FollowsSituation>(self) -> Option<Begun> {
+        type Output = Option<StartedMachine>;
+        fn visit<F: FollowsSituation>(self) -> Option<StartedMachine> {
             any::resume::<F>(self.0)
         }
     }
@@ -243,7 +247,7 @@ pub fn resume(flow: &str, record: Value) -> Option<Begun> {
 
 /// Returns true if the node flow is shutting down or has stopped because the daemon was asked to
 /// stop.
-pub fn stops(node: &dyn AnyMachine) -> bool {
+pub fn is_stopping(node: &dyn AnyMachine) -> bool {
     let state = State::from_text(node.state());
     matches!(state, Some(State::ShuttingDown | State::GivingUpVote | State::Stopped))
 }

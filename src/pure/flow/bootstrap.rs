@@ -67,15 +67,15 @@ impl Bootstrap {
         self.methods.get(self.method).map_or(INITDB, String::as_str)
     }
 
-    fn note_problem(&mut self, problem: &str) {
+    fn record_problem(&mut self, problem: &str) {
         let method = self.method_name();
         let several = self.methods.len() > 1;
-        let here = if several { format!("method {method}: {problem}") } else { problem.into() };
+        let message = if several { format!("method {method}: {problem}") } else { problem.into() };
         let earlier = std::mem::take(&mut self.problem);
-        self.problem = if earlier.is_empty() { here } else { format!("{earlier}; {here}") };
+        self.problem = if earlier.is_empty() { message } else { format!("{earlier}; {message}") };
     }
 
-    fn too_long(&self, delay: Delay) -> String {
+    fn timeout_message(&self, delay: Delay) -> String {
         let seconds = self.delay(delay) / SECOND_MS;
         match delay {
             Delay::CreateTimeout => {
@@ -111,10 +111,10 @@ impl Implementation<Names, Input<Bootstrap>> for Bootstrap {
                 self.recovery = Some(end.clone());
             }
             (Action::NoteProblem, Input::Failed { problem, .. }) => {
-                self.note_problem(&problem.to_string());
+                self.record_problem(&problem.to_string());
             }
             (Action::NoteTimeout, Input::Elapsed { delay, .. }) => {
-                self.note_problem(&self.too_long(*delay));
+                self.record_problem(&self.timeout_message(*delay));
             }
             (Action::NextMethod, _) => self.method += 1,
             _ => {}
@@ -218,7 +218,7 @@ mod tests {
         assert!(restores("restore") && !restores(INITDB));
         let mut flow = Bootstrap { methods: vec![INITDB.into()], ..Bootstrap::default() };
         assert_eq!(flow.problem(), None);
-        flow.note_problem("no room");
+        flow.record_problem("no room");
         assert_eq!(flow.problem(), Some("no room"));
     }
 }

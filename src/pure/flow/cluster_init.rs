@@ -113,7 +113,7 @@ impl Flow for ClusterInit {
                 },
             },
             Activity::StopPostgres => Operation::StopPostgres { mode: StopMode::Immediate },
-            Activity::SetAside => self.set_aside(),
+            Activity::SetAside => self.cleanup_operation(),
             Activity::ReportFailure => Operation::Propose {
                 command: Command::InitialiseFailed {
                     epoch,
@@ -148,7 +148,7 @@ impl ClusterInit {
     /// Returns the operation that cleans up after a failure. A partial copy of a remote cluster is
     /// useless and would take the space needed for the next attempt, so it is deleted. Data used by
     /// a method with keep_data may belong to the operator and is moved aside instead.
-    fn set_aside(&self) -> Operation {
+    fn cleanup_operation(&self) -> Operation {
         let is_copy = |remote: &Remote| !remote.methods.iter().any(|method| method.keep_data);
         if self.remote.as_ref().is_some_and(is_copy) {
             return Operation::ClearDataDirectory { permission: WipePermission::OwnLeftovers };
@@ -188,15 +188,17 @@ mod tests {
             Operation::Propose { command } => command,
             other => panic!("{other:?}"),
         };
-        let born = proposed(Activity::Publish);
-        assert!(matches!(born, Command::Initialised { system_identifier: id, .. } if id == "771"));
+        let published = proposed(Activity::Publish);
+        assert!(
+            matches!(published, Command::Initialised { system_identifier: id, .. } if id == "771")
+        );
         let failed = proposed(Activity::ReportFailure);
         assert!(matches!(failed, Command::InitialiseFailed { reason, .. } if reason == "no room"));
     }
 
     #[test]
     fn standby_cluster_requires_source_or_no_leader_method() {
-        let nothing = |source: Option<&str>, no_leader: Option<bool>| {
+        let has_nothing_to_copy = |source: Option<&str>, no_leader: Option<bool>| {
             let method = |no_leader| Method { name: "m".into(), keep_data: false, no_leader };
             let remote = Remote {
                 source: source.map(|host| Source::remote(host, 1, None)),
@@ -204,8 +206,8 @@ mod tests {
             };
             init(Some(remote)).allows(Guard::NothingToCopy, &Input::Start)
         };
-        assert!(nothing(None, None) && nothing(None, Some(false)));
-        assert!(!nothing(None, Some(true)) && !nothing(Some("r"), None));
+        assert!(has_nothing_to_copy(None, None) && has_nothing_to_copy(None, Some(false)));
+        assert!(!has_nothing_to_copy(None, Some(true)) && !has_nothing_to_copy(Some("r"), None));
         assert!(!init(None).allows(Guard::NothingToCopy, &Input::Start));
         let mut flow = init(None);
         flow.apply(Action::NameMissingMethod, &Input::Start);
@@ -216,15 +218,15 @@ mod tests {
     /// (P7).
     #[test]
     fn failed_remote_copy_is_deleted() {
-        let fate = |remote| init(remote).operation(Activity::SetAside);
+        let cleanup = |remote| init(remote).operation(Activity::SetAside);
         let copied = |keep_data| {
             let methods = vec![Method { name: "m".into(), keep_data, no_leader: true }];
-            fate(Some(Remote { source: None, methods }))
+            cleanup(Some(Remote { source: None, methods }))
         };
         let aside = Operation::MoveDataDirectoryAside { suffix: String::from("failed") };
         let permission = WipePermission::OwnLeftovers;
         assert_eq!(copied(false), Operation::ClearDataDirectory { permission });
-        assert_eq!((copied(true), fate(None)), (aside.clone(), aside));
+        assert_eq!((copied(true), cleanup(None)), (aside.clone(), aside));
     }
 
     /// A server that Surus did not start keeps serving its clients, even if the watchdog cannot be

@@ -22,7 +22,7 @@ mod actions;
 mod activities;
 mod guards;
 
-use guards::judge;
+use guards::evaluate_guard;
 
 include!(concat!(env!("OUT_DIR"), "/node.rs"));
 
@@ -165,15 +165,15 @@ impl Implementation<Names, Input<Node>> for Node {
                 Guard::PromotionWasDeclined,
                 Input::Done { report: Report::Ended { state, .. }, .. },
             ) => state == "declined",
-            _ => situation(input).is_some_and(|s| judge(self, guard, s)),
+            _ => situation(input).is_some_and(|s| evaluate_guard(self, guard, s)),
         }
     }
 
     fn apply(&mut self, action: Action, input: &Input<Self>) {
-        self.note(action, input);
+        self.apply_input_action(action, input);
         let Some(s) = situation(input) else { return };
         self.take_situation(s);
-        self.take(action, s);
+        self.apply_situation_action(action, s);
     }
 }
 
@@ -213,7 +213,7 @@ impl FollowsSituation for Node {
         Some(match what {
             Occurrence::Situation(situation) => {
                 let mut situation = Box::new(situation.clone());
-                situation.forget_leader_of_before(self.detached_at);
+                situation.forget_detached_leader(self.detached_at);
                 Event::SituationChanged(situation)
             }
             Occurrence::PostgresDied => Event::PostgresDied,

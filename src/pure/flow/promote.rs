@@ -67,7 +67,7 @@ impl Implementation<Names, Input<Promote>> for Promote {
 
 impl Promote {
     /// Returns the history row for the parent timeline, as recorded in the timeline history file.
-    fn row(&self) -> HistoryRow {
+    fn history_row(&self) -> HistoryRow {
         let left = self.way.last().copied().unwrap_or(Switch { timeline: 0, at: Lsn(0) });
         HistoryRow {
             timeline: left.timeline,
@@ -98,7 +98,7 @@ impl Flow for Promote {
             Activity::Promote => Operation::Promote { timeline: self.set_aside },
             Activity::RecordHistory => Operation::Propose {
                 command: Command::AddHistory {
-                    row: self.row(),
+                    row: self.history_row(),
                     timeline: self.timeline,
                     way: self.way.clone(),
                 },
@@ -155,7 +155,7 @@ mod tests {
         let report = Report::Promoted { timeline: 3, way: way.clone() };
         flow.apply(Action::NotePosition, &Input::Done { visit: 1, report });
         assert_eq!((flow.timeline, &flow.way), (3, &way));
-        assert_eq!((flow.row().timeline, flow.row().lsn), (2, Lsn(9)));
+        assert_eq!((flow.history_row().timeline, flow.history_row().lsn), (2, Lsn(9)));
     }
 
     /// Otherwise PostgreSQL would be stopped, and the node could not be elected again until it had
@@ -179,12 +179,12 @@ mod tests {
     #[test]
     fn failed_pre_promote_declines_promotion() {
         let (_, step) = Machine::start(promotion(true, false));
-        for (place, ended) in [("preparing", State::Declined), ("promoting", State::Failed)] {
+        for (state_name, ended) in [("preparing", State::Declined), ("promoting", State::Failed)] {
             let (mut machine, _) =
-                Machine::resume(Record { to: place.into(), ..step.record.clone() });
+                Machine::resume(Record { to: state_name.into(), ..step.record.clone() });
             let visit = machine.visit();
             machine.handle(Input::Failed { visit, problem: "no".into() });
-            assert_eq!(machine.state(), ended, "{place}");
+            assert_eq!(machine.state(), ended, "{state_name}");
         }
     }
 }

@@ -66,7 +66,7 @@ impl Flow for Rejoin {
             Activity::StopPostgres => Operation::StopPostgres { mode: StopMode::Fast },
             Activity::CheckDivergence => Operation::CheckDivergence { source },
             Activity::Rewind => Operation::Rewind { source },
-            Activity::SetAside => self.set_aside(),
+            Activity::SetAside => self.cleanup_operation(),
             Activity::StartStandby => {
                 Operation::StartPostgres { start_as: StartAs::Standby { source: Some(source) } }
             }
@@ -94,7 +94,7 @@ impl Rejoin {
 
     /// Returns the operation that removes the data or moves it aside. Two configuration keys permit
     /// removal: one only after a failed pg_rewind, the other regardless of pg_rewind.
-    fn set_aside(&self) -> Operation {
+    fn cleanup_operation(&self) -> Operation {
         let key = match (self.rules.use_pg_rewind, &self.rules) {
             (true, rules) if rules.remove_on_rewind_failure => ON_REWIND_FAILURE,
             (_, rules) if rules.remove_on_diverged_timelines => ON_DIVERGED_TIMELINES,
@@ -114,7 +114,7 @@ mod tests {
 
     /// Returns the operation applied to diverged data under these rules, if any attempted rewind
     /// fails.
-    fn fate(use_pg_rewind: bool, on_failure: bool, on_divergence: bool) -> Operation {
+    fn cleanup_for(use_pg_rewind: bool, on_failure: bool, on_divergence: bool) -> Operation {
         let rules = RejoinRules {
             use_pg_rewind,
             remove_on_rewind_failure: on_failure,
@@ -166,12 +166,12 @@ mod tests {
             Operation::ClearDataDirectory { permission: WipePermission::Operator { what } }
         };
         // Without pg_rewind, the key for a rewind failure does not apply.
-        assert_eq!(fate(false, false, false), aside);
-        assert_eq!(fate(false, true, false), aside);
-        assert_eq!(fate(false, false, true), removed("diverged_timelines"));
+        assert_eq!(cleanup_for(false, false, false), aside);
+        assert_eq!(cleanup_for(false, true, false), aside);
+        assert_eq!(cleanup_for(false, false, true), removed("diverged_timelines"));
         // With pg_rewind, either key covers the data left by a failed rewind.
-        assert_eq!(fate(true, false, false), aside);
-        assert_eq!(fate(true, true, false), removed("rewind_failure"));
-        assert_eq!(fate(true, false, true), removed("diverged_timelines"));
+        assert_eq!(cleanup_for(true, false, false), aside);
+        assert_eq!(cleanup_for(true, true, false), removed("rewind_failure"));
+        assert_eq!(cleanup_for(true, false, true), removed("diverged_timelines"));
     }
 }

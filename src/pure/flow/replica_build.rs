@@ -210,7 +210,7 @@ impl Implementation<Names, Input<ReplicaBuild>> for ReplicaBuild {
             Guard::WorksWithoutLeader => match input {
                 Input::Event(Event::TopologyChanged { leader: None, offers, methods, .. }) => {
                     let sources = self.acceptable(offers, true);
-                    let methods = self.in_force(methods);
+                    let methods = self.effective_methods(methods);
                     !self.reinit.from_leader && usable(&methods, 0, &sources, true).is_some()
                 }
                 _ => false,
@@ -231,7 +231,7 @@ impl Implementation<Names, Input<ReplicaBuild>> for ReplicaBuild {
                 self.method().name == BASEBACKUP && self.source_at + 1 < self.sources.len()
             }
             Guard::MethodRemains => self.next_method().is_some(),
-            Guard::LeavesToOthers => self.leaves_to_others(),
+            Guard::LeavesToOthers => self.should_yield_creation(),
         }
     }
 
@@ -244,7 +244,7 @@ impl Implementation<Names, Input<ReplicaBuild>> for ReplicaBuild {
             }
             Action::ChooseSources => self.choose(input, false),
             Action::ChooseWithoutLeader => self.choose(input, true),
-            Action::NoteFailure => self.note_failure(input),
+            Action::NoteFailure => self.record_failure(input),
             Action::ClaimDataDirectory => {
                 (self.permission, self.refused) = (WipePermission::OwnLeftovers, false);
             }

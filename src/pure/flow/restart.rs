@@ -47,20 +47,22 @@ impl Implementation<Names, Input<Restart>> for Restart {
         match guard {
             Guard::HasDied => self.crashed,
             Guard::IsStandby => matches!(self.start_as, StartAs::Standby { .. }),
-            Guard::IsToGiveWay => self.timed_out && told(input),
+            Guard::IsToGiveWay => self.timed_out && another_can_lead_event(input),
             Guard::MayFail => !self.is_primary() || self.another_can_lead,
         }
     }
 
     fn apply(&mut self, action: Action, input: &Input<Self>) {
         match action {
-            Action::NoteWhetherAnotherCanLead => self.another_can_lead = told(input),
+            Action::NoteWhetherAnotherCanLead => {
+                self.another_can_lead = another_can_lead_event(input)
+            }
             Action::NoteTimeout => self.timed_out = true,
         }
     }
 }
 
-fn told(input: &Input<Restart>) -> bool {
+fn another_can_lead_event(input: &Input<Restart>) -> bool {
     matches!(input, Input::Event(Event::SituationChanged { another_can_lead: true }))
 }
 
@@ -120,8 +122,8 @@ impl FollowsSituation for Restart {
     fn event_of(&self, what: Occurrence<'_>) -> Option<Event> {
         let Occurrence::Situation(situation) = what else { return None };
         let another_can_lead = situation.policy.another_can_lead;
-        let is_news = another_can_lead != self.another_can_lead;
-        is_news.then_some(Event::SituationChanged { another_can_lead })
+        let has_changed = another_can_lead != self.another_can_lead;
+        has_changed.then_some(Event::SituationChanged { another_can_lead })
     }
 }
 
@@ -149,7 +151,7 @@ mod tests {
         handle(machine, Input::Elapsed { visit, delay: Delay::StartTimeout })
     }
 
-    fn told(machine: &mut Machine<Restart>, another_can_lead: bool) -> State {
+    fn another_can_lead_event(machine: &mut Machine<Restart>, another_can_lead: bool) -> State {
         handle(machine, Input::Event(Event::SituationChanged { another_can_lead }))
     }
 
@@ -168,9 +170,9 @@ mod tests {
     /// Spec: QC-6.
     #[test]
     fn standby_leaves_synchronous_set_before_stopping() {
-        let begun = |start_as| Machine::start(Restart::new(start_as, false, 0)).0;
-        assert_eq!(begun(StartAs::Primary { epoch: 3 }).state(), State::Stopping);
-        let mut standby = begun(StartAs::Standby { source: None });
+        let start = |start_as| Machine::start(Restart::new(start_as, false, 0)).0;
+        assert_eq!(start(StartAs::Primary { epoch: 3 }).state(), State::Stopping);
+        let mut standby = start(StartAs::Standby { source: None });
         assert_eq!(standby.state(), State::LeavingSynchronousSet);
         let visit = standby.visit();
         let late = Input::Elapsed { visit, delay: Delay::LeaveDelay };
@@ -187,11 +189,15 @@ mod tests {
         let mut alone = starting(StartAs::Primary { epoch: 3 });
         let visit = alone.visit();
         assert_eq!(elapsed(&mut alone), State::Starting, "no other member can become leader");
-        assert_eq!(told(&mut alone, false), State::Starting);
+        assert_eq!(another_can_lead_event(&mut alone, false), State::Starting);
         assert_eq!(alone.visit(), visit, "the start continues");
-        assert_eq!(told(&mut alone, true), State::Failed);
+        assert_eq!(another_can_lead_event(&mut alone, true), State::Failed);
         let mut replaced = starting(StartAs::Primary { epoch: 3 });
-        assert_eq!(told(&mut replaced, true), State::Starting, "the start timeout has not expired");
+        assert_eq!(
+            another_can_lead_event(&mut replaced, true),
+            State::Starting,
+            "the start timeout has not expired"
+        );
         assert_eq!(elapsed(&mut replaced), State::Failed);
         let mut replica = starting(StartAs::Standby { source: None });
         assert_eq!(elapsed(&mut replica), State::Failed);

@@ -48,9 +48,9 @@ impl StandbyLeader {
         StandbyLeader { epoch, remote, hand_over: None, timeline: 0, config_version: 0 }
     }
 
-    fn judge(&self, guard: Guard, s: &Situation) -> bool {
+    fn evaluate_guard(&self, guard: Guard, s: &Situation) -> bool {
         let same = s.standby.remote.as_ref() == Some(&self.remote);
-        let stands = |standing| same && s.standby.relation == standing;
+        let has_relation = |relation| same && s.standby.relation == relation;
         let candidate = s.hand_over.as_ref().map(|h| h.candidate.is_some());
         match guard {
             Guard::NoLongerLeads => s.epoch() != Some(self.epoch) || s.standby.remote.is_none(),
@@ -58,9 +58,9 @@ impl StandbyLeader {
             Guard::HandOverIsDue => candidate == Some(true),
             Guard::HandOverIsImpossible => candidate == Some(false),
             Guard::RemoteChanged => !same,
-            Guard::RemoteIsForeign => stands(RemoteRelation::Foreign),
-            Guard::RemoteIsSameCluster => stands(RemoteRelation::Same),
-            Guard::RemoteIsPrimary => stands(RemoteRelation::Same) && s.standby.remote_writes,
+            Guard::RemoteIsForeign => has_relation(RemoteRelation::Foreign),
+            Guard::RemoteIsSameCluster => has_relation(RemoteRelation::Same),
+            Guard::RemoteIsPrimary => has_relation(RemoteRelation::Same) && s.standby.remote_writes,
             Guard::ArchiveIsAll => same && self.remote.source.is_none(),
             Guard::IsBehindRemote => same && s.standby.behind_remote,
             Guard::IsBackOnCourse => !s.standby.behind_remote,
@@ -74,7 +74,7 @@ impl Implementation<Names, Input<StandbyLeader>> for StandbyLeader {
     fn allows(&self, guard: Guard, input: &Input<Self>) -> bool {
         match (guard, input) {
             (Guard::HasDiverged, Input::Done { report: Report::Diverged { yes, .. }, .. }) => *yes,
-            (guard, Input::Event(Event::SituationChanged(s))) => self.judge(guard, s),
+            (guard, Input::Event(Event::SituationChanged(s))) => self.evaluate_guard(guard, s),
             _ => false,
         }
     }
@@ -187,8 +187,8 @@ mod tests {
                 },
                 ..Situation::default()
             };
-            let heard = Event::SituationChanged(Box::new(situation));
-            assert!(machine.handle(Input::Event(heard)).is_some());
+            let event = Event::SituationChanged(Box::new(situation));
+            assert!(machine.handle(Input::Event(event)).is_some());
             assert_eq!(machine.state(), wanted);
         }
     }
@@ -228,11 +228,11 @@ mod tests {
         assert!(has_diverged(true) && !has_diverged(false));
     }
 
-    type Bend = fn(&mut Situation);
+    type Modifier = fn(&mut Situation);
 
     /// Evaluates `guard` for a standby leader that follows `r`, after the closure has modified its
     /// situation.
-    fn holds(guard: Guard, bend: Bend) -> bool {
+    fn holds(guard: Guard, modify: Modifier) -> bool {
         let remote = Remote { source: Some(Source::remote("r", 1, None)), ..Remote::default() };
         let mut situation = Situation {
             lease: LeaseStatus::Mine { epoch: 3, creates: false },
@@ -240,14 +240,14 @@ mod tests {
             standby: StandbyStatus { remote: Some(remote.clone()), ..StandbyStatus::default() },
             ..Situation::default()
         };
-        bend(&mut situation);
+        modify(&mut situation);
         let event = Event::SituationChanged(Box::new(situation));
         StandbyLeader::new(3, remote).allows(guard, &Input::Event(event))
     }
 
     #[test]
     fn each_guard_holds_after_its_specific_change() {
-        let cases: [(Guard, Bend); 11] = [
+        let cases: [(Guard, Modifier); 11] = [
             (Guard::NoLongerLeads, |s| s.lease = LeaseStatus::Mine { epoch: 4, creates: false }),
             (Guard::NoLongerLeads, |s| s.standby.remote = None),
             (Guard::PromotionIsDue, |s| s.standby.may_be_promoted = true),
@@ -262,8 +262,8 @@ mod tests {
             (Guard::HandOverIsDue, |s| s.hand_over = Some(hands_over(Some("b")))),
             (Guard::HandOverIsImpossible, |s| s.hand_over = Some(hands_over(None))),
         ];
-        for (guard, bend) in cases {
-            assert!(holds(guard, bend), "{guard}");
+        for (guard, modify) in cases {
+            assert!(holds(guard, modify), "{guard}");
         }
         for (guard, name) in Guard::ALL {
             assert_eq!(holds(*guard, |_| {}), *guard == Guard::IsBackOnCourse, "{name}");

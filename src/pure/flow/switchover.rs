@@ -208,8 +208,8 @@ mod tests {
     fn switchover_is_aborted_after_immediate_shutdown() {
         let candidate = Some(String::from("b"));
         let (_, step) = Machine::start(Switchover::new(3, candidate));
-        let at_once = Record { to: String::from("stopping_at_once"), ..step.record };
-        let (mut machine, _) = Machine::resume(at_once);
+        let immediate = Record { to: String::from("stopping_at_once"), ..step.record };
+        let (mut machine, _) = Machine::resume(immediate);
         let visit = machine.visit();
         assert!(machine.handle(Input::Done { visit, report: Report::Done }).is_some());
         assert_eq!(machine.state(), State::Clearing);

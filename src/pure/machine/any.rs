@@ -247,18 +247,18 @@ impl<F: FollowsSituation> AnyMachine for Machine<F> {
             Answer::Failed { visit, problem } => Input::Failed { visit, problem },
             Answer::Elapsed { visit, delay } => Input::Elapsed { visit, delay: Name::at(delay) },
         };
-        handled(self, input, journal)
+        handle_and_persist(self, input, journal)
     }
 
     fn occurred(&mut self, what: Occurrence<'_>, journal: &mut dyn AnyJournal) -> Written {
         match Machine::knowledge(self).event_of(what) {
-            Some(event) => handled(self, Input::Event(event), journal),
+            Some(event) => handle_and_persist(self, Input::Event(event), journal),
             None => Ok(None),
         }
     }
 }
 
-fn handled<F: FollowsSituation>(
+fn handle_and_persist<F: FollowsSituation>(
     machine: &mut Machine<F>,
     input: Input<F>,
     journal: &mut dyn AnyJournal,
@@ -270,7 +270,7 @@ fn handled<F: FollowsSituation>(
 }
 
 fn untyped<F: FollowsSituation>(effects: Vec<Effect<F>>) -> Vec<AnyEffect> {
-    let one = |effect: Effect<F>| match effect {
+    let erase = |effect: Effect<F>| match effect {
         Effect::Cancel => AnyEffect::Cancel,
         Effect::Begin { visit, operation } => AnyEffect::Begin { visit, operation },
         Effect::Wake { visit, delay, after } => {
@@ -278,7 +278,7 @@ fn untyped<F: FollowsSituation>(effects: Vec<Effect<F>>) -> Vec<AnyEffect> {
         }
         Effect::End(state) => AnyEffect::End { state: state.text() },
     };
-    effects.into_iter().map(one).collect()
+    effects.into_iter().map(erase).collect()
 }
 
 /// Starts a machine with the given knowledge and writes its first record.

@@ -31,13 +31,16 @@ impl<F: Flow> Input<F> {
     /// Returns a short description of the cause, such as `leader_lost`, `done run_method` or `after
     /// copy_timeout`.
     pub(super) fn cause(&self, activity: Option<Activity<F>>) -> String {
-        let work = activity.map_or("", Name::text);
+        let activity_name = activity.map_or("", Name::text);
         match self {
             Input::Start => "start".to_owned(),
             Input::Event(event) => F::name(event).text().to_owned(),
-            Input::Done { .. } => format!("done {work}"),
+            Input::Done { .. } => format!("done {activity_name}"),
             Input::Failed { problem, .. } => {
-                format!("failed {work}: {}", shortened(&problem.to_string(), CAUSE_CHARS_MAX))
+                format!(
+                    "failed {activity_name}: {}",
+                    shortened(&problem.to_string(), CAUSE_CHARS_MAX)
+                )
             }
             Input::Elapsed { delay, .. } => format!("after {delay}"),
         }
@@ -54,7 +57,7 @@ impl<F: Flow> Input<F> {
     }
 
     /// Returns the same result, assigned to the visit `to`.
-    pub(crate) fn answering(self, to: u64) -> Input<F> {
+    pub(crate) fn with_visit(self, to: u64) -> Input<F> {
         match self {
             Input::Done { report, .. } => Input::Done { visit: to, report },
             Input::Failed { problem, .. } => Input::Failed { visit: to, problem },

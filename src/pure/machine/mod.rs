@@ -98,7 +98,7 @@ impl<F: Flow> Machine<F> {
     pub fn start(knowledge: F) -> (Machine<F>, Step<F>) {
         let mut machine = Machine::initial(knowledge);
         (machine.visit, machine.seq) = (1, 1);
-        let effects = machine.arrival();
+        let effects = machine.entry_effects();
         let record = machine.record(None, "start".to_owned());
         (machine, Step { record, input: Input::Start, effects })
     }
@@ -117,15 +117,15 @@ impl<F: Flow> Machine<F> {
             None => Machine::initial(record.knowledge),
         };
         (machine.visit, machine.seq) = (record.visit + 1, record.seq);
-        let effects = machine.arrival();
+        let effects = machine.entry_effects();
         (machine, effects)
     }
 
     fn initial(knowledge: F) -> Machine<F> {
-        let mut mind: Bound<'_, F> =
+        let mut interpreter: Bound<'_, F> =
             Bound { knowledge: Cow::Owned(knowledge), input: &Input::Start };
-        let walk = step::enter(F::Names::CHART, &mut mind);
-        let knowledge = mind.knowledge.into_owned();
+        let walk = step::enter(F::Names::CHART, &mut interpreter);
+        let knowledge = interpreter.knowledge.into_owned();
         Machine { state: State::<F>::at(walk.state), visit: 0, seq: 0, knowledge }
     }
 
@@ -182,10 +182,10 @@ impl<F: Flow> Machine<F> {
             return activity.text().to_owned();
         }
         let chart = F::Names::CHART;
-        let place = self.state.index();
+        let index = self.state.index();
         let events =
-            chart.events_of(place).into_iter().map(|event| chart.events[event].to_string());
-        let delays = chart.delays_of(place).map(|delay| format!("after {}", chart.delays[delay]));
+            chart.events_of(index).into_iter().map(|event| chart.events[event].to_string());
+        let delays = chart.delays_of(index).map(|delay| format!("after {}", chart.delays[delay]));
         events.chain(delays).collect::<Vec<_>>().join(", ")
     }
 
@@ -199,9 +199,9 @@ impl<F: Flow> Machine<F> {
             return None;
         }
         let (chart, from) = (F::Names::CHART, self.state);
-        let mut mind = Bound { knowledge: Cow::Borrowed(&self.knowledge), input: &input };
-        let walk = step::step(chart, from.index(), input.trigger()?, &mut mind)?;
-        let changed = match mind.knowledge {
+        let mut interpreter = Bound { knowledge: Cow::Borrowed(&self.knowledge), input: &input };
+        let walk = step::step(chart, from.index(), input.trigger()?, &mut interpreter)?;
+        let changed = match interpreter.knowledge {
             Cow::Owned(knowledge) => Some(knowledge).filter(|new| *new != self.knowledge),
             Cow::Borrowed(_) => None,
         };
@@ -215,7 +215,7 @@ impl<F: Flow> Machine<F> {
             self.knowledge = changed;
         }
         self.seq += 1;
-        let effects = if walk.arrived { self.arrive(&walk) } else { vec![] };
+        let effects = if walk.arrived { self.enter_state(&walk) } else { vec![] };
         let record = self.record(Some(from), cause);
         Some(Step { record, input, effects })
     }
@@ -224,24 +224,24 @@ impl<F: Flow> Machine<F> {
     /// is not changed.
     pub fn explain(&self, input: &Input<F>) -> Vec<(&'static str, bool)> {
         let Some(trigger) = input.trigger() else { return vec![] };
-        let mind = Bound { knowledge: Cow::Borrowed(&self.knowledge), input };
-        let mut asked = Recorder { mind, answers: vec![] };
-        let _ = step::step(F::Names::CHART, self.state.index(), trigger, &mut asked);
+        let interpreter = Bound { knowledge: Cow::Borrowed(&self.knowledge), input };
+        let mut recorder = Recorder { interpreter, results: vec![] };
+        let _ = step::step(F::Names::CHART, self.state.index(), trigger, &mut recorder);
         let guards = &F::Names::CHART.guards;
-        asked.answers.into_iter().map(|(guard, yes)| (&*guards[guard], yes)).collect()
+        recorder.results.into_iter().map(|(guard, yes)| (&*guards[guard], yes)).collect()
     }
 
-    fn arrive(&mut self, walk: &Walk) -> Vec<Effect<F>> {
+    fn enter_state(&mut self, walk: &Walk) -> Vec<Effect<F>> {
         let busy = self.is_working() || F::Names::CHART.delays_of(self.state.index()).count() > 0;
         self.state = State::<F>::at(walk.state);
         self.visit += 1;
         let mut effects = if busy { vec![Effect::Cancel] } else { vec![] };
-        effects.extend(self.arrival());
+        effects.extend(self.entry_effects());
         effects
     }
 
     /// Returns the effects of entering the current state.
-    fn arrival(&self) -> Vec<Effect<F>> {
+    fn entry_effects(&self) -> Vec<Effect<F>> {
         let visit = self.visit;
         if self.is_ended() {
             return vec![Effect::End(self.state)];
@@ -289,18 +289,18 @@ impl<F: Flow> Interpreter for Bound<'_, F> {
 
 /// Records the guards that the chart interpreter evaluates, with their results.
 struct Recorder<'a, F: Flow> {
-    mind: Bound<'a, F>,
-    answers: Vec<(usize, bool)>,
+    interpreter: Bound<'a, F>,
+    results: Vec<(usize, bool)>,
 }
 
 impl<F: Flow> Interpreter for Recorder<'_, F> {
     fn allows(&mut self, guard: usize) -> bool {
-        let yes = self.mind.allows(guard);
-        self.answers.push((guard, yes));
+        let yes = self.interpreter.allows(guard);
+        self.results.push((guard, yes));
         yes
     }
 
     fn apply(&mut self, action: usize) {
-        self.mind.apply(action);
+        self.interpreter.apply(action);
     }
 }

@@ -38,14 +38,14 @@ impl<F: Flow> Record<F> {
     pub fn state(&self) -> Option<State<F>> {
         let chart = F::Names::CHART;
         State::<F>::from_text(&self.to).filter(|state| {
-            let place = state.index();
-            let decides = chart.edges_of(place).any(|edge| edge.trigger == Trigger::Always);
-            chart.states[place].initial.is_none() && !decides
+            let index = state.index();
+            let is_transient = chart.edges_of(index).any(|edge| edge.trigger == Trigger::Always);
+            chart.states[index].initial.is_none() && !is_transient
         })
     }
 
     /// Formats the transition, for example `waiting → copying, because topology_changed`.
-    pub fn sentence(&self) -> String {
+    pub fn describe(&self) -> String {
         let from = self.from.as_deref().unwrap_or("nowhere");
         format!("{from} → {}, because {}", self.to, self.cause)
     }

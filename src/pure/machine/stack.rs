@@ -106,14 +106,14 @@ pub struct Frame {
 }
 
 /// Wraps the driver's journal and adds the run to each record.
-struct Owned<'a> {
+struct RunJournal<'a> {
     run: &'a mut Run,
     visit: &'a mut u64,
     cause: &'a mut String,
     journal: &'a mut dyn AnyJournal,
 }
 
-impl AnyJournal for Owned<'_> {
+impl AnyJournal for RunJournal<'_> {
     fn append(&mut self, mut entry: JournalEntry) -> io::Result<()> {
         if entry.visit != *self.visit {
             (*self.visit, self.run.arrived) = (entry.visit, entry.visit);
@@ -144,9 +144,11 @@ impl Frame {
         journal: &mut dyn AnyJournal,
     ) -> io::Result<(Frame, Vec<Order>)> {
         let flow = flows::NODE;
-        match Frame::resumed(flow, last, "").filter(|(frame, _)| !flows::stops(frame.machine())) {
+        match Frame::resumed(flow, last, "")
+            .filter(|(frame, _)| !flows::is_stopping(frame.machine()))
+        {
             Some(resumed) => Ok(resumed),
-            None => Frame::begun(Run { id, ..Run::default() }, journal, flows::start_node),
+            None => Frame::started(Run { id, ..Run::default() }, journal, flows::start_node),
         }
     }
 
@@ -166,16 +168,17 @@ impl Frame {
             return Ok(resumed);
         }
         let run = Run { id, arrived: 0, parent: child_of.run };
-        Frame::begun(run, journal, |journal| flows::start(input, local, journal))
+        Frame::started(run, journal, |journal| flows::start(input, local, journal))
     }
 
-    fn begun(
+    fn started(
         mut run: Run,
         journal: &mut dyn AnyJournal,
-        start: impl FnOnce(&mut dyn AnyJournal) -> io::Result<flows::Begun>,
+        start: impl FnOnce(&mut dyn AnyJournal) -> io::Result<flows::StartedMachine>,
     ) -> io::Result<(Frame, Vec<Order>)> {
         let (mut visit, mut cause) = (0, String::new());
-        let mut journal = Owned { run: &mut run, visit: &mut visit, cause: &mut cause, journal };
+        let mut journal =
+            RunJournal { run: &mut run, visit: &mut visit, cause: &mut cause, journal };
         let (machine, effects) = start(&mut journal)?;
         let frame = Frame { machine, run, visit, resumed: false, cause };
         let orders = frame.orders(effects);
@@ -226,7 +229,7 @@ impl Frame {
     ) -> Outcome {
         let from = self.machine.state();
         let (run, visit, cause) = (&mut self.run, &mut self.visit, &mut self.cause);
-        let mut journal = Owned { run, visit, cause, journal };
+        let mut journal = RunJournal { run, visit, cause, journal };
         let Some(effects) = take(self.machine.as_mut(), &mut journal)? else { return Ok(None) };
         self.resumed = false;
         let (to, cause) = (self.machine.state(), self.cause.clone());

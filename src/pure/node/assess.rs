@@ -123,10 +123,10 @@ impl Own<'_> {
 
     /// Returns true for data created by this node that is not the cluster's data: another node
     /// created the cluster, or the base backup was abandoned.
-    fn is_an_attempt(&self, s: &Situation) -> bool {
+    fn is_abandoned_attempt(&self, s: &Situation) -> bool {
         let failed_bootstrap = self.created_here && self.holds_foreign_data(s);
-        let begun = failed_bootstrap || self.inspection.data == DataDirectory::Incomplete;
-        begun && s.cluster.system_identifier.is_some() && !self.inspection.unmanaged
+        let is_partial = failed_bootstrap || self.inspection.data == DataDirectory::Incomplete;
+        is_partial && s.cluster.system_identifier.is_some() && !self.inspection.unmanaged
     }
 
     /// Returns true for a server that was running before the daemon and must not be adopted. This
@@ -181,14 +181,14 @@ impl Own<'_> {
 
     /// Returns true if a reinitialization was requested and another node has the authoritative
     /// data.
-    pub fn rebuild_asked(&self, s: &Situation) -> bool {
+    pub fn rebuild_requested(&self, s: &Situation) -> bool {
         (s.requests.reinitialize || self.reinit_kept) && may_be_rebuilt(s)
     }
 
     /// Returns true if the data is broken, the server is stopped, and the operator asked to replace
     /// the data.
-    pub fn replacement_asked(&self, s: &Situation) -> bool {
-        !s.local.postmaster_alive && self.is_broken() && self.rebuild_asked(s)
+    pub fn replacement_requested(&self, s: &Situation) -> bool {
+        !s.local.postmaster_alive && self.is_broken() && self.rebuild_requested(s)
     }
 
     /// Returns true if the guard is armed for a lease that this node does not hold, and no local
@@ -220,8 +220,8 @@ fn assess_paused(own: &Own, s: &Situation) -> Assessment {
     let found = assess_managed(own, s);
     // The leader's server would start as a standby, which is not promoted during a pause. The
     // restart request therefore waits for the lease.
-    let is_ordered = s.requests.restart && !s.cluster.lease_is_awaited;
-    let restarts = s.policy.paused && is_ordered && own.has_copy();
+    let is_requested = s.requests.restart && !s.cluster.lease_is_awaited;
+    let restarts = s.policy.paused && is_requested && own.has_copy();
     if !s.local.postmaster_alive && restarts && !own.holds_foreign_data(s) {
         let as_leader = s.epoch().is_some() && s.standby.remote.is_none() && own.was_primary();
         return if as_leader { LeaderToStart } else { ReplicaToStart };
@@ -270,8 +270,8 @@ fn assess_foreign(own: &Own, s: &Situation) -> Option<Assessment> {
         () if s.requests.stop && own.is_foreign(s) => Assessment::UnmanagedAtStop,
         () if own.is_unmanaged(s) => Assessment::Unmanaged,
         () if own.created_here && !runs && foreign => Assessment::FailedBootstrap,
-        () if runs && own.is_an_attempt(s) && !leads => Assessment::RunningAttempt,
-        () if own.replacement_asked(s) => Assessment::Replaceable,
+        () if runs && own.is_abandoned_attempt(s) && !leads => Assessment::RunningAttempt,
+        () if own.replacement_requested(s) => Assessment::Replaceable,
         () if leads && !runs && foreign => Assessment::LeaderWithForeignData,
         () if foreign => Assessment::ForeignData,
         () => return None,
@@ -313,12 +313,12 @@ fn assess_leader(own: &Own, s: &Situation) -> Assessment {
 
 /// Assesses a node that does not hold the lease.
 fn assess_member(own: &Own, s: &Situation) -> Assessment {
-    let answers = s.local.postmaster_alive && s.local.in_recovery == Some(false);
-    let writable = answers || own.is_old_primary(s);
+    let reports_primary = s.local.postmaster_alive && s.local.in_recovery == Some(false);
+    let writable = reports_primary || own.is_old_primary(s);
     if writable && !s.local.guarded && !own.waits_to_be_adopted(s) {
         return Assessment::WritableWithoutLease;
     }
-    if own.rebuild_asked(s) {
+    if own.rebuild_requested(s) {
         return Assessment::ReplicaToRebuild;
     }
     if s.local.postmaster_alive { assess_running(own, s) } else { assess_stopped(own, s) }

@@ -7,7 +7,7 @@ use crate::problem::{Problem, problem};
 /// Updates the requests after a transition of the node flow. A request that the transition fulfills
 /// is cleared, and so is a reinitialization of a replica that is now the leader. Executing that
 /// after the node has lost the lease again would destroy data that only this node has.
-pub fn moved(requests: &mut OperatorRequests, from: State, to: State) {
+pub fn clear_after_transition(requests: &mut OperatorRequests, from: State, to: State) {
     match to {
         State::Restarting => requests.restart = false,
         State::Rebuilding
@@ -54,7 +54,7 @@ mod tests {
         };
         let after = |from, to| {
             let mut requests = all.clone();
-            moved(&mut requests, from, to);
+            clear_after_transition(&mut requests, from, to);
             (requests.restart, requests.reinitialize, requests.cancel_build)
         };
         assert_eq!(after(State::Leading, State::Restarting), (false, true, false));

@@ -23,11 +23,11 @@ pub struct Flows {
 
 impl Flows {
     /// Records the state and knowledge of `machine`.
-    pub fn note(&mut self, machine: &dyn AnyMachine) {
-        keep(&mut self.node, machine);
-        keep(&mut self.build, machine);
-        keep(&mut self.standby_leader, machine);
-        keep(&mut self.restart, machine);
+    pub fn update(&mut self, machine: &dyn AnyMachine) {
+        update_if_matching(&mut self.node, machine);
+        update_if_matching(&mut self.build, machine);
+        update_if_matching(&mut self.standby_leader, machine);
+        update_if_matching(&mut self.restart, machine);
     }
 
     /// Records that the flow with this ID is no longer running.
@@ -108,7 +108,7 @@ impl Flows {
     }
 }
 
-fn keep<F: Flow>(known: &mut Known<F>, machine: &dyn AnyMachine) {
+fn update_if_matching<F: Flow>(known: &mut Known<F>, machine: &dyn AnyMachine) {
     if let Some(machine) = machine.as_any().downcast_ref::<Machine<F>>() {
         *known = Some((machine.state(), machine.knowledge().clone()));
     }
@@ -132,7 +132,7 @@ mod tests {
 
     fn flows(state: &str, node: Node) -> Flows {
         let mut flows = Flows::default();
-        flows.note(&at(state, node));
+        flows.update(&at(state, node));
         flows
     }
 
@@ -146,7 +146,7 @@ mod tests {
         assert_eq!(leads.upstream_in_use(), None, "the standby leader flow is not recorded yet");
         let remote = Remote { source: Some(source("remote")), ..Remote::default() };
         let mut under = |state: &str| {
-            leads.note(&at(state, StandbyLeader::new(1, remote.clone())));
+            leads.update(&at(state, StandbyLeader::new(1, remote.clone())));
             leads.upstream_in_use()
         };
         assert_eq!(under("leading_standbys"), Some(Some(source("remote"))));
@@ -163,19 +163,19 @@ mod tests {
         assert_eq!(flows.upstream_in_use(), Some(Some(source("n1"))));
         let permission = WipePermission::OwnLeftovers;
         let build = ReplicaBuild::new("n3", permission, vec![], Default::default());
-        flows.note(&at("starting", ReplicaBuild { upstream: Some(source("n2")), ..build }));
+        flows.update(&at("starting", ReplicaBuild { upstream: Some(source("n2")), ..build }));
         assert_eq!(flows.upstream_in_use(), Some(Some(source("n2"))));
-        flows.note(&at("following", Node { upstream: Some(source("n1")), ..Node::default() }));
+        flows.update(&at("following", Node { upstream: Some(source("n1")), ..Node::default() }));
         assert_eq!(flows.upstream_in_use(), Some(Some(source("n1"))));
     }
 
     #[test]
     fn build_is_reinitialization_only_if_requested() {
-        let asked = Node { reinit: Some(ReinitOptions::default()), ..Node::default() };
+        let requested = Node { reinit: Some(ReinitOptions::default()), ..Node::default() };
         for works in ["rebuilding", "building"] {
-            assert!(flows(works, asked.clone()).reinitializes(), "{works}");
+            assert!(flows(works, requested.clone()).reinitializes(), "{works}");
         }
-        assert!(!flows("following", asked).reinitializes());
+        assert!(!flows("following", requested).reinitializes());
         assert!(!flows("building", Node::default()).reinitializes());
     }
 
@@ -196,7 +196,7 @@ mod tests {
         };
         for (state, shown) in [("building", true), ("initialising", true), ("following", false)] {
             let mut flows = flows(state, Node::default());
-            flows.note(&build());
+            flows.update(&build());
             assert_eq!(flows.running_build().is_some(), shown, "{state}");
         }
     }
@@ -206,12 +206,12 @@ mod tests {
         let mut flows = flows("building", Node::default());
         let permission = WipePermission::OwnLeftovers;
         let build = ReplicaBuild::new("n1", permission, vec![], Default::default());
-        flows.note(&at("waiting", build));
+        flows.update(&at("waiting", build));
         assert!(flows.running_build().is_some());
         flows.forget(ReplicaBuild::ID);
         assert!(flows.running_build().is_none());
-        flows.note(&at("standby_leading", Node::default()));
-        flows.note(&at("unrelated_remote", StandbyLeader::new(1, Remote::default())));
+        flows.update(&at("standby_leading", Node::default()));
+        flows.update(&at("unrelated_remote", StandbyLeader::new(1, Remote::default())));
         assert_eq!(flows.upstream_in_use(), Some(None));
         flows.forget(StandbyLeader::ID);
         assert_eq!(flows.upstream_in_use(), None);
@@ -224,9 +224,9 @@ mod tests {
     fn start_is_overdue_until_flow_is_forgotten() {
         let known = Restart::new(StartAs::Primary { epoch: 1 }, true, 0);
         let mut flows = Flows::default();
-        flows.note(&at("starting", known.clone()));
+        flows.update(&at("starting", known.clone()));
         assert!(!flows.start_is_overdue());
-        flows.note(&at("starting", Restart { timed_out: true, ..known }));
+        flows.update(&at("starting", Restart { timed_out: true, ..known }));
         assert!(flows.start_is_overdue());
         flows.forget(Restart::ID);
         assert!(!flows.start_is_overdue());

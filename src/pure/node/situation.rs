@@ -284,10 +284,10 @@ impl Sources<'_> {
     /// Returns the lease epoch of an armed guard whose deadline has not passed. A later lease
     /// supersedes it, because a guard left over from a pause has no deadline.
     fn guarded(&self) -> Option<u64> {
-        let counts = |(epoch, deadline): &(u64, Millis)| {
+        let is_current = |(epoch, deadline): &(u64, Millis)| {
             self.now < *deadline && *epoch >= self.cluster.epoch
         };
-        self.guard.filter(counts).map(|(epoch, _)| epoch)
+        self.guard.filter(is_current).map(|(epoch, _)| epoch)
     }
 }
 
@@ -302,7 +302,7 @@ impl Situation {
 
     /// Clears a leader that is known only from an entry older than `detached_at`. This node has
     /// since detached from that leader, but a restarted daemon may not have applied that far yet.
-    pub fn forget_leader_of_before(&mut self, detached_at: u64) {
+    pub fn forget_detached_leader(&mut self, detached_at: u64) {
         let leads = matches!(self.lease, LeaseStatus::Theirs { .. });
         if leads && self.sync.version < detached_at {
             (self.lease, self.upstream) = (LeaseStatus::Nobody, None);

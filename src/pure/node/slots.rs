@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::{Slot, SqlFacts};
-use crate::cluster::slots::{Orphans, Step, holds, leaders_step, replicas_step};
+use crate::cluster::slots::{Orphans, Step, flushed_position, leaders_step, replicas_step};
 use crate::cluster::state::{ClusterState, Member};
 use crate::cluster::{Millis, RaftId};
 use crate::config::Dynamic;
@@ -54,7 +54,7 @@ pub struct Slots {
 }
 
 impl Slots {
-    /// Returns the slots that neither a member nor the configuration claims, as [`Orphans::look`]
+    /// Returns the slots that neither a member nor the configuration claims, as [`Orphans::poll`]
     /// does: first the slots to report, then the slots that have expired. A logical slot is
     /// considered only if `made` returns true for it.
     pub fn orphans(
@@ -70,7 +70,7 @@ impl Slots {
         let claimed = self.kept.iter().filter(|name| !self.unclaimed.contains(name));
         let claimed = claimed.chain(&self.idle).chain(permanent);
         let claimed: Vec<&str> = claimed.map(String::as_str).collect();
-        known.look(paused, &sql.slots, &claimed, made, dynamic, now)
+        known.poll(paused, &sql.slots, &claimed, made, dynamic, now)
     }
 }
 
@@ -82,16 +82,16 @@ impl Node<'_> {
         if !leads && !self.sql.in_recovery {
             return None;
         }
-        let serves_few = self.never_leads && !leads;
-        let is_source = leads || serves_few;
-        let (kept, others) = self.names(serves_few, is_source);
+        let serves_only_cascading = self.never_leads && !leads;
+        let is_source = leads || serves_only_cascading;
+        let (kept, others) = self.names(serves_only_cascading, is_source);
         let unclaimed = if is_source { self.names_of_silent() } else { Vec::new() };
         let steps = match is_source {
-            true => self.leaders_steps(&kept),
-            false => self.replicas_steps(&kept),
+            true => self.steps_for_leader(&kept),
+            false => self.steps_for_replica(&kept),
         };
         let is_idle = |name: &String| {
-            let found = named(&self.sql.slots, name);
+            let found = find_slot(&self.sql.slots, name);
             !kept.contains(name) && found.is_some_and(|slot| slot.physical && !slot.active)
         };
         // No slot is dropped during a pause.
@@ -106,13 +106,13 @@ impl Node<'_> {
 
     /// Returns the names of all slots that members or the configuration could claim, split into
     /// kept and not kept.
-    fn names(self, serves_few: bool, is_source: bool) -> (Vec<String>, Vec<String>) {
+    fn names(self, serves_only_cascading: bool, is_source: bool) -> (Vec<String>, Vec<String>) {
         let own = self.cluster.name_of(self.own).unwrap_or_default();
         let is_kept = |id: &RaftId, member: &Member| {
             let streams_from_us = member.tags.replicatefrom().is_some_and(|from| from == own);
-            let is_there =
-                !self.silent.contains(id) || self.is_left(&slot_name(&member.name), is_source);
-            !member.tags.nostream() && (streams_from_us || !serves_few) && is_there
+            let is_present = !self.silent.contains(id)
+                || self.slot_still_exists(&slot_name(&member.name), is_source);
+            !member.tags.nostream() && (streams_from_us || !serves_only_cascading) && is_present
         };
         let members = self.cluster.members.iter();
         let others = members.filter(|(id, member)| **id != self.own && !member.witness);
@@ -121,7 +121,7 @@ impl Node<'_> {
         let permanent = permanent.map(|slot| {
             let fits = slot.in_standby_cluster.is_none_or(|remote| remote == self.follows_remote());
             // A node does not stream from itself.
-            (slot.name.clone(), fits && !serves_few && slot.name != slot_name(own))
+            (slot.name.clone(), fits && !serves_only_cascading && slot.name != slot_name(own))
         });
         let (kept, others): (Vec<_>, Vec<_>) =
             members.chain(permanent).partition(|(_, kept)| *kept);
@@ -146,13 +146,13 @@ impl Node<'_> {
     /// Returns true if the slot of a silent member still exists. A replica keeps the slot for as
     /// long as the leader does. A silent leader's report is ignored, because it lists no slot for
     /// the leader itself, which will need one after the failover.
-    fn is_left(self, name: &str, is_source: bool) -> bool {
+    fn slot_still_exists(self, name: &str, is_source: bool) -> bool {
         let own = &self.sql.slots;
         if self.cluster.lease.as_ref().is_some_and(|lease| self.silent.contains(&lease.holder)) {
-            return named(own, name).is_some();
+            return find_slot(own, name).is_some();
         }
         let slots = if is_source { own } else { self.leaders().map_or(own, |sql| &sql.slots) };
-        named(slots, name).is_some()
+        find_slot(slots, name).is_some()
     }
 
     /// Returns the latest SQL facts of the leader, or `None` if no leader is known.
@@ -161,35 +161,35 @@ impl Node<'_> {
         self.heard.get(&leader)?.sql.as_ref()
     }
 
-    fn leaders_steps(self, kept: &[String]) -> Vec<(String, Step)> {
+    fn steps_for_leader(self, kept: &[String]) -> Vec<(String, Step)> {
         let has = |name: &str| {
             let mut members = self.cluster.members.iter();
             let (id, _) = members.find(|(_, member)| slot_name(&member.name) == *name)?;
-            holds(self.heard.get(id)?.sql.as_ref(), self.sql)
+            flushed_position(self.heard.get(id)?.sql.as_ref(), self.sql)
         };
-        let step = |name: &String| leaders_step(named(&self.sql.slots, name), has(name));
+        let step = |name: &String| leaders_step(find_slot(&self.sql.slots, name), has(name));
         kept.iter().filter_map(|name| Some((name.clone(), step(name)?))).collect()
     }
 
     /// Returns the steps for a replica's slots. Without a responsive leader, every slot stays where
     /// it is.
-    fn replicas_steps(self, kept: &[String]) -> Vec<(String, Step)> {
+    fn steps_for_replica(self, kept: &[String]) -> Vec<(String, Step)> {
         let Some(theirs) = self.leaders() else { return Vec::new() };
-        let place = |name: &str| {
-            let found = named(&theirs.slots, name).filter(|slot| slot.physical)?;
+        let leader_position = |name: &str| {
+            let found = find_slot(&theirs.slots, name).filter(|slot| slot.physical)?;
             Some(found.restart_lsn).filter(|at| *at > Lsn(0))
         };
         let redo = self.sql.redo_lsn;
         // A slot left over from this node's time as leader would make the leader retain dead rows
         // unnecessarily (SL-6). It is not recreated if an absent member needs WAL that only this
         // slot retains.
-        let keeps_rows = |own: &Slot, leaders: Option<Lsn>| {
+        let retains_dead_rows = |own: &Slot, leaders: Option<Lsn>| {
             let is_old = own.xmin != 0 && !own.active && own.physical;
             is_old && !self.cluster.is_paused() && leaders.is_none_or(|at| at >= redo)
         };
         let step = |name: &String| {
-            let (own, leaders) = (named(&self.sql.slots, name), place(name));
-            if own.is_some_and(|own| keeps_rows(own, leaders)) {
+            let (own, leaders) = (find_slot(&self.sql.slots, name), leader_position(name));
+            if own.is_some_and(|own| retains_dead_rows(own, leaders)) {
                 return Some(Step::Remake);
             }
             replicas_step(own, leaders, redo, self.sql.replay_lsn)
@@ -198,7 +198,7 @@ impl Node<'_> {
     }
 }
 
-fn named<'a>(slots: &'a [Slot], name: &str) -> Option<&'a Slot> {
+fn find_slot<'a>(slots: &'a [Slot], name: &str) -> Option<&'a Slot> {
     slots.iter().find(|slot| slot.name == name)
 }
 

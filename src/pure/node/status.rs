@@ -44,7 +44,7 @@ pub fn phase(state: State) -> Phase {
 
 /// The facts from which the status message is built.
 #[derive(Clone, Copy, Debug)]
-pub struct Seen<'a> {
+pub struct StatusFacts<'a> {
     /// The state of the node flow, or `None` until it has started.
     pub state: Option<State>,
     /// This node's name.
@@ -79,14 +79,14 @@ pub struct Seen<'a> {
     pub failure: &'a str,
 }
 
-impl Seen<'_> {
+impl StatusFacts<'_> {
     /// Returns the Patroni-style status message for this HA loop iteration.
-    pub fn sentence(&self) -> String {
-        let sentence = self.managed_sentence();
-        if self.cluster.is_paused() { format!("PAUSE: {sentence}") } else { sentence }
+    pub fn message(&self) -> String {
+        let message = self.unpaused_message();
+        if self.cluster.is_paused() { format!("PAUSE: {message}") } else { message }
     }
 
-    fn managed_sentence(&self) -> String {
+    fn unpaused_message(&self) -> String {
         let name = self.state.map_or("starting", State::name);
         if let Some(recovery) = self.recovery {
             return format!("{name}; {}", recovery.text());
@@ -94,7 +94,7 @@ impl Seen<'_> {
         if let Some(text) = self.without_leader_or_quorum(name) {
             return text;
         }
-        if let Some(text) = self.left_in_pause() {
+        if let Some(text) = self.pause_message() {
             return text.to_owned();
         }
         let own = self.own_name;
@@ -144,7 +144,7 @@ impl Seen<'_> {
 
     /// Returns Patroni's message for an unusual condition that a pause leaves unchanged, or `None`
     /// if there is none.
-    fn left_in_pause(&self) -> Option<&'static str> {
+    fn pause_message(&self) -> Option<&'static str> {
         if !self.cluster.is_paused() || self.state != Some(State::Deciding) {
             return None;
         }

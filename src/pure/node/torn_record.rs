@@ -65,7 +65,7 @@ impl ForkWatch {
     }
 
     /// Records that the restart for `fork` was requested.
-    pub fn note_repair(&mut self, fork: Fork, copy: CopyId) {
+    pub fn record_repair(&mut self, fork: Fork, copy: CopyId) {
         self.repaired = Some((fork, copy));
     }
 }
@@ -114,7 +114,7 @@ mod tests {
             assert_eq!(watch.observe(now, found, 7), None);
         }
         assert_eq!(watch.observe(20_000, Some(fork), 7), Some(fork));
-        watch.note_repair(fork, 7);
+        watch.record_repair(fork, 7);
         for (now, copy) in [(30_000, 7), (90_000, 7), (91_000, 8)] {
             assert_eq!(watch.observe(now, Some(fork), copy), None);
         }

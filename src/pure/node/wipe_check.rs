@@ -81,52 +81,56 @@ mod tests {
     use super::*;
     use crate::cluster::facts::Facts;
     use crate::cluster::facts::sql::SqlFacts;
-    use crate::view::Heard;
+    use crate::view::ReceivedFacts;
 
     /// Returns node 1's view of a cluster in which `holder` has lease 3 and its PostgreSQL
     /// responded at 50,000 ms.
-    fn leads(holder: u64, in_recovery: bool) -> View {
+    fn view_with_leader(holder: u64, in_recovery: bool) -> View {
         let sql = Some(SqlFacts { in_recovery, ..SqlFacts::default() });
         let facts = Facts { raft_id: holder, sql, ..Facts::default() }.into();
         let mut view = View { own_id: 1, ..View::default() };
-        view.facts = [(holder, Heard { facts, heard_at: 50_000 })].into();
+        view.facts = [(holder, ReceivedFacts { facts, heard_at: 50_000 })].into();
         view.cluster.lease = Some(Lease::new(holder, 3, 30_000, Purpose::Lead));
         (view.cluster.epoch, view.lease.held) = (3, holder == 1);
         view
     }
 
-    fn judged(view: &View, now: Millis) -> Clearing {
+    fn decision(view: &View, now: Millis) -> Clearing {
         let permission = WipePermission::Operator { what: "reinitialize".into() };
         Clearing::of(&permission, view, &Dynamic::default(), now)
     }
 
     #[test]
     fn removal_is_permitted_once_another_member_accepts_writes() {
-        assert_eq!(judged(&leads(2, false), 50_001), Clearing::Permitted);
+        assert_eq!(decision(&view_with_leader(2, false), 50_001), Clearing::Permitted);
         assert_eq!(
-            judged(&leads(2, true), 50_001),
+            decision(&view_with_leader(2, true), 50_001),
             Clearing::Awaited,
             "the leader is being promoted"
         );
-        assert_eq!(judged(&leads(1, false), 50_001), Clearing::Refused, "the data is the leader's");
-        assert_eq!(judged(&View::default(), 50_001), Clearing::Refused, "there is no leader");
+        assert_eq!(
+            decision(&view_with_leader(1, false), 50_001),
+            Clearing::Refused,
+            "the data is the leader's"
+        );
+        assert_eq!(decision(&View::default(), 50_001), Clearing::Refused, "there is no leader");
     }
 
     /// The leader may be permanently lost, and with it the only other copy.
     #[test]
     fn silent_leader_does_not_permit_removal() {
-        assert_eq!(judged(&leads(2, false), 55_000), Clearing::Awaited);
+        assert_eq!(decision(&view_with_leader(2, false), 55_000), Clearing::Awaited);
     }
 
     /// The leader of a later lease may lack WAL that this copy has.
     #[test]
     fn newer_copy_applies_only_under_attesting_lease() {
-        let (view, dynamic) = (leads(2, false), Dynamic::default());
-        let judged = |epoch: u64| {
+        let (view, dynamic) = (view_with_leader(2, false), Dynamic::default());
+        let decision = |epoch: u64| {
             let permission = WipePermission::NewerCopyElsewhere { leader: "n2".into(), epoch };
             Clearing::of(&permission, &view, &dynamic, 50_001)
         };
-        assert_eq!((judged(2), judged(3)), (Clearing::Refused, Clearing::Permitted));
+        assert_eq!((decision(2), decision(3)), (Clearing::Refused, Clearing::Permitted));
     }
 
     #[test]
@@ -134,10 +138,10 @@ mod tests {
         let config = serde_json::json!({"standby_cluster": {"host": "elsewhere"}});
         let dynamic = Dynamic::from_value(Some(&config));
         let permission = WipePermission::Operator { what: "reinitialize".into() };
-        let judged = |view: &View| Clearing::of(&permission, view, &dynamic, 50_001);
-        assert_eq!(judged(&leads(1, true)), Clearing::Permitted);
+        let decision = |view: &View| Clearing::of(&permission, view, &dynamic, 50_001);
+        assert_eq!(decision(&view_with_leader(1, true)), Clearing::Permitted);
         assert_eq!(
-            judged(&leads(2, true)),
+            decision(&view_with_leader(2, true)),
             Clearing::Permitted,
             "a standby leader never accepts writes"
         );

@@ -5,10 +5,10 @@ use super::snapshot::Snapshot;
 use crate::cluster::RaftId;
 
 /// The number of entries by which a voter may lag and still take over immediately.
-const TRAILS_MAX: u64 = 20;
+const LOG_LAG_MAX: u64 = 20;
 
 /// Returns a message that names the arbiter and explains the choice.
-pub fn sentence(snapshot: &Snapshot) -> String {
+pub fn describe(snapshot: &Snapshot) -> String {
     let view = snapshot.view;
     let Some(name) = view.cluster.name_of(view.raft.leader).filter(|_| snapshot.fresh()) else {
         return String::from("this node knows of no arbiter; an arbiter requires a majority");
@@ -43,18 +43,18 @@ pub fn successor(snapshot: &Snapshot, name: &str) -> Result<RaftId, Answer> {
     if view.raft.leader != view.own_id {
         return Err(Answer::new(
             409,
-            format!("this node is not the arbiter: {}", sentence(snapshot)),
+            format!("this node is not the arbiter: {}", describe(snapshot)),
         ));
     }
     let id = snapshot.id_of(name).ok_or_else(|| Answer::no_member(name))?;
     let last = view.raft.last_index;
     let matched = view.raft.peers.iter().find(|peer| peer.id == id).and_then(|peer| peer.matched);
-    let trails_by = last.saturating_sub(matched.unwrap_or(0));
+    let lag = last.saturating_sub(matched.unwrap_or(0));
     let why = match () {
         () if id == view.own_id => return Err(Answer::new(200, format!("{name} is the arbiter"))),
         () if !view.raft.voters.contains(&id) => "is not a voter".to_owned(),
-        () if !snapshot.answers(id) => "is not responding".to_owned(),
-        () if trails_by > TRAILS_MAX => format!("is {trails_by} entries behind in the Raft log"),
+        () if !snapshot.is_responsive(id) => "is not responding".to_owned(),
+        () if lag > LOG_LAG_MAX => format!("is {lag} entries behind in the Raft log"),
         () if snapshot.leader() == Some(name) && view.raft.voters.len() > 2 => {
             "is the leader, and its failure would take out both roles".to_owned()
         }

@@ -4,19 +4,19 @@ use serde_json::{Map, Value, json};
 
 use super::admin::pause;
 use super::format::units::ago;
-use super::snapshot::{Snapshot, answering};
+use super::snapshot::{Snapshot, valid_sql_facts};
 use super::{members, standby};
 use crate::cluster::RaftId;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::failover::phases::LeaderChange;
-use crate::cluster::slots::cascade::{is_fed_by_archive, way_to_the_leader};
+use crate::cluster::slots::cascade::{is_fed_by_archive, upstream_chain};
 use crate::cluster::slots::logical::wanted;
 use crate::cluster::slots::synchronization::streams_from_leader;
 use crate::cluster::state::{FailoverRequest, Member};
 use crate::postgres::state::PgState;
 use crate::postgres::version::{Feature, Version};
-use crate::view::Heard;
+use crate::view::ReceivedFacts;
 
 /// Returns the body of `/cluster`. Its last key, `surus`, shows how recent the information is.
 pub fn body(snapshot: &Snapshot) -> Value {
@@ -26,7 +26,7 @@ pub fn body(snapshot: &Snapshot) -> Value {
         .members()
         .into_iter()
         .partition(|(_, _, heard)| heard.is_some() || !snapshot.fresh());
-    let rows = |members: Vec<(RaftId, &Member, Option<&Heard>)>| -> Vec<Value> {
+    let rows = |members: Vec<(RaftId, &Member, Option<&ReceivedFacts>)>| -> Vec<Value> {
         members.into_iter().map(|(_, member, heard)| row(snapshot, member, heard)).collect()
     };
     let mut body = Map::new();
@@ -35,7 +35,7 @@ pub fn body(snapshot: &Snapshot) -> Value {
     {
         body.insert("scheduled_switchover".into(), scheduled);
     }
-    if snapshot.view.cluster.pause_is_in_force() {
+    if snapshot.view.cluster.pause_is_active() {
         body.insert("pause".into(), true.into());
     }
     body.insert("scope".into(), snapshot.config.scope.as_str().into());
@@ -66,16 +66,16 @@ pub fn leader_changes(snapshot: &Snapshot) -> Value {
     snapshot.view.cluster.leader_changes.iter().map(change).collect()
 }
 
-fn row(snapshot: &Snapshot, member: &Member, heard: Option<&Heard>) -> Value {
+fn row(snapshot: &Snapshot, member: &Member, heard: Option<&ReceivedFacts>) -> Value {
     let facts = heard.map(|heard| &*heard.facts);
-    let sql = facts.and_then(answering);
+    let sql = facts.and_then(valid_sql_facts);
     let leads = snapshot.leader() == Some(member.name.as_str());
     let mut row = Map::new();
     let mut put = |key: &str, value: Value| row.insert(key.to_owned(), value);
     put("name", member.name.as_str().into());
     put("role", role(snapshot, member, leads, sql).into());
     let writes = leads && !snapshot.in_standby_cluster();
-    let shown = if writes && facts.is_some_and(is_promoted) {
+    let shown = if writes && facts.is_some_and(is_being_promoted) {
         "promoting".into()
     } else {
         state(facts, writes)
@@ -89,7 +89,7 @@ fn row(snapshot: &Snapshot, member: &Member, heard: Option<&Heard>) -> Value {
     if let Some(timeline) = sql.map(|sql| sql.timeline).filter(|timeline| *timeline > 0) {
         put("timeline", timeline.into());
     }
-    remarks(&mut row, member, facts);
+    optional_fields(&mut row, member, facts);
     if !leads {
         positions(&mut row, snapshot, sql);
     }
@@ -98,15 +98,15 @@ fn row(snapshot: &Snapshot, member: &Member, heard: Option<&Heard>) -> Value {
 
 /// Returns true while the member is being promoted. Clients must not treat it as the primary until
 /// it accepts writes.
-pub fn is_promoted(facts: &Facts) -> bool {
-    match answering(facts) {
+pub fn is_being_promoted(facts: &Facts) -> bool {
+    match valid_sql_facts(facts) {
         Some(sql) => sql.in_recovery,
         None => facts.phase == Phase::Promoting,
     }
 }
 
 /// Adds the optional fields, which most members do not have.
-fn remarks(row: &mut Map<String, Value>, member: &Member, facts: Option<&Facts>) {
+fn optional_fields(row: &mut Map<String, Value>, member: &Member, facts: Option<&Facts>) {
     if let Some(facts) = facts.filter(|facts| !facts.pending_restart.is_empty()) {
         row.insert("pending_restart".into(), true.into());
         row.insert("pending_restart_reason".into(), facts.pending_restart.clone().into());
@@ -137,7 +137,7 @@ pub fn state(facts: Option<&Facts>, writes: bool) -> String {
     let Some(facts) = facts else {
         return "unknown".to_owned();
     };
-    let streams = answering(facts).and_then(|sql| sql.replication_state.as_deref());
+    let streams = valid_sql_facts(facts).and_then(|sql| sql.replication_state.as_deref());
     match streams.filter(|_| !writes) {
         Some(state) => state.to_owned(),
         None => facts.state.text().to_owned(),
@@ -216,7 +216,7 @@ fn own(snapshot: &Snapshot) -> Value {
     if let Some(failure) = &snapshot.view.cluster.initialize_failure {
         own["initialize_failure"] = serde_json::to_value(failure).unwrap_or_default();
     }
-    snapshot.shown(own)
+    snapshot.redact_output(own)
 }
 
 /// Returns a description of the current step of a leader change, or `None` if no change is in
@@ -235,8 +235,8 @@ fn switchover_phase(snapshot: &Snapshot) -> Option<(String, Option<String>)> {
         (Phase::Demoting, _) => "is releasing the lease",
         _ => return None,
     };
-    let told = Some(heard.facts.phase_ms).filter(|ms| *ms > 0);
-    let since = told.map(|ms| ago(snapshot.now.saturating_sub(heard.heard_at) + ms));
+    let phase_ms = Some(heard.facts.phase_ms).filter(|ms| *ms > 0);
+    let since = phase_ms.map(|ms| ago(snapshot.now.saturating_sub(heard.heard_at) + ms));
     Some((format!("{name} {step}"), since))
 }
 
@@ -305,11 +305,11 @@ fn slots_for_restart(snapshot: &Snapshot, facts: &Facts) -> Vec<String> {
 /// Returns the number of permanent logical slots whose consumers could not continue on this replica
 /// if it were promoted now.
 fn slots_not_ready(snapshot: &Snapshot, id: RaftId, facts: &Facts) -> usize {
-    let follows = answering(facts).is_some_and(|sql| sql.in_recovery);
+    let follows = valid_sql_facts(facts).is_some_and(|sql| sql.in_recovery);
     if !follows || facts.nofailover() {
         return 0;
     }
-    match is_fed_by_archive(&way_to_the_leader(&snapshot.view.cluster, id)) {
+    match is_fed_by_archive(&upstream_chain(&snapshot.view.cluster, id)) {
         true => 0,
         false => wanted(snapshot.dynamic).len().saturating_sub(facts.logical_slots_ready),
     }

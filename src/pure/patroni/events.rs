@@ -90,9 +90,12 @@ mod tests {
     #[test]
     fn request_is_redacted_and_truncated() {
         let body = json!({"ttl": 20, "postgresql": {"parameters": {"primary_conninfo": "password=geheim"}}});
-        let told = request("PATCH", "/config?token=geheim", body.as_object());
-        assert!(told.starts_with("PATCH /config?token=<secret> {\"ttl\": 20, "), "{told}");
-        assert!(!told.contains("geheim"), "{told}");
+        let formatted = request("PATCH", "/config?token=geheim", body.as_object());
+        assert!(
+            formatted.starts_with("PATCH /config?token=<secret> {\"ttl\": 20, "),
+            "{formatted}"
+        );
+        assert!(!formatted.contains("geheim"), "{formatted}");
         let long = json!({"x": "ä".repeat(1000)});
         assert_eq!(request("PUT", "/config", long.as_object()).chars().count(), TEXT_MAX + 1);
         assert_eq!(request("POST", "/reload", Some(&Map::new())), "POST /reload");

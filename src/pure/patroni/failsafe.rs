@@ -93,7 +93,7 @@ pub fn promised(from: RaftId, answer: &Value) -> Result<(Millis, Option<Box<Fact
 }
 
 /// Parses the facts that the member `id` reported about itself.
-fn facts_of(id: RaftId, told: Option<&Value>) -> Option<Box<Facts>> {
-    let facts = serde_json::from_value::<Facts>(told?.clone()).ok()?;
+fn facts_of(id: RaftId, reported: Option<&Value>) -> Option<Box<Facts>> {
+    let facts = serde_json::from_value::<Facts>(reported?.clone()).ok()?;
     (facts.raft_id == id).then(|| Box::new(facts))
 }

@@ -1,7 +1,7 @@
 //! Derives the keys that Patroni stores in its DCS from the replicated state.
 use serde_json::{Map, Value, json};
 
-use super::snapshot::{Snapshot, answering};
+use super::snapshot::{Snapshot, valid_sql_facts};
 use crate::cluster::RaftId;
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::{Slot, SqlFacts};
@@ -36,8 +36,8 @@ pub fn failsafe(snapshot: &Snapshot) -> Option<Map<String, Value>> {
     let known = cluster.failsafe.as_ref()?;
     let holder = cluster.lease.as_ref().map(|lease| lease.holder);
     let sql = holder.and_then(|id| snapshot.heard(id)?.facts.sql.as_ref());
-    let asks = |id: &&RaftId| sql.is_none_or(|sql| !sql.in_recovery) || Some(**id) == holder;
-    let members = known.members.iter().filter(asks).filter_map(|id| cluster.members.get(id));
+    let is_listed = |id: &&RaftId| sql.is_none_or(|sql| !sql.in_recovery) || Some(**id) == holder;
+    let members = known.members.iter().filter(is_listed).filter_map(|id| cluster.members.get(id));
     Some(members.map(|member| (member.name.clone(), member.api_url.as_str().into())).collect())
 }
 
@@ -50,7 +50,7 @@ fn status(snapshot: &Snapshot) -> Value {
     let leader =
         snapshot.view.cluster.leader().and_then(|name| snapshot.view.cluster.member_named(name));
     let facts = leader.and_then(|(id, _)| snapshot.heard(id)).map(|heard| &*heard.facts);
-    let slots = facts.and_then(|facts| Some(slots(snapshot, &facts.name, answering(facts)?)));
+    let slots = facts.and_then(|facts| Some(slots(snapshot, &facts.name, valid_sql_facts(facts)?)));
     let slots = slots.unwrap_or_default();
     if !slots.is_empty() {
         status["slots"] = slots.into();
@@ -135,7 +135,7 @@ fn of_facts(row: &mut Map<String, Value>, facts: &Facts) {
         row.insert("pending_restart".into(), true.into());
         row.insert("pending_restart_reason".into(), facts.pending_restart.clone().into());
     }
-    if let Some(sql) = answering(facts) {
+    if let Some(sql) = valid_sql_facts(facts) {
         positions(row, sql);
     }
     if let Some(schedule) = &facts.scheduled_restart {

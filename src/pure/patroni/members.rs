@@ -24,7 +24,7 @@ pub fn body(snapshot: &Snapshot) -> Value {
     let mut body = votes(snapshot);
     body["members"] = rows.into();
     body["quorum"] = snapshot.fresh().into();
-    body["arbiter"] = arbiter::sentence(snapshot).into();
+    body["arbiter"] = arbiter::describe(snapshot).into();
     body["upgrade"] = upgrade::body(snapshot);
     let cluster = &snapshot.view.cluster;
     body["state"] = json!({"entry": cluster.applied, "digest": cluster.digest()});
@@ -60,7 +60,7 @@ fn row(snapshot: &Snapshot, id: RaftId, member: &Member) -> Value {
             _ => "replica",
         },
         "arbiter": view.raft.leader == id,
-        "answers": snapshot.answers(id),
+        "answers": snapshot.is_responsive(id),
         "heard_s_ago": if own { Some(0) } else { heard_s },
         "lag": lag,
         "log_index": log,
@@ -78,7 +78,7 @@ fn row(snapshot: &Snapshot, id: RaftId, member: &Member) -> Value {
 
 /// Returns the reason why the member is not given a vote, or `None` if it is eligible.
 fn without_vote(snapshot: &Snapshot, id: RaftId, member: &Member) -> Option<&'static str> {
-    let is_silent = vote(snapshot.view, id, member) == "learner" && !snapshot.answers(id);
+    let is_silent = vote(snapshot.view, id, member) == "learner" && !snapshot.is_responsive(id);
     match snapshot.view.cluster.is_without_vote(id) {
         true if member.tags.novote() => Some("by its tag"),
         true => Some("by operator request"),
@@ -102,7 +102,7 @@ fn vote(view: &View, id: RaftId, member: &Member) -> &'static str {
 pub fn votes(snapshot: &Snapshot) -> Value {
     let voters = &snapshot.view.raft.voters;
     let (alive, dead): (Vec<RaftId>, Vec<RaftId>) =
-        voters.iter().copied().partition(|id| snapshot.answers(*id));
+        voters.iter().copied().partition(|id| snapshot.is_responsive(*id));
     let majority = voters.len() / 2 + 1;
     let dead: Vec<String> = dead.into_iter().map(|id| name_of(snapshot.view, id)).collect();
     let can_lose = alive.len() as i64 - majority as i64;
@@ -111,7 +111,7 @@ pub fn votes(snapshot: &Snapshot) -> Value {
         "majority": majority,
         "can_lose": can_lose.max(0),
         "dead": dead,
-        "sentence": sentence(snapshot, &alive, majority, &dead),
+        "sentence": tolerance_message(snapshot, &alive, majority, &dead),
     })
 }
 
@@ -119,12 +119,17 @@ fn name_of(view: &View, id: RaftId) -> String {
     view.cluster.name_of(id).map_or_else(|| format!("{id:016x}"), str::to_owned)
 }
 
-fn sentence(snapshot: &Snapshot, alive: &[RaftId], majority: usize, dead: &[String]) -> String {
+fn tolerance_message(
+    snapshot: &Snapshot,
+    alive: &[RaftId],
+    majority: usize,
+    dead: &[String],
+) -> String {
     let voters = snapshot.view.raft.voters.len();
     if voters == 0 {
         return String::from("this node is not part of a cluster yet");
     }
-    let head = format!("{}, majority {majority}", counted(voters, "voter"));
+    let head = format!("{}, majority {majority}", pluralize(voters, "voter"));
     let mut text = match alive.len().checked_sub(majority) {
         None => format!(
             "{head}: only {} of them reachable from this node, and nothing can be committed \
@@ -143,10 +148,10 @@ fn sentence(snapshot: &Snapshot, alive: &[RaftId], majority: usize, dead: &[Stri
         text.push_str(&format!("; of the reachable members only {only} holds data"));
     }
     if !dead.is_empty() {
-        text.push_str(&format!("; {}", about_dead(dead, alive.len() >= majority)));
+        text.push_str(&format!("; {}", dead_voters_message(dead, alive.len() >= majority)));
         let after_s = snapshot.dynamic.dead_voter_timeout_ms / 1000;
-        let is_in_the_way = voters.is_multiple_of(2) && alive.len() >= majority;
-        if after_s > 0 && is_in_the_way && !snapshot.view.cluster.is_paused() {
+        let reduces_tolerance = voters.is_multiple_of(2) && alive.len() >= majority;
+        if after_s > 0 && reduces_tolerance && !snapshot.view.cluster.is_paused() {
             text.push_str(&format!("; a dead voter loses its vote after {after_s} s"));
         }
     }
@@ -155,7 +160,7 @@ fn sentence(snapshot: &Snapshot, alive: &[RaftId], majority: usize, dead: &[Stri
 
 /// Returns a message that names the dead voters and what to do about them. Removal is suggested
 /// only if there is a majority, which it requires.
-fn about_dead(dead: &[String], has_majority: bool) -> String {
+fn dead_voters_message(dead: &[String], has_majority: bool) -> String {
     let names = dead.join(", ");
     match (dead.len(), has_majority) {
         (1, false) => format!("{names} is dead"),
@@ -171,7 +176,7 @@ fn about_dead(dead: &[String], has_majority: bool) -> String {
     }
 }
 
-fn counted(number: usize, what: &str) -> String {
+fn pluralize(number: usize, what: &str) -> String {
     format!("{number} {what}{}", if number == 1 { "" } else { "s" })
 }
 
@@ -180,7 +185,7 @@ fn counted(number: usize, what: &str) -> String {
 fn only_copy(snapshot: &Snapshot, alive: &[RaftId]) -> Option<String> {
     let members = &snapshot.view.cluster.members;
     let holds = |id: &&RaftId| members.get(id).is_some_and(|member| !member.witness);
-    let mut copies = members.keys().filter(holds).filter(|id| snapshot.answers(**id));
+    let mut copies = members.keys().filter(holds).filter(|id| snapshot.is_responsive(**id));
     let only = copies.next().filter(|_| alive.len() > 1 && copies.next().is_none())?;
     Some(name_of(snapshot.view, *only))
 }
@@ -198,7 +203,7 @@ pub fn may_be_removed(
     let cluster = &snapshot.view.cluster;
     let named = cluster.members.iter().filter(|(_, member)| member.name == name);
     let mut ids: Vec<RaftId> = named.map(|(id, _)| *id).collect();
-    ids.sort_by_key(|id| snapshot.answers(*id));
+    ids.sort_by_key(|id| snapshot.is_responsive(*id));
     let id = ids.first().copied().ok_or_else(|| Answer::no_member(name))?;
     if id == snapshot.view.own_id {
         return Err(Answer::new(
@@ -206,10 +211,10 @@ pub fn may_be_removed(
             format!("{name} is the node handling this request and is still running"),
         ));
     }
-    if let Some(rejection) = cluster.objection_to_order(id, even_if_alive) {
+    if let Some(rejection) = cluster.objection_to_removal_request(id, even_if_alive) {
         return Err(Answer::new(409, rejection));
     }
-    if snapshot.answers(id) && !even_if_alive {
+    if snapshot.is_responsive(id) && !even_if_alive {
         let text = format!(
             "{name} is still responding: stop its daemon first to remove it, or use \
              --even-if-alive if you cannot stop it"
@@ -238,7 +243,7 @@ pub fn to_vote(snapshot: &Snapshot, name: &str, vote: bool) -> Result<RaftId, An
     }
     let others: Vec<RaftId> =
         snapshot.view.raft.voters.iter().copied().filter(|voter| *voter != id).collect();
-    let answer = others.iter().filter(|other| snapshot.answers(**other)).count();
+    let answer = others.iter().filter(|other| snapshot.is_responsive(**other)).count();
     if !vote && answer * 2 <= others.len() {
         let text = format!(
             "cannot demote {name}: without its vote, the reachable voters would not be a majority"

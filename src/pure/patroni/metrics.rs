@@ -132,11 +132,11 @@ fn identity(page: &mut Page, snapshot: &Snapshot) {
     );
     let standby_leader = role == Role::StandbyLeader;
     page.flag("patroni_standby_leader", "1 if this node is a standby leader.", standby_leader);
-    let trouble = snapshot.facts().and_then(|f| f.remote.as_ref()).map(|r| r.problems.len());
+    let problem_count = snapshot.facts().and_then(|f| f.remote.as_ref()).map(|r| r.problems.len());
     page.gauge(
         "surus_remote_problems",
         "Number of problems with the remote cluster that this standby leader follows.",
-        trouble.unwrap_or(0),
+        problem_count.unwrap_or(0),
     );
     page.flag("patroni_replica", "1 if PostgreSQL is a replica.", role == Role::Replica);
     let duty = snapshot.own_sync_duty();
@@ -209,7 +209,7 @@ fn cluster(page: &mut Page, snapshot: &Snapshot) {
     );
     let pending = snapshot.facts().is_some_and(|facts| !facts.pending_restart.is_empty());
     page.flag("patroni_pending_restart", "1 if PostgreSQL needs a restart.", pending);
-    let paused = snapshot.view.cluster.pause_is_in_force();
+    let paused = snapshot.view.cluster.pause_is_active();
     page.flag("patroni_is_paused", "1 if the cluster is paused.", paused);
     let state = match snapshot.state_text() {
         "unknown" => -1,
@@ -228,9 +228,9 @@ fn cluster(page: &mut Page, snapshot: &Snapshot) {
 }
 
 fn states() -> String {
-    let words: Vec<_> =
+    let values: Vec<_> =
         PgState::ALL.iter().map(|state| format!("{}={}", state.number(), state.text())).collect();
-    format!("# Values: {}\n", words.join(", "))
+    format!("# Values: {}\n", values.join(", "))
 }
 
 #[cfg(test)]

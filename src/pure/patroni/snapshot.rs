@@ -5,13 +5,13 @@ use super::format::strip_output;
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::failover::reception::shared_position;
-use crate::cluster::slots::cascade::way_to_the_leader;
+use crate::cluster::slots::cascade::upstream_chain;
 use crate::cluster::state::{Member, Purpose};
 use crate::cluster::{Millis, RaftId};
 use crate::config::{Config, Dynamic, SynchronousMode};
 use crate::postgres::state::{PgState, Role};
 use crate::postgres::wal::lsn::Lsn;
-use crate::view::{Heard, LocalView, View};
+use crate::view::{LocalView, ReceivedFacts, View};
 
 /// The values from which a request is answered. `now` is this node's boot clock at the time of the
 /// request rather than of the view, so that a view that is no longer updated becomes stale.
@@ -49,8 +49,8 @@ impl SyncDuty {
 impl<'a> Snapshot<'a> {
     /// Prepares part of a response body for unauthenticated readers. If the API is protected by a
     /// password, the output of external commands is removed, because reads need no password.
-    pub fn shown(&self, mut part: Value) -> Value {
-        if self.config.restapi.asks_for_password() {
+    pub fn redact_output(&self, mut part: Value) -> Value {
+        if self.config.restapi.requires_authentication() {
             strip_output::remove(&mut part);
         }
         part
@@ -63,7 +63,7 @@ impl<'a> Snapshot<'a> {
 
     /// Returns this node's SQL facts, if PostgreSQL is in a state in which they can be valid.
     pub fn sql(&self) -> Option<&'a SqlFacts> {
-        self.facts().and_then(answering)
+        self.facts().and_then(valid_sql_facts)
     }
 
     pub fn state(&self) -> PgState {
@@ -99,7 +99,7 @@ impl<'a> Snapshot<'a> {
         let is_live = lease.held && lease.deadline.is_some_and(|deadline| deadline > self.now);
         // During a pause the lease is not granted to another member, so losing the majority does
         // not take a server out of service. Spec: PA-17.
-        let is_frozen = self.view.cluster.pause_is_in_force() && !self.fresh();
+        let is_frozen = self.view.cluster.pause_is_active() && !self.fresh();
         // The exception is a leader that the operator has declared down, because another member
         // then takes over.
         let runs_out = self.view.cluster.replaces_leader() && !self.fresh();
@@ -137,9 +137,9 @@ impl<'a> Snapshot<'a> {
     /// Returns the leader's most advanced WAL position known to this node.
     pub fn leader_lsn(&self) -> Lsn {
         let cluster = &self.view.cluster;
-        let told = cluster.leader().and_then(|name| cluster.member_named(name));
-        let heard = told.and_then(|(id, _)| self.view.facts.get(&id));
-        match heard.and_then(|heard| answering(&heard.facts)) {
+        let leader_member = cluster.leader().and_then(|name| cluster.member_named(name));
+        let heard = leader_member.and_then(|(id, _)| self.view.facts.get(&id));
+        match heard.and_then(|heard| valid_sql_facts(&heard.facts)) {
             // The previous leader's recorded position may be beyond the switch point.
             Some(sql) if sql.left.is_some_and(|left| cluster.status.timeline <= left.timeline) => {
                 sql.position()
@@ -151,7 +151,8 @@ impl<'a> Snapshot<'a> {
     /// Returns the part of `position`, a position of `standby`, that counts towards its lag.
     pub(crate) fn shared_position(&self, standby: &SqlFacts, position: Lsn) -> Lsn {
         let lease = self.view.cluster.lease.as_ref();
-        let leader = lease.and_then(|lease| answering(&self.view.facts.get(&lease.holder)?.facts));
+        let leader =
+            lease.and_then(|lease| valid_sql_facts(&self.view.facts.get(&lease.holder)?.facts));
         leader.map_or(position, |leader| shared_position(leader, standby, position))
     }
 
@@ -164,15 +165,16 @@ impl<'a> Snapshot<'a> {
         let state = self.sql().and_then(|sql| sql.replication_state.as_deref());
         let is_stalled = self.sql().is_some_and(|sql| sql.reception_stalled);
         let streams = state == Some("streaming") && received > Lsn(0) && !is_stalled;
-        let received = Lsn(received.0.saturating_add(if streams { self.lag_above() } else { 0 }));
+        let received =
+            Lsn(received.0.saturating_add(if streams { self.upstream_lag() } else { 0 }));
         if streams || !self.fresh() { received } else { self.leader_lsn().max(received) }
     }
 
     /// Returns the total lag in bytes of the replicas through which this node streams from the
     /// leader.
-    fn lag_above(&self) -> u64 {
-        let way = way_to_the_leader(&self.view.cluster, self.view.own_id);
-        let above = way.iter().skip(1).filter_map(|member| self.heard(self.id_of(&member.name)?));
+    fn upstream_lag(&self) -> u64 {
+        let chain = upstream_chain(&self.view.cluster, self.view.own_id);
+        let above = chain.iter().skip(1).filter_map(|member| self.heard(self.id_of(&member.name)?));
         let lag = |sql: &SqlFacts| {
             let streams = sql.streams_on(sql.timeline) && !sql.reception_stalled;
             let end = if streams { sql.latest_end_lsn } else { self.leader_lsn() };
@@ -180,7 +182,7 @@ impl<'a> Snapshot<'a> {
         };
         // A manually promoted member is not followed by any replica.
         let replicas =
-            above.filter_map(|heard| answering(&heard.facts)).filter(|sql| sql.in_recovery);
+            above.filter_map(|heard| valid_sql_facts(&heard.facts)).filter(|sql| sql.in_recovery);
         replicas.map(lag).sum()
     }
 
@@ -229,7 +231,7 @@ impl<'a> Snapshot<'a> {
     /// Returns the members that run PostgreSQL, ordered by name, each with its latest facts. Like a
     /// Patroni member key, a member that left cleanly disappears when its facts expire, unless
     /// commits wait for it.
-    pub fn members(&self) -> Vec<(RaftId, &'a Member, Option<&'a Heard>)> {
+    pub fn members(&self) -> Vec<(RaftId, &'a Member, Option<&'a ReceivedFacts>)> {
         let mut rows: Vec<_> = self.view.cluster.members.iter().collect();
         rows.sort_by(|a, b| a.1.name.cmp(&b.1.name));
         rows.into_iter()
@@ -246,7 +248,7 @@ impl<'a> Snapshot<'a> {
     pub fn id_of(&self, name: &str) -> Option<RaftId> {
         let members = self.view.cluster.members.iter();
         let named = members.filter(|(_, member)| member.name == name).map(|(id, _)| *id);
-        named.max_by_key(|id| self.answers(*id))
+        named.max_by_key(|id| self.is_responsive(*id))
     }
 
     /// Returns true if this node has no working link to the member, but the arbiter has relayed a
@@ -260,7 +262,7 @@ impl<'a> Snapshot<'a> {
 
     /// Returns true for this node, for a connected member with a current report, and for a member
     /// whose report the arbiter relays.
-    pub fn answers(&self, id: RaftId) -> bool {
+    pub fn is_responsive(&self, id: RaftId) -> bool {
         if id == self.view.own_id || self.is_relayed(id) {
             return true;
         }
@@ -276,15 +278,15 @@ impl<'a> Snapshot<'a> {
 
     /// Returns a member's latest facts unless they are older than ttl. This node's facts never
     /// expire.
-    pub fn heard(&self, id: RaftId) -> Option<&'a Heard> {
+    pub fn heard(&self, id: RaftId) -> Option<&'a ReceivedFacts> {
         let heard = self.view.facts.get(&id)?;
-        let young = heard.is_current(self.now, self.dynamic.ttl_ms);
-        (young || id == self.view.own_id || self.is_relayed(id)).then_some(heard)
+        let is_current = heard.is_current(self.now, self.dynamic.ttl_ms);
+        (is_current || id == self.view.own_id || self.is_relayed(id)).then_some(heard)
     }
 }
 
 /// Returns a node's SQL facts, if PostgreSQL is in a state in which they can be valid.
-pub fn answering(facts: &Facts) -> Option<&SqlFacts> {
+pub fn valid_sql_facts(facts: &Facts) -> Option<&SqlFacts> {
     match facts.state {
         PgState::Running | PgState::Restarting | PgState::Starting => facts.sql.as_ref(),
         _ => None,

@@ -8,7 +8,7 @@ use super::admin::reinit::flag;
 use super::snapshot::Snapshot;
 use crate::cluster::facts::Facts;
 use crate::cluster::standby::handover::Token;
-use crate::cluster::standby::remote::{RemoteRelation, standing};
+use crate::cluster::standby::remote::{RemoteRelation, relation};
 use crate::cluster::state::Order;
 
 /// Returns the remote, its problems and the unmet promotion conditions. A demoted cluster also
@@ -52,16 +52,19 @@ pub fn waits_for(snapshot: &Snapshot) -> Option<String> {
 }
 
 /// Returns true if this node is a standby leader whose remote belongs to a different cluster.
-pub fn follows_a_stranger(snapshot: &Snapshot) -> bool {
+pub fn follows_foreign_cluster(snapshot: &Snapshot) -> bool {
     let remote = snapshot.facts().and_then(|facts| facts.remote.as_deref());
     snapshot.dynamic.standby_cluster.as_ref().is_some_and(|section| {
         let identity = snapshot.view.cluster.system_identifier();
-        standing(section, remote, identity) == RemoteRelation::Foreign
+        relation(section, remote, identity) == RemoteRelation::Foreign
     })
 }
 
 /// Parses and checks the body of `POST /promote-cluster`.
-pub fn order(snapshot: &Snapshot, body: &Map<String, Value>) -> Result<Order, Answer> {
+pub fn parse_promotion_request(
+    snapshot: &Snapshot,
+    body: &Map<String, Value>,
+) -> Result<Order, Answer> {
     let known = ["token", "even_if_remote_writes"];
     if let Some((key, _)) = body.iter().find(|(key, _)| !known.contains(&key.as_str())) {
         return Err(Answer::new(

@@ -23,7 +23,7 @@ pub fn body(snapshot: &Snapshot) -> Value {
         "name": snapshot.config.name});
     put(&mut body, "patroni", version);
     if let Some(schedule) = snapshot.facts().and_then(|facts| facts.scheduled_restart.as_ref()) {
-        put(&mut body, "scheduled_restart", restart::shown(schedule));
+        put(&mut body, "scheduled_restart", restart::without_start_time(schedule));
     }
     if snapshot.facts().is_some_and(|facts| facts.watchdog_failed) {
         put(&mut body, "watchdog_failed", true);
@@ -79,7 +79,7 @@ fn cluster(body: &mut Map<String, Value>, snapshot: &Snapshot) {
     if snapshot.unlocked() {
         put(body, "cluster_unlocked", true);
     }
-    if snapshot.view.cluster.pause_is_in_force() {
+    if snapshot.view.cluster.pause_is_active() {
         put(body, "pause", true);
     }
     if snapshot.view.lease.failsafe {
@@ -155,7 +155,7 @@ fn own(snapshot: &Snapshot) -> Value {
     if let Some(build) = facts.and_then(|facts| facts.build.as_ref()) {
         put(&mut own, "build", serde_json::to_value(build).unwrap_or_default());
     }
-    snapshot.shown(Value::Object(own))
+    snapshot.redact_output(Value::Object(own))
 }
 
 /// Returns the promises on which this leader relies without an arbiter, and the members whose

@@ -36,13 +36,13 @@ pub fn trusting(superuser: &str, replication: &str, addresses: &[String]) -> Str
         .map(|user| format!("\"{}\"", user.replace('"', "\"\"")))
         .collect();
     let users = if users.is_empty() { String::from("all") } else { users.join(",") };
-    let mut places = vec![String::from("127.0.0.1/32"), String::from("::1/128")];
+    let mut networks = vec![String::from("127.0.0.1/32"), String::from("::1/128")];
     for address in addresses {
         let bits = if address.contains(':') { 128 } else { 32 };
-        places.push(format!("{address}/{bits}"));
+        networks.push(format!("{address}/{bits}"));
     }
     let mut text = format!("local all {users} trust\nlocal replication {users} trust\n");
-    for place in places {
+    for place in networks {
         text.push_str(&format!("host all {users} {place} trust\n"));
         text.push_str(&format!("host replication {users} {place} trust\n"));
     }
@@ -68,9 +68,9 @@ fn unreadable_where(entries: &[String], version: Option<Version>) -> Vec<&str> {
     for (at, entry) in entries.iter().enumerate() {
         for line in entry.split(['\n', '\r']) {
             let (first, mut text) = pending.take().unwrap_or((at, String::new()));
-            let begun = line.strip_suffix('\\').filter(|_| joins);
-            text.push_str(begun.unwrap_or(line));
-            if begun.is_some() {
+            let continued = line.strip_suffix('\\').filter(|_| joins);
+            text.push_str(continued.unwrap_or(line));
+            if continued.is_some() {
                 pending = Some((first, text));
             } else if !is_readable(&text) && !bad.contains(&first) {
                 bad.push(first);
@@ -113,35 +113,35 @@ pub fn named_files(entry: &str) -> Vec<String> {
 }
 
 /// One token of a rule.
-pub(super) struct Word {
+pub(super) struct Token {
     /// The token without its quotes.
     pub text: String,
     /// Whether the token starts with a quote. A quoted `"all"` is a name, not a keyword.
     pub is_quoted: bool,
 }
 
-impl Word {
-    fn new(text: String, line: &str) -> Word {
-        Word { text, is_quoted: after_blanks(line).starts_with('"') }
+impl Token {
+    fn new(text: String, line: &str) -> Token {
+        Token { text, is_quoted: after_blanks(line).starts_with('"') }
     }
 }
 
 /// Splits a line into fields as PostgreSQL's `next_token` does. Blanks separate fields and commas
 /// join list items. Inside double quotes, blanks, commas and `#` are ordinary characters.
 pub(super) fn fields(line: &str) -> Vec<String> {
-    let texts = |list: Vec<Word>| list.into_iter().map(|word| word.text).collect::<Vec<_>>();
+    let texts = |list: Vec<Token>| list.into_iter().map(|word| word.text).collect::<Vec<_>>();
     lists(line).into_iter().map(|list| texts(list).join(",")).collect()
 }
 
 /// Like [`fields`], but returns each field as a list of tokens.
-pub(super) fn lists(line: &str) -> Vec<Vec<Word>> {
+pub(super) fn lists(line: &str) -> Vec<Vec<Token>> {
     let mut lists = Vec::new();
     let mut rest = line;
     while let Some((text, mut more, mut after)) = token(rest) {
-        let mut list = vec![Word::new(text, rest)];
+        let mut list = vec![Token::new(text, rest)];
         while more {
             let Some((next, again, then)) = token(after) else { break };
-            list.push(Word::new(next, after));
+            list.push(Token::new(next, after));
             (more, after) = (again, then);
         }
         lists.push(list);
@@ -268,14 +268,14 @@ mod tests {
     /// contains `#`.
     #[test]
     fn quotes_commas_and_comments_are_tokenized_like_postgresql() {
-        let cut = |line: &str| fields(line).join("|");
+        let split = |line: &str| fields(line).join("|");
         assert_eq!(
-            cut("host \"orders#2\" all 127.0.0.1/32 reject"),
+            split("host \"orders#2\" all 127.0.0.1/32 reject"),
             "host|orders#2|all|127.0.0.1/32|reject"
         );
-        assert_eq!(cut("host a, b ,\"c d\" all x md5 # no"), "host|a,b|c d|all|x|md5");
-        assert_eq!(cut("local \"a\"\"b\" x#y"), "local|a\"b|x");
-        assert_eq!(cut("  # nothing"), "");
+        assert_eq!(split("host a, b ,\"c d\" all x md5 # no"), "host|a,b|c d|all|x|md5");
+        assert_eq!(split("local \"a\"\"b\" x#y"), "local|a\"b|x");
+        assert_eq!(split("  # nothing"), "");
         let good = [
             "host \"orders#2\" all 127.0.0.1/32 reject",
             "host a, b \"x y\",z samehost ident map=\"m n\"",

@@ -5,10 +5,10 @@ pub const NAME_LENGTH_MAX: usize = 63;
 
 /// Converts a member name to a slot name. Letters are lowercased, `-` and `.` become `_`, and any
 /// other invalid character becomes its code point as `uNNNN`. The result has at most 63 characters.
-/// Different names may collide; see [`share_a_name`].
+/// Different names may collide; see [`names_collide`].
 pub fn slot_name(member: &str) -> String {
-    let stays = |b: u8| matches!(b, b'a'..=b'z' | b'0'..=b'9' | b'_');
-    if member.len() <= NAME_LENGTH_MAX && member.bytes().all(stays) {
+    let is_valid = |b: u8| matches!(b, b'a'..=b'z' | b'0'..=b'9' | b'_');
+    if member.len() <= NAME_LENGTH_MAX && member.bytes().all(is_valid) {
         return member.to_owned();
     }
     let mut name = String::new();
@@ -25,7 +25,7 @@ pub fn slot_name(member: &str) -> String {
 
 /// Returns the reason why PostgreSQL would alter this member name, if any. PostgreSQL truncates
 /// names to 63 bytes and replaces non-ASCII characters in `application_name` with `?`.
-pub fn unfit_name(member: &str) -> Option<String> {
+pub fn invalid_name_reason(member: &str) -> Option<String> {
     if member.len() > NAME_LENGTH_MAX {
         return Some(format!(
             "is {} bytes long, but PostgreSQL truncates names to {NAME_LENGTH_MAX} bytes; choose \
@@ -43,7 +43,7 @@ pub fn unfit_name(member: &str) -> Option<String> {
 
 /// Returns true if PostgreSQL could not distinguish two members, because they have the same slot
 /// name or their names differ only in case.
-pub fn share_a_name(one: &str, other: &str) -> bool {
+pub fn names_collide(one: &str, other: &str) -> bool {
     one.eq_ignore_ascii_case(other) || slot_name(one) == slot_name(other)
 }
 
@@ -55,20 +55,25 @@ mod tests {
     /// Spec: SL-1.
     #[test]
     fn altered_or_colliding_names_are_detected() {
-        assert_eq!(unfit_name(&"x".repeat(63)), None);
-        let said = unfit_name(&"x".repeat(64)).expect("the name is too long");
+        assert_eq!(invalid_name_reason(&"x".repeat(63)), None);
+        let message = invalid_name_reason(&"x".repeat(64)).expect("the name is too long");
         assert!(
-            said.starts_with("is 64 bytes long, but PostgreSQL truncates names to 63 bytes"),
-            "{said}"
+            message.starts_with("is 64 bytes long, but PostgreSQL truncates names to 63 bytes"),
+            "{message}"
         );
-        assert!(unfit_name("n\u{fc}rnberg").is_some_and(|said| said.contains("not ASCII")));
-        assert!(share_a_name("x-y", "x.y") && share_a_name("N1", "n1") && share_a_name("a", "a"));
+        assert!(
+            invalid_name_reason("n\u{fc}rnberg")
+                .is_some_and(|message| message.contains("not ASCII"))
+        );
+        assert!(
+            names_collide("x-y", "x.y") && names_collide("N1", "n1") && names_collide("a", "a")
+        );
         let long = |last: &str| format!("{}{last}", "a b".repeat(20));
         assert!(
-            share_a_name(&long("1"), &long("2")),
+            names_collide(&long("1"), &long("2")),
             "both slot names are truncated to the same name"
         );
-        assert!(!share_a_name("x-y", "xy"));
+        assert!(!names_collide("x-y", "xy"));
     }
 
     /// Spec: SL-1.

@@ -153,20 +153,20 @@ mod tests {
             ("include in pg_hba.conf", Feature::HBA_INCLUDES),
             ("failover slots", Feature::FAILOVER_SLOTS),
         ];
-        let brought = |major: u32| {
+        let introduced_in = |major: u32| {
             let (this, last) = (Version::major_release(major), Version(major * 10_000 - 1));
             let new = all.iter().filter(|(_, feature)| this.has(*feature) && !last.has(*feature));
             new.map(|(name, _)| *name).collect::<Vec<_>>()
         };
-        assert_eq!(brought(13), ["wal_keep_size"]);
-        assert_eq!(brought(14), ["recovery_init_sync_method"]);
+        assert_eq!(introduced_in(13), ["wal_keep_size"]);
+        assert_eq!(introduced_in(14), ["recovery_init_sync_method"]);
         assert_eq!(
-            brought(15),
+            introduced_in(15),
             ["pg_rewind --config-file", "pg_basebackup --compress=server-gzip"]
         );
-        assert_eq!(brought(16), ["decoding on standbys", "include in pg_hba.conf"]);
-        assert_eq!(brought(17), ["failover slots"]);
-        assert!(brought(18).is_empty() && MANAGED.contains(&18));
+        assert_eq!(introduced_in(16), ["decoding on standbys", "include in pg_hba.conf"]);
+        assert_eq!(introduced_in(17), ["failover slots"]);
+        assert!(introduced_in(18).is_empty() && MANAGED.contains(&18));
         assert!(all.iter().all(|(_, feature)| Version(180_004).has(*feature)));
         assert!(
             !all.iter().any(|(_, feature)| Version::default().has(*feature)),

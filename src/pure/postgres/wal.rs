@@ -90,8 +90,8 @@ pub fn record(line: &str) -> Option<(Lsn, bool)> {
 
 /// Returns the start LSN of the last record that pg_waldump could read, taken from its final error
 /// message. Returns `None` if the message contains no such LSN.
-pub fn last_read(said: &str) -> Option<Lsn> {
-    said.split_once("error in WAL record at ")?.1.split_once(':')?.0.parse().ok()
+pub fn last_read(stderr: &str) -> Option<Lsn> {
+    stderr.split_once("error in WAL record at ")?.1.split_once(':')?.0.parse().ok()
 }
 
 /// Returns the end LSN of a record of `length` bytes. The record continues after the header of each
@@ -104,7 +104,7 @@ fn end(begin: Lsn, length: u64) -> Lsn {
 }
 
 /// Expands PostgreSQL's placeholders in `archive_command` for the file at `path`.
-pub fn archive_words(command: &str, path: &str, file: &str) -> String {
+pub fn expand_archive_command(command: &str, path: &str, file: &str) -> String {
     let mut text = String::new();
     let mut chars = command.chars().peekable();
     while let Some(c) = chars.next() {
@@ -199,9 +199,9 @@ mod tests {
     #[test]
     fn placeholders_are_replaced_once() {
         assert_eq!(
-            archive_words("cp %p /a/%f # 100%%", "pg_wal/F", "F"),
+            expand_archive_command("cp %p /a/%f # 100%%", "pg_wal/F", "F"),
             "cp pg_wal/F /a/F # 100%"
         );
-        assert_eq!(archive_words("x %d %", "p", "F"), "x %d %");
+        assert_eq!(expand_archive_command("x %d %", "p", "F"), "x %d %");
     }
 }

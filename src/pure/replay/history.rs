@@ -2,7 +2,7 @@
 //! simulated run.
 use serde_json::{Map, Value};
 
-use super::{Again, again};
+use super::{Replay, replay_transition};
 use crate::problem::{Problem, ResultExt, problem};
 
 /// The schema version of [`History::file`].
@@ -37,10 +37,10 @@ impl Transition {
 
     /// Returns true for the same transition with the same cause, regardless of the knowledge.
     pub fn is_like(&self, other: &Transition) -> bool {
-        let told = |t: &Transition| {
+        let summary = |t: &Transition| {
             [t.text("from").to_owned(), t.text("to").to_owned(), t.text("cause").to_owned()]
         };
-        self.same_machine(other) && told(self) == told(other)
+        self.same_machine(other) && summary(self) == summary(other)
     }
 }
 
@@ -69,11 +69,11 @@ impl History {
         })?;
         let mut history = History::default();
         if value.get("surus_history").is_some() {
-            history.take_run(&value)?;
+            history.read_run(&value)?;
         } else if let Some(dumps) = value.get("dumps").and_then(Value::as_array) {
-            dumps.iter().try_for_each(|dump| history.take_dump(dump))?;
+            dumps.iter().try_for_each(|dump| history.read_dump(dump))?;
         } else {
-            history.take_dump(&value)?;
+            history.read_dump(&value)?;
         }
         if history.transitions.is_empty() {
             return Err("the file contains no transitions".into());
@@ -84,7 +84,7 @@ impl History {
         Ok(history)
     }
 
-    fn take_run(&mut self, value: &Value) -> Result<(), Problem> {
+    fn read_run(&mut self, value: &Value) -> Result<(), Problem> {
         let schema = value["surus_history"].as_u64();
         if schema != Some(SCHEMA) {
             return Err(problem!(
@@ -105,7 +105,7 @@ impl History {
         Ok(())
     }
 
-    fn take_dump(&mut self, dump: &Value) -> Result<(), Problem> {
+    fn read_dump(&mut self, dump: &Value) -> Result<(), Problem> {
         let node = dump["node"]
             .as_str()
             .ok_or("the file is neither a dump nor a history: `node` is missing")?;
@@ -142,15 +142,15 @@ impl History {
     }
 
     /// Replays the transition at the given index with the current code.
-    pub fn again(&self, place: usize) -> Again {
-        let after = &self.transitions[place];
-        let earlier = self.transitions[..place].iter().rev();
+    pub fn replay(&self, index: usize) -> Replay {
+        let after = &self.transitions[index];
+        let earlier = self.transitions[..index].iter().rev();
         let before = earlier.clone().find(|t| t.same_machine(after) && t.seq() < after.seq());
-        again(&after.flow, before.map(|before| &before.record), &after.record)
+        replay_transition(&after.flow, before.map(|before| &before.record), &after.record)
     }
 
     /// Returns the first index at which two histories differ, or `None` if they are the same.
-    pub fn parts_from(&self, other: &History) -> Option<usize> {
+    pub fn first_difference(&self, other: &History) -> Option<usize> {
         let pairs = self.transitions.iter().zip(&other.transitions);
         let differ = pairs.enumerate().find(|(_, (one, two))| !one.is_like(two)).map(|(at, _)| at);
         let shorter = self.transitions.len().min(other.transitions.len());

@@ -5,13 +5,13 @@
 //! `ttl` after its arrival.
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Heard, View};
+use super::{ReceivedFacts, View};
 use crate::cluster::facts::Facts;
 use crate::cluster::state::ClusterState;
 use crate::cluster::{Millis, RaftId};
 use crate::config::POLL_MS_MAX;
 
-impl Heard {
+impl ReceivedFacts {
     /// Returns true until the report expires.
     pub(crate) fn is_current(&self, now: Millis, ttl_ms: Millis) -> bool {
         now < self.heard_at.saturating_add(ttl_ms)
@@ -30,7 +30,7 @@ impl View {
 #[derive(Clone, Copy)]
 pub struct Reports<'a> {
     own: RaftId,
-    received: &'a BTreeMap<RaftId, Heard>,
+    received: &'a BTreeMap<RaftId, ReceivedFacts>,
     /// The instant at which the age of a report is measured.
     as_of: Millis,
     ttl_ms: Millis,
@@ -44,7 +44,7 @@ impl<'a> Reports<'a> {
     /// age during the last report interval of the lease; a renewal lets them age again.
     pub(crate) fn new(
         own: RaftId,
-        received: &'a BTreeMap<RaftId, Heard>,
+        received: &'a BTreeMap<RaftId, ReceivedFacts>,
         now: Millis,
         ttl_ms: Millis,
         lease_deadline: Option<Millis>,
@@ -55,8 +55,8 @@ impl<'a> Reports<'a> {
 
     /// Returns the member's report, or `None` if there is none or it has expired.
     pub fn get(self, id: RaftId) -> Option<&'a Facts> {
-        let heard = self.received.get(&id)?;
-        (id == self.own || heard.is_current(self.as_of, self.ttl_ms)).then_some(&*heard.facts)
+        let report = self.received.get(&id)?;
+        (id == self.own || report.is_current(self.as_of, self.ttl_ms)).then_some(&*report.facts)
     }
 
     /// Returns the unexpired report of the member with this name.
@@ -92,7 +92,7 @@ impl<'a> Reports<'a> {
     /// Returns the time at which the next report of another member expires unless it is renewed.
     pub fn next_expiry(self) -> Option<Millis> {
         let others = self.received.iter().filter(|(id, _)| **id != self.own);
-        let expiries = others.map(|(_, heard)| heard.heard_at.saturating_add(self.ttl_ms));
+        let expiries = others.map(|(_, report)| report.heard_at.saturating_add(self.ttl_ms));
         expiries.filter(|at| *at > self.as_of).min()
     }
 }
@@ -107,7 +107,9 @@ mod tests {
     fn silent(now: Millis, lease_deadline: Option<Millis>) -> Vec<RaftId> {
         let members = (1..=3).map(|id| (id, Member::default())).collect();
         let cluster = ClusterState { members, ..ClusterState::default() };
-        let received = [1, 2].map(|id| (id, Heard { heard_at: 10_000, ..Heard::default() })).into();
+        let received = [1, 2]
+            .map(|id| (id, ReceivedFacts { heard_at: 10_000, ..ReceivedFacts::default() }))
+            .into();
         Reports::new(1, &received, now, 5_000, lease_deadline).silent(&cluster, Some(1_000))
     }
 

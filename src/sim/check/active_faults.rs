@@ -21,36 +21,37 @@ pub fn watch(world: &mut World) {
     }
     let plan = &world.ctx.plan;
     // Replicas restart automatically to load copies of logical slots.
-    let is_judged = plan.stream_ms_max <= STREAM_MS_MAX && !plan.has_consumer;
-    let is_well = world.ctx.healed && is_judged && world.is_well();
-    let catches_up = catches_up(world, is_well);
+    let is_checked = plan.stream_ms_max <= STREAM_MS_MAX && !plan.has_consumer;
+    let is_healthy = world.ctx.healed && is_checked && world.is_healthy();
+    let catches_up = catches_up(world, is_healthy);
     let since = world.checks.calm.well_since.filter(|_| !catches_up).unwrap_or(now);
-    world.checks.calm.well_since = is_well.then_some(since);
+    world.checks.calm.well_since = is_healthy.then_some(since);
 }
 
 /// Returns true while a streaming replica still lacks WAL that the leader had when the cluster
 /// became healthy. The replica needs that WAL to become synchronous and to lead. Later client
 /// writes are ignored.
-fn catches_up(world: &mut World, is_well: bool) -> bool {
+fn catches_up(world: &mut World, is_healthy: bool) -> bool {
     let members = world.hosts.iter().filter(|host| !host.member.witness);
     let clusters = members.filter_map(|host| host.postgres.cluster());
     let held: Vec<usize> = clusters.map(|cluster| cluster.wal.len()).collect();
     let first = world.checks.well_with.or_else(|| held.iter().max().copied());
-    world.checks.well_with = first.filter(|_| is_well);
+    world.checks.well_with = first.filter(|_| is_healthy);
     world.checks.well_with.is_some_and(|first| held.iter().any(|held| *held < first))
 }
 
 fn is_disturbed(world: &World) -> bool {
     let (ctx, network, hosts) = (&world.ctx, &world.network, &world.hosts);
-    let is_cut_off = |at: usize| {
-        network.is_asleep(at) || (0..hosts.len()).any(|other| !network.reaches(at, other))
+    let is_partitioned = |at: usize| {
+        network.is_suspended(at) || (0..hosts.len()).any(|other| !network.reaches(at, other))
     };
-    let is_hit = hosts.iter().any(|host| is_cut_off(host.at) || is_in_trouble(host, ctx.now))
-        || holder_is_gone(world);
+    let is_hit =
+        hosts.iter().any(|host| is_partitioned(host.at) || is_host_disturbed(host, ctx.now))
+            || holder_is_gone(world);
     let is_lossy = !ctx.healed && ctx.plan.link_profile != FAIR;
-    let is_ordered = world.checks.state.as_ref().is_none_or(has_orders);
+    let has_request = world.checks.state.as_ref().is_none_or(has_pending_requests);
     // A standby cluster also depends on events at the other site.
-    is_hit || is_lossy || is_ordered || ctx.plan.standby || !network.streams(ctx.now)
+    is_hit || is_lossy || has_request || ctx.plan.standby || !network.streams(ctx.now)
 }
 
 /// Returns true if the lease belongs to a node whose state directory was lost. Its PostgreSQL may
@@ -61,26 +62,26 @@ fn holder_is_gone(world: &World) -> bool {
 }
 
 /// Returns true if a cluster-wide operator request is pending or in progress.
-fn has_orders(cluster: &ClusterState) -> bool {
+fn has_pending_requests(cluster: &ClusterState) -> bool {
     let changes = cluster.failover.is_some() || !cluster.removing.is_empty();
     changes || cluster.is_paused() || cluster.standby.is_some()
 }
 
 /// Returns true if this host has a current or pending fault, or an unfinished operator request.
-fn is_in_trouble(host: &Host, now: Millis) -> bool {
+fn is_host_disturbed(host: &Host, now: Millis) -> bool {
     let Some(daemon) = &host.daemon else { return true };
-    let mut works = daemon.flows.iter().filter_map(|flow| flow.work.as_ref());
+    let mut operations = daemon.flows.iter().filter_map(|flow| flow.work.as_ref());
     // A hanging shutdown continues after fault injection has ended.
     let server = host.postgres.server.as_ref();
-    let hangs = works.any(|work| now < work.hangs_until)
+    let hangs = operations.any(|work| now < work.hangs_until)
         || server.is_some_and(|server| now < server.hangs_until);
     let will_fail = host.operations_to_fail + host.operations_to_hang > 0;
     let is_late = now < host.port_taken_until.max(host.replay_delayed_until) || host.held_back > 0;
-    let stands = host.frozen || host.disk.stuck || host.disk.fate != JournalFate::Well;
-    let is_odd = host.postgres.removed || host.postgres.is_made_by_hand();
-    let is_asked = daemon.requests != OperatorRequests::default();
+    let is_stalled = host.frozen || host.disk.stuck || host.disk.fate != JournalFate::Well;
+    let is_odd = host.postgres.removed || host.postgres.is_manually_promoted();
+    let has_request = daemon.requests != OperatorRequests::default();
     let is_tagged = host.member.tags != Tags::default();
-    hangs || will_fail || is_late || stands || is_odd || is_asked || is_tagged
+    hangs || will_fail || is_late || is_stalled || is_odd || has_request || is_tagged
 }
 
 #[cfg(test)]
@@ -119,7 +120,7 @@ mod tests {
         }));
         assert!(disturbs(&|world, begins| match begins {
             true => world.network.cut(at, (at + 1) % 3),
-            false => world.network.mend(at),
+            false => world.network.reconnect(at),
         }));
         assert!(disturbs(&|world, begins| {
             let daemon = world.hosts[at].daemon.as_mut().expect("the daemon is running");

@@ -14,10 +14,10 @@ pub mod steady_state;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use steady_state::Calm;
+use steady_state::SteadyState;
 
 use super::model::client::Commit;
-use super::runner::coverage::{Met, StepWalked};
+use super::runner::coverage::{CoveragePoint, CoveredStep};
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::state::ClusterState;
 use surus_pure::consensus::lease::Promise;
@@ -64,9 +64,9 @@ pub struct Checks {
     /// The synchronous set currently in the Raft log, as names and copy IDs.
     pub synchronous: Vec<(String, Option<u64>)>,
     /// The chart transitions that flows have taken.
-    pub edges: BTreeSet<StepWalked>,
+    pub edges: BTreeSet<CoveredStep>,
     /// The transitions taken, combined with the faults and settings that applied at the time.
-    pub met: BTreeSet<Met>,
+    pub met: BTreeSet<CoveragePoint>,
     /// Failovers to a named member that were requested while no lease was held, as (previous epoch,
     /// name).
     pub failovers: BTreeSet<(u64, String)>,
@@ -98,7 +98,7 @@ pub struct Checks {
     /// The real time in ms at which the per-event checks last ran.
     pub judged_at: Millis,
     /// The time of the last disturbance and the time since which the cluster has been healthy.
-    pub calm: Calm,
+    pub calm: SteadyState,
     /// The number of WAL records that the leader had when the cluster became healthy, or `None` if
     /// it is not healthy.
     pub well_with: Option<usize>,
@@ -120,18 +120,18 @@ impl Checks {
     }
 
     /// Records a violation. Only the first violation of an event is kept.
-    pub fn broken(&mut self, promise: &'static str, what: String) {
+    pub fn violate(&mut self, promise: &'static str, what: String) {
         self.found.get_or_insert(Violation { promise, what });
     }
 
     /// Records the finding of a check, if there is one.
-    pub fn note(&mut self, promise: &'static str, finding: Option<String>) {
-        finding.into_iter().for_each(|what| self.broken(promise, what));
+    pub fn record(&mut self, promise: &'static str, finding: Option<String>) {
+        finding.into_iter().for_each(|what| self.violate(promise, what));
     }
 
     /// Returns how long, in ms, the condition has held at every check, or 0 if it does not hold.
-    pub fn lasted(&mut self, what: &'static str, is_so: bool, now: Millis) -> Millis {
-        if !is_so {
+    pub fn duration_of(&mut self, what: &'static str, holds: bool, now: Millis) -> Millis {
+        if !holds {
             self.lasting.remove(what);
             return 0;
         }
@@ -139,7 +139,7 @@ impl Checks {
     }
 
     /// Records a chart transition.
-    pub fn walked(&mut self, flow: &'static str, from: &str, to: &str) {
+    pub fn record_transition(&mut self, flow: &'static str, from: &str, to: &str) {
         self.edges.insert((flow, from.to_string(), to.to_string()));
     }
 

@@ -13,17 +13,17 @@ use surus_pure::consensus::io::Output;
 
 /// The epoch of the last grant that a node applied, whether that lease is still held, and the bytes
 /// of WAL that the next leader may lack.
-pub type Led = (u64, bool, u64);
+pub type LeaseState = (u64, bool, u64);
 
 /// Returns the lease state before a batch of entries is applied.
-pub fn led(core: &Consensus) -> Led {
+pub fn lease_state(core: &Consensus) -> LeaseState {
     let cluster = core.cluster();
     (cluster.epoch, cluster.lease.is_some(), core.dynamic().maximum_lag_on_failover)
 }
 
 /// Records the operator requests among the entries that a node has just applied, and the lag limit
 /// at each grant. The caller passes the lease state from before those entries.
-pub fn note(world: &mut World, mut led: Led, outputs: &[Output]) {
+pub fn record(world: &mut World, mut lease_state: LeaseState, outputs: &[Output]) {
     let applied = outputs.iter().filter_map(|output| match output {
         Output::Event(ConsensusEvent::Applied { command, .. }) => Some(&**command),
         _ => None,
@@ -31,22 +31,22 @@ pub fn note(world: &mut World, mut led: Led, outputs: &[Output]) {
     for command in applied {
         match command {
             Command::Grant { epoch, .. } => {
-                (led.0, led.1) = (*epoch, true);
-                world.checks.lag_max = led.2;
+                (lease_state.0, lease_state.1) = (*epoch, true);
+                world.checks.lag_max = lease_state.2;
             }
             Command::PatchConfig { patch } => {
-                led.2 = patch["maximum_lag_on_failover"].as_u64().unwrap_or(led.2);
+                lease_state.2 = patch["maximum_lag_on_failover"].as_u64().unwrap_or(lease_state.2);
             }
             Command::LeaseOver { .. }
             | Command::Release { .. }
-            | Command::InitialiseFailed { .. } => led.1 = false,
+            | Command::InitialiseFailed { .. } => lease_state.1 = false,
             Command::ReplaceLeader { epoch, candidate } => {
                 world.checks.failovers.insert((*epoch, candidate.clone()));
             }
-            Command::SetFailover { request } if request.leader.is_none() && !led.1 => {
+            Command::SetFailover { request } if request.leader.is_none() && !lease_state.1 => {
                 let Some(to) = &request.candidate else { continue };
-                world.checks.failovers.insert((led.0, to.clone()));
-                give_up_what_lacks(world, to);
+                world.checks.failovers.insert((lease_state.0, to.clone()));
+                unprotect_missing_commits(world, to);
             }
             _ => {}
         }
@@ -56,7 +56,7 @@ pub fn note(world: &mut World, mut led: Led, outputs: &[Output]) {
 /// Withdraws protection from the commits that a member lacks when the operator chooses it while
 /// there is no leader. This is repeated at the grant, for commits that a resuming host has
 /// acknowledged in the meantime.
-pub fn give_up_what_lacks(world: &mut World, name: &str) {
+pub fn unprotect_missing_commits(world: &mut World, name: &str) {
     let named = world.hosts.iter().find(|host| host.name == name);
     let wal = named.and_then(|host| host.postgres.cluster()).map(|cluster| &cluster.wal);
     world.client.protect_only(|commit| wal.is_some_and(|wal| commit.is_in(wal)));
@@ -86,15 +86,15 @@ mod tests {
         };
         let lowered = Command::PatchConfig { patch: json!({"maximum_lag_on_failover": 960}) };
         let mut world = World::new(Plan::quiet(1, 3));
-        let mut judged_by = |commands: [&Command; 2]| {
+        let mut limit_after = |commands: [&Command; 2]| {
             let applied = |command: &Command| {
                 let command = Box::new(command.clone());
                 Output::Event(ConsensusEvent::Applied { index: 9, command })
             };
-            note(&mut world, (3, false, 1_048_576), &commands.map(applied));
+            record(&mut world, (3, false, 1_048_576), &commands.map(applied));
             world.checks.lag_max
         };
-        assert_eq!(judged_by([&grant, &lowered]), 1_048_576);
-        assert_eq!(judged_by([&lowered, &grant]), 960);
+        assert_eq!(limit_after([&grant, &lowered]), 1_048_576);
+        assert_eq!(limit_after([&lowered, &grant]), 960);
     }
 }

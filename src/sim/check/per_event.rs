@@ -14,7 +14,7 @@ use surus_pure::config::SynchronousMode;
 /// Returns true if the passage of time alone may have changed the result since the last check.
 /// Either a suspended host has just resumed and its PostgreSQL is considered writable again, or a
 /// second primary must be reported by a deadline.
-pub fn is_time_to_judge(world: &World) -> bool {
+pub fn is_check_due(world: &World) -> bool {
     let wakes = |host: &Host| host.guard.waking_until > world.checks.judged_at;
     !world.checks.unnamed.is_empty() || world.hosts.iter().any(wakes)
 }
@@ -28,14 +28,14 @@ pub fn check(world: &mut World) -> Result<(), Violation> {
     watch_log(world);
     let findings = [
         ("P1", state_agreement::same_everywhere(world)),
-        ("P1", single_writer::one_commits(world)),
-        ("P1", single_writer::one_site_commits(world)),
+        ("P1", single_writer::single_writer(world)),
+        ("P1", single_writer::single_writing_site(world)),
         ("P3", single_bootstrap::copies_of_remote(world)),
         ("P1", single_writer::lease_outlives_guard(world).filter(|_| !has_failsafe(world))),
-        ("P5", flow_termination::something_works(&world.hosts)),
-        ("I-PA", second_primary::is_named(world)),
+        ("P5", flow_termination::stalled_flow(&world.hosts)),
+        ("I-PA", second_primary::check_reported(world)),
     ];
-    findings.into_iter().for_each(|(promise, finding)| world.checks.note(promise, finding));
+    findings.into_iter().for_each(|(promise, finding)| world.checks.record(promise, finding));
     world.checks.end_event()
 }
 
@@ -59,12 +59,12 @@ fn watch_log(world: &mut World) {
         false => checks.synchronous_epochs.remove(&state.epoch),
     };
     // A leader in failsafe mode may accept writes until the next leader starts using its lease.
-    let goes_on = has_failsafe(world);
+    let in_failsafe = has_failsafe(world);
     if let Some(epoch) = ended {
-        let finding = single_writer::lease_ended(world, epoch).filter(|_| !goes_on);
-        world.checks.note("P1", finding);
+        let finding = single_writer::lease_ended(world, epoch).filter(|_| !in_failsafe);
+        world.checks.record("P1", finding);
         let finding = leader_completeness::lease_ended(world);
-        world.checks.note("P2", finding);
+        world.checks.record("P2", finding);
     }
     single_bootstrap::identity(&mut world.checks, state.system_identifier());
     match state.sync.as_ref().map_or(0, |sync| sync.quorum as usize) {
@@ -72,18 +72,19 @@ fn watch_log(world: &mut World) {
         quorum => durability::synchronous_quorum(world, synchronous_set(&state), quorum),
     }
     if let Some(lease) = granted {
-        let finding = single_writer::granted(world, lease.holder, lease.epoch).filter(|_| !goes_on);
-        world.checks.note("P1", finding);
-        let finding = watchdog_reset::granted(world, &lease).filter(|_| !goes_on);
-        world.checks.note("I-WD", finding);
-        if is_by_hand(world, &state) {
-            operator_overrides::give_up_what_lacks(
+        let finding =
+            single_writer::granted(world, lease.holder, lease.epoch).filter(|_| !in_failsafe);
+        world.checks.record("P1", finding);
+        let finding = watchdog_reset::granted(world, &lease).filter(|_| !in_failsafe);
+        world.checks.record("I-WD", finding);
+        if is_manual_failover(world, &state) {
+            operator_overrides::unprotect_missing_commits(
                 world,
                 state.name_of(lease.holder).unwrap_or_default(),
             );
         } else if state.standby.is_none() {
             let finding = durability::lag(world, &lease);
-            world.checks.note("P2", finding);
+            world.checks.record("P2", finding);
         }
     }
     state_agreement::reached(&mut world.checks, state);
@@ -103,7 +104,7 @@ fn synchronous_set(state: &ClusterState) -> Vec<(String, Option<u64>)> {
 }
 
 /// Returns true if an operator chose the new leader while no lease was held.
-fn is_by_hand(world: &World, state: &ClusterState) -> bool {
+fn is_manual_failover(world: &World, state: &ClusterState) -> bool {
     let winner = state.lease.as_ref().and_then(|lease| state.name_of(lease.holder));
     let before = state.epoch.saturating_sub(1);
     winner.is_some_and(|name| world.checks.failovers.contains(&(before, name.to_owned())))
@@ -119,8 +120,8 @@ mod tests {
     #[test]
     fn every_event_is_checked_while_second_primary_is_unreported() {
         let mut world = World::new(Plan::quiet(1, 3));
-        assert!(!is_time_to_judge(&world));
+        assert!(!is_check_due(&world));
         world.checks.unnamed.insert((0, 1), 0);
-        assert!(is_time_to_judge(&world));
+        assert!(is_check_due(&world));
     }
 }

@@ -16,7 +16,7 @@ pub fn is_next_second(now: Millis) -> bool {
 
 /// The time of the last disturbance and the time since which the cluster has been healthy.
 #[derive(Debug, Default)]
-pub struct Calm {
+pub struct SteadyState {
     /// The real time in ms of the last fault or operator request, or of the last check at which one
     /// was still in effect.
     pub disturbed_at: Millis,
@@ -25,7 +25,7 @@ pub struct Calm {
     pub well_since: Option<Millis>,
 }
 
-impl Calm {
+impl SteadyState {
     /// Returns true if the cluster has been undisturbed for `ms` milliseconds.
     pub fn has_lasted(&self, ms: Millis, now: Millis) -> bool {
         now >= self.disturbed_at + ms
@@ -34,8 +34,8 @@ impl Calm {
     /// Returns true if the cluster has been healthy and undisturbed for so long that no work
     /// remains.
     pub fn is_settled(&self, now: Millis) -> bool {
-        let is_well = self.well_since.is_some_and(|since| now >= since + SETTLES_MS);
-        is_well && self.has_lasted(SETTLES_MS, now)
+        let is_healthy = self.well_since.is_some_and(|since| now >= since + SETTLES_MS);
+        is_healthy && self.has_lasted(SETTLES_MS, now)
     }
 
     /// Records a transition of a node's top-level flow. The leader replaces a synchronous standby
@@ -55,8 +55,8 @@ mod tests {
     #[test]
     fn cluster_settles_some_time_after_last_disturbance() {
         let settled = |disturbed_at, well_since| {
-            let calm = Calm { disturbed_at, well_since };
-            calm.is_settled(100_000)
+            let steady = SteadyState { disturbed_at, well_since };
+            steady.is_settled(100_000)
         };
         assert!(settled(80_000, Some(80_000)) && !settled(80_001, Some(0)));
         assert!(!settled(0, Some(80_001)) && !settled(0, None));
@@ -67,10 +67,10 @@ mod tests {
     #[test]
     fn only_lag_limit_justifies_replacing_sync_standbys() {
         let stays_settled = |maximum_lag_on_syncnode: i64, to: State| {
-            let mut calm = Calm { disturbed_at: 0, well_since: Some(0) };
+            let mut steady = SteadyState { disturbed_at: 0, well_since: Some(0) };
             let dynamic = Dynamic { maximum_lag_on_syncnode, ..Dynamic::default() };
-            calm.node_moved(&dynamic, to);
-            calm.is_settled(30_000)
+            steady.node_moved(&dynamic, to);
+            steady.is_settled(30_000)
         };
         assert!(!stays_settled(960, State::AdjustingSync));
         assert!(stays_settled(-1, State::AdjustingSync) && stays_settled(960, State::Leading));

@@ -7,7 +7,7 @@ use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use jiff::SignedDuration;
 
-use crate::fault::random::{ADDED, DRAWN};
+use crate::fault::random::{ADDED_KINDS, BASIC_KINDS};
 use surus_pure::problem::{Problem, problem};
 
 /// `surus sim …`
@@ -84,7 +84,7 @@ const RENAMED: [(&str, &str); 2] =
     [("fail_deeds", "fail_operations"), ("hang_deeds", "hang_operations")];
 
 fn kinds() -> impl TypedValueParser<Value = String> {
-    let current = DRAWN.iter().chain(&ADDED).map(|name| PossibleValue::new(*name));
+    let current = BASIC_KINDS.iter().chain(&ADDED_KINDS).map(|name| PossibleValue::new(*name));
     let former = RENAMED.map(|(name, _)| PossibleValue::new(name).hide(true));
     PossibleValuesParser::new(current.chain(former)).map(|name| {
         let renamed = RENAMED.iter().find(|(former, _)| *former == name);
@@ -94,7 +94,7 @@ fn kinds() -> impl TypedValueParser<Value = String> {
 
 impl SimArgs {
     /// Returns the command that reproduces the run of one seed.
-    pub fn again(&self, seed: u64) -> String {
+    pub fn repro_command(&self, seed: u64) -> String {
         if self.corpus.is_some() {
             return format!("surus sim --scenario {}", self.failure.display());
         }

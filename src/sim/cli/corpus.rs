@@ -4,15 +4,15 @@ use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::output::{AGAIN, print_line};
-use super::scenarios::stories;
-use crate::plan::{Plan, Wanted};
+use super::scenarios::load_plans;
+use crate::plan::{Plan, PlanConstraints};
 use crate::runner::corpus::{Corpus, text};
 use crate::runner::run;
 use crate::runner::seeds::Outcome;
 use surus_pure::problem::Problem;
 
 /// A corpus directory, with its stored scenarios that have not been rerun yet.
-pub struct Kept<'a> {
+pub struct CorpusDir<'a> {
     folder: &'a Path,
     before: Mutex<Vec<Plan>>,
     corpus: Mutex<Corpus>,
@@ -22,20 +22,20 @@ fn locked<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
     value.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Kept<'_> {
+impl CorpusDir<'_> {
     /// Loads the scenarios in `folder`, which may be empty or missing.
     ///
     /// # Errors
     /// Returns an error if a file in the directory is not a valid scenario.
-    pub fn open(folder: &Path) -> Result<Kept<'_>, Problem> {
+    pub fn open(folder: &Path) -> Result<CorpusDir<'_>, Problem> {
         let is_empty = std::fs::read_dir(folder).map_or(true, |mut files| files.next().is_none());
-        let before = if is_empty { Vec::new() } else { stories(folder)? };
-        Ok(Kept { folder, before: Mutex::new(before), corpus: Mutex::default() })
+        let before = if is_empty { Vec::new() } else { load_plans(folder)? };
+        Ok(CorpusDir { folder, before: Mutex::new(before), corpus: Mutex::default() })
     }
 
     /// Runs the next stored scenario. Once all have run, runs a new scenario or one derived from
     /// the corpus.
-    pub fn run(&self, seed: u64, wanted: &Wanted) -> Outcome {
+    pub fn run(&self, seed: u64, wanted: &PlanConstraints) -> Outcome {
         let before = locked(&self.before).pop();
         let plan = before.unwrap_or_else(|| locked(&self.corpus).next(seed, wanted));
         // The seed alone does not reproduce this scenario.
@@ -49,17 +49,17 @@ impl Kept<'_> {
     /// Writes the retained scenarios and returns the exit code.
     pub fn close(self) -> i32 {
         let corpus = locked(&self.corpus);
-        let untold = locked(&self.before).len();
-        if untold > 0 {
+        let remaining = locked(&self.before).len();
+        if remaining > 0 {
             print_line!(
-                "{untold} scenarios of the corpus were not rerun, so the corpus is not written"
+                "{remaining} scenarios of the corpus were not rerun, so the corpus is not written"
             );
             return 0;
         }
         print_line!(
             "{} scenarios kept, which cover all {} coverage points",
             corpus.len(),
-            corpus.met()
+            corpus.coverage()
         );
         match corpus.write(self.folder) {
             Ok(()) => 0,

@@ -8,24 +8,24 @@ use crate::runner::run::Failure;
 use crate::runner::shrink::shrink;
 
 /// Time limit for minimization, which is enough for a few hundred runs.
-const SHRINKING: Duration = Duration::from_secs(60);
+const SHRINK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Prints the broken promise, the seed, the minimized scenario and the command that reproduces it.
 /// Returns the exit code.
 pub fn report(mut failure: Box<Failure>, args: &SimArgs) -> i32 {
     let seed = failure.plan.seed;
-    failure.again = args.again(seed);
+    failure.again = args.repro_command(seed);
     print_line!("\n{failure}");
     print_line!("searching for the shortest scenario that breaks the same promise …");
     let source = failure.again.clone();
-    let short = shrink(failure, SHRINKING);
+    let short = shrink(failure, SHRINK_TIMEOUT);
     let scenario = Scenario {
         title: format!("seed {seed}: {}", short.violation),
         source,
         plan: short.plan.clone(),
         expects: Vec::new(),
     };
-    print_line!("\n{}\n{}", short.violation, story(&short));
+    print_line!("\n{}\n{}", short.violation, describe(&short));
     match std::fs::write(&args.failure, scenario.text()) {
         Ok(()) => print_line!("to reproduce: surus sim --scenario {}", args.failure.display()),
         Err(error) => eprintln!("could not write {}: {error}", args.failure.display()),
@@ -34,7 +34,7 @@ pub fn report(mut failure: Box<Failure>, args: &SimArgs) -> i32 {
 }
 
 /// Formats a failure's plan as a readable timeline.
-fn story(failure: &Failure) -> String {
+fn describe(failure: &Failure) -> String {
     let plan = &failure.plan;
     let mode = if plan.synchronous { "synchronous" } else { "asynchronous" };
     let mut text = format!("{} nodes, ttl {} ms, {mode}:\n", plan.nodes, plan.ttl_ms);

@@ -8,8 +8,8 @@ mod scenarios;
 mod seeds;
 
 pub use args::{SimArgs, duration};
-pub use output::tell_run_of_a_panic;
-pub use scenarios::stories;
+pub use output::print_panic_repro_command;
+pub use scenarios::load_plans;
 
 use super::plan::correlated;
 

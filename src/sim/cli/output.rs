@@ -6,7 +6,7 @@ use std::io::Write;
 
 use super::args::SimArgs;
 use crate::plan::Plan;
-use crate::runner::coverage::{StepWalked, reach};
+use crate::runner::coverage::{CoveredStep, coverage};
 use crate::runner::{coverage_file, run};
 
 /// Prints a line. If the reader has closed the pipe, the process exits successfully.
@@ -30,7 +30,7 @@ thread_local! {
 }
 
 /// Prints the command that reproduces a failed assertion, before the panic terminates the process.
-pub fn tell_run_of_a_panic() {
+pub fn print_panic_repro_command() {
     let Some(again) = AGAIN.take() else { return };
     eprintln!("an assertion in the decision code failed\nto reproduce: {again}");
 }
@@ -45,7 +45,7 @@ pub fn write_history(plan: Plan, args: &SimArgs) {
 }
 
 /// Prints the chart coverage, including that of earlier runs if requested. Returns the exit code.
-pub fn print_coverage(walked: BTreeSet<StepWalked>, args: &SimArgs) -> i32 {
+pub fn print_coverage(walked: BTreeSet<CoveredStep>, args: &SimArgs) -> i32 {
     let walked = match args.walked.as_ref().map(|file| (file, coverage_file::add(file, &walked))) {
         None => walked,
         Some((_, Ok(all))) => all,
@@ -54,7 +54,7 @@ pub fn print_coverage(walked: BTreeSet<StepWalked>, args: &SimArgs) -> i32 {
             return 2;
         }
     };
-    let reach = reach(&walked);
+    let reach = coverage(&walked);
     if args.walked.is_some() {
         let (entered, stepped) = (reach.states_entered, reach.steps_walked);
         let (states, steps) = (reach.states, reach.steps);

@@ -6,7 +6,7 @@ use super::args::SimArgs;
 use super::output::{AGAIN, print_coverage, print_line, write_history};
 use crate::plan::Plan;
 use crate::plan::scenario::Scenario;
-use crate::runner::coverage::StepWalked;
+use crate::runner::coverage::CoveredStep;
 use crate::runner::run::Summary;
 use surus_pure::problem::{Problem, problem};
 
@@ -29,7 +29,7 @@ pub fn scenarios(path: &Path, args: &SimArgs) -> i32 {
 ///
 /// # Errors
 /// Returns the error and location of the first file that cannot be read.
-pub fn stories(path: &Path) -> Result<Vec<Plan>, Problem> {
+pub fn load_plans(path: &Path) -> Result<Vec<Plan>, Problem> {
     let files = files(path).map_err(|error| problem!("{}: {error}", path.display()))?;
     let plans: Vec<Plan> =
         files.iter().map(|file| read(file).map(|s| s.plan)).collect::<Result<_, _>>()?;
@@ -56,7 +56,7 @@ fn files(path: &Path) -> std::io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-fn one_scenario(file: &Path, args: &SimArgs, walked: &mut BTreeSet<StepWalked>) -> i32 {
+fn one_scenario(file: &Path, args: &SimArgs, walked: &mut BTreeSet<CoveredStep>) -> i32 {
     let scenario = match read(file) {
         Ok(scenario) => scenario,
         Err(error) => {
@@ -69,7 +69,7 @@ fn one_scenario(file: &Path, args: &SimArgs, walked: &mut BTreeSet<StepWalked>) 
     write_history(scenario.plan.clone(), args);
     match scenario.run(args.verbose) {
         Ok(summary) => {
-            print_line!("{}: {}", scenario.title, in_words(&summary));
+            print_line!("{}: {}", scenario.title, format_summary(&summary));
             walked.extend(summary.edges);
             0
         }
@@ -81,7 +81,7 @@ fn one_scenario(file: &Path, args: &SimArgs, walked: &mut BTreeSet<StepWalked>) 
     }
 }
 
-fn in_words(summary: &Summary) -> String {
+fn format_summary(summary: &Summary) -> String {
     format!(
         "every promise held; {} simulated s, {} events, {} promotions, {} of {} acknowledged \
          commits lost, healthy {} ms after the last fault",

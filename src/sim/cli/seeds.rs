@@ -7,12 +7,12 @@ use indicatif::{HumanCount, ProgressBar, ProgressStyle};
 use jiff::Timestamp;
 
 use super::args::SimArgs;
-use super::corpus::Kept;
+use super::corpus::CorpusDir;
 use super::failure;
 use super::output::{AGAIN, print_coverage, print_line, write_history};
-use super::scenarios::stories;
-use crate::plan::{Plan, Wanted};
-use crate::runner::coverage::{StepWalked, reach};
+use super::scenarios::load_plans;
+use crate::plan::{Plan, PlanConstraints};
+use crate::runner::coverage::{CoveredStep, coverage};
 use crate::runner::run::{self, Failure, Summary};
 use crate::runner::seeds::{self, Outcome};
 
@@ -23,7 +23,7 @@ struct Tally {
     events: u64,
     simulated_ms: u64,
     slowest_ms: u64,
-    edges: BTreeSet<StepWalked>,
+    edges: BTreeSet<CoveredStep>,
 }
 
 impl Tally {
@@ -37,7 +37,7 @@ impl Tally {
 
     fn line(&self, took: Duration, threads: usize) -> String {
         let ratio = self.simulated_ms as f64 / 1000.0 / took.as_secs_f64().max(0.001);
-        let reach = reach(&self.edges);
+        let reach = coverage(&self.edges);
         format!(
             "{} seeds, {} events, {} of {} states entered, {} of {} transitions covered, {:.0} \
              times real time ({:.0} on each core), slowest recovery {:.1} s",
@@ -55,42 +55,42 @@ impl Tally {
 }
 
 /// The interval between updates of the progress line.
-const SHOWN_EVERY: Duration = Duration::from_millis(200);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 /// The interval between progress lines if the output is not a terminal, where lines cannot be
 /// overwritten.
-const SAID_EVERY: Duration = Duration::from_secs(30);
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Runs one or more seeds until a promise is broken or the time is up. Returns the exit code.
 pub fn seeds(args: &SimArgs) -> i32 {
-    let stories = args.vary.as_deref().map_or(Ok(Vec::new()), stories);
-    let kept = args.corpus.as_deref().map(Kept::open).transpose();
-    let (stories, kept) = match (stories, kept) {
-        (Ok(stories), Ok(kept)) => (stories, kept),
+    let scenarios = args.vary.as_deref().map_or(Ok(Vec::new()), load_plans);
+    let corpus = args.corpus.as_deref().map(CorpusDir::open).transpose();
+    let (scenarios, corpus) = match (scenarios, corpus) {
+        (Ok(scenarios), Ok(corpus)) => (scenarios, corpus),
         (Err(problem), _) | (_, Err(problem)) => {
             eprintln!("{problem}");
             return 2;
         }
     };
-    let wanted = Wanted {
+    let wanted = PlanConstraints {
         nodes: args.nodes.map(|nodes| nodes as usize),
         kinds: args.faults.clone(),
         clustered: args.clustered,
-        stories,
+        stories: scenarios,
     };
-    let range = which(args);
+    let range = seed_range(args);
     let threads = args.jobs.unwrap_or_else(seeds::cores);
-    let began = Instant::now();
-    let mut shown = began;
+    let started = Instant::now();
+    let mut shown = started;
     let limit = args.time.or(args.seeds.is_none().then_some(Duration::from_secs(60)));
     print_line!("seeds from {}", range.start);
-    args.seed.into_iter().for_each(|seed| write_history(Plan::drawn_as(seed, &wanted), args));
+    args.seed.into_iter().for_each(|seed| write_history(Plan::generate_with(seed, &wanted), args));
     let (bar, mut tally, mut failed) = (bar(), Tally::default(), None::<Box<Failure>>);
     let one = |seed: u64| -> Outcome {
-        if let Some(kept) = &kept {
-            return kept.run(seed, &wanted);
+        if let Some(corpus) = &corpus {
+            return corpus.run(seed, &wanted);
         }
-        AGAIN.set(Some(args.again(seed)));
-        run::run(Plan::drawn_as(seed, &wanted), args.verbose)
+        AGAIN.set(Some(args.repro_command(seed)));
+        run::run(Plan::generate_with(seed, &wanted), args.verbose)
     };
     seeds::seeds(range.clone(), threads, &one, &mut |outcome| {
         match outcome {
@@ -100,22 +100,22 @@ pub fn seeds(args: &SimArgs) -> i32 {
                 failed = Some(lowest.unwrap_or(failure));
             }
         }
-        if shown.elapsed() > if bar.is_hidden() { SAID_EVERY } else { SHOWN_EVERY } {
+        if shown.elapsed() > if bar.is_hidden() { LOG_INTERVAL } else { PROGRESS_INTERVAL } {
             shown = Instant::now();
-            show(&bar, tally.line(began.elapsed(), threads));
+            show(&bar, tally.line(started.elapsed(), threads));
         }
-        failed.is_none() && (args.seed.is_some() || limit.is_none_or(|l| began.elapsed() < l))
+        failed.is_none() && (args.seed.is_some() || limit.is_none_or(|l| started.elapsed() < l))
     });
     bar.finish_and_clear();
-    print_line!("{}", tally.line(began.elapsed(), threads));
-    let code = print_coverage(tally.edges, args).max(kept.map_or(0, Kept::close));
+    print_line!("{}", tally.line(started.elapsed(), threads));
+    let code = print_coverage(tally.edges, args).max(corpus.map_or(0, CorpusDir::close));
     match failed {
         None => code,
         Some(failure) => failure::report(failure, args),
     }
 }
 
-fn which(args: &SimArgs) -> Range<u64> {
+fn seed_range(args: &SimArgs) -> Range<u64> {
     match (args.seed, &args.seeds) {
         (Some(seed), _) => seed..seed + 1,
         (None, Some(seeds)) => seeds.clone(),

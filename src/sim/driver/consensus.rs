@@ -4,7 +4,7 @@ use std::convert::Infallible;
 
 use crate::check::liveness::lease_stability;
 use crate::check::operator_overrides;
-use crate::check::safety::durability::{self, LeaderHeard};
+use crate::check::safety::durability::{self, LeaderReport};
 use crate::check::safety::{failsafe_promise, pause, single_bootstrap, single_writer, write_ahead};
 use crate::engine::context::Context;
 use crate::engine::event::{DaemonEvent, HostEvent};
@@ -26,31 +26,31 @@ use surus_pure::problem::Problem;
 pub fn feed(world: &mut World, at: usize, input: Input) -> bool {
     let local = world.hosts[at].local(&world.ctx);
     let Some(daemon) = &mut world.hosts[at].daemon else { return true };
-    let heard = leader_heard(&daemon.core, &input);
-    let led = operator_overrides::led(&daemon.core);
-    let before = judged(&daemon.core);
+    let report = leader_report(&daemon.core, &input);
+    let lease_state = operator_overrides::lease_state(&daemon.core);
+    let before = checked_state(&daemon.core);
     let step = daemon.core.handle(local, input);
-    let is_same = judged(&daemon.core) == before;
+    let is_same = checked_state(&daemon.core) == before;
     let Ok(outputs) = step.persist(|record| write_founding_record(world, at, record));
-    operator_overrides::note(world, led, &outputs);
-    if let (Some(daemon), Some(heard)) = (&mut world.hosts[at].daemon, heard) {
-        daemon.note_leader(heard.leader.epoch, heard.leader.at);
-        let finding = durability::forgotten(&daemon.core, &heard);
-        world.checks.note("P2", finding);
+    operator_overrides::record(world, lease_state, &outputs);
+    if let (Some(daemon), Some(report)) = (&mut world.hosts[at].daemon, report) {
+        daemon.record_leader_position(report.leader.epoch, report.leader.at);
+        let finding = durability::forgotten(&daemon.core, &report);
+        world.checks.record("P2", finding);
     }
     let is_idle = is_same && outputs.iter().all(|output| is_harmless(&world.hosts, output));
     for output in outputs {
         if world.hosts[at].daemon.is_none() {
             return false;
         }
-        carry_out(world, at, output);
+        execute(world, at, output);
     }
     is_idle
 }
 
 /// Returns the consensus state that the per-event checks read: the applied index, the term as
 /// arbiter, and the time until which the arbiter honors the lease.
-fn judged(core: &Consensus) -> (u64, Option<u64>, Option<(u64, Millis)>) {
+fn checked_state(core: &Consensus) -> (u64, Option<u64>, Option<(u64, Millis)>) {
     let group = core.group().filter(|group| group.is_leader());
     (core.cluster().applied, group.map(|group| group.term()), core.lease_not_before())
 }
@@ -61,7 +61,7 @@ fn is_harmless(hosts: &[Host], output: &Output) -> bool {
         Output::SendRaft { .. } | Output::SendPeer { .. } | Output::Write(_) => true,
         // Other nodes' facts matter while a manually promoted primary exists, because the node has
         // to report it.
-        Output::Changed => !hosts.iter().any(|host| host.postgres.is_made_by_hand()),
+        Output::Changed => !hosts.iter().any(|host| host.postgres.is_manually_promoted()),
         _ => false,
     }
 }
@@ -69,30 +69,30 @@ fn is_harmless(hosts: &[Host], output: &Output) -> bool {
 /// Proposes a command on this node on behalf of the operator.
 pub fn propose(world: &mut World, at: usize, command: Command) {
     world.checks.calm.disturbed_at = world.ctx.now;
-    let ticket = world.ctx.fresh();
+    let ticket = world.ctx.next_serial();
     feed(world, at, Input::Propose { ticket, command });
 }
 
 /// Connects daemons that can reach each other, and disconnects unreachable ones after a delay.
 /// Returns true if no connection changed.
 pub fn check_connections(hosts: &[Host], network: &mut Network, ctx: &mut Context) -> bool {
-    let mut stays = true;
+    let mut unchanged = true;
     for a in 0..hosts.len() {
         for b in a + 1..hosts.len() {
             let both = hosts[a].daemon.is_some() && hosts[b].daemon.is_some();
             match (network.is_connected(a, b), both && network.reaches(a, b)) {
                 (false, true) if ctx.rng.in_thousand(600) => {
-                    stays &= !connect(&hosts[a], &hosts[b], network, ctx);
+                    unchanged &= !connect(&hosts[a], &hosts[b], network, ctx);
                 }
                 (true, false) if ctx.rng.in_thousand(120) => {
                     network.disconnect(a, b, ctx);
-                    stays = false;
+                    unchanged = false;
                 }
                 _ => {}
             }
         }
     }
-    stays
+    unchanged
 }
 
 /// Connects two daemons; `one` has the lower node number. Returns false if either is frozen, does
@@ -100,8 +100,9 @@ pub fn check_connections(hosts: &[Host], network: &mut Network, ctx: &mut Contex
 /// called and would make the caller's loop several times slower.
 #[inline(never)]
 fn connect(one: &Host, other: &Host, network: &mut Network, ctx: &mut Context) -> bool {
-    let refuses = one.frozen || other.frozen || !one.knows(other) || !other.knows(one);
-    let greetings = one.greeting().zip(other.greeting()).filter(|_| !refuses);
+    let refuses =
+        one.frozen || other.frozen || !one.accepts_identity(other) || !other.accepts_identity(one);
+    let greetings = one.hello().zip(other.hello()).filter(|_| !refuses);
     let found = greetings.filter(|_| dials(one, other) && dials(other, one));
     let Some((ours, theirs)) = found else { return false };
     network.connect((one.at, ours), (other.at, theirs), ctx);
@@ -116,7 +117,7 @@ fn dials(host: &Host, other: &Host) -> bool {
 }
 
 /// Returns the lease holder's position if this input reports it.
-fn leader_heard(core: &Consensus, input: &Input) -> Option<LeaderHeard> {
+fn leader_report(core: &Consensus, input: &Input) -> Option<LeaderReport> {
     let (id, facts) = match input {
         Input::Peer { message: PeerMessage::Facts(facts), .. } => (facts.raft_id, &**facts),
         Input::Local(facts) => (core.id(), &**facts),
@@ -125,7 +126,7 @@ fn leader_heard(core: &Consensus, input: &Input) -> Option<LeaderHeard> {
     let (serial, applied) = (facts.serial, core.cluster().applied);
     let lease = core.cluster().lease.as_ref().filter(|lease| lease.holder == id)?;
     let writes = facts.sql.as_ref().is_some_and(|sql| !sql.in_recovery);
-    writes.then(|| LeaderHeard { id, serial, leader: facts.as_leader(lease.epoch), applied })
+    writes.then(|| LeaderReport { id, serial, leader: facts.as_leader(lease.epoch), applied })
 }
 
 /// Writes a cluster formation record. The simulated write is immediate and never fails.
@@ -136,12 +137,12 @@ fn write_founding_record(
 ) -> Result<(), Infallible> {
     single_bootstrap::founding_record(world, at, &record);
     let (host, local) = (&world.hosts[at], world.hosts[at].local(&world.ctx));
-    failsafe_promise::record_lies_there(&mut world.checks, host, &record, local);
+    failsafe_promise::record_persisted(&mut world.checks, host, &record, local);
     world.hosts[at].disk.founding_record = record;
     Ok(())
 }
 
-fn carry_out(world: &mut World, at: usize, output: Output) {
+fn execute(world: &mut World, at: usize, output: Output) {
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
     let from = host.raft_id;
     match output {
@@ -151,7 +152,7 @@ fn carry_out(world: &mut World, at: usize, output: Output) {
         }
         Output::SendPeer { addr, message } => {
             let local = host.local(ctx);
-            failsafe_promise::message_leaves(&mut world.checks, host, &message, local);
+            failsafe_promise::message_sent(&mut world.checks, host, &message, local);
             world.network.send(at, node_of(&addr), Input::Peer { from, message }, ctx);
         }
         Output::Write(write) => {
@@ -177,8 +178,8 @@ fn carry_out(world: &mut World, at: usize, output: Output) {
             ctx.for_daemon(at, wait, DaemonEvent::Fresh { round });
         }
         Output::Greeting(_) => {
-            let greeting = host.greeting();
-            greeting.iter().for_each(|greeting| world.network.greet_all(at, greeting, ctx));
+            let greeting = host.hello();
+            greeting.iter().for_each(|greeting| world.network.send_hello_to_all(at, greeting, ctx));
         }
         Output::Changed => host.notify_soon(ctx),
         Output::Halt(sentence) => host.kill_daemon(&sentence, &mut world.network, ctx),
@@ -189,7 +190,7 @@ fn carry_out(world: &mut World, at: usize, output: Output) {
         }
         Output::Keys(_) => {
             for other in (0..world.hosts.len()).filter(|other| *other != at) {
-                if !world.hosts[at].knows(&world.hosts[other]) {
+                if !world.hosts[at].accepts_identity(&world.hosts[other]) {
                     world.network.disconnect(at.min(other), at.max(other), &mut world.ctx);
                 }
             }

@@ -42,10 +42,7 @@ pub fn of(host: &Host, sql: Option<SqlFacts>, remote: &RemoteSite, ctx: &Context
         tags: host.member.tags.clone(),
         node_state: host.state().map_or("starting", Name::text).to_owned(),
         phase: host.state().map(status::phase).unwrap_or_default(),
-        paused: host
-            .daemon
-            .as_ref()
-            .is_some_and(|daemon| daemon.core.cluster().pause_is_in_force()),
+        paused: host.daemon.as_ref().is_some_and(|daemon| daemon.core.cluster().pause_is_active()),
         pre_promote_failed: declined(host, ctx),
         disk_hangs: disk_hangs(host, ctx),
         leaving: host.daemon.as_ref().is_some_and(|daemon| daemon.requests.stop),
@@ -89,7 +86,7 @@ fn state(postgres: &Postgres) -> (PgState, Role) {
 /// Returns the current SQL facts of this node's PostgreSQL, or `None` if it does not respond.
 pub fn sql(host: &Host, ctx: &Context) -> Option<SqlFacts> {
     let postgres = &host.postgres;
-    let server = postgres.server.as_ref().filter(|_| postgres.answers())?;
+    let server = postgres.server.as_ref().filter(|_| postgres.responds())?;
     let cluster = postgres.cluster()?;
     let end = lsn_of(postgres.flushed());
     let recovers = server.in_recovery;
@@ -116,8 +113,8 @@ pub fn sql(host: &Host, ctx: &Context) -> Option<SqlFacts> {
         redo_lsn: cluster.slots.redo_lsn,
         ..SqlFacts::default()
     };
-    sql.count_held(end);
-    sql.beside_on = beside_on(host);
+    sql.account_for_local_wal(end);
+    sql.beside_on = second_primary_timeline(host);
     let first = host.daemon.as_ref().and_then(|daemon| daemon.first_names.as_ref());
     sql.names_from_the_start = first.is_some_and(|first| sql.has_first_names(first));
     Some(sql)
@@ -125,13 +122,13 @@ pub fn sql(host: &Host, ctx: &Context) -> Option<SqlFacts> {
 
 /// Returns the timeline on which this copy accepted writes without ever holding the lease for it,
 /// or 0 if there is none.
-pub fn beside_on(host: &Host) -> u32 {
+pub fn second_primary_timeline(host: &Host) -> u32 {
     let Some((copy, timeline)) = host.disk.beside else { return 0 };
     let Some(cluster) = host.postgres.cluster().filter(|it| it.copy == copy) else { return 0 };
-    let mut way = cluster.wal.history();
-    way.retain(|switch| switch.timeline < timeline);
+    let mut history = cluster.wal.history();
+    history.retain(|switch| switch.timeline < timeline);
     let has_led = host.daemon.as_ref().is_some_and(|daemon| {
-        daemon.core.cluster().has_led(&host.name, &way, daemon.led_on() == timeline)
+        daemon.core.cluster().has_led(&host.name, &history, daemon.led_on() == timeline)
     });
     if has_led { 0 } else { timeline }
 }
@@ -148,11 +145,11 @@ pub fn walsenders(postgres: &Postgres, ctx: &Context) -> Vec<Walsender> {
         .filter(|(from, s)| ctx.outages.appears_open(**from, s.seen_at + SENDER_MS, ctx.now));
     let sender = |(other, sender): (&usize, &Sender)| {
         let name = ctx.plan.name_of(*other);
-        let counts = wanted.as_ref().is_some_and(|(_, names)| names.contains(&name));
+        let is_synchronous = wanted.as_ref().is_some_and(|(_, names)| names.contains(&name));
         Walsender {
             application_name: name,
             state: String::from("streaming"),
-            sync_state: String::from(if counts { "sync" } else { "async" }),
+            sync_state: String::from(if is_synchronous { "sync" } else { "async" }),
             flush_lsn: lsn_of(sender.flushed),
             ..Walsender::default()
         }

@@ -3,7 +3,7 @@
 use std::io;
 
 use super::situation;
-use super::situation_inputs::Rest;
+use super::situation_inputs::IdleSituation;
 use crate::check::Checks;
 use crate::check::liveness::{flow_termination, no_spurious_stop, recovery};
 use crate::check::safety::{pause, write_ahead};
@@ -14,7 +14,7 @@ use crate::model::disk::JournalFate;
 use crate::model::host::Host;
 use crate::model::network::Network;
 use crate::plan::OPERATION_MS_MAX;
-use crate::runner::coverage::met;
+use crate::runner::coverage::coverage_point;
 use surus_pure::chart::Name;
 use surus_pure::config::FAST_STOP_MS_MAX;
 use surus_pure::flow::any::{self as flows, Local};
@@ -50,7 +50,7 @@ impl FlowDriver<'_> {
 
     /// Starts or resumes the node flow when the daemon starts.
     pub fn begin(&mut self) {
-        let serial = self.ctx.fresh();
+        let serial = self.ctx.next_serial();
         let disk = &mut self.host.disk;
         let last = disk.last_record(NodeFlow::ID);
         let begun = Frame::node(last, serial.to_string(), disk);
@@ -69,7 +69,7 @@ impl FlowDriver<'_> {
         let name = flow.frame.machine().flow();
         let outcome = flow.frame.answer(answer, &mut self.host.disk);
         if matches!(outcome, Ok(Some(_))) {
-            flow_termination::answer_is_current(self.checks, self.host, name, (asked, now));
+            flow_termination::check_result_is_current(self.checks, self.host, name, (asked, now));
         }
         self.moved(serial, outcome);
     }
@@ -90,7 +90,7 @@ impl FlowDriver<'_> {
         }
         let Some(basis) = situation::basis(self.host, self.ctx) else { return true };
         let Some(daemon) = &self.host.daemon else { return true };
-        let (steps, rest) = (daemon.steps, daemon.rest());
+        let (steps, rest) = (daemon.steps, daemon.idle_situation());
         if let Some(rest) = rest.filter(|rest| rest.basis == basis) {
             debug_assert_eq!(rest.situation, situation::of(self.host, daemon, self.ctx, &basis));
             return true;
@@ -101,10 +101,10 @@ impl FlowDriver<'_> {
             if self.host.daemon.as_ref().is_none_or(|daemon| daemon.steps != steps) {
                 return false;
             }
-            pause::rests(self.checks, self.host, &situation);
+            pause::check_idle(self.checks, self.host, &situation);
         }
         if let Some(daemon) = &mut self.host.daemon {
-            daemon.rested_in = Some(Rest { steps, basis, situation });
+            daemon.rested_in = Some(IdleSituation { steps, basis, situation });
         }
         true
     }
@@ -136,7 +136,7 @@ impl FlowDriver<'_> {
         let Some(daemon) = &mut self.host.daemon else { return };
         daemon.flows.push(RunningFlow { serial, frame, work: None });
         daemon.steps += 1;
-        self.carry_out(serial, orders, resumed);
+        self.execute(serial, orders, resumed);
     }
 
     fn moved(&mut self, serial: u64, outcome: Outcome) {
@@ -154,30 +154,30 @@ impl FlowDriver<'_> {
         if timed && (flow, from, to) == (Restart::ID, "starting", "failed") {
             recovery::another_can_lead(self.checks, self.host, self.ctx.now);
         }
-        self.checks.walked(flow, from, to);
+        self.checks.record_transition(flow, from, to);
         if let Some(daemon) = &self.host.daemon {
-            let met = met((flow, from, to), self.ctx.last_fault, daemon.core.dynamic());
+            let met = coverage_point((flow, from, to), self.ctx.last_fault, daemon.core.dynamic());
             self.checks.met.insert(met);
         }
         if flow == NodeFlow::ID {
-            self.fulfil_requests(from, to);
+            self.fulfill_requests(from, to);
         }
-        self.carry_out(serial, orders, false);
+        self.execute(serial, orders, false);
         self.host.notify_soon(self.ctx);
     }
 
     /// Clears the operator requests whose work has started, so that they are not repeated.
-    fn fulfil_requests(&mut self, from: &str, to: &str) {
+    fn fulfill_requests(&mut self, from: &str, to: &str) {
         let Some(daemon) = &mut self.host.daemon else { return };
         if let (Some(from), Some(to)) = (State::from_text(from), State::from_text(to)) {
-            requests::moved(&mut daemon.requests, from, to);
+            requests::clear_after_transition(&mut daemon.requests, from, to);
             self.checks.calm.node_moved(daemon.core.dynamic(), to);
             recovery::upstream_is_forgotten(self.checks, self.host, (from, to));
         }
     }
 
     /// Executes the commands of a persisted step.
-    fn carry_out(&mut self, serial: u64, orders: Vec<Order>, resumed: bool) {
+    fn execute(&mut self, serial: u64, orders: Vec<Order>, resumed: bool) {
         for order in orders {
             if self.host.flow(serial).is_none() {
                 return;
@@ -185,14 +185,14 @@ impl FlowDriver<'_> {
             match order {
                 Order::Cancel => self.cancel(serial),
                 Order::RunFlow { visit, input, child_of } => {
-                    self.note_work(serial, visit, None);
+                    self.record_work(serial, visit, None);
                     self.run_child(input, child_of);
                 }
                 Order::Begin { visit, operation } => {
                     pause::operation_begins(self.checks, self.host, &operation);
                     let now = self.ctx.now;
                     no_spurious_stop::operation_begins(self.checks, self.host, &operation, now);
-                    let token = self.note_work(serial, visit, Some(operation));
+                    let token = self.record_work(serial, visit, Some(operation));
                     let (checks, host) = (&mut *self.checks, &*self.host);
                     write_ahead::operation_is_recorded(checks, host, serial, visit, resumed);
                     self.begin_operation(serial, token);
@@ -207,8 +207,8 @@ impl FlowDriver<'_> {
         }
     }
 
-    fn note_work(&mut self, serial: u64, visit: u64, operation: Option<Operation>) -> u64 {
-        let token = self.ctx.fresh();
+    fn record_work(&mut self, serial: u64, visit: u64, operation: Option<Operation>) -> u64 {
+        let token = self.ctx.next_serial();
         if let Some(flow) = self.host.flow(serial) {
             flow.work = Some(Work::new(token, visit, operation));
         }
@@ -238,7 +238,7 @@ impl FlowDriver<'_> {
 
     fn run_child(&mut self, input: FlowInput, child_of: ChildOf) {
         let local = self.local();
-        let serial = self.ctx.fresh();
+        let serial = self.ctx.next_serial();
         let disk = &mut self.host.disk;
         let last = child_of.resumes().then(|| disk.last_record(flows::id_of(&input))).flatten();
         let own = (serial.to_string(), local);
@@ -264,7 +264,7 @@ impl FlowDriver<'_> {
         let Some(daemon) = &mut self.host.daemon else { return };
         let Some(level) = daemon.level(serial) else { return };
         if level == 0 {
-            recovery::was_told_to_stop(self.checks, self.host);
+            recovery::check_stop_was_requested(self.checks, self.host);
             self.host.kill_daemon("a stop was requested", self.network, self.ctx);
             // The start is ignored if the daemon must stay down.
             return self.ctx.on_host(self.host.at, 100, HostEvent::StartDaemon);

@@ -21,8 +21,8 @@ const LATE_MS_MAX: Millis = 50;
 pub fn observe(world: &mut World, at: usize) -> bool {
     let is_idle = poll(world, at, 0);
     let (host, ctx) = (&world.hosts[at], &mut world.ctx);
-    let pulse = host.loop_wait_ms(ctx).min(POLL_MS_MAX);
-    let wait = ctx.until_local(host.clock, pulse) + ctx.rng.between(0, LATE_MS_MAX);
+    let interval = host.loop_wait_ms(ctx).min(POLL_MS_MAX);
+    let wait = ctx.until_local(host.clock, interval) + ctx.rng.between(0, LATE_MS_MAX);
     ctx.for_daemon(at, wait, DaemonEvent::Observe);
     is_idle
 }
@@ -30,7 +30,7 @@ pub fn observe(world: &mut World, at: usize) -> bool {
 /// Polls PostgreSQL now or after the current poll finishes. `round` is the arbiter's round, or 0.
 pub fn poll(world: &mut World, at: usize, round: u64) -> bool {
     if world.ctx.plan.look_ms_max == 0 || world.ctx.healed {
-        return poll_at_once(world, at, round);
+        return poll_immediately(world, at, round);
     }
     world.hosts[at].polls.wanted.insert(round);
     begin_poll(&mut world.hosts[at], &mut world.ctx);
@@ -39,7 +39,7 @@ pub fn poll(world: &mut World, at: usize, round: u64) -> bool {
 
 /// Polls PostgreSQL instantaneously, even if a regular poll is in progress, because an operation
 /// has changed something.
-pub fn poll_at_once(world: &mut World, at: usize, round: u64) -> bool {
+pub fn poll_immediately(world: &mut World, at: usize, round: u64) -> bool {
     let host = &mut world.hosts[at];
     let (number, sql) = (host.polls.sequence.begin(), facts::sql(host, &world.ctx));
     publish(world, at, (round, number), sql)
@@ -74,7 +74,7 @@ fn begin_poll(host: &mut Host, ctx: &mut Context) {
 
 /// Simulates the test write next to the WAL, which is repeated while PostgreSQL runs and blocks
 /// while the disk is stuck.
-fn try_disk(host: &mut Host, ctx: &Context) {
+fn probe_disk(host: &mut Host, ctx: &Context) {
     let (now, runs, is_stuck) = (host.local(ctx), host.postgres.runs(), host.data_is_stuck(ctx));
     let Some(daemon) = &mut host.daemon else { return };
     let begun = daemon.write_waits_since.or(runs.then_some(now));
@@ -82,10 +82,12 @@ fn try_disk(host: &mut Host, ctx: &Context) {
 }
 
 /// Records that PostgreSQL accepts writes without a lease, as the daemon does after each poll.
-fn note_writes(host: &mut Host, facts: &Facts) {
+fn record_unleased_writes(host: &mut Host, facts: &Facts) {
     let Some(core) = host.daemon.as_ref().map(|daemon| &daemon.core) else { return };
     let (cluster, guarded) = (core.cluster(), host.guard.epoch().is_some());
-    if let Some(timeline) = cluster.written_beside(core.id(), guarded, facts.sql.as_ref()) {
+    if let Some(timeline) =
+        cluster.timeline_written_without_lease(core.id(), guarded, facts.sql.as_ref())
+    {
         host.disk.beside = Some((facts.copy, timeline));
     }
 }
@@ -99,19 +101,20 @@ fn publish(
     sql: Option<SqlFacts>,
 ) -> bool {
     let host = &mut world.hosts[at];
-    let sql = match host.polls.sequence.is_news(number) {
+    let sql = match host.polls.sequence.is_newest(number) {
         true => sql,
         false => host.daemon.as_ref().and_then(|it| it.published.as_ref()?.sql.clone()),
     };
     let sql = sql.filter(|_| host.postgres.runs());
     host.polls.facts_serial += 1;
-    try_disk(host, &world.ctx);
+    probe_disk(host, &world.ctx);
     let facts = Facts { round, ..facts::of(host, sql, &world.remote, &world.ctx) };
-    note_writes(host, &facts);
+    record_unleased_writes(host, &facts);
     // The resulting view change notifies the flows.
     let is_idle = consensus::feed(world, at, Input::Local(Box::new(facts)));
     let Some(daemon) = &mut world.hosts[at].daemon else { return false };
-    let own = daemon.core.heard().get(&daemon.core.id()).map(|heard| heard.facts.clone());
+    let own =
+        daemon.core.received_facts().get(&daemon.core.id()).map(|report| report.facts.clone());
     daemon.published = own.or_else(|| daemon.published.take());
     is_idle
 }

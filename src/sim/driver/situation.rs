@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
-use super::situation_inputs::{Basis, Known};
+use super::situation_inputs::{Basis, KnownFacts};
 use crate::engine::context::Context;
 use crate::model::daemon::Daemon;
 use crate::model::host::Host;
@@ -14,7 +14,7 @@ use surus_pure::config::{Dynamic, SynchronousMode};
 use surus_pure::consensus::Consensus;
 use surus_pure::node::situation::{Situation, Sources};
 use surus_pure::operation::Method;
-use surus_pure::view::Heard;
+use surus_pure::view::ReceivedFacts;
 
 /// Returns the current inputs of this node's situation, or `None` if no daemon is running. As in
 /// production, a restarted daemon gets its situation immediately, and its guard supplies what it
@@ -22,11 +22,11 @@ use surus_pure::view::Heard;
 pub fn basis(host: &Host, ctx: &Context) -> Option<Basis> {
     let (local, daemon) = (host.local(ctx), host.daemon.as_ref()?);
     let core = &daemon.core;
-    let (cluster, heard) = (core.cluster(), core.heard());
+    let (cluster, heard) = (core.cluster(), core.received_facts());
     let guard = host.guard.process.as_ref();
     let live_epoch = core.live_lease(local).map(|(epoch, _)| epoch);
-    let positions_count = positions_count(core, live_epoch.is_some(), ctx);
-    let known = |heard: &Heard| Known { facts: heard.facts.clone(), positions_count };
+    let positions_count = depends_on_positions(core, live_epoch.is_some(), ctx);
+    let known = |heard: &ReceivedFacts| KnownFacts { facts: heard.facts.clone(), positions_count };
     Some(Basis {
         applied: cluster.applied,
         live_epoch,
@@ -48,13 +48,14 @@ pub fn basis(host: &Host, ctx: &Context) -> Option<Basis> {
 /// Returns false if this node's situation depends on no WAL position. A standby compares its
 /// position with the leader's only while it is not streaming. A leader compares the other members'
 /// positions to choose a synchronous set or a successor.
-fn positions_count(core: &Consensus, leads: bool, ctx: &Context) -> bool {
-    let own = core.heard().get(&core.id()).and_then(|heard| heard.facts.sql.as_ref());
+fn depends_on_positions(core: &Consensus, leads: bool, ctx: &Context) -> bool {
+    let own = core.received_facts().get(&core.id()).and_then(|heard| heard.facts.sql.as_ref());
     let streams = own.is_some_and(|sql| sql.streams_on(sql.timeline));
     let dynamic = dynamic(core, ctx);
-    let is_alone = dynamic.synchronous_mode == SynchronousMode::Off;
-    let goes_on = if leads { is_alone && core.cluster().failover.is_none() } else { streams };
-    !goes_on || dynamic.standby_cluster.is_some()
+    let is_asynchronous = dynamic.synchronous_mode == SynchronousMode::Off;
+    let is_steady =
+        if leads { is_asynchronous && core.cluster().failover.is_none() } else { streams };
+    !is_steady || dynamic.standby_cluster.is_some()
 }
 
 /// Returns the configuration that this node applies. Before the cluster exists, the founder uses
@@ -105,7 +106,7 @@ fn tool_first() -> Vec<Method> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::driver::monitor::poll_at_once;
+    use crate::driver::monitor::poll_immediately;
     use crate::driver::startup::start_daemon;
     use crate::engine::world::World;
     use crate::testing::quiet_cluster;
@@ -132,7 +133,7 @@ mod tests {
         let at = (leader + 1) % 3;
         let is_same = |world: &mut World, at: usize| {
             let before = basis(&world.hosts[at], &world.ctx);
-            poll_at_once(world, at, 0);
+            poll_immediately(world, at, 0);
             basis(&world.hosts[at], &world.ctx) == before
         };
         assert!(is_same(&mut world, leader) && is_same(&mut world, at));

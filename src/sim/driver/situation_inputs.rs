@@ -45,41 +45,41 @@ pub struct Basis {
     /// Members to which this node has no connection.
     pub disconnected: Vec<RaftId>,
     /// The latest facts of each member, by Raft ID.
-    pub heard: Vec<(RaftId, Known)>,
+    pub heard: Vec<(RaftId, KnownFacts)>,
 }
 
 /// A member's latest facts as an input of this node's situation.
 #[derive(Debug)]
-pub struct Known {
+pub struct KnownFacts {
     /// The facts.
     pub facts: Shared<Facts>,
     /// Whether the situation depends on WAL positions, which change with every heartbeat.
     pub positions_count: bool,
 }
 
-impl PartialEq for Known {
-    fn eq(&self, other: &Known) -> bool {
-        let is_like = || Standing::of(&self.facts) == Standing::of(&other.facts);
+impl PartialEq for KnownFacts {
+    fn eq(&self, other: &KnownFacts) -> bool {
+        let is_equivalent = || RelevantFacts::of(&self.facts) == RelevantFacts::of(&other.facts);
         let positions_count = self.positions_count || other.positions_count;
-        self.facts == other.facts || !positions_count && is_like()
+        self.facts == other.facts || !positions_count && is_equivalent()
     }
 }
 
 /// The part of a member's facts on which a situation depends if WAL positions are irrelevant. Lag
 /// matters only from 16 MiB on, which is more than any run writes.
 #[derive(PartialEq)]
-struct Standing<'a> {
+struct RelevantFacts<'a> {
     name: &'a str,
     state: PgState,
     tags: &'a Tags,
     build: Option<&'a BuildProgress>,
     remote: Option<&'a RemoteFacts>,
-    sql: Option<Answers<'a>>,
+    sql: Option<RelevantSqlFacts<'a>>,
 }
 
 /// The corresponding part of the member's SQL facts.
 #[derive(PartialEq)]
-struct Answers<'a> {
+struct RelevantSqlFacts<'a> {
     in_recovery: bool,
     timeline: u32,
     system_identifier: &'a str,
@@ -89,9 +89,9 @@ struct Answers<'a> {
     walsenders: usize,
 }
 
-impl Standing<'_> {
-    fn of(facts: &Facts) -> Standing<'_> {
-        let sql = facts.sql.as_ref().map(|sql| Answers {
+impl RelevantFacts<'_> {
+    fn of(facts: &Facts) -> RelevantFacts<'_> {
+        let sql = facts.sql.as_ref().map(|sql| RelevantSqlFacts {
             in_recovery: sql.in_recovery,
             timeline: sql.timeline,
             system_identifier: &sql.system_identifier,
@@ -100,7 +100,7 @@ impl Standing<'_> {
             names_are_ours: sql.names_are_ours,
             walsenders: sql.replication.len(),
         });
-        Standing {
+        RelevantFacts {
             name: &facts.name,
             state: facts.state,
             tags: &facts.tags,
@@ -112,7 +112,7 @@ impl Standing<'_> {
 }
 
 /// A situation that caused no transition in any flow.
-pub struct Rest {
+pub struct IdleSituation {
     /// The number of steps that all flows had taken at that time.
     pub steps: u64,
     /// The inputs from which the situation was computed.

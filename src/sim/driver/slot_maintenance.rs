@@ -11,7 +11,7 @@ use crate::engine::context::Context;
 use crate::engine::world::World;
 use crate::model::client::Client;
 use crate::model::host::Host;
-use crate::postgres::logical_slots::keep_logical_slots;
+use crate::postgres::logical_slots::maintain_logical_slots;
 use crate::postgres::wal::lsn_of;
 use surus_pure::cluster::Millis;
 use surus_pure::node::slots::Node;
@@ -20,28 +20,28 @@ use surus_pure::postgres::wal::lsn::Lsn;
 
 /// The period in ms for which the client of the permanent slots alternately reads and is
 /// disconnected.
-const READS_MS: Millis = 15_000;
+const CLIENT_PERIOD_MS: Millis = 15_000;
 
 /// Maintains this node's slots if its PostgreSQL responds, and checks the result.
-pub fn keep_slots(world: &mut World, at: usize) {
+pub fn maintain_slots(world: &mut World, at: usize) {
     let host = &world.hosts[at];
-    let works = host.postgres.answers() && !host.postgres.removed && !host.disk.stuck;
+    let works = host.postgres.responds() && !host.postgres.removed && !host.disk.stuck;
     if !works || !world.is_of_this_cluster(host) {
         return;
     }
-    note_clients(&mut world.hosts[at], &mut world.client, &world.ctx);
+    advance_active_slots(&mut world.hosts[at], &mut world.client, &world.ctx);
     let needs = needs(world, at);
-    let finding = keep(&mut world.hosts[at], &needs, &world.ctx);
-    world.checks.note("I-SL", finding);
-    keep_logical_slots(world, at);
+    let finding = run_round(&mut world.hosts[at], &needs, &world.ctx);
+    world.checks.record("I-SL", finding);
+    maintain_logical_slots(world, at);
 }
 
 /// Runs one maintenance round and returns the violation, if any.
-fn keep(host: &mut Host, needs: &BTreeMap<String, Lsn>, ctx: &Context) -> Option<String> {
+fn run_round(host: &mut Host, needs: &BTreeMap<String, Lsn>, ctx: &Context) -> Option<String> {
     let (now, end) = (host.local(ctx), lsn_of(host.postgres.flushed()));
     let daemon = host.daemon.as_mut()?;
     let (core, sql) = (&daemon.core, daemon.published.as_ref()?.sql.as_ref()?);
-    let (cluster, dynamic, heard) = (core.cluster(), core.dynamic(), core.heard());
+    let (cluster, dynamic, heard) = (core.cluster(), core.dynamic(), core.received_facts());
     let node = Node {
         own: core.id(),
         cluster,
@@ -54,13 +54,13 @@ fn keep(host: &mut Host, needs: &BTreeMap<String, Lsn>, ctx: &Context) -> Option
     };
     let kept = node.slots()?;
     let (paused, made) = (cluster.is_paused(), &host.disk.slots.known);
-    let is_made = |name: &str| made.knows(name);
+    let is_made = |name: &str| made.is_managed(name);
     let (_, due) = kept.orphans(&mut daemon.orphans, sql, dynamic, &is_made, paused, now);
     let slots = &mut host.postgres.cluster_mut()?.slots;
     let round = Round { node, slots, end, needs, now };
     let rules = rules(&round, &mut daemon.unclaimed);
     kept.idle.iter().chain(&due).for_each(|name| slots.remove(name));
-    kept.steps.iter().for_each(|(name, step)| slots.take(name, *step, end));
+    kept.steps.iter().for_each(|(name, step)| slots.apply(name, *step, end));
     // A checkpoint completes, so earlier WAL is retained only by slots.
     slots.redo_lsn = end;
     broken(&rules, slots).map(|what| format!("{}: {what}", host.name))
@@ -68,13 +68,13 @@ fn keep(host: &mut Host, needs: &BTreeMap<String, Lsn>, ctx: &Context) -> Option
 
 /// Advances the active slots. They are used by this node's streaming standbys and by the client of
 /// the permanent slots, which reads from the primary half of the time.
-fn note_clients(host: &mut Host, client: &mut Client, ctx: &Context) {
+fn advance_active_slots(host: &mut Host, client: &mut Client, ctx: &Context) {
     let streaming = walsenders(&host.postgres, ctx).into_iter();
     let mut has: Vec<(String, Lsn)> =
         streaming.map(|sender| (slot_name(&sender.application_name), sender.flush_lsn)).collect();
     let end = host.postgres.flushed();
-    let leads = host.postgres.takes_writes() && !host.postgres.is_made_by_hand();
-    let reads = leads && (ctx.now / READS_MS).is_multiple_of(2);
+    let leads = host.postgres.accepts_writes() && !host.postgres.is_manually_promoted();
+    let reads = leads && (ctx.now / CLIENT_PERIOD_MS).is_multiple_of(2);
     let Some(daemon) = host.daemon.as_ref() else { return };
     let Some(cluster) = host.postgres.cluster_mut() else { return };
     for slot in &daemon.core.dynamic().permanent_slots {
@@ -90,7 +90,7 @@ fn note_clients(host: &mut Host, client: &mut Client, ctx: &Context) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::driver::monitor::poll_at_once;
+    use crate::driver::monitor::poll_immediately;
     use crate::postgres::slots::LogicalSlot;
     use crate::testing::quiet_cluster;
     use surus_pure::config::Decoding;
@@ -107,10 +107,10 @@ mod tests {
             slots.logical.insert(name.into(), LogicalSlot { of, confirmed: 1 });
         }
         let rows = slots.rows();
-        host.disk.slots.known.look(&["cdc"], &rows, &rows, 1);
-        poll_at_once(&mut world, at, 0);
+        host.disk.slots.known.observe(&["cdc"], &rows, &rows, 1);
+        poll_immediately(&mut world, at, 0);
         for _ in 0..2 {
-            keep(&mut world.hosts[at], &BTreeMap::new(), &world.ctx);
+            run_round(&mut world.hosts[at], &BTreeMap::new(), &world.ctx);
             world.ctx.now += 4_000_000; // more than member_slots_ttl
         }
         let slots =

@@ -19,8 +19,8 @@ pub fn start_daemon(world: &mut World, at: usize) {
     if host.daemon.is_some() || !host.powered || host.is_away {
         return;
     }
-    ctx.begin_life(at);
-    let finds_guard_in = FINDS_GUARD_MS[ctx.life(at) as usize % FINDS_GUARD_MS.len()];
+    ctx.next_incarnation(at);
+    let finds_guard_in = FINDS_GUARD_MS[ctx.incarnation(at) as usize % FINDS_GUARD_MS.len()];
     host.guard.found_at = ctx.now + finds_guard_in;
     host.frozen = false;
     host.stalled.clear();

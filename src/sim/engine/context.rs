@@ -43,7 +43,7 @@ pub struct Context {
     events: u64,
     /// The current incarnation of each node's daemon. It is incremented both when a daemon starts
     /// and when it exits.
-    lives: Vec<u64>,
+    incarnations: Vec<u64>,
     lines: VecDeque<(Millis, usize, String)>,
     fingerprint: Fingerprint,
 }
@@ -61,7 +61,7 @@ impl Context {
             queue: Queue::default(),
             serial: 0,
             events: 0,
-            lives: vec![0; plan.nodes],
+            incarnations: vec![0; plan.nodes],
             lines: VecDeque::new(),
             fingerprint: Fingerprint::default(),
             first_config: Dynamic::from_value(Some(&plan.config)),
@@ -81,8 +81,8 @@ impl Context {
 
     /// Returns the current incarnation of a node's daemon. While no daemon runs, the number matches
     /// no earlier daemon.
-    pub fn life(&self, node: usize) -> u64 {
-        self.lives[node]
+    pub fn incarnation(&self, node: usize) -> u64 {
+        self.incarnations[node]
     }
 
     /// Returns the number of events so far.
@@ -113,7 +113,7 @@ impl Context {
 
     /// Schedules an event for the current incarnation of a node's daemon.
     pub fn for_daemon(&mut self, node: usize, ms: Millis, what: DaemonEvent) {
-        self.after(ms, Event::Daemon { node, life: self.lives[node], what });
+        self.after(ms, Event::Daemon { node, life: self.incarnations[node], what });
     }
 
     /// Returns the real time in ms until `clock` has advanced by `ms`.
@@ -126,7 +126,7 @@ impl Context {
         let (at, event) = self.queue.pop()?;
         self.now = at;
         self.events += 1;
-        let (kind, node, detail) = event.mark();
+        let (kind, node, detail) = event.fingerprint_parts();
         self.fingerprint.add(at << 16 | u64::from(kind) << 8 | node);
         self.fingerprint.add(detail);
         Some(event)
@@ -134,12 +134,12 @@ impl Context {
 
     /// Starts the next incarnation of a node's daemon, which invalidates the events scheduled for
     /// the current one.
-    pub fn begin_life(&mut self, node: usize) {
-        self.lives[node] += 1;
+    pub fn next_incarnation(&mut self, node: usize) {
+        self.incarnations[node] += 1;
     }
 
     /// Returns a number that is unique within the run.
-    pub fn fresh(&mut self) -> u64 {
+    pub fn next_serial(&mut self) -> u64 {
         self.serial += 1;
         self.serial
     }

@@ -26,29 +26,29 @@ impl World {
     /// # Errors
     /// Returns the violation if a promise was broken.
     pub fn step(&mut self) -> Result<(), Violation> {
-        let event = self.ctx.next_event().and_then(|event| self.unless_it_waits(event));
+        let event = self.ctx.next_event().and_then(|event| self.deliverable(event));
         let Some(event) = event else { return Ok(()) };
-        if self.happen(event) && !per_event::is_time_to_judge(self) {
+        if self.handle_event(event) && !per_event::is_check_due(self) {
             return self.checks.end_event();
         }
-        self.note_transitions();
+        self.collect_transitions();
         per_event::check(self)
     }
 
     /// Handles an event. Returns true if nothing changed that [`every_event::check`] reads, so that
     /// its last result still holds.
-    fn happen(&mut self, event: Event) -> bool {
+    fn handle_event(&mut self, event: Event) -> bool {
         let moves_only_wal = event.moves_only_wal();
         match event {
-            Event::Daemon { node, what, .. } => return happen_to_daemon(self, node, what),
-            Event::Host { node, what } => happen_on_host(self, node, what),
+            Event::Daemon { node, what, .. } => return handle_daemon_event(self, node, what),
+            Event::Host { node, what } => handle_host_event(self, node, what),
             Event::Connections => {
                 self.ctx.after(CONNECTIONS_MS, Event::Connections);
                 periodic::check(self);
                 return consensus::check_connections(&self.hosts, &mut self.network, &mut self.ctx);
             }
             Event::Client => commits::write(self),
-            Event::Watchdog { node } => watch(self, node),
+            Event::Watchdog { node } => check_watchdog(self, node),
             Event::Fault(fault) => inject::inject(self, *fault),
             Event::RemoteWrites => sites::remote_writes(self),
             Event::HandOver => sites::hand_over(self),
@@ -60,19 +60,19 @@ impl World {
 
     /// Returns the event if it can be handled now. Obsolete events are dropped, and events for a
     /// stalled host, daemon or disk are deferred.
-    fn unless_it_waits(&mut self, event: Event) -> Option<Event> {
+    fn deliverable(&mut self, event: Event) -> Option<Event> {
         match &event {
-            Event::Host { node, .. } if self.network.is_asleep(*node) => {
+            Event::Host { node, .. } if self.network.is_suspended(*node) => {
                 self.hosts[*node].sleeping.push_back(event);
                 None
             }
             Event::Daemon { node, life, what } => {
                 let host = &mut self.hosts[*node];
-                if host.daemon.is_none() || self.ctx.life(*node) != *life {
+                if host.daemon.is_none() || self.ctx.incarnation(*node) != *life {
                     return None;
                 }
-                let stands = host.frozen || self.network.is_asleep(*node);
-                if stands || (host.disk.stuck && what.is_for_flows()) {
+                let is_stalled = host.frozen || self.network.is_suspended(*node);
+                if is_stalled || (host.disk.stuck && what.is_for_flows()) {
                     host.stalled.push_back(event);
                     return None;
                 }
@@ -84,19 +84,19 @@ impl World {
 }
 
 /// Resets the host if its watchdog device has expired without being fed.
-fn watch(world: &mut World, node: usize) {
+fn check_watchdog(world: &mut World, node: usize) {
     let (host, ctx) = (&mut world.hosts[node], &mut world.ctx);
-    let is_over = host.guard.watchdog.as_mut().is_some_and(|device| device.is_over(ctx));
-    if is_over {
-        world.checks.note("I-WD", watchdog_reset::reset(host, ctx));
+    let is_expired = host.guard.watchdog.as_mut().is_some_and(|device| device.has_expired(ctx));
+    if is_expired {
+        world.checks.record("I-WD", watchdog_reset::reset(host, ctx));
         ctx.log(node, "the watchdog resets the host");
         host.cut_power(&mut world.network, ctx);
         ctx.after(BOOT_MS, Event::Fault(Box::new(Fault::PowerBack { node })));
     }
 }
 
-/// Handles a daemon event. The result is the same as for [`World::happen`].
-fn happen_to_daemon(world: &mut World, node: usize, what: DaemonEvent) -> bool {
+/// Handles a daemon event. The result is the same as for [`World::handle_event`].
+fn handle_daemon_event(world: &mut World, node: usize, what: DaemonEvent) -> bool {
     match what {
         DaemonEvent::Tick => {
             let is_idle = consensus::feed(world, node, Input::Tick);
@@ -116,7 +116,7 @@ fn happen_to_daemon(world: &mut World, node: usize, what: DaemonEvent) -> bool {
         DaemonEvent::Notify => return world.flows(node).notify(),
         DaemonEvent::LoopWait => {
             let is_idle = world.flows(node).notify();
-            slot_maintenance::keep_slots(world, node);
+            slot_maintenance::maintain_slots(world, node);
             let host = &world.hosts[node];
             let wait = world.ctx.until_local(host.clock, host.loop_wait_ms(&world.ctx));
             world.ctx.for_daemon(node, wait, DaemonEvent::LoopWait);
@@ -133,7 +133,7 @@ fn happen_to_daemon(world: &mut World, node: usize, what: DaemonEvent) -> bool {
     false
 }
 
-fn happen_on_host(world: &mut World, node: usize, what: HostEvent) {
+fn handle_host_event(world: &mut World, node: usize, what: HostEvent) {
     let (host, ctx) = (&mut world.hosts[node], &mut world.ctx);
     match what {
         HostEvent::StartDaemon => startup::start_daemon(world, node),
@@ -145,7 +145,9 @@ fn happen_on_host(world: &mut World, node: usize, what: HostEvent) {
         HostEvent::PgStopped { generation, clean } => {
             postmaster::stopped(world, node, generation, clean);
         }
-        HostEvent::NamesInForce { generation } => commits::names_in_force(world, node, generation),
+        HostEvent::NamesInForce { generation } => {
+            commits::apply_sync_names(world, node, generation)
+        }
         HostEvent::WalFlush { generation } => commits::flush(world, node, generation),
         HostEvent::Stream => replication::stream(world, node),
         HostEvent::Ack { generation, from, flushed } => {
@@ -159,26 +161,26 @@ mod tests {
     use super::*;
     use crate::driver::situation;
     use crate::model::host::Host;
-    use crate::plan::{Plan, Wanted};
-    use crate::postgres::ByHand;
+    use crate::plan::{Plan, PlanConstraints};
+    use crate::postgres::ManualPromotion;
     use crate::testing::quiet_cluster;
     use surus_pure::cluster::state::ClusterState;
 
     /// Returns everything that the per-event checks read and that a daemon event can change.
-    fn judged(world: &World) -> Vec<(Option<ClusterState>, String)> {
-        let names_others = world.hosts.iter().any(|host| host.postgres.is_made_by_hand());
-        world.hosts.iter().map(|host| judged_of(host, names_others)).collect()
+    fn checked_state(world: &World) -> Vec<(Option<ClusterState>, String)> {
+        let reports_peers = world.hosts.iter().any(|host| host.postgres.is_manually_promoted());
+        world.hosts.iter().map(|host| checked_state_of(host, reports_peers)).collect()
     }
 
     /// Returns the checked state of one host. Other nodes' facts are included only if the host has
     /// to report a second primary.
-    fn judged_of(host: &Host, names_others: bool) -> (Option<ClusterState>, String) {
+    fn checked_state_of(host: &Host, reports_peers: bool) -> (Option<ClusterState>, String) {
         let core = host.daemon.as_ref().map(|daemon| &daemon.core);
-        let hears = core.filter(|_| names_others);
+        let hears = core.filter(|_| reports_peers);
         let group = core.and_then(|core| core.group()).filter(|group| group.is_leader());
         let respects = core.and_then(|core| core.lease_not_before());
         let gone: Vec<u64> = hears.into_iter().flat_map(|core| core.disconnected()).collect();
-        let heard = hears.into_iter().flat_map(|core| core.heard().values());
+        let heard = hears.into_iter().flat_map(|core| core.received_facts().values());
         let heard: Vec<u64> = heard.map(|heard| heard.facts.serial).collect();
         let flows = host.daemon.iter().flat_map(|daemon| &daemon.flows).map(|flow| {
             let work = flow.work.as_ref().map(|work| (work.visit, work.operation.is_some()));
@@ -186,7 +188,7 @@ mod tests {
         });
         let flows: Vec<_> = flows.collect();
         let (postgres, guard) = (&host.postgres, &host.guard);
-        let server = (postgres.runs(), postgres.is_writable(), postgres.is_made_by_hand());
+        let server = (postgres.runs(), postgres.is_writable(), postgres.is_manually_promoted());
         let guarded = (guard.epoch(), guard.right_until, guard.waking_until);
         let voted = host.disk.log.hard_state.as_ref().map(|state| state.term);
         let term = group.map(|group| group.term());
@@ -200,16 +202,16 @@ mod tests {
     #[test]
     fn unchecked_events_change_no_checked_state() {
         for seed in [11, 20] {
-            let wanted = Wanted { nodes: Some(3), ..Wanted::default() };
-            let mut world = World::new(Plan::drawn_as(seed, &wanted));
-            let mut known = judged(&world);
+            let wanted = PlanConstraints { nodes: Some(3), ..PlanConstraints::default() };
+            let mut world = World::new(Plan::generate_with(seed, &wanted));
+            let mut known = checked_state(&world);
             let (mut idle, mut others) = (0, 0);
             for _ in 0..8_000 {
-                let event = world.ctx.next_event().and_then(|event| world.unless_it_waits(event));
+                let event = world.ctx.next_event().and_then(|event| world.deliverable(event));
                 let Some(event) = event else { continue };
                 let name = format!("{event:?}");
-                let is_idle = world.happen(event);
-                let now = judged(&world);
+                let is_idle = world.handle_event(event);
+                let now = checked_state(&world);
                 assert!(!is_idle || now == known, "seed {seed}, {} ms: {name}", world.ctx.now);
                 *(if is_idle { &mut idle } else { &mut others }) += 1;
                 known = now;
@@ -224,10 +226,10 @@ mod tests {
     fn facts_are_checked_while_manual_primary_exists() {
         let (mut world, leader) = quiet_cluster();
         let at = (leader + 1) % 3;
-        assert!(monitor::poll_at_once(&mut world, at, 0));
+        assert!(monitor::poll_immediately(&mut world, at, 0));
         let server = world.hosts[leader].postgres.server.as_mut().expect("the server is running");
-        server.by_hand = Some(ByHand { pause: 1, epoch: 1, node: 1 });
-        assert!(!monitor::poll_at_once(&mut world, at, 0));
+        server.by_hand = Some(ManualPromotion { pause: 1, epoch: 1, node: 1 });
+        assert!(!monitor::poll_immediately(&mut world, at, 0));
     }
 
     /// The flows are notified of every lease renewal and every heartbeat.
@@ -241,9 +243,9 @@ mod tests {
         };
         let known = basis(&|_| {});
         assert!(basis(&|_| {}) == known, "only time has passed");
-        let orders = |host: &mut Host| {
+        let request_restart = |host: &mut Host| {
             host.daemon.iter_mut().for_each(|daemon| daemon.requests.restart = true);
         };
-        assert!(basis(&orders) != known);
+        assert!(basis(&request_restart) != known);
     }
 }

@@ -103,7 +103,7 @@ impl DaemonEvent {
     }
 
     /// Returns the event's kind and one detail, for the run's fingerprint.
-    fn mark(&self, life: u64) -> (u8, u64) {
+    fn fingerprint_parts(&self, life: u64) -> (u8, u64) {
         match self {
             DaemonEvent::Tick => (2, 0),
             DaemonEvent::Input(_) => (3, life),
@@ -123,7 +123,7 @@ impl DaemonEvent {
 
 impl HostEvent {
     /// Returns the event's kind and one detail, for the run's fingerprint.
-    fn mark(&self) -> (u8, u64) {
+    fn fingerprint_parts(&self) -> (u8, u64) {
         match self {
             HostEvent::StartDaemon => (1, 0),
             HostEvent::Flush { .. } => (11, 0),
@@ -152,14 +152,14 @@ impl Event {
     }
 
     /// Returns the event's contribution to the run's fingerprint: kind, node and one detail.
-    pub fn mark(&self) -> (u8, u64, u64) {
+    pub fn fingerprint_parts(&self) -> (u8, u64, u64) {
         match self {
             Event::Daemon { node, life, what } => {
-                let (kind, detail) = what.mark(*life);
+                let (kind, detail) = what.fingerprint_parts(*life);
                 (kind, *node as u64, detail)
             }
             Event::Host { node, what } => {
-                let (kind, detail) = what.mark();
+                let (kind, detail) = what.fingerprint_parts();
                 (kind, *node as u64, detail)
             }
             Event::Connections => (19, 0, 0),

@@ -9,7 +9,7 @@ use super::event::Event;
 use surus_pure::cluster::Millis;
 
 /// The number of buckets, each for one ms starting at the current time.
-const ROWS: usize = 1024;
+const BUCKETS: usize = 1024;
 
 /// The slot index that marks the end of a bucket's list.
 const END: usize = usize::MAX;
@@ -19,13 +19,13 @@ pub struct Queue {
     /// The time of the most recently removed event, in ms.
     now: Millis,
     /// The first and last slot of each nonempty bucket.
-    rows: Vec<(usize, usize)>,
+    buckets: Vec<(usize, usize)>,
     /// One bit per bucket, which is set if the bucket is not empty.
-    filled: [u64; ROWS / 64],
+    filled: [u64; BUCKETS / 64],
     /// The time, sequence number and slot of each event beyond the buckets.
     later: BinaryHeap<Reverse<(Millis, u64, usize)>>,
     /// The slots, each with an event and the index of the next slot in its bucket.
-    places: Vec<(Option<Event>, usize)>,
+    slots: Vec<(Option<Event>, usize)>,
     free: Vec<usize>,
     scheduled: u64,
 }
@@ -34,10 +34,10 @@ impl Default for Queue {
     fn default() -> Queue {
         Queue {
             now: 0,
-            rows: vec![(END, END); ROWS],
-            filled: [0; ROWS / 64],
+            buckets: vec![(END, END); BUCKETS],
+            filled: [0; BUCKETS / 64],
             later: BinaryHeap::new(),
-            places: Vec::new(),
+            slots: Vec::new(),
             free: Vec::new(),
             scheduled: 0,
         }
@@ -47,75 +47,75 @@ impl Default for Queue {
 impl Queue {
     /// Adds an event at this real time, in ms.
     pub fn push(&mut self, at: Millis, event: Event) {
-        let place = self.free.pop().unwrap_or(self.places.len());
-        match self.places.get_mut(place) {
+        let slot = self.free.pop().unwrap_or(self.slots.len());
+        match self.slots.get_mut(slot) {
             Some(free) => *free = (Some(event), END),
-            None => self.places.push((Some(event), END)),
+            None => self.slots.push((Some(event), END)),
         }
-        if at < self.now + ROWS as Millis {
-            return self.append(at.max(self.now), place);
+        if at < self.now + BUCKETS as Millis {
+            return self.append(at.max(self.now), slot);
         }
         self.scheduled += 1;
-        self.later.push(Reverse((at, self.scheduled, place)));
+        self.later.push(Reverse((at, self.scheduled, slot)));
     }
 
     /// Returns the time of the next event, or `None` if the queue is empty.
     pub fn next_at(&self) -> Option<Millis> {
-        let from = self.now as usize % ROWS;
-        let ahead = |row: usize| self.now + ((row + ROWS - from) % ROWS) as Millis;
+        let from = self.now as usize % BUCKETS;
+        let ahead = |bucket: usize| self.now + ((bucket + BUCKETS - from) % BUCKETS) as Millis;
         let later = || self.later.peek().map(|Reverse((at, ..))| *at);
-        self.next_row(from).map(ahead).or_else(later)
+        self.next_bucket(from).map(ahead).or_else(later)
     }
 
     /// Removes the next event and returns it with its time.
     pub fn pop(&mut self) -> Option<(Millis, Event)> {
         self.now = self.next_at()?;
-        self.bring_near();
-        let row = self.now as usize % ROWS;
-        let place = self.rows[row].0;
-        let (event, next) = &mut self.places[place];
-        self.rows[row].0 = *next;
+        self.refill_buckets();
+        let bucket = self.now as usize % BUCKETS;
+        let slot = self.buckets[bucket].0;
+        let (event, next) = &mut self.slots[slot];
+        self.buckets[bucket].0 = *next;
         if *next == END {
-            self.filled[row / 64] &= !(1_u64 << (row % 64));
+            self.filled[bucket / 64] &= !(1_u64 << (bucket % 64));
         }
-        self.free.push(place);
+        self.free.push(slot);
         event.take().map(|event| (self.now, event))
     }
 
     /// Returns the first nonempty bucket, starting at `from` and wrapping around.
-    fn next_row(&self, from: usize) -> Option<usize> {
+    fn next_bucket(&self, from: usize) -> Option<usize> {
         let (word, words) = (from / 64, self.filled.len());
-        let row = |word: usize, bits: u64| word * 64 + bits.trailing_zeros() as usize;
+        let bucket = |word: usize, bits: u64| word * 64 + bits.trailing_zeros() as usize;
         let rest = self.filled[word] & (u64::MAX << (from % 64));
         if rest != 0 {
-            return Some(row(word, rest));
+            return Some(bucket(word, rest));
         }
         let mut others = (1..=words).map(|ahead| (word + ahead) % words);
-        others.find(|at| self.filled[*at] != 0).map(|at| row(at, self.filled[at]))
+        others.find(|at| self.filled[*at] != 0).map(|at| bucket(at, self.filled[at]))
     }
 
     /// Moves events from the heap into their buckets once they are in range, ahead of any event
     /// that is scheduled later.
-    fn bring_near(&mut self) {
-        while let Some(Reverse((at, _, place))) = self.later.peek().copied() {
-            if at >= self.now + ROWS as Millis {
+    fn refill_buckets(&mut self) {
+        while let Some(Reverse((at, _, slot))) = self.later.peek().copied() {
+            if at >= self.now + BUCKETS as Millis {
                 return;
             }
             self.later.pop();
-            self.append(at, place);
+            self.append(at, slot);
         }
     }
 
-    fn append(&mut self, at: Millis, place: usize) {
-        let row = at as usize % ROWS;
-        let (word, bit) = (&mut self.filled[row / 64], 1_u64 << (row % 64));
-        let (first, last) = &mut self.rows[row];
+    fn append(&mut self, at: Millis, slot: usize) {
+        let bucket = at as usize % BUCKETS;
+        let (word, bit) = (&mut self.filled[bucket / 64], 1_u64 << (bucket % 64));
+        let (first, last) = &mut self.buckets[bucket];
         if *word & bit == 0 {
-            *first = place;
+            *first = slot;
         } else {
-            self.places[*last].1 = place;
+            self.slots[*last].1 = slot;
         }
-        *last = place;
+        *last = slot;
         *word |= bit;
     }
 }

@@ -52,7 +52,7 @@ impl World {
         let mut ctx = Context::new(plan);
         let (plan, rng) = (&ctx.plan, &mut ctx.rng);
         let mut hosts: Vec<Host> = (0..plan.nodes).map(|at| Host::new(at, plan, rng)).collect();
-        foreign_data::lay_down(&mut hosts, plan);
+        foreign_data::create_existing_data(&mut hosts, plan);
         let (network, mut remote) = (Network::new(plan.link_profile), RemoteSite::default());
         for node in 0..hosts.len() {
             let at = ctx.rng.between(1, 2500);
@@ -62,7 +62,7 @@ impl World {
         ctx.after(50, Event::Connections);
         ctx.after(100, Event::Client);
         if ctx.plan.standby {
-            remote.write(ctx.fresh());
+            remote.write(ctx.next_serial());
             ctx.after(REMOTE_WRITE_MS, Event::RemoteWrites);
         }
         for (at, fault) in ctx.plan.faults.clone() {
@@ -101,7 +101,8 @@ impl World {
 
     /// Returns the node to which clients can write, excluding manually promoted primaries.
     pub fn leader(&self) -> Option<usize> {
-        let leads = |host: &Host| host.postgres.takes_writes() && !host.postgres.is_made_by_hand();
+        let leads =
+            |host: &Host| host.postgres.accepts_writes() && !host.postgres.is_manually_promoted();
         self.hosts.iter().position(leads)
     }
 
@@ -122,8 +123,8 @@ impl World {
     /// Returns true if the host's PostgreSQL can commit now. This excludes a host that is just
     /// resuming from suspension and a manually promoted primary.
     pub fn may_commit(&self, host: &Host) -> bool {
-        let writes = host.postgres.is_writable() && !host.postgres.is_made_by_hand();
-        let awake = !self.network.is_asleep(host.at) && self.ctx.now >= host.guard.waking_until;
+        let writes = host.postgres.is_writable() && !host.postgres.is_manually_promoted();
+        let awake = !self.network.is_suspended(host.at) && self.ctx.now >= host.guard.waking_until;
         writes && awake && self.runs_this_cluster(host)
     }
 
@@ -134,13 +135,16 @@ impl World {
     }
 
     /// Returns true if the cluster is healthy. This check is cheap enough to run after every event.
-    pub fn is_well(&self) -> bool {
+    pub fn is_healthy(&self) -> bool {
         recovery::missing(&self.hosts, self.ctx.now).is_none()
     }
 
     /// Describes the state of every component, for a failure report.
-    pub fn standing(&self) -> String {
-        self.hosts.iter().map(|host| format!("  {}: {}\n", host.name, standing(host))).collect()
+    pub fn describe_state(&self) -> String {
+        self.hosts
+            .iter()
+            .map(|host| format!("  {}: {}\n", host.name, describe_state(host)))
+            .collect()
     }
 
     /// Returns the driver for one node's flows.
@@ -159,7 +163,7 @@ impl World {
     }
 
     /// Moves the transitions that the journals have recorded since the last call into the history.
-    pub fn note_transitions(&mut self) {
+    pub fn collect_transitions(&mut self) {
         for host in &mut self.hosts {
             let Some(recorded) = &mut host.disk.recorded else { return };
             let at = self.ctx.now.to_string();
@@ -173,7 +177,7 @@ impl World {
     }
 }
 
-fn standing(host: &Host) -> String {
+fn describe_state(host: &Host) -> String {
     let Some(daemon) = &host.daemon else { return String::from("no daemon") };
     let mut text = String::new();
     for machine in daemon.flows.iter().map(|flow| flow.frame.machine()) {

@@ -161,7 +161,7 @@ impl Fault {
     }
 
     /// Returns the nodes that the fault refers to by number.
-    pub fn numbers(&self) -> Vec<usize> {
+    pub fn node_numbers(&self) -> Vec<usize> {
         let fields = serde_json::to_value(self).unwrap_or_default();
         let fields = fields.as_object().and_then(|kinds| kinds.values().next()?.as_object());
         let number = |value: &serde_json::Value| match value {

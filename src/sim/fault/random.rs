@@ -6,17 +6,18 @@ use crate::plan::config_changes::Settings;
 use surus_pure::cluster::Millis;
 
 /// Generates a fault of one of these kinds, or of any kind if none is given.
-pub fn draw_of(kinds: &[String], rng: &mut Rng, nodes: usize, ttl_ms: Millis) -> Fault {
+pub fn generate_of_kind(kinds: &[String], rng: &mut Rng, nodes: usize, ttl_ms: Millis) -> Fault {
     loop {
-        let fault = draw(rng, nodes, ttl_ms);
-        if fault.is_one_of(kinds) || !kinds.iter().any(|kind| DRAWN.contains(&kind.as_str())) {
+        let fault = generate(rng, nodes, ttl_ms);
+        if fault.is_one_of(kinds) || !kinds.iter().any(|kind| BASIC_KINDS.contains(&kind.as_str()))
+        {
             return fault;
         }
     }
 }
 
 /// The kinds that [`draw`] generates. Faults of the other site are generated elsewhere.
-pub const DRAWN: [&str; 11] = [
+pub const BASIC_KINDS: [&str; 11] = [
     "kill_daemon",
     "freeze",
     "power_cut",
@@ -32,7 +33,7 @@ pub const DRAWN: [&str; 11] = [
 
 /// The kinds that plan generation adds separately: faults of a standby cluster's remote site, lag
 /// and operator actions. The last two kinds in the list are generated only on request.
-pub const ADDED: [&str; 24] = [
+pub const ADDED_KINDS: [&str; 24] = [
     "order",
     "patch",
     "pause",
@@ -60,14 +61,14 @@ pub const ADDED: [&str; 24] = [
 ];
 
 /// Generates one fault. Long faults outlast the lease.
-pub fn draw(rng: &mut Rng, nodes: usize, ttl_ms: Millis) -> Fault {
+pub fn generate(rng: &mut Rng, nodes: usize, ttl_ms: Millis) -> Fault {
     let ms = match rng.below(4) {
         3 => rng.between(ttl_ms * 95 / 100, ttl_ms * 120 / 100), // ends at about the lease expiry
         0 => rng.between(20, ttl_ms / 2),
         1 => rng.between(ttl_ms / 2, 2 * ttl_ms),
         _ => rng.between(ttl_ms, 5 * ttl_ms),
     };
-    let target = Target::draw(rng, nodes);
+    let target = Target::random(rng, nodes);
     let (from, to) = (rng.below(nodes), rng.below(nodes));
     match rng.below(18) {
         0..=2 => Fault::KillDaemon { target, back_ms: ms },
@@ -102,12 +103,12 @@ pub fn order(rng: &mut Rng, nodes: usize) -> Fault {
 
 /// Generates a change of one or two settings.
 pub fn patch(rng: &mut Rng, standby: bool) -> Fault {
-    Fault::Patch(Settings::drawn(rng, standby))
+    Fault::Patch(Settings::random(rng, standby))
 }
 
 /// Generates a tag change for one member.
 pub fn tag(rng: &mut Rng, nodes: usize) -> Fault {
-    Fault::Tag { target: Target::draw(rng, nodes), tag: Tag::drawn(rng) }
+    Fault::Tag { target: Target::random(rng, nodes), tag: Tag::random(rng) }
 }
 
 #[cfg(test)]
@@ -120,7 +121,8 @@ mod tests {
     #[test]
     fn listed_kinds_equal_generated_kinds() {
         let mut rng = Rng::new(1);
-        let drawn: BTreeSet<String> = (0..2000).map(|_| draw(&mut rng, 3, 3000).kind()).collect();
-        assert_eq!(drawn, DRAWN.iter().map(|kind| kind.to_string()).collect());
+        let generated: BTreeSet<String> =
+            (0..2000).map(|_| generate(&mut rng, 3, 3000).kind()).collect();
+        assert_eq!(generated, BASIC_KINDS.iter().map(|kind| kind.to_string()).collect());
     }
 }

@@ -29,7 +29,7 @@ pub enum Tag {
 
 /// The tags that are generated. `nostream` is omitted, because there is no archive to follow
 /// instead.
-const DRAWN: [Tag; 8] = [
+const ALL_TAGS: [Tag; 8] = [
     Tag::Nothing,
     Tag::Nofailover,
     Tag::FailoverPriority,
@@ -42,8 +42,8 @@ const DRAWN: [Tag; 8] = [
 
 impl Tag {
     /// Returns a random tag.
-    pub fn drawn(rng: &mut Rng) -> Tag {
-        DRAWN[rng.below(DRAWN.len())]
+    pub fn random(rng: &mut Rng) -> Tag {
+        ALL_TAGS[rng.below(ALL_TAGS.len())]
     }
 
     /// Returns the `tags` section of the configuration file. `next` is the name of the next node.

@@ -19,7 +19,7 @@ pub enum Target {
 
 impl Target {
     /// Returns a random target among `nodes` nodes, favoring the leader and the arbiter.
-    pub fn draw(rng: &mut Rng, nodes: usize) -> Target {
+    pub fn random(rng: &mut Rng, nodes: usize) -> Target {
         match rng.below(5) {
             0 | 1 => Target::Holder,
             2 => Target::Arbiter,

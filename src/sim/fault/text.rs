@@ -8,7 +8,7 @@ impl fmt::Display for Fault {
         if let Some(request) = self.request() {
             return write!(f, "the operator {request}");
         }
-        match self.of_process().or_else(|| self.of_host()).or_else(|| self.elsewhere()) {
+        match self.of_process().or_else(|| self.of_host()).or_else(|| self.of_network_or_site()) {
             Some(text) => f.write_str(&text),
             None => write!(f, "{self:?}"),
         }
@@ -114,7 +114,7 @@ impl Fault {
     }
 
     /// Describes faults of the network and the other site.
-    fn elsewhere(&self) -> Option<String> {
+    fn of_network_or_site(&self) -> Option<String> {
         Some(match self {
             Fault::CutOneWay { from, to, ms } => {
                 format!("messages from n{from} to n{to} are dropped for {ms} ms")

@@ -7,9 +7,9 @@ use surus_pure::chart::{Chart, Trigger, draw};
 const STEPS_MAX: usize = 40;
 
 /// An interpreter that evaluates each guard to the next pseudorandom bit.
-struct Whim(u64);
+struct RandomInterpreter(u64);
 
-impl Interpreter for Whim {
+impl Interpreter for RandomInterpreter {
     fn allows(&mut self, _guard: usize) -> bool {
         self.0 = self.0.rotate_left(1);
         self.0 & 1 == 1
@@ -28,11 +28,11 @@ pub fn source(bytes: &[u8]) {
 }
 
 fn walk(chart: &Chart, rng: u64, choices: &mut Bytes) {
-    let mut mind = Whim(rng);
-    let mut place = step::enter(chart, &mut mind).state;
+    let mut interpreter = RandomInterpreter(rng);
+    let mut state = step::enter(chart, &mut interpreter).state;
     for _ in 0..STEPS_MAX {
-        assert!(chart.states[place].initial.is_none(), "a step ends in a leaf state");
-        let delays: Vec<usize> = chart.delays_of(place).collect();
+        assert!(chart.states[state].initial.is_none(), "a step ends in a leaf state");
+        let delays: Vec<usize> = chart.delays_of(state).collect();
         let trigger = match choices.below(4) {
             0 => Trigger::Done,
             1 => Trigger::Error,
@@ -40,8 +40,8 @@ fn walk(chart: &Chart, rng: u64, choices: &mut Bytes) {
             _ if !chart.events.is_empty() => Trigger::Event(choices.below(chart.events.len())),
             _ => Trigger::Done,
         };
-        if let Some(walk) = step::step(chart, place, trigger, &mut mind) {
-            place = walk.state;
+        if let Some(walk) = step::step(chart, state, trigger, &mut interpreter) {
+            state = walk.state;
         }
     }
 }

@@ -18,15 +18,15 @@ pub fn file(bytes: &[u8]) {
     let env: BTreeMap<String, String> =
         pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     match load("surus.yml".as_ref(), yaml, &env) {
-        Ok(config) => use_it(&config),
-        Err(faults) => {
-            assert!(!faults.is_empty(), "a rejected configuration has at least one error");
-            faults.iter().for_each(|fault| drop(fault.to_string()));
+        Ok(config) => exercise(&config),
+        Err(errors) => {
+            assert!(!errors.is_empty(), "a rejected configuration has at least one error");
+            errors.iter().for_each(|fault| drop(fault.to_string()));
         }
     }
 }
 
-fn use_it(config: &Config) {
+fn exercise(config: &Config) {
     serde_json::to_value(config).expect("a configuration is serializable");
     let dynamic = Dynamic::from_value(config.bootstrap.as_ref().map(|b| &b.dcs));
     if let Some(own) = &config.postgresql {

@@ -2,7 +2,7 @@
 //!
 //! This environment is harsher than the real one: results arrive for past visits, reports have the
 //! wrong kind, situations contradict each other, and the process dies at any time. The contract of
-//! [`crate::pure::machine`] must still hold; see [`Run::follows`].
+//! [`crate::pure::machine`] must still hold; see [`Run::check_step`].
 use serde_json::Value;
 
 use super::Memory;
@@ -29,12 +29,12 @@ pub fn inputs(bytes: &[u8]) {
     match b.below(10) {
         0 => run(Node::default(), &mut b),
         1 => {
-            let known = cluster_init(&mut b);
-            run(known, &mut b);
+            let knowledge = cluster_init(&mut b);
+            run(knowledge, &mut b);
         }
         2 => {
-            let known = bootstrap(&mut b);
-            run(known, &mut b);
+            let knowledge = bootstrap(&mut b);
+            run(knowledge, &mut b);
         }
         3 => {
             let (permission, methods) = (arbitrary::permission(&mut b), arbitrary::methods(&mut b));
@@ -42,16 +42,16 @@ pub fn inputs(bytes: &[u8]) {
             run(ReplicaBuild::new("n1", permission, methods, reinit), &mut b);
         }
         4 => {
-            let known = Rejoin::new(arbitrary::source(&mut b), arbitrary::rules(&mut b));
-            run(known, &mut b);
+            let knowledge = Rejoin::new(arbitrary::source(&mut b), arbitrary::rules(&mut b));
+            run(knowledge, &mut b);
         }
         5 => {
-            let known = promote(&mut b);
-            run(known, &mut b);
+            let knowledge = promote(&mut b);
+            run(knowledge, &mut b);
         }
         6 => {
-            let known = demote(&mut b);
-            run(known, &mut b);
+            let knowledge = demote(&mut b);
+            run(knowledge, &mut b);
         }
         7 => {
             let (epoch, candidate) = (b.number(), b.some(arbitrary::name));
@@ -62,8 +62,8 @@ pub fn inputs(bytes: &[u8]) {
             run(Restart::new(start_as, crashed, 60_000), &mut b);
         }
         _ => {
-            let known = StandbyLeader::new(b.number(), arbitrary::remote(&mut b));
-            run(known, &mut b);
+            let knowledge = StandbyLeader::new(b.number(), arbitrary::remote(&mut b));
+            run(knowledge, &mut b);
         }
     }
 }
@@ -109,41 +109,41 @@ fn demote(b: &mut Bytes) -> Demote {
 struct Run<F: Flow> {
     machine: Machine<F>,
     disk: Memory,
-    asked: Vec<Effect<F>>,
+    requested: Vec<Effect<F>>,
 }
 
-fn run<F: FollowsSituation>(known: F, b: &mut Bytes) {
-    let (machine, step) = Machine::start(known);
+fn run<F: FollowsSituation>(knowledge: F, b: &mut Bytes) {
+    let (machine, step) = Machine::start(knowledge);
     let mut disk = Memory(String::new());
-    let asked = step.persist(&mut disk).expect("the in-memory journal never fails");
-    let mut run = Run { machine, disk, asked };
-    run.stands();
-    go_on(&mut run, b);
+    let requested = step.persist(&mut disk).expect("the in-memory journal never fails");
+    let mut run = Run { machine, disk, requested };
+    run.check_effects();
+    feed_inputs(&mut run, b);
 }
 
 /// Resumes a machine from `record` and fuzzes it in the same way.
 pub fn resumed<F: FollowsSituation>(record: Record<F>, b: &mut Bytes) {
-    let (machine, asked) = Machine::resume(record);
-    let mut run = Run { machine, disk: Memory(String::new()), asked };
-    run.settles();
-    go_on(&mut run, b);
+    let (machine, requested) = Machine::resume(record);
+    let mut run = Run { machine, disk: Memory(String::new()), requested };
+    run.persist_resumed();
+    feed_inputs(&mut run, b);
 }
 
-fn go_on<F: FollowsSituation>(run: &mut Run<F>, b: &mut Bytes) {
+fn feed_inputs<F: FollowsSituation>(run: &mut Run<F>, b: &mut Bytes) {
     while !b.is_empty() {
         match b.below(8) {
-            0 => run.dies(),
+            0 => run.crash_and_resume(),
             1 => {
                 let stale = b.number().wrapping_add(run.machine.visit() + 1);
-                run.tell(answer(stale, b));
+                run.deliver(answer(stale, b));
             }
-            2..=4 => run.tell(answer(run.machine.visit(), b)),
+            2..=4 => run.deliver(answer(run.machine.visit(), b)),
             _ => {
                 let situation = arbitrary::situation(b);
                 let died = b.below(4) == 3;
                 let situation = Occurrence::Situation(&situation);
                 let what = if died { Occurrence::PostgresDied } else { situation };
-                run.tell(run.machine.knowledge().event_of(what).map(Input::Event));
+                run.deliver(run.machine.knowledge().event_of(what).map(Input::Event));
             }
         }
     }
@@ -160,7 +160,7 @@ fn answer<F: Flow>(visit: u64, b: &mut Bytes) -> Option<Input<F>> {
 }
 
 impl<F: Flow> Run<F> {
-    fn tell(&mut self, input: Option<Input<F>>) {
+    fn deliver(&mut self, input: Option<Input<F>>) {
         let Some(input) = input else { return };
         let before = self.machine.clone();
         let waited = self.waits_for(&input);
@@ -175,10 +175,10 @@ impl<F: Flow> Run<F> {
             "{} is final, but {input:?} caused a transition",
             before.state()
         );
-        self.is_no_stale_answer(&before, &input);
+        self.check_not_stale(&before, &input);
         let record = step.record.clone();
         let effects = step.persist(&mut self.disk).expect("the in-memory journal never fails");
-        self.follows(&before, &record, effects);
+        self.check_step(&before, &record, effects);
     }
 
     /// Returns true if the current state requested this input. The chart must have a transition for
@@ -190,14 +190,15 @@ impl<F: Flow> Run<F> {
                 *visit == here && self.machine.is_working()
             }
             Input::Elapsed { visit, delay } => {
-                let place = self.machine.state().index();
-                *visit == here && F::Names::CHART.delays_of(place).any(|at| at == delay.index())
+                let state_index = self.machine.state().index();
+                *visit == here
+                    && F::Names::CHART.delays_of(state_index).any(|at| at == delay.index())
             }
             Input::Start | Input::Event(_) => false,
         }
     }
 
-    fn is_no_stale_answer(&self, before: &Machine<F>, input: &Input<F>) {
+    fn check_not_stale(&self, before: &Machine<F>, input: &Input<F>) {
         let (Input::Done { visit, .. }
         | Input::Failed { visit, .. }
         | Input::Elapsed { visit, .. }) = input
@@ -213,7 +214,7 @@ impl<F: Flow> Run<F> {
     }
 
     /// Checks that the record describes the step and that the effects match the new state.
-    fn follows(&mut self, before: &Machine<F>, record: &Record<F>, effects: Vec<Effect<F>>) {
+    fn check_step(&mut self, before: &Machine<F>, record: &Record<F>, effects: Vec<Effect<F>>) {
         assert_eq!(record.seq, before.seq() + 1, "sequence numbers are consecutive");
         assert_eq!(record.from.as_deref(), Some(before.state().text()));
         assert_eq!(record.to, self.machine.state().text());
@@ -236,18 +237,18 @@ impl<F: Flow> Run<F> {
                 usize::from(busy),
                 "the work of the previous state is canceled once"
             );
-            self.asked = effects.into_iter().filter(|e| !matches!(e, Effect::Cancel)).collect();
+            self.requested = effects.into_iter().filter(|e| !matches!(e, Effect::Cancel)).collect();
         }
-        self.stands();
+        self.check_effects();
     }
 
     /// Checks that the state is a leaf state and that exactly its operation and delays were
     /// requested.
-    fn stands(&self) {
-        let (chart, place) = (F::Names::CHART, self.machine.state().index());
-        assert!(chart.states[place].initial.is_none(), "the current state is a leaf state");
+    fn check_effects(&self) {
+        let (chart, state_index) = (F::Names::CHART, self.machine.state().index());
+        assert!(chart.states[state_index].initial.is_none(), "the current state is a leaf state");
         let (mut begun, mut woken, mut ended) = (0, 0, 0);
-        for effect in &self.asked {
+        for effect in &self.requested {
             match effect {
                 Effect::Cancel => panic!("entering a state must not cancel that state's work"),
                 Effect::Begin { visit, .. } => {
@@ -274,7 +275,7 @@ impl<F: Flow> Run<F> {
         }
         assert_eq!(begun, usize::from(self.machine.is_working()), "{}", self.machine.state());
         assert_eq!(ended, usize::from(self.machine.is_ended()), "{}", self.machine.state());
-        let delays = if self.machine.is_ended() { 0 } else { chart.delays_of(place).count() };
+        let delays = if self.machine.is_ended() { 0 } else { chart.delays_of(state_index).count() };
         assert_eq!(woken, delays, "{}", self.machine.state());
         let silent = self.machine.waiting_for().is_empty() && !self.machine.is_ended();
         assert!(!silent, "{} does not report what it is waiting for", self.machine.state());
@@ -282,23 +283,23 @@ impl<F: Flow> Run<F> {
 
     /// Simulates kill -9 and a restart. The machine must resume in the recorded state and request
     /// the same work.
-    fn dies(&mut self) {
+    fn crash_and_resume(&mut self) {
         let record: Record<F> = serde_json::from_str(&self.disk.0).expect("a record was written");
         let old = self.machine.clone();
-        let (machine, asked) = Machine::resume(record);
+        let (machine, requested) = Machine::resume(record);
         assert_eq!(machine.knowledge(), old.knowledge(), "the knowledge is preserved");
         assert_eq!(machine.state(), old.state(), "the state is preserved");
         assert!(
             machine.visit() > old.visit() || machine.is_ended(),
             "results from before the restart are stale"
         );
-        (self.machine, self.asked) = (machine, asked);
-        self.settles();
+        (self.machine, self.requested) = (machine, requested);
+        self.persist_resumed();
     }
 
     /// Persists the visit of a resumed machine, so that the next restart gets a different visit.
     /// Production writes nothing here, because no result outlives the process that requested it.
-    fn settles(&mut self) {
+    fn persist_resumed(&mut self) {
         self.disk.0 = serde_json::to_string(&Record {
             seq: self.machine.seq(),
             visit: self.machine.visit(),
@@ -309,6 +310,6 @@ impl<F: Flow> Run<F> {
             chart: String::new(),
         })
         .expect("a record is serializable");
-        self.stands();
+        self.check_effects();
     }
 }

@@ -45,9 +45,9 @@ impl<F: Flow> Journal<F> for Memory {
         self.0 = serde_json::to_string(&record)?;
         let read: Record<F> = serde_json::from_str(&self.0)?;
         assert_eq!(read, record, "a record round-trips");
-        let heard = serde_json::to_value(&input)?;
-        let read: Input<F> = serde_json::from_value(heard.clone())?;
-        assert_eq!(serde_json::to_value(read)?, heard, "the record's input round-trips");
+        let serialized = serde_json::to_value(&input)?;
+        let read: Input<F> = serde_json::from_value(serialized.clone())?;
+        assert_eq!(serde_json::to_value(read)?, serialized, "the record's input round-trips");
         Ok(())
     }
 }

@@ -14,14 +14,14 @@ use surus_pure::consensus::message::{Genesis, PeerMessage};
 pub fn state(bytes: &[u8]) {
     let mut pieces = Bytes::new(bytes);
     let mut state: ClusterState = serde_json::from_slice(pieces.piece()).unwrap_or_default();
-    let mut twin = again(&state);
+    let mut twin = round_trip(&state);
     let mut index = state.applied.min(1 << 40);
     while !pieces.is_empty() {
         let piece = pieces.piece();
         let proposal = serde_json::from_slice::<Proposal>(piece).map(|p| p.command);
         let command = proposal.or_else(|_| serde_json::from_slice::<Command>(piece));
         let Ok(command) = command else {
-            others(piece);
+            parse_other_formats(piece);
             continue;
         };
         index += 1;
@@ -33,21 +33,21 @@ pub fn state(bytes: &[u8]) {
         if let Outcome::Refused(why) = outcome {
             assert!(!why.to_string().is_empty(), "a refusal has a reason");
         }
-        twin = again(&state);
+        twin = round_trip(&state);
     }
     assert!(state.decisions.len() <= DECISIONS_MAX.max(twin.decisions.len()));
     drop((state.dynamic(), state.leader(), state.initialize_key()));
 }
 
 /// Checks that a state survives a snapshot round trip, and returns the restored state.
-fn again(state: &ClusterState) -> ClusterState {
+fn round_trip(state: &ClusterState) -> ClusterState {
     let bytes = serde_json::to_vec(state).expect("the cluster state is serializable");
     let read: ClusterState = serde_json::from_slice(&bytes).expect("a serialized state parses");
     assert_eq!(&read, state, "a snapshot preserves the complete state");
     read
 }
 
-fn others(piece: &[u8]) {
+fn parse_other_formats(piece: &[u8]) {
     if let Ok(genesis) = serde_json::from_slice::<Genesis>(piece) {
         drop(genesis.snapshot());
     }

@@ -17,7 +17,7 @@ use surus_pure::patroni::snapshot::Snapshot;
 use surus_pure::patroni::{cluster, failsafe, keys, metrics, standby, status};
 use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::postgres::wal::lsn::Lsn;
-use surus_pure::view::{Heard, LeaseView, LocalView, RaftView, View};
+use surus_pure::view::{LeaseView, LocalView, RaftView, ReceivedFacts, View};
 
 const NOW: u64 = 1_000_000;
 const NOW_EPOCH_S: u64 = 1_795_332_227;
@@ -35,21 +35,21 @@ static CONFIG: LazyLock<Config> = LazyLock::new(|| {
 
 /// The first byte selects the node. It is followed by a line `METHOD /path?query` and the body.
 pub fn request(bytes: &[u8]) {
-    let Some((who, rest)) = bytes.split_first() else { return };
+    let Some((selector, rest)) = bytes.split_first() else { return };
     let text = super::text(rest);
     let (line, body) = text.split_once('\n').unwrap_or((&text, ""));
     let (method, target) = line.split_once(' ').unwrap_or(("GET", line));
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let value = serde_json::from_str::<Value>(body).unwrap_or(Value::Null);
-    let config = json!({"synchronous_mode": who & 8 != 0, "failsafe_mode": true});
+    let config = json!({"synchronous_mode": selector & 8 != 0, "failsafe_mode": true});
     let dynamic = Dynamic::from_value(Some(&config));
-    let view = view(*who);
+    let view = view(*selector);
     let local = LocalView::default();
-    let look =
+    let snapshot =
         Snapshot { view: &view, local: &local, dynamic: &dynamic, config: &CONFIG, now: NOW };
     match method {
-        "GET" => read(&look, path, query),
-        _ => change(&look, path, &value),
+        "GET" => read(&snapshot, path, query),
+        _ => change(&snapshot, path, &value),
     }
     if let Some(credentials) = &CONFIG.restapi.authentication {
         let passes = basic::check(Some(body.as_bytes()), credentials).is_ok();
@@ -58,39 +58,46 @@ pub fn request(bytes: &[u8]) {
     drop(dump::text::text(&value));
 }
 
-fn read(look: &Snapshot, path: &str, query: &str) {
+fn read(snapshot: &Snapshot, path: &str, query: &str) {
     let pairs = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
     let query: Vec<(String, String)> =
         pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-    let code = health::code(look, path, &query);
+    let code = health::code(snapshot, path, &query);
     assert!([200, 503].contains(&code), "{path} responds with {code}");
-    drop((probe::liveness(look), probe::readiness(look, &query), keys::value(look, path)));
-    drop((python_json::dumps(&status::body(look)), python_json::dumps(&cluster::body(look))));
-    drop(metrics::text(look));
+    drop((
+        probe::liveness(snapshot),
+        probe::readiness(snapshot, &query),
+        keys::value(snapshot, path),
+    ));
+    drop((
+        python_json::dumps(&status::body(snapshot)),
+        python_json::dumps(&cluster::body(snapshot)),
+    ));
+    drop(metrics::text(snapshot));
 }
 
-fn change(look: &Snapshot, path: &str, value: &Value) {
+fn change(snapshot: &Snapshot, path: &str, value: &Value) {
     let nothing = Map::new();
     let body = value.as_object().unwrap_or(&nothing);
     drop(python_json::dumps(value));
     match path {
-        "/switchover" => drop(switchover::check(look, Action::Switchover, body, NOW_EPOCH_S)),
-        "/failover" => drop(switchover::check(look, Action::Failover, body, NOW_EPOCH_S)),
+        "/switchover" => drop(switchover::check(snapshot, Action::Switchover, body, NOW_EPOCH_S)),
+        "/failover" => drop(switchover::check(snapshot, Action::Failover, body, NOW_EPOCH_S)),
         "/restart" => {
             drop(restart::of_schedule(value));
             if let Ok(wanted) = restart::parse(body, NOW_EPOCH_S) {
                 let stored = restart::scheduled(&wanted);
-                drop((restart::applies(&wanted, look), stored));
+                drop((restart::applies(&wanted, snapshot), stored));
             }
         }
-        "/reinitialize" => drop(reinit::check(look, body)),
-        "/failsafe" => drop(failsafe::check(look, body)),
-        "/promote" => drop(standby::order(look, body)),
+        "/reinitialize" => drop(reinit::check(snapshot, body)),
+        "/failsafe" => drop(failsafe::check(snapshot, body)),
+        "/promote" => drop(standby::parse_promotion_request(snapshot, body)),
         _ => drop(config::check(body)),
     }
 }
 
-fn view(who: u8) -> View {
+fn view(selector: u8) -> View {
     let member = |name: &str| Member {
         name: name.to_owned(),
         api_url: "http://127.0.0.1:8008/patroni".to_owned(),
@@ -101,8 +108,8 @@ fn view(who: u8) -> View {
         members: (1..4).map(|n| (n, member(&format!("pg{n}")))).collect(),
         initialize: Initialize::Done { system_identifier: "7710893189902435061".to_owned() },
         epoch: 1,
-        lease: (who & 1 == 0)
-            .then(|| Lease::new(1 + u64::from(who >> 1 & 1), 1, 30_000, Purpose::Lead)),
+        lease: (selector & 1 == 0)
+            .then(|| Lease::new(1 + u64::from(selector >> 1 & 1), 1, 30_000, Purpose::Lead)),
         ..ClusterState::default()
     };
     View {
@@ -111,26 +118,26 @@ fn view(who: u8) -> View {
         own_name: "pg1".to_owned(),
         cluster,
         raft: RaftView {
-            quorum_at: if who & 4 == 0 { NOW - 10 } else { 0 },
+            quorum_at: if selector & 4 == 0 { NOW - 10 } else { 0 },
             ..RaftView::default()
         },
         lease: LeaseView {
-            held: who & 3 == 0,
+            held: selector & 3 == 0,
             epoch: 1,
             deadline: Some(NOW + 9000),
             not_before: None,
             failsafe: false,
             promises: None,
         },
-        facts: (1..4).map(|n| (n, heard(n, who))).collect(),
+        facts: (1..4).map(|n| (n, received_facts(n, selector))).collect(),
         joining: None,
         another_can_lead: false,
         is_returning: false,
     }
 }
 
-fn heard(id: u64, who: u8) -> Heard {
-    let leads = id == 1 + u64::from(who >> 1 & 1);
+fn received_facts(id: u64, selector: u8) -> ReceivedFacts {
+    let leads = id == 1 + u64::from(selector >> 1 & 1);
     let sql = SqlFacts {
         in_recovery: !leads,
         server_version: 150_018,
@@ -146,8 +153,8 @@ fn heard(id: u64, who: u8) -> Heard {
         has_postgres: true,
         state: PgState::Running,
         role: if leads { Role::Primary } else { Role::Replica },
-        sql: (who & 16 == 0).then_some(sql),
+        sql: (selector & 16 == 0).then_some(sql),
         ..Facts::default()
     };
-    Heard { facts: facts.into(), heard_at: NOW - 500 }
+    ReceivedFacts { facts: facts.into(), heard_at: NOW - 500 }
 }

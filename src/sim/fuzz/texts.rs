@@ -12,10 +12,10 @@ use surus_pure::postgres::format::{
 };
 use surus_pure::postgres::guc::recovery_target::{self, RecoveryEnd};
 use surus_pure::postgres::guc::{recovery, settings, sync_standby_names};
-use surus_pure::postgres::hba::login::{self, Login, Way};
+use surus_pure::postgres::hba::login::{self, Login, Origin};
 use surus_pure::postgres::version::Version;
 use surus_pure::postgres::wal::lsn::Lsn;
-use surus_pure::postgres::wal::timeline_history::{self, Left, Lineage};
+use surus_pure::postgres::wal::timeline_history::{self, LastRun, Lineage};
 use surus_pure::postgres::wal::wal_e::{self, Limits};
 use surus_pure::postgres::{conninfo, hba, slot, wal};
 
@@ -45,9 +45,12 @@ fn histories(text: &str, number: u64) {
     let (timeline, at) = (number as u32, Lsn(number << 24));
     let timelines = switches.len() as u32 + 1;
     let leader = Lineage { timeline: timelines, history: switches, ..Lineage::default() };
-    let lefts =
-        [Left::CleanPrimary { checkpoint: at }, Left::CrashedPrimary, Left::Standby { end: at }];
-    for left in lefts {
+    let last_runs = [
+        LastRun::CleanPrimary { checkpoint: at },
+        LastRun::CrashedPrimary,
+        LastRun::Standby { end: at },
+    ];
+    for left in last_runs {
         let divergence = timeline_history::divergence(timeline, None, left, &leader);
         assert!(!divergence.because.is_empty(), "a divergence result has a reason");
     }
@@ -74,7 +77,7 @@ pub fn tool_output(bytes: &[u8]) {
             let (asked, reached) = text.split_once('\n').unwrap_or((&text, ""));
             let (asked, reached) = (asked.to_owned(), reached.to_owned());
             let end = RecoveryEnd { asked, reached, ..RecoveryEnd::default() };
-            let _ = end.judge();
+            let _ = end.check_target_reached();
         }
     }
 }
@@ -92,7 +95,7 @@ pub fn settings(bytes: &[u8]) {
         4 => drop(schedule::check(&text, number, "restart")),
         5 => drop((restart::version(&text), Version::parse(&text))),
         6 => names(&text),
-        7 => drop(wal::archive_words(&text, "pg_wal/1", "000000010000000000000001")),
+        7 => drop(wal::expand_archive_command(&text, "pg_wal/1", "000000010000000000000001")),
         8 => {
             let clean = recovery::without_recovery(&text);
             assert_eq!(
@@ -114,8 +117,8 @@ fn conninfos(text: &str) {
     let Ok(pairs) = conninfo::parse_conninfo(text) else { return };
     let filled = pairs.iter().filter(|(_, value)| !value.is_empty());
     let shown = conninfo::conninfo(filled.clone().map(|(k, v)| (k.as_str(), v.as_str())));
-    let again = conninfo::parse_conninfo(&shown).expect("a generated connection string parses");
-    assert!(again.iter().eq(filled), "{shown:?} does not round-trip");
+    let reparsed = conninfo::parse_conninfo(&shown).expect("a generated connection string parses");
+    assert!(reparsed.iter().eq(filled), "{shown:?} does not round-trip");
 }
 
 fn rules(text: &str) {
@@ -125,7 +128,7 @@ fn rules(text: &str) {
     drop(hba::trusting(text, "replicator", &lines));
     let own = hba::trust_lines("postgres", "replicator", &["10.0.0.1".to_owned()]);
     assert!(hba::unreadable(&own).is_empty(), "the generated rules are valid");
-    let login = Login { way: Way::Socket, database: None, user: text };
+    let login = Login { way: Origin::Socket, database: None, user: text };
     drop(login::refusal(&lines, &login));
 }
 

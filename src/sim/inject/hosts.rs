@@ -20,9 +20,9 @@ use surus_pure::machine::Flow;
 /// The time from the loss of a host to the removal of its member, in ms.
 const REMOVED_AFTER_MS: Millis = 3000;
 /// The difference between the Raft IDs of a node's successive state directories.
-const IDS_APART: u64 = 1000;
+const RAFT_ID_STEP: u64 = 1000;
 /// The idle states of a node. Its data is replaced only in one of these states.
-const RESTS: [State; 5] = [
+const IDLE_STATES: [State; 5] = [
     State::Following,
     State::Leading,
     State::StandingBy,
@@ -32,7 +32,7 @@ const RESTS: [State; 5] = [
 
 /// Suspends a host. It runs nothing and receives nothing, but CLOCK_BOOTTIME keeps advancing.
 pub fn suspend(world: &mut World, at: usize, ms: Millis) {
-    if !world.hosts[at].powered || world.network.is_asleep(at) {
+    if !world.hosts[at].powered || world.network.is_suspended(at) {
         return;
     }
     world.network.suspend(at);
@@ -42,15 +42,15 @@ pub fn suspend(world: &mut World, at: usize, ms: Millis) {
 /// Removes the state directory, so that the daemon restarts with an unknown identity. Returns false
 /// if the cluster cannot tolerate the loss now.
 pub fn wipe_state(world: &mut World, at: usize, ms: Millis) -> bool {
-    let has_gone = is_removed(world, at) && is_awake(world, at);
-    if !has_gone && !may_lose_state(world, at) {
+    let was_removed = is_removed(world, at) && is_awake(world, at);
+    if !was_removed && !may_lose_state(world, at) {
         return false;
     }
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
     host.kill_daemon("the state directory was lost", &mut world.network, ctx);
     let recorded = host.disk.recorded.take();
     host.disk = Disk { recorded, stuck: host.disk.stuck, ..Disk::new() };
-    host.raft_id += IDS_APART;
+    host.raft_id += RAFT_ID_STEP;
     host.member.key = Some(key_of(host.raft_id));
     // No member knows the new identity, so it must listen at the address in the other nodes'
     // configuration files.
@@ -67,7 +67,7 @@ pub fn is_removed(world: &World, at: usize) -> bool {
 }
 
 fn is_awake(world: &World, at: usize) -> bool {
-    world.hosts[at].powered && !world.network.is_asleep(at)
+    world.hosts[at].powered && !world.network.is_suspended(at)
 }
 
 /// Returns true if the cluster can tolerate the loss of this node's state directory, including its
@@ -80,13 +80,13 @@ pub fn may_lose_state(world: &World, at: usize) -> bool {
     let members = &core.cluster().members;
     let all = world.hosts.iter().all(|host| members.contains_key(&host.raft_id));
     let steady = all && members.len() == world.hosts.len() && !group.has_pending_conf();
-    let stands = is_awake(world, at) && world.hosts[at].member.raft_addr == addr_of(at);
+    let is_in_place = is_awake(world, at) && world.hosts[at].member.raft_addr == addr_of(at);
     // A vote that is being given up will not be available to the remaining members.
     let stays = |host: &Host| {
         let stops = host.daemon.as_ref().is_some_and(|daemon| daemon.requests.stop);
         !host.is_away && !stops && !host.member.tags.novote()
     };
-    let steady = steady && stands && world.hosts.iter().all(stays);
+    let steady = steady && is_in_place && world.hosts.iter().all(stays);
     world.checks.identity.is_some() && steady && has_enough_votes(&world.hosts, group, at)
 }
 
@@ -102,8 +102,10 @@ fn may_lose_data(world: &World, at: usize) -> bool {
         let wanted = host.daemon.as_ref().is_some_and(|daemon| !daemon.requests.reinitialize);
         let stays = matches!(host.state(), Some(State::Following | State::Leading));
         let postgres = &host.postgres;
-        let counts = postgres.answers() && !postgres.is_its_builds() && !postgres.is_made_by_hand();
-        host.at != at && wanted && stays && counts
+        let is_usable = postgres.responds()
+            && !postgres.is_unfinished_build()
+            && !postgres.is_manually_promoted();
+        host.at != at && wanted && stays && is_usable
     };
     world.checks.disks_lost == 0 && world.hosts.iter().any(keeps)
 }
@@ -149,13 +151,16 @@ pub fn lose_all_data(world: &mut World, at: usize) {
     host.end_postgres(false, &mut world.ctx);
     host.postgres.empty();
     host.postgres.aside.clear();
-    protect_only_kept(world);
+    protect_only_stored(world);
 }
 
 /// Terminates the server and moves a complete data directory away for `ms`.
 pub fn move_data(world: &mut World, at: usize, ms: Millis) {
     let host = &mut world.hosts[at];
-    if host.postgres.cluster().is_none() || host.postgres.is_its_builds() || host.postgres.removed {
+    if host.postgres.cluster().is_none()
+        || host.postgres.is_unfinished_build()
+        || host.postgres.removed
+    {
         return;
     }
     host.end_postgres(false, &mut world.ctx);
@@ -167,7 +172,7 @@ pub fn move_data(world: &mut World, at: usize, ms: Millis) {
 /// running.
 pub fn put_data_back(world: &mut World, at: usize) {
     let postgres = &mut world.hosts[at].postgres;
-    let is_free = postgres.data == Data::Empty && !postgres.is_its_builds();
+    let is_free = postgres.data == Data::Empty && !postgres.is_unfinished_build();
     if let Some(cluster) = postgres.aside.pop_if(|_| is_free) {
         (postgres.data, postgres.is_put_back) = (Data::Present(cluster), true);
     }
@@ -177,7 +182,7 @@ pub fn put_data_back(world: &mut World, at: usize) {
 pub fn remove_data(world: &mut World, at: usize) {
     let server = world.hosts[at].postgres.server.as_ref();
     let Some(generation) = server.map(|server| server.generation) else { return };
-    let exists = world.checks.identity.is_some() && !world.network.is_asleep(at);
+    let exists = world.checks.identity.is_some() && !world.network.is_suspended(at);
     if !exists || !may_lose_data(world, at) {
         return;
     }
@@ -185,13 +190,13 @@ pub fn remove_data(world: &mut World, at: usize) {
     let postgres = &mut world.hosts[at].postgres;
     postgres.removed = true;
     postgres.aside.clear();
-    protect_only_kept(world);
+    protect_only_stored(world);
     let dies = world.ctx.rng.between(300, 30_000);
     world.ctx.on_host(at, dies, HostEvent::PgStopped { generation, clean: false });
 }
 
 /// Withdraws protection from commits that are no longer on any disk.
-fn protect_only_kept(world: &mut World) {
+fn protect_only_stored(world: &mut World) {
     let postgres = world.hosts.iter().map(|host| &host.postgres).filter(|p| !p.removed);
     let copies = postgres.flat_map(|p| p.cluster().into_iter().chain(&p.aside));
     let kept: Vec<_> = copies.map(|cluster| &cluster.wal).collect();
@@ -200,15 +205,20 @@ fn protect_only_kept(world: &mut World) {
 
 /// Replaces the data directory with a foreign cluster and optionally starts it. The previous data
 /// is lost.
-pub fn bring_stranger(world: &mut World, at: usize, runs: bool) {
+pub fn install_foreign_cluster(world: &mut World, at: usize, runs: bool) {
     let exists = world.checks.identity.is_some() && !world.ctx.plan.standby;
-    let rests = world.hosts[at].state().is_none_or(|state| RESTS.contains(&state));
+    let is_idle = world.hosts[at].state().is_none_or(|state| IDLE_STATES.contains(&state));
     let is_witness = world.hosts[at].member.witness;
-    if !exists || !rests || is_witness || !may_lose_data(world, at) || world.network.is_asleep(at) {
+    if !exists
+        || !is_idle
+        || is_witness
+        || !may_lose_data(world, at)
+        || world.network.is_suspended(at)
+    {
         return;
     }
     lose_all_data(world, at);
-    let data = Data::Present(foreign_data::cluster(world.ctx.fresh()));
+    let data = Data::Present(foreign_data::cluster(world.ctx.next_serial()));
     let leads = world.holder() == Some(at);
     let host = &mut world.hosts[at];
     host.postgres.data = data;
@@ -218,7 +228,7 @@ pub fn bring_stranger(world: &mut World, at: usize, runs: bool) {
 }
 
 /// Delays the first start of a host by `ms`.
-pub fn come_late(world: &mut World, at: usize, ms: Millis) {
+pub fn start_late(world: &mut World, at: usize, ms: Millis) {
     let host = &mut world.hosts[at];
     let begins = host.daemon.is_none() && !host.is_away;
     if begins && !host.disk.journal.contains_key(NodeFlow::ID) {

@@ -17,7 +17,7 @@ pub fn start(world: &mut World, at: usize) {
     let (host, leads) = (&world.hosts[at], leader == at);
     let lease = world.checks.lease.filter(|_| leads);
     let guarded = (host.guard.epoch(), host.guard.armed_epoch(world.ctx.now));
-    let is_awake = !world.network.is_asleep(at);
+    let is_awake = !world.network.is_suspended(at);
     if !is_awake || guarded != (lease, lease) || !can_start(host, leads, &world.ctx) {
         return;
     }
@@ -33,13 +33,13 @@ pub fn start(world: &mut World, at: usize) {
 /// is not acting on it.
 fn can_start(host: &Host, as_primary: bool, ctx: &Context) -> bool {
     let Some(daemon) = &host.daemon else { return false };
-    let rests = daemon.state() == Some(State::Deciding) && daemon.rest().is_some();
-    let is_paused = daemon.core.cluster().pause_is_in_force();
+    let is_idle = daemon.state() == Some(State::Deciding) && daemon.idle_situation().is_some();
+    let is_paused = daemon.core.cluster().pause_is_active();
     let postgres = &host.postgres;
-    let copy = postgres.cluster().filter(|_| !postgres.runs() && !postgres.is_its_builds());
-    let is_whole = copy.is_some_and(|copy| copy.sealed && !copy.unripe && !copy.recovers);
-    let fits = copy.is_some_and(|copy| copy.standby != as_primary);
+    let copy = postgres.cluster().filter(|_| !postgres.runs() && !postgres.is_unfinished_build());
+    let is_complete = copy.is_some_and(|copy| copy.sealed && !copy.unripe && !copy.recovers);
+    let has_role = copy.is_some_and(|copy| copy.standby != as_primary);
     let is_free = !host.disk.stuck && ctx.now >= host.port_taken_until;
     let is_ours = host.holds_known_cluster() == Some(true);
-    !ctx.healed && rests && is_paused && is_whole && fits && is_free && is_ours
+    !ctx.healed && is_idle && is_paused && is_complete && has_role && is_free && is_ours
 }

@@ -17,7 +17,7 @@ pub fn inject(world: &mut World, fault: Fault) {
     world.ctx.log(0, &format!("FAULT {fault:?}"));
     world.ctx.last_fault = Some(std::mem::discriminant(&fault));
     world.checks.calm.disturbed_at = world.ctx.now;
-    if is_slept_through(world, fault) {
+    if targets_suspended_host(world, fault) {
         return;
     }
     match fault {
@@ -78,7 +78,7 @@ pub fn inject(world: &mut World, fault: Fault) {
 }
 
 /// Returns the node that `target` currently refers to, or n0 if no node has the role.
-fn hit(world: &World, target: Target) -> usize {
+fn resolve_target(world: &World, target: Target) -> usize {
     match target {
         Target::Node(node) => node,
         Target::Holder => world.holder().unwrap_or(0),
@@ -88,34 +88,34 @@ fn hit(world: &World, target: Target) -> usize {
 
 /// Returns true if the fault cannot be applied because its host is suspended. Processes on a
 /// suspended host cannot be killed.
-fn is_slept_through(world: &World, fault: Fault) -> bool {
+fn targets_suspended_host(world: &World, fault: Fault) -> bool {
     match fault {
         Fault::KillDaemon { target, .. }
         | Fault::Freeze { target, .. }
         | Fault::Tag { target, .. }
         | Fault::KillPostgres { target }
         | Fault::MoveData { target, .. }
-        | Fault::LoseData { target } => world.network.is_asleep(hit(world, target)),
+        | Fault::LoseData { target } => world.network.is_suspended(resolve_target(world, target)),
         _ => false,
     }
 }
 
 /// Schedules the fault that ends the current one.
-fn then(world: &mut World, ms: Millis, fault: Fault) {
+fn schedule(world: &mut World, ms: Millis, fault: Fault) {
     world.ctx.after(ms, Event::Fault(Box::new(fault)));
 }
 
 fn inject_process(world: &mut World, fault: Fault) {
     match fault {
         Fault::KillDaemon { target, back_ms } => {
-            let node = hit(world, target);
+            let node = resolve_target(world, target);
             world.hosts[node].kill_daemon("kill -9", &mut world.network, &mut world.ctx);
             world.ctx.on_host(node, back_ms, HostEvent::StartDaemon);
         }
         Fault::Freeze { target, ms } => {
-            let node = hit(world, target);
+            let node = resolve_target(world, target);
             world.hosts[node].frozen = world.hosts[node].daemon.is_some();
-            then(world, ms, Fault::Thaw { node });
+            schedule(world, ms, Fault::Thaw { node });
         }
         Fault::Thaw { node } => world.hosts[node].thaw(&mut world.ctx),
         Fault::Start { node } => {
@@ -123,23 +123,23 @@ fn inject_process(world: &mut World, fault: Fault) {
             world.ctx.on_host(node, 0, HostEvent::StartDaemon);
         }
         Fault::KillPostgres { target } => {
-            let node = hit(world, target);
+            let node = resolve_target(world, target);
             world.hosts[node].end_postgres(false, &mut world.ctx);
         }
         Fault::TakePort { target, ms } => {
-            let node = hit(world, target);
+            let node = resolve_target(world, target);
             world.hosts[node].port_taken_until = world.ctx.now + ms;
         }
         Fault::DelayReplay { target, ms } => {
-            let node = hit(world, target);
+            let node = resolve_target(world, target);
             world.hosts[node].replay_delayed_until = world.ctx.now + ms;
         }
         Fault::FailOperations { target, count } => {
-            let node = hit(world, target);
+            let node = resolve_target(world, target);
             world.hosts[node].operations_to_fail = count;
         }
         Fault::HangOperations { target, count } => {
-            let node = hit(world, target);
+            let node = resolve_target(world, target);
             world.hosts[node].operations_to_hang = count;
         }
         _ => {}
@@ -149,27 +149,29 @@ fn inject_process(world: &mut World, fault: Fault) {
 fn inject_machine(world: &mut World, fault: Fault) {
     match fault {
         Fault::PowerCut { target, ms } => {
-            let node = hit(world, target);
+            let node = resolve_target(world, target);
             world.hosts[node].cut_power(&mut world.network, &mut world.ctx);
-            then(world, ms, Fault::PowerBack { node });
+            schedule(world, ms, Fault::PowerBack { node });
         }
         Fault::PowerBack { node } if !world.hosts[node].powered => {
-            world.hosts[node].give_power(&mut world.ctx);
+            world.hosts[node].restore_power(&mut world.ctx);
         }
         Fault::StickDisk { target, ms } => {
-            let node = hit(world, target);
+            let node = resolve_target(world, target);
             world.hosts[node].disk.stuck = true;
-            then(world, ms, Fault::Unstick { node });
+            schedule(world, ms, Fault::Unstick { node });
         }
         Fault::Unstick { node } => world.hosts[node].unstick(&mut world.ctx),
         Fault::Journal { target, fate } => {
-            let node = hit(world, target);
+            let node = resolve_target(world, target);
             world.hosts[node].disk.fate = fate;
         }
-        Fault::LoseData { target } => hosts::lose_all_data(world, hit(world, target)),
-        Fault::MoveData { target, ms } => hosts::move_data(world, hit(world, target), ms),
+        Fault::LoseData { target } => hosts::lose_all_data(world, resolve_target(world, target)),
+        Fault::MoveData { target, ms } => {
+            hosts::move_data(world, resolve_target(world, target), ms)
+        }
         Fault::PutDataBack { node } => hosts::put_data_back(world, node),
-        Fault::RemoveData { target } => hosts::remove_data(world, hit(world, target)),
+        Fault::RemoveData { target } => hosts::remove_data(world, resolve_target(world, target)),
         _ => {}
     }
 }
@@ -178,14 +180,14 @@ fn inject_network(world: &mut World, fault: Fault) {
     match fault {
         Fault::CutOneWay { from, to, ms } => {
             world.network.cut(from, to);
-            then(world, ms, Fault::MendNode { node: from });
+            schedule(world, ms, Fault::MendNode { node: from });
         }
         Fault::Isolate { target, ms } => {
-            let node = hit(world, target);
+            let node = resolve_target(world, target);
             world.network.isolate(node, world.hosts.len());
-            then(world, ms, Fault::MendNode { node });
+            schedule(world, ms, Fault::MendNode { node });
         }
-        Fault::MendNode { node } => world.network.mend(node),
+        Fault::MendNode { node } => world.network.reconnect(node),
         Fault::StallStreams { ms } => world.network.stall_streams(world.ctx.now + ms),
         _ => {}
     }
@@ -193,19 +195,25 @@ fn inject_network(world: &mut World, fault: Fault) {
 
 fn inject_host(world: &mut World, fault: Fault) {
     match fault {
-        Fault::Sleep { target, ms } => hosts::suspend(world, hit(world, target), ms),
+        Fault::Sleep { target, ms } => hosts::suspend(world, resolve_target(world, target), ms),
         Fault::Wake { node } => world.hosts[node].wake(&mut world.network, &mut world.ctx),
         Fault::WipeState { target, ms } => {
-            hosts::wipe_state(world, hit(world, target), ms);
+            hosts::wipe_state(world, resolve_target(world, target), ms);
         }
-        Fault::Replace { target, ms } => hosts::replace(world, hit(world, target), ms),
-        Fault::RemoveMember { target, ms } => hosts::remove_member(world, hit(world, target), ms),
+        Fault::Replace { target, ms } => hosts::replace(world, resolve_target(world, target), ms),
+        Fault::RemoveMember { target, ms } => {
+            hosts::remove_member(world, resolve_target(world, target), ms)
+        }
         Fault::OrderRemoval { by, id } => hosts::order_removal(world, by, id),
-        Fault::Stranger { target, runs } => hosts::bring_stranger(world, hit(world, target), runs),
-        Fault::ComesLate { node, ms } => hosts::come_late(world, node, ms),
-        Fault::RemoveAlive { target, ms } => members::remove_alive(world, hit(world, target), ms),
-        Fault::MoveNode { target } => members::move_node(world, hit(world, target)),
-        Fault::MemberMoved { node } => members::tell_address(world, node),
+        Fault::Stranger { target, runs } => {
+            hosts::install_foreign_cluster(world, resolve_target(world, target), runs)
+        }
+        Fault::ComesLate { node, ms } => hosts::start_late(world, node, ms),
+        Fault::RemoveAlive { target, ms } => {
+            members::remove_alive(world, resolve_target(world, target), ms)
+        }
+        Fault::MoveNode { target } => members::move_node(world, resolve_target(world, target)),
+        Fault::MemberMoved { node } => members::announce_address(world, node),
         _ => {}
     }
 }
@@ -214,19 +222,19 @@ fn inject_site(world: &mut World, fault: Fault) {
     match fault {
         Fault::RemoteDown { ms } => {
             world.remote.up = false;
-            then(world, ms, Fault::RemoteBack);
+            schedule(world, ms, Fault::RemoteBack);
         }
         Fault::RemoteReplaced { ms } => {
             world.remote.replaced = true;
-            then(world, ms, Fault::RemoteBack);
+            schedule(world, ms, Fault::RemoteBack);
         }
         Fault::RemoteBack => (world.remote.up, world.remote.replaced) = (true, false),
         Fault::SectionSlips { ms } => {
             operator::remove_section(world);
-            then(world, ms, Fault::SectionBack);
+            schedule(world, ms, Fault::SectionBack);
         }
         Fault::SectionBack if !world.ctx.healed => operator::write_section(world),
-        Fault::SitesChange { ms } => sites::exchange(world, ms),
+        Fault::SitesChange { ms } => sites::swap_roles(world, ms),
         Fault::BothSitesWrite => sites::both_write(world),
         _ => {}
     }
@@ -234,33 +242,40 @@ fn inject_site(world: &mut World, fault: Fault) {
 
 fn operate(world: &mut World, fault: Fault) {
     match fault {
-        Fault::Switchover => operator::ask_switchover(world),
+        Fault::Switchover => operator::request_switchover(world),
         Fault::Order { target, failover, in_ms } => {
-            operator::order_leader(world, hit(world, target), failover, in_ms);
+            operator::request_leader(world, resolve_target(world, target), failover, in_ms);
         }
         Fault::Patch(settings) => operator::change_settings(world, settings),
-        Fault::Tag { target, tag } => operator::tag(world, hit(world, target), tag),
+        Fault::Tag { target, tag } => operator::tag(world, resolve_target(world, target), tag),
         Fault::Pause { ms } => {
             operator::pause(world);
-            then(world, ms, Fault::Resume);
+            schedule(world, ms, Fault::Resume);
         }
         Fault::Resume => operator::resume(world),
-        Fault::PromoteByHand { target } => operator::promote_by_hand(world, hit(world, target)),
-        Fault::StartByHand { target } => manual_start::start(world, hit(world, target)),
-        Fault::ReplaceLeader { target } => operator::replace_leader(world, hit(world, target)),
-        Fault::Stop { target, ms } => operator::stop(world, hit(world, target), ms),
+        Fault::PromoteByHand { target } => {
+            operator::promote_manually(world, resolve_target(world, target))
+        }
+        Fault::StartByHand { target } => manual_start::start(world, resolve_target(world, target)),
+        Fault::ReplaceLeader { target } => {
+            operator::replace_leader(world, resolve_target(world, target))
+        }
+        Fault::Stop { target, ms } => operator::stop(world, resolve_target(world, target), ms),
         Fault::Reinitialize { target } => {
-            let node = hit(world, target);
+            let node = resolve_target(world, target);
             world.checks.reinitialized.insert(node);
-            operator::ask(world, node, |requests| requests.reinitialize = true);
+            operator::request(world, node, |requests| requests.reinitialize = true);
         }
         Fault::Restart { target } => {
-            operator::ask(world, hit(world, target), |requests| requests.restart = true);
+            operator::request(world, resolve_target(world, target), |requests| {
+                requests.restart = true
+            });
         }
         Fault::CancelBuild { target } => {
-            let node = hit(world, target);
-            let builds = world.hosts[node].daemon.as_ref().is_some_and(|daemon| daemon.builds());
-            operator::ask(world, node, |requests| requests.cancel_build = builds);
+            let node = resolve_target(world, target);
+            let builds =
+                world.hosts[node].daemon.as_ref().is_some_and(|daemon| daemon.is_building());
+            operator::request(world, node, |requests| requests.cancel_build = builds);
         }
         _ => {}
     }
@@ -273,7 +288,7 @@ pub fn heal(world: &mut World) {
     world.checks.calm.disturbed_at = world.ctx.now;
     world.network.heal();
     sites::hand_over(world);
-    operator::call(&mut world.ctx);
+    operator::schedule_check(&mut world.ctx);
     for node in 0..world.hosts.len() {
         operator::tag(world, node, Tag::Nothing);
         let (host, ctx) = (&mut world.hosts[node], &mut world.ctx);
@@ -285,7 +300,7 @@ pub fn heal(world: &mut World) {
         host.unstick(ctx);
         host.thaw(ctx);
         if !host.powered {
-            host.give_power(ctx);
+            host.restore_power(ctx);
         } else if host.daemon.is_none() {
             ctx.on_host(node, 100, HostEvent::StartDaemon);
         }

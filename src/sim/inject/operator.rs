@@ -13,7 +13,7 @@ use crate::fault::{Fault, Tag};
 use crate::model::host::Host;
 use crate::plan::config_changes::Settings;
 use crate::plan::standby_section;
-use crate::postgres::ByHand;
+use crate::postgres::ManualPromotion;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::cluster::state::{FailoverRequest, Order};
 use surus_pure::cluster::{Millis, RaftId};
@@ -23,12 +23,12 @@ use surus_pure::node::situation::OperatorRequests;
 /// The time from the end of the faults until the operator checks the cluster, in ms.
 const CHECKS_AFTER_MS: Millis = 20_000;
 /// The interval at which the operator checks whether the cluster has resumed, in ms.
-const RESUMES_AGAIN_MS: Millis = 3_000;
+const RESUME_RETRY_MS: Millis = 3_000;
 
 // ---- requests to one node
 
 /// Modifies the pending requests of a node's daemon.
-pub fn ask(world: &mut World, node: usize, change: impl FnOnce(&mut OperatorRequests)) {
+pub fn request(world: &mut World, node: usize, change: impl FnOnce(&mut OperatorRequests)) {
     if let Some(daemon) = &mut world.hosts[node].daemon {
         change(&mut daemon.requests);
         world.hosts[node].notify_soon(&mut world.ctx);
@@ -43,14 +43,14 @@ pub fn stop(world: &mut World, node: usize, ms: Millis) {
         return;
     }
     world.hosts[node].is_away = true;
-    ask(world, node, |requests| requests.stop = true);
+    request(world, node, |requests| requests.stop = true);
     world.ctx.after(ms + 1000, Event::Fault(Box::new(Fault::Start { node })));
 }
 
 // ---- commands for the cluster
 
 /// Requests a switchover to any member.
-pub fn ask_switchover(world: &mut World) {
+pub fn request_switchover(world: &mut World) {
     let Some(holder) = world.holder() else { return };
     let leader = Some(world.hosts[holder].name.clone());
     let request = FailoverRequest { leader, candidate: None, scheduled_at: None };
@@ -59,7 +59,7 @@ pub fn ask_switchover(world: &mut World) {
 
 /// Requests a switchover or a failover to this member. If `in_ms` is 0, the switchover is
 /// immediate.
-pub fn order_leader(world: &mut World, to: usize, failover: bool, in_ms: Millis) {
+pub fn request_leader(world: &mut World, to: usize, failover: bool, in_ms: Millis) {
     let Some(asked) = world.holder().or_else(|| world.arbiter()) else { return };
     let leader = world.holder().filter(|_| !failover);
     let leader = leader.map(|holder| world.hosts[holder].name.clone());
@@ -103,24 +103,24 @@ pub fn pause(world: &mut World) {
 
 /// Promotes a standby without Surus, once its node has durably recorded the pause. At any other
 /// time a manual promotion is a mistake, and the server is stopped immediately.
-pub fn promote_by_hand(world: &mut World, target: usize) {
+pub fn promote_manually(world: &mut World, target: usize) {
     let leads = world.holder() == Some(target);
     let at = if leads { (target + 1) % world.hosts.len() } else { target };
-    let is_ready = !world.ctx.plan.standby && !world.ctx.healed && !world.network.is_asleep(at);
+    let is_ready = !world.ctx.plan.standby && !world.ctx.healed && !world.network.is_suspended(at);
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
-    let rests = matches!(host.state(), Some(State::Following | State::DivergenceUnknown));
-    let is_whole = !host.postgres.removed && !host.postgres.is_its_builds();
-    if !is_ready || !rests || !is_whole || !host.disk.unflushed.is_empty() {
+    let is_idle = matches!(host.state(), Some(State::Following | State::DivergenceUnknown));
+    let is_complete = !host.postgres.removed && !host.postgres.is_unfinished_build();
+    if !is_ready || !is_idle || !is_complete || !host.disk.unflushed.is_empty() {
         return;
     }
     let known = host.daemon.as_ref().map(|daemon| daemon.core.cluster());
-    let Some(cluster) = known.filter(|cluster| cluster.pause_is_in_force()) else { return };
+    let Some(cluster) = known.filter(|cluster| cluster.pause_is_active()) else { return };
     let (pause, epoch, node) = (cluster.last_pause, cluster.epoch, host.raft_id);
-    let follows = host.postgres.answers() && !host.postgres.runs_as_primary();
+    let follows = host.postgres.responds() && !host.postgres.runs_as_primary();
     let Some(server) = host.postgres.server.as_mut().filter(|s| follows && !s.is_promoted) else {
         return;
     };
-    (server.by_hand, server.is_promoted) = (Some(ByHand { pause, epoch, node }), true);
+    (server.by_hand, server.is_promoted) = (Some(ManualPromotion { pause, epoch, node }), true);
     let generation = server.generation;
     ctx.log(at, "the operator promotes PostgreSQL manually");
     let takes = ctx.rng.between(50, 900);
@@ -132,10 +132,10 @@ pub fn promote_by_hand(world: &mut World, target: usize) {
 /// pointless, so the operator stops its PostgreSQL and declares it down.
 pub fn resume(world: &mut World) {
     let Some(core) = newest(&world.hosts).filter(|core| core.cluster().is_paused()) else { return };
-    let (in_force, lease) = (core.cluster().pause_is_in_force(), core.cluster().lease.clone());
-    world.ctx.after(RESUMES_AGAIN_MS, Event::Fault(Box::new(Fault::Resume)));
+    let (is_effective, lease) = (core.cluster().pause_is_active(), core.cluster().lease.clone());
+    world.ctx.after(RESUME_RETRY_MS, Event::Fault(Box::new(Fault::Resume)));
     let Some(at) = world.arbiter().or_else(|| world.holder()) else { return };
-    if in_force {
+    if is_effective {
         return match must_lead_first(world, at) {
             Some(to) => let_lead(world, to),
             None => propose(world, at, Command::PatchConfig { patch: json!({"pause": null}) }),
@@ -145,7 +145,7 @@ pub fn resume(world: &mut World) {
     if world.hosts.iter().any(|host| host.raft_id == lease.holder) {
         return;
     }
-    end_leader(world, at, lease.holder);
+    stop_leader(world, at, lease.holder);
     propose(world, at, Command::LeaderIsDown { epoch: lease.epoch });
 }
 
@@ -154,7 +154,7 @@ pub fn resume(world: &mut World) {
 fn let_lead(world: &mut World, to: usize) {
     let lease = newest(&world.hosts).and_then(|core| core.cluster().lease.as_ref());
     match lease.map(|lease| lease.holder) {
-        None => order_leader(world, to, true, 0),
+        None => request_leader(world, to, true, 0),
         Some(id) if world.hosts.iter().any(|host| host.raft_id == id) => {}
         Some(_) => replace_leader(world, to),
     }
@@ -162,7 +162,7 @@ fn let_lead(world: &mut World, to: usize) {
 
 /// Stops PostgreSQL on the lease holder, as the operator does before declaring it down on node
 /// `at`.
-fn end_leader(world: &mut World, at: usize, holder: RaftId) {
+fn stop_leader(world: &mut World, at: usize, holder: RaftId) {
     let core = world.hosts[at].daemon.as_ref().map(|daemon| daemon.core.cluster());
     let name = core.and_then(|cluster| cluster.name_of(holder)).unwrap_or_default().to_owned();
     world.ctx.log(at, &format!("the operator stops PostgreSQL on {name} and declares it down"));
@@ -176,7 +176,7 @@ fn end_leader(world: &mut World, at: usize, holder: RaftId) {
 pub fn replace_leader(world: &mut World, to: usize) {
     let lease = newest(&world.hosts).and_then(|core| core.cluster().lease.clone());
     let (Some(lease), Some(at)) = (lease, world.arbiter()) else { return };
-    end_leader(world, at, lease.holder);
+    stop_leader(world, at, lease.holder);
     let candidate = world.hosts[to].name.clone();
     propose(world, at, Command::ReplaceLeader { epoch: lease.epoch, candidate });
 }
@@ -201,7 +201,7 @@ pub fn write_section(world: &mut World) {
 // ---- decisions that require an operator
 
 /// Schedules the operator's check of the cluster.
-pub fn call(ctx: &mut Context) {
+pub fn schedule_check(ctx: &mut Context) {
     ctx.after(CHECKS_AFTER_MS, Event::OperatorChecks);
 }
 
@@ -242,7 +242,7 @@ fn give_up_timeline(world: &mut World) {
 fn fail_over(world: &mut World) {
     let leads = world.holder().is_some() || world.leader().is_some();
     let (Some(arbiter), false) = (world.arbiter(), leads) else { return };
-    let running = world.hosts.iter().filter(|host| host.postgres.answers());
+    let running = world.hosts.iter().filter(|host| host.postgres.responds());
     let length = |host: &&Host| host.postgres.cluster().map(|c| (c.wal.timeline(), c.wal.len()));
     let Some(best) = running.max_by_key(length) else { return };
     let Some(wal) = best.postgres.cluster().map(|cluster| &cluster.wal) else { return };

@@ -16,17 +16,17 @@ pub fn must_lead_first(world: &mut World, at: usize) -> Option<usize> {
     let core = host.daemon.as_ref().map(|daemon| &daemon.core)?;
     let (now, local, dynamic) = (host.local(&world.ctx), LocalView::default(), core.dynamic());
     let view = core.view(now);
-    let look = Snapshot { view: &view, local: &local, dynamic, config: &CONFIG, now };
-    let second = second_primaries(&look);
+    let snapshot = Snapshot { view: &view, local: &local, dynamic, config: &CONFIG, now };
+    let second = second_primaries(&snapshot);
     let names: Vec<&str> = second.iter().map(|one| one.name).collect();
     let next = json!({"pause": null});
-    if dynamic.pause && !names.is_empty() && may_resume(&look, &next, &[]).is_ok() {
+    if dynamic.pause && !names.is_empty() && may_resume(&snapshot, &next, &[]).is_ok() {
         let what = format!(
             "{} accepts a resume that does not name the second primaries {names:?}",
             host.name
         );
-        world.checks.broken("I-PA", what);
+        world.checks.violate("I-PA", what);
     }
-    let first = names.first().filter(|_| may_resume(&look, &next, &names).is_err())?;
+    let first = names.first().filter(|_| may_resume(&snapshot, &next, &names).is_err())?;
     world.hosts.iter().position(|host| host.name == *first)
 }

@@ -7,7 +7,7 @@
 use super::operator::{remove_section, write_section};
 use crate::engine::event::Event;
 use crate::engine::world::{REMOTE_WRITE_MS, World, newest};
-use crate::model::remote_site::{Change, REMOTE, RemoteSite};
+use crate::model::remote_site::{REMOTE, RemoteSite, RoleSwap};
 use surus_pure::cluster::Millis;
 use surus_pure::flow::node::State;
 
@@ -16,39 +16,39 @@ const LATE_EDIT_MS: Millis = 40_000;
 
 /// Lets the other site's clients write and advances any role swap.
 pub fn remote_writes(world: &mut World) {
-    world.remote.write(world.ctx.fresh());
-    continue_exchange(world);
-    end_mistake(world);
+    world.remote.write(world.ctx.next_serial());
+    continue_role_swap(world);
+    end_split_brain(world);
     world.ctx.after(REMOTE_WRITE_MS, Event::RemoteWrites);
 }
 
 /// Starts a role swap in which this site is the primary for `ms`.
-pub fn exchange(world: &mut World, ms: Millis) {
+pub fn swap_roles(world: &mut World, ms: Millis) {
     let remote = &mut world.remote;
-    if world.ctx.healed || remote.change != Change::None || !remote.writable {
+    if world.ctx.healed || remote.change != RoleSwap::None || !remote.writable {
         return;
     }
     remote.writable = false;
-    remote.change = Change::Leaving(world.ctx.now + ms);
+    remote.change = RoleSwap::Leaving(world.ctx.now + ms);
     remove_section(world);
 }
 
 /// Performs the operator's next step of the role swap once the previous step is complete.
-fn continue_exchange(world: &mut World) {
+fn continue_role_swap(world: &mut World) {
     let follows = newest(&world.hosts).and_then(|core| {
         let config = core.cluster().config.as_ref()?;
         Some(config["standby_cluster"].is_object())
     });
     match world.remote.change {
-        Change::None => return,
-        Change::Leaving(until) if follows == Some(false) => {
-            world.remote.change = Change::Away(until);
+        RoleSwap::None => return,
+        RoleSwap::Leaving(until) if follows == Some(false) => {
+            world.remote.change = RoleSwap::Away(until);
         }
-        Change::Away(until) if world.ctx.now >= until => {
-            world.remote.change = Change::Returning;
+        RoleSwap::Away(until) if world.ctx.now >= until => {
+            world.remote.change = RoleSwap::Returning;
             write_section(world);
         }
-        Change::Returning if follows == Some(true) && remote_has_all(world) => {
+        RoleSwap::Returning if follows == Some(true) && remote_has_all(world) => {
             let (timeline, length) = (world.remote.wal.timeline() + 1, world.remote.wal.len());
             let text = format!("to timeline {timeline} after {length} records");
             promote_remote(world, timeline, &text);
@@ -74,13 +74,13 @@ fn remote_has_all(world: &World) -> bool {
 
 fn promote_remote(world: &mut World, timeline: u32, text: &str) {
     world.ctx.log(0, &format!("the other site is promoted {text}"));
-    world.remote.promote(timeline, world.ctx.fresh());
+    world.remote.promote(timeline, world.ctx.next_serial());
 }
 
 /// Lets the other site stream from the local leader while this site is the primary.
 fn remote_follows(world: &mut World) {
-    let led = matches!(world.remote.change, Change::Away(_) | Change::Returning);
-    let leader = world.holder().filter(|_| led && world.remote.is_itself());
+    let led = matches!(world.remote.change, RoleSwap::Away(_) | RoleSwap::Returning);
+    let leader = world.holder().filter(|_| led && world.remote.is_available());
     let theirs = leader.and_then(|at| world.hosts[at].postgres.cluster());
     theirs.into_iter().for_each(|cluster| world.remote.follow(&cluster.wal));
 }
@@ -110,11 +110,11 @@ pub fn hand_over(world: &mut World) {
 /// cluster follows the other site again and gives up the commits that it acknowledged in the
 /// meantime.
 pub fn both_write(world: &mut World) {
-    if world.ctx.healed || !matches!(world.remote.change, Change::Away(_)) {
+    if world.ctx.healed || !matches!(world.remote.change, RoleSwap::Away(_)) {
         return;
     }
-    let leads = world.holder().is_some_and(|at| world.hosts[at].postgres.takes_writes());
-    if !leads || !world.remote.is_itself() {
+    let leads = world.holder().is_some_and(|at| world.hosts[at].postgres.accepts_writes());
+    if !leads || !world.remote.is_available() {
         return;
     }
     let timeline = world.remote.wal.timeline() + 1;
@@ -128,7 +128,7 @@ pub fn both_write(world: &mut World) {
 /// Ends the split brain once no local server accepts writes and the local leader follows the other
 /// site. It is not enough that any server streams from there, because it may have done so since an
 /// earlier term as the leader.
-fn end_mistake(world: &mut World) {
+fn end_split_brain(world: &mut World) {
     let writes = world.hosts.iter().any(|host| host.postgres.is_writable());
     let leader = world.holder().and_then(|at| world.hosts[at].postgres.server.as_ref());
     let follows = leader.is_some_and(|server| server.upstream == Some(REMOTE));

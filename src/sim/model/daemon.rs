@@ -2,7 +2,7 @@
 //! destroys all of them.
 use std::collections::BTreeMap;
 
-use crate::driver::situation_inputs::Rest;
+use crate::driver::situation_inputs::IdleSituation;
 use surus_pure::chart::Name;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Facts;
@@ -90,7 +90,7 @@ pub struct Daemon {
     /// The number of steps of all flows in this incarnation, including flow starts.
     pub steps: u64,
     /// The last situation that caused no transition.
-    pub rested_in: Option<Rest>,
+    pub rested_in: Option<IdleSituation>,
     /// Whether delivery of the situation to the flows is already scheduled.
     pub notify_is_due: bool,
     /// The epoch of this node's last lease whose deadline changed in this incarnation, or 0 if
@@ -173,17 +173,17 @@ impl Daemon {
     /// Returns the last situation that caused no transition, if no flow has taken a step since.
     /// That situation would again cause none, because a step depends only on the flow's state, its
     /// knowledge and the situation.
-    pub fn rest(&self) -> Option<&Rest> {
-        self.rested_in.as_ref().filter(|rest| rest.steps == self.steps)
+    pub fn idle_situation(&self) -> Option<&IdleSituation> {
+        self.rested_in.as_ref().filter(|idle_situation| idle_situation.steps == self.steps)
     }
 
     /// Returns true while a replica build is running.
-    pub fn builds(&self) -> bool {
+    pub fn is_building(&self) -> bool {
         self.flows.iter().any(|flow| flow.frame.machine().flow() == ReplicaBuild::ID)
     }
 
     /// Records the leader's most recently reported position.
-    pub fn note_leader(&mut self, epoch: u64, position: Lsn) {
+    pub fn record_leader_position(&mut self, epoch: u64, position: Lsn) {
         let before = if self.leader_at.0 == epoch { self.leader_at.1 } else { Lsn(0) };
         self.leader_at = (epoch, before.max(position));
     }

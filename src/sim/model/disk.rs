@@ -12,7 +12,7 @@ use raft::eraftpb::{Entry, HardState, Snapshot};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::postgres::slots::Notes;
+use crate::postgres::slots::SlotRecords;
 use surus_pure::cluster::state::ClusterState;
 use surus_pure::consensus::membership::founding::FoundingRecord;
 use surus_pure::consensus::raft::group::LogWrite;
@@ -55,7 +55,7 @@ pub struct Disk {
     /// The last record of every flow.
     pub journal: BTreeMap<&'static str, JournalEntry>,
     /// The state file for logical slots.
-    pub slots: Notes,
+    pub slots: SlotRecords,
     /// The ID and timeline of a copy that accepted writes as a second primary, if there was one.
     pub beside: Option<(u64, u32)>,
     /// What happens to the next journal record.
@@ -80,7 +80,7 @@ impl Disk {
             log: DurableLog::default(),
             unflushed: VecDeque::new(),
             journal: BTreeMap::new(),
-            slots: Notes::default(),
+            slots: SlotRecords::default(),
             beside: None,
             fate: JournalFate::Well,
             stuck: false,
@@ -130,7 +130,7 @@ impl Disk {
 impl DurableLog {
     /// Returns a Raft log that starts from a snapshot with this state, these voters and these
     /// learners.
-    pub fn standing(
+    pub fn from_state(
         state: &ClusterState,
         term: u64,
         (voters, learners): (Vec<u64>, Vec<u64>),

@@ -104,11 +104,11 @@ impl Guard {
         let Some(page) = page else { return };
         let earlier = page.deadline() < process.deadline();
         process.page = page;
-        if process.spent && !page.is_over(local) {
+        if process.spent && !page.is_expired(local) {
             (process.fires, process.spent) = (false, false);
             return self.set_timer(runs, ctx);
         }
-        self.note_right(runs, ctx);
+        self.record_write_allowance(runs, ctx);
         if earlier {
             self.set_timer(runs, ctx);
         }
@@ -116,7 +116,7 @@ impl Guard {
 
     /// Records the real time until which this guard may allow writes, including the time that the
     /// kill takes.
-    pub fn note_right(&mut self, runs: bool, ctx: &Context) {
+    pub fn record_write_allowance(&mut self, runs: bool, ctx: &Context) {
         let Some(process) = self.process.as_ref().filter(|p| !p.fires && runs) else { return };
         // The allowance of a host that has just resumed is not extended.
         let now = if ctx.now < self.waking_until { 0 } else { ctx.now };
@@ -126,7 +126,7 @@ impl Guard {
 
     /// Sets the guard's timer to its deadline.
     pub fn set_timer(&mut self, runs: bool, ctx: &mut Context) {
-        self.note_right(runs, ctx);
+        self.record_write_allowance(runs, ctx);
         let Some(process) = &self.process else { return };
         let wait = process.deadline().saturating_sub(self.clock.at(ctx.now));
         let wait = ctx.until_local(self.clock, wait);
@@ -141,7 +141,7 @@ impl Guard {
         if process.fires {
             return;
         }
-        if !process.page.is_over(local) {
+        if !process.page.is_expired(local) {
             return self.set_timer(runs, ctx);
         }
         process.fires = true;
@@ -170,9 +170,9 @@ impl Guard {
 
     /// Handles the resumption of a suspended host. A guard whose deadline has passed in the
     /// meantime is not scheduled immediately.
-    pub fn go_on(&mut self, now: Millis) {
+    pub fn resume(&mut self, now: Millis) {
         let local = self.clock.at(now);
-        if self.process.as_ref().is_some_and(|p| p.fires || p.page.is_over(local)) {
+        if self.process.as_ref().is_some_and(|p| p.fires || p.page.is_expired(local)) {
             self.waking_until = now + WAKING_MS;
         }
     }

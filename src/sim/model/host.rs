@@ -165,7 +165,7 @@ impl Host {
     }
 
     /// Returns the handshake message that the daemon sends on a new connection.
-    pub fn greeting(&self) -> Option<Greeting> {
+    pub fn hello(&self) -> Option<Greeting> {
         let record = self.daemon.as_ref()?.core.founding_record();
         Some(Greeting {
             id: self.raft_id,
@@ -183,7 +183,7 @@ impl Host {
     }
 
     /// Returns true if this host's daemon accepts the identity of `other`.
-    pub fn knows(&self, other: &Host) -> bool {
+    pub fn accepts_identity(&self, other: &Host) -> bool {
         let keys = self.daemon.as_ref().map(|daemon| daemon.core.known_keys());
         let key = other.member.key.as_slice();
         keys.is_some_and(|keys| keys.check(other.raft_id, &other.name, key).is_ok())
@@ -228,7 +228,7 @@ impl Host {
         self.daemon = None;
         self.frozen = false;
         self.stalled.clear();
-        ctx.begin_life(self.at);
+        ctx.next_incarnation(self.at);
         network.close_connections(self.at, ctx);
     }
 
@@ -248,11 +248,11 @@ impl Host {
         self.boot += 1;
         self.guard.disarm();
         self.postgres.forget_unflushed();
-        self.postgres.end(false);
+        self.postgres.terminate(false);
     }
 
     /// Restores the power. The daemon starts at boot.
-    pub fn give_power(&mut self, ctx: &mut Context) {
+    pub fn restore_power(&mut self, ctx: &mut Context) {
         self.powered = true;
         ctx.outages.end(self.at, ctx.now);
         let wait = ctx.rng.between(50, 800);
@@ -263,10 +263,10 @@ impl Host {
     /// stopped in the meantime keeps running until the guard is scheduled. For that moment, P1
     /// depends on a watchdog device and P2 on synchronous mode.
     pub fn wake(&mut self, network: &mut Network, ctx: &mut Context) {
-        if !network.is_asleep(self.at) {
+        if !network.is_suspended(self.at) {
             return;
         }
-        self.guard.go_on(ctx.now);
+        self.guard.resume(ctx.now);
         network.resume(self.at);
         self.sleeping.drain(..).for_each(|event| ctx.after(0, event));
         self.deliver_stalled(ctx);
@@ -286,8 +286,8 @@ impl Host {
     /// Resumes a stuck disk. Pending writes become durable one after another.
     pub fn unstick(&mut self, ctx: &mut Context) {
         self.disk.stuck = false;
-        for turn in 0..self.disk.unflushed.len() as u64 {
-            ctx.on_host(self.at, 1 + turn, HostEvent::Flush { boot: self.boot });
+        for index in 0..self.disk.unflushed.len() as u64 {
+            ctx.on_host(self.at, 1 + index, HostEvent::Flush { boot: self.boot });
         }
         if !self.frozen {
             self.deliver_stalled(ctx);

@@ -10,7 +10,7 @@ use surus_pure::consensus::io::Input;
 use surus_pure::consensus::message::{Greeting, PeerMessage};
 
 /// The maximum delay of the handshake on a new connection, in ms.
-const GREETING_MS: Millis = 2;
+const HANDSHAKE_MS: Millis = 2;
 
 /// Returns a node's Raft address as it appears in the other nodes' configuration files.
 pub fn addr_of(node: usize) -> String {
@@ -36,7 +36,7 @@ pub struct Network {
     /// The partitioned links, as (sender, receiver).
     cut: BTreeSet<(usize, usize)>,
     /// The suspended hosts, which receive nothing even after other faults end.
-    asleep: BTreeSet<usize>,
+    suspended: BTreeSet<usize>,
     /// The pairs of connected daemons, lower node number first, with their Raft IDs at the time of
     /// connection.
     connected: BTreeMap<(usize, usize), (u64, u64)>,
@@ -50,7 +50,7 @@ impl Network {
         Network {
             link_profile,
             cut: BTreeSet::new(),
-            asleep: BTreeSet::new(),
+            suspended: BTreeSet::new(),
             connected: BTreeMap::new(),
             streams_stall_until: 0,
         }
@@ -59,13 +59,13 @@ impl Network {
     // ---- links
 
     /// Returns true while the host is suspended.
-    pub fn is_asleep(&self, host: usize) -> bool {
-        self.asleep.contains(&host)
+    pub fn is_suspended(&self, host: usize) -> bool {
+        self.suspended.contains(&host)
     }
 
     /// Returns true if packets get through in this direction.
     pub fn passes(&self, from: usize, to: usize) -> bool {
-        let sleeps = self.is_asleep(from) || self.is_asleep(to);
+        let sleeps = self.is_suspended(from) || self.is_suspended(to);
         from == to || !(sleeps || self.cut.contains(&(from, to)))
     }
 
@@ -95,7 +95,7 @@ impl Network {
     }
 
     /// Restores all links of a host in both directions.
-    pub fn mend(&mut self, host: usize) {
+    pub fn reconnect(&mut self, host: usize) {
         self.cut.retain(|(from, to)| *from != host && *to != host);
     }
 
@@ -112,12 +112,12 @@ impl Network {
 
     /// Suspends a host.
     pub fn suspend(&mut self, host: usize) {
-        self.asleep.insert(host);
+        self.suspended.insert(host);
     }
 
     /// Resumes a suspended host.
     pub fn resume(&mut self, host: usize) {
-        self.asleep.remove(&host);
+        self.suspended.remove(&host);
     }
 
     // ---- connections
@@ -137,21 +137,21 @@ impl Network {
         let mut probe_rng = Rng::new(ctx.now << 25 | (from << 8 | to) as u64);
         let is_probe = matches!(input, Input::Peer { message: PeerMessage::Link(_), .. });
         let rng = if is_probe { &mut probe_rng } else { &mut ctx.rng };
-        let [Some(delay), again] = self.delays(from, to, rng) else { return };
+        let [Some(delay), duplicate] = self.delays(from, to, rng) else { return };
         let input = Box::new(input);
-        let again = again.map(|delay| (delay, input.clone()));
+        let duplicate = duplicate.map(|delay| (delay, input.clone()));
         ctx.for_daemon(to, delay, DaemonEvent::Input(input));
-        if let Some((delay, input)) = again {
+        if let Some((delay, input)) = duplicate {
             ctx.for_daemon(to, delay, DaemonEvent::Input(input));
         }
     }
 
     /// Sends a handshake message on every connection of a daemon. A connection preserves message
     /// order and either delivers all messages or closes.
-    pub fn greet_all(&self, from: usize, greeting: &Greeting, ctx: &mut Context) {
+    pub fn send_hello_to_all(&self, from: usize, hello: &Greeting, ctx: &mut Context) {
         for to in (0..ctx.plan.nodes).filter(|to| *to != from) {
             if self.is_connected(from, to) {
-                greet(to, greeting.clone(), ctx);
+                send_hello(to, hello.clone(), ctx);
             }
         }
     }
@@ -160,8 +160,8 @@ impl Network {
     /// number.
     pub fn connect(&mut self, a: (usize, Greeting), b: (usize, Greeting), ctx: &mut Context) {
         self.connected.insert((a.0, b.0), (a.1.id, b.1.id));
-        greet(b.0, a.1, ctx);
-        greet(a.0, b.1, ctx);
+        send_hello(b.0, a.1, ctx);
+        send_hello(a.0, b.1, ctx);
     }
 
     /// Closes the connection between two nodes and notifies both daemons. `a` is the lower node
@@ -191,6 +191,6 @@ impl Network {
     }
 }
 
-fn greet(to: usize, greeting: Greeting, ctx: &mut Context) {
-    ctx.for_daemon(to, GREETING_MS, DaemonEvent::Input(Box::new(Input::Greeted(greeting))));
+fn send_hello(to: usize, hello: Greeting, ctx: &mut Context) {
+    ctx.for_daemon(to, HANDSHAKE_MS, DaemonEvent::Input(Box::new(Input::Greeted(hello))));
 }

@@ -7,11 +7,11 @@ use surus_pure::operation::Source;
 /// The pseudo node number of the other site, used as a server's upstream.
 pub const REMOTE: usize = usize::MAX;
 /// The number of records that the other site receives in one step while it follows.
-const FOLLOWS_AT_ONCE: usize = 60;
+const STREAM_BATCH_RECORDS: usize = 60;
 
 /// The stages of a role swap between the two sites.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Change {
+pub enum RoleSwap {
     /// No role swap is in progress.
     #[default]
     None,
@@ -39,7 +39,7 @@ pub struct RemoteSite {
     /// Whether a different cluster responds at the site's address.
     pub replaced: bool,
     /// The stage of the role swap.
-    pub change: Change,
+    pub change: RoleSwap,
     /// Whether the site was promoted while this site was the primary, and this site still accepts
     /// writes.
     pub by_mistake: bool,
@@ -53,7 +53,7 @@ impl Default for RemoteSite {
             up: true,
             writable: true,
             replaced: false,
-            change: Change::None,
+            change: RoleSwap::None,
             by_mistake: false,
         }
     }
@@ -66,23 +66,23 @@ impl RemoteSite {
     }
 
     /// Returns true if the site is reachable and has not been replaced by a different cluster.
-    pub fn is_itself(&self) -> bool {
+    pub fn is_available(&self) -> bool {
         self.up && !self.replaced
     }
 
     /// Returns true if `source` is the other site and the site is reachable.
     pub fn is_source(&self, source: &Source) -> bool {
-        source.is_remote() && self.is_itself()
+        source.is_remote() && self.is_available()
     }
 
     /// Returns a copy of the site's data.
     pub fn copy(&self) -> Cluster {
-        Cluster::whole(self.system_identifier, self.wal.clone(), true)
+        Cluster::complete(self.system_identifier, self.wal.clone(), true)
     }
 
     /// Writes one client transaction, if the site accepts writes.
     pub fn write(&mut self, id: u64) {
-        if self.is_itself() && self.writable {
+        if self.is_available() && self.writable {
             self.wal.push(self.wal.timeline(), id);
         }
     }
@@ -90,7 +90,7 @@ impl RemoteSite {
     /// Promotes the site to this timeline.
     pub fn promote(&mut self, timeline: u32, id: u64) {
         self.wal.push(timeline, id);
-        (self.writable, self.change) = (true, Change::None);
+        (self.writable, self.change) = (true, RoleSwap::None);
     }
 
     /// Streams from the local leader, after a rewind if the histories have diverged.
@@ -98,7 +98,7 @@ impl RemoteSite {
         if leader.is_prefix_of(&self.wal) {
             return;
         }
-        self.wal.cut(self.wal.common(leader));
-        self.wal.receive(leader.after(self.wal.len(), FOLLOWS_AT_ONCE));
+        self.wal.truncate(self.wal.common(leader));
+        self.wal.receive(leader.after(self.wal.len(), STREAM_BATCH_RECORDS));
     }
 }

@@ -42,12 +42,12 @@ impl Watchdog {
             let unchanged = Countdown { ttl_ms, ..self.countdown };
             self.countdown = Countdown::new(&section(), ttl_ms).unwrap_or(unchanged);
         }
-        self.countdown.may_stay(&section())
+        self.countdown.may_stay_open(&section())
     }
 
     /// Restarts the countdown under a lease with this deadline. Both times are on the host's clock.
     pub fn feed(&mut self, deadline: Millis, local: Millis, ctx: &mut Context) {
-        let Some(seconds) = self.countdown.lasts_s(deadline, local) else { return };
+        let Some(seconds) = self.countdown.remaining_s(deadline, local) else { return };
         self.resets_at = ctx.now + seconds.unsigned_abs() * 1000;
         // One timer event is enough, unless the timeout became shorter.
         if !(ctx.now..=self.resets_at).contains(&self.wakes_at) {
@@ -56,7 +56,7 @@ impl Watchdog {
     }
 
     /// Handles a timer event. Returns true if the host is reset now.
-    pub fn is_over(&mut self, ctx: &mut Context) -> bool {
+    pub fn has_expired(&mut self, ctx: &mut Context) -> bool {
         let is_due = self.wakes_at == ctx.now;
         if is_due && ctx.now < self.resets_at {
             self.set_timer(ctx);
@@ -84,14 +84,14 @@ mod tests {
         for at in answered_at {
             while ctx.next_at() <= *at {
                 ctx.next_event();
-                assert!(!device.is_over(&mut ctx), "the device was fed in time");
+                assert!(!device.has_expired(&mut ctx), "the device was fed in time");
             }
             ctx.now = *at;
             let local = 1_000_000 + at;
             device.feed(local - took_ms + 4_500, local, &mut ctx);
         }
         while ctx.next_event().is_some() {
-            if device.is_over(&mut ctx) {
+            if device.has_expired(&mut ctx) {
                 return ctx.now;
             }
         }

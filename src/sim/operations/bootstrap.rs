@@ -35,14 +35,14 @@ pub fn create_cluster(host: &mut Host, work: &Work, method: &str, ctx: &mut Cont
     if ctx.fails() {
         return Progress::failed("initdb failed");
     }
-    let system_identifier = CREATED + ctx.fresh();
+    let system_identifier = CREATED + ctx.next_serial();
     let mut wal = Wal::default();
-    wal.push(1, ctx.fresh());
+    wal.push(1, ctx.next_serial());
     host.postgres.data = Data::Present(Cluster {
         recovers: restores,
         scripted: false,
         sealed: false,
-        ..Cluster::whole(system_identifier, wal, false)
+        ..Cluster::complete(system_identifier, wal, false)
     });
     Done(Report::Done)
 }
@@ -53,8 +53,8 @@ pub fn verify_restored(host: &mut Host, ctx: &mut Context) -> Progress {
 
 /// Runs `CreateSuperuser` or `CreateRoles`, each of which is one transaction.
 pub fn create_roles(host: &mut Host, ctx: &mut Context) -> Progress {
-    let id = ctx.fresh();
-    if !host.postgres.takes_writes() {
+    let id = ctx.next_serial();
+    if !host.postgres.accepts_writes() {
         return Progress::failed("PostgreSQL does not accept writes");
     }
     if let Some(cluster) = host.postgres.cluster_mut() {
@@ -69,7 +69,7 @@ pub fn run_post_bootstrap(host: &mut Host, ctx: &mut Context) -> Progress {
     if ctx.fails() {
         return Progress::failed("post_bootstrap ended with exit code 1");
     }
-    if !host.postgres.takes_writes() {
+    if !host.postgres.accepts_writes() {
         return Progress::failed("PostgreSQL does not accept writes");
     }
     host.postgres.cluster_mut().into_iter().for_each(|cluster| cluster.scripted = true);

@@ -11,7 +11,7 @@ use surus_pure::node::wipe_check::{Clearing, LEADER_MS_MAX};
 use surus_pure::operation::{Report, WipePermission};
 
 /// The interval between checks of a leader that does not accept writes yet, in ms.
-const LEADER_LOOK_MS: Millis = 1_000;
+const LEADER_POLL_MS: Millis = 1_000;
 
 pub fn clear(world: &mut World, at: usize, work: &Work, permission: &WipePermission) -> Progress {
     let postgres = &world.hosts[at].postgres;
@@ -21,28 +21,28 @@ pub fn clear(world: &mut World, at: usize, work: &Work, permission: &WipePermiss
     if postgres.cluster().is_some_and(|cluster| !cluster.sealed) {
         return move_aside(&mut world.hosts[at]);
     }
-    let is_whole = postgres.cluster().is_some() && !postgres.is_its_builds();
-    if is_whole && *permission == WipePermission::OwnLeftovers {
+    let is_complete = postgres.cluster().is_some() && !postgres.is_unfinished_build();
+    if is_complete && *permission == WipePermission::OwnLeftovers {
         return Progress::failed("the data directory contains a complete cluster");
     }
-    let waited = Millis::from(work.polls) * LEADER_LOOK_MS;
-    match judged(&world.hosts[at], permission, &world.ctx) {
+    let waited = Millis::from(work.polls) * LEADER_POLL_MS;
+    match evaluate_clearing(&world.hosts[at], permission, &world.ctx) {
         Clearing::Permitted => {}
         _ if matches!(postgres.data, Data::Empty) => {}
-        Clearing::Awaited if waited <= LEADER_MS_MAX => return Progress::Again(LEADER_LOOK_MS),
+        Clearing::Awaited if waited <= LEADER_MS_MAX => return Progress::Again(LEADER_POLL_MS),
         Clearing::Awaited | Clearing::Refused => {
             return Progress::failed("no other copy is the leader, so this data directory is kept");
         }
     }
-    if is_whole {
+    if is_complete {
         let finding = last_copy::removal(world, at, permission);
-        world.checks.note("P4", finding);
+        world.checks.record("P4", finding);
     }
     world.hosts[at].postgres.empty();
     Progress::Done(Report::Done)
 }
 
-fn judged(host: &Host, permission: &WipePermission, ctx: &Context) -> Clearing {
+fn evaluate_clearing(host: &Host, permission: &WipePermission, ctx: &Context) -> Clearing {
     let Some(daemon) = &host.daemon else { return Clearing::Refused };
     let (core, now) = (&daemon.core, host.local(ctx));
     Clearing::of(permission, &core.view(now), core.dynamic(), now)
@@ -59,8 +59,8 @@ pub fn move_aside(host: &mut Host) -> Progress {
 /// Returns false if the data directory contains a different cluster from the one that this node
 /// knows. A copy that Surus did not create or start has no copy ID, and gets one here once it is
 /// known to belong to this cluster.
-pub fn take_as_ours(host: &mut Host, ctx: &mut Context) -> bool {
-    let (copy, ours) = (ctx.fresh(), host.holds_known_cluster());
+pub fn adopt_if_ours(host: &mut Host, ctx: &mut Context) -> bool {
+    let (copy, ours) = (ctx.next_serial(), host.holds_known_cluster());
     let known = host.postgres.cluster_mut().filter(|_| ours == Some(true));
     if let Some(cluster) = known.filter(|cluster| cluster.copy == 0) {
         cluster.copy = copy;
@@ -79,7 +79,7 @@ mod tests {
     fn copy_is_removed_only_while_another_member_leads() {
         let (mut world, leader) = quiet_cluster();
         let (at, now) = ((leader + 1) % 3, world.ctx.now);
-        world.hosts[at].postgres.end(true);
+        world.hosts[at].postgres.terminate(true);
         world.checks.reinitialized.insert(at);
         let mut clears = |polls: u32, silent_ms: Millis| {
             world.ctx.now = now + silent_ms;

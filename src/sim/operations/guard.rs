@@ -7,7 +7,7 @@ use surus_pure::guard::Grant;
 use surus_pure::operation::Report;
 
 pub fn arm(host: &mut Host, epoch: u64, ctx: &mut Context) -> Progress {
-    let (local, life) = (host.local(ctx), ctx.fresh());
+    let (local, incarnation) = (host.local(ctx), ctx.next_serial());
     let Some(daemon) = &host.daemon else { return Progress::failed("the daemon is not running") };
     let lease = daemon.core.live_lease(local).filter(|(of, _)| *of == epoch);
     // The daemon arms the guard with the deadline from an acknowledged renewal.
@@ -24,7 +24,7 @@ pub fn arm(host: &mut Host, epoch: u64, ctx: &mut Context) -> Progress {
     };
     match process.as_mut().filter(|guard| guard.epoch == epoch && !guard.spent) {
         Some(guard) => guard.page = page,
-        None => *process = Some(GuardProcess::new(epoch, deadline, life)),
+        None => *process = Some(GuardProcess::new(epoch, deadline, incarnation)),
     }
     host.guard.found_at = 0;
     host.guard.set_timer(host.postgres.runs(), ctx);

@@ -44,7 +44,7 @@ pub fn proceed(world: &mut World, at: usize, serial: u64, token: u64) {
         Again(HANGS_MS)
     } else {
         work.polls += 1;
-        match fails_at_once(host, &work) {
+        match fails_immediately(host, &work) {
             true => Progress::failed("injected failure"),
             false => poll(world, at, &mut work),
         }
@@ -72,7 +72,7 @@ pub fn proceed(world: &mut World, at: usize, serial: u64, token: u64) {
 /// Returns the operation's error, or an error if it does not finish within [`EXECUTE_MS_MAX`].
 pub fn execute(world: &mut World, at: usize, operation: Operation) -> Result<Report, Problem> {
     let latest = world.now() + EXECUTE_MS_MAX;
-    let mut work = Work::new(world.ctx.fresh(), 0, Some(operation));
+    let mut work = Work::new(world.ctx.next_serial(), 0, Some(operation));
     loop {
         work.polls += 1;
         match poll(world, at, &mut work) {
@@ -84,7 +84,7 @@ pub fn execute(world: &mut World, at: usize, operation: Operation) -> Result<Rep
             Again(wait) => {
                 let until = world.now() + wait;
                 while world.ctx.next_at() <= until {
-                    world.step().map_err(|broken| broken.to_string())?;
+                    world.step().map_err(|violation| violation.to_string())?;
                 }
                 // Advance the time even if no event is due.
                 world.ctx.now = until;
@@ -106,7 +106,7 @@ fn hangs(host: &mut Host, work: &mut Work, ctx: &mut Context) -> bool {
 
 /// Returns true if an injected fault makes this operation fail. Proposals are exempt, because the
 /// Raft log determines their result.
-fn fails_at_once(host: &mut Host, work: &Work) -> bool {
+fn fails_immediately(host: &mut Host, work: &Work) -> bool {
     let fails = work.polls == 1 && host.operations_to_fail > 0 && !is_proposal(work);
     host.operations_to_fail -= u64::from(fails);
     fails
@@ -119,7 +119,7 @@ fn is_proposal(work: &Work) -> bool {
 fn poll(world: &mut World, at: usize, work: &mut Work) -> Progress {
     let Some(operation) = work.operation.clone() else { return Again(1000) };
     let finding = switchover::polled(world, at, (&operation, work.polls));
-    world.checks.note("I-SW", finding);
+    world.checks.record("I-SW", finding);
     if matches!(operation, Operation::Promote { .. } | Operation::StartPostgres { .. }) {
         postmaster::take_over(world, at);
     }

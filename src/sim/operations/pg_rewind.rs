@@ -1,9 +1,9 @@
 //! Simulates `Rewind`.
-use super::rewind::other_history;
+use super::rewind::conflicting_history;
 use crate::engine::world::World;
 use crate::model::daemon::Progress::{self, Again, Done};
 use crate::model::daemon::Work;
-use crate::postgres::replication::{answering, copy_of};
+use crate::postgres::replication::{copy_of, responding_source};
 use crate::postgres::slots::Slots;
 use surus_pure::operation::{Report, Source};
 
@@ -23,15 +23,15 @@ pub fn rewind(world: &mut World, at: usize, work: &Work, source: &Source) -> Pro
     if world.ctx.fails() {
         return Progress::failed("pg_rewind failed");
     }
-    let Some(from) = answering(world, at, source) else { return without_source(source) };
+    let Some(from) = responding_source(world, at, source) else { return without_source(source) };
     if work.polls == 1 {
         return Again(world.ctx.rng.between(200, 1500));
     }
     let Some(source) = copy_of(world, from) else {
         return Progress::failed("the source has no data");
     };
-    let copy = world.ctx.fresh();
-    let mixes = other_history(world, at, from, &source.lineage()).is_some();
+    let copy = world.ctx.next_serial();
+    let mixes = conflicting_history(world, at, from, &source.lineage()).is_some();
     let Some(ours) = world.hosts[at].postgres.cluster_mut() else {
         return Progress::failed("there is no data to rewind");
     };
@@ -41,7 +41,7 @@ pub fn rewind(world: &mut World, at: usize, work: &Work, source: &Source) -> Pro
     if mixes {
         return Progress::failed("pg_rewind would mix two histories");
     }
-    ours.wal.cut(ours.wal.common(&source.wal));
+    ours.wal.truncate(ours.wal.common(&source.wal));
     (ours.standby, ours.unripe, ours.copy) = (true, true, copy);
     // pg_rewind removes all slots.
     ours.slots = Slots::none(ours.wal.len());
@@ -60,7 +60,7 @@ mod tests {
         let (mut world, leader) = quiet_cluster();
         let (own, other) = ((leader + 1) % 3, (leader + 2) % 3);
         let postgres = &mut world.hosts[own].postgres;
-        postgres.end(true);
+        postgres.terminate(true);
         postgres.cluster_mut().expect("the host has a data directory").standby = false;
         let mut rewinds = |from: usize| {
             let host = format!("10.0.0.{}", from + 1);

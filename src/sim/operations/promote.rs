@@ -1,12 +1,12 @@
 //! Simulates `Promote` and `RunPrePromote`.
-use super::data_directory::take_as_ours;
-use super::start_stop::names_of_a_standby;
+use super::data_directory::adopt_if_ours;
+use super::start_stop::standby_sync_names;
 use crate::engine::context::Context;
 use crate::engine::event::HostEvent;
 use crate::model::daemon::Progress::{self, Again, Done};
 use crate::model::daemon::Work;
 use crate::model::host::Host;
-use crate::postgres::logical_slots::lead_on;
+use crate::postgres::logical_slots::after_promotion;
 use surus_pure::cluster::failover::promotion_progress::has_led_before;
 use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
 use surus_pure::guard::{awaits_lease, covers};
@@ -18,12 +18,12 @@ pub fn promote(host: &mut Host, work: &mut Work, wanted: u32, ctx: &mut Context)
         return Progress::failed("PostgreSQL is not running");
     };
     let (generation, writes) = (server.generation, server.accepts && !server.in_recovery);
-    let begins = work.generation.is_none();
-    if begins && let Some(progress) = unless_guarded(host, ctx) {
+    let is_first_poll = work.generation.is_none();
+    if is_first_poll && let Some(progress) = unless_guarded(host, ctx) {
         return progress;
     }
     work.generation.get_or_insert(generation);
-    if (begins || writes) && !take_as_ours(host, ctx) {
+    if (is_first_poll || writes) && !adopt_if_ours(host, ctx) {
         return Progress::failed("the data directory contains a different cluster");
     }
     if writes {
@@ -31,13 +31,13 @@ pub fn promote(host: &mut Host, work: &mut Work, wanted: u32, ctx: &mut Context)
             return Progress::failed("the data directory is missing");
         };
         let (timeline, way) = (cluster.wal.timeline(), cluster.wal.history());
-        if !begins {
-            note_waiting(host, timeline);
+        if !is_first_poll {
+            record_first_sync_names(host, timeline);
         }
-        lead_on(host, ctx);
+        after_promotion(host, ctx);
         return Done(Report::Promoted { timeline, way });
     }
-    if begins {
+    if is_first_poll {
         if fails {
             return Progress::failed("pg_ctl promote failed");
         }
@@ -77,17 +77,17 @@ fn has_led(host: &Host, reserved: u32) -> bool {
 /// name from startup, but if the mode was enabled later, its checkpointer may read the setting
 /// late.
 fn wait_from_the_start(host: &mut Host, ctx: &mut Context) {
-    let names = names_of_a_standby(host);
+    let names = standby_sync_names(host);
     let cluster = host.postgres.cluster_mut().filter(|_| !names.is_empty());
     let Some(cluster) = cluster else { return };
-    let is_news = cluster.synchronous_standby_names != names;
+    let is_changed = cluster.synchronous_standby_names != names;
     names.clone_into(&mut cluster.synchronous_standby_names);
     let Some(server) = &mut host.postgres.server else { return };
     // The random number is consumed even if the setting is unchanged, so that strict-mode seeds
     // keep their scenarios.
     let late = ctx.plan.reload_ms_max;
     let is_late = late != 0 && ctx.rng.in_thousand(250);
-    server.waits = !(is_late && is_news);
+    server.waits = !(is_late && is_changed);
     if is_late {
         let event = HostEvent::NamesInForce { generation: server.generation };
         let wait = ctx.rng.between(0, 2 * late);
@@ -97,7 +97,7 @@ fn wait_from_the_start(host: &mut Host, ctx: &mut Context) {
 
 /// Records whether commits waited for standbys before any was acknowledged. Only the incarnation
 /// that promoted the server can observe this.
-fn note_waiting(host: &mut Host, timeline: u32) {
+fn record_first_sync_names(host: &mut Host, timeline: u32) {
     let server = host.postgres.server.as_ref();
     let waits = server.is_some_and(|server| server.waits && !server.has_acknowledged);
     let copy = host.postgres.cluster().filter(|_| waits);

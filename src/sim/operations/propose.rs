@@ -23,7 +23,7 @@ pub fn propose(world: &mut World, at: usize, work: &mut Work, command: Command) 
         single_bootstrap::published(&mut world.checks, &world.hosts[at]);
     }
     let finding = switchover::proposed(world, at, &command);
-    world.checks.note("I-SW", finding);
+    world.checks.record("I-SW", finding);
     let input = Box::new(Input::Propose { ticket, command });
     world.ctx.for_daemon(at, 0, DaemonEvent::Input(input));
     Again(PROPOSE_MS_MAX)
@@ -47,8 +47,8 @@ pub fn await_ready(
     let Some(daemon) = &host.daemon else { return Progress::failed("the daemon is not running") };
     let (now, cluster) = (host.local(ctx), daemon.core.cluster());
     let reports = daemon.core.reports(now);
-    let heard = |id: &RaftId| reports.get(*id);
-    match work.candidate_wait.check(now, cluster, heard, member, checkpoint) {
+    let report = |id: &RaftId| reports.get(*id);
+    match work.candidate_wait.check(now, cluster, report, member, checkpoint) {
         Readiness::Ready(by) => Done(Report::Received { by }),
         Readiness::Waiting(_) => Again(100),
         Readiness::Refused(problem) => Progress::Failed(problem),
@@ -57,8 +57,8 @@ pub fn await_ready(
 
 pub fn await_received(host: &Host, member: Option<&str>, end: (u32, Lsn)) -> Progress {
     let Some(daemon) = &host.daemon else { return Progress::failed("the daemon is not running") };
-    let heard = |id: &RaftId| daemon.core.heard().get(id).map(|heard| &*heard.facts);
-    match receiver(daemon.core.cluster(), heard, member, end) {
+    let report = |id: &RaftId| daemon.core.received_facts().get(id).map(|report| &*report.facts);
+    match receiver(daemon.core.cluster(), report, member, end) {
         Some(by) => Done(Report::Received { by: by.to_owned() }),
         None => Again(100),
     }

@@ -7,11 +7,11 @@ use crate::model::daemon::Work;
 use crate::model::host::Host;
 use crate::model::remote_site::REMOTE;
 use crate::postgres::data_directory::{Cluster, Data};
-use crate::postgres::replication::{answering, copy_of, needs_more_wal, node_of};
+use crate::postgres::replication::{copy_of, needs_more_wal, node_of, responding_source};
 use surus_pure::operation::{Report, Source, StartFault};
 
 /// The number of copies per thousand that need WAL from their source to become consistent.
-const UNRIPE: u64 = 400;
+const INCONSISTENT_PER_THOUSAND: u64 = 400;
 /// The number of polls until a copy is complete.
 const COPY_POLLS: u32 = 4;
 /// The time between two polls of a copy that hangs, in ms. It is shorter than a reboot.
@@ -19,7 +19,7 @@ const HANG_POLL_MS: u64 = 40;
 
 pub fn check_method(world: &World, at: usize, source: Option<&Source>) -> Progress {
     let is_member = |source: &Source| {
-        let from = answering(world, at, source);
+        let from = responding_source(world, at, source);
         from.is_some_and(|from| world.is_of_this_cluster(&world.hosts[from]))
     };
     match source {
@@ -36,7 +36,7 @@ pub fn copy(world: &mut World, at: usize, work: &Work, source: Option<&Source>) 
     if work.polls > 1 && node_of(source, world.hosts.len()).is_some_and(hangs) {
         return Again(HANG_POLL_MS);
     }
-    let from = answering(world, at, source);
+    let from = responding_source(world, at, source);
     let fails = world.ctx.fails();
     let remote = world.remote.is_source(source).then_some(REMOTE);
     let Some(from) = from.or(remote) else {
@@ -44,7 +44,7 @@ pub fn copy(world: &mut World, at: usize, work: &Work, source: Option<&Source>) 
     };
     if work.polls == 1 {
         let postgres = &mut world.hosts[at].postgres;
-        if postgres.cluster().is_some() && !postgres.is_its_builds() {
+        if postgres.cluster().is_some() && !postgres.is_unfinished_build() {
             return Progress::failed("the data directory contains a complete cluster");
         }
         postgres.data = Data::Incomplete;
@@ -62,8 +62,8 @@ pub fn copy(world: &mut World, at: usize, work: &Work, source: Option<&Source>) 
     // A base backup includes the WAL that makes it consistent, but needs more if it was truncated
     // or its source kept writing. The other site retains that WAL, whereas a member may have
     // failed.
-    let unripe = from != REMOTE && world.ctx.rng.in_thousand(UNRIPE);
-    let copy = world.ctx.fresh();
+    let unripe = from != REMOTE && world.ctx.rng.in_thousand(INCONSISTENT_PER_THOUSAND);
+    let copy = world.ctx.next_serial();
     world.checks.copies += 1;
     let postgres = &mut world.hosts[at].postgres;
     postgres.unproven = true;
@@ -79,7 +79,7 @@ pub fn copy(world: &mut World, at: usize, work: &Work, source: Option<&Source>) 
 }
 
 pub fn verify_copy(host: &mut Host, ctx: &mut Context) -> Progress {
-    let copy = ctx.fresh();
+    let copy = ctx.next_serial();
     let runs = host.postgres.runs();
     let foreign = !runs && host.holds_known_cluster() == Some(false);
     match host.postgres.cluster_mut() {
@@ -108,11 +108,12 @@ pub fn watch_replay(host: &Host, ctx: &Context) -> Progress {
 pub fn examine_copy(world: &mut World, at: usize) -> Progress {
     let lacks_wal = needs_more_wal(world, at);
     let host = &mut world.hosts[at];
-    let is_whole = host.postgres.cluster().is_some() && host.holds_known_cluster() != Some(false);
+    let is_complete =
+        host.postgres.cluster().is_some() && host.holds_known_cluster() != Some(false);
     let is_stuck = lacks_wal || host.postgres.runs_as_primary();
     let has_ended = !host.postgres.runs() && std::mem::take(&mut host.postgres.has_read);
     let fault = match has_ended {
-        _ if !is_whole || is_stuck => StartFault::Copy,
+        _ if !is_complete || is_stuck => StartFault::Copy,
         true => StartFault::Unclear,
         false => StartFault::Elsewhere,
     };

@@ -7,21 +7,21 @@ use crate::model::daemon::Progress::{self, Done};
 use crate::model::host::Host;
 use crate::model::remote_site::REMOTE;
 use crate::postgres::data_directory::Cluster;
-use crate::postgres::replication::{answering, copy_of};
+use crate::postgres::replication::{copy_of, responding_source};
 use crate::postgres::wal::RECORD_BYTES;
-use surus_pure::cluster::failover::data_loss::{Found, Loss, parted};
+use surus_pure::cluster::failover::data_loss::{Found, Loss, divergence_point};
 use surus_pure::cluster::standby::remote::leader_lacks_timeline;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::consensus::io::Input;
 use surus_pure::operation::{Report, Source};
 use surus_pure::postgres::wal::timeline_history::{
-    Divergence, Left, Lineage, divergence, namesake, wrote_beside,
+    Divergence, LastRun, Lineage, concurrent_writes, divergence, timeline_collision,
 };
 
 pub fn check_divergence(world: &mut World, at: usize, source: &Source) -> Progress {
     let host = &world.hosts[at];
     let follows = follows_remote(host);
-    let from = answering(world, at, source);
+    let from = responding_source(world, at, source);
     let from = from.filter(|from| follows || world.hosts[*from].postgres.is_writable());
     let Some(from) = from.or(world.remote.is_source(source).then_some(REMOTE)) else {
         return Progress::failed("the leader does not respond");
@@ -39,14 +39,14 @@ pub fn check_divergence(world: &mut World, at: usize, source: &Source) -> Progre
     if from != REMOTE && leader_lacks(world, at, (lineage.timeline, shown)) {
         return Progress::failed("the leader has not received the local timeline yet");
     }
-    let mut found = divergence(ours.wal.timeline(), Some(&mine), ours.left(), &lineage);
-    let other = other_history(world, at, from, &lineage);
-    let is_another = other.is_some();
+    let mut found = divergence(ours.wal.timeline(), Some(&mine), ours.last_run(), &lineage);
+    let other = conflicting_history(world, at, from, &lineage);
+    let is_conflicting = other.is_some();
     if let Some(because) = other {
         found = Divergence { yes: true, because };
     }
     if found.yes && !follows && from != REMOTE {
-        report_loss(world, at, &theirs, is_another);
+        report_loss(world, at, &theirs, is_conflicting);
     }
     Done(Report::Diverged { yes: found.yes, because: found.because })
 }
@@ -62,7 +62,7 @@ fn leader_lacks(world: &World, at: usize, timelines: (u32, u32)) -> bool {
 
 /// Describes the conflict if the source is or was on a different timeline with the same ID as the
 /// local one. A standby leader may have all WAL that this node wrote as a primary.
-pub(super) fn other_history(
+pub(super) fn conflicting_history(
     world: &World,
     at: usize,
     from: usize,
@@ -71,21 +71,25 @@ pub(super) fn other_history(
     let host = &world.hosts[at];
     let ours = host.postgres.cluster()?;
     let (timeline, way) = (ours.wal.timeline(), ours.wal.history());
-    let found = namesake(timeline, Some(&way), theirs);
+    let found = timeline_collision(timeline, Some(&way), theirs);
     if found.is_some() || from == REMOTE || follows_remote(host) {
         return found;
     }
     let (source, cluster) = (&world.hosts[from], host.daemon.as_ref()?.core.cluster());
-    let other = cluster.other_timeline(&source.name, facts::beside_on(source), (timeline, &way));
+    let other = cluster.timeline_collision(
+        &source.name,
+        facts::second_primary_timeline(source),
+        (timeline, &way),
+    );
     if other.is_some() {
         return other;
     }
     let shown = sql(source, &world.ctx);
     let is_other = shown.is_some_and(|sql| sql.writes_on(theirs.timeline));
-    let was_seen = host.disk.beside == Some((ours.copy, timeline));
-    let left = if was_seen { Left::CrashedPrimary } else { ours.left() };
-    let by_hand = facts::beside_on(host) == timeline;
-    wrote_beside(timeline, left, by_hand, theirs).filter(|_| is_other)
+    let was_second_primary = host.disk.beside == Some((ours.copy, timeline));
+    let left = if was_second_primary { LastRun::CrashedPrimary } else { ours.last_run() };
+    let by_hand = facts::second_primary_timeline(host) == timeline;
+    concurrent_writes(timeline, left, by_hand, theirs).filter(|_| is_other)
 }
 
 fn follows_remote(host: &Host) -> bool {
@@ -95,20 +99,21 @@ fn follows_remote(host: &Host) -> bool {
 
 /// Records in the Raft log how much local WAL the leader lacks. The leader may have a different
 /// timeline with the same ID.
-fn report_loss(world: &mut World, at: usize, leader: &Cluster, is_another: bool) {
+fn report_loss(world: &mut World, at: usize, leader: &Cluster, is_conflicting: bool) {
     let host = &world.hosts[at];
     let (Some(ours), Some(daemon)) = (host.postgres.cluster(), &host.daemon) else { return };
     let history = ours.wal.history();
-    let left = parted(ours.wal.timeline(), Some(&history), &leader.lineage(), is_another);
+    let left =
+        divergence_point(ours.wal.timeline(), Some(&history), &leader.lineage(), is_conflicting);
     let Some(left) = left else { return };
     let bytes = ours.wal.lsn().since(left.at);
     let commits = bytes / RECORD_BYTES;
     let found = Some(Found { member: host.name.clone(), commits });
     let loss = Loss { at: String::new(), left, bytes, found };
-    let is_news = daemon.core.cluster().check_loss(&loss).is_ok();
+    let is_new = daemon.core.cluster().check_loss(&loss).is_ok();
     let finding = durability::counted(world, (&ours.wal, &leader.wal), commits);
-    world.checks.note("P2", finding);
-    if is_news {
+    world.checks.record("P2", finding);
+    if is_new {
         let input = Box::new(Input::Propose { ticket: 0, command: Command::NoteLoss { loss } });
         world.ctx.for_daemon(at, 0, DaemonEvent::Input(input));
     }
@@ -174,7 +179,7 @@ mod tests {
         assert!(has_diverged(&mut world), "the other site has no such timeline");
         world.remote.promote(timeline, 900_000_001);
         assert!(matches!(check_divergence(&mut world, at, &source), Progress::Failed(_)));
-        world.hosts[at].postgres.end(true);
+        world.hosts[at].postgres.terminate(true);
         assert!(has_diverged(&mut world));
     }
 }

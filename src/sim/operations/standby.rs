@@ -1,6 +1,6 @@
 //! Simulates `PointUpstream` and `StopStreaming`. `PointUpstream` changes a standby's upstream
 //! server and starts the standby if necessary. `StopStreaming` removes the upstream server.
-use super::data_directory::take_as_ours;
+use super::data_directory::adopt_if_ours;
 use super::start_stop;
 use crate::driver::monitor;
 use crate::engine::world::World;
@@ -19,7 +19,7 @@ pub fn point_upstream(
     }
     let upstream = source.and_then(|source| node_of(&source, world.hosts.len()));
     let host = &mut world.hosts[at];
-    let ours = take_as_ours(host, &mut world.ctx);
+    let ours = adopt_if_ours(host, &mut world.ctx);
     let Some(server) = host.postgres.server.as_mut().filter(|server| server.in_recovery) else {
         return Progress::failed("PostgreSQL is running as a primary");
     };
@@ -36,6 +36,6 @@ pub fn stop_streaming(world: &mut World, at: usize) -> Progress {
         return Progress::failed("no standby is accepting connections");
     };
     (server.upstream, server.streamed_at, server.reported_at) = (None, None, 0);
-    monitor::poll_at_once(world, at, 0); // supersedes the result of any earlier poll
+    monitor::poll_immediately(world, at, 0); // supersedes the result of any earlier poll
     Progress::Done(Report::Done)
 }

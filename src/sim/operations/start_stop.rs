@@ -1,5 +1,5 @@
 //! Simulates `StartPostgres`, `StopPostgres`, `Checkpoint` and `ShipWal`.
-use super::data_directory::take_as_ours;
+use super::data_directory::adopt_if_ours;
 use crate::engine::context::Context;
 use crate::engine::event::HostEvent;
 use crate::engine::world::World;
@@ -17,7 +17,7 @@ use surus_pure::operation::{Report, StartAs, StopMode};
 
 /// The number of polls after which the start of a copy that receives no WAL is abandoned, as in
 /// production.
-const VAIN_POLLS: u32 = 400;
+const NO_WAL_POLLS_MAX: u32 = 400;
 
 pub fn start(world: &mut World, at: usize, work: &mut Work, start_as: &StartAs) -> Progress {
     let nodes = world.hosts.len();
@@ -29,7 +29,7 @@ pub fn start(world: &mut World, at: usize, work: &mut Work, start_as: &StartAs) 
         StartAs::Restored { .. } => (recovers, None),
     };
     let upstream = source.and_then(|source| node_of(source, nodes));
-    if !take_as_ours(host, ctx) {
+    if !adopt_if_ours(host, ctx) {
         return Progress::failed("the data directory contains a different cluster");
     }
     let Some(server) = &mut host.postgres.server else {
@@ -52,8 +52,8 @@ pub fn start(world: &mut World, at: usize, work: &mut Work, start_as: &StartAs) 
         postgres.on_trial |= std::mem::take(&mut postgres.unproven);
         return Done(position(postgres));
     }
-    let builds = host.daemon.as_ref().is_some_and(Daemon::builds);
-    if work.polls > VAIN_POLLS && builds && needs_more_wal(world, at) {
+    let builds = host.daemon.as_ref().is_some_and(Daemon::is_building);
+    if work.polls > NO_WAL_POLLS_MAX && builds && needs_more_wal(world, at) {
         return Progress::failed("PostgreSQL is waiting for WAL that no server sends");
     }
     Again(50)
@@ -79,7 +79,7 @@ fn begin(
     }
     if standby {
         install(host);
-        let names = names_of_a_standby(host);
+        let names = standby_sync_names(host);
         if let Some(cluster) = host.postgres.cluster_mut() {
             names.clone_into(&mut cluster.synchronous_standby_names);
         }
@@ -95,7 +95,7 @@ fn begin(
 }
 
 /// Returns the synchronous_standby_names of this node's server while it is a standby.
-pub fn names_of_a_standby(host: &Host) -> &'static str {
+pub fn standby_sync_names(host: &Host) -> &'static str {
     let core = host.daemon.as_ref().map(|daemon| &daemon.core);
     let names = core.and_then(|core| names_before_promotion(core.cluster(), core.dynamic()));
     names.unwrap_or_default()

@@ -21,7 +21,7 @@ const POLLS_MAX: u32 = 250;
 /// matches no standby is set first, until commits are observed to wait.
 pub fn set_names(world: &mut World, at: usize, work: &Work, value: &str) -> Progress {
     let postgres = &world.hosts[at].postgres;
-    if !postgres.answers() {
+    if !postgres.responds() {
         return Progress::failed("PostgreSQL does not respond");
     }
     let names = postgres.cluster().map_or("", |cluster| &cluster.synchronous_standby_names);
@@ -30,7 +30,7 @@ pub fn set_names(world: &mut World, at: usize, work: &Work, value: &str) -> Prog
     if !value.is_empty() && for_none && !waits {
         write(world, at, STRICT_PLACEHOLDER);
         if work.polls > POLLS_MAX {
-            monitor::poll_at_once(world, at, 0);
+            monitor::poll_immediately(world, at, 0);
             return Progress::failed("commits do not wait for synchronous standbys");
         }
         return Again(POLL_MS);
@@ -46,15 +46,15 @@ pub fn set_names(world: &mut World, at: usize, work: &Work, value: &str) -> Prog
     }
     write(world, at, value);
     commits::release(world, at);
-    monitor::poll_at_once(world, at, 0); // the next decision sees the effective value
+    monitor::poll_immediately(world, at, 0); // the next decision sees the effective value
     Done(Report::Done)
 }
 
 /// Finishes when commits no longer wait for this standby.
 pub fn leave_set(host: &Host, ctx: &Context) -> Progress {
     let Some(daemon) = &host.daemon else { return Progress::failed("the daemon is not running") };
-    let heard = |id: &RaftId| daemon.core.reports(host.local(ctx)).get(*id);
-    match commits_wait_for(&host.name, daemon.core.cluster(), heard) {
+    let report = |id: &RaftId| daemon.core.reports(host.local(ctx)).get(*id);
+    match commits_wait_for(&host.name, daemon.core.cluster(), report) {
         true => Again(POLL_MS),
         false => Done(Report::Done),
     }
@@ -70,7 +70,7 @@ fn write(world: &mut World, at: usize, value: &str) {
     value.clone_into(&mut cluster.synchronous_standby_names);
     let Some(generation) = postgres.server.as_ref().map(|server| server.generation) else { return };
     if world.ctx.plan.reload_ms_max == 0 {
-        return commits::names_in_force(world, at, generation);
+        return commits::apply_sync_names(world, at, generation);
     }
     let wait = world.ctx.rng.between(0, world.ctx.plan.reload_ms_max);
     world.ctx.on_host(at, wait, HostEvent::NamesInForce { generation });

@@ -79,7 +79,7 @@ pub enum Quorum {
 }
 
 impl Mode {
-    fn drawn(rng: &mut Rng) -> Mode {
+    fn random(rng: &mut Rng) -> Mode {
         match rng.below(10) {
             0..4 => Mode::Is(false),
             4..7 => Mode::Is(true),
@@ -90,11 +90,11 @@ impl Mode {
 
 impl Settings {
     /// Generates a change of one setting, or in 30% of the cases two. `ttl` is changed most often.
-    pub fn drawn(rng: &mut Rng, standby: bool) -> Settings {
+    pub fn random(rng: &mut Rng, standby: bool) -> Settings {
         let mut settings = Settings::default();
-        settings.draw_one(rng, standby);
+        settings.change_one(rng, standby);
         if rng.in_thousand(300) {
-            settings.draw_one(rng, standby);
+            settings.change_one(rng, standby);
         }
         settings
     }
@@ -102,14 +102,14 @@ impl Settings {
     /// Changes one random setting. `join_requires_token` is never changed, because the simulator
     /// writes no token for a node that has lost its state. `voters_max` is never below three,
     /// because otherwise no voter could lose its state.
-    fn draw_one(&mut self, rng: &mut Rng, standby: bool) {
+    fn change_one(&mut self, rng: &mut Rng, standby: bool) {
         match rng.below(24) {
             0 | 1 => self.loop_wait = Some([1, 2, 5][rng.below(3)]),
             2 => self.retry_timeout = Some([1, 3][rng.below(2)]),
             3 | 4 => self.maximum_lag_on_failover = Some([960, 1_048_576][rng.below(2)]),
             5 => self.maximum_lag_on_syncnode = Some([-1, 960, 9_600][rng.below(3)]),
             // In a standby cluster, the other site acknowledges the commits.
-            6..=8 if !standby => self.synchronous_mode = Some(Mode::drawn(rng)),
+            6..=8 if !standby => self.synchronous_mode = Some(Mode::random(rng)),
             9 | 10 if !standby => self.synchronous_mode_strict = Some(rng.in_thousand(500)),
             11 | 12 if !standby => self.failsafe_mode = Some(rng.in_thousand(500)),
             13 => self.synchronous_node_count = Some(1 + rng.below(2) as u64),
@@ -138,7 +138,7 @@ mod tests {
     use surus_pure::config::Dynamic;
 
     /// The dynamic configuration keys that are not changed here, each with the reason.
-    const OTHERS: [(&str, &str); 13] = [
+    const EXCLUDED: [(&str, &str); 13] = [
         ("pause", "has a separate fault"),
         ("standby_cluster", "has separate faults: `sites_change` and `section_slips`"),
         ("postgresql", "the plan contains the settings of all servers"),
@@ -157,10 +157,10 @@ mod tests {
     /// Ensures that a new configuration key is not overlooked.
     #[test]
     fn every_key_is_changed_or_explicitly_excluded() {
-        let others: BTreeSet<String> = OTHERS.iter().map(|(key, _)| key.to_string()).collect();
+        let excluded: BTreeSet<String> = EXCLUDED.iter().map(|(key, _)| key.to_string()).collect();
         let known: BTreeSet<String> = Dynamic::KEYS.iter().map(|key| key.to_string()).collect();
-        assert!(keys(all()).is_disjoint(&others));
-        assert_eq!(&keys(all()) | &others, known);
+        assert!(keys(all()).is_disjoint(&excluded));
+        assert_eq!(&keys(all()) | &excluded, known);
     }
 
     /// Returns settings in which every field is set, so that a new field cannot be overlooked.
@@ -201,9 +201,9 @@ mod tests {
     fn every_setting_is_generated_alone_and_in_pairs() {
         let (mut rng, mut alone, mut paired) = (Rng::new(1), BTreeSet::new(), BTreeSet::new());
         for _ in 0..5_000 {
-            let drawn = keys(Settings::drawn(&mut rng, false));
-            let known = if drawn.len() == 1 { &mut alone } else { &mut paired };
-            known.extend(drawn);
+            let random = keys(Settings::random(&mut rng, false));
+            let known = if random.len() == 1 { &mut alone } else { &mut paired };
+            known.extend(random);
         }
         assert_eq!((&alone, &paired), (&keys(all()), &keys(all())));
     }

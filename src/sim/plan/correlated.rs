@@ -1,9 +1,9 @@
 //! Generates clustered scenarios: a quiet cluster, followed by a few related faults within seconds
 //! of each other. These scenarios find in a minute what long runs with scattered faults find once
 //! in ten thousand seeds.
-use super::{Plan, Wanted, config, standby_section};
+use super::{Plan, PlanConstraints, config, standby_section};
 use crate::engine::rng::Rng;
-use crate::fault::random::{self, DRAWN};
+use crate::fault::random::{self, BASIC_KINDS};
 use crate::fault::{Fault, Target};
 use surus_pure::cluster::Millis;
 
@@ -63,26 +63,26 @@ const THEMES: [Theme; 8] = [
 
 /// Returns true if clustered scenarios can contain faults of this kind.
 pub fn has_kind(kind: &str) -> bool {
-    KINDS.contains(&kind) || DRAWN.contains(&kind)
+    KINDS.contains(&kind) || BASIC_KINDS.contains(&kind)
 }
 
 /// Generates a clustered scenario from the seed, using the requested faults.
-pub fn plan(seed: u64, wanted: &Wanted) -> Plan {
+pub fn plan(seed: u64, wanted: &PlanConstraints) -> Plan {
     assert!(wanted.kinds.iter().all(|kind| has_kind(kind)), "{:?}", wanted.kinds);
     let mut rng = Rng::new(seed.wrapping_mul(0x9E37_79B9) ^ 0xDE45_E000);
     let nodes = wanted.nodes.unwrap_or(3);
     let mut plan = Plan::quiet(seed, nodes);
     let theme = THEMES[rng.below(THEMES.len())];
     let sites = ["sites_change", "section_slips"].map(String::from);
-    let is_of_sites = wanted.kinds.iter().any(|kind| sites.contains(kind));
-    draw_settings(&mut plan, &mut rng, is_of_sites || matches!(theme, Theme::Site));
+    let involves_sites = wanted.kinds.iter().any(|kind| sites.contains(kind));
+    random_settings(&mut plan, &mut rng, involves_sites || matches!(theme, Theme::Site));
     let one = Target::Node(rng.below(nodes));
     for _ in 0..rng.between(3, 6) {
         let at = BEGIN - 2_000 + rng.between(0, 10_000);
-        let mut fault = draw_fault(theme, one, &mut rng, &plan, &wanted.kinds);
+        let mut fault = random_fault(theme, one, &mut rng, &plan, &wanted.kinds);
         while !fault.is_one_of(&wanted.kinds) {
             let theme = THEMES[rng.below(THEMES.len())];
-            fault = draw_fault(theme, one, &mut rng, &plan, &wanted.kinds);
+            fault = random_fault(theme, one, &mut rng, &plan, &wanted.kinds);
         }
         plan.faults.push((at, fault));
     }
@@ -92,7 +92,7 @@ pub fn plan(seed: u64, wanted: &Wanted) -> Plan {
     plan
 }
 
-fn draw_settings(plan: &mut Plan, rng: &mut Rng, is_standby: bool) {
+fn random_settings(plan: &mut Plan, rng: &mut Rng, is_standby: bool) {
     let synchronous = rng.in_thousand(400);
     let ttl_s = [2, 3, 3, 5][rng.below(4)];
     let lag_max = if rng.in_thousand(300) { 960 } else { 1_048_576 };
@@ -119,9 +119,9 @@ fn draw_settings(plan: &mut Plan, rng: &mut Rng, is_standby: bool) {
 }
 
 /// Generates one fault of the theme. Half of the faults hit the same node.
-fn draw_fault(theme: Theme, one: Target, rng: &mut Rng, plan: &Plan, kinds: &[String]) -> Fault {
+fn random_fault(theme: Theme, one: Target, rng: &mut Rng, plan: &Plan, kinds: &[String]) -> Fault {
     let ms = rng.between(500, 12_000);
-    let target = if rng.in_thousand(500) { one } else { Target::draw(rng, plan.nodes) };
+    let target = if rng.in_thousand(500) { one } else { Target::random(rng, plan.nodes) };
     let count = rng.between(1, 3);
     match (theme, rng.below(8)) {
         (Theme::Copy, 0..=2) => Fault::Reinitialize { target: one },
@@ -156,7 +156,7 @@ fn draw_fault(theme: Theme, one: Target, rng: &mut Rng, plan: &Plan, kinds: &[St
         (Theme::Pause, 5) => random::order(rng, plan.nodes),
         (Theme::Pause, 6) => Fault::Stop { target: Target::Holder, ms },
         (Theme::Pause, 7) => Fault::PromoteByHand { target },
-        _ => random::draw_of(kinds, rng, plan.nodes, plan.ttl_ms),
+        _ => random::generate_of_kind(kinds, rng, plan.nodes, plan.ttl_ms),
     }
 }
 
@@ -167,8 +167,9 @@ mod tests {
     /// Every scenario has faults, and only of the requested kind.
     #[test]
     fn every_fault_kind_can_be_requested() {
-        for kind in KINDS.iter().chain(&DRAWN) {
-            let wanted = Wanted { kinds: vec![String::from(*kind)], ..Wanted::default() };
+        for kind in KINDS.iter().chain(&BASIC_KINDS) {
+            let wanted =
+                PlanConstraints { kinds: vec![String::from(*kind)], ..PlanConstraints::default() };
             for seed in 0..20 {
                 let plan = super::plan(seed, &wanted);
                 assert!(plan.faults.len() >= 3, "{kind}");
@@ -180,8 +181,8 @@ mod tests {
     #[test]
     fn scenario_is_short_clustered_and_deterministic() {
         for seed in 0..200 {
-            let plan = super::plan(seed, &Wanted::default());
-            assert_eq!(plan, super::plan(seed, &Wanted::default()), "seed {seed}");
+            let plan = super::plan(seed, &PlanConstraints::default());
+            assert_eq!(plan, super::plan(seed, &PlanConstraints::default()), "seed {seed}");
             let times: Vec<Millis> = plan.faults.iter().map(|(at, _)| *at).collect();
             assert!((3..=6).contains(&times.len()) && times.is_sorted(), "seed {seed}: {times:?}");
             assert!(

@@ -9,13 +9,13 @@ use crate::engine::rng::Rng;
 use surus_pure::cluster::Millis;
 
 /// The possible limits in ms by which one variation shifts its faults.
-const MOVED_MS: [Millis; 4] = [0, 20, 200, 1500];
+const SHIFT_MS_MAX: [Millis; 4] = [0, 20, 200, 1500];
 
 /// Returns a variation of one of the given scenarios.
-pub fn varied(seed: u64, stories: &[Plan]) -> Plan {
+pub fn varied(seed: u64, scenarios: &[Plan]) -> Plan {
     let mut rng = Rng::new(seed.wrapping_mul(0x9E37_79B9));
-    let mut plan = Plan { seed, ..stories[rng.below(stories.len())].clone() };
-    let by = MOVED_MS[rng.below(MOVED_MS.len())];
+    let mut plan = Plan { seed, ..scenarios[rng.below(scenarios.len())].clone() };
+    let by = SHIFT_MS_MAX[rng.below(SHIFT_MS_MAX.len())];
     for (at, _) in &mut plan.faults {
         *at = (*at + rng.between(0, 2 * by)).saturating_sub(by);
     }

@@ -4,9 +4,9 @@
 //! faults of known seeds.
 use super::correlated;
 use super::mutate::varied;
-use super::{Adopts, Plan, Wanted, config, standby_section};
+use super::{Adopts, Plan, PlanConstraints, config, standby_section};
 use crate::engine::rng::{PPM_MAX, Rng};
-use crate::fault::random::draw_of;
+use crate::fault::random::generate_of_kind;
 use crate::fault::{Fault, Target};
 use crate::model::link::LinkProfile;
 
@@ -14,12 +14,12 @@ mod operator;
 
 impl Plan {
     /// Generates the entire plan from the seed.
-    pub fn drawn(seed: u64) -> Plan {
-        Plan::drawn_as(seed, &Wanted::default())
+    pub fn generate(seed: u64) -> Plan {
+        Plan::generate_with(seed, &PlanConstraints::default())
     }
 
     /// Generates a plan from the seed, except for the aspects that `wanted` specifies.
-    pub fn drawn_as(seed: u64, wanted: &Wanted) -> Plan {
+    pub fn generate_with(seed: u64, wanted: &PlanConstraints) -> Plan {
         if !wanted.stories.is_empty() {
             return varied(seed, &wanted.stories);
         }
@@ -29,9 +29,9 @@ impl Plan {
         let mut rng = Rng::new(seed.wrapping_mul(0x9E37_79B9));
         let nodes = if rng.in_thousand(250) { 5 } else { 3 };
         let mut plan = Plan::quiet(seed, wanted.nodes.unwrap_or(nodes));
-        plan.draw_settings(&mut rng);
-        plan.draw_quality(&mut rng);
-        plan.draw_faults(&mut rng, &wanted.kinds);
+        plan.generate_settings(&mut rng);
+        plan.generate_quality(&mut rng);
+        plan.generate_faults(&mut rng, &wanted.kinds);
         let methods: &[&str] = [&["initdb"][..], &["pitr"], &["pitr", "initdb"]][rng.below(3)];
         plan.methods = methods.iter().map(|name| name.to_string()).collect();
         if rng.in_thousand(120) {
@@ -39,10 +39,10 @@ impl Plan {
         }
         plan.let_standbys_lag();
         plan.let_operator_act();
-        plan.order_leaders();
-        plan.trouble_hosts();
+        plan.request_leader_changes();
+        plan.add_host_faults();
         plan.slow_operations_down();
-        plan.trouble_operations();
+        plan.add_operation_faults();
         plan.change_settings();
         plan.change_tags();
         plan.pause();
@@ -54,7 +54,7 @@ impl Plan {
         plan
     }
 
-    fn draw_settings(&mut self, rng: &mut Rng) {
+    fn generate_settings(&mut self, rng: &mut Rng) {
         let ttl_s = [2, 3, 3, 5, 30][rng.below(5)];
         self.ttl_ms = ttl_s * 1000;
         self.synchronous = rng.in_thousand(500);
@@ -73,7 +73,7 @@ impl Plan {
     }
 
     /// Generates imperfect clocks, links and disks.
-    fn draw_quality(&mut self, rng: &mut Rng) {
+    fn generate_quality(&mut self, rng: &mut Rng) {
         self.ppm = (0..self.nodes).map(|_| drift(rng)).collect();
         if rng.in_thousand(400) {
             self.link_profile = bad_links(rng);
@@ -86,7 +86,7 @@ impl Plan {
         }
     }
 
-    fn draw_faults(&mut self, rng: &mut Rng, kinds: &[String]) {
+    fn generate_faults(&mut self, rng: &mut Rng, kinds: &[String]) {
         let (nodes, ttl_ms) = (self.nodes, self.ttl_ms);
         let mut at = rng.between(3_000, 15_000);
         if rng.in_thousand(150) && nodes > 1 {
@@ -96,7 +96,7 @@ impl Plan {
             self.faults.push((1, Fault::CutOneWay { from, to, ms }));
         }
         for _ in 0..rng.between(1, 6) {
-            self.faults.push((at, draw_of(kinds, rng, nodes, ttl_ms)));
+            self.faults.push((at, generate_of_kind(kinds, rng, nodes, ttl_ms)));
             at += match rng.below(3) {
                 0 => rng.between(50, 1500),
                 1 => rng.between(500, 2 * ttl_ms),
@@ -124,7 +124,7 @@ impl Plan {
 
     /// Adds host faults: hosts are suspended, lose their state directory, are replaced or start
     /// late. Also slows down polls and configuration reloads.
-    fn trouble_hosts(&mut self) {
+    fn add_host_faults(&mut self) {
         let mut rng = Rng::new(self.seed ^ 0x0B5E_1BED);
         if self.nodes > 3 && rng.in_thousand(300) {
             self.voters_max = 3;
@@ -146,7 +146,7 @@ impl Plan {
         }
         for _ in 0..[0, 0, 1, 1, 2][rng.below(5)] {
             let at = rng.between(4_000, self.heal_at.max(4_001));
-            let target = Target::draw(&mut rng, self.nodes);
+            let target = Target::random(&mut rng, self.nodes);
             let ms = rng.between(50, 3 * self.ttl_ms);
             self.faults.push(match rng.below(6) {
                 5 => (at, Fault::Stranger { target, runs: rng.in_thousand(500) }),
@@ -160,10 +160,10 @@ impl Plan {
 
     /// Makes operations hang for one seed in eight, and removes the data under a running server for
     /// another one in eight. Some clusters are bootstrapped without a script.
-    fn trouble_operations(&mut self) {
+    fn add_operation_faults(&mut self) {
         let mut rng = Rng::new(self.seed ^ 0x6011_EF11);
         let at = rng.between(4_000, self.heal_at.max(4_001));
-        let target = Target::draw(&mut rng, self.nodes);
+        let target = Target::random(&mut rng, self.nodes);
         self.has_script = rng.in_thousand(800);
         match rng.below(8) {
             0 => self.faults.push((at, Fault::RemoveData { target })),

@@ -103,7 +103,7 @@ impl Scenario {
     /// # Errors
     /// Returns a one-line error with the line and column.
     pub fn parse(text: &str) -> Result<Scenario, Problem> {
-        let file: File = serde_saphyr::from_str(text).map_err(|error| plain(&error))?;
+        let file: File = serde_saphyr::from_str(text).map_err(|error| first_line(&error))?;
         let (mut plan, mut expects) = (file.cluster, Vec::new());
         if plan.nodes == 0 || plan.nodes > NODES_MAX {
             return Err(problem!(
@@ -119,7 +119,7 @@ impl Scenario {
                 Err(problem!("line {} column {}: {what}", place.line(), place.column()))
             };
             match &fault {
-                Some(fault) if fault.numbers().iter().any(|node| *node >= plan.nodes) => {
+                Some(fault) if fault.node_numbers().iter().any(|node| *node >= plan.nodes) => {
                     return wrong(&format!(
                         "the cluster has only the nodes n0 to n{}",
                         plan.nodes - 1
@@ -163,10 +163,10 @@ impl Scenario {
     pub fn run(&self, verbose: bool) -> Result<Summary, Box<Failure>> {
         let mut expects = self.expects.iter();
         let mut next = expects.next();
-        let mut led_by = None;
+        let mut previous_leader = None;
         run::watched(self.plan.clone(), verbose, &mut |world: &mut World, before: Millis| {
             while let Some((at, expect)) = next.filter(|(at, _)| *at < before) {
-                expect.judge(world, &mut led_by).map_err(|what| Violation {
+                expect.check(world, &mut previous_leader).map_err(|what| Violation {
                     promise: "expectation",
                     what: format!("at {at} ms: {what}"),
                 })?;
@@ -182,29 +182,29 @@ const NODES_MAX: usize = 9;
 
 /// Returns the parser's error without its source excerpt, such as `line 3 column 23: unknown
 /// variant …`.
-pub fn plain(error: &serde_saphyr::Error) -> String {
+pub fn first_line(error: &serde_saphyr::Error) -> String {
     let text = error.to_string();
     text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned()
 }
 
 impl Expect {
-    fn judge(&self, world: &World, led_by: &mut Option<usize>) -> Result<(), Problem> {
+    fn check(&self, world: &World, previous_leader: &mut Option<usize>) -> Result<(), Problem> {
         let leader = world.leader();
         if let Some(wanted) = &self.leader {
             let name = |node: Option<usize>| node.map_or("nobody".into(), |n| format!("n{n}"));
             let holds = match wanted.as_str() {
                 "some" => leader.is_some(),
                 "none" => leader.is_none(),
-                "same" => leader.is_some() && leader == *led_by,
-                "another" => leader.is_some() && leader != *led_by,
+                "same" => leader.is_some() && leader == *previous_leader,
+                "another" => leader.is_some() && leader != *previous_leader,
                 node => name(leader) == node,
             };
             if !holds {
-                let (now, old) = (name(leader), name(*led_by));
+                let (now, old) = (name(leader), name(*previous_leader));
                 return Err(problem!("the leader is {now}, not {wanted} (previous check: {old})"));
             }
         }
-        *led_by = leader.or(*led_by);
+        *previous_leader = leader.or(*previous_leader);
         let cluster = leader.and_then(|at| world.hosts[at].postgres.cluster());
         let voters = leader.and_then(|at| world.hosts[at].daemon.as_ref());
         let voters = voters.and_then(|d| d.core.group().map(|group| group.voters().len()));
@@ -240,11 +240,11 @@ fn same<T: PartialEq + std::fmt::Debug>(
 mod tests {
     use super::Scenario;
 
-    const WELL: &str = "scenario: x\nstory:\n  - {at_ms: 10000, fault: switchover}\n";
+    const VALID: &str = "scenario: x\nstory:\n  - {at_ms: 10000, fault: switchover}\n";
 
     #[test]
     fn scenario_round_trips() {
-        let text = format!("{WELL}  - {{at_ms: 12000, expect: {{leader: another, lost: 0}}}}\n");
+        let text = format!("{VALID}  - {{at_ms: 12000, expect: {{leader: another, lost: 0}}}}\n");
         let one = Scenario::parse(&text).expect("the scenario parses");
         let two = Scenario::parse(&one.text()).unwrap_or_else(|e| panic!("{e}\n{}", one.text()));
         assert_eq!((one.plan, one.expects), (two.plan, two.expects));
@@ -252,7 +252,7 @@ mod tests {
 
     #[test]
     fn parse_errors_have_line_and_column() {
-        for (text, words) in [
+        for (text, expected) in [
             ("scenario: x\nstory:\n  - {at_ms: 1, fault: swichover}\n", "line 3 column 23"),
             ("scenario: x\nstory:\n  - {at_ms: 1}\n", "line 3 column 5: neither"),
             (
@@ -267,14 +267,14 @@ mod tests {
             ("scenario: [\n", "line 1 column 11"),
         ] {
             let error = Scenario::parse(text).expect_err(text);
-            assert!(error.says(words) && error.says("line"), "{text}: {error}");
+            assert!(error.says(expected) && error.says("line"), "{text}: {error}");
             assert_eq!(error.to_string().lines().count(), 1, "{error}");
         }
     }
 
     #[test]
     fn failed_expectation_is_reported() {
-        let text = format!("{WELL}  - {{at_ms: 20000, expect: {{leader: same}}}}\n");
+        let text = format!("{VALID}  - {{at_ms: 20000, expect: {{leader: same}}}}\n");
         let text = text.replace("story:\n", "story:\n  - {at_ms: 9000, expect: {leader: some}}\n");
         let failure = Scenario::parse(&text)
             .expect("the scenario parses")

@@ -22,11 +22,11 @@ pub fn write(world: &mut World) {
     }
     for at in 0..world.hosts.len() {
         let host = &world.hosts[at];
-        let writes = host.postgres.takes_writes() && !world.network.is_asleep(at);
+        let writes = host.postgres.accepts_writes() && !world.network.is_suspended(at);
         if !writes || !world.is_of_this_cluster(host) {
             continue;
         }
-        let id = world.ctx.fresh();
+        let id = world.ctx.next_serial();
         world.client.writes += 1;
         let postgres = &mut world.hosts[at].postgres;
         let Some(cluster) = postgres.cluster_mut() else { continue };
@@ -83,7 +83,7 @@ pub fn standby_flushed(
 
 /// Applies the synchronous_standby_names that the checkpointer has just read, which determines
 /// whether commits wait for standbys.
-pub fn names_in_force(world: &mut World, at: usize, generation: u64) {
+pub fn apply_sync_names(world: &mut World, at: usize, generation: u64) {
     let postgres = &mut world.hosts[at].postgres;
     if !postgres.is_generation(generation) {
         return;
@@ -97,8 +97,8 @@ pub fn names_in_force(world: &mut World, at: usize, generation: u64) {
 /// Acknowledges every commit that no longer has to wait.
 pub fn release(world: &mut World, at: usize) {
     let host = &world.hosts[at];
-    let may_end = host.postgres.server.as_ref().is_some_and(may_end_waiting);
-    if !may_end || !host.postgres.takes_writes() {
+    let may_end = host.postgres.server.as_ref().is_some_and(may_release_commit);
+    if !may_end || !host.postgres.accepts_writes() {
         return;
     }
     let (own, theirs) = (host.postgres.flushed(), flushed_by_standbys(&world.hosts, host));
@@ -112,22 +112,22 @@ pub fn release(world: &mut World, at: usize) {
     let wakes = now < host.guard.waking_until;
     let deposed = || newest(&world.hosts).is_some_and(|core| core.cluster().epoch > epoch);
     let excused = wakes && (!protected || theirs.is_none() && deposed());
-    let counts = !excused && !host.postgres.is_made_by_hand();
+    let is_tracked = !excused && !host.postgres.is_manually_promoted();
     let mut acknowledged = false;
     let Some(server) = &mut world.hosts[at].postgres.server else { return };
     while let Some((index, id)) = server.waiting.front().copied().filter(|w| w.0 < flushed) {
         server.waiting.pop_front();
         acknowledged = true;
-        if counts {
+        if is_tracked {
             world.client.commits.push(Commit { id, index, at: now, node: at, epoch, protected });
         }
     }
     server.has_acknowledged |= acknowledged;
     if acknowledged && protected {
         let finding = durability::acknowledged(world, at);
-        world.checks.note("P2", finding);
+        world.checks.record("P2", finding);
         let finding = theirs.and_then(|_| leader_completeness::acknowledged(world, at));
-        world.checks.note("P2", finding);
+        world.checks.record("P2", finding);
     }
     if acknowledged {
         strict_sync::acknowledged(world, at, theirs.is_some());
@@ -136,7 +136,7 @@ pub fn release(world: &mut World, at: usize) {
 
 /// Returns false if no commit is waiting, or if the first commit must keep waiting because no
 /// standby has it.
-fn may_end_waiting(server: &Server) -> bool {
+fn may_release_commit(server: &Server) -> bool {
     let has_it = |index: usize| server.senders.values().any(|sender| sender.flushed > index);
     server.waiting.front().is_some_and(|(index, _)| !server.waits || has_it(*index))
 }
@@ -171,14 +171,14 @@ mod tests {
     fn waiting_commit_is_examined_only_if_it_may_complete() {
         let may_end = |waits: bool, flushed: usize| {
             let mut postgres = Postgres::new();
-            postgres.data = Data::Present(Cluster::whole(7, Wal::default(), false));
+            postgres.data = Data::Present(Cluster::complete(7, Wal::default(), false));
             postgres.start(false, None);
             let server = postgres.server.as_mut().expect("the server was started");
-            assert!(!may_end_waiting(server), "no commit is waiting");
+            assert!(!may_release_commit(server), "no commit is waiting");
             server.waits = waits;
             server.waiting.extend([(2, 70), (3, 71)]);
             server.senders.insert(1, Sender { flushed, seen_at: 0 });
-            may_end_waiting(server)
+            may_release_commit(server)
         };
         assert!(may_end(false, 0), "the commit does not wait for standbys");
         assert_eq!([may_end(true, 2), may_end(true, 3)], [false, true]);
@@ -197,8 +197,8 @@ mod tests {
             while world.ctx.now < until {
                 world.step().expect("every promise holds");
             }
-            let go_on = world.client.commits.len() > before;
-            assert_eq!(go_on, !one_disk, "{flush_ms_max} ms");
+            let has_progressed = world.client.commits.len() > before;
+            assert_eq!(has_progressed, !one_disk, "{flush_ms_max} ms");
         }
     }
 }

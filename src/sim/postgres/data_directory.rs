@@ -2,7 +2,7 @@
 use super::slots::Slots;
 use super::wal::Wal;
 use surus_pure::postgres::wal::lsn::Lsn;
-use surus_pure::postgres::wal::timeline_history::{Left, Lineage};
+use surus_pure::postgres::wal::timeline_history::{LastRun, Lineage};
 
 /// A complete data directory.
 #[derive(Clone, Debug, PartialEq)]
@@ -34,7 +34,7 @@ pub struct Cluster {
 
 impl Cluster {
     /// Returns a cluster that was created or copied earlier and shut down cleanly.
-    pub fn whole(system_identifier: u64, wal: Wal, standby: bool) -> Cluster {
+    pub fn complete(system_identifier: u64, wal: Wal, standby: bool) -> Cluster {
         let slots = Slots::none(wal.len());
         Cluster {
             system_identifier,
@@ -63,12 +63,12 @@ impl Cluster {
 
     /// Returns how the last run ended. After a clean shutdown, the shutdown checkpoint is the last
     /// record.
-    pub fn left(&self) -> Left {
+    pub fn last_run(&self) -> LastRun {
         let end = self.wal.lsn();
         match (self.standby, self.clean) {
-            (true, _) => Left::Standby { end },
-            (false, true) => Left::CleanPrimary { checkpoint: Lsn(end.0 - 1) },
-            (false, false) => Left::CrashedPrimary,
+            (true, _) => LastRun::Standby { end },
+            (false, true) => LastRun::CleanPrimary { checkpoint: Lsn(end.0 - 1) },
+            (false, false) => LastRun::CrashedPrimary,
         }
     }
 }

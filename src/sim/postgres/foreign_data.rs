@@ -19,7 +19,7 @@ pub fn cluster(number: u64) -> Cluster {
 
 /// Creates the data that Surus finds at its first start, and starts the servers that are already
 /// running by then.
-pub fn lay_down(hosts: &mut [Host], plan: &Plan) {
+pub fn create_existing_data(hosts: &mut [Host], plan: &Plan) {
     if plan.adopts == Adopts::Nothing || plan.standby {
         return;
     }
@@ -36,5 +36,5 @@ pub fn lay_down(hosts: &mut [Host], plan: &Plan) {
 fn old_cluster(system_identifier: u64, standby: bool) -> Cluster {
     let mut wal = Wal::default();
     (0..RECORDS).for_each(|at| wal.push(1, system_identifier + at));
-    Cluster::whole(system_identifier, wal, standby)
+    Cluster::complete(system_identifier, wal, standby)
 }

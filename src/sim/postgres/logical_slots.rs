@@ -9,7 +9,7 @@
 //! in one instant here.
 use super::data_directory::Cluster;
 use super::slots::LogicalSlot;
-use crate::check::safety::logical_continuity::{given_up, skipped, stands_still};
+use crate::check::safety::logical_continuity::{dropped_slot, skipped, stale_copy};
 use crate::driver::facts::{sql, walsenders};
 use crate::engine::context::Context;
 use crate::engine::world::World;
@@ -17,7 +17,7 @@ use crate::model::consumer::Consumer;
 use crate::model::daemon::Daemon;
 use crate::model::host::Host;
 use surus_pure::cluster::facts::sql::SqlFacts;
-use surus_pure::cluster::slots::logical::{Known, Step, wanted};
+use surus_pure::cluster::slots::logical::{LogicalSlotTracker, Step, wanted};
 use surus_pure::cluster::slots::replica::Replica;
 use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::config::Decoding;
@@ -25,22 +25,22 @@ use surus_pure::postgres::slot::slot_name;
 
 /// The period in ms after which a consumer may disconnect or reconnect. It is disconnected for one
 /// period in three.
-const READS_MS: Millis = 5_000;
+const CONSUMER_PERIOD_MS: Millis = 5_000;
 
 /// Maintains the logical slots of a node whose PostgreSQL responds, and checks the result.
-pub fn keep_logical_slots(world: &mut World, at: usize) {
+pub fn maintain_logical_slots(world: &mut World, at: usize) {
     if !world.ctx.plan.has_consumer {
         return;
     }
-    note_needs(world, at);
+    record_feedback(world, at);
     let (host, ctx) = (&world.hosts[at], &world.ctx);
     let (Some(sql), Some(daemon)) = (sql(host, ctx), &host.daemon) else { return };
     let wanted = wanted(daemon.core.dynamic());
     let lease =
-        daemon.core.live_lease(host.local(ctx)).filter(|_| !host.postgres.is_made_by_hand());
+        daemon.core.live_lease(host.local(ctx)).filter(|_| !host.postgres.is_manually_promoted());
     if sql.in_recovery {
         let finding = follow(world, at, &wanted, &sql);
-        world.checks.note("I-SL", finding);
+        world.checks.record("I-SL", finding);
     } else if let Some((epoch, _)) = lease {
         lead(world, (at, epoch), &wanted, &sql);
     }
@@ -61,7 +61,7 @@ pub fn install(host: &mut Host) {
 
 /// Records which deleted rows the slots on this node's streaming standbys still need
 /// (`hot_standby_feedback`).
-fn note_needs(world: &mut World, at: usize) {
+fn record_feedback(world: &mut World, at: usize) {
     for sender in walsenders(&world.hosts[at].postgres, &world.ctx) {
         let standby = world.hosts.iter().find(|host| host.name == sender.application_name);
         let cluster = standby.and_then(|host| host.postgres.cluster());
@@ -76,20 +76,20 @@ fn note_needs(world: &mut World, at: usize) {
 
 /// Drops the slot copies that no consumer may continue with, after a promotion and before any
 /// consumer connects.
-pub fn lead_on(host: &mut Host, ctx: &Context) {
+pub fn after_promotion(host: &mut Host, ctx: &Context) {
     let Some(daemon) = host.daemon.as_ref().filter(|_| ctx.plan.has_consumer) else { return };
     let wanted = wanted(daemon.core.dynamic());
     if let Some(sql) = sql(host, ctx) {
-        judge(host, &wanted, &sql);
+        drop_unusable_copies(host, &wanted, &sql);
     }
 }
 
-fn judge(host: &mut Host, wanted: &[(String, Decoding)], sql: &SqlFacts) {
+fn drop_unusable_copies(host: &mut Host, wanted: &[(String, Decoding)], sql: &SqlFacts) {
     let Some(daemon) = &host.daemon else { return };
     let names: Vec<&str> = wanted.iter().map(|(name, _)| name.as_str()).collect();
     let known = &mut host.disk.slots.known;
-    let useless = known.judge(&names, sql, &daemon.core.cluster().timelines);
-    useless.iter().for_each(|name| known.note_dropped(name));
+    let useless = known.validate_on_leader(&names, sql, &daemon.core.cluster().timelines);
+    useless.iter().for_each(|name| known.record_dropped(name));
     if let Some(cluster) = host.postgres.cluster_mut() {
         cluster.slots.logical.retain(|name, _| !useless.contains(name));
     }
@@ -102,20 +102,20 @@ fn lead(
     sql: &SqlFacts,
 ) {
     let host = &mut world.hosts[at];
-    judge(host, wanted, sql);
+    drop_unusable_copies(host, wanted, sql);
     let (end, known) = (host.postgres.flushed(), &host.disk.slots.known);
     let Some(cluster) = host.postgres.cluster_mut() else { return };
     for (name, of) in wanted.iter().filter(|(name, _)| known.is_missing(name, &sql.slots)) {
         let slot = LogicalSlot { of: of.clone(), confirmed: end };
         cluster.slots.logical.insert(name.clone(), slot);
     }
-    if (world.ctx.now / READS_MS) % 3 == 2 {
+    if (world.ctx.now / CONSUMER_PERIOD_MS) % 3 == 2 {
         return;
     }
     for (name, of) in wanted {
         let consumer = world.client.consumers.entry(name.clone()).or_default();
         let finding = consume(host, consumer, (name.as_str(), of), (epoch, end));
-        world.checks.note("I-SL", finding);
+        world.checks.record("I-SL", finding);
     }
 }
 
@@ -128,11 +128,11 @@ fn consume(
     (epoch, end): (u64, usize),
 ) -> Option<String> {
     let is_gone = !host.postgres.cluster()?.slots.logical.contains_key(name);
-    let given_up = given_up(consumer, name, (&*host, epoch)).filter(|_| is_gone);
+    let given_up = dropped_slot(consumer, name, (&*host, epoch)).filter(|_| is_gone);
     consumer.served_by = Some((host.at, epoch));
     let Cluster { wal, slots, .. } = host.postgres.cluster_mut()?;
-    let anew = || LogicalSlot { of: of.clone(), confirmed: end };
-    let slot = slots.logical.entry(name.to_owned()).or_insert_with(anew);
+    let new_slot = || LogicalSlot { of: of.clone(), confirmed: end };
+    let slot = slots.logical.entry(name.to_owned()).or_insert_with(new_slot);
     if is_gone || consumer.begins == 0 {
         consumer.begin(slot, wal);
     }
@@ -166,14 +166,14 @@ fn follow(
             (Step::Drop, _) => {
                 known.drop_copy(name);
                 copies.remove(name);
-                known.note_dropped(name);
+                known.record_dropped(name);
             }
             (Step::Advance(to), _) => copies.get_mut(name)?.advance(to),
         }
     }
     world.hosts[at].disk.slots.known = known;
     restart_for(world, at, &waits);
-    stands_still(&world.hosts[at], sql.replay_lsn)
+    stale_copy(&world.hosts[at], sql.replay_lsn)
 }
 
 /// Updates the recorded state of this replica's slot copies and returns the next steps.
@@ -182,13 +182,13 @@ fn decide<'w>(
     now: Millis,
     wanted: &'w [(String, Decoding)],
     sql: &SqlFacts,
-    known: &mut Known,
+    known: &mut LogicalSlotTracker,
 ) -> Option<Vec<(&'w str, &'w Decoding, Step)>> {
     let core = &host.daemon.as_ref()?.core;
-    let heard = |id: &RaftId| core.reports(now).get(*id);
+    let report = |id: &RaftId| core.reports(now).get(*id);
     let own = (core.id(), host.member.tags.nofailover());
-    let replica = Replica::beside_leader(own, core.cluster(), sql, heard)?;
-    replica.look(wanted, known);
+    let replica = Replica::of_leader(own, core.cluster(), sql, report)?;
+    replica.observe(wanted, known);
     Some(replica.steps(wanted, known))
 }
 
@@ -198,7 +198,7 @@ fn leaders_slot(world: &World, at: usize, name: &str) -> Option<LogicalSlot> {
     let own = &world.hosts[at];
     let leader = own.daemon.as_ref()?.core.cluster().lease.as_ref()?.holder;
     let leader = world.hosts.iter().find(|host| host.raft_id == leader)?;
-    let answers = leader.postgres.takes_writes() && world.network.reaches(at, leader.at);
+    let answers = leader.postgres.accepts_writes() && world.network.reaches(at, leader.at);
     let slot = leader.postgres.cluster().filter(|_| answers)?.slots.logical.get(name)?;
     (slot.confirmed <= own.postgres.cluster()?.wal.len()).then(|| slot.clone())
 }
@@ -209,9 +209,9 @@ fn restart_for(world: &mut World, at: usize, waits: &[&str]) {
     let now = host.local(ctx);
     let Some(Daemon { core, restarts, requests, .. }) = &mut host.daemon else { return };
     let (own, others) = (core.id(), core.reports(now).others());
-    let rests = core.cluster().is_paused() || core.founding_record().promise.is_some();
-    if restarts.is_due(waits, own, &others, rests, now) {
-        restarts.note(waits, now);
+    let must_not_restart = core.cluster().is_paused() || core.founding_record().promise.is_some();
+    if restarts.is_due(waits, own, &others, must_not_restart, now) {
+        restarts.record_restart(waits, now);
         requests.restart = true;
         host.notify_soon(ctx);
     }

@@ -1,5 +1,5 @@
 //! The lifecycle of a running server: startup, promotion and exit.
-use super::replication::{needs_more_wal, send_the_rest};
+use super::replication::{needs_more_wal, send_remaining_wal};
 use crate::check::safety::{durability, unique_timeline};
 use crate::engine::event::HostEvent;
 use crate::engine::world::World;
@@ -27,7 +27,7 @@ pub fn ready(world: &mut World, at: usize, generation: u64) {
             server.replayed /= 2; // consistent, but not at the end of its WAL
         }
     });
-    host.guard.note_right(host.postgres.runs(), ctx);
+    host.guard.record_write_allowance(host.postgres.runs(), ctx);
     if host.postgres.is_writable() {
         host.postgres.flush_all();
         ctx.log(at, "PostgreSQL accepts writes");
@@ -41,7 +41,7 @@ pub fn promoted(world: &mut World, at: usize, generation: u64) {
     if !host.postgres.is_generation(generation) {
         return;
     }
-    let (id, mut wanted) = (ctx.fresh(), 0);
+    let (id, mut wanted) = (ctx.next_serial(), 0);
     if let Some(server) = &mut host.postgres.server {
         if server.stopping || !server.in_recovery {
             return;
@@ -65,7 +65,7 @@ pub fn promoted(world: &mut World, at: usize, generation: u64) {
 /// Makes a manually promoted server the managed leader, provided that its guard is armed.
 pub fn take_over(world: &mut World, at: usize) {
     let host = &mut world.hosts[at];
-    if !host.postgres.is_made_by_hand() || host.guard.armed_epoch(world.ctx.now).is_none() {
+    if !host.postgres.is_manually_promoted() || host.guard.armed_epoch(world.ctx.now).is_none() {
         return;
     }
     host.postgres.server.iter_mut().for_each(|server| server.by_hand = None);
@@ -81,7 +81,7 @@ pub fn stopped(world: &mut World, at: usize, generation: u64, clean: bool) {
     }
     if clean {
         world.hosts[at].postgres.flush_all();
-        send_the_rest(world, at);
+        send_remaining_wal(world, at);
     }
     world.hosts[at].end_postgres(clean, &mut world.ctx);
 }

@@ -28,9 +28,9 @@ pub fn node_of(source: &Source, nodes: usize) -> Option<usize> {
 
 /// Returns the member that a source refers to, if its PostgreSQL responds and is reachable from
 /// node `at`.
-pub fn answering(world: &World, at: usize, source: &Source) -> Option<usize> {
+pub fn responding_source(world: &World, at: usize, source: &Source) -> Option<usize> {
     let from = node_of(source, world.hosts.len()).filter(|from| *from != at && *from != REMOTE)?;
-    let answers = world.hosts[from].postgres.answers();
+    let answers = world.hosts[from].postgres.responds();
     (answers && world.network.reaches(at, from)).then_some(from)
 }
 
@@ -41,7 +41,7 @@ pub fn copy_of(world: &World, from: usize) -> Option<Cluster> {
     }
     let source = Some(&world.hosts[from].postgres).filter(|source| !source.removed)?;
     let mut cluster = source.cluster().cloned()?;
-    cluster.wal.cut(source.flushed());
+    cluster.wal.truncate(source.flushed());
     cluster.slots = Slots::none(cluster.wal.len());
     Some(cluster)
 }
@@ -65,7 +65,7 @@ pub fn needs_more_wal(world: &mut World, at: usize) -> bool {
 fn has_wal_for(world: &World, at: usize, ours: &Cluster, upstream: Option<usize>) -> bool {
     let Some(from) = upstream.filter(|from| *from != at) else { return false };
     let reached =
-        from == REMOTE || world.hosts[from].postgres.answers() && world.network.reaches(at, from);
+        from == REMOTE || world.hosts[from].postgres.responds() && world.network.reaches(at, from);
     reached && copy_of(world, from).is_some_and(|theirs| ours.wal.is_prefix_of(&theirs.wal))
 }
 
@@ -100,17 +100,17 @@ fn replay(host: &mut Host, now: Millis) -> bool {
 }
 
 fn stream_from(world: &mut World, at: usize, from: usize) {
-    let above = &world.hosts[from].postgres;
-    if !above.answers() || !world.network.reaches(at, from) {
+    let upstream = &world.hosts[from].postgres;
+    if !upstream.responds() || !world.network.reaches(at, from) {
         return;
     }
-    let (Some(theirs), Some(server)) = (above.cluster(), &above.server) else { return };
+    let (Some(theirs), Some(server)) = (upstream.cluster(), &upstream.server) else { return };
     let (generation, held_back) = (server.generation, world.hosts[at].held_back);
     let Some(ours) = world.hosts[at].postgres.cluster() else { return };
     if ours.system_identifier != theirs.system_identifier || !ours.wal.is_prefix_of(&theirs.wal) {
         return;
     }
-    let free = above.flushed().saturating_sub(ours.wal.len() + held_back);
+    let free = upstream.flushed().saturating_sub(ours.wal.len() + held_back);
     let count = (1 + world.ctx.rng.below(30)).min(free);
     let records = theirs.wal.after(ours.wal.len(), count);
     let (now, postgres) = (world.ctx.now, &mut world.hosts[at].postgres);
@@ -128,7 +128,7 @@ fn stream_from_remote(world: &mut World, at: usize) {
     let count = 1 + world.ctx.rng.below(30);
     let remote = &world.remote;
     let Some(ours) = world.hosts[at].postgres.cluster() else { return };
-    let same = remote.is_itself() && ours.system_identifier == remote.system_identifier;
+    let same = remote.is_available() && ours.system_identifier == remote.system_identifier;
     if same && ours.wal.is_prefix_of(&remote.wal) {
         let records = remote.wal.after(ours.wal.len(), count);
         world.hosts[at].postgres.receive(records, world.ctx.now);
@@ -137,7 +137,7 @@ fn stream_from_remote(world: &mut World, at: usize) {
 
 /// Sends a server's remaining WAL to all standbys that stream from it. A shutdown completes only
 /// after that (walsender.c: WalSndDone).
-pub fn send_the_rest(world: &mut World, from: usize) {
+pub fn send_remaining_wal(world: &mut World, from: usize) {
     let Some(theirs) = world.hosts[from].postgres.cluster().cloned() else { return };
     for at in 0..world.hosts.len() {
         let postgres = &mut world.hosts[at].postgres;

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use super::wal::{RECORD_BYTES, lsn_of};
 use surus_pure::cluster::facts::sql;
 use surus_pure::cluster::slots::Step;
-use surus_pure::cluster::slots::logical::Known;
+use surus_pure::cluster::slots::logical::LogicalSlotTracker;
 use surus_pure::config::Decoding;
 use surus_pure::postgres::wal::lsn::Lsn;
 
@@ -64,9 +64,9 @@ impl LogicalSlot {
 
 /// A node's records about logical slots, stored in its state directory.
 #[derive(Debug, Default)]
-pub struct Notes {
+pub struct SlotRecords {
     /// The slot states that the node last observed.
-    pub known: Known,
+    pub known: LogicalSlotTracker,
     /// Copies of the leader's slots, which take effect at the next start as a standby.
     pub staged: BTreeMap<String, LogicalSlot>,
 }
@@ -121,12 +121,12 @@ impl Slots {
 
     /// Applies a maintenance step. An active slot is left unchanged, and no slot moves backwards or
     /// beyond `end`, the end of the WAL.
-    pub fn take(&mut self, name: &str, step: Step, end: Lsn) {
+    pub fn apply(&mut self, name: &str, step: Step, end: Lsn) {
         match step {
-            Step::Make => self.make(name),
+            Step::Make => self.create(name),
             Step::Remake => {
                 self.remove(name);
-                self.make(name);
+                self.create(name);
             }
             Step::Advance(to) => {
                 if let Some(slot) = self.all.get_mut(name).filter(|slot| !slot.active) {
@@ -143,7 +143,7 @@ impl Slots {
         self.logical.remove(name);
     }
 
-    fn make(&mut self, name: &str) {
+    fn create(&mut self, name: &str) {
         let slot = Slot { restart_lsn: self.redo_lsn, active: false, catalog_xmin: 0 };
         self.all.entry(name.to_owned()).or_insert(slot);
     }
@@ -159,18 +159,18 @@ mod tests {
         let mut slots = Slots::none(10);
         let at = |slots: &Slots| slots.all.get("n1").map(|slot| slot.restart_lsn);
         let advance = |records| Step::Advance(lsn_of(records));
-        slots.take("n1", Step::Make, lsn_of(50));
+        slots.apply("n1", Step::Make, lsn_of(50));
         assert_eq!(at(&slots), Some(lsn_of(10)), "a new slot starts at the last checkpoint");
         for (to, found) in [(30, 30), (20, 30), (90, 50)] {
-            slots.take("n1", advance(to), lsn_of(50));
+            slots.apply("n1", advance(to), lsn_of(50));
             assert_eq!(at(&slots), Some(lsn_of(found)));
         }
         slots.confirm("n1", lsn_of(60));
-        slots.take("n1", Step::Remake, lsn_of(80));
-        slots.take("n1", advance(70), lsn_of(80));
+        slots.apply("n1", Step::Remake, lsn_of(80));
+        slots.apply("n1", advance(70), lsn_of(80));
         assert_eq!(at(&slots), Some(lsn_of(60)));
         slots.all.values_mut().for_each(|slot| slot.active = false);
-        slots.take("n1", Step::Remake, lsn_of(80));
+        slots.apply("n1", Step::Remake, lsn_of(80));
         assert_eq!(at(&slots), Some(lsn_of(10)));
         slots.remove("n1");
         assert_eq!(at(&slots), None);

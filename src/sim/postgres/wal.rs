@@ -86,7 +86,7 @@ impl Wal {
     }
 
     /// Truncates the WAL to its first `length` records.
-    pub fn cut(&mut self, length: usize) {
+    pub fn truncate(&mut self, length: usize) {
         self.0.truncate(length);
     }
 
@@ -97,14 +97,14 @@ impl Wal {
 
     /// Returns the timeline switches that lead to the current timeline, as in its history file.
     pub fn history(&self) -> Vec<Switch> {
-        let (mut left, mut begun) = (Vec::new(), 0);
+        let (mut switches, mut start) = (Vec::new(), 0);
         let timeline_at = |at: usize| self.0.get(at).map(|record| record.timeline);
-        while let Some(timeline) = timeline_at(begun).filter(|it| *it != self.timeline()) {
+        while let Some(timeline) = timeline_at(start).filter(|it| *it != self.timeline()) {
             // The records of one timeline are contiguous.
-            begun += self.0[begun..].partition_point(|record| record.timeline == timeline);
-            left.push(Switch { timeline, at: lsn_of(begun) });
+            start += self.0[start..].partition_point(|record| record.timeline == timeline);
+            switches.push(Switch { timeline, at: lsn_of(start) });
         }
-        left
+        switches
     }
 
     /// Appends the next records of a history of which this one is a prefix.

@@ -9,28 +9,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
-use super::coverage::Met;
+use super::coverage::CoveragePoint;
 use crate::engine::rng::Rng;
 use crate::plan::mutate::varied;
 use crate::plan::scenario::Scenario;
-use crate::plan::{Plan, Wanted};
+use crate::plan::{Plan, PlanConstraints};
 use surus_pure::cluster::Millis;
 
 /// The file name prefix of the files that the corpus manages.
-const KEPT: &str = "kept-";
+const FILE_PREFIX: &str = "kept-";
 /// The longest time in ms between an existing fault and the faults that are added next to it from
 /// another scenario.
 const NEAR_MS: Millis = 2_000;
 /// The shortest time in ms from the last fault until all faults end.
-const LASTS_MS: Millis = 1_000;
+const HEAL_DELAY_MS_MIN: Millis = 1_000;
 
 /// The kept scenarios and the coverage points for which each is kept.
 #[derive(Default)]
 pub struct Corpus {
-    stories: BTreeMap<usize, Plan>,
+    scenarios: BTreeMap<usize, Plan>,
     /// For each coverage point, the simplest scenario that reaches it and that scenario's number of
     /// faults.
-    simplest: BTreeMap<Met, (usize, usize)>,
+    simplest: BTreeMap<CoveragePoint, (usize, usize)>,
     /// The number of scenarios that have ever been kept.
     count: usize,
 }
@@ -38,29 +38,29 @@ pub struct Corpus {
 impl Corpus {
     /// Returns the number of kept scenarios.
     pub fn len(&self) -> usize {
-        self.stories.len()
+        self.scenarios.len()
     }
 
     /// Returns true if no scenario has been kept yet.
     pub fn is_empty(&self) -> bool {
-        self.stories.is_empty()
+        self.scenarios.is_empty()
     }
 
     /// Returns the number of coverage points that all scenarios together reach.
-    pub fn met(&self) -> usize {
+    pub fn coverage(&self) -> usize {
         self.simplest.len()
     }
 
     /// Returns a new scenario for even seeds, and a scenario derived from the kept ones for odd
     /// seeds.
-    pub fn next(&self, seed: u64, wanted: &Wanted) -> Plan {
+    pub fn next(&self, seed: u64, wanted: &PlanConstraints) -> Plan {
         if self.is_empty() || seed.is_multiple_of(2) {
-            return Plan::drawn_as(seed, wanted);
+            return Plan::generate_with(seed, wanted);
         }
-        let stories: Vec<&Plan> = self.stories.values().collect();
+        let scenarios: Vec<&Plan> = self.scenarios.values().collect();
         let mut rng = Rng::new(seed ^ 0x00C0_2905);
-        let mut plan = varied(seed, &[stories[rng.below(stories.len())].clone()]);
-        let other = stories[rng.below(stories.len())];
+        let mut plan = varied(seed, &[scenarios[rng.below(scenarios.len())].clone()]);
+        let other = scenarios[rng.below(scenarios.len())];
         if rng.in_thousand(700) && can_be_mixed(&plan, other) {
             mix(&mut plan, other, &mut rng);
         }
@@ -69,19 +69,21 @@ impl Corpus {
 
     /// Keeps a scenario that reaches a new coverage point, or a known one with fewer faults.
     /// Scenarios that are no longer the simplest for any point are dropped.
-    pub fn keep(&mut self, plan: &Plan, met: &BTreeSet<Met>) {
+    pub fn keep(&mut self, plan: &Plan, coverage: &BTreeSet<CoveragePoint>) {
         let faults = plan.faults.len();
-        let is_simpler =
-            |met: &&Met| self.simplest.get(*met).is_none_or(|(_, known)| faults < *known);
-        let better: Vec<Met> = met.iter().filter(is_simpler).copied().collect();
+        let is_simpler = |coverage: &&CoveragePoint| {
+            self.simplest.get(*coverage).is_none_or(|(_, known)| faults < *known)
+        };
+        let better: Vec<CoveragePoint> = coverage.iter().filter(is_simpler).copied().collect();
         if better.is_empty() {
             return;
         }
         self.count += 1;
-        self.stories.insert(self.count, plan.clone());
-        self.simplest.extend(better.into_iter().map(|met| (met, (self.count, faults))));
-        let needed: BTreeSet<usize> = self.simplest.values().map(|(story, _)| *story).collect();
-        self.stories.retain(|story, _| needed.contains(story));
+        self.scenarios.insert(self.count, plan.clone());
+        self.simplest.extend(better.into_iter().map(|coverage| (coverage, (self.count, faults))));
+        let needed: BTreeSet<usize> =
+            self.simplest.values().map(|(scenario, _)| *scenario).collect();
+        self.scenarios.retain(|scenario, _| needed.contains(scenario));
     }
 
     /// Writes the kept scenarios, replacing the previously written ones. Other files are left
@@ -93,12 +95,13 @@ impl Corpus {
         std::fs::create_dir_all(folder)?;
         for file in std::fs::read_dir(folder)? {
             let path = file?.path();
-            if path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(KEPT)) {
+            if path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(FILE_PREFIX))
+            {
                 std::fs::remove_file(path)?;
             }
         }
-        for (number, plan) in self.stories.values().enumerate() {
-            std::fs::write(folder.join(format!("{KEPT}{number:05}.yaml")), text(plan))?;
+        for (number, plan) in self.scenarios.values().enumerate() {
+            std::fs::write(folder.join(format!("{FILE_PREFIX}{number:05}.yaml")), text(plan))?;
         }
         Ok(())
     }
@@ -123,17 +126,16 @@ fn mix(plan: &mut Plan, other: &Plan, rng: &mut Rng) {
     if plan.faults.is_empty() || other.faults.is_empty() {
         return;
     }
-    let beside = plan.faults[rng.below(plan.faults.len())].0;
+    let anchor = plan.faults[rng.below(plan.faults.len())].0;
     let from = rng.below(other.faults.len());
     let first = other.faults[from].0;
     let more = other.faults[from..].iter().take(1 + rng.below(2));
-    let begins = beside + rng.between(0, NEAR_MS);
-    let more: Vec<_> =
-        more.map(|(at, fault)| (begins + at.saturating_sub(first), *fault)).collect();
+    let start = anchor + rng.between(0, NEAR_MS);
+    let more: Vec<_> = more.map(|(at, fault)| (start + at.saturating_sub(first), *fault)).collect();
     plan.faults.extend(more);
     plan.faults.sort_by_key(|(at, _)| *at);
     let last = plan.faults.last().map_or(0, |(at, _)| *at);
-    plan.heal_at = plan.heal_at.max(last + LASTS_MS);
+    plan.heal_at = plan.heal_at.max(last + HEAL_DELAY_MS_MIN);
 }
 
 #[cfg(test)]
@@ -141,29 +143,29 @@ mod tests {
     use super::*;
     use crate::fault::Fault;
 
-    fn story(seed: u64, faults: usize) -> Plan {
+    fn scenario(seed: u64, faults: usize) -> Plan {
         Plan { faults: vec![(9_000, Fault::Switchover); faults], ..Plan::quiet(seed, 3) }
     }
 
     #[test]
     fn scenario_is_kept_while_simplest_for_some_point() {
         let mut corpus = Corpus::default();
-        corpus.keep(&story(1, 3), &[10, 11].into());
-        corpus.keep(&story(2, 3), &[10].into());
-        assert_eq!((corpus.len(), corpus.met()), (1, 2), "no new coverage");
-        corpus.keep(&story(3, 1), &[10].into());
+        corpus.keep(&scenario(1, 3), &[10, 11].into());
+        corpus.keep(&scenario(2, 3), &[10].into());
+        assert_eq!((corpus.len(), corpus.coverage()), (1, 2), "no new coverage");
+        corpus.keep(&scenario(3, 1), &[10].into());
         assert_eq!(corpus.len(), 2, "only the first scenario covers 11");
-        corpus.keep(&story(4, 2), &[11, 12].into());
-        let seeds: Vec<u64> = corpus.stories.values().map(|plan| plan.seed).collect();
-        assert_eq!((seeds, corpus.met()), (vec![3, 4], 3));
+        corpus.keep(&scenario(4, 2), &[11, 12].into());
+        let seeds: Vec<u64> = corpus.scenarios.values().map(|plan| plan.seed).collect();
+        assert_eq!((seeds, corpus.coverage()), (vec![3, 4], 3));
     }
 
     #[test]
     fn new_scenarios_are_derived_from_kept_ones() {
-        let (mut corpus, wanted) = (Corpus::default(), Wanted::default());
-        assert_eq!(corpus.next(7, &wanted), Plan::drawn(7));
-        corpus.keep(&story(1, 2), &[10].into());
-        assert_eq!(corpus.next(8, &wanted), Plan::drawn(8));
+        let (mut corpus, wanted) = (Corpus::default(), PlanConstraints::default());
+        assert_eq!(corpus.next(7, &wanted), Plan::generate(7));
+        corpus.keep(&scenario(1, 2), &[10].into());
+        assert_eq!(corpus.next(8, &wanted), Plan::generate(8));
         let made = corpus.next(9, &wanted);
         assert!(made.faults.len() >= 2 && made.seed == 9);
         assert!(made.faults.iter().all(|(_, fault)| *fault == Fault::Switchover));
@@ -173,13 +175,13 @@ mod tests {
     fn written_corpus_can_be_parsed() {
         let folder = std::env::temp_dir().join(format!("corpus{}", std::process::id()));
         let mut corpus = Corpus::default();
-        corpus.keep(&story(1, 2), &[10].into());
+        corpus.keep(&scenario(1, 2), &[10].into());
         (0..2).for_each(|_| corpus.write(&folder).expect("the corpus is written"));
         let kept =
             std::fs::read_to_string(folder.join("kept-00000.yaml")).expect("the file exists");
         assert_eq!(
             Scenario::parse(&kept).expect("the scenario parses").plan.faults,
-            story(1, 2).faults
+            scenario(1, 2).faults
         );
         assert_eq!(std::fs::read_dir(&folder).expect("a folder").count(), 1);
         std::fs::remove_dir_all(&folder).ok();

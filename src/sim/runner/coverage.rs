@@ -13,18 +13,18 @@ use surus_pure::config::Dynamic;
 use surus_pure::flow::BUILT_IN;
 
 /// A covered step as (flow, from, to).
-pub type StepWalked = (&'static str, String, String);
+pub type CoveredStep = (&'static str, String, String);
 
 /// A coverage point: the hash of a step and the circumstances in which it was taken.
-pub type Met = u64;
+pub type CoveragePoint = u64;
 
 /// Returns the coverage point of the step (flow, from, to) after a fault of this kind, under these
 /// settings.
-pub fn met(
+pub fn coverage_point(
     step: (&str, &str, &str),
     after: Option<Discriminant<Fault>>,
     settings: &Dynamic,
-) -> Met {
+) -> CoveragePoint {
     let mode = (settings.synchronous_mode as u8, settings.standby_cluster.is_some());
     let mut hash = DefaultHasher::new();
     (step, after, mode, settings.pause, settings.failsafe_mode).hash(&mut hash);
@@ -33,7 +33,7 @@ pub fn met(
 
 /// The coverage counts of states and steps, and the names of the uncovered ones.
 #[derive(Clone, Debug, Default)]
-pub struct Reach {
+pub struct Coverage {
     /// The number of stable states in all charts.
     pub states: usize,
     /// The number of stable states that a run has entered.
@@ -52,17 +52,17 @@ pub struct Reach {
 ///
 /// # Panics
 /// Panics if a built-in chart is invalid, which the build script rules out.
-pub fn reach(walked: &BTreeSet<StepWalked>) -> Reach {
-    let mut all = Reach::default();
+pub fn coverage(covered: &BTreeSet<CoveredStep>) -> Coverage {
+    let mut all = Coverage::default();
     for (id, json) in BUILT_IN {
         let chart = Chart::parse(json).expect("the build script has validated the chart");
-        states(id, &chart, walked, &mut all);
-        steps(id, &chart, walked, &mut all);
+        states(id, &chart, covered, &mut all);
+        steps(id, &chart, covered, &mut all);
     }
     all
 }
 
-fn places(chart: &Chart) -> Vec<usize> {
+fn stable_states(chart: &Chart) -> Vec<usize> {
     let decides = |at: usize| chart.edges_of(at).any(|edge| edge.trigger == Trigger::Always);
     (0..chart.states.len())
         .filter(|at| chart.states[*at].initial.is_none() && !decides(*at))
@@ -70,22 +70,23 @@ fn places(chart: &Chart) -> Vec<usize> {
 }
 
 /// Returns the stable states that a flow can reach by entering `state`.
-fn ends(chart: &Chart, state: usize) -> Vec<usize> {
+fn stable_targets(chart: &Chart, state: usize) -> Vec<usize> {
     let leaf = chart.leaf(state);
     let onward = chart.edges_of(leaf).filter(|edge| edge.trigger == Trigger::Always);
     let mut found: Vec<usize> =
-        onward.filter_map(|edge| edge.target).flat_map(|to| ends(chart, to)).collect();
+        onward.filter_map(|edge| edge.target).flat_map(|to| stable_targets(chart, to)).collect();
     if found.is_empty() {
         found.push(leaf);
     }
     found
 }
 
-fn states(id: &str, chart: &Chart, walked: &BTreeSet<StepWalked>, all: &mut Reach) {
-    let first = ends(chart, chart.initial);
-    for at in places(chart) {
+fn states(id: &str, chart: &Chart, covered: &BTreeSet<CoveredStep>, all: &mut Coverage) {
+    let first = stable_targets(chart, chart.initial);
+    for at in stable_states(chart) {
         let name = &chart.states[at].name;
-        let entered = first.contains(&at) || walked.iter().any(|(f, _, to)| *f == id && to == name);
+        let entered =
+            first.contains(&at) || covered.iter().any(|(f, _, to)| *f == id && to == name);
         all.states += 1;
         all.states_entered += usize::from(entered);
         if !entered {
@@ -94,14 +95,14 @@ fn states(id: &str, chart: &Chart, walked: &BTreeSet<StepWalked>, all: &mut Reac
     }
 }
 
-fn steps(id: &str, chart: &Chart, walked: &BTreeSet<StepWalked>, all: &mut Reach) {
+fn steps(id: &str, chart: &Chart, covered: &BTreeSet<CoveredStep>, all: &mut Coverage) {
     let mut known = BTreeSet::new();
-    for from in places(chart).into_iter().filter(|at| !chart.states[*at].is_final) {
-        for edge in edges_in_force(chart, from) {
-            for to in edge.target.map(|to| ends(chart, to)).unwrap_or_default() {
+    for from in stable_states(chart).into_iter().filter(|at| !chart.states[*at].is_final) {
+        for edge in effective_edges(chart, from) {
+            for to in edge.target.map(|to| stable_targets(chart, to)).unwrap_or_default() {
                 if known.insert((from, to)) {
                     let names = (&chart.states[from].name, &chart.states[to].name);
-                    let done = walked
+                    let done = covered
                         .iter()
                         .any(|(f, a, b)| (*f, a.as_str(), b.as_str()) == (id, names.0, names.1));
                     all.steps += 1;
@@ -118,14 +119,14 @@ fn steps(id: &str, chart: &Chart, walked: &BTreeSet<StepWalked>, all: &mut Reach
 
 /// Returns the transitions of a state and its enclosing states, except shadowed ones. A transition
 /// without a guard, with or without a target, shadows the outer transitions for the same trigger.
-fn edges_in_force(chart: &Chart, from: usize) -> Vec<&Edge> {
-    let (mut found, mut kept) = (Vec::new(), BTreeSet::new());
+fn effective_edges(chart: &Chart, from: usize) -> Vec<&Edge> {
+    let (mut found, mut shadowed) = (Vec::new(), BTreeSet::new());
     for edge in chart.ancestry(from).flat_map(|at| chart.edges_of(at)) {
-        if !kept.contains(&edge.trigger) {
+        if !shadowed.contains(&edge.trigger) {
             found.push(edge);
         }
         if edge.guard.is_none() {
-            kept.insert(edge.trigger);
+            shadowed.insert(edge.trigger);
         }
     }
     found

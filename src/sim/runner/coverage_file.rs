@@ -3,30 +3,30 @@ use std::collections::BTreeSet;
 use std::io::{Error, ErrorKind};
 use std::path::Path;
 
-use super::coverage::StepWalked;
+use super::coverage::CoveredStep;
 use surus_pure::flow::BUILT_IN;
 
 /// Adds these steps to the file, which need not exist, and returns all steps that it now contains.
 ///
 /// # Errors
 /// Returns an error if the file cannot be read or written, or has other content.
-pub fn add(file: &Path, walked: &BTreeSet<StepWalked>) -> Result<BTreeSet<StepWalked>, Error> {
+pub fn add(file: &Path, walked: &BTreeSet<CoveredStep>) -> Result<BTreeSet<CoveredStep>, Error> {
     let text = match std::fs::read_to_string(file) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         text => text?,
     };
-    let old: Result<BTreeSet<StepWalked>, Error> =
+    let old: Result<BTreeSet<CoveredStep>, Error> =
         text.lines().enumerate().map(|(at, line)| read(at + 1, line)).collect();
-    let all: BTreeSet<StepWalked> = old?.union(walked).cloned().collect();
-    let line = |(flow, from, to): &StepWalked| format!("{flow}\t{from}\t{to}\n");
+    let all: BTreeSet<CoveredStep> = old?.union(walked).cloned().collect();
+    let line = |(flow, from, to): &CoveredStep| format!("{flow}\t{from}\t{to}\n");
     std::fs::write(file, all.iter().map(line).collect::<String>())?;
     Ok(all)
 }
 
-fn read(number: usize, line: &str) -> Result<StepWalked, Error> {
-    let words: Vec<&str> = line.split('\t').collect();
+fn read(number: usize, line: &str) -> Result<CoveredStep, Error> {
+    let fields: Vec<&str> = line.split('\t').collect();
     let known = |id: &str| BUILT_IN.iter().map(|(flow, _)| *flow).find(|flow| *flow == id);
-    match words[..] {
+    match fields[..] {
         [id, from, to] if known(id).is_some() => {
             Ok((known(id).unwrap_or_default(), from.to_owned(), to.to_owned()))
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 
-use super::coverage::{Met, StepWalked};
+use super::coverage::{CoveragePoint, CoveredStep};
 use crate::check::Violation;
 use crate::engine::world::World;
 use crate::plan::Plan;
@@ -17,11 +17,11 @@ use surus_pure::replay::history::History;
 /// failures.
 pub const RECOVERY_MS_MAX: Millis = 150_000;
 /// The time in ms for which the cluster must stay healthy to be considered recovered.
-const WELL_MS: Millis = 1500;
+const HEALTHY_MS: Millis = 1500;
 /// One in this many runs continues after the cluster is healthy.
-const ONE_GOES_ON_OF: u64 = 8;
+const EXTENDED_RUN_ONE_IN: u64 = 8;
 /// The time in ms for which such a run continues, to check that a settled cluster stays idle.
-const GOES_ON_MS: Millis = 45_000;
+const EXTENDED_RUN_MS: Millis = 45_000;
 /// The number of log lines in a failure report.
 const LINES: usize = 60;
 
@@ -45,9 +45,9 @@ pub struct Summary {
     /// The simulated ms from the end of the faults until the cluster was healthy.
     pub recovered_in_ms: Millis,
     /// The chart transitions that flows have taken.
-    pub edges: BTreeSet<StepWalked>,
+    pub edges: BTreeSet<CoveredStep>,
     /// The transitions taken, combined with the faults and settings that applied at the time.
-    pub met: BTreeSet<Met>,
+    pub met: BTreeSet<CoveragePoint>,
 }
 
 /// A run that broke a promise.
@@ -104,7 +104,7 @@ pub fn watched(plan: Plan, verbose: bool, watch: Watch) -> Result<Summary, Box<F
 pub fn history(plan: Plan) -> Value {
     let mut world = World::new(plan.clone());
     world.keep_history();
-    let ended = to_the_end(&mut world, None);
+    let ended = run_to_completion(&mut world, None);
     let ending = ended.map_or_else(|broken| broken.to_string(), |_| "every promise held".into());
     let mut about = Map::new();
     about.insert("version".into(), env!("CARGO_PKG_VERSION").into());
@@ -116,8 +116,9 @@ pub fn history(plan: Plan) -> Value {
 fn ended(plan: Plan, verbose: bool, watch: Option<Watch>) -> Result<Summary, Box<Failure>> {
     let mut world = World::new(plan);
     world.ctx.verbose = verbose;
-    let ended =
-        std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| to_the_end(&mut world, watch)));
+    let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+        run_to_completion(&mut world, watch)
+    }));
     match ended.unwrap_or_else(|panic| Err(assertion(&*panic))) {
         Ok(recovered_in_ms) => Ok(Summary {
             fingerprint: world.ctx.fingerprint(),
@@ -135,7 +136,7 @@ fn ended(plan: Plan, verbose: bool, watch: Option<Watch>) -> Result<Summary, Box
             again: format!("surus sim --seed {}", world.ctx.plan.seed),
             violation,
             at: world.ctx.now,
-            standing: world.standing(),
+            standing: world.describe_state(),
             lines: world.ctx.last_lines(LINES),
             plan: world.ctx.plan,
         })),
@@ -150,30 +151,32 @@ fn assertion(panic: &(dyn std::any::Any + Send)) -> Violation {
     Violation { promise: "assertion", what: text.unwrap_or_default() }
 }
 
-fn to_the_end(world: &mut World, mut watch: Option<Watch>) -> Result<Millis, Violation> {
+fn run_to_completion(world: &mut World, mut watch: Option<Watch>) -> Result<Millis, Violation> {
     let mut step = |world: &mut World| {
-        let seen_all = match &mut watch {
+        let watch_is_done = match &mut watch {
             Some(watch) => {
                 let at = world.ctx.next_at();
                 (**watch)(world, at)?
             }
             None => true,
         };
-        world.step().map(|()| seen_all)
+        world.step().map(|()| watch_is_done)
     };
     while !world.ctx.healed {
         step(world)?;
     }
     let healed_at = world.ctx.now;
-    let mut well_since = None;
+    let mut healthy_since = None;
     while world.ctx.now < healed_at + RECOVERY_MS_MAX {
-        let seen_all = step(world)?;
-        if !world.is_well() {
-            well_since = None;
-        } else if world.ctx.now >= *well_since.get_or_insert(world.ctx.now) + WELL_MS && seen_all {
-            let recovered_in_ms = world.ctx.now - WELL_MS - healed_at;
-            let goes_on = world.ctx.plan.seed.is_multiple_of(ONE_GOES_ON_OF);
-            let until = world.ctx.now + if goes_on { GOES_ON_MS } else { 0 };
+        let watch_is_done = step(world)?;
+        if !world.is_healthy() {
+            healthy_since = None;
+        } else if world.ctx.now >= *healthy_since.get_or_insert(world.ctx.now) + HEALTHY_MS
+            && watch_is_done
+        {
+            let recovered_in_ms = world.ctx.now - HEALTHY_MS - healed_at;
+            let is_extended = world.ctx.plan.seed.is_multiple_of(EXTENDED_RUN_ONE_IN);
+            let until = world.ctx.now + if is_extended { EXTENDED_RUN_MS } else { 0 };
             while world.ctx.now < until {
                 step(world)?;
             }

@@ -21,13 +21,13 @@ pub fn seeds<T: Send, E: Send>(
     run: &(dyn Fn(u64) -> Outcome<T, E> + Sync),
     receive: &mut dyn FnMut(Outcome<T, E>) -> bool,
 ) {
-    let (next, enough) = (AtomicU64::new(seeds.start), AtomicBool::new(false));
+    let (next, should_stop) = (AtomicU64::new(seeds.start), AtomicBool::new(false));
     std::thread::scope(|scope| {
         let (sender, outcomes) = mpsc::channel();
         for _ in 0..threads.max(1) {
-            let (sender, next, enough) = (sender.clone(), &next, &enough);
+            let (sender, next, should_stop) = (sender.clone(), &next, &should_stop);
             scope.spawn(move || {
-                while !enough.load(Ordering::Relaxed) {
+                while !should_stop.load(Ordering::Relaxed) {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
                     if seed >= seeds.end || sender.send(run(seed)).is_err() {
                         return;
@@ -38,7 +38,7 @@ pub fn seeds<T: Send, E: Send>(
         drop(sender);
         for outcome in outcomes {
             if !receive(outcome) {
-                enough.store(true, Ordering::Relaxed);
+                should_stop.store(true, Ordering::Relaxed);
             }
         }
     });

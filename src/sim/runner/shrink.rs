@@ -12,19 +12,20 @@ use crate::plan::{OPERATION_MS_MAX, Plan};
 
 /// Minimizes a failure for at most `time` and returns the simplest failure found.
 pub fn shrink(failure: Box<Failure>, time: Duration) -> Box<Failure> {
-    shrunk(failure, time, &|plan| run(plan, false).err())
+    shrink_with(failure, time, &|plan| run(plan, false).err())
 }
 
-fn shrunk(
+fn shrink_with(
     failure: Box<Failure>,
     time: Duration,
     fails: &dyn Fn(Plan) -> Option<Box<Failure>>,
 ) -> Box<Failure> {
-    let began = Instant::now();
+    let started = Instant::now();
     let mut best = failure;
     loop {
         let promise = best.violation.promise;
-        let simpler = simpler_plans(&best.plan).into_iter().take_while(|_| began.elapsed() < time);
+        let simpler =
+            simpler_plans(&best.plan).into_iter().take_while(|_| started.elapsed() < time);
         let still = |plan| fails(plan).filter(|failure| failure.violation.promise == promise);
         let found = simpler.filter_map(still).next();
         match found {
@@ -83,8 +84,8 @@ fn simpler_plans(plan: &Plan) -> Vec<Plan> {
 
 /// Reduces the plan to three nodes, unless a fault refers to one of the other nodes by number.
 fn fewer_nodes(plan: &mut Plan) {
-    let others = |fault: &Fault| fault.numbers().iter().any(|node| *node >= 3);
-    if plan.nodes > 3 && !plan.faults.iter().any(|(_, fault)| others(fault)) {
+    let uses_other_nodes = |fault: &Fault| fault.node_numbers().iter().any(|node| *node >= 3);
+    if plan.nodes > 3 && !plan.faults.iter().any(|(_, fault)| uses_other_nodes(fault)) {
         plan.nodes = 3;
         plan.ppm.truncate(3);
         plan.config["synchronous_node_count"] = 1.into();
@@ -109,13 +110,14 @@ mod tests {
 
     #[test]
     fn shrinking_keeps_only_necessary_faults() {
-        let mut plan = Plan::drawn(5);
+        let mut plan = Plan::generate(5);
         let frozen = Fault::Freeze { target: Target::Holder, ms: 9 };
         plan.faults = vec![(7_000, Fault::Switchover); 6];
         plan.faults.push((8_000, Fault::KillPostgres { target: Target::Holder }));
         plan.faults.insert(3, (7_500, frozen));
         plan.operations_fail = 50;
-        let short = shrunk(fails(plan).expect("the plan fails"), Duration::from_secs(60), &fails);
+        let short =
+            shrink_with(fails(plan).expect("the plan fails"), Duration::from_secs(60), &fails);
         assert_eq!(short.plan.faults, [(7_500, frozen)]);
         assert_eq!((short.plan.operations_fail, short.violation.promise), (0, "P1"));
     }

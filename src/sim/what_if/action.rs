@@ -6,7 +6,7 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 use super::start::Dumped;
 
 /// A duration far longer than any run.
-const FOR_EVER: Millis = 1 << 40;
+const FOREVER: Millis = 1 << 40;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
@@ -35,7 +35,7 @@ pub fn parse(text: &str, dumped: &Dumped) -> Result<Action, Problem> {
     };
     let target = |name: &str| node(name).map(Target::Node);
     let one = |fault: Fault| Ok(Action::Inject(vec![fault]));
-    let ms = FOR_EVER;
+    let ms = FOREVER;
     match words[..] {
         ["kill", name] => one(Fault::PowerCut { target: target(name)?, ms }),
         ["kill", "daemon", name] => one(Fault::KillDaemon { target: target(name)?, back_ms: ms }),
@@ -44,8 +44,8 @@ pub fn parse(text: &str, dumped: &Dumped) -> Result<Action, Problem> {
         ["cut", name] => one(Fault::Isolate { target: target(name)?, ms }),
         ["cut", from, to] => {
             let (from, to) = (node(from)?, node(to)?);
-            let way = |from, to| Fault::CutOneWay { from, to, ms };
-            Ok(Action::Inject(vec![way(from, to), way(to, from)]))
+            let one_way = |from, to| Fault::CutOneWay { from, to, ms };
+            Ok(Action::Inject(vec![one_way(from, to), one_way(to, from)]))
         }
         ["mend", name] => one(Fault::MendNode { node: node(name)? }),
         ["start", name] => {

@@ -52,7 +52,7 @@ const STARTS_MAX: u64 = 50;
 /// Runs the command. Returns exit code 0 on success, 1 if a promise was broken, and 2 for invalid
 /// input.
 pub fn main(args: &WhatIfArgs) -> i32 {
-    match answered(args) {
+    match try_main(args) {
         Ok(code) => code,
         Err(error) => {
             eprintln!("{error}");
@@ -61,7 +61,7 @@ pub fn main(args: &WhatIfArgs) -> i32 {
     }
 }
 
-fn answered(args: &WhatIfArgs) -> Result<i32, Problem> {
+fn try_main(args: &WhatIfArgs) -> Result<i32, Problem> {
     let file = args.dump.display();
     let text = std::fs::read_to_string(&args.dump).context(&file)?;
     let dumped = Dumped::parse(&text).context(&file)?;
@@ -70,9 +70,9 @@ fn answered(args: &WhatIfArgs) -> Result<i32, Problem> {
         print_line!("note: {sentence}");
     }
     if args.each {
-        return each_alone(&dumped, args);
+        return simulate_single_failures(&dumped, args);
     }
-    let Some(answers) = answers(&dumped, &actions, args)? else { return Ok(1) };
+    let Some(answers) = results(&dumped, &actions, args)? else { return Ok(1) };
     print(&dumped, &answers);
     Ok(0)
 }
@@ -83,17 +83,17 @@ fn parsed(texts: &[String], dumped: &Dumped) -> Result<Vec<Action>, Problem> {
 
 /// Returns the results of all runs. If a promise is broken, prints the violation and returns
 /// `None`.
-fn answers(
+fn results(
     dumped: &Dumped,
     actions: &[Action],
     args: &WhatIfArgs,
-) -> Result<Option<Vec<Answer>>, Problem> {
+) -> Result<Option<Vec<RunResult>>, Problem> {
     let mut answers = Vec::new();
     for run in 0..args.runs {
         let verbose = args.verbose && run == 0;
         let mut world = settled(dumped, run, verbose)?;
-        match play(&mut world, actions) {
-            Ok(answer) => answers.push(answer),
+        match simulate(&mut world, actions) {
+            Ok(result) => answers.push(result),
             Err(broken) => {
                 print_line!("run {run}: {broken}");
                 return Ok(None);
@@ -105,19 +105,19 @@ fn answers(
 
 /// Simulates each single failure, because counting votes does not show which failures the cluster
 /// tolerates (CON-19).
-fn each_alone(dumped: &Dumped, args: &WhatIfArgs) -> Result<i32, Problem> {
-    let mut unborne = Vec::new();
+fn simulate_single_failures(dumped: &Dumped, args: &WhatIfArgs) -> Result<i32, Problem> {
+    let mut not_tolerated = Vec::new();
     for failure in single_failures(dumped) {
         let actions = parsed(&failure, dumped)?;
-        let Some(answers) = answers(dumped, &actions, args)? else { return Ok(1) };
+        let Some(answers) = results(dumped, &actions, args)? else { return Ok(1) };
         print_line!("{}:", failure.join(", "));
         print(dumped, &answers);
-        let is_unborne = answers.iter().any(|answer| answer.leader.is_none());
-        unborne.extend(is_unborne.then(|| failure.join(", ")));
+        let is_leaderless = answers.iter().any(|result| result.leader.is_none());
+        not_tolerated.extend(is_leaderless.then(|| failure.join(", ")));
     }
-    match unborne.is_empty() {
+    match not_tolerated.is_empty() {
         true => print_line!("The cluster has a leader after any single failure."),
-        false => print_line!("There may be no leader after: {}", unborne.join("; ")),
+        false => print_line!("There may be no leader after: {}", not_tolerated.join("; ")),
     }
     Ok(0)
 }
@@ -148,7 +148,7 @@ fn settled(dumped: &Dumped, run: u64, verbose: bool) -> Result<World, Problem> {
 }
 
 /// The result of one run.
-struct Answer {
+struct RunResult {
     leader: Option<usize>,
     /// The reason for the last decision, which is shown if the cluster has no leader.
     reason: String,
@@ -159,7 +159,7 @@ struct Answer {
     streaming: usize,
 }
 
-fn play(world: &mut World, actions: &[Action]) -> Result<Answer, super::check::Violation> {
+fn simulate(world: &mut World, actions: &[Action]) -> Result<RunResult, super::check::Violation> {
     let began = world.ctx.now;
     let (mut not_writable_ms, lost) = (0, world.checks.lost());
     let mut until = began;
@@ -187,7 +187,7 @@ fn play(world: &mut World, actions: &[Action]) -> Result<Answer, super::check::V
     let last = newest(&world.hosts).and_then(|core| core.cluster().decisions.last());
     let quorum = world.arbiter().is_some();
     let reason = if quorum { last.map(|d| d.reason.clone()) } else { None };
-    Ok(Answer {
+    Ok(RunResult {
         leader,
         reason: reason.unwrap_or_else(|| String::from("a majority of the voters is unavailable")),
         not_writable_ms,
@@ -197,40 +197,48 @@ fn play(world: &mut World, actions: &[Action]) -> Result<Answer, super::check::V
     })
 }
 
-fn print(dumped: &Dumped, answers: &[Answer]) {
-    let runs = answers.len();
-    let mut outcomes = BTreeMap::<String, Vec<&Answer>>::new();
-    for answer in answers {
-        let who = match answer.leader {
+fn print(dumped: &Dumped, results: &[RunResult]) {
+    let runs = results.len();
+    let mut outcomes = BTreeMap::<String, Vec<&RunResult>>::new();
+    for result in results {
+        let outcome = match result.leader {
             Some(at) if Some(at) == dumped.leader() => {
                 format!("{} remains the leader", dumped.members[at].name)
             }
             Some(at) => format!("{} becomes the leader", dumped.members[at].name),
-            None => format!("no server accepts writes: {}", answer.reason),
+            None => format!("no server accepts writes: {}", result.reason),
         };
-        outcomes.entry(who).or_default().push(answer);
+        outcomes.entry(outcome).or_default().push(result);
     }
     let mut outcomes: Vec<_> = outcomes.into_iter().collect();
-    outcomes.sort_by_key(|(_, answers)| std::cmp::Reverse(answers.len()));
-    for (who, answers) in &outcomes {
-        print_line!("{who} (in {} of {runs} runs)", answers.len());
-        if answers.iter().any(|answer| answer.leader.is_some()) {
+    outcomes.sort_by_key(|(_, results)| std::cmp::Reverse(results.len()));
+    for (outcome, results) in &outcomes {
+        print_line!("{outcome} (in {} of {runs} runs)", results.len());
+        if results.iter().any(|result| result.leader.is_some()) {
             let seconds = |ms: u64| format!("{:.1} s", ms as f64 / 1000.0);
-            print_line!("  not writable: {}", span(answers, |a| a.not_writable_ms, &seconds));
+            print_line!("  not writable: {}", span(results, |a| a.not_writable_ms, &seconds));
         }
         let count = |n: u64| n.to_string();
-        let lost = span(answers, |a| a.lost, &count);
-        let of = span(answers, |a| a.acknowledged, &count);
+        let lost = span(results, |a| a.lost, &count);
+        let of = span(results, |a| a.acknowledged, &count);
         print_line!("  acknowledged commits lost: {lost} of {of} (simulated load)");
-        print_line!("  replicas streaming: {}", span(answers, |a| a.streaming as u64, &count));
+        print_line!("  replicas streaming: {}", span(results, |a| a.streaming as u64, &count));
     }
 }
 
 /// Formats the range of the values, or the single value if all are equal.
-fn span(answers: &[&Answer], of: fn(&Answer) -> u64, say: &dyn Fn(u64) -> String) -> String {
-    let values = || answers.iter().map(|answer| of(answer));
+fn span(
+    results: &[&RunResult],
+    of: fn(&RunResult) -> u64,
+    format_value: &dyn Fn(u64) -> String,
+) -> String {
+    let values = || results.iter().map(|result| of(result));
     let (low, high) = (values().min().unwrap_or(0), values().max().unwrap_or(0));
-    if say(low) == say(high) { say(low) } else { format!("{} to {}", say(low), say(high)) }
+    if format_value(low) == format_value(high) {
+        format_value(low)
+    } else {
+        format!("{} to {}", format_value(low), format_value(high))
+    }
 }
 
 #[cfg(test)]
@@ -239,7 +247,7 @@ mod tests {
 
     use super::action::{Action, parse};
     use super::start::Dumped;
-    use super::{play, settled, single_failures};
+    use super::{settled, simulate, single_failures};
     use surus_pure::cluster::facts::Facts;
     use surus_pure::cluster::facts::sql::SqlFacts;
     use surus_pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose};
@@ -277,13 +285,13 @@ mod tests {
         json!({"node": "n1", "cluster": cluster, "raft": raft, "facts": facts})
     }
 
-    fn leader_after(questions: &[&str]) -> Option<usize> {
+    fn leader_after(texts: &[&str]) -> Option<usize> {
         let dumped = Dumped::parse(&dump().to_string()).expect("the dump parses");
         let actions: Vec<Action> =
-            questions.iter().map(|q| parse(q, &dumped).expect("the action parses")).collect();
+            texts.iter().map(|q| parse(q, &dumped).expect("the action parses")).collect();
         let mut world = settled(&dumped, 0, false).expect("the simulated cluster settles");
         assert_eq!(world.leader(), Some(0));
-        play(&mut world, &actions).expect("no promise is broken").leader
+        simulate(&mut world, &actions).expect("no promise is broken").leader
     }
 
     #[test]
@@ -308,7 +316,7 @@ mod tests {
         }
         let dumped = Dumped::parse(&dump.to_string()).expect("the dump parses");
         let failures = single_failures(&dumped);
-        let told: Vec<String> = failures.iter().map(|failure| failure.join(", ")).collect();
+        let described: Vec<String> = failures.iter().map(|failure| failure.join(", ")).collect();
         let wanted = [
             "kill n1",
             "kill n2",
@@ -318,7 +326,7 @@ mod tests {
             "cut n1 n3",
             "cut n2 n3",
         ];
-        assert_eq!(told, wanted);
+        assert_eq!(described, wanted);
         assert_eq!(leader_after(&["kill n2", "kill n3"]), None, "one zone has the majority");
     }
 
@@ -333,9 +341,9 @@ mod tests {
         }
         let error = Dumped::parse("{").expect_err("the JSON is truncated");
         assert!(error.to_string().starts_with("line 1, column 1"), "{error}");
-        let mut unborn = dump();
-        unborn["cluster"]["initialize"] = json!("Absent");
-        let error = Dumped::parse(&unborn.to_string()).expect_err("no cluster");
+        let mut uninitialized = dump();
+        uninitialized["cluster"]["initialize"] = json!("Absent");
+        let error = Dumped::parse(&uninitialized.to_string()).expect_err("no cluster");
         assert!(error.says("not initialized"), "{error}");
     }
 }

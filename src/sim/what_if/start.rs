@@ -149,7 +149,7 @@ impl Dumped {
         let mut world = World::new(plan);
         let state = self.simulated_state();
         for at in 0..self.members.len() {
-            self.place(&mut world, at, &state);
+            self.set_up_host(&mut world, at, &state);
         }
         world.checks.cluster_id = Some(self.cluster_id.clone());
         world.checks.identity = state.system_identifier().and_then(|text| text.parse().ok());
@@ -178,14 +178,14 @@ impl Dumped {
         state
     }
 
-    fn place(&self, world: &mut World, at: usize, state: &ClusterState) {
+    fn set_up_host(&self, world: &mut World, at: usize, state: &ClusterState) {
         let votes = |wanted: bool| -> Vec<RaftId> {
             let of = self.members.iter().enumerate().filter(move |(_, m)| m.votes == wanted);
             of.map(|(number, _)| raft_id(number)).collect()
         };
-        let log = DurableLog::standing(state, self.term, (votes(true), votes(false)));
+        let log = DurableLog::from_state(state, self.term, (votes(true), votes(false)));
         let leads = self.leader() == Some(at);
-        let life = world.ctx.fresh();
+        let incarnation = world.ctx.next_serial();
         let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
         host.disk.log = log;
         host.disk.founding_record = FoundingRecord {
@@ -208,7 +208,7 @@ impl Dumped {
         }
         if let Some(lease) = state.lease.as_ref().filter(|_| leads) {
             let deadline = host.local(ctx) + lease.ttl_ms.saturating_sub(MARGIN_MS);
-            host.guard.process = Some(GuardProcess::new(lease.epoch, deadline, life));
+            host.guard.process = Some(GuardProcess::new(lease.epoch, deadline, incarnation));
             host.guard.set_timer(true, ctx);
         }
     }
@@ -228,7 +228,7 @@ impl Dumped {
             synchronous_standby_names: sql
                 .map(|sql| sql.synchronous_standby_names.clone())
                 .unwrap_or_default(),
-            ..Cluster::whole(identity.unwrap_or_default(), wal, !leads)
+            ..Cluster::complete(identity.unwrap_or_default(), wal, !leads)
         }
     }
 }

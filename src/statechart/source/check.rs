@@ -11,15 +11,15 @@ pub fn all(chart: &Chart, faults: &mut Vec<Fault>) {
     for (state, row) in chart.states.iter().enumerate() {
         let problems = [
             compound(chart, state),
-            resting_for_ever(chart, state),
+            dead_end(chart, state),
             decision(chart, state),
-            work(chart, state),
-            no_way_in(chart, state, &reached),
-            circle(chart, state),
+            missing_timeout(chart, state),
+            unreachable_state(chart, state, &reached),
+            decision_cycle(chart, state),
         ];
         let problems = problems.into_iter().flatten();
         faults.extend(problems.map(|problem| Fault::state(&row.name, problem)));
-        let problems = never_taken(chart, state).into_iter().chain(lost(chart, state));
+        let problems = never_taken(chart, state).into_iter().chain(unhandled(chart, state));
         faults.extend(problems.map(|problem| Fault::state(&row.name, problem)));
     }
 }
@@ -48,7 +48,7 @@ fn compound(chart: &Chart, state: usize) -> Option<String> {
 }
 
 /// Checks that a non-final state or one of its ancestors has a transition to another state.
-fn resting_for_ever(chart: &Chart, state: usize) -> Option<String> {
+fn dead_end(chart: &Chart, state: usize) -> Option<String> {
     let row = &chart.states[state];
     let leaves =
         |at| chart.edges_of(at).any(|edge| edge.target.is_some_and(|to| chart.leaf(to) != state));
@@ -71,7 +71,7 @@ fn decision(chart: &Chart, state: usize) -> Option<String> {
 
 /// Checks that an activity has a timeout. Only a child flow is exempt, because it manages its
 /// timeouts itself.
-fn work(chart: &Chart, state: usize) -> Option<String> {
+fn missing_timeout(chart: &Chart, state: usize) -> Option<String> {
     let activity = &chart.activities[chart.states[state].activity?];
     let child_flow = activity.starts_with("run_") && activity.ends_with("_flow");
     let timed = chart.delays_of(state).next().is_some();
@@ -83,7 +83,7 @@ fn work(chart: &Chart, state: usize) -> Option<String> {
     })
 }
 
-fn no_way_in(chart: &Chart, state: usize, reached: &[bool]) -> Option<String> {
+fn unreachable_state(chart: &Chart, state: usize, reached: &[bool]) -> Option<String> {
     let inside = |leaf: usize| chart.ancestry(leaf).any(|at| at == state);
     let entered = (0..chart.states.len()).any(|leaf| reached[leaf] && inside(leaf));
     (!entered).then(|| "is unreachable: no reachable transition leads here".into())
@@ -103,7 +103,7 @@ fn reached(chart: &Chart) -> Vec<bool> {
 }
 
 /// Detects cycles of decisions, which could loop forever.
-fn circle(chart: &Chart, state: usize) -> Option<String> {
+fn decision_cycle(chart: &Chart, state: usize) -> Option<String> {
     let next = |at: usize| {
         let decisions = chart.edges_of(at).filter(|edge| edge.trigger == Trigger::Always);
         decisions.filter_map(|edge| edge.target).map(|to| chart.leaf(to))
@@ -124,8 +124,8 @@ fn circle(chart: &Chart, state: usize) -> Option<String> {
 /// Finds transitions that are shadowed by an earlier transition with the same state and trigger.
 fn never_taken(chart: &Chart, state: usize) -> Vec<String> {
     let edges: Vec<_> = chart.edges_of(state).collect();
-    let shadowed = edges.iter().enumerate().filter(|(place, edge)| {
-        edges[..*place].iter().any(|earlier| {
+    let shadowed = edges.iter().enumerate().filter(|(index, edge)| {
+        edges[..*index].iter().any(|earlier| {
             earlier.trigger == edge.trigger
                 && (earlier.guard.is_none() || earlier.guard == edge.guard)
         })
@@ -141,7 +141,7 @@ fn never_taken(chart: &Chart, state: usize) -> Vec<String> {
 
 /// Finds activity results, delays and decisions that may match no transition, or that match one
 /// without a target. A delay may lack a target while the state's activity continues.
-fn lost(chart: &Chart, state: usize) -> Vec<String> {
+fn unhandled(chart: &Chart, state: usize) -> Vec<String> {
     let mut triggers: Vec<_> = chart.edges_of(state).map(|edge| edge.trigger).collect();
     if chart.states[state].activity.is_some() {
         triggers.extend([Trigger::Done, Trigger::Error]);
@@ -149,10 +149,10 @@ fn lost(chart: &Chart, state: usize) -> Vec<String> {
     triggers.retain(|trigger| !matches!(trigger, Trigger::Event(_)));
     triggers.sort_unstable();
     triggers.dedup();
-    triggers.into_iter().filter_map(|trigger| lost_trigger(chart, state, trigger)).collect()
+    triggers.into_iter().filter_map(|trigger| unhandled_trigger(chart, state, trigger)).collect()
 }
 
-fn lost_trigger(chart: &Chart, state: usize, trigger: Trigger) -> Option<String> {
+fn unhandled_trigger(chart: &Chart, state: usize, trigger: Trigger) -> Option<String> {
     let edges = || chart.edges_of(state).filter(|edge| edge.trigger == trigger);
     let text = trigger_text(chart, trigger);
     if edges().all(|edge| edge.guard.is_some()) {
@@ -161,8 +161,9 @@ fn lost_trigger(chart: &Chart, state: usize, trigger: Trigger) -> Option<String>
         ));
     }
     // The state's activity continues after the delay, and its result is still awaited.
-    let works_on = matches!(trigger, Trigger::After(_)) && chart.states[state].activity.is_some();
-    (!works_on && edges().any(|edge| edge.target.is_none()))
+    let activity_continues =
+        matches!(trigger, Trigger::After(_)) && chart.states[state].activity.is_some();
+    (!activity_continues && edges().any(|edge| edge.target.is_none()))
         .then(|| format!("{text} has no target, so the machine would stall; add a target"))
 }
 

@@ -17,8 +17,8 @@ impl Reader {
 
     fn edges_of(&mut self, name: &str, form: &StateForm) {
         let state = Some(name);
-        self.twice(name, "event", &form.on);
-        self.twice(name, "delay", &form.after);
+        self.check_duplicates(name, "event", &form.on);
+        self.check_duplicates(name, "delay", &form.after);
         for edge in form.always.iter().flat_map(|edges| &edges.0) {
             self.edge(name, Trigger::Always, edge);
         }
@@ -45,7 +45,7 @@ impl Reader {
     }
 
     fn edge(&mut self, source: &str, trigger: Trigger, form: &EdgeForm) {
-        let Some(place) = self.chart.state(source) else { return };
+        let Some(index) = self.chart.state(source) else { return };
         let guard = form
             .guard
             .as_deref()
@@ -56,7 +56,7 @@ impl Reader {
             .map(|action| self.word(Some(source), "action", action, |chart| &mut chart.actions));
         let actions = Cow::Owned(actions.collect());
         let target = form.target.as_deref().and_then(|target| {
-            let found = self.target(place, target);
+            let found = self.target(index, target);
             if found.is_none() {
                 let problem = format!(
                     "{} has an unknown target: `{target}` (use a sibling's name, `.child`, or the \
@@ -69,7 +69,7 @@ impl Reader {
             found
         });
         let description = form.description.clone().map(Cow::Owned);
-        let edge = Edge { source: place, trigger, guard, target, actions, description };
+        let edge = Edge { source: index, trigger, guard, target, actions, description };
         self.chart.edges.to_mut().push(edge);
     }
 
@@ -83,14 +83,14 @@ impl Reader {
             (self.chart.states[source].parent, target)
         };
         path.split('.').try_fold(from, |parent, name| {
-            let place = self.chart.state(name)?;
-            (self.chart.states[place].parent == parent).then_some(Some(place))
+            let index = self.chart.state(name)?;
+            (self.chart.states[index].parent == parent).then_some(Some(index))
         })?
     }
 
-    fn twice<T>(&mut self, state: &str, kind: &str, forms: &Ordered<T>) {
-        for (place, (name, _)) in forms.0.iter().enumerate() {
-            if forms.0[..place].iter().any(|(earlier, _)| earlier == name) {
+    fn check_duplicates<T>(&mut self, state: &str, kind: &str, forms: &Ordered<T>) {
+        for (index, (name, _)) in forms.0.iter().enumerate() {
+            if forms.0[..index].iter().any(|(earlier, _)| earlier == name) {
                 self.fault(state, format!("the {kind} `{name}` is listed twice"));
             }
         }

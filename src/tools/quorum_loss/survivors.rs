@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::ctl::client::{Client, base, listens, parse};
+use crate::ctl::client::{Client, base, is_listening, parse};
 use surus_pure::config::Config;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, problem};
@@ -15,12 +15,12 @@ pub struct Survivor {
     /// The node's name, or its address if no member could be queried for the names.
     name: String,
     /// The node's log and WAL positions, or the reason why they are unknown.
-    ends: Result<Ends, Problem>,
+    positions: Result<Positions, Problem>,
 }
 
 /// The end positions of a survivor's Raft log and WAL.
 #[derive(Clone, Debug, PartialEq)]
-struct Ends {
+struct Positions {
     /// Index of the last Raft log entry.
     last_index: u64,
     /// Term of that entry; `None` if the node's version does not report it.
@@ -35,12 +35,12 @@ struct Ends {
 
 /// Queries the other members. Members that do not accept connections, because their daemon is
 /// stopped or their host is lost, are omitted.
-pub fn ask(config: &Config) -> Vec<Survivor> {
+pub fn query_survivors(config: &Config) -> Vec<Survivor> {
     let client = Client::of(config.clone());
     let body = client.cluster().unwrap_or_default();
     let Some(members) = body["surus"]["members"].as_object() else {
         let found: BTreeSet<String> = client.listening().collect();
-        return found.into_iter().map(|door| nameless(&client, door)).collect();
+        return found.into_iter().map(|endpoint| unnamed_survivor(&client, endpoint)).collect();
     };
     let others = members.iter().filter(|(name, _)| **name != config.name);
     others.filter_map(|(name, member)| survivor(&client, name, member)).collect()
@@ -48,22 +48,23 @@ pub fn ask(config: &Config) -> Vec<Survivor> {
 
 /// Returns a survivor for a known address that accepts connections but does not return the member
 /// list.
-fn nameless(client: &Client, door: String) -> Survivor {
-    let why = client.get(&door, "/cluster").and_then(parse).err();
+fn unnamed_survivor(client: &Client, endpoint: String) -> Survivor {
+    let why = client.get(&endpoint, "/cluster").and_then(parse).err();
     Survivor {
-        name: door,
-        ends: Err(why.unwrap_or_else(|| "the response lists no members".into())),
+        name: endpoint,
+        positions: Err(why.unwrap_or_else(|| "the response lists no members".into())),
     }
 }
 
 /// Queries one member. Returns `None` if its address does not accept connections.
 fn survivor(client: &Client, name: &str, member: &Value) -> Option<Survivor> {
-    let door = base(member["api_url"].as_str()?);
-    listens(&door).then(|| Survivor { name: name.to_owned(), ends: ends(client, &door, name) })
+    let endpoint = base(member["api_url"].as_str()?);
+    is_listening(&endpoint)
+        .then(|| Survivor { name: name.to_owned(), positions: positions(client, &endpoint, name) })
 }
 
-fn ends(client: &Client, door: &str, name: &str) -> Result<Ends, Problem> {
-    let body = client.get(door, "/members").and_then(parse)?;
+fn positions(client: &Client, endpoint: &str, name: &str) -> Result<Positions, Problem> {
+    let body = client.get(endpoint, "/members").and_then(parse)?;
     let rows = body["members"].as_array().into_iter().flatten();
     // The Raft log may also contain a former member with the same name.
     let own = rows.filter(|row| row["name"] == *name);
@@ -73,11 +74,11 @@ fn ends(client: &Client, door: &str, name: &str) -> Result<Ends, Problem> {
     let last = last.max().ok_or("the response does not contain the end of its Raft log")?;
     let (last_index, last_term, is_witness) = last;
     // Without a quorum the status code indicates an error, but the body is still valid.
-    let status = client.get(door, "/patroni").ok();
+    let status = client.get(endpoint, "/patroni").ok();
     let status: Value =
         status.and_then(|answer| serde_json::from_str(&answer.body).ok()).unwrap_or_default();
     let at = |key: &str| status["xlog"][key].as_u64();
-    Ok(Ends {
+    Ok(Positions {
         last_index,
         last_term,
         timeline: status["timeline"].as_u64().unwrap_or(0),
@@ -99,11 +100,12 @@ pub fn check(survivors: &[Survivor], own: (u64, u64), given_up: &[String]) -> Re
     // Report a witness only if no data node is more up to date, because recovery continues with the
     // data of the recovered node.
     let mut best: Option<(bool, (u64, u64), &String)> = None;
-    for Survivor { name, ends } in survivors.iter().filter(|one| !given_up.contains(&one.name)) {
-        match ends {
-            Ok(ends) => {
-                let end = (ends.last_term.unwrap_or(own.0), ends.last_index);
-                best = best.max((end > own).then_some((!ends.is_witness, end, name)));
+    for Survivor { name, positions } in survivors.iter().filter(|one| !given_up.contains(&one.name))
+    {
+        match positions {
+            Ok(positions) => {
+                let end = (positions.last_term.unwrap_or(own.0), positions.last_index);
+                best = best.max((end > own).then_some((!positions.is_witness, end, name)));
             }
             Err(why) => {
                 return Err(problem!(
@@ -115,13 +117,13 @@ pub fn check(survivors: &[Survivor], own: (u64, u64), given_up: &[String]) -> Re
         }
     }
     let Some((has_data, theirs, name)) = best else { return Ok(()) };
-    let way = match has_data {
+    let advice = match has_data {
         true => "recover on that node, or",
         false => "it is a witness and cannot be recovered, so",
     };
     Err(problem!(
         "{name} is reachable and more up to date: its Raft log ends with entry {} of term {}, \
-         this node's with entry {} of term {}; {way} discard the entries that only it has with \
+         this node's with entry {} of term {}; {advice} discard the entries that only it has with \
          `--give-up {name}`",
         theirs.1,
         theirs.0,
@@ -135,9 +137,9 @@ pub fn lines(survivors: &[Survivor]) -> Vec<String> {
     survivors.iter().map(line).collect()
 }
 
-fn line(Survivor { name, ends }: &Survivor) -> String {
-    let Ends { last_index, last_term, timeline, position, is_witness } = match ends {
-        Ok(ends) => ends,
+fn line(Survivor { name, positions }: &Survivor) -> String {
+    let Positions { last_index, last_term, timeline, position, is_witness } = match positions {
+        Ok(positions) => positions,
         Err(why) => return format!("{name} listening   could not read its state: {why}"),
     };
     let of_term = last_term.map(|term| format!(" of term {term}")).unwrap_or_default();
@@ -160,17 +162,16 @@ mod tests {
 
     fn survivor_with(name: &str, last_term: Option<u64>, last_index: u64) -> Survivor {
         let position = Lsn(0x500_0148);
-        let ends = Ends { last_index, last_term, timeline: 3, position, is_witness: false };
-        Survivor { name: name.into(), ends: Ok(ends) }
+        let positions =
+            Positions { last_index, last_term, timeline: 3, position, is_witness: false };
+        Survivor { name: name.into(), positions: Ok(positions) }
     }
 
     fn witness_with(name: &str, last_term: Option<u64>, last_index: u64) -> Survivor {
-        let ends = survivor_with(name, last_term, last_index).ends.map(|ends| Ends {
-            timeline: 0,
-            is_witness: true,
-            ..ends
-        });
-        Survivor { name: name.into(), ends }
+        let positions = survivor_with(name, last_term, last_index)
+            .positions
+            .map(|positions| Positions { timeline: 0, is_witness: true, ..positions });
+        Survivor { name: name.into(), positions }
     }
 
     /// Spec: CON-15.
@@ -178,10 +179,10 @@ mod tests {
     fn newer_survivor_blocks_recovery_unless_given_up() {
         let survivors = [survivor_with("n2", Some(7), 90), survivor_with("n3", Some(7), 120)];
         assert_eq!(check(&survivors, (7, 120), &[]), Ok(()));
-        let told = check(&survivors, (7, 100), &[]).expect_err("n3 is more up to date");
+        let error = check(&survivors, (7, 100), &[]).expect_err("n3 is more up to date");
         assert!(
-            told.says("n3 is reachable and more up to date") && told.says("--give-up n3"),
-            "{told}"
+            error.says("n3 is reachable and more up to date") && error.says("--give-up n3"),
+            "{error}"
         );
         assert_eq!(check(&survivors, (7, 100), &["n3".into()]), Ok(()));
         let line = "n3 reachable   last index 120 of term 7, WAL up to 0/5000148 on timeline 3";
@@ -192,11 +193,11 @@ mod tests {
     #[test]
     fn recovery_on_witness_is_not_suggested() {
         let survivors = [witness_with("w", Some(7), 120), survivor_with("n2", Some(7), 110)];
-        let told = check(&survivors, (7, 100), &[]).expect_err("both are more up to date");
-        assert!(told.says("n2 is reachable") && told.says("recover on that node"), "{told}");
-        let told = check(&survivors, (7, 110), &[]).expect_err("w is more up to date");
-        assert!(told.says("a witness") && !told.says("recover on that node"), "{told}");
-        assert!(told.says("--give-up w") && lines(&survivors)[0].ends_with("without data"));
+        let error = check(&survivors, (7, 100), &[]).expect_err("both are more up to date");
+        assert!(error.says("n2 is reachable") && error.says("recover on that node"), "{error}");
+        let error = check(&survivors, (7, 110), &[]).expect_err("w is more up to date");
+        assert!(error.says("a witness") && !error.says("recover on that node"), "{error}");
+        assert!(error.says("--give-up w") && lines(&survivors)[0].ends_with("without data"));
         assert_eq!(check(&survivors, (7, 120), &[]), Ok(()));
     }
 
@@ -205,9 +206,9 @@ mod tests {
     #[test]
     fn higher_term_wins_over_longer_log() {
         let short = [survivor_with("n2", Some(8), 90)];
-        let told =
+        let error =
             check(&short, (7, 120), &[]).expect_err("n2 has the entries that were committed since");
-        assert!(told.says("entry 90 of term 8, this node's with entry 120 of term 7"), "{told}");
+        assert!(error.says("entry 90 of term 8, this node's with entry 120 of term 7"), "{error}");
         assert_eq!(check(&[survivor_with("n2", Some(7), 120)], (8, 90), &[]), Ok(()));
         let earlier = [survivor_with("n2", None, 100)];
         assert_eq!(
@@ -234,12 +235,14 @@ mod tests {
         let client = Client::new(None, vec![]);
         let n2 = |at: &str| survivor(&client, "n2", &json!({"api_url": format!("http://{at}/")}));
         assert_eq!(n2("127.0.0.1:1"), None);
-        let door = format!("http://{at}");
-        for (survivors, name) in [(Vec::from_iter(n2(&at)), "n2"), (ask(&config), door.as_str())] {
+        let endpoint = format!("http://{at}");
+        for (survivors, name) in
+            [(Vec::from_iter(n2(&at)), "n2"), (query_survivors(&config), endpoint.as_str())]
+        {
             assert_eq!(survivors.len(), 1, "{survivors:?}");
-            let told =
+            let error =
                 check(&survivors, (7, 100), &[]).expect_err("the survivor may be more up to date");
-            assert!(told.says(&format!("`--give-up {name}`")), "{told}");
+            assert!(error.says(&format!("`--give-up {name}`")), "{error}");
             assert_eq!(check(&survivors, (7, 100), &[name.into()]), Ok(()));
         }
     }

@@ -14,7 +14,7 @@ use surus_pure::postgres::wal::timeline_history::Switch;
 fn summary_shows_newest_timeline() {
     let initialize = Initialize::Done { system_identifier: "77".into() };
     let mut state = ClusterState { initialize, ..ClusterState::default() };
-    state.timelines.note(257, &[Switch { timeline: 255, at: Lsn(7) }]);
+    state.timelines.record(257, &[Switch { timeline: 255, at: Lsn(7) }]);
     let saved =
         Saved::new(&state, Default::default(), String::new()).expect("the cluster is initialized");
     assert_eq!(summary(&saved)["timeline"], 257);
@@ -23,8 +23,8 @@ fn summary_shows_newest_timeline() {
 /// A snapshot contains the secrets of the dynamic configuration.
 #[test]
 fn snapshot_file_is_readable_only_by_owner() {
-    let place = tempfile::tempdir().expect("a directory");
-    let file = place.path().join("saved.json");
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("saved.json");
     write(&file, "{}").expect("written");
     assert_eq!(fs::metadata(&file).expect("the file exists").mode() & 0o777, 0o600);
 }
@@ -41,16 +41,16 @@ fn snapshot_is_requested_again_until_it_has_key() {
         let body = saved.sealed().to_string();
         Response { code: 200, body, etag: None }
     };
-    let key = OwnKeys::new(&[PrivateKey([1; 32])]).and_then(|own| own.draw_snapshot_key(""));
+    let key = OwnKeys::new(&[PrivateKey([1; 32])]).and_then(|own| own.generate_snapshot_key(""));
     let without = answer(&saved);
     let with = answer(&saved.with_key(Some(key.expect("key generation succeeds"))));
-    let asked = Cell::new(0);
+    let requests = Cell::new(0);
     let again = || {
-        asked.set(asked.get() + 1);
-        Ok(if asked.get() == 2 { with.clone() } else { without.clone() })
+        requests.set(requests.get() + 1);
+        Ok(if requests.get() == 2 { with.clone() } else { without.clone() })
     };
     let read = with_key(without.clone(), again).expect("a snapshot");
-    assert_eq!((read.has_key(), asked.get()), (true, 2));
+    assert_eq!((read.has_key(), requests.get()), (true, 2));
     let never = with_key(without.clone(), || Ok(without.clone()))
         .expect("a snapshot without a key is still returned");
     assert!(!never.has_key());
@@ -60,12 +60,12 @@ fn snapshot_is_requested_again_until_it_has_key() {
 /// reverse.
 #[test]
 fn restore_requires_matching_scope_and_system_identifier() {
-    let place = tempfile::tempdir().expect("a directory");
-    let data = place.path().join("data");
+    let dir = tempfile::tempdir().expect("a directory");
+    let data = dir.path().join("data");
     fs::create_dir_all(data.join("global")).expect("made");
     fs::write(data.join("global/pg_control"), 77_u64.to_ne_bytes()).expect("written");
     // When running as root, the files are read with their owner's privileges.
-    fs::set_permissions(place.path(), PermissionsExt::from_mode(0o755)).expect("opened");
+    fs::set_permissions(dir.path(), PermissionsExt::from_mode(0o755)).expect("opened");
     if let Ok(account) = Account::by_name("nobody") {
         account.own(&data).ok();
     }
@@ -73,7 +73,7 @@ fn restore_requires_matching_scope_and_system_identifier() {
         raft: {data_dir: DIR/state, self_addr: 'h:2'}\n\
         postgresql: {listen: 'h:3', data_dir: DIR/data, authentication: \
         {superuser: {username: a}, replication: {username: b}}}\n";
-    let text = text.replace("DIR", &place.path().display().to_string());
+    let text = text.replace("DIR", &dir.path().display().to_string());
     let config =
         load("surus.yml".as_ref(), &text, &Default::default()).expect("the configuration is valid");
     let checked = |scope: &str, system_identifier: &str| {
@@ -86,11 +86,11 @@ fn restore_requires_matching_scope_and_system_identifier() {
         )
     };
     assert_eq!(checked("service/s", "77"), Ok(()));
-    let told = checked("service/s", "78").expect_err("the snapshot is from another cluster");
-    assert!(told.says("the snapshot has system identifier 78"), "{told}");
-    let told =
+    let error = checked("service/s", "78").expect_err("the snapshot is from another cluster");
+    assert!(error.says("the snapshot has system identifier 78"), "{error}");
+    let error =
         checked("service/t", "77").expect_err("the snapshot is from a test clone of the cluster");
-    assert!(told.says("the snapshot belongs to cluster service/t"), "{told}");
+    assert!(error.says("the snapshot belongs to cluster service/t"), "{error}");
 }
 
 /// The member joined after this node's configuration file was written, and it would keep running
@@ -103,35 +103,38 @@ fn running_member_known_only_from_snapshot_is_detected() {
         raft: {data_dir: /absent, self_addr: '127.0.0.1:1'}\n";
     let config =
         load("surus.yml".as_ref(), text, &Default::default()).expect("the configuration is valid");
-    let seen = |member: Member| {
+    let detect = |member: Member| {
         let initialize = Initialize::Done { system_identifier: "77".into() };
         let members = [(7, member)].into();
         let state = ClusterState { initialize, members, ..ClusterState::default() };
-        running(
+        find_running_node(
             &Saved::new(&state, Default::default(), "".into()).expect("the cluster is initialized"),
             &config,
         )
     };
-    assert_eq!(seen(Member::default()), None);
+    assert_eq!(detect(Member::default()), None);
     let api_url = format!("http://{at}/patroni");
-    let by_rest = seen(Member { api_url, ..Member::default() });
+    let by_rest = detect(Member { api_url, ..Member::default() });
     assert_eq!(by_rest, Some(format!("http://{at}")));
-    assert_eq!(seen(Member { raft_addr: at.clone(), ..Member::default() }), Some(at));
+    assert_eq!(detect(Member { raft_addr: at.clone(), ..Member::default() }), Some(at));
 }
 
 /// Only `log` was moved aside. With the counters from the old journal, the node would not follow
 /// any leader for a long time.
 #[test]
 fn restore_discards_old_journal() {
-    let place = tempfile::tempdir().expect("a directory");
-    let path = place.path().join("journal");
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("journal");
     let written = Journal::open(&path).and_then(|mut old| old.append("node", 1, &json!({})));
     written.expect("the journal is writable");
     let initialize = Initialize::Done { system_identifier: "77".into() };
     let state = ClusterState { initialize, ..ClusterState::default() };
     let saved =
         Saved::new(&state, Default::default(), String::new()).expect("the cluster is initialized");
-    assert_eq!(begin(place.path(), 7, &saved.restore(7, Member::default(), "now")), Ok(()));
+    assert_eq!(
+        write_restored_log(dir.path(), 7, &saved.restore(7, Member::default(), "now")),
+        Ok(())
+    );
     let known = Journal::read_stopped(&path).expect("the journal is readable");
     assert!(!known.is_empty() && !known.contains_key("node"), "{known:?}");
 }
@@ -139,21 +142,21 @@ fn restore_discards_old_journal() {
 /// Spec: CON-14.
 #[test]
 fn restore_does_not_overwrite_existing_log() {
-    let place = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("a directory");
     let initialize = Initialize::Done { system_identifier: "77".into() };
     let state = ClusterState { initialize, ..ClusterState::default() };
     let saved =
         Saved::new(&state, Default::default(), String::new()).expect("the cluster is initialized");
-    let key = OwnKeys::new(&[PrivateKey([1; 32])]).and_then(|own| own.draw_snapshot_key(""));
+    let key = OwnKeys::new(&[PrivateKey([1; 32])]).and_then(|own| own.generate_snapshot_key(""));
     let key = key.expect("key generation succeeds");
     let saved = saved.with_key(Some(key.clone()));
-    let made = saved.restore(7, Member::default(), "now");
-    assert_eq!(begin(place.path(), 7, &made), Ok(()));
-    let path = place.path().join("log");
+    let restoration = saved.restore(7, Member::default(), "now");
+    assert_eq!(write_restored_log(dir.path(), 7, &restoration), Ok(()));
+    let path = dir.path().join("log");
     let first = SledLog::read_stopped(&path).expect("a log");
     assert_eq!((first.keys.len(), &first.keys[1]), (2, &PrivateKey(key.secret)));
     assert_eq!(first.identity.clone().and_then(|own| own.voucher), Some(key.voucher));
-    let again = begin(place.path(), 8, &saved.restore(8, Member::default(), "now"));
+    let again = write_restored_log(dir.path(), 8, &saved.restore(8, Member::default(), "now"));
     assert!(again.is_err_and(|why| why.says("nothing was changed")));
     assert_eq!(SledLog::read_stopped(&path).expect("a log"), first);
 }

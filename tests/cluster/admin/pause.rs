@@ -14,18 +14,18 @@ use crate::harness::{http, process};
 
 const TTL: Duration = Duration::from_secs(TTL_S as u64);
 /// Time within which a lost leader is replaced if the cluster is not paused.
-const REPLACED: Duration = Duration::from_secs(TTL_S as u64 * 3 / 2);
+const FAILOVER_TIME: Duration = Duration::from_secs(TTL_S as u64 * 3 / 2);
 /// Three HA loop iterations, after which a node has taken any automatic action.
-const CYCLES: Duration = Duration::from_secs(3);
+const THREE_ITERATIONS: Duration = Duration::from_secs(3);
 
 fn started() -> Option<Cluster> {
     Cluster::start_all(Spec::default())
 }
 
 #[track_caller]
-fn orders(cluster: &Cluster, k: usize, words: &[&str]) {
-    let (code, said) = cluster.ctl(k, words);
-    assert!(code == 0 && said.contains("Success"), "{words:?}: {said}");
+fn ctl_ok(cluster: &Cluster, k: usize, args: &[&str]) {
+    let (code, output) = cluster.ctl(k, args);
+    assert!(code == 0 && output.contains("Success"), "{args:?}: {output}");
 }
 
 /// Spec: PA-1, PA-2, PA-6, PA-12, PA-16, PA-17, PA-18, PA-32, PA-33, PA-37, PA-50, PA-51, PA-56.
@@ -40,14 +40,14 @@ fn paused_leader_needs_neither_daemon_nor_quorum() {
     let answer = http::post(&cluster.nodes[others[1]].rest(), "/restart", &scheduled);
     assert_eq!(answer.expect("a response").0, 202);
     let untouched = cluster.nodes[others[1]].postmaster();
-    orders(&cluster, leader, &["pause", "--wait"]);
+    ctl_ok(&cluster, leader, &["pause", "--wait"]);
     assert_eq!(cluster.ctl(leader, &["pause"]).0, 1, "the cluster is already paused");
     assert!(cluster.ctl(leader, &["list"]).1.contains("Maintenance mode: on"));
-    let writers = Writers::patient(&cluster.addresses());
+    let writers = Writers::with_long_timeout(&cluster.addresses());
     wait_until("some writes", 10, || writers.acked().len() > 50);
 
     eprintln!("Surus is upgraded: stopped cleanly and started again");
-    let begun = Instant::now();
+    let upgrade_start = Instant::now();
     assert_eq!(cluster.nodes[leader].stop(20), Some(0));
     sleep(TTL);
     cluster.start(leader);
@@ -61,19 +61,19 @@ fn paused_leader_needs_neither_daemon_nor_quorum() {
         Signal::QUIT,
     );
     wait_until("the postmaster to exit", 10, || cluster.nodes[replica].postmaster().is_none());
-    sleep(CYCLES);
+    sleep(THREE_ITERATIONS);
     assert!(
         cluster.nodes[replica].postmaster().is_none(),
         "a manually stopped server stays stopped"
     );
-    let shown = http::get_json(&cluster.nodes[replica].rest(), "/patroni").unwrap_or_default();
-    assert_eq!(shown["state"], "stopped");
+    let status = http::get_json(&cluster.nodes[replica].rest(), "/patroni").unwrap_or_default();
+    assert_eq!(status["state"], "stopped");
     let answer = http::post(&cluster.nodes[replica].rest(), "/restart", "{}").expect("a response");
     assert_eq!(answer.0, 200, "{}", answer.1);
     assert_eq!(cluster.wait_settled(30), leader);
 
     let is_dropped = || {
-        cluster.nodes[others[1]].said(
+        cluster.nodes[others[1]].log_count(
             "became due while the cluster was \
         paused",
         ) == 1
@@ -87,16 +87,16 @@ fn paused_leader_needs_neither_daemon_nor_quorum() {
 
     eprintln!("the quorum is lost");
     others.iter().for_each(|k| cluster.nodes[*k].kill_daemon());
-    sleep(REPLACED);
+    sleep(FAILOVER_TIME);
     let primary = http::get(&cluster.nodes[leader].rest(), "/primary").map(|(code, _)| code);
     assert_eq!(primary, Some(200), "load balancers keep using the primary");
     others.iter().for_each(|k| cluster.start(*k));
     assert_eq!(cluster.wait_settled(30), leader);
     assert_eq!(cluster.nodes[leader].postmaster(), postmaster, "PostgreSQL was not restarted");
-    let failures = writers.failures(leader, begun);
+    let failures = writers.failures(leader, upgrade_start);
     assert!(failures.is_empty(), "{} failed, first {:?}", failures.len(), failures[0]);
 
-    orders(&cluster, leader, &["resume", "--wait"]);
+    ctl_ok(&cluster, leader, &["resume", "--wait"]);
     assert_eq!(cluster.timeline(leader), timeline);
     cluster.nodes[leader].signal(Signal::STOP);
     wait_until("another node to become leader", 30, || {
@@ -115,23 +115,23 @@ fn leader_lost_during_pause_is_replaced_only_on_request() {
     let old = cluster.leader();
     let others = cluster.others(old);
     let name = cluster.nodes[old].name.clone();
-    orders(&cluster, old, &["pause", "--wait"]);
+    ctl_ok(&cluster, old, &["pause", "--wait"]);
     cluster.nodes[old].kill();
-    sleep(REPLACED);
+    sleep(FAILOVER_TIME);
     assert_eq!(cluster.writable(), None, "no leader is elected during a pause");
     let wanted = json!({"candidate": cluster.nodes[others[0]].name}).to_string();
-    let (code, said) =
+    let (code, output) =
         http::post(&cluster.nodes[others[0]].rest(), "/failover", &wanted).expect("a response");
-    assert!(code == 412 && said.contains("--leader-is-down"), "{code} {said}");
+    assert!(code == 412 && output.contains("--leader-is-down"), "{code} {output}");
 
-    orders(&cluster, others[0], &["resume"]);
-    sleep(REPLACED);
+    ctl_ok(&cluster, others[0], &["resume"]);
+    sleep(FAILOVER_TIME);
     assert_eq!(cluster.writable(), None, "the lost leader's PostgreSQL may still be running");
     assert!(cluster.ctl(others[0], &["list"]).1.contains(&format!(
         "Resume is waiting for \
         leader {name}"
     )));
-    orders(&cluster, others[0], &["resume", "--leader-is-down", &name]);
+    ctl_ok(&cluster, others[0], &["resume", "--leader-is-down", &name]);
     assert_ne!(cluster.wait_writable(30), old);
     cluster.start(old);
     assert_ne!(cluster.wait_settled(60), old);
@@ -146,14 +146,14 @@ fn leader_wrongly_declared_down_follows_new_leader() {
     let old = cluster.leader();
     let next = cluster.others(old)[0];
     let name = cluster.nodes[old].name.clone();
-    orders(&cluster, old, &["pause", "--wait"]);
+    ctl_ok(&cluster, old, &["pause", "--wait"]);
     assert_eq!(cluster.nodes[old].stop(20), Some(0));
-    orders(&cluster, next, &["resume"]);
+    ctl_ok(&cluster, next, &["resume"]);
     let waits = format!("Resume is waiting for leader {name}");
     wait_until("the resume to wait for the old leader", 20, || {
         cluster.ctl(next, &["list"]).1.contains(&waits)
     });
-    orders(&cluster, next, &["resume", "--leader-is-down", &name]);
+    ctl_ok(&cluster, next, &["resume", "--leader-is-down", &name]);
     let leads = |k: &usize| {
         http::get(&cluster.nodes[*k].rest(), "/primary").is_some_and(|(code, _)| code == 200)
     };
@@ -173,9 +173,9 @@ fn manually_promoted_standby_replaces_lost_leader() {
     let others = cluster.others(old);
     let (new, third) = (others[0], others[1]);
     let [lost, name] = [old, new].map(|k| cluster.nodes[k].name.clone());
-    orders(&cluster, old, &["pause", "--wait"]);
+    ctl_ok(&cluster, old, &["pause", "--wait"]);
     cluster.nodes[old].kill();
-    promote_by_hand(&cluster, new);
+    promote_manually(&cluster, new);
     let wrote = cluster.nodes[new].sql("INSERT INTO acked VALUES (7, 1) RETURNING id");
     assert_eq!(wrote.as_deref(), Some("7"));
     let postmaster = cluster.nodes[new].postmaster();
@@ -184,14 +184,15 @@ fn manually_promoted_standby_replaces_lost_leader() {
         cluster.ctl(third, &["list"]).1.contains(&line)
     });
 
-    let order: &[&str] = &["failover", "--force", "--candidate", &name, "--leader-is-down", &lost];
-    let (_, said) = cluster.ctl(third, order);
-    assert!(said.contains(&format!("Successfully failed over to \"{name}\"")), "{said}");
-    orders(&cluster, third, &["resume", "--wait"]);
+    let failover_args: &[&str] =
+        &["failover", "--force", "--candidate", &name, "--leader-is-down", &lost];
+    let (_, output) = cluster.ctl(third, failover_args);
+    assert!(output.contains(&format!("Successfully failed over to \"{name}\"")), "{output}");
+    ctl_ok(&cluster, third, &["resume", "--wait"]);
     cluster.start(old);
     assert_eq!(cluster.wait_settled(60), new);
     assert_eq!(cluster.nodes[new].postmaster(), postmaster);
-    cluster.wait_holds_everywhere(&BTreeSet::from([7]));
+    cluster.wait_rows_on_all_nodes(&BTreeSet::from([7]));
 }
 
 /// Spec: PA-14, PA-36, PA-39, PA-52.
@@ -200,19 +201,19 @@ fn explicit_commands_work_during_pause() {
     let Some(mut cluster) = started() else { return };
     let old = cluster.leader();
     let new = cluster.others(old)[0];
-    orders(&cluster, old, &["pause", "--wait"]);
+    ctl_ok(&cluster, old, &["pause", "--wait"]);
     let names = |k: usize| cluster.nodes[k].name.clone();
     let (from, to) = (names(old), names(new));
-    let ask = |body: Value| {
+    let post_switchover = |body: Value| {
         http::post(&cluster.nodes[old].rest(), "/switchover", &body.to_string())
             .expect("a response")
     };
-    let (code, said) = ask(json!({"leader": from}));
-    assert!(code == 400 && said.contains("specific candidate in a paused state"), "{said}");
+    let (code, output) = post_switchover(json!({"leader": from}));
+    assert!(code == 400 && output.contains("specific candidate in a paused state"), "{output}");
     let later = json!({"leader": from, "candidate": to, "scheduled_at": "2099-01-01T00:00:00Z"});
-    assert_eq!(ask(later).1, "Can't schedule switchover in the paused state");
-    let (code, said) = cluster.order_switchover(old, Some(new));
-    assert_eq!(code, 200, "{said}");
+    assert_eq!(post_switchover(later).1, "Can't schedule switchover in the paused state");
+    let (code, output) = cluster.request_switchover(old, Some(new));
+    assert_eq!(code, 200, "{output}");
     assert_eq!(
         cluster.wait_settled(60),
         new,
@@ -225,12 +226,12 @@ fn explicit_commands_work_during_pause() {
         Signal::INT,
     );
     wait_until("the postmaster to exit", 10, || cluster.nodes[new].postmaster().is_none());
-    sleep(CYCLES);
+    sleep(THREE_ITERATIONS);
     assert!(cluster.nodes[new].postmaster().is_none(), "a manually stopped server stays stopped");
     assert_eq!(cluster.nodes[new].stop(20), Some(0));
-    sleep(REPLACED);
+    sleep(FAILOVER_TIME);
     assert_eq!(cluster.writable(), None, "no leader is elected during a pause");
-    orders(&cluster, old, &["resume", "--wait"]);
+    ctl_ok(&cluster, old, &["resume", "--wait"]);
     assert_ne!(cluster.wait_writable(30), new);
 }
 
@@ -241,16 +242,16 @@ fn explicit_commands_work_during_pause() {
 fn manually_started_primary_remains_leader() {
     let Some(mut cluster) = started() else { return };
     let leader = cluster.leader();
-    orders(&cluster, leader, &["pause", "--wait"]);
+    ctl_ok(&cluster, leader, &["pause", "--wait"]);
     cluster.nodes[leader].kill();
     cluster.start(leader);
     wait_until("the leader's daemon", 20, || cluster.nodes[leader].dump().is_some());
     sleep(TTL);
     assert!(cluster.nodes[leader].postmaster().is_none(), "no start was requested");
-    start_by_hand(&cluster, leader);
+    start_manually(&cluster, leader);
     let armed = || cluster.nodes[leader].dump().unwrap_or_default()["guard"]["armed"] == true;
     wait_until("an armed guard", 20, armed);
-    orders(&cluster, leader, &["resume", "--wait"]);
+    ctl_ok(&cluster, leader, &["resume", "--wait"]);
     assert_eq!(cluster.wait_settled(30), leader);
     cluster.nodes[leader].signal(Signal::STOP);
     wait_until("another node to become leader", 30, || {
@@ -261,14 +262,14 @@ fn manually_started_primary_remains_leader() {
 }
 
 /// Promotes a standby with SQL and waits until it accepts writes.
-fn promote_by_hand(cluster: &Cluster, k: usize) {
+fn promote_manually(cluster: &Cluster, k: usize) {
     wait_until("a standby to be promoted", 60, || {
         cluster.nodes[k].sql("SELECT pg_promote(false)");
-        cluster.nodes[k].takes_writes()
+        cluster.nodes[k].accepts_writes()
     });
 }
 
-fn start_by_hand(cluster: &Cluster, k: usize) {
+fn start_manually(cluster: &Cluster, k: usize) {
     let (data, log) = (cluster.nodes[k].data(), cluster.nodes[k].dir.join("by_hand.log"));
     let program = bin_dir().expect("the PostgreSQL binaries were found earlier").join("pg_ctl");
     let mut command = Command::new(&program);
@@ -288,20 +289,21 @@ fn second_primary_is_reported_and_demoted_only_by_name() {
     let leader = cluster.wait_settled(30);
     let other = cluster.others(leader)[0];
     let name = cluster.nodes[other].name.clone();
-    orders(&cluster, leader, &["pause", "--wait"]);
-    promote_by_hand(&cluster, other);
+    ctl_ok(&cluster, leader, &["pause", "--wait"]);
+    promote_manually(&cluster, other);
     let line = format!("Second primary: {name}");
     wait_until("the second primary to be listed", 5, || {
         cluster.ctl(leader, &["list"]).1.contains(&line)
     });
-    let logged = || cluster.nodes[leader].said("other than the leader is running as a primary") > 0;
+    let logged =
+        || cluster.nodes[leader].log_count("other than the leader is running as a primary") > 0;
     wait_until("the leader to log the second primary", 5, logged);
 
-    let (_, said) = cluster.ctl(leader, &["resume"]);
-    assert!(said.contains(&format!("--demote {name}")), "{said}");
-    sleep(CYCLES);
-    let recovers = |k: usize| cluster.nodes[k].sql("SELECT pg_is_in_recovery()");
-    assert_eq!(recovers(other).as_deref(), Some("f"), "the second primary is left running");
-    orders(&cluster, leader, &["resume", "--wait", "--demote", &name]);
+    let (_, output) = cluster.ctl(leader, &["resume"]);
+    assert!(output.contains(&format!("--demote {name}")), "{output}");
+    sleep(THREE_ITERATIONS);
+    let in_recovery = |k: usize| cluster.nodes[k].sql("SELECT pg_is_in_recovery()");
+    assert_eq!(in_recovery(other).as_deref(), Some("f"), "the second primary is left running");
+    ctl_ok(&cluster, leader, &["resume", "--wait", "--demote", &name]);
     assert_eq!(cluster.wait_settled(60), leader);
 }

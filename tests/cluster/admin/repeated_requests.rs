@@ -14,42 +14,47 @@ impl Cluster {
     pub fn configure(&self, k: usize, change: &Value) {
         let (rest, change) = (self.nodes[k].rest(), change.to_string());
         wait_until(&format!("{change} to be committed"), 60, || {
-            let answer = http::patch(&rest, "/config", &change);
-            told("PATCH /config", matches!(answer, Some((200, _))), &answer)
+            let response = http::patch(&rest, "/config", &change);
+            print_unless_done("PATCH /config", matches!(response, Some((200, _))), &response)
         });
     }
 
     /// Requests a switchover from leader `from` to the optional candidate `to`, retrying until it
     /// starts. Returns the response.
     #[track_caller]
-    pub fn order_switchover(&self, from: usize, to: Option<usize>) -> (u16, String) {
-        let mut order = json!({ "leader": self.nodes[from].name });
+    pub fn request_switchover(&self, from: usize, to: Option<usize>) -> (u16, String) {
+        let mut request = json!({ "leader": self.nodes[from].name });
         if let Some(to) = to {
-            order["candidate"] = json!(self.nodes[to].name);
+            request["candidate"] = json!(self.nodes[to].name);
         }
-        let mut answer = None;
+        let mut response = None;
         wait_until("a switchover to start", 60, || {
-            answer = http::post(&self.nodes[from].rest(), "/switchover", &order.to_string());
-            let begins = |(code, said): &(u16, String)| *code != 412 && !said.contains("no quorum");
-            told("POST /switchover", answer.as_ref().is_some_and(begins), &answer)
+            response = http::post(&self.nodes[from].rest(), "/switchover", &request.to_string());
+            let has_started =
+                |(code, text): &(u16, String)| *code != 412 && !text.contains("no quorum");
+            print_unless_done(
+                "POST /switchover",
+                response.as_ref().is_some_and(has_started),
+                &response,
+            )
         });
-        answer.expect("a response was received")
+        response.expect("a response was received")
     }
 
     /// Switches over to any other node.
     #[track_caller]
     pub fn switch_over(&self) {
         wait_until("a switchover", 60, || {
-            let (code, said) = self.ctl(self.leader(), &["switchover", "e2e", "--force"]);
-            told("ctl switchover", code == 0, &said)
+            let (code, text) = self.ctl(self.leader(), &["switchover", "e2e", "--force"]);
+            print_unless_done("ctl switchover", code == 0, &text)
         });
     }
 }
 
 /// Returns `is_done`, and prints the response if it is false.
-fn told(what: &str, is_done: bool, answer: &impl std::fmt::Debug) -> bool {
+fn print_unless_done(what: &str, is_done: bool, response: &impl std::fmt::Debug) -> bool {
     if !is_done {
-        eprintln!("{what}: {answer:?}");
+        eprintln!("{what}: {response:?}");
     }
     is_done
 }

@@ -46,9 +46,9 @@ fn rolling_upgrade_under_load_loses_no_writes() {
         let (code, output) = cluster.ctl(k, &["members", "check"]);
         assert_eq!(code, 0, "{output}");
     }
-    let seen = writers.stop();
-    assert_eq!(seen.overlap_ms(), 0, "two concurrent writers");
-    cluster.wait_holds_everywhere(&seen.acked());
+    let write_log = writers.stop();
+    assert_eq!(write_log.overlap_ms(), 0, "two concurrent writers");
+    cluster.wait_rows_on_all_nodes(&write_log.acked());
     cluster.wait_same_rows();
 }
 
@@ -66,24 +66,27 @@ fn raft_password_is_rotated_node_by_node_under_load() {
     ] {
         for (k, node) in cluster.nodes.iter().enumerate() {
             let reloaded = "was reloaded: applied: raft.password";
-            let before = node.said(reloaded);
+            let before = node.log_count(reloaded);
             cluster.edit(k, &raft);
             node.signal(Signal::HUP);
-            wait_until("the reload", 10, || node.said(reloaded) > before);
+            wait_until("the reload", 10, || node.log_count(reloaded) > before);
             std::thread::sleep(Duration::from_secs(1));
         }
     }
     for node in &cluster.nodes {
-        let said = greet(&HostPort { host: node.at.host.clone(), port: node.at.raft }, old);
-        assert!(said.contains("passwords of the two nodes differ"), "{said}");
+        let response = handshake_with_password(
+            &HostPort { host: node.at.host.clone(), port: node.at.raft },
+            old,
+        );
+        assert!(response.contains("passwords of the two nodes differ"), "{response}");
     }
     assert_eq!(cluster.wait_settled(20), leader, "the leader is unchanged");
-    let seen = writers.stop();
-    assert!(seen.longest_gap().as_secs() < 2, "{:?}", seen.longest_gap());
+    let write_log = writers.stop();
+    assert!(write_log.longest_gap().as_secs() < 2, "{:?}", write_log.longest_gap());
 }
 
 /// Returns a node's response to a peer that authenticates with `password`.
-fn greet(node: &HostPort, password: &str) -> String {
+fn handshake_with_password(node: &HostPort, password: &str) -> String {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {
         let key = Key::stretch(password, "service/e2e").expect("enough memory for key stretching");

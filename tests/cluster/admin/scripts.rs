@@ -11,7 +11,7 @@ pub fn scripts() -> tempfile::TempDir {
 }
 
 /// Writes a script that any OS user may execute, and returns its path.
-pub fn plain(dir: &Path, name: &str, body: &str) -> String {
+pub fn plain_script(dir: &Path, name: &str, body: &str) -> String {
     let path = dir.join(name);
     fs::write(&path, format!("#!/bin/sh\n{body}\n")).expect("write the script");
     fs::set_permissions(&path, fs::Permissions::from_mode(0o777)).expect("chmod");
@@ -22,7 +22,7 @@ pub fn plain(dir: &Path, name: &str, body: &str) -> String {
 /// it.
 pub fn script(dir: &Path, name: &str, end: &str) -> String {
     let log = dir.join(name).display().to_string() + ".log";
-    plain(dir, name, &format!("echo \"$@\" >> {log}\n{end}"))
+    plain_script(dir, name, &format!("echo \"$@\" >> {log}\n{end}"))
 }
 
 /// Returns the arguments of each invocation of a script created by [`script`].

@@ -26,12 +26,12 @@ fn killing_all_nodes_loses_no_replicated_write() {
     let restarted = Instant::now();
     cluster.wait_settled(90);
     wait_until("writes after the restart", 20, || writers.acked_since(restarted) > 50);
-    cluster.wait_holds_everywhere(&replicated);
-    stopped_and_started(&mut cluster, writers);
+    cluster.wait_rows_on_all_nodes(&replicated);
+    stop_and_restart_all(&mut cluster, writers);
 }
 
 /// Stops all nodes simultaneously while the writers continue, then restarts them.
-fn stopped_and_started(cluster: &mut Cluster, writers: crate::harness::writers::Writers) {
+fn stop_and_restart_all(cluster: &mut Cluster, writers: crate::harness::writers::Writers) {
     // Otherwise a standby that lacks the last commits could become leader if the previous leader is
     // slow to start.
     cluster.configure(0, &json!({"maximum_lag_on_failover": 0}));
@@ -44,10 +44,10 @@ fn stopped_and_started(cluster: &mut Cluster, writers: crate::harness::writers::
     let acked_before = Instant::now();
     (0..3).for_each(|k| cluster.start(k));
     let leader = cluster.wait_settled(90);
-    let seen = writers.stop();
-    assert_eq!(seen.overlap_ms(), 0);
-    let last = seen.acked_before(acked_before).into_iter().rev().take(100).collect();
-    cluster.assert_holds(leader, &last);
+    let write_log = writers.stop();
+    assert_eq!(write_log.overlap_ms(), 0);
+    let last = write_log.acked_before(acked_before).into_iter().rev().take(100).collect();
+    cluster.assert_has_rows(leader, &last);
     cluster.wait_same_rows();
 }
 
@@ -58,24 +58,24 @@ fn stopped_leader_hands_over_without_data_loss() {
     wait_until("some writes", 10, || writers.acked().len() > 50);
     let old = cluster.leader();
 
-    let told = Instant::now();
+    let stop_requested = Instant::now();
     assert_eq!(cluster.nodes[old].stop(60), Some(0));
     wait_until("writes on another node", 20, || {
-        writers.acked_since(told + Duration::from_secs(1)) > 50
+        writers.acked_since(stop_requested + Duration::from_secs(1)) > 50
     });
     let new = cluster.wait_settled(30);
     assert_ne!(new, old);
-    cluster.assert_holds(new, &writers.acked());
+    cluster.assert_has_rows(new, &writers.acked());
     wait_until("the stopped node to give up its vote", 20, || voters(&cluster, new) == 2);
 
     cluster.start(old);
     cluster.wait_settled(60);
     wait_until("the vote to be regained", 20, || voters(&cluster, new) == 3);
-    two_stop_one_after_the_other(&mut cluster, new, &writers);
-    let seen = writers.stop();
-    assert_eq!(seen.overlap_ms(), 0);
-    cluster.wait_holds_everywhere(&seen.acked());
-    eprintln!("no acknowledged write for {:?}", seen.longest_gap());
+    stop_two_nodes_in_turn(&mut cluster, new, &writers);
+    let write_log = writers.stop();
+    assert_eq!(write_log.overlap_ms(), 0);
+    cluster.wait_rows_on_all_nodes(&write_log.acked());
+    eprintln!("no acknowledged write for {:?}", write_log.longest_gap());
 }
 
 /// The former leader must not spend a minute trying to archive its WAL before it follows the new
@@ -94,13 +94,13 @@ fn hung_archive_does_not_delay_switchover() {
         cluster.nodes[old].sql("INSERT INTO acked VALUES (0, 0)");
         cluster.nodes[old].sql("SELECT pg_switch_wal()");
     }
-    assert_eq!(cluster.order_switchover(old, None).0, 200);
-    let is_over = || cluster.settled().is_some_and(|leader| leader != old);
-    wait_within("the former leader to follow", 50, is_over);
+    assert_eq!(cluster.request_switchover(old, None).0, 200);
+    let has_new_leader = || cluster.settled().is_some_and(|leader| leader != old);
+    wait_within("the former leader to follow", 50, has_new_leader);
 }
 
 /// Stops a replica and then the leader. The remaining node must lead alone.
-fn two_stop_one_after_the_other(
+fn stop_two_nodes_in_turn(
     cluster: &mut Cluster,
     leader: usize,
     writers: &crate::harness::writers::Writers,
@@ -112,10 +112,12 @@ fn two_stop_one_after_the_other(
     assert_eq!(cluster.nodes[leader].stop(60), Some(0));
     assert_eq!(cluster.wait_writable(20), last);
     wait_until("one voter", 10, || voters(cluster, last) == 1);
-    let alone = Instant::now();
+    let alone_since = Instant::now();
     let later = Duration::from_secs(8);
-    wait_until("the last node to stay writable", 30, || writers.acked_since(alone + later) > 50);
-    cluster.assert_holds(last, &writers.acked());
+    wait_until("the last node to stay writable", 30, || {
+        writers.acked_since(alone_since + later) > 50
+    });
+    cluster.assert_has_rows(last, &writers.acked());
     // After a restart, the node knows from its local state that it is the only voter.
     assert_eq!(cluster.nodes[last].stop(60), Some(0));
     cluster.start(last);

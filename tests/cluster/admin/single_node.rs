@@ -12,7 +12,7 @@ use crate::harness::cluster::{Cluster, Spec, wait_until, wait_within};
 use crate::harness::sql::PASSWORD;
 use crate::harness::{http, process};
 
-pub fn alone(file: Value) -> Spec {
+pub fn single_node_spec(file: Value) -> Spec {
     Spec { nodes: 1, file, ..Spec::default() }
 }
 
@@ -32,25 +32,31 @@ pub fn leads(cluster: &Cluster) -> bool {
 #[test]
 fn callbacks_run_once_on_bootstrap_and_restart() {
     let dir = scripts();
-    let born = script(dir.path(), "born", "");
-    let told = script(dir.path(), "told", "");
-    let file = json!({"bootstrap": {"post_bootstrap": born}, "postgresql": {"callbacks":
-        {"on_start": told, "on_stop": told, "on_restart": told, "on_role_change": told, "on_reload": told}}});
-    let Some(cluster) = Cluster::start_all(alone(file)) else { return };
-    wait_until("the first callback", 10, || !lines(&told).is_empty());
-    assert_eq!(lines(&told), ["on_start primary e2e"]);
-    let born = lines(&born);
-    assert!(born.len() == 1 && born[0].contains("dbname=postgres"), "{born:?}");
-    assert!(!born[0].contains("password"), "{born:?}");
+    let post_bootstrap = script(dir.path(), "born", "");
+    let callback = script(dir.path(), "told", "");
+    let file = json!({"bootstrap": {"post_bootstrap": post_bootstrap}, "postgresql": {"callbacks":
+        {"on_start": callback, "on_stop": callback, "on_restart": callback, "on_role_change": callback, "on_reload": callback}}});
+    let Some(cluster) = Cluster::start_all(single_node_spec(file)) else { return };
+    wait_until("the first callback", 10, || !lines(&callback).is_empty());
+    assert_eq!(lines(&callback), ["on_start primary e2e"]);
+    let post_bootstrap = lines(&post_bootstrap);
+    assert!(
+        post_bootstrap.len() == 1 && post_bootstrap[0].contains("dbname=postgres"),
+        "{post_bootstrap:?}"
+    );
+    assert!(!post_bootstrap[0].contains("password"), "{post_bootstrap:?}");
     let (code, text) =
         http::post(&cluster.nodes[0].rest(), "/restart", "{}").expect("the node responds");
     assert_eq!((code, text.as_str()), (200, "restarted successfully"));
-    wait_until("the second callback", 10, || lines(&told).len() > 1);
+    wait_until("the second callback", 10, || lines(&callback).len() > 1);
     std::thread::sleep(Duration::from_secs(3));
-    assert_eq!(lines(&told), ["on_start primary e2e", "on_restart primary e2e"]);
-    assert_eq!(http::post(&cluster.nodes[0].rest(), "/reload", "{}").map(|said| said.0), Some(202));
-    wait_until("the third callback", 10, || lines(&told).len() > 2);
-    assert_eq!(lines(&told)[2], "on_reload primary e2e");
+    assert_eq!(lines(&callback), ["on_start primary e2e", "on_restart primary e2e"]);
+    assert_eq!(
+        http::post(&cluster.nodes[0].rest(), "/reload", "{}").map(|reported| reported.0),
+        Some(202)
+    );
+    wait_until("the third callback", 10, || lines(&callback).len() > 2);
+    assert_eq!(lines(&callback)[2], "on_reload primary e2e");
 }
 
 /// Otherwise the callback would be terminated with the daemon, and could leave the leader's address
@@ -58,12 +64,12 @@ fn callbacks_run_once_on_bootstrap_and_restart() {
 #[test]
 fn on_stop_callback_completes_before_daemon_exits() {
     let dir = scripts();
-    let gone = script(dir.path(), "gone", "sleep 2; echo done >> $0.log");
-    let file = json!({"postgresql": {"callbacks": {"on_stop": gone}}});
-    let Some(mut cluster) = Cluster::start_all(alone(file)) else { return };
+    let on_stop = script(dir.path(), "gone", "sleep 2; echo done >> $0.log");
+    let file = json!({"postgresql": {"callbacks": {"on_stop": on_stop}}});
+    let Some(mut cluster) = Cluster::start_all(single_node_spec(file)) else { return };
     wait_until("a leader", 30, || leads(&cluster));
     assert_eq!(cluster.nodes[0].stop(30), Some(0));
-    assert_eq!(lines(&gone).last().map(String::as_str), Some("done"));
+    assert_eq!(lines(&on_stop).last().map(String::as_str), Some("done"));
 }
 
 /// If `post_bootstrap` fails, the attempt fails: its data is moved aside, the failure is reported,
@@ -74,13 +80,14 @@ fn on_stop_callback_completes_before_daemon_exits() {
 fn failed_post_bootstrap_is_reported_and_retried() {
     let dir = scripts();
     let flag = dir.path().join("now");
-    let had = dir.path().join("had");
-    let look = format!("cat $PGPASSFILE > {}; test -e {}", had.display(), flag.display());
-    let born = script(dir.path(), "born", &look);
-    let file = json!({"bootstrap": {"post_bootstrap": born}});
-    let Some(mut cluster) = Cluster::plan(alone(file)) else { return };
+    let passfile_copy = dir.path().join("had");
+    let script_body =
+        format!("cat $PGPASSFILE > {}; test -e {}", passfile_copy.display(), flag.display());
+    let post_bootstrap = script(dir.path(), "born", &script_body);
+    let file = json!({"bootstrap": {"post_bootstrap": post_bootstrap}});
+    let Some(mut cluster) = Cluster::plan(single_node_spec(file)) else { return };
     cluster.start(0);
-    wait_until("a first attempt", 60, || !lines(&born).is_empty());
+    wait_until("a first attempt", 60, || !lines(&post_bootstrap).is_empty());
     let state = || http::get_json(&cluster.nodes[0].rest(), "/patroni").map(|b| b["state"].clone());
     wait_until("the failure to be reported", 20, || state() == Some(json!("initdb failed")));
     // On a busy machine the next attempt may already be running.
@@ -88,14 +95,14 @@ fn failed_post_bootstrap_is_reported_and_retried() {
     wait_until("the attempt's data to be moved aside", 20, || aside.join("PG_VERSION").exists());
     let has_password =
         |path: &Path| fs::read_to_string(path).unwrap_or_default().contains(PASSWORD);
-    wait_until("the script to receive the password", 20, || has_password(&had));
+    wait_until("the script to receive the password", 20, || has_password(&passfile_copy));
     let passfile = cluster.nodes[0].dir.join("pgpass");
     wait_until("the password to be removed from the password file", 20, || {
         !has_password(&passfile)
     });
     fs::write(&flag, "").expect("write the flag file");
     wait_until("the node to become leader", 60, || leads(&cluster));
-    assert!(lines(&born).len() > 1);
+    assert!(lines(&post_bootstrap).len() > 1);
     assert!(!has_password(&passfile), "the password remains in the password file");
 }
 
@@ -106,7 +113,7 @@ fn failed_post_bootstrap_is_reported_and_retried() {
 fn failed_initdb_is_reported_and_retried() {
     let dir = scripts();
     let flag = dir.path().join("now");
-    let Some(mut cluster) = Cluster::plan(alone(json!({}))) else { return };
+    let Some(mut cluster) = Cluster::plan(single_node_spec(json!({}))) else { return };
     let program = cluster.count_initdb().with_file_name("bin").join("initdb");
     let text = fs::read_to_string(&program).expect("read the wrapper script");
     let fails = format!(
@@ -119,10 +126,11 @@ fn failed_initdb_is_reported_and_retried() {
     let node = &cluster.nodes[0];
     let state = || http::get_json(&node.rest(), "/patroni").map(|b| b["state"].clone());
     wait_until("the failure to be reported", 20, || state() == Some(json!("initdb failed")));
-    let seen = http::get_json(&node.rest(), "/cluster").expect("a body");
-    let failure = seen["surus"]["initialize_failure"]["reason"].as_str().unwrap_or_default();
-    let said = "initdb ended with exit code 7: initdb: error: out of rng";
-    assert!(failure.contains(said), "{seen}");
+    let cluster_body = http::get_json(&node.rest(), "/cluster").expect("a body");
+    let failure =
+        cluster_body["surus"]["initialize_failure"]["reason"].as_str().unwrap_or_default();
+    let reported = "initdb ended with exit code 7: initdb: error: out of rng";
+    assert!(failure.contains(reported), "{cluster_body}");
     let metric = "patroni_postgres_state{scope=\"e2e\",name=\"n1\"} 1\n";
     wait_until("the metrics to report the failure", 20, || {
         http::get(&node.rest(), "/metrics").is_some_and(|(_, metrics)| metrics.contains(metric))
@@ -138,7 +146,7 @@ fn failed_initdb_is_reported_and_retried() {
 /// Spec: EX-8.
 #[test]
 fn missing_directories_are_created_or_reported() {
-    let Some(mut cluster) = Cluster::plan(alone(json!({}))) else { return };
+    let Some(mut cluster) = Cluster::plan(single_node_spec(json!({}))) else { return };
     let (dir, data) = (cluster.nodes[0].dir.clone(), cluster.nodes[0].data());
     let (deep, sockets) = (dir.join("deep/er/pgpass"), dir.join("sock/et"));
     let with = |pgpass: &Path, sockets: &Path| {
@@ -156,8 +164,8 @@ fn missing_directories_are_created_or_reported() {
         cluster.start(0);
         assert_eq!(cluster.nodes[0].wait_exit(10), Some(1));
         let text = cluster.nodes[0].log_text();
-        let said = text.lines().last().unwrap_or_default();
-        assert!(said.contains(&format!("{key}: /")), "{said}");
+        let reported = text.lines().last().unwrap_or_default();
+        assert!(reported.contains(&format!("{key}: /")), "{reported}");
         assert!(fs::read_dir(&data).expect("read the data directory").next().is_none());
     }
     cluster.edit(0, &with(&deep, &sockets));
@@ -173,7 +181,7 @@ fn missing_directories_are_created_or_reported() {
 fn invalid_postgres_settings_are_rejected_or_omitted() {
     let file = json!({"postgresql": {"parameters": {"shared_bufers": "1GB", "work_mem": "banana",
         "data_directory": "/nowhere", "maintenance_work_mem": "20MB"}}});
-    let Some(cluster) = Cluster::start_all(alone(file)) else { return };
+    let Some(cluster) = Cluster::start_all(single_node_spec(file)) else { return };
     wait_until("the node to become leader", 60, || leads(&cluster));
     let node = &cluster.nodes[0];
     let show = |name: &str| node.sql(&format!("SHOW {name}"));
@@ -181,7 +189,7 @@ fn invalid_postgres_settings_are_rejected_or_omitted() {
     assert_eq!(show("work_mem").as_deref(), Some("4MB"));
     assert_eq!(show("data_directory").as_deref(), node.data().to_str());
     for name in ["shared_bufers", "work_mem", "data_directory"] {
-        assert!(node.said(&format!("postgresql.parameters.{name}")) > 0, "{name}");
+        assert!(node.log_count(&format!("postgresql.parameters.{name}")) > 0, "{name}");
     }
     let bad = [
         json!({"postgresql": {"parameters": {"nosuch": 1}}}),
@@ -207,41 +215,42 @@ fn invalid_postgres_settings_are_rejected_or_omitted() {
 /// Spec: SD-7, SD-8.
 #[test]
 fn scheduled_restart_honors_its_conditions() {
-    let Some(cluster) = Cluster::start_all(alone(json!({}))) else { return };
+    let Some(cluster) = Cluster::start_all(single_node_spec(json!({}))) else { return };
     wait_until("the node to become leader", 60, || leads(&cluster));
     let node = &cluster.nodes[0];
     let before = node.postmaster();
     let ask =
         |body: Value| http::post(&node.rest(), "/restart", &body.to_string()).expect("answer");
     let status = |key: &str| http::get_json(&node.rest(), "/patroni").map(|b| b[key].clone());
-    let (shown, begun) = (|| status("scheduled_restart"), || status("postmaster_start_time"));
-    let first = begun();
-    let never = json!({"schedule": in_s(6), "role": "replica"});
+    let (schedule, start_time) =
+        (|| status("scheduled_restart"), || status("postmaster_start_time"));
+    let first = start_time();
+    let never = json!({"schedule": timestamp_after(6), "role": "replica"});
     assert_eq!(ask(never.clone()), (202, "Restart scheduled".into()));
     assert_eq!(ask(never).0, 409);
     wait_until("the schedule to be reported", 3, || {
-        shown().is_some_and(|s| s["role"] == "replica")
+        schedule().is_some_and(|s| s["role"] == "replica")
     });
-    wait_until("the schedule to be cleared", 15, || shown().is_some_and(|s| s.is_null()));
+    wait_until("the schedule to be cleared", 15, || schedule().is_some_and(|s| s.is_null()));
     assert_eq!(node.postmaster(), before, "the primary does not match the role condition");
-    assert_eq!(ask(json!({"schedule": in_s(5), "role": "primary"})).0, 202);
+    assert_eq!(ask(json!({"schedule": timestamp_after(5), "role": "primary"})).0, 202);
     wait_until("the restart", 20, || {
         node.postmaster().is_some_and(|pid| Some(pid) != before) && node.sql("SELECT 1").is_some()
     });
-    wait_until("the schedule to be cleared", 15, || shown().is_some_and(|s| s.is_null()));
+    wait_until("the schedule to be cleared", 15, || schedule().is_some_and(|s| s.is_null()));
     // A schedule applies to the postmaster that is known when the schedule is created.
     wait_until("the new server", 15, || {
-        begun().is_some_and(|at| at.is_string()) && begun() != first
+        start_time().is_some_and(|at| at.is_string()) && start_time() != first
     });
-    assert_eq!(ask(json!({"schedule": in_s(12)})).0, 202);
+    assert_eq!(ask(json!({"schedule": timestamp_after(12)})).0, 202);
     wait_within("a restart before the scheduled time", 11, || ask(json!({})).0 == 200);
     let since = node.postmaster();
     let dropped = "PostgreSQL has been restarted in the meantime; dropping the scheduled restart";
-    wait_until("the schedule to be dropped", 20, || node.said(dropped) == 1);
+    wait_until("the schedule to be dropped", 20, || node.log_count(dropped) == 1);
     assert_eq!(node.postmaster(), since, "the earlier restart made the scheduled one unnecessary");
 }
 
-fn in_s(s: u64) -> String {
+fn timestamp_after(s: u64) -> String {
     let at = SystemTime::now() + Duration::from_secs(s);
     jiff::Timestamp::try_from(at).expect("a time").to_string()
 }
@@ -249,10 +258,10 @@ fn in_s(s: u64) -> String {
 /// Spec: SD-10.
 #[test]
 fn scheduled_restart_survives_daemon_restart() {
-    let Some(mut cluster) = Cluster::start_all(alone(json!({}))) else { return };
+    let Some(mut cluster) = Cluster::start_all(single_node_spec(json!({}))) else { return };
     wait_until("the node to become leader", 60, || leads(&cluster));
     let before = cluster.nodes[0].postmaster();
-    let body = json!({"schedule": in_s(10)}).to_string();
+    let body = json!({"schedule": timestamp_after(10)}).to_string();
     let answer = http::post(&cluster.nodes[0].rest(), "/restart", &body).expect("a response");
     assert_eq!(answer, (202, "Restart scheduled".into()));
     cluster.nodes[0].kill_daemon();
@@ -265,7 +274,7 @@ fn scheduled_restart_survives_daemon_restart() {
 
 #[test]
 fn daemon_killed_during_shutdown_runs_after_restart() {
-    let Some(mut cluster) = Cluster::start_all(alone(json!({}))) else { return };
+    let Some(mut cluster) = Cluster::start_all(single_node_spec(json!({}))) else { return };
     wait_until("the node to become leader", 60, || leads(&cluster));
     cluster.nodes[0].signal(Signal::TERM);
     std::thread::sleep(Duration::from_millis(30));
@@ -296,7 +305,7 @@ fn idle_cluster_writes_no_raft_entries() {
 /// process arguments.
 #[test]
 fn passwords_are_not_leaked() {
-    let Some(cluster) = Cluster::start_all(alone(json!({}))) else { return };
+    let Some(cluster) = Cluster::start_all(single_node_spec(json!({}))) else { return };
     let node = &cluster.nodes[0];
     let dump = node.dump().expect("a dump").to_string();
     let answers = ["/patroni", "/cluster", "/config", "/metrics"]
@@ -318,7 +327,7 @@ fn passwords_are_not_leaked() {
 fn dump_of_stopped_node_contains_no_secrets() {
     let parameters = json!({"archive_command": "PGPASSWORD=archive-geheim true"});
     let file = json!({"bootstrap": {"dcs": {"postgresql": {"parameters": parameters}}}});
-    let Some(mut cluster) = Cluster::start_all(alone(file)) else { return };
+    let Some(mut cluster) = Cluster::start_all(single_node_spec(file)) else { return };
     wait_until("the node to become leader", 60, || leads(&cluster));
     assert_eq!(cluster.nodes[0].stop(30), Some(0));
     let (_, dump) = cluster.surus(&["dump", "--json", "-c"], 0);
@@ -329,12 +338,12 @@ fn dump_of_stopped_node_contains_no_secrets() {
 /// Mistaking it for one would mean waiting for a server that never becomes ready.
 #[test]
 fn child_of_dead_postmaster_is_not_mistaken_for_postmaster() {
-    let Some(cluster) = Cluster::start_all(alone(json!({}))) else { return };
+    let Some(cluster) = Cluster::start_all(single_node_spec(json!({}))) else { return };
     let node = &cluster.nodes[0];
-    for lives_s in ["0.05", "0.4", "1.2"] {
+    for lifetime_s in ["0.05", "0.4", "1.2"] {
         wait_until("the node to become leader", 20, || leads(&cluster));
         let postmaster = node.postmaster().expect("the postmaster is running");
-        let mut child = looks_like_a_postmaster(&node.data(), &node.dir, lives_s);
+        let mut child = spawn_fake_postmaster(&node.data(), &node.dir, lifetime_s);
         process::signal(postmaster, Signal::KILL);
         wait_until("another postmaster", 20, || {
             leads(&cluster) && node.postmaster().is_some_and(|pid| pid != postmaster)
@@ -348,17 +357,19 @@ fn child_of_dead_postmaster_is_not_mistaken_for_postmaster() {
 
 /// Starts a process that is named like the server binary, runs in the data directory, and has no
 /// process title.
-fn looks_like_a_postmaster(data: &Path, dir: &Path, lives_s: &str) -> Child {
+fn spawn_fake_postmaster(data: &Path, dir: &Path, lifetime_s: &str) -> Child {
     let program = dir.join("postgres");
     fs::copy("/bin/sleep", &program).expect("copy the binary");
     let mut command = Command::new(program);
-    command.arg(lives_s).current_dir(data).spawn().expect("the process starts")
+    command.arg(lifetime_s).current_dir(data).spawn().expect("the process starts")
 }
 
 /// A second daemon would stop the server of the first one, which is the leader.
 #[test]
 fn second_daemon_on_same_data_directory_is_refused() {
-    let Some(mut cluster) = Cluster::plan(Spec { nodes: 2, ..alone(json!({})) }) else { return };
+    let Some(mut cluster) = Cluster::plan(Spec { nodes: 2, ..single_node_spec(json!({})) }) else {
+        return;
+    };
     let data = cluster.nodes[0].data();
     for k in cluster.numbers() {
         let change = json!({"raft": {"partner_addrs": []}, "postgresql": {"data_dir": data}});
@@ -369,14 +380,14 @@ fn second_daemon_on_same_data_directory_is_refused() {
     let postmaster = cluster.nodes[0].postmaster();
     cluster.start(1);
     assert_eq!(cluster.nodes[1].wait_exit(60), Some(1));
-    assert!(cluster.nodes[1].said("another Surus daemon is using") > 0);
+    assert!(cluster.nodes[1].log_count("another Surus daemon is using") > 0);
     assert!(leads(&cluster) && cluster.nodes[0].postmaster() == postmaster);
 }
 
 /// Spec: CL-1, CL-2, CL-3.
 #[test]
 fn query_runs_only_on_member_with_requested_role() {
-    let Some(cluster) = Cluster::start_all(alone(json!({}))) else { return };
+    let Some(cluster) = Cluster::start_all(single_node_spec(json!({}))) else { return };
     wait_until("a leader", 30, || leads(&cluster));
     let ask = |role: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
@@ -387,20 +398,20 @@ fn query_runs_only_on_member_with_requested_role() {
     };
     assert_eq!(ask("primary"), "answer\n42\n");
     assert!(ask("replica").contains("No connection to role replica is available"));
-    let said = |sql: &str| {
+    let reported = |sql: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
         command.args(["ctl", "--strict", "-c"]).arg(cluster.nodes[0].config());
         command.args(["query", "-U", "postgres", "-c", sql]).env("PGPASSWORD", PASSWORD);
         let output = command.output().expect("the command runs");
         (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
     };
-    let leads = said("SELECT NOT pg_is_in_recovery() AS leads, 1::int8, null AS x");
+    let leads = reported("SELECT NOT pg_is_in_recovery() AS leads, 1::int8, null AS x");
     assert_eq!(leads, (Some(0), "leads\tint8\tx\nTrue\t1\tNone\n".into()));
-    assert_eq!(said("SELECT 1 AS one WHERE false"), (Some(0), "one\n".into()));
-    assert_eq!(said("SELECT 1 AS one; SELECT true AS two"), (Some(0), "two\nt\n".into()));
-    let (code, done) = said("CREATE DATABASE gone");
+    assert_eq!(reported("SELECT 1 AS one WHERE false"), (Some(0), "one\n".into()));
+    assert_eq!(reported("SELECT 1 AS one; SELECT true AS two"), (Some(0), "two\nt\n".into()));
+    let (code, done) = reported("CREATE DATABASE gone");
     assert!(code == Some(0) && done[19..] == *"\tERROR, SQLSTATE: no results to fetch\n", "{done}");
-    assert!(said("SELECT * FROM nowhere").1.ends_with("\tERROR, SQLSTATE: 42P01\n"));
+    assert!(reported("SELECT * FROM nowhere").1.ends_with("\tERROR, SQLSTATE: 42P01\n"));
     // A user's statement sees that user's tables and needs no superuser privileges.
     cluster.nodes[0].sql("CREATE TABLE mine AS SELECT 7 AS seven");
     cluster.nodes[0].sql("GRANT SELECT ON mine TO PUBLIC");

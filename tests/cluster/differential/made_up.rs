@@ -12,18 +12,18 @@ use super::Side;
 /// A duration longer than any history.
 const LONG_MS: u64 = 3_600_000;
 
-pub struct MadeUp {
+pub struct SimulatedCluster {
     world: World,
 }
 
-impl MadeUp {
-    pub fn new(seed: u64) -> MadeUp {
+impl SimulatedCluster {
+    pub fn new(seed: u64) -> SimulatedCluster {
         let mut plan = Plan::quiet(seed, 3);
         plan.heal_at = LONG_MS;
         plan.write_ms_max = LONG_MS; // writes happen only as history steps
-        let mut made_up = MadeUp { world: World::new(plan) };
-        made_up.pass(10_000);
-        made_up
+        let mut simulated = SimulatedCluster { world: World::new(plan) };
+        simulated.pass(10_000);
+        simulated
     }
 
     fn inject_all(&mut self, fault: impl Fn(usize) -> Fault) {
@@ -31,7 +31,7 @@ impl MadeUp {
     }
 }
 
-impl Side for MadeUp {
+impl Side for SimulatedCluster {
     fn leader(&self) -> Option<usize> {
         self.world.leader()
     }
@@ -84,7 +84,7 @@ impl Side for MadeUp {
     fn pass(&mut self, ms: u64) {
         let until = self.world.now() + ms;
         while self.world.now() < until {
-            self.world.step().unwrap_or_else(|broken| panic!("{broken}"));
+            self.world.step().unwrap_or_else(|violation| panic!("{violation}"));
         }
     }
 }

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use super::stopwatch::Stopwatch;
 
 /// Maximum simulated or real time, in seconds, for a cluster to become quiescent after a step.
-const REST_S: u64 = 90;
+const SETTLE_TIMEOUT_S: u64 = 90;
 
 #[derive(Deserialize)]
 pub struct History {
@@ -36,7 +36,7 @@ pub trait Side {
 }
 
 /// Runs a history and tracks which nodes its steps have left available to lead or follow.
-struct Teller<'a, S: Side> {
+struct HistoryRunner<'a, S: Side> {
     side: &'a mut S,
     away: BTreeSet<usize>,
     leader: Option<usize>,
@@ -44,16 +44,16 @@ struct Teller<'a, S: Side> {
 }
 
 /// Runs `history` and returns one summary line per step. Both sides must produce the same lines.
-pub fn tell(side: &mut impl Side, history: &History) -> Vec<String> {
-    let mut teller = Teller { side, away: BTreeSet::new(), leader: None, first: 0 };
-    teller.rest(REST_S * 1000);
-    teller.leader = teller.side.leader();
-    teller.first = teller.leader.map_or(0, |leader| teller.side.timeline(leader));
-    let lines = history.steps.iter().map(|step| teller.step(step));
+pub fn run_history(side: &mut impl Side, history: &History) -> Vec<String> {
+    let mut runner = HistoryRunner { side, away: BTreeSet::new(), leader: None, first: 0 };
+    runner.settle(SETTLE_TIMEOUT_S * 1000);
+    runner.leader = runner.side.leader();
+    runner.first = runner.leader.map_or(0, |leader| runner.side.timeline(leader));
+    let lines = history.steps.iter().map(|step| runner.step(step));
     lines.collect()
 }
 
-impl<S: Side> Teller<'_, S> {
+impl<S: Side> HistoryRunner<'_, S> {
     fn step(&mut self, step: &str) -> String {
         let leader = self.leader.or_else(|| self.present().first().copied()).unwrap_or(0);
         let replica = self.present().into_iter().find(|k| *k != leader).unwrap_or(leader);
@@ -66,15 +66,15 @@ impl<S: Side> Teller<'_, S> {
             _ => {}
         }
         self.side.act(step, node);
-        self.rest(REST_S * 1000);
-        format!("{step}: {}", self.standing())
+        self.settle(SETTLE_TIMEOUT_S * 1000);
+        format!("{step}: {}", self.summary())
     }
 
     fn present(&self) -> BTreeSet<usize> {
         (0..3).filter(|k| !self.away.contains(k)).collect()
     }
 
-    fn standing(&mut self) -> String {
+    fn summary(&mut self) -> String {
         let leader = self.side.leader();
         let (before, lost) = (std::mem::replace(&mut self.leader, leader), self.side.lost());
         let Some(leader) = leader else { return format!("no leader, {lost} lost") };
@@ -90,17 +90,17 @@ impl<S: Side> Teller<'_, S> {
     }
 
     /// Advances time until nothing changes anymore, for at most `ms_max` milliseconds.
-    fn rest(&mut self, ms_max: u64) {
+    fn settle(&mut self, ms_max: u64) {
         let (mut passed, mut quiet) = (1500, 0);
         self.side.pass(1500); // the step takes a moment to have an effect
         while passed < ms_max && quiet < 8 {
             self.side.pass(250);
             passed += 250;
-            quiet = if self.is_at_rest() { quiet + 1 } else { 0 };
+            quiet = if self.is_quiescent() { quiet + 1 } else { 0 };
         }
     }
 
-    fn is_at_rest(&self) -> bool {
+    fn is_quiescent(&self) -> bool {
         let present = self.present();
         match self.side.leader() {
             Some(leader) => {
@@ -121,9 +121,10 @@ fn histories() -> Vec<History> {
 #[test]
 fn simulated_clusters_agree_across_seeds() {
     for history in histories() {
-        let told: BTreeSet<Vec<String>> =
-            (0..6).map(|seed| tell(&mut made_up::MadeUp::new(seed), &history)).collect();
-        assert_eq!(told.len(), 1, "{}: {told:#?}", history.name);
+        let results: BTreeSet<Vec<String>> = (0..6)
+            .map(|seed| run_history(&mut made_up::SimulatedCluster::new(seed), &history))
+            .collect();
+        assert_eq!(results.len(), 1, "{}: {results:#?}", history.name);
     }
 }
 
@@ -131,14 +132,14 @@ fn simulated_clusters_agree_across_seeds() {
 #[ignore = "takes ten minutes on an otherwise idle machine: cargo test --test cluster -- --ignored \
      simulated_and_real"]
 fn simulated_and_real_clusters_agree() {
-    let Some(mut real) = real::Real::new() else { return };
-    let (mut made_up, watch) = (made_up::MadeUp::new(1), Stopwatch::start());
+    let Some(mut real) = real::RealCluster::new() else { return };
+    let (mut made_up, watch) = (made_up::SimulatedCluster::new(1), Stopwatch::start());
     let mut differences = Vec::new();
     for history in histories() {
         println!("{}", history.name);
-        let there = tell(&mut real, &history);
-        let here = tell(&mut made_up, &history);
-        for (real, made_up) in there.iter().zip(&here) {
+        let real_lines = run_history(&mut real, &history);
+        let simulated_lines = run_history(&mut made_up, &history);
+        for (real, made_up) in real_lines.iter().zip(&simulated_lines) {
             println!("  {real}");
             if real != made_up {
                 println!("  BUT SIMULATED  {made_up}");
@@ -148,6 +149,6 @@ fn simulated_and_real_clusters_agree() {
     }
     // A machine stall can cost the real cluster its lease, which is not a real difference between
     // the two.
-    let still = watch.longest();
-    assert!(differences.is_empty(), "{differences:#?}\nthe machine stalled for {still:?}");
+    let stall = watch.longest();
+    assert!(differences.is_empty(), "{differences:#?}\nthe machine stalled for {stall:?}");
 }

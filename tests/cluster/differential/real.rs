@@ -9,21 +9,21 @@ use crate::harness::cluster::{Cluster, Spec};
 use crate::harness::network::Network;
 use crate::harness::{http, process};
 
-pub struct Real {
+pub struct RealCluster {
     cluster: Cluster,
     network: Network,
     /// The highest acknowledged row ID. These rows were observed on every available node.
     written: std::cell::Cell<u64>,
 }
 
-impl Real {
-    pub fn new() -> Option<Real> {
+impl RealCluster {
+    pub fn new() -> Option<RealCluster> {
         let network = Network::make(3)?;
         let mut cluster = network.plan(Spec { ttl_s: 3, ..Spec::default() })?;
         (0..3).for_each(|k| cluster.start(k));
         cluster.wait_settled(90);
         cluster.make_table();
-        Some(Real { cluster, network, written: std::cell::Cell::new(0) })
+        Some(RealCluster { cluster, network, written: std::cell::Cell::new(0) })
     }
 
     fn write(&self, leader: usize) {
@@ -59,14 +59,14 @@ impl Real {
     }
 }
 
-impl Side for Real {
+impl Side for RealCluster {
     fn leader(&self) -> Option<usize> {
         self.cluster.writable()
     }
 
     fn timeline(&self, node: usize) -> u32 {
-        let question = "SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)";
-        let text = self.cluster.nodes[node].sql(question).unwrap_or_default();
+        let query = "SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)";
+        let text = self.cluster.nodes[node].sql(query).unwrap_or_default();
         u32::from_str_radix(&text, 16).unwrap_or_default()
     }
 
@@ -86,7 +86,7 @@ impl Side for Real {
             "restart daemon" => self.restart_daemon(node),
             "freeze leader" => self.cluster.nodes[node].signal(Signal::STOP),
             "thaw" => (0..3).for_each(|k| self.cluster.nodes[k].signal(Signal::CONT)),
-            "isolate leader" | "isolate replica" => self.network.cut_off(node),
+            "isolate leader" | "isolate replica" => self.network.isolate(node),
             "heal" => self.network.heal(),
             "switchover" => {
                 let body = format!("{{\"leader\": \"{}\"}}", self.cluster.nodes[node].name);

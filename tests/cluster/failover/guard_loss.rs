@@ -10,7 +10,7 @@ use crate::harness::process;
 /// old one. Returns the old leader and the two PIDs.
 fn signal_both(cluster: &Cluster, signal: Signal) -> (usize, [i32; 2]) {
     let old = cluster.leader();
-    let writers = cluster.further_writers(old);
+    let writers = cluster.resume_writers(old);
     wait_until("some writes", 10, || writers.acked().len() > 50);
     let both = [cluster.nodes[old].daemon(), guard(cluster, old).expect("the leader has a guard")];
     both.iter().for_each(|pid| process::signal(*pid, signal));

@@ -21,7 +21,7 @@ fn data_disk(cluster: &Cluster, k: usize) -> Option<Loop> {
     let disk = make_image(&image, 600).and_then(|()| Loop::attach(&image, node.data()));
     let disk = or_skipped(disk, "disks cannot be frozen in this environment")?;
     fs::remove_dir(disk.mount.join("lost+found")).expect("a new file system has lost+found");
-    cluster.give_away(&disk.mount);
+    cluster.chown_to_daemon_user(&disk.mount);
     fs::set_permissions(&disk.mount, fs::Permissions::from_mode(0o700)).expect("chmod");
     Some(disk)
 }
@@ -37,20 +37,20 @@ fn primary_with_dead_storage_is_replaced_and_rejoins() {
     (0..3).for_each(|k| cluster.start(k));
     cluster.wait_settled(60);
     cluster.make_table();
-    storage_dies(&mut cluster, &disks, true);
+    run_storage_failure(&mut cluster, &disks, true);
     eprintln!("now the daemon stays alive, and PostgreSQL answers its queries from memory");
-    storage_dies(&mut cluster, &disks, false);
+    run_storage_failure(&mut cluster, &disks, false);
     drop(cluster);
     drop(disks);
 }
 
-fn storage_dies(cluster: &mut Cluster, disks: &[Loop], with_its_daemon: bool) {
+fn run_storage_failure(cluster: &mut Cluster, disks: &[Loop], kill_daemon_too: bool) {
     let old = cluster.wait_settled(60);
-    let writers = cluster.further_writers(old);
+    let writers = cluster.resume_writers(old);
     wait_until("some writes", 10, || writers.acked().len() > 50);
     let died = Instant::now();
     let frozen = disks[old].freeze().expect("freeze the disk");
-    if with_its_daemon {
+    if kill_daemon_too {
         cluster.nodes[old].kill_daemon();
     }
     let others = cluster.others(old);
@@ -63,12 +63,12 @@ fn storage_dies(cluster: &mut Cluster, disks: &[Loop], with_its_daemon: bool) {
         !cluster.streaming_from(new).is_empty()
     });
     drop(frozen);
-    if with_its_daemon {
+    if kill_daemon_too {
         cluster.start(old);
     }
     assert_ne!(cluster.wait_settled(60), old);
-    let seen = writers.stop();
-    assert_eq!(seen.overlap_ms(), 0, "two nodes accepted writes");
+    let write_log = writers.stop();
+    assert_eq!(write_log.overlap_ms(), 0, "two nodes accepted writes");
     cluster.wait_same_rows();
 }
 
@@ -99,8 +99,8 @@ fn strict_leader_recovers_when_only_standby_needs_rewind() {
             process::signal(pid, Signal::STOP);
         }
     }
-    let lonely = "SET synchronous_commit = local; INSERT INTO acked VALUES (1)";
-    cluster.nodes[old].column(lonely).expect("the leader accepts writes");
+    let unreplicated_insert = "SET synchronous_commit = local; INSERT INTO acked VALUES (1)";
+    cluster.nodes[old].column(unreplicated_insert).expect("the leader accepts writes");
     cluster.nodes[old].kill();
     wait_until("another node to become leader", 30, || {
         cluster.writable().is_some_and(|k| k != old)

@@ -22,12 +22,12 @@ fn killed_postmaster_is_restarted_in_place() {
     );
     wait_until("writes after the kill", 20, || writers.acked_since(killed) > 50);
 
-    let seen = writers.stop();
+    let write_log = writers.stop();
     assert_eq!(cluster.wait_settled(30), leader);
     assert_eq!(cluster.timeline(leader), timeline, "restarted in place, not promoted");
-    assert_eq!(seen.overlap_ms(), 0);
-    cluster.wait_holds_everywhere(&seen.acked());
-    eprintln!("no acknowledged write for {:?}", seen.longest_gap());
+    assert_eq!(write_log.overlap_ms(), 0);
+    cluster.wait_rows_on_all_nodes(&write_log.acked());
+    eprintln!("no acknowledged write for {:?}", write_log.longest_gap());
 }
 
 #[test]
@@ -40,7 +40,7 @@ fn daemon_restart_within_ttl_fails_no_write() {
     let leader = cluster.leader();
     let (timeline, pid) = (cluster.timeline(leader), cluster.nodes[leader].postmaster());
     assert!(pid.is_some());
-    let writers = Writers::patient(&cluster.addresses());
+    let writers = Writers::with_long_timeout(&cluster.addresses());
     wait_until("some writes", 10, || writers.acked().len() > 50);
 
     let killed = Instant::now();
@@ -54,9 +54,9 @@ fn daemon_restart_within_ttl_fails_no_write() {
     assert!(failures.is_empty(), "{} failed, first {:?}", failures.len(), failures[0]);
     assert_eq!(cluster.nodes[leader].postmaster(), pid, "PostgreSQL was not touched");
     assert_eq!(cluster.timeline(leader), timeline);
-    let seen = writers.stop();
-    assert_eq!(seen.overlap_ms(), 0);
-    cluster.wait_holds_everywhere(&seen.acked());
+    let write_log = writers.stop();
+    assert_eq!(write_log.overlap_ms(), 0);
+    cluster.wait_rows_on_all_nodes(&write_log.acked());
 }
 
 #[test]
@@ -76,11 +76,11 @@ fn leader_with_frozen_daemon_is_replaced_and_rejoins() {
     cluster.nodes[leader].signal(Signal::CONT);
 
     assert_ne!(cluster.wait_settled(60), leader);
-    let seen = writers.stop();
-    assert_eq!(seen.overlap_ms(), 0, "two nodes accepted writes");
+    let write_log = writers.stop();
+    assert_eq!(write_log.overlap_ms(), 0, "two nodes accepted writes");
     // Later writes may be lost, because the guard stops PostgreSQL abruptly and replication is
     // asynchronous.
-    cluster.wait_holds_everywhere(&seen.acked_before(frozen));
+    cluster.wait_rows_on_all_nodes(&write_log.acked_before(frozen));
     cluster.wait_same_rows();
 }
 
@@ -94,13 +94,13 @@ fn failover_phases_are_recorded() {
     let Some(mut cluster) = Cluster::start_all(spec) else { return };
     let leader = cluster.wait_settled(30);
     // If the arbiter is lost together with the leader, no times are recorded.
-    let is_apart = || {
+    let arbiter_is_separate = || {
         cluster.ctl(leader, &["arbiter"]).1.contains(
             "a single failure cannot \
         take out both roles",
         )
     };
-    wait_until("the arbiter to be another node", 60, is_apart);
+    wait_until("the arbiter to be another node", 60, arbiter_is_separate);
     let killed = Instant::now();
     cluster.nodes[leader].kill();
     let next = cluster.wait_writable(30);
@@ -119,6 +119,6 @@ fn failover_phases_are_recorded() {
     // Times are measured from the leader's last message, which is one heartbeat before its death,
     // or more on a busy machine.
     assert!(phases[4] < known + 5000, "known after {known} ms: {change}");
-    let (code, shown) = cluster.ctl(next, &["history", "--phases", "-f", "tsv"]);
-    assert!(code == 0 && shown.contains(&phases[2].to_string()), "{shown}");
+    let (code, output) = cluster.ctl(next, &["history", "--phases", "-f", "tsv"]);
+    assert!(code == 0 && output.contains(&phases[2].to_string()), "{output}");
 }

@@ -16,13 +16,13 @@ pub fn guard(cluster: &Cluster, k: usize) -> Option<i32> {
     all.into_iter().find(|pid| process::title(*pid).starts_with("surus guard"))
 }
 
-fn works(pid: i32) -> bool {
+fn is_running(pid: i32) -> bool {
     fs::read_link(format!("/proc/{pid}/cwd")).is_ok()
 }
 
 /// What is at the data directory's path after the move.
 #[derive(Clone, Copy, PartialEq)]
-enum Instead {
+enum Replacement {
     Nothing,
     /// A symlink to a copy, as an operator creates when moving the data to another disk.
     LinkToCopy,
@@ -30,9 +30,9 @@ enum Instead {
 
 /// Moves the leader's data directory. Asserts that another node becomes leader only after the old
 /// postmaster has exited, and that no two nodes acknowledged writes concurrently.
-fn another_takes_over(cluster: &Cluster, freeze: bool, instead: Instead) {
+fn assert_failover_after_move(cluster: &Cluster, freeze: bool, replacement: Replacement) {
     let old = cluster.leader();
-    let writers = cluster.further_writers(old);
+    let writers = cluster.resume_writers(old);
     wait_until("some writes", 10, || writers.acked().len() > 50);
     let pid = cluster.nodes[old].postmaster().expect("the postmaster is running");
     if freeze {
@@ -40,24 +40,24 @@ fn another_takes_over(cluster: &Cluster, freeze: bool, instead: Instead) {
     }
     let (data, aside) = (cluster.nodes[old].data(), cluster.nodes[old].dir.join("aside"));
     let copy = cluster.nodes[old].dir.join("copy");
-    if instead == Instead::LinkToCopy {
+    if replacement == Replacement::LinkToCopy {
         // Ignore the exit code, because cp fails if the server removes a file during the copy.
         Command::new("cp").arg("-a").args([&data, &copy]).status().expect("cp");
         assert!(copy.join("global/pg_control").exists());
     }
     fs::rename(&data, &aside).expect("move the data directory");
-    if instead == Instead::LinkToCopy {
+    if replacement == Replacement::LinkToCopy {
         symlink(&copy, &data).expect("create the symlink");
     }
     let leads = |k: usize| {
         k != old && cluster.nodes[k].sql("SELECT pg_is_in_recovery()").as_deref() == Some("f")
     };
     wait_until("another node to become leader", 40, || cluster.numbers().into_iter().any(leads));
-    assert!(!works(pid), "the old primary could still accept writes");
+    assert!(!is_running(pid), "the old primary could still accept writes");
     if freeze {
         cluster.nodes[old].signal(Signal::CONT);
     }
-    if instead == Instead::LinkToCopy {
+    if replacement == Replacement::LinkToCopy {
         // A copy of a running server is not a valid backup, so an operator has to replace it.
         assert_eq!(writers.stop().overlap_ms(), 0, "two concurrent writers");
         return;
@@ -72,11 +72,11 @@ fn another_takes_over(cluster: &Cluster, freeze: bool, instead: Instead) {
 #[test]
 fn leader_with_moved_directory_is_stopped_before_failover() {
     let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
-    another_takes_over(&cluster, false, Instead::Nothing);
+    assert_failover_after_move(&cluster, false, Replacement::Nothing);
     eprintln!("the guard also detects the move without its daemon");
-    another_takes_over(&cluster, true, Instead::Nothing);
+    assert_failover_after_move(&cluster, true, Replacement::Nothing);
     eprintln!("the path points to different data than PostgreSQL is using");
-    another_takes_over(&cluster, false, Instead::LinkToCopy);
+    assert_failover_after_move(&cluster, false, Replacement::LinkToCopy);
 }
 
 /// The daemon is notified of the guard's exit. It does not wait for periodic maintenance, which
@@ -89,8 +89,8 @@ fn killed_guard_is_replaced_before_periodic_maintenance() {
     let slow = r#"{"ttl": 100, "loop_wait": 30, "retry_timeout": 30}"#;
     wait_until("the change", 20, || {
         let answer = http::patch(&cluster.nodes[0].rest(), "/config", slow);
-        answer.is_some_and(|(status, said)| {
-            eprintln!("{status} {said}");
+        answer.is_some_and(|(status, body)| {
+            eprintln!("{status} {body}");
             status == 200
         })
     });
@@ -114,7 +114,7 @@ fn guard_killed_with_daemon_is_replaced_on_restart() {
     let spec = Spec { nodes: 1, ..Spec::default() };
     let Some(mut cluster) = Cluster::start_all(spec) else { return };
     wait_until("the node to become leader", 20, || {
-        cluster.nodes[0].said("the leader with the lock") > 0
+        cluster.nodes[0].log_count("the leader with the lock") > 0
     });
     let first = guard(&cluster, 0);
     cluster.nodes[0].kill_daemon();
@@ -134,11 +134,13 @@ fn node_leads_again_after_data_is_moved_back() {
     let spec = Spec { nodes: 1, ..Spec::default() };
     let Some(cluster) = Cluster::start_all(spec) else { return };
     let node = &cluster.nodes[0];
-    wait_until("the node to become leader", 20, || node.said("the leader with the lock") > 0);
+    wait_until("the node to become leader", 20, || node.log_count("the leader with the lock") > 0);
     node.sql("CREATE TABLE kept AS SELECT 7 AS n");
     let aside = node.dir.join("aside");
     fs::rename(node.data(), &aside).expect("move the data directory");
-    wait_until("the node to start a replica build", 60, || node.said("flow=\"replica_build\"") > 0);
+    wait_until("the node to start a replica build", 60, || {
+        node.log_count("flow=\"replica_build\"") > 0
+    });
     fs::rename(&aside, node.data()).expect("the original path is free");
     wait_until("the node to become leader again", 60, || cluster.writable() == Some(0));
     assert_eq!(node.sql("SELECT n FROM kept").as_deref(), Some("7"));

@@ -47,8 +47,10 @@ fn lose_leader(cluster: &mut Cluster, writers: &Writers) -> Loss {
     assert!(!senders.is_empty(), "the leader streams");
     senders.iter().for_each(|pid| process::signal(*pid, Signal::STOP));
     std::thread::sleep(Duration::from_millis(300));
-    let alone = Instant::now();
-    wait_until("writes that are not replicated", 10, || writers.acked_since(alone) > 5);
+    let unreplicated_since = Instant::now();
+    wait_until("writes that are not replicated", 10, || {
+        writers.acked_since(unreplicated_since) > 5
+    });
     let killed = Instant::now();
     cluster.nodes[old].kill();
     wait_until("another node to become leader", 30, || {
@@ -63,9 +65,9 @@ fn lose_leader(cluster: &mut Cluster, writers: &Writers) -> Loss {
 fn assert_returned(cluster: &mut Cluster, writers: Writers, loss: &Loss) {
     cluster.start(loss.old);
     assert_eq!(cluster.wait_settled(90), loss.new);
-    let seen = writers.stop();
-    assert_eq!(seen.overlap_ms(), 0, "two nodes accepted writes");
-    cluster.wait_holds_everywhere(&loss.shared);
+    let write_log = writers.stop();
+    assert_eq!(write_log.overlap_ms(), 0, "two nodes accepted writes");
+    cluster.wait_rows_on_all_nodes(&loss.shared);
     cluster.wait_same_rows();
 }
 
@@ -81,10 +83,10 @@ fn dead_primary_rejoins_with_pg_rewind() {
     let loss = lose_leader(&mut cluster, &writers);
     assert_returned(&mut cluster, writers, &loss);
     assert!(
-        cluster.nodes[loss.old].said("rewinding") > 0,
+        cluster.nodes[loss.old].log_count("rewinding") > 0,
         "the old primary diverged and was rewound"
     );
-    assert_eq!(aside(&cluster, loss.old), 0, "nothing was moved aside");
+    assert_eq!(moved_aside_count(&cluster, loss.old), 0, "nothing was moved aside");
 }
 
 /// Spec: RW-3, PR-15.
@@ -94,8 +96,12 @@ fn dead_primary_data_is_moved_aside_without_pg_rewind() {
     let writers = cluster.writers();
     let loss = lose_leader(&mut cluster, &writers);
     assert_returned(&mut cluster, writers, &loss);
-    assert_eq!(cluster.nodes[loss.old].said("rewinding"), 0);
-    assert_eq!(aside(&cluster, loss.old), 1, "the data with the unreplicated writes is kept");
+    assert_eq!(cluster.nodes[loss.old].log_count("rewinding"), 0);
+    assert_eq!(
+        moved_aside_count(&cluster, loss.old),
+        1,
+        "the data with the unreplicated writes is kept"
+    );
 }
 
 /// Freezes all processes of a node and returns their PIDs. The clock keeps running, as it does for
@@ -149,19 +155,19 @@ fn suspended_primary_acknowledges_no_writes_and_rejoins() {
     let late = late.join().expect("the session thread finishes");
     assert!(late.is_err(), "a write in a session from before the suspend was acknowledged");
     assert_eq!(cluster.wait_settled(60), new);
-    let seen = writers.stop();
+    let write_log = writers.stop();
     assert_eq!(
-        seen.nodes_since(suspended),
+        write_log.nodes_since(suspended),
         BTreeSet::from([new]),
         "nodes that acknowledged writes"
     );
-    cluster.wait_holds_everywhere(&seen.acked());
+    cluster.wait_rows_on_all_nodes(&write_log.acked());
     cluster.wait_same_rows();
 }
 
 /// Returns the number of complete data directories next to the node's data directory.
-fn aside(cluster: &Cluster, k: usize) -> usize {
+fn moved_aside_count(cluster: &Cluster, k: usize) -> usize {
     let entries = fs::read_dir(&cluster.nodes[k].dir).expect("read the node directory").flatten();
-    let beside = entries.map(|e| e.path()).filter(|path| *path != cluster.nodes[k].data());
-    beside.filter(|path| path.join("global/pg_control").exists()).count()
+    let siblings = entries.map(|e| e.path()).filter(|path| *path != cluster.nodes[k].data());
+    siblings.filter(|path| path.join("global/pg_control").exists()).count()
 }

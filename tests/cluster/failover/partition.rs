@@ -3,14 +3,14 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use super::witness::{GOES_ON, PROMISED_S};
+use super::witness::{FAILSAFE_TTL_S, FAILSAFE_WRITE_TIME};
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::http;
 use crate::harness::network::Network;
 
 /// A `ttl` with which the leader survives the loss of the arbiter, which may be a replica, even if
 /// the machine stalls during the next election.
-const OUTLIVES: Duration = Duration::from_secs(12);
+const LONG_TTL: Duration = Duration::from_secs(12);
 
 #[test]
 fn partitions_never_cause_two_writers() {
@@ -23,18 +23,18 @@ fn partitions_never_cause_two_writers() {
     wait_until("some writes", 10, || writers.acked().len() > 50);
 
     eprintln!("the leader is partitioned in both directions");
-    leader_is_cut_off(&cluster, &network, |leader, _| network.cut_off(leader));
+    partition_leader(&cluster, &network, |leader, _| network.isolate(leader));
     eprintln!("the leader cannot send");
-    leader_is_cut_off(&cluster, &network, |leader, other| network.cut(leader, other));
+    partition_leader(&cluster, &network, |leader, other| network.block(leader, other));
     eprintln!("the leader cannot receive");
-    leader_is_cut_off(&cluster, &network, |leader, other| network.cut(other, leader));
+    partition_leader(&cluster, &network, |leader, other| network.block(other, leader));
 
     let leader = cluster.leader();
-    lease_lasts(&cluster, leader, OUTLIVES);
+    set_ttl(&cluster, leader, LONG_TTL);
     let replica = cluster.others(leader)[0];
     let cut = Instant::now();
-    network.cut_off(replica);
-    wait_until("writes to continue", 60, || writers.acked_since(cut + OUTLIVES) > 20);
+    network.isolate(replica);
+    wait_until("writes to continue", 60, || writers.acked_since(cut + LONG_TTL) > 20);
     network.heal();
     assert_eq!(
         cluster.wait_settled(60),
@@ -42,30 +42,30 @@ fn partitions_never_cause_two_writers() {
         "a partitioned replica does not change the leader"
     );
 
-    let seen = writers.stop();
-    assert_eq!(seen.overlap_ms(), 0, "two nodes accepted writes");
+    let write_log = writers.stop();
+    assert_eq!(write_log.overlap_ms(), 0, "two nodes accepted writes");
     cluster.wait_same_rows();
 }
 
 /// Sets the cluster's `ttl` and waits until the leader's lease uses it.
-fn lease_lasts(cluster: &Cluster, leader: usize, ttl: Duration) {
+fn set_ttl(cluster: &Cluster, leader: usize, ttl: Duration) {
     cluster.configure(leader, &json!({"ttl": ttl.as_secs()}));
     let left_ms = || {
-        let shown = http::get_json(&cluster.nodes[leader].rest(), "/patroni").unwrap_or_default();
-        shown["surus"]["lease_deadline_ms"].as_u64().unwrap_or_default()
+        let status = http::get_json(&cluster.nodes[leader].rest(), "/patroni").unwrap_or_default();
+        status["surus"]["lease_deadline_ms"].as_u64().unwrap_or_default()
     };
     let before_ms = u64::from(Spec::default().ttl_s) * 1000;
     wait_until("the longer lease", 20, || left_ms() > before_ms);
 }
 
-fn leader_is_cut_off(cluster: &Cluster, network: &Network, cut: impl Fn(usize, usize)) {
+fn partition_leader(cluster: &Cluster, network: &Network, cut: impl Fn(usize, usize)) {
     let leader = cluster.leader();
-    let began = Instant::now();
+    let started = Instant::now();
     cluster.others(leader).into_iter().for_each(|other| cut(leader, other));
     wait_until("the other side to elect a leader", 30, || {
         cluster.writable().is_some_and(|k| k != leader)
     });
-    eprintln!("the other side accepts writes after {:?}", began.elapsed());
+    eprintln!("the other side accepts writes after {:?}", started.elapsed());
     std::thread::sleep(Duration::from_secs(1)); // time for a double write to show
     network.heal();
     cluster.wait_settled(60);
@@ -77,7 +77,7 @@ fn leader_is_cut_off(cluster: &Cluster, network: &Network, cut: impl Fn(usize, u
 #[test]
 fn failsafe_leader_continues_when_only_raft_port_is_blocked() {
     let Some(network) = Network::make(2) else { return };
-    let spec = Spec { nodes: 2, ttl_s: PROMISED_S, ..Spec::default() };
+    let spec = Spec { nodes: 2, ttl_s: FAILSAFE_TTL_S, ..Spec::default() };
     let Some(mut cluster) = network.plan(spec) else { return };
     (0..2).for_each(|k| cluster.start(k));
     cluster.wait_settled(120);
@@ -94,8 +94,8 @@ fn failsafe_leader_continues_when_only_raft_port_is_blocked() {
     };
     wait_until("the slot on both members", 20, || slot(0).is_some() && slot(1).is_some());
 
-    (0..2).for_each(|k| network.shut_port(k, cluster.address(1 - k).raft));
-    let until = Instant::now() + GOES_ON;
+    (0..2).for_each(|k| network.block_port(k, cluster.address(1 - k).raft));
+    let until = Instant::now() + FAILSAFE_WRITE_TIME;
     while Instant::now() < until {
         let wrote = cluster.nodes[leader].sql("INSERT INTO acked VALUES (1) RETURNING id");
         assert_eq!(wrote.as_deref(), Some("1"), "the leader keeps accepting writes");
@@ -107,9 +107,9 @@ fn failsafe_leader_continues_when_only_raft_port_is_blocked() {
     let follows = || slot(1 - leader).as_ref() == Some(&moved);
     wait_until("the other member's slot to advance", 20, follows);
 
-    (0..2).for_each(|k| network.open_port(k, cluster.address(1 - k).raft));
+    (0..2).for_each(|k| network.unblock_port(k, cluster.address(1 - k).raft));
     // The cluster appears settled even before the quorum is restored, so wait for the log message.
-    let is_over = || cluster.nodes[leader].said("failsafe mode was active for") > 0;
+    let is_over = || cluster.nodes[leader].log_count("failsafe mode was active for") > 0;
     wait_until("failsafe mode to be deactivated", 20, is_over);
     assert_eq!(cluster.wait_settled(60), leader);
 }

@@ -22,7 +22,7 @@ fn switchover_without_caught_up_standby_loses_no_commit() {
     frozen.iter().for_each(|pid| process::signal(*pid, Signal::STOP));
     let wrote = cluster.nodes[leader].sql("INSERT INTO acked VALUES (7, 1) RETURNING id");
     assert_eq!(wrote.as_deref(), Some("7"));
-    let answer = cluster.order_switchover(leader, Some(replicas[0]));
+    let answer = cluster.request_switchover(leader, Some(replicas[0]));
     frozen.iter().for_each(|pid| process::signal(*pid, Signal::CONT));
     let (code, text) = &answer;
     assert!(*code == 503 && text.starts_with("Switchover failed: "), "{answer:?}");
@@ -55,7 +55,7 @@ fn switchover_to_blocked_standby_leaves_primary_running() {
     session.value("BEGIN; LOCK acked IN ACCESS SHARE MODE").expect("the table exists");
     primary.column("TRUNCATE acked").expect("the primary accepts writes");
 
-    let (code, text) = cluster.order_switchover(leader, Some(blocked));
+    let (code, text) = cluster.request_switchover(leader, Some(blocked));
     assert!(code == 503 && text.contains("recovery conflict"), "{code} {text}");
     let request = json!({"candidate": cluster.nodes[paused].name}).to_string();
     let (code, text) = http::post(&primary.rest(), "/failover", &request).expect("a response");

@@ -5,24 +5,24 @@ use std::os::unix::fs::OpenOptionsExt;
 
 use serde_json::json;
 
-use crate::admin::single_node::alone;
+use crate::admin::single_node::single_node_spec;
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::{http, process};
 
 /// A node's simulated watchdog device and the data written to it.
 struct Device {
     pipe: File,
-    said: String,
-    _place: tempfile::TempDir,
+    written: String,
+    _temp_dir: tempfile::TempDir,
 }
 
 impl Device {
     /// Starts one node that requires its watchdog, and waits until the node is the leader and feeds
     /// the device.
     fn of_one_node() -> Option<(Cluster, Device)> {
-        let place = tempfile::tempdir().expect("a directory");
-        crate::harness::cluster::open_to_all(place.path());
-        let device = place.path().join("pipe");
+        let temp_dir = tempfile::tempdir().expect("a directory");
+        crate::harness::cluster::open_to_all(temp_dir.path());
+        let device = temp_dir.path().join("pipe");
         rustix::fs::mkfifoat(rustix::fs::CWD, &device, 0o600.into()).expect("a pipe");
         let mut pipe = OpenOptions::new();
         let pipe = pipe.read(true).write(true).custom_flags(libc::O_NONBLOCK);
@@ -30,36 +30,36 @@ impl Device {
         let watchdog = json!({"mode": "required", "driver": "testing", "device": device});
         // PostgreSQL is stopped long before the lease expires, so a restarting daemon needs a long
         // `ttl` to return in time.
-        let spec = Spec { ttl_s: 30, ..alone(json!({ "watchdog": watchdog })) };
+        let spec = Spec { ttl_s: 30, ..single_node_spec(json!({ "watchdog": watchdog })) };
         let mut cluster = Cluster::plan(spec)?;
-        cluster.give_away(&device);
+        cluster.chown_to_daemon_user(&device);
         cluster.start(0);
         wait_until("the node to become leader", 30, || {
-            cluster.nodes[0].said("the leader with the lock") > 0
+            cluster.nodes[0].log_count("the leader with the lock") > 0
         });
-        let mut device = Device { pipe, said: String::new(), _place: place };
+        let mut device = Device { pipe, written: String::new(), _temp_dir: temp_dir };
         device.wait_fed("the device to be fed");
         Some((cluster, device))
     }
 
     /// Reads the data written to the device since the last poll.
-    fn look(&mut self) {
+    fn poll(&mut self) {
         let mut text = [0; 4096];
         let length = self.pipe.read(&mut text).unwrap_or(0);
-        self.said += &String::from_utf8_lossy(&text[..length]);
+        self.written += &String::from_utf8_lossy(&text[..length]);
     }
 
-    fn forget(&mut self) {
-        self.look();
-        self.said.clear();
+    fn discard_output(&mut self) {
+        self.poll();
+        self.written.clear();
     }
 
     /// Waits until the device has been reopened and then fed.
     #[track_caller]
     fn wait_fed(&mut self, what: &str) {
         wait_until(what, 10, || {
-            self.look();
-            self.said.starts_with("Ctimeout=") && self.said.ends_with("11")
+            self.poll();
+            self.written.starts_with("Ctimeout=") && self.written.ends_with("11")
         });
     }
 }
@@ -72,16 +72,16 @@ fn restarted_daemon_feeds_running_watchdog() {
     let Some((mut cluster, mut device)) = Device::of_one_node() else { return };
     let server = cluster.nodes[0].postmaster();
     cluster.nodes[0].kill_daemon();
-    device.forget();
+    device.discard_output();
     cluster.start(0);
     device.wait_fed("the restarted daemon to feed the device");
     assert_eq!(cluster.nodes[0].postmaster(), server, "PostgreSQL kept running");
     assert_eq!(cluster.nodes[0].stop(20), Some(0));
-    device.look();
+    device.poll();
     assert!(
-        device.said.ends_with('V'),
+        device.written.ends_with('V'),
         "the device is disarmed when PostgreSQL stops: {}",
-        device.said
+        device.written
     );
 }
 
@@ -95,16 +95,16 @@ fn watchdog_is_disarmed_during_pause() {
         let answer = http::patch(&cluster.nodes[0].rest(), "/config", change);
         assert_eq!(answer.map(|(status, _)| status), Some(200));
     };
-    device.forget();
+    device.discard_output();
     set(r#"{"pause": true}"#);
     wait_until("the device to be disarmed", 10, || {
-        device.look();
-        device.said.ends_with('V')
+        device.poll();
+        device.written.ends_with('V')
     });
-    device.forget();
+    device.discard_output();
     std::thread::sleep(std::time::Duration::from_secs(3));
-    device.look();
-    assert_eq!(device.said, "", "the device is not fed during the pause");
+    device.poll();
+    assert_eq!(device.written, "", "the device is not fed during the pause");
     set(r#"{"pause": null}"#);
     device.wait_fed("the device to be rearmed");
 }
@@ -120,12 +120,12 @@ fn watchdog_is_closed_only_after_postgres_has_exited() {
     process::signal(checkpointer, rustix::process::Signal::STOP);
     cluster.nodes[0].signal(rustix::process::Signal::TERM);
     std::thread::sleep(std::time::Duration::from_secs(2));
-    device.look();
-    assert!(!device.said.contains('V'), "PostgreSQL has not exited yet: {}", device.said);
+    device.poll();
+    assert!(!device.written.contains('V'), "PostgreSQL has not exited yet: {}", device.written);
     process::signal(checkpointer, rustix::process::Signal::CONT);
     wait_until("the device to be closed", 20, || {
-        device.look();
-        device.said.ends_with('V')
+        device.poll();
+        device.written.ends_with('V')
     });
     assert_eq!(process::postmaster(&data), None);
     assert_eq!(cluster.nodes[0].wait_exit(20), Some(0));

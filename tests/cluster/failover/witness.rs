@@ -13,12 +13,12 @@ const WITNESS: usize = 2;
 /// The `ttl` in seconds for a leader that must continue on failsafe promises. The leader requests
 /// the first promise after two unanswered renewals, and that promise is written to disk, which may
 /// be slow.
-pub const PROMISED_S: u32 = 12;
+pub const FAILSAFE_TTL_S: u32 = 12;
 /// How long such a leader must keep accepting writes. Without promises its lease would expire
 /// sooner.
-pub const GOES_ON: Duration = Duration::from_secs(PROMISED_S as u64 + 3);
+pub const FAILSAFE_WRITE_TIME: Duration = Duration::from_secs(FAILSAFE_TTL_S as u64 + 3);
 
-fn streams(cluster: &Cluster) -> bool {
+fn has_one_replica(cluster: &Cluster) -> bool {
     cluster.writable().is_some_and(|leader| cluster.streaming_from(leader).len() == 1)
 }
 
@@ -29,9 +29,9 @@ fn streams(cluster: &Cluster) -> bool {
 #[test]
 fn witness_replaces_third_server() {
     let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };
-    cluster.leave_out(WITNESS, "postgresql");
+    cluster.remove_section(WITNESS, "postgresql");
     (0..3).for_each(|k| cluster.start(k));
-    wait_until("a replica", 60, || streams(&cluster));
+    wait_until("a replica", 60, || has_one_replica(&cluster));
     cluster.configure(WITNESS, &json!({"synchronous_mode": true}));
     let set_work_mem = |value: &str| {
         let change = json!({"postgresql": {"parameters": {"work_mem": value}}}).to_string();
@@ -49,7 +49,7 @@ fn witness_replaces_third_server() {
     cluster.nodes[leader].kill();
     wait_until("the other server to become leader", 30, || cluster.writable() == Some(other));
     cluster.start(leader);
-    wait_until("the former leader to rejoin", 60, || streams(&cluster));
+    wait_until("the former leader to rejoin", 60, || has_one_replica(&cluster));
     assert_eq!(cluster.leader(), other);
     assert_eq!(cluster.nodes[WITNESS].stop(60), Some(0));
     wait_until("two voters", 10, || shutdown::voters(&cluster, other) == 2);
@@ -60,11 +60,11 @@ fn witness_replaces_third_server() {
 /// Spec: FS-1, FS-2, FS-5, FS-21, FS-22, FS-25, FS-29.
 #[test]
 fn failsafe_leader_continues_while_all_servers_respond() {
-    let spec = Spec { nodes: 5, ttl_s: PROMISED_S, ..Spec::default() };
+    let spec = Spec { nodes: 5, ttl_s: FAILSAFE_TTL_S, ..Spec::default() };
     let Some(mut cluster) = Cluster::plan(spec) else { return };
-    (WITNESS..5).for_each(|k| cluster.leave_out(k, "postgresql"));
+    (WITNESS..5).for_each(|k| cluster.remove_section(k, "postgresql"));
     (0..5).for_each(|k| cluster.start(k));
-    wait_until("a replica", 60, || streams(&cluster));
+    wait_until("a replica", 60, || has_one_replica(&cluster));
     let leader = cluster.leader();
     cluster.configure(leader, &json!({"failsafe_mode": true}));
     let rest = cluster.nodes[leader].rest();
@@ -73,27 +73,29 @@ fn failsafe_leader_continues_while_all_servers_respond() {
     cluster.make_table();
 
     (WITNESS..5).for_each(|k| cluster.nodes[k].signal(Signal::STOP));
-    let until = Instant::now() + GOES_ON;
+    let until = Instant::now() + FAILSAFE_WRITE_TIME;
     while Instant::now() < until {
         let wrote = cluster.nodes[leader].sql("INSERT INTO acked VALUES (1) RETURNING id");
         assert_eq!(wrote.as_deref(), Some("1"), "the leader keeps accepting writes");
         std::thread::sleep(Duration::from_millis(50));
     }
     for k in [leader, 1 - leader] {
-        let shown = http::get_json(&cluster.nodes[k].rest(), "/patroni").expect("a response");
-        assert_eq!(shown["failsafe_mode_is_active"], true, "{shown}");
+        let status = http::get_json(&cluster.nodes[k].rest(), "/patroni").expect("a response");
+        assert_eq!(status["failsafe_mode_is_active"], true, "{status}");
     }
     let other = cluster.nodes[1 - leader].name.clone();
     wait_until("the other server's promise to be reported", 10, || {
-        let shown = http::get_json(&rest, "/patroni").unwrap_or_default();
-        shown["surus"]["failsafe"]["promised"][&other].is_string()
+        let status = http::get_json(&rest, "/patroni").unwrap_or_default();
+        status["surus"]["failsafe"]["promised"][&other].is_string()
     });
     cluster.nodes[1 - leader].kill();
     wait_until("the leader to stop", 10, || cluster.writable().is_none());
     (WITNESS..5).for_each(|k| cluster.nodes[k].signal(Signal::CONT));
     assert_eq!(cluster.wait_writable(30), leader, "the same node leads again");
-    let told = |text: &str| cluster.nodes[leader].said(text) > 0;
-    assert!(told("because failsafe mode is enabled and all members are accessible"));
+    let has_logged = |text: &str| cluster.nodes[leader].log_count(text) > 0;
+    assert!(has_logged("because failsafe mode is enabled and all members are accessible"));
     // The leader may not have stopped at all, but only have been too busy to respond.
-    wait_until("failsafe mode to be deactivated", 20, || told("failsafe mode was active for"));
+    wait_until("failsafe mode to be deactivated", 20, || {
+        has_logged("failsafe mode was active for")
+    });
 }

@@ -46,18 +46,18 @@ impl Spec {
 
 pub struct Cluster {
     pub nodes: Vec<Node>,
-    place: tempfile::TempDir,
+    temp_dir: tempfile::TempDir,
     spec: Spec,
-    began: Instant,
+    started: Instant,
 }
 
 /// Returns the directory of the PostgreSQL binaries, or `None` if the test must be skipped.
 pub fn bin_dir() -> Option<PathBuf> {
     match Server::find_bin_dir(None, None) {
         Ok(dir) => Some(dir),
-        Err(why) => {
-            assert!(std::env::var_os("SURUS_REQUIRE_POSTGRES").is_none(), "{why}");
-            eprintln!("SKIPPED: {why}");
+        Err(error) => {
+            assert!(std::env::var_os("SURUS_REQUIRE_POSTGRES").is_none(), "{error}");
+            eprintln!("SKIPPED: {error}");
             None
         }
     }
@@ -65,21 +65,21 @@ pub fn bin_dir() -> Option<PathBuf> {
 
 /// Minimum timeout in seconds for waits whose duration is not under test. A busy machine is several
 /// times slower than an idle one and may stall for seconds.
-const PATIENCE_S: u64 = 90;
+const MIN_WAIT_TIMEOUT_S: u64 = 90;
 
 /// Waits for `condition`, for at most `seconds` or [`MIN_WAIT_TIMEOUT_S`], whichever is longer.
 #[track_caller]
-pub fn wait_until(what: &str, seconds: u64, holds: impl FnMut() -> bool) {
-    wait_within(what, seconds.max(PATIENCE_S), holds);
+pub fn wait_until(what: &str, seconds: u64, condition: impl FnMut() -> bool) {
+    wait_within(what, seconds.max(MIN_WAIT_TIMEOUT_S), condition);
 }
 
 /// Waits for `condition` for at most `seconds`. Use this when the time limit itself is under test,
 /// because the defect would make the wait take longer.
 #[track_caller]
-pub fn wait_within(what: &str, seconds: u64, mut holds: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !holds() {
-        let waited = began.elapsed();
+pub fn wait_within(what: &str, seconds: u64, mut condition: impl FnMut() -> bool) {
+    let started = Instant::now();
+    while !condition() {
+        let waited = started.elapsed();
         assert!(waited < Duration::from_secs(seconds), "waited {seconds} s for: {what}");
         std::thread::sleep(Duration::from_millis(50));
     }
@@ -100,10 +100,11 @@ impl Cluster {
         prefix: impl Fn(usize) -> Vec<String>,
     ) -> Option<Cluster> {
         let bin_dir = bin_dir()?;
-        let place = tempfile::Builder::new().prefix("surus-e2e-").tempdir().expect("a directory");
-        open_to_all(place.path());
+        let temp_dir =
+            tempfile::Builder::new().prefix("surus-e2e-").tempdir().expect("a directory");
+        open_to_all(temp_dir.path());
         let ports = free_ports(3 * spec.nodes);
-        let root = place.path().canonicalize().expect("the directory exists");
+        let root = temp_dir.path().canonicalize().expect("the directory exists");
         let node = |k: usize| Node {
             name: format!("n{}", k + 1),
             at: Address {
@@ -118,7 +119,7 @@ impl Cluster {
             child: None,
         };
         let nodes: Vec<Node> = (0..spec.nodes).map(node).collect();
-        let cluster = Cluster { nodes, place, spec, began: Instant::now() };
+        let cluster = Cluster { nodes, temp_dir, spec, started: Instant::now() };
         for k in 0..cluster.nodes.len() {
             cluster.write_files(k, &bin_dir);
         }
@@ -154,7 +155,7 @@ impl Cluster {
     }
 
     /// Changes the owner of `path` to the OS user that runs the daemons.
-    pub fn give_away(&self, path: &Path) {
+    pub fn chown_to_daemon_user(&self, path: &Path) {
         if let Some(account) = Account::for_data_dir(&self.nodes[0].data()).expect("an OS user") {
             account.own(path).expect("chown");
         }
@@ -170,7 +171,7 @@ impl Cluster {
             .filter(|other| other.name != node.name)
             .map(|other| format!("{}:{}", other.at.host, other.at.raft))
             .collect();
-        let login = |user: &str, word: &str| json!({"username": user, "password": word});
+        let login = |user: &str, password: &str| json!({"username": user, "password": password});
         let mut file = json!({
             "scope": "e2e",
             "name": node.name,
@@ -232,7 +233,7 @@ impl Cluster {
     }
 
     /// Removes a section from a node's configuration file for its next start.
-    pub fn leave_out(&self, k: usize, section: &str) {
+    pub fn remove_section(&self, k: usize, section: &str) {
         let path = self.nodes[k].config();
         let text = fs::read_to_string(&path).expect("read the configuration file");
         let mut file: Value = serde_json::from_str(&text).expect("JSON");
@@ -243,8 +244,8 @@ impl Cluster {
     /// Wraps initdb so that every run appends the lines `begun` and `finished` to a file, and
     /// returns the path of that file.
     pub fn count_initdb(&self) -> PathBuf {
-        let bin = self.place.path().join("bin");
-        let log = self.place.path().join("initdb.log");
+        let bin = self.temp_dir.path().join("bin");
+        let log = self.temp_dir.path().join("initdb.log");
         let real = bin_dir().expect("the PostgreSQL binaries were found earlier");
         fs::create_dir(&bin).expect("create the directory");
         for entry in fs::read_dir(&real).expect("read the binary directory").flatten() {
@@ -266,17 +267,17 @@ impl Cluster {
         log
     }
 
-    pub fn began(&self) -> Instant {
-        self.began
+    pub fn started(&self) -> Instant {
+        self.started
     }
 
     /// Returns the directory that contains all nodes. After `keep`, it is preserved for inspection.
     pub fn root(&self) -> PathBuf {
-        self.place.path().canonicalize().unwrap_or_default()
+        self.temp_dir.path().canonicalize().unwrap_or_default()
     }
 
     pub fn keep(&mut self) {
-        self.place.disable_cleanup(true);
+        self.temp_dir.disable_cleanup(true);
     }
 
     pub fn start(&mut self, k: usize) {
@@ -287,16 +288,16 @@ impl Cluster {
         let node = &mut self.nodes[k];
         assert!(!node.is_running(), "{} is already running", node.name);
         let log = File::options().create(true).append(true).open(node.log()).expect("a log");
-        let mut words = node.prefix.clone();
+        let mut args = node.prefix.clone();
         // Signal the daemon to stop if this test is killed and cannot clean up.
-        words.extend(["setpriv", "--pdeathsig=TERM"].map(String::from));
+        args.extend(["setpriv", "--pdeathsig=TERM"].map(String::from));
         if rustix::process::geteuid().is_root() {
             let drop = ["--reuid=postgres", "--regid=postgres", "--init-groups"];
-            words.extend(drop.map(String::from));
+            args.extend(drop.map(String::from));
         }
-        words.push(node.program.display().to_string());
-        let mut command = Command::new(&words[0]);
-        command.args(&words[1..]).arg("run").arg(node.config()).envs(env.iter().copied());
+        args.push(node.program.display().to_string());
+        let mut command = Command::new(&args[0]);
+        command.args(&args[1..]).arg("run").arg(node.config()).envs(env.iter().copied());
         command.stdin(Stdio::null()).stderr(log.try_clone().expect("a log")).stdout(log);
         node.child = Some(command.current_dir("/").spawn().expect("the daemon starts"));
     }
@@ -315,7 +316,7 @@ impl Cluster {
 
     /// Starts writers whose IDs continue after the rows on node `k`. An older row with the same ID
     /// would hide a row that only another node has or lacks.
-    pub fn further_writers(&self, k: usize) -> Writers {
+    pub fn resume_writers(&self, k: usize) -> Writers {
         let first = self.stored(k).last().map_or(1, |last| last + 1);
         Writers::start_at(&self.addresses(), first)
     }
@@ -334,7 +335,7 @@ impl Cluster {
 
     /// Returns the node whose PostgreSQL accepts writes, or `None` unless there is exactly one.
     pub fn writable(&self) -> Option<usize> {
-        let mut found = self.numbers().into_iter().filter(|k| self.nodes[*k].takes_writes());
+        let mut found = self.numbers().into_iter().filter(|k| self.nodes[*k].accepts_writes());
         found.next().filter(|_| found.next().is_none())
     }
 
@@ -358,8 +359,8 @@ impl Cluster {
 
     /// Returns the nodes that stream from the leader, according to its PostgreSQL.
     pub fn streaming_from(&self, leader: usize) -> BTreeSet<usize> {
-        let question = "SELECT application_name FROM pg_stat_replication WHERE state = 'streaming'";
-        let names = self.nodes[leader].column(question).unwrap_or_default();
+        let query = "SELECT application_name FROM pg_stat_replication WHERE state = 'streaming'";
+        let names = self.nodes[leader].column(query).unwrap_or_default();
         names.iter().flatten().filter_map(|name| self.number_of(name)).collect()
     }
 
@@ -381,8 +382,8 @@ impl Cluster {
         let leader = self.writable()?;
         let all = self.streaming_from(leader).len() + 1 == running().count();
         // The leader may still report the state that a node had before it was killed and restarted.
-        let answer = || running().all(|node| node.sql("SELECT 1").is_some());
-        (all && self.rest_agrees(leader) && answer()).then_some(leader)
+        let all_respond = || running().all(|node| node.sql("SELECT 1").is_some());
+        (all && self.rest_agrees(leader) && all_respond()).then_some(leader)
     }
 
     fn rest_agrees(&self, leader: usize) -> bool {
@@ -414,7 +415,7 @@ impl Cluster {
 
     /// Fails if the node lacks any of `wanted`.
     #[track_caller]
-    pub fn assert_holds(&self, k: usize, wanted: &BTreeSet<u64>) {
+    pub fn assert_has_rows(&self, k: usize, wanted: &BTreeSet<u64>) {
         let missing: Vec<u64> = wanted.difference(&self.stored(k)).copied().collect();
         assert!(!wanted.is_empty(), "nothing was written");
         assert!(missing.is_empty(), "{} lost {} acknowledged rows: {missing:?}", k, missing.len());
@@ -422,14 +423,14 @@ impl Cluster {
 
     /// Asserts that every node has the rows, allowing time for replication.
     #[track_caller]
-    pub fn wait_holds_everywhere(&self, wanted: &BTreeSet<u64>) {
+    pub fn wait_rows_on_all_nodes(&self, wanted: &BTreeSet<u64>) {
         for k in self.numbers() {
-            let began = Instant::now();
-            let limit = Duration::from_secs(PATIENCE_S);
-            while !wanted.is_subset(&self.stored(k)) && began.elapsed() < limit {
+            let started = Instant::now();
+            let limit = Duration::from_secs(MIN_WAIT_TIMEOUT_S);
+            while !wanted.is_subset(&self.stored(k)) && started.elapsed() < limit {
                 std::thread::sleep(Duration::from_millis(100));
             }
-            self.assert_holds(k, wanted);
+            self.assert_has_rows(k, wanted);
         }
     }
 
@@ -453,8 +454,8 @@ impl Cluster {
     }
 
     /// Runs `surus ctl` on this node and returns the exit code and the combined stdout and stderr.
-    pub fn ctl(&self, k: usize, words: &[&str]) -> (i32, String) {
-        self.run_surus(&["ctl", "-c"], k, words)
+    pub fn ctl(&self, k: usize, args: &[&str]) -> (i32, String) {
+        self.run_surus(&["ctl", "-c"], k, args)
     }
 
     /// Runs another `surus` command, with this node's configuration file as the last argument.
@@ -477,19 +478,19 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("after {:?}:", self.began.elapsed());
+            eprintln!("after {:?}:", self.started.elapsed());
             self.nodes.iter().for_each(Node::print_log);
         }
-        let place = self.place.path().canonicalize().unwrap_or_default();
-        process::kill_all(&place);
+        let temp_dir = self.temp_dir.path().canonicalize().unwrap_or_default();
+        process::kill_all(&temp_dir);
         for node in &mut self.nodes {
             if let Some(mut child) = node.child.take() {
                 child.wait().ok();
             }
         }
         if std::env::var_os("SURUS_KEEP").is_some() {
-            self.place.disable_cleanup(true);
-            eprintln!("kept: {}", place.display());
+            self.temp_dir.disable_cleanup(true);
+            eprintln!("kept: {}", temp_dir.display());
         }
     }
 }

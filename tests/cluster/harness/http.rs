@@ -5,7 +5,7 @@ use serde_json::Value;
 
 /// Returns the status and body, or `None` if there is no response in time.
 pub fn get(at: &str, path: &str) -> Option<(u16, String)> {
-    ask(agent(Duration::from_secs(20)).get(format!("http://{at}{path}")).call())
+    status_and_body(agent(Duration::from_secs(20)).get(format!("http://{at}{path}")).call())
 }
 
 pub fn get_json(at: &str, path: &str) -> Option<Value> {
@@ -14,16 +14,16 @@ pub fn get_json(at: &str, path: &str) -> Option<Value> {
 
 pub fn post(at: &str, path: &str, body: &str) -> Option<(u16, String)> {
     let agent = agent(Duration::from_secs(60));
-    ask(agent.post(format!("http://{at}{path}")).send(body))
+    status_and_body(agent.post(format!("http://{at}{path}")).send(body))
 }
 
 pub fn patch(at: &str, path: &str, body: &str) -> Option<(u16, String)> {
     let agent = agent(Duration::from_secs(30));
-    ask(agent.patch(format!("http://{at}{path}")).send(body))
+    status_and_body(agent.patch(format!("http://{at}{path}")).send(body))
 }
 
 pub fn delete(at: &str, path: &str) -> Option<(u16, String)> {
-    ask(agent(Duration::from_secs(30)).delete(format!("http://{at}{path}")).call())
+    status_and_body(agent(Duration::from_secs(30)).delete(format!("http://{at}{path}")).call())
 }
 
 fn agent(limit: Duration) -> ureq::Agent {
@@ -36,7 +36,7 @@ fn agent(limit: Duration) -> ureq::Agent {
 }
 
 /// Returns a client that keeps its connection open for the next request.
-pub fn steady_agent() -> ureq::Agent {
+pub fn keep_alive_agent() -> ureq::Agent {
     let config = ureq::Agent::config_builder()
         .timeout_global(Some(Duration::from_secs(30)))
         .http_status_as_error(false)
@@ -44,8 +44,10 @@ pub fn steady_agent() -> ureq::Agent {
     config.new_agent()
 }
 
-pub fn ask(answer: Result<ureq::http::Response<ureq::Body>, ureq::Error>) -> Option<(u16, String)> {
-    let mut answer = answer.ok()?;
-    let status = answer.status().as_u16();
-    Some((status, answer.body_mut().read_to_string().ok()?))
+pub fn status_and_body(
+    response: Result<ureq::http::Response<ureq::Body>, ureq::Error>,
+) -> Option<(u16, String)> {
+    let mut response = response.ok()?;
+    let status = response.status().as_u16();
+    Some((status, response.body_mut().read_to_string().ok()?))
 }

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::cluster::{Cluster, Spec};
 use crate::namespaces::or_skipped;
 
-const NOBODY: &str = "02:00:5e:00:53:ff";
+const UNUSED_MAC: &str = "02:00:5e:00:53:ff";
 
 pub struct Network {
     tag: String,
@@ -43,14 +43,14 @@ impl Network {
     /// Creates the namespace of host `k` and connects it to the bridge. The hardware address is
     /// fixed, so that it survives a reboot of the host.
     fn add_host(&self, k: usize) -> Result<(), String> {
-        let (tag, space, link) = (&self.tag, self.space(k), self.link(k));
+        let (tag, namespace, link) = (&self.tag, self.namespace(k), self.link(k));
         let mac = format!("02:00:5e:00:54:{k:02x}");
-        ip(&format!("netns add {space}"))?;
-        ip(&format!("link add {link} type veth peer name eth0 address {mac} netns {space}"))?;
+        ip(&format!("netns add {namespace}"))?;
+        ip(&format!("link add {link} type veth peer name eth0 address {mac} netns {namespace}"))?;
         ip(&format!("link set {link} master {tag} up"))?;
-        ip(&format!("-n {space} addr add {}/24 dev eth0", self.host(k)))?;
-        ip(&format!("-n {space} link set lo up"))?;
-        ip(&format!("-n {space} link set eth0 up"))
+        ip(&format!("-n {namespace} addr add {}/24 dev eth0", self.host(k)))?;
+        ip(&format!("-n {namespace} link set lo up"))?;
+        ip(&format!("-n {namespace} link set eth0 up"))
     }
 
     /// Returns the name of the bridge port of host `k`.
@@ -63,7 +63,7 @@ impl Network {
     pub fn power_off(&self, cluster: &mut Cluster, k: usize) {
         ip(&format!("link del {}", self.link(k))).expect("the host is powered on");
         cluster.nodes[k].kill();
-        ip(&format!("netns del {}", self.space(k))).expect("the host is powered on");
+        ip(&format!("netns del {}", self.namespace(k))).expect("the host is powered on");
     }
 
     /// Boots host `k` after [`Network::power_off`] and starts its daemon. The new network stack
@@ -73,7 +73,7 @@ impl Network {
         cluster.start(k);
     }
 
-    pub fn space(&self, k: usize) -> String {
+    pub fn namespace(&self, k: usize) -> String {
         format!("{}n{k}", self.tag)
     }
 
@@ -82,39 +82,42 @@ impl Network {
     }
 
     /// Drops the packets that `from` sends to `to`.
-    pub fn cut(&self, from: usize, to: usize) {
-        let (space, host) = (self.space(from), self.host(to));
-        let words =
-            format!("-n {space} neigh replace {host} lladdr {NOBODY} dev eth0 nud permanent");
-        ip(&words).expect("the network exists");
+    pub fn block(&self, from: usize, to: usize) {
+        let (namespace, host) = (self.namespace(from), self.host(to));
+        let arguments = format!(
+            "-n {namespace} neigh replace {host} lladdr {UNUSED_MAC} dev eth0 nud permanent"
+        );
+        ip(&arguments).expect("the network exists");
     }
 
-    pub fn cut_off(&self, one: usize) {
+    pub fn isolate(&self, one: usize) {
         for other in (0..self.nodes).filter(|other| *other != one) {
-            self.cut(one, other);
-            self.cut(other, one);
+            self.block(one, other);
+            self.block(other, one);
         }
     }
 
     /// Restores the delivery of packets from `from` to `to`.
-    pub fn mend(&self, from: usize, to: usize) {
-        ip(&format!("-n {} neigh del {} dev eth0", self.space(from), self.host(to))).ok();
+    pub fn unblock(&self, from: usize, to: usize) {
+        ip(&format!("-n {} neigh del {} dev eth0", self.namespace(from), self.host(to))).ok();
     }
 
     /// Drops the packets that `from` sends to this TCP port, whichever process listens on it.
-    pub fn shut_port(&self, from: usize, port: u16) {
-        let words = format!("-n {} rule add ipproto tcp dport {port} blackhole", self.space(from));
-        ip(&words).expect("the network exists");
+    pub fn block_port(&self, from: usize, port: u16) {
+        let arguments =
+            format!("-n {} rule add ipproto tcp dport {port} blackhole", self.namespace(from));
+        ip(&arguments).expect("the network exists");
     }
 
     /// Restores the delivery of packets from `from` to this port.
-    pub fn open_port(&self, from: usize, port: u16) {
-        ip(&format!("-n {} rule del ipproto tcp dport {port} blackhole", self.space(from))).ok();
+    pub fn unblock_port(&self, from: usize, port: u16) {
+        ip(&format!("-n {} rule del ipproto tcp dport {port} blackhole", self.namespace(from)))
+            .ok();
     }
 
     pub fn heal(&self) {
         for from in 0..self.nodes {
-            (0..self.nodes).filter(|to| *to != from).for_each(|to| self.mend(from, to));
+            (0..self.nodes).filter(|to| *to != from).for_each(|to| self.unblock(from, to));
         }
     }
 
@@ -123,7 +126,7 @@ impl Network {
     pub fn plan(&self, spec: Spec) -> Option<Cluster> {
         let hosts = (0..self.nodes).map(|k| self.host(k)).collect();
         let cluster = Cluster::plan_at(spec, hosts, |k| {
-            ["ip", "netns", "exec", &self.space(k)].map(String::from).to_vec()
+            ["ip", "netns", "exec", &self.namespace(k)].map(String::from).to_vec()
         })?;
         let allowed = json!({"restapi": {"allowlist": [format!("{}.0/24", self.net)]}});
         cluster.numbers().into_iter().for_each(|k| cluster.edit(k, &allowed));
@@ -133,15 +136,16 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
-        (0..self.nodes).for_each(|k| drop(ip(&format!("netns del {}", self.space(k)))));
+        (0..self.nodes).for_each(|k| drop(ip(&format!("netns del {}", self.namespace(k)))));
         ip(&format!("link del {}", self.tag)).ok();
     }
 }
 
-fn ip(words: &str) -> Result<(), String> {
-    let output = Command::new("ip").args(words.split(' ')).output().map_err(|e| e.to_string())?;
+fn ip(arguments: &str) -> Result<(), String> {
+    let output =
+        Command::new("ip").args(arguments.split(' ')).output().map_err(|e| e.to_string())?;
     if output.status.success() {
         return Ok(());
     }
-    Err(format!("ip {words}: {}", String::from_utf8_lossy(&output.stderr).trim()))
+    Err(format!("ip {arguments}: {}", String::from_utf8_lossy(&output.stderr).trim()))
 }

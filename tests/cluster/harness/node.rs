@@ -12,9 +12,9 @@ use super::sql::Sql;
 use super::{http, process};
 
 /// Timeout of a query that a healthy node answers immediately. It allows for a busy machine.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of a repeated query that is also sent to frozen nodes.
-const GLANCE_MAX: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The host and ports of a node.
 #[derive(Clone, Debug)]
@@ -64,7 +64,7 @@ impl Node {
     }
 
     /// Returns how often `text` appears in this node's log file, across all daemon runs.
-    pub fn said(&self, text: &str) -> usize {
+    pub fn log_count(&self, text: &str) -> usize {
         self.log_text().matches(text).count()
     }
 
@@ -84,7 +84,7 @@ impl Node {
     }
 
     pub fn column(&self, statement: &str) -> Option<Vec<Option<String>>> {
-        Sql::connect(&self.at.host, self.at.postgresql, ANSWER_MAX).ok()?.column(statement).ok()
+        Sql::connect(&self.at.host, self.at.postgresql, QUERY_TIMEOUT).ok()?.column(statement).ok()
     }
 
     pub fn sql(&self, statement: &str) -> Option<String> {
@@ -92,10 +92,10 @@ impl Node {
     }
 
     /// Returns true if PostgreSQL reports within `PROBE_TIMEOUT` that it is not in recovery.
-    pub fn takes_writes(&self) -> bool {
-        let session = Sql::connect(&self.at.host, self.at.postgresql, GLANCE_MAX);
-        let recovers = session.and_then(|session| session.value("SELECT pg_is_in_recovery()"));
-        recovers.is_ok_and(|recovers| recovers.as_deref() == Some("f"))
+    pub fn accepts_writes(&self) -> bool {
+        let session = Sql::connect(&self.at.host, self.at.postgresql, PROBE_TIMEOUT);
+        let in_recovery = session.and_then(|session| session.value("SELECT pg_is_in_recovery()"));
+        in_recovery.is_ok_and(|in_recovery| in_recovery.as_deref() == Some("f"))
     }
 
     pub fn postmaster(&self) -> Option<i32> {
@@ -135,8 +135,9 @@ impl Node {
     pub fn wipe_data(&self) {
         for entry in fs::read_dir(self.data()).expect("read the data directory").flatten() {
             let path = entry.path();
-            let gone = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
-            gone.expect("no process is using the data directory");
+            let removed =
+                if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
+            removed.expect("no process is using the data directory");
         }
     }
 

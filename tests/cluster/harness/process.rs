@@ -9,23 +9,23 @@ use rustix::process::{Pid, Signal, kill_process};
 /// trailing slash distinguishes `n1` from `n10`.
 pub fn of(dir: &Path) -> Vec<i32> {
     let wanted = format!("{}/", dir.display());
-    let own = std::process::id() as i32;
+    let own_pid = std::process::id() as i32;
     let entries = fs::read_dir("/proc").expect("read /proc").flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
-    pids.filter(|pid| *pid != own && belongs(*pid, &wanted)).collect()
+    pids.filter(|pid| *pid != own_pid && belongs(*pid, &wanted)).collect()
 }
 
 fn belongs(pid: i32, wanted: &str) -> bool {
     let within = |path: &str| {
         fs::read_link(path).is_ok_and(|at| format!("{}/", at.display()).starts_with(wanted))
     };
-    let names = |path: &str| {
+    let mentions = |path: &str| {
         let bytes = fs::read(path).unwrap_or_default();
         bytes.windows(wanted.len()).any(|window| window == wanted.as_bytes())
     };
     within(&format!("/proc/{pid}/cwd"))
-        || names(&format!("/proc/{pid}/cmdline"))
-        || names(&format!("/proc/{pid}/environ"))
+        || mentions(&format!("/proc/{pid}/cmdline"))
+        || mentions(&format!("/proc/{pid}/environ"))
 }
 
 /// Returns the process's title or its space-separated arguments.
@@ -38,8 +38,8 @@ pub fn title(pid: i32) -> String {
 /// ignored: it may still be waiting for the disk, changes nothing important, and exits once the
 /// disk responds.
 pub fn left_by_daemon(dir: &Path) -> Vec<i32> {
-    let counts = |title: &str| !title.is_empty() && !title.starts_with("dd if=/dev/zero ");
-    of(dir).into_iter().filter(|pid| counts(&title(*pid))).collect()
+    let is_relevant = |title: &str| !title.is_empty() && !title.starts_with("dd if=/dev/zero ");
+    of(dir).into_iter().filter(|pid| is_relevant(&title(*pid))).collect()
 }
 
 /// Returns the PID in postmaster.pid, if that process is running in `data_dir`.
@@ -57,10 +57,10 @@ pub fn signal(pid: i32, signal: Signal) {
 
 /// Kills the processes that belong to `dir` until none is left.
 pub fn kill_all(dir: &Path) {
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
         let found = of(dir);
-        if found.is_empty() || began.elapsed() > Duration::from_secs(60) {
+        if found.is_empty() || started.elapsed() > Duration::from_secs(60) {
             return;
         }
         found.into_iter().for_each(|pid| signal(pid, Signal::KILL));

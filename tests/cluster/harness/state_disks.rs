@@ -3,7 +3,7 @@
 use std::os::unix::fs::symlink;
 
 use super::cluster::Cluster;
-use crate::disk::{Loop, make_image, or_skipped, own_mounts, run, text};
+use crate::disk::{Loop, make_image, or_skipped, run, text, unshare_mounts};
 
 /// Mounts a separate disk on the state directory of every node. Returns `None` if loop devices are
 /// unavailable.
@@ -12,7 +12,7 @@ pub fn state_disks(cluster: &Cluster) -> Option<Vec<Loop>> {
         let image = cluster.nodes[k].dir.join("disk");
         let disk =
             make_image(&image, 64).and_then(|()| Loop::attach(&image, cluster.nodes[k].state()))?;
-        cluster.give_away(&disk.mount);
+        cluster.chown_to_daemon_user(&disk.mount);
         Ok(disk)
     };
     let disks: Result<Vec<Loop>, String> = cluster.numbers().into_iter().map(attach).collect();
@@ -24,7 +24,7 @@ pub fn state_disks(cluster: &Cluster) -> Option<Vec<Loop>> {
 /// running yet.
 pub fn node_disks(cluster: &Cluster) -> Option<Vec<Loop>> {
     let attach = |k: usize| attach_below(cluster, k);
-    let disks = own_mounts().and_then(|()| cluster.numbers().into_iter().map(attach).collect());
+    let disks = unshare_mounts().and_then(|()| cluster.numbers().into_iter().map(attach).collect());
     or_skipped(disks, "power failures cannot be simulated in this environment")
 }
 

@@ -10,12 +10,12 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use super::cluster::Address;
-use super::sql::{Refusal, Sql};
+use super::sql::{Sql, SqlError};
 
 const PAUSE: Duration = Duration::from_millis(10);
 const LIMIT: Duration = Duration::from_millis(1500);
 /// The timeout for writers whose writes must all succeed, because a busy machine responds slowly.
-const PATIENT_LIMIT: Duration = Duration::from_secs(60);
+const LONG_LIMIT: Duration = Duration::from_secs(60);
 /// A gap between two acknowledged writes of one node that ends its span.
 const GAP: Duration = Duration::from_millis(500);
 
@@ -26,7 +26,7 @@ pub struct Attempt {
     pub node: usize,
     pub sent: Instant,
     pub answered: Instant,
-    pub refused: Option<Refusal>,
+    pub refused: Option<SqlError>,
 }
 
 impl Attempt {
@@ -54,8 +54,8 @@ impl Writers {
 
     /// Starts writers with a long timeout, so that a failure means that the write was rejected or
     /// the server exited. No server may be frozen while they run.
-    pub fn patient(nodes: &[Address]) -> Writers {
-        Writers::start_with(nodes, 1, PATIENT_LIMIT)
+    pub fn with_long_timeout(nodes: &[Address]) -> Writers {
+        Writers::start_with(nodes, 1, LONG_LIMIT)
     }
 
     fn start_with(nodes: &[Address], first: u64, limit: Duration) -> Writers {
@@ -90,12 +90,12 @@ impl Writers {
     }
 
     /// Stops the writers and returns their log.
-    pub fn stop(mut self) -> Seen {
-        self.end();
-        Seen { log: self.log() }
+    pub fn stop(mut self) -> WriteLog {
+        self.stop_threads();
+        WriteLog { log: self.log() }
     }
 
-    fn end(&mut self) {
+    fn stop_threads(&mut self) {
         self.stop.store(true, SeqCst);
         for thread in self.threads.drain(..) {
             thread.join().ok();
@@ -105,7 +105,7 @@ impl Writers {
 
 impl Drop for Writers {
     fn drop(&mut self) {
-        self.end();
+        self.stop_threads();
     }
 }
 
@@ -123,12 +123,12 @@ fn write(
         let result = attempt(&mut connection, (node, at, limit), id);
         let refused = result.err();
         let attempt = Attempt { id, node, sent, answered: Instant::now(), refused };
-        let nap = if attempt.refused.is_some() { PAUSE * 3 } else { PAUSE };
+        let delay = if attempt.refused.is_some() { PAUSE * 3 } else { PAUSE };
         if attempt.refused.is_some() && !attempt.is_read_only() {
             connection = None;
         }
         log.lock().expect("the mutex is not poisoned").push(attempt);
-        std::thread::sleep(nap);
+        std::thread::sleep(delay);
     }
 }
 
@@ -136,7 +136,7 @@ fn attempt(
     to: &mut Option<Sql>,
     (node, at, limit): (usize, &Address, Duration),
     id: u64,
-) -> Result<(), Refusal> {
+) -> Result<(), SqlError> {
     if to.as_ref().is_none_or(Sql::is_closed) {
         *to = Some(Sql::connect(&at.host, at.postgresql, limit)?);
     }
@@ -145,7 +145,7 @@ fn attempt(
 }
 
 /// The attempts of the writers after they have stopped.
-pub struct Seen {
+pub struct WriteLog {
     pub log: Vec<Attempt>,
 }
 
@@ -158,7 +158,7 @@ struct Span {
     writes: Vec<Attempt>,
 }
 
-impl Seen {
+impl WriteLog {
     pub fn acked(&self) -> BTreeSet<u64> {
         self.log.iter().filter(|a| a.refused.is_none()).map(|a| a.id).collect()
     }
@@ -191,7 +191,8 @@ impl Seen {
             for other in spans[k + 1..].iter().filter(|other| other.node != one.node) {
                 let common = one.to.min(other.to).checked_duration_since(one.from.max(other.from));
                 worst = worst.max(common.map_or(0, |common| common.as_millis().max(1)));
-                worst = worst.max(u128::from(intrudes(one, other) || intrudes(other, one)));
+                worst = worst
+                    .max(u128::from(has_write_within(one, other) || has_write_within(other, one)));
             }
         }
         worst
@@ -227,14 +228,14 @@ impl Seen {
 }
 
 /// Returns true if a complete write of `one` falls within the span of `other`.
-fn intrudes(one: &Span, other: &Span) -> bool {
+fn has_write_within(one: &Span, other: &Span) -> bool {
     one.writes.iter().any(|w| w.sent > other.from && w.answered < other.to)
 }
 
 #[test]
 fn overlapping_writers_are_detected() {
-    let began = Instant::now();
-    let at = |ms| began + Duration::from_millis(ms);
+    let started = Instant::now();
+    let at = |ms| started + Duration::from_millis(ms);
     let write = |node, sent, answered| Attempt {
         id: sent,
         node,
@@ -242,11 +243,13 @@ fn overlapping_writers_are_detected() {
         answered: at(answered),
         refused: None,
     };
-    let seen = |log| Seen { log };
-    let apart = seen(vec![write(0, 0, 1), write(0, 10, 11), write(1, 20, 21), write(1, 30, 31)]);
+    let write_log = |log| WriteLog { log };
+    let apart =
+        write_log(vec![write(0, 0, 1), write(0, 10, 11), write(1, 20, 21), write(1, 30, 31)]);
     assert_eq!(apart.overlap_ms(), 0);
-    let both = seen(vec![write(0, 0, 1), write(0, 60, 61), write(1, 20, 21), write(1, 100, 101)]);
+    let both =
+        write_log(vec![write(0, 0, 1), write(0, 60, 61), write(1, 20, 21), write(1, 100, 101)]);
     assert_eq!(both.overlap_ms(), 39);
-    let one = seen(vec![write(0, 0, 1), write(0, 60, 61), write(1, 20, 21)]);
+    let one = write_log(vec![write(0, 0, 1), write(0, 60, 61), write(1, 20, 21)]);
     assert_eq!(one.overlap_ms(), 1);
 }

@@ -57,8 +57,8 @@ fn members_move_restores_quorum_with_moved_node() {
     let (name, address) = (cluster.nodes[others[0]].name.clone(), move_node(&cluster, others[0]));
     cluster.start(others[0]);
     wait_until("the lease to expire", 60, || cluster.writable().is_none());
-    let (code, said) = cluster.ctl(leader, &["members", "move", &name, &address]);
-    assert_eq!(code, 0, "{said}");
+    let (code, output) = cluster.ctl(leader, &["members", "move", &name, &address]);
+    assert_eq!(code, 0, "{output}");
     cluster.wait_writable(60);
 }
 
@@ -91,7 +91,7 @@ fn standbys_switch_to_new_port_only_after_restart() {
     cluster.edit(leader, &json!({"postgresql": both}));
     cluster.nodes[leader].signal(Signal::HUP);
     let waits = "needs a restart of PostgreSQL: postgresql.listen";
-    wait_until("the reload", 20, || cluster.nodes[leader].said(waits) > 0);
+    wait_until("the reload", 20, || cluster.nodes[leader].log_count(waits) > 0);
     std::thread::sleep(Duration::from_secs(3));
     assert_eq!(
         cluster.streaming_from(leader).len(),

@@ -18,10 +18,10 @@ fn cluster_tolerates_next_failure_after_replacing_lost_node() {
     let login = json!({"restapi": {"authentication": {"username": "op", "password": "op-geheim"}}});
     let spec = Spec { nodes: 4, ttl_s: 2, file: login, ..Spec::default() };
     let Some(mut cluster) = Cluster::plan(spec) else { return };
-    let founders: Vec<String> = (0..3).map(|k| raft_addr(&cluster, k)).collect();
+    let initial_members: Vec<String> = (0..3).map(|k| raft_addr(&cluster, k)).collect();
     for k in 0..3 {
         let partners: Vec<&String> =
-            founders.iter().filter(|a| **a != raft_addr(&cluster, k)).collect();
+            initial_members.iter().filter(|a| **a != raft_addr(&cluster, k)).collect();
         cluster.edit(k, &json!({"raft": {"partner_addrs": partners}}));
         cluster.start(k);
     }
@@ -29,64 +29,67 @@ fn cluster_tolerates_next_failure_after_replacing_lost_node() {
     cluster.make_table();
     let (second, lost) = (cluster.others(leader)[0], cluster.others(leader)[1]);
     let lost_name = cluster.nodes[lost].name.clone();
-    let (code, said) = cluster.ctl(leader, &["members", "remove", &lost_name, "--force"]);
-    assert!(code == 1 && said.contains("is still responding: stop its daemon first"), "{said}");
+    let (code, output) = cluster.ctl(leader, &["members", "remove", &lost_name, "--force"]);
+    assert!(code == 1 && output.contains("is still responding: stop its daemon first"), "{output}");
     cluster.nodes[lost].kill();
     cluster.start(3);
     wait_until("the new node to vote", 60, || members(&cluster, leader)["voters"] == 4);
     wait_until("the dead voter to be reported", 20, || {
         members(&cluster, leader)["dead"] == json!([lost_name])
     });
-    let said = cluster.ctl(leader, &["members"]).1;
+    let output = cluster.ctl(leader, &["members"]).1;
     let wanted = format!(
         "4 voters, majority 3: you cannot lose another voter; {lost_name} is dead but still a voter"
     );
-    assert!(said.contains(&wanted), "{said}");
+    assert!(output.contains(&wanted), "{output}");
     let listed = cluster.ctl(leader, &["list"]).1;
     assert!(listed.contains(&wanted), "{listed}");
     assert!(cluster.surus(&["dump", "-c"], leader).1.contains(&wanted));
     let path = format!("/members/{lost_name}");
     let denied = http::delete(&cluster.nodes[leader].rest(), &path);
     assert_eq!(denied.map(|(code, _)| code), Some(401));
-    let (code, said) = cluster.ctl(leader, &["members", "remove", &lost_name, "--force"]);
-    assert_eq!(code, 0, "{said}");
-    assert!(said.contains("3 voters, majority 2: you can lose 1 more"), "{said}");
+    let (code, output) = cluster.ctl(leader, &["members", "remove", &lost_name, "--force"]);
+    assert_eq!(code, 0, "{output}");
+    assert!(output.contains("3 voters, majority 2: you can lose 1 more"), "{output}");
     let own = rustix::process::geteuid().as_raw();
-    let noted = format!("DELETE {path} by uid {own} from ctl.sock: 200");
+    let audit_line = format!("DELETE {path} by uid {own} from ctl.sock: 200");
     assert_eq!(
-        cluster.nodes[leader].said(&noted),
+        cluster.nodes[leader].log_count(&audit_line),
         1,
         "the log file names the user who removed the member, not the rejected client"
     );
     wait_until("another member to list the events", 10, || {
-        let told = cluster.ctl(second, &["events", "--since", "1h", "-f", "tsv"]).1;
-        let is_dated =
-            |what: &str| told.lines().any(|line| line.starts_with("20") && line.contains(what));
+        let event_list = cluster.ctl(second, &["events", "--since", "1h", "-f", "tsv"]).1;
+        let is_dated = |what: &str| {
+            event_list.lines().any(|line| line.starts_with("20") && line.contains(what))
+        };
         is_dated(&format!(
             "DELETE {path}\tuid {own}\tctl.sock\t{}\t200",
             cluster.nodes[leader].name
         )) && is_dated("\tn4 is a member\t")
             && is_dated(&format!("\t{lost_name} is no longer a member\t"))
     });
-    let (code, said) = cluster.ctl(leader, &["members", "remove", &lost_name, "--if-exists"]);
-    assert_eq!(code, 0, "{said}");
+    let (code, output) = cluster.ctl(leader, &["members", "remove", &lost_name, "--if-exists"]);
+    assert_eq!(code, 0, "{output}");
     cluster.nodes[second].kill();
     let writers = cluster.writers();
     wait_until("writes after the second loss", 20, || writers.acked().len() > 200);
     std::thread::sleep(std::time::Duration::from_secs(5));
     assert_eq!(cluster.writable(), Some(leader), "the primary keeps running");
-    let seen = writers.stop();
-    assert_eq!(seen.overlap_ms(), 0);
-    returns_by_the_book(&mut cluster, lost, leader);
+    let write_log = writers.stop();
+    assert_eq!(write_log.overlap_ms(), 0);
+    rejoin_as_documented(&mut cluster, lost, leader);
 }
 
 /// Restarts the removed node with its old state. Both sides must log the remedy, and following it
 /// must let the node rejoin.
-fn returns_by_the_book(cluster: &mut Cluster, lost: usize, leader: usize) {
+fn rejoin_as_documented(cluster: &mut Cluster, lost: usize, leader: usize) {
     cluster.start(lost);
-    let sentence = "was removed from the cluster: move its raft.data_dir aside";
-    wait_until("the message on the removed node", 20, || cluster.nodes[lost].said(sentence) > 0);
-    wait_until("the message on the leader", 20, || cluster.nodes[leader].said(sentence) > 0);
+    let message = "was removed from the cluster: move its raft.data_dir aside";
+    wait_until("the message on the removed node", 20, || {
+        cluster.nodes[lost].log_count(message) > 0
+    });
+    wait_until("the message on the leader", 20, || cluster.nodes[leader].log_count(message) > 0);
     cluster.nodes[lost].kill();
     fs::rename(cluster.nodes[lost].state(), cluster.nodes[lost].dir.join("raft.old"))
         .expect("moved");
@@ -123,30 +126,31 @@ fn moving_state_aside_on_two_of_three_forms_no_second_cluster() {
     assert_eq!(cluster.nodes[one].wait_exit(30), Some(1));
     // The nodes of this test share one address, and this node's configuration does not contain the
     // other nodes' REST ports.
-    assert!(cluster.nodes[one].said("no other node responds at http://127.0.0.1") > 0);
+    assert!(cluster.nodes[one].log_count("no other node responds at http://127.0.0.1") > 0);
     [leader, two].into_iter().for_each(|k| cluster.nodes[k].kill());
     cluster.start(one);
     assert_eq!(cluster.nodes[one].wait_exit(60), Some(1));
-    assert!(cluster.nodes[one].said("no other node responds at http://127.0.0.1") > 1);
-    let founded = |cluster: &Cluster, k: usize| cluster.nodes[k].said("formed the Raft cluster");
-    let before = [founded(&cluster, one), founded(&cluster, two)];
+    assert!(cluster.nodes[one].log_count("no other node responds at http://127.0.0.1") > 1);
+    let formed_count =
+        |cluster: &Cluster, k: usize| cluster.nodes[k].log_count("formed the Raft cluster");
+    let before = [formed_count(&cluster, one), formed_count(&cluster, two)];
     for k in [one, two] {
         let aside = cluster.nodes[k].dir.join("raft.old");
         fs::rename(cluster.nodes[k].state(), aside).expect("moved");
         cluster.start(k);
     }
-    let sentence = "could not form the Raft cluster; waiting for";
+    let message = "could not form the Raft cluster; waiting for";
     wait_until("the message", 30, || {
-        [one, two].iter().any(|k| cluster.nodes[*k].said(sentence) > 0)
+        [one, two].iter().any(|k| cluster.nodes[*k].log_count(message) > 0)
     });
     std::thread::sleep(std::time::Duration::from_secs(6));
     assert_eq!(
-        [founded(&cluster, one), founded(&cluster, two)],
+        [formed_count(&cluster, one), formed_count(&cluster, two)],
         before,
         "a second cluster was formed"
     );
-    let (code, said) = cluster.surus(&["recover", "--yes", "-c"], leader);
-    assert_eq!(code, 0, "{said}");
+    let (code, output) = cluster.surus(&["recover", "--yes", "-c"], leader);
+    assert_eq!(code, 0, "{output}");
     cluster.start(leader);
     let leads = cluster.wait_settled(90);
     assert_eq!(cluster.system_identifier(leads), identity);
@@ -162,21 +166,26 @@ fn two_nodes_rejected_by_third_form_no_second_cluster() {
         return;
     };
     let leader = cluster.leader();
-    let anew = cluster.others(leader);
-    let founded = |cluster: &Cluster| {
-        anew.iter().map(|k| cluster.nodes[*k].said("formed the Raft cluster")).sum::<usize>()
+    let recreated = cluster.others(leader);
+    let formed_count = |cluster: &Cluster| {
+        recreated
+            .iter()
+            .map(|k| cluster.nodes[*k].log_count("formed the Raft cluster"))
+            .sum::<usize>()
     };
-    let before = founded(&cluster);
-    anew.iter().for_each(|k| cluster.nodes[*k].kill());
-    for k in anew.iter().copied() {
+    let before = formed_count(&cluster);
+    recreated.iter().for_each(|k| cluster.nodes[*k].kill());
+    for k in recreated.iter().copied() {
         fs::remove_dir_all(cluster.nodes[k].state()).expect("the state directory exists");
         cluster.nodes[k].wipe_data();
         cluster.edit(k, &json!({"raft": {"password": "another word, on these two"}}));
         cluster.start(k);
     }
     let third = raft_addr(&cluster, leader);
-    let sentence = format!("waiting for {third}, which responds and may belong to a cluster");
-    wait_until("the message", 60, || anew.iter().all(|k| cluster.nodes[*k].said(&sentence) > 0));
+    let message = format!("waiting for {third}, which responds and may belong to a cluster");
+    wait_until("the message", 60, || {
+        recreated.iter().all(|k| cluster.nodes[*k].log_count(&message) > 0)
+    });
     std::thread::sleep(std::time::Duration::from_secs(6));
-    assert_eq!(founded(&cluster), before, "a second cluster was formed");
+    assert_eq!(formed_count(&cluster), before, "a second cluster was formed");
 }

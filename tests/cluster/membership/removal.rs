@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::json;
 
-use crate::admin::single_node::{alone, leads};
+use crate::admin::single_node::{leads, single_node_spec};
 use crate::harness::cluster::{Cluster, wait_until};
 
 /// Runs `surus ctl remove` with `answers` as input. Returns the exit code and the combined stdout
@@ -29,21 +29,27 @@ fn remove(cluster: &Cluster, answers: &str) -> (Option<i32>, String) {
 /// Spec: CL-4, CL-5.
 #[test]
 fn cluster_removal_leaves_postgres_running() {
-    let Some(mut cluster) = Cluster::start_all(alone(json!({}))) else { return };
+    let Some(mut cluster) = Cluster::start_all(single_node_spec(json!({}))) else { return };
     wait_until("a leader", 30, || leads(&cluster));
     let answers = "e2e\nYes I am aware\n";
-    let (code, said) = remove(&cluster, answers);
-    assert!(code == Some(1) && said.contains("Stop Surus on every node first"), "{said}");
+    let (code, printed) = remove(&cluster, answers);
+    assert!(code == Some(1) && printed.contains("Stop Surus on every node first"), "{printed}");
     assert!(leads(&cluster), "nothing has changed");
 
     assert_eq!(cluster.ctl(0, &["pause", "--wait"]).0, 0);
     let postmaster = cluster.nodes[0].postmaster();
     assert_eq!(cluster.nodes[0].stop(20), Some(0));
-    let (code, said) = remove(&cluster, "another\n");
-    assert!(code == Some(1) && said.contains("Cluster names specified do not match"), "{said}");
+    let (code, printed) = remove(&cluster, "another\n");
+    assert!(
+        code == Some(1) && printed.contains("Cluster names specified do not match"),
+        "{printed}"
+    );
     assert!(cluster.nodes[0].state().join("log").exists());
-    let (code, said) = remove(&cluster, answers);
-    assert!(code == Some(0) && said.contains("stopped") && said.contains("/removed-"), "{said}");
+    let (code, printed) = remove(&cluster, answers);
+    assert!(
+        code == Some(0) && printed.contains("stopped") && printed.contains("/removed-"),
+        "{printed}"
+    );
     assert!(!cluster.nodes[0].state().join("log").exists());
 
     cluster.start(0);

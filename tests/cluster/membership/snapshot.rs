@@ -54,8 +54,8 @@ fn cluster_is_restored_from_snapshot_after_losing_all_raft_state() {
         "{text}"
     );
     wait_until("the daily snapshot on every node", 30, || {
-        let mut places = cluster.nodes.iter().map(|node| node.state().join("backup"));
-        places.all(|place| std::fs::read_dir(place).is_ok_and(|files| files.count() > 0))
+        let mut backup_dirs = cluster.nodes.iter().map(|node| node.state().join("backup"));
+        backup_dirs.all(|dir| std::fs::read_dir(dir).is_ok_and(|files| files.count() > 0))
     });
 
     cluster.nodes.iter_mut().for_each(|node| node.kill());
@@ -75,7 +75,7 @@ fn cluster_is_restored_from_snapshot_after_losing_all_raft_state() {
     assert!(!done && text.contains("Aborted"), "there is no input to confirm the prompt: {text}");
     let (done, text) = snapshot(&cluster, first, "restore", &["--yes"]);
     assert!(done, "{text}");
-    cluster.give_away(&cluster.nodes[first].state());
+    cluster.chown_to_daemon_user(&cluster.nodes[first].state());
     cluster.start(first);
     assert_eq!(cluster.wait_writable(60), first);
     assert_eq!(cluster.nodes[first].sql("SELECT one FROM kept").as_deref(), Some("1"));
@@ -83,7 +83,7 @@ fn cluster_is_restored_from_snapshot_after_losing_all_raft_state() {
     assert!(cluster.ctl(first, &["show-config"]).1.contains("maximum_lag_on_failover: 4711"));
     cluster.start(others[1]);
     assert!(cluster.nodes[others[1]].wait_exit(60).is_some(), "a node of the old cluster exits");
-    assert!(cluster.nodes[others[1]].said("left behind by") > 0);
+    assert!(cluster.nodes[others[1]].log_count("left behind by") > 0);
     cluster.start(others[0]);
     wait_until("the next member to vote", 60, || {
         let dump = cluster.nodes[first].dump().unwrap_or_default();
@@ -107,13 +107,13 @@ fn old_quorum_exits_on_contact_with_restored_cluster() {
     std::fs::remove_dir_all(cluster.nodes[first].state()).expect("the node's daemon has exited");
     let (done, text) = snapshot(&cluster, first, "restore", &["--yes"]);
     assert!(done, "{text}");
-    cluster.give_away(&cluster.nodes[first].state());
+    cluster.chown_to_daemon_user(&cluster.nodes[first].state());
     others.iter().for_each(|k| cluster.start(*k));
     assert!(others.contains(&cluster.wait_writable(60)));
     cluster.start(first);
     for k in others {
         assert!(cluster.nodes[k].wait_exit(60).is_some(), "a node of the old cluster exits");
-        assert!(cluster.nodes[k].said("left behind by") > 0);
+        assert!(cluster.nodes[k].log_count("left behind by") > 0);
     }
     wait_until("only the restored cluster to accept writes", 60, || {
         cluster.writable() == Some(first)

@@ -2,17 +2,17 @@
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 
 #[track_caller]
-fn done(cluster: &Cluster, k: usize, words: &[&str]) {
-    wait_said(cluster, k, words, (0, ""));
+fn wait_success(cluster: &Cluster, k: usize, args: &[&str]) {
+    wait_output(cluster, k, args, (0, ""));
 }
 
 /// Retries this command until it exits with `code` and prints `wanted`, because a change reaches
 /// the members one at a time.
 #[track_caller]
-fn wait_said(cluster: &Cluster, k: usize, words: &[&str], (code, wanted): (i32, &str)) {
-    wait_until(&format!("{words:?} to print `{wanted}`"), 60, || {
-        let (ended, said) = cluster.ctl(k, words);
-        ended == code && said.contains(wanted)
+fn wait_output(cluster: &Cluster, k: usize, args: &[&str], (code, wanted): (i32, &str)) {
+    wait_until(&format!("{args:?} to print `{wanted}`"), 60, || {
+        let (exit_code, output) = cluster.ctl(k, args);
+        exit_code == code && output.contains(wanted)
     });
 }
 
@@ -24,7 +24,7 @@ fn operator_moves_votes_and_arbiter_under_load() {
     let writers = cluster.writers();
     let (one, other) = (cluster.others(leader)[0], cluster.others(leader)[1]);
     let name = |k: usize| cluster.nodes[k].name.clone();
-    wait_said(
+    wait_output(
         &cluster,
         leader,
         &["arbiter"],
@@ -35,21 +35,21 @@ fn operator_moves_votes_and_arbiter_under_load() {
         ),
     );
     for k in [one, other] {
-        wait_said(&cluster, other, &["arbiter", "move", &name(k)], (0, "is the arbiter"));
+        wait_output(&cluster, other, &["arbiter", "move", &name(k)], (0, "is the arbiter"));
     }
     let refused = (1, "is the leader, and its failure would take out both roles");
-    wait_said(&cluster, one, &["arbiter", "move", &name(leader)], refused);
+    wait_output(&cluster, one, &["arbiter", "move", &name(leader)], refused);
 
-    done(&cluster, leader, &["members", "demote", &name(one)]);
-    wait_said(&cluster, leader, &["members"], (0, "2 voters"));
-    wait_said(&cluster, leader, &["members"], (0, "learner, by operator request"));
-    done(&cluster, leader, &["members", "promote", &name(one)]);
-    wait_said(&cluster, leader, &["members"], (0, "3 voters"));
+    wait_success(&cluster, leader, &["members", "demote", &name(one)]);
+    wait_output(&cluster, leader, &["members"], (0, "2 voters"));
+    wait_output(&cluster, leader, &["members"], (0, "learner, by operator request"));
+    wait_success(&cluster, leader, &["members", "promote", &name(one)]);
+    wait_output(&cluster, leader, &["members"], (0, "3 voters"));
     wait_until("the same state on all nodes", 60, || {
-        let (code, same) = cluster.ctl(leader, &["members", "check"]);
-        assert!(!same.contains("DIFFER"), "{same}");
-        code == 0 && (0..3).all(|k| same.contains(&name(k)))
+        let (code, check_output) = cluster.ctl(leader, &["members", "check"]);
+        assert!(!check_output.contains("DIFFER"), "{check_output}");
+        code == 0 && (0..3).all(|k| check_output.contains(&name(k)))
     });
-    let seen = writers.stop();
-    assert_eq!((seen.overlap_ms(), cluster.leader()), (0, leader));
+    let write_log = writers.stop();
+    assert_eq!((write_log.overlap_ms(), cluster.leader()), (0, leader));
 }

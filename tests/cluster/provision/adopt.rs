@@ -7,19 +7,19 @@ use surus::host::os::account::Account;
 
 use super::origin::tool;
 use crate::admin::scripts::{lines, script, scripts};
-use crate::admin::single_node::{alone, leads};
+use crate::admin::single_node::{leads, single_node_spec};
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::http;
 use crate::harness::sql::PASSWORD;
 
 /// Creates an unmanaged database cluster at the node's address, without starting it.
-pub fn settle_in(cluster: &Cluster, k: usize) {
+pub fn init_unmanaged_cluster(cluster: &Cluster, k: usize) {
     let node = &cluster.nodes[k];
     fs::remove_dir(node.data()).expect("the data directory is empty");
     let data = node.data().display().to_string();
     tool("initdb", &["-D", &data, "-U", "postgres", "--auth=trust", "--no-sync"]);
-    let own = "listen_addresses = '127.0.0.1'\nunix_socket_directories = ''\nfsync = off\n";
-    configure(cluster, k, &format!("{own}port = {}\n", node.at.postgresql));
+    let settings = "listen_addresses = '127.0.0.1'\nunix_socket_directories = ''\nfsync = off\n";
+    configure(cluster, k, &format!("{settings}port = {}\n", node.at.postgresql));
 }
 
 fn configure(cluster: &Cluster, k: usize, more: &str) {
@@ -29,7 +29,7 @@ fn configure(cluster: &Cluster, k: usize, more: &str) {
 }
 
 /// Manually creates and starts a standby of node 0's primary.
-fn copy_of_the_primary(cluster: &Cluster, k: usize) {
+fn start_unmanaged_standby(cluster: &Cluster, k: usize) {
     let node = &cluster.nodes[k];
     fs::remove_dir(node.data()).expect("the data directory is empty");
     let (data, port) = (node.data().display().to_string(), cluster.nodes[0].at.postgresql);
@@ -39,10 +39,10 @@ fn copy_of_the_primary(cluster: &Cluster, k: usize) {
     pg_ctl(cluster, k, &["start"]);
 }
 
-fn pg_ctl(cluster: &Cluster, k: usize, what: &[&str]) {
+fn pg_ctl(cluster: &Cluster, k: usize, args: &[&str]) {
     let data = cluster.nodes[k].data().display().to_string();
     let log = cluster.nodes[k].dir.join("foreign.log").display().to_string();
-    tool("pg_ctl", &[&["-D", &data, "-l", &log, "-w"], what].concat());
+    tool("pg_ctl", &[&["-D", &data, "-l", &log, "-w"], args].concat());
 }
 
 /// A running primary is adopted without a restart, initdb or `post_bootstrap`. Its data and system
@@ -52,14 +52,15 @@ fn pg_ctl(cluster: &Cluster, k: usize, what: &[&str]) {
 #[test]
 fn running_primary_is_adopted_without_restart() {
     let dir = scripts();
-    let (born, told) = (script(dir.path(), "born", ""), script(dir.path(), "told", ""));
+    let (post_bootstrap, on_start) =
+        (script(dir.path(), "born", ""), script(dir.path(), "told", ""));
     let dcs = json!({"member_slots_ttl": 2, "slots": {"listed": {"type": "physical"}},
         "ignore_slots": [{"name": "barman", "type": "physical"}]});
-    let file = json!({"bootstrap": {"post_bootstrap": born, "dcs": dcs}, "postgresql":
-        {"callbacks": {"on_start": told}, "pg_hba": ["host all all 127.0.0.1/32 scram-sha-256",
+    let file = json!({"bootstrap": {"post_bootstrap": post_bootstrap, "dcs": dcs}, "postgresql":
+        {"callbacks": {"on_start": on_start}, "pg_hba": ["host all all 127.0.0.1/32 scram-sha-256",
         "host replication all 127.0.0.1/32 scram-sha-256"]}});
-    let Some(mut cluster) = Cluster::plan(alone(file)) else { return };
-    settle_in(&cluster, 0);
+    let Some(mut cluster) = Cluster::plan(single_node_spec(file)) else { return };
+    init_unmanaged_cluster(&cluster, 0);
     pg_ctl(&cluster, 0, &["start"]);
     let node = &cluster.nodes[0];
     for statement in [
@@ -86,8 +87,8 @@ fn running_primary_is_adopted_without_restart() {
     assert!(dump.to_string().contains(&identity.expect("known")), "{known}");
     let config = http::get_json(&node.rest(), "/config").expect("a configuration");
     assert_eq!(config["ttl"], 6, "the value comes from the node's configuration file");
-    assert!(lines(&born).is_empty(), "post_bootstrap did not run");
-    wait_until("on_start, once", 10, || lines(&told) == ["on_start primary e2e"]);
+    assert!(lines(&post_bootstrap).is_empty(), "post_bootstrap did not run");
+    wait_until("on_start, once", 10, || lines(&on_start) == ["on_start primary e2e"]);
     let slots = || {
         node.sql("SELECT string_agg(slot_name, ' ' ORDER BY slot_name) FROM pg_replication_slots")
     };
@@ -105,13 +106,13 @@ fn running_primary_is_adopted_without_restart() {
 #[test]
 fn second_adoption_never_stops_primary() {
     let Some(mut cluster) = Cluster::plan(Spec::steady()) else { return };
-    settle_in(&cluster, 0);
+    init_unmanaged_cluster(&cluster, 0);
     pg_ctl(&cluster, 0, &["start"]);
     let node = &cluster.nodes[0];
     node.sql(&format!("ALTER ROLE postgres PASSWORD '{PASSWORD}'"));
     node.sql("CREATE ROLE replicator REPLICATION LOGIN PASSWORD 'repl-geheim'");
-    let left = node.data().join("surus.copy");
-    fs::write(&left, "00000000deadbeef\n").expect("written");
+    let stale_copy_id = node.data().join("surus.copy");
+    fs::write(&stale_copy_id, "00000000deadbeef\n").expect("written");
     let cache = "{\"ttl\": 77, \"synchronous_mode\": true}";
     fs::write(node.data().join("patroni.dynamic.json"), cache).expect("written");
     let pid = node.postmaster();
@@ -128,10 +129,12 @@ fn second_adoption_never_stops_primary() {
     let node = &cluster.nodes[0];
     assert_eq!(node.postmaster(), pid, "PostgreSQL was not restarted");
     assert!(
-        !fs::read_to_string(&left).expect("the copy ID file exists").contains("deadbeef"),
+        !fs::read_to_string(&stale_copy_id).expect("the copy ID file exists").contains("deadbeef"),
         "the copy ID was regenerated"
     );
-    assert!(node.said("patronictl show-config") > 0 && node.said("ttl, synchronous_mode") > 0);
+    assert!(
+        node.log_count("patronictl show-config") > 0 && node.log_count("ttl, synchronous_mode") > 0
+    );
 }
 
 /// A stopped data directory is adopted, and the settings that were in Patroni's DCS are also listed
@@ -139,20 +142,20 @@ fn second_adoption_never_stops_primary() {
 /// Spec: A-1.
 #[test]
 fn stopped_data_is_adopted_with_warning() {
-    let Some(mut cluster) = Cluster::plan(alone(json!({}))) else { return };
-    settle_in(&cluster, 0);
+    let Some(mut cluster) = Cluster::plan(single_node_spec(json!({}))) else { return };
+    init_unmanaged_cluster(&cluster, 0);
     let cache = "{\"ttl\": 77, \"postgresql\": {\"parameters\": {\"work_mem\": \"7MB\"}}}";
     fs::write(cluster.nodes[0].data().join("patroni.dynamic.json"), cache).expect("written");
     cluster.start(0);
     wait_until("the node to become leader", 30, || leads(&cluster));
     let node = &cluster.nodes[0];
-    assert_eq!(node.said("patronictl show-config"), 1, "{}", node.log_text());
-    assert_eq!(node.said("ttl, postgresql.parameters.work_mem"), 1, "{}", node.log_text());
+    assert_eq!(node.log_count("patronictl show-config"), 1, "{}", node.log_text());
+    assert_eq!(node.log_count("ttl, postgresql.parameters.work_mem"), 1, "{}", node.log_text());
     cluster.nodes[0].stop(20);
     cluster.start(0);
     wait_until("the node to become leader", 30, || leads(&cluster));
     assert_eq!(
-        cluster.nodes[0].said("patronictl show-config"),
+        cluster.nodes[0].log_count("patronictl show-config"),
         1,
         "the warning is not repeated once the data is adopted"
     );
@@ -164,12 +167,12 @@ fn stopped_data_is_adopted_with_warning() {
 #[test]
 fn running_cluster_is_not_interrupted_by_adoption() {
     let Some(mut cluster) = Cluster::plan(Spec::steady()) else { return };
-    settle_in(&cluster, 0);
+    init_unmanaged_cluster(&cluster, 0);
     pg_ctl(&cluster, 0, &["start"]);
     let node = &cluster.nodes[0];
     node.sql(&format!("ALTER ROLE postgres PASSWORD '{PASSWORD}'"));
     node.sql("CREATE ROLE replicator REPLICATION LOGIN PASSWORD 'repl-geheim'");
-    copy_of_the_primary(&cluster, 1);
+    start_unmanaged_standby(&cluster, 1);
     let pids = |cluster: &Cluster| [0, 1].map(|k| cluster.nodes[k].postmaster());
     let first = pids(&cluster);
     assert!(first.iter().all(Option::is_some));
@@ -195,16 +198,16 @@ fn running_cluster_is_not_interrupted_by_adoption() {
 /// Spec: I-14, EX-43.
 #[test]
 fn unmanaged_standby_is_never_promoted() {
-    let Some(mut cluster) = Cluster::plan(alone(json!({}))) else { return };
-    settle_in(&cluster, 0);
+    let Some(mut cluster) = Cluster::plan(single_node_spec(json!({}))) else { return };
+    init_unmanaged_cluster(&cluster, 0);
     let data = cluster.nodes[0].data();
     fs::write(data.join("standby.signal"), "").expect("written");
     pg_ctl(&cluster, 0, &["start"]);
     let pid = cluster.nodes[0].postmaster();
     cluster.start(0);
-    let said = "a PostgreSQL server that Surus did not start";
+    let reported = "a PostgreSQL server that Surus did not start";
     wait_until("the refusal to be reported", 20, || {
-        cluster.nodes[0].dump().is_some_and(|dump| dump.to_string().contains(said))
+        cluster.nodes[0].dump().is_some_and(|dump| dump.to_string().contains(reported))
     });
     std::thread::sleep(Duration::from_secs(4));
     assert_eq!(cluster.nodes[0].postmaster(), pid, "the server was not touched");
@@ -219,9 +222,9 @@ fn unmanaged_standby_is_never_promoted() {
     );
     pg_ctl(&cluster, 0, &["-m", "fast", "stop"]);
     cluster.start(0);
-    let why = "has the data directory of a standby; start the primary's node first";
+    let expected = "has the data directory of a standby; start the primary's node first";
     wait_until("the stopped data directory to be refused", 20, || {
-        cluster.nodes[0].dump().is_some_and(|dump| dump.to_string().contains(why))
+        cluster.nodes[0].dump().is_some_and(|dump| dump.to_string().contains(expected))
     });
     assert!(!leads(&cluster) && data.join("standby.signal").exists());
 }
@@ -230,7 +233,7 @@ fn unmanaged_standby_is_never_promoted() {
 /// Spec: E-3, EX-41, I-3.
 #[test]
 fn broken_data_directory_is_left_unchanged() {
-    let Some(mut cluster) = Cluster::plan(alone(json!({}))) else { return };
+    let Some(mut cluster) = Cluster::plan(single_node_spec(json!({}))) else { return };
     let data = cluster.nodes[0].data();
     fs::create_dir(data.join("global")).expect("create the directory");
     for (name, text) in [("global/pg_control", "junk"), ("PG_VERSION", "15\n")] {
@@ -242,8 +245,8 @@ fn broken_data_directory_is_left_unchanged() {
         }
     }
     cluster.start(0);
-    let said = || cluster.nodes[0].dump().is_some_and(|d| d.to_string().contains("is broken"));
-    wait_until("the problem to be reported", 20, said);
+    let reported = || cluster.nodes[0].dump().is_some_and(|d| d.to_string().contains("is broken"));
+    wait_until("the problem to be reported", 20, reported);
     std::thread::sleep(Duration::from_secs(3));
     assert_eq!(
         fs::read_to_string(data.join("global/pg_control")).expect("the control file exists"),
@@ -259,7 +262,9 @@ fn broken_data_directory_is_left_unchanged() {
 #[test]
 fn bootstrap_is_refused_without_required_watchdog() {
     let file = json!({"watchdog": {"mode": "required", "device": "/no/such/watchdog", "safety_margin": 1}});
-    let Some(mut cluster) = Cluster::plan(Spec { ttl_s: 6, ..alone(file) }) else { return };
+    let Some(mut cluster) = Cluster::plan(Spec { ttl_s: 6, ..single_node_spec(file) }) else {
+        return;
+    };
     cluster.start(0);
     let reason = || {
         let body = http::get_json(&cluster.nodes[0].rest(), "/cluster").unwrap_or_default();

@@ -5,16 +5,16 @@ use std::path::Path;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::origin::{Origin, tried};
+use super::origin::{Origin, succeeds_as_postgres};
 use crate::admin::scripts::{lines, script, scripts};
-use crate::admin::single_node::{alone, leads};
+use crate::admin::single_node::{leads, single_node_spec};
 use crate::harness::cluster::{Cluster, Spec, bin_dir, wait_until};
 use crate::harness::sql::PASSWORD;
 use crate::harness::{http, process};
 
 /// Returns the spec of a single node whose only bootstrap method restores `origin`, and the path of
 /// its `post_bootstrap` script. `section` adds keys to the method's section.
-fn restoring(origin: &Origin, dir: &Path, more: &str, section: &Value) -> (Spec, String) {
+fn restore_spec(origin: &Origin, dir: &Path, more: &str, section: &Value) -> (Spec, String) {
     let command = origin.restore_script(dir, "restore", more);
     let psql = bin_dir()
         .expect("the PostgreSQL binaries were found earlier")
@@ -22,16 +22,18 @@ fn restoring(origin: &Origin, dir: &Path, more: &str, section: &Value) -> (Spec,
         .display()
         .to_string();
     let roles = "SELECT string_agg(rolname, ',') FROM pg_roles WHERE rolname ~ '^(post|repl|rew)'";
-    let born = script(dir, "born", &format!("{psql} -XAt -c \"{roles}\" \"$1\" >> $0.log"));
+    let post_bootstrap =
+        script(dir, "born", &format!("{psql} -XAt -c \"{roles}\" \"$1\" >> $0.log"));
     let mut pitr = json!({"command": format!("{command} 'first word'")});
     for (key, value) in section.as_object().expect("a map") {
         pitr[key] = value.clone();
     }
-    let file = json!({"bootstrap": {"method": "pitr", "pitr": pitr, "post_bootstrap": born}});
-    (alone(file), born)
+    let file =
+        json!({"bootstrap": {"method": "pitr", "pitr": pitr, "post_bootstrap": post_bootstrap}});
+    (single_node_spec(file), post_bootstrap)
 }
 
-fn own(cluster: &Cluster) -> Value {
+fn node_status(cluster: &Cluster) -> Value {
     http::get_json(&cluster.nodes[0].rest(), "/patroni").unwrap_or_default()
 }
 
@@ -41,7 +43,7 @@ fn rows(cluster: &Cluster) -> Option<String> {
 
 /// A script fragment that simulates the configuration of another managed cluster, whose commits
 /// waited for one of its standbys. It blocks until the test has observed it running.
-const OF_ANOTHER: &str = "until test -e $0.end; do sleep 0.1; done\n\
+const FOREIGN_CONFIG_SCRIPT: &str = "until test -e $0.end; do sleep 0.1; done\n\
     mv $data/postgresql.conf $data/postgresql.base.conf\n\
     echo \"include 'postgresql.base.conf'\" > $data/postgresql.conf\n\
     echo \"synchronous_standby_names = 'gone'\" >> $data/postgresql.conf";
@@ -58,25 +60,29 @@ fn backup_is_restored_to_recovery_target() {
     let section = json!({"recovery_conf": {"restore_command": origin.restore_command(),
         "recovery_target_name": "here"}, "scope": "evil", "datadir": "/evil", "list": [1, 2],
         "flag": true});
-    let (mut spec, born) = restoring(&origin, dir.path(), OF_ANOTHER, &section);
+    let (mut spec, post_bootstrap) =
+        restore_spec(&origin, dir.path(), FOREIGN_CONFIG_SCRIPT, &section);
     spec.file["bootstrap"]["dcs"] = json!({"member_slots_ttl": 2, "synchronous_mode": true});
     let Some(mut cluster) = Cluster::plan(spec) else { return };
     cluster.start(0);
     wait_until("the custom bootstrap state", 20, || {
-        own(&cluster)["state"] == "running custom bootstrap script"
+        node_status(&cluster)["state"] == "running custom bootstrap script"
     });
     let rest = cluster.nodes[0].rest();
     assert_eq!(http::get(&rest, "/config").map(|a| a.0), Some(502), "D-4");
     let patched = http::patch(&rest, "/config", "{\"ttl\": 5}").map(|a| a.0);
     assert_eq!(patched, Some(503), "D-4, EX-31");
-    let seen = http::get_json(&rest, "/cluster").expect("a body");
-    assert_eq!(seen["members"][0]["state"], "running custom bootstrap script", "R-1: {seen}");
+    let cluster_body = http::get_json(&rest, "/cluster").expect("a body");
+    assert_eq!(
+        cluster_body["members"][0]["state"], "running custom bootstrap script",
+        "R-1: {cluster_body}"
+    );
     let code = |path: &str| http::get(&rest, path).map(|answer| answer.0);
     assert_eq!(
         (code("/liveness"), code("/readiness"), code("/primary")),
         (Some(200), Some(503), Some(503))
     );
-    assert_eq!(own(&cluster)["cluster_unlocked"], true);
+    assert_eq!(node_status(&cluster)["cluster_unlocked"], true);
     fs::write(dir.path().join("restore.end"), "").expect("write the file");
     wait_until("the node to become leader", 60, || leads(&cluster));
     let data = cluster.nodes[0].data();
@@ -86,10 +92,13 @@ fn backup_is_restored_to_recovery_target() {
     assert_eq!(arguments, [wanted]);
     assert_eq!(rows(&cluster).as_deref(), Some("1,2"));
     assert_eq!(cluster.timeline(0), 2);
-    let told = lines(&born);
-    assert_eq!(told.len(), 2, "{told:?}");
-    assert!(told[0].contains("dbname=postgres user=postgres host=127.0.0.1 port="), "{told:?}");
-    assert_eq!(told[1], "postgres", "the script runs before the other roles are created");
+    let script_output = lines(&post_bootstrap);
+    assert_eq!(script_output.len(), 2, "{script_output:?}");
+    assert!(
+        script_output[0].contains("dbname=postgres user=postgres host=127.0.0.1 port="),
+        "{script_output:?}"
+    );
+    assert_eq!(script_output[1], "postgres", "the script runs before the other roles are created");
     let node = &cluster.nodes[0];
     let show = |name: &str| node.sql(&format!("SHOW {name}")).unwrap_or_default();
     assert_eq!((show("max_connections"), show("hot_standby")), ("40".into(), "on".into()));
@@ -106,29 +115,31 @@ fn backup_is_restored_to_recovery_target() {
     let config = http::get_json(&rest, "/config").expect("a configuration");
     assert_eq!(config["ttl"], 6, "bootstrap.dcs overrides the cached configuration: {config}");
     assert!(
-        node.said("at restore point \\\"here\\\"") + node.said("at restore point \"here\"") > 0
+        node.log_count("at restore point \\\"here\\\"")
+            + node.log_count("at restore point \"here\"")
+            > 0
     );
-    assert!(node.said(PASSWORD) == 0 && node.said("of long ago") == 0);
-    what_it_does_not_know(&cluster);
+    assert!(node.log_count(PASSWORD) == 0 && node.log_count("of long ago") == 0);
+    assert_inherited_roles_and_slots(&cluster);
 }
 
 /// Checks that other roles keep their passwords, and that a slot of the old cluster's replicas does
 /// not retain WAL forever.
-fn what_it_does_not_know(cluster: &Cluster) {
+fn assert_inherited_roles_and_slots(cluster: &Cluster) {
     let node = &cluster.nodes[0];
     let psql = bin_dir()
         .expect("the PostgreSQL binaries were found earlier")
         .join("psql")
         .display()
         .to_string();
-    let enters = |password: &str| {
+    let can_log_in = |password: &str| {
         let to = format!("host=127.0.0.1 port={} user=app dbname=postgres", node.at.postgresql);
-        tried(&psql, &["-XAtc", "SELECT 1", &format!("{to} password='{password}'")])
+        succeeds_as_postgres(&psql, &["-XAtc", "SELECT 1", &format!("{to} password='{password}'")])
     };
-    assert!(enters("of the app") && !enters("another"));
+    assert!(can_log_in("of the app") && !can_log_in("another"));
     let slots = || node.sql("SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'old'");
     wait_until("the warning about the unused slot", 20, || {
-        node.said("this replication slot is unused") > 0
+        node.log_count("this replication slot is unused") > 0
     });
     wait_until("the old slot to be dropped", 20, || slots().as_deref() == Some("0"));
 }
@@ -142,7 +153,7 @@ fn missed_recovery_target_fails_bootstrap() {
     let Some(origin) = Origin::plain(31_020) else { return };
     let section = json!({"recovery_conf": {"restore_command": origin.restore_command(),
         "recovery_target_name": "nowhere"}});
-    let (mut spec, born) = restoring(&origin, dir.path(), "", &section);
+    let (mut spec, post_bootstrap) = restore_spec(&origin, dir.path(), "", &section);
     spec.nodes = 2;
     let Some(mut cluster) = Cluster::plan(spec) else { return };
     cluster.start(0);
@@ -167,7 +178,10 @@ fn missed_recovery_target_fails_bootstrap() {
         wait_until("the node's data to be moved aside", 20, || aside.exists());
         assert!(node.is_running());
     }
-    assert!(lines(&born).is_empty(), "post_bootstrap did not run after the failed recovery");
+    assert!(
+        lines(&post_bootstrap).is_empty(),
+        "post_bootstrap did not run after the failed recovery"
+    );
 }
 
 /// A recovery that is paused at its target waits for an operator and reports this. After a daemon
@@ -181,43 +195,43 @@ fn pause_at_recovery_target_survives_daemon_and_machine_crash() {
     let Some(origin) = Origin::plain(31_030) else { return };
     let section = json!({"recovery_conf": {"restore_command": origin.restore_command(),
         "recovery_target_name": "here", "recovery_target_action": "pause"}});
-    let (spec, born) = restoring(&origin, dir.path(), "", &section);
+    let (spec, post_bootstrap) = restore_spec(&origin, dir.path(), "", &section);
     let Some(mut cluster) = Cluster::plan(spec) else { return };
     cluster.start(0);
-    let pauses = |cluster: &Cluster| {
+    let assert_paused = |cluster: &Cluster| {
         wait_until("the pause to be reported", 40, || {
-            let own = own(cluster);
+            let own = node_status(cluster);
             let hint = own["surus"]["recovery"]["hint"].as_str().unwrap_or_default().to_owned();
             own["state"] == "starting after custom bootstrap"
                 && hint.contains("pg_wal_replay_resume")
         });
         assert_eq!(rows(cluster).as_deref(), Some("1,2"));
     };
-    pauses(&cluster);
-    reloads_nothing(&cluster);
+    assert_paused(&cluster);
+    assert_reload_is_deferred(&cluster);
     let pid = cluster.nodes[0].postmaster();
     cluster.nodes[0].kill_daemon();
     cluster.start(0);
-    pauses(&cluster);
+    assert_paused(&cluster);
     assert_eq!(cluster.nodes[0].postmaster(), pid, "PostgreSQL was not restarted");
     cluster.nodes[0].stop(30);
     assert_eq!(cluster.nodes[0].postmaster(), None, "a clean daemon shutdown stops PostgreSQL");
     cluster.start(0);
-    pauses(&cluster);
+    assert_paused(&cluster);
     cluster.nodes[0].kill();
     cluster.start(0);
-    pauses(&cluster);
+    assert_paused(&cluster);
     assert_ne!(cluster.nodes[0].postmaster(), pid);
     let runs = lines(&dir.path().join("restore").display().to_string());
     assert_eq!(runs.len(), 1, "the restored data is reused: {runs:?}");
-    assert!(lines(&born).is_empty() && !leads(&cluster));
+    assert!(lines(&post_bootstrap).is_empty() && !leads(&cluster));
     cluster.nodes[0].sql("SELECT pg_wal_replay_resume()");
     wait_until("the node to become leader", 60, || leads(&cluster));
     assert_eq!(rows(&cluster).as_deref(), Some("1,2"));
-    assert_eq!(lines(&born).len(), 2);
+    assert_eq!(lines(&post_bootstrap).len(), 2);
 }
 
-fn reloads_nothing(cluster: &Cluster) {
+fn assert_reload_is_deferred(cluster: &Cluster) {
     let node = &cluster.nodes[0];
     let files = || {
         ["postgresql.conf", "pg_hba.conf", "surus_recovery_hba.conf"]
@@ -228,7 +242,7 @@ fn reloads_nothing(cluster: &Cluster) {
     cluster.edit(0, &json!({"postgresql": {"parameters": {"work_mem": "7MB"}}}));
     node.signal(rustix::process::Signal::HUP);
     wait_until("the deferred reload to be logged", 10, || {
-        node.said("configuration changes are deferred until that has finished") > 0
+        node.log_count("configuration changes are deferred until that has finished") > 0
     });
     assert_eq!(files(), before);
     assert_ne!(node.sql("SHOW work_mem").as_deref(), Some("7MB"));
@@ -242,7 +256,9 @@ fn bootstrap_keeps_method_config_and_resumes_in_every_phase() {
     let dir = scripts();
     let Some(origin) = Origin::plain(31_040) else { return };
     // Use a `ttl` long enough for the bootstrap claim to survive all the crashes.
-    let Some(plan) = Cluster::plan(Spec { ttl_s: 20, ..alone(json!({})) }) else { return };
+    let Some(plan) = Cluster::plan(Spec { ttl_s: 20, ..single_node_spec(json!({})) }) else {
+        return;
+    };
     let data = plan.nodes[0].data().display().to_string();
     let more = format!(
         "data={data}\ncp -R -p {}/. $data/\ntouch $data/recovery.signal\n\
@@ -252,8 +268,8 @@ fn bootstrap_keeps_method_config_and_resumes_in_every_phase() {
         origin.restore_command()
     );
     let command = script(dir.path(), "restore", &more);
-    let born = script(dir.path(), "born", "");
-    let file = json!({"bootstrap": {"method": "pitr", "post_bootstrap": born, "pitr":
+    let post_bootstrap = script(dir.path(), "born", "");
+    let file = json!({"bootstrap": {"method": "pitr", "post_bootstrap": post_bootstrap, "pitr":
         {"command": command, "no_params": "false", "keep_existing_recovery_conf": true,
          "stanza": "x"}}});
     let mut cluster = plan;
@@ -294,7 +310,7 @@ fn bootstrap_keeps_method_config_and_resumes_in_every_phase() {
         ["--stanza=x"],
         "the restore ran once, and no_params follows Python's truthiness"
     );
-    assert_eq!(lines(&born).len(), 1);
+    assert_eq!(lines(&post_bootstrap).len(), 1);
     let auto = fs::read_to_string(cluster.nodes[0].data().join("postgresql.auto.conf"));
     assert!(!auto.expect("postgresql.auto.conf exists").contains("recovery_target_name"));
 }
@@ -308,7 +324,7 @@ fn bootstrap_step_continues_after_server_died() {
     let Some(origin) = Origin::plain(31_045) else { return };
     let section = json!({"recovery_conf": {"restore_command": origin.restore_command(),
         "recovery_target_name": "here"}});
-    let (spec, born) = restoring(&origin, dir.path(), "", &section);
+    let (spec, post_bootstrap) = restore_spec(&origin, dir.path(), "", &section);
     let Some(mut cluster) = Cluster::plan(spec) else { return };
     let states = [
         "recovering",
@@ -330,7 +346,7 @@ fn bootstrap_step_continues_after_server_died() {
     cluster.start(0);
     wait_until("the node to become leader", 60, || leads(&cluster));
     let runs = lines(&dir.path().join("restore").display().to_string());
-    assert_eq!((runs.len(), lines(&born).len()), (1, 2), "{runs:?}");
+    assert_eq!((runs.len(), lines(&post_bootstrap).len()), (1, 2), "{runs:?}");
     assert_eq!((rows(&cluster).as_deref(), cluster.timeline(0)), (Some("1,2"), 2));
     assert!(!cluster.nodes[0].dir.join("data.failed").exists());
 }
@@ -361,7 +377,7 @@ fn misbehaving_bootstrap_methods_fall_through_to_initdb() {
         "lies": method(&lies), "fails": method(&fails), "dies": method(&dies),
         "floods": method(&floods), "hangs": method(&hangs), "leaves": method(&leaves),
         "half": method(&half), "nobody": {"command": "/no/such/program"}}});
-    let Some(mut cluster) = Cluster::plan(alone(file)) else { return };
+    let Some(mut cluster) = Cluster::plan(single_node_spec(file)) else { return };
     cluster.start(0);
     wait_until("the node to become leader", 90, || leads(&cluster));
     let log = cluster.nodes[0].log_text();
@@ -393,33 +409,33 @@ fn misbehaving_bootstrap_methods_fall_through_to_initdb() {
 #[test]
 fn bootstrap_method_sees_original_data_directory() {
     let dir = scripts();
-    let look = "for w in \"$@\"; do case $w in --datadir=*) d=${w#--datadir=};; esac; done\n\
+    let inspect_body = "for w in \"$@\"; do case $w in --datadir=*) d=${w#--datadir=};; esac; done\n\
         stat -c %i $d >> $0.log 2>/dev/null || echo absent >> $0.log\n\
         ls -A $d >> $0.log 2>/dev/null; exit 1";
-    let looks = script(dir.path(), "looks", look);
-    let file = json!({"bootstrap": {"methods": ["looks", "initdb"], "looks": {"command": looks}}});
+    let inspect_script = script(dir.path(), "looks", inspect_body);
+    let file = json!({"bootstrap": {"methods": ["looks", "initdb"], "looks": {"command": inspect_script}}});
     let found = |prepare: &dyn Fn(&Path)| {
-        let mut cluster = Cluster::plan(alone(file.clone()))?;
+        let mut cluster = Cluster::plan(single_node_spec(file.clone()))?;
         prepare(&cluster.nodes[0].data());
         cluster.start(0);
         wait_until("the node to become leader", 60, || leads(&cluster));
-        let mut said = lines(&looks);
-        fs::remove_file(format!("{looks}.log")).expect("the script wrote its log");
-        said.remove(0); // the script's arguments
-        Some(said)
+        let mut output = lines(&inspect_script);
+        fs::remove_file(format!("{inspect_script}.log")).expect("the script wrote its log");
+        output.remove(0); // the script's arguments
+        Some(output)
     };
     let absent = |data: &Path| fs::remove_dir(data).expect("the data directory is empty");
-    let Some(said) = found(&absent) else { return };
-    assert_eq!(said, ["absent"]);
+    let Some(output) = found(&absent) else { return };
+    assert_eq!(output, ["absent"]);
     let inode = std::cell::Cell::new(0);
-    let furnished = |data: &Path| {
+    let with_ignored_entries = |data: &Path| {
         fs::create_dir(data.join("lost+found")).expect("new");
         fs::write(data.join(".snapshot"), "").expect("new");
         let meta = fs::metadata(data).expect("the data directory exists");
         inode.set(std::os::unix::fs::MetadataExt::ino(&meta));
     };
-    let said = found(&furnished).expect("PostgreSQL is still installed");
-    assert_eq!(said, [inode.get().to_string(), ".snapshot".into(), "lost+found".into()]);
+    let output = found(&with_ignored_entries).expect("PostgreSQL is still installed");
+    assert_eq!(output, [inode.get().to_string(), ".snapshot".into(), "lost+found".into()]);
 }
 
 /// `surus bootstrap plan` prints what would run and changes nothing.
@@ -427,11 +443,11 @@ fn bootstrap_method_sees_original_data_directory() {
 fn bootstrap_plan_runs_nothing() {
     let dir = scripts();
     let command = script(dir.path(), "restore", "");
-    let born = script(dir.path(), "born", "");
-    let file = json!({"bootstrap": {"methods": ["pitr", "initdb"], "post_bootstrap": born,
+    let post_bootstrap = script(dir.path(), "born", "");
+    let file = json!({"bootstrap": {"methods": ["pitr", "initdb"], "post_bootstrap": post_bootstrap,
         "pitr": {"command": format!("{command} --password=geheim"), "repo": "a b",
         "recovery_conf": {"recovery_target_name": "here", "restore_command": "cp a/%f %p"}}}});
-    let Some(cluster) = Cluster::plan(alone(file)) else { return };
+    let Some(cluster) = Cluster::plan(single_node_spec(file)) else { return };
     let (code, text) = cluster.surus(&["bootstrap", "plan"], 0);
     assert_eq!(code, 0, "{text}");
     let data = cluster.nodes[0].data().display().to_string();
@@ -450,7 +466,7 @@ fn bootstrap_plan_runs_nothing() {
         assert!(text.contains(&wanted), "{wanted} is missing in:\n{text}");
     }
     assert!(!text.contains("geheim"), "{text}");
-    assert!(lines(&command).is_empty() && lines(&born).is_empty());
+    assert!(lines(&command).is_empty() && lines(&post_bootstrap).is_empty());
     let left = fs::read_dir(&data).expect("the data directory exists").count();
     assert_eq!((left, cluster.nodes[0].state().exists()), (0, false));
 }
@@ -467,6 +483,6 @@ fn node_with_failed_bootstrap_becomes_replica() {
     (0..3).for_each(|k| cluster.start(k));
     let leader = cluster.wait_settled(90);
     assert_ne!(leader, 0, "n1 cannot create a cluster");
-    assert!(cluster.nodes[0].said("failed to create the cluster") > 0, "n1 tried first");
+    assert!(cluster.nodes[0].log_count("failed to create the cluster") > 0, "n1 tried first");
     assert!(cluster.nodes[0].dir.join("data.failed").exists());
 }

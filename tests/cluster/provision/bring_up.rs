@@ -13,15 +13,15 @@ fn three_new_nodes_form_cluster() {
     let identifier = cluster.system_identifier(leader).expect("the leader responds");
     for k in cluster.numbers() {
         assert_eq!(cluster.system_identifier(k).as_ref(), Some(&identifier));
-        let (code, said) = cluster.ctl(k, &["dcs-get", "initialize"]);
-        assert_eq!((code, said.trim()), (0, identifier.as_str()));
-        answers_by_role(&cluster, k, k == leader);
+        let (code, output) = cluster.ctl(k, &["dcs-get", "initialize"]);
+        assert_eq!((code, output.trim()), (0, identifier.as_str()));
+        assert_health_endpoints(&cluster, k, k == leader);
     }
-    lists_every_member(&cluster, leader);
+    assert_all_members_listed(&cluster, leader);
 }
 
 /// Checks that each health endpoint returns 200 for the matching role and 503 otherwise.
-fn answers_by_role(cluster: &Cluster, k: usize, leads: bool) {
+fn assert_health_endpoints(cluster: &Cluster, k: usize, leads: bool) {
     let matrix = [
         ("/", leads),
         ("/primary", leads),
@@ -57,13 +57,13 @@ fn answers_by_role(cluster: &Cluster, k: usize, leads: bool) {
     assert!(metrics.contains(&format!("{line} {}", u8::from(leads))), "{metrics}");
 }
 
-fn lists_every_member(cluster: &Cluster, leader: usize) {
-    let (code, said) = cluster.ctl(leader, &["list", "-f", "json"]);
-    assert_eq!(code, 0, "{said}");
-    let rows: Vec<Value> = serde_json::from_str(&said).expect("JSON");
+fn assert_all_members_listed(cluster: &Cluster, leader: usize) {
+    let (code, output) = cluster.ctl(leader, &["list", "-f", "json"]);
+    assert_eq!(code, 0, "{output}");
+    let rows: Vec<Value> = serde_json::from_str(&output).expect("JSON");
     let roles: Vec<&str> = rows.iter().filter_map(|row| row["Role"].as_str()).collect();
     assert_eq!(rows.len(), 3);
-    assert_eq!(roles.iter().filter(|role| **role == "Leader").count(), 1, "{said}");
+    assert_eq!(roles.iter().filter(|role| **role == "Leader").count(), 1, "{output}");
 }
 
 /// A single node waits for its partners. Two of three nodes form a Raft cluster, but neither may
@@ -80,20 +80,20 @@ fn ineligible_nodes_never_bootstrap() {
     let methods = json!({"create_replica_methods": ["seed", "basebackup"],
         "seed": {"command": seed, "no_leader": true}});
     cluster.edit(1, &json!({"postgresql": methods}));
-    cluster.leave_out(1, "bootstrap");
+    cluster.remove_section(1, "bootstrap");
     cluster.start(0);
-    let says = |cluster: &Cluster, text: &str| {
+    let dump_contains = |cluster: &Cluster, text: &str| {
         cluster.nodes[0].dump().is_some_and(|dump| dump.to_string().contains(text))
     };
     wait_until("the first node to report its missing partners", 10, || {
-        says(&cluster, "partners to respond")
+        dump_contains(&cluster, "partners to respond")
     });
     std::thread::sleep(std::time::Duration::from_secs(2));
-    assert!(cluster.nodes[0].is_running() && says(&cluster, "partners to respond"));
+    assert!(cluster.nodes[0].is_running() && dump_contains(&cluster, "partners to respond"));
     cluster.start(1);
-    wait_until("the first node's reason", 20, || says(&cluster, "is tagged nofailover"));
+    wait_until("the first node's reason", 20, || dump_contains(&cluster, "is tagged nofailover"));
     wait_until("the second node's reason", 20, || {
-        says(&cluster, "has no bootstrap section in its configuration file")
+        dump_contains(&cluster, "has no bootstrap section in its configuration file")
     });
     std::thread::sleep(std::time::Duration::from_secs(3));
     let empty = |k: usize| !cluster.nodes[k].data().join("PG_VERSION").exists();

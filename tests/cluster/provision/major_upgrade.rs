@@ -23,9 +23,9 @@ fn upgraded_primary_is_adopted_as_new_cluster() {
     upgrade(&cluster, leader);
 
     cluster.start(leader);
-    let aside = "the data directory has system identifier";
+    let mismatch = "the data directory has system identifier";
     wait_until("the system identifier mismatch to be reported", 20, || {
-        cluster.nodes[leader].dump().is_some_and(|d| d.to_string().contains(aside))
+        cluster.nodes[leader].dump().is_some_and(|d| d.to_string().contains(mismatch))
     });
     assert!(cluster.nodes[leader].dump().expect("a dump").to_string().contains(&before));
     assert_eq!(cluster.nodes[leader].postmaster(), None);
@@ -48,14 +48,14 @@ fn upgraded_primary_is_adopted_as_new_cluster() {
 /// Runs pg_upgrade into a sibling directory, which then replaces the old data directory.
 fn upgrade(cluster: &Cluster, k: usize) {
     let (dir, data) = (cluster.nodes[k].dir.clone(), cluster.nodes[k].data());
-    let word = dir.join("word");
-    fs::write(&word, PASSWORD).expect("write the password file");
-    cluster.give_away(&word);
-    let (new, word) = (dir.join("new"), word.display().to_string());
-    let shown = |path: &std::path::Path| path.display().to_string();
-    let pwfile = format!("--pwfile={word}");
+    let password_file = dir.join("word");
+    fs::write(&password_file, PASSWORD).expect("write the password file");
+    cluster.chown_to_daemon_user(&password_file);
+    let (new, password_file) = (dir.join("new"), password_file.display().to_string());
+    let path_text = |path: &std::path::Path| path.display().to_string();
+    let pwfile = format!("--pwfile={password_file}");
     let options = ["-U", "postgres", "-E", "UTF8", "--locale=C", "--data-checksums", "--no-sync"];
-    tool("initdb", &[&["-D", &shown(&new), &pwfile][..], &options].concat());
+    tool("initdb", &[&["-D", &path_text(&new), &pwfile][..], &options].concat());
     let bin = bin_dir().expect("the PostgreSQL binaries were found earlier");
     // pg_upgrade writes files to its working directory.
     let script = format!(

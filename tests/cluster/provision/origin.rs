@@ -16,7 +16,7 @@ pub struct Origin {
     pub port: u16,
 }
 
-fn run(program: &str, words: &[&str]) -> Output {
+fn run(program: &str, args: &[&str]) -> Output {
     let mut command = if rustix::process::geteuid().is_root() {
         let mut command = Command::new("setpriv");
         command.args(["--reuid=postgres", "--regid=postgres", "--init-groups"]).arg(program);
@@ -24,43 +24,43 @@ fn run(program: &str, words: &[&str]) -> Output {
     } else {
         Command::new(program)
     };
-    let output = command.args(words).current_dir("/").stdin(Stdio::null()).output();
+    let output = command.args(args).current_dir("/").stdin(Stdio::null()).output();
     output.expect("the command runs")
 }
 
 /// Returns true if the tool is installed. Otherwise the test prints a notice and passes, unless the
 /// environment requires the tool.
-pub fn there(tool: &str) -> bool {
+pub fn is_installed(tool: &str) -> bool {
     let found = Command::new(tool).arg("--version").output().is_ok_and(|o| o.status.success())
         || Command::new(tool).arg("version").output().is_ok_and(|o| o.status.success());
     if !found {
-        let why = format!("{tool} is not installed");
+        let message = format!("{tool} is not installed");
         let excused = std::env::var("SURUS_WITHOUT").is_ok_and(|without| without == tool);
-        assert!(excused || std::env::var_os("SURUS_REQUIRE_POSTGRES").is_none(), "{why}");
-        eprintln!("SKIPPED: {why}");
+        assert!(excused || std::env::var_os("SURUS_REQUIRE_POSTGRES").is_none(), "{message}");
+        eprintln!("SKIPPED: {message}");
     }
     found
 }
 
 /// Runs a command as PostgreSQL's OS user and returns true if it succeeds.
-pub fn tried(program: &str, words: &[&str]) -> bool {
-    run(program, words).status.success()
+pub fn succeeds_as_postgres(program: &str, args: &[&str]) -> bool {
+    run(program, args).status.success()
 }
 
 /// Runs a command as PostgreSQL's OS user and returns its standard output.
 #[track_caller]
-pub fn as_postgres(program: &str, words: &[&str]) -> String {
-    let output = run(program, words);
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.success(), "{program} {words:?}: {said}");
+pub fn as_postgres(program: &str, args: &[&str]) -> String {
+    let output = run(program, args);
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(output.status.success(), "{program} {args:?}: {stderr}");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 /// Runs one of the PostgreSQL binaries and returns its standard output.
 #[track_caller]
-pub fn tool(name: &str, words: &[&str]) -> String {
+pub fn tool(name: &str, args: &[&str]) -> String {
     let program = bin_dir().expect("the PostgreSQL binaries were found earlier").join(name);
-    as_postgres(&program.display().to_string(), words)
+    as_postgres(&program.display().to_string(), args)
 }
 
 impl Origin {
@@ -87,13 +87,13 @@ impl Origin {
         tool("initdb", &["-D", &data, "-U", "postgres", "--auth=trust", "--no-sync"]);
         let archive_command =
             archive_command.replace("ARCHIVE", &origin.archive().display().to_string());
-        let own = format!(
+        let settings = format!(
             "port = {port}\nlisten_addresses = '127.0.0.1'\nunix_socket_directories = '{}'\n\
              fsync = off\nmax_connections = 101\narchive_mode = on\nwal_level = replica\n\
              archive_command = '{archive_command}'\n{conf}",
             origin.path("tool").display()
         );
-        fs::write(origin.data().join("postgresql.auto.conf"), own)
+        fs::write(origin.data().join("postgresql.auto.conf"), settings)
             .expect("write postgresql.auto.conf");
         // The source has a password that the new cluster does not know, and cached settings of
         // another cluster.
@@ -135,13 +135,13 @@ impl Origin {
     #[track_caller]
     pub fn sql(&self, text: &str) -> String {
         let port = self.port.to_string();
-        let words = ["-h", "127.0.0.1", "-p", &port, "-U", "postgres", "-XAtc", text, "postgres"];
-        tool("psql", &words).trim().to_owned()
+        let args = ["-h", "127.0.0.1", "-p", &port, "-U", "postgres", "-XAtc", text, "postgres"];
+        tool("psql", &args).trim().to_owned()
     }
 
     /// Starts the server, takes a backup with `back_up`, writes the rows and the restore point, and
     /// stops the server.
-    pub fn live(&self, back_up: impl FnOnce(&Origin)) {
+    pub fn populate(&self, back_up: impl FnOnce(&Origin)) {
         self.start();
         self.sql("ALTER ROLE postgres PASSWORD 'of long ago'");
         self.sql("CREATE TABLE t AS SELECT 1 AS x");
@@ -158,10 +158,10 @@ impl Origin {
     /// requires password authentication.
     pub fn plain(port: u16) -> Option<Origin> {
         let origin = Origin::new(port)?;
-        origin.live(|origin| {
+        origin.populate(|origin| {
             let (base, port) = (origin.base().display().to_string(), origin.port.to_string());
-            let words = ["-h", "127.0.0.1", "-p", &port, "-U", "postgres", "-c", "fast"];
-            tool("pg_basebackup", &[&words[..], &["-D", &base, "--no-sync"]].concat());
+            let args = ["-h", "127.0.0.1", "-p", &port, "-U", "postgres", "-c", "fast"];
+            tool("pg_basebackup", &[&args[..], &["-D", &base, "--no-sync"]].concat());
             // pg_basebackup omits slots, but a disk snapshot would include them.
             origin.sql("SELECT pg_create_physical_replication_slot('old', true)");
             let slot = |of: PathBuf| of.join("pg_replslot/old").display().to_string();

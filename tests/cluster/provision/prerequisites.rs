@@ -5,7 +5,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::admin::single_node::{alone, leads};
+use crate::admin::single_node::{leads, single_node_spec};
 use crate::harness::cluster::{Cluster, bin_dir, wait_until};
 use crate::harness::node::Node;
 
@@ -17,7 +17,7 @@ fn start(cluster: &mut Cluster) -> String {
 
 #[test]
 fn missing_programs_nowayout_and_trust_rules_are_reported() {
-    let Some(mut cluster) = Cluster::plan(alone(json!({}))) else { return };
+    let Some(mut cluster) = Cluster::plan(single_node_spec(json!({}))) else { return };
     let dir = cluster.nodes[0].dir.clone();
     fs::create_dir(dir.join("bin")).expect("a directory");
     for program in fs::read_dir(bin_dir().expect("PostgreSQL")).expect("a directory").flatten() {
@@ -61,7 +61,7 @@ fn example_configurations_create_no_trust_rules() {
     let options = initdb_options(include_str!("../../../README.md"));
     assert_eq!(options, initdb_options(include_str!("../../../docs/configuration.md")));
     assert_eq!(options, initdb_options(include_str!("../../../src/tools/patroni/sample.yml")));
-    let Some(mut cluster) = Cluster::plan(alone(json!({}))) else { return };
+    let Some(mut cluster) = Cluster::plan(single_node_spec(json!({}))) else { return };
     cluster.edit(0, &json!({"bootstrap": {"initdb": options}}));
     let doctor = start(&mut cluster);
     let query = "SELECT count(*) FROM pg_hba_file_rules WHERE auth_method = 'trust'";

@@ -3,18 +3,19 @@
 use std::fs;
 use std::path::Path;
 
-use super::origin::{Origin, as_postgres, there, tried};
-use crate::admin::single_node::{alone, leads};
+use super::origin::{Origin, as_postgres, is_installed, succeeds_as_postgres};
+use crate::admin::single_node::{leads, single_node_spec};
 use crate::harness::cluster::{Cluster, wait_until};
 
 /// Returns a planned single-node cluster whose configuration file is the recipe.
-fn cooked(recipe: &str, own: &[(&str, String)]) -> Cluster {
-    let cluster = Cluster::plan(alone(serde_json::json!({}))).expect("PostgreSQL is installed");
+fn plan_from_recipe(recipe: &str, substitutions: &[(&str, String)]) -> Cluster {
+    let cluster =
+        Cluster::plan(single_node_spec(serde_json::json!({}))).expect("PostgreSQL is installed");
     let node = &cluster.nodes[0];
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/recipes").join(recipe);
     let mut text = fs::read_to_string(path).expect("read the recipe");
     let at = |port: u16| format!("127.0.0.1:{port}");
-    let places = [
+    let common_substitutions = [
         ("/var/lib/surus/raft", node.state().display().to_string()),
         ("/var/lib/postgresql/15/main", node.data().display().to_string()),
         ("/var/lib/postgresql/pgpass", node.dir.join("pgpass").display().to_string()),
@@ -24,7 +25,7 @@ fn cooked(recipe: &str, own: &[(&str, String)]) -> Cluster {
         ("10.0.0.1:5432", at(node.at.postgresql)),
         ("10.0.0.0/24", String::from("127.0.0.0/8")),
     ];
-    for (from, to) in places.iter().chain(own) {
+    for (from, to) in common_substitutions.iter().chain(substitutions) {
         text = text.replace(from, to);
     }
     fs::write(node.config(), text).expect("write the configuration file");
@@ -34,7 +35,7 @@ fn cooked(recipe: &str, own: &[(&str, String)]) -> Cluster {
 /// Starts the recipe's cluster and asserts that it is at its recovery target, on a new timeline,
 /// and has its roles.
 #[track_caller]
-fn is_served(mut cluster: Cluster) {
+fn assert_restored(mut cluster: Cluster) {
     cluster.start(0);
     wait_until("the node to become leader", 90, || leads(&cluster));
     let node = &cluster.nodes[0];
@@ -44,13 +45,13 @@ fn is_served(mut cluster: Cluster) {
     let roles = node.sql("SELECT count(*)::text FROM pg_roles WHERE rolname = 'replicator'");
     assert_eq!(roles.as_deref(), Some("1"));
     assert_eq!(node.sql("SHOW archive_mode").as_deref(), Some("on"));
-    assert!(node.said("at restore point") > 0, "the log file shows where recovery stopped");
+    assert!(node.log_count("at restore point") > 0, "the log file shows where recovery stopped");
 }
 
 /// Spec: B-10, B-17, B-21, B-22, B-26, P-6, EX-28.
 #[test]
 fn cluster_is_bootstrapped_from_pgbackrest_backup() {
-    if !there("pgbackrest") {
+    if !is_installed("pgbackrest") {
         return;
     }
     let push = "pgbackrest --config=ARCHIVE/../tool/pgbackrest.conf --stanza=demo archive-push %p";
@@ -68,22 +69,22 @@ fn cluster_is_bootstrapped_from_pgbackrest_backup() {
         format!("pg1-path={}\npg1-port={}\npg1-socket-path={}\n", dir("data"), 31_050, dir("tool"));
     fs::write(&conf, repository.clone() + &source).expect("write pgbackrest.conf");
     let config = format!("--config={}", conf.display());
-    origin.live(|_| {
+    origin.populate(|_| {
         for what in ["stanza-create", "backup"] {
             as_postgres("pgbackrest", &[&config, "--stanza=demo", what]);
         }
     });
-    let own = [("/etc/pgbackrest.conf", conf.display().to_string())];
-    let cluster = cooked("bootstrap-pgbackrest.yml", &own);
+    let substitutions = [("/etc/pgbackrest.conf", conf.display().to_string())];
+    let cluster = plan_from_recipe("bootstrap-pgbackrest.yml", &substitutions);
     let here = format!("pg1-path={}\n", cluster.nodes[0].data().display());
     fs::write(&conf, repository + &here).expect("write pgbackrest.conf");
-    is_served(cluster);
+    assert_restored(cluster);
 }
 
 /// Spec: B-10, B-17, B-21, B-22, B-26, P-6, EX-28.
 #[test]
 fn cluster_is_bootstrapped_from_barman_backup() {
-    if !there("barman") {
+    if !is_installed("barman") {
         return;
     }
     let push = "cp %p ARCHIVE/pg/incoming/%f";
@@ -100,10 +101,10 @@ fn cluster_is_bootstrapped_from_barman_backup() {
     fs::write(&conf, text).expect("write barman.conf");
     let config = conf.display().to_string();
     let barman = |words: &[&str]| as_postgres("barman", &[&["-c", &config], words].concat());
-    origin.live(|origin| {
+    origin.populate(|origin| {
         // The first check creates Barman's directories. The check passes once a WAL file has
         // arrived.
-        let check = || tried("barman", &["-c", &config, "check", "pg"]);
+        let check = || succeeds_as_postgres("barman", &["-c", &config, "check", "pg"]);
         check();
         origin.sql("SELECT pg_switch_wal()");
         wait_until("the Barman check to pass", 30, || {
@@ -113,6 +114,6 @@ fn cluster_is_bootstrapped_from_barman_backup() {
         barman(&["backup", "pg", "--wait"]);
     });
     barman(&["archive-wal", "pg"]);
-    let own = [("/etc/barman.conf", config), ("/var/lib/barman", home)];
-    is_served(cooked("bootstrap-barman.yml", &own));
+    let substitutions = [("/etc/barman.conf", config), ("/var/lib/barman", home)];
+    assert_restored(plan_from_recipe("bootstrap-barman.yml", &substitutions));
 }

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::origin::{as_postgres, there};
-use crate::admin::scripts::{plain, scripts};
+use super::origin::{as_postgres, is_installed};
+use crate::admin::scripts::{plain_script, scripts};
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::http;
 use crate::harness::process;
@@ -21,7 +21,7 @@ fn build(cluster: &Cluster, k: usize) -> Value {
 
 /// Stops the node cleanly, so that the other node keeps running, and restarts it with an empty data
 /// directory.
-fn anew(cluster: &mut Cluster, k: usize, change: impl FnOnce(&Cluster)) {
+fn restart_with_empty_data(cluster: &mut Cluster, k: usize, change: impl FnOnce(&Cluster)) {
     assert_eq!(cluster.nodes[k].stop(30), Some(0));
     cluster.nodes[k].wipe_data();
     change(cluster);
@@ -29,9 +29,9 @@ fn anew(cluster: &mut Cluster, k: usize, change: impl FnOnce(&Cluster)) {
 }
 
 /// Reinitializes the replica and waits for completion, as an operator on the leader would.
-fn force(cluster: &Cluster, leader: usize, words: &[&str]) -> (i32, String) {
+fn force_reinit(cluster: &Cluster, leader: usize, args: &[&str]) -> (i32, String) {
     let name = &cluster.nodes[cluster.others(leader)[0]].name;
-    let all = [&["reinit", "e2e", name, "--force", "--wait"], words].concat();
+    let all = [&["reinit", "e2e", name, "--force", "--wait"], args].concat();
     cluster.ctl(leader, &all)
 }
 
@@ -40,8 +40,8 @@ fn force(cluster: &Cluster, leader: usize, words: &[&str]) -> (i32, String) {
 #[test]
 fn failed_replica_methods_fall_through_to_next() {
     let dir = scripts();
-    let liar = plain(dir.path(), "liar.sh", "for i in 1 2 3; do echo all is well $i; done");
-    let slow = plain(dir.path(), "slow.sh", "echo waits; sleep 600");
+    let liar = plain_script(dir.path(), "liar.sh", "for i in 1 2 3; do echo all is well $i; done");
+    let slow = plain_script(dir.path(), "slow.sh", "echo waits; sleep 600");
     let file = json!({"postgresql": {
         "create_replica_methods": ["/nonexistent/tool --fast", "liar", "slow", "basebackup"],
         "liar": {"command": liar}, "slow": {"command": slow},
@@ -49,34 +49,34 @@ fn failed_replica_methods_fall_through_to_next() {
     let Some(mut cluster) = Cluster::start_all(pair(json!({}))) else { return };
     let (leader, replica) = (cluster.leader(), cluster.others(cluster.leader())[0]);
     let to = cluster.nodes[replica].name.clone();
-    anew(&mut cluster, replica, |cluster| cluster.edit(replica, &file));
-    seen_everywhere(&cluster, leader, replica);
-    one_task_at_a_time(&cluster, leader, replica);
+    restart_with_empty_data(&mut cluster, replica, |cluster| cluster.edit(replica, &file));
+    assert_build_is_reported(&cluster, leader, replica);
+    assert_tasks_are_exclusive(&cluster, leader, replica);
     // The operator overrides the running build with another method and gets the result.
-    let (code, said) = force(&cluster, leader, &["--from-leader"]);
-    assert_eq!(code, 0, "{said}");
-    assert!(said.contains(&format!("Reinitialize is completed on: {to}")), "{said}");
+    let (code, output) = force_reinit(&cluster, leader, &["--from-leader"]);
+    assert_eq!(code, 0, "{output}");
+    assert!(output.contains(&format!("Reinitialize is completed on: {to}")), "{output}");
     cluster.wait_settled(30);
-    asked_for_until_called_off(&mut cluster, leader, replica);
+    assert_retried_until_canceled(&mut cluster, leader, replica);
 }
 
 /// Checks that the build in progress is reported everywhere, including on the other node.
-fn seen_everywhere(cluster: &Cluster, leader: usize, replica: usize) {
+fn assert_build_is_reported(cluster: &Cluster, leader: usize, replica: usize) {
     let (to, from) = (&cluster.nodes[replica].name, &cluster.nodes[leader].name);
     wait_until("the slow method", 60, || build(cluster, replica)["build"]["method"] == "slow");
     wait_until("the method's output", 10, || {
         build(cluster, replica)["build"]["last_lines"] == json!(["waits"])
     });
-    let shown = build(cluster, replica);
+    let reported = build(cluster, replica);
     assert_eq!(
-        (&shown["build"]["method_number"], &shown["build"]["methods"]),
+        (&reported["build"]["method_number"], &reported["build"]["methods"]),
         (&json!(3), &json!(4))
     );
     assert_eq!(
-        (&shown["state"], &shown["build"]["source"]),
+        (&reported["state"], &reported["build"]["source"]),
         (&json!("creating replica"), &json!(from))
     );
-    let problems: Vec<&str> = shown["failures"]
+    let problems: Vec<&str> = reported["failures"]
         .as_array()
         .expect("two")
         .iter()
@@ -103,7 +103,7 @@ fn seen_everywhere(cluster: &Cluster, leader: usize, replica: usize) {
 
 /// Checks that another task is refused during a build, and that a forced request is answered only
 /// after the running build has stopped.
-fn one_task_at_a_time(cluster: &Cluster, leader: usize, replica: usize) {
+fn assert_tasks_are_exclusive(cluster: &Cluster, leader: usize, replica: usize) {
     let post = |path: &str, body: &str| {
         http::post(&cluster.nodes[replica].rest(), path, body).expect("a response")
     };
@@ -124,31 +124,31 @@ fn one_task_at_a_time(cluster: &Cluster, leader: usize, replica: usize) {
 
 /// RI-4: checks that the requested method is retried until it is canceled, even after a daemon
 /// restart.
-fn asked_for_until_called_off(cluster: &mut Cluster, leader: usize, replica: usize) {
+fn assert_retried_until_canceled(cluster: &mut Cluster, leader: usize, replica: usize) {
     let (to, from) = (cluster.nodes[replica].name.clone(), cluster.nodes[leader].name.clone());
-    let (code, said) = force(cluster, leader, &["--method", "liar"]);
-    assert_eq!(code, 1, "{said}");
+    let (code, output) = force_reinit(cluster, leader, &["--method", "liar"]);
+    assert_eq!(code, 1, "{output}");
     assert!(
-        said.contains(&format!("Failed: reinitialize for member {to}: liar from {from}")),
-        "{said}"
+        output.contains(&format!("Failed: reinitialize for member {to}: liar from {from}")),
+        "{output}"
     );
-    assert!(said.contains("PG_VERSION"), "{said}");
+    assert!(output.contains("PG_VERSION"), "{output}");
     cluster.nodes[replica].kill_daemon();
     cluster.start(replica);
     wait_until("the second attempt", 40, || {
         let build = build(cluster, replica)["build"].clone();
         build["attempt"].as_u64() >= Some(2) && build["method"] == "liar"
     });
-    let (code, said) = cluster.ctl(leader, &["reinit", "e2e", &to, "--cancel"]);
-    assert_eq!(code, 0, "{said}");
+    let (code, output) = cluster.ctl(leader, &["reinit", "e2e", &to, "--cancel"]);
+    assert_eq!(code, 0, "{output}");
     wait_until("an ordinary build", 30, || build(cluster, replica)["build"]["methods"] == 4);
     for bad in [json!({"method": "nosuch"}), json!({"source": to}), json!({"source": "n7"})] {
-        let (code, said) =
+        let (code, output) =
             http::post(&cluster.nodes[replica].rest(), "/reinitialize", &bad.to_string())
                 .expect("a response");
-        assert_eq!(code, 400, "{bad}: {said}");
+        assert_eq!(code, 400, "{bad}: {output}");
     }
-    assert_eq!(force(cluster, leader, &["--method", "basebackup"]).0, 0);
+    assert_eq!(force_reinit(cluster, leader, &["--method", "basebackup"]).0, 0);
     cluster.wait_settled(30);
 }
 
@@ -159,7 +159,7 @@ fn replica_build_waits_for_port_in_use() {
     let (leader, replica) = (cluster.leader(), cluster.others(cluster.leader())[0]);
     let port = cluster.nodes[replica].at.postgresql;
     let mut taken = None;
-    anew(&mut cluster, replica, |_| {
+    restart_with_empty_data(&mut cluster, replica, |_| {
         taken = Some(TcpListener::bind(("127.0.0.1", port)).expect("the port is free"));
     });
     let waits = |cluster: &Cluster| build(cluster, replica)["build"]["phase"] == "waiting to start";
@@ -167,8 +167,8 @@ fn replica_build_waits_for_port_in_use() {
     let number = cluster.nodes[replica].data().join("surus.copy");
     let copy = fs::read_to_string(&number).expect("read the copy ID");
     wait_until("the listing", 10, || {
-        let said = cluster.ctl(leader, &["list"]).1;
-        said.contains("waiting to start") && said.contains("could not start PostgreSQL")
+        let output = cluster.ctl(leader, &["list"]).1;
+        output.contains("waiting to start") && output.contains("could not start PostgreSQL")
     });
     drop(taken);
     cluster.wait_settled(60);
@@ -191,29 +191,29 @@ fn tool_restore_command_is_kept_only_when_configured() {
                 $d/postgresql.auto.conf";
     let bin =
         crate::harness::cluster::bin_dir().map(|dir| dir.display().to_string()).unwrap_or_default();
-    let tool = plain(dir.path(), "tool.sh", &format!("PATH={bin}:$PATH\n{body}"));
+    let tool = plain_script(dir.path(), "tool.sh", &format!("PATH={bin}:$PATH\n{body}"));
     let file = |keep: bool| {
         json!({"postgresql": {"create_replica_methods": ["tool"],
             "tool": {"command": tool, "keep_existing_recovery_conf": keep}}})
     };
     let Some(mut cluster) = Cluster::start_all(pair(json!({}))) else { return };
     let replica = cluster.others(cluster.leader())[0];
-    let shown = |cluster: &Cluster| cluster.nodes[replica].sql("SHOW restore_command");
-    anew(&mut cluster, replica, |cluster| cluster.edit(replica, &file(true)));
+    let reported = |cluster: &Cluster| cluster.nodes[replica].sql("SHOW restore_command");
+    restart_with_empty_data(&mut cluster, replica, |cluster| cluster.edit(replica, &file(true)));
     cluster.wait_settled(60);
     let wanted = "cp '/no where/%f' \"%p\"";
-    assert_eq!(shown(&cluster).as_deref(), Some(wanted));
+    assert_eq!(reported(&cluster).as_deref(), Some(wanted));
     assert_eq!(cluster.nodes[replica].stop(30), Some(0));
     cluster.start(replica);
     cluster.wait_settled(60);
-    assert_eq!(shown(&cluster).as_deref(), Some(wanted));
+    assert_eq!(reported(&cluster).as_deref(), Some(wanted));
     let called = fs::read_to_string(format!("{tool}.log")).expect("the tool was called");
     assert!(!called.contains("keep_existing"), "{called}");
-    anew(&mut cluster, replica, |cluster| cluster.edit(replica, &file(false)));
+    restart_with_empty_data(&mut cluster, replica, |cluster| cluster.edit(replica, &file(false)));
     cluster.wait_settled(60);
-    assert_eq!(shown(&cluster).as_deref(), Some(""));
+    assert_eq!(reported(&cluster).as_deref(), Some(""));
     assert!(
-        cluster.nodes[replica].said(
+        cluster.nodes[replica].log_count(
             "discarding the restore_command that the replica method \
         wrote"
         ) > 0
@@ -235,7 +235,7 @@ fn recipe(conf: &Path) -> Value {
 /// data directory.
 fn with_repository(cluster: &Cluster, repo: &Path) {
     fs::create_dir(repo).expect("create the repository");
-    cluster.give_away(repo);
+    cluster.chown_to_daemon_user(repo);
     for node in &cluster.nodes {
         let (dir, repo, data) = (node.dir.display(), repo.display(), node.data());
         let conf = format!(
@@ -246,7 +246,7 @@ fn with_repository(cluster: &Cluster, repo: &Path) {
             node.at.postgresql
         );
         fs::write(node.dir.join("pgbackrest.conf"), conf).expect("write pgbackrest.conf");
-        cluster.give_away(&node.dir.join("pgbackrest.conf"));
+        cluster.chown_to_daemon_user(&node.dir.join("pgbackrest.conf"));
     }
     for k in cluster.numbers() {
         let conf = cluster.nodes[k].dir.join("pgbackrest.conf");
@@ -260,7 +260,7 @@ fn with_repository(cluster: &Cluster, repo: &Path) {
 /// Spec: M-11, M-16, M-17, M-21, RI-3.
 #[test]
 fn pgbackrest_builds_replica_and_restores_delta() {
-    if !there("pgbackrest") {
+    if !is_installed("pgbackrest") {
         return;
     }
     let Some(mut cluster) = Cluster::plan(pair(json!({}))) else { return };
@@ -278,7 +278,7 @@ fn pgbackrest_builds_replica_and_restores_delta() {
     }
     let bulk = "CREATE TABLE bulk AS SELECT repeat('x', 1000) AS x FROM generate_series(1, 20000)";
     cluster.nodes[leader].column(bulk).expect("the leader accepts writes");
-    anew(&mut cluster, replica, |_| {});
+    restart_with_empty_data(&mut cluster, replica, |_| {});
     cluster.wait_settled(60);
     assert!(
         build(&cluster, replica)["failures"].as_array().is_none_or(Vec::is_empty),
@@ -293,8 +293,8 @@ fn pgbackrest_builds_replica_and_restores_delta() {
     };
     let first = restored(replica).len();
     // Rebuild in place: pgBackRest finds the existing files and restores only the differences.
-    let (code, said) = force(&cluster, leader, &[]);
-    assert_eq!(code, 0, "{said}");
+    let (code, output) = force_reinit(&cluster, leader, &[]);
+    assert_eq!(code, 0, "{output}");
     cluster.wait_settled(60);
     let second = restored(replica)[first..].to_owned();
     assert!(second.contains("--delta") && second.contains("remove invalid files"), "{second}");
@@ -305,7 +305,7 @@ fn pgbackrest_builds_replica_and_restores_delta() {
 
     // Without the repository, the next method is used.
     fs::rename(&repo, repo.with_extension("away")).expect("moved");
-    let (code, said) = force(&cluster, leader, &[]);
-    assert_eq!(code, 0, "{said}");
+    let (code, output) = force_reinit(&cluster, leader, &[]);
+    assert_eq!(code, 0, "{output}");
     cluster.wait_settled(60);
 }

@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::admin::scripts::{plain, scripts};
+use crate::admin::scripts::{plain_script, scripts};
 use crate::harness::cluster::{Cluster, Spec, bin_dir, wait_until};
 use crate::harness::{http, process};
 
 /// Returns a directory of PostgreSQL binaries in which pg_rewind logs its invocations, and the path
 /// of that log file.
-fn observed(dir: &Path) -> (PathBuf, PathBuf) {
+fn logging_bin_dir(dir: &Path) -> (PathBuf, PathBuf) {
     let (bin, log) = (dir.join("bin"), dir.join("rewind.log"));
     let real = bin_dir().expect("the PostgreSQL binaries were found earlier");
     fs::create_dir(&bin).expect("create the directory");
@@ -28,7 +28,7 @@ fn observed(dir: &Path) -> (PathBuf, PathBuf) {
         "case \"$*\" in *--help*|*--version*) ;; *) echo \"$@\" >> {to}; env | grep -E \
          '^(LANG|LC_ALL|PG)' >> {to};; esac\nexec {real}/pg_rewind \"$@\""
     );
-    plain(&bin, "pg_rewind", &body);
+    plain_script(&bin, "pg_rewind", &body);
     (bin, log)
 }
 
@@ -40,7 +40,7 @@ fn run(cluster: &Cluster, k: usize, statements: &[&str]) {
 
 /// Removes the WAL that PostgreSQL would have recycled, which is everything before its last
 /// checkpoint.
-fn forget_old_wal(cluster: &Cluster, k: usize, needed: &str) -> usize {
+fn remove_old_wal(cluster: &Cluster, k: usize, needed: &str) -> usize {
     let dir = cluster.nodes[k].data().join("pg_wal");
     let names = fs::read_dir(&dir).expect("read pg_wal").flatten().map(|e| e.file_name());
     let old = names.filter_map(|name| name.into_string().ok());
@@ -50,7 +50,7 @@ fn forget_old_wal(cluster: &Cluster, k: usize, needed: &str) -> usize {
 }
 
 /// Freezes the leader's walsenders, so that its replicas receive no more WAL.
-pub fn stop_sending(cluster: &Cluster, leader: usize) {
+pub fn freeze_walsenders(cluster: &Cluster, leader: usize) {
     for pid in process::of(&cluster.nodes[leader].data()) {
         if process::title(pid).contains("walsender") {
             process::signal(pid, Signal::STOP);
@@ -59,20 +59,20 @@ pub fn stop_sending(cluster: &Cluster, leader: usize) {
 }
 
 /// Returns true if the other members have received the leader's current LSN.
-fn is_known(cluster: &Cluster, leader: usize) -> bool {
+fn lsn_is_known(cluster: &Cluster, leader: usize) -> bool {
     let end = "SELECT pg_wal_lsn_diff(pg_current_wal_flush_lsn(), '0/0')";
     let end = cluster.nodes[leader].sql(end).and_then(|end| end.parse::<u64>().ok());
     let path = format!("/dcs/members/{}", cluster.nodes[leader].name);
-    let heard = |k: &usize| {
+    let has_lsn = |k: &usize| {
         let member = http::get_json(&cluster.nodes[*k].rest(), &path).unwrap_or_default();
         member["xlog_location"].as_u64() >= end
     };
-    end.is_some() && cluster.others(leader).iter().all(heard)
+    end.is_some() && cluster.others(leader).iter().all(has_lsn)
 }
 
 /// Returns the losses that this node reports: the bytes of WAL that a new leader lacked, and the
 /// number of commits if known.
-pub fn lacked(cluster: &Cluster, k: usize) -> Vec<(u64, Option<u64>)> {
+pub fn reported_losses(cluster: &Cluster, k: usize) -> Vec<(u64, Option<u64>)> {
     let events = http::get_json(&cluster.nodes[k].rest(), "/events").unwrap_or_default();
     let events = events.as_array().into_iter().flatten();
     let losses = events.filter(|event| event["kind"] == "loss");
@@ -91,19 +91,19 @@ fn wal_missing_on_new_leader_is_reported() {
     run(&cluster, old, &["INSERT INTO acked VALUES (1)"]);
     let shared = |k: &usize| cluster.stored(*k).len() == 1;
     wait_until("the row on all nodes", 30, || cluster.numbers().iter().all(shared));
-    stop_sending(&cluster, old);
+    freeze_walsenders(&cluster, old);
     run(&cluster, old, &["INSERT INTO acked VALUES (2)", "INSERT INTO acked VALUES (3)"]);
-    wait_until("the other members to know the leader's LSN", 30, || is_known(&cluster, old));
+    wait_until("the other members to know the leader's LSN", 30, || lsn_is_known(&cluster, old));
     cluster.nodes[old].kill();
     let next = cluster.wait_writable(60);
-    let at_least = || matches!(lacked(&cluster, next)[..], [(1.., None)]);
+    let at_least = || matches!(reported_losses(&cluster, next)[..], [(1.., None)]);
     wait_until("a loss report based on the last LSN", 30, at_least);
     cluster.start(old);
-    let counted = || matches!(lacked(&cluster, next)[..], [(1.., Some(2..))]);
+    let counted = || matches!(reported_losses(&cluster, next)[..], [(1.., Some(2..))]);
     wait_until("a loss report based on the old leader's WAL", 60, counted);
     cluster.wait_settled(60);
     assert_eq!(cluster.stored(old).into_iter().collect::<Vec<_>>(), [1]);
-    assert_eq!(cluster.nodes[old].said("could not calculate the disk space"), 0);
+    assert_eq!(cluster.nodes[old].log_count("could not calculate the disk space"), 0);
     wait_until("the bytes in the metrics", 30, || {
         let metrics = http::get(&cluster.nodes[old].rest(), "/metrics").unwrap_or_default().1;
         let lost = metrics.lines().find(|line| line.starts_with("surus_lost_wal_bytes_total{"));
@@ -116,7 +116,7 @@ fn wal_missing_on_new_leader_is_reported() {
 fn rewind_fetches_missing_wal_from_archive() {
     let dir = scripts();
     let Some(_) = bin_dir() else { return };
-    let (bin, log) = observed(dir.path());
+    let (bin, log) = logging_bin_dir(dir.path());
     let archive = dir.path().display();
     let file = json!({"postgresql": {
         "bin_dir": bin,
@@ -130,7 +130,7 @@ fn rewind_fetches_missing_wal_from_archive() {
     run(&cluster, old, &["CHECKPOINT", "SELECT pg_switch_wal()", "INSERT INTO acked VALUES (1)"]);
     let shared = |k: &usize| cluster.stored(*k).len() == 1;
     wait_until("the row on all nodes", 30, || cluster.numbers().iter().all(shared));
-    stop_sending(&cluster, old);
+    freeze_walsenders(&cluster, old);
     run(&cluster, old, &["INSERT INTO acked VALUES (2)", "SELECT pg_switch_wal()", "CHECKPOINT"]);
     let redo = "SELECT pg_walfile_name(redo_lsn) FROM pg_control_checkpoint()";
     let needed = cluster.nodes[old].sql(redo).expect("the leader responds");
@@ -141,13 +141,13 @@ fn rewind_fetches_missing_wal_from_archive() {
     wait_until("another node to become leader", 30, || {
         cluster.writable().is_some_and(|k| k != old)
     });
-    assert!(forget_old_wal(&cluster, old, &needed) > 0, "before {needed}");
+    assert!(remove_old_wal(&cluster, old, &needed) > 0, "before {needed}");
     cluster.start(old);
     cluster.wait_settled(60);
     cluster.wait_same_rows();
-    let said = fs::read_to_string(log).expect("read the invocation log");
-    let called = said.lines().filter(|line| line.contains("--target-pgdata=")).count();
-    assert_eq!(called, 1, "pg_rewind succeeded on the first attempt: {said}");
+    let invocations = fs::read_to_string(log).expect("read the invocation log");
+    let called = invocations.lines().filter(|line| line.contains("--target-pgdata=")).count();
+    assert_eq!(called, 1, "pg_rewind succeeded on the first attempt: {invocations}");
     let conf = cluster.nodes[old].data().join("postgresql.conf");
     let config = format!("--config-file={}", conf.display());
     let wanted = [
@@ -160,7 +160,7 @@ fn rewind_fetches_missing_wal_from_archive() {
         "PGPASSFILE=",
     ];
     for wanted in wanted {
-        assert!(said.contains(wanted), "{wanted} is missing in {said}");
+        assert!(invocations.contains(wanted), "{wanted} is missing in {invocations}");
     }
-    assert!(!said.contains("geheim"), "{said}");
+    assert!(!invocations.contains("geheim"), "{invocations}");
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::origin::{as_postgres, there};
+use super::origin::{as_postgres, is_installed};
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::http;
 
@@ -22,11 +22,11 @@ fn recipe(envdir: &Path) -> Value {
 
 /// Creates WAL-E's envdir and a directory for its store. Returns the envdir.
 fn with_store(cluster: &Cluster) -> std::path::PathBuf {
-    let place = cluster.nodes[0].dir.parent().expect("a parent directory").to_owned();
-    let (envdir, store) = (place.join("env"), place.join("store"));
+    let root = cluster.nodes[0].dir.parent().expect("a parent directory").to_owned();
+    let (envdir, store) = (root.join("env"), root.join("store"));
     for dir in [&envdir, &store] {
         fs::create_dir(dir).expect("create the directory");
-        cluster.give_away(dir);
+        cluster.chown_to_daemon_user(dir);
     }
     let prefix = format!("file://localhost{}", store.display());
     for (name, value) in [("WALE_FILE_PREFIX", prefix.as_str()), ("WALE_LOG_DESTINATION", "stderr")]
@@ -46,19 +46,19 @@ fn failures(cluster: &Cluster, k: usize) -> String {
 /// Spec: M-10, M-16, M-20, M-21, WE-1, WE-2, WE-3, WE-4.
 #[test]
 fn wal_e_builds_replica() {
-    if !there("wal-e") {
+    if !is_installed("wal-e") {
         return;
     }
     let spec = Spec { nodes: 2, ttl_s: 4, file: json!({}), ..Spec::default() };
     let Some(mut cluster) = Cluster::plan(spec) else { return };
     let envdir = with_store(&cluster);
-    let own = recipe(&envdir);
-    cluster.numbers().into_iter().for_each(|k| cluster.edit(k, &own));
+    let config = recipe(&envdir);
+    cluster.numbers().into_iter().for_each(|k| cluster.edit(k, &config));
     cluster.numbers().into_iter().for_each(|k| cluster.start(k));
     let first = cluster.wait_settled(60);
     let second = 1 - first;
-    let said = failures(&cluster, second);
-    assert!(said.contains("wal_e"), "no backup yet: {said}");
+    let build_failures = failures(&cluster, second);
+    assert!(build_failures.contains("wal_e"), "no backup yet: {build_failures}");
     cluster.make_table();
     cluster.nodes[first].column("INSERT INTO acked VALUES (1)").expect("the leader accepts writes");
     cluster.nodes[first].column("SELECT pg_switch_wal()").expect("the leader accepts writes");

@@ -20,7 +20,7 @@ fn wiped_directories_are_rebuilt() {
     fs::remove_dir_all(cluster.nodes[replica].state()).expect("the state directory exists");
     cluster.start(replica);
     assert_eq!(cluster.wait_settled(60), leader);
-    votes_under_a_new_id(&cluster, leader, replica, &old_id);
+    assert_votes_with_new_id(&cluster, leader, replica, &old_id);
 
     cluster.nodes[replica].kill();
     cluster.nodes[replica].wipe_data();
@@ -30,14 +30,14 @@ fn wiped_directories_are_rebuilt() {
     interrupted_copy(&mut cluster, leader, replica);
     let seen = writers.stop();
     assert_eq!(seen.overlap_ms(), 0);
-    cluster.wait_holds_everywhere(&seen.acked());
+    cluster.wait_rows_on_all_nodes(&seen.acked());
 }
 
 fn raft(cluster: &Cluster, k: usize) -> Value {
     cluster.nodes[k].dump().expect("the node responds")["raft"].clone()
 }
 
-fn votes_under_a_new_id(cluster: &Cluster, leader: usize, replica: usize, old: &Value) {
+fn assert_votes_with_new_id(cluster: &Cluster, leader: usize, replica: usize, old: &Value) {
     let new = raft(cluster, replica)["id"].clone();
     assert_ne!(&new, old, "a wiped node gets a new Raft ID");
     wait_until("the new ID to replace the old one as a voter", 30, || {
@@ -57,7 +57,8 @@ fn interrupted_copy(cluster: &mut Cluster, leader: usize, replica: usize) {
     cluster.edit(replica, &json!({"postgresql": {"basebackup": [{"max-rate": "2M"}]}}));
     cluster.start(replica);
     let dir = cluster.nodes[replica].dir.clone();
-    let copies = || -> Vec<i32> { process::of(&dir).into_iter().filter(|p| is_copy(*p)).collect() };
+    let copies =
+        || -> Vec<i32> { process::of(&dir).into_iter().filter(|p| is_base_backup(*p)).collect() };
     wait_until("a running base backup", 30, || !copies().is_empty());
     std::thread::sleep(Duration::from_secs(1));
     let old = copies();
@@ -74,7 +75,7 @@ fn interrupted_copy(cluster: &mut Cluster, leader: usize, replica: usize) {
 
 /// Returns true for a running base backup. The daemon first runs pg_basebackup to list its options,
 /// which does not match.
-fn is_copy(pid: i32) -> bool {
+fn is_base_backup(pid: i32) -> bool {
     process::title(pid).contains("pg_basebackup --pgdata=")
 }
 
@@ -95,20 +96,20 @@ fn leader_with_removed_data_steps_down() {
         .expect("the leader accepts writes");
     wait_until("the row on the replica", 10, || cluster.stored(new).len() == 1);
     let pid = cluster.nodes[old].postmaster();
-    remove_under(&cluster, old);
+    remove_data_while_running(&cluster, old);
     wait_until("the other node to become leader", 60, || cluster.writable() == Some(new));
     assert!(
         !process::title(pid.expect("the postmaster was running")).contains("postgres"),
         "the old primary was stopped"
     );
-    assert!(cluster.nodes[old].said("the data directory has been removed") > 0);
+    assert!(cluster.nodes[old].log_count("the data directory has been removed") > 0);
     assert_eq!(cluster.wait_settled(40), new);
     assert_eq!(cluster.stored(old).len(), 1);
 }
 
 /// Removes the control file first and then all other files, including any that PostgreSQL creates
 /// in the meantime.
-fn remove_under(cluster: &Cluster, k: usize) {
+fn remove_data_while_running(cluster: &Cluster, k: usize) {
     let data = cluster.nodes[k].data();
     // This can fail if a session writes there concurrently. The loop below removes the rest.
     fs::remove_dir_all(data.join("global")).ok();
@@ -140,15 +141,17 @@ fn broken_replica_is_rebuilt_only_on_reinit() {
     assert_eq!(cluster.nodes[replica].stop(30), Some(0));
     fs::write(cluster.nodes[replica].data().join("global/pg_control"), "junk").expect("written");
     cluster.start(replica);
-    let says = |text: &str| {
+    let dump_contains = |text: &str| {
         cluster.nodes[replica].dump().is_some_and(|dump| dump.to_string().contains(text))
     };
-    wait_until("the problem to be reported", 20, || says("is broken") && says("surus ctl reinit"));
+    wait_until("the problem to be reported", 20, || {
+        dump_contains("is broken") && dump_contains("surus ctl reinit")
+    });
     std::thread::sleep(Duration::from_secs(3));
     let control = cluster.nodes[replica].data().join("global/pg_control");
     assert_eq!(fs::read_to_string(control).expect("the control file exists"), "junk");
     let name = cluster.nodes[replica].name.clone();
-    let (code, said) = cluster.ctl(leader, &["reinit", "e2e", &name, "--force", "--wait"]);
-    assert_eq!(code, 0, "{said}");
+    let (code, output) = cluster.ctl(leader, &["reinit", "e2e", &name, "--force", "--wait"]);
+    assert_eq!(code, 0, "{output}");
     assert_eq!(cluster.wait_settled(30), leader);
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::admin::single_node::alone;
+use crate::admin::single_node::single_node_spec;
 use crate::harness::cluster::{Cluster, Node, Spec, wait_until};
 use crate::harness::sql::Sql;
 
@@ -26,22 +26,22 @@ fn consume(cluster: &Cluster, seen: &mut BTreeSet<u64>) {
 }
 
 fn is_ready(cluster: &Cluster, k: usize) -> bool {
-    let note = fs::read_to_string(cluster.nodes[k].state().join("postgresql/logical_slots"));
-    note.is_ok_and(|note| note.contains("\"ready\":true"))
+    let state_text = fs::read_to_string(cluster.nodes[k].state().join("postgresql/logical_slots"));
+    state_text.is_ok_and(|state_text| state_text.contains("\"ready\":true"))
 }
 
 /// Returns true if PostgreSQL synchronizes the slot copies itself, which it does from version 17.
-pub fn kept_by_postgresql(node: &Node) -> bool {
+pub fn postgres_syncs_slots(node: &Node) -> bool {
     let version = node.sql("SHOW server_version_num").expect("the server responds");
     version.parse::<u32>().expect("a number") >= 170_000
 }
 
-fn assert_kept_by_postgresql(cluster: &Cluster, leader: usize) {
+fn assert_slots_synced_by_postgres(cluster: &Cluster, leader: usize) {
     let has = |k: usize, what: &str| {
         let slot = format!("SELECT {what} FROM pg_replication_slots WHERE slot_name = 'cdc'");
         cluster.nodes[k].sql(&slot).as_deref() == Some("t")
     };
-    if kept_by_postgresql(&cluster.nodes[leader]) {
+    if postgres_syncs_slots(&cluster.nodes[leader]) {
         assert!(has(leader, "failover"), "the slot was created as a failover slot");
         wait_until("copies of the slot", 60, || {
             cluster.others(leader).into_iter().all(|k| has(k, "synced"))
@@ -78,14 +78,14 @@ fn logical_consumer_continues_on_next_leader() {
             consume(&cluster, &mut seen);
             cluster.others(leader).into_iter().all(|k| is_ready(&cluster, k))
         });
-        assert_kept_by_postgresql(&cluster, leader);
+        assert_slots_synced_by_postgres(&cluster, leader);
         let (first, last) = (round * 100, round * 100 + 49);
         let insert = |from, to| format!("INSERT INTO acked SELECT generate_series({from}, {to})");
         cluster.nodes[leader].column(&insert(first, last)).expect("a leader");
         consume(&cluster, &mut seen);
         cluster.nodes[leader].column(&insert(last + 1, last + 50)).expect("a leader");
         written.extend(first..=last + 50);
-        cluster.wait_holds_everywhere(&written);
+        cluster.wait_rows_on_all_nodes(&written);
         if round % 2 == 0 {
             cluster.switch_over();
         } else {
@@ -108,7 +108,7 @@ fn subscription_slot_with_idle_consumer_survives_switchover_and_return() {
     let Some(cluster) = Cluster::start_all(Spec { file, ..Spec::steady() }) else { return };
     let first = cluster.leader();
     let primary = &cluster.nodes[first];
-    if !kept_by_postgresql(primary) {
+    if !postgres_syncs_slots(primary) {
         return eprintln!("SKIPPED: failover slots need PostgreSQL 17");
     }
     primary.column("CREATE PUBLICATION everything FOR TABLE acked").expect("created");
@@ -126,9 +126,9 @@ fn subscription_slot_with_idle_consumer_survives_switchover_and_return() {
         let leader = cluster.leader();
         cluster.nodes[leader].column(&format!("INSERT INTO acked VALUES ({row})")).expect("a row");
         let name = cluster.nodes[candidate].name.as_str();
-        let (code, said) =
+        let (code, output) =
             cluster.ctl(leader, &["switchover", "e2e", "--candidate", name, "--force"]);
-        assert_eq!(code, 0, "{said}");
+        assert_eq!(code, 0, "{output}");
         assert_eq!(cluster.wait_settled(60), candidate);
     }
     consume(&cluster, &mut seen);
@@ -144,12 +144,12 @@ fn failed_slot_creation_does_not_block_other_slots() {
     let slots = json!({"a": slot("nowhere", "pgoutput"), "b": slot("postgres", "nothing"),
         "c": slot("postgres", "pgoutput")});
     let file = json!({"bootstrap": {"dcs": {"slots": slots}}});
-    let Some(cluster) = Cluster::start_all(alone(file)) else { return };
+    let Some(cluster) = Cluster::start_all(single_node_spec(file)) else { return };
     let node = &cluster.nodes[0];
     let names = "SELECT string_agg(slot_name, ' ') FROM pg_replication_slots";
     wait_until("the third slot", 20, || node.sql(names).as_deref() == Some("c"));
-    for told in ["could not create slots.a: ", "could not create slots.b: "] {
-        wait_until(told, 10, || node.said(told) > 0);
+    for message in ["could not create slots.a: ", "could not create slots.b: "] {
+        wait_until(message, 10, || node.log_count(message) > 0);
     }
 }
 
@@ -162,32 +162,35 @@ fn slots_do_not_retain_unneeded_wal() {
     let file = json!({"bootstrap": {"dcs": {"slots": slots}}});
     let Some(cluster) = Cluster::start_all(Spec { file, ..Spec::steady() }) else { return };
     let leader = cluster.leader();
-    let (above, below) = (cluster.others(leader)[0], cluster.others(leader)[1]);
+    let (upstream, downstream) = (cluster.others(leader)[0], cluster.others(leader)[1]);
     let name = |k: usize| cluster.nodes[k].name.clone();
-    cluster.edit(below, &json!({"tags": {"replicatefrom": name(above)}}));
-    let (code, said) = cluster.ctl(below, &["reload", "e2e", &name(below), "--force"]);
-    assert_eq!(code, 0, "{said}");
+    cluster.edit(downstream, &json!({"tags": {"replicatefrom": name(upstream)}}));
+    let (code, output) = cluster.ctl(downstream, &["reload", "e2e", &name(downstream), "--force"]);
+    assert_eq!(code, 0, "{output}");
     let streams = "SELECT string_agg(application_name, ' ') FROM pg_stat_replication";
     wait_until("cascading replication", 60, || {
-        cluster.nodes[above].sql(streams) == Some(name(below))
+        cluster.nodes[upstream].sql(streams) == Some(name(downstream))
     });
-    wait_until("one stream", 60, || cluster.nodes[leader].sql(streams) == Some(name(above)));
+    wait_until("one stream", 60, || cluster.nodes[leader].sql(streams) == Some(name(upstream)));
     for _ in 0..3 {
         cluster.nodes[leader].column("INSERT INTO acked SELECT generate_series(1, 1000)");
         cluster.nodes[leader].column("SELECT pg_switch_wal()");
     }
-    let held = |slot: &str| {
+    let retained_bytes = |slot: &str| {
         let text = cluster.nodes[leader].sql(&format!(
             "SELECT (SELECT flush_lsn FROM pg_stat_replication) - restart_lsn \
              FROM pg_replication_slots WHERE slot_name = '{slot}'"
         ));
         text.and_then(|text| text.parse::<i64>().ok())
     };
-    let member = name(below);
+    let member = name(downstream);
     wait_until("the downstream member's slot to advance", 20, || {
-        held(&member).is_some_and(|n| n <= 0)
+        retained_bytes(&member).is_some_and(|n| n <= 0)
     });
-    assert!(held("tool").is_some_and(|n| n > 0), "the permanent slot retains WAL for its consumer");
+    assert!(
+        retained_bytes("tool").is_some_and(|n| n > 0),
+        "the permanent slot retains WAL for its consumer"
+    );
     let names = "SELECT string_agg(slot_name, ' ' ORDER BY slot_name) FROM pg_replication_slots";
     for k in cluster.numbers() {
         let mut wanted: Vec<String> = cluster.others(k).into_iter().map(name).collect();

@@ -49,13 +49,13 @@ fn delay_replay(cluster: &Cluster, k: usize, replayed: &str) {
     let delay = json!({"recovery_min_apply_delay": "1h"});
     cluster.edit(k, &json!({"postgresql": {"recovery_conf": delay}}));
     cluster.nodes[k].signal(Signal::HUP);
-    let shown = || cluster.nodes[k].sql("SHOW recovery_min_apply_delay");
-    wait_until("the delay", 60, || shown().as_deref() == Some("1h"));
+    let setting = || cluster.nodes[k].sql("SHOW recovery_min_apply_delay");
+    wait_until("the delay", 60, || setting().as_deref() == Some("1h"));
 }
 
 /// Writes 500 more rows and waits until both standbys have received exactly the WAL that the leader
 /// has written.
-fn write_for_all(cluster: &Cluster, leader: usize) {
+fn write_and_replicate(cluster: &Cluster, leader: usize) {
     let sql = |k: usize, statement: &str| cluster.nodes[k].sql(statement);
     sql(leader, "INSERT INTO acked SELECT n, 1 FROM generate_series(1, 500) n");
     wait_until("the same LSN on all nodes", 60, || {
@@ -73,7 +73,7 @@ fn delayed_replica_takes_over_with_every_row() {
     let old = cluster.wait_settled(30);
     let [first, second] = [0, 1].map(|nth| cluster.others(old)[nth]);
     delay_replay(&cluster, first, "0");
-    write_for_all(&cluster, old);
+    write_and_replicate(&cluster, old);
     wait_until("the rows on the standby without delay", 30, || rows(&cluster, second) == "500");
     assert_eq!(rows(&cluster, first), "0");
     cluster.nodes[old].kill();
@@ -83,10 +83,10 @@ fn delayed_replica_takes_over_with_every_row() {
     assert_eq!(cluster.wait_settled(60), first);
 
     delay_replay(&cluster, second, "500");
-    write_for_all(&cluster, first);
+    write_and_replicate(&cluster, first);
     assert_eq!(rows(&cluster, second), "500");
-    let (code, said) = cluster.order_switchover(first, Some(second));
-    assert_eq!(code, 200, "{said}");
+    let (code, body) = cluster.request_switchover(first, Some(second));
+    assert_eq!(code, 200, "{body}");
     assert_eq!(cluster.wait_writable(60), second);
     assert_eq!(rows(&cluster, second), "1000");
 }

@@ -24,17 +24,19 @@ fn standby_follows_primary_with_increased_settings() {
     cluster.nodes[replica].sql("SELECT pg_wal_replay_resume()");
     let parameters = json!({"max_connections": 177});
     cluster.configure(leader, &json!({"postgresql": {"parameters": parameters}}));
-    let waits = |k: usize| {
-        let seen = http::get_json(&cluster.nodes[k].rest(), "/patroni").unwrap_or_default();
-        seen["pending_restart"] == true
+    let is_pending = |k: usize| {
+        let status = http::get_json(&cluster.nodes[k].rest(), "/patroni").unwrap_or_default();
+        status["pending_restart"] == true
     };
-    wait_until("both nodes to report a pending restart", 20, || waits(leader) && waits(replica));
+    wait_until("both nodes to report a pending restart", 20, || {
+        is_pending(leader) && is_pending(replica)
+    });
     let answer = http::post(&cluster.nodes[leader].rest(), "/restart", "{}").expect("a response");
     assert_eq!(answer.0, 200, "{}", answer.1);
     assert_eq!(cluster.wait_writable(20), leader);
     cluster.nodes[leader].sql("INSERT INTO acked VALUES (1, 1)");
-    let there = || cluster.nodes[replica].sql("SELECT count(*) FROM acked");
-    wait_until("the row on the standby", 40, || there().as_deref() == Some("1"));
-    let has = cluster.nodes[replica].sql("SHOW max_connections");
-    assert_eq!(has.as_deref(), Some("177"));
+    let row_count = || cluster.nodes[replica].sql("SELECT count(*) FROM acked");
+    wait_until("the row on the standby", 40, || row_count().as_deref() == Some("1"));
+    let setting = cluster.nodes[replica].sql("SHOW max_connections");
+    assert_eq!(setting.as_deref(), Some("177"));
 }

@@ -9,35 +9,36 @@ use crate::harness::http;
 /// Spec: EX-74.
 #[test]
 fn dropped_or_invalidated_member_slot_is_recreated() {
-    let little = json!({"max_slot_wal_keep_size": "1MB", "wal_keep_size": 0,
+    let small_wal_limits = json!({"max_slot_wal_keep_size": "1MB", "wal_keep_size": 0,
         "min_wal_size": "32MB", "max_wal_size": "32MB"});
-    let file = json!({"bootstrap": {"dcs": {"postgresql": {"parameters": little}}}});
+    let file = json!({"bootstrap": {"dcs": {"postgresql": {"parameters": small_wal_limits}}}});
     let spec = Spec { nodes: 2, file, ..Spec::steady() };
     let Some(mut cluster) = Cluster::start_all(spec) else { return };
     let leader = cluster.leader();
     let replica = cluster.others(leader)[0];
     let name = cluster.nodes[replica].name.clone();
     let follows = || {
-        let seen = http::get_json(&cluster.nodes[leader].rest(), "/cluster").unwrap_or_default();
-        seen["surus"]["members"][&name]["node_state"] == "following"
+        let cluster_body =
+            http::get_json(&cluster.nodes[leader].rest(), "/cluster").unwrap_or_default();
+        cluster_body["surus"]["members"][&name]["node_state"] == "following"
     };
     wait_until("the replica to follow", 20, follows);
     assert_eq!(cluster.nodes[replica].stop(30), Some(0));
 
-    let on = &cluster.nodes[leader];
+    let primary = &cluster.nodes[leader];
     let slot = |what: &str| {
-        on.sql(&format!("SELECT {what} FROM pg_replication_slots WHERE slot_name = '{name}'"))
+        primary.sql(&format!("SELECT {what} FROM pg_replication_slots WHERE slot_name = '{name}'"))
     };
     wait_until("the slot to become inactive", 10, || slot("active").as_deref() == Some("f"));
-    on.sql(&format!("SELECT pg_drop_replication_slot('{name}')"));
+    primary.sql(&format!("SELECT pg_drop_replication_slot('{name}')"));
     wait_until("another", 10, || slot("restart_lsn IS NOT NULL").as_deref() == Some("t"));
 
     let wal = "INSERT INTO acked SELECT generate_series(1, 50000)";
     wait_until("the slot to be invalidated", 60, || {
-        on.column(wal);
-        on.column("SELECT pg_switch_wal()");
-        on.column("CHECKPOINT");
-        on.said("a slot that PostgreSQL has invalidated") > 0
+        primary.column(wal);
+        primary.column("SELECT pg_switch_wal()");
+        primary.column("CHECKPOINT");
+        primary.log_count("a slot that PostgreSQL has invalidated") > 0
     });
     wait_until("a new slot that reserves WAL", 10, || {
         slot("wal_status").as_deref() == Some("reserved")
@@ -45,8 +46,9 @@ fn dropped_or_invalidated_member_slot_is_recreated() {
 
     cluster.start(replica);
     let state = || {
-        let seen = http::get_json(&cluster.nodes[leader].rest(), "/cluster").unwrap_or_default();
-        let members = seen["members"].as_array().cloned().unwrap_or_default();
+        let cluster_body =
+            http::get_json(&cluster.nodes[leader].rest(), "/cluster").unwrap_or_default();
+        let members = cluster_body["members"].as_array().cloned().unwrap_or_default();
         let row = members.iter().find(|member| member["name"] == *name).cloned();
         row.unwrap_or_default()["state"].clone()
     };
@@ -57,7 +59,7 @@ fn dropped_or_invalidated_member_slot_is_recreated() {
         "running",
         "the replica cannot stream because the WAL it needs was removed"
     );
-    let (code, said) = cluster.ctl(leader, &["reinit", "e2e", &name, "--force", "--wait"]);
-    assert_eq!(code, 0, "{said}");
+    let (code, output) = cluster.ctl(leader, &["reinit", "e2e", &name, "--force", "--wait"]);
+    assert_eq!(code, 0, "{output}");
     assert_eq!(cluster.wait_settled(30), leader);
 }

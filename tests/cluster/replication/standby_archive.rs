@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use serde_json::{Value, json};
 
-use crate::admin::scripts::{plain, scripts};
+use crate::admin::scripts::{plain_script, scripts};
 use crate::harness::cluster::{Cluster, Spec, bin_dir, wait_until};
 use crate::harness::http;
 
@@ -30,17 +30,17 @@ fn state(cluster: &Cluster) -> Value {
 /// Spec: SC-2, SC-5, SC-8, SC-10, SC-30, M-2, EX-93.
 #[test]
 fn standby_cluster_follows_archive_only_and_is_promoted() {
-    let place = scripts();
-    let archive = place.path().join("wal");
+    let dir = scripts();
+    let archive = dir.path().join("wal");
     fs::create_dir(&archive).expect("create the archive");
     fs::set_permissions(&archive, fs::Permissions::from_mode(0o777)).expect("chmod");
-    let keep = format!("cp %p {}/%f", archive.display());
+    let archive_command = format!("cp %p {}/%f", archive.display());
     let file = json!({"bootstrap": {"dcs": {"postgresql": {"parameters": {
-        "archive_mode": "on", "archive_command": keep}}}}});
-    let Some(there) = one_node("site-a", file) else { return };
-    wait_until("the primary cluster", 60, || code(&there, "/primary") == 200);
-    there.make_table();
-    let at = there.address(0).postgresql;
+        "archive_mode": "on", "archive_command": archive_command}}}}});
+    let Some(remote_site) = one_node("site-a", file) else { return };
+    wait_until("the primary cluster", 60, || code(&remote_site, "/primary") == 200);
+    remote_site.make_table();
+    let at = remote_site.address(0).postgresql;
     let bin = bin_dir().expect("the PostgreSQL binaries were found earlier");
     let copy = format!(
         "for a in \"$@\"; do case $a in --datadir=*) to=${{a#*=}};; --connstring=?*) exit 9;; esac; \
@@ -48,28 +48,32 @@ fn standby_cluster_follows_archive_only_and_is_promoted() {
          -c fast -D \"$to\"",
         bin.display()
     );
-    let restore = plain(place.path(), "restore.sh", &copy);
+    let restore = plain_script(dir.path(), "restore.sh", &copy);
     let section = json!({"restore_command": format!("cp {}/%f %p", archive.display()),
         "create_replica_methods": ["from_backup"], "recovery_min_apply_delay": 0,
         "archive_cleanup_command": "/bin/true"});
     let method = json!({"command": restore, "no_leader": true});
     let file = json!({"bootstrap": {"dcs": {"standby_cluster": section}},
         "postgresql": {"from_backup": method}});
-    let here = one_node("site-b", file).expect("the primary cluster has already found PostgreSQL");
-    wait_until("the standby leader", 60, || code(&here, "/standby_leader") == 200);
-    wait_until("replay from the archive", 20, || state(&here) == "in archive recovery");
-    assert_eq!(here.nodes[0].sql("SHOW archive_cleanup_command").as_deref(), Some("/bin/true"));
-    assert_eq!(here.nodes[0].sql("SHOW primary_conninfo").as_deref(), Some(""));
-    there.nodes[0].column("INSERT INTO acked VALUES (1), (2)").expect("written");
-    there.nodes[0].sql("SELECT pg_switch_wal()").expect("switched");
-    wait_until("the rows on the standby site", 30, || here.stored(0).len() == 2);
+    let local_site =
+        one_node("site-b", file).expect("the primary cluster has already found PostgreSQL");
+    wait_until("the standby leader", 60, || code(&local_site, "/standby_leader") == 200);
+    wait_until("replay from the archive", 20, || state(&local_site) == "in archive recovery");
+    assert_eq!(
+        local_site.nodes[0].sql("SHOW archive_cleanup_command").as_deref(),
+        Some("/bin/true")
+    );
+    assert_eq!(local_site.nodes[0].sql("SHOW primary_conninfo").as_deref(), Some(""));
+    remote_site.nodes[0].column("INSERT INTO acked VALUES (1), (2)").expect("written");
+    remote_site.nodes[0].sql("SELECT pg_switch_wal()").expect("switched");
+    wait_until("the rows on the standby site", 30, || local_site.stored(0).len() == 2);
     let change = json!({"standby_cluster": null}).to_string();
-    let answer = http::patch(&here.nodes[0].rest(), "/config", &change).expect("a response");
+    let answer = http::patch(&local_site.nodes[0].rest(), "/config", &change).expect("a response");
     assert_eq!(answer.0, 200);
     wait_until("the promotion, which has no remote to check", 20, || {
-        code(&here, "/primary") == 200
+        code(&local_site, "/primary") == 200
     });
-    wait_until("a new timeline", 10, || here.timeline(0) == 2);
+    wait_until("a new timeline", 10, || local_site.timeline(0) == 2);
 }
 
 /// Spec: SC-1, SC-11, EX-93.
@@ -77,17 +81,20 @@ fn standby_cluster_follows_archive_only_and_is_promoted() {
 fn unusable_standby_configuration_is_reported() {
     let archive = json!({"restore_command": "false"});
     let file = json!({"bootstrap": {"dcs": {"standby_cluster": archive}}});
-    let Some(here) = one_node("site-b", file) else { return };
+    let Some(local_site) = one_node("site-b", file) else { return };
     let failure = |cluster: &Cluster| {
         let body = http::get_json(&cluster.nodes[0].rest(), "/cluster").unwrap_or_default();
         body["surus"]["initialize_failure"]["reason"].to_string()
     };
-    wait_until("the reason", 40, || failure(&here).contains("none of its create_replica_methods"));
-    assert_eq!(here.writable(), None);
-    drop(here);
+    wait_until("the reason", 40, || {
+        failure(&local_site).contains("none of its create_replica_methods")
+    });
+    assert_eq!(local_site.writable(), None);
+    drop(local_site);
     let port = json!({"port": 1});
     let file = json!({"bootstrap": {"dcs": {"standby_cluster": port}}});
-    let here = one_node("site-b", file).expect("the first cluster has already found PostgreSQL");
-    wait_until("the reason", 40, || failure(&here).contains("has no host to copy from"));
-    assert_eq!(here.writable(), None);
+    let local_site =
+        one_node("site-b", file).expect("the first cluster has already found PostgreSQL");
+    wait_until("the reason", 40, || failure(&local_site).contains("has no host to copy from"));
+    assert_eq!(local_site.writable(), None);
 }

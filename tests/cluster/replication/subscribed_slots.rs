@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use super::logical_slots::kept_by_postgresql;
+use super::logical_slots::postgres_syncs_slots;
 use crate::harness::cluster::{Cluster, Spec, bin_dir, wait_until};
 use crate::harness::sql::PASSWORD;
 use crate::harness::writers::Writers;
@@ -44,7 +44,7 @@ fn subscriber(cluster: &Cluster) -> Origin {
     server.start();
     server.sql("CREATE TABLE acked (id bigint, node int)");
     // The slot takes its `failover` property from the subscription, where it is false by default.
-    let failover = if kept_by_postgresql(&cluster.nodes[0]) { ", failover = true" } else { "" };
+    let failover = if postgres_syncs_slots(&cluster.nodes[0]) { ", failover = true" } else { "" };
     server.sql(&format!(
         "CREATE SUBSCRIPTION outside CONNECTION '{} password={PASSWORD}' PUBLICATION everything \
          WITH (create_slot = false, slot_name = 'subscribed', copy_data = false{failover})",
@@ -139,8 +139,8 @@ struct Receiver {
 impl Receiver {
     fn start(cluster: &Cluster, file: PathBuf) -> Receiver {
         let stop = Arc::new(AtomicBool::new(false));
-        let (to, at, ends) = (conninfo(cluster), file.clone(), stop.clone());
-        let thread = std::thread::spawn(move || receive(&to, &at, &ends));
+        let (to, at, stop_flag) = (conninfo(cluster), file.clone(), stop.clone());
+        let thread = std::thread::spawn(move || receive(&to, &at, &stop_flag));
         Receiver { file, stop, thread: Some(thread) }
     }
 }
@@ -178,10 +178,10 @@ fn receive(conninfo: &str, file: &Path, stop: &AtomicBool) {
 
 /// Waits until a consumer has every acknowledged row, and fails if it has a duplicate.
 #[track_caller]
-fn assert_seen_once(what: &str, acked: &BTreeSet<u64>, look: impl Fn() -> Vec<u64>) {
-    let began = Instant::now();
+fn assert_seen_once(what: &str, acked: &BTreeSet<u64>, read_ids: impl Fn() -> Vec<u64>) {
+    let started = Instant::now();
     loop {
-        let ids = look();
+        let ids = read_ids();
         let seen: BTreeSet<u64> = ids.iter().copied().collect();
         assert_eq!(seen.len(), ids.len(), "{what}: rows were received twice");
         let missing: Vec<u64> = acked.difference(&seen).copied().collect();
@@ -189,7 +189,7 @@ fn assert_seen_once(what: &str, acked: &BTreeSet<u64>, look: impl Fn() -> Vec<u6
             return;
         }
         assert!(
-            began.elapsed().as_secs() < 120,
+            started.elapsed().as_secs() < 120,
             "{what}: acknowledged rows are missing: {missing:?}"
         );
         sleep(Duration::from_millis(200));
@@ -202,8 +202,8 @@ fn is_ready(cluster: &Cluster, k: usize, by_postgresql: bool) -> bool {
         let copies = "SELECT count(*) FROM pg_replication_slots WHERE synced AND NOT temporary";
         return cluster.nodes[k].sql(copies).as_deref() == Some("2");
     }
-    let note = fs::read_to_string(cluster.nodes[k].state().join("postgresql/logical_slots"));
-    note.is_ok_and(|note| note.matches("\"ready\":true").count() == 2)
+    let state_text = fs::read_to_string(cluster.nodes[k].state().join("postgresql/logical_slots"));
+    state_text.is_ok_and(|state_text| state_text.matches("\"ready\":true").count() == 2)
 }
 
 /// Waits until both consumers could resume on every replica.
@@ -255,7 +255,7 @@ fn consumers_receive_each_row_once_across_failovers() {
         rows.map(|row| row[0]).collect()
     };
 
-    let by_postgresql = kept_by_postgresql(&cluster.nodes[0]);
+    let by_postgresql = postgres_syncs_slots(&cluster.nodes[0]);
     let mut acked: BTreeSet<u64> = BTreeSet::new();
     let mut writers = cluster.writers();
     for round in 0..rounds() {

@@ -28,10 +28,10 @@ fn in_role(cluster: &Cluster, k: usize, role: &str) -> Vec<String> {
 
 /// Returns the PID of the server process with this `backend_type`.
 pub fn process_of(cluster: &Cluster, k: usize, kind: &str) -> i32 {
-    let asked = format!("SELECT pid FROM pg_stat_activity WHERE backend_type = '{kind}'");
+    let query = format!("SELECT pid FROM pg_stat_activity WHERE backend_type = '{kind}'");
     let mut found = None;
     wait_until(kind, 60, || {
-        found = cluster.nodes[k].sql(&asked).and_then(|pid| pid.parse().ok());
+        found = cluster.nodes[k].sql(&query).and_then(|pid| pid.parse().ok());
         found.is_some()
     });
     found.expect("the process was found")
@@ -77,11 +77,11 @@ fn daemon_restart_keeps_synchronous_standby_names() {
 
     cluster.nodes[leader].kill_daemon();
     cluster.start(leader);
-    let (began, rest) = (Instant::now(), cluster.nodes[leader].rest());
+    let (started, rest) = (Instant::now(), cluster.nodes[leader].rest());
     wait_until("the restarted daemon to lead", 60, || {
         assert_eq!(cluster.nodes[leader].sql(NAMES), names, "synchronous_standby_names changed");
         let leads = || http::get(&rest, "/primary").is_some_and(|(code, _)| code == 200);
-        began.elapsed() > Duration::from_secs(6) && leads()
+        started.elapsed() > Duration::from_secs(6) && leads()
     });
     assert_eq!(cluster.wait_settled(20), leader);
     cluster.configure(leader, &json!({"postgresql": {"parameters": {"work_mem": "5MB"}}}));
@@ -90,8 +90,9 @@ fn daemon_restart_keeps_synchronous_standby_names() {
     assert_eq!(cluster.nodes[leader].sql(NAMES), names);
 
     cluster.configure(leader, &json!({"synchronous_mode": false}));
-    let users = || cluster.nodes[leader].sql(NAMES).is_some_and(|names| names.contains("nobody"));
-    wait_until("the operator's value to be restored", 10, users);
+    let has_operator_value =
+        || cluster.nodes[leader].sql(NAMES).is_some_and(|names| names.contains("nobody"));
+    wait_until("the operator's value to be restored", 10, has_operator_value);
     assert_eq!(synchronous(&cluster, leader), Vec::<String>::new());
 }
 
@@ -142,16 +143,16 @@ fn standby_without_copy_id_gets_one_and_becomes_synchronous() {
     cluster.nodes[standby].stop(30);
     fs::remove_file(&file).expect("the copy ID file exists");
     cluster.start(standby);
-    let second = another_number(&cluster, leader, &file, &first);
+    let second = wait_for_new_copy_id(&cluster, leader, &file, &first);
 
     cluster.nodes[standby].kill_daemon();
     fs::remove_dir_all(cluster.nodes[standby].state()).expect("the state directory exists");
     fs::remove_file(&file).expect("the copy ID file exists");
     cluster.start(standby);
-    another_number(&cluster, leader, &file, &second);
+    wait_for_new_copy_id(&cluster, leader, &file, &second);
 }
 
-fn another_number(cluster: &Cluster, leader: usize, file: &Path, known: &str) -> String {
+fn wait_for_new_copy_id(cluster: &Cluster, leader: usize, file: &Path, known: &str) -> String {
     let read = || fs::read_to_string(file).ok().filter(|number| number != known);
     wait_until("a new copy ID", 30, || read().is_some());
     wait_until("both standbys to be synchronous", 30, || synchronous(cluster, leader).len() == 2);
@@ -185,15 +186,15 @@ fn quorum_commit_fails_over_to_most_advanced_standby() {
     cluster.nodes[leader].kill();
     assert_eq!(cluster.wait_writable(30), fast);
     let acked = writers.stop().acked();
-    cluster.assert_holds(fast, &acked);
+    cluster.assert_has_rows(fast, &acked);
     process::signal(receiver, Signal::CONT);
     cluster.start(leader);
     cluster.wait_settled(60);
 
     cluster.configure(fast, &json!({"synchronous_mode": true}));
     wait_until("commits to wait for one specific standby", 20, || {
-        let counted = synchronous(&cluster, fast);
-        counted.len() == 1 && cluster.nodes[fast].sql(NAMES) == Some(counted.concat())
+        let sync_members = synchronous(&cluster, fast);
+        sync_members.len() == 1 && cluster.nodes[fast].sql(NAMES) == Some(sync_members.concat())
     });
 }
 
@@ -206,7 +207,7 @@ fn former_leader_takes_over_when_new_leader_is_also_lost() {
     let mode = json!({"synchronous_mode": true, "synchronous_mode_strict": true});
     let spec = Spec { file: json!({"bootstrap": {"dcs": mode}}), ..Spec::default() };
     let Some(mut cluster) = Cluster::plan(spec) else { return };
-    cluster.leave_out(2, "postgresql");
+    cluster.remove_section(2, "postgresql");
     (0..3).for_each(|k| cluster.start(k));
     wait_until("a synchronous standby", 60, || {
         cluster.writable().is_some_and(|leader| synchronous(&cluster, leader).len() == 1)
@@ -227,7 +228,7 @@ fn former_leader_takes_over_when_new_leader_is_also_lost() {
     cluster.nodes[next].kill();
     cluster.start(first);
     assert_eq!(cluster.wait_writable(40), first);
-    cluster.assert_holds(first, &acked);
+    cluster.assert_has_rows(first, &acked);
     cluster.start(next);
     // The node may be listed as synchronous by name before it streams.
     wait_until("the other node to follow", 60, || {

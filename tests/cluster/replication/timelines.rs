@@ -7,21 +7,21 @@ use surus::pure::postgres::wal::timeline_history;
 
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::sql::PASSWORD;
-use crate::provision::adopt::settle_in;
+use crate::provision::adopt::init_unmanaged_cluster;
 use crate::provision::origin::tool;
-use crate::provision::rewind::{lacked, stop_sending};
+use crate::provision::rewind::{freeze_walsenders, reported_losses};
 
 /// Number of history rows that the cluster keeps.
-const KEPT: usize = 2;
+const HISTORY_ROWS: usize = 2;
 
 /// Starts three nodes. The first has existing data on `timeline`, and the other two copy it.
 fn adopted_on(timeline: u32) -> Option<Cluster> {
     // The existing data has only the superuser role.
     let login = json!({"username": "postgres", "password": PASSWORD});
-    let file = json!({"bootstrap": {"dcs": {"max_timelines_history": KEPT}},
+    let file = json!({"bootstrap": {"dcs": {"max_timelines_history": HISTORY_ROWS}},
         "postgresql": {"authentication": {"replication": login, "rewind": login}}});
     let mut cluster = Cluster::plan(Spec { file, ..Spec::default() })?;
-    settle_in(&cluster, 0);
+    init_unmanaged_cluster(&cluster, 0);
     let data = cluster.nodes[0].data();
     let first_segment = format!("{timeline:08X}0000000000000010");
     tool("pg_resetwal", &["-D", &data.display().to_string(), "-l", &first_segment]);
@@ -29,7 +29,7 @@ fn adopted_on(timeline: u32) -> Option<Cluster> {
     let history = data.join(format!("pg_wal/{timeline:08X}.history"));
     let text = format!("{}\t0/10000000\tno recovery target specified\n", timeline - 1);
     fs::write(&history, text).expect("write the history file");
-    cluster.give_away(&history);
+    cluster.chown_to_daemon_user(&history);
     cluster.numbers().into_iter().for_each(|k| cluster.start(k));
     assert_eq!(cluster.wait_settled(60), 0);
     assert_eq!(cluster.timeline(0), timeline);
@@ -40,16 +40,16 @@ fn adopted_on(timeline: u32) -> Option<Cluster> {
 /// Returns one column of a table that `surus ctl` prints.
 #[track_caller]
 fn column(cluster: &Cluster, k: usize, command: &str, name: &str) -> Vec<Value> {
-    let (code, said) = cluster.ctl(k, &[command, "-f", "json"]);
-    assert_eq!(code, 0, "{said}");
-    let rows: Vec<Value> = serde_json::from_str(&said).expect("JSON");
+    let (code, output) = cluster.ctl(k, &[command, "-f", "json"]);
+    assert_eq!(code, 0, "{output}");
+    let rows: Vec<Value> = serde_json::from_str(&output).expect("JSON");
     rows.iter().map(|row| row[name].clone()).collect()
 }
 
 /// Waits until all nodes are on a later timeline than `before`, and returns it. Asserts that the
 /// reported history matches PostgreSQL's history file.
 #[track_caller]
-fn later_than(cluster: &Cluster, before: u32) -> u32 {
+fn wait_for_later_timeline(cluster: &Cluster, before: u32) -> u32 {
     let leader = cluster.wait_settled(90);
     // The control file shows the new timeline only after the checkpoint that follows a promotion.
     wait_until("a later timeline", 30, || cluster.timeline(leader) > before);
@@ -61,13 +61,13 @@ fn later_than(cluster: &Cluster, before: u32) -> u32 {
 
     let file = cluster.nodes[leader].data().join(format!("pg_wal/{now:08X}.history"));
     let text = fs::read_to_string(file).expect("PostgreSQL wrote the history file");
-    let way = timeline_history::parse(&text).expect("the history file is valid");
-    assert!(way.iter().any(|left| left.timeline == before), "{text}");
+    let switches = timeline_history::parse(&text).expect("the history file is valid");
+    assert!(switches.iter().any(|switch| switch.timeline == before), "{text}");
     // The first timeline switch happened before the cluster was adopted.
-    let led = &way[1..];
-    let last = led.iter().skip(led.len().saturating_sub(KEPT));
+    let managed = &switches[1..];
+    let last = managed.iter().skip(managed.len().saturating_sub(HISTORY_ROWS));
     let (timelines, positions): (Vec<Value>, Vec<Value>) =
-        last.map(|left| (json!(left.timeline), json!(left.at.0))).unzip();
+        last.map(|switch| (json!(switch.timeline), json!(switch.at.0))).unzip();
     wait_until("the timeline history", 30, || {
         column(cluster, leader, "history", "TL") == timelines
     });
@@ -90,38 +90,41 @@ fn lose_leader(cluster: &mut Cluster) {
     wait_until("the row on all nodes", 30, || {
         cluster.numbers().into_iter().all(|k| cluster.stored(k).len() == 1)
     });
-    stop_sending(cluster, old);
+    freeze_walsenders(cluster, old);
     insert(cluster, old, 2);
     insert(cluster, old, 3);
     cluster.nodes[old].kill();
     let next = cluster.wait_writable(60);
     cluster.start(old);
     assert_eq!(cluster.wait_settled(90), next);
-    assert!(cluster.nodes[old].said("rewinding") > 0, "the old leader diverged and was rewound");
+    assert!(
+        cluster.nodes[old].log_count("rewinding") > 0,
+        "the old leader diverged and was rewound"
+    );
     assert_eq!(cluster.stored(old).into_iter().collect::<Vec<_>>(), [1]);
     wait_until("the count of lost commits", 30, || {
-        lacked(cluster, next).iter().any(|(_, commits)| *commits >= Some(2))
+        reported_losses(cluster, next).iter().any(|(_, commits)| *commits >= Some(2))
     });
 }
 
-fn go_on_from(first: u32) {
+fn change_timelines_from(first: u32) {
     let Some(mut cluster) = adopted_on(first) else { return };
     cluster.switch_over();
-    let second = later_than(&cluster, first);
+    let second = wait_for_later_timeline(&cluster, first);
     lose_leader(&mut cluster);
-    let third = later_than(&cluster, second);
+    let third = wait_for_later_timeline(&cluster, second);
     cluster.switch_over();
-    later_than(&cluster, third);
+    wait_for_later_timeline(&cluster, third);
     cluster.wait_same_rows();
 }
 
 /// 0000000F.history is followed by 00000010.history.
 #[test]
 fn cluster_continues_past_timeline_16() {
-    go_on_from(15);
+    change_timelines_from(15);
 }
 
 #[test]
 fn cluster_continues_past_timeline_256() {
-    go_on_from(254);
+    change_timelines_from(254);
 }

@@ -39,5 +39,5 @@ fn standby_waiting_for_torn_record_follows_new_primary() {
         .column("INSERT INTO acked VALUES (1)")
         .expect("the new primary accepts writes");
     wait_until("the row on the other standby", 60, || cluster.stored(other).contains(&1));
-    assert_eq!(cluster.nodes[other].said("waiting for an incomplete record"), 1);
+    assert_eq!(cluster.nodes[other].log_count("waiting for an incomplete record"), 1);
 }

@@ -16,16 +16,16 @@ use crate::harness::http;
 use crate::stopwatch::Stopwatch;
 
 /// Number of connections held open to each node.
-const CROWD: usize = 3_000;
+const FLOOD_CONNECTIONS: usize = 3_000;
 /// File descriptors needed for all these connections and for everything else that this process
 /// opens.
-const DESCRIPTORS: u64 = 3 * CROWD as u64 + 1_000;
+const DESCRIPTORS: u64 = 3 * FLOOD_CONNECTIONS as u64 + 1_000;
 /// Number of health check threads per node.
-const ASKERS: usize = 2;
+const CHECKER_THREADS: usize = 2;
 const FLOOD: Duration = Duration::from_secs(10);
 /// Limit for the 99th percentile of response time, in addition to the longest machine stall. The
 /// target is 50 ms (SEC-43), but here the same busy machine also generates the flood.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const RESPONSE_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// One health check.
 #[derive(Clone, Copy, Debug)]
@@ -39,7 +39,7 @@ struct Check {
 
 /// The flood threads and health check threads for all nodes.
 struct Load {
-    over: Arc<AtomicBool>,
+    stop_flag: Arc<AtomicBool>,
     /// The peak number of open connections to each node.
     open: Vec<Arc<AtomicUsize>>,
     checks: Arc<Mutex<Vec<Check>>>,
@@ -49,23 +49,25 @@ struct Load {
 
 impl Load {
     fn start(cluster: &Cluster) -> Load {
-        let (over, checks) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Vec::new())));
+        let (stop_flag, checks) =
+            (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Vec::new())));
         let open: Vec<Arc<AtomicUsize>> =
             cluster.numbers().iter().map(|_| Arc::default()).collect();
         let mut threads = Vec::new();
-        for (node, most) in open.iter().enumerate() {
-            let (port, most, end) = (cluster.address(node).rest, most.clone(), over.clone());
-            threads.push(std::thread::spawn(move || crowd(node, port, &most, &end)));
-            for _ in 0..ASKERS {
-                let (at, end, checks) = (cluster.nodes[node].rest(), over.clone(), checks.clone());
-                threads.push(std::thread::spawn(move || ask(node, &at, &checks, &end)));
+        for (node, peak) in open.iter().enumerate() {
+            let (port, peak, end) = (cluster.address(node).rest, peak.clone(), stop_flag.clone());
+            threads.push(std::thread::spawn(move || hold_connections(node, port, &peak, &end)));
+            for _ in 0..CHECKER_THREADS {
+                let (at, end, checks) =
+                    (cluster.nodes[node].rest(), stop_flag.clone(), checks.clone());
+                threads.push(std::thread::spawn(move || run_checks(node, &at, &checks, &end)));
             }
         }
-        Load { over, open, checks, watch: Stopwatch::start(), threads }
+        Load { stop_flag, open, checks, watch: Stopwatch::start(), threads }
     }
 
     fn is_complete(&self) -> bool {
-        self.open.iter().all(|most| most.load(SeqCst) >= CROWD)
+        self.open.iter().all(|peak| peak.load(SeqCst) >= FLOOD_CONNECTIONS)
     }
 
     /// Returns the status code of the last check of this node.
@@ -83,7 +85,7 @@ impl Load {
 
 impl Drop for Load {
     fn drop(&mut self) {
-        self.over.store(true, SeqCst);
+        self.stop_flag.store(true, SeqCst);
         for thread in self.threads.drain(..) {
             thread.join().ok();
         }
@@ -93,16 +95,16 @@ impl Drop for Load {
 /// Holds incomplete requests open to one node, all from one address. The node closes most of them
 /// immediately and the rest after seconds, so the oldest connections are continually replaced by
 /// new ones.
-fn crowd(node: usize, port: u16, most: &AtomicUsize, over: &AtomicBool) {
+fn hold_connections(node: usize, port: u16, peak: &AtomicUsize, stop_flag: &AtomicBool) {
     let mut held = VecDeque::new();
-    while !over.load(SeqCst) {
+    while !stop_flag.load(SeqCst) {
         match half_open(2 + node as u8, port) {
             Some(socket) => held.push_back(socket),
             None => std::thread::sleep(Duration::from_millis(50)), // the node is down
         }
-        most.fetch_max(held.len(), SeqCst);
-        if held.len() == CROWD {
-            held.drain(..CROWD / 10);
+        peak.fetch_max(held.len(), SeqCst);
+        if held.len() == FLOOD_CONNECTIONS {
+            held.drain(..FLOOD_CONNECTIONS / 10);
             std::thread::sleep(Duration::from_millis(500));
         }
     }
@@ -120,13 +122,13 @@ fn half_open(last: u8, port: u16) -> Option<OwnedFd> {
 
 /// Runs health checks continuously. Every hundredth check opens a new connection, as each check of
 /// a load balancer does.
-fn ask(node: usize, at: &str, checks: &Mutex<Vec<Check>>, over: &AtomicBool) {
+fn run_checks(node: usize, at: &str, checks: &Mutex<Vec<Check>>, stop_flag: &AtomicBool) {
     let url = format!("http://{at}/primary");
-    while !over.load(SeqCst) {
-        let agent = http::steady_agent();
+    while !stop_flag.load(SeqCst) {
+        let agent = http::keep_alive_agent();
         for _ in 0..100 {
             let sent = Instant::now();
-            let code = http::ask(agent.get(url.as_str()).call()).map(|(code, _)| code);
+            let code = http::status_and_body(agent.get(url.as_str()).call()).map(|(code, _)| code);
             let check = Check { node, answered: Instant::now(), took: sent.elapsed(), code };
             checks.lock().expect("the mutex is not poisoned").push(check);
             if code.is_none() {
@@ -168,9 +170,12 @@ fn report(what: &str, checks: &[Check], codes: &[u16], watch: &Stopwatch) {
     let at =
         |percent: usize| *took.get(took.len() * percent / 100).expect("at least one check ran");
     eprintln!("{what}: {} checks, p50 {:?}, p99 {:?}", took.len(), at(50), at(99));
-    let still = watch.longest();
-    let told = format!("{what}: the 99th percentile is {:?}", at(99));
-    assert!(at(99) <= ANSWER_MAX + still, "{told}, and the machine stalled for {still:?}");
+    let stall = watch.longest();
+    let message = format!("{what}: the 99th percentile is {:?}", at(99));
+    assert!(
+        at(99) <= RESPONSE_TIME_MAX + stall,
+        "{message}, and the machine stalled for {stall:?}"
+    );
 }
 
 /// Spec: SEC-43.
@@ -189,11 +194,11 @@ fn connection_flood_affects_neither_leader_nor_health_checks() {
     raise_limit();
     let load = Load::start(&cluster);
     wait_until("all connections to be open", 240, || load.is_complete());
-    let began = Instant::now();
+    let started = Instant::now();
     std::thread::sleep(FLOOD);
     let watch = &load.watch;
-    report("the leader", &load.since(leader, began), &[200], watch);
-    others.iter().for_each(|k| report("a replica", &load.since(*k, began), &[503], watch));
+    report("the leader", &load.since(leader, started), &[200], watch);
+    others.iter().for_each(|k| report("a replica", &load.since(*k, started), &[503], watch));
     assert_eq!(cluster.wait_writable(60), leader);
     let after = || Some((cluster.timeline(leader), epoch(&cluster)?));
     wait_until("the same lease as before", 60, || after().is_some_and(|after| after == before));
@@ -204,7 +209,7 @@ fn connection_flood_affects_neither_leader_nor_health_checks() {
     wait_until("the next leader to pass its health check", 60, || others.iter().any(leads));
     eprintln!("balancers find the next leader after {:?}", killed.elapsed());
     std::thread::sleep(Duration::from_secs(2));
-    let seen = |k: usize| load.since(k, killed);
-    others.iter().for_each(|k| report("meanwhile", &seen(*k), &[200, 503], watch));
+    let checks_of = |k: usize| load.since(k, killed);
+    others.iter().for_each(|k| report("meanwhile", &checks_of(*k), &[200, 503], watch));
     assert!(others.contains(&cluster.wait_writable(60)));
 }

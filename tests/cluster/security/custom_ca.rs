@@ -8,24 +8,30 @@ use surus::host::peer::{Access, Hello, Key, OwnKeys, PeerEvent, Peers, Pki};
 use surus::host::storage::raft_log::PrivateKey;
 use surus::pure::config::HostPort;
 
-use super::identity::{described, raft_addr, run, stored_keys};
-use crate::authority::{Authority, KINDS};
+use super::identity::{member_record, raft_addr, run, stored_keys};
+use crate::authority::{Authority, KEY_TYPES};
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 
 /// Returns the configuration change that gives a node a certificate from this CA.
-fn certified(cluster: &Cluster, k: usize, by: &Authority, asks: bool) -> Value {
+fn certificate_config(cluster: &Cluster, k: usize, by: &Authority, verifies_peers: bool) -> Value {
     let name = &cluster.nodes[k].name;
     // Use a new file each time, because the node may still be using the previous one.
-    let file = format!("{name}-{}", cluster.began().elapsed().as_millis());
-    let pair = by.sign(&file, &format!("URI:surus:e2e/{name}"), KINDS[0]);
-    cluster.give_away(&pair.certfile);
-    cluster.give_away(&pair.keyfile);
-    let cafile = asks.then(|| by.cafile());
+    let file = format!("{name}-{}", cluster.started().elapsed().as_millis());
+    let pair = by.sign(&file, &format!("URI:surus:e2e/{name}"), KEY_TYPES[0]);
+    cluster.chown_to_daemon_user(&pair.certfile);
+    cluster.chown_to_daemon_user(&pair.keyfile);
+    let cafile = verifies_peers.then(|| by.cafile());
     json!({"raft": {"tls": {"certfile": pair.certfile, "keyfile": pair.keyfile, "cafile": cafile}}})
 }
 
 /// Returns a node's response to a process that knows the password and sends `hello`.
-fn answer(cluster: &Cluster, by: usize, hello: Hello, keys: &[PrivateKey], pki: Pki) -> String {
+fn handshake_response(
+    cluster: &Cluster,
+    by: usize,
+    hello: Hello,
+    keys: &[PrivateKey],
+    pki: Pki,
+) -> String {
     run(async {
         let key =
             Key::stretch("raft-geheim", "service/e2e").expect("enough memory for key stretching");
@@ -57,28 +63,28 @@ fn peer_needs_both_valid_certificate_and_known_key() {
     let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };
     let [ours, foreign] = ["ours", "foreign"].map(|name| Authority::new(&cluster.root(), name));
     for k in cluster.numbers() {
-        cluster.edit(k, &certified(&cluster, k, &ours, true));
+        cluster.edit(k, &certificate_config(&cluster, k, &ours, true));
         cluster.start(k);
     }
     let leader = cluster.wait_settled(60);
     let away = cluster.others(leader)[0];
-    let (id, _) = described(&cluster, leader, away);
+    let (id, _) = member_record(&cluster, leader, away);
     cluster.nodes[away].kill();
     let known = stored_keys(&cluster, away);
-    let drawn = [PrivateKey::draw().expect("a key")];
+    let generated = [PrivateKey::generate().expect("a key")];
     let name = cluster.nodes[away].name.clone();
     for (keys, by, wanted) in [
-        (&drawn[..], &ours, "has the key"),
+        (&generated[..], &ours, "has the key"),
         (&known[..], &foreign, "is not signed by an authority in raft.tls.cafile"),
     ] {
-        cluster.edit(away, &certified(&cluster, away, by, false));
+        cluster.edit(away, &certificate_config(&cluster, away, by, false));
         let config = load_file(&cluster.nodes[away].config()).expect("a valid configuration file");
         let pki = Pki::of(&config).expect("valid certificate files");
         let hello = Hello::new("service/e2e", id, &name, "127.0.0.1:1");
-        let told = answer(&cluster, leader, hello, keys, pki);
-        assert!(told.contains(wanted), "{told}");
+        let response = handshake_response(&cluster, leader, hello, keys, pki);
+        assert!(response.contains(wanted), "{response}");
     }
-    cluster.edit(away, &certified(&cluster, away, &ours, true));
+    cluster.edit(away, &certificate_config(&cluster, away, &ours, true));
     cluster.start(away);
     assert_eq!(cluster.wait_settled(40), leader);
 }
@@ -91,25 +97,25 @@ fn certificates_are_introduced_and_renewed_under_load() {
     let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
     let (leader, writers) = (cluster.leader(), cluster.writers());
     let ours = Authority::new(&cluster.root(), "ours");
-    let lost = || cluster.nodes.iter().map(|node| node.said("lost a peer")).sum::<usize>();
+    let lost = || cluster.nodes.iter().map(|node| node.log_count("lost a peer")).sum::<usize>();
     let mut before = 0;
     // Three steps: present certificates, require them, renew them.
-    for asks in [false, true, true] {
+    for verifies_peers in [false, true, true] {
         before = lost();
         for (k, node) in cluster.nodes.iter().enumerate() {
             let reloaded = "was reloaded: applied: raft.tls";
-            let count = node.said(reloaded);
-            cluster.edit(k, &certified(&cluster, k, &ours, asks));
+            let count = node.log_count(reloaded);
+            cluster.edit(k, &certificate_config(&cluster, k, &ours, verifies_peers));
             node.signal(Signal::HUP);
-            wait_until("the reload", 10, || node.said(reloaded) > count);
+            wait_until("the reload", 10, || node.log_count(reloaded) > count);
             std::thread::sleep(Duration::from_secs(1));
         }
     }
     assert_eq!(lost(), before, "the renewal closed a connection");
     assert!(before > 0, "no connection was reopened when certificates became required");
     let refused = "presented no certificate";
-    assert!(cluster.nodes.iter().all(|node| node.said(refused) == 0), "{refused}");
+    assert!(cluster.nodes.iter().all(|node| node.log_count(refused) == 0), "{refused}");
     assert_eq!(cluster.wait_settled(20), leader, "the leader is unchanged");
-    let seen = writers.stop();
-    assert!(seen.longest_gap() < Duration::from_secs(2), "{:?}", seen.longest_gap());
+    let write_log = writers.stop();
+    assert!(write_log.longest_gap() < Duration::from_secs(2), "{:?}", write_log.longest_gap());
 }

@@ -25,26 +25,26 @@ fn garbage_and_unknown_nodes_are_rejected() {
     (0..3).for_each(|k| cluster.start(k));
     let leader = cluster.wait_settled(60);
     cluster.make_table();
-    let writers = Writers::patient(&cluster.addresses());
+    let writers = Writers::with_long_timeout(&cluster.addresses());
 
-    garbage_on_the_raft_port(&cluster, leader);
-    odd_requests(&cluster.nodes[leader].rest());
+    send_garbage_to_raft_port(&cluster, leader);
+    send_malformed_requests(&cluster.nodes[leader].rest());
     cluster.edit(3, &json!({"scope": "another"}));
     cluster.edit(4, &json!({"name": cluster.nodes[(leader + 1) % 3].name}));
     cluster.start(3);
     cluster.start(4);
     std::thread::sleep(Duration::from_secs(5));
-    only_three_belong(&cluster, leader);
+    assert_three_members(&cluster, leader);
     cluster.nodes[3].kill();
     cluster.nodes[4].kill();
 
     assert_eq!(cluster.wait_settled(10), leader);
-    let failures = writers.failures(leader, cluster.began());
+    let failures = writers.failures(leader, cluster.started());
     assert!(failures.is_empty(), "{} writes failed, first {:?}", failures.len(), failures[0]);
-    a_port_in_use_is_named(&mut cluster);
+    assert_port_in_use_is_reported(&mut cluster);
 }
 
-fn garbage_on_the_raft_port(cluster: &Cluster, k: usize) {
+fn send_garbage_to_raft_port(cluster: &Cluster, k: usize) {
     let connect = || TcpStream::connect(("127.0.0.1", cluster.nodes[k].at.raft)).expect("open");
     let idle: Vec<TcpStream> = (0..50).map(|_| connect()).collect();
     let messages: [&[u8]; 5] = [
@@ -58,13 +58,13 @@ fn garbage_on_the_raft_port(cluster: &Cluster, k: usize) {
         let mut stream = connect();
         stream.write_all(message).ok();
         stream.set_read_timeout(Some(Duration::from_millis(200))).expect("a timeout");
-        let _said = stream.read(&mut [0; 4096]).unwrap_or(0);
+        let _bytes_read = stream.read(&mut [0; 4096]).unwrap_or(0);
     }
     assert_eq!(http::get(&cluster.nodes[k].rest(), "/primary").map(|a| a.0), Some(200));
     drop(idle);
 }
 
-fn odd_requests(rest: &str) {
+fn send_malformed_requests(rest: &str) {
     let patch = |body: &str| raw(rest, "PATCH", "/config", body);
     for body in ["", "{", "[]", "\"x\"", "{\"ttl\": {\"ttl\": [1]}", "\u{0}\u{1}"] {
         assert!(patch(body).starts_with("HTTP/1.1 4"), "{body:?}: {}", patch(body));
@@ -95,7 +95,7 @@ fn raw(rest: &str, method: &str, path: &str, body: &str) -> String {
     String::from_utf8_lossy(&answer).into_owned()
 }
 
-fn only_three_belong(cluster: &Cluster, leader: usize) {
+fn assert_three_members(cluster: &Cluster, leader: usize) {
     let dump = cluster.nodes[leader].dump().expect("the leader responds");
     let members = dump["cluster"]["members"].as_object().cloned().unwrap_or_default();
     assert_eq!(members.len(), 3, "{members:?}");
@@ -105,13 +105,13 @@ fn only_three_belong(cluster: &Cluster, leader: usize) {
     }
 }
 
-fn a_port_in_use_is_named(cluster: &mut Cluster) {
+fn assert_port_in_use_is_reported(cluster: &mut Cluster) {
     let _taken =
         TcpListener::bind(("127.0.0.1", cluster.nodes[3].at.rest)).expect("the port is free");
     cluster.start(3);
     assert_eq!(cluster.nodes[3].wait_exit(10), Some(1));
     assert!(
-        cluster.nodes[3].said("restapi.listen") > 0,
+        cluster.nodes[3].log_count("restapi.listen") > 0,
         "the error message names the configuration key"
     );
 }
@@ -136,15 +136,15 @@ fn data_of_another_cluster_is_left_untouched() {
     let before = fs::read(&control).expect("read the control file");
     // The node inspects the data again every two seconds, and is in a different state while it
     // does.
-    let stands_aside = || {
+    let is_blocked_with_reason = || {
         let dump = cluster.nodes[2].dump().unwrap_or_default();
         let node = dump["machines"].as_array().cloned().unwrap_or_default();
         let is_blocked = node.iter().any(|m| m["flow"] == "node" && m["state"] == "blocked");
         is_blocked && dump.to_string().contains("the data directory has system identifier")
     };
-    wait_until("the node to be blocked and report the reason", 20, stands_aside);
+    wait_until("the node to be blocked and report the reason", 20, is_blocked_with_reason);
     std::thread::sleep(Duration::from_secs(3));
-    wait_until("the same state after another inspection", 20, stands_aside);
+    wait_until("the same state after another inspection", 20, is_blocked_with_reason);
     assert_eq!(
         fs::read(&control).expect("read the control file"),
         before,

@@ -37,13 +37,13 @@ fn forged_renewal_acks_do_not_keep_primary_alive() {
     }
     let at = &cluster.nodes[leader].at;
     let holder = HostPort { host: at.host.clone(), port: at.raft };
-    let over = Arc::new(AtomicBool::new(false));
-    let end = over.clone();
+    let stop_flag = Arc::new(AtomicBool::new(false));
+    let end = stop_flag.clone();
     let forging = std::thread::spawn(move || forge(&holder, arbiter, &stolen, &end));
     // The daemon may immediately restart the server as a standby.
     let is_gone = || cluster.nodes[leader].postmaster() != Some(primary);
     wait_until("the guard to stop PostgreSQL", 15, is_gone);
-    over.store(true, SeqCst);
+    stop_flag.store(true, SeqCst);
     assert!(forging.join().expect("the forger thread finishes"), "the forger was not admitted");
     for k in cluster.others(leader) {
         cluster.nodes[k].signal(Signal::CONT);
@@ -54,7 +54,7 @@ fn forged_renewal_acks_do_not_keep_primary_alive() {
 /// Acknowledges every possible renewal until PostgreSQL is stopped, for at most two minutes. That
 /// is longer than the test waits, because PostgreSQL would stop after the last forged response even
 /// if they were accepted. Returns true if a connection was ever established.
-fn forge(holder: &HostPort, arbiter: u64, stolen: &[PrivateKey], over: &AtomicBool) -> bool {
+fn forge(holder: &HostPort, arbiter: u64, stolen: &[PrivateKey], stop_flag: &AtomicBool) -> bool {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {
         let key =
@@ -67,7 +67,7 @@ fn forge(holder: &HostPort, arbiter: u64, stolen: &[PrivateKey], over: &AtomicBo
         peers.set_targets(vec![holder.clone()]);
         let mut sent = false;
         for _ in 0..1_200 {
-            if sent && over.load(SeqCst) {
+            if sent && stop_flag.load(SeqCst) {
                 break;
             }
             tokio::time::sleep(Duration::from_millis(100)).await;

@@ -18,7 +18,7 @@ use surus::host::storage::raft_log::{Loaded, SledLog};
 use surus::pure::cluster::state::command::Command;
 use surus::pure::config::HostPort;
 use surus::pure::consensus::io::Proposal;
-use surus::pure::consensus::message::{Named, PeerMessage};
+use surus::pure::consensus::message::{BookEntry, PeerMessage};
 
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::sql::PASSWORD;
@@ -31,10 +31,10 @@ const SECRETS: [&str; 4] = [PASSWORD, "repl-geheim", "rewind-geheim", "raft-gehe
 
 /// Returns everything that this OS user can read from the nodes' files and processes, and the paths
 /// that it can modify.
-fn looked(account: &Account, root: &Path) -> (String, String) {
-    let run = |script: &str, words: Vec<String>| {
+fn inspect_as(account: &Account, root: &Path) -> (String, String) {
+    let run = |script: &str, args: Vec<String>| {
         let mut shell = Program::new("sh");
-        shell.args(["-c", script]).arg(root).args(words).current_dir("/");
+        shell.args(["-c", script]).arg(root).args(args).current_dir("/");
         let output = shell.uid(account.uid).gid(account.gid).output().expect("the shell runs");
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
@@ -61,12 +61,12 @@ fn unprivileged_os_user_finds_no_secret_and_no_access() {
     let root = cluster.root();
     let mut found = BTreeSet::new();
     wait_until("all nodes to stream", 90, || {
-        let (read, _) = looked(&nobody, &root);
+        let (read, _) = inspect_as(&nobody, &root);
         found.extend(SECRETS.into_iter().filter(|secret| read.contains(secret)));
         cluster.settled().is_some()
     });
     assert_eq!(found, BTreeSet::new());
-    let (read, changes) = looked(&nobody, &root);
+    let (read, changes) = inspect_as(&nobody, &root);
     assert!(read.contains("surus"), "the user can see the daemons' command lines");
     assert_eq!(changes, "", "the user can write to no file or socket");
     let dump = cluster.nodes[0].dump().expect("the dump requires no password").to_string();
@@ -94,7 +94,7 @@ fn attacks(own: u64, to: u64) -> Vec<Frame> {
     let command = Command::PatchConfig { patch: json!({"x": "x".repeat(5 << 20)}) };
     let proposal = Proposal { origin: own, ticket: 0, command };
     let data = serde_json::to_vec(&proposal).expect("the proposal serializes");
-    let whole_host = (1..20_000).map(|port| (port, Named::At(format!("127.0.0.1:{port}"))));
+    let whole_host = (1..20_000).map(|port| (port, BookEntry::At(format!("127.0.0.1:{port}"))));
     vec![
         // The highest possible term, after which no member could be elected.
         raft_message(MessageType::MsgAppendResponse, (own, to), |message| {
@@ -113,7 +113,7 @@ fn attacks(own: u64, to: u64) -> Vec<Frame> {
 
 /// Sends all attack frames repeatedly from the member's address. Returns true if a connection was
 /// ever established.
-fn floods(at: HostPort, name: &str, stolen: &Loaded, others: &[(HostPort, u64)]) -> bool {
+fn run_flood(at: HostPort, name: &str, stolen: &Loaded, others: &[(HostPort, u64)]) -> bool {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {
         let identity = stolen.identity.clone().expect("the node was a member");
@@ -128,8 +128,8 @@ fn floods(at: HostPort, name: &str, stolen: &Loaded, others: &[(HostPort, u64)])
         peers.set_keys(OwnKeys::new(&stolen.keys).expect("keys"));
         peers.set_targets(others.iter().map(|(addr, _)| addr.clone()).collect());
         let all: Vec<_> = others.iter().map(|(addr, to)| (addr, attacks(id, *to))).collect();
-        let (began, mut sent) = (Instant::now(), false);
-        while began.elapsed() < FLOOD {
+        let (started, mut sent) = (Instant::now(), false);
+        while started.elapsed() < FLOOD {
             for (addr, frames) in &all {
                 frames.iter().for_each(|frame| sent |= peers.send(addr, frame.clone()));
             }
@@ -168,19 +168,19 @@ fn flood_with_valid_member_key_does_not_depose_leader() {
     let (at, name) = (raft_addr(stolen), cluster.nodes[stolen].name.clone());
     cluster.nodes[stolen].kill();
     let keys = SledLog::read_stopped(&cluster.nodes[stolen].state().join("log")).expect("readable");
-    let agrees = |cluster: &Cluster, wait: u64| {
+    let commits_change = |cluster: &Cluster, wait: u64| {
         let change = json!({"loop_wait": wait}).to_string();
         let answer = http::patch(&cluster.nodes[leader].rest(), "/config", &change);
         answer.is_some_and(|(code, _)| code == 200)
     };
-    wait_until("the other two nodes to commit a change", 60, || agrees(&cluster, 2));
+    wait_until("the other two nodes to commit a change", 60, || commits_change(&cluster, 2));
     let before = (cluster.timeline(leader), lease(&cluster).expect("a dump"));
     let daemons = [leader, other].map(|k| cluster.nodes[k].daemon());
     let memory_before = daemons.map(memory);
 
-    let flood = std::thread::spawn(move || floods(at, &name, &keys, &others));
+    let flood = std::thread::spawn(move || run_flood(at, &name, &keys, &others));
     std::thread::sleep(FLOOD / 2);
-    wait_until("a change to commit during the flood", 60, || agrees(&cluster, 1));
+    wait_until("a change to commit during the flood", 60, || commits_change(&cluster, 1));
     assert!(flood.join().expect("the flood thread finishes"), "the attacker was not admitted");
     let grown = [0, 1].map(|k| memory(daemons[k]).saturating_sub(memory_before[k]));
     eprintln!("the daemons have grown by {grown:?} MiB");

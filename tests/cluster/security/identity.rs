@@ -11,7 +11,7 @@ use crate::harness::cluster::{Cluster, Spec, wait_until};
 
 /// Returns the Raft ID and member record of node `of`, according to the replicated state on node
 /// `by`.
-pub fn described(cluster: &Cluster, by: usize, of: usize) -> (u64, Value) {
+pub fn member_record(cluster: &Cluster, by: usize, of: usize) -> (u64, Value) {
     let dump = cluster.nodes[by].dump().expect("the node responds");
     let members = dump["cluster"]["members"].as_object().expect("members").clone();
     let name = &cluster.nodes[of].name;
@@ -37,7 +37,7 @@ pub fn run<T>(work: impl Future<Output = T>) -> T {
 
 /// Connects to the nodes in `to` as a peer that knows the password, using the given ID, name and
 /// keys. Returns the connections and the `Hello` that was sent.
-async fn greets(id: u64, name: &str, keys: &[PrivateKey], to: &[HostPort]) -> (Peers, Hello) {
+async fn connect_as(id: u64, name: &str, keys: &[PrivateKey], to: &[HostPort]) -> (Peers, Hello) {
     let key = Key::stretch("raft-geheim", "service/e2e").expect("enough memory for key stretching");
     let any = HostPort { host: "127.0.0.1".into(), port: 0 };
     let hello = Hello::new("service/e2e", id, name, "");
@@ -53,10 +53,15 @@ async fn greets(id: u64, name: &str, keys: &[PrivateKey], to: &[HostPort]) -> (P
 
 /// Sends join requests to the nodes for `seconds`, asking them to admit this member or to update
 /// its address.
-async fn asks(peers: &Peers, to: &[HostPort], (id, member): (u64, &Value), seconds: u64) {
+async fn send_join_requests(
+    peers: &Peers,
+    to: &[HostPort],
+    (id, member): (u64, &Value),
+    seconds: u64,
+) {
     let message = json!({"join": {"id": id, "member": member}}).to_string().into_bytes();
-    let began = Instant::now();
-    while began.elapsed() < Duration::from_secs(seconds) {
+    let started = Instant::now();
+    while started.elapsed() < Duration::from_secs(seconds) {
         for addr in to {
             peers.send(addr, Frame::Peer(message.clone()));
         }
@@ -66,7 +71,7 @@ async fn asks(peers: &Peers, to: &[HostPort], (id, member): (u64, &Value), secon
 
 /// Impersonates the member from another address and asks the nodes to adopt that address. Returns
 /// true if any node did.
-fn takes_the_place(
+fn try_impersonation(
     cluster: &Cluster,
     to: &[usize],
     (id, mut member): (u64, Value),
@@ -75,10 +80,10 @@ fn takes_the_place(
     let addrs: Vec<HostPort> = to.iter().map(|k| raft_addr(cluster, *k)).collect();
     let own = run(async {
         let name = member["name"].as_str().expect("a name").to_owned();
-        let (peers, hello) = greets(id, &name, keys, &addrs).await;
+        let (peers, hello) = connect_as(id, &name, keys, &addrs).await;
         member["raft_addr"] = json!(hello.raft_addr);
         member.as_object_mut().expect("a member").remove("key");
-        asks(&peers, &addrs, (id, &member), 5).await;
+        send_join_requests(&peers, &addrs, (id, &member), 5).await;
         hello.raft_addr
     });
     to.iter().any(|k| {
@@ -93,11 +98,11 @@ fn password_alone_cannot_impersonate_absent_member() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
     let leader = cluster.leader();
     let away = cluster.others(leader)[0];
-    let member = described(&cluster, leader, away);
+    let member = member_record(&cluster, leader, away);
     cluster.nodes[away].kill();
-    let own = [PrivateKey::draw().expect("a key")];
+    let own = [PrivateKey::generate().expect("a key")];
     assert!(
-        !takes_the_place(&cluster, &cluster.others(away), member, &own),
+        !try_impersonation(&cluster, &cluster.others(away), member, &own),
         "the impostor replaced the member"
     );
     cluster.start(away);
@@ -111,14 +116,14 @@ fn removed_member_cannot_rejoin_under_old_id() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
     let leader = cluster.leader();
     let lost = cluster.others(leader)[0];
-    let member = described(&cluster, leader, lost);
+    let member = member_record(&cluster, leader, lost);
     cluster.nodes[lost].kill();
     let name = cluster.nodes[lost].name.clone();
     wait_until("the removal", 30, || {
         cluster.ctl(leader, &["members", "remove", &name, "--force"]).0 == 0
     });
     let (others, keys) = (cluster.others(lost), stored_keys(&cluster, lost));
-    assert!(!takes_the_place(&cluster, &others, member, &keys), "the removed member rejoined");
+    assert!(!try_impersonation(&cluster, &others, member, &keys), "the removed member rejoined");
 }
 
 /// A node that asks to join under a name in use is dialed so that it can be rejected. It then
@@ -129,7 +134,7 @@ fn hello_with_member_address_does_not_displace_member() {
     let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
     let leader = cluster.leader();
     let victim = cluster.others(leader)[0];
-    let (id, mut member) = described(&cluster, leader, victim);
+    let (id, mut member) = member_record(&cluster, leader, victim);
     let is_connected = || {
         let peers =
             cluster.nodes[leader].dump().expect("the leader responds")["raft"]["peers"].clone();
@@ -139,11 +144,11 @@ fn hello_with_member_address_does_not_displace_member() {
     assert!(is_connected());
     run(async {
         let to = [raft_addr(&cluster, leader)];
-        let own = [PrivateKey::draw().expect("a key")];
-        let (peers, hello) = greets(7, "stranger", &own, &to).await;
+        let own = [PrivateKey::generate().expect("a key")];
+        let (peers, hello) = connect_as(7, "stranger", &own, &to).await;
         member["raft_addr"] = json!(hello.raft_addr);
         member.as_object_mut().expect("a member").remove("key");
-        asks(&peers, &to, (7, &member), 3).await;
+        send_join_requests(&peers, &to, (7, &member), 3).await;
         peers.set_hello(Hello { raft_addr: raft_addr(&cluster, victim).to_string(), ..hello });
         tokio::time::sleep(Duration::from_secs(2)).await;
     });
@@ -162,20 +167,24 @@ fn key_rotation_under_load_keeps_connections() {
     let writers = cluster.writers();
     cluster.nodes[away].kill();
     wait_until("the other nodes to notice the loss", 10, || {
-        cluster.nodes[leader].said("lost a peer") > 0
+        cluster.nodes[leader].log_count("lost a peer") > 0
     });
     std::thread::sleep(Duration::from_secs(2));
-    let lost = |cluster: &Cluster| [leader, other].map(|k| cluster.nodes[k].said("lost a peer"));
-    let (before, (_, old)) = (lost(&cluster), described(&cluster, leader, leader));
-    let (code, said) = cluster.ctl(other, &["members", "rekey", &names[leader], &names[other]]);
-    assert!(code == 0 && said.contains(&format!("{} has the key", names[leader])), "{said}");
-    assert_ne!(described(&cluster, other, leader).1["key"], old["key"]);
+    let lost =
+        |cluster: &Cluster| [leader, other].map(|k| cluster.nodes[k].log_count("lost a peer"));
+    let (before, (_, old)) = (lost(&cluster), member_record(&cluster, leader, leader));
+    let (code, output) = cluster.ctl(other, &["members", "rekey", &names[leader], &names[other]]);
+    assert!(code == 0 && output.contains(&format!("{} has the key", names[leader])), "{output}");
+    assert_ne!(member_record(&cluster, other, leader).1["key"], old["key"]);
     std::thread::sleep(Duration::from_secs(2));
     assert_eq!(lost(&cluster), before, "a connection was closed");
     cluster.start(away);
     assert_eq!(cluster.wait_settled(40), leader);
-    let (code, said) = cluster.ctl(leader, &["members", "rekey", &names[away]]);
-    assert_eq!(code, 0, "{said}");
+    let (code, output) = cluster.ctl(leader, &["members", "rekey", &names[away]]);
+    assert_eq!(code, 0, "{output}");
     assert!(writers.stop().longest_gap() < Duration::from_secs(2));
-    assert!(cluster.nodes.iter().all(|node| node.said("has the key") == 0), "no node was rejected");
+    assert!(
+        cluster.nodes.iter().all(|node| node.log_count("has the key") == 0),
+        "no node was rejected"
+    );
 }

@@ -29,7 +29,7 @@ fn set(rest: &str, key: &str, value: usize) {
 
 /// Runs one round of changes. Halfway through, the daemons of the given nodes are killed and
 /// restarted one at a time.
-fn change_much(cluster: &mut Cluster, rest: &str, again: [usize; 2]) {
+fn run_change_round(cluster: &mut Cluster, rest: &str, to_restart: [usize; 2]) {
     let done = AtomicUsize::new(0);
     std::thread::scope(|scope| {
         for client in 0..CLIENTS {
@@ -42,7 +42,7 @@ fn change_much(cluster: &mut Cluster, rest: &str, again: [usize; 2]) {
             });
         }
         wait_until("half of the changes", 240, || done.load(Ordering::Relaxed) > CHANGES / 2);
-        for k in again {
+        for k in to_restart {
             cluster.nodes[k].kill_daemon();
             cluster.start(k);
             // Wait for a quorum before killing the next daemon.
@@ -53,7 +53,7 @@ fn change_much(cluster: &mut Cluster, rest: &str, again: [usize; 2]) {
 
 /// Returns true when all nodes have applied the same entries, including the change to `last`, and
 /// have the same state.
-fn agree(cluster: &Cluster, last: usize) -> bool {
+fn states_agree(cluster: &Cluster, last: usize) -> bool {
     let state = |k: usize| cluster.nodes[k].dump().map(|dump| dump["cluster"].clone());
     let states: Option<Vec<Value>> = cluster.numbers().into_iter().map(state).collect();
     states.is_some_and(|all| {
@@ -71,11 +71,11 @@ fn lagging_member_receives_snapshot_and_can_lead() {
     let [away, other] = [0, 1].map(|nth| cluster.others(first)[nth]);
     cluster.nodes[away].kill();
     let rest = cluster.nodes[first].rest();
-    (0..rounds()).for_each(|_| change_much(&mut cluster, &rest, [other, first]));
+    (0..rounds()).for_each(|_| run_change_round(&mut cluster, &rest, [other, first]));
     // Use a separate key, because an abandoned change may still be in flight.
     set(&rest, "maximum_lag_on_syncnode", CHANGES);
     cluster.start(away);
-    wait_until("the same state on all nodes", 60, || agree(&cluster, CHANGES));
+    wait_until("the same state on all nodes", 60, || states_agree(&cluster, CHANGES));
 
     // The restarts may have changed the leader.
     let leader = cluster.wait_settled(60);
@@ -86,10 +86,10 @@ fn lagging_member_receives_snapshot_and_can_lead() {
     cluster.start(third);
     assert_ne!(cluster.wait_writable(40), leader);
     cluster.nodes[away].kill();
-    let kept = SledLog::read_stopped(&cluster.nodes[away].state().join("log"))
+    let loaded = SledLog::read_stopped(&cluster.nodes[away].state().join("log"))
         .expect("the Raft log is intact");
     assert!(
-        kept.snapshot.is_some() && kept.entries.iter().all(|entry| entry.0 > 1_000),
+        loaded.snapshot.is_some() && loaded.entries.iter().all(|entry| entry.0 > 1_000),
         "the member has the snapshot"
     );
 }

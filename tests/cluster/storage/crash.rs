@@ -11,7 +11,7 @@ use crate::harness::http;
 
 /// Asserts that the daemon is terminated by a signal at the requested crash point.
 #[track_caller]
-fn crashes(cluster: &mut Cluster, k: usize, at: &str) {
+fn assert_crashed(cluster: &mut Cluster, k: usize, at: &str) {
     assert_eq!(cluster.nodes[k].wait_exit(60), None, "the daemon aborts at {at}");
 }
 
@@ -20,30 +20,31 @@ fn crashes(cluster: &mut Cluster, k: usize, at: &str) {
 fn crash_at_each(cluster: &mut Cluster, k: usize, records: &[&str]) {
     for at in records {
         cluster.start_with(k, &[("SURUS_CRASH_AT", at)]);
-        crashes(cluster, k, at);
+        assert_crashed(cluster, k, at);
     }
     cluster.start(k);
 }
 
 /// Checks that bootstrap survives crashes at `records`. The crashing node is the one that the
 /// cluster selects to bootstrap.
-fn creation_survives(nodes: usize, records: &[&str]) {
+fn assert_bootstrap_survives(nodes: usize, records: &[&str]) {
     // With a shorter `ttl`, the guard would stop PostgreSQL before a restarted daemon renews the
     // lease, and the attempt would fail.
     let spec = Spec { nodes, ttl_s: 60, ..Spec::default() };
     let Some(mut cluster) = Cluster::plan(spec) else { return };
-    let counted = cluster.count_initdb();
+    let initdb_log = cluster.count_initdb();
     (0..nodes).for_each(|k| cluster.start_with(k, &[("SURUS_CRASH_AT", records[0])]));
     let mut crashed = None;
     wait_until(&format!("a crash at {}", records[0]), 60, || {
         crashed = cluster.numbers().into_iter().find(|k| !cluster.nodes[*k].is_running());
         crashed.is_some()
     });
-    let founder = crashed.expect("a crashed node was found");
-    crashes(&mut cluster, founder, records[0]);
-    crash_at_each(&mut cluster, founder, &records[1..]);
+    let bootstrap_node = crashed.expect("a crashed node was found");
+    assert_crashed(&mut cluster, bootstrap_node, records[0]);
+    crash_at_each(&mut cluster, bootstrap_node, &records[1..]);
     cluster.wait_settled(60);
-    let finished = fs::read_to_string(counted).expect("initdb was run").matches("finished").count();
+    let finished =
+        fs::read_to_string(initdb_log).expect("initdb was run").matches("finished").count();
     assert_eq!(finished, 1, "after crashes at {records:?}, initdb completed {finished} times");
     let first = cluster.system_identifier(0);
     assert!(first.is_some());
@@ -57,15 +58,15 @@ fn creation_survives(nodes: usize, records: &[&str]) {
 fn bootstrap_resumes_after_crash_at_any_step() {
     let states = ["creating", "starting", "creating_roles", "bootstrapped"];
     let records = states.map(|state| format!("bootstrap:{state}"));
-    creation_survives(1, &records.each_ref().map(String::as_str));
-    creation_survives(3, &["bootstrap:creating_roles", "cluster_init:publishing"]);
+    assert_bootstrap_survives(1, &records.each_ref().map(String::as_str));
+    assert_bootstrap_survives(3, &["bootstrap:creating_roles", "cluster_init:publishing"]);
 }
 
 #[test]
 fn cluster_init_resumes_after_crash_at_any_step() {
     let states = ["arming", "bootstrapping", "identifying", "publishing", "initialised"];
     let records = states.map(|state| format!("cluster_init:{state}"));
-    creation_survives(1, &records.each_ref().map(String::as_str));
+    assert_bootstrap_survives(1, &records.each_ref().map(String::as_str));
 }
 
 #[test]
@@ -91,9 +92,9 @@ fn replica_build_resumes_after_crash_at_any_step() {
         crash_at_each(&mut cluster, replica, &records);
         assert_eq!(cluster.wait_settled(60), leader, "after crashes at {records:?}");
     }
-    let seen = writers.stop();
-    assert_eq!(seen.overlap_ms(), 0);
-    cluster.wait_holds_everywhere(&seen.acked());
+    let write_log = writers.stop();
+    assert_eq!(write_log.overlap_ms(), 0);
+    cluster.wait_rows_on_all_nodes(&write_log.acked());
 }
 
 #[test]
@@ -108,14 +109,14 @@ fn promote_resumes_after_crash_at_any_step() {
         let next = cluster.others(leader)[0];
         cluster.nodes[next].kill_daemon();
         cluster.start_with(next, &[("SURUS_CRASH_AT", &at)]);
-        switch_over_until_it_ends(&mut cluster, next);
-        crashes(&mut cluster, next, &at);
+        switch_over_until_crash(&mut cluster, next);
+        assert_crashed(&mut cluster, next, &at);
         cluster.start(next);
         cluster.wait_settled(60);
     }
-    let seen = writers.stop();
-    assert_eq!(seen.overlap_ms(), 0, "two nodes accepted writes");
-    cluster.wait_holds_everywhere(&seen.acked());
+    let write_log = writers.stop();
+    assert_eq!(write_log.overlap_ms(), 0, "two nodes accepted writes");
+    cluster.wait_rows_on_all_nodes(&write_log.acked());
     cluster.wait_same_rows();
 }
 
@@ -143,19 +144,19 @@ fn shutdown_is_not_resumed_after_crash_at_any_step() {
 /// Repeatedly requests a switchover to member `to` until its daemon has exited. A single request
 /// may not suffice: another member becomes leader if `to` does not receive all WAL in time, and
 /// none does while the arbiter changes.
-fn switch_over_until_it_ends(cluster: &mut Cluster, to: usize) {
-    let mut asked: Option<JoinHandle<()>> = None;
+fn switch_over_until_crash(cluster: &mut Cluster, to: usize) {
+    let mut request: Option<JoinHandle<()>> = None;
     wait_until("the next leader's daemon to exit", 180, || {
-        let waits = asked.as_ref().is_some_and(|asked| !asked.is_finished());
-        if !waits && let Some(from) = cluster.settled().filter(|leader| *leader != to) {
-            asked = Some(ask(cluster, from, to));
+        let is_pending = request.as_ref().is_some_and(|request| !request.is_finished());
+        if !is_pending && let Some(from) = cluster.settled().filter(|leader| *leader != to) {
+            request = Some(request_switchover(cluster, from, to));
         }
         !cluster.nodes[to].is_running()
     });
 }
 
 /// Requests the switchover from a separate thread, because the responding daemon may crash.
-fn ask(cluster: &Cluster, from: usize, to: usize) -> JoinHandle<()> {
+fn request_switchover(cluster: &Cluster, from: usize, to: usize) -> JoinHandle<()> {
     let at = cluster.nodes[from].rest();
     let (from, to) = (&cluster.nodes[from].name, &cluster.nodes[to].name);
     let body = format!("{{\"leader\": \"{from}\", \"candidate\": \"{to}\"}}");

@@ -13,7 +13,7 @@ use rustix::process::Signal;
 use serde_json::json;
 use surus::pure::random;
 
-use crate::admin::single_node::{alone, leads};
+use crate::admin::single_node::{leads, single_node_spec};
 use crate::failing_disk::{FailingDisk, How};
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::http;
@@ -21,19 +21,19 @@ use crate::harness::writers::Writers;
 use crate::replication::sync::synchronous;
 
 /// The ways in which a modifying call fails, used in rotation.
-const CHANGES: [How; 3] = [How::Fails, How::IsFull, How::Ends];
+const FAILURE_MODES: [How; 3] = [How::Fails, How::IsFull, How::Ends];
 /// How long calls are chosen randomly.
-const SLICE: Duration = Duration::from_secs(6);
+const SAMPLING_TIME: Duration = Duration::from_secs(6);
 /// Like [`SAMPLING_TIME`], but for `SURUS_ALL` when there are too many calls to fail each one.
-const LONG_SLICE: Duration = Duration::from_secs(600);
+const LONG_SAMPLING_TIME: Duration = Duration::from_secs(600);
 /// How long a disk stays full.
-const FULL: Duration = Duration::from_secs(2);
+const DISK_FULL_TIME: Duration = Duration::from_secs(2);
 /// Maximum wait for the call that is to fail.
-const PART_MAX: Duration = Duration::from_secs(120);
+const PHASE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A phase in the run of a single node.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Part {
+enum Phase {
     Start,
     /// A settings change, until it takes effect.
     Change,
@@ -41,16 +41,16 @@ enum Part {
     Stop,
 }
 
-const LIFE: [Part; 4] = [Part::Start, Part::Change, Part::Restart, Part::Stop];
+const PHASES: [Phase; 4] = [Phase::Start, Phase::Change, Phase::Restart, Phase::Stop];
 
 /// Promises P2, P6 and P7.
 #[test]
 fn bootstrap_survives_any_failed_disk_call() {
-    let Some(mut site) = Site::plan(alone(json!({}))) else { return };
-    let calls = [site.live(Part::Start, 0, How::Fails)];
-    drop(site);
-    walk(None, calls, &CHANGES, |_, [(at, how)]| {
-        Site::plan(alone(json!({})))?.live(Part::Start, at, how);
+    let Some(mut fixture) = FaultyCluster::plan(single_node_spec(json!({}))) else { return };
+    let calls = [fixture.run_phase(Phase::Start, 0, How::Fails)];
+    drop(fixture);
+    explore_failures(None, calls, &FAILURE_MODES, |_, [(at, how)]| {
+        FaultyCluster::plan(single_node_spec(json!({})))?.run_phase(Phase::Start, at, how);
         None
     });
 }
@@ -58,62 +58,62 @@ fn bootstrap_survives_any_failed_disk_call() {
 /// Promises P2, P6 and P7.
 #[test]
 fn node_recovers_from_any_failed_disk_call() {
-    lives(&CHANGES);
+    check_all_phases(&FAILURE_MODES);
 }
 
 /// Promises P2, P6 and P7.
 #[test]
 fn node_recovers_from_any_failed_open() {
-    lives(&[How::NoDescriptor]);
+    check_all_phases(&[How::NoDescriptor]);
 }
 
-fn lives(hows: &[How]) {
-    let Some(mut site) = Site::created() else { return };
-    let calls = LIFE.map(|part| site.live(part, 0, hows[0]));
-    walk(Some(site), calls, hows, |site, refused| {
-        let mut site = site.or_else(Site::created)?;
-        for (part, (at, how)) in LIFE.into_iter().zip(refused) {
+fn check_all_phases(modes: &[How]) {
+    let Some(mut fixture) = FaultyCluster::created() else { return };
+    let calls = PHASES.map(|phase| fixture.run_phase(phase, 0, modes[0]));
+    explore_failures(Some(fixture), calls, modes, |fixture, refused| {
+        let mut fixture = fixture.or_else(FaultyCluster::created)?;
+        for (phase, (at, how)) in PHASES.into_iter().zip(refused) {
             // Always run the start and stop phases, because the next run depends on them.
-            if at > 0 || matches!(part, Part::Start | Part::Stop) {
-                site.live(part, at, how);
+            if at > 0 || matches!(phase, Phase::Start | Phase::Stop) {
+                fixture.run_phase(phase, at, how);
             }
         }
-        Some(site)
+        Some(fixture)
     });
 }
 
 /// Injects the failure into the disk of the leader or of its successor. Promises P1, P2 and P7.
 #[test]
 fn switchover_loses_nothing_on_any_failed_disk_call() {
-    let Some(mut site) = Site::of_three() else { return };
-    let calls = site.switch_over(0, (0, How::Fails));
-    walk(Some(site), calls, &CHANGES, |site, refused| {
-        let mut site = site.or_else(Site::of_three)?;
+    let Some(mut fixture) = FaultyCluster::of_three() else { return };
+    let calls = fixture.switch_over(0, (0, How::Fails));
+    explore_failures(Some(fixture), calls, &FAILURE_MODES, |fixture, refused| {
+        let mut fixture = fixture.or_else(FaultyCluster::of_three)?;
         for (of, refused) in refused.into_iter().enumerate() {
-            site.switch_over(of, refused);
+            fixture.switch_over(of, refused);
         }
-        Some(site)
+        Some(fixture)
     });
 }
 
 /// Calls `run_phase` once per round with the call to fail in each phase. `calls` holds the number
 /// of calls per phase. After a failure it continues with a new cluster, because the search is slow
 /// and every finding is useful.
-fn walk<const N: usize>(
-    mut site: Option<Site>,
+fn explore_failures<const N: usize>(
+    mut fixture: Option<FaultyCluster>,
     calls: [i64; N],
-    hows: &[How],
-    live: impl Fn(Option<Site>, [(i64, How); N]) -> Option<Site>,
+    modes: &[How],
+    run_phase: impl Fn(Option<FaultyCluster>, [(i64, How); N]) -> Option<FaultyCluster>,
 ) {
     eprintln!("{calls:?} calls");
     assert!(calls[0] > 10, "the calls are not intercepted");
-    let how = |at: i64| hows[(at as u64).wrapping_add(seed()) as usize % hows.len()];
+    let how = |at: i64| modes[(at as u64).wrapping_add(seed()) as usize % modes.len()];
     let mut failures = 0;
-    for round in rounds(calls, hows.len() > 1) {
-        let (before, refused) = (site.take(), round.map(|at| (at, how(at))));
-        let lived = catch_unwind(AssertUnwindSafe(|| live(before, refused)));
-        failures += usize::from(lived.is_err());
-        site = lived.unwrap_or_default();
+    for round in rounds(calls, modes.len() > 1) {
+        let (before, refused) = (fixture.take(), round.map(|at| (at, how(at))));
+        let outcome = catch_unwind(AssertUnwindSafe(|| run_phase(before, refused)));
+        failures += usize::from(outcome.is_err());
+        fixture = outcome.unwrap_or_default();
     }
     assert_eq!(failures, 0, "the failed call is printed above each assertion failure");
 }
@@ -125,21 +125,23 @@ fn seed() -> u64 {
 /// Returns, for each round, the number of the call to fail in each phase (0 for none). The rounds
 /// cover either every call or random calls for a limited time.
 fn rounds<const N: usize>(calls: [i64; N], each: bool) -> Box<dyn Iterator<Item = [i64; N]>> {
-    let is_whole = std::env::var_os("SURUS_ALL").is_some();
-    if is_whole && each {
+    let is_exhaustive = std::env::var_os("SURUS_ALL").is_some();
+    if is_exhaustive && each {
         let most = calls.into_iter().max().unwrap_or_default();
         return Box::new((1..=most).map(move |at| calls.map(|all| if at > all { 0 } else { at })));
     }
-    let (time, began) = (if is_whole { LONG_SLICE } else { SLICE }, Instant::now());
-    let mut drawn = seed();
-    let mut draw = move |all: i64| 1 + (random::next(&mut drawn) % all.max(1) as u64) as i64;
-    let draws = std::iter::repeat_with(move || calls.map(&mut draw));
-    Box::new(draws.take_while(move |_| began.elapsed() < time))
+    let (time, started) =
+        (if is_exhaustive { LONG_SAMPLING_TIME } else { SAMPLING_TIME }, Instant::now());
+    let mut rng_state = seed();
+    let mut random_call =
+        move |all: i64| 1 + (random::next(&mut rng_state) % all.max(1) as u64) as i64;
+    let random_rounds = std::iter::repeat_with(move || calls.map(&mut random_call));
+    Box::new(random_rounds.take_while(move |_| started.elapsed() < time))
 }
 
 /// A cluster whose daemons can have a system call fail. Its PostgreSQL servers and guards are not
 /// affected.
-struct Site {
+struct FaultyCluster {
     cluster: Cluster,
     disks: Vec<FailingDisk>,
     /// The length of each node's log file when its current daemon was started.
@@ -150,13 +152,13 @@ struct Site {
     last: u64,
 }
 
-impl Site {
-    fn plan(spec: Spec) -> Option<Site> {
+impl FaultyCluster {
+    fn plan(spec: Spec) -> Option<FaultyCluster> {
         let mut cluster = Cluster::plan(spec)?;
         let disks: Vec<_> =
             cluster.numbers().into_iter().map(|k| disk_of(&mut cluster, k)).collect();
         let logged = vec![0; disks.len()];
-        Some(Site { cluster, disks, logged, acked: BTreeSet::new(), last: 0 })
+        Some(FaultyCluster { cluster, disks, logged, acked: BTreeSet::new(), last: 0 })
     }
 
     fn start(&mut self, k: usize) {
@@ -165,98 +167,98 @@ impl Site {
     }
 
     /// Returns a single node that has bootstrapped its cluster and was then stopped.
-    fn created() -> Option<Site> {
-        let mut site = Site::plan(alone(json!({})))?;
-        site.live(Part::Start, 0, How::Fails);
-        site.live(Part::Stop, 0, How::Fails);
-        Some(site)
+    fn created() -> Option<FaultyCluster> {
+        let mut fixture = FaultyCluster::plan(single_node_spec(json!({})))?;
+        fixture.run_phase(Phase::Start, 0, How::Fails);
+        fixture.run_phase(Phase::Stop, 0, How::Fails);
+        Some(fixture)
     }
 
-    fn of_three() -> Option<Site> {
+    fn of_three() -> Option<FaultyCluster> {
         let file = json!({"bootstrap": {"dcs": {"synchronous_mode": true}}});
-        let mut site = Site::plan(Spec { file, ..Spec::default() })?;
-        site.cluster.numbers().into_iter().for_each(|k| site.start(k));
-        site.cluster.wait_settled(120);
-        site.cluster.make_table();
-        Some(site)
+        let mut fixture = FaultyCluster::plan(Spec { file, ..Spec::default() })?;
+        fixture.cluster.numbers().into_iter().for_each(|k| fixture.start(k));
+        fixture.cluster.wait_settled(120);
+        fixture.cluster.make_table();
+        Some(fixture)
     }
 
     /// Runs one phase on a single node and fails call number `at` (0 for none). Returns the number
     /// of calls.
-    fn live(&mut self, part: Part, at: i64, how: How) -> i64 {
+    fn run_phase(&mut self, phase: Phase, at: i64, how: How) -> i64 {
         let work_mem = self.next_work_mem();
         let (node, change) = (&self.cluster.nodes[0], settings(&work_mem));
         let (rest, before) = (node.rest(), node.postmaster());
-        self.disks[0].refuse(at, how);
+        self.disks[0].fail_call(at, how);
         // Send the request without waiting, because the daemon may exit before it responds.
-        let asked = match part {
-            Part::Change => {
+        let request = match phase {
+            Phase::Change => {
                 Some(std::thread::spawn(move || http::patch(&rest, "/config", &change)))
             }
-            Part::Restart => Some(std::thread::spawn(move || http::post(&rest, "/restart", "{}"))),
-            Part::Start | Part::Stop => None,
+            Phase::Restart => Some(std::thread::spawn(move || http::post(&rest, "/restart", "{}"))),
+            Phase::Start | Phase::Stop => None,
         };
-        match part {
-            Part::Start => self.start(0),
-            Part::Stop => self.cluster.nodes[0].signal(Signal::TERM),
-            Part::Change | Part::Restart => {}
+        match phase {
+            Phase::Start => self.start(0),
+            Phase::Stop => self.cluster.nodes[0].signal(Signal::TERM),
+            Phase::Change | Phase::Restart => {}
         }
-        let is_done = |cluster: &Cluster| match part {
-            Part::Start => leads(cluster),
-            Part::Change => cluster.nodes[0].sql("SHOW work_mem").as_ref() == Some(&work_mem),
-            Part::Restart => {
+        let is_done = |cluster: &Cluster| match phase {
+            Phase::Start => leads(cluster),
+            Phase::Change => cluster.nodes[0].sql("SHOW work_mem").as_ref() == Some(&work_mem),
+            Phase::Restart => {
                 let now = cluster.nodes[0].postmaster();
                 now.is_some() && now != before && leads(cluster)
             }
-            Part::Stop => false,
+            Phase::Stop => false,
         };
-        let (calls, what) = self.outlast(0, &format!("{part:?}"), (at, how), is_done);
+        let (calls, what) = self.wait_for_phase(0, &format!("{phase:?}"), (at, how), is_done);
         let answer =
-            asked.and_then(|asked| asked.join().expect("the request thread does not panic"));
-        let is_promised = answer.is_some_and(|(code, _)| code == 200);
-        if part == Part::Stop {
+            request.and_then(|request| request.join().expect("the request thread does not panic"));
+        let is_acknowledged = answer.is_some_and(|(code, _)| code == 200);
+        if phase == Phase::Stop {
             let ended = format!("the daemon to exit after {what}");
             wait_until(&ended, 120, || !self.cluster.nodes[0].is_running());
         }
-        if part != Part::Stop || at > 0 {
-            self.leads_again(&what, |cluster| !is_promised || is_done(cluster));
+        if phase != Phase::Stop || at > 0 {
+            self.assert_leads_again(&what, |cluster| !is_acknowledged || is_done(cluster));
         }
-        if part == Part::Stop && at > 0 {
-            self.live(Part::Stop, 0, how);
+        if phase == Phase::Stop && at > 0 {
+            self.run_phase(Phase::Stop, 0, how);
         }
         calls
     }
 
     /// Waits until a phase is done or the daemon has exited. A full disk gets free space again
     /// after a while. Returns the number of calls and a description of the failed call.
-    fn outlast(
+    fn wait_for_phase(
         &mut self,
         k: usize,
-        part: &str,
+        phase: &str,
         (at, how): (i64, How),
         is_done: impl Fn(&Cluster) -> bool,
     ) -> (i64, String) {
-        let (began, mut refused_at) = (Instant::now(), None::<Instant>);
+        let (started, mut refused_at) = (Instant::now(), None::<Instant>);
         while self.cluster.nodes[k].is_running() && !is_done(&self.cluster) {
-            if at > 0 && self.disks[k].seen() >= at {
+            if at > 0 && self.disks[k].call_count() >= at {
                 refused_at.get_or_insert_with(Instant::now);
             }
-            let is_full = refused_at.is_none_or(|at| at.elapsed() < FULL);
-            if !is_full || began.elapsed() > PART_MAX {
+            let is_full = refused_at.is_none_or(|at| at.elapsed() < DISK_FULL_TIME);
+            if !is_full || started.elapsed() > PHASE_TIMEOUT {
                 break;
             }
             std::thread::sleep(Duration::from_millis(20));
         }
-        let (calls, refused) = (self.disks[k].seen(), self.disks[k].refused());
-        self.disks[k].refuse(0, how);
-        let what = format!("{part}, call {at} of {calls}, {how:?}: {refused}");
+        let (calls, refused) = (self.disks[k].call_count(), self.disks[k].failed_call());
+        self.disks[k].fail_call(0, how);
+        let what = format!("{phase}, call {at} of {calls}, {how:?}: {refused}");
         eprintln!("{what}");
         if at > 0 {
             // Give a daemon that exits because of the failure time to do so.
             std::thread::sleep(Duration::from_millis(300));
         }
         if !matches!(how, How::Ends) {
-            self.assert_told(k, &what);
+            self.assert_error_logged(k, &what);
         }
         (calls, what)
     }
@@ -264,17 +266,17 @@ impl Site {
     /// Asserts that the daemon did not panic and, if it exited, that it did so itself and logged
     /// the error. The error may appear anywhere in this run's log, because on a slow disk the
     /// daemon exits long after the failed call.
-    fn assert_told(&mut self, k: usize, what: &str) {
+    fn assert_error_logged(&mut self, k: usize, what: &str) {
         let (logged, node) = (self.logged[k], &mut self.cluster.nodes[k]);
         let log = node.log_text();
-        let said = log.get(logged..).unwrap_or(&log);
-        assert!(!said.contains("panicked at"), "a panic after {what}");
+        let run_log = log.get(logged..).unwrap_or(&log);
+        assert!(!run_log.contains("panicked at"), "a panic after {what}");
         if !node.is_running() {
             let ended = node.child.as_mut().and_then(|child| child.wait().ok());
             let code = ended.and_then(|ended| ended.code());
-            let is_told = code == Some(0) || said.contains("(os error ");
+            let is_logged = code == Some(0) || run_log.contains("(os error ");
             assert!(
-                code.is_some() && is_told,
+                code.is_some() && is_logged,
                 "exit status {ended:?} without a logged reason after {what}"
             );
         }
@@ -282,7 +284,7 @@ impl Site {
 
     /// Asserts that the node recovers without intervention. A daemon that exited is restarted once,
     /// as systemd would do, and must not treat either of its stores as damaged.
-    fn comes_back(&mut self, k: usize, what: &str, mut is_back: impl FnMut(&Cluster) -> bool) {
+    fn assert_recovers(&mut self, k: usize, what: &str, mut is_back: impl FnMut(&Cluster) -> bool) {
         let mut starts = 0;
         wait_until(&format!("the node to recover after {what}"), 180, || {
             if !self.cluster.nodes[k].is_running() {
@@ -302,18 +304,18 @@ impl Site {
     /// Asserts that a single node leads again and that an acknowledged request took effect. A
     /// further configuration change must reach PostgreSQL, which must accept a new row and still
     /// have all earlier rows.
-    fn leads_again(&mut self, what: &str, is_kept: impl Fn(&Cluster) -> bool) {
+    fn assert_leads_again(&mut self, what: &str, is_applied: impl Fn(&Cluster) -> bool) {
         let work_mem = self.next_work_mem();
-        let (id, change, mut is_led) = (self.last, settings(&work_mem), false);
+        let (id, change, mut has_led) = (self.last, settings(&work_mem), false);
         let row = format!(
             "CREATE TABLE IF NOT EXISTS acked (id bigint, node int); \
              INSERT INTO acked VALUES ({id}, 0) RETURNING id"
         );
-        self.comes_back(0, what, |cluster| {
+        self.assert_recovers(0, what, |cluster| {
             let node = &cluster.nodes[0];
-            is_led = is_led || leads(cluster) && is_kept(cluster);
+            has_led = has_led || leads(cluster) && is_applied(cluster);
             let patch = || http::patch(&node.rest(), "/config", &change);
-            is_led
+            has_led
                 && patch().is_some_and(|(code, _)| code == 200)
                 && node.sql("SHOW work_mem").as_ref() == Some(&work_mem)
                 && node.sql(&row).is_some()
@@ -343,24 +345,24 @@ impl Site {
         let both = [leader, next.expect("a synchronous standby was found")];
         self.last += 1_000_000;
         let writers = Writers::start_at(&self.cluster.addresses(), self.last);
-        both.iter().for_each(|k| self.disks[*k].refuse(0, how));
-        self.disks[both[of]].refuse(at, how);
+        both.iter().for_each(|k| self.disks[*k].fail_call(0, how));
+        self.disks[both[of]].fail_call(at, how);
         let [from, to] = both.map(|k| &self.cluster.nodes[k].name);
-        let order = json!({"leader": from, "candidate": to}).to_string();
+        let body = json!({"leader": from, "candidate": to}).to_string();
         let rest = self.cluster.nodes[leader].rest();
-        let asked = std::thread::spawn(move || http::post(&rest, "/switchover", &order));
-        let is_done = |cluster: &Cluster| asked.is_finished() && cluster.settled().is_some();
-        let part = ["the leader hands over", "its successor takes over"][of];
-        let (calls, what) = self.outlast(both[of], part, (at, how), is_done);
-        let others = self.disks[both[1 - of]].seen();
+        let request = std::thread::spawn(move || http::post(&rest, "/switchover", &body));
+        let is_done = |cluster: &Cluster| request.is_finished() && cluster.settled().is_some();
+        let phase = ["the leader hands over", "its successor takes over"][of];
+        let (calls, what) = self.wait_for_phase(both[of], phase, (at, how), is_done);
+        let others = self.disks[both[1 - of]].call_count();
 
-        self.comes_back(both[of], &what, |cluster| cluster.settled().is_some());
+        self.assert_recovers(both[of], &what, |cluster| cluster.settled().is_some());
         let back = Instant::now();
         wait_until(&format!("writes after {what}"), 30, || writers.acked_since(back) > 20);
-        let seen = writers.stop();
-        assert_eq!(seen.overlap_ms(), 0, "two nodes accepted writes after {what}");
-        self.acked.extend(seen.acked());
-        self.cluster.wait_holds_everywhere(&self.acked);
+        let write_log = writers.stop();
+        assert_eq!(write_log.overlap_ms(), 0, "two nodes accepted writes after {what}");
+        self.acked.extend(write_log.acked());
+        self.cluster.wait_rows_on_all_nodes(&self.acked);
         if of == 0 { [calls, others] } else { [others, calls] }
     }
 }
@@ -368,13 +370,13 @@ impl Site {
 /// Enables fault injection for the system calls that this node's daemon makes on files in its
 /// directory.
 fn disk_of(cluster: &mut Cluster, k: usize) -> FailingDisk {
-    let place = cluster.root().join(format!("disk{k}"));
-    fs::create_dir(&place).expect("create the directory");
-    let disk = FailingDisk::make(&place);
+    let dir = cluster.root().join(format!("disk{k}"));
+    fs::create_dir(&dir).expect("create the directory");
+    let disk = FailingDisk::make(&dir);
     let variables = disk.variables(&cluster.nodes[k].dir);
     let assigned = variables.iter().map(|(name, value)| format!("{name}={}", value.display()));
-    let words = ["env", "FAILING_IN=surus"].map(String::from);
-    cluster.nodes[k].prefix = words.into_iter().chain(assigned).collect();
+    let args = ["env", "FAILING_IN=surus"].map(String::from);
+    cluster.nodes[k].prefix = args.into_iter().chain(assigned).collect();
     disk
 }
 

@@ -53,7 +53,7 @@ struct Machines {
     cluster: Cluster,
 }
 
-fn in_time<T>(all: &[T]) -> &[T] {
+fn selected_cases<T>(all: &[T]) -> &[T] {
     if std::env::var_os("SURUS_ALL").is_some() { all } else { &all[..1] }
 }
 
@@ -82,7 +82,7 @@ impl Machines {
     }
 
     /// Cuts the power of these nodes simultaneously.
-    fn cut(&mut self, nodes: &[usize]) {
+    fn power_cut(&mut self, nodes: &[usize]) {
         nodes.iter().for_each(|k| self.disks[*k].cut_power().expect("the disk is powered on"));
         nodes.iter().for_each(|k| self.cluster.nodes[*k].kill());
     }
@@ -98,10 +98,10 @@ impl Machines {
     /// Waits until one of these daemons has crashed after `record`. Polls frequently, because
     /// anything that a process flushes in the meantime would survive the power cut.
     #[track_caller]
-    fn await_end(&mut self, nodes: &[usize], record: &str) {
-        let began = Instant::now();
+    fn wait_for_crash(&mut self, nodes: &[usize], record: &str) {
+        let started = Instant::now();
         while nodes.iter().all(|k| self.cluster.nodes[*k].is_running()) {
-            assert!(began.elapsed() < Duration::from_secs(120), "no daemon crashed at {record}");
+            assert!(started.elapsed() < Duration::from_secs(120), "no daemon crashed at {record}");
             std::thread::sleep(Duration::from_millis(1));
         }
     }
@@ -116,21 +116,25 @@ impl Machines {
     }
 
     /// Brings the cluster to `moment` and returns the nodes that have power.
-    fn come_to(&mut self, moment: Moment, within: impl FnOnce(u64) -> Duration) -> Vec<usize> {
+    fn advance_to(
+        &mut self,
+        moment: Moment,
+        random_delay: impl FnOnce(u64) -> Duration,
+    ) -> Vec<usize> {
         let leader = self.cluster.leader();
         let others = self.cluster.others(leader);
         match moment {
-            Moment::Writes => std::thread::sleep(within(1_500)),
+            Moment::Writes => std::thread::sleep(random_delay(1_500)),
             Moment::ChangesLeader => {
-                self.cut(&[leader]);
-                std::thread::sleep(Duration::from_secs(TTL_S.into()) + within(2_500));
+                self.power_cut(&[leader]);
+                std::thread::sleep(Duration::from_secs(TTL_S.into()) + random_delay(2_500));
                 return others;
             }
             Moment::CopiesReplica => {
                 self.cluster.nodes[others[0]].kill();
                 self.cluster.nodes[others[0]].wipe_data();
                 self.cluster.start(others[0]);
-                std::thread::sleep(within(4_000));
+                std::thread::sleep(random_delay(4_000));
             }
         }
         self.cluster.numbers()
@@ -139,10 +143,10 @@ impl Machines {
     /// Asserts that only one node accepted writes at a time and that every acknowledged write is on
     /// all nodes.
     #[track_caller]
-    fn assert_whole(&self, writers: Writers) {
-        let seen = writers.stop();
-        assert_eq!(seen.overlap_ms(), 0, "two nodes accepted writes");
-        self.cluster.wait_holds_everywhere(&seen.acked());
+    fn assert_consistent(&self, writers: Writers) {
+        let write_log = writers.stop();
+        assert_eq!(write_log.overlap_ms(), 0, "two nodes accepted writes");
+        self.cluster.wait_rows_on_all_nodes(&write_log.acked());
         self.cluster.wait_same_rows();
     }
 }
@@ -162,72 +166,74 @@ fn leader_rejoins_as_replica_after_power_failure() {
     wait_until("a synchronous standby", 30, || synchronous(&machines.cluster, old).len() == 1);
     let writers = machines.cluster.writers();
     wait_until("some writes", 20, || writers.acked().len() > 50);
-    let cut = Instant::now();
-    machines.cut(&[old]);
+    let power_cut = Instant::now();
+    machines.power_cut(&[old]);
     let new = machines.cluster.wait_writable(30);
     assert_ne!(new, old);
-    wait_until("new writes", 30, || writers.acked_since(cut) > 20);
+    wait_until("new writes", 30, || writers.acked_since(power_cut) > 20);
     machines.boot(&[old]);
     assert_eq!(machines.cluster.wait_settled(60), new);
-    machines.assert_whole(writers);
+    machines.assert_consistent(writers);
 }
 
 /// Promises P2, P3 and P7.
 #[test]
 fn cluster_survives_power_failure_of_all_nodes() {
-    in_time(&SEEDS).iter().for_each(|seed| all_lose_power(*seed));
+    selected_cases(&SEEDS).iter().for_each(|seed| all_lose_power(*seed));
 }
 
 fn all_lose_power(seed: u64) {
     eprintln!("seed {seed}");
-    let mut drawn = seed;
-    let mut within = |ms: u64| Duration::from_millis(random::next(&mut drawn) % ms);
+    let mut rng_state = seed;
+    let mut random_delay = |ms: u64| Duration::from_millis(random::next(&mut rng_state) % ms);
     let Some(mut machines) = Machines::plan(3) else { return };
     (0..3).for_each(|k| machines.cluster.start(k));
-    std::thread::sleep(within(CREATION_MS));
-    machines.cut(&[0, 1, 2]);
+    std::thread::sleep(random_delay(CREATION_MS));
+    machines.power_cut(&[0, 1, 2]);
     machines.boot(&[0, 1, 2]);
     machines.cluster.wait_settled(180);
     let created = machines.identifier();
     machines.cluster.make_table();
     let writers = machines.cluster.writers();
-    for moment in in_time(&MOMENTS) {
+    for moment in selected_cases(&MOMENTS) {
         let since = Instant::now();
         wait_until("some writes", 30, || writers.acked_since(since) > 20);
-        let with_power = machines.come_to(*moment, &mut within);
-        machines.cut(&with_power);
+        let with_power = machines.advance_to(*moment, &mut random_delay);
+        machines.power_cut(&with_power);
         machines.boot(&[0, 1, 2]);
         machines.cluster.wait_settled(180);
         assert_eq!(machines.identifier(), created, "{moment:?}");
     }
-    machines.assert_whole(writers);
+    machines.assert_consistent(writers);
 }
 
 /// Each step's writes must be durable before the next step's record is. Otherwise lost data would
 /// be treated as never written, and a partial cluster as complete. Promises P3 and P6.
 #[test]
 fn bootstrap_resumes_after_power_failure_at_any_record() {
-    in_time(&CREATION).iter().for_each(|(record, is_whole)| creation_is_cut(record, *is_whole));
+    selected_cases(&CREATION)
+        .iter()
+        .for_each(|(record, is_complete)| cut_power_during_bootstrap(record, *is_complete));
 }
 
-fn creation_is_cut(record: &str, is_whole: bool) {
+fn cut_power_during_bootstrap(record: &str, is_complete: bool) {
     let Some(mut machines) = Machines::plan(1) else { return };
     machines.cluster.start_with(0, &[("SURUS_CRASH_AT", record)]);
-    machines.await_end(&[0], record);
+    machines.wait_for_crash(&[0], record);
     // Clients trust the node through this certificate file, so it must not change.
     let certificate = machines.cluster.nodes[0].state().join("rest.pem");
-    let shown = fs::read(&certificate).expect("each node generates a certificate");
-    machines.cut(&[0]);
+    let original = fs::read(&certificate).expect("each node generates a certificate");
+    machines.power_cut(&[0]);
     machines.disks[0].restore_power().expect("no process is using the disk");
     assert!(
-        fs::read(&certificate).is_ok_and(|kept| kept == shown),
+        fs::read(&certificate).is_ok_and(|current| current == original),
         "{record}: the certificate changed"
     );
     let written = identifier_on_disk(&machines.cluster.nodes[0]);
     machines.cluster.start(0);
     machines.cluster.wait_settled(60);
     let created = machines.identifier();
-    assert!(created.is_some() && (!is_whole || created == written), "{record}: {written:?}");
+    assert!(created.is_some() && (!is_complete || created == written), "{record}: {written:?}");
 }
 
 /// Returns the system identifier in the data directory of a node whose PostgreSQL is stopped.
@@ -250,12 +256,12 @@ fn replica_build_resumes_after_power_failure_at_any_record() {
         machines.cluster.nodes[replica].kill();
         machines.cluster.nodes[replica].wipe_data();
         machines.cluster.start_with(replica, &[("SURUS_CRASH_AT", &record)]);
-        machines.await_end(&[replica], &record);
-        machines.cut(&[replica]);
+        machines.wait_for_crash(&[replica], &record);
+        machines.power_cut(&[replica]);
         machines.boot(&[replica]);
         assert_eq!(machines.cluster.wait_settled(60), leader, "{record}");
     }
-    machines.assert_whole(writers);
+    machines.assert_consistent(writers);
 }
 
 /// The leader loses power, and the other nodes lose power while one of them is being promoted.
@@ -276,11 +282,11 @@ fn promotion_resumes_after_power_failure_at_any_record() {
             assert_eq!(machines.cluster.wait_settled(60), leader, "{record}");
         }
         wait_until("a standby", 30, || synchronous(&machines.cluster, leader).len() == 1);
-        machines.cut(&[leader]);
-        machines.await_end(&others, &record);
-        machines.cut(&others);
+        machines.power_cut(&[leader]);
+        machines.wait_for_crash(&others, &record);
+        machines.power_cut(&others);
         machines.boot(&[0, 1, 2]);
         machines.cluster.wait_settled(180);
     }
-    machines.assert_whole(writers);
+    machines.assert_consistent(writers);
 }

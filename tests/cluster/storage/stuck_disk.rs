@@ -8,7 +8,7 @@ use crate::harness::state_disks::state_disks;
 use crate::stopwatch::Stopwatch;
 
 /// A machine stall longer than this may cost a leader its lease, regardless of its disks.
-const STILL_MAX: Duration = Duration::from_secs(3);
+const STALL_MAX: Duration = Duration::from_secs(3);
 
 /// Renewing the lease needs no disk, so writes continue. The Raft log advances without this node.
 #[test]
@@ -26,28 +26,28 @@ fn hung_state_disk_interrupts_neither_writes_nor_raft() {
     let writers = cluster.writers();
     wait_until("some writes", 10, || writers.acked().len() > 50);
 
-    let (began, watch) = (Instant::now(), Stopwatch::start());
+    let (started, watch) = (Instant::now(), Stopwatch::start());
     let frozen = disks[leader].freeze().expect("freeze the disk");
     wait_until("a change committed by the other two nodes", 30, || {
         let answer = http::patch(&cluster.nodes[other].rest(), "/config", r#"{"loop_wait":2}"#);
         answer.is_some_and(|(status, _)| status == 200)
     });
-    eprintln!("the Raft log advances after {:?}", began.elapsed());
+    eprintln!("the Raft log advances after {:?}", started.elapsed());
     std::thread::sleep(2 * ttl);
     let late = Instant::now();
     wait_until("writes long after the disk hung", 10, || writers.acked_since(late) > 50);
     drop(frozen);
 
-    let (now, still) = (cluster.wait_settled(60), watch.longest());
-    let has_led_on = (now, cluster.timeline(now)) == (leader, timeline);
+    let (now, stall) = (cluster.wait_settled(60), watch.longest());
+    let kept_leadership = (now, cluster.timeline(now)) == (leader, timeline);
     assert!(
-        has_led_on || still > STILL_MAX,
-        "renewing the lease needs no disk (longest machine stall: {still:?})"
+        kept_leadership || stall > STALL_MAX,
+        "renewing the lease needs no disk (longest machine stall: {stall:?})"
     );
-    let seen = writers.stop();
-    assert_eq!(seen.overlap_ms(), 0, "two nodes accepted writes");
-    eprintln!("no acknowledged write for {:?}", seen.longest_gap());
-    cluster.wait_holds_everywhere(&seen.acked_before(began));
+    let write_log = writers.stop();
+    assert_eq!(write_log.overlap_ms(), 0, "two nodes accepted writes");
+    eprintln!("no acknowledged write for {:?}", write_log.longest_gap());
+    cluster.wait_rows_on_all_nodes(&write_log.acked_before(started));
     cluster.wait_same_rows();
     drop(cluster);
     drop(disks);

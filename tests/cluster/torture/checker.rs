@@ -71,7 +71,7 @@ impl fmt::Display for Report {
 
 /// The period in which one node was the leader on one timeline.
 #[derive(Clone, Copy, Debug)]
-struct Reign {
+struct Tenure {
     timeline: u32,
     node: usize,
     from: Micros,
@@ -79,7 +79,7 @@ struct Reign {
 }
 
 /// Maximum number of violations of one kind that are reported in detail.
-const TOLD_MAX: usize = 5;
+const REPORTED_MAX: usize = 5;
 
 struct Checker<'a> {
     history: &'a [Entry],
@@ -94,37 +94,37 @@ struct Checker<'a> {
 /// Checks a run and returns the report.
 pub fn check(history: &[Entry], last: &Final, rules: Rules) -> Report {
     let mut set: BTreeMap<(usize, u64), Vec<u64>> = BTreeMap::new();
-    for (client, seq, place) in &last.set {
-        set.entry((*client, *seq)).or_default().push(*place);
+    for (client, seq, index) in &last.set {
+        set.entry((*client, *seq)).or_default().push(*index);
     }
     let stamps = last.steps.iter().map(|(version, stamp)| (*stamp, *version)).collect();
     let report = Report::default();
     let mut checker = Checker { history, last, rules, set, stamps, kinds: BTreeMap::new(), report };
     checker.count();
-    checker.one_writer();
+    checker.check_one_writer();
     checker.losses();
-    checker.doubled();
-    checker.order_of_the_set();
-    checker.order_of_the_register();
-    checker.reads_of_the_set();
-    checker.reads_of_the_register();
-    checker.losses_are_reported();
-    checker.tell_how_many();
+    checker.check_duplicates();
+    checker.check_set_order();
+    checker.check_register_order();
+    checker.check_set_reads();
+    checker.check_register_reads();
+    checker.find_unreported_timelines();
+    checker.summarize_omitted();
     checker.report
 }
 
 impl Checker<'_> {
-    fn broken(&mut self, kind: &'static str, what: String) {
+    fn violation(&mut self, kind: &'static str, what: String) {
         let count = self.kinds.entry(kind).or_default();
         *count += 1;
-        if *count <= TOLD_MAX {
+        if *count <= REPORTED_MAX {
             self.report.violations.push(format!("{kind}: {what}"));
         }
     }
 
-    fn tell_how_many(&mut self) {
-        for (kind, count) in self.kinds.iter().filter(|(_, count)| **count > TOLD_MAX) {
-            let more = count - TOLD_MAX;
+    fn summarize_omitted(&mut self) {
+        for (kind, count) in self.kinds.iter().filter(|(_, count)| **count > REPORTED_MAX) {
+            let more = count - REPORTED_MAX;
             self.report.violations.push(format!("{kind}: and {more} more"));
         }
     }
@@ -162,28 +162,30 @@ impl Checker<'_> {
 
     /// Checks that no write of an earlier leadership period starts after a write of a later period
     /// was acknowledged.
-    fn one_writer(&mut self) {
+    fn check_one_writer(&mut self) {
         let mut first: BTreeMap<(u32, usize), Micros> = BTreeMap::new();
         for (entry, at) in self.acked() {
-            let began = first.entry((at.timeline, entry.node)).or_insert(entry.answered);
-            *began = (*began).min(entry.answered);
+            let started = first.entry((at.timeline, entry.node)).or_insert(entry.answered);
+            *started = (*started).min(entry.answered);
         }
-        let mut reigns: Vec<_> = first.into_iter().collect();
-        reigns.sort_by_key(|(_, began)| *began);
-        let next = |reign: (u32, usize)| {
-            let place = reigns.iter().position(|(r, _)| *r == reign)?;
-            reigns.get(place + 1).copied()
+        let mut tenures: Vec<_> = first.into_iter().collect();
+        tenures.sort_by_key(|(_, started)| *started);
+        let next = |tenure: (u32, usize)| {
+            let index = tenures.iter().position(|(r, _)| *r == tenure)?;
+            tenures.get(index + 1).copied()
         };
         let mut late = Vec::new();
         for (entry, at) in self.acked() {
-            let Some(((timeline, node), began)) = next((at.timeline, entry.node)) else { continue };
-            if entry.sent > began {
-                let ms = (entry.sent - began) / 1000;
+            let Some(((timeline, node), started)) = next((at.timeline, entry.node)) else {
+                continue;
+            };
+            if entry.sent > started {
+                let ms = (entry.sent - started) / 1000;
                 let new = format!("n{} wrote on timeline {timeline}", node + 1);
                 late.push(format!("{ms} ms after {new}, the old leader still accepted: {entry}"));
             }
         }
-        late.into_iter().for_each(|what| self.broken("two writers", what));
+        late.into_iter().for_each(|what| self.violation("two writers", what));
     }
 
     /// Returns the LSN at which the surviving history branches off this timeline.
@@ -205,34 +207,34 @@ impl Checker<'_> {
             let behind = self.report.lost_bytes.entry(at.timeline).or_default();
             *behind = (*behind).max(at.lsn.saturating_sub(end));
             if self.rules.mode == Mode::Sync {
-                self.broken("lost in synchronous mode", entry.to_string());
+                self.violation("lost in synchronous mode", entry.to_string());
             }
         }
-        self.holes(&lost);
+        self.check_holes(&lost);
         if let Mode::Async { lag_max } = self.rules.mode {
-            self.losses_are_bounded(&lost, lag_max);
+            self.check_loss_bound(&lost, lag_max);
         }
     }
 
     /// Reports each lost write for which a later write survives. A write is later if it was sent
     /// after the lost write's response, in the same leadership period.
-    fn holes(&mut self, lost: &[(Entry, Position)]) {
+    fn check_holes(&mut self, lost: &[(Entry, Position)]) {
         let mut latest: BTreeMap<(u32, usize), Micros> = BTreeMap::new();
         for (entry, at) in self.acked().into_iter().filter(|(e, _)| self.survives(e)) {
             let sent = latest.entry((at.timeline, entry.node)).or_default();
             *sent = (*sent).max(entry.sent);
         }
         for (entry, at) in lost {
-            let reign = (at.timeline, entry.node);
-            if latest.get(&reign).is_some_and(|sent| *sent > entry.answered) {
-                self.broken("lost, though later writes survive", entry.to_string());
+            let tenure = (at.timeline, entry.node);
+            if latest.get(&tenure).is_some_and(|sent| *sent > entry.answered) {
+                self.violation("lost, though later writes survive", entry.to_string());
             }
         }
     }
 
     /// Checks that losses stay within `lag_max`. Writes from the old leader's last `ttl` are
     /// exempt, because the other members may not have known about them.
-    fn losses_are_bounded(&mut self, lost: &[(Entry, Position)], lag_max: u64) {
+    fn check_loss_bound(&mut self, lost: &[(Entry, Position)], lag_max: u64) {
         let mut last: BTreeMap<u32, Micros> = BTreeMap::new();
         for (entry, at) in self.acked() {
             let sent = last.entry(at.timeline).or_default();
@@ -240,9 +242,9 @@ impl Checker<'_> {
         }
         for (entry, at) in lost {
             let bytes = at.lsn.saturating_sub(self.end_of(at.timeline));
-            let heard = entry.answered + self.rules.ttl < last[&at.timeline];
-            if heard && bytes > lag_max {
-                self.broken(
+            let was_known = entry.answered + self.rules.ttl < last[&at.timeline];
+            if was_known && bytes > lag_max {
+                self.violation(
                     "lost beyond maximum_lag_on_failover",
                     format!("{bytes} bytes: {entry}"),
                 );
@@ -250,7 +252,7 @@ impl Checker<'_> {
         }
     }
 
-    fn doubled(&mut self) {
+    fn check_duplicates(&mut self) {
         let tried: BTreeSet<(usize, u64)> = self
             .history
             .iter()
@@ -259,44 +261,50 @@ impl Checker<'_> {
                 _ => None,
             })
             .collect();
-        for ((client, seq), places) in self.set.clone() {
-            if places.len() > 1 {
-                let times = places.len();
-                self.broken("doubled", format!("element {seq} of client {client}, {times} times"));
+        for ((client, seq), indexes) in self.set.clone() {
+            if indexes.len() > 1 {
+                let times = indexes.len();
+                self.violation(
+                    "doubled",
+                    format!("element {seq} of client {client}, {times} times"),
+                );
             }
             if !tried.contains(&(client, seq)) {
-                self.broken("invented", format!("element {seq} of client {client}"));
+                self.violation("invented", format!("element {seq} of client {client}"));
             }
         }
         let mut versions = BTreeSet::new();
         for (version, stamp) in &self.last.steps {
             if !versions.insert(*version) {
-                self.broken("doubled", format!("version {version} of the register, now {stamp}"));
+                self.violation(
+                    "doubled",
+                    format!("version {version} of the register, now {stamp}"),
+                );
             }
         }
     }
 
     /// Checks that each client's acknowledged elements are stored in the order in which they were
     /// acknowledged.
-    fn order_of_the_set(&mut self) {
+    fn check_set_order(&mut self) {
         let mut before: BTreeMap<usize, (u64, u64)> = BTreeMap::new();
         let mut wrong = Vec::new();
         for entry in self.history {
             let Act::Added { seq, .. } = &entry.act else { continue };
-            let Some(place) = self.set.get(&(entry.client, *seq)).map(|places| places[0]) else {
+            let Some(index) = self.set.get(&(entry.client, *seq)).map(|indexes| indexes[0]) else {
                 continue;
             };
-            if let Some((earlier, _)) = before.get(&entry.client).filter(|(_, p)| *p > place) {
+            if let Some((earlier, _)) = before.get(&entry.client).filter(|(_, p)| *p > index) {
                 wrong.push(format!("client {}: {seq} is stored before {earlier}", entry.client));
             }
-            before.insert(entry.client, (*seq, place));
+            before.insert(entry.client, (*seq, index));
         }
-        wrong.into_iter().for_each(|what| self.broken("reordered", what));
+        wrong.into_iter().for_each(|what| self.violation("reordered", what));
     }
 
     /// Checks that versions are consecutive and that acknowledged changes are stored in the order
     /// of their responses.
-    fn order_of_the_register(&mut self) {
+    fn check_register_order(&mut self) {
         let gaps: Vec<(u64, u64)> = self
             .last
             .steps
@@ -305,7 +313,7 @@ impl Checker<'_> {
             .filter(|(one, next)| *next > one + 1)
             .collect();
         for (one, next) in gaps {
-            self.broken(
+            self.violation(
                 "reordered",
                 format!("version {one} of the register is followed by {next}"),
             );
@@ -319,11 +327,11 @@ impl Checker<'_> {
             })
             .collect();
         swaps.sort_unstable();
-        self.grows(&swaps, "a change of the register");
+        self.check_monotonic(&swaps, "a change of the register");
     }
 
     /// Checks that no number is lower than any number that was known when its request was sent.
-    fn grows(&mut self, numbers: &[(Micros, Micros, u64)], what: &str) {
+    fn check_monotonic(&mut self, numbers: &[(Micros, Micros, u64)], what: &str) {
         let mut known: Vec<(Micros, u64)> = numbers.iter().map(|(_, a, n)| (*a, *n)).collect();
         known.sort_unstable();
         let (mut highest, mut at) = (0, 0);
@@ -337,42 +345,42 @@ impl Checker<'_> {
                 wrong.push(format!("{what}, {number} after {highest}"));
             }
         }
-        wrong.into_iter().for_each(|what| self.broken("went backwards", what));
+        wrong.into_iter().for_each(|what| self.violation("went backwards", what));
     }
 
     /// Checks that each read returns every earlier acknowledged write that survives. In
     /// asynchronous mode a leader may have lacked writes that another node's return brings back, so
     /// only the writes that this leader acknowledged are required.
-    fn reads_of_the_set(&mut self) {
+    fn check_set_reads(&mut self) {
         let wanted = match self.rules.mode {
             Mode::Sync => vec![None],
-            Mode::Async { .. } => self.reigns().into_iter().map(Some).collect(),
+            Mode::Async { .. } => self.tenures().into_iter().map(Some).collect(),
         };
-        wanted.into_iter().for_each(|reign| self.reads_within(reign));
+        wanted.into_iter().for_each(|tenure| self.reads_within(tenure));
     }
 
     /// Returns every leadership period with the times of its first and last acknowledged write.
-    fn reigns(&self) -> Vec<Reign> {
-        let mut reigns: BTreeMap<(u32, usize), (Micros, Micros)> = BTreeMap::new();
+    fn tenures(&self) -> Vec<Tenure> {
+        let mut tenures: BTreeMap<(u32, usize), (Micros, Micros)> = BTreeMap::new();
         for (entry, at) in self.acked() {
-            let span = reigns.entry((at.timeline, entry.node)).or_insert((entry.answered, 0));
+            let span = tenures.entry((at.timeline, entry.node)).or_insert((entry.answered, 0));
             *span = (span.0.min(entry.answered), span.1.max(entry.sent));
         }
-        let reign = |((timeline, node), (from, to))| Reign { timeline, node, from, to };
-        reigns.into_iter().map(reign).collect()
+        let tenure = |((timeline, node), (from, to))| Tenure { timeline, node, from, to };
+        tenures.into_iter().map(tenure).collect()
     }
 
-    fn reads_within(&mut self, reign: Option<Reign>) {
+    fn reads_within(&mut self, tenure: Option<Tenure>) {
         let wrote = |e: &&Entry| {
-            reign.is_none_or(|r| {
+            tenure.is_none_or(|r| {
                 r.node == e.node && e.written_at().is_some_and(|at| at.timeline == r.timeline)
             })
         };
         let read = |e: &&Entry| {
-            let during = |r: Reign| r.node == e.node && r.from < e.sent && e.answered < r.to;
-            matches!(e.act, Act::ReadSet { .. }) && reign.is_none_or(during)
+            let during = |r: Tenure| r.node == e.node && r.from < e.sent && e.answered < r.to;
+            matches!(e.act, Act::ReadSet { .. }) && tenure.is_none_or(during)
         };
-        let mut promised: Vec<(Micros, usize, u64)> = self
+        let mut acknowledged: Vec<(Micros, usize, u64)> = self
             .history
             .iter()
             .filter(wrote)
@@ -381,15 +389,15 @@ impl Checker<'_> {
                 self.survives(e).then_some((e.answered, e.client, *seq))
             })
             .collect();
-        promised.sort_unstable();
+        acknowledged.sort_unstable();
         let mut reads: Vec<&Entry> = self.history.iter().filter(read).collect();
         reads.sort_by_key(|e| e.sent);
         let (mut known, mut at) = (BTreeMap::<usize, u64>::new(), 0);
         let mut wrong = Vec::new();
         for read in reads {
             let Act::ReadSet { highest } = &read.act else { continue };
-            while at < promised.len() && promised[at].0 < read.sent {
-                let (_, client, seq) = promised[at];
+            while at < acknowledged.len() && acknowledged[at].0 < read.sent {
+                let (_, client, seq) = acknowledged[at];
                 let most = known.entry(client).or_default();
                 *most = (*most).max(seq);
                 at += 1;
@@ -400,28 +408,30 @@ impl Checker<'_> {
                 }
             }
         }
-        wrong.into_iter().for_each(|what| self.broken("read missed an acknowledged write", what));
+        wrong
+            .into_iter()
+            .for_each(|what| self.violation("read missed an acknowledged write", what));
     }
 
     /// Checks that reads and surviving acknowledged changes agree on one order. See
     /// `check_set_reads`.
-    fn reads_of_the_register(&mut self) {
+    fn check_register_reads(&mut self) {
         let wanted = match self.rules.mode {
             Mode::Sync => vec![None],
-            Mode::Async { .. } => self.reigns().into_iter().map(Some).collect(),
+            Mode::Async { .. } => self.tenures().into_iter().map(Some).collect(),
         };
-        for reign in wanted {
-            let numbers = self.versions_within(reign);
-            self.grows(&numbers, "the register was read as or set to");
+        for tenure in wanted {
+            let numbers = self.versions_within(tenure);
+            self.check_monotonic(&numbers, "the register was read as or set to");
         }
         let of = |e: &Entry| match &e.act {
             Act::Swapped { to, .. } => Some(*to),
             _ => None,
         };
-        let promised: BTreeSet<u64> = self.history.iter().filter_map(of).collect();
+        let acknowledged: BTreeSet<u64> = self.history.iter().filter_map(of).collect();
         let gone = |e: &&Entry| match &e.act {
             Act::ReadRegister { version, stamp } => {
-                self.stamps.get(stamp) != Some(version) && !promised.contains(stamp)
+                self.stamps.get(stamp) != Some(version) && !acknowledged.contains(stamp)
             }
             _ => false,
         };
@@ -429,9 +439,9 @@ impl Checker<'_> {
     }
 
     /// Returns the surviving versions as they were set or read, ordered by request time.
-    fn versions_within(&self, reign: Option<Reign>) -> Vec<(Micros, Micros, u64)> {
+    fn versions_within(&self, tenure: Option<Tenure>) -> Vec<(Micros, Micros, u64)> {
         let during = |e: &Entry| {
-            reign.is_none_or(|r| r.node == e.node && r.from < e.sent && e.answered < r.to)
+            tenure.is_none_or(|r| r.node == e.node && r.from < e.sent && e.answered < r.to)
         };
         let mut numbers: Vec<(Micros, Micros, u64)> = Vec::new();
         for entry in self.history.iter().filter(|e| during(e)) {
@@ -450,7 +460,7 @@ impl Checker<'_> {
 
     /// Records the timelines whose end is missing from the cluster's history. This is not a
     /// violation, because a leader may die between its promotion and writing its history row.
-    fn losses_are_reported(&mut self) {
+    fn find_unreported_timelines(&mut self) {
         let ends = self.last.ends.keys().copied();
         let silent = |timeline: &u32| !self.last.reported.contains(timeline);
         self.report.silent = ends.filter(silent).collect();

@@ -37,7 +37,7 @@ fn history() -> Vec<Entry> {
     history
 }
 
-fn held() -> Final {
+fn final_state() -> Final {
     Final {
         set: (1..=20).map(|seq| (7, seq, seq)).collect(),
         steps: (0..=20).map(|version| (version, version)).collect(),
@@ -47,14 +47,14 @@ fn held() -> Final {
 }
 
 #[track_caller]
-fn caught(report: &Report, kind: &str) {
+fn assert_violation(report: &Report, kind: &str) {
     assert!(report.violations.iter().any(|what| what.starts_with(kind)), "{report}");
 }
 
 #[test]
 fn valid_history_has_no_violations() {
     for mode in [Mode::Sync, Mode::Async { lag_max: 100 }] {
-        let report = check(&history(), &held(), rules(mode));
+        let report = check(&history(), &final_state(), rules(mode));
         assert!(report.violations.is_empty(), "{report}");
         assert_eq!((report.acknowledged, report.lost, report.failovers), (40, 0, 1));
     }
@@ -64,18 +64,21 @@ fn valid_history_has_no_violations() {
 
 #[test]
 fn lost_write_is_reported() {
-    let mut held = held();
+    let mut held = final_state();
     held.set.retain(|(_, seq, _)| *seq != 10);
     let report = check(&history(), &held, rules(Mode::Sync));
-    caught(&report, "lost in synchronous mode");
-    let lost_register = Final { steps: vec![(0, 0)], ..self::held() };
-    caught(&check(&history(), &lost_register, rules(Mode::Sync)), "lost in synchronous mode");
+    assert_violation(&report, "lost in synchronous mode");
+    let lost_register = Final { steps: vec![(0, 0)], ..self::final_state() };
+    assert_violation(
+        &check(&history(), &lost_register, rules(Mode::Sync)),
+        "lost in synchronous mode",
+    );
 }
 
 #[test]
 fn async_mode_allows_losing_only_last_writes() {
     let cut = |keep: u64, end: u64| {
-        let mut held = held();
+        let mut held = final_state();
         held.set.retain(|(_, seq, _)| *seq <= keep || *seq > 10);
         let lost = |version: &u64| *version > keep && *version <= 10;
         held.steps.retain(|(version, _)| !lost(version));
@@ -96,7 +99,7 @@ fn async_mode_allows_losing_only_last_writes() {
     assert!(kinds.is_empty(), "{kinds:?}");
     let (_, _, kinds) = lost(&cut(2, 200), 100, 300);
     assert!(kinds[0].starts_with("lost beyond maximum_lag_on_failover"), "{kinds:?}");
-    let mut hole = held();
+    let mut hole = final_state();
     hole.set.retain(|(_, seq, _)| *seq != 5);
     let (_, _, kinds) = lost(&hole, 1_000_000, 3000);
     assert!(kinds[0].starts_with("lost, though later writes survive"), "{kinds:?}");
@@ -104,25 +107,25 @@ fn async_mode_allows_losing_only_last_writes() {
 
 #[test]
 fn duplicated_write_is_reported() {
-    let mut held = held();
+    let mut held = final_state();
     held.set.push((7, 4, 21));
-    caught(&check(&history(), &held, rules(Mode::Sync)), "doubled");
-    let mut held = self::held();
+    assert_violation(&check(&history(), &held, rules(Mode::Sync)), "doubled");
+    let mut held = self::final_state();
     held.steps.push((20, 99));
-    caught(&check(&history(), &held, rules(Mode::Sync)), "doubled");
-    let mut held = self::held();
+    assert_violation(&check(&history(), &held, rules(Mode::Sync)), "doubled");
+    let mut held = self::final_state();
     held.set.push((7, 400, 21));
-    caught(&check(&history(), &held, rules(Mode::Sync)), "invented");
+    assert_violation(&check(&history(), &held, rules(Mode::Sync)), "invented");
 }
 
 #[test]
 fn reordered_write_is_reported() {
-    let mut held = held();
+    let mut held = final_state();
     (held.set[3].2, held.set[4].2) = (5, 4);
-    caught(&check(&history(), &held, rules(Mode::Sync)), "reordered");
-    let mut held = self::held();
+    assert_violation(&check(&history(), &held, rules(Mode::Sync)), "reordered");
+    let mut held = self::final_state();
     held.steps.remove(6);
-    caught(&check(&history(), &held, rules(Mode::Async { lag_max: 1 })), "reordered");
+    assert_violation(&check(&history(), &held, rules(Mode::Async { lag_max: 1 })), "reordered");
 }
 
 #[test]
@@ -130,13 +133,13 @@ fn two_writers_are_reported() {
     let mut history = history();
     let late = Act::Added { seq: 21, at: at(1, 1060) };
     history.push(entry(7, 0, 1400, late));
-    let mut held = held();
+    let mut held = final_state();
     held.set.push((7, 21, 21));
-    caught(&check(&history, &held, rules(Mode::Sync)), "two writers");
+    assert_violation(&check(&history, &held, rules(Mode::Sync)), "two writers");
     // Two nodes alternate on the same timeline.
     let mut history = self::history();
     history.iter_mut().filter(|e| e.client == 7 && e.sent % 200_000 == 0).for_each(|e| e.node = 2);
-    caught(&check(&history, &self::held(), rules(Mode::Sync)), "two writers");
+    assert_violation(&check(&history, &self::final_state(), rules(Mode::Sync)), "two writers");
 }
 
 #[test]
@@ -144,16 +147,19 @@ fn stale_reads_are_reported() {
     let mut history = history();
     let stale = Act::ReadRegister { version: 6, stamp: 6 };
     history.push(entry(9, 0, 1500, stale));
-    caught(&check(&history, &held(), rules(Mode::Sync)), "went backwards");
+    assert_violation(&check(&history, &final_state(), rules(Mode::Sync)), "went backwards");
     let mut history = self::history();
     let highest = BTreeMap::from([(7, 9)]);
     history.push(entry(9, 0, 1500, Act::ReadSet { highest }));
-    caught(&check(&history, &held(), rules(Mode::Sync)), "read missed an acknowledged write");
+    assert_violation(
+        &check(&history, &final_state(), rules(Mode::Sync)),
+        "read missed an acknowledged write",
+    );
 }
 
 #[test]
 fn timeline_missing_from_history_is_reported() {
-    let held = Final { reported: Vec::new(), ..held() };
+    let held = Final { reported: Vec::new(), ..final_state() };
     assert_eq!(check(&history(), &held, rules(Mode::Sync)).silent, [1]);
 }
 
@@ -161,6 +167,6 @@ fn timeline_missing_from_history_is_reported() {
 fn write_gaps_are_summed() {
     let mut history = history();
     history.retain(|e| e.sent < 500 * MS || e.sent > 1_500 * MS);
-    let report = check(&history, &held(), rules(Mode::Async { lag_max: 1 }));
+    let report = check(&history, &final_state(), rules(Mode::Async { lag_max: 1 }));
     assert_eq!((report.not_writable, report.longest_pause), (1100 * MS, 1100 * MS));
 }

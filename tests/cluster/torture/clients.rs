@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use super::cluster::Address;
 use super::history::{Act, Entry, Micros, Position};
-use super::sql::{Refusal, Sql};
+use super::sql::{Sql, SqlError};
 
 const PAUSE: Duration = Duration::from_millis(15);
 const LIMIT: Duration = Duration::from_millis(2500);
@@ -33,9 +33,9 @@ pub const TABLES: &[&str] = &[
 ];
 
 /// State shared by all clients.
-struct Common {
+struct Shared {
     nodes: Vec<Address>,
-    began: Instant,
+    started: Instant,
     stop: AtomicBool,
     /// The node that most recently acknowledged a write.
     writable: AtomicUsize,
@@ -43,87 +43,87 @@ struct Common {
 }
 
 pub struct Clients {
-    common: Arc<Common>,
+    shared: Arc<Shared>,
     threads: Vec<JoinHandle<()>>,
 }
 
 impl Clients {
     pub fn start(nodes: Vec<Address>, leader: usize) -> Clients {
         let count = nodes.len();
-        let common = Arc::new(Common {
+        let shared = Arc::new(Shared {
             nodes,
-            began: Instant::now(),
+            started: Instant::now(),
             stop: AtomicBool::new(false),
             writable: AtomicUsize::new(leader),
             history: Mutex::new(Vec::new()),
         });
         let mut threads = Vec::new();
         let mut spawn = |work: fn(&mut Client), bound: Option<usize>| {
-            let (number, common) = (threads.len(), common.clone());
-            threads.push(std::thread::spawn(move || Client::new(number, bound, common).run(work)));
+            let (number, shared) = (threads.len(), shared.clone());
+            threads.push(std::thread::spawn(move || Client::new(number, bound, shared).run(work)));
         };
         (0..count).for_each(|k| spawn(Client::add, Some(k)));
         (0..ROAMING).for_each(|_| spawn(Client::add, None));
         (0..SWAPPING).for_each(|_| spawn(Client::swap, None));
         spawn(Client::read_set, None);
         spawn(Client::read_register, None);
-        Clients { common, threads }
+        Clients { shared, threads }
     }
 
-    pub fn began(&self) -> Instant {
-        self.common.began
+    pub fn started(&self) -> Instant {
+        self.shared.started
     }
 
     /// Returns the node that most recently acknowledged a write.
     pub fn writable(&self) -> usize {
-        self.common.writable.load(SeqCst)
+        self.shared.writable.load(SeqCst)
     }
 
     pub fn writes_since(&self, since: Instant) -> usize {
-        let since = since.saturating_duration_since(self.common.began).as_micros() as Micros;
-        let history = self.common.history.lock().expect("the mutex is not poisoned");
+        let since = since.saturating_duration_since(self.shared.started).as_micros() as Micros;
+        let history = self.shared.history.lock().expect("the mutex is not poisoned");
         let late = history.iter().rev().take_while(|e| e.answered > since);
         late.filter(|e| e.sent > since && e.written_at().is_some()).count()
     }
 
     /// Stops all clients and returns their history, ordered by request time.
     pub fn stop(mut self) -> Vec<Entry> {
-        self.end();
+        self.stop_threads();
         let mut history =
-            std::mem::take(&mut *self.common.history.lock().expect("the mutex is not poisoned"));
+            std::mem::take(&mut *self.shared.history.lock().expect("the mutex is not poisoned"));
         history.sort_by_key(|e| e.sent);
         history
     }
 
-    fn end(&mut self) {
-        self.common.stop.store(true, SeqCst);
+    fn stop_threads(&mut self) {
+        self.shared.stop.store(true, SeqCst);
         self.threads.drain(..).for_each(|thread| drop(thread.join()));
     }
 }
 
 impl Drop for Clients {
     fn drop(&mut self) {
-        self.end();
+        self.stop_threads();
     }
 }
 
 struct Client {
     number: usize,
     bound: Option<usize>,
-    common: Arc<Common>,
+    shared: Arc<Shared>,
     at: usize,
     sql: Option<Sql>,
     seq: u64,
 }
 
 impl Client {
-    fn new(number: usize, bound: Option<usize>, common: Arc<Common>) -> Client {
-        let at = bound.unwrap_or_else(|| common.writable.load(SeqCst));
-        Client { number, bound, common, at, sql: None, seq: 0 }
+    fn new(number: usize, bound: Option<usize>, shared: Arc<Shared>) -> Client {
+        let at = bound.unwrap_or_else(|| shared.writable.load(SeqCst));
+        Client { number, bound, shared, at, sql: None, seq: 0 }
     }
 
     fn run(&mut self, work: fn(&mut Client)) {
-        while !self.common.stop.load(SeqCst) {
+        while !self.shared.stop.load(SeqCst) {
             if self.is_connected() {
                 work(self);
                 std::thread::sleep(PAUSE);
@@ -135,52 +135,52 @@ impl Client {
 
     fn is_connected(&mut self) -> bool {
         if self.sql.as_ref().is_none_or(Sql::is_closed) {
-            let at = &self.common.nodes[self.at];
+            let at = &self.shared.nodes[self.at];
             self.sql = Sql::connect(&at.host, at.postgresql, LIMIT / 2).ok();
         }
         if self.sql.is_none() {
-            self.move_on();
+            self.switch_node();
         }
         self.sql.is_some()
     }
 
     /// Disconnects. An unbound client switches to the node that last acknowledged a write, or else
     /// to the next node.
-    fn move_on(&mut self) {
+    fn switch_node(&mut self) {
         self.sql = None;
         if self.bound.is_none() {
-            let known = self.common.writable.load(SeqCst);
-            let next = (self.at + 1) % self.common.nodes.len();
+            let known = self.shared.writable.load(SeqCst);
+            let next = (self.at + 1) % self.shared.nodes.len();
             self.at = if known == self.at { next } else { known };
         }
     }
 
     fn now(&self) -> Micros {
-        self.common.began.elapsed().as_micros() as Micros
+        self.shared.started.elapsed().as_micros() as Micros
     }
 
-    fn remember(&self, sent: Micros, act: Act) {
-        self.remember_at(self.at, sent, act);
+    fn record(&self, sent: Micros, act: Act) {
+        self.record_at(self.at, sent, act);
     }
 
-    fn remember_at(&self, node: usize, sent: Micros, act: Act) {
+    fn record_at(&self, node: usize, sent: Micros, act: Act) {
         let entry = Entry { client: self.number, node, sent, answered: self.now(), act };
         if entry.written_at().is_some() {
-            self.common.writable.store(node, SeqCst);
+            self.shared.writable.store(node, SeqCst);
         }
-        self.common.history.lock().expect("the mutex is not poisoned").push(entry);
+        self.shared.history.lock().expect("the mutex is not poisoned").push(entry);
     }
 
-    fn ask(&self, statement: &str) -> Result<Option<String>, Refusal> {
+    fn query(&self, statement: &str) -> Result<Option<String>, SqlError> {
         self.sql.as_ref().expect("the client is connected").value(statement)
     }
 
     /// Handles a failed statement, usually by dropping the connection. Returns true if the
     /// statement certainly had no effect.
-    fn was_refused(&mut self, refusal: &Refusal) -> bool {
-        let read_only = refusal.code.as_deref() == Some("25006");
+    fn was_refused(&mut self, error: &SqlError) -> bool {
+        let read_only = error.code.as_deref() == Some("25006");
         if !(read_only && self.bound.is_some()) {
-            self.move_on();
+            self.switch_node();
         }
         read_only
     }
@@ -192,15 +192,15 @@ impl Client {
             "INSERT INTO torture_set (client, seq) VALUES ({}, {seq}) RETURNING {POSITION}",
             self.number
         );
-        match self.ask(&statement) {
+        match self.query(&statement) {
             Ok(text) => {
                 let at = position(text.as_deref());
-                self.remember(sent, Act::Added { seq, at });
+                self.record(sent, Act::Added { seq, at });
             }
-            Err(refusal) => {
+            Err(error) => {
                 let at = self.at;
-                if !self.was_refused(&refusal) {
-                    self.remember_at(at, sent, Act::MaybeAdded { seq });
+                if !self.was_refused(&error) {
+                    self.record_at(at, sent, Act::MaybeAdded { seq });
                 }
             }
         }
@@ -217,18 +217,18 @@ impl Client {
              INSERT INTO torture_steps SELECT version, {to} FROM moved
              RETURNING version || ' ' || {POSITION}"
         );
-        match self.ask(&statement) {
+        match self.query(&statement) {
             Ok(None) => {} // another client won the race
             Ok(Some(text)) => {
                 let (version, at) =
                     text.split_once(' ').expect("the result has the requested format");
                 let version = version.parse().expect("a version is a number");
-                self.remember(sent, Act::Swapped { from, to, version, at: position(Some(at)) });
+                self.record(sent, Act::Swapped { from, to, version, at: position(Some(at)) });
             }
-            Err(refusal) => {
+            Err(error) => {
                 let at = self.at;
-                if !self.was_refused(&refusal) {
-                    self.remember_at(at, sent, Act::MaybeSwapped { from, to });
+                if !self.was_refused(&error) {
+                    self.record_at(at, sent, Act::MaybeSwapped { from, to });
                 }
             }
         }
@@ -238,15 +238,15 @@ impl Client {
     fn read(&mut self) -> Option<(u64, u64)> {
         let statement = "SELECT version || ' ' || stamp FROM torture_register
                          WHERE NOT pg_is_in_recovery()";
-        let text = self.ask_primary(statement)?;
+        let text = self.query_primary(statement)?;
         let (version, stamp) = text.split_once(' ')?;
         Some((version.parse().ok()?, stamp.parse().ok()?))
     }
 
-    fn ask_primary(&mut self, statement: &str) -> Option<String> {
-        let answer = self.ask(statement).ok().flatten();
+    fn query_primary(&mut self, statement: &str) -> Option<String> {
+        let answer = self.query(statement).ok().flatten();
         if answer.is_none() {
-            self.move_on();
+            self.switch_node();
         }
         answer
     }
@@ -254,7 +254,7 @@ impl Client {
     fn read_register(&mut self) {
         let sent = self.now();
         if let Some((version, stamp)) = self.read() {
-            self.remember(sent, Act::ReadRegister { version, stamp });
+            self.record(sent, Act::ReadRegister { version, stamp });
         }
     }
 
@@ -263,13 +263,13 @@ impl Client {
         let statement = "SELECT string_agg(client || '=' || seq, ' ') FROM
              (SELECT client, max(seq) AS seq FROM torture_set GROUP BY client) AS highest
              WHERE NOT pg_is_in_recovery()";
-        if let Some(text) = self.ask_primary(statement) {
-            let pair = |word: &str| {
-                let (client, seq) = word.split_once('=')?;
+        if let Some(text) = self.query_primary(statement) {
+            let pair = |item: &str| {
+                let (client, seq) = item.split_once('=')?;
                 Some((client.parse().ok()?, seq.parse().ok()?))
             };
             let highest: BTreeMap<usize, u64> = text.split(' ').filter_map(pair).collect();
-            self.remember(sent, Act::ReadSet { highest });
+            self.record(sent, Act::ReadSet { highest });
             std::thread::sleep(10 * PAUSE);
         }
     }

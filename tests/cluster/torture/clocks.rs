@@ -23,8 +23,8 @@ impl Clocks {
             let file = dir.join(format!("clock{k}"));
             match make(&file, k) {
                 Ok(()) => clocks.files.push(file),
-                Err(why) => {
-                    eprintln!("all nodes have the same clocks: {why}");
+                Err(error) => {
+                    eprintln!("all nodes have the same clocks: {error}");
                     return Clocks { files: Vec::new() };
                 }
             }

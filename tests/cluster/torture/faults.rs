@@ -111,8 +111,8 @@ pub fn schedule(seed: u64, nodes: usize, ttl_ms: u64, until_ms: u64) -> Vec<Step
     let mut steps = Vec::new();
     let mut at_ms = rng.between(1_000, 3_000);
     while at_ms < until_ms {
-        let (fault, target) = (draw(&mut rng), target(&mut rng, nodes));
-        let ms = lasts(&mut rng, ttl_ms);
+        let (fault, target) = (random_fault(&mut rng), target(&mut rng, nodes));
+        let ms = random_duration(&mut rng, ttl_ms);
         steps.push(Step { at_ms, fault, target, ms });
         at_ms += match rng.below(4) {
             0 => rng.between(100, 2_000),
@@ -123,7 +123,7 @@ pub fn schedule(seed: u64, nodes: usize, ttl_ms: u64, until_ms: u64) -> Vec<Step
     steps
 }
 
-fn draw(rng: &mut Rng) -> Fault {
+fn random_fault(rng: &mut Rng) -> Fault {
     let mut left = rng.below(WEIGHTS.iter().map(|(_, weight)| weight).sum());
     for (fault, weight) in WEIGHTS {
         match left.checked_sub(*weight) {
@@ -139,7 +139,7 @@ fn target(rng: &mut Rng, nodes: usize) -> Target {
 }
 
 /// Returns a random duration that is brief, about one `ttl`, or long.
-fn lasts(rng: &mut Rng, ttl_ms: u64) -> u64 {
+fn random_duration(rng: &mut Rng, ttl_ms: u64) -> u64 {
     match rng.below(4) {
         0 => rng.between(50, ttl_ms / 2),
         1 => rng.between(ttl_ms * 9 / 10, ttl_ms * 13 / 10),
@@ -150,23 +150,23 @@ fn lasts(rng: &mut Rng, ttl_ms: u64) -> u64 {
 /// Returns the `ttl` and `loop_wait`, in seconds, that a timing change of this duration sets. The
 /// values range from below to above the defaults.
 pub fn timings_s(ms: u64) -> (u32, u32) {
-    let drawn = u32::try_from(ms % 21).unwrap_or(0);
-    (2 + drawn % 7, 1 + drawn % 3)
+    let variant = u32::try_from(ms % 21).unwrap_or(0);
+    (2 + variant % 7, 1 + variant % 3)
 }
 
 /// Returns the longest `ttl` that is effective at any time during these steps.
-pub fn longest_ttl_s(steps: &[Step], usual_s: u32) -> u32 {
+pub fn longest_ttl_s(steps: &[Step], default_s: u32) -> u32 {
     let changes = steps.iter().filter(|step| step.fault == Fault::ChangeTimings);
-    changes.map(|step| timings_s(step.ms).0).max().unwrap_or(0).max(usual_s)
+    changes.map(|step| timings_s(step.ms).0).max().unwrap_or(0).max(default_s)
 }
 
 #[test]
 fn same_seed_generates_same_faults() {
-    let told = |seed| -> Vec<String> {
+    let formatted = |seed| -> Vec<String> {
         schedule(seed, 3, 3000, 600_000).iter().map(|s| format!("{} {s}", s.at_ms)).collect()
     };
-    assert_eq!(told(7), told(7));
-    assert_ne!(told(7), told(8));
+    assert_eq!(formatted(7), formatted(7));
+    assert_ne!(formatted(7), formatted(8));
     let all: Vec<Step> = (0..5).flat_map(|seed| schedule(seed, 3, 3000, 600_000)).collect();
     for (fault, _) in WEIGHTS {
         assert!(all.iter().any(|step| step.fault == *fault), "{fault:?} is never generated");

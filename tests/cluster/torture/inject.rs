@@ -13,35 +13,35 @@ use super::cluster::Cluster;
 use super::disk::Loop;
 use super::faults::{Fault, Step, Target, timings_s};
 use super::network::Network;
-use super::run::USUAL_S;
-use super::wall_clock::{WallClocks, wrong_s};
+use super::run::DEFAULT_TIMINGS_S;
+use super::wall_clock::{WallClocks, offset_s};
 use super::{http, process};
 use crate::failover::moved_data_dir;
 
 /// The name of a moved data directory within its node's directory.
 const ASIDE: &str = "moved-aside";
 /// How long a partitioned leader may remain paused after the pause was lifted.
-const PAUSED_LONGER: Duration = Duration::from_secs(30);
+const PAUSE_OVERRUN: Duration = Duration::from_secs(30);
 /// Delay before the resume request is repeated if no node has accepted it.
-const RESUMES_AGAIN_MS: u64 = 2_000;
+const RESUME_RETRY_MS: u64 = 2_000;
 
 /// A pending action that reverts a fault.
 #[derive(Clone, Debug)]
 enum Undo {
     Start(usize),
     Continue(Vec<i32>),
-    Mend(Vec<(usize, usize)>),
+    Unblock(Vec<(usize, usize)>),
     Thaw(usize),
     SetClock(usize),
-    PutBack(usize),
+    RestoreData(usize),
     /// Resets the timings through this node.
-    UsualTimings(usize),
+    ResetTimings(usize),
     /// Lifts a pause. It is repeated until a node has accepted it.
     Resume(Arc<AtomicBool>),
 }
 
 /// The resources, other than processes, into which faults can be injected.
-pub struct Means {
+pub struct FaultTargets {
     pub network: Network,
     /// The state disks, or none if disks cannot be frozen.
     pub disks: Vec<Loop>,
@@ -49,11 +49,11 @@ pub struct Means {
     pub clocks: Option<WallClocks>,
 }
 
-pub struct Torturer<'a> {
+pub struct FaultInjector<'a> {
     pub cluster: &'a mut Cluster,
-    means: &'a Means,
+    targets: &'a FaultTargets,
     log: fs::File,
-    began: Instant,
+    started: Instant,
     due: BTreeMap<(Instant, u64), Undo>,
     ticket: u64,
     /// The blocked directions, each with the number of faults that block it.
@@ -67,26 +67,30 @@ pub struct Torturer<'a> {
     pub ended: usize,
 }
 
-impl<'a> Torturer<'a> {
-    pub fn new(cluster: &'a mut Cluster, means: &'a Means, began: Instant) -> Torturer<'a> {
+impl<'a> FaultInjector<'a> {
+    pub fn new(
+        cluster: &'a mut Cluster,
+        targets: &'a FaultTargets,
+        started: Instant,
+    ) -> FaultInjector<'a> {
         let log = fs::File::create(cluster.root().join("torture.log")).expect("a log");
-        Torturer {
+        FaultInjector {
             cluster,
-            means,
+            targets,
             log,
-            began,
+            started,
             due: BTreeMap::new(),
             ticket: 0,
             cuts: BTreeMap::new(),
             stalled: BTreeSet::new(),
             down: BTreeSet::new(),
-            paused_until: began,
+            paused_until: started,
             ended: 0,
         }
     }
 
-    pub fn say(&mut self, what: &str) {
-        let line = format!("{:8.3} {what}", self.began.elapsed().as_secs_f64());
+    pub fn log_event(&mut self, what: &str) {
+        let line = format!("{:8.3} {what}", self.started.elapsed().as_secs_f64());
         println!("{line}");
         writeln!(self.log, "{line}").expect("write the torture log");
     }
@@ -95,13 +99,13 @@ impl<'a> Torturer<'a> {
     /// unexpectedly.
     pub fn run_until(&mut self, then: Instant) {
         while Instant::now() < then {
-            self.take_back(Instant::now());
-            self.restart_the_ended();
+            self.undo_due(Instant::now());
+            self.restart_exited();
             std::thread::sleep(Duration::from_millis(20));
         }
     }
 
-    fn take_back(&mut self, now: Instant) {
+    fn undo_due(&mut self, now: Instant) {
         while let Some(((at, ticket), undo)) = self.due.pop_first() {
             if at > now {
                 self.due.insert((at, ticket), undo);
@@ -112,27 +116,27 @@ impl<'a> Torturer<'a> {
     }
 
     fn undo(&mut self, undo: Undo) {
-        self.say(&format!("  reverted: {}", shown(&undo)));
+        self.log_event(&format!("  reverted: {}", describe(&undo)));
         match undo {
             Undo::Start(k) => self.start(k),
             Undo::Continue(pids) => pids.iter().for_each(|p| process::signal(*p, Signal::CONT)),
-            Undo::Mend(pairs) => pairs.into_iter().for_each(|pair| self.mend(pair)),
+            Undo::Unblock(pairs) => pairs.into_iter().for_each(|pair| self.unblock(pair)),
             Undo::Thaw(k) => {
                 self.stalled.remove(&k);
-                self.means.disks[k].thaw().expect("a frozen disk can be thawed");
+                self.targets.disks[k].thaw().expect("a frozen disk can be thawed");
             }
-            Undo::PutBack(k) => self.put_back(k),
-            Undo::UsualTimings(k) => self.patch_timings(k, USUAL_S),
-            Undo::SetClock(k) => self.means.clocks.iter().for_each(|clocks| clocks.set(k, 0)),
+            Undo::RestoreData(k) => self.restore_data(k),
+            Undo::ResetTimings(k) => self.patch_timings(k, DEFAULT_TIMINGS_S),
+            Undo::SetClock(k) => self.targets.clocks.iter().for_each(|clocks| clocks.set(k, 0)),
             Undo::Resume(done) if !done.load(SeqCst) => {
                 self.resume(&done);
-                self.later(RESUMES_AGAIN_MS, Undo::Resume(done));
+                self.schedule_undo(RESUME_RETRY_MS, Undo::Resume(done));
             }
             Undo::Resume(_) => {}
         }
     }
 
-    fn later(&mut self, ms: u64, undo: Undo) {
+    fn schedule_undo(&mut self, ms: u64, undo: Undo) {
         self.ticket += 1;
         self.due.insert((Instant::now() + Duration::from_millis(ms), self.ticket), undo);
     }
@@ -145,15 +149,15 @@ impl<'a> Torturer<'a> {
         }
     }
 
-    fn restart_the_ended(&mut self) {
+    fn restart_exited(&mut self) {
         for k in self.cluster.numbers() {
             if !self.down.contains(&k) && !self.cluster.nodes[k].is_running() {
                 let child = self.cluster.nodes[k].child.take();
                 let status = child.and_then(|mut child| child.wait().ok());
                 self.ended += 1;
-                self.say(&format!("  n{} exited unexpectedly: {status:?}", k + 1));
+                self.log_event(&format!("  n{} exited unexpectedly: {status:?}", k + 1));
                 self.down.insert(k);
-                self.later(1000, Undo::Start(k));
+                self.schedule_undo(1000, Undo::Start(k));
             }
         }
     }
@@ -163,9 +167,9 @@ impl<'a> Torturer<'a> {
             Target::Leader => leader,
             Target::Node(k) => k,
         };
-        let shown = Step { target: Target::Node(k), ..step.clone() };
+        let describe = Step { target: Target::Node(k), ..step.clone() };
         let leads = if k == leader { " (leader)" } else { "" };
-        self.say(&format!("{shown}{leads}"));
+        self.log_event(&format!("{describe}{leads}"));
         match step.fault {
             Fault::KillDaemon
             | Fault::KillPostmaster
@@ -178,19 +182,19 @@ impl<'a> Torturer<'a> {
             | Fault::FreezePostgres
             | Fault::FreezeNode => self.freeze(step.fault, k, step.ms),
             Fault::Isolate | Fault::Mute | Fault::Deaf | Fault::CutOneWay | Fault::Halves => {
-                self.cut(step.fault, k, step.ms);
+                self.partition(step.fault, k, step.ms);
             }
             Fault::StallDisk => self.stall(k, step.ms),
             Fault::MoveData => self.move_data(k, step.ms),
             Fault::JumpClock => self.set_clock(k, step.ms),
             Fault::ChangeTimings => {
                 self.patch_timings(k, timings_s(step.ms));
-                self.later(step.ms, Undo::UsualTimings(k));
+                self.schedule_undo(step.ms, Undo::ResetTimings(k));
             }
             Fault::Reload => self.reload(k, step.ms),
             Fault::Pause => self.pause(k, step.ms),
             Fault::Switchover | Fault::RestartPostgres | Fault::Reinitialize => {
-                self.ask(step.fault, k, leader);
+                self.send_request(step.fault, k, leader);
             }
         }
     }
@@ -209,23 +213,24 @@ impl<'a> Torturer<'a> {
             }
             Fault::KillAll => {
                 for k in self.cluster.numbers() {
-                    self.end(k, true, ms + 300 * k as u64);
+                    self.kill_and_restart(k, true, ms + 300 * k as u64);
                 }
             }
             Fault::Stop if !self.down.contains(&k) => {
                 self.cluster.nodes[k].signal(Signal::TERM);
                 self.down.insert(k);
-                self.later(ms + 1000, Undo::Start(k));
+                self.schedule_undo(ms + 1000, Undo::Start(k));
             }
             Fault::Stop => {}
-            fault => self.end(k, fault == Fault::KillNode, ms),
+            fault => self.kill_and_restart(k, fault == Fault::KillNode, ms),
         }
     }
 
     /// Sends SIGKILL to the daemon, or to all processes of the node, and schedules a restart.
-    fn end(&mut self, k: usize, everything: bool, ms: u64) {
+    fn kill_and_restart(&mut self, k: usize, everything: bool, ms: u64) {
         if self.stalled.contains(&k) {
-            return self.say("  skipped: processes cannot be killed while the node's disk hangs");
+            return self
+                .log_event("  skipped: processes cannot be killed while the node's disk hangs");
         }
         if everything {
             let all = process::of(&self.cluster.nodes[k].dir);
@@ -235,7 +240,7 @@ impl<'a> Torturer<'a> {
             self.cluster.nodes[k].kill_daemon();
         }
         self.down.insert(k);
-        self.later(ms, Undo::Start(k));
+        self.schedule_undo(ms, Undo::Start(k));
     }
 
     fn freeze(&mut self, fault: Fault, k: usize, ms: u64) {
@@ -251,10 +256,10 @@ impl<'a> Torturer<'a> {
         };
         let pids: Vec<i32> = all.into_iter().filter(wanted).collect();
         pids.iter().for_each(|pid| process::signal(*pid, Signal::STOP));
-        self.later(ms, Undo::Continue(pids));
+        self.schedule_undo(ms, Undo::Continue(pids));
     }
 
-    fn cut(&mut self, fault: Fault, k: usize, ms: u64) {
+    fn partition(&mut self, fault: Fault, k: usize, ms: u64) {
         let nodes = self.cluster.nodes.len();
         let others = self.cluster.others(k);
         let out = |to: &usize| (k, *to);
@@ -273,64 +278,64 @@ impl<'a> Torturer<'a> {
         };
         for (from, to) in &pairs {
             *self.cuts.entry((*from, *to)).or_default() += 1;
-            self.means.network.cut(*from, *to);
+            self.targets.network.block(*from, *to);
         }
-        self.later(ms, Undo::Mend(pairs));
+        self.schedule_undo(ms, Undo::Unblock(pairs));
     }
 
-    fn mend(&mut self, pair: (usize, usize)) {
+    fn unblock(&mut self, pair: (usize, usize)) {
         let count = self.cuts.entry(pair).or_default();
         *count = count.saturating_sub(1);
         if *count == 0 {
-            self.means.network.mend(pair.0, pair.1);
+            self.targets.network.unblock(pair.0, pair.1);
         }
     }
 
     fn stall(&mut self, k: usize, ms: u64) {
-        if self.means.disks.is_empty() || !self.stalled.insert(k) {
-            return self.say("  no disk to stall");
+        if self.targets.disks.is_empty() || !self.stalled.insert(k) {
+            return self.log_event("  no disk to stall");
         }
-        self.means.disks[k].stall().expect("a disk can be frozen");
-        self.later(ms, Undo::Thaw(k));
+        self.targets.disks[k].stall().expect("a disk can be frozen");
+        self.schedule_undo(ms, Undo::Thaw(k));
     }
 
     /// Moves the data directory aside. A primary keeps writing until it is stopped, and the checker
     /// detects concurrent writers.
     fn move_data(&mut self, k: usize, ms: u64) {
         if Instant::now() < self.paused_until {
-            return self.say(
+            return self.log_event(
                 "  skipped during a pause: the writes of an unreachable leader would be lost",
             );
         }
         let node = &self.cluster.nodes[k];
         let (data, aside) = (node.data(), node.dir.join(ASIDE));
         if aside.exists() || !data.join("PG_VERSION").exists() || fs::rename(data, aside).is_err() {
-            return self.say("  nothing to move");
+            return self.log_event("  nothing to move");
         }
-        self.later(ms, Undo::PutBack(k));
+        self.schedule_undo(ms, Undo::RestoreData(k));
     }
 
-    fn put_back(&mut self, k: usize) {
+    fn restore_data(&mut self, k: usize) {
         let node = &self.cluster.nodes[k];
         let (data, aside) = (node.data(), node.dir.join(ASIDE));
         // The rename replaces an empty directory, but a new base backup is kept.
-        let made = fs::read_dir(&data).is_ok_and(|mut all| all.next().is_some());
-        if !made && fs::rename(&aside, &data).is_ok() {
+        let has_new_data = fs::read_dir(&data).is_ok_and(|mut all| all.next().is_some());
+        if !has_new_data && fs::rename(&aside, &data).is_ok() {
             return;
         }
         fs::remove_dir_all(aside).expect("no process writes to the moved directory anymore");
     }
 
     fn set_clock(&mut self, k: usize, ms: u64) {
-        let Some(clocks) = &self.means.clocks else { return self.say("  no clock to set") };
-        self.say(&format!("  by {} s", wrong_s(ms)));
-        clocks.set(k, wrong_s(ms));
-        self.later(ms, Undo::SetClock(k));
+        let Some(clocks) = &self.targets.clocks else { return self.log_event("  no clock to set") };
+        self.log_event(&format!("  by {} s", offset_s(ms)));
+        clocks.set(k, offset_s(ms));
+        self.schedule_undo(ms, Undo::SetClock(k));
     }
 
     /// Changes the timings without waiting for the response, because the node may be down.
     fn patch_timings(&mut self, k: usize, (ttl, loop_wait): (u32, u32)) {
-        self.say(&format!("  ttl {ttl} s, loop_wait {loop_wait} s"));
+        self.log_event(&format!("  ttl {ttl} s, loop_wait {loop_wait} s"));
         let body = json!({ "ttl": ttl, "loop_wait": loop_wait }).to_string();
         let at = self.cluster.nodes[k].rest();
         std::thread::spawn(move || {
@@ -343,15 +348,15 @@ impl<'a> Torturer<'a> {
     /// back when it rejoins, so the bound on lost writes holds only while it keeps its data.
     fn pause(&mut self, k: usize, ms: u64) {
         if self.cluster.nodes.iter().any(|node| node.dir.join(ASIDE).exists()) {
-            return self.say("  skipped: a data directory is moved aside");
+            return self.log_event("  skipped: a data directory is moved aside");
         }
-        self.paused_until = Instant::now() + Duration::from_millis(ms) + PAUSED_LONGER;
+        self.paused_until = Instant::now() + Duration::from_millis(ms) + PAUSE_OVERRUN;
         let at = self.cluster.nodes[k].rest();
         std::thread::spawn(move || {
             let status = http::patch(&at, "/config", r#"{"pause": true}"#).map(|answer| answer.0);
             println!("           paused: {status:?}");
         });
-        self.later(ms, Undo::Resume(Arc::default()));
+        self.schedule_undo(ms, Undo::Resume(Arc::default()));
     }
 
     /// Sends a resume request to all nodes concurrently, without waiting for the responses.
@@ -377,7 +382,7 @@ impl<'a> Torturer<'a> {
     }
 
     /// Sends an operator request without waiting for the response.
-    fn ask(&mut self, fault: Fault, k: usize, leader: usize) {
+    fn send_request(&mut self, fault: Fault, k: usize, leader: usize) {
         let name = &self.cluster.nodes[leader].name;
         let (path, body) = match fault {
             Fault::Switchover => ("/switchover", format!("{{\"leader\": \"{name}\"}}")),
@@ -393,23 +398,23 @@ impl<'a> Torturer<'a> {
 
     /// Reverts all faults immediately.
     pub fn heal(&mut self) {
-        self.say("REVERTING ALL FAULTS");
+        self.log_event("REVERTING ALL FAULTS");
         for undo in std::mem::take(&mut self.due).into_values() {
             self.undo(undo);
         }
-        self.means.network.heal();
+        self.targets.network.heal();
         self.cuts.clear();
     }
 }
 
-fn shown(undo: &Undo) -> String {
+fn describe(undo: &Undo) -> String {
     match undo {
         Undo::Start(k) => format!("n{} starts", k + 1),
         Undo::Continue(pids) => format!("SIGCONT to {} processes", pids.len()),
-        Undo::Mend(pairs) => format!("{} directions are unblocked", pairs.len()),
+        Undo::Unblock(pairs) => format!("{} directions are unblocked", pairs.len()),
         Undo::Thaw(k) => format!("the disk of n{} works again", k + 1),
-        Undo::PutBack(k) => format!("the data directory of n{} is moved back", k + 1),
-        Undo::UsualTimings(k) => format!("the default timings are requested through n{}", k + 1),
+        Undo::RestoreData(k) => format!("the data directory of n{} is moved back", k + 1),
+        Undo::ResetTimings(k) => format!("the default timings are requested through n{}", k + 1),
         Undo::SetClock(k) => format!("the clock of n{} is correct again", k + 1),
         Undo::Resume(done) if done.load(SeqCst) => String::from("the pause"),
         Undo::Resume(_) => String::from("the operator resumes"),
@@ -417,10 +422,10 @@ fn shown(undo: &Undo) -> String {
 }
 
 /// Thaws disks and processes even if the run fails, so that no unkillable process remains.
-impl Drop for Torturer<'_> {
+impl Drop for FaultInjector<'_> {
     fn drop(&mut self) {
         for k in std::mem::take(&mut self.stalled) {
-            self.means.disks[k].thaw().ok();
+            self.targets.disks[k].thaw().ok();
         }
         for undo in std::mem::take(&mut self.due).into_values() {
             if let Undo::Continue(pids) = undo {

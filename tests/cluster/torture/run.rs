@@ -17,7 +17,7 @@ use super::clocks::Clocks;
 use super::cluster::{Cluster, Spec};
 use super::faults::{Step, longest_ttl_s, schedule};
 use super::history::{Entry, Final, lsn_of};
-use super::inject::{Means, Torturer};
+use super::inject::{FaultInjector, FaultTargets};
 use super::network::Network;
 use super::sql::Sql;
 use super::state_disks::state_disks;
@@ -26,10 +26,10 @@ use super::{http, process};
 
 const TTL_S: u32 = 3;
 /// The cluster's initial `ttl` and `loop_wait`, in seconds.
-pub const USUAL_S: (u32, u32) = (TTL_S, 1);
+pub const DEFAULT_TIMINGS_S: (u32, u32) = (TTL_S, 1);
 const LAG_MAX: u64 = 131_072;
 /// All replicas must stream again within this many seconds after the faults are reverted.
-const BACK_S_MAX: u64 = 120;
+const RECOVERY_TIMEOUT_S: u64 = 120;
 
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -46,9 +46,9 @@ impl Settings {
     pub fn parse(text: &str) -> Result<Settings, String> {
         let mode = SynchronousMode::Off;
         let mut settings = Settings { seconds: 60, nodes: 3, mode, seed: 1 };
-        for word in text.split_whitespace() {
-            let (key, value) = word.split_once('=').ok_or(format!("{word}: expected KEY=VALUE"))?;
-            let number = || value.parse::<u64>().map_err(|_| format!("{word}: not a number"));
+        for item in text.split_whitespace() {
+            let (key, value) = item.split_once('=').ok_or(format!("{item}: expected KEY=VALUE"))?;
+            let number = || value.parse::<u64>().map_err(|_| format!("{item}: not a number"));
             match (key, value) {
                 ("minutes", _) => settings.seconds = 60 * number()?,
                 ("seconds", _) => settings.seconds = number()?,
@@ -59,7 +59,7 @@ impl Settings {
                 ("mode", "quorum") => settings.mode = SynchronousMode::Quorum,
                 _ => {
                     let known = "nodes must be 3 or 5, and mode must be async, sync or quorum";
-                    return Err(format!("{word}: unknown; {known}"));
+                    return Err(format!("{item}: unknown; {known}"));
                 }
             }
         }
@@ -112,31 +112,31 @@ pub fn torture(settings: &Settings) -> Option<Outcome> {
     let network = Network::make(settings.nodes)?;
     let mut cluster = network.plan(settings.spec())?;
     let clocks = Clocks::make(settings.nodes, &cluster.root());
-    let means = means(&mut cluster, network, &clocks);
+    let means = fault_targets(&mut cluster, network, &clocks);
     println!("{}", cluster.root().display());
     cluster.numbers().into_iter().for_each(|k| cluster.start(k));
     let leader = cluster.wait_settled(90);
     // If this request were rejected, all operator requests among the faults would be too, and they
     // would have no effect.
-    cluster.configure(leader, &json!({ "loop_wait": USUAL_S.1 }));
+    cluster.configure(leader, &json!({ "loop_wait": DEFAULT_TIMINGS_S.1 }));
     make_tables(&cluster, leader);
     let clients = Clients::start(cluster.addresses(), leader);
-    let began = clients.began();
-    let (back, ended) = torment(&mut cluster, &means, settings, &clients);
+    let started = clients.started();
+    let (back, ended) = inject_faults(&mut cluster, &means, settings, &clients);
     let history = clients.stop();
     let dir = cluster.root();
-    let complaints = afterwards(&mut cluster, back);
+    let violations = check_recovery(&mut cluster, back);
     let (last, unequal) = final_state(&cluster);
     let mut report = check(&history, &last, settings.rules());
-    report.violations.extend(complaints);
+    report.violations.extend(violations);
     report.violations.extend(unequal);
     report.violations.extend(panics(&cluster));
     report.violations.extend(stop(&mut cluster));
     if !report.violations.is_empty() {
-        write_down(&dir, &history, &last);
+        save_history(&dir, &history, &last);
         cluster.keep();
     }
-    println!("took {:.0?} in total", began.elapsed());
+    println!("took {:.0?} in total", started.elapsed());
     drop(cluster);
     drop(means);
     Some(Outcome { report, back, ended, dir })
@@ -147,58 +147,58 @@ pub fn torture(settings: &Settings) -> Option<Outcome> {
 fn make_tables(cluster: &Cluster, leader: usize) {
     let at = cluster.address(leader);
     let connect = Sql::connect(&at.host, at.postgresql, Duration::from_secs(20));
-    let sql = connect.unwrap_or_else(|why| panic!("could not connect to {}: {why:?}", at.host));
+    let sql = connect.unwrap_or_else(|error| panic!("could not connect to {}: {error:?}", at.host));
     for statement in TABLES {
-        sql.column(statement).unwrap_or_else(|why| panic!("{statement}: {why:?}"));
+        sql.column(statement).unwrap_or_else(|error| panic!("{statement}: {error:?}"));
     }
 }
 
 /// Sets up the fault targets available in this environment. Every node gets separate clocks and a
 /// separate disk.
-fn means(cluster: &mut Cluster, network: Network, clocks: &Clocks) -> Means {
+fn fault_targets(cluster: &mut Cluster, network: Network, clocks: &Clocks) -> FaultTargets {
     let wall = WallClocks::make(cluster.nodes.len(), &cluster.root())
-        .inspect_err(|why| eprintln!("wall clock jumps are unavailable: {why}"))
+        .inspect_err(|error| eprintln!("wall clock jumps are unavailable: {error}"))
         .ok();
     for k in cluster.numbers() {
-        let words = wall.iter().flat_map(|wall| wall.prefix(k));
-        cluster.nodes[k].prefix.extend(clocks.prefix(k).into_iter().chain(words));
+        let fields = wall.iter().flat_map(|wall| wall.prefix(k));
+        cluster.nodes[k].prefix.extend(clocks.prefix(k).into_iter().chain(fields));
     }
-    Means { network, disks: state_disks(cluster).unwrap_or_default(), clocks: wall }
+    FaultTargets { network, disks: state_disks(cluster).unwrap_or_default(), clocks: wall }
 }
 
 /// Injects the scheduled faults. Returns the recovery time after they are reverted and the number
 /// of daemons that exited unexpectedly.
-fn torment(
+fn inject_faults(
     cluster: &mut Cluster,
-    means: &Means,
+    fault_targets: &FaultTargets,
     settings: &Settings,
     clients: &Clients,
 ) -> (Option<Duration>, usize) {
-    let began = Instant::now();
+    let started = Instant::now();
     let steps = settings.steps();
-    let mut torturer = Torturer::new(cluster, means, clients.began());
+    let mut injector = FaultInjector::new(cluster, fault_targets, clients.started());
     for step in &steps {
-        torturer.run_until(began + Duration::from_millis(step.at_ms));
-        torturer.inject(step, clients.writable());
+        injector.run_until(started + Duration::from_millis(step.at_ms));
+        injector.inject(step, clients.writable());
     }
-    torturer.run_until(began + Duration::from_secs(settings.seconds));
-    torturer.heal();
+    injector.run_until(started + Duration::from_secs(settings.seconds));
+    injector.heal();
     let healed = Instant::now();
-    while healed.elapsed() < Duration::from_secs(BACK_S_MAX) {
-        torturer.run_until(Instant::now() + Duration::from_millis(200));
-        if is_paused(torturer.cluster) {
+    while healed.elapsed() < Duration::from_secs(RECOVERY_TIMEOUT_S) {
+        injector.run_until(Instant::now() + Duration::from_millis(200));
+        if is_paused(injector.cluster) {
             // The pause request was handled by a node that was frozen until now.
-            torturer.resume(&Arc::default());
-            torturer.run_until(Instant::now() + Duration::from_secs(1));
-        } else if is_well(torturer.cluster) && clients.writes_since(healed) > 0 {
+            injector.resume(&Arc::default());
+            injector.run_until(Instant::now() + Duration::from_secs(1));
+        } else if is_healthy(injector.cluster) && clients.writes_since(healed) > 0 {
             let back = healed.elapsed();
-            torturer.say(&format!("healthy {back:.1?} after the faults were reverted"));
-            torturer.run_until(Instant::now() + Duration::from_secs(3));
-            return (Some(back), torturer.ended);
+            injector.log_event(&format!("healthy {back:.1?} after the faults were reverted"));
+            injector.run_until(Instant::now() + Duration::from_secs(3));
+            return (Some(back), injector.ended);
         }
     }
-    torturer.say("NOT HEALTHY IN TIME");
-    (None, torturer.ended)
+    injector.log_event("NOT HEALTHY IN TIME");
+    (None, injector.ended)
 }
 
 /// Returns the only node that accepts writes. All nodes are queried concurrently with a long
@@ -216,10 +216,10 @@ fn leader(cluster: &Cluster) -> Option<usize> {
 }
 
 /// Returns true if one node accepts writes and all other nodes stream from it.
-fn is_well(cluster: &Cluster) -> bool {
-    let question = "SELECT application_name FROM pg_stat_replication WHERE state = 'streaming'";
+fn is_healthy(cluster: &Cluster) -> bool {
+    let query = "SELECT application_name FROM pg_stat_replication WHERE state = 'streaming'";
     leader(cluster).is_some_and(|leader| {
-        let names = column(cluster, leader, question);
+        let names = column(cluster, leader, query);
         let streams = |k: &usize| names.contains(&cluster.nodes[*k].name);
         cluster.others(leader).iter().all(streams)
     })
@@ -227,20 +227,21 @@ fn is_well(cluster: &Cluster) -> bool {
 
 /// Returns true while any node reports a pause, during which no leader is replaced.
 fn is_paused(cluster: &Cluster) -> bool {
-    let seen = |k: usize| http::get_json(&cluster.nodes[k].rest(), "/cluster").unwrap_or_default();
-    cluster.numbers().into_iter().any(|k| seen(k)["pause"] == true)
+    let cluster_body =
+        |k: usize| http::get_json(&cluster.nodes[k].rest(), "/cluster").unwrap_or_default();
+    cluster.numbers().into_iter().any(|k| cluster_body(k)["pause"] == true)
 }
 
-fn afterwards(cluster: &mut Cluster, back: Option<Duration>) -> Vec<String> {
-    let mut complaints = Vec::new();
+fn check_recovery(cluster: &mut Cluster, back: Option<Duration>) -> Vec<String> {
+    let mut violations = Vec::new();
     if back.is_none() {
-        complaints.push(format!("not writable with all replicas after {BACK_S_MAX} s"));
+        violations.push(format!("not writable with all replicas after {RECOVERY_TIMEOUT_S} s"));
         for k in cluster.numbers() {
             let (_, dump) = cluster.surus(&["dump", "-c"], k);
             fs::write(cluster.nodes[k].dir.join("dump.txt"), dump).ok();
         }
     }
-    complaints
+    violations
 }
 
 /// Returns the leader's final contents and a violation for each node whose contents differ.
@@ -251,15 +252,15 @@ fn final_state(cluster: &Cluster) -> (Final, Vec<String>) {
     let mut unequal = Vec::new();
     let wanted = contents(cluster, leader);
     for k in cluster.others(leader) {
-        let began = Instant::now();
-        while contents(cluster, k) != wanted && began.elapsed() < Duration::from_secs(60) {
+        let started = Instant::now();
+        while contents(cluster, k) != wanted && started.elapsed() < Duration::from_secs(60) {
             std::thread::sleep(Duration::from_millis(300));
         }
         if contents(cluster, k) != wanted {
             unequal.push(format!("the contents of n{} differ from n{}", k + 1, leader + 1));
         }
     }
-    (last_of(cluster, leader), unequal)
+    (read_final(cluster, leader), unequal)
 }
 
 /// Returns the row counts and checksums of the tables.
@@ -281,7 +282,7 @@ fn column(cluster: &Cluster, k: usize, statement: &str) -> Vec<String> {
     rows.into_iter().flatten().collect()
 }
 
-fn last_of(cluster: &Cluster, leader: usize) -> Final {
+fn read_final(cluster: &Cluster, leader: usize) -> Final {
     let node = &cluster.nodes[leader];
     let numbers = |statement: &str| -> Vec<Vec<u64>> {
         let row = |text: String| text.split(' ').flat_map(str::parse).collect();
@@ -302,8 +303,8 @@ fn ends(data: &Path, timeline: u32) -> BTreeMap<u32, u64> {
     let file = data.join(format!("pg_wal/{timeline:08X}.history"));
     let text = fs::read_to_string(file).unwrap_or_default();
     let row = |line: &str| {
-        let mut words = line.split_whitespace();
-        Some((words.next()?.parse().ok()?, lsn_of(words.next()?)?))
+        let mut fields = line.split_whitespace();
+        Some((fields.next()?.parse().ok()?, lsn_of(fields.next()?)?))
     };
     text.lines().filter_map(row).collect()
 }
@@ -316,32 +317,32 @@ fn reported(rest: &str) -> Vec<u32> {
 }
 
 fn panics(cluster: &Cluster) -> Vec<String> {
-    let panicked = cluster.nodes.iter().filter(|node| node.said("panicked") > 0);
+    let panicked = cluster.nodes.iter().filter(|node| node.log_count("panicked") > 0);
     panicked.map(|node| format!("the daemon of {} panicked", node.name)).collect()
 }
 
 /// Shuts down all nodes cleanly and reports any process that is still running.
 fn stop(cluster: &mut Cluster) -> Vec<String> {
     cluster.nodes.iter().for_each(|node| node.signal(Signal::TERM));
-    let began = Instant::now();
+    let started = Instant::now();
     let mut running = cluster.nodes.len();
-    while running > 0 && began.elapsed() < Duration::from_secs(120) {
+    while running > 0 && started.elapsed() < Duration::from_secs(120) {
         std::thread::sleep(Duration::from_millis(100));
         running = cluster.nodes.iter_mut().map(|node| usize::from(node.is_running())).sum();
     }
     let left = process::left_by_daemon(&cluster.root());
-    let mut complaints = Vec::new();
+    let mut violations = Vec::new();
     if running > 0 {
-        complaints.push(format!("{running} daemons did not stop in 120 s"));
+        violations.push(format!("{running} daemons did not stop in 120 s"));
     }
     for pid in left {
-        complaints.push(format!("left running: {pid} {}", process::title(pid)));
+        violations.push(format!("left running: {pid} {}", process::title(pid)));
     }
-    complaints
+    violations
 }
 
 /// Writes the history and the final state to files for inspection.
-fn write_down(dir: &Path, history: &[Entry], last: &Final) {
+fn save_history(dir: &Path, history: &[Entry], last: &Final) {
     let mut text = String::new();
     for entry in history {
         writeln!(text, "{entry}").expect("writing to a String cannot fail");
@@ -350,7 +351,7 @@ fn write_down(dir: &Path, history: &[Entry], last: &Final) {
     fs::write(dir.join("final.txt"), format!("{last:#?}")).ok();
 }
 
-fn judged(settings: &Settings) {
+fn run_and_check(settings: &Settings) {
     let Some(outcome) = torture(settings) else { return };
     println!("{}", outcome.report);
     println!("recovered in   {:.1?}", outcome.back.unwrap_or_default());
@@ -363,7 +364,7 @@ fn judged(settings: &Settings) {
 /// the leader, which is lost more than once.
 #[test]
 fn short_torture_run_has_no_violations() {
-    judged(&Settings { seconds: 30, nodes: 3, mode: SynchronousMode::Off, seed: 2397 });
+    run_and_check(&Settings { seconds: 30, nodes: 3, mode: SynchronousMode::Off, seed: 2397 });
 }
 
 /// Runs with the settings in SURUS_TORTURE, such as "minutes=10 mode=sync nodes=5 seed=7". See
@@ -371,8 +372,10 @@ fn short_torture_run_has_no_violations() {
 #[test]
 #[ignore = "run by scripts/torture, which sets the duration"]
 fn torture_with_settings_from_environment() {
-    let told = std::env::var("SURUS_TORTURE").unwrap_or_default();
-    judged(&Settings::parse(&told).unwrap_or_else(|why| panic!("SURUS_TORTURE: {why}")));
+    let settings_text = std::env::var("SURUS_TORTURE").unwrap_or_default();
+    run_and_check(
+        &Settings::parse(&settings_text).unwrap_or_else(|error| panic!("SURUS_TORTURE: {error}")),
+    );
 }
 
 #[test]
@@ -381,7 +384,7 @@ fn invalid_settings_are_named_in_error() {
         Settings::parse("minutes=2 mode=sync nodes=5 seed=9").expect("the settings are valid");
     assert_eq!((settings.seconds, settings.nodes, settings.seed), (120, 5, 9));
     for wrong in ["minutes", "nodes=4", "mode=strict", "seed=x"] {
-        assert!(Settings::parse(wrong).is_err_and(|why| why.starts_with(wrong)), "{wrong}");
+        assert!(Settings::parse(wrong).is_err_and(|error| error.starts_with(wrong)), "{wrong}");
     }
 }
 
@@ -389,13 +392,13 @@ fn invalid_settings_are_named_in_error() {
 /// for any of several.
 #[test]
 fn each_mode_selects_matching_config_and_checker_rules() {
-    for (word, shown, judge) in [
+    for (item, config_value, checker_mode) in [
         ("async", json!(false), Mode::Async { lag_max: LAG_MAX }),
         ("sync", json!(true), Mode::Sync),
         ("quorum", json!("quorum"), Mode::Sync),
     ] {
-        let settings = Settings::parse(&format!("mode={word}")).expect("a valid mode");
-        assert_eq!(settings.spec().file["bootstrap"]["dcs"]["synchronous_mode"], shown);
-        assert_eq!(settings.rules().mode, judge, "{word}");
+        let settings = Settings::parse(&format!("mode={item}")).expect("a valid mode");
+        assert_eq!(settings.spec().file["bootstrap"]["dcs"]["synchronous_mode"], config_value);
+        assert_eq!(settings.rules().mode, checker_mode, "{item}");
     }
 }

@@ -9,11 +9,11 @@ use std::process::{Command, Stdio};
 use super::disk::{run, text};
 
 /// Clock offsets in seconds: two seconds, a minute, an hour and ten days, in both directions.
-const WRONG_S: [i64; 8] = [-864_000, -3_600, -60, -2, 2, 60, 3_600, 864_000];
+const OFFSETS_S: [i64; 8] = [-864_000, -3_600, -60, -2, 2, 60, 3_600, 864_000];
 
 /// Maps a seeded random number to one of the offsets.
-pub fn wrong_s(drawn: u64) -> i64 {
-    WRONG_S[(drawn % WRONG_S.len() as u64) as usize]
+pub fn offset_s(random: u64) -> i64 {
+    OFFSETS_S[(random % OFFSETS_S.len() as u64) as usize]
 }
 
 pub struct WallClocks {
@@ -47,10 +47,10 @@ impl WallClocks {
     }
 
     /// Sets the offset of this node's clock from the machine's clock, in seconds.
-    pub fn set(&self, k: usize, wrong_s: i64) {
+    pub fn set(&self, k: usize, offset_s: i64) {
         // Write in place, because the processes have this file mapped.
         let file = File::options().write(true).open(&self.files[k]).expect("open the clock file");
-        file.write_all_at(&wrong_s.to_ne_bytes(), 0).expect("write the clock offset");
+        file.write_all_at(&offset_s.to_ne_bytes(), 0).expect("write the clock offset");
     }
 }
 
@@ -58,27 +58,27 @@ impl WallClocks {
 fn clock_jumps_under_running_process() {
     let dir = tempfile::tempdir().expect("a directory");
     let clocks = WallClocks::make(2, dir.path()).expect("a C compiler is installed");
-    let words = clocks.prefix(1);
-    let mut shell = Command::new(&words[0])
-        .args(&words[1..])
+    let args = clocks.prefix(1);
+    let mut shell = Command::new(&args[0])
+        .args(&args[1..])
         .args(["bash", "-c", "while read -r _; do printf '%(%s)T\\n'; done"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
         .expect("bash");
-    let mut ask = shell.stdin.take().expect("piped");
-    let mut answers = BufReader::new(shell.stdout.take().expect("piped")).lines();
-    let mut told = || -> i64 {
-        writeln!(ask).expect("the shell reads its input");
-        answers.next().expect("the shell responds").expect("text").parse().expect("a number")
+    let mut input = shell.stdin.take().expect("piped");
+    let mut output_lines = BufReader::new(shell.stdout.take().expect("piped")).lines();
+    let mut read_clock = || -> i64 {
+        writeln!(input).expect("the shell reads its input");
+        output_lines.next().expect("the shell responds").expect("text").parse().expect("a number")
     };
-    let right = told();
+    let correct = read_clock();
     clocks.set(0, 86_400);
-    assert!((0..60).contains(&(told() - right)), "another node's offset has no effect");
+    assert!((0..60).contains(&(read_clock() - correct)), "another node's offset has no effect");
     clocks.set(1, -864_000);
-    assert!((-864_000..-863_940).contains(&(told() - right)));
+    assert!((-864_000..-863_940).contains(&(read_clock() - correct)));
     clocks.set(1, 0);
-    assert!((0..60).contains(&(told() - right)));
-    drop(ask);
+    assert!((0..60).contains(&(read_clock() - correct)));
+    drop(input);
     shell.wait().expect("the shell exits");
 }

@@ -20,7 +20,7 @@ use surus::pure::view::View;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use crate::authority::{Authority, KINDS, Pair};
+use crate::authority::{Authority, KEY_TYPES, Pair};
 use crate::consensus::peers::{Node, local, node_with};
 use crate::ports::free_ports;
 
@@ -44,11 +44,11 @@ fn witness(dir: &Path, own: usize, raft: &[u16]) -> Value {
 }
 
 async fn node(dir: &Path, own: usize, raft: &[u16]) -> Rc<NodeContext> {
-    node_by(&dir.join(format!("n{own}.yml")), &witness(dir, own, raft)).await
+    node_with_config(&dir.join(format!("n{own}.yml")), &witness(dir, own, raft)).await
 }
 
 /// Writes the configuration to `path` and starts a node with it.
-async fn node_by(path: &Path, file: &Value) -> Rc<NodeContext> {
+async fn node_with_config(path: &Path, file: &Value) -> Rc<NodeContext> {
     std::fs::write(path, file.to_string()).expect("written");
     let built =
         build(load_file(path).expect("the configuration is valid")).await.expect("the node starts");
@@ -69,7 +69,7 @@ async fn until(what: &str, nodes: &[Rc<NodeContext>], holds: impl Fn(&View) -> b
 
 /// Retries a proposal until it is committed. Proposals fail while the first arbiter is being
 /// elected.
-async fn agreed(node: Rc<NodeContext>, ttl_s: u64) {
+async fn propose_until_committed(node: Rc<NodeContext>, ttl_s: u64) {
     loop {
         let (reply, outcome) = oneshot::channel();
         let command = Command::PatchConfig { patch: json!({"ttl": ttl_s}) };
@@ -92,7 +92,8 @@ async fn three_nodes_form_cluster_and_exchange_facts() {
     until("three members", &nodes, |view| view.cluster.members.len() == 3).await;
     until("the facts of all nodes", &nodes, |view| view.facts.len() == 3).await;
     let twice = nodes.iter().flat_map(|node| [20, 30].map(|ttl_s| (node.clone(), ttl_s)));
-    let proposals: Vec<_> = twice.map(|(node, ttl_s)| actix::spawn(agreed(node, ttl_s))).collect();
+    let proposals: Vec<_> =
+        twice.map(|(node, ttl_s)| actix::spawn(propose_until_committed(node, ttl_s))).collect();
     for proposal in proposals {
         let answered = timeout(LONG, proposal).await;
         answered.expect("each proposal gets a response").expect("the task does not panic");
@@ -103,8 +104,9 @@ async fn three_nodes_form_cluster_and_exchange_facts() {
         view.raft.fsync_count > 3 && view.raft.fsync_max_us >= view.raft.fsync_last_us
     };
     until("counted writes", &nodes, writes).await;
-    let hears = |view: &View| clock::epoch_s().abs_diff(view.raft.quorum_at_epoch_s) <= 3;
-    until("a reachable majority", &nodes, hears).await;
+    let has_recent_quorum =
+        |view: &View| clock::epoch_s().abs_diff(view.raft.quorum_at_epoch_s) <= 3;
+    until("a reachable majority", &nodes, has_recent_quorum).await;
 }
 
 /// Otherwise a leader would continue as if the cluster had recorded its action.
@@ -138,7 +140,9 @@ async fn change_is_published_before_response() {
     let applied = || node.view().cluster.applied;
     for _ in 0..40 {
         let before = applied();
-        timeout(LONG, agreed(node.clone(), 20)).await.expect("the proposal gets a response");
+        timeout(LONG, propose_until_committed(node.clone(), 20))
+            .await
+            .expect("the proposal gets a response");
         assert!(applied() > before, "the change is not published yet");
     }
 }
@@ -155,15 +159,15 @@ async fn reload_publishes_changed_address_and_certificate() {
     let mut file: Value = serde_json::from_str(&text).expect("the file was written as JSON");
     file["restapi"]["connect_address"] = "10.9.9.9:8008".into();
     let authority = Authority::new(dir.path(), "ours");
-    let Pair { certfile, keyfile } = authority.sign("node", "URI:surus:agreement/n0", KINDS[0]);
+    let Pair { certfile, keyfile } = authority.sign("node", "URI:surus:agreement/n0", KEY_TYPES[0]);
     file["raft"]["tls"] = json!({"certfile": certfile, "keyfile": keyfile});
     std::fs::write(&path, file.to_string()).expect("written");
     assert_eq!(reload(&nodes[0]).await, Ok(Vec::new()));
-    let is_told = |view: &View| {
+    let has_new_address = |view: &View| {
         let mut members = view.cluster.members.values();
         members.any(|member| member.api_url.contains("10.9.9.9"))
     };
-    until("the new address", &nodes, is_told).await;
+    until("the new address", &nodes, has_new_address).await;
     until("a certificate", &nodes, |view| view.raft.certificate_ends_at.is_some()).await;
 }
 
@@ -174,12 +178,12 @@ async fn reloaded_raft_password_applies_immediately() {
     let dir = tempfile::tempdir().expect("a directory");
     let (path, mut file) = (dir.path().join("n0.yml"), witness(dir.path(), 0, &free_ports(1)));
     file["raft"]["password"] = "that of before".into();
-    let node = node_by(&path, &file).await;
+    let node = node_with_config(&path, &file).await;
     file["raft"]["password"] = "another".into();
     std::fs::write(&path, file.to_string()).expect("written");
     assert_eq!(reload(&node).await, Ok(Vec::new()));
 
-    let (config, scope) = (node.config(), node.config().whole_scope());
+    let (config, scope) = (node.config(), node.config().qualified_scope());
     let access =
         Access::Key(Key::stretch("another", &scope).expect("key derivation succeeds").into());
     let spawned = Peers::spawn(&local(0), Hello::new(&scope, 8, "other", ""), access).await;
@@ -202,12 +206,12 @@ async fn rekeyed_node_still_authenticates_with_old_key() {
     let (reply, answer) = oneshot::channel();
     nodes[0].consensus.do_send(Rekey(reply));
     let new = answer.await.expect("an answer").expect("a new key is generated");
-    let names_it = |view: &View| view.cluster.members.values().any(|it| it.key == Some(new));
-    until("the new key", &nodes, names_it).await;
+    let has_new_key = |view: &View| view.cluster.members.values().any(|it| it.key == Some(new));
+    until("the new key", &nodes, has_new_key).await;
 
     let config = nodes[0].config();
     for (id, known) in [(8, known), (9, nodes[0].view().cluster.known_keys())] {
-        let hello = Hello::new(&config.whole_scope(), id, "other", "");
+        let hello = Hello::new(&config.qualified_scope(), id, "other", "");
         let mut other = node_with(hello, None, 0).await;
         other.peers.set_keys(crate::consensus::keys::keys(&[9]));
         other.peers.set_known_keys(known);

@@ -17,14 +17,14 @@ async fn member(id: u64) -> Node {
 #[tokio::test]
 async fn connection_flood_from_member_does_not_block_others() {
     let mut node = member(1).await;
-    let mut crowd = vec![member(2).await];
+    let mut flooders = vec![member(2).await];
     // Addresses that the node dials have reserved connection slots.
-    node.peers.set_targets(vec![crowd[0].addr.clone()]);
+    node.peers.set_targets(vec![flooders[0].addr.clone()]);
     node.expect_up().await;
     for _ in 0..INBOUND_MAX + 6 {
-        crowd.push(member(2).await);
+        flooders.push(member(2).await);
     }
-    crowd.iter().for_each(|one| one.peers.set_targets(vec![node.addr.clone()]));
+    flooders.iter().for_each(|one| one.peers.set_targets(vec![node.addr.clone()]));
     for _ in 0..INBOUND_MAX {
         node.expect(|event| matches!(event, PeerEvent::Hello { .. }).then_some(())).await;
     }

@@ -17,7 +17,7 @@ pub fn keys(seeds: &[u8]) -> OwnKeys {
 }
 
 pub fn public(seed: u8) -> NodeKey {
-    keys(&[seed]).present().expect("one")
+    keys(&[seed]).current().expect("one")
 }
 
 /// Returns a cluster state with these members and their keys.
@@ -37,7 +37,7 @@ async fn node(id: u64, seeds: &[u8]) -> Node {
     node
 }
 
-pub async fn turned_away(node: &mut Node) -> String {
+pub async fn expect_rejection(node: &mut Node) -> String {
     let reason = |event| match event {
         PeerEvent::TurnedAway { reason, .. } => Some(reason.into()),
         _ => None,
@@ -57,7 +57,7 @@ async fn wrong_key_for_member_id_is_rejected_on_both_sides() {
             member.peers.set_known_keys(log(&[(1, 1), (2, 2)]).known_keys());
             let (from, to) = if dials { (&forger, &member) } else { (&member, &forger) };
             from.peers.set_targets(vec![to.addr.clone()]);
-            for reason in [member.expect_refused().await, turned_away(&mut forger).await] {
+            for reason in [member.expect_refused().await, expect_rejection(&mut forger).await] {
                 assert!(reason.contains(wanted), "{reason}");
             }
         }
@@ -73,12 +73,12 @@ async fn same_id_is_a_clone_only_with_same_key() {
         theirs.peers.set_keys(keys(&[seed]));
         let mut ours = node(1, &[1]).await;
         ours.peers.set_targets(vec![theirs.addr.clone()]);
-        let told = |event| match event {
+        let observed = |event| match event {
             PeerEvent::Copied { .. } => Some(true),
             PeerEvent::Refused { .. } => Some(false),
             _ => None,
         };
-        assert_eq!(ours.expect(told).await, is_copy);
+        assert_eq!(ours.expect(observed).await, is_copy);
     }
 }
 
@@ -102,11 +102,11 @@ async fn left_behind_by(other: &Node) -> Option<u64> {
 /// Spec: SEC-9.
 #[tokio::test]
 async fn left_behind_claim_names_member_only_with_its_key() {
-    for (id, proved) in [(2, Some(2)), (3, None)] {
+    for (id, authenticated) in [(2, Some(2)), (3, None)] {
         let theirs = Hello { cluster_id: Some("c+1.2".into()), cluster_epoch: 1, ..hello(id) };
         let theirs = node_with(theirs, None, 0).await;
         theirs.peers.set_keys(keys(&[id as u8]));
-        assert_eq!(left_behind_by(&theirs).await, proved);
+        assert_eq!(left_behind_by(&theirs).await, authenticated);
     }
 }
 
@@ -115,19 +115,21 @@ async fn left_behind_claim_names_member_only_with_its_key() {
 /// Spec: CON-14, SEC-9.
 #[tokio::test]
 async fn restored_cluster_authenticates_with_snapshot_key() {
-    for (signer, has_key, proved) in [(2, true, Some(2)), (9, true, None), (2, false, None)] {
-        let drawn = keys(&[signer]).draw_snapshot_key("c").expect("key generation succeeds");
+    for (signer, has_key, authenticated) in [(2, true, Some(2)), (9, true, None), (2, false, None)]
+    {
+        let snapshot_key =
+            keys(&[signer]).generate_snapshot_key("c").expect("key generation succeeds");
         let theirs = Hello {
             cluster_id: Some("c+1000.7".into()),
             cluster_epoch: 1000,
-            voucher: Some(drawn.voucher),
+            voucher: Some(snapshot_key.voucher),
             ..hello(7)
         };
         let theirs = node_with(theirs, None, 0).await;
-        let second = if has_key { drawn.secret } else { [8; 32] };
+        let second = if has_key { snapshot_key.secret } else { [8; 32] };
         let both = OwnKeys::new(&[PrivateKey([7; 32]), PrivateKey(second)]).expect("keys");
         theirs.peers.set_keys(both);
-        assert_eq!(left_behind_by(&theirs).await, proved);
+        assert_eq!(left_behind_by(&theirs).await, authenticated);
     }
 }
 
@@ -149,8 +151,11 @@ async fn removed_member_is_disconnected_immediately() {
     }
     let took = watch.elapsed();
     assert!(took < Duration::from_secs(5), "{took:?}");
-    let told = turned_away(&mut removed).await;
-    assert!(told.contains("node2 (0000000000000002) was removed from the cluster"), "{told}");
+    let observed = expect_rejection(&mut removed).await;
+    assert!(
+        observed.contains("node2 (0000000000000002) was removed from the cluster"),
+        "{observed}"
+    );
 }
 
 /// No peer loses its connection, whether it already knows the new key or still knows the old one.
@@ -178,7 +183,7 @@ async fn key_rotation_keeps_connections_open() {
     let mut old = node(2, &[2]).await;
     old.peers.set_targets(vec![member.addr.clone()]);
     assert!(
-        turned_away(&mut old).await.contains("has the key"),
+        expect_rejection(&mut old).await.contains("has the key"),
         "the old key is no longer accepted"
     );
 }
@@ -199,11 +204,11 @@ async fn unknown_key_on_open_connection_closes_it() {
 async fn flood_with_wrong_keys_does_not_block_member() {
     let member = node(1, &[1]).await;
     member.peers.set_known_keys(log(&[(1, 1), (2, 2)]).known_keys());
-    let mut crowd = Vec::new();
+    let mut forgers = Vec::new();
     for seed in 10..20 {
         let forger = node(2, &[seed]).await;
         forger.peers.set_targets(vec![member.addr.clone()]);
-        crowd.push(forger);
+        forgers.push(forger);
     }
     sleep(Duration::from_millis(500)).await;
     let mut real = node(2, &[2]).await;

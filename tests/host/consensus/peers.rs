@@ -221,8 +221,8 @@ async fn peer_that_changes_its_id_is_disconnected() {
 }
 
 /// Dials a node that must reject the connection, and returns the reasons from both sides.
-async fn refusal(dialler: (Hello, Option<&str>), acceptor: (Hello, Option<&str>)) -> [String; 2] {
-    let mut a = node_with(dialler.0, dialler.1, 0).await;
+async fn refusal(dialer: (Hello, Option<&str>), acceptor: (Hello, Option<&str>)) -> [String; 2] {
+    let mut a = node_with(dialer.0, dialer.1, 0).await;
     let mut b = node_with(acceptor.0, acceptor.1, 0).await;
     a.peers.set_targets(vec![b.addr.clone()]);
     [a.expect_refused().await, b.expect_refused().await]
@@ -245,9 +245,9 @@ async fn incompatible_peer_is_rejected_with_reason_on_both_sides() {
         ((hello(1), Some("x")), (hello(2), None), "raft.password"),
         ((hello(1), None), (hello(2), Some("x")), "raft.password"),
     ];
-    for (dialler, acceptor, word) in cases {
-        for reason in refusal(dialler.clone(), acceptor.clone()).await {
-            assert!(reason.contains(word), "{word}: {reason}");
+    for (dialer, acceptor, expected) in cases {
+        for reason in refusal(dialer.clone(), acceptor.clone()).await {
+            assert!(reason.contains(expected), "{expected}: {reason}");
         }
     }
 }

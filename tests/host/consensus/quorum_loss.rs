@@ -143,14 +143,14 @@ fn node_that_never_joined_cannot_be_recovered() {
 /// snapshot yet.
 #[test]
 fn snapshot_of_stopped_node_is_complete_and_has_key() {
-    let place = tempfile::tempdir().expect("a directory");
-    write_store(&place.path().join("state"));
-    let file = place.path().join("saved.json");
+    let dir = tempfile::tempdir().expect("a directory");
+    write_store(&dir.path().join("state"));
+    let file = dir.path().join("saved.json");
     let mut surus = Command::new(env!("CARGO_BIN_EXE_surus"));
     surus.args(["snapshot", "save"]).arg(&file);
-    let said = surus.arg("-c").arg(configure(place.path(), "127.0.0.1:1")).output();
-    let said = said.expect("surus runs");
-    assert!(said.status.success(), "{said:?}");
+    let output = surus.arg("-c").arg(configure(dir.path(), "127.0.0.1:1")).output();
+    let output = output.expect("surus runs");
+    assert!(output.status.success(), "{output:?}");
     let text = std::fs::read_to_string(&file).expect("the file exists");
     let saved = Saved::read(&text).expect("the snapshot is valid");
     let config = Some(json!({"ttl": 8}));

@@ -27,8 +27,8 @@ async fn relay(to: &Node, sent: Change, answered: Change) -> HostPort {
                 .await
                 .expect("the node is listening");
             let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
-            tokio::spawn(pass(near_in, far_out, sent.clone()));
-            tokio::spawn(pass(far_in, near_out, answered.clone()));
+            tokio::spawn(forward(near_in, far_out, sent.clone()));
+            tokio::spawn(forward(far_in, near_out, answered.clone()));
         }
     });
     addr
@@ -42,7 +42,11 @@ async fn listen(to: &Node) -> (TcpListener, HostPort, HostPort) {
 
 /// Forwards bytes in one direction. Stops, and drops both connection halves, when the
 /// transformation returns no bytes.
-async fn pass(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin, change: Change) {
+async fn forward(
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
+    change: Change,
+) {
     let mut bytes = vec![0; 64 * 1024];
     while let Ok(count @ 1..) = from.read(&mut bytes).await {
         let changed = change(bytes[..count].to_vec());
@@ -96,9 +100,9 @@ async fn tampered_bytes_are_never_delivered() {
         assert_eq!(b.expect_frame().await.1, Frame::Raft(b"before".to_vec()));
         *on.lock().expect("no panic") = true;
         assert!(a.peers.send(&between, Frame::Raft(b"after".to_vec())));
-        let came = frames(&mut b).await;
+        let received = frames(&mut b).await;
         let real = Frame::Raft(b"after".to_vec());
-        assert!(came.iter().all(|frame| *frame == real), "change {number}: {came:?}");
+        assert!(received.iter().all(|frame| *frame == real), "change {number}: {received:?}");
         a.expect(|e| matches!(e, PeerEvent::Down { .. }).then_some(())).await;
     }
 }
@@ -134,9 +138,9 @@ async fn replayed_handshake_is_rejected() {
     let mut a = node_with(hello(1), PASSWORD, 0).await;
     let mut b = node_with(hello(2), PASSWORD, 0).await;
     let record = Arc::new(Mutex::new(Vec::new()));
-    let kept = record.clone();
+    let recorder = record.clone();
     let sent = move |bytes: Vec<u8>| {
-        kept.lock().expect("no panic").extend_from_slice(&bytes);
+        recorder.lock().expect("no panic").extend_from_slice(&bytes);
         bytes
     };
     let between = relay(&b, Arc::new(sent), unchanged()).await;
@@ -184,12 +188,12 @@ fn without(mut bytes: Vec<u8>, pair: &[u8]) -> Vec<u8> {
 
 /// Sends the handshake of a pre-TLS node without a password, which is the same for dialer and
 /// acceptor.
-async fn greet_in_plain_text(socket: &mut TcpStream, id: u64) {
-    let mut greeting = serde_json::to_value(hello(id)).expect("the handshake is serializable");
-    greeting["nonce"] = serde_json::json!(vec![7; 32]);
-    greeting["password"] = false.into();
-    let said = [wire(1, greeting.to_string().as_bytes()), wire(3, &[])].concat();
-    socket.write_all(&said).await.expect("the write succeeds");
+async fn send_plain_handshake(socket: &mut TcpStream, id: u64) {
+    let mut handshake = serde_json::to_value(hello(id)).expect("the handshake is serializable");
+    handshake["nonce"] = serde_json::json!(vec![7; 32]);
+    handshake["password"] = false.into();
+    let encoded = [wire(1, handshake.to_string().as_bytes()), wire(3, &[])].concat();
+    socket.write_all(&encoded).await.expect("the write succeeds");
 }
 
 /// During a rolling upgrade, pre-TLS nodes both dial and are dialed.
@@ -198,16 +202,16 @@ async fn greet_in_plain_text(socket: &mut TcpStream, id: u64) {
 async fn pre_tls_nodes_connect_in_plain_text() {
     let mut a = node_with(hello(1), None, 0).await;
     let mut old = TcpStream::connect((a.addr.host.as_str(), a.addr.port)).await.expect("open");
-    greet_in_plain_text(&mut old, 2).await;
+    send_plain_handshake(&mut old, 2).await;
     old.write_all(&wire(5, b"old")).await.expect("the write succeeds");
     assert_eq!(a.expect_frame().await, (2, Frame::Raft(b"old".to_vec())));
 
     let (listener, addr, _) = listen(&a).await;
     a.peers.set_targets(vec![addr]);
-    let (mut dialled, _) = listener.accept().await.expect("dialled");
-    assert_eq!(dialled.read_u8().await.expect("a first byte"), 0x16);
-    drop(dialled);
-    let (mut dialled, _) = listener.accept().await.expect("dialed again");
-    greet_in_plain_text(&mut dialled, 2).await;
+    let (mut dialed, _) = listener.accept().await.expect("dialled");
+    assert_eq!(dialed.read_u8().await.expect("a first byte"), 0x16);
+    drop(dialed);
+    let (mut dialed, _) = listener.accept().await.expect("dialed again");
+    send_plain_handshake(&mut dialed, 2).await;
     assert_eq!(a.expect_up().await, hello(2));
 }

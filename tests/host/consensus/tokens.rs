@@ -12,7 +12,7 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
-use super::keys::{keys, log, public, turned_away};
+use super::keys::{expect_rejection, keys, log, public};
 use super::peers::{Node, hello, local, node_with};
 
 /// Returns a token issued by member 1, whose key is derived from the seed 1.
@@ -21,7 +21,7 @@ pub fn token(secret: u8) -> JoinToken {
 }
 
 fn key_of(token: &JoinToken) -> NodeKey {
-    OwnKeys::of_token(token).expect("a key").present().expect("one")
+    OwnKeys::of_token(token).expect("a key").current().expect("one")
 }
 
 /// Returns the cluster state of member 1, which contains this token.
@@ -59,21 +59,24 @@ async fn token_admits_node_without_password_in_both_directions() {
     joiner.expect_up().await;
     member.expect_up().await;
     assert!(joiner.peers.send(&member.addr, Frame::Peer(vec![1])));
-    let proved = member.expect(|event| match event {
+    let authenticated_token = member.expect(|event| match event {
         PeerEvent::Frame { from: 2, token, .. } => Some(token),
         _ => None,
     });
-    assert_eq!(proved.await, Some(key_of(&token(7))));
+    assert_eq!(authenticated_token.await, Some(key_of(&token(7))));
     // Admitting the node uses up the token. The connection must stay open.
     let mut after =
         ClusterState { tokens: log_with(|token| token.uses = 0).tokens, ..log(&[(1, 1), (2, 2)]) };
     member.peers.set_known_keys(after.known_keys());
     joiner.peers.set_known_keys(after.known_keys());
-    let ended = member.expect(|e| matches!(e, PeerEvent::Down { .. }).then_some(()));
-    assert!(timeout(Duration::from_millis(500), ended).await.is_err(), "a connection was closed");
+    let disconnected = member.expect(|e| matches!(e, PeerEvent::Down { .. }).then_some(()));
+    assert!(
+        timeout(Duration::from_millis(500), disconnected).await.is_err(),
+        "a connection was closed"
+    );
     after.forget_member(2);
     member.peers.set_known_keys(after.known_keys());
-    assert!(turned_away(&mut joiner).await.contains("was removed from the cluster"));
+    assert!(expect_rejection(&mut joiner).await.contains("was removed from the cluster"));
 }
 
 /// Spec: SEC-12, SEC-14.
@@ -92,8 +95,11 @@ async fn invalid_token_is_rejected_with_reason() {
         let member = member(&log_with(change)).await;
         let mut joiner = joiner(Some(token(7))).await;
         joiner.peers.set_targets(vec![member.addr.clone()]);
-        let told = turned_away(&mut joiner).await;
-        assert!(told.contains(wanted) && told.contains("`surus ctl token new`"), "{told}");
+        let rejection = expect_rejection(&mut joiner).await;
+        assert!(
+            rejection.contains(wanted) && rejection.contains("`surus ctl token new`"),
+            "{rejection}"
+        );
     }
 }
 
@@ -106,21 +112,21 @@ async fn joining_node_sends_hello_only_to_members() {
     other.peers.set_keys(keys(&[9]));
     let mut joiner = joiner(Some(token(7))).await;
     joiner.peers.set_targets(vec![other.addr.clone()]);
-    let told = joiner.expect_refused().await;
-    assert!(told.contains("not one of the members that raft.token names"), "{told}");
-    let greeted = other.expect(|event| match event {
+    let rejection = joiner.expect_refused().await;
+    assert!(rejection.contains("not one of the members that raft.token names"), "{rejection}");
+    let handshake_event = other.expect(|event| match event {
         PeerEvent::Hello { .. } | PeerEvent::Refused { .. } | PeerEvent::TurnedAway { .. } => {
             Some(event)
         }
         _ => None,
     });
     assert!(
-        timeout(Duration::from_millis(500), greeted).await.is_err(),
+        timeout(Duration::from_millis(500), handshake_event).await.is_err(),
         "the other cluster received a message"
     );
     // The joining node does not admit a non-member that connects to it either.
     other.peers.set_targets(vec![joiner.addr.clone()]);
-    assert!(turned_away(&mut other).await.contains("no raft.password in common"));
+    assert!(expect_rejection(&mut other).await.contains("no raft.password in common"));
 }
 
 /// Spec: SEC-12.
@@ -131,9 +137,9 @@ async fn token_for_another_scope_is_rejected_with_both_scopes() {
     let scope = String::from("/service/robin");
     joiner.peers.set_hello(Hello { scope, ..hello(2) });
     joiner.peers.set_targets(vec![member.addr.clone()]);
-    let told = joiner.expect_refused().await;
+    let rejection = joiner.expect_refused().await;
     assert_eq!(
-        told,
+        rejection,
         "raft.token is for the cluster /service/batman, but the local scope is /service/robin"
     );
 }
@@ -152,7 +158,7 @@ async fn members_authenticate_by_key_alone() {
     outsider.peers.set_hello(hello(3));
     outsider.peers.set_known_keys(state.known_keys());
     outsider.peers.set_targets(vec![member.addr.clone()]);
-    assert!(turned_away(&mut outsider).await.contains("no raft.password in common"));
+    assert!(expect_rejection(&mut outsider).await.contains("no raft.password in common"));
     assert!(member.expect_refused().await.contains("no raft.password in common"));
 }
 
@@ -169,9 +175,9 @@ async fn joining_node_sends_nothing_in_plain_text() {
     assert_eq!(dialled.read_u8().await.expect("a first byte"), 0x16);
     drop(dialled);
     let (mut dialled, _) = listener.accept().await.expect("dialled again");
-    let mut said = Vec::new();
-    dialled.read_to_end(&mut said).await.expect("the joining node closes the connection");
-    assert!(said.is_empty(), "{} bytes", said.len());
+    let mut received = Vec::new();
+    dialled.read_to_end(&mut received).await.expect("the joining node closes the connection");
+    assert!(received.is_empty(), "{} bytes", received.len());
 }
 
 /// The key that a member had when the token was issued may have been compromised since.
@@ -182,13 +188,13 @@ async fn joined_node_trusts_only_keys_in_raft_log() {
     let mut other = node_with(hello(9), None, 0).await;
     other.peers.set_keys(keys(&[1]));
     other.peers.set_targets(vec![joined.addr.clone()]);
-    let told = other.expect(|event| match event {
+    let rejection = other.expect(|event| match event {
         PeerEvent::TurnedAway { reason, .. } => Some(reason.to_string()),
         PeerEvent::Up { .. } => Some(String::from("the node was admitted")),
         _ => None,
     });
-    let told = told.await;
-    assert!(told.contains("no raft.password in common"), "{told}");
+    let rejection = rejection.await;
+    assert!(rejection.contains("no raft.password in common"), "{rejection}");
 }
 
 /// The node is not a member, and a member that believed its later cluster epoch would exit.
@@ -200,10 +206,10 @@ async fn token_only_node_cannot_mark_member_as_left_behind() {
     let later = Hello { cluster_id: Some("c+1.2".into()), cluster_epoch: 1, ..hello(2) };
     joiner.peers.set_hello(later);
     member.peers.set_targets(vec![joiner.addr.clone()]);
-    let is_believed = member.expect(|event| match event {
+    let is_trusted = member.expect(|event| match event {
         PeerEvent::LeftBehind { .. } => Some(true),
         PeerEvent::Refused { .. } => Some(false),
         _ => None,
     });
-    assert!(!is_believed.await);
+    assert!(!is_trusted.await);
 }

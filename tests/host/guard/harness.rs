@@ -25,13 +25,13 @@ pub fn signal(pid: u32, signal: Signal) {
     kill_process(pid, signal).ok();
 }
 
-pub fn is_there(pid: u32) -> bool {
+pub fn process_exists(pid: u32) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     stat.rsplit(')').next().is_some_and(|rest| !rest.trim().is_empty() && !rest.starts_with(" Z"))
 }
 
 /// Interval between polls, in ms.
-const STEP_MS: u64 = 5;
+const POLL_INTERVAL_MS: u64 = 5;
 
 /// Waits for a condition that has no specific time limit.
 pub async fn until(what: &str, reached: impl FnMut() -> bool) {
@@ -40,26 +40,26 @@ pub async fn until(what: &str, reached: impl FnMut() -> bool) {
 
 /// Waits for a condition that would exceed the limit only if the bug under test is present. The
 /// limit counts polls rather than elapsed time, so that a stall of the machine costs only one poll.
-pub async fn until_within(what: &str, most: Duration, mut reached: impl FnMut() -> bool) {
-    for _ in 0..most.as_millis() / u128::from(STEP_MS) {
+pub async fn until_within(what: &str, limit: Duration, mut reached: impl FnMut() -> bool) {
+    for _ in 0..limit.as_millis() / u128::from(POLL_INTERVAL_MS) {
         if reached() {
             return;
         }
-        sleep(ms(STEP_MS)).await;
+        sleep(ms(POLL_INTERVAL_MS)).await;
     }
-    panic!("timed out after {most:?} waiting for {what}");
+    panic!("timed out after {limit:?} waiting for {what}");
 }
 
 /// A temporary directory for a cluster and its guard. Any remaining processes are killed on drop.
-pub struct Home(TempDir);
+pub struct TestDir(TempDir);
 
-impl Home {
-    pub fn new() -> Home {
+impl TestDir {
+    pub fn new() -> TestDir {
         let home = TempDir::new().expect("a directory");
         fs::set_permissions(home.path(), fs::Permissions::from_mode(0o777))
             .expect("chmod succeeds");
         fs::create_dir(home.path().join("data")).expect("the directory is new");
-        Home(home)
+        TestDir(home)
     }
 
     pub fn path(&self) -> &Path {
@@ -76,7 +76,7 @@ impl Home {
     }
 }
 
-impl Drop for Home {
+impl Drop for TestDir {
     fn drop(&mut self) {
         let pid = fs::read_to_string(self.path().join("guard.pid")).unwrap_or_default();
         let guard = pid.lines().next().and_then(|pid| pid.parse().ok());
@@ -88,7 +88,7 @@ impl Drop for Home {
 
 /// A PostgreSQL server in a test directory. It runs as the postgres user if the test runs as root.
 pub struct Postgres<'a> {
-    pub home: &'a Home,
+    pub home: &'a TestDir,
     pub server: Child,
 }
 
@@ -121,7 +121,7 @@ pub fn is_installed() -> bool {
     installed
 }
 
-pub fn create_cluster(home: &Home) {
+pub fn create_cluster(home: &TestDir) {
     let data = home.path().join("data");
     if let Some((uid, gid)) = owner() {
         chown(&data, Some(uid), Some(gid)).expect("we are root");
@@ -133,7 +133,7 @@ pub fn create_cluster(home: &Home) {
 
 /// Removes empty lock files. A server that is killed during startup can leave lock files without a
 /// PID, which prevent any other server from starting.
-fn remove_empty_locks(home: &Home) {
+fn remove_empty_locks(home: &TestDir) {
     for lock in ["data/postmaster.pid", ".s.PGSQL.5432.lock"] {
         let lock = home.path().join(lock);
         if fs::metadata(&lock).is_ok_and(|lock| lock.len() == 0) {
@@ -142,7 +142,7 @@ fn remove_empty_locks(home: &Home) {
     }
 }
 
-pub fn launch(home: &Home) -> Child {
+pub fn launch(home: &TestDir) -> Child {
     remove_empty_locks(home);
     let mut server = as_postgres("postgres");
     server.current_dir("/").arg("-D").arg(home.path().join("data")).args([
@@ -156,12 +156,12 @@ pub fn launch(home: &Home) -> Child {
 }
 
 impl Postgres<'_> {
-    pub async fn start(home: &Home) -> Postgres<'_> {
+    pub async fn start(home: &TestDir) -> Postgres<'_> {
         create_cluster(home);
         let postgres = Postgres { home, server: launch(home) };
-        let began = Instant::now();
+        let started = Instant::now();
         while postgres.connect().await.is_err() {
-            assert!(began.elapsed() < ms(90_000), "PostgreSQL starts");
+            assert!(started.elapsed() < ms(90_000), "PostgreSQL starts");
             sleep(ms(20)).await;
         }
         let client = postgres.connect().await.expect("PostgreSQL accepts connections");
@@ -194,7 +194,7 @@ impl Postgres<'_> {
     }
 
     /// Starts a backend that runs a CPU-bound query.
-    pub async fn be_busy(&self) {
+    pub async fn start_busy_backend(&self) {
         let client = self.connect().await.expect("PostgreSQL accepts connections");
         tokio::spawn(async move {
             client
@@ -214,17 +214,17 @@ impl Drop for Postgres<'_> {
 }
 
 /// Starts a fake server: a process named `postgres` with the given working directory.
-pub fn made_up_server(home: &Home, dir: &Path) -> Child {
+pub fn fake_server(home: &TestDir, dir: &Path) -> Child {
     let program = home.path().join("postgres");
     fs::copy("/bin/sleep", &program).expect("the binary can be copied");
-    named(
+    wait_for_process_name(
         Command::new(program).arg("600").current_dir(dir).spawn().expect("the fake server starts"),
     )
 }
 
 /// Waits until the kernel reports the process name as `postgres`, which happens shortly after the
 /// process starts.
-pub fn named(server: Child) -> Child {
+pub fn wait_for_process_name(server: Child) -> Child {
     let name = format!("/proc/{}/comm", server.id());
     while fs::read_to_string(&name).expect("the process is running") != "postgres\n" {
         std::thread::yield_now();

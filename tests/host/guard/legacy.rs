@@ -5,7 +5,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
 
 use rustix::fs::{MemfdFlags, memfd_create};
-use surus::host::guard::orphans::end_strays;
+use surus::host::guard::orphans::kill_orphaned_guards;
 use surus::pure::guard::Grant;
 
 use super::*;
@@ -19,7 +19,7 @@ const EPOCH: u64 = 3;
 struct OldGuard(Child);
 
 impl OldGuard {
-    fn start(home: &Home, data_dir: &Path, deadline: u64) -> OldGuard {
+    fn start(home: &TestDir, data_dir: &Path, deadline: u64) -> OldGuard {
         let mut page = fs::read(sample("0.1.0", "guard.page")).expect("the file exists");
         let mut set = |at: usize, bytes: &[u8]| page[at..at + bytes.len()].copy_from_slice(bytes);
         let path = data_dir.as_os_str().as_bytes();
@@ -65,7 +65,7 @@ impl Drop for OldGuard {
 
 #[test]
 fn new_guard_inherits_deadline_of_old_guard() {
-    let home = Home::new();
+    let home = TestDir::new();
     let deadline = clock::now() + 600_000;
     let mut old = OldGuard::start(&home, &home.path().join("data"), deadline);
     let new = guard(home.path());
@@ -77,7 +77,7 @@ fn new_guard_inherits_deadline_of_old_guard() {
 /// Promise P1.
 #[test]
 fn old_guard_survives_when_new_guard_cannot_start() {
-    let home = Home::new();
+    let home = TestDir::new();
     let data_dir = home.path().join("data");
     let mut old = OldGuard::start(&home, &data_dir, clock::now() + 600_000);
     assert!(Guard::ensure(&data_dir, home.path(), Some(Path::new("/bin/false"))).is_err());
@@ -87,23 +87,23 @@ fn old_guard_survives_when_new_guard_cannot_start() {
 /// The PID in a stale file may belong to the guard of another cluster. Promise P1.
 #[test]
 fn old_guard_of_another_directory_is_left_running() {
-    let home = Home::new();
+    let home = TestDir::new();
     let mut old = OldGuard::start(&home, &home.path().join("other"), clock::now() + 600_000);
     let new = guard(home.path());
     assert_eq!(new.armed(), None);
-    assert_eq!(end_strays(&home.path().join("data"), Some(new.pid()), None), 0);
+    assert_eq!(kill_orphaned_guards(&home.path().join("data"), Some(new.pid()), None), 0);
     assert!(old.is_running());
     new.end();
 }
 
 #[tokio::test]
 async fn orphaned_old_guard_is_killed_only_after_postgres_stops() {
-    let home = Home::new();
+    let home = TestDir::new();
     let data_dir = home.path().join("data");
     let mut old = OldGuard::start(&home, &data_dir, clock::now() + 600_000);
-    let mut server = made_up_server(&home, &data_dir);
-    assert_eq!(end_strays(&data_dir, None, None), 0);
+    let mut server = fake_server(&home, &data_dir);
+    assert_eq!(kill_orphaned_guards(&data_dir, None, None), 0);
     server.kill().and_then(|()| server.wait()).expect("the server exits");
-    assert_eq!(end_strays(&data_dir, None, None), 1);
+    assert_eq!(kill_orphaned_guards(&data_dir, None, None), 1);
     until("the old guard to exit", || !old.is_running()).await;
 }

@@ -21,8 +21,8 @@ use surus::host::os::clock;
 use tokio::time::sleep;
 
 use harness::{
-    Home, Postgres, create_cluster, is_installed, is_there, launch, made_up_server, ms, signal,
-    until, until_within,
+    Postgres, TestDir, create_cluster, fake_server, is_installed, launch, ms, process_exists,
+    signal, until, until_within,
 };
 
 use crate::stopwatch::Stopwatch;
@@ -50,12 +50,12 @@ async fn nothing_commits_500_ms_after_deadline() {
     if !is_installed() {
         return;
     }
-    let home = Home::new();
+    let home = TestDir::new();
     let postgres = Postgres::start(&home).await;
     let last = Arc::new(AtomicU64::new(0));
     for _ in 0..4 {
         postgres.write(last.clone()).await;
-        postgres.be_busy().await;
+        postgres.start_busy_backend().await;
     }
     let guard = guard(home.path());
     arm_for(&guard, LEASE_MS);
@@ -65,7 +65,7 @@ async fn nothing_commits_500_ms_after_deadline() {
         sleep(ms(100)).await;
         assert!(handle.set_deadline(1, clock::now() + LEASE_MS));
     }
-    let (moved, watch) = (clock::now(), Stopwatch::urgent());
+    let (moved, watch) = (clock::now(), Stopwatch::high_priority());
     until("PostgreSQL to keep writing", || last.load(SeqCst) > moved).await;
     let deadline = handle.deadline().expect("the guard is armed");
     // Read the fence count before the clock.
@@ -79,8 +79,8 @@ async fn nothing_commits_500_ms_after_deadline() {
     until("the fence", || guard.view().fenced_count == 1).await;
     sleep(ms(200)).await;
     assert_eq!(home.processes(), Vec::<u32>::new());
-    let (last, most) = (last.load(SeqCst), 500 + watch.stood_still_ms());
-    assert!(last <= deadline + most, "{} ms late, {most} are allowed", last - deadline);
+    let (last, allowed_ms) = (last.load(SeqCst), 500 + watch.stalled_ms());
+    assert!(last <= deadline + allowed_ms, "{} ms late, {allowed_ms} are allowed", last - deadline);
     assert!(guard.is_postmaster_dead(postgres.server.id()));
     guard.end();
 }
@@ -100,9 +100,9 @@ async fn guard_kills_server_that_ignores_signals() {
     if !is_installed() {
         return;
     }
-    let home = Home::new();
+    let home = TestDir::new();
     let postgres = Postgres::start(&home).await;
-    postgres.be_busy().await;
+    postgres.start_busy_backend().await;
     let guard = guard(home.path());
     let processes = home.processes();
     processes.iter().for_each(|pid| signal(*pid, Signal::STOP));
@@ -110,8 +110,8 @@ async fn guard_kills_server_that_ignores_signals() {
     arm_for(&guard, 100);
     let deadline = guard.handle().deadline().expect("the guard is armed");
     until("SIGKILL", || processes.iter().all(|pid| is_killed(*pid))).await;
-    let (late, most) = (clock::now() - deadline, 500 + watch.stood_still_ms());
-    assert!(late <= most, "{late} ms, {most} are allowed");
+    let (late, allowed_ms) = (clock::now() - deadline, 500 + watch.stalled_ms());
+    assert!(late <= allowed_ms, "{late} ms, {allowed_ms} are allowed");
     until("the fence", || guard.view().fenced_count == 1).await;
     assert_eq!(home.processes(), Vec::<u32>::new());
     let took = guard.view().fence_last_ms.expect("the guard has fenced");
@@ -124,22 +124,22 @@ async fn guard_kills_server_started_after_deadline() {
     if !is_installed() {
         return;
     }
-    let home = Home::new();
+    let home = TestDir::new();
     create_cluster(&home);
     let guard = guard(home.path());
     arm_for(&guard, 50);
     sleep(ms(100)).await;
     for round in 1..4 {
         let mut postgres = Postgres { home: &home, server: launch(&home) };
-        let (began, watch) = (Instant::now(), Stopwatch::urgent());
+        let (started, watch) = (Instant::now(), Stopwatch::high_priority());
         let mut open_since = None;
         while postgres.server.try_wait().expect("the child can be polled").is_none() {
             if postgres.connect().await.is_ok() {
                 let since = *open_since.get_or_insert_with(Instant::now);
-                let late = ms(100 + watch.stood_still_ms());
+                let late = ms(100 + watch.stalled_ms());
                 assert!(since.elapsed() < late, "the server accepts connections");
             }
-            assert!(began.elapsed() < ms(60_000), "the server is still running");
+            assert!(started.elapsed() < ms(60_000), "the server is still running");
             sleep(ms(2)).await;
         }
         until("the fence count", || guard.view().fenced_count == round).await;
@@ -148,9 +148,9 @@ async fn guard_kills_server_started_after_deadline() {
     // A server cannot start while processes of the previous server remain.
     until("the previous server to exit", || home.processes().is_empty()).await;
     let mut postgres = Postgres { home: &home, server: launch(&home) };
-    let began = Instant::now();
+    let started = Instant::now();
     while postgres.connect().await.is_err() {
-        assert!(began.elapsed() < ms(60_000), "the server must start once the guard is disarmed");
+        assert!(started.elapsed() < ms(60_000), "the server must start once the guard is disarmed");
         // The kernel may not have released the previous server's shared memory yet, in which case
         // PostgreSQL refuses to start.
         if postgres.server.try_wait().expect("the child can be polled").is_some() {
@@ -179,14 +179,14 @@ fn daemon() {
         std::thread::sleep(ms(20));
     }
     guard.set_deadline(3, surus::pure::cluster::NEVER);
-    guard.is_seen().expect("the guard responds");
+    guard.wait_for_ack().expect("the guard responds");
     fs::write(home.join("paused"), "").expect("the file is writable");
     loop {
         std::thread::park();
     }
 }
 
-async fn start_daemon(home: &Home, arm: bool) -> Child {
+async fn start_daemon(home: &TestDir, arm: bool) -> Child {
     if arm {
         fs::write(home.path().join("arm"), "").expect("the file is writable");
     }
@@ -201,7 +201,7 @@ async fn start_daemon(home: &Home, arm: bool) -> Child {
     daemon
 }
 
-fn guard_pid(home: &Home) -> u32 {
+fn guard_pid(home: &TestDir) -> u32 {
     let text =
         fs::read_to_string(home.path().join("guard.pid")).expect("the guard's PID file exists");
     text.lines().next().expect("a line").parse().expect("a PID")
@@ -212,7 +212,7 @@ async fn daemon_restart_before_deadline_leaves_postgres_running() {
     if !is_installed() {
         return;
     }
-    let home = Home::new();
+    let home = TestDir::new();
     let mut postgres = Postgres::start(&home).await;
     let mut daemon = start_daemon(&home, true).await;
     let before = guard_pid(&home);
@@ -238,25 +238,25 @@ async fn guard_fences_postgres_when_daemon_freezes_or_dies() {
     if !is_installed() {
         return;
     }
-    let home = Home::new();
+    let home = TestDir::new();
     let postgres = Postgres::start(&home).await;
     let last = Arc::new(AtomicU64::new(0));
     postgres.write(last.clone()).await;
     let mut daemon = start_daemon(&home, true).await;
-    let watch = Stopwatch::urgent();
+    let watch = Stopwatch::high_priority();
     signal(daemon.id(), Signal::STOP);
     let frozen = clock::now();
     until("PostgreSQL to exit", || home.processes().is_empty()).await;
     let ended = clock::now() - frozen;
     assert!(ended + 1_500 > LEASE_MS, "PostgreSQL was stopped {ended} ms after the freeze");
     sleep(ms(100)).await;
-    let (late, most) = (last.load(SeqCst).saturating_sub(frozen), watch.stood_still_ms() + 500);
-    assert!(late <= LEASE_MS + most, "the last commit was {late} ms after the freeze");
+    let (late, allowed_ms) = (last.load(SeqCst).saturating_sub(frozen), watch.stalled_ms() + 500);
+    assert!(late <= LEASE_MS + allowed_ms, "the last commit was {late} ms after the freeze");
     daemon.kill().expect("kill succeeds");
     daemon.wait().expect("the daemon exits");
     // An armed guard keeps running after its daemon has exited, and continues to kill servers.
     sleep(ms(300)).await;
-    assert!(is_there(guard_pid(&home)));
+    assert!(process_exists(guard_pid(&home)));
     let mut again = launch(&home);
     until("the new server to exit", || {
         again.try_wait().expect("the child can be polled").is_some()
@@ -267,10 +267,10 @@ async fn guard_fences_postgres_when_daemon_freezes_or_dies() {
 
 #[tokio::test]
 async fn unarmed_guard_exits_with_its_daemon() {
-    let home = Home::new();
+    let home = TestDir::new();
     let mut daemon = start_daemon(&home, false).await;
     let pid = guard_pid(&home);
-    assert!(is_there(pid));
+    assert!(process_exists(pid));
     let environment = fs::read(format!("/proc/{pid}/environ")).expect("the guard is running");
     let environment = String::from_utf8_lossy(&environment);
     assert!(
@@ -279,14 +279,14 @@ async fn unarmed_guard_exits_with_its_daemon() {
     );
     daemon.kill().expect("kill succeeds");
     daemon.wait().expect("the daemon exits");
-    until("the guard to exit", || !is_there(pid)).await;
+    until("the guard to exit", || !process_exists(pid)).await;
 }
 
 /// Otherwise the guard would exit when disarmed, because its original daemon is gone, and the log
 /// would warn about an unresponsive guard.
 #[tokio::test]
 async fn adopted_guard_keeps_running_when_disarmed() {
-    let home = Home::new();
+    let home = TestDir::new();
     let mut daemon = start_daemon(&home, true).await;
     daemon.kill().expect("kill succeeds");
     daemon.wait().expect("the daemon exits");
@@ -301,14 +301,14 @@ async fn adopted_guard_keeps_running_when_disarmed() {
 /// the guard's deadline.
 #[tokio::test]
 async fn guard_pid_file_is_written_once_disk_allows() {
-    let home = Home::new();
+    let home = TestDir::new();
     let state = home.path().join("state");
     let binary = Path::new(env!("CARGO_BIN_EXE_surus"));
     let guard = Guard::ensure(&home.path().join("data"), &state, Some(binary));
     let guard = guard.expect("the guard starts without its PID file");
-    assert!(guard.keep_noted().is_err(), "the directory does not exist");
+    assert!(guard.ensure_pid_file().is_err(), "the directory does not exist");
     fs::create_dir(&state).expect("mkdir");
-    guard.keep_noted().expect("the PID file is writable");
+    guard.ensure_pid_file().expect("the PID file is writable");
     assert!(state.join("guard.pid").exists());
     guard.end();
 }
@@ -317,23 +317,23 @@ async fn guard_pid_file_is_written_once_disk_allows() {
 /// terminate a healthy PostgreSQL.
 #[tokio::test]
 async fn guard_that_starts_too_slowly_is_killed() {
-    let home = Home::new();
-    let (program, note) = (home.path().join("slow.sh"), home.path().join("pid"));
-    let script = format!("#!/bin/sh\necho $$ > {}\nexec sleep 600\n", note.display());
+    let home = TestDir::new();
+    let (program, pid_file) = (home.path().join("slow.sh"), home.path().join("pid"));
+    let script = format!("#!/bin/sh\necho $$ > {}\nexec sleep 600\n", pid_file.display());
     fs::write(&program, script).expect("written");
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("ours");
     let started = Guard::ensure(&home.path().join("data"), home.path(), Some(&program));
     assert!(started.is_err(), "the guard does not respond");
-    let pid = fs::read_to_string(note).expect("the script has started");
+    let pid = fs::read_to_string(pid_file).expect("the script has started");
     let pid = pid.trim().parse().expect("a number");
-    let is_left = is_there(pid);
+    let is_still_running = process_exists(pid);
     signal(pid, Signal::KILL);
-    assert!(!is_left);
+    assert!(!is_still_running);
 }
 
 #[tokio::test]
 async fn dead_or_hung_guard_is_detected_and_replaced() {
-    let home = Home::new();
+    let home = TestDir::new();
     let first = guard(home.path());
     for ignored in [Signal::TERM, Signal::HUP, Signal::INT, Signal::QUIT] {
         signal(guard_pid(&home), ignored);
@@ -353,17 +353,17 @@ async fn dead_or_hung_guard_is_detected_and_replaced() {
 
     let second = guard(home.path());
     second.arm(5, clock::now() + 60_000).expect("the guard is armed");
-    let mut server = made_up_server(&home, Path::new("/"));
+    let mut server = fake_server(&home, Path::new("/"));
     second.watch(server.id() as i32).expect("the guard is given the postmaster");
     let hung = guard_pid(&home);
-    let _stands_still = Traced::stop(hung.cast_signed());
+    let _frozen = Traced::stop(hung.cast_signed());
     until_within("the guard to be detected as hung", ms(10_000), || !second.is_alive()).await;
     let third = guard(home.path());
     assert_ne!(third.view().pid, Some(hung));
     assert_eq!(third.armed(), second.armed());
     until("the third guard to respond", || third.is_alive()).await;
     assert!(!second.is_alive());
-    assert!(!is_there(hung));
+    assert!(!process_exists(hung));
     server.kill().and_then(|()| server.wait()).expect("the server exits");
     until("the watched server's exit to be reported", || third.is_postmaster_dead(server.id()))
         .await;

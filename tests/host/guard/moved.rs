@@ -10,32 +10,32 @@ use surus::host::guard::Guard;
 use tokio::time::sleep;
 
 use super::harness::{
-    Home, Postgres, as_postgres, create_cluster, is_installed, is_there, launch, ms,
+    Postgres, TestDir, as_postgres, create_cluster, is_installed, launch, ms, process_exists,
 };
-use super::harness::{made_up_server, owner, signal, until};
+use super::harness::{fake_server, owner, signal, until};
 use super::{LEASE_MS, arm_for, guard, guard_pid};
 use crate::disk::{run, text};
 use crate::namespaces::or_skipped;
 
 /// Returns an armed guard that already holds a process handle for the postmaster before the
 /// deadline.
-async fn armed(home: &Home, server: u32) -> Guard {
+async fn armed_guard(home: &TestDir, server: u32) -> Guard {
     let guard = guard(home.path());
     guard.watch(server as i32).expect("the postmaster's start time is readable");
     arm_for(&guard, LEASE_MS);
     guard
 }
 
-async fn is_fenced(guard: &Guard, running: &[u32]) {
+async fn assert_fenced(guard: &Guard, running: &[u32]) {
     assert!(running.len() >= 4, "{running:?}");
-    assert!(is_there(running[0]), "the postmaster runs until the deadline");
+    assert!(process_exists(running[0]), "the postmaster runs until the deadline");
     until("the fence", || guard.view().fenced_count == 1).await;
-    let left: Vec<u32> = running.iter().copied().filter(|pid| is_there(*pid)).collect();
+    let left: Vec<u32> = running.iter().copied().filter(|pid| process_exists(*pid)).collect();
     assert_eq!(left, Vec::<u32>::new(), "these processes could still commit");
     assert!(guard.is_postmaster_dead(running[0]));
 }
 
-fn all(postgres: &Postgres) -> Vec<u32> {
+fn server_pids(postgres: &Postgres) -> Vec<u32> {
     let postmaster = postgres.server.id();
     let others = postgres.home.processes().into_iter().filter(|pid| *pid != postmaster);
     [postmaster].into_iter().chain(others).collect()
@@ -46,12 +46,12 @@ async fn guard_fences_postgres_after_data_dir_is_moved() {
     if !is_installed() {
         return;
     }
-    let home = Home::new();
+    let home = TestDir::new();
     let mut postgres = Postgres::start(&home).await;
-    let running = all(&postgres);
-    let guard = armed(&home, postgres.server.id()).await;
+    let running = server_pids(&postgres);
+    let guard = armed_guard(&home, postgres.server.id()).await;
     fs::rename(home.path().join("data"), home.path().join("elsewhere")).expect("rename succeeds");
-    is_fenced(&guard, &running).await;
+    assert_fenced(&guard, &running).await;
     postgres.server.wait().expect("the postmaster has exited");
     fs::rename(home.path().join("elsewhere"), home.path().join("data")).expect("rename succeeds");
     guard.end();
@@ -61,10 +61,10 @@ async fn guard_fences_postgres_after_data_dir_is_moved() {
 /// resolved working directory. No daemon is left to give the guard the server's PID. Promise P1.
 #[tokio::test]
 async fn guard_fences_server_behind_symlink() {
-    let home = Home::new();
+    let home = TestDir::new();
     let (data, link) = (home.path().join("data"), home.path().join("link"));
     symlink(&data, &link).expect("a symlink");
-    let mut server = made_up_server(&home, &data);
+    let mut server = fake_server(&home, &data);
     let binary = Path::new(env!("CARGO_BIN_EXE_surus"));
     let guard = Guard::ensure(&link, home.path(), Some(binary)).expect("the guard starts");
     arm_for(&guard, 50);
@@ -79,17 +79,17 @@ async fn guard_kills_orphans_in_moved_directory() {
     if !is_installed() {
         return;
     }
-    let home = Home::new();
+    let home = TestDir::new();
     let mut postgres = Postgres::start(&home).await;
-    let running = all(&postgres);
-    let guard = armed(&home, postgres.server.id()).await;
+    let running = server_pids(&postgres);
+    let guard = armed_guard(&home, postgres.server.id()).await;
     fs::rename(home.path().join("data"), home.path().join("elsewhere")).expect("rename succeeds");
     running[1..].iter().for_each(|pid| signal(*pid, Signal::STOP));
     signal(running[0], Signal::KILL);
     postgres.server.wait().expect("the postmaster has exited");
     until("the fence", || guard.view().fenced_count == 1).await;
     // A killed process releases its working directory shortly before it disappears.
-    until("the processes to exit", || !running.iter().any(|pid| is_there(*pid))).await;
+    until("the processes to exit", || !running.iter().any(|pid| process_exists(*pid))).await;
     fs::create_dir(home.path().join("data")).expect("the fixture needs a data directory");
     guard.end();
 }
@@ -101,14 +101,14 @@ async fn guard_tracks_postmaster_that_it_discovered() {
     if !is_installed() {
         return;
     }
-    let home = Home::new();
+    let home = TestDir::new();
     let mut postgres = Postgres::start(&home).await;
-    let running = all(&postgres);
+    let running = server_pids(&postgres);
     let guard = guard(home.path());
     arm_for(&guard, LEASE_MS);
     sleep(ms(300)).await;
     fs::rename(home.path().join("data"), home.path().join("elsewhere")).expect("rename succeeds");
-    is_fenced(&guard, &running).await;
+    assert_fenced(&guard, &running).await;
     postgres.server.wait().expect("the postmaster has exited");
     fs::create_dir(home.path().join("data")).expect("the fixture needs a data directory");
     guard.end();
@@ -119,17 +119,17 @@ async fn guard_fences_postgres_after_lazy_unmount() {
     if !is_installed() {
         return;
     }
-    let home = Home::new();
+    let home = TestDir::new();
     let data = home.path().join("data");
     let mounted = run("mount", &["-t", "tmpfs", "tmpfs", text(&data)]);
     if or_skipped(mounted, "mounting is not possible on this host").is_none() {
         return;
     }
     let mut postgres = Postgres::start(&home).await;
-    let running = all(&postgres);
-    let guard = armed(&home, postgres.server.id()).await;
+    let running = server_pids(&postgres);
+    let guard = armed_guard(&home, postgres.server.id()).await;
     run("umount", &["-l", text(&data)]).expect("the lazy unmount succeeds");
-    is_fenced(&guard, &running).await;
+    assert_fenced(&guard, &running).await;
     postgres.server.wait().expect("the postmaster has exited");
     guard.end();
 }
@@ -142,14 +142,14 @@ async fn guard_fences_postgres_without_free_descriptors() {
     if !is_installed() {
         return;
     }
-    let home = Home::new();
+    let home = TestDir::new();
     let mut postgres = Postgres::start(&home).await;
-    let running = all(&postgres);
-    let _guard = armed(&home, postgres.server.id()).await;
+    let running = server_pids(&postgres);
+    let _guard = armed_guard(&home, postgres.server.id()).await;
     let none = Rlimit { current: Some(1), maximum: Some(1) };
     prlimit(Pid::from_raw(guard_pid(&home) as i32), Resource::Nofile, none).expect("lowered");
     running[1..].iter().for_each(|pid| signal(*pid, Signal::STOP));
-    let stopped = || running.iter().all(|pid| !is_there(*pid));
+    let stopped = || running.iter().all(|pid| !process_exists(*pid));
     until("all processes to be stopped", stopped).await;
     postgres.server.wait().expect("the postmaster has exited");
     // The guard cannot read process names, so it is never sure that no process remains and runs
@@ -161,7 +161,7 @@ async fn guard_fences_postgres_without_free_descriptors() {
 /// Spec: SEC-32.
 #[tokio::test]
 async fn foreign_pid_in_pid_file_is_ignored() {
-    let home = Home::new();
+    let home = TestDir::new();
     let mut other = Command::new("sleep").arg("600").spawn().expect("sleep starts");
     let file = home.path().join("guard.pid");
     let first = guard(home.path());
@@ -186,7 +186,7 @@ async fn foreign_pid_in_pid_file_is_ignored() {
 /// A PID is trusted only if the recorded boot, start time, identifier and executable also match.
 #[tokio::test]
 async fn pid_file_from_another_boot_is_ignored() {
-    let home = Home::new();
+    let home = TestDir::new();
     let first = guard(home.path());
     let file = home.path().join("guard.pid");
     let text = fs::read_to_string(&file).expect("the PID file exists");
@@ -209,7 +209,7 @@ async fn pid_file_from_another_boot_is_ignored() {
 #[tokio::test]
 async fn root_does_not_write_through_planted_symlinks() {
     let Some((uid, _)) = owner() else { return };
-    let home = Home::new();
+    let home = TestDir::new();
     let canary = tempfile::NamedTempFile::new().expect("a file owned by root");
     fs::write(canary.path(), "safe").expect("written");
     fs::set_permissions(canary.path(), fs::Permissions::from_mode(0o600)).expect("ours");
@@ -228,7 +228,7 @@ async fn root_does_not_write_through_planted_symlinks() {
 #[tokio::test]
 async fn pid_file_owned_by_other_user_is_ignored() {
     let Some((uid, gid)) = owner() else { return };
-    let home = Home::new();
+    let home = TestDir::new();
     let first = guard(home.path());
     let file = home.path().join("guard.pid");
     std::os::unix::fs::chown(&file, Some(uid), Some(gid)).expect("we are root");
@@ -245,7 +245,7 @@ async fn guard_ignores_server_in_other_directory() {
     if !is_installed() {
         return;
     }
-    let (home, other) = (Home::new(), Home::new());
+    let (home, other) = (TestDir::new(), TestDir::new());
     create_cluster(&other);
     let mut bystander = launch(&other);
     until("the bystander", || !other.processes().is_empty()).await;

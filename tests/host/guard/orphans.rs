@@ -1,17 +1,17 @@
 //! Tests orphaned guards of nodes that no longer exist.
 use surus::host::guard::orphans;
 
-use super::harness::{Home, made_up_server, until};
+use super::harness::{TestDir, fake_server, until};
 use super::*;
 
-fn end_strays(home: &Home, known: Option<u32>) -> usize {
+fn end_strays(home: &TestDir, known: Option<u32>) -> usize {
     let binary = Path::new(env!("CARGO_BIN_EXE_surus"));
-    orphans::end_strays(&home.path().join("data"), known, Some(binary))
+    orphans::kill_orphaned_guards(&home.path().join("data"), known, Some(binary))
 }
 
 #[tokio::test]
 async fn guard_of_wiped_node_is_found_by_path() {
-    let home = Home::new();
+    let home = TestDir::new();
     let guard = guard(home.path());
     arm_for(&guard, 50);
     let pid = guard.view().pid.expect("the guard is running");
@@ -26,7 +26,7 @@ async fn guard_of_wiped_node_is_found_by_path() {
 /// Several clusters may run on one host, and the search examines every process. Promise P1.
 #[tokio::test]
 async fn guard_of_other_cluster_is_not_orphaned() {
-    let [home, other] = [(); 2].map(|()| Home::new());
+    let [home, other] = [(); 2].map(|()| TestDir::new());
     let guard = guard(home.path());
     guard.arm(1, clock::now() + 60_000).expect("the guard is armed");
     assert_eq!(end_strays(&other, None), 0);
@@ -37,9 +37,9 @@ async fn guard_of_other_cluster_is_not_orphaned() {
 /// Without the guard, nothing would stop the server when the lease expires. Promise P1.
 #[tokio::test]
 async fn guard_with_live_server_is_not_orphaned() {
-    let home = Home::new();
+    let home = TestDir::new();
     let guard = guard(home.path());
-    let mut server = made_up_server(&home, Path::new("/"));
+    let mut server = fake_server(&home, Path::new("/"));
     guard.watch(server.id() as i32).expect("the guard is given the postmaster");
     guard.arm(1, clock::now() + 60_000).expect("the guard is armed");
     assert_eq!(end_strays(&home, None), 0);
@@ -54,9 +54,9 @@ async fn guard_with_live_server_is_not_orphaned() {
 /// P1.
 #[tokio::test]
 async fn guard_with_unwatched_running_server_is_not_orphaned() {
-    let home = Home::new();
+    let home = TestDir::new();
     let guard = guard(home.path());
-    let mut server = made_up_server(&home, &home.path().join("data"));
+    let mut server = fake_server(&home, &home.path().join("data"));
     assert_eq!(end_strays(&home, None), 0);
     server.kill().and_then(|()| server.wait()).expect("the server exits");
     assert_eq!(end_strays(&home, None), 1, "the guard has no server left to stop");

@@ -5,7 +5,7 @@ use std::os::unix::process::CommandExt;
 
 use rustix::process::{getpriority_process, setpriority_process};
 
-use super::harness::{Home, is_there, ms, named, owner, signal};
+use super::harness::{TestDir, ms, owner, process_exists, signal, wait_for_process_name};
 use super::*;
 use crate::failing_disk::FailingDisk;
 
@@ -13,7 +13,7 @@ use crate::failing_disk::FailingDisk;
 /// In both cases PostgreSQL would keep writing. Promise P1.
 #[tokio::test]
 async fn guard_locks_memory_and_avoids_oom_killer() {
-    let home = Home::new();
+    let home = TestDir::new();
     let guard = guard(home.path());
     let status = |process: &str, name: &str| {
         let text =
@@ -21,13 +21,13 @@ async fn guard_locks_memory_and_avoids_oom_killer() {
         let line = text.lines().find_map(|line| line.strip_prefix(name));
         line.expect("the status field exists").trim().to_owned()
     };
-    let rights = u64::from_str_radix(&status("self", "CapEff:"), 16).expect("a number");
+    let capabilities = u64::from_str_radix(&status("self", "CapEff:"), 16).expect("a number");
     let locked = status(&guard.pid().to_string(), "VmLck:");
     let score = fs::read_to_string(format!("/proc/{}/oom_score_adj", guard.pid()));
     guard.end();
     let may_be_spared = fs::write("/proc/self/oom_score_adj", "-1000").is_ok();
     assert!(!may_be_spared || score.is_ok_and(|score| score.trim() == "-1000"));
-    if rights & (1 << 14) == 0 {
+    if capabilities & (1 << 14) == 0 {
         return eprintln!("SKIPPED: no privilege to lock memory (CAP_IPC_LOCK)");
     }
     assert_ne!(locked, "0 kB");
@@ -37,7 +37,7 @@ async fn guard_locks_memory_and_avoids_oom_killer() {
 /// expired. Promise P1.
 #[tokio::test]
 async fn guard_has_highest_scheduling_priority() {
-    let home = Home::new();
+    let home = TestDir::new();
     let guard = guard(home.path());
     let priority = getpriority_process(Pid::from_raw(guard.pid() as i32));
     let session = fs::read_to_string(format!("/proc/{}/autogroup", guard.pid()));
@@ -58,21 +58,21 @@ async fn guard_has_highest_scheduling_priority() {
 /// earlier test cannot check it. This test checks that the guard attempts the write.
 #[tokio::test]
 async fn guard_lowers_its_oom_score() {
-    let home = Home::new();
+    let home = TestDir::new();
     let disk = FailingDisk::make(home.path());
-    let [program, notes] = ["noted.sh", "notes"].map(|name| home.path().join(name));
+    let [program, trace_file] = ["noted.sh", "notes"].map(|name| home.path().join(name));
     let mut script = String::from("#!/bin/sh\nexec env");
-    let noted = [("FAILING_NOTES", notes.clone())];
-    for (name, value) in disk.variables(Path::new("/proc/self")).into_iter().chain(noted) {
+    let trace_variable = [("FAILING_NOTES", trace_file.clone())];
+    for (name, value) in disk.variables(Path::new("/proc/self")).into_iter().chain(trace_variable) {
         script.push_str(&format!(" {name}={}", value.display()));
     }
     script.push_str(&format!(" {} \"$@\"\n", env!("CARGO_BIN_EXE_surus")));
-    fs::write(&notes, "").expect("written");
+    fs::write(&trace_file, "").expect("written");
     fs::write(&program, script).expect("written");
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("ours");
     let guard = Guard::ensure(&home.path().join("data"), home.path(), Some(&program));
     guard.expect("the guard starts").end();
-    let written = fs::read_to_string(notes).expect("the trace file exists");
+    let written = fs::read_to_string(trace_file).expect("the trace file exists");
     assert!(written.contains("/proc/self/oom_score_adj"), "{written}");
 }
 
@@ -80,7 +80,7 @@ async fn guard_lowers_its_oom_score() {
 /// would terminate a healthy server at its deadline, and every later server too.
 #[tokio::test]
 async fn guard_of_other_version_is_replaced() {
-    let home = Home::new();
+    let home = TestDir::new();
     let first = guard(home.path());
     first.arm(5, clock::now() + 60_000).expect("the guard is armed");
     let old = first.pid();
@@ -89,9 +89,9 @@ async fn guard_of_other_version_is_replaced() {
         .expect("the layout version is overwritten");
     let (data, fails) = (home.path().join("data"), Path::new("/bin/false"));
     let replaced = Guard::ensure(&data, home.path(), Some(fails));
-    assert!(replaced.is_err() && is_there(old), "PostgreSQL is never left without a guard");
+    assert!(replaced.is_err() && process_exists(old), "PostgreSQL is never left without a guard");
     let second = guard(home.path());
-    assert!(second.pid() != old && second.is_alive() && !is_there(old));
+    assert!(second.pid() != old && second.is_alive() && !process_exists(old));
     assert_eq!(second.armed(), first.armed());
     second.end();
 }
@@ -99,7 +99,7 @@ async fn guard_of_other_version_is_replaced() {
 /// An armed guard is kept, because PostgreSQL may still be writing in the directory that it guards.
 #[tokio::test]
 async fn guard_of_other_directory_is_replaced_once_disarmed() {
-    let home = Home::new();
+    let home = TestDir::new();
     let first = guard(home.path());
     assert_eq!(first.view().fence_last_ms, None);
     first.arm(1, clock::now() + 60_000).expect("the guard is armed");
@@ -111,12 +111,12 @@ async fn guard_of_other_directory_is_replaced_once_disarmed() {
     let second = other().expect("the first guard is disarmed");
     assert!(second.pid() != first.pid() && second.is_alive() && !first.is_alive());
     second.end();
-    assert!(!is_there(second.pid()) && !home.path().join("guard.pid").exists());
+    assert!(!process_exists(second.pid()) && !home.path().join("guard.pid").exists());
 }
 
 #[tokio::test]
 async fn armed_guard_uses_little_cpu_and_rejects_older_epoch() {
-    let home = Home::new();
+    let home = TestDir::new();
     let guard = guard(home.path());
     assert!(guard.arm(5, clock::now()).is_err(), "a deadline in the past is rejected");
     guard.arm(5, clock::now() + 60_000).expect("the guard is armed");
@@ -149,7 +149,7 @@ async fn armed_guard_uses_little_cpu_and_rejects_older_epoch() {
 #[tokio::test]
 async fn fencing_continues_when_completion_cannot_be_verified() {
     let Some((uid, gid)) = owner() else { return };
-    let home = Home::new();
+    let home = TestDir::new();
     let (server, guard) = (home.path().join("postgres"), home.path().join("guard.sh"));
     fs::copy("/bin/sleep", &server).expect("the binary can be copied");
     let script = "#!/bin/sh\nexec setpriv --bounding-set=-sys_ptrace \"$SURUS\" \"$@\"\n";
@@ -159,13 +159,13 @@ async fn fencing_continues_when_completion_cannot_be_verified() {
     let data = home.path().join("data");
     let mut server = Command::new(&server);
     let server = server.arg("600").current_dir(&data).uid(uid).gid(gid).spawn();
-    let mut server = named(server.expect("started"));
+    let mut server = wait_for_process_name(server.expect("started"));
     let guard = Guard::ensure(&data, home.path(), Some(&guard)).expect("the guard starts");
     arm_for(&guard, 50);
     sleep(ms(400)).await;
     let pid = guard.pid();
     guard.end();
-    assert!(is_there(pid), "the guard gave up");
+    assert!(process_exists(pid), "the guard gave up");
     signal(pid, Signal::KILL);
     server.kill().and_then(|()| server.wait()).expect("the server exits");
 }

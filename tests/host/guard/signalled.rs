@@ -19,7 +19,7 @@ async fn assert_runs(postgres: &Postgres<'_>, why: &str) {
 
 async fn kill(pid: u32) {
     signal(pid, Signal::KILL);
-    until("the process to exit", || !is_there(pid)).await;
+    until("the process to exit", || !process_exists(pid)).await;
 }
 
 /// Starts a daemon in another process that has given this server's PID to its guard.
@@ -32,7 +32,7 @@ async fn daemon_of(postgres: &Postgres<'_>) -> Child {
 
 /// Starts a daemon that adopts its predecessor's guard without arming it or giving it the server's
 /// PID.
-async fn next_daemon(home: &Home) -> Child {
+async fn next_daemon(home: &TestDir) -> Child {
     for file in ["arm", "armed", "server"] {
         fs::remove_file(home.path().join(file)).expect("the file exists from the first daemon");
     }
@@ -52,7 +52,7 @@ async fn postgres_shuts_down_when_daemon_and_guard_are_killed() {
         return;
     }
     for last in [Last::Guard, Last::Daemon, Last::NextDaemon] {
-        let home = Home::new();
+        let home = TestDir::new();
         let postgres = Postgres::start(&home).await;
         let mut daemon = daemon_of(&postgres).await;
         if last == Last::NextDaemon {
@@ -77,7 +77,7 @@ async fn postgres_outlives_daemon_and_guard_during_pause() {
         return;
     }
     for guard_is_last in [false, true] {
-        let home = Home::new();
+        let home = TestDir::new();
         let postgres = Postgres::start(&home).await;
         let mut daemon = daemon_of(&postgres).await;
         fs::write(home.path().join("pause"), "").expect("the file is writable");
@@ -105,7 +105,7 @@ async fn dropping_dead_guard_does_not_stop_postgres() {
     if !is_installed() {
         return;
     }
-    let home = Home::new();
+    let home = TestDir::new();
     let postgres = Postgres::start(&home).await;
     let first = armed_guard(&postgres);
     kill(first.pid()).await;
@@ -116,8 +116,8 @@ async fn dropping_dead_guard_does_not_stop_postgres() {
 /// Duplicates the guard's descriptors, so that they stay open as if its exit were delayed in the
 /// kernel.
 fn descriptors_of(guard: &Guard) -> Vec<OwnedFd> {
-    let held = guard.hold().expect("a descriptor");
-    let all = (0..32).map(|number| pidfd_getfd(&held, number, PidfdGetfdFlags::empty()));
+    let pidfd = guard.clone_pidfd().expect("a descriptor");
+    let all = (0..32).map(|number| pidfd_getfd(&pidfd, number, PidfdGetfdFlags::empty()));
     all.filter(|copy| !matches!(copy, Err(Errno::BADF)))
         .map(|it| it.expect("a duplicate descriptor"))
         .collect()
@@ -130,7 +130,7 @@ async fn exit_of_replaced_hung_guard_does_not_stop_postgres() {
     if !is_installed() {
         return;
     }
-    let home = Home::new();
+    let home = TestDir::new();
     let postgres = Postgres::start(&home).await;
     let first = armed_guard(&postgres);
     let (pid, hung) = (first.pid(), Traced::stop(first.pid().cast_signed()));
@@ -153,7 +153,7 @@ async fn guard_reports_missing_kernel_features() {
         ("setarch --uname-2.6", [false, true]),
     ];
     for (wrapper, expected) in cases {
-        let home = Home::new();
+        let home = TestDir::new();
         let script = home.path().join("wrapped");
         let text = format!("#!/bin/sh\nexec {wrapper} '{}' \"$@\"\n", env!("CARGO_BIN_EXE_surus"));
         fs::write(&script, text).expect("the script is writable");
@@ -171,21 +171,21 @@ async fn guard_enforces_deadline_despite_sigstop() {
     if !is_installed() {
         return;
     }
-    let home = Home::new();
+    let home = TestDir::new();
     let postgres = Postgres::start(&home).await;
     let last = Arc::new(AtomicU64::new(0));
     postgres.write(last.clone()).await;
     let guard = guard(home.path());
     arm_for(&guard, 1_000);
     let (deadline, watch) =
-        (guard.handle().deadline().expect("the guard is armed"), Stopwatch::urgent());
+        (guard.handle().deadline().expect("the guard is armed"), Stopwatch::high_priority());
     // Send SIGSTOP repeatedly, so that resuming the guard once is not enough.
     until("PostgreSQL to exit", || {
         signal(guard.pid(), Signal::STOP);
         home.processes().is_empty()
     })
     .await;
-    let (last, most) = (last.load(SeqCst), 500 + watch.stood_still_ms());
-    assert!(last <= deadline + most, "{} ms late, {most} are allowed", last - deadline);
+    let (last, allowed_ms) = (last.load(SeqCst), 500 + watch.stalled_ms());
+    assert!(last <= deadline + allowed_ms, "{} ms late, {allowed_ms} are allowed", last - deadline);
     guard.end();
 }

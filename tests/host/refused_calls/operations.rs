@@ -19,7 +19,7 @@ pub struct Operation {
 }
 
 /// Writes one of the daemon's state files about processes.
-const NOTE: Operation = Operation {
+const STATE_FILE: Operation = Operation {
     prepare: |server| private_file::write(&server.state_dir.join("note"), "old").expect("written"),
     run: |server| private_file::write(&server.state_dir.join("note"), "new").context("the note"),
     parts: files,
@@ -73,13 +73,13 @@ const RESTORED: Operation = Operation {
 
 /// The marker for unfinished work is stored in two locations, so only the value read from them is
 /// compared.
-const BEGIN_OF_WORK: Operation = Operation {
+const MARK_UNFINISHED: Operation = Operation {
     prepare: |server| server.mark_unfinished("copy").expect("marked"),
     run: |server| server.mark_unfinished("move-aside failed /data"),
     parts: mark,
 };
 
-const END_OF_WORK: Operation = Operation {
+const MARK_FINISHED: Operation = Operation {
     prepare: |server| server.mark_unfinished("copy").expect("marked"),
     run: |server| server.mark_finished(),
     parts: mark,
@@ -107,7 +107,7 @@ const REMOVAL: Operation = Operation {
 pub const WAITING: &str = "000000010000000000000001";
 
 /// Preserves unarchived WAL before its data directory is removed.
-const KEPT_WAL: Operation = Operation {
+const PRESERVE_WAL: Operation = Operation {
     prepare: |server| {
         fs::create_dir_all(server.data_dir.join("pg_wal/archive_status")).expect("mkdir");
         put(server, &format!("pg_wal/{WAITING}"), "the only copy");
@@ -115,7 +115,7 @@ const KEPT_WAL: Operation = Operation {
     },
     run: |server| {
         let files = [WAITING.to_owned()];
-        block_on(server.keep_unarchived(&files, Originals::Go)).map(drop)
+        block_on(server.preserve_unarchived(&files, Originals::Go)).map(drop)
     },
     parts: |server| {
         let mut parts = files(server);
@@ -154,14 +154,14 @@ pub const MOVE_OF_ENTRIES: Operation = Operation {
 
 /// Each operation with its name and the minimum number of modifying system calls that it makes.
 pub static OPERATIONS: [(&str, Operation, usize); 8] = [
-    ("note", NOTE, 3),
+    ("note", STATE_FILE, 3),
     ("conf files", CONF_FILES, 40),
     ("passfile", PASSFILE, 6),
     ("restored", RESTORED, 15),
-    ("begin of work", BEGIN_OF_WORK, 6),
-    ("end of work", END_OF_WORK, 2),
+    ("begin of work", MARK_UNFINISHED, 6),
+    ("end of work", MARK_FINISHED, 2),
     ("removal", REMOVAL, 8),
-    ("kept WAL", KEPT_WAL, 9),
+    ("kept WAL", PRESERVE_WAL, 9),
 ];
 
 fn put(server: &Server, name: &str, text: &str) {

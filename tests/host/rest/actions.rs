@@ -21,12 +21,12 @@ use super::node::{LEADER_LSN, Node, leader, replica};
 
 const NOW: u64 = 1_795_332_227;
 
-fn asked(node: &Node, action: Action, body: Value) -> Result<Accepted, Answer> {
+fn submit(node: &Node, action: Action, body: Value) -> Result<Accepted, Answer> {
     check(&node.snapshot(), action, body.as_object().expect("an object"), NOW)
 }
 
-fn refused(node: &Node, action: Action, body: Value) -> (u16, String) {
-    let answer = asked(node, action, body.clone()).expect_err(&body.to_string());
+fn rejection(node: &Node, action: Action, body: Value) -> (u16, String) {
+    let answer = submit(node, action, body.clone()).expect_err(&body.to_string());
     (answer.code, answer.text)
 }
 
@@ -68,11 +68,11 @@ fn situation(name: &str) -> Node {
             let gone = PeerView { id: 2, connected: false, ..PeerView::default() };
             node.view.raft.peers.push(gone);
         }
-        "lagging" => wrong_with_pg1("lag", &mut node),
+        "lagging" => break_pg1("lag", &mut node),
         "paused" => node.view.cluster.pause = Some(Pause::default()),
         "unwilling" => {
-            for heard in node.view.facts.values_mut() {
-                heard.facts.tags.insert("nofailover".into(), true.into());
+            for report in node.view.facts.values_mut() {
+                report.facts.tags.insert("nofailover".into(), true.into());
             }
         }
         _ => assert_eq!(name, "leader"),
@@ -85,17 +85,19 @@ fn situation(name: &str) -> Node {
 fn rejections_use_patroni_messages() {
     for line in REFUSALS.lines().filter(|line| !line.is_empty()) {
         let fields: Vec<&str> = line.split(" | ").collect();
-        let [who, what, body, code, words] = fields[..] else { panic!("five fields: {line}") };
-        let action = if what == "failover" { Action::Failover } else { Action::Switchover };
+        let [situation_name, action_name, body, code, message] = fields[..] else {
+            panic!("five fields: {line}")
+        };
+        let action = if action_name == "failover" { Action::Failover } else { Action::Switchover };
         let body = serde_json::from_str(body).expect(line);
-        let answer = refused(&situation(who), action, body);
-        assert_eq!((answer.0.to_string().as_str(), answer.1.as_str()), (code, words), "{line}");
+        let answer = rejection(&situation(situation_name), action, body);
+        assert_eq!((answer.0.to_string().as_str(), answer.1.as_str()), (code, message), "{line}");
     }
 }
 
 #[test]
 fn accepted_body_becomes_failover_request() {
-    let switch = asked(&leader(), Action::Switchover, json!({"leader": "pg0", "member": "pg1"}));
+    let switch = submit(&leader(), Action::Switchover, json!({"leader": "pg0", "member": "pg1"}));
     let request = FailoverRequest {
         leader: Some("pg0".into()),
         candidate: Some("pg1".into()),
@@ -103,20 +105,20 @@ fn accepted_body_becomes_failover_request() {
     };
     assert_eq!(switch, Ok(Accepted { action: Action::Switchover, request, replaces: None }));
     let named = json!({"leader": "pg0", "candidate": "pg1"});
-    let as_switchover = asked(&leader(), Action::Failover, named).expect("accepted");
+    let as_switchover = submit(&leader(), Action::Failover, named).expect("accepted");
     assert_eq!(as_switchover.action, Action::Switchover);
     // A failover may target an asynchronous member, and is also allowed without a leader.
     let node = leader().synchronous(SynchronousMode::On, &["pg1"]);
-    assert!(asked(&node, Action::Failover, json!({"candidate": "pg2"})).is_ok());
+    assert!(submit(&node, Action::Failover, json!({"candidate": "pg2"})).is_ok());
     let node = replica().leaderless();
-    assert!(asked(&node, Action::Failover, json!({"candidate": "pg2"})).is_ok());
+    assert!(submit(&node, Action::Failover, json!({"candidate": "pg2"})).is_ok());
     // In a standby cluster no commit waits for a standby.
     let mut node = leader().standby_cluster();
     node.dynamic.synchronous_mode = SynchronousMode::On;
-    assert!(asked(&node, Action::Switchover, json!({"leader": "pg0"})).is_ok());
+    assert!(submit(&node, Action::Switchover, json!({"leader": "pg0"})).is_ok());
     // For a scheduled switchover, the leader is checked at the scheduled time.
     let body = json!({"leader": "pg1", "scheduled_at": "2030-01-01T00:00:00+00:00"});
-    let scheduled = asked(&leader(), Action::Switchover, body).expect("accepted");
+    let scheduled = submit(&leader(), Action::Switchover, body).expect("accepted");
     assert_eq!(scheduled.request.scheduled_at.as_deref(), Some("2030-01-01T00:00:00+00:00"));
 }
 
@@ -129,19 +131,19 @@ fn switchover_losing_logical_slots_requires_force() {
     let slots = json!({"slots": {"cdc": logical, "nowhere": logical}});
     node.dynamic.permanent_slots = Dynamic::from_value(Some(&slots)).permanent_slots;
     let to_pg1 = json!({"leader": "pg0", "candidate": "pg1"});
-    let switch = |node: &Node, body: &Value| asked(node, Action::Switchover, body.clone());
+    let switch = |node: &Node, body: &Value| submit(node, Action::Switchover, body.clone());
     assert!(switch(&node, &to_pg1).is_ok(), "the leader has none of the slots");
     node.sql().slots = vec![Slot { name: "cdc".into(), ..Slot::default() }];
     let refusal = switch(&node, &to_pg1).expect_err("pg1 has no copy of the slot");
-    let told = refusal.text.starts_with(
+    let actual = refusal.text.starts_with(
         "consumers of 1 logical slots would have to \
         resynchronize from scratch",
     );
-    assert!(refusal.code == 412 && told, "{refusal:?}");
+    assert!(refusal.code == 412 && actual, "{refusal:?}");
     let mut forced = to_pg1.clone();
     forced["force"] = true.into();
     assert!(switch(&node, &forced).is_ok());
-    assert!(asked(&node, Action::Failover, json!({"candidate": "pg1"})).is_ok());
+    assert!(submit(&node, Action::Failover, json!({"candidate": "pg1"})).is_ok());
     node.view.facts.get_mut(&3).expect("pg2 has reported facts").facts.logical_slots_ready = 1;
     assert!(switch(&node, &json!({"leader": "pg0"})).is_ok(), "pg2 has a ready slot");
     assert!(switch(&node, &to_pg1).is_err());
@@ -153,23 +155,23 @@ fn scheduled_switchover_is_replaced_only_on_request() {
     let at = |hour: u32| format!("2030-01-01T0{hour}:00:00+00:00");
     let body = |hour: u32| json!({"leader": "pg0", "candidate": "pg1", "scheduled_at": at(hour)});
     let mut node = leader();
-    let first = asked(&node, Action::Switchover, body(1)).expect("accepted").request;
+    let first = submit(&node, Action::Switchover, body(1)).expect("accepted").request;
     node.view.cluster.failover = Some(first);
-    let (code, text) = refused(&node, Action::Switchover, body(2));
-    let stands = "a switchover from pg0 to pg1 is already scheduled at 2030-01-01T01:00:00+00:00";
-    assert!(code == 409 && text.starts_with(stands), "{code} {text}");
+    let (code, text) = rejection(&node, Action::Switchover, body(2));
+    let expected = "a switchover from pg0 to pg1 is already scheduled at 2030-01-01T01:00:00+00:00";
+    assert!(code == 409 && text.starts_with(expected), "{code} {text}");
     assert!(
-        asked(&node, Action::Switchover, body(1)).is_ok(),
+        submit(&node, Action::Switchover, body(1)).is_ok(),
         "repeating the same request is accepted"
     );
     let mut replacing = body(2);
     replacing["replace"] = false.into();
-    assert_eq!(refused(&node, Action::Switchover, replacing.clone()).0, 409);
+    assert_eq!(rejection(&node, Action::Switchover, replacing.clone()).0, 409);
     replacing["replace"] = true.into();
-    assert!(asked(&node, Action::Switchover, replacing).is_ok());
+    assert!(submit(&node, Action::Switchover, replacing).is_ok());
     let now = json!({"leader": "pg0", "candidate": "pg1"});
     assert!(
-        asked(&node, Action::Switchover, now).is_ok(),
+        submit(&node, Action::Switchover, now).is_ok(),
         "an immediate switchover is accepted before the scheduled one"
     );
 }
@@ -179,25 +181,28 @@ fn scheduled_switchover_is_replaced_only_on_request() {
 fn even_if_remote_writes_requires_explicit_true() {
     let mut node = replica().standby_cluster();
     node.view.cluster.standby = Some(Standby::default());
-    let ordered = |terms: Value| {
-        let order = standby::order(&node.snapshot(), terms.as_object().expect("an object"));
+    let parse_flag = |terms: Value| {
+        let order = standby::parse_promotion_request(
+            &node.snapshot(),
+            terms.as_object().expect("an object"),
+        );
         order.map(|order| order.even_if_remote_writes).map_err(|answer| answer.code)
     };
     let term = |value: Value| json!({"token": null, "even_if_remote_writes": value});
-    assert_eq!([json!({}), term(json!(false))].map(ordered), [Ok(false), Ok(false)]);
-    assert_eq!([term(json!(true)), term(json!("perhaps"))].map(ordered), [Ok(true), Err(400)]);
+    assert_eq!([json!({}), term(json!(false))].map(parse_flag), [Ok(false), Ok(false)]);
+    assert_eq!([term(json!(true)), term(json!("perhaps"))].map(parse_flag), [Ok(true), Err(400)]);
 }
 
 /// Spec: SW-12.
 #[test]
 fn switchover_outcome_is_derived_from_cluster_state() {
     let accepted =
-        asked(&leader(), Action::Switchover, json!({"leader": "pg0", "candidate": "pg1"}))
+        submit(&leader(), Action::Switchover, json!({"leader": "pg0", "candidate": "pg1"}))
             .expect("accepted");
     let mut view = leader().view;
-    for heard in view.facts.values_mut() {
-        heard.facts.state = PgState::Running;
-        heard.facts.sql.get_or_insert_default().in_recovery = false;
+    for report in view.facts.values_mut() {
+        report.facts.state = PgState::Running;
+        report.facts.sql.get_or_insert_default().in_recovery = false;
     }
     let mut after = |holder: Option<u64>, settled| {
         match holder {
@@ -223,7 +228,7 @@ fn switchover_outcome_is_derived_from_cluster_state() {
     assert_eq!(promoting, None, "the new leader does not accept writes yet");
     let unknown = switchover::unknown(Action::Failover, 20).text;
     assert!(unknown.starts_with("Failover status unknown after 20 seconds;"));
-    assert_eq!((switchover::patience_s(3000), switchover::patience_s(30_000)), (20, 60));
+    assert_eq!((switchover::wait_timeout_s(3000), switchover::wait_timeout_s(30_000)), (20, 60));
 }
 
 #[test]
@@ -231,7 +236,7 @@ fn switchover_without_quorum_is_rejected() {
     let mut node = leader();
     node.view.raft.quorum_at = 1;
     let body = json!({"leader": "pg0", "candidate": "pg1"});
-    let refusal = asked(&node, Action::Switchover, body).expect_err("refused");
+    let refusal = submit(&node, Action::Switchover, body).expect_err("refused");
     assert!(refusal.code == 503 && refusal.text.starts_with("no quorum"), "{refusal:?}");
 }
 
@@ -285,7 +290,7 @@ fn restart_conditions_are_checked_against_node() {
 }
 
 /// Gives pg1 a problem that is visible while pg0 is still the running leader.
-fn wrong_with_pg1(fault: &str, node: &mut Node) {
+fn break_pg1(fault: &str, node: &mut Node) {
     let facts = &mut node.view.facts.get_mut(&2).expect("pg1 has reported facts").facts;
     let sql = facts.sql.as_mut().expect("SQL facts");
     match fault {
@@ -314,10 +319,10 @@ fn wrong_with_pg1(fault: &str, node: &mut Node) {
 
 /// Returns true if the arbiter would choose pg1 after pg0 has stopped for the request and handed
 /// over to pg1.
-fn arbiter_takes_pg1(node: &Node, request: &FailoverRequest) -> bool {
+fn arbiter_chooses_pg1(node: &Node, request: &FailoverRequest) -> bool {
     let mut cluster = node.view.cluster.clone();
     (cluster.lease, cluster.failover_in_force) = (None, true);
-    let fresh = |id: &u64| node.view.facts.get(id).map(|heard| &*heard.facts);
+    let fresh = |id: &u64| node.view.facts.get(id).map(|report| &*report.facts);
     let members = cluster.members.iter().filter(|(_, member)| member.name == "pg1");
     let candidates: Vec<Candidate> =
         members.map(|(id, member)| Candidate { id: *id, member, fresh: fresh(id) }).collect();
@@ -364,9 +369,9 @@ fn arbiter_accepts_every_candidate_that_rest_accepts() {
         for (number, (action, body)) in requests.iter().enumerate() {
             let mut node = leader();
             node.view.facts.remove(&3);
-            wrong_with_pg1(fault, &mut node);
-            if let Ok(passed) = asked(&node, *action, body.clone()) {
-                assert!(arbiter_takes_pg1(&node, &passed.request), "{fault}, {body}");
+            break_pg1(fault, &mut node);
+            if let Ok(passed) = submit(&node, *action, body.clone()) {
+                assert!(arbiter_chooses_pg1(&node, &passed.request), "{fault}, {body}");
                 accepted.push((fault, number));
             }
         }
@@ -386,27 +391,29 @@ fn arbiter_accepts_every_candidate_that_rest_accepts() {
 fn failover_from_unreachable_leader_is_rejected_during_pause() {
     let mut node = replica();
     node.view.cluster.pause = Some(Pause::default());
-    assert!(asked(&node, Action::Failover, json!({"candidate": "pg2"})).is_ok());
+    assert!(submit(&node, Action::Failover, json!({"candidate": "pg2"})).is_ok());
     node.view.raft.peers = vec![PeerView { id: 1, ..PeerView::default() }];
-    let (code, text) = refused(&node, Action::Failover, json!({"candidate": "pg2"}));
+    let (code, text) = rejection(&node, Action::Failover, json!({"candidate": "pg2"}));
     assert!(code == 412 && text.contains("--leader-is-down pg0"), "{code} {text}");
 }
 
 /// Spec: PA-53.
 #[test]
 fn leader_is_down_is_accepted_only_for_unreachable_leader() {
-    let said = |node: &Node, name: &str| {
+    let confirm_down = |node: &Node, name: &str| {
         let body = json!({"leader": name});
         let answer = leader_that_is_down(&node.snapshot(), body.as_object().expect("an object"));
         answer.map_err(|answer| answer.text)
     };
     let mut node = replica();
-    assert!(said(&node, "pg0").is_err_and(|text| text.contains("resume the cluster first")));
+    assert!(
+        confirm_down(&node, "pg0").is_err_and(|text| text.contains("resume the cluster first"))
+    );
     node.view.cluster.pause = Some(Pause { resumed: Some(9), ..Pause::default() });
-    assert!(said(&node, "pg0").is_err_and(|text| text.contains("is connected")));
+    assert!(confirm_down(&node, "pg0").is_err_and(|text| text.contains("is connected")));
     node.view.raft.peers = vec![PeerView { id: 1, ..PeerView::default() }];
-    assert!(said(&node, "pg2").is_err_and(|text| text.contains("is waiting for pg0")));
-    assert_eq!(said(&node, "pg0"), Ok(1));
+    assert!(confirm_down(&node, "pg2").is_err_and(|text| text.contains("is waiting for pg0")));
+    assert_eq!(confirm_down(&node, "pg0"), Ok(1));
 
     // The leader's lease has expired, but it may still be running under `failsafe_mode`.
     let decision = |winner: Option<&str>| {
@@ -416,36 +423,38 @@ fn leader_is_down_is_accepted_only_for_unreachable_leader() {
     let mut node = node.leaderless();
     node.view.cluster.failsafe = Some(Failsafe::default());
     node.view.cluster.decisions = [Some("pg2"), Some("pg0"), None].map(decision).into();
-    assert!(said(&node, "pg2").is_err_and(|text| text.contains("last leader was pg0")));
-    assert_eq!(said(&node, "pg0"), Ok(1));
+    assert!(confirm_down(&node, "pg2").is_err_and(|text| text.contains("last leader was pg0")));
+    assert_eq!(confirm_down(&node, "pg0"), Ok(1));
     node.view.raft.peers.clear();
-    assert!(said(&node, "pg0").is_err_and(|text| text.contains("can become the leader again")));
+    assert!(
+        confirm_down(&node, "pg0").is_err_and(|text| text.contains("can become the leader again"))
+    );
 }
 
 /// Spec: PA-40.
 #[test]
 fn paused_leader_confirmed_down_is_replaced() {
     let body = |down: &str| json!({"candidate": "pg2", "leader_is_down": down});
-    let text = |node: &Node, body: Value| refused(node, Action::Failover, body).1;
+    let text = |node: &Node, body: Value| rejection(node, Action::Failover, body).1;
     let mut node = replica();
     assert!(text(&node, body("pg0")).contains("is not paused"));
     node.view.cluster.pause = Some(Pause::default());
     assert!(text(&node, body("pg0")).contains("is connected"));
     let mut ended = node.clone();
     ended.view.facts.get_mut(&1).expect("pg0 has reported facts").facts.postmaster_alive = false;
-    let told = text(&ended, json!({"candidate": "pg2"}));
+    let actual = text(&ended, json!({"candidate": "pg2"}));
     assert!(
-        told.contains("stop the daemon"),
-        "the leader has no running server to hand over from: {told}"
+        actual.contains("stop the daemon"),
+        "the leader has no running server to hand over from: {actual}"
     );
     node.view.raft.peers = vec![PeerView { id: 1, ..PeerView::default() }];
     assert!(text(&node, body("pg1")).contains("the leader is pg0"));
     assert!(text(&node, json!({"leader_is_down": "pg0"})).contains("specific candidate"));
     assert!(text(&node, json!({"candidate": "pg2"})).contains("--leader-is-down pg0"));
     let of_a_leader = json!({"leader": "pg0", "candidate": "pg2", "leader_is_down": "pg0"});
-    assert_eq!(refused(&node, Action::Switchover, of_a_leader).0, 400);
+    assert_eq!(rejection(&node, Action::Switchover, of_a_leader).0, 400);
     let replaces =
-        |node: &Node| asked(node, Action::Failover, body("pg0")).map(|accepted| accepted.replaces);
+        |node: &Node| submit(node, Action::Failover, body("pg0")).map(|accepted| accepted.replaces);
     assert_eq!(replaces(&node), Ok(Some(1)));
 
     let mut promoted_to = |timeline| {
@@ -455,9 +464,9 @@ fn paused_leader_confirmed_down_is_replaced() {
         replaces(&node)
     };
     assert_eq!(promoted_to(2), Ok(Some(1)), "a candidate that was already promoted is accepted");
-    let told =
+    let actual =
         promoted_to(1).expect_err("the candidate's WAL would be mistaken for that of pg0").text;
-    assert!(told.contains("was never promoted"), "{told}");
+    assert!(actual.contains("was never promoted"), "{actual}");
     node.view.cluster.lease = None;
     assert_eq!(replaces(&node), Ok(None), "the leader has released its lease");
 }

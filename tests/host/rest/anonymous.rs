@@ -14,43 +14,43 @@ use super::node::{LOGIN, leader};
 /// Spec: SEC-41.
 #[test]
 fn connection_limit_applies_before_tls_handshake() {
-    let place = tempfile::tempdir().expect("a directory");
-    let (certfile, keyfile) = (place.path().join("rest.pem"), place.path().join("rest.key"));
-    let made = Command::new("openssl")
+    let temp_dir = tempfile::tempdir().expect("a directory");
+    let (certfile, keyfile) = (temp_dir.path().join("rest.pem"), temp_dir.path().join("rest.key"));
+    let openssl_output = Command::new("openssl")
         .args(["req", "-new", "-x509", "-nodes", "-subj", "/CN=rest", "-out"])
         .args([&certfile, std::path::Path::new("-keyout"), &keyfile])
         .output();
-    assert!(made.expect("openssl").status.success());
+    assert!(openssl_output.expect("openssl").status.success());
     let mut node = leader();
     node.config.restapi.tls = Some(ServerTls { certfile, keyfile, ..ServerTls::default() });
     let live = Live::start(node);
     let wanted = 200 - 128;
-    let closed = (0..10).find_map(|_| closed_of(200, live.port, wanted));
+    let closed = (0..10).find_map(|_| count_closed_connections(200, live.port, wanted));
     assert_eq!(closed, Some(wanted), "each address has 128 slots, including the loopback address");
 }
 
 /// Opens `count` idle connections, waits until the server has closed `wanted` of them, and returns
 /// the number closed. Returns `None` if the attempt took too long to be meaningful, because the
 /// server times out a handshake after three seconds.
-fn closed_of(count: usize, port: u16, wanted: usize) -> Option<usize> {
-    let (began, limit) = (Instant::now(), Duration::from_millis(2_500));
+fn count_closed_connections(count: usize, port: u16, wanted: usize) -> Option<usize> {
+    let (started, limit) = (Instant::now(), Duration::from_millis(2_500));
     let connect =
         |_| TcpStream::connect(("127.0.0.1", port)).expect("the server accepts connections");
-    let silent: Vec<TcpStream> = (0..count).map(connect).collect();
+    let idle_sockets: Vec<TcpStream> = (0..count).map(connect).collect();
     let is_closed = |mut socket: &TcpStream| {
         socket.set_nonblocking(true).expect("set nonblocking mode");
         !socket.read(&mut [0]).is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
     };
-    let closed = || silent.iter().filter(|socket| is_closed(socket)).count();
-    while closed() < wanted && began.elapsed() < limit {
+    let closed = || idle_sockets.iter().filter(|socket| is_closed(socket)).count();
+    while closed() < wanted && started.elapsed() < limit {
         std::thread::sleep(Duration::from_millis(10));
     }
     std::thread::sleep(Duration::from_millis(300)); // catches an extra close
     let closed = closed();
-    if began.elapsed() < limit {
+    if started.elapsed() < limit {
         return Some(closed);
     }
-    drop(silent);
+    drop(idle_sockets);
     std::thread::sleep(Duration::from_secs(1)); // lets the server free the slots
     None
 }
@@ -83,10 +83,13 @@ fn config_secrets_require_authentication() {
         let body = live.raw(&format!("GET {path} HTTP/1.0\r\n{LOGIN}\r\n")).2;
         assert_eq!(serde_json::from_str::<Value>(&body).expect("JSON"), config, "{path}");
     }
-    let (_, _, shown) = live.get("/config");
+    let (_, _, returned_config) = live.get("/config");
     for method in ["PUT", "PATCH"] {
-        let (code, said) = live.send(method, "/config", LOGIN, &shown);
-        assert!(code == 400 && said.contains("in place of a secret"), "{method}: {code} {said}");
+        let (code, response) = live.send(method, "/config", LOGIN, &returned_config);
+        assert!(
+            code == 400 && response.contains("in place of a secret"),
+            "{method}: {code} {response}"
+        );
     }
 }
 
@@ -95,20 +98,20 @@ fn config_secrets_require_authentication() {
 #[test]
 fn cross_site_request_changes_nothing() {
     let live = Live::start(leader());
-    let here = format!("127.0.0.1:{}", live.port);
+    let local_address = format!("127.0.0.1:{}", live.port);
     let reload = |origin: &str, host: &str, kind: &str| {
         let headers =
             format!("Origin: http://{origin}\r\nHost: {host}\r\nContent-Type: {kind}\r\n");
         live.send("POST", "/reload", &headers, "{}").0
     };
-    assert_eq!(reload("other.example", &here, "application/json"), 403);
+    assert_eq!(reload("other.example", &local_address, "application/json"), 403);
     assert_eq!(
         reload("other.example", "other.example", "application/json"),
         421,
         "a foreign host name that resolves to this node"
     );
     assert_eq!(
-        reload(&here, &here, "text/plain"),
+        reload(&local_address, &local_address, "text/plain"),
         415,
         "a content type that an HTML form can send"
     );
@@ -116,8 +119,8 @@ fn cross_site_request_changes_nothing() {
         let header = format!("Sec-Fetch-Site: {site}\r\n");
         assert_eq!(live.send("POST", "/reload", &header, "").0, 403, "{site}");
     }
-    assert_eq!(live.asked(), Vec::<String>::new());
-    assert_eq!(reload(&here, &here, "application/json"), 202);
+    assert_eq!(live.received(), Vec::<String>::new());
+    assert_eq!(reload(&local_address, &local_address, "application/json"), 202);
 }
 
 /// An attacker must not learn that the password is short.
@@ -189,8 +192,12 @@ fn secrets_and_weak_password_findings_require_admin_role() {
         assert_eq!(get("/config").contains("geheim"), is_admin, "{role:?}");
         assert_eq!(get("/doctor").contains("short_password"), is_admin, "{role:?}");
         let login = format!("Authorization: {login}\r\n");
-        let (code, shown) = live.send("PATCH", "/config", &login, r#"{"pause": true}"#);
-        assert_eq!(shown.contains("geheim"), is_admin, "{role:?}: {code} {shown}");
+        let (code, returned_config) = live.send("PATCH", "/config", &login, r#"{"pause": true}"#);
+        assert_eq!(
+            returned_config.contains("geheim"),
+            is_admin,
+            "{role:?}: {code} {returned_config}"
+        );
     }
 }
 
@@ -207,11 +214,11 @@ fn request_with_foreign_host_header_reads_no_secrets() {
         let (code, _, body) = live.raw(&format!("GET {path} HTTP/1.0\r\nHost: {host}\r\n\r\n"));
         (code, body.contains("geheim"))
     };
-    let here = format!("127.0.0.1:{}", live.port);
-    assert_eq!(get("/config", &here), (200, true));
+    let local_address = format!("127.0.0.1:{}", live.port);
+    assert_eq!(get("/config", &local_address), (200, true));
     assert_eq!(get("/config", "LocalHost"), (200, true), "host names are case-insensitive");
     assert_eq!(get("/config", "other.example"), (200, false));
-    assert_ne!(get("/snapshot", &here).0, 421);
+    assert_ne!(get("/snapshot", &local_address).0, 421);
     assert_eq!(get("/snapshot", "other.example"), (421, false));
 }
 
@@ -232,24 +239,24 @@ fn rest_users_are_limited_by_role() {
     let live = Live::start(node);
     assert_eq!(live.send("POST", "/restart", "", "{}").0, 401, "anonymous request");
     let viewer = "Authorization: Basic bG9vazpzZWNyZXQ=\r\n";
-    let (code, said) = live.send("POST", "/restart", viewer, "{}");
+    let (code, response) = live.send("POST", "/restart", viewer, "{}");
     assert!(
         code == 403
-            && said.contains(
+            && response.contains(
                 "role operator, but your role is \
         viewer"
             ),
-        "{code} {said}"
+        "{code} {response}"
     );
-    let (code, _, said) = live.raw(&format!("GET /snapshot HTTP/1.0\r\n{viewer}\r\n"));
+    let (code, _, response) = live.raw(&format!("GET /snapshot HTTP/1.0\r\n{viewer}\r\n"));
     assert!(
-        code == 403 && said.contains("role admin, but your role is viewer"),
-        "the snapshot contains secrets: {said}"
+        code == 403 && response.contains("role admin, but your role is viewer"),
+        "the snapshot contains secrets: {response}"
     );
     assert_eq!(live.get("/snapshot").0, 401);
     let operator = "Authorization: Basic YWRtaW46c2VjcmV0\r\n";
-    let (code, said) = live.send("PATCH", "/config", operator, r#"{"ttl": 40}"#);
-    assert!(code == 403 && said.contains("`ttl` requires the role admin"), "{code} {said}");
+    let (code, response) = live.send("PATCH", "/config", operator, r#"{"ttl": 40}"#);
+    assert!(code == 403 && response.contains("`ttl` requires the role admin"), "{code} {response}");
     let code = live.send("PATCH", "/config", operator, r#"{"pause": true}"#).0;
     assert!(code != 403 && code != 401, "{code}");
 }

@@ -14,12 +14,12 @@ use super::node::{LOGIN, leader};
 
 /// Returns the operator events, after waiting until there are at least `count`.
 pub fn events(live: &Live, count: usize) -> Vec<Value> {
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
         let (code, _, body) = live.raw(&format!("GET /events HTTP/1.0\r\n{LOGIN}\r\n"));
         assert_eq!(code, 200, "{body}");
         let all: Vec<Value> = serde_json::from_str(&body).expect("a list");
-        if all.len() >= count || begun.elapsed() > Duration::from_secs(60) {
+        if all.len() >= count || started.elapsed() > Duration::from_secs(60) {
             return all;
         }
         std::thread::sleep(Duration::from_millis(20));
@@ -28,10 +28,10 @@ pub fn events(live: &Live, count: usize) -> Vec<Value> {
 
 /// Returns the rejected requests in the audit file in `data_dir`, after waiting until there are at
 /// least `count`.
-fn refusals(place: &Path, count: usize) -> Vec<Value> {
-    let text = || std::fs::read_to_string(place.join("audit.jsonl")).unwrap_or_default();
-    let begun = Instant::now();
-    while text().lines().count() < count && begun.elapsed() < Duration::from_secs(60) {
+fn refusals(data_dir: &Path, count: usize) -> Vec<Value> {
+    let text = || std::fs::read_to_string(data_dir.join("audit.jsonl")).unwrap_or_default();
+    let started = Instant::now();
+    while text().lines().count() < count && started.elapsed() < Duration::from_secs(60) {
         std::thread::sleep(Duration::from_millis(20));
     }
     text().lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
@@ -40,9 +40,9 @@ fn refusals(place: &Path, count: usize) -> Vec<Value> {
 /// Spec: SEC-36.
 #[test]
 fn changes_are_replicated_and_rejections_are_audited_locally() {
-    let place = tempfile::tempdir().expect("a directory");
+    let data_dir = tempfile::tempdir().expect("a directory");
     let mut node = leader().with_password();
-    node.config.raft.data_dir = place.path().into();
+    node.config.raft.data_dir = data_dir.path().into();
     let live = Live::start(node);
     assert_eq!(live.send("POST", "/restart", "", "{}").0, 401);
     assert_eq!(live.send("PATCH", "/config", LOGIN, r#"{"ttl": "never"}"#).0, 400);
@@ -65,13 +65,13 @@ fn changes_are_replicated_and_rejections_are_audited_locally() {
         (&restart["code"], &restart["answer"]),
         (&json!(200), &json!("restarted successfully"))
     );
-    let lines = refusals(place.path(), 2);
-    let told = |line: &Value| (line["what"].clone(), line["by"].clone(), line["code"].clone());
+    let lines = refusals(data_dir.path(), 2);
+    let summary = |line: &Value| (line["what"].clone(), line["by"].clone(), line["code"].clone());
     let wanted = [
         (json!("POST /restart"), json!(""), json!(401)),
         (json!("PATCH /config {\"ttl\": \"never\"}"), json!("admin"), json!(400)),
     ];
-    assert_eq!(lines.iter().map(told).collect::<Vec<_>>(), wanted);
+    assert_eq!(lines.iter().map(summary).collect::<Vec<_>>(), wanted);
 }
 
 /// A node can be restarted without a quorum. Only its local audit file then records who requested
@@ -79,22 +79,25 @@ fn changes_are_replicated_and_rejections_are_audited_locally() {
 /// Spec: SEC-36.
 #[test]
 fn event_rejected_by_raft_is_audited_locally() {
-    let place = tempfile::tempdir().expect("a directory");
+    let data_dir = tempfile::tempdir().expect("a directory");
     let mut node = leader().with_password();
-    node.config.raft.data_dir = place.path().into();
+    node.config.raft.data_dir = data_dir.path().into();
     let live = Live::refusing(node, "no majority");
     assert_eq!(live.send("POST", "/restart", LOGIN, "").0, 200);
-    let kept = refusals(place.path(), 1);
-    assert_eq!((&kept[0]["by"], &kept[0]["what"]), (&json!("admin"), &json!("POST /restart")));
+    let records = refusals(data_dir.path(), 1);
+    assert_eq!(
+        (&records[0]["by"], &records[0]["what"]),
+        (&json!("admin"), &json!("POST /restart"))
+    );
 }
 
 /// The response alone is enough to find the audit record and the client that sent the request.
 /// Spec: SEC-36.
 #[test]
 fn response_header_identifies_audit_record() {
-    let place = tempfile::tempdir().expect("a directory");
+    let data_dir = tempfile::tempdir().expect("a directory");
     let mut node = leader().with_password();
-    node.config.raft.data_dir = place.path().into();
+    node.config.raft.data_dir = data_dir.path().into();
     let live = Live::start(node);
     let id = |request: &str, login: &str| {
         let request = format!("{request} HTTP/1.0\r\n{login}Content-Length: 0\r\n\r\n");
@@ -105,7 +108,7 @@ fn response_header_identifies_audit_record() {
     assert_eq!(events(&live, 1)[0]["request"], done);
     let refused = id("POST /reload", "").expect("a rejected mutating request has an ID");
     assert_ne!(refused, done);
-    assert_eq!(refusals(place.path(), 1)[0]["request"], refused);
+    assert_eq!(refusals(data_dir.path(), 1)[0]["request"], refused);
     assert_eq!(id("GET /patroni", ""), None);
 }
 
@@ -126,9 +129,9 @@ fn events_are_listed_once_in_chronological_order() {
     node.view.cluster.history = vec![promoted(1), promoted(9)];
     node.view.cluster.decisions = vec![chosen];
     node.view.cluster.events = vec![Event { at: at(5), ..Event::default() }.into()];
-    let told = surus::pure::patroni::events::body(&node.snapshot());
-    let told = told.as_array().into_iter().flatten().map(|event| event["at"].clone());
-    assert_eq!(told.collect::<Vec<_>>(), [1, 5, 8].map(at));
+    let summary = surus::pure::patroni::events::body(&node.snapshot());
+    let summary = summary.as_array().into_iter().flatten().map(|event| event["at"].clone());
+    assert_eq!(summary.collect::<Vec<_>>(), [1, 5, 8].map(at));
 }
 
 /// Operator names and addresses are useful to an attacker.
@@ -140,8 +143,8 @@ fn events_require_authentication() {
     assert_eq!(events(&live, 1).len(), 1);
     assert_eq!(live.get("/events").0, 401);
     assert!(!live.get("/dump").2.contains("\"admin\", \"from\""));
-    let whole = live.raw(&format!("GET /dump HTTP/1.0\r\n{LOGIN}\r\n")).2;
-    assert!(whole.contains("\"by\": \"admin\", \"from\": \"127.0.0.1\""), "{whole}");
+    let full_dump = live.raw(&format!("GET /dump HTTP/1.0\r\n{LOGIN}\r\n")).2;
+    assert!(full_dump.contains("\"by\": \"admin\", \"from\": \"127.0.0.1\""), "{full_dump}");
 }
 
 /// Otherwise a client that resets the connection immediately would leave no trace.
@@ -155,12 +158,12 @@ fn change_is_audited_after_client_disconnects() {
     let head =
         format!("POST /switchover HTTP/1.1\r\n{LOGIN}Content-Length: {}\r\n\r\n", body.len());
     socket.write_all(format!("{head}{body}").as_bytes()).expect("send the request");
-    while live.asked().is_empty() {
+    while live.received().is_empty() {
         std::thread::sleep(Duration::from_millis(1));
     }
     rustix::net::sockopt::set_socket_linger(&socket, Some(Duration::ZERO)).expect("set SO_LINGER");
     drop(socket);
-    let kept = events(&live, 1);
-    assert!(kept[0]["what"].as_str().is_some_and(|what| what.starts_with("POST /switchover")));
-    assert_eq!((&kept[0]["code"], &kept[0]["by"]), (&json!(200), &json!("admin")));
+    let records = events(&live, 1);
+    assert!(records[0]["what"].as_str().is_some_and(|what| what.starts_with("POST /switchover")));
+    assert_eq!((&records[0]["code"], &records[0]["by"]), (&json!(200), &json!("admin")));
 }

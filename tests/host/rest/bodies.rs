@@ -52,15 +52,15 @@ fn status_body_reports_known_state_when_postgres_is_down() {
     let down = leader().down(PgState::Starting);
     let start = r#"{"state": "starting", "role": "primary", "dcs_last_seen": 1795332278, "tags""#;
     assert!(body(&down).starts_with(start), "{}", body(&down));
-    let silent = leader().down(PgState::Running);
-    assert!(body(&silent).starts_with(r#"{"state": "unknown", "role": "primary", "#));
+    let unresponsive = leader().down(PgState::Running);
+    assert!(body(&unresponsive).starts_with(r#"{"state": "unknown", "role": "primary", "#));
     let mut building = replica().down(PgState::CreatingReplica);
     building.facts().role = Role::Uninitialized;
     let start = r#"{"state": "creating replica", "role": "uninitialized", "#;
     assert!(body(&building).starts_with(start));
-    let alone = leader().leaderless().down(PgState::Stopped);
+    let leaderless = leader().leaderless().down(PgState::Stopped);
     let start = r#"{"state": "stopped", "role": "primary", "cluster_unlocked": true, "dcs_"#;
-    assert!(body(&alone).starts_with(start), "{}", body(&alone));
+    assert!(body(&leaderless).starts_with(start), "{}", body(&leaderless));
     assert!(body(&replica().stale()).contains(r#""cluster_unlocked": true"#));
 }
 
@@ -90,13 +90,13 @@ fn pending_and_scheduled_restarts_are_reported() {
 #[test]
 fn paused_member_reports_pause_in_member_key() {
     let mut node = replica();
-    let says = |node: &Node| {
+    let reports_pause = |node: &Node| {
         let key = keys::value(&node.snapshot(), "members/pg1").expect("a key");
         key.ends_with(r#""pause":true}"#)
     };
-    assert!(!says(&node));
+    assert!(!reports_pause(&node));
     node.facts().paused = true;
-    assert!(says(&node));
+    assert!(reports_pause(&node));
 }
 
 /// Spec: WD-13.
@@ -199,11 +199,11 @@ fn dcs_keys_have_patroni_values() {
 #[test]
 fn member_notices_appear_in_cluster_body() {
     let mut node = leader();
-    let said =
+    let notices =
         |node: &Node| cluster::body(&node.snapshot())["surus"]["members"]["pg1"]["remarks"].clone();
-    assert_eq!(said(&node), Value::Null);
+    assert_eq!(notices(&node), Value::Null);
     node.view.facts.get_mut(&2).expect("pg1 has reported facts").facts.remarks = vec!["why".into()];
-    assert_eq!(said(&node), json!(["why"]));
+    assert_eq!(notices(&node), json!(["why"]));
 }
 
 /// Until the leader accepts writes, no member may follow it without a quorum.
@@ -226,8 +226,8 @@ fn failsafe_key_lists_only_leader_before_promotion() {
 #[test]
 fn leader_without_arbiter_reports_failsafe_promises() {
     let mut node = leader();
-    let told = |node: &Node| status::body(&node.snapshot())["surus"]["failsafe"].clone();
-    assert_eq!(told(&node), Value::Null, "an arbiter is reachable");
+    let failsafe_status = |node: &Node| status::body(&node.snapshot())["surus"]["failsafe"].clone();
+    assert_eq!(failsafe_status(&node), Value::Null, "an arbiter is reachable");
     node.view.lease.promises = Some(Promises {
         since: Some(NOW - 3_250),
         until: [(2, NOW + 4_100)].into(),
@@ -235,9 +235,9 @@ fn leader_without_arbiter_reports_failsafe_promises() {
     });
     let wanted = json!({"active": true, "since": "3.2 s ago", "promised": {"pg1": "until 4.1 s"},
         "missing": ["pg2"]});
-    assert_eq!(told(&node), wanted);
+    assert_eq!(failsafe_status(&node), wanted);
     node.view.lease.deadline = Some(NOW);
-    assert_eq!(told(&node)["active"], false, "the guard has stopped PostgreSQL");
+    assert_eq!(failsafe_status(&node)["active"], false, "the guard has stopped PostgreSQL");
 }
 
 /// Spec: SL-5, SL-12.

@@ -33,12 +33,12 @@ fn malformed_bodies_change_nothing() {
     assert_eq!(live.send("PATCH", "/config", "", r#"{"pause": "maybe"}"#).0, 400);
     let slot = r#"{"slots": {"cdc": {"type": "logical", "database": "app"}}}"#;
     assert_eq!(["PATCH", "PUT"].map(|method| live.send(method, "/config", "", slot).0), [400, 400]);
-    assert_eq!(live.asked(), Vec::<String>::new());
+    assert_eq!(live.received(), Vec::<String>::new());
     let wanted = (200, "reinitialize started".to_owned());
     assert_eq!(live.send("POST", "/reinitialize", "", ""), wanted);
     let forced = r#"{"force": true, "from-leader": true}"#;
     assert_eq!(live.send("POST", "/reinitialize", "", forced), wanted);
-    assert_eq!(live.asked(), ["Reinitialize false false", "Reinitialize true true"]);
+    assert_eq!(live.received(), ["Reinitialize false false", "Reinitialize true true"]);
 }
 
 /// Tests `Transfer-Encoding: chunked`, which is sent by `curl -T -`, by Python's requests with a
@@ -47,9 +47,9 @@ fn malformed_bodies_change_nothing() {
 fn chunked_body_is_handled_like_any_other() {
     let live = Live::start(leader());
     let head = "HTTP/1.1\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n";
-    let send = |request: &str, pieces: &[&str]| {
-        let piece = |text: &&str| format!("{:x}\r\n{text}\r\n", text.len());
-        let body: String = pieces.iter().map(piece).collect();
+    let send = |request: &str, chunks: &[&str]| {
+        let encode_chunk = |text: &&str| format!("{:x}\r\n{text}\r\n", text.len());
+        let body: String = chunks.iter().map(encode_chunk).collect();
         live.raw(&format!("{request} {head}{body}0\r\n\r\n")).0
     };
     let later = [r#"{"schedule": "2230"#, r#"-01-01T00:00Z"}"#];
@@ -57,8 +57,8 @@ fn chunked_body_is_handled_like_any_other() {
     assert_eq!(send("PATCH /config", &[r#"{"loop_wait": 5}"#]), 200);
     assert_eq!(send("POST /restart", &["{"]), 400);
     assert_eq!(send("PATCH /config", &[]), 400);
-    let asked = live.asked();
-    assert!(!asked.iter().any(|asked| asked.starts_with("Restart")), "{asked:?}");
+    let requests = live.received();
+    assert!(!requests.iter().any(|requests| requests.starts_with("Restart")), "{requests:?}");
     assert_eq!(send("POST /restart", &[]), 200, "the request has no body");
 }
 
@@ -77,7 +77,7 @@ fn oversized_or_truncated_chunked_body_changes_nothing() {
     socket.write_all(head.as_bytes()).expect("send the request");
     socket.shutdown(Shutdown::Write).expect("the socket is open");
     socket.read_to_end(&mut Vec::new()).expect("the server responds and closes the connection");
-    assert_eq!(live.asked(), Vec::<String>::new());
+    assert_eq!(live.received(), Vec::<String>::new());
 }
 
 /// The node connects to its own server from 127.0.0.1.
@@ -92,23 +92,23 @@ fn pg_hba_that_locks_out_surus_is_rejected() {
     let live = Live::start(node);
     let closed = r#"{"postgresql": {"pg_hba": ["host all all 10.0.0.0/8 md5"]}}"#;
     for method in ["PATCH", "PUT"] {
-        let (code, said) = live.send(method, "/config", "", closed);
-        assert!(code == 400 && said.contains("locks Surus out"), "{method}: {code} {said}");
+        let (code, response) = live.send(method, "/config", "", closed);
+        assert!(code == 400 && response.contains("locks Surus out"), "{method}: {code} {response}");
     }
-    assert_eq!(live.asked(), Vec::<String>::new());
+    assert_eq!(live.received(), Vec::<String>::new());
 }
 
 /// The warning in the response to the original change is no longer available to later readers.
 /// Spec: PR-19.
 #[test]
 fn ineffective_config_key_is_reported_on_every_read() {
-    let is_told = |config: Value| {
+    let has_warning = |config: Value| {
         let mut node = leader();
         node.view.cluster.config = Some(config);
         let (_, head, _) = Live::start(node).get("/config");
         head.contains("199 surus \"") && head.contains("loopwait")
     };
-    assert!(is_told(json!({"loopwait": 5})) && !is_told(json!({"loop_wait": 5})));
+    assert!(has_warning(json!({"loopwait": 5})) && !has_warning(json!({"loop_wait": 5})));
 }
 
 /// Otherwise a new remote would be contacted on the previous remote's port, where another cluster
@@ -120,7 +120,7 @@ fn put_config_is_validated_without_omitted_keys() {
     let live = Live::start(node);
     let next = r#"{"standby_cluster": {"host": "b"}}"#;
     assert_eq!(live.send("PUT", "/config", "", next).0, 200);
-    assert_eq!(live.asked()[0], r#"Vet {"standby_cluster":{"port":null,"host":"b"}}"#);
+    assert_eq!(live.received()[0], r#"Vet {"standby_cluster":{"port":null,"host":"b"}}"#);
 }
 
 /// PostgreSQL parameter names are case-insensitive, so PostgreSQL would read both spellings.
@@ -138,8 +138,11 @@ fn changes_are_forwarded_to_node() {
     let (code, body) = live.send("PATCH", "/config", "", r#"{"loop_wait": 5, "ttl": null}"#);
     let merged = r#"{"postgresql": {"parameters": {"work_mem": "4MB"}}, "loop_wait": 5}"#;
     assert_eq!((code, body.as_str()), (200, merged));
-    let odd = r#"{"loopwait": 5}"#;
-    let request = format!("PATCH /config HTTP/1.0\r\nContent-Length: {}\r\n\r\n{odd}", odd.len());
+    let misspelled = r#"{"loopwait": 5}"#;
+    let request = format!(
+        "PATCH /config HTTP/1.0\r\nContent-Length: {}\r\n\r\n{misspelled}",
+        misspelled.len()
+    );
     let (code, head, _) = live.raw(&request);
     assert!(code == 200 && head.contains("199 surus \"") && head.contains("loopwait"), "{head}");
     let (code, body) = live.send("POST", "/restart", "", r#"{"timeout": "1min"}"#);
@@ -154,17 +157,17 @@ fn changes_are_forwarded_to_node() {
     assert_eq!(live.send("POST", "/restart", "", later), second);
     assert_eq!(live.send("DELETE", "/restart", "", ""), (200, "scheduled restart deleted".into()));
     assert!(!is_shown());
-    let gone = (404, "no restarts are scheduled".to_owned());
-    assert_eq!(live.send("DELETE", "/restart", "", ""), gone);
-    let told = "reload scheduled\npostgresql.listen needs a restart";
+    let not_found = (404, "no restarts are scheduled".to_owned());
+    assert_eq!(live.send("DELETE", "/restart", "", ""), not_found);
+    let reload_message = "reload scheduled\npostgresql.listen needs a restart";
     assert_eq!(
         live.send("POST", "/reload", "", ""),
-        (202, told.into()),
+        (202, reload_message.into()),
         "the response lists settings that did not take effect"
     );
-    let asked = live.asked();
-    assert!(asked[0].starts_with("PatchConfig"), "{asked:?}");
-    assert_eq!(asked[2], "Restart Some(60000)");
+    let requests = live.received();
+    assert!(requests[0].starts_with("PatchConfig"), "{requests:?}");
+    assert_eq!(requests[2], "Restart Some(60000)");
 }
 
 #[test]
@@ -188,13 +191,13 @@ fn only_scheduled_switchover_can_be_canceled() {
         let scheduled_at = at.map(str::to_owned);
         node.view.cluster.failover = Some(FailoverRequest { scheduled_at, ..Default::default() });
         let live = Live::start(node);
-        (live.send("DELETE", "/switchover", "", ""), live.asked())
+        (live.send("DELETE", "/switchover", "", ""), live.received())
     };
-    let (said, asked) = answer(Some("2230-01-01T00:00Z"));
-    assert_eq!(said, (200, "scheduled switchover deleted".into()));
+    let (response, requests) = answer(Some("2230-01-01T00:00Z"));
+    assert_eq!(response, (200, "scheduled switchover deleted".into()));
     assert!(
-        asked[0].contains("expected: Some("),
-        "another request may have replaced the scheduled one: {asked:?}"
+        requests[0].contains("expected: Some("),
+        "another request may have replaced the scheduled one: {requests:?}"
     );
     assert_eq!(answer(None).0, (404, "no switchover is scheduled".into()));
 }

@@ -29,16 +29,16 @@ fn cluster_body_lists_members() {
 /// writes, and a partitioned member does not know the current leader.
 #[test]
 fn cluster_body_reports_only_quorum_confirmed_leader() {
-    let shown = |node: &Node| {
+    let reported = |node: &Node| {
         let body = cluster::body(&node.snapshot());
         ["role", "state"].map(|key| body["members"][0][key].as_str().map(str::to_owned))
     };
     let is = |role: &str, state: &str| [role, state].map(|word| Some(word.to_owned()));
     let mut next = leader();
-    assert_eq!(shown(&next), is("leader", "running"));
+    assert_eq!(reported(&next), is("leader", "running"));
     next.sql().in_recovery = true;
-    assert_eq!(shown(&next), is("leader", "promoting"));
-    assert_eq!(shown(&replica().stale()), is("replica", "running"));
+    assert_eq!(reported(&next), is("leader", "promoting"));
+    assert_eq!(reported(&replica().stale()), is("replica", "running"));
 }
 
 /// `patronictl list` marks the members that need a restart, and `surus ctl restart --pending`
@@ -48,8 +48,8 @@ fn cluster_body_reports_pending_restarts() {
     let mut node = replica();
     assert!(!member(&node, 1).contains("pending_restart"));
     node.facts().pending_restart.insert("max_connections".into(), json!({}));
-    let shown = r#""pending_restart": true, "pending_restart_reason": {"max_connections": {}}"#;
-    assert!(member(&node, 1).contains(shown), "{}", member(&node, 1));
+    let reported = r#""pending_restart": true, "pending_restart_reason": {"max_connections": {}}"#;
+    assert!(member(&node, 1).contains(reported), "{}", member(&node, 1));
 }
 
 #[test]
@@ -57,10 +57,13 @@ fn unreachable_member_is_listed_separately_and_departed_is_omitted() {
     let mut node = leader();
     node.view.facts.get_mut(&3).expect("pg2").heard_at = 1;
     assert_eq!(member(&node, 2), "null", "clients that count the members notice the missing one");
-    let silent = cluster::body(&node.snapshot())["surus"]["silent_members"][0].clone();
-    assert_eq!(silent["name"], "pg2");
-    assert_eq!((&silent["state"], &silent["lag"]), (&json!("unknown"), &json!("unknown")));
-    assert_eq!(silent["receive_lsn"], "unknown");
+    let unreachable = cluster::body(&node.snapshot())["surus"]["silent_members"][0].clone();
+    assert_eq!(unreachable["name"], "pg2");
+    assert_eq!(
+        (&unreachable["state"], &unreachable["lag"]),
+        (&json!("unknown"), &json!("unknown"))
+    );
+    assert_eq!(unreachable["receive_lsn"], "unknown");
     node.view.cluster.members.get_mut(&3).expect("pg2").left = true;
     assert_eq!(cluster::body(&node.snapshot())["surus"]["silent_members"], json!([]));
 }
@@ -78,21 +81,21 @@ fn lag_is_never_negative() {
 /// Spec: SW-12.
 #[test]
 fn leader_change_reports_its_phase() {
-    let shown = |state: PgState, phase: Phase, phase_ms: u64| {
+    let reported = |state: PgState, phase: Phase, phase_ms: u64| {
         let mut node = leader();
         let facts = node.facts();
         (facts.state, facts.phase, facts.phase_ms) = (state, phase, phase_ms);
         cluster::body(&node.snapshot())["surus"]["switchover"].clone()
     };
     let step = |state: PgState, phase: Phase| {
-        let shown = shown(state, phase, 2_700);
-        assert!(shown.is_null() || shown["since"] == "3.2 s ago", "{shown}");
-        shown["phase"].clone()
+        let reported = reported(state, phase, 2_700);
+        assert!(reported.is_null() || reported["since"] == "3.2 s ago", "{reported}");
+        reported["phase"].clone()
     };
     assert_eq!(step(PgState::Running, Phase::Leading), Value::Null);
     assert_eq!(step(PgState::Stopping, Phase::Demoting), "pg0 is stopping PostgreSQL");
     assert_eq!(step(PgState::Running, Phase::Promoting), "pg0 is being promoted");
-    let older = shown(PgState::Running, Phase::Promoting, 0);
+    let older = reported(PgState::Running, Phase::Promoting, 0);
     assert_eq!(older["since"], Value::Null, "an older version does not report the duration");
 }
 
@@ -119,8 +122,8 @@ fn standby_cluster_reports_its_remote() {
         body["members"][0]["role"], "leader",
         "the leader has not stopped accepting writes yet"
     );
-    for heard in node.view.facts.values_mut() {
-        heard.facts.sql.as_mut().expect("the member has SQL facts").in_recovery = true;
+    for member_facts in node.view.facts.values_mut() {
+        member_facts.facts.sql.as_mut().expect("the member has SQL facts").in_recovery = true;
         let remote = RemoteFacts {
             address: "remote:5432".into(),
             answered_by: Some("remote:5432".into()),
@@ -129,7 +132,7 @@ fn standby_cluster_reports_its_remote() {
             config_version: 99, // from another configuration version
             ..RemoteFacts::default()
         };
-        heard.facts.remote = Some(remote.into());
+        member_facts.facts.remote = Some(remote.into());
     }
     node.dynamic.leaves_standby = true;
     let body = cluster::body(&node.snapshot());

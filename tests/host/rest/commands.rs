@@ -9,9 +9,9 @@ use surus::pure::config::{Dynamic, ServerTls};
 use super::live::Live;
 use super::node::leader;
 
-fn surus(words: &[&str]) -> Output {
+fn surus(args: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
-    command.arg("ctl").args(words).env_remove("HOME").output().expect("the command runs")
+    command.arg("ctl").args(args).env_remove("HOME").output().expect("the command runs")
 }
 
 fn text(bytes: &[u8]) -> String {
@@ -19,9 +19,9 @@ fn text(bytes: &[u8]) -> String {
 }
 
 /// Like [`surus`], but writes `lines` to the command's standard input.
-fn typed(words: &[&str], lines: &str) -> Output {
+fn surus_with_stdin(args: &[&str], lines: &str) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
-    command.arg("ctl").args(words).env_remove("HOME").stdin(Stdio::piped());
+    command.arg("ctl").args(args).env_remove("HOME").stdin(Stdio::piped());
     let mut child =
         command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the command starts");
     child.stdin.take().expect("a pipe").write_all(lines.as_bytes()).ok();
@@ -32,17 +32,17 @@ fn typed(words: &[&str], lines: &str) -> Output {
 #[test]
 fn empty_environment_variables_are_treated_as_unset() {
     let live = Live::start(leader());
-    let place = tempfile::tempdir().expect("a directory");
-    let file = place.path().join("patroni/patronictl.yaml");
-    std::fs::create_dir(place.path().join("patroni")).expect("mkdir");
+    let temp_dir = tempfile::tempdir().expect("a directory");
+    let file = temp_dir.path().join("patroni/patronictl.yaml");
+    std::fs::create_dir(temp_dir.path().join("patroni")).expect("mkdir");
     let restapi = json!({"listen": format!("127.0.0.1:{}", live.port)});
     let config = json!({"scope": "batman", "restapi": restapi});
     std::fs::write(&file, config.to_string()).expect("write the file");
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
-    command.args(["ctl", "list"]).env_remove("HOME").env("XDG_CONFIG_HOME", place.path());
+    command.args(["ctl", "list"]).env_remove("HOME").env("XDG_CONFIG_HOME", temp_dir.path());
     command.env("PATRONICTL_CONFIG_FILE", "").env("DCS_URL", "");
-    let said = command.output().expect("the command runs");
-    assert!(said.status.success() && text(&said.stdout).contains("| pg0 "), "{said:?}");
+    let result = command.output().expect("the command runs");
+    assert!(result.status.success() && text(&result.stdout).contains("| pg0 "), "{result:?}");
 }
 
 /// Container images set these variables once for all invocations.
@@ -53,12 +53,12 @@ fn environment_variable_selects_cluster_endpoint() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     let config = json!({"scope": "batman", "restapi": {"listen": address}});
     std::fs::write(file.path(), config.to_string()).expect("write the file");
-    let named = file.path().display().to_string();
-    for (variable, value) in [("PATRONICTL_CONFIG_FILE", named), ("DCS_URL", address)] {
+    let path_arg = file.path().display().to_string();
+    for (variable, value) in [("PATRONICTL_CONFIG_FILE", path_arg), ("DCS_URL", address)] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
         command.args(["ctl", "list"]).env_remove("HOME").env(variable, value);
-        let said = command.output().expect("the command runs");
-        assert!(text(&said.stdout).contains("| pg0 "), "{variable}: {said:?}");
+        let result = command.output().expect("the command runs");
+        assert!(text(&result.stdout).contains("| pg0 "), "{variable}: {result:?}");
     }
 }
 
@@ -67,19 +67,19 @@ fn environment_variable_selects_cluster_endpoint() {
 fn configured_port_of_another_cluster_is_reported() {
     let live = Live::start(leader());
     let address = format!("127.0.0.1:{}", live.port);
-    let place = tempfile::tempdir().expect("a directory");
-    let file = place.path().join("robin.yml");
+    let temp_dir = tempfile::tempdir().expect("a directory");
+    let file = temp_dir.path().join("robin.yml");
     let list = |listen: &str, more: &[&str]| {
         let config = json!({"scope": "robin", "restapi": {"listen": listen}});
         std::fs::write(&file, config.to_string()).expect("write the file");
-        let named = file.display().to_string();
-        surus(&[&["-c", &named][..], more, &["list"][..]].concat())
+        let path_arg = file.display().to_string();
+        surus(&[&["-c", &path_arg][..], more, &["list"][..]].concat())
     };
-    let said = list(&address, &[]);
-    assert_eq!(said.status.code(), Some(1), "{said:?}");
-    assert!(text(&said.stderr).contains("is a node of the cluster batman"), "{said:?}");
-    let said = list("127.0.0.1:1", &["-d", &address]);
-    assert!(text(&said.stdout).starts_with("+ Cluster: batman "), "{said:?}");
+    let result = list(&address, &[]);
+    assert_eq!(result.status.code(), Some(1), "{result:?}");
+    assert!(text(&result.stderr).contains("is a node of the cluster batman"), "{result:?}");
+    let result = list("127.0.0.1:1", &["-d", &address]);
+    assert!(text(&result.stdout).starts_with("+ Cluster: batman "), "{result:?}");
 }
 
 /// Source: patroni/patroni#3226.
@@ -87,13 +87,13 @@ fn configured_port_of_another_cluster_is_reported() {
 fn restart_prompt_names_selected_members() {
     let live = Live::start(leader());
     let address = format!("127.0.0.1:{}", live.port);
-    let said = typed(&["-d", &address, "restart", "batman", "--any"], "now\nn\n");
-    let asked = text(&said.stdout);
+    let result = surus_with_stdin(&["-d", &address, "restart", "batman", "--any"], "now\nn\n");
+    let asked = text(&result.stdout);
     let names = asked.split("restart members ").nth(1).and_then(|rest| rest.split('?').next());
-    assert!(names.is_some_and(|names| !names.contains(',')), "{said:?}");
-    let said = typed(&["-d", &address, "restart", "batman", "--pending"], "now\n");
-    assert!(said.status.success() && text(&said.stdout).contains("No restart is pending"));
-    assert_eq!(live.asked(), Vec::<String>::new());
+    assert!(names.is_some_and(|names| !names.contains(',')), "{result:?}");
+    let result = surus_with_stdin(&["-d", &address, "restart", "batman", "--pending"], "now\n");
+    assert!(result.status.success() && text(&result.stdout).contains("No restart is pending"));
+    assert_eq!(live.received(), Vec::<String>::new());
 }
 
 /// Scripts answer patronictl's prompts in order. An additional prompt would leave the last one
@@ -107,10 +107,11 @@ fn switchover_that_loses_logical_slots_adds_no_prompt() {
     node.dynamic.permanent_slots = slots.permanent_slots;
     let live = Live::start(node);
     let address = format!("127.0.0.1:{}", live.port);
-    let said = typed(&["-d", &address, "switchover", "batman"], "pg0\npg1\nnow\ny\n");
-    let told = "Consumers of 1 logical slots would have to resynchronize on pg1\nAre you sure ";
-    assert!(text(&said.stdout).contains(told), "{said:?}");
-    assert!(live.asked().iter().any(|asked| asked.starts_with("SetFailover")), "{said:?}");
+    let result = surus_with_stdin(&["-d", &address, "switchover", "batman"], "pg0\npg1\nnow\ny\n");
+    let expected_prompt =
+        "Consumers of 1 logical slots would have to resynchronize on pg1\nAre you sure ";
+    assert!(text(&result.stdout).contains(expected_prompt), "{result:?}");
+    assert!(live.received().iter().any(|asked| asked.starts_with("SetFailover")), "{result:?}");
 }
 
 /// Storing only the patch would discard all other settings of the cluster.
@@ -120,13 +121,15 @@ fn edit_config_merges_patch_after_confirmation() {
     let address = format!("127.0.0.1:{}", live.port);
     let patch = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(patch.path(), "loop_wait: 5\n").expect("write the file");
-    let named = patch.path().display().to_string();
-    let edit = |answer: &str| typed(&["-d", &address, "edit-config", "--apply", &named], answer);
-    let said = edit("n\n");
-    assert_eq!(live.asked(), Vec::<String>::new(), "{said:?}");
-    let said = edit("y\n");
-    let asked = live.asked().join("; ");
-    assert!(asked.contains("loop_wait") && asked.contains("work_mem"), "{asked}: {said:?}");
+    let path_arg = patch.path().display().to_string();
+    let edit = |answer: &str| {
+        surus_with_stdin(&["-d", &address, "edit-config", "--apply", &path_arg], answer)
+    };
+    let result = edit("n\n");
+    assert_eq!(live.received(), Vec::<String>::new(), "{result:?}");
+    let result = edit("y\n");
+    let asked = live.received().join("; ");
+    assert!(asked.contains("loop_wait") && asked.contains("work_mem"), "{asked}: {result:?}");
 }
 
 /// Playbooks continue after a rejection and take the last line as its reason. An existing schedule
@@ -138,26 +141,30 @@ fn schedule_in_the_past_is_rejected_with_patroni_message() {
     node.facts().scheduled_restart = Some(json!({"schedule": "2230-01-01T00:00:00+00:00"}));
     let live = Live::start(node);
     let address = format!("127.0.0.1:{}", live.port);
-    let said = |words: &[&str]| {
+    let result = |args: &[&str]| {
         let passed = ["--scheduled", "2020-01-01T00:00Z", "--force"];
-        let said = surus(&[&["-d", &address][..], words, &passed].concat());
-        assert_eq!(said.status.code(), Some(0), "{said:?}");
-        text(&said.stdout).trim_end().lines().next_back().map(str::to_owned).unwrap_or_default()
+        let result = surus(&[&["-d", &address][..], args, &passed].concat());
+        assert_eq!(result.status.code(), Some(0), "{result:?}");
+        text(&result.stdout).trim_end().lines().next_back().map(str::to_owned).unwrap_or_default()
     };
     let refused = "Switchover failed, details: 422, Cannot schedule switchover in the past";
-    assert_eq!(said(&["switchover", "batman"]), refused);
+    assert_eq!(result(&["switchover", "batman"]), refused);
     let refused =
         "Failed: restart for member pg0, status code=422, (Cannot schedule restart in the past)";
-    assert_eq!(said(&["restart", "batman", "pg0"]), refused);
-    assert_eq!(live.asked(), Vec::<String>::new());
+    assert_eq!(result(&["restart", "batman", "pg0"]), refused);
+    assert_eq!(live.received(), Vec::<String>::new());
 }
 
 #[test]
 fn query_reads_statement_from_stdin() {
     let live = Live::start(leader());
     let address = format!("127.0.0.1:{}", live.port);
-    let said = typed(&["-d", &address, "query", "-m", "absent", "-f", "-"], "SELECT 1");
-    assert!(text(&said.stdout).contains("No connection to member absent is available"), "{said:?}");
+    let result =
+        surus_with_stdin(&["-d", &address, "query", "-m", "absent", "-f", "-"], "SELECT 1");
+    assert!(
+        text(&result.stdout).contains("No connection to member absent is available"),
+        "{result:?}"
+    );
 }
 
 /// Scripts strip the first line or use it as the timestamp of the output that follows.
@@ -168,8 +175,8 @@ fn list_timestamp_has_second_precision_in_every_format() {
     let address = format!("127.0.0.1:{}", live.port);
     for format in ["pretty", "tsv", "json", "yaml"] {
         let list = |more: &[&str]| {
-            let words = [&["-d", &address, "list", "-f", format][..], more].concat();
-            text(&surus(&words).stdout)
+            let args = [&["-d", &address, "list", "-f", format][..], more].concat();
+            text(&surus(&args).stdout)
         };
         let (plain, timed) = (list(&[]), list(&["-t"]));
         let (time, rest) = timed.split_once('\n').expect("the timestamp is on its own line");
@@ -182,14 +189,14 @@ fn list_timestamp_has_second_precision_in_every_format() {
 /// Spec: CL-18.
 #[test]
 fn own_certificate_is_trusted_when_no_ca_is_configured() {
-    let place = tempfile::tempdir().expect("a directory");
+    let temp_dir = tempfile::tempdir().expect("a directory");
     let certificate = |name: &str| {
-        let (cert, key) = (place.path().join(name), place.path().join(format!("{name}.key")));
-        let made = Command::new("openssl")
+        let (cert, key) = (temp_dir.path().join(name), temp_dir.path().join(format!("{name}.key")));
+        let openssl_output = Command::new("openssl")
             .args(["req", "-new", "-x509", "-nodes", "-subj", "/CN=a name of its own", "-out"])
             .args([&cert, Path::new("-keyout"), &key])
             .output();
-        assert!(made.expect("openssl").status.success());
+        assert!(openssl_output.expect("openssl").status.success());
         (cert, key)
     };
     let (certfile, keyfile) = certificate("rest.pem");
@@ -198,17 +205,17 @@ fn own_certificate_is_trusted_when_no_ca_is_configured() {
     node.config.restapi.tls = Some(tls);
     let live = Live::start(node);
     let list = |ctl: Value| {
-        let file = place.path().join("node.yml");
+        let file = temp_dir.path().join("node.yml");
         let restapi = json!({"listen": "127.0.0.1:1", "certfile": certfile});
         let config = json!({"scope": "batman", "restapi": restapi, "ctl": ctl});
         std::fs::write(&file, config.to_string()).expect("write the file");
-        let door = format!("https://127.0.0.1:{}", live.port);
-        surus(&["-d", &door, "-c", &file.display().to_string(), "list"])
+        let endpoint = format!("https://127.0.0.1:{}", live.port);
+        surus(&["-d", &endpoint, "-c", &file.display().to_string(), "list"])
     };
-    let said = list(json!({}));
-    assert!(said.status.success() && text(&said.stdout).contains("| pg0 "), "{said:?}");
-    let said = list(json!({"cacert": certificate("other.pem").0}));
-    let error = text(&said.stderr);
+    let result = list(json!({}));
+    assert!(result.status.success() && text(&result.stdout).contains("| pg0 "), "{result:?}");
+    let result = list(json!({"cacert": certificate("other.pem").0}));
+    let error = text(&result.stderr);
     assert!(error.contains("ctl.cacert") && error.contains("(-k)"), "{error}");
 }
 
@@ -216,14 +223,14 @@ fn own_certificate_is_trusted_when_no_ca_is_configured() {
 /// Spec: CL-5.
 #[test]
 fn removing_nonexistent_cluster_succeeds_immediately() {
-    let place = tempfile::tempdir().expect("a directory");
-    let file = place.path().join("node.yml");
-    let data_dir = place.path().join("state");
+    let temp_dir = tempfile::tempdir().expect("a directory");
+    let file = temp_dir.path().join("node.yml");
+    let data_dir = temp_dir.path().join("state");
     let config = json!({"scope": "batman", "restapi": {"listen": "127.0.0.1:1"}, "raft": {"data_dir": data_dir}});
     std::fs::write(&file, config.to_string()).expect("write the file");
-    let said = surus(&["-c", &file.display().to_string(), "remove", "batman"]);
-    assert_eq!(said.status.code(), Some(0), "{said:?}");
-    assert!(text(&said.stdout).contains("Nothing to remove: "), "{said:?}");
+    let result = surus(&["-c", &file.display().to_string(), "remove", "batman"]);
+    assert_eq!(result.status.code(), Some(0), "{result:?}");
+    assert!(text(&result.stdout).contains("Nothing to remove: "), "{result:?}");
 }
 
 /// Otherwise the next daemon would find no data and bootstrap another cluster (promise P4).
@@ -232,8 +239,8 @@ fn moving_raft_state_aside_leaves_data_directory_in_place() {
     let mut node = leader();
     node.view.raft.voters = vec![1];
     let live = Live::start(node);
-    let place = tempfile::tempdir().expect("a directory");
-    let (file, state) = (place.path().join("node.yml"), place.path().join("state"));
+    let temp_dir = tempfile::tempdir().expect("a directory");
+    let (file, state) = (temp_dir.path().join("node.yml"), temp_dir.path().join("state"));
     let login = json!({"username": "a", "password": "b"});
     let make = |port: u16| {
         let config = json!({
@@ -247,25 +254,28 @@ fn moving_raft_state_aside_leaves_data_directory_in_place() {
             std::fs::create_dir_all(state.join(dir)).expect("made");
         }
     };
-    let stays = |said: Output| {
-        assert!(said.status.success() && !state.join("log").exists(), "{said:?}");
-        assert!(state.join("main").exists(), "{said:?}");
+    let assert_data_kept = |result: Output| {
+        assert!(result.status.success() && !state.join("log").exists(), "{result:?}");
+        assert!(state.join("main").exists(), "{result:?}");
     };
     make(live.port);
     let mut rejoin = Command::new(env!("CARGO_BIN_EXE_surus"));
     rejoin.args(["rejoin", "--new-identity", "-c"]).arg(&file);
-    stays(rejoin.output().expect("the command runs"));
+    assert_data_kept(rejoin.output().expect("the command runs"));
     make(1);
-    stays(typed(&["-c", &file.display().to_string(), "remove"], "batman\nYes I am aware\n"));
+    assert_data_kept(surus_with_stdin(
+        &["-c", &file.display().to_string(), "remove"],
+        "batman\nYes I am aware\n",
+    ));
 }
 
 /// Spec: CL-7.
 #[test]
 fn validate_prints_merged_config_without_secrets() {
-    let place = tempfile::tempdir().expect("a directory");
+    let temp_dir = tempfile::tempdir().expect("a directory");
     let write =
-        |name: &str, text: &str| std::fs::write(place.path().join(name), text).expect("written");
-    let data = place.path().join("state").display().to_string();
+        |name: &str, text: &str| std::fs::write(temp_dir.path().join(name), text).expect("written");
+    let data = temp_dir.path().join("state").display().to_string();
     write("a.yml", "scope: a\nname: n1\nrestapi: {listen: '127.0.0.1:8008'}\netcd: {host: x}\n");
     write(
         "b.yml",
@@ -274,13 +284,13 @@ fn validate_prints_merged_config_without_secrets() {
         ),
     );
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
-    command.args(["validate", "-i", "--print"]).arg(place.path()).env("PATRONI_SCOPE", "b");
-    let said = command.output().expect("the command runs");
-    let shown =
-        surus::pure::config::yaml_value(&text(&said.stdout)).expect("stdout contains only YAML");
+    command.args(["validate", "-i", "--print"]).arg(temp_dir.path()).env("PATRONI_SCOPE", "b");
+    let result = command.output().expect("the command runs");
+    let printed =
+        surus::pure::config::yaml_value(&text(&result.stdout)).expect("stdout contains only YAML");
     let raft = json!({"data_dir": data, "password": "<secret>", "self_addr": "127.0.0.1:2380"});
-    assert_eq!((&shown["scope"], &shown["raft"]), (&json!("b"), &raft), "{said:?}");
-    assert!(text(&said.stderr).contains("warning: "), "{said:?}");
+    assert_eq!((&printed["scope"], &printed["raft"]), (&json!("b"), &raft), "{result:?}");
+    assert!(text(&result.stderr).contains("warning: "), "{result:?}");
 }
 
 #[test]
@@ -288,26 +298,26 @@ fn member_removal_requires_confirmation() {
     let live = Live::start(leader());
     let address = format!("127.0.0.1:{}", live.port);
     for answer in ["n\n", "no\n", "\n", ""] {
-        let said = typed(&["-d", &address, "members", "remove", "pg2"], answer);
-        assert!(text(&said.stdout).contains("Remove it? [y/N]"), "{answer:?}: {said:?}");
-        assert_eq!(said.status.code(), Some(1), "{answer:?}: {said:?}");
+        let result = surus_with_stdin(&["-d", &address, "members", "remove", "pg2"], answer);
+        assert!(text(&result.stdout).contains("Remove it? [y/N]"), "{answer:?}: {result:?}");
+        assert_eq!(result.status.code(), Some(1), "{answer:?}: {result:?}");
     }
-    assert_eq!(live.asked(), Vec::<String>::new());
+    assert_eq!(live.received(), Vec::<String>::new());
 }
 
 /// Two nodes run on one host, and the configuration file of one contains the port of the other.
 #[test]
 fn dump_rejects_response_from_another_node() {
     let live = Live::start(leader());
-    let place = tempfile::tempdir().expect("a directory");
-    let file = place.path().join("node.yml");
+    let temp_dir = tempfile::tempdir().expect("a directory");
+    let file = temp_dir.path().join("node.yml");
     let restapi = json!({"listen": format!("127.0.0.1:{}", live.port)});
-    let raft = json!({"data_dir": place.path().join("state")});
+    let raft = json!({"data_dir": temp_dir.path().join("state")});
     let config = json!({"scope": "batman", "name": "pg1", "restapi": restapi, "raft": raft});
     std::fs::write(&file, config.to_string()).expect("write the file");
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
-    let said =
+    let result =
         command.args(["dump", "--json", "-c"]).arg(&file).output().expect("the command runs");
-    assert_eq!(said.status.code(), Some(1), "{said:?}");
-    assert!(text(&said.stderr).contains(" belongs to node \"pg0\""), "{said:?}");
+    assert_eq!(result.status.code(), Some(1), "{result:?}");
+    assert!(text(&result.stderr).contains(" belongs to node \"pg0\""), "{result:?}");
 }

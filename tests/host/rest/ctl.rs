@@ -18,7 +18,7 @@ fn member_removal_dry_run_removes_nothing() {
     }
     assert_eq!(live.ctl(&["members", "remove", "pg2", "--dry-run"]), 0);
     assert_eq!(live.ctl(&["members", "remove", "pg2", "--dry-run", "--even-if-alive"]), 0);
-    assert_eq!(live.asked(), Vec::<String>::new());
+    assert_eq!(live.received(), Vec::<String>::new());
 }
 
 /// If ignored, either of the last two typos would remove the member.
@@ -30,10 +30,10 @@ fn member_removal_with_misspelled_option_removes_nothing() {
         ("dryrun", "dryrun"),
         ("even_if_alive=flase", "even_if_alive"),
     ] {
-        let (code, said) = live.send("DELETE", &format!("/members/pg2?{query}"), "", "");
-        assert!(code == 400 && said.contains(named), "{query}: {code} {said}");
+        let (code, response) = live.send("DELETE", &format!("/members/pg2?{query}"), "", "");
+        assert!(code == 400 && response.contains(named), "{query}: {code} {response}");
     }
-    assert_eq!(live.asked(), Vec::<String>::new());
+    assert_eq!(live.received(), Vec::<String>::new());
 }
 
 /// A restart may become pending only after it was scheduled.
@@ -41,20 +41,20 @@ fn member_removal_with_misspelled_option_removes_nothing() {
 #[test]
 fn scheduled_pending_restart_is_sent_even_if_none_is_pending() {
     let live = Live::start(leader());
-    let words = ["restart", "batman", "pg0", "--pending", "--force"];
-    assert_eq!(live.ctl(&words), 0);
-    assert_eq!(live.asked(), Vec::<String>::new(), "nothing is pending");
+    let args = ["restart", "batman", "pg0", "--pending", "--force"];
+    assert_eq!(live.ctl(&args), 0);
+    assert_eq!(live.received(), Vec::<String>::new(), "nothing is pending");
     let later = ["--scheduled", "2230-01-01T00:00Z"];
-    assert_eq!(live.ctl(&[&words[..], &later].concat()), 0);
-    let asked = live.asked();
-    assert!(asked.len() == 1 && asked[0].contains("restart_pending"), "{asked:?}");
+    assert_eq!(live.ctl(&[&args[..], &later].concat()), 0);
+    let requests = live.received();
+    assert!(requests.len() == 1 && requests[0].contains("restart_pending"), "{requests:?}");
 }
 
 /// Spec: CL-9.
 #[test]
 fn ctl_commands_reach_node() {
     let live = Live::start(leader());
-    for words in [
+    for args in [
         &["list"][..],
         &["list", "batman", "-f", "json"],
         &["topology"],
@@ -67,13 +67,13 @@ fn ctl_commands_reach_node() {
         &["dsn"],
         &["dcs-get", "leader"],
     ] {
-        assert_eq!(live.ctl(words), 0, "{words:?}");
+        assert_eq!(live.ctl(args), 0, "{args:?}");
     }
     assert_eq!(live.ctl(&["dcs-get", "failover"]), 1);
     assert_eq!(live.ctl(&["resume"]), 1);
     assert_eq!(live.ctl(&["dsn", "-m", "pg9"]), 1);
     assert_eq!(live.ctl(&["lisst"]), 2);
-    assert_eq!(live.asked(), Vec::<String>::new());
+    assert_eq!(live.received(), Vec::<String>::new());
     assert_eq!(live.ctl(&["edit-config", "-s", "loop_wait=5", "--force"]), 0);
     assert_eq!(live.ctl(&["edit-config", "-s", "ttl=30", "--force"]), 0);
     assert_eq!(live.ctl(&["edit-config", "-s", "ttl=never", "--force"]), 1);
@@ -92,11 +92,11 @@ fn ctl_commands_reach_node() {
     assert_eq!(live.ctl(&["flush", "batman", "pg0"]), 2, "usage error, as with patronictl");
     assert_eq!(live.ctl(&["switchover", "--candidate", "pg9", "--force"]), 1);
     assert_eq!(live.ctl(&["switchover", "--leader", "pg0", "--candidate", "pg1", "--force"]), 0);
-    let asked = live.asked();
-    let starts: Vec<_> = asked.iter().filter_map(|text| text.split([' ', '{']).next()).collect();
-    assert_eq!(starts, ["SetConfig", "Restart", "Reload", "SetFailover"], "{asked:?}");
-    assert!(asked[0].contains("expected: Some(0)"), "{asked:?}");
-    assert!(asked[3].contains("candidate: Some(\"pg1\")"), "{asked:?}");
+    let requests = live.received();
+    let starts: Vec<_> = requests.iter().filter_map(|text| text.split([' ', '{']).next()).collect();
+    assert_eq!(starts, ["SetConfig", "Restart", "Reload", "SetFailover"], "{requests:?}");
+    assert!(requests[0].contains("expected: Some(0)"), "{requests:?}");
+    assert!(requests[3].contains("candidate: Some(\"pg1\")"), "{requests:?}");
 }
 
 /// Otherwise the action would still run when no operator expects it anymore.
@@ -108,9 +108,9 @@ fn flush_cancels_scheduled_restart_and_switchover() {
     node.view.cluster.failover = Some(FailoverRequest { scheduled_at, ..Default::default() });
     let live = Live::start(node);
     assert_eq!(live.ctl(&["flush", "batman", "pg0", "restart", "--force"]), 0);
-    assert_eq!(live.asked(), ["ScheduleRestart None"]);
+    assert_eq!(live.received(), ["ScheduleRestart None"]);
     assert_eq!(live.ctl(&["flush", "batman", "switchover"]), 0);
-    assert!(live.asked()[1..].iter().any(|asked| asked.starts_with("ClearFailover")));
+    assert!(live.received()[1..].iter().any(|requests| requests.starts_with("ClearFailover")));
 }
 
 /// With `--wait`, the command also fails if the base backup never started.
@@ -118,7 +118,7 @@ fn flush_cancels_scheduled_restart_and_switchover() {
 fn reinit_wait_fails_when_member_refuses() {
     let live = Live::start(leader());
     assert_eq!(live.ctl(&["reinit", "batman", "pg0", "--force", "--wait"]), 1);
-    assert_eq!(live.asked(), Vec::<String>::new());
+    assert_eq!(live.received(), Vec::<String>::new());
 }
 
 /// A member that is down may have a different state.
@@ -133,8 +133,8 @@ fn members_check_fails_when_members_are_unreachable() {
 #[test]
 fn command_fails_when_no_member_responds() {
     let free = format!("127.0.0.1:{}", free_ports(1)[0]);
-    let words = ["-d", &free, "list"].map(OsString::from).to_vec();
-    assert_eq!(surus::ctl::run(words, "patronictl"), 1);
-    let words = ["-c", "nowhere.yml", "list"].map(OsString::from).to_vec();
-    assert_eq!(surus::ctl::run(words, "patronictl"), 1);
+    let args = ["-d", &free, "list"].map(OsString::from).to_vec();
+    assert_eq!(surus::ctl::run(args, "patronictl"), 1);
+    let args = ["-c", "nowhere.yml", "list"].map(OsString::from).to_vec();
+    assert_eq!(surus::ctl::run(args, "patronictl"), 1);
 }

@@ -16,9 +16,9 @@ use tokio::sync::{mpsc, watch};
 pub async fn answer(
     mut queue: mpsc::Receiver<Request>,
     (view, outcome): (watch::Sender<Arc<View>>, Outcome),
-    asked: Arc<Mutex<Vec<String>>>,
+    requests: Arc<Mutex<Vec<String>>>,
 ) {
-    let note = |text: String| asked.lock().expect("the mutex is not poisoned").push(text);
+    let record = |text: String| requests.lock().expect("the mutex is not poisoned").push(text);
     let mut is_scheduled = false;
     while let Some(request) = queue.recv().await {
         match request {
@@ -29,53 +29,53 @@ pub async fn answer(
                 let _ = reply.send(Ok(outcome.clone()));
             }
             Request::Propose { command, reply } => {
-                note(format!("{command:?}"));
+                record(format!("{command:?}"));
                 let _ = reply.send(Ok(outcome.clone()));
                 if let Command::SetFailover { request } = command
                     && request.scheduled_at.is_none()
                 {
-                    show(&view, switch_over).await;
+                    publish_delayed(&view, switch_over).await;
                 }
             }
             Request::Vet { change, reply } => {
                 if !change["standby_cluster"].is_null() {
-                    note(format!("Vet {change}"));
+                    record(format!("Vet {change}"));
                 }
-                reply.send(vet(&change)).ok();
+                reply.send(validate_change(&change)).ok();
             }
             Request::Restart { timeout_ms, reply } => {
-                note(format!("Restart {timeout_ms:?}"));
+                record(format!("Restart {timeout_ms:?}"));
                 let _ = reply.send(Ok(()));
             }
             Request::CancelReinitialize { reply } => {
-                note("CancelReinitialize".into());
+                record("CancelReinitialize".into());
                 reply.send(Ok(true)).ok();
             }
             Request::Reinitialize { force, reinit, reply } => {
-                note(format!("Reinitialize {force} {}", reinit.from_leader));
+                record(format!("Reinitialize {force} {}", reinit.from_leader));
                 let _ = reply.send(Ok(()));
             }
             Request::EndUpgrade => {
-                note(String::from("EndUpgrade"));
-                view.send_modify(|view| tell_keys(Arc::make_mut(view)));
+                record(String::from("EndUpgrade"));
+                view.send_modify(|view| announce_keys(Arc::make_mut(view)));
             }
-            Request::MoveArbiter { to } => note(format!("MoveArbiter {to}")),
+            Request::MoveArbiter { to } => record(format!("MoveArbiter {to}")),
             Request::MoveMember { id, addr } => {
-                note(format!("MoveMember {id} {addr}"));
+                record(format!("MoveMember {id} {addr}"));
                 view.send_modify(|view| connect(Arc::make_mut(view), id));
             }
             Request::Reload { reply } => {
-                note("Reload".into());
+                record("Reload".into());
                 let _ = reply.send(Ok(vec![String::from("postgresql.listen needs a restart")]));
             }
             Request::ScheduleRestart { schedule, reply } => {
-                note(format!("ScheduleRestart {schedule:?}"));
+                record(format!("ScheduleRestart {schedule:?}"));
                 let before = std::mem::replace(&mut is_scheduled, schedule.is_some());
                 let _ = reply.send(Ok(before != is_scheduled));
-                show(&view, |view| schedule_restart(view, schedule)).await;
+                publish_delayed(&view, |view| schedule_restart(view, schedule)).await;
             }
             Request::Promise { request, reply } => {
-                note(format!("Promise {} {}", request.from, request.epoch));
+                record(format!("Promise {} {}", request.from, request.epoch));
                 reply.send(Ok(request.ttl_ms)).ok();
             }
             // Other requests get no reply.
@@ -84,14 +84,14 @@ pub async fn answer(
     }
 }
 
-fn vet(change: &Value) -> Result<(), Problem> {
+fn validate_change(change: &Value) -> Result<(), Problem> {
     let is_bad = change["postgresql"]["parameters"]["work_mem"] == "abc";
     if is_bad { Err("work_mem cannot be abc".into()) } else { Ok(()) }
 }
 
 /// Applies `change` to the view after a short delay, because a real node publishes its facts
 /// asynchronously.
-async fn show(view: &watch::Sender<Arc<View>>, change: impl FnOnce(&mut View)) {
+async fn publish_delayed(view: &watch::Sender<Arc<View>>, change: impl FnOnce(&mut View)) {
     tokio::time::sleep(Duration::from_millis(50)).await;
     view.send_modify(|view| change(Arc::make_mut(view)));
 }
@@ -110,7 +110,7 @@ fn schedule_restart(view: &mut View, schedule: Option<Value>) {
 }
 
 /// Gives every member a key, as if each had announced one.
-fn tell_keys(view: &mut View) {
+fn announce_keys(view: &mut View) {
     view.cluster.members.values_mut().for_each(|member| member.key = Some(NodeKey([7; 32])));
 }
 

@@ -24,10 +24,10 @@ const PATHS: [&str; 10] = [
 ];
 
 fn code(node: &Node, path: &str) -> u16 {
-    asked(node, path, &[])
+    code_with_query(node, path, &[])
 }
 
-fn asked(node: &Node, path: &str, query: &[(&str, &str)]) -> u16 {
+fn code_with_query(node: &Node, path: &str, query: &[(&str, &str)]) -> u16 {
     let query: Vec<_> = query.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
     if path == "/readiness" {
         return if probe::readiness(&node.snapshot(), &query) { 200 } else { 503 };
@@ -36,7 +36,7 @@ fn asked(node: &Node, path: &str, query: &[(&str, &str)]) -> u16 {
 }
 
 /// Checks one row of the matrix. `+` means 200, `-` means 503, and `.` is not checked.
-fn row(situation: &str, node: &Node, wanted: &str) {
+fn assert_row(situation: &str, node: &Node, wanted: &str) {
     for (path, wanted) in PATHS.iter().zip(wanted.split_whitespace()) {
         let code = code(node, path);
         match wanted {
@@ -59,13 +59,13 @@ fn standby_leader() -> Node {
 #[test]
 fn health_endpoints_match_matrix() {
     //                          primary leader stdby-l replica r-only health sync async quorum ready
-    row("leader, running", &leader(), "+ + - - + + - - - +");
+    assert_row("leader, running", &leader(), "+ + - - + + - - - +");
     for state in [PgState::Crashed, PgState::Starting, PgState::Stopping] {
         // The only difference from Patroni: a write path never returns 200 while writes are
         // impossible.
-        row("leader, PostgreSQL down", &leader().down(state), "- + - - - - - - - +");
+        assert_row("leader, PostgreSQL down", &leader().down(state), "- + - - - - - - - +");
     }
-    row(
+    assert_row(
         "leader, PostgreSQL not responding",
         &leader().down(PgState::Running),
         "- + - - - - - - - +",
@@ -73,42 +73,42 @@ fn health_endpoints_match_matrix() {
     let mut busy = leader().down(PgState::Running);
     let text = String::from("it did not answer in time");
     busy.facts().sql_failure = Some(SqlFailure { text, denied: false });
-    row("leader, too busy to answer the status query", &busy, "+ + - - . . - - - +");
-    row("standby leader", &standby_leader(), "- + + - + + - - - +");
+    assert_row("leader, too busy to answer the status query", &busy, "+ + - - . . - - - +");
+    assert_row("standby leader", &standby_leader(), "- + + - + + - - - +");
     let mut granted = standby_leader();
     granted.facts().role = Role::Replica;
-    row("standby leader, role not updated yet", &granted, "- + + - + + - - - +");
-    row(
+    assert_row("standby leader, role not updated yet", &granted, "- + + - + + - - - +");
+    assert_row(
         "leader that must become a standby leader",
         &leader().standby_cluster(),
         "- + - - - + - - - +",
     );
-    row("async replica", &replica(), "- - - + + + - + - +");
+    assert_row("async replica", &replica(), "- - - + + + - + - +");
     let sync = replica().synchronous(SynchronousMode::On, &["pg1"]);
-    row("sync standby", &sync, "- - - + + + + - - +");
+    assert_row("sync standby", &sync, "- - - + + + + - - +");
     let quorum = replica().synchronous(SynchronousMode::Quorum, &["pg1"]);
-    row("quorum standby", &quorum, "- - - + + + - - + +");
+    assert_row("quorum standby", &quorum, "- - - + + + - - + +");
     let mut unbalanced = replica();
     unbalanced.tag("noloadbalance", json!(true));
-    row("noloadbalance", &unbalanced, "- - - - - + - - - +");
+    assert_row("noloadbalance", &unbalanced, "- - - - - + - - - +");
     let mut waiting = replica();
     waiting.sql().replication_state = None;
-    row("walreceiver not streaming", &waiting, "- - - + + + . . . -");
-    row("view older than ttl", &replica().stale(), "- - - + + + - - - +");
-    let mut alone = replica().stale();
-    alone.sql().latest_end_lsn = Default::default();
-    row("view older than ttl, no walreceiver", &alone, "- - - + + + - - - -");
+    assert_row("walreceiver not streaming", &waiting, "- - - + + + . . . -");
+    assert_row("view older than ttl", &replica().stale(), "- - - + + + - - - +");
+    let mut disconnected = replica().stale();
+    disconnected.sql().latest_end_lsn = Default::default();
+    assert_row("view older than ttl, no walreceiver", &disconnected, "- - - + + + - - - -");
     for state in [PgState::Stopped, PgState::CreatingReplica] {
-        row("replica down", &replica().down(state), "- - - - - - - - - -");
+        assert_row("replica down", &replica().down(state), "- - - - - - - - - -");
     }
     let former = leader().leaderless().down(PgState::Stopped);
-    row("former leader, stopped", &former, "- - - - - - - - - -");
+    assert_row("former leader, stopped", &former, "- - - - - - - - - -");
 }
 
 #[test]
 fn expired_lease_fails_leader_checks() {
     let node = leader();
-    let code = |now| health::code(&node.look_at(now), "/primary", &[]);
+    let code = |now| health::code(&node.snapshot_at(now), "/primary", &[]);
     assert_eq!(code(NOW + 12_299), 200);
     assert_eq!(code(NOW + 12_300), 503);
     let mut lost = leader();
@@ -128,7 +128,7 @@ fn bootstrapping_node_is_not_primary() {
 #[test]
 fn quorum_view_stays_fresh_for_ttl() {
     let node = replica();
-    let is_fresh = |later| node.look_at(NOW + later).fresh();
+    let is_fresh = |later| node.snapshot_at(NOW + later).fresh();
     assert!(is_fresh(28_999) && !is_fresh(29_000));
 }
 
@@ -154,14 +154,14 @@ fn paused_primary_passes_check_without_quorum() {
 /// Spec: PA-40.
 #[test]
 fn replaced_primary_fails_check_without_quorum() {
-    let found = |mut node: Node, leader_is_down| {
+    let is_primary = |mut node: Node, leader_is_down| {
         node.view.lease.deadline = Some(NEVER);
         node.view.cluster.pause = Some(Pause { leader_is_down, ..Pause::default() });
         code(&node, "/primary") == 200
     };
     let epoch = leader().view.cluster.lease.map(|lease| lease.epoch);
-    assert!(found(leader().stale(), None) && !found(leader().stale(), epoch));
-    assert!(found(leader(), epoch), "the leader is actually up and has not handed over yet");
+    assert!(is_primary(leader().stale(), None) && !is_primary(leader().stale(), epoch));
+    assert!(is_primary(leader(), epoch), "the leader is actually up and has not handed over yet");
 }
 
 #[test]
@@ -207,12 +207,12 @@ fn lag_is_measured_against_highest_known_lsn() {
     for (lag, wanted) in
         [("2048", 200), ("2047", 503), ("2kB", 200), ("1kB", 503), ("x", 200), ("-1", 503)]
     {
-        assert_eq!(asked(&node, "/replica", &[("lag", lag)]), wanted, "lag={lag}");
+        assert_eq!(code_with_query(&node, "/replica", &[("lag", lag)]), wanted, "lag={lag}");
     }
-    assert_eq!(asked(&leader(), "/primary", &[("lag", "-1")]), 200);
+    assert_eq!(code_with_query(&leader(), "/primary", &[("lag", "-1")]), 200);
     // The leader reports its LSN more often than the local PostgreSQL is polled. The resulting
     // difference is not lag.
-    let told = node
+    let leader_sql = node
         .view
         .facts
         .get_mut(&1)
@@ -221,11 +221,11 @@ fn lag_is_measured_against_highest_known_lsn() {
         .sql
         .as_mut()
         .expect("the leader has SQL facts");
-    told.flush_lsn.0 += 1 << 30;
-    assert_eq!(asked(&node, "/replica", &[("lag", "2048")]), 200);
+    leader_sql.flush_lsn.0 += 1 << 30;
+    assert_eq!(code_with_query(&node, "/replica", &[("lag", "2048")]), 200);
     node.sql().replication_state = None;
     assert_eq!(
-        asked(&node, "/replica", &[("lag", "2048")]),
+        code_with_query(&node, "/replica", &[("lag", "2048")]),
         503,
         "the replica no longer receives WAL"
     );
@@ -245,15 +245,16 @@ fn cascading_replica_lag_includes_upstream_lag() {
         (sql.receive_lsn, sql.replay_lsn) = (at, at);
     }
     node.sql().latest_end_lsn = at;
-    let near = |node: &Node| ["1MB", "6MB"].map(|lag| asked(node, "/replica", &[("lag", lag)]));
-    assert_eq!(near(&node), [503, 200]);
-    let above = node.view.facts.get_mut(&3).expect("pg2").facts.sql.as_mut();
-    above.expect("the upstream has SQL facts").replication_state = None;
-    assert_eq!(near(&node), [503, 200], "the upstream receives no WAL itself");
-    let above = node.view.facts.get_mut(&3).expect("pg2").facts.sql.as_mut();
-    above.expect("the upstream has SQL facts").in_recovery = false;
+    let lag_codes =
+        |node: &Node| ["1MB", "6MB"].map(|lag| code_with_query(node, "/replica", &[("lag", lag)]));
+    assert_eq!(lag_codes(&node), [503, 200]);
+    let upstream = node.view.facts.get_mut(&3).expect("pg2").facts.sql.as_mut();
+    upstream.expect("the upstream has SQL facts").replication_state = None;
+    assert_eq!(lag_codes(&node), [503, 200], "the upstream receives no WAL itself");
+    let upstream = node.view.facts.get_mut(&3).expect("pg2").facts.sql.as_mut();
+    upstream.expect("the upstream has SQL facts").in_recovery = false;
     assert_eq!(
-        near(&node),
+        lag_codes(&node),
         [200, 200],
         "the upstream was promoted manually, so the replica follows the leader"
     );
@@ -265,7 +266,7 @@ fn replication_state_and_tags_must_match() {
     let mut node = replica();
     node.tag("rack", json!("A"));
     node.tag("weight", json!(1.4));
-    let ask = |query: &[(&str, &str)]| asked(&node, "/replica", query);
+    let ask = |query: &[(&str, &str)]| code_with_query(&node, "/replica", query);
     assert_eq!(ask(&[("replication_state", "streaming")]), 200);
     assert_eq!(ask(&[("replication_state", "in archive recovery")]), 503);
     assert_eq!(ask(&[("tag_clonefrom", "true"), ("tag_rack", "A")]), 200);
@@ -274,9 +275,9 @@ fn replication_state_and_tags_must_match() {
     assert_eq!(ask(&[("tag_missing", "x")]), 503);
     let empty = [("tag_missing", ""), ("replication_state", "")];
     assert_eq!(ask(&empty), 200, "a template may leave the values empty");
-    assert_eq!(asked(&node, "/health", &[("tag_rack", "B")]), 503);
-    assert_eq!(asked(&leader(), "/primary", &[("tag_rack", "B")]), 200);
-    assert_eq!(asked(&leader(), "/leader", &[("tag_rack", "B")]), 200);
+    assert_eq!(code_with_query(&node, "/health", &[("tag_rack", "B")]), 503);
+    assert_eq!(code_with_query(&leader(), "/primary", &[("tag_rack", "B")]), 200);
+    assert_eq!(code_with_query(&leader(), "/leader", &[("tag_rack", "B")]), 200);
 }
 
 #[test]
@@ -284,18 +285,18 @@ fn readiness_honors_lag_and_mode() {
     let mut node = replica();
     node.sql().replay_lsn.0 = LEADER_LSN.0 - 2_000_000;
     assert_eq!(code(&node, "/readiness"), 503);
-    assert_eq!(asked(&node, "/readiness", &[("lag", "2MB")]), 200);
-    assert_eq!(asked(&node, "/readiness", &[("mode", "write")]), 200);
-    assert_eq!(asked(&node, "/readiness", &[("mode", "other")]), 503);
+    assert_eq!(code_with_query(&node, "/readiness", &[("lag", "2MB")]), 200);
+    assert_eq!(code_with_query(&node, "/readiness", &[("mode", "write")]), 200);
+    assert_eq!(code_with_query(&node, "/readiness", &[("mode", "other")]), 503);
 }
 
 #[test]
 fn liveness_fails_when_view_stops_updating() {
-    let live = |node: &Node, later| probe::liveness(&node.look_at(NOW + later));
+    let live = |node: &Node, later| probe::liveness(&node.snapshot_at(NOW + later));
     assert!(live(&leader(), 39_999) && !live(&leader(), 40_000));
     assert!(live(&replica(), 69_999) && !live(&replica(), 70_000));
     // A container platform would terminate PostgreSQL together with the daemon.
     let mut paused = leader();
     paused.view.cluster.pause = Some(Pause::default());
-    assert!(live(&paused, 40_000) && !probe::turns(&paused.look_at(NOW + 40_000)));
+    assert!(live(&paused, 40_000) && !probe::is_making_progress(&paused.snapshot_at(NOW + 40_000)));
 }

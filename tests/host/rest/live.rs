@@ -19,25 +19,25 @@ use crate::stopwatch::Stopwatch;
 /// The server's port and the requests that the fake node has received.
 pub struct Live {
     pub port: u16,
-    asked: Arc<Mutex<Vec<String>>>,
+    received: Arc<Mutex<Vec<String>>>,
 }
 
 impl Live {
     pub fn start(node: Node) -> Live {
-        Live::answering(node, 3_600_000, Outcome::Done)
+        Live::start_with(node, 3_600_000, Outcome::Done)
     }
 
     /// Starts a server whose Raft log rejects every change.
     pub fn refusing(node: Node, why: &str) -> Live {
-        Live::answering(node, 3_600_000, Outcome::refused(why))
+        Live::start_with(node, 3_600_000, Outcome::refused(why))
     }
 
     /// Starts a server whose lease, if the node holds it, expires after `lease_ms` milliseconds.
     fn leased_for(node: Node, lease_ms: u64) -> Live {
-        Live::answering(node, lease_ms, Outcome::Done)
+        Live::start_with(node, lease_ms, Outcome::Done)
     }
 
-    fn answering(mut node: Node, lease_ms: u64, outcome: Outcome) -> Live {
+    fn start_with(mut node: Node, lease_ms: u64, outcome: Outcome) -> Live {
         let port = free_ports(1)[0];
         node.config.restapi.listen.port = port;
         node.config.restapi.connect_address.port = port;
@@ -46,14 +46,14 @@ impl Live {
         node.view.now = now;
         node.view.raft.quorum_at = now;
         node.view.lease.deadline = node.view.lease.deadline.map(|_| now + lease_ms);
-        node.view.facts.values_mut().for_each(|heard| heard.heard_at = now);
+        node.view.facts.values_mut().for_each(|member_facts| member_facts.heard_at = now);
         let own = node.view.own_id;
         if let Some(member) = node.view.cluster.members.get_mut(&own) {
             member.api_url = format!("http://127.0.0.1:{port}/patroni");
         }
-        let asked = Arc::new(Mutex::new(Vec::new()));
+        let received = Arc::new(Mutex::new(Vec::new()));
         let (ready, is_ready) = std::sync::mpsc::channel();
-        let record = asked.clone();
+        let record = received.clone();
         std::thread::spawn(move || {
             actix_rt::System::new().block_on(async move {
                 let (view, views) = watch::channel(Arc::new(node.view));
@@ -73,11 +73,11 @@ impl Live {
             });
         });
         is_ready.recv().expect("the server started");
-        Live { port, asked }
+        Live { port, received }
     }
 
-    pub fn asked(&self) -> Vec<String> {
-        self.asked.lock().expect("the mutex is not poisoned").clone()
+    pub fn received(&self) -> Vec<String> {
+        self.received.lock().expect("the mutex is not poisoned").clone()
     }
 
     /// Sends a raw request and returns the status code, headers and body of the response.
@@ -106,10 +106,10 @@ impl Live {
         (code, body)
     }
 
-    pub fn ctl(&self, words: &[&str]) -> i32 {
+    pub fn ctl(&self, args: &[&str]) -> i32 {
         let address = format!("127.0.0.1:{}", self.port);
-        let words = ["-d", &address].into_iter().chain(words.iter().copied());
-        surus::ctl::run(words.map(OsString::from).collect(), "patronictl")
+        let args = ["-d", &address].into_iter().chain(args.iter().copied());
+        surus::ctl::run(args.map(OsString::from).collect(), "patronictl")
     }
 }
 
@@ -154,8 +154,8 @@ fn liveness_and_readiness_are_independent() {
     assert_eq!(["/liveness", "/readiness"].map(|path| code(&building, path)), [200, 503]);
     let live = Live::start(replica());
     for path in ["/replica", "/readiness"] {
-        let asked = [path.to_owned(), format!("{path}?lag=-1")];
-        assert_eq!(asked.map(|path| code(&live, &path)), [200, 503], "{path}");
+        let received = [path.to_owned(), format!("{path}?lag=-1")];
+        assert_eq!(received.map(|path| code(&live, &path)), [200, 503], "{path}");
     }
 }
 
@@ -244,8 +244,8 @@ fn port_in_use_returns_descriptive_error() {
 #[test]
 fn connection_flood_from_one_address_does_not_block_others() {
     let live = Live::start(leader());
-    let crowd: Vec<_> = (0..600).filter_map(|_| half_open(live.port)).collect();
-    assert!(crowd.len() > 500, "only {} connected", crowd.len());
+    let flood: Vec<_> = (0..600).filter_map(|_| half_open(live.port)).collect();
+    assert!(flood.len() > 500, "only {} connected", flood.len());
     let watch = Stopwatch::start();
     let mut probe =
         TcpStream::connect(("127.0.0.1", live.port)).expect("the server accepts connections");

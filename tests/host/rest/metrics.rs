@@ -99,19 +99,19 @@ fn each_fact_changes_only_its_metrics() {
 #[test]
 fn metrics_report_certificate_expiry() {
     let mut node = leader();
-    let ends = |node: &Node| {
+    let expiry_rows = |node: &Node| {
         let text = metrics::text(&node.snapshot());
         let rows = text.lines().filter_map(|row| row.strip_prefix("surus_certificate_not_after{"));
         rows.map(str::to_owned).collect::<Vec<_>>()
     };
-    assert_eq!(ends(&node), [""; 0]);
+    assert_eq!(expiry_rows(&node), [""; 0]);
     node.local.rest_certificate_ends_at = Some(1_795_332_300);
-    assert_eq!(ends(&node), [r#"scope="batman",name="pg0",file="rest.pem"} 1795332300"#]);
+    assert_eq!(expiry_rows(&node), [r#"scope="batman",name="pg0",file="rest.pem"} 1795332300"#]);
     node.config.restapi.tls = Some(ServerTls::default());
     node.view.raft.certificate_ends_at = Some(7);
     let files = ["restapi.certfile\"} 1795332300", "raft.tls.certfile\"} 7"];
     let wanted = files.map(|file| format!("scope=\"batman\",name=\"pg0\",file=\"{file}"));
-    assert_eq!(ends(&node), wanted);
+    assert_eq!(expiry_rows(&node), wanted);
 }
 
 #[test]
@@ -161,8 +161,9 @@ fn unready_logical_slots_on_replica_are_counted() {
     let mut node = replica();
     let count = |node: &Node| {
         let body = cluster::body(&node.snapshot());
-        let told = |name: &str| body["surus"]["members"][name]["logical_slots_not_ready"].as_u64();
-        ["pg0", "pg1"].map(told)
+        let reported =
+            |name: &str| body["surus"]["members"][name]["logical_slots_not_ready"].as_u64();
+        ["pg0", "pg1"].map(reported)
     };
     assert_eq!(count(&node), [None, None]);
     let logical = json!({"type": "logical", "database": "d", "plugin": "pgoutput"});
@@ -188,19 +189,19 @@ fn unready_logical_slots_on_replica_are_counted() {
 /// Spec: QC-21.
 #[test]
 fn unprotected_commits_are_reported() {
-    let told = |node: &Node| {
+    let reported = |node: &Node| {
         let own = cluster::body(&node.snapshot())["surus"]["no_synchronous"].clone();
         (own.as_str().map(str::to_owned), metric(node, "surus_commits_unprotected"))
     };
     let is = |flag: &str| Some(flag.to_owned());
-    assert_eq!(told(&leader()), (None, is("0")), "synchronous mode is off");
-    assert_eq!(told(&leader().synchronous(SynchronousMode::On, &["pg1"])), (None, is("0")));
-    let mut alone = leader().synchronous(SynchronousMode::On, &[]);
+    assert_eq!(reported(&leader()), (None, is("0")), "synchronous mode is off");
+    assert_eq!(reported(&leader().synchronous(SynchronousMode::On, &["pg1"])), (None, is("0")));
+    let mut without_standby = leader().synchronous(SynchronousMode::On, &[]);
     let text = "commits are stored on only one machine: there is no synchronous standby";
-    assert_eq!(told(&alone), (is(text), is("1")));
-    alone.dynamic.synchronous_mode_strict = true;
+    assert_eq!(reported(&without_standby), (is(text), is("1")));
+    without_standby.dynamic.synchronous_mode_strict = true;
     let text = "commits are blocked: there is no synchronous standby";
-    assert_eq!(told(&alone), (is(text), is("0")));
+    assert_eq!(reported(&without_standby), (is(text), is("0")));
 }
 
 /// Spec: PA-53.
@@ -223,10 +224,11 @@ fn lost_wal_is_reported_as_event_and_total() {
     let found = Some(Found { member: "pg1".into(), commits: 2 });
     node.view.cluster.losses = vec![loss(1, 300, found), loss(2, 44, None)];
     assert_eq!(metric(&node, "surus_lost_wal_bytes_total").as_deref(), Some("344"));
-    let told = events::body(&node.snapshot());
-    let told = told.as_array().into_iter().flatten().filter(|event| event["kind"] == "loss");
-    let told: Vec<_> = told.map(|event| (&event["bytes"], &event["commits"])).collect();
-    assert_eq!(told, [(&json!(300), &json!(2)), (&json!(44), &Value::Null)]);
+    let reported = events::body(&node.snapshot());
+    let reported =
+        reported.as_array().into_iter().flatten().filter(|event| event["kind"] == "loss");
+    let reported: Vec<_> = reported.map(|event| (&event["bytes"], &event["commits"])).collect();
+    assert_eq!(reported, [(&json!(300), &json!(2)), (&json!(44), &Value::Null)]);
 }
 
 #[test]

@@ -13,7 +13,7 @@ use surus::pure::config::{
 use surus::pure::patroni::snapshot::Snapshot;
 use surus::pure::postgres::state::{PgState, Role};
 use surus::pure::postgres::wal::lsn::Lsn;
-use surus::pure::view::{Heard, LeaseView, LocalView, RaftView, View};
+use surus::pure::view::{LeaseView, LocalView, RaftView, ReceivedFacts, View};
 
 /// The boot clock time used throughout the fixture.
 pub const NOW: u64 = 1_000_000;
@@ -33,10 +33,10 @@ pub struct Node {
 
 impl Node {
     pub fn snapshot(&self) -> Snapshot<'_> {
-        self.look_at(NOW)
+        self.snapshot_at(NOW)
     }
 
-    pub fn look_at(&self, now: u64) -> Snapshot<'_> {
+    pub fn snapshot_at(&self, now: u64) -> Snapshot<'_> {
         Snapshot {
             view: &self.view,
             local: &self.local,
@@ -113,7 +113,7 @@ pub fn replica() -> Node {
 }
 
 fn node(number: u64) -> Node {
-    let facts: BTreeMap<_, _> = (0..3).map(|n| (n + 1, heard(n))).collect();
+    let facts: BTreeMap<_, _> = (0..3).map(|n| (n + 1, member_facts(n))).collect();
     let lease = LeaseView {
         held: number == 0,
         epoch: 1,
@@ -148,7 +148,7 @@ fn name(number: u64) -> String {
     format!("pg{number}")
 }
 
-fn heard(number: u64) -> Heard {
+fn member_facts(number: u64) -> ReceivedFacts {
     let primary = number == 0;
     let facts = Facts {
         raft_id: number + 1,
@@ -164,7 +164,7 @@ fn heard(number: u64) -> Heard {
         phase: if primary { Phase::Leading } else { Phase::Following },
         ..Facts::default()
     };
-    Heard { facts: facts.into(), heard_at: NOW - 500 }
+    ReceivedFacts { facts: facts.into(), heard_at: NOW - 500 }
 }
 
 fn primary_sql() -> SqlFacts {
@@ -178,7 +178,7 @@ fn primary_sql() -> SqlFacts {
             sync_state: "async".into(),
             ..Walsender::default()
         }],
-        ..any_sql()
+        ..common_sql()
     }
 }
 
@@ -189,11 +189,11 @@ fn replica_sql() -> SqlFacts {
         replay_lsn: LEADER_LSN,
         latest_end_lsn: LEADER_LSN,
         replication_state: Some("streaming".into()),
-        ..any_sql()
+        ..common_sql()
     }
 }
 
-fn any_sql() -> SqlFacts {
+fn common_sql() -> SqlFacts {
     SqlFacts {
         server_version: 150_018,
         system_identifier: SYSID.into(),

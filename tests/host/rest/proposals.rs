@@ -30,7 +30,7 @@ fn command_rejected_by_raft_is_reported_as_rejected() {
     node.view.cluster.failover = Some(FailoverRequest { scheduled_at, ..Default::default() });
     let why = "another order came first";
     let live = Live::refusing(node, why);
-    let orders = [
+    let commands = [
         ("PATCH", "/config", json!({"loop_wait": 5}), 409),
         ("PUT", "/config", json!({"ttl": 30, "loop_wait": 5}), 502),
         ("POST", "/tokens", json!({"key": key, "ttl_s": 60, "uses": 1}), 409),
@@ -40,10 +40,10 @@ fn command_rejected_by_raft_is_reported_as_rejected() {
         ("POST", "/switchover", json!({"leader": "pg0", "candidate": "pg1"}), 503),
         ("DELETE", "/switchover", Value::Null, 409),
     ];
-    for (method, path, body, wanted) in orders {
+    for (method, path, body, wanted) in commands {
         let body = if body.is_null() { String::new() } else { body.to_string() };
-        let (code, said) = live.send(method, path, "", &body);
-        assert!(code == wanted && said.contains(why), "{method} {path}: {code} {said}");
+        let (code, response) = live.send(method, path, "", &body);
+        assert!(code == wanted && response.contains(why), "{method} {path}: {code} {response}");
     }
 }
 
@@ -69,7 +69,7 @@ fn restart_cannot_be_scheduled_during_pause() {
         let later = json!({ "schedule": schedule }).to_string();
         assert_eq!(live.send("POST", "/restart", "", &later), refused);
     }
-    assert_eq!(live.asked(), Vec::<String>::new());
+    assert_eq!(live.received(), Vec::<String>::new());
 }
 
 /// The lease does not expire during a pause, so an ordinary failover request would wait forever.
@@ -79,9 +79,9 @@ fn down_leader_is_replaced_immediately_during_pause() {
     node.view.cluster.pause = Some(Pause::default());
     node.view.raft.peers = vec![PeerView { id: 1, ..PeerView::default() }];
     let live = Live::refusing(node, "another order came first");
-    let order = json!({"candidate": "pg2", "leader_is_down": "pg0"}).to_string();
-    assert_eq!(live.send("POST", "/failover", "", &order).0, 503);
-    assert!(live.asked()[0].starts_with("ReplaceLeader"), "{:?}", live.asked());
+    let command = json!({"candidate": "pg2", "leader_is_down": "pg0"}).to_string();
+    assert_eq!(live.send("POST", "/failover", "", &command).0, 503);
+    assert!(live.received()[0].starts_with("ReplaceLeader"), "{:?}", live.received());
 }
 
 #[test]
@@ -89,17 +89,18 @@ fn reinitialize_cancellation_is_reported() {
     let live = Live::start(leader());
     let cancelled = (200, "reinitialize cancelled".to_owned());
     assert_eq!(live.send("DELETE", "/reinitialize", "", ""), cancelled);
-    assert_eq!(live.asked(), ["CancelReinitialize"]);
+    assert_eq!(live.received(), ["CancelReinitialize"]);
 }
 
 /// The command is committed to the Raft log immediately, but takes effect later.
 #[test]
 fn vote_change_is_reported_after_taking_effect() {
-    for (voters, vote, told) in [(&[1][..], false, "pg1 has no vote"), (&[1, 2], true, "pg1 votes")]
+    for (voters, vote, message) in
+        [(&[1][..], false, "pg1 has no vote"), (&[1, 2], true, "pg1 votes")]
     {
         let live = Live::start(leader_of(voters));
         let answer = live.send("PATCH", "/members/pg1", "", &json!({"vote": vote}).to_string());
-        assert_eq!(answer, (200, told.into()));
+        assert_eq!(answer, (200, message.into()));
     }
 }
 
@@ -122,14 +123,14 @@ fn upgrade_is_finalized_immediately_on_request() {
     let live = Live::start(node);
     assert_eq!(live.ctl(&["upgrade"]), 0);
     assert_eq!(
-        live.asked(),
+        live.received(),
         Vec::<String>::new(),
         "without a subcommand, upgrade only reports the status"
     );
     assert_eq!(live.ctl(&["upgrade", "finalize"]), 0);
     let again = live.send("POST", "/upgrade", "", "");
     assert!(again.0 == 200 && again.1.contains("is final"), "{again:?}");
-    assert_eq!(live.asked(), ["EndUpgrade"]);
+    assert_eq!(live.received(), ["EndUpgrade"]);
 }
 
 /// The moved member's vote is needed for a quorum, so its new address cannot be distributed through
@@ -149,9 +150,9 @@ fn moved_member_is_dialed_at_address_given_by_operator() {
         [400, 404, 409]
     );
     assert_eq!(live.ctl(&["members", "move", "pg9", "10.0.0.9:2380"]), 1);
-    assert_eq!(live.asked(), Vec::<String>::new());
+    assert_eq!(live.received(), Vec::<String>::new());
     assert_eq!(live.ctl(&["members", "move", "pg1", "10.0.0.9:2380"]), 0);
-    assert_eq!(live.asked(), ["MoveMember 2 10.0.0.9:2380"]);
+    assert_eq!(live.received(), ["MoveMember 2 10.0.0.9:2380"]);
     assert_eq!(
         live.ctl(&["members", "move", "pg1", "10.0.0.9:2380"]),
         1,

@@ -56,7 +56,7 @@ fn unreachable_explicit_target_does_not_fall_back_to_configuration() {
             assert!(String::from_utf8_lossy(&output.stderr).contains(&wrong), "{output:?}");
         }
     }
-    assert_eq!(local.asked(), Vec::<String>::new());
+    assert_eq!(local.received(), Vec::<String>::new());
 }
 
 /// Behind a tunnel, the addresses that a remote cluster advertises can belong to a local cluster.

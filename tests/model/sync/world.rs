@@ -16,7 +16,7 @@ pub const NAMES: [&str; 3] = ["a", "b", "c"];
 
 /// A mutation that must lead to a violation of P2.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Fault {
+pub enum Mutation {
     None,
     /// A setting is assumed to be in effect as soon as `SHOW` returns it.
     ShownIsInForce,
@@ -36,7 +36,7 @@ pub enum Fault {
 
 /// The variant of the model to check.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Walked {
+pub enum Variant {
     /// Commits wait for specific standbys.
     On,
     /// Commits wait for any one of the standbys.
@@ -82,7 +82,7 @@ pub enum Work {
 }
 
 #[derive(Clone, Debug, PartialEq, Hash)]
-pub struct World {
+pub struct ModelState {
     pub log: Log<Entry>,
     /// Number of commits in the leader's WAL, and number of acknowledged commits.
     pub wal: u64,

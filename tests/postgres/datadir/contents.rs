@@ -22,8 +22,8 @@ use crate::namespaces::or_skipped;
 /// Spec: X-2.
 #[tokio::test]
 async fn move_aside_includes_wal_and_tablespace() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.server("one");
     let (wal, space) = (server.state_dir.join("wal"), server.state_dir.join("space"));
     let waldir = format!("--waldir={}", wal.display());
     let password = server.connection.password.clone();
@@ -46,7 +46,7 @@ async fn move_aside_includes_wal_and_tablespace() {
     assert_eq!(moved_wal, PathBuf::from(format!("{}.failed", wal.display())));
     // The moved-aside directory is still a complete database cluster.
     let old = Server { data_dir: aside.clone(), ..server.clone() };
-    place.servers.push(old.clone());
+    fixture.servers.push(old.clone());
     old.start(&files(&old, None), LONG, Ready::ReadWrite).await.expect("start");
     assert_eq!(sql(&old, "SELECT x::text FROM t").await.as_deref(), Some("42"));
     old.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
@@ -60,8 +60,8 @@ async fn move_aside_includes_wal_and_tablespace() {
 /// Spec: W-3.
 #[tokio::test]
 async fn foreign_data_is_not_cleared() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.server("one");
     std::fs::create_dir(&server.data_dir).expect("mkdir");
     std::fs::write(server.data_dir.join("thesis.txt"), "years").expect("write");
     own(&server, &server.data_dir);
@@ -76,11 +76,11 @@ async fn foreign_data_is_not_cleared() {
 /// Spec: T-2, EX-67.
 #[tokio::test]
 async fn canceled_basebackup_stops_and_is_marked_incomplete() {
-    let Some(mut place) = Place::new() else { return };
-    let primary = place.primary("one").await;
-    let replica = place.server("two");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let primary = fixture.primary("one").await;
+    let replica = fixture.server("two");
     let slow = ["--max-rate=32k".to_owned()];
-    copy_half(&replica, &remote(&primary, "replicator"), &slow).await;
+    interrupt_basebackup(&replica, &remote(&primary, "replicator"), &slow).await;
     assert_eq!(replica.inspect().await.expect("look").data, DataDirectory::Incomplete);
     facts_when(&primary, |f| f.replication.is_empty()).await;
     replica.clear_data_directory().await.expect("cleared");
@@ -89,10 +89,10 @@ async fn canceled_basebackup_stops_and_is_marked_incomplete() {
 
 #[tokio::test]
 async fn divergence_is_detected_from_leader_history() {
-    let Some(mut place) = Place::new() else { return };
-    let one = place.primary("one").await;
-    let two = place.replica("two", &one).await;
-    let mut three = place.replica("three", &one).await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let one = fixture.primary("one").await;
+    let two = fixture.replica("two", &one).await;
+    let mut three = fixture.replica("three", &one).await;
     let streaming = |f: &SqlFacts| f.replication_state.as_deref() == Some("streaming");
     facts_when(&two, streaming).await;
     facts_when(&three, streaming).await;
@@ -130,37 +130,37 @@ async fn divergence_is_detected_from_leader_history() {
 
     three.connection.password = None;
     let wrong = Remote { passfile: String::new(), ..remote(&two, "replicator") };
-    let error = place.server("four").lineage(&wrong).await.expect_err("no password");
+    let error = fixture.server("four").lineage(&wrong).await.expect_err("no password");
     assert!(error.says("password"), "{error}");
 }
 
 #[tokio::test]
 async fn remote_slot_is_created_once() {
-    let Some(mut place) = Place::new() else { return };
-    let primary = place.primary("primary").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let primary = fixture.primary("primary").await;
     let from = remote(&primary, "replicator");
-    let asking = place.server("asking");
-    assert_eq!(asking.ensure_remote_slot(&from, "upstream").await, Ok(true));
-    let keeps = "SELECT restart_lsn IS NOT NULL FROM pg_replication_slots";
+    let client = fixture.server("asking");
+    assert_eq!(client.ensure_remote_slot(&from, "upstream").await, Ok(true));
+    let reserves_wal = "SELECT restart_lsn IS NOT NULL FROM pg_replication_slots";
     assert_eq!(
-        sql(&primary, keeps).await.as_deref(),
+        sql(&primary, reserves_wal).await.as_deref(),
         Some("t"),
         "the slot reserves WAL for its first client"
     );
     assert_eq!(
-        asking.ensure_remote_slot(&from, "upstream").await,
+        client.ensure_remote_slot(&from, "upstream").await,
         Ok(false),
         "the slot already exists"
     );
     let refused =
-        asking.ensure_remote_slot(&from, "Upstream").await.expect_err("the slot name is invalid");
+        client.ensure_remote_slot(&from, "Upstream").await.expect_err("the slot name is invalid");
     assert!(refused.says("psql ended with exit code 1: ERROR:  42602"), "{refused}");
 }
 
 #[tokio::test]
 async fn slots_are_created_and_only_named_slots_are_dropped() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
     let make = |names: &[&str]| -> Vec<_> {
         names.iter().map(|name| ((*name).to_owned(), Step::Make)).collect()
     };
@@ -177,8 +177,8 @@ async fn slots_are_created_and_only_named_slots_are_dropped() {
     for (step, made) in [(Step::Advance(end), false), (Step::Remake, true)] {
         let changes = server.change_slots(&[("two".to_owned(), step)], &[]).await.expect("slots");
         assert_eq!((changes.created.len(), changes.problems.len()), (usize::from(made), 0));
-        let stands = facts(&server).await.slots[0].restart_lsn;
-        assert_eq!(stands < end, made, "{stands} {end}");
+        let slot_position = facts(&server).await.slots[0].restart_lsn;
+        assert_eq!(slot_position < end, made, "{slot_position} {end}");
     }
     let changes = server.change_slots(&make(&["Not A Slot"]), &[]).await.expect("slots");
     assert!(changes.problems[0].contains("Not A Slot"), "{changes:?}");
@@ -188,8 +188,8 @@ async fn slots_are_created_and_only_named_slots_are_dropped() {
 /// does this must not lose the server.
 #[tokio::test]
 async fn logical_slot_is_detected_while_server_is_down() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     assert_eq!(server.has_logical_slots(), Ok(false));
     let mut files = files(&server, None);
@@ -203,11 +203,11 @@ async fn logical_slot_is_detected_while_server_is_down() {
     sql(&server, "CREATE TABLE t AS SELECT 1 AS x").await;
     let end = facts(&server).await.flush_lsn;
     server.advance_logical_slot("cdc", "postgres", end).await.expect("the server has all the WAL");
-    let stands = format!(
+    let slot_position = format!(
         "SELECT string_agg((confirmed_flush_lsn >= '{end}')::text, ' ') FROM pg_replication_slots"
     );
     assert_eq!(
-        sql(&server, &stands).await.as_deref(),
+        sql(&server, &slot_position).await.as_deref(),
         Some("true"),
         "exactly one slot exists, and it has advanced"
     );
@@ -219,8 +219,8 @@ async fn logical_slot_is_detected_while_server_is_down() {
 /// PostgreSQL would not start with a truncated slot state file.
 #[tokio::test]
 async fn truncated_slot_state_is_not_installed() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     std::fs::write(server.state_dir.join("slot.cdc"), "oRxRAQ==").expect("written");
     let refused = server
@@ -233,8 +233,8 @@ async fn truncated_slot_state_is_not_installed() {
 /// Spec: P-1, P-2, P-3, P-5.
 #[tokio::test]
 async fn role_creation_is_idempotent_and_post_bootstrap_script_runs() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
     server.create_roles(&roles()).await.expect("again");
     // PostgreSQL also logs statements that fail.
     let mut reserved = roles();
@@ -243,7 +243,7 @@ async fn role_creation_is_idempotent_and_post_bootstrap_script_runs() {
     let log = || std::fs::read_to_string(server.log_path()).expect("read the server log");
     assert!(!log().contains("SCRAM") && !log().contains("secret"), "{}", log());
     sql(&server, "ALTER DATABASE postgres SET default_transaction_read_only TO on").await;
-    let script = place.dir.path().join("post.sh");
+    let script = fixture.dir.path().join("post.sh");
     let body = "[ \"$PGOPTIONS\" = '-c synchronous_commit=local -c statement_timeout=0 \
         -c default_transaction_read_only=off' ] || exit 3\n\
         psql -w -c 'CREATE DATABASE made' \"$1\"\n";
@@ -265,8 +265,8 @@ async fn role_creation_is_idempotent_and_post_bootstrap_script_runs() {
 /// Spec: W-1.
 #[tokio::test]
 async fn symlinked_data_directory_stays_symlink() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.server("one");
     let real = server.state_dir.join("real");
     std::fs::create_dir(&real).expect("mkdir");
     own(&server, &real);
@@ -285,8 +285,8 @@ async fn symlinked_data_directory_stays_symlink() {
 
 #[tokio::test]
 async fn monitor_reconnects_after_lost_connection() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
     let mut monitor = Monitor::default();
     let first = monitor.facts(&server.connection).await.expect("facts");
     let which = "SELECT pid FROM pg_stat_activity WHERE application_name = 'Surus heartbeat'";
@@ -307,13 +307,13 @@ async fn monitor_reconnects_after_lost_connection() {
 /// readers see. Commits wait for one or the other.
 #[tokio::test]
 async fn standby_reports_receive_and_replay_lsn_separately() {
-    let Some(mut place) = Place::new() else { return };
-    let (primary, replica, end) = place.late_standby().await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let (primary, replica, end) = fixture.lagging_standby().await;
     let late = facts(&replica).await;
     assert!(late.replay_paused && late.replay_lsn < end, "{late:?}");
     let has_flushed = |facts: &SqlFacts| facts.replication.iter().any(|one| one.flush_lsn >= end);
-    let seen = facts_when(&primary, has_flushed).await;
-    assert!(seen.replication[0].replay_lsn < end, "{seen:?}");
+    let observed = facts_when(&primary, has_flushed).await;
+    assert!(observed.replication[0].replay_lsn < end, "{observed:?}");
     let redo = sql(&replica, "SELECT redo_lsn FROM pg_control_checkpoint()").await;
     let redo = redo.and_then(|redo| redo.parse().ok());
     assert_eq!(Some(late.redo_lsn), redo, "the standby's slots must not advance beyond this LSN");
@@ -336,9 +336,9 @@ async fn standby_reports_receive_and_replay_lsn_separately() {
     while sql(&primary, &is_sent).await.as_deref() != Some("t") {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    let seen = facts(&primary).await;
+    let observed = facts(&primary).await;
     kill(receiver, Unix::CONT);
-    assert!(seen.replication[0].flush_lsn < end, "{seen:?}");
+    assert!(observed.replication[0].flush_lsn < end, "{observed:?}");
 }
 
 /// A mounted file system that is unmounted on drop.
@@ -369,8 +369,8 @@ impl Drop for Mount {
 /// Spec: X-2, X-4, EX-27, E-2, W-2.
 #[tokio::test]
 async fn move_aside_on_mount_point_moves_contents() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.server("one");
     let Some(_mount) = Mount::tmpfs(&server.data_dir) else { return };
     std::fs::create_dir(server.data_dir.join("lost+found")).expect("mkdir");
     server.initdb(&[no_sync()], "boss", None).await.expect("initdb");
@@ -383,8 +383,8 @@ async fn move_aside_on_mount_point_moves_contents() {
     let target = server.data_dir.join(".surus-aside/pgsql_tmp.data.second");
     std::fs::create_dir(&target).expect("mkdir");
     own(&server, &target);
-    let mark = format!("move-aside second {}", server.data_dir.display());
-    server.mark_unfinished(&mark).expect("marked");
+    let marker = format!("move-aside second {}", server.data_dir.display());
+    server.mark_unfinished(&marker).expect("marked");
     std::fs::rename(server.data_dir.join("global"), target.join("global")).expect("moved");
     server.clear_data_directory().await.expect("finished");
     assert!(target.join("global/pg_control").exists() && target.join("PG_VERSION").exists());
@@ -399,26 +399,26 @@ async fn move_aside_on_mount_point_moves_contents() {
 /// the only copy of lost transactions.
 #[tokio::test]
 async fn data_moved_aside_within_data_directory_is_not_removed_or_copied() {
-    let Some(mut place) = Place::new() else { return };
-    let primary = place.primary("one").await;
-    let server = place.server("two");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let primary = fixture.primary("one").await;
+    let server = fixture.server("two");
     let Some(_mount) = Mount::tmpfs(&server.data_dir) else { return };
     let from = remote(&primary, "replicator");
     for _ in 0..2 {
         server.basebackup(&from, &[no_sync()], &mut |_| {}).await.expect("copied");
         server.start(&files(&server, Some(&primary)), LONG, Ready::Accepting).await.expect("start");
         server.mark_finished().expect("whole");
-        if server.kept_aside("diverged") == 0 {
+        if server.moved_aside_count("diverged") == 0 {
             server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
             server.move_aside("diverged").await.expect("moved");
         }
     }
-    assert_eq!(server.kept_aside("diverged"), 1);
-    let third = place.server("three");
+    assert_eq!(server.moved_aside_count("diverged"), 1);
+    let third = fixture.server("three");
     let from = remote(&server, "replicator");
     third.basebackup(&from, &[no_sync()], &mut |_| {}).await.expect("copied");
     assert_eq!(
-        third.kept_aside("diverged"),
+        third.moved_aside_count("diverged"),
         0,
         "the moved-aside directory is not copied to replicas"
     );
@@ -427,21 +427,21 @@ async fn data_moved_aside_within_data_directory_is_not_removed_or_copied() {
     let refused =
         server.rewind(&remote(&primary, "rewinder"), &[], LONG).await.expect_err("refused");
     assert!(refused.says("data.diverged was moved aside"), "{refused}");
-    assert_eq!((server.kept_aside("diverged"), server.unfinished()), (1, Ok(None)));
+    assert_eq!((server.moved_aside_count("diverged"), server.unfinished()), (1, Ok(None)));
 }
 
 /// Otherwise, with `waldir`, every later base backup would find the WAL directory non-empty.
 #[tokio::test]
 async fn interrupted_basebackup_does_not_block_wal_directory() {
-    let Some(mut place) = Place::new() else { return };
-    let primary = place.primary("one").await;
-    let replica = place.server("two");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let primary = fixture.primary("one").await;
+    let replica = fixture.server("two");
     std::fs::create_dir_all(replica.data_dir.join("lost+found")).expect("mkdir");
     own(&replica, &replica.data_dir);
     let waldir = format!("--waldir={}", replica.state_dir.join("wal").display());
     let from = remote(&primary, "replicator");
     let slow = [waldir.clone(), "--max-rate=1M".to_owned()];
-    copy_half(&replica, &from, &slow).await;
+    interrupt_basebackup(&replica, &from, &slow).await;
     assert!(std::fs::read_dir(replica.state_dir.join("wal")).expect("there").count() > 0);
     assert_eq!(replica.inspect().await.expect("look").data, DataDirectory::Empty);
     let options = [waldir];

@@ -16,16 +16,16 @@ use crate::provision::rewind::replace_pg_rewind;
 /// configured one.
 #[tokio::test]
 async fn configured_data_directory_overrides_inherited_setting() {
-    let Some(mut place) = Place::new() else { return };
-    let other = place.server("other");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let other = fixture.server("other");
     other.initdb(&[no_sync()], "boss", other.connection.password.as_ref()).await.expect("initdb");
-    let mut server = place.server("one");
+    let mut server = fixture.server("one");
     let etc = server.state_dir.join("etc");
     std::fs::create_dir(&etc).expect("mkdir");
-    let distributions = etc.join("postgresql.conf");
+    let distribution_conf = etc.join("postgresql.conf");
     let names = format!("data_directory = '{}'\n", other.data_dir.display());
-    std::fs::write(&distributions, names).expect("written");
-    [&etc, &distributions].into_iter().for_each(|path| own(&server, path));
+    std::fs::write(&distribution_conf, names).expect("written");
+    [&etc, &distribution_conf].into_iter().for_each(|path| own(&server, path));
     server.config_dir = Some(etc);
     server.initdb(&[no_sync()], "boss", server.connection.password.as_ref()).await.expect("initdb");
     server.start(&files(&server, None), LONG, Ready::ReadWrite).await.expect("start");
@@ -38,28 +38,32 @@ async fn configured_data_directory_overrides_inherited_setting() {
     // Other programs read the file without Surus's arguments, for example pg_rewind or an
     // operator's `postgres --single`.
     let conf = server.config_dir().join("postgresql.conf");
-    let asked = std::process::Command::new(server.bin_dir.join("postgres"))
+    let output = std::process::Command::new(server.bin_dir.join("postgres"))
         .args(["-C", "data_directory", "-D"])
         .arg(&server.data_dir)
         .arg(format!("--config_file={}", conf.display()))
         .output();
-    let told = String::from_utf8_lossy(&asked.expect("the command runs").stdout).trim().to_owned();
+    let reported =
+        String::from_utf8_lossy(&output.expect("the command runs").stdout).trim().to_owned();
     // The output is empty under root, because PostgreSQL refuses to run as root even for `-C`.
-    assert!(told.is_empty() || Some(told.as_str()) == server.data_dir.to_str(), "{told}");
+    assert!(
+        reported.is_empty() || Some(reported.as_str()) == server.data_dir.to_str(),
+        "{reported}"
+    );
 }
 
 /// Under a service manager, LANG holds the machine's locale. A cluster created without it
 /// permanently sorts by byte value and accepts any bytes as text.
 #[tokio::test]
 async fn initdb_uses_locale_from_environment() {
-    let Some(mut place) = Place::new() else { return };
+    let Some(mut fixture) = Fixture::new() else { return };
     // SAFETY: nextest runs each test in a separate process, and this process has no other thread
     // yet.
     unsafe {
         std::env::remove_var("LC_ALL");
         std::env::set_var("LANG", "C.UTF-8");
     }
-    let server = place.primary("one").await;
+    let server = fixture.primary("one").await;
     let session = session(&server).await;
     let locale = "SELECT datctype || ' ' || pg_encoding_to_char(encoding) FROM pg_database \
                   WHERE datname = 'postgres'";
@@ -70,8 +74,8 @@ async fn initdb_uses_locale_from_environment() {
 /// Otherwise commits would silently proceed without a standby in synchronous mode.
 #[tokio::test]
 async fn alter_system_cannot_override_synchronous_standby_names() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
     let session = session(&server).await;
     session.run("ALTER SYSTEM SET synchronous_standby_names = ''").await.expect("set");
     session.run("ALTER SYSTEM SET maintenance_work_mem = '7MB'").await.expect("set");
@@ -93,47 +97,54 @@ async fn alter_system_cannot_override_synchronous_standby_names() {
 /// down.
 #[tokio::test]
 async fn promotion_is_detected_without_free_connection() {
-    let Some(mut place) = Place::new() else { return };
-    let few = |files: ConfFiles| {
+    let Some(mut fixture) = Fixture::new() else { return };
+    let limit_connections = |files: ConfFiles| {
         let conf = files.postgresql_conf.expect("postgresql.conf is generated");
-        let few = "max_connections = 6\nmax_wal_senders = 4\nsuperuser_reserved_connections = 1\n";
-        ConfFiles { postgresql_conf: Some(conf + few), ..files }
+        let limit_connections =
+            "max_connections = 6\nmax_wal_senders = 4\nsuperuser_reserved_connections = 1\n";
+        ConfFiles { postgresql_conf: Some(conf + limit_connections), ..files }
     };
-    let primary = place.server("one");
+    let primary = fixture.server("one");
     let password = primary.connection.password.as_ref();
     primary.initdb(&[no_sync()], "boss", password).await.expect("initdb");
-    primary.start(&few(files(&primary, None)), LONG, Ready::ReadWrite).await.expect("start");
+    primary
+        .start(&limit_connections(files(&primary, None)), LONG, Ready::ReadWrite)
+        .await
+        .expect("start");
     primary.create_roles(&roles()).await.expect("roles");
-    let replica = place.server("two");
+    let replica = fixture.server("two");
     let from = remote(&primary, "replicator");
     replica.basebackup(&from, &[no_sync()], &mut |_| {}).await.expect("copied");
-    let standby = ConfFiles { signal: Signal::Standby, ..few(files(&replica, Some(&primary))) };
+    let standby =
+        ConfFiles { signal: Signal::Standby, ..limit_connections(files(&replica, Some(&primary))) };
     replica.start(&standby, LONG, Ready::Accepting).await.expect("start");
-    let mut taken = Vec::new();
-    while let Ok(session) = Session::open_patient(&replica.connection, "an application").await {
-        taken.push(session);
+    let mut sessions = Vec::new();
+    while let Ok(session) =
+        Session::open_without_timeout(&replica.connection, "an application").await
+    {
+        sessions.push(session);
     }
-    assert!(taken.len() >= 5, "{}", taken.len());
+    assert!(sessions.len() >= 5, "{}", sessions.len());
     let (timeline, _) = replica.promote(LONG / 4).await.expect("the promotion completes");
     assert_eq!(timeline, 2);
     replica.skip_timelines(2).await.expect("the server is on the reserved timeline");
-    taken[0].run("CREATE TABLE public.t (i int)").await.expect("the server accepts writes");
+    sessions[0].run("CREATE TABLE public.t (i int)").await.expect("the server accepts writes");
 }
 
 /// Without a logging collector, PostgreSQL appends to this file for years, on the disk that holds
 /// the Raft log.
 #[tokio::test]
 async fn large_log_of_running_server_is_rotated() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
-    server.shorten_log().expect("nothing to do");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
+    server.truncate_log().expect("nothing to do");
     let log = server.log_path();
     let older = log.with_extension("log.1");
     assert!(!older.exists());
     let mut file =
         std::fs::OpenOptions::new().append(true).open(&log).expect("the log file exists");
     file.write_all(&vec![b'x'; 17 << 20]).expect("written");
-    server.shorten_log().expect("rotate the log");
+    server.truncate_log().expect("rotate the log");
     assert_eq!(older.metadata().expect("kept").len(), 16 << 20, "the tail of the log is kept");
     let session = session(&server).await;
     session.run("SELECT 'after it'::int").await.expect_err("an error is logged");
@@ -145,11 +156,11 @@ async fn large_log_of_running_server_is_rotated() {
 /// the former primary's return for hours.
 #[tokio::test]
 async fn rewind_does_not_wait_for_hung_archive() {
-    let Some(mut place) = Place::new() else { return };
-    let mut server = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let mut server = fixture.primary("one").await;
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     replace_pg_rewind(&mut server, "sh -c 'sleep 300; true'");
-    let why = server.rewind(&remote(&server, "rewinder"), &[], LONG / 30).await;
-    assert!(why.expect_err("the rewind times out").says("restore_command did not finish"));
+    let result = server.rewind(&remote(&server, "rewinder"), &[], LONG / 30).await;
+    assert!(result.expect_err("the rewind times out").says("restore_command did not finish"));
     assert_eq!(server.unfinished().expect("read the marker"), None, "nothing was changed");
 }

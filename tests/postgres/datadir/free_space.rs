@@ -6,14 +6,14 @@ use surus::host::node::provision::free_space;
 use surus::host::postgres::Server;
 use surus::host::postgres::datadir::free_space::size_of;
 use surus::host::postgres::wal::archive_pending::Originals;
-use surus::host::postgres::wal::prune::wal_of;
+use surus::host::postgres::wal::prune::retained_wal_bytes;
 use surus::pure::flow::node::State;
 use surus::pure::operation::Operation;
 
 use crate::contract::Site;
 use crate::datadir::contents::Mount;
 use crate::harness::*;
-use crate::operations::Real;
+use crate::operations::RealNode;
 
 const MB: u64 = 1024 * 1024;
 
@@ -26,39 +26,42 @@ fn fill(dir: &Path, mb: u64) {
 /// replaced is counted as free space.
 #[tokio::test]
 async fn free_space_check_fails_until_space_is_freed() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.server("one");
     let disk = server.data_dir.with_file_name("disk");
     let Some(_mount) = Mount::tmpfs_of(&disk, "200m") else { return };
     let server = Server { data_dir: disk.join("data"), ..server };
     server
-        .has_room(None, false)
+        .check_free_space(None, false)
         .await
         .expect("the disk is empty and the data directory does not exist yet");
-    server.has_room(Some(100 * MB), false).await.expect("100 MB fits");
-    let refused = server.has_room(Some(150 * MB), false).await.expect_err("larger");
+    server.check_free_space(Some(100 * MB), false).await.expect("100 MB fits");
+    let refused = server.check_free_space(Some(150 * MB), false).await.expect_err("larger");
     assert!(refused.says("no directories were moved aside"), "{refused}");
 
     fill(&server.data_dir, 30);
-    let (aside, others) = (disk.join("data.diverged.2"), disk.join("data.old"));
+    let (aside, foreign) = (disk.join("data.diverged.2"), disk.join("data.old"));
     fill(&aside, 110);
-    fill(&others, 1);
-    let refused = server.has_room(None, false).await.expect_err("only 59 MB is free");
+    fill(&foreign, 1);
+    let refused = server.check_free_space(None, false).await.expect_err("only 59 MB is free");
     assert!(refused.says(&format!("{} (110 MB)", aside.display())), "{refused}");
     assert!(
         !refused.says("data.old"),
         "foreign directories are not suggested for removal: {refused}"
     );
-    server.has_room(None, true).await.expect("there is enough space with the 30 MB being replaced");
+    server
+        .check_free_space(None, true)
+        .await
+        .expect("there is enough space with the 30 MB being replaced");
     fs::remove_dir_all(&aside).expect("removed");
-    server.has_room(None, false).await.expect("there is enough free space again");
+    server.check_free_space(None, false).await.expect("there is enough free space again");
 }
 
 /// The archive has been unavailable for days, and the pending WAL does not fit on the disk twice.
 #[tokio::test]
 async fn pending_wal_without_space_for_copy_is_moved_or_left() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.server("one");
     let disk = server.data_dir.with_file_name("disk");
     let Some(_mount) = Mount::tmpfs_of(&disk, "100m") else { return };
     own(&server, &disk);
@@ -69,10 +72,11 @@ async fn pending_wal_without_space_for_copy_is_moved_or_left() {
     let ready = wal.join(format!("archive_status/{name}.ready"));
     fs::write(&ready, "").expect("written");
     let files = [name.clone()];
-    let refused = server.keep_unarchived(&files, Originals::Stay).await.expect_err("70 MB left");
+    let refused =
+        server.preserve_unarchived(&files, Originals::Stay).await.expect_err("70 MB left");
     assert!(refused.says("70 MB available, 94 MB required"), "{refused}");
     assert!(ready.exists() && !server.unarchived_dir().exists());
-    let kept = server.keep_unarchived(&files, Originals::Go).await.expect("moved");
+    let kept = server.preserve_unarchived(&files, Originals::Go).await.expect("moved");
     assert_eq!(fs::metadata(kept.join(&name)).expect("there").len(), 30 * MB);
     assert!(!wal.join(&name).exists() && !ready.exists());
     assert_eq!(server.unfinished(), Ok(Some("clear".into())));
@@ -80,11 +84,11 @@ async fn pending_wal_without_space_for_copy_is_moved_or_left() {
 
 #[tokio::test]
 async fn source_reports_its_size() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
     let bytes = size_of(&server.connection).await.expect("the size query succeeds");
     assert!((MB..1024 * MB).contains(&bytes), "{bytes}");
-    let wal = wal_of(&server.connection).await;
+    let wal = retained_wal_bytes(&server.connection).await;
     assert!((16 * MB..1024 * MB).contains(&wal), "{wal}");
 }
 
@@ -92,31 +96,31 @@ async fn source_reports_its_size() {
 /// does not. 64 MB must remain free.
 #[actix::test]
 async fn node_checks_free_space_before_repairing_data() {
-    let Some(mut place) = Place::new() else { return };
-    let mut site = Real::new(place.dir.path(), "  use_pg_rewind: true\n").await;
-    let server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let mut daemon = RealNode::new(fixture.dir.path(), "  use_pg_rewind: true\n").await;
+    let server = fixture.server("one");
     let disk = server.data_dir.with_file_name("disk");
     let Some(_mount) = Mount::tmpfs_of(&disk, "100m") else { return };
     let server = Server { data_dir: disk.join("data"), run_as: None, ..server };
     fill(&server.data_dir, 50);
-    let copy = async || free_space::for_copy(&site.0, &server, None).await.is_ok();
+    let copy = async || free_space::for_copy(&daemon.0, &server, None).await.is_ok();
     assert!(copy().await);
     for kept in ["rewind", "bootstrap restored 0123abcd backup"] {
         server.mark_unfinished(kept).expect("marked");
         assert!(!copy().await, "{kept}");
         server.mark_finished().expect("unmarked");
     }
-    assert!(free_space::beside(&site.0, &server).await.is_err());
-    let rewind = async || free_space::for_rewind(&site.0, &server).await.is_ok();
+    assert!(free_space::for_copy_keeping_data(&daemon.0, &server).await.is_err());
+    let rewind = async || free_space::for_rewind(&daemon.0, &server).await.is_ok();
     assert!(rewind().await, "no rewind is pending");
-    site.0.seen.borrow_mut().node_state = Some(State::Rejoining);
+    daemon.0.seen.borrow_mut().node_state = Some(State::Rejoining);
     assert!(!rewind().await);
 
     // If the data were moved aside without space for the next base backup, the node would have no
     // data until an operator frees some.
-    *site.0.server.borrow_mut() = Some(server.clone());
+    *daemon.0.server.borrow_mut() = Some(server.clone());
     let aside = Operation::MoveDataDirectoryAside { suffix: "diverged".into() };
-    let refused = site
+    let refused = daemon
         .execute(aside)
         .await
         .expect_err("a base backup does not fit next to the existing data");

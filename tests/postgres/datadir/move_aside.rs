@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use surus::host::postgres::Server;
 use surus::pure::cluster::facts::DataDirectory;
 
-use crate::failing_disk::{EVERY, FailingDisk, How};
+use crate::failing_disk::{ALL_FAILURE_MODES, FailingDisk, How};
 use crate::harness::*;
 
 const HOME: &str = "SURUS_MOVED_ASIDE";
@@ -20,24 +20,31 @@ const HOW: &str = "SURUS_MOVED_HOW";
 #[tokio::test]
 async fn mover() {
     let Some(home) = std::env::var_os(HOME).map(PathBuf::from) else { return };
-    let mut place = Place::new().expect("PostgreSQL is installed");
-    at(&place.server("one"), &home).move_aside("failed").await.ok();
+    let mut fixture = Fixture::new().expect("PostgreSQL is installed");
+    relocated(&fixture.server("one"), &home).move_aside("failed").await.ok();
 }
 
 /// Not a test: the helper process that repeats the move and continues after each failed system
 /// call.
 #[tokio::test]
 async fn survivor() {
-    let Ok(told) = std::env::var(HOW) else { return };
-    let how =
-        EVERY.into_iter().find(|how| format!("{how:?}") == told).expect("a known failure mode");
+    let Ok(mode_name) = std::env::var(HOW) else { return };
+    let how = ALL_FAILURE_MODES
+        .into_iter()
+        .find(|how| format!("{how:?}") == mode_name)
+        .expect("a known failure mode");
     let home = PathBuf::from(std::env::var_os(HOME).expect("the directory variable is set"));
-    let mut place = Place::new().expect("PostgreSQL is installed");
-    refuse_each(&FailingDisk::present(), &at(&place.server("one"), &home), how).await;
+    let mut fixture = Fixture::new().expect("PostgreSQL is installed");
+    fail_each_call(
+        &FailingDisk::from_environment(),
+        &relocated(&fixture.server("one"), &home),
+        how,
+    )
+    .await;
 }
 
 /// Returns a command that runs one of the helper processes from this test binary.
-fn again(test: &str, home: &Path, disk: &FailingDisk) -> Command {
+fn helper_command(test: &str, home: &Path, disk: &FailingDisk) -> Command {
     let mut process =
         Command::new(std::env::current_exe().expect("the test executable has a path"));
     let test = format!("aside::{test}");
@@ -46,7 +53,7 @@ fn again(test: &str, home: &Path, disk: &FailingDisk) -> Command {
     process
 }
 
-fn at(server: &Server, home: &Path) -> Server {
+fn relocated(server: &Server, home: &Path) -> Server {
     Server { data_dir: home.join("data"), state_dir: home.to_owned(), ..server.clone() }
 }
 
@@ -54,19 +61,19 @@ fn at(server: &Server, home: &Path) -> Server {
 #[test]
 fn finisher() {
     let Some(home) = std::env::var_os(FINISHED).map(PathBuf::from) else { return };
-    let mut place = Place::new().expect("PostgreSQL is installed");
-    at(&place.server("one"), &home).mark_finished().expect("removed");
+    let mut fixture = Fixture::new().expect("PostgreSQL is installed");
+    relocated(&fixture.server("one"), &home).mark_finished().expect("removed");
 }
 
 /// Otherwise a power failure could bring the marker file back, and valid data would be treated as
 /// an incomplete copy.
 #[test]
 fn marker_removal_is_durable() {
-    let Some(mut place) = Place::new() else { return };
-    let disk = FailingDisk::make(place.dir.path());
-    let server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let disk = FailingDisk::make(fixture.dir.path());
+    let server = fixture.server("one");
     server.mark_unfinished("bootstrap").expect("marked");
-    disk.refuse(0, How::Fails);
+    disk.fail_call(0, How::Fails);
     let finisher = Command::new(std::env::current_exe().expect("the test executable has a path"))
         .args(["aside::finisher", "--exact"])
         .env(FINISHED, &server.state_dir)
@@ -76,7 +83,7 @@ fn marker_removal_is_durable() {
     assert!(finisher.expect("the helper process exits").success());
     assert_eq!(server.unfinished(), Ok(None));
     assert_eq!(
-        disk.seen(),
+        disk.call_count(),
         3,
         "two possible marker paths, and one fsync for the marker that existed"
     );
@@ -86,18 +93,18 @@ fn marker_removal_is_durable() {
 #[test]
 fn beginner() {
     let Some(home) = std::env::var_os(BEGUN).map(PathBuf::from) else { return };
-    let mut place = Place::new().expect("PostgreSQL is installed");
-    at(&place.server("one"), &home).mark_unfinished("rewind").expect("marked");
+    let mut fixture = Fixture::new().expect("PostgreSQL is installed");
+    relocated(&fixture.server("one"), &home).mark_unfinished("rewind").expect("marked");
 }
 
 /// Otherwise a power failure could lose the marker file, and partly rewound data would be treated
 /// as valid.
 #[test]
 fn marker_creation_is_durable() {
-    let Some(mut place) = Place::new() else { return };
-    let disk = FailingDisk::make(place.dir.path());
-    let server = place.server("one");
-    disk.refuse(0, How::Fails);
+    let Some(mut fixture) = Fixture::new() else { return };
+    let disk = FailingDisk::make(fixture.dir.path());
+    let server = fixture.server("one");
+    disk.fail_call(0, How::Fails);
     let beginner = Command::new(std::env::current_exe().expect("the test executable has a path"))
         .args(["aside::beginner", "--exact"])
         .env(BEGUN, &server.state_dir)
@@ -108,14 +115,14 @@ fn marker_creation_is_durable() {
     assert_eq!(server.unfinished(), Ok(Some("rewind".into())));
     // The seven calls: remove a stale temporary file; create, write, chmod and fsync the new one;
     // rename it; fsync the rename.
-    assert_eq!(disk.seen(), 7);
+    assert_eq!(disk.call_count(), 7);
 }
 
 /// Returns the files of a database cluster, including those behind its symlinks.
 fn listing(dir: &Path) -> BTreeSet<PathBuf> {
-    fn add(dir: &Path, below: &Path, found: &mut BTreeSet<PathBuf>) {
+    fn add(dir: &Path, relative: &Path, found: &mut BTreeSet<PathBuf>) {
         for entry in fs::read_dir(dir).expect("read the directory").flatten() {
-            let (path, name) = (entry.path(), below.join(entry.file_name()));
+            let (path, name) = (entry.path(), relative.join(entry.file_name()));
             if path.is_dir() {
                 add(&path, &name, found);
             }
@@ -157,62 +164,65 @@ async fn make_cluster(server: &Server) {
 /// Spec: X-2.
 #[tokio::test]
 async fn interrupted_move_aside_is_completed() {
-    let Some(mut place) = Place::new() else { return };
-    let disk = FailingDisk::make(place.dir.path());
-    let server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let disk = FailingDisk::make(fixture.dir.path());
+    let server = fixture.server("one");
     make_cluster(&server).await;
     let home = server.state_dir.clone();
-    fs::rename(&home, kept(&home)).expect("renamed");
-    for how in EVERY {
-        disk.refuse(0, how);
+    fs::rename(&home, template_dir(&home)).expect("renamed");
+    for how in ALL_FAILURE_MODES {
+        disk.fail_call(0, how);
         if matches!(how, How::Ends) {
-            refuse_each(&disk, &server, how).await;
+            fail_each_call(&disk, &server, how).await;
             continue;
         }
         // Use one process for all attempts, because starting a process takes longer than the move.
-        let ended = again("survivor", &home, &disk).env(HOW, format!("{how:?}")).status();
+        let status = helper_command("survivor", &home, &disk).env(HOW, format!("{how:?}")).status();
         assert!(
-            ended.expect("the helper process starts").success(),
+            status.expect("the helper process starts").success(),
             "{how:?}: see the output above for the reason"
         );
     }
 }
 
 /// Returns the path of the template from which the cluster is copied before each move.
-fn kept(home: &Path) -> PathBuf {
+fn template_dir(home: &Path) -> PathBuf {
     home.with_file_name("kept")
 }
 
-fn copy(home: &Path) {
+fn restore_template(home: &Path) {
     fs::remove_dir_all(home).ok();
-    let copied = Command::new("cp").arg("-a").arg(kept(home)).arg(home).status();
+    let copied = Command::new("cp").arg("-a").arg(template_dir(home)).arg(home).status();
     assert!(copied.expect("cp").success());
 }
 
 /// Makes each system call of the move fail in turn.
-async fn refuse_each(disk: &FailingDisk, server: &Server, how: How) {
-    copy(&server.state_dir);
-    let whole = listing(&server.data_dir);
-    assert!(whole.len() > 30 && whole.contains(Path::new("pg_tblspc/16384")), "{whole:?}");
+async fn fail_each_call(disk: &FailingDisk, server: &Server, how: How) {
+    restore_template(&server.state_dir);
+    let expected_files = listing(&server.data_dir);
+    assert!(
+        expected_files.len() > 30 && expected_files.contains(Path::new("pg_tblspc/16384")),
+        "{expected_files:?}"
+    );
     let mut calls = 0;
-    while one_is_refused(disk, server, calls + 1, how, &whole).await {
+    while move_with_failed_call(disk, server, calls + 1, how, &expected_files).await {
         calls += 1;
     }
     assert!(calls > 10, "{how:?}: only {calls} calls");
 }
 
-async fn one_is_refused(
+async fn move_with_failed_call(
     disk: &FailingDisk,
     server: &Server,
     call: i64,
     how: How,
-    whole: &BTreeSet<PathBuf>,
+    expected_files: &BTreeSet<PathBuf>,
 ) -> bool {
     let home = &server.state_dir;
-    copy(home);
-    disk.refuse(call, how);
+    restore_template(home);
+    disk.fail_call(call, how);
     if matches!(how, How::Ends) {
-        again("mover", home, disk)
+        helper_command("mover", home, disk)
             .stderr(Stdio::null())
             .status()
             .expect("the helper process exits");
@@ -220,8 +230,8 @@ async fn one_is_refused(
         let mover = Server { held: Default::default(), ..server.clone() };
         mover.move_aside("failed").await.ok();
     }
-    let calls = disk.seen();
-    disk.refuse(0, how);
+    let calls = disk.call_count();
+    disk.fail_call(0, how);
     let data = async || server.inspect().await.expect("inspect").data;
     if data().await != DataDirectory::Empty {
         server.move_aside("failed").await.expect("the next attempt completes the move");
@@ -234,7 +244,7 @@ async fn one_is_refused(
         .collect();
     assert_eq!(aside, [home.join("data.failed")], "{how:?} {call}");
     let found = listing(&aside[0]);
-    let differs: Vec<_> = found.symmetric_difference(whole).collect();
+    let differs: Vec<_> = found.symmetric_difference(expected_files).collect();
     assert!(differs.is_empty(), "{how:?} {call}: {differs:?}");
     calls >= call
 }

@@ -9,15 +9,15 @@ use surus::host::postgres::Server;
 use surus::host::postgres::conf::files::Signal;
 use surus::host::postgres::postmaster::start::Ready;
 use surus::host::postgres::postmaster::stop::StoppedBy;
-use surus::host::postgres::process::pidfd::{Held, Hold};
+use surus::host::postgres::process::pidfd::{PostmasterTracker, ProcessHandle};
 use surus::pure::operation::StopMode;
 
 use super::contents::Mount;
 use crate::disk::{run, text};
-use crate::harness::{LONG, Place, files, kill, no_sync, own};
+use crate::harness::{Fixture, LONG, files, kill, no_sync, own};
 
 /// Returns the PIDs of the running postmaster and its children.
-fn all(server: &Server) -> Vec<i32> {
+fn server_pids(server: &Server) -> Vec<i32> {
     let found = server.presence().expect("scan for processes");
     let all: Vec<i32> = found.postmaster.into_iter().chain(found.others).collect();
     assert!(all.len() >= 4, "{all:?}");
@@ -25,11 +25,11 @@ fn all(server: &Server) -> Vec<i32> {
 }
 
 fn alive(pids: &[i32]) -> Vec<i32> {
-    let works = |pid: &i32| fs::read_link(format!("/proc/{pid}/cwd")).is_ok();
-    pids.iter().copied().filter(works).collect()
+    let is_running = |pid: &i32| fs::read_link(format!("/proc/{pid}/cwd")).is_ok();
+    pids.iter().copied().filter(is_running).collect()
 }
 
-fn aside(server: &Server) -> PathBuf {
+fn move_data_dir(server: &Server) -> PathBuf {
     let to = server.data_dir.with_file_name("elsewhere");
     fs::rename(&server.data_dir, &to).expect("move the data directory");
     to
@@ -37,7 +37,7 @@ fn aside(server: &Server) -> PathBuf {
 
 /// Asserts that the server is treated as running until it has been stopped, and that stopping it
 /// succeeds.
-async fn is_seen_and_stopped(server: &Server, running: &[i32]) {
+async fn assert_detected_and_stopped(server: &Server, running: &[i32]) {
     assert_eq!(server.presence().expect("scan for processes").postmaster, Some(running[0]));
     assert_eq!(server.cannot_write().await, Ok(false), "a running server is treated as writable");
     let stopped = server.stop(StopMode::Fast, Some(LONG)).await.expect("the server stops");
@@ -49,37 +49,37 @@ async fn is_seen_and_stopped(server: &Server, running: &[i32]) {
 
 #[tokio::test]
 async fn server_with_moved_directory_is_stopped() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
-    let running = all(&server);
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
+    let running = server_pids(&server);
     assert_eq!(server.data_is_in_place(), Ok(true));
-    aside(&server);
+    move_data_dir(&server);
     assert_eq!(server.data_is_in_place(), Ok(false));
-    is_seen_and_stopped(&server, &running).await;
+    assert_detected_and_stopped(&server, &running).await;
 }
 
 /// The primary's directory is replaced by another one, which even looks like a standby's.
 #[tokio::test]
 async fn server_with_replaced_directory_is_stopped() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
-    let running = all(&server);
-    aside(&server);
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
+    let running = server_pids(&server);
+    move_data_dir(&server);
     fs::create_dir(&server.data_dir).expect("made");
     fs::write(server.data_dir.join("standby.signal"), "").expect("made");
     fs::create_dir(server.data_dir.join("global")).expect("made");
     fs::write(server.data_dir.join("global/pg_control"), "").expect("made");
     assert_eq!(server.data_is_in_place(), Ok(false), "the path now refers to another directory");
-    is_seen_and_stopped(&server, &running).await;
+    assert_detected_and_stopped(&server, &running).await;
 }
 
 /// The children of a dead postmaster are still found by its working directory.
 #[tokio::test]
 async fn orphans_in_moved_directory_are_killed() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
-    let running = all(&server);
-    aside(&server);
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
+    let running = server_pids(&server);
+    move_data_dir(&server);
     running[1..].iter().for_each(|pid| kill(*pid, Unix::STOP));
     kill(running[0], Unix::KILL);
     while !alive(&running[..1]).is_empty() {
@@ -97,37 +97,37 @@ async fn orphans_in_moved_directory_are_killed() {
 /// The restarted daemon finds the postmaster through its state file.
 #[tokio::test]
 async fn restarted_daemon_finds_server_with_moved_directory() {
-    let Some(mut place) = Place::new() else { return };
-    let mut server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let mut server = fixture.server("one");
     let home = tempfile::tempdir().expect("a directory");
-    server.held = Held::noted_in(home.path());
+    server.held = PostmasterTracker::with_state_dir(home.path());
     let password = server.connection.password.clone();
     let options = ["--auth=scram-sha-256".to_owned(), no_sync()];
     server.initdb(&options, "boss", password.as_ref()).await.expect("initdb");
     server.start(&files(&server, None), LONG, Ready::ReadWrite).await.expect("start");
-    let running = all(&server);
-    aside(&server);
-    server.held = Held::noted_in(home.path());
-    is_seen_and_stopped(&server, &running).await;
+    let running = server_pids(&server);
+    move_data_dir(&server);
+    server.held = PostmasterTracker::with_state_dir(home.path());
+    assert_detected_and_stopped(&server, &running).await;
 }
 
 #[tokio::test]
 async fn server_is_stopped_after_lazy_unmount() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.server("one");
     let Some(_mount) = Mount::tmpfs(&server.data_dir) else { return };
     own(&server, &server.data_dir);
     let password = server.connection.password.clone();
     let options = ["--auth=scram-sha-256".to_owned(), no_sync()];
     server.initdb(&options, "boss", password.as_ref()).await.expect("initdb");
     server.start(&files(&server, None), LONG, Ready::ReadWrite).await.expect("start");
-    let running = all(&server);
+    let running = server_pids(&server);
     run("umount", &["-l", text(&server.data_dir)]).expect("detach the file system");
-    is_seen_and_stopped(&server, &running).await;
+    assert_detected_and_stopped(&server, &running).await;
 }
 
 /// Opens files until only `left` file descriptors remain available, and returns them.
-fn exhaust(left: usize) -> Vec<File> {
+fn exhaust_descriptors(left: usize) -> Vec<File> {
     let limit = getrlimit(Resource::Nofile);
     let low = Rlimit { current: Some(256), maximum: limit.maximum };
     setrlimit(Resource::Nofile, low).expect("lowered");
@@ -143,34 +143,34 @@ fn exhaust(left: usize) -> Vec<File> {
 /// running.
 #[tokio::test]
 async fn server_is_not_treated_as_stopped_without_file_descriptors() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
-    let running = all(&server);
-    let mut stranger = server.clone();
-    stranger.held = Held::default();
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
+    let running = server_pids(&server);
+    let mut untracked = server.clone();
+    untracked.held = PostmasterTracker::default();
     for left in 0..3 {
-        let taken = exhaust(left);
-        for server in [&server, &stranger] {
-            let seen = server.presence();
-            let nobody = seen.as_ref().is_ok_and(|seen| seen.postmaster.is_none());
-            assert!(!nobody, "{left} left: {seen:?}");
+        let taken = exhaust_descriptors(left);
+        for server in [&server, &untracked] {
+            let observed = server.presence();
+            let none_found = observed.as_ref().is_ok_and(|observed| observed.postmaster.is_none());
+            assert!(!none_found, "{left} left: {observed:?}");
             assert_ne!(server.cannot_write().await, Ok(true), "{left} left");
-            let held = server.hold_postmaster().await;
+            let held = server.postmaster_handle().await;
             assert!(!matches!(held, Ok(None)), "{left} left");
         }
         drop(taken);
     }
-    let next_life = Server { held: Held::default(), ..server.clone() };
-    let taken = exhaust(0);
+    let restarted = Server { held: PostmasterTracker::default(), ..server.clone() };
+    let taken = exhaust_descriptors(0);
     assert!(
-        Hold::open(running[0]).is_err(),
+        ProcessHandle::open(running[0]).is_err(),
         "no pidfd can be opened, although the postmaster is running"
     );
-    let looks = next_life.stop(StopMode::Fast, Some(LONG));
-    let ended = tokio::time::timeout(std::time::Duration::from_millis(500), looks).await;
+    let stop_attempt = restarted.stop(StopMode::Fast, Some(LONG));
+    let ended = tokio::time::timeout(std::time::Duration::from_millis(500), stop_attempt).await;
     assert!(ended.is_err(), "the stop retries the scan: {ended:?}");
     drop(taken);
-    let taken = exhaust(1);
+    let taken = exhaust_descriptors(1);
     let stopping = server.stop(StopMode::Fast, Some(LONG));
     let freed = async {
         while !alive(&running[..1]).is_empty() {
@@ -187,8 +187,8 @@ async fn server_is_not_treated_as_stopped_without_file_descriptors() {
 /// That process is not killed.
 #[tokio::test]
 async fn lock_file_with_reused_pid_does_not_block_start() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
     server.stop(StopMode::Fast, None).await.expect("stop");
     let mut other = Command::new("sleep").arg("600").spawn().expect("start an unrelated process");
     let lock =
@@ -197,7 +197,7 @@ async fn lock_file_with_reused_pid_does_not_block_start() {
     let home = server.state_dir.join("home");
     fs::create_dir(&home).expect("made");
     fs::write(home.join("postmaster.held"), format!("{} 1 x", other.id())).expect("written");
-    let server = Server { held: Held::noted_in(&home), ..server };
+    let server = Server { held: PostmasterTracker::with_state_dir(&home), ..server };
     assert_eq!(server.presence(), Ok(Default::default()));
     server.stop(StopMode::Fast, None).await.expect("there is nothing to stop");
     server.start(&files(&server, None), LONG, Ready::ReadWrite).await.expect("start");
@@ -215,19 +215,20 @@ async fn lock_file_with_reused_pid_does_not_block_start() {
 /// exited.
 #[tokio::test]
 async fn standby_with_requested_promotion_is_treated_as_writable() {
-    let Some(mut place) = Place::new() else { return };
-    let mut server = place.server("one");
-    server.held = Held::noted_in(&server.state_dir);
+    let Some(mut fixture) = Fixture::new() else { return };
+    let mut server = fixture.server("one");
+    server.held = PostmasterTracker::with_state_dir(&server.state_dir);
     server.initdb(&[no_sync()], "boss", None).await.expect("initdb");
     let mut standby = files(&server, None);
     standby.signal = Signal::Standby;
     let pid = server.start(&standby, LONG, Ready::Accepting).await.expect("start");
     assert_eq!(server.cannot_write().await, Ok(true));
-    server.held.note_promotion(pid).expect("noted");
-    let next_life = Server { held: Held::noted_in(&server.state_dir), ..server.clone() };
-    for server in [&server, &next_life] {
+    server.held.record_promotion(pid).expect("noted");
+    let restarted =
+        Server { held: PostmasterTracker::with_state_dir(&server.state_dir), ..server.clone() };
+    for server in [&server, &restarted] {
         assert_eq!(server.cannot_write().await, Ok(false));
     }
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
-    assert_eq!(next_life.cannot_write().await, Ok(true));
+    assert_eq!(restarted.cannot_write().await, Ok(true));
 }

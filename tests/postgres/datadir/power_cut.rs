@@ -13,9 +13,9 @@ use crate::provision::rewind::replace_pg_rewind;
 /// The command does not fsync, and a restore that is marked as finished is not repeated.
 #[tokio::test]
 async fn finished_restore_survives_power_failure() {
-    let Some(mut place) = Place::new() else { return };
-    let Some(disk) = disk_with_power(place.dir.path()) else { return };
-    let mut server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let Some(disk) = disk_with_power(fixture.dir.path()) else { return };
+    let mut server = fixture.server("one");
     own(&server, &disk.mount);
     server.data_dir = disk.mount.join("data");
     let dir = server.data_dir.display();
@@ -33,9 +33,9 @@ async fn finished_restore_survives_power_failure() {
 /// The WAL may be on a separate disk, which syncing the data directory does not cover.
 #[tokio::test]
 async fn wal_of_finished_restore_survives_power_failure() {
-    let Some(mut place) = Place::new() else { return };
-    let Some(disk) = disk_with_power(place.dir.path()) else { return };
-    let server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let Some(disk) = disk_with_power(fixture.dir.path()) else { return };
+    let server = fixture.server("one");
     own(&server, &disk.mount);
     let (dir, wal) = (server.data_dir.display(), disk.mount.join("wal"));
     let at = wal.display();
@@ -50,9 +50,9 @@ async fn wal_of_finished_restore_survives_power_failure() {
 /// pg_rewind does not fsync, while the marker of a rewind in progress is removed durably.
 #[tokio::test]
 async fn rewound_data_survives_power_failure() {
-    let Some(mut place) = Place::new() else { return };
-    let Some(disk) = large_disk_with_power(place.dir.path(), 256) else { return };
-    let mut server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let Some(disk) = large_disk_with_power(fixture.dir.path(), 256) else { return };
+    let mut server = fixture.server("one");
     own(&server, &disk.mount);
     server.data_dir = disk.mount.join("data");
     server.initdb(&[], "boss", server.connection.password.as_ref()).await.expect("initdb");
@@ -71,9 +71,9 @@ async fn rewound_data_survives_power_failure() {
 /// PostgreSQL removes the original segment as soon as it is marked as archived.
 #[tokio::test]
 async fn preserved_unarchived_wal_survives_power_failure() {
-    let Some(mut place) = Place::new() else { return };
-    let Some(disk) = large_disk_with_power(place.dir.path(), 256) else { return };
-    let mut server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let Some(disk) = large_disk_with_power(fixture.dir.path(), 256) else { return };
+    let mut server = fixture.server("one");
     server.data_dir = disk.mount.join("data");
     let (name, wal) = (String::from("000000010000000000000001"), server.data_dir.join("pg_wal"));
     let status = wal.join("archive_status");
@@ -83,7 +83,7 @@ async fn preserved_unarchived_wal_survives_power_failure() {
     let dirs = [&disk.mount, &server.data_dir, &wal, &status];
     dirs.into_iter().chain(&files).for_each(|path| own(&server, path));
     let names = std::slice::from_ref(&name);
-    server.keep_unarchived(names, Originals::Stay).await.expect("kept");
+    server.preserve_unarchived(names, Originals::Stay).await.expect("kept");
     disk.cut_power().expect("cut the power");
     disk.restore_power().expect("no process is using the disk");
     let kept = fs::read_to_string(server.unarchived_dir().join(&name));

@@ -27,7 +27,7 @@ impl Canary {
         canary
     }
 
-    fn is_as_it_was(&self) {
+    fn assert_unchanged(&self) {
         assert_eq!(std::fs::read_to_string(&self.file).expect("there"), CANARY);
         let file = std::fs::symlink_metadata(&self.file).expect("there");
         assert_eq!((file.uid(), file.gid(), file.mode() & 0o7777), (0, 0, 0o600));
@@ -38,19 +38,19 @@ impl Canary {
 }
 
 /// Creates a symlink owned by PostgreSQL's OS user.
-fn plant(server: &Server, target: &Path, link: &Path) {
+fn create_user_symlink(server: &Server, target: &Path, link: &Path) {
     let _ = std::fs::remove_file(link);
     symlink(target, link).expect("symlink");
     server.run_as.as_ref().expect("the test runs as root").own(link).expect("lchown");
 }
 
-fn root_place() -> Option<Place> {
-    let place = Place::new()?;
+fn root_fixture() -> Option<Fixture> {
+    let place = Fixture::new()?;
     rustix::process::geteuid().is_root().then_some(place)
 }
 
 /// Asserts that no file in `dir` contains the content of root's canary file.
-fn tells_nothing(dir: &Path) {
+fn assert_no_leak(dir: &Path) {
     for entry in std::fs::read_dir(dir).expect("there").flatten() {
         let is_file = entry.file_type().is_ok_and(|kind| kind.is_file());
         let text = if is_file { std::fs::read(entry.path()).expect("reads") } else { Vec::new() };
@@ -62,15 +62,15 @@ fn tells_nothing(dir: &Path) {
 /// Spec: SEC-1, SEC-3.
 #[tokio::test]
 async fn root_does_not_follow_symlinks_of_postgres_user() {
-    let Some(mut place) = root_place() else { return };
+    let Some(mut place) = root_fixture() else { return };
     let canary = Canary::place(place.dir.path());
     let server = place.server("one");
     server.initdb(&[no_sync()], "boss", server.connection.password.as_ref()).await.expect("initdb");
     let wanted = files(&server, None);
     let log = server.log_path();
-    plant(&server, &canary.file, &log);
+    create_user_symlink(&server, &canary.file, &log);
     server.start(&wanted, LONG, Ready::ReadWrite).await.expect_err("the log file is a symlink");
-    canary.is_as_it_was();
+    canary.assert_unchanged();
     std::fs::remove_file(&log).expect("the link is removed");
     for name in [
         "postgresql.conf",
@@ -86,24 +86,24 @@ async fn root_does_not_follow_symlinks_of_postgres_user() {
         "surus.copy",
     ] {
         let path = server.data_dir.join(name);
-        let kept = std::fs::read(&path).ok();
-        plant(&server, &canary.file, &path);
+        let original = std::fs::read(&path).ok();
+        create_user_symlink(&server, &canary.file, &path);
         let _ = server.write_conf_files(&wanted);
-        let _ = server.name_copy().await;
+        let _ = server.assign_copy_id().await;
         let _ = server.complete_restored(Vec::new()).await;
         let _ = server.inspect().await;
-        canary.is_as_it_was();
-        tells_nothing(&server.data_dir);
+        canary.assert_unchanged();
+        assert_no_leak(&server.data_dir);
         std::fs::remove_file(&path).ok();
-        if let Some(bytes) = kept {
+        if let Some(bytes) = original {
             std::fs::write(&path, bytes).expect("write");
             server.run_as.as_ref().expect("root").own(&path).expect("chown");
         }
     }
-    plant(&server, &canary.file, &server.pgpass);
+    create_user_symlink(&server, &canary.file, &server.pgpass);
     let _ = server.write_passfile("h:1:*:u:p\n").await;
-    canary.is_as_it_was();
-    tells_nothing(&server.state_dir);
+    canary.assert_unchanged();
+    assert_no_leak(&server.state_dir);
 }
 
 /// Spec: SEC-4.
@@ -111,23 +111,23 @@ async fn root_does_not_follow_symlinks_of_postgres_user() {
 /// directory.
 #[tokio::test]
 async fn symlink_to_root_owned_directory_is_rejected() {
-    let Some(mut place) = root_place() else { return };
+    let Some(mut place) = root_fixture() else { return };
     let canary = Canary::place(place.dir.path());
     let server = place.server("one");
-    plant(&server, &canary.dir, &server.data_dir);
-    let why = server.initdb(&[], "boss", None).await.expect_err("the directory is owned by root");
-    assert!(why.says("another OS user"), "{why}");
+    create_user_symlink(&server, &canary.dir, &server.data_dir);
+    let error = server.initdb(&[], "boss", None).await.expect_err("the directory is owned by root");
+    assert!(error.says("another OS user"), "{error}");
     assert!(make_data_dir(&server.data_dir, server.run_as.as_ref()).is_err());
     let _ = server.move_aside("failed").await;
     let _ = server.clear_data_directory().await;
-    canary.is_as_it_was();
+    canary.assert_unchanged();
 }
 
 /// An empty directory that root prepared for PostgreSQL is given to PostgreSQL's OS user. No other
 /// root-owned directory is.
 #[tokio::test]
 async fn empty_root_owned_directory_is_given_to_postgres_user() {
-    let Some(mut place) = root_place() else { return };
+    let Some(mut place) = root_fixture() else { return };
     let mut server = place.server("one");
     let account = server.run_as.clone().expect("the test runs as root");
     server.data_dir = place.dir.path().join("prepared");
@@ -136,16 +136,16 @@ async fn empty_root_owned_directory_is_given_to_postgres_user() {
     assert_eq!(std::fs::metadata(&server.data_dir).expect("there").uid(), account.uid);
     chown(&server.data_dir, Some(0), Some(0)).expect("chown");
     std::fs::write(server.data_dir.join("mine"), "").expect("write");
-    let why =
+    let error =
         make_data_dir(&server.data_dir, Some(&account)).expect_err("the directory is not empty");
-    assert!(why.says("not empty"), "{why}");
+    assert!(error.says("not empty"), "{error}");
 }
 
 /// With `initdb --allow-group-access`, the group can read the files that Surus writes, just as it
 /// can read the server's files.
 #[tokio::test]
 async fn files_of_group_readable_cluster_are_group_readable() {
-    let Some(mut place) = Place::new() else { return };
+    let Some(mut place) = Fixture::new() else { return };
     let server = place.server("one");
     let options = ["--allow-group-access".to_owned()];
     server.initdb(&options, "boss", server.connection.password.as_ref()).await.expect("initdb");
@@ -163,7 +163,7 @@ async fn files_of_group_readable_cluster_are_group_readable() {
 /// A binary in a directory of PostgreSQL's OS user is run as that user.
 #[test]
 fn binary_owned_by_postgres_user_is_not_run_as_root() {
-    let Some(mut place) = root_place() else { return };
+    let Some(mut place) = root_fixture() else { return };
     let server = place.server("one");
     let account = server.run_as.clone().expect("the test runs as root");
     let (program, told) = (server.state_dir.join("postgres"), server.state_dir.join("told"));

@@ -9,7 +9,7 @@ use surus::host::postgres::datadir::inspect::{COPIED, STARTED};
 use surus::host::postgres::postmaster::start::Ready;
 use surus::host::postgres::provision::basebackup::{Call, Remote};
 use surus::host::postgres::provision::custom_method::{self, MethodCall};
-use surus::host::postgres::provision::progress::News;
+use surus::host::postgres::provision::progress::CopyEvent;
 use surus::host::postgres::provision::tablespaces::tablespaces_of;
 use surus::pure::cluster::facts::DataDirectory;
 use surus::pure::config::{CustomMethod, ReplicaMethod};
@@ -19,8 +19,8 @@ use crate::datadir::contents::Mount;
 use crate::harness::*;
 
 /// Writes a script that any OS user may execute, and returns its path.
-pub fn script(place: &Place, name: &str, body: &str) -> String {
-    let path = place.dir.path().join(name);
+pub fn script(fixture: &Fixture, name: &str, body: &str) -> String {
+    let path = fixture.dir.path().join(name);
     std::fs::write(&path, format!("#!/bin/sh\n{body}\n")).expect("write");
     std::fs::set_permissions(&path, PermissionsExt::from_mode(0o755)).expect("chmod");
     path.display().to_string()
@@ -33,19 +33,19 @@ fn call<'a>(command: &'a str, keep_data: bool) -> Call<'a> {
 /// Spec: M-6, M-10, M-13, M-15, M-16, M-19, EX-61, EX-77.
 #[tokio::test]
 async fn replica_method_is_called_and_its_result_is_verified() {
-    let Some(mut place) = Place::new() else { return };
-    let primary = place.primary("one").await;
-    let replica = place.server("two");
-    let said = replica.state_dir.join("said");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let primary = fixture.primary("one").await;
+    let replica = fixture.server("two");
+    let args_file = replica.state_dir.join("said");
     let copy = format!("{}/pg_basebackup -w -D \"$dir\" -d \"$conn\"", primary.bin_dir.display());
     let command = script(
-        &place,
+        &fixture,
         "method.sh",
         &format!(
             "echo \"$@\" PGPASSFILE=$PGPASSFILE > {}\nfor a; do case $a in \
              --datadir=*) dir=${{a#*=}};; --connstring=*) conn=${{a#*=}};; --empty=*) exit 0;; \
              esac; done\n{copy}\n",
-            said.display()
+            args_file.display()
         ),
     );
     let from = remote(&primary, "replicator");
@@ -66,7 +66,7 @@ async fn replica_method_is_called_and_its_result_is_verified() {
     assert!(replica.verify_copy(None).await.expect_err("nothing was copied").says("PG_VERSION"));
     restore.extra.clear();
     run(&restore).await.expect("copied");
-    let text = std::fs::read_to_string(&said).expect("said");
+    let text = std::fs::read_to_string(&args_file).expect("said");
     let expected = format!(
         "--scope=demo --role=replica --datadir={} --connstring={} PGPASSFILE={}\n",
         replica.data_dir.display(),
@@ -75,9 +75,9 @@ async fn replica_method_is_called_and_its_result_is_verified() {
     );
     assert_eq!(text, expected);
     assert!(!text.contains("secret"), "no password in the arguments");
-    let primarys = primary.control().await.expect("control").system_identifier;
+    let primary_sysid = primary.control().await.expect("control").system_identifier;
     replica
-        .verify_copy(Some(&primarys))
+        .verify_copy(Some(&primary_sysid))
         .await
         .expect("a database cluster with the right system identifier");
     assert!(replica.verify_copy(Some("7")).await.expect_err("another's").says(
@@ -102,18 +102,18 @@ async fn replica_method_is_called_and_its_result_is_verified() {
 /// copy of that data has a different identity.
 #[tokio::test]
 async fn every_copy_gets_unique_id() {
-    let Some(mut place) = Place::new() else { return };
-    let primary = place.primary("one").await;
-    let replica = place.server("two");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let primary = fixture.primary("one").await;
+    let replica = fixture.server("two");
     assert_eq!(primary.copy_id().await, Ok(0), "the primary was not copied from another server");
-    let first = primary.name_copy().await.expect("named");
+    let first = primary.assign_copy_id().await.expect("named");
     assert_eq!(primary.copy_id().await, Ok(first));
     primary.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     let cp = format!("cp -a {}/. {}", primary.data_dir.display(), replica.data_dir.display());
-    let command = script(&place, "cp.sh", &cp);
+    let command = script(&fixture, "cp.sh", &cp);
     replica.run_method(&call(&command, false), &Remote::default(), &mut |_| {}).await.expect("0");
     assert_eq!(replica.copy_id().await, Ok(first), "the ID file was copied too");
-    let second = replica.name_copy().await.expect("named");
+    let second = replica.assign_copy_id().await.expect("named");
     assert!(second != first && second != 0);
     assert_eq!((replica.copy_id().await, primary.copy_id().await), (Ok(second), Ok(first)));
 }
@@ -122,14 +122,14 @@ async fn every_copy_gets_unique_id() {
 /// is replaced.
 #[tokio::test]
 async fn copy_id_from_earlier_state_directory_is_replaced() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.primary("one").await;
-    let first = server.number_copy().await.expect("drawn");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
+    let first = server.ensure_copy_id().await.expect("drawn");
     assert_eq!(server.knows_copy(first).await, Ok(true));
-    assert_eq!(server.number_copy().await, Ok(first), "a known ID is kept");
+    assert_eq!(server.ensure_copy_id().await, Ok(first), "a known ID is kept");
     std::fs::remove_file(server.state_dir.join("copy")).expect("the state file exists");
     assert_eq!(server.knows_copy(first).await, Ok(false));
-    let second = server.number_copy().await.expect("generate a new ID");
+    let second = server.ensure_copy_id().await.expect("generate a new ID");
     assert!(second != first && server.knows_copy(second).await == Ok(true));
 }
 
@@ -138,11 +138,11 @@ async fn copy_id_from_earlier_state_directory_is_replaced() {
 /// Spec: M-13.
 #[tokio::test]
 async fn replica_method_creates_data_directory_itself() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.server("one");
     let dir = server.data_dir.display();
     let command =
-        script(&place, "makes.sh", &format!("umask 022; mkdir {dir} && echo 15 > {dir}/x"));
+        script(&fixture, "makes.sh", &format!("umask 022; mkdir {dir} && echo 15 > {dir}/x"));
     let none = Remote::default();
     server.run_method(&call(&command, false), &none, &mut |_| {}).await.expect("mkdir succeeds");
     let mode = std::fs::metadata(&server.data_dir).expect("made").permissions().mode();
@@ -153,17 +153,20 @@ async fn replica_method_creates_data_directory_itself() {
 /// Spec: M-15, NL-2, EX-78.
 #[tokio::test]
 async fn replica_method_without_source_gets_no_passfile() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.server("one");
-    let said = server.state_dir.join("said");
-    let command =
-        script(&place, "said.sh", &format!("echo \"[$PGPASSFILE] $@\" > {}", said.display()));
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.server("one");
+    let args_file = server.state_dir.join("said");
+    let command = script(
+        &fixture,
+        "said.sh",
+        &format!("echo \"[$PGPASSFILE] $@\" > {}", args_file.display()),
+    );
     let restore = ReplicaMethod { command, name: "restore".into(), ..ReplicaMethod::default() };
     let told = MethodCall { scope: "demo", data_dir: &server.data_dir, connstring: "" };
     let arguments = custom_method::arguments(&restore, &told);
     let call = Call { arguments, ..call(&restore.command, false) };
     server.run_method(&call, &Remote::default(), &mut |_| {}).await.expect("exit 0");
-    let text = std::fs::read_to_string(&said).expect("said");
+    let text = std::fs::read_to_string(&args_file).expect("said");
     assert!(text.starts_with("[] --scope=demo"), "{text}");
     assert!(text.ends_with("--connstring=\n"), "{text}");
 }
@@ -171,11 +174,11 @@ async fn replica_method_without_source_gets_no_passfile() {
 /// Spec: M-19, EX-61.
 #[tokio::test]
 async fn copy_of_running_server_without_backup_label_is_rejected() {
-    let Some(mut place) = Place::new() else { return };
-    let primary = place.primary("one").await;
-    let replica = place.server("two");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let primary = fixture.primary("one").await;
+    let replica = fixture.server("two");
     let rsync = format!("cp -a {}/. {}", primary.data_dir.display(), replica.data_dir.display());
-    let command = script(&place, "cp.sh", &rsync);
+    let command = script(&fixture, "cp.sh", &rsync);
     let from = Remote::default();
     replica.run_method(&call(&command, false), &from, &mut |_| {}).await.expect("exit 0");
     std::fs::remove_file(replica.data_dir.join("postmaster.pid"))
@@ -192,21 +195,21 @@ async fn copy_of_running_server_without_backup_label_is_rejected() {
 /// Spec: M-16, M-17, EX-10.
 #[tokio::test]
 async fn replica_method_with_keep_data_sees_existing_files() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.server("one");
     std::fs::create_dir(&server.data_dir).expect("mkdir");
     std::fs::write(server.data_dir.join("half"), "a restore that was cut off").expect("write");
     own(&server, &server.data_dir);
     let dir = server.data_dir.display();
-    let command = script(&place, "delta.sh", &format!("cat {dir}/half; exit 7"));
+    let command = script(&fixture, "delta.sh", &format!("cat {dir}/half; exit 7"));
     let mut lines = vec![];
-    let mut hear = |news| {
-        if let News::Said(line) = news {
+    let mut on_progress = |news| {
+        if let CopyEvent::Said(line) = news {
             lines.push(line);
         }
     };
     let from = Remote::default();
-    let error = server.run_method(&call(&command, true), &from, &mut hear).await;
+    let error = server.run_method(&call(&command, true), &from, &mut on_progress).await;
     assert!(error.expect_err("exit 7").says("exit code 7: a restore that was cut off"));
     assert_eq!(lines, ["a restore that was cut off"]);
     assert!(server.data_dir.join("half").exists(), "a failure does not remove the data either");
@@ -215,15 +218,15 @@ async fn replica_method_with_keep_data_sees_existing_files() {
 /// Spec: T-2, T-3, EX-67.
 #[tokio::test]
 async fn canceling_replica_method_kills_its_children() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.server("one");
     let dir = server.data_dir.display();
     // The parent exits on SIGTERM without stopping the child, which would keep writing to the
     // directory.
     let body = format!(
         "mkdir {dir}\n(while :; do date >> {dir}/orphan; sleep 0.05; done) &\ntrap 'exit 0' TERM\nsleep 60 & wait"
     );
-    let command = script(&place, "parent.sh", &body);
+    let command = script(&fixture, "parent.sh", &body);
     let from = Remote::default();
     let mut ignore = |_| {};
     let call = call(&command, false);
@@ -238,9 +241,9 @@ async fn canceling_replica_method_kills_its_children() {
         ended = server.run_method(&call, &from, &mut ignore) => panic!("{ended:?}"),
         () = writes => {}
     }
-    let (began, mut before) = (Instant::now(), 0);
+    let (started, mut before) = (Instant::now(), 0);
     while size() != before {
-        assert!(began.elapsed() < LONG, "the child is still writing");
+        assert!(started.elapsed() < LONG, "the child is still writing");
         before = size();
         tokio::time::sleep(Duration::from_millis(400)).await;
     }
@@ -250,9 +253,9 @@ async fn canceling_replica_method_kills_its_children() {
 /// Spec: BB-2, BB-3, BB-6, BB-7, EX-3, EX-71.
 #[tokio::test]
 async fn basebackup_options_are_validated_before_any_change() {
-    let Some(mut place) = Place::new() else { return };
-    let primary = place.primary("one").await;
-    let replica = place.server("two");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let primary = fixture.primary("one").await;
+    let replica = fixture.server("two");
     let check = async |option: &str| replica.check_basebackup(&[option.to_owned()]).await;
     let error = check("--max-rat=1M").await.expect_err("unknown");
     assert!(error.says("has no option `--max-rat`"), "{error}");
@@ -297,23 +300,24 @@ async fn basebackup_options_are_validated_before_any_change() {
 /// Creates the tablespace `s` on the primary. Returns its directory and a corresponding directory
 /// for the replica.
 async fn tablespace(primary: &Server, replica: &Server) -> (PathBuf, PathBuf) {
-    let (there, here) = (primary.state_dir.join("space"), replica.state_dir.join("space"));
-    for (server, dir) in [(primary, &there), (replica, &here)] {
+    let (source_dir, target_dir) =
+        (primary.state_dir.join("space"), replica.state_dir.join("space"));
+    for (server, dir) in [(primary, &source_dir), (replica, &target_dir)] {
         std::fs::create_dir(dir).expect("mkdir");
         own(server, dir);
     }
-    sql(primary, &format!("CREATE TABLESPACE s LOCATION '{}'", there.display())).await;
-    (there, here)
+    sql(primary, &format!("CREATE TABLESPACE s LOCATION '{}'", source_dir.display())).await;
+    (source_dir, target_dir)
 }
 
 /// Spec: BB-1, BB-6, EX-72, W-3.
 #[tokio::test]
 async fn tablespaces_are_mapped_and_foreign_files_are_kept() {
-    let Some(mut place) = Place::new() else { return };
-    let primary = place.primary("one").await;
-    let replica = place.server("two");
-    let (there, here) = tablespace(&primary, &replica).await;
-    assert_eq!(tablespaces_of(&primary.connection).await, std::slice::from_ref(&there));
+    let Some(mut fixture) = Fixture::new() else { return };
+    let primary = fixture.primary("one").await;
+    let replica = fixture.server("two");
+    let (source_dir, target_dir) = tablespace(&primary, &replica).await;
+    assert_eq!(tablespaces_of(&primary.connection).await, std::slice::from_ref(&source_dir));
     sql(&primary, "CREATE TABLE t TABLESPACE s AS SELECT 42 AS x").await;
     let from = remote(&primary, "replicator");
     // On a single machine without a mapping, the target is the source's own tablespace directory.
@@ -322,25 +326,25 @@ async fn tablespaces_are_mapped_and_foreign_files_are_kept() {
         .await
         .expect_err("the tablespace directory is in use");
     assert!(error.says("not empty"), "{error}");
-    assert!(std::fs::read_dir(&there).expect("there").count() > 0);
+    assert!(std::fs::read_dir(&source_dir).expect("there").count() > 0);
     replica
         .clear_data_directory()
         .await
         .expect("the stale files of the failed copy can be removed");
     assert_eq!(sql(&primary, "SELECT x::text FROM t").await.as_deref(), Some("42"));
-    let mapping = format!("--tablespace-mapping={}={}", there.display(), here.display());
+    let mapping = format!("--tablespace-mapping={}={}", source_dir.display(), target_dir.display());
     replica.basebackup(&from, &[mapping], &mut |_| {}).await.expect("copied");
     replica.start(&files(&replica, Some(&primary)), LONG, Ready::Accepting).await.expect("start");
     assert_eq!(sql(&replica, "SELECT x::text FROM t").await.as_deref(), Some("42"));
     replica.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
-    std::fs::write(here.join("precious"), "not ours").expect("write");
+    std::fs::write(target_dir.join("precious"), "not ours").expect("write");
     replica.clear_data_directory().await.expect("cleared");
-    let left: Vec<PathBuf> = std::fs::read_dir(&here)
+    let left: Vec<PathBuf> = std::fs::read_dir(&target_dir)
         .expect("the tablespace directory is kept")
         .flatten()
         .map(|e| e.path())
         .collect();
-    assert_eq!(left, [here.join("precious")]);
+    assert_eq!(left, [target_dir.join("precious")]);
     assert_eq!(sql(&primary, "SELECT x::text FROM t").await.as_deref(), Some("42"));
 }
 
@@ -348,29 +352,29 @@ async fn tablespaces_are_mapped_and_foreign_files_are_kept() {
 /// leaves there when interrupted would block the next base backup.
 #[tokio::test]
 async fn interrupted_basebackup_leaves_no_stale_tablespace() {
-    let Some(mut place) = Place::new() else { return };
-    let primary = place.primary("one").await;
-    let replica = place.server("two");
-    let (there, here) = tablespace(&primary, &replica).await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let primary = fixture.primary("one").await;
+    let replica = fixture.server("two");
+    let (source_dir, target_dir) = tablespace(&primary, &replica).await;
     sql(&primary, "CREATE TABLE t TABLESPACE s AS SELECT * FROM generate_series(1, 50000) x").await;
-    let from = Remote { tablespaces: vec![there.clone()], ..remote(&primary, "replicator") };
-    let mapping = format!("--tablespace-mapping={}={}", there.display(), here.display());
+    let from = Remote { tablespaces: vec![source_dir.clone()], ..remote(&primary, "replicator") };
+    let mapping = format!("--tablespace-mapping={}={}", source_dir.display(), target_dir.display());
     let slow = [mapping.clone(), "--max-rate=32".to_owned()];
-    let count = || std::fs::read_dir(&here).expect("there").count();
+    let count = || std::fs::read_dir(&target_dir).expect("there").count();
     let filled = async {
         while count() == 0 {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    let heard = &mut |_: News| {};
+    let ignore_progress = &mut |_: CopyEvent| {};
     tokio::select! {
-        ended = replica.basebackup(&from, &slow, heard) => panic!("{ended:?}"),
+        ended = replica.basebackup(&from, &slow, ignore_progress) => panic!("{ended:?}"),
         () = filled => {}
     }
-    std::fs::write(here.join("precious"), "not ours").expect("write");
+    std::fs::write(target_dir.join("precious"), "not ours").expect("write");
     replica.clear_data_directory().await.expect("cleared");
     assert_eq!(count(), 1, "only the foreign file remains");
-    std::fs::remove_file(here.join("precious")).expect("the foreign file exists");
+    std::fs::remove_file(target_dir.join("precious")).expect("the foreign file exists");
     replica.basebackup(&from, &[mapping], &mut |_| {}).await.expect("copied");
 }
 
@@ -378,23 +382,23 @@ async fn interrupted_basebackup_leaves_no_stale_tablespace() {
 /// seemingly nothing to clear, every later base backup would find them in use.
 #[tokio::test]
 async fn basebackup_that_loses_source_leaves_no_stale_tablespace() {
-    let Some(mut place) = Place::new() else { return };
-    let primary = place.primary("one").await;
-    let replica = place.server("two");
-    let (there, here) = tablespace(&primary, &replica).await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let primary = fixture.primary("one").await;
+    let replica = fixture.server("two");
+    let (source_dir, target_dir) = tablespace(&primary, &replica).await;
     sql(&primary, "CREATE TABLE t TABLESPACE s AS SELECT * FROM generate_series(1, 50000) x").await;
-    let from = Remote { tablespaces: vec![there.clone()], ..remote(&primary, "replicator") };
-    let mapping = format!("--tablespace-mapping={}={}", there.display(), here.display());
+    let from = Remote { tablespaces: vec![source_dir.clone()], ..remote(&primary, "replicator") };
+    let mapping = format!("--tablespace-mapping={}={}", source_dir.display(), target_dir.display());
     let slow = [mapping.clone(), "--max-rate=32".to_owned()];
-    let is_filled = || std::fs::read_dir(&here).expect("there").count() > 0;
-    let death = async {
+    let is_filled = || std::fs::read_dir(&target_dir).expect("there").count() > 0;
+    let stop_source = async {
         while !is_filled() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         primary.stop(StopMode::Immediate, None).await.expect("stop");
     };
-    let heard = &mut |_: News| {};
-    let (copied, ()) = tokio::join!(replica.basebackup(&from, &slow, heard), death);
+    let ignore_progress = &mut |_: CopyEvent| {};
+    let (copied, ()) = tokio::join!(replica.basebackup(&from, &slow, ignore_progress), stop_source);
     copied.expect_err("the source has stopped");
     assert!(is_filled());
     if replica.inspect().await.expect("look").data != DataDirectory::Empty {
@@ -407,10 +411,10 @@ async fn basebackup_that_loses_source_leaves_no_stale_tablespace() {
 /// Spec: E-1, E-2, W-1, W-2, EX-69, EX-70.
 #[tokio::test]
 async fn symlinks_and_mount_points_are_preserved() {
-    let Some(mut place) = Place::new() else { return };
-    let primary = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let primary = fixture.primary("one").await;
     let from = remote(&primary, "replicator");
-    let linked = place.server("two");
+    let linked = fixture.server("two");
     let real = linked.state_dir.join("real");
     std::fs::create_dir(&real).expect("mkdir");
     own(&linked, &real);
@@ -421,7 +425,7 @@ async fn symlinks_and_mount_points_are_preserved() {
         linked.clear_data_directory().await.expect("cleared");
         assert!(linked.data_dir.is_symlink() && real.is_dir());
     }
-    let mounted = place.server("three");
+    let mounted = fixture.server("three");
     let Some(_mount) = Mount::tmpfs(&mounted.data_dir) else { return };
     std::fs::create_dir(mounted.data_dir.join("lost+found")).expect("mkdir");
     for _ in 0..2 {
@@ -438,9 +442,9 @@ async fn symlinks_and_mount_points_are_preserved() {
 /// Spec: EX-73.
 #[tokio::test]
 async fn full_disk_is_reported_and_can_be_cleared() {
-    let Some(mut place) = Place::new() else { return };
-    let primary = place.primary("one").await;
-    let replica = place.server("two");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let primary = fixture.primary("one").await;
+    let replica = fixture.server("two");
     let Some(_mount) = Mount::tmpfs_of(&replica.data_dir, "16m") else { return };
     let from = remote(&primary, "replicator");
     let error = replica.basebackup(&from, &[], &mut |_| {}).await.expect_err("full");
@@ -454,9 +458,9 @@ async fn full_disk_is_reported_and_can_be_cleared() {
 /// Spec: EX-63, EX-77.
 #[tokio::test]
 async fn source_crash_or_rejection_is_reported() {
-    let Some(mut place) = Place::new() else { return };
-    let primary = place.primary("one").await;
-    let replica = place.server("two");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let primary = fixture.primary("one").await;
+    let replica = fixture.server("two");
     let wrong = Remote {
         passfile: format!("127.0.0.1:{}:*:replicator:wrong", primary.connection.port),
         ..remote(&primary, "replicator")
@@ -465,17 +469,18 @@ async fn source_crash_or_rejection_is_reported() {
     assert!(error.says("password authentication failed"), "{error}");
     let from = remote(&primary, "replicator");
     let slow = ["--max-rate=32k".to_owned()];
-    let (tell, mut told) = tokio::sync::mpsc::unbounded_channel();
-    let mut hear = |news| {
-        tell.send(news).ok();
+    let (sender, mut told) = tokio::sync::mpsc::unbounded_channel();
+    let mut on_progress = |news| {
+        sender.send(news).ok();
     };
-    let copying = replica.basebackup(&from, &slow, &mut hear);
-    let death = async {
-        let is_begun = async { while !matches!(told.recv().await, Some(News::Bytes(_))) {} };
-        tokio::time::timeout(LONG, is_begun).await.expect("the base backup reports progress");
+    let copying = replica.basebackup(&from, &slow, &mut on_progress);
+    let stop_source = async {
+        let first_progress =
+            async { while !matches!(told.recv().await, Some(CopyEvent::Bytes(_))) {} };
+        tokio::time::timeout(LONG, first_progress).await.expect("the base backup reports progress");
         primary.stop(StopMode::Immediate, None).await.expect("stop");
     };
-    let (copied, ()) = tokio::join!(copying, death);
+    let (copied, ()) = tokio::join!(copying, stop_source);
     let error = copied.expect_err("the source has stopped");
     assert!(error.says("pg_basebackup"), "{error}");
     assert_eq!(replica.presence(), Ok(Default::default()));
@@ -484,15 +489,16 @@ async fn source_crash_or_rejection_is_reported() {
 /// The child would write into the data that the next method restores.
 #[tokio::test]
 async fn detached_child_of_bootstrap_method_is_killed() {
-    let Some(mut place) = Place::new() else { return };
-    let server = place.server("one");
-    let note = server.state_dir.join("child");
-    let body = format!("setsid sleep 600 > /dev/null 2>&1 & echo $! > {}; exit 5", note.display());
-    let command = script(&place, "leaves.sh", &body);
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.server("one");
+    let pid_file = server.state_dir.join("child");
+    let body =
+        format!("setsid sleep 600 > /dev/null 2>&1 & echo $! > {}; exit 5", pid_file.display());
+    let command = script(&fixture, "leaves.sh", &body);
     let method = CustomMethod { command, ..CustomMethod::default() };
     let error = server.custom_bootstrap(&method, "demo").await.expect_err("the method fails");
     assert!(error.says("exit code 5"), "{error}");
-    let pid = std::fs::read_to_string(&note).expect("noted");
+    let pid = std::fs::read_to_string(&pid_file).expect("noted");
     assert!(
         std::fs::read_link(format!("/proc/{}/cwd", pid.trim())).is_err(),
         "the child is still running"

@@ -9,21 +9,21 @@ use surus::host::postgres::postmaster::start::Ready;
 use surus::host::postgres::provision::basebackup::Remote;
 use surus::pure::cluster::facts::DataDirectory;
 use surus::pure::cluster::facts::sql::SqlFacts;
-use surus::pure::cluster::failover::data_loss::parted;
+use surus::pure::cluster::failover::data_loss::divergence_point;
 use surus::pure::operation::{Operation, Report, Source, StopMode};
 
 use crate::contract::Site;
 use crate::harness::*;
-use crate::operations::Real;
-use crate::slow_start::{created, must, standby, stop};
+use crate::operations::RealNode;
+use crate::slow_start::{bootstrapped_node, execute_ok, standby, stop};
 
-fn streams(facts: &SqlFacts) -> bool {
+fn is_streaming(facts: &SqlFacts) -> bool {
     facts.replication_state.as_deref() == Some("streaming")
 }
 
 /// Promotes the replica and writes to both servers, so that they diverge.
-async fn part(old: &Server, new: &Server) {
-    facts_when(new, streams).await;
+async fn diverge(old: &Server, new: &Server) {
+    facts_when(new, is_streaming).await;
     new.promote(LONG).await.expect("promoted");
     new.checkpoint().await.expect("checkpoint");
     sql(old, "CREATE TABLE lost AS SELECT 1 AS x").await;
@@ -31,18 +31,18 @@ async fn part(old: &Server, new: &Server) {
 }
 
 /// Returns a primary and its promoted replica, which have diverged.
-async fn parted_servers(place: &mut Place) -> (Server, Server) {
-    let one = place.primary("one").await;
-    let two = place.replica("two", &one).await;
-    part(&one, &two).await;
+async fn diverged_servers(fixture: &mut Fixture) -> (Server, Server) {
+    let one = fixture.primary("one").await;
+    let two = fixture.replica("two", &one).await;
+    diverge(&one, &two).await;
     (one, two)
 }
 
-async fn rewound(server: &Server, leader: &Server) {
+async fn rewind_and_verify(server: &Server, leader: &Server) {
     server.rewind(&remote(leader, "rewinder"), &[], LONG).await.expect("rewound");
     server.write_passfile(&remote(leader, "replicator").passfile).await.expect("passfile");
     server.start(&files(server, Some(leader)), LONG, Ready::Accepting).await.expect("start");
-    facts_when(server, |facts| streams(facts) && facts.timeline == 2).await;
+    facts_when(server, |facts| is_streaming(facts) && facts.timeline == 2).await;
     let found = "SELECT to_regclass('lost') IS NULL AND to_regclass('kept') IS NOT NULL";
     assert_eq!(sql(server, found).await.as_deref(), Some("t"));
 }
@@ -51,8 +51,8 @@ async fn rewound(server: &Server, leader: &Server) {
 /// otherwise require a new base backup there.
 #[tokio::test]
 async fn crashed_primary_with_external_config_is_rewound() {
-    let Some(mut place) = Place::new() else { return };
-    let mut one = place.server("one");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let mut one = fixture.server("one");
     let etc = one.state_dir.join("etc");
     std::fs::create_dir(&etc).expect("mkdir");
     own(&one, &etc);
@@ -64,33 +64,33 @@ async fn crashed_primary_with_external_config_is_rewound() {
     one.create_roles(&roles()).await.expect("roles");
     std::fs::remove_file(one.data_dir.join("postgresql.conf"))
         .expect("initdb created postgresql.conf");
-    let two = place.replica("two", &one).await;
-    part(&one, &two).await;
+    let two = fixture.replica("two", &one).await;
+    diverge(&one, &two).await;
     one.stop(StopMode::Immediate, None).await.expect("stop");
-    rewound(&one, &two).await;
+    rewind_and_verify(&one, &two).await;
 }
 
 /// Crash recovery finishes with a checkpoint, which must not remove the WAL that pg_rewind reads
 /// next.
 #[tokio::test]
 async fn crashed_primary_without_wal_keep_size_is_rewound() {
-    let Some(mut place) = Place::new() else { return };
-    let (one, two) = parted_servers(&mut place).await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let (one, two) = diverged_servers(&mut fixture).await;
     sql(&one, "ALTER SYSTEM SET wal_keep_size = 0").await;
     for _ in 0..3 {
         sql(&one, "INSERT INTO lost VALUES (2)").await;
         sql(&one, "SELECT pg_catalog.pg_switch_wal()").await;
     }
     one.stop(StopMode::Immediate, None).await.expect("stop");
-    rewound(&one, &two).await;
+    rewind_and_verify(&one, &two).await;
 }
 
 /// Clients that verify the host name reject another server's certificate. Source:
 /// hapostgres/pg_auto_failover#773.
 #[tokio::test]
 async fn rewind_and_basebackup_preserve_server_certificate() {
-    let Some(mut place) = Place::new() else { return };
-    let (one, two) = parted_servers(&mut place).await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let (one, two) = diverged_servers(&mut fixture).await;
     for (server, text) in [(&one, "one's"), (&two, "two's")] {
         for name in ["server.crt", "server.key"] {
             let path = server.data_dir.join(name);
@@ -100,7 +100,7 @@ async fn rewind_and_basebackup_preserve_server_certificate() {
     }
     let certificate = || std::fs::read_to_string(one.data_dir.join("server.crt")).expect("there");
     one.stop(StopMode::Immediate, None).await.expect("stop");
-    rewound(&one, &two).await;
+    rewind_and_verify(&one, &two).await;
     assert_eq!(certificate(), "one's");
     one.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     one.clear_data_directory().await.expect("cleared");
@@ -114,8 +114,8 @@ async fn rewind_and_basebackup_preserve_server_certificate() {
 /// it cannot write. Source: sorintlab/stolon#468, cloudnative-pg/cloudnative-pg#3698.
 #[tokio::test]
 async fn server_with_symlinks_and_read_only_files_is_rewound() {
-    let Some(mut place) = Place::new() else { return };
-    let (one, two) = parted_servers(&mut place).await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let (one, two) = diverged_servers(&mut fixture).await;
     for server in [&one, &two] {
         let (logs, key) = (server.state_dir.join("logs"), server.data_dir.join("server.key"));
         std::fs::create_dir(&logs).expect("mkdir");
@@ -126,7 +126,7 @@ async fn server_with_symlinks_and_read_only_files_is_rewound() {
         own(server, &key);
     }
     one.stop(StopMode::Immediate, None).await.expect("stop");
-    rewound(&one, &two).await;
+    rewind_and_verify(&one, &two).await;
     let logs = std::fs::read_link(one.data_dir.join("log")).expect("the symlink is restored");
     assert_eq!(logs, one.state_dir.join("logs"));
 }
@@ -134,12 +134,13 @@ async fn server_with_symlinks_and_read_only_files_is_rewound() {
 /// Only the WAL of a crashed primary shows how far it had written.
 #[tokio::test]
 async fn commits_missing_on_new_leader_are_counted() {
-    let Some(mut place) = Place::new() else { return };
-    let (one, two) = parted_servers(&mut place).await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let (one, two) = diverged_servers(&mut fixture).await;
     sql(&one, "INSERT INTO lost SELECT generate_series(1, 1000)").await;
     one.stop(StopMode::Immediate, None).await.expect("stop");
     let leader = one.lineage(&remote(&two, "replicator")).await.expect("lineage");
-    let left = parted(1, None, &leader, false).expect("the new leader branched off timeline 1");
+    let left =
+        divergence_point(1, None, &leader, false).expect("the new leader branched off timeline 1");
     let (end, commits) = one.wal_from(1, left.at).await.expect("the WAL is in pg_wal");
     // Each row has a separate WAL record. Autovacuum may also commit.
     assert!((2..500).contains(&commits) && end > left.at, "{commits} up to {end}");
@@ -151,21 +152,21 @@ async fn commits_missing_on_new_leader_are_counted() {
 /// PostgreSQL refuses to run crash recovery while a signal file exists.
 #[tokio::test]
 async fn crashed_standby_is_rewound() {
-    let Some(mut place) = Place::new() else { return };
-    let one = place.primary("one").await;
-    let two = place.replica("two", &one).await;
-    let three = place.replica("three", &one).await;
-    part(&one, &two).await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let one = fixture.primary("one").await;
+    let two = fixture.replica("two", &one).await;
+    let three = fixture.replica("three", &one).await;
+    diverge(&one, &two).await;
     let end = facts(&one).await.flush_lsn;
     facts_when(&three, |facts| facts.replay_lsn >= end).await;
     three.stop(StopMode::Immediate, None).await.expect("stop");
     three.mark_finished().expect("mark the base backup as complete");
-    rewound(&three, &two).await;
+    rewind_and_verify(&three, &two).await;
 
     // Crash recovery appends WAL that no other server has, even if nothing is rewound.
     three.stop(StopMode::Immediate, None).await.expect("stop");
-    let nobody = Remote { conninfo: "host=127.0.0.1 port=1".into(), ..Remote::default() };
-    three.rewind(&nobody, &[], LONG).await.expect_err("the source is unreachable");
+    let unreachable = Remote { conninfo: "host=127.0.0.1 port=1".into(), ..Remote::default() };
+    three.rewind(&unreachable, &[], LONG).await.expect_err("the source is unreachable");
     assert_eq!(
         three.unfinished(),
         Ok(Some("rewind".into())),
@@ -175,25 +176,25 @@ async fn crashed_standby_is_rewound() {
 
 /// Replaces the server's pg_rewind with a shell script.
 pub fn replace_pg_rewind(server: &mut Server, script: &str) {
-    let programs = server.state_dir.join("bin");
-    std::fs::create_dir(&programs).expect("mkdir");
+    let fake_bin_dir = server.state_dir.join("bin");
+    std::fs::create_dir(&fake_bin_dir).expect("mkdir");
     for name in ["postgres", "pg_controldata"] {
-        symlink(server.bin_dir.join(name), programs.join(name)).expect("link");
+        symlink(server.bin_dir.join(name), fake_bin_dir.join(name)).expect("link");
     }
-    let rewind = programs.join("pg_rewind");
+    let rewind = fake_bin_dir.join("pg_rewind");
     let text = format!("#!/bin/sh\ntest \"$1\" = --help && exit\n{script}\n");
     std::fs::write(&rewind, text).expect("written");
     std::fs::set_permissions(&rewind, PermissionsExt::from_mode(0o755)).expect("chmod");
-    open_to_all(&programs);
-    server.bin_dir = programs;
+    open_to_all(&fake_bin_dir);
+    server.bin_dir = fake_bin_dir;
 }
 
 /// The directory contains a mix of the leader's files and the original files, and PostgreSQL would
 /// start on it.
 #[tokio::test]
 async fn partly_rewound_data_is_incomplete() {
-    let Some(mut place) = Place::new() else { return };
-    let mut server = place.primary("one").await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let mut server = fixture.primary("one").await;
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     replace_pg_rewind(&mut server, "echo 'pg_rewind: need to copy 5 MB' >&2; exit 1");
     server.rewind(&remote(&server, "rewinder"), &[], LONG).await.expect_err("pg_rewind aborts");
@@ -207,42 +208,42 @@ pub fn source(of: &Server, host: &str) -> Source {
 }
 
 /// Returns a node that runs as the primary, and a replica that streams from it.
-async fn streaming_pair(place: &mut Place) -> (Real, Server) {
-    let site = created(place.dir.path(), "").await;
-    let server = site.0.server().expect("the node has a server");
+async fn streaming_pair(fixture: &mut Fixture) -> (RealNode, Server) {
+    let daemon = bootstrapped_node(fixture.dir.path(), "").await;
+    let server = daemon.0.server().expect("the node has a server");
     server.create_roles(&roles()).await.expect("roles");
-    let mut other = place.replica("other", &server).await;
+    let mut other = fixture.replica("other", &server).await;
     other.connection.password = server.connection.password.clone();
-    facts_when(&other, streams).await;
-    (site, other)
+    facts_when(&other, is_streaming).await;
+    (daemon, other)
 }
 
 /// Returns a former leader that is still running and has diverged, and the replica that was
 /// promoted to replace it.
-pub async fn former_leader(place: &mut Place) -> (Real, Source) {
-    let (site, other) = streaming_pair(place).await;
+pub async fn former_leader(fixture: &mut Fixture) -> (RealNode, Source) {
+    let (daemon, other) = streaming_pair(fixture).await;
     assert_eq!(other.promote(LONG).await.expect("promoted").0, 2);
-    let server = site.0.server().expect("the node has a server");
+    let server = daemon.0.server().expect("the node has a server");
     sql(&server, "CREATE TABLE lost AS SELECT 1 AS x").await;
-    (site, source(&other, "127.0.0.1"))
+    (daemon, source(&other, "127.0.0.1"))
 }
 
 /// A rewind removes these commits, so they cannot be counted afterwards.
 #[actix::test]
 async fn lost_commits_are_recorded_before_rewind() {
-    let Some(mut place) = Place::new() else { return };
-    let (mut site, source) = former_leader(&mut place).await;
-    must(&mut site, stop(StopMode::Fast)).await;
-    let report = site.execute(Operation::CheckDivergence { source }).await.expect("compared");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let (mut daemon, source) = former_leader(&mut fixture).await;
+    execute_ok(&mut daemon, stop(StopMode::Fast)).await;
+    let report = daemon.execute(Operation::CheckDivergence { source }).await.expect("compared");
     assert!(matches!(report, Report::Diverged { yes: true, .. }), "{report:?}");
-    let noted = async {
-        while site.0.view().cluster.losses.is_empty() {
-            site.0.until_view_changes(Duration::from_secs(1)).await;
+    let recorded = async {
+        while daemon.0.view().cluster.losses.is_empty() {
+            daemon.0.until_view_changes(Duration::from_secs(1)).await;
         }
     };
-    tokio::time::timeout(LONG, noted).await.expect("the loss is in the replicated state");
+    tokio::time::timeout(LONG, recorded).await.expect("the loss is in the replicated state");
     let found =
-        site.0.view().cluster.losses[0].found.clone().expect("the former leader's WAL was read");
+        daemon.0.view().cluster.losses[0].found.clone().expect("the former leader's WAL was read");
     assert!(found.member == "n1" && found.commits > 0, "{found:?}");
 }
 
@@ -250,30 +251,30 @@ async fn lost_commits_are_recorded_before_rewind() {
 /// lead.
 #[actix::test]
 async fn rewind_leaves_data_intact_when_leader_is_unreachable() {
-    let Some(mut place) = Place::new() else { return };
-    let (mut site, source) = former_leader(&mut place).await;
-    must(&mut site, stop(StopMode::Immediate)).await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let (mut daemon, source) = former_leader(&mut fixture).await;
+    execute_ok(&mut daemon, stop(StopMode::Immediate)).await;
     let gone = Source { port: 1, ..source };
     let report =
-        site.execute(Operation::Rewind { source: gone }).await.expect("no rewind is attempted");
+        daemon.execute(Operation::Rewind { source: gone }).await.expect("no rewind is attempted");
     assert!(matches!(report, Report::Diverged { yes: true, .. }), "{report:?}");
-    assert_eq!(site.0.server().expect("the node has a server").unfinished(), Ok(None));
-    must(&mut site, standby()).await;
+    assert_eq!(daemon.0.server().expect("the node has a server").unfinished(), Ok(None));
+    execute_ok(&mut daemon, standby()).await;
 }
 
 /// Two servers have each started a timeline 2 independently. pg_rewind compares only timeline IDs
 /// and would mistake one server's WAL for the other's.
 #[actix::test]
 async fn rewind_is_refused_on_timeline_id_collision() {
-    let Some(mut place) = Place::new() else { return };
-    let (mut site, source) = former_leader(&mut place).await;
+    let Some(mut fixture) = Fixture::new() else { return };
+    let (mut daemon, source) = former_leader(&mut fixture).await;
     for operation in
         [stop(StopMode::Fast), standby(), Operation::Promote { timeline: 0 }, stop(StopMode::Fast)]
     {
-        must(&mut site, operation).await;
+        execute_ok(&mut daemon, operation).await;
     }
     let refused =
-        site.execute(Operation::Rewind { source }).await.expect_err("the histories differ");
+        daemon.execute(Operation::Rewind { source }).await.expect_err("the histories differ");
     assert!(refused.says("pg_rewind would mix two different timeline histories"), "{refused}");
 }
 
@@ -281,19 +282,19 @@ async fn rewind_is_refused_on_timeline_id_collision() {
 /// leader on the same timeline. It would rejoin with rows that no other node has.
 #[actix::test]
 async fn second_primary_on_same_timeline_is_detected_as_diverged() {
-    let Some(mut place) = Place::new() else { return };
-    let (mut site, other) = streaming_pair(&mut place).await;
-    let server = site.0.server().expect("the node has a server");
+    let Some(mut fixture) = Fixture::new() else { return };
+    let (mut daemon, other) = streaming_pair(&mut fixture).await;
+    let server = daemon.0.server().expect("the node has a server");
     other.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     other.start(&files(&other, None), LONG, Ready::ReadWrite).await.expect("start as a primary");
     sql(&server, "CREATE TABLE alone AS SELECT 1 AS x").await;
-    server.number_copy().await.expect("assign a copy ID");
-    must(&mut site, stop(StopMode::Fast)).await;
+    server.ensure_copy_id().await.expect("assign a copy ID");
+    execute_ok(&mut daemon, stop(StopMode::Fast)).await;
     let source = source(&other, "127.0.0.1");
     let compare = Operation::CheckDivergence { source: source.clone() };
-    let report = site.execute(compare).await.expect("compared");
+    let report = daemon.execute(compare).await.expect("compared");
     assert!(matches!(report, Report::Diverged { yes: true, .. }), "{report:?}");
     let refused =
-        site.execute(Operation::Rewind { source }).await.expect_err("the histories differ");
+        daemon.execute(Operation::Rewind { source }).await.expect_err("the histories differ");
     assert!(refused.says("pg_rewind would mix two different timeline histories"), "{refused}");
 }

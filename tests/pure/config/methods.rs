@@ -11,11 +11,11 @@ fn named_bootstrap_method_is_validated() {
     assert!(faults(&base)[0].starts_with("surus.yml:6: bootstrap.method: refers to the section"));
     let no_command = format!("{base}  pitr:\n    scope: x\n");
     assert!(faults(&no_command)[0].starts_with("surus.yml:7: bootstrap.pitr.command: is missing"));
-    let whole = format!(
+    let complete = format!(
         "{base}  pitr:\n    command: restore -x 'a b'\n    keep: [1, 2]\n    datadir: /x\n    \
          recovery_conf: {{recovery_target_time: '2026-01-01'}}\n"
     );
-    let config = read(&whole).expect("valid");
+    let config = read(&complete).expect("valid");
     let bootstrap = config.bootstrap.expect("bootstrap");
     let method = bootstrap.custom("pitr").expect("a method").clone();
     assert_eq!((bootstrap.dcs, method.name.as_str()), (json!({}), "pitr"));

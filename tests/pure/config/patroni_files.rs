@@ -42,8 +42,13 @@ postgresql:
 
     let both = read(&format!("name: n\n{text}")).expect("the configuration is valid");
     assert_eq!(both.name, "n");
-    let told = "surus.yml:6: postgresql.name: has no effect because the top-level `name` is set";
-    assert!(both.warnings.iter().any(|said| said.starts_with(told)), "{:?}", both.warnings);
+    let expected =
+        "surus.yml:6: postgresql.name: has no effect because the top-level `name` is set";
+    assert!(
+        both.warnings.iter().any(|message| message.starts_with(expected)),
+        "{:?}",
+        both.warnings
+    );
     let wrong = faults(&text.replace("pod-0", "a/b"));
     assert!(wrong[0].starts_with("surus.yml:5: postgresql.name: "), "{wrong:?}");
 }
@@ -90,9 +95,9 @@ fn bootstrap_and_postgresql_sections_match_patroni() {
 /// Spec: CL-8.
 #[test]
 fn raft_controller_config_reports_missing_witness_keys() {
-    let said = faults("raft: {data_dir: /r, self_addr: 10.0.0.1:2222}\n").join("\n");
+    let message = faults("raft: {data_dir: /r, self_addr: 10.0.0.1:2222}\n").join("\n");
     for key in ["scope", "name", "restapi.listen"] {
-        assert!(said.contains(&format!(": {key}: ")), "{key}: {said}");
+        assert!(message.contains(&format!(": {key}: ")), "{key}: {message}");
     }
 }
 
@@ -107,9 +112,9 @@ fn ineffective_recovery_settings_warn() {
         "{WITNESS}postgresql: {{listen: '10.0.0.1:5432', data_dir: /p, \
          authentication: {users}, recovery_conf: {conf}}}\n"
     );
-    let mut told = read(&text).expect("the configuration is valid").warnings;
-    told.retain(|said| said.contains("postgresql.recovery_conf."));
+    let mut expected = read(&text).expect("the configuration is valid").warnings;
+    expected.retain(|message| message.contains("postgresql.recovery_conf."));
     let wanted = ["Recovery_Target_Time: has no effect", "work_mem: is not a recovery setting"];
-    let is_told = |one: &str| told.iter().any(|said| said.contains(one));
-    assert!(told.len() == 2 && wanted.into_iter().all(is_told), "{told:?}");
+    let is_reported = |one: &str| expected.iter().any(|message| message.contains(one));
+    assert!(expected.len() == 2 && wanted.into_iter().all(is_reported), "{expected:?}");
 }

@@ -17,18 +17,18 @@ fn upgrade(net: &mut Net, i: usize) {
 fn members_publish_keys_ten_minutes_after_last_upgrade() {
     let mut net = Net::new(3);
     net.run(8000);
-    let told = |net: &Net| {
+    let published_keys = |net: &Net| {
         let members = net.cores[0].cluster().members.values();
         members.filter(|member| member.key.is_some()).count()
     };
     (0..2).for_each(|i| upgrade(&mut net, i));
     net.run(700_000);
-    assert_eq!(told(&net), 0, "the remaining old node could not read the keys");
+    assert_eq!(published_keys(&net), 0, "the remaining old node could not read the keys");
     upgrade(&mut net, 2);
     net.run(590_000);
-    assert_eq!(told(&net), 0, "the upgrade can still be rolled back");
+    assert_eq!(published_keys(&net), 0, "the upgrade can still be rolled back");
     net.run(20_000);
-    assert_eq!(told(&net), 3);
+    assert_eq!(published_keys(&net), 3);
 }
 
 /// The operator has confirmed that the new version works.
@@ -58,10 +58,10 @@ fn repeated_join_request_resends_address_book() {
     net.run(8000);
     let arbiter =
         net.cores[0].group().expect("the node is in the Raft group").leader() as usize - 100;
-    let (asked, asks) = ((arbiter + 1) % 3, (arbiter + 2) % 3);
+    let (contacted, asks) = ((arbiter + 1) % 3, (arbiter + 2) % 3);
     let id = 100 + asks as u64;
-    let message = PeerMessage::join(id, net.cores[asked].cluster().members[&id].clone());
-    let step = net.cores[asked].handle(net.now, Input::Peer { from: id, message });
+    let message = PeerMessage::join(id, net.cores[contacted].cluster().members[&id].clone());
+    let step = net.cores[contacted].handle(net.now, Input::Peer { from: id, message });
     let Ok(outputs) = step.persist(|_| Ok::<(), std::convert::Infallible>(()));
     let is_book = |output: &Output| match output {
         Output::SendPeer { addr, message: PeerMessage::Book(book) } => {
@@ -70,12 +70,12 @@ fn repeated_join_request_resends_address_book() {
         _ => false,
     };
     assert!(outputs.iter().any(is_book), "{outputs:?}");
-    let is_passed_on = |output: &Output| match output {
+    let is_forwarded = |output: &Output| match output {
         Output::SendPeer { addr, message: PeerMessage::Join { .. } } => Net::index(addr) == arbiter,
         _ => false,
     };
     assert!(
-        outputs.iter().any(is_passed_on),
+        outputs.iter().any(is_forwarded),
         "the request is forwarded to the arbiter: {outputs:?}"
     );
 }
@@ -102,7 +102,7 @@ fn member_with_changed_address_is_dialed_at_new_address() {
     let dials = |net: &Net, i: usize| net.cores[i].targets().contains(&member.raft_addr);
     (0..3).filter(|i| *i != moved).for_each(|i| asks(&mut net, i));
     assert!(!dials(&net, holder), "the member is still connected at its old address");
-    net.dies(moved);
+    net.kill(moved);
     net.run(3000);
     let other = (0..3).find(|i| *i != holder && *i != moved).expect("three");
     for by in [holder, other] {
@@ -120,7 +120,7 @@ fn moved_member_without_quorum_is_dialed_only_on_command() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let gone: Vec<usize> = (0..3).filter(|i| *i != holder).collect();
-    gone.iter().for_each(|i| net.dies(*i));
+    gone.iter().for_each(|i| net.kill(*i));
     net.run(10_000);
     let (id, addr) = (100 + gone[0] as u64, format!("10.0.0.9:{}", 9000 + gone[0]));
     let known = net.cores[holder].cluster().members[&id].clone();
@@ -142,9 +142,9 @@ fn node_with_lost_state_replaces_its_old_member() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let arbiter = net.arbiter();
-    let lost = net.third(holder);
+    let lost = net.bystander(holder);
     let former = 100 + lost as u64;
-    net.dies(lost);
+    net.kill(lost);
     net.run(3000);
     let member = net.cores[holder].cluster().members[&former].clone();
     let greeting = Greeting { id: 900, ..net.greeting(lost) };
@@ -164,7 +164,7 @@ fn node_without_quorum_trusts_non_member_partner() {
     let mut net = Net::new(4).without(3);
     net.run(4000);
     let holder = net.create_cluster();
-    (0..3).filter(|i| *i != holder).for_each(|i| net.dies(i));
+    (0..3).filter(|i| *i != holder).for_each(|i| net.kill(i));
     net.run(10_000);
     net.leave_behind(holder, 9003, None);
     assert_eq!(net.halted, [(holder, "left behind".to_owned())]);
@@ -175,10 +175,10 @@ fn address_book_includes_member_keys() {
     let mut net = Net::new(3);
     net.create_cluster();
     let key = NodeKey([9; 32]);
-    let book = [(900, Named::Known { addr: "127.0.0.1:9009".into(), key })].into();
+    let book = [(900, BookEntry::Known { addr: "127.0.0.1:9009".into(), key })].into();
     net.queue.push_back((0, Input::Peer { from: 101, message: PeerMessage::Book(book) }));
     net.run(20);
-    assert!(net.cores[0].known_keys().is_of_member(key));
+    assert!(net.cores[0].known_keys().is_member_key(key));
 }
 
 /// A machine was cloned together with its `raft.data_dir`. If both copies ran, both would renew the
@@ -187,13 +187,13 @@ fn address_book_includes_member_keys() {
 fn only_clone_at_recorded_address_keeps_running() {
     let mut net = Net::new(3);
     net.run(8000);
-    let ends = |net: &mut Net| {
+    let halts = |net: &mut Net| {
         let step = net.cores[0].handle(net.now, Input::Copied { reason: "copied".into() });
         let Ok(outputs) = step.persist(|_| Ok::<(), std::convert::Infallible>(()));
         outputs.contains(&Output::Halt("copied".into()))
     };
-    assert!(!ends(&mut net));
+    assert!(!halts(&mut net));
     let known = net.cores[0].cluster().members[&100].clone();
     net.cores[0].set_member(Member { raft_addr: "10.0.0.9:9000".into(), ..known });
-    assert!(ends(&mut net), "the configured address differs from the address in the Raft log");
+    assert!(halts(&mut net), "the configured address differs from the address in the Raft log");
 }

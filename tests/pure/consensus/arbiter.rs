@@ -13,7 +13,7 @@ impl Net {
     }
 
     /// Returns the first node that is neither the given holder nor the arbiter.
-    pub(super) fn third(&self, holder: usize) -> usize {
+    pub(super) fn bystander(&self, holder: usize) -> usize {
         let arbiter = self.arbiter();
         (0..self.cores.len())
             .find(|i| *i != holder && *i != arbiter)
@@ -21,7 +21,7 @@ impl Net {
     }
 
     /// Runs until the lease is renewed and returns the new deadline.
-    pub(super) fn renewed(&mut self, holder: usize) -> Option<u64> {
+    pub(super) fn run_until_renewal(&mut self, holder: usize) -> Option<u64> {
         let before = self.deadlines[holder];
         while self.deadlines[holder] == before {
             self.run(10);
@@ -41,11 +41,11 @@ fn quorum_is_observed_without_lease_holder() {
     net.run(8000);
     assert_eq!(net.holder(), None);
     let arbiter = net.arbiter();
-    let seen = |net: &Net| net.cores[arbiter].view(net.now).raft.quorum_at;
-    assert!(seen(&net) + 2000 > net.now);
+    let observed = |net: &Net| net.cores[arbiter].view(net.now).raft.quorum_at;
+    assert!(observed(&net) + 2000 > net.now);
     (0..3).filter(|i| *i != arbiter).for_each(|i| net.up[i] = false);
     net.run(5000);
-    assert!(seen(&net) + 2000 < net.now, "no other node responds");
+    assert!(observed(&net) + 2000 < net.now, "no other node responds");
 }
 
 /// The leader's death must not also require a Raft election. The transfer must succeed even if an
@@ -93,15 +93,15 @@ fn proposal_lost_with_arbiter_can_be_retried() {
     let arbiter = net.arbiter();
     assert_ne!(arbiter, holder);
     net.up[arbiter] = false;
-    let told = |net: &mut Net, ticket| {
+    let receipt = |net: &mut Net, ticket| {
         let command = Command::PatchConfig { patch: serde_json::json!({ "loop_wait": 2 }) };
         net.queue.push_back((holder, Input::Propose { ticket, command }));
         net.run(3000);
         net.receipts.last().cloned().expect("a receipt")
     };
-    let (ticket, lost) = told(&mut net, 40);
+    let (ticket, lost) = receipt(&mut net, 40);
     assert!(ticket == 40 && lost.starts_with("Err("), "{ticket} {lost}");
-    assert_eq!(told(&mut net, 41), (41, String::from("Ok(Done)")));
+    assert_eq!(receipt(&mut net, 41), (41, String::from("Ok(Done)")));
 }
 
 /// The sender has treated such a proposal as lost and has proposed it again. Older versions send no
@@ -137,20 +137,24 @@ fn oversized_configuration_is_rejected_immediately() {
     let command = Command::PatchConfig { patch };
     net.queue.push_back((holder, Input::Propose { ticket: 40, command }));
     net.run(100);
-    let told = net.receipts.iter().find(|(ticket, _)| *ticket == 40).expect("a receipt");
-    assert!(told.1.starts_with("Ok(Refused(\"the dynamic configuration would be"), "{}", told.1);
+    let receipt = net.receipts.iter().find(|(ticket, _)| *ticket == 40).expect("a receipt");
+    assert!(
+        receipt.1.starts_with("Ok(Refused(\"the dynamic configuration would be"),
+        "{}",
+        receipt.1
+    );
 }
 
 /// Without this rejection, the operator would get a missing-majority error instead of the name of
 /// the member to upgrade.
 #[test]
 fn unsupported_command_is_rejected_naming_old_member() {
-    let order = || {
+    let revoke_input = || {
         let key = surus::pure::cluster::membership::node_key::NodeKey([7; 32]);
         Input::Propose { ticket: 40, command: Command::RevokeToken { key } }
     };
     let mut net = Net::new(3);
-    net.queue.push_front((0, order()));
+    net.queue.push_front((0, revoke_input()));
     net.run(10);
     assert!(
         net.receipts[0].1.starts_with("Err("),
@@ -159,10 +163,10 @@ fn unsupported_command_is_rejected_naming_old_member() {
     );
     net.receipts.clear();
     let holder = net.create_cluster();
-    net.queue.push_back((holder, order()));
+    net.queue.push_back((holder, revoke_input()));
     net.run(100);
-    let told = &net.receipts[1].1;
-    assert!(told.starts_with("Ok(Refused(\"n0 runs surus"), "{told}");
+    let receipt = &net.receipts[1].1;
+    assert!(receipt.starts_with("Ok(Refused(\"n0 runs surus"), "{receipt}");
 }
 
 /// The dead voter still appears reachable. If the other vote were removed, the live voters would
@@ -172,7 +176,7 @@ fn vote_is_kept_right_after_another_voter_dies() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let arbiter = net.arbiter();
-    let other = net.third(holder);
+    let other = net.bystander(holder);
     net.up[other] = false;
     net.queue.push_back((holder, Input::GiveUpVote { ticket: 50 }));
     net.run(3000);
@@ -195,8 +199,8 @@ fn view_reports_raft_group_and_quorum() {
         "only the arbiter knows the match indexes"
     );
     let until = view.raft.quorum_at + net.cores[holder].ttl_ms();
-    let is_there = |now| net.cores[holder].view(now).raft.quorum;
-    assert!(is_there(until - 1) && !is_there(until));
+    let has_quorum = |now| net.cores[holder].view(now).raft.quorum;
+    assert!(has_quorum(until - 1) && !has_quorum(until));
     assert!(view.lease.held && view.lease.deadline == net.deadlines[holder]);
     assert_eq!(view.lease.not_before, None);
     let theirs = net.cores[arbiter].view(net.now);
@@ -206,15 +210,15 @@ fn view_reports_raft_group_and_quorum() {
     net.disconnect(holder);
     (0..3).filter(|i| *i != holder).for_each(|i| net.up[i] = false);
     net.run(3000);
-    let alone = net.cores[holder].view(net.now);
-    assert!(!alone.raft.quorum && !alone.lease.held);
+    let isolated = net.cores[holder].view(net.now);
+    assert!(!isolated.raft.quorum && !isolated.lease.held);
     assert_eq!(net.cores[holder].disconnected().count(), 2);
 }
 
 /// A different arbiter would not know how long the cluster has been without a leader.
 #[test]
 fn promoted_arbiter_stays_until_leader_change_is_recorded() {
-    let mut net = Net::of_this_version(3);
+    let mut net = Net::with_current_version(3);
     let (holder, arbiter) = (net.holder().expect("there is a lease holder"), net.arbiter());
     net.hand_over(holder, arbiter);
     net.run(2000);
@@ -299,16 +303,16 @@ fn member_cannot_send_messages_on_behalf_of_another() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let arbiter = net.arbiter();
-    let other = net.third(holder);
+    let other = net.bystander(holder);
     let (from, id) = (100 + holder as u64, 100 + other as u64);
-    let made_up = Facts { raft_id: id, name: "x".into(), ..facts(other) };
+    let forged = Facts { raft_id: id, name: "x".into(), ..facts(other) };
     let refused = PeerMessage::JoinRefused { reason: "x".into(), is_running: true };
-    for message in [PeerMessage::Facts(made_up.into()), PeerMessage::Leave { id }, refused] {
+    for message in [PeerMessage::Facts(forged.into()), PeerMessage::Leave { id }, refused] {
         net.queue.push_back((arbiter, Input::Peer { from, message }));
     }
     net.run(3000);
     assert!(net.halted.is_empty(), "the node is already in a cluster");
-    assert_eq!(net.cores[arbiter].heard()[&id].facts.name, format!("n{other}"));
+    assert_eq!(net.cores[arbiter].received_facts()[&id].facts.name, format!("n{other}"));
     assert_eq!(net.cores[arbiter].group().map(|group| group.voters().len()), Some(3));
 }
 
@@ -326,8 +330,8 @@ fn leader_with_hung_disk_yields_to_eligible_replica() {
         let own = Facts { disk_hangs, ..net.replica(holder, 0) };
         net.queue.push_back((holder, Input::Local(Box::new(own))));
         net.run(5000);
-        let gives_way = net.cores[holder].cluster().epoch > epoch;
-        assert_eq!(gives_way, disk_hangs && others_follow, "{disk_hangs} {others_follow}");
+        let yields = net.cores[holder].cluster().epoch > epoch;
+        assert_eq!(yields, disk_hangs && others_follow, "{disk_hangs} {others_follow}");
     }
 }
 
@@ -336,24 +340,24 @@ fn leader_with_hung_disk_yields_to_eligible_replica() {
 #[test]
 fn replaced_leader_with_hung_disk_yields_during_pause() {
     for is_replaced in [false, true] {
-        let mut net = Net::of_this_version(3);
+        let mut net = Net::with_current_version(3);
         let holder = net.holder().expect("there is a lease holder");
         let epoch = net.cores[holder].cluster().epoch;
-        let agree = |net: &mut Net, command| {
+        let commit = |net: &mut Net, command| {
             net.queue.push_back((holder, Input::Propose { ticket: 10, command }));
             net.run(500);
             assert_eq!(net.receipts.last(), Some(&(10, "Ok(Done)".into())));
             net.receipts.clear();
         };
-        agree(&mut net, Command::PatchConfig { patch: serde_json::json!({"pause": true}) });
+        commit(&mut net, Command::PatchConfig { patch: serde_json::json!({"pause": true}) });
         for i in 0..3 {
-            let seen = Facts { disk_hangs: i == holder, ..net.replica(i, 0) };
-            net.queue.push_back((i, Input::Local(Box::new(seen))));
+            let observed = Facts { disk_hangs: i == holder, ..net.replica(i, 0) };
+            net.queue.push_back((i, Input::Local(Box::new(observed))));
         }
         net.run(500);
         if is_replaced {
             let candidate = format!("n{}", (holder + 1) % 3);
-            agree(&mut net, Command::ReplaceLeader { epoch, candidate });
+            commit(&mut net, Command::ReplaceLeader { epoch, candidate });
         }
         assert_eq!(net.deadlines[holder] == Some(NEVER), !is_replaced);
         net.run(5000);
@@ -365,7 +369,7 @@ fn replaced_leader_with_hung_disk_yields_during_pause() {
 /// site. A standby leader that is being rewound keeps the lease. Promise P7.
 #[test]
 fn standby_leader_without_postgres_yields() {
-    for (phase, gives_way) in [(Phase::LeadingStandby, true), (Phase::Rejoining, false)] {
+    for (phase, yields) in [(Phase::LeadingStandby, true), (Phase::Rejoining, false)] {
         let mut net = Net::new(3);
         let holder = net.create_cluster();
         let epoch = net.cores[holder].cluster().epoch;
@@ -387,6 +391,6 @@ fn standby_leader_without_postgres_yields() {
         net.run(2500);
         assert_eq!(net.cores[holder].cluster().epoch, epoch, "PostgreSQL may still start");
         net.run(5500);
-        assert_eq!(net.cores[holder].cluster().epoch > epoch, gives_way, "{phase:?}");
+        assert_eq!(net.cores[holder].cluster().epoch > epoch, yields, "{phase:?}");
     }
 }

@@ -21,11 +21,11 @@ fn founder_notifies_initial_voters_and_campaigns_immediately() {
         let Ok(more) = net.cores[0].handle(10, input).persist(|_| Ok::<(), Infallible>(()));
         outputs.extend(more);
     }
-    let told = outputs.iter().filter_map(|output| match output {
+    let notified = outputs.iter().filter_map(|output| match output {
         Output::SendPeer { addr, message: PeerMessage::Genesis(_) } => Some(Net::index(addr)),
         _ => None,
     });
-    assert_eq!(told.collect::<Vec<_>>(), [1, 2]);
+    assert_eq!(notified.collect::<Vec<_>>(), [1, 2]);
     assert!(
         outputs.iter().any(|output| matches!(output, Output::SendRaft { .. })),
         "the founder starts an election"
@@ -35,7 +35,7 @@ fn founder_notifies_initial_voters_and_campaigns_immediately() {
 #[test]
 fn cluster_forms_after_founder_dies() {
     let mut net = Net::new(3);
-    net.dies(0);
+    net.kill(0);
     net.run(8000);
     let ids = [1, 2].map(|i| net.cores[i].founding_record().cluster_id.clone());
     assert!(ids[0].is_some() && ids[0] == ids[1], "{ids:?}");
@@ -47,7 +47,7 @@ fn cluster_forms_after_founder_dies() {
 fn message_for_former_node_id_does_not_admit_node() {
     let mut net = Net::new(3).without(2);
     net.run(8000);
-    let beat = |to| {
+    let heartbeat = |to| {
         let mut message = raft::eraftpb::Message::default();
         message.set_msg_type(raft::eraftpb::MessageType::MsgHeartbeat);
         (message.from, message.to, message.term) = (100, to, 2);
@@ -58,8 +58,8 @@ fn message_for_former_node_id_does_not_admit_node() {
         drop(net.cores[2].handle(8000, input).persist(|_| Ok::<(), Infallible>(())));
         net.cores[2].founding_record().cluster_id.is_some()
     };
-    assert!(!is_in_after(Input::Greeted(greeting)) && !is_in_after(beat(999)));
-    assert!(is_in_after(beat(102)));
+    assert!(!is_in_after(Input::Greeted(greeting)) && !is_in_after(heartbeat(999)));
+    assert!(is_in_after(heartbeat(102)));
 }
 
 /// The two names are equivalent, so these nodes must not form a cluster together.
@@ -109,7 +109,7 @@ fn two_nodes_with_lost_state_do_not_form_second_cluster() {
                 without_state(i, FoundingRecord { heard_of, ..FoundingRecord::default() }, 0);
             let facts = Facts { copy: if i == 1 { copy } else { 0 }, ..facts(i) };
             net.queue.push_back((i, Input::Local(Box::new(facts))));
-            net.greet(i);
+            net.send_handshakes(i);
         }
         net.run(20_000);
         let founded = net.cores[0].founding_record().cluster_id.is_some();
@@ -125,7 +125,7 @@ fn two_nodes_with_lost_state_do_not_form_second_cluster() {
         // All three nodes are up and none belongs to a cluster, so no second cluster can result.
         net.up[2] = true;
         net.queue.push_back((2, Input::Local(Box::new(facts(2)))));
-        (0..3).for_each(|i| net.greet(i));
+        (0..3).for_each(|i| net.send_handshakes(i));
         net.run(6000);
         assert!(net.cores[0].founding_record().cluster_id.is_some(), "copy {copy}");
     }
@@ -148,7 +148,7 @@ fn partner_rejection_blocks_cluster_formation() {
         // The partner now accepts the connections and belongs to no cluster.
         net.up[2] = true;
         net.queue.push_back((2, Input::Local(Box::new(facts(2)))));
-        (0..3).for_each(|i| net.greet(i));
+        (0..3).for_each(|i| net.send_handshakes(i));
         net.run(6000);
         assert!(net.cores[0].founding_record().cluster_id.is_some());
     }

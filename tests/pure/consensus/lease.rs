@@ -74,11 +74,11 @@ fn failover_request_applies_only_after_handover() {
         (vec![over, by_name], true),
     ];
     let untouched = cluster.clone();
-    for (commands, counts) in cases {
-        let said = format!("{commands:?}");
+    for (commands, applies) in cases {
+        let description = format!("{commands:?}");
         cluster = untouched.clone();
         commands.into_iter().for_each(|command| drop(cluster.apply(1000, command)));
-        assert_eq!(cluster.order_in_force().is_some(), counts, "{said}");
+        assert_eq!(cluster.active_request().is_some(), applies, "{description}");
     }
 }
 
@@ -89,13 +89,13 @@ fn slow_member_eventually_becomes_leader() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     net.up[holder] = false;
-    net.looks_ms = vec![900; 3];
-    let heir = |net: &Net| net.holder().filter(|h| *h != holder);
+    net.poll_delay_ms = vec![900; 3];
+    let successor = |net: &Net| net.holder().filter(|h| *h != holder);
     let until = net.now + 20_000;
-    while heir(&net).is_none() && net.now < until {
+    while successor(&net).is_none() && net.now < until {
         net.run(100);
     }
-    assert!(heir(&net).is_some(), "the arbiter did not wait long enough for any member");
+    assert!(successor(&net).is_some(), "the arbiter did not wait long enough for any member");
 }
 
 /// The arbiter dies after the leader has stopped writing. The next arbiter has also received the
@@ -196,11 +196,11 @@ fn paused_holder_needs_no_quorum_until_resume() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let pause = |on: Option<bool>| Command::PatchConfig { patch: serde_json::json!({"pause": on}) };
-    let agree = |net: &mut Net, command| {
+    let commit = |net: &mut Net, command| {
         net.queue.push_back((holder, Input::Propose { ticket: 9, command }));
         net.run(1000);
     };
-    agree(&mut net, pause(Some(true)));
+    commit(&mut net, pause(Some(true)));
     assert_eq!(net.deadlines[holder], Some(NEVER));
     for other in (0..3).filter(|other| *other != holder) {
         net.up[other] = false;
@@ -213,7 +213,7 @@ fn paused_holder_needs_no_quorum_until_resume() {
     );
     net.up = vec![true; 3];
     net.run(3000);
-    agree(&mut net, pause(None));
+    commit(&mut net, pause(None));
     assert!(net.deadlines[holder].is_some_and(|at| at < net.now + 2000), "{:?}", net.deadlines);
     assert!(
         net.cores.iter().all(|core| !core.cluster().is_paused()),

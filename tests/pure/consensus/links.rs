@@ -34,27 +34,27 @@ impl Net {
             }
             self.run(10);
             let is_live = self.deadlines[holder].is_some_and(|deadline| deadline > self.now);
-            assert!(is_live, "the lease expired; cut links: {:?}", self.cut);
+            assert!(is_live, "the lease expired; cut links: {:?}", self.partitions);
         }
     }
 
     /// Partitions each link of the current arbiter in turn, in each direction and in both.
-    fn survives_each_cut(&mut self, holder: usize) {
+    fn check_each_link_failure(&mut self, holder: usize) {
         for other in 0..self.cores.len() {
             for directions in [0..1, 1..2, 0..2] {
                 let (arbiter, term) = (self.arbiter(), self.term());
                 if arbiter == other {
                     continue;
                 }
-                self.cut = [(arbiter, other), (other, arbiter)][directions].to_vec();
+                self.partitions = [(arbiter, other), (other, arbiter)][directions].to_vec();
                 self.run_with_lease(holder, 12_000);
-                assert_eq!(self.term(), term + 1, "one transfer; cut links: {:?}", self.cut);
+                assert_eq!(self.term(), term + 1, "one transfer; cut links: {:?}", self.partitions);
                 let command = Command::PatchConfig { patch: serde_json::json!({"x": self.now}) };
                 self.queue.push_back((other, Input::Propose { ticket: 0, command }));
                 let before = self.cores[other].cluster().applied;
                 self.run_with_lease(holder, 100);
                 assert!(self.cores.iter().all(|core| core.cluster().applied > before));
-                self.cut.clear();
+                self.partitions.clear();
                 self.run_with_lease(holder, 5000);
                 assert_ne!(
                     self.arbiter(),
@@ -70,7 +70,7 @@ impl Net {
 fn lease_and_log_survive_any_arbiter_link_failure() {
     for (nodes, ttl) in [(3, 2), (3, 5), (5, 2)] {
         let (mut net, holder) = Net::with_witness(nodes, serde_json::json!({"ttl": ttl}));
-        net.survives_each_cut(holder);
+        net.check_each_link_failure(holder);
     }
 }
 
@@ -82,7 +82,7 @@ fn non_voting_holder_survives_any_arbiter_link_failure() {
     net.cores[holder].set_member(Member { tags, ..known });
     net.run(3000);
     assert_eq!(net.voters(holder), 3);
-    net.survives_each_cut(holder);
+    net.check_each_link_failure(holder);
 }
 
 /// A transfer would restart the lease's timeout and delay the failover.
@@ -101,11 +101,11 @@ fn unreachable_holder_causes_no_arbiter_transfer() {
 #[test]
 fn older_member_receives_no_link_messages() {
     let (mut net, holder) = Net::with_witness(5, serde_json::json!({}));
-    let (arbiter, old) = (net.arbiter(), net.third(holder));
+    let (arbiter, old) = (net.arbiter(), net.bystander(holder));
     net.set_version(old, "0.2.0");
     net.run(3000);
     net.link_receivers.clear();
-    net.cut = vec![(holder, arbiter), (arbiter, holder)];
+    net.partitions = vec![(holder, arbiter), (arbiter, holder)];
     net.run_with_lease(holder, 10_000);
     assert!(!net.link_receivers.is_empty() && !net.link_receivers.contains(&old));
 }
@@ -114,15 +114,18 @@ fn older_member_receives_no_link_messages() {
 fn relayed_report_is_shown_but_not_treated_as_direct() {
     let (mut net, holder) = Net::with_witness(3, serde_json::json!({}));
     net.run_with_lease(holder, 1000);
-    let (other, cut_at, id) = (net.arbiter(), net.now, 100 + holder as u64);
-    net.cut = vec![(holder, other), (other, holder)];
+    let (other, partitioned_at, id) = (net.arbiter(), net.now, 100 + holder as u64);
+    net.partitions = vec![(holder, other), (other, holder)];
     net.run_with_lease(holder, 20_000);
     let last_heard = |net: &Net| {
         let peers = net.cores[other].view(net.now).raft.peers;
         peers.iter().find(|peer| peer.id == id).and_then(|peer| peer.last_heard)
     };
     let report = net.cores[other].view(net.now).facts[&id].clone();
-    assert!(report.heard_at <= cut_at && report.facts.serial > net.now - 3000, "{report:?}");
+    assert!(
+        report.heard_at <= partitioned_at && report.facts.serial > net.now - 3000,
+        "{report:?}"
+    );
     assert!(last_heard(&net) > Some(net.now - 2000));
     net.up[holder] = false;
     net.run(5000);

@@ -12,13 +12,13 @@ impl Net {
         self.queue.clear();
         for i in (0..self.cores.len()).filter(|i| *i != absent) {
             self.queue.push_back((i, Input::Local(Box::new(facts(i)))));
-            self.greet(i);
+            self.send_handshakes(i);
         }
         self
     }
 
     /// Stops the node and notifies the other nodes of the disconnect.
-    pub(super) fn dies(&mut self, gone: usize) {
+    pub(super) fn kill(&mut self, gone: usize) {
         self.up[gone] = false;
         for i in (0..self.cores.len()).filter(|i| *i != gone) {
             self.queue.push_back((i, Input::Gone { id: 100 + gone as u64 }));
@@ -29,7 +29,7 @@ impl Net {
         self.cores[of].group().map_or(0, |group| group.voters().len())
     }
 
-    fn order_removal(&mut self, by: usize, member: usize) {
+    fn request_removal(&mut self, by: usize, member: usize) {
         let command = Command::RemoveMember { id: 100 + member as u64, even_if_alive: false };
         self.queue.push_back((by, Input::Propose { ticket: 20, command }));
         self.run(2000);
@@ -43,16 +43,16 @@ fn removing_dead_voter_restores_failure_tolerance() {
     let mut net = Net::new(4);
     let holder = net.create_cluster();
     let others: Vec<usize> = (0..4).filter(|i| *i != holder).collect();
-    net.order_removal(holder, others[0]);
+    net.request_removal(holder, others[0]);
     assert_eq!(net.voters(holder), 4, "a reachable member is not removed");
     let kept = net.cores[holder].cluster().kept.clone().expect("the reason is recorded");
     assert!(kept.reason.contains("is still responding: stop its daemon first"), "{}", kept.reason);
-    net.dies(others[0]);
+    net.kill(others[0]);
     net.run(1000);
-    net.order_removal(others[1], others[0]);
+    net.request_removal(others[1], others[0]);
     assert_eq!(net.voters(holder), 3);
     assert_eq!(net.cores[holder].cluster().removed, [100 + others[0] as u64]);
-    net.dies(others[1]);
+    net.kill(others[1]);
     net.run(8000);
     assert_eq!(net.holder(), Some(holder));
     assert!(
@@ -69,18 +69,18 @@ fn dead_voter_is_demoted_if_it_only_raises_majority() {
     let mut net = Net::new(4);
     let holder = net.create_cluster();
     let others: Vec<usize> = (0..4).filter(|i| *i != holder).collect();
-    net.dies(others[0]);
+    net.kill(others[0]);
     net.run(100_000);
     assert_eq!(net.voters(holder), 4, "the member may still return");
     net.run(30_000);
     assert_eq!(net.voters(holder), 3);
     net.up[others[0]] = true;
-    (0..4).for_each(|i| net.greet(i));
+    (0..4).for_each(|i| net.send_handshakes(i));
     net.run(5_000);
     assert_eq!(net.voters(holder), 4, "the member has returned");
-    net.dies(others[0]);
+    net.kill(others[0]);
     net.run(130_000);
-    net.dies(others[1]);
+    net.kill(others[1]);
     net.run(200_000);
     assert_eq!(
         (net.holder(), net.voters(holder)),
@@ -99,20 +99,20 @@ fn dead_voter_is_demoted_if_it_only_raises_majority() {
 #[test]
 fn dead_voter_is_demoted_after_dead_voter_timeout() {
     for (timeout_s, voters) in [(20, 3), (0, 4)] {
-        let mut net = Net::of_this_version(4);
+        let mut net = Net::with_current_version(4);
         let holder = net.holder().expect("there is a lease holder");
         let patch = serde_json::json!({ "dead_voter_timeout": timeout_s });
         let command = Command::PatchConfig { patch };
         net.queue.push_back((holder, Input::Propose { ticket: 40, command }));
         net.run(1000);
-        net.dies((holder + 1) % 4);
+        net.kill((holder + 1) % 4);
         net.run(15_000);
         assert_eq!(net.voters(holder), 4);
         net.run(150_000);
         assert_eq!(net.voters(holder), voters, "{timeout_s}");
-        let told = format!("n{} has not answered for 20 s", (holder + 1) % 4);
+        let expected = format!("n{} has not answered for 20 s", (holder + 1) % 4);
         let mut events = net.cores[holder].cluster().events.iter();
-        assert_eq!(events.any(|event| event.what.starts_with(&told)), timeout_s > 0);
+        assert_eq!(events.any(|event| event.what.starts_with(&expected)), timeout_s > 0);
     }
 }
 
@@ -125,17 +125,17 @@ fn removal_keeps_majority_and_removed_member_cannot_return() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let others: Vec<usize> = (0..3).filter(|i| *i != holder).collect();
-    net.dies(others[0]);
-    net.dies(others[1]);
-    net.order_removal(holder, others[0]);
+    net.kill(others[0]);
+    net.kill(others[1]);
+    net.request_removal(holder, others[0]);
     assert_eq!((net.voters(holder), net.cores[holder].cluster().removing.len()), (3, 0));
     net.up[others[1]] = true;
-    (0..3).for_each(|i| net.greet(i));
+    (0..3).for_each(|i| net.send_handshakes(i));
     net.run(6000);
-    net.order_removal(others[1], others[0]);
+    net.request_removal(others[1], others[0]);
     assert_eq!(net.voters(others[1]), 2);
     net.up[others[0]] = true;
-    (0..3).for_each(|i| net.greet(i));
+    (0..3).for_each(|i| net.send_handshakes(i));
     net.run(6000);
     assert_eq!(net.voters(others[1]), 2, "the removed member is not readmitted");
     let waits =
@@ -159,7 +159,7 @@ impl Net {
 /// Spec: CON-14.
 #[test]
 fn node_excluded_by_recovery_halts() {
-    let mut net = Net::of_this_version(3);
+    let mut net = Net::with_current_version(3);
     let holder = net.holder().expect("there is a lease holder");
     let command = Command::PatchConfig { patch: serde_json::json!({ "pause": true }) };
     net.queue.push_back((holder, Input::Propose { ticket: 40, command }));
@@ -177,7 +177,7 @@ fn password_alone_cannot_halt_node_with_majority() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let [one, other] = [1, 2].map(|step| (holder + step) % 3);
-    net.dies(other);
+    net.kill(other);
     for i in [holder, one] {
         net.leave_behind(i, 9000 + other, None);
         net.leave_behind(i, 9000 + other, Some(100 + other as u64));
@@ -186,11 +186,11 @@ fn password_alone_cannot_halt_node_with_majority() {
         net.halted.is_empty() && net.deadlines[holder].is_some(),
         "the Raft log has no keys yet"
     );
-    let told = |event: &ConsensusEvent| event.to_string().contains("has superseded this one");
-    assert!(net.events.iter().any(|(i, event)| *i == holder && told(event)));
+    let expected = |event: &ConsensusEvent| event.to_string().contains("has superseded this one");
+    assert!(net.events.iter().any(|(i, event)| *i == holder && expected(event)));
     // A restored cluster has none of the old keys, and the two nodes of the old cluster are not
     // connected yet.
-    net.dies(one);
+    net.kill(one);
     net.run(10_000);
     net.leave_behind(holder, 666, None);
     assert!(net.halted.is_empty(), "the address does not belong to a member");
@@ -209,11 +209,11 @@ fn duplicate_name_is_rejected_until_first_member_is_removed() {
         net.run(8000);
         assert_eq!(net.voters(0), 3);
         if name == first {
-            net.dies(2);
+            net.kill(2);
             net.run(8000);
         }
         net.up[3] = true;
-        (0..4).for_each(|i| net.greet(i));
+        (0..4).for_each(|i| net.send_handshakes(i));
         net.run(3000);
         assert_eq!(net.cores[0].cluster().members.len(), 3, "{name} was admitted");
         let waits = net.cores[3].view(net.now).joining.unwrap_or_default();
@@ -221,10 +221,10 @@ fn duplicate_name_is_rejected_until_first_member_is_removed() {
         let refused = |event: &ConsensusEvent| matches!(event, ConsensusEvent::NameRefused { .. });
         let members = net.events.iter().filter(|(i, event)| *i < 3 && refused(event));
         assert!(members.count() > 0, "no member reported the rejection of {name}");
-        net.dies(2);
+        net.kill(2);
         net.run(8000);
         assert_eq!(net.cores[0].cluster().members.len(), 3, "{name} was admitted later");
-        net.order_removal(0, 2);
+        net.request_removal(0, 2);
         net.run(3000);
         assert!(
             net.cores[0].cluster().members.values().any(|m| m.name == name),
@@ -240,12 +240,15 @@ fn duplicate_of_running_node_exits_with_patroni_message() {
     let mut net = Net::named(&["n0", "n1", "n2", "n2"]).without(3);
     net.run(8000);
     net.up[3] = true;
-    (0..4).for_each(|i| net.greet(i));
+    (0..4).for_each(|i| net.send_handshakes(i));
     net.run(3000);
-    let (who, said) = net.halted.first().expect("the node halts");
-    assert_eq!(*who, 3);
-    assert!(said.starts_with("Can't start; there is already a node named 'n2' running"), "{said}");
-    assert!(said.contains("a node named n2 is already running at 127.0.0.1:9002"), "{said}");
+    let (node, reason) = net.halted.first().expect("the node halts");
+    assert_eq!(*node, 3);
+    assert!(
+        reason.starts_with("Can't start; there is already a node named 'n2' running"),
+        "{reason}"
+    );
+    assert!(reason.contains("a node named n2 is already running at 127.0.0.1:9002"), "{reason}");
 }
 
 /// Three nodes fail to bootstrap in turn. The backoff between attempts is cluster-wide and grows.

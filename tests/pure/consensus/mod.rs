@@ -22,7 +22,7 @@ use surus::pure::consensus::Consensus;
 use surus::pure::consensus::event::ConsensusEvent;
 use surus::pure::consensus::io::{Input, Options, Output, Proposal};
 use surus::pure::consensus::membership::founding::FoundingRecord;
-use surus::pure::consensus::message::{FoundingStatus, Greeting, Named, PeerMessage};
+use surus::pure::consensus::message::{BookEntry, FoundingStatus, Greeting, PeerMessage};
 use surus::pure::postgres::state::PgState;
 use surus::pure::postgres::wal::lsn::Lsn;
 
@@ -40,14 +40,14 @@ struct Net {
     halted: Vec<(usize, String)>,
     next_tick: Vec<u64>,
     /// Time that each node takes to poll its PostgreSQL, in ms.
-    looks_ms: Vec<u64>,
+    poll_delay_ms: Vec<u64>,
     /// A node that sends an unsolicited report shortly after answering a request for fresh facts.
-    talkative: Option<usize>,
+    extra_reporter: Option<usize>,
     later: Vec<(u64, usize, Input)>,
     /// Whether Raft messages are dropped. Other peer messages are still delivered.
-    raft_is_cut: bool,
+    drops_raft_messages: bool,
     /// One-way partitions: messages from the first node to the second are dropped.
-    cut: Vec<(usize, usize)>,
+    partitions: Vec<(usize, usize)>,
     /// The nodes that were sent a link message.
     link_receivers: BTreeSet<usize>,
     /// Each node's last report about itself, with the time at which it is next repeated.
@@ -106,17 +106,17 @@ impl Net {
             events: vec![],
             halted: vec![],
             next_tick: vec![0; n],
-            looks_ms: vec![0; n],
-            talkative: None,
+            poll_delay_ms: vec![0; n],
+            extra_reporter: None,
             later: vec![],
-            raft_is_cut: false,
-            cut: vec![],
+            drops_raft_messages: false,
+            partitions: vec![],
             link_receivers: BTreeSet::new(),
             reports: vec![None; n],
         };
         for i in 0..n {
             net.queue.push_back((i, Input::Local(Box::new(facts(i)))));
-            net.greet(i);
+            net.send_handshakes(i);
         }
         net
     }
@@ -130,7 +130,7 @@ impl Net {
         Greeting { id, name, addr, raft_addr, standing, ..Greeting::default() }
     }
 
-    fn greet(&mut self, i: usize) {
+    fn send_handshakes(&mut self, i: usize) {
         for j in 0..self.cores.len() {
             if j != i && self.up[i] && self.up[j] {
                 let greeting = self.greeting(i);
@@ -167,13 +167,14 @@ impl Net {
             let due: Vec<(u64, usize, Input)> = due;
             self.queue.extend(due.into_iter().map(|(_, i, input)| (i, input)));
             while let Some((i, input)) = self.queue.pop_front() {
-                if self.up[i] && !(self.raft_is_cut && matches!(input, Input::Raft { .. })) {
+                if self.up[i] && !(self.drops_raft_messages && matches!(input, Input::Raft { .. }))
+                {
                     if let Input::Local(facts) = &input {
                         self.reports[i] = Some((self.now + POLL_MS_MAX, (**facts).clone()));
                     }
                     let step = self.cores[i].handle(self.now, input);
                     let Ok(out) = step.persist(|_| Ok::<(), std::convert::Infallible>(()));
-                    self.carry_out(i, out);
+                    self.apply_outputs(i, out);
                 }
             }
             self.now += 10;
@@ -191,7 +192,7 @@ impl Net {
         }
     }
 
-    fn carry_out(&mut self, i: usize, out: Vec<Output>) {
+    fn apply_outputs(&mut self, i: usize, out: Vec<Output>) {
         let id = 100 + i as u64;
         for output in out {
             if let Output::SendPeer { addr, message: PeerMessage::Link(_) } = &output {
@@ -199,7 +200,7 @@ impl Net {
             }
             match output {
                 Output::SendRaft { addr, .. } | Output::SendPeer { addr, .. }
-                    if self.cut.contains(&(i, Net::index(&addr))) => {}
+                    if self.partitions.contains(&(i, Net::index(&addr))) => {}
                 Output::SendRaft { addr, message } => {
                     self.queue.push_back((Net::index(&addr), Input::Raft { from: id, message }));
                 }
@@ -222,17 +223,17 @@ impl Net {
                 }
                 Output::AskFresh { round } => {
                     let answer = Input::Local(Box::new(self.replica(i, round)));
-                    match self.looks_ms[i] {
+                    match self.poll_delay_ms[i] {
                         0 => self.queue.push_back((i, answer)),
                         ms => self.later.push((self.now + ms, i, answer)),
                     }
-                    if self.talkative == Some(i) {
+                    if self.extra_reporter == Some(i) {
                         let more = Input::Local(Box::new(self.replica(i, 0)));
                         self.later.push((self.now + 30, i, more));
                     }
                 }
-                Output::Greeting(_) => self.greet(i),
-                Output::Halt(sentence) => self.halted.push((i, sentence)),
+                Output::Greeting(_) => self.send_handshakes(i),
+                Output::Halt(reason) => self.halted.push((i, reason)),
                 Output::Event(event) => {
                     eprintln!("{} n{i} {event}", self.now);
                     self.events.push((i, event));
@@ -323,7 +324,7 @@ fn late_joiner_receives_full_state_before_voting() {
         "three of the four nodes form the cluster"
     );
     net.up[3] = true;
-    (0..4).for_each(|i| net.greet(i));
+    (0..4).for_each(|i| net.send_handshakes(i));
     net.run(4000);
     let (old, new) = (net.cores[0].cluster(), net.cores[3].cluster());
     assert!(new.applied > 0, "the new node has applied no entries");
@@ -338,7 +339,7 @@ fn extra_report_after_response_keeps_candidate_eligible() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let candidate = (0..3).find(|i| *i != holder).expect("there are three nodes");
-    (net.looks_ms[holder], net.talkative) = (60, Some(candidate));
+    (net.poll_delay_ms[holder], net.extra_reporter) = (60, Some(candidate));
     net.hand_over(holder, candidate);
     net.run(1000);
     assert_eq!(net.holder(), Some(candidate));
@@ -350,14 +351,14 @@ fn switchover_waits_for_reconnecting_candidate() {
     for (away_ms, leads) in [(700, true), (4000, false)] {
         let mut net = Net::new(3);
         let holder = net.create_cluster();
-        let candidate = net.third(holder);
+        let candidate = net.bystander(holder);
         net.disconnect(candidate);
         net.up[candidate] = false;
         net.hand_over(holder, candidate);
         net.run(away_ms);
         net.up[candidate] = true;
-        net.greet(candidate);
-        (0..3).filter(|i| *i != candidate).for_each(|i| net.greet(i));
+        net.send_handshakes(candidate);
+        (0..3).filter(|i| *i != candidate).for_each(|i| net.send_handshakes(i));
         net.run(1500);
         let next =
             net.holder().expect("a node holds the lease whether or not the candidate is back");
@@ -397,8 +398,8 @@ fn every_member_reports_leader_position() {
     let follows = net.replica(one, 0);
     net.queue.push_back((one, Input::Local(Box::new(follows))));
     net.run(100);
-    let told = net.cores[other].heard()[&(100 + one as u64)].facts.last_leader;
-    assert_eq!((told.on, told.at), (1, Lsn(500)));
+    let reported = net.cores[other].received_facts()[&(100 + one as u64)].facts.last_leader;
+    assert_eq!((reported.on, reported.at), (1, Lsn(500)));
 }
 
 /// Returns a proposal from node `from` to node `to` that sets a configuration key to 30.
@@ -435,15 +436,15 @@ fn address_book_is_accepted_only_from_members() {
     let mut net = Net::new(3);
     net.create_cluster();
     let named = |net: &Net| net.cores[0].targets().iter().any(|addr| addr == "127.0.0.1:9009");
-    let book = || PeerMessage::Book([(900, Named::At("127.0.0.1:9009".into()))].into());
+    let book = || PeerMessage::Book([(900, BookEntry::At("127.0.0.1:9009".into()))].into());
     net.queue.push_back((0, Input::Peer { from: 999, message: book() }));
     net.run(20);
     assert!(!named(&net));
-    let stranger = Facts { raft_id: 999, ..facts(9) };
-    let message = PeerMessage::Facts(stranger.into());
+    let unknown_node = Facts { raft_id: 999, ..facts(9) };
+    let message = PeerMessage::Facts(unknown_node.into());
     net.queue.push_back((0, Input::Peer { from: 999, message }));
     net.run(20);
-    assert!(!net.cores[0].heard().contains_key(&999));
+    assert!(!net.cores[0].received_facts().contains_key(&999));
     net.queue.push_back((0, Input::Peer { from: 101, message: book() }));
     net.run(20);
     assert!(named(&net));

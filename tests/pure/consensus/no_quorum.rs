@@ -16,12 +16,12 @@ fn failsafe_leader_continues_while_all_members_promise() {
     let command = Command::PatchConfig { patch: serde_json::json!({ "failsafe_mode": true }) };
     net.queue.push_back((holder, Input::Propose { ticket: 40, command }));
     net.run(4000);
-    net.raft_is_cut = true;
+    net.drops_raft_messages = true;
     net.run(10_000);
     assert!(net.deadlines[holder].is_some_and(|at| at > net.now), "{:?}", net.deadlines);
     assert!(net.cores[holder].view(net.now).lease.failsafe);
-    let counts_until = net.cores[holder].write_deadline(net.now).map(|(_, at)| at);
-    assert_eq!(counts_until, net.deadlines[holder], "the guard has the same deadline");
+    let valid_until = net.cores[holder].write_deadline(net.now).map(|(_, at)| at);
+    assert_eq!(valid_until, net.deadlines[holder], "the guard has the same deadline");
     for i in 0..3 {
         let (addr, reason) = (format!("127.0.0.1:{}", 9000 + (i + 1) % 3), "left behind".into());
         net.queue.push_back((i, Input::LeftBehind { addr, member: None, reason }));
@@ -31,18 +31,22 @@ fn failsafe_leader_continues_while_all_members_promise() {
         net.halted.is_empty(),
         "the holder is leading and the other members have promised to wait"
     );
-    net.raft_is_cut = false;
+    net.drops_raft_messages = false;
     net.run(5000);
     assert!(!net.cores[holder].view(net.now).lease.failsafe);
-    let of_it = |event: &ConsensusEvent| match event {
+    let failsafe_ms = |event: &ConsensusEvent| match event {
         ConsensusEvent::FailsafeBegan => Some(0),
         ConsensusEvent::FailsafeEnded { ms } => Some(*ms),
         _ => None,
     };
-    let told: Vec<u64> = net.events.iter().filter_map(|(_, event)| of_it(event)).collect();
-    assert!(told.len() == 2 && told[0] == 0 && (7000..12_000).contains(&told[1]), "{told:?}");
+    let reported: Vec<u64> =
+        net.events.iter().filter_map(|(_, event)| failsafe_ms(event)).collect();
+    assert!(
+        reported.len() == 2 && reported[0] == 0 && (7000..12_000).contains(&reported[1]),
+        "{reported:?}"
+    );
 
-    net.raft_is_cut = true;
+    net.drops_raft_messages = true;
     net.up[(holder + 1) % 3] = false;
     net.run(5000);
     assert!(net.deadlines[holder].is_none_or(|at| at < net.now), "{:?}", net.deadlines);
@@ -55,7 +59,7 @@ fn failsafe_leader_continues_while_all_members_promise() {
 fn slot_positions_are_reported_without_arbiter() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
-    net.raft_is_cut = true;
+    net.drops_raft_messages = true;
     net.run(5000);
     let slot = Slot { name: "archive".into(), restart_lsn: Lsn(500), ..Slot::default() };
     let sql = SqlFacts { timeline: 1, slots: vec![slot.clone()], ..SqlFacts::default() };
@@ -63,8 +67,8 @@ fn slot_positions_are_reported_without_arbiter() {
     net.queue.push_back((holder, Input::Local(Box::new(leads))));
     net.run(100);
     for other in (0..3).filter(|i| *i != holder) {
-        let told = &net.cores[other].heard()[&(100 + holder as u64)].facts;
-        assert_eq!(told.sql.as_ref().map(|sql| &sql.slots), Some(&vec![slot.clone()]));
+        let reported = &net.cores[other].received_facts()[&(100 + holder as u64)].facts;
+        assert_eq!(reported.sql.as_ref().map(|sql| &sql.slots), Some(&vec![slot.clone()]));
     }
 }
 
@@ -106,9 +110,9 @@ fn restarted_node_waits_one_ttl_for_majority() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
     let since = net.now;
-    let anew = started_again(&net.cores[holder], |_| (), since);
-    assert!(anew.cluster().members.len() == 3 && anew.view(since).joining.is_none());
-    net.cores[holder] = anew;
+    let restarted = restart(&net.cores[holder], |_| (), since);
+    assert!(restarted.cluster().members.len() == 3 && restarted.view(since).joining.is_none());
+    net.cores[holder] = restarted;
     net.up = (0..3).map(|i| i == holder).collect();
     net.run(100);
     let is_returning = |net: &Net, after| net.cores[holder].is_returning(since + after);
@@ -119,9 +123,9 @@ fn restarted_node_waits_one_ttl_for_majority() {
 }
 
 /// Returns the same node after a restart, with its Raft log modified by the given function.
-fn started_again(core: &Consensus, bend: impl Fn(&mut MemoryLog), now: u64) -> Consensus {
+fn restart(core: &Consensus, modify_log: impl Fn(&mut MemoryLog), now: u64) -> Consensus {
     let mut log = core.group().expect("the node is in the Raft group").log().clone();
-    bend(&mut log);
+    modify_log(&mut log);
     Consensus::new(Options {
         id: core.id(),
         member: core.cluster().members[&core.id()].clone(),
@@ -141,14 +145,14 @@ fn started_again(core: &Consensus, bend: impl Fn(&mut MemoryLog), now: u64) -> C
 fn snapshot_from_later_version_halts_node_at_start() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
-    let ends = |data: &[u8]| {
-        let bend = |log: &mut MemoryLog| log.snapshot.data = data.to_vec().into();
-        let mut anew = started_again(&net.cores[holder], bend, 50_000);
-        let step = anew.handle(50_000, Input::Tick);
+    let halts = |data: &[u8]| {
+        let modify_log = |log: &mut MemoryLog| log.snapshot.data = data.to_vec().into();
+        let mut restarted = restart(&net.cores[holder], modify_log, 50_000);
+        let step = restarted.handle(50_000, Input::Tick);
         let Ok(outputs) = step.persist(|_| Ok::<(), std::convert::Infallible>(()));
         outputs.iter().any(|output| matches!(output, Output::Halt(_)))
     };
-    assert!(ends(b"{\"later\": 1}") && !ends(b""));
+    assert!(halts(b"{\"later\": 1}") && !halts(b""));
 }
 
 /// A synchronous standby has every acknowledged commit. Any other replica may be missing some.
@@ -170,18 +174,18 @@ fn recovery_reports_whether_node_was_synchronous() {
         let core = &net.cores[i];
         let mut log = core.group().expect("the node is in the Raft group").log().clone();
         log.hard_state.term += 5;
-        let alone =
+        let recovery =
             recover(core.id(), &log, core.founding_record(), "").expect("the node is a member");
-        assert_eq!(alone.not_synchronous.is_some(), i == other, "n{i}");
-        let (told, now) = (last_state(&log).expect("the state is readable"), core.cluster());
-        assert_eq!((told.applied, told.epoch), (now.applied, now.epoch));
+        assert_eq!(recovery.not_synchronous.is_some(), i == other, "n{i}");
+        let (reported, now) = (last_state(&log).expect("the state is readable"), core.cluster());
+        assert_eq!((reported.applied, reported.epoch), (now.applied, now.epoch));
         assert!(
             core.founding_record().first_snapshot().is_some_and(|first| !first.data.is_empty())
         );
-        assert_eq!(alone.voters_before.len(), 3);
-        assert_eq!(alone.founding_record.cluster_epoch, 1);
+        assert_eq!(recovery.voters_before.len(), 3);
+        assert_eq!(recovery.founding_record.cluster_epoch, 1);
         assert_eq!(
-            alone.hard_state.term,
+            recovery.hard_state.term,
             log.hard_state.term + 1,
             "the node may have voted in the last term"
         );
@@ -194,7 +198,7 @@ fn arbiter_without_majority_confirms_no_renewal() {
     let mut net = Net::new(5);
     let holder = net.create_cluster();
     let arbiter = net.arbiter();
-    net.renewed(holder);
+    net.run_until_renewal(holder);
     net.run(300); // the next renewal is due shortly
     let last = net.deadlines[holder];
     (0..5).filter(|i| *i != holder && *i != arbiter).for_each(|i| net.up[i] = false);

@@ -10,7 +10,7 @@ fn key(number: u8) -> NodeKey {
 
 impl Net {
     /// Creates a cluster whose members can read everything that the current version writes.
-    pub(super) fn of_this_version(nodes: usize) -> Net {
+    pub(super) fn with_current_version(nodes: usize) -> Net {
         let mut net = Net::new(nodes);
         net.create_cluster();
         net.upgrade(nodes);
@@ -29,7 +29,7 @@ impl Net {
         self.run(620_000);
     }
 
-    fn decide(&mut self, command: Command) {
+    fn commit_command(&mut self, command: Command) {
         self.queue.push_back((0, Input::Propose { ticket: 40, command }));
         self.run(1000);
         assert_eq!(self.receipts.last(), Some(&(40, "Ok(Done)".into())));
@@ -38,12 +38,12 @@ impl Net {
     /// Issues a single-use token.
     fn issue_token(&mut self, role: TokenRole) {
         let token = IssuedToken { key: key(7), role, until_s: 1000, uses: 1, revoked: false };
-        self.decide(Command::IssueToken { token });
+        self.commit_command(Command::IssueToken { token });
     }
 
     fn require_tokens(&mut self, are_required: bool) {
         let patch = serde_json::json!({ "join_requires_token": are_required });
-        self.decide(Command::PatchConfig { patch });
+        self.commit_command(Command::PatchConfig { patch });
     }
 
     /// Connects node `i` to all other nodes, which authenticate each other by key.
@@ -57,23 +57,23 @@ impl Net {
 
 /// Creates a three-node cluster that supports tokens and has issued one single-use token.
 fn with_token(role: TokenRole) -> Net {
-    let mut net = Net::of_this_version(3);
+    let mut net = Net::with_current_version(3);
     net.issue_token(role);
     net
 }
 
 /// Sends a join request to each member from node `id`, which has authenticated with the token or
 /// the password.
-fn asks(net: &mut Net, id: u64, token: Option<u8>) {
-    asks_as(net, id, Member { name: format!("n{id}"), ..Member::default() }, token);
+fn request_join(net: &mut Net, id: u64, token: Option<u8>) {
+    request_join_as(net, id, Member { name: format!("n{id}"), ..Member::default() }, token);
 }
 
 /// Sends the join requests with the given member description.
-fn asks_as(net: &mut Net, id: u64, member: Member, token: Option<u8>) {
+fn request_join_as(net: &mut Net, id: u64, member: Member, token: Option<u8>) {
     let (raft_addr, version) = (String::from("127.0.0.1:9000"), "0.2.0".into());
     let member = Member { raft_addr, version, ..member };
     for i in 0..3 {
-        let message = PeerMessage::join(id, member.clone()).by_token(id, token.map(key));
+        let message = PeerMessage::join(id, member.clone()).with_verified_token(id, token.map(key));
         net.queue.push_back((i, Input::Peer { from: id, message }));
     }
     net.run(1000);
@@ -87,19 +87,19 @@ fn is_member(net: &Net, id: u64) -> bool {
 #[test]
 fn admission_entry_consumes_token() {
     let mut net = with_token(TokenRole::Any);
-    asks(&mut net, 900, Some(8));
+    request_join(&mut net, 900, Some(8));
     assert!(!is_member(&net, 900), "this token was not issued");
-    asks(&mut net, 900, Some(7));
+    request_join(&mut net, 900, Some(7));
     assert!(is_member(&net, 900));
     assert!(net.cores.iter().all(|core| core.cluster().tokens[0].uses == 0));
-    let is_told = |net: &Net| {
+    let is_logged = |net: &Net| {
         net.events.iter().any(|(_, event)| event.to_string().contains("was already used"))
     };
-    asks(&mut net, 900, Some(7));
-    assert!(!is_told(&net), "the node is already a member but does not know it yet");
-    asks(&mut net, 901, Some(7));
+    request_join(&mut net, 900, Some(7));
+    assert!(!is_logged(&net), "the node is already a member but does not know it yet");
+    request_join(&mut net, 901, Some(7));
     assert!(!is_member(&net, 901));
-    assert!(is_told(&net), "the reason is logged");
+    assert!(is_logged(&net), "the reason is logged");
 }
 
 /// An entry that is too large for a message would block the Raft log. No later entry, including a
@@ -114,11 +114,12 @@ fn oversized_join_request_is_rejected() {
         Member { name, api_url, raft_addr, version, ..Member::default() }
     };
     let rest = 65_536 - serde_json::to_vec(&member(0)).expect("the member is serializable").len();
-    asks_as(&mut net, 900, member(rest + 1), Some(7));
+    request_join_as(&mut net, 900, member(rest + 1), Some(7));
     assert!(!is_member(&net, 900));
-    let told = net.events.iter().any(|(_, event)| event.to_string().contains("the limit is 65536"));
-    assert!(told, "the reason is logged");
-    asks_as(&mut net, 900, member(rest), Some(7));
+    let logged =
+        net.events.iter().any(|(_, event)| event.to_string().contains("the limit is 65536"));
+    assert!(logged, "the reason is logged");
+    request_join_as(&mut net, 900, member(rest), Some(7));
     assert!(is_member(&net, 900), "the rejected request did not consume the token");
 }
 
@@ -127,7 +128,7 @@ fn oversized_join_request_is_rejected() {
 fn token_expires_by_arbiter_clock_and_can_be_revoked() {
     let mut net = with_token(TokenRole::Any);
     net.cores.iter_mut().for_each(|core| core.set_wall("1970-01-01T00:16:40.000000+00:00".into()));
-    asks(&mut net, 900, Some(7));
+    request_join(&mut net, 900, Some(7));
     assert!(!is_member(&net, 900), "the token has expired");
     net.cores.iter_mut().for_each(|core| core.set_wall("1970-01-01T00:16:39.000000+00:00".into()));
     // When the node asks to join, the revocation is in the arbiter's log but has not been applied
@@ -135,7 +136,7 @@ fn token_expires_by_arbiter_clock_and_can_be_revoked() {
     let arbiter = net.arbiter();
     let command = Command::RevokeToken { key: key(7) };
     net.queue.push_back((arbiter, Input::Propose { ticket: 41, command }));
-    asks(&mut net, 900, Some(7));
+    request_join(&mut net, 900, Some(7));
     assert!(!is_member(&net, 900), "the token was revoked");
 }
 
@@ -146,9 +147,9 @@ fn token_expires_by_arbiter_clock_and_can_be_revoked() {
 #[test]
 fn configured_address_is_not_trusted_when_token_required() {
     for are_required in [false, true] {
-        let mut net = Net::of_this_version(3);
+        let mut net = Net::with_current_version(3);
         net.require_tokens(are_required);
-        net.dies(2);
+        net.kill(2);
         net.run(3000);
         let outsider = Greeting { id: 900, ..net.greeting(2) };
         net.queue.push_back((0, Input::Greeted(outsider)));
@@ -173,8 +174,8 @@ fn returning_member_finds_new_members_without_token() {
     net.upgrade(3);
     net.issue_token(TokenRole::Any);
     net.require_tokens(true);
-    let away = net.third(holder);
-    net.dies(away);
+    let away = net.bystander(holder);
+    net.kill(away);
     net.run(1000);
     let (name, raft_addr) = (String::from("n3"), String::from("127.0.0.1:9003"));
     let member = Member { name, raft_addr, version: "0.2.0".into(), ..Member::default() };
@@ -182,7 +183,7 @@ fn returning_member_finds_new_members_without_token() {
     net.up[3] = true;
     net.connect(3);
     for _ in 0..5 {
-        let message = PeerMessage::join(103, member.clone()).by_token(103, Some(key(7)));
+        let message = PeerMessage::join(103, member.clone()).with_verified_token(103, Some(key(7)));
         let arbiter = net.arbiter();
         net.queue.push_back((arbiter, Input::Peer { from: 103, message }));
         net.run(1000);
@@ -204,10 +205,10 @@ fn returning_member_finds_new_members_without_token() {
 fn join_without_token_is_rejected_when_required() {
     let mut net = with_token(TokenRole::Any);
     net.require_tokens(true);
-    asks(&mut net, 900, None);
+    request_join(&mut net, 900, None);
     assert!(!is_member(&net, 900));
-    let told = net.events.iter().any(|(_, event)| event.to_string().contains("needs a token"));
-    assert!(told, "the log message explains what to do");
-    asks(&mut net, 900, Some(7));
+    let logged = net.events.iter().any(|(_, event)| event.to_string().contains("needs a token"));
+    assert!(logged, "the log message explains what to do");
+    request_join(&mut net, 900, Some(7));
     assert!(is_member(&net, 900));
 }

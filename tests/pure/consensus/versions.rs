@@ -31,9 +31,9 @@ fn entry_from_later_version_halts_member_and_is_not_skipped() {
         assert!(net.deadlines[holder].is_some());
         append_foreign(&mut net, holder, &entry);
         assert!(net.halted.len() == 1 && net.halted[0].0 == holder, "{:?}", net.halted);
-        let said = &net.halted[0].1;
+        let reason = &net.halted[0].1;
         let wanted = format!("entry {} of the Raft log was written by another version", before + 1);
-        assert!(said.starts_with(&wanted) && said.contains("never skipped"), "{said}");
+        assert!(reason.starts_with(&wanted) && reason.contains("never skipped"), "{reason}");
         assert_eq!(net.cores[holder].cluster().applied, before, "no later entry is applied");
         assert_eq!(net.deadlines[holder], None, "the member no longer relies on the lease");
     }
@@ -60,6 +60,6 @@ fn snapshot_from_later_version_halts_member() {
     message.set_snapshot(snapshot);
     net.queue.push_back((holder, Input::Raft { from: leader, message: Box::new(message) }));
     net.run(100);
-    let said = &net.halted.first().expect("the member halts").1;
-    assert!(said.contains("snapshot") && said.contains("quorum_rule"), "{said}");
+    let reason = &net.halted.first().expect("the member halts").1;
+    assert!(reason.contains("snapshot") && reason.contains("quorum_rule"), "{reason}");
 }

@@ -3,12 +3,12 @@
 use super::*;
 
 impl Net {
-    fn voting(&self, i: usize) -> bool {
+    fn is_voter(&self, i: usize) -> bool {
         let group = self.cores[self.arbiter()].group().expect("the node is in the Raft group");
         group.voters().contains(&(100 + i as u64))
     }
 
-    fn order(&mut self, command: Command) {
+    fn commit_via_arbiter(&mut self, command: Command) {
         let by = self.arbiter();
         self.queue.push_back((by, Input::Propose { ticket: 50, command }));
         self.run(5000);
@@ -22,20 +22,20 @@ impl Net {
 #[test]
 fn demoted_member_stays_non_voter_until_promoted() {
     for is_arbiter in [true, false] {
-        let mut net = Net::of_this_version(4);
+        let mut net = Net::with_current_version(4);
         let holder = net.holder().expect("there is a lease holder");
         let i = if is_arbiter { net.arbiter() } else { holder };
-        net.order(Command::SetVote { id: 100 + i as u64, vote: false });
-        assert!(!net.voting(i) && (0..4).filter(|i| net.voting(*i)).count() == 3);
+        net.commit_via_arbiter(Command::SetVote { id: 100 + i as u64, vote: false });
+        assert!(!net.is_voter(i) && (0..4).filter(|i| net.is_voter(*i)).count() == 3);
         net.run(10_000);
-        assert!(!net.voting(i), "the member has caught up but is not promoted");
+        assert!(!net.is_voter(i), "the member has caught up but is not promoted");
         assert_eq!(net.holder(), Some(holder));
         assert!(
             net.deadlines[holder].is_some_and(|at| at > net.now),
             "the holder remains the leader"
         );
-        net.order(Command::SetVote { id: 100 + i as u64, vote: true });
-        assert!(net.voting(i));
+        net.commit_via_arbiter(Command::SetVote { id: 100 + i as u64, vote: true });
+        assert!(net.is_voter(i));
     }
 }
 
@@ -43,31 +43,31 @@ fn demoted_member_stays_non_voter_until_promoted() {
 /// Spec: CON-11.
 #[test]
 fn vote_needed_for_majority_is_not_removed() {
-    let mut net = Net::of_this_version(3);
+    let mut net = Net::with_current_version(3);
     let (holder, arbiter) = (net.holder(), net.arbiter());
     let third = (0..3)
         .find(|i| Some(*i) != holder && *i != arbiter)
         .expect("a node is neither holder nor arbiter");
     net.up[third] = false;
     net.run(1000);
-    net.order(Command::SetVote { id: 100 + arbiter as u64, vote: false });
-    assert!(net.voting(arbiter));
+    net.commit_via_arbiter(Command::SetVote { id: 100 + arbiter as u64, vote: false });
+    assert!(net.is_voter(arbiter));
     net.up[third] = true;
-    (0..3).for_each(|i| net.greet(i));
+    (0..3).for_each(|i| net.send_handshakes(i));
     net.run(5000);
-    assert!(!net.voting(arbiter), "the vote is no longer needed");
+    assert!(!net.is_voter(arbiter), "the vote is no longer needed");
 }
 
 /// Spec: CON-13.
 #[test]
 fn voter_count_follows_voters_max() {
-    let mut net = Net::of_this_version(5);
+    let mut net = Net::with_current_version(5);
     let holder = net.holder().expect("there is a lease holder");
-    let voters = |net: &Net| (0..5).filter(|i| net.voting(*i)).count();
+    let voters = |net: &Net| (0..5).filter(|i| net.is_voter(*i)).count();
     assert_eq!(voters(&net), 5);
-    net.order(Command::PatchConfig { patch: serde_json::json!({"voters_max": 3}) });
-    assert_eq!((voters(&net), net.voting(holder)), (3, true));
-    net.order(Command::PatchConfig { patch: serde_json::json!({"voters_max": null}) });
+    net.commit_via_arbiter(Command::PatchConfig { patch: serde_json::json!({"voters_max": 3}) });
+    assert_eq!((voters(&net), net.is_voter(holder)), (3, true));
+    net.commit_via_arbiter(Command::PatchConfig { patch: serde_json::json!({"voters_max": null}) });
     assert_eq!(voters(&net), 5);
 }
 
@@ -77,11 +77,11 @@ fn voter_count_follows_voters_max() {
 #[test]
 fn reachable_member_is_removed_with_even_if_alive() {
     for is_arbiter in [true, false] {
-        let mut net = Net::of_this_version(4);
+        let mut net = Net::with_current_version(4);
         let (holder, arbiter) = (net.holder().expect("there is a lease holder"), net.arbiter());
-        let gone = if is_arbiter { arbiter } else { net.third(holder) };
+        let gone = if is_arbiter { arbiter } else { net.bystander(holder) };
         let id = 100 + gone as u64;
-        net.order(Command::RemoveMember { id, even_if_alive: true });
+        net.commit_via_arbiter(Command::RemoveMember { id, even_if_alive: true });
         net.run(10_000);
         let cluster = net.cores[holder].cluster();
         assert_eq!((cluster.members.len(), cluster.removed.as_slice()), (3, &[id][..]));
@@ -102,11 +102,11 @@ fn reachable_member_is_removed_with_even_if_alive() {
 /// Spec: CON-6.
 #[test]
 fn arbiter_needed_for_majority_is_kept_with_reason() {
-    let mut net = Net::of_this_version(3);
+    let mut net = Net::with_current_version(3);
     let (holder, arbiter) = (net.holder().expect("there is a lease holder"), net.arbiter());
-    net.dies(net.third(holder));
+    net.kill(net.bystander(holder));
     net.run(1000);
-    net.order(Command::RemoveMember { id: 100 + arbiter as u64, even_if_alive: true });
+    net.commit_via_arbiter(Command::RemoveMember { id: 100 + arbiter as u64, even_if_alive: true });
     let cluster = net.cores[holder].cluster();
     let kept = cluster.kept.as_ref().expect("the reason is recorded");
     assert!(kept.reason.contains("which is not a majority"), "{}", kept.reason);
@@ -116,7 +116,7 @@ fn arbiter_needed_for_majority_is_kept_with_reason() {
 /// Spec: CON-12.
 #[test]
 fn arbiter_moves_on_request_and_stays() {
-    let mut net = Net::of_this_version(5);
+    let mut net = Net::with_current_version(5);
     let (holder, before) = (net.holder(), net.arbiter());
     let to = (0..5).find(|i| *i != before && Some(*i) != holder).expect("there are five nodes");
     net.queue.push_back((before, Input::MoveArbiter { to: 100 + to as u64 }));
@@ -131,8 +131,8 @@ fn arbiter_moves_on_request_and_stays() {
 fn lease_is_renewed_immediately_with_new_arbiter() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
-    let (before, next) = (net.arbiter(), net.third(holder));
-    let last = net.renewed(holder);
+    let (before, next) = (net.arbiter(), net.bystander(holder));
+    let last = net.run_until_renewal(holder);
     net.queue.push_back((before, Input::MoveArbiter { to: 100 + next as u64 }));
     net.run(100);
     assert_eq!(net.arbiter(), next);

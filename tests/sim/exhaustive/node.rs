@@ -22,17 +22,17 @@ use surus::sim::plan::Plan;
 use surus::sim::postgres::data_directory::{Cluster, Data};
 use surus::sim::postgres::wal::Wal;
 
-use super::{Walked, comes_back, every, is_whole, missing, places};
+use super::{Coverage, resting_states, run_cases, run_until_recovered, runs_all_cases, uncovered};
 
 const IDENTITY: u64 = 7_000_001;
-const STRANGER: u64 = 5_000_001;
+const FOREIGN_IDENTITY: u64 = 5_000_001;
 const EPOCH: u64 = 5;
 const TTL_MS: u64 = 3000;
 const RECORDS: u64 = 60;
 
 /// The lease holder according to the Raft log.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Decided {
+enum LeaseHolder {
     Mine,
     Theirs,
     Nobody,
@@ -40,7 +40,7 @@ enum Decided {
 
 /// The contents of n0's data directory.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Lies {
+enum DataState {
     Empty,
     Incomplete,
     Standby,
@@ -48,7 +48,7 @@ enum Lies {
     StandbyAhead,
     Primary,
     PrimaryAhead,
-    Stranger,
+    Foreign,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -69,14 +69,14 @@ enum Armed {
 
 #[derive(Clone, Copy, Debug)]
 struct Case {
-    decided: Decided,
-    lies: Lies,
+    lease_holder: LeaseHolder,
+    data_state: DataState,
     runs: Runs,
     armed: Armed,
     synchronous: bool,
     /// Whether the journal has the current lease, upstream and data directory state, rather than
     /// outdated values.
-    knows: bool,
+    has_current_knowledge: bool,
     /// Whether the running server was started outside of Surus.
     unmanaged: bool,
     paused: bool,
@@ -84,14 +84,19 @@ struct Case {
 
 impl Case {
     /// Returns false for cases that the promises rule out from the start.
-    fn can_be(self) -> bool {
-        let has_data = !matches!(self.lies, Lies::Empty | Lies::Incomplete);
-        let primary = matches!(self.lies, Lies::Primary | Lies::PrimaryAhead);
-        let leads = self.decided == Decided::Mine && self.armed == Armed::Now;
+    fn is_possible(self) -> bool {
+        let has_data = !matches!(self.data_state, DataState::Empty | DataState::Incomplete);
+        let primary = matches!(self.data_state, DataState::Primary | DataState::PrimaryAhead);
+        let leads = self.lease_holder == LeaseHolder::Mine && self.armed == Armed::Now;
         match self.runs {
-            Runs::Nothing => self.armed != Armed::Now || self.decided == Decided::Mine,
+            Runs::Nothing => self.armed != Armed::Now || self.lease_holder == LeaseHolder::Mine,
             // A foreign server that runs under this node's lease requires an operator.
-            Runs::Standby if self.lies == Lies::Stranger && self.decided == Decided::Mine => false,
+            Runs::Standby
+                if self.data_state == DataState::Foreign
+                    && self.lease_holder == LeaseHolder::Mine =>
+            {
+                false
+            }
             Runs::Standby => has_data && !primary && self.armed == Armed::No,
             Runs::Primary => primary && leads,
         }
@@ -99,37 +104,38 @@ impl Case {
 
     /// A lease is released only after `disarm_guard` succeeds, and that operation is refused while
     /// a primary is running.
-    fn can_be_at(self, place: &str) -> bool {
-        place != "returning_lease" || self.runs != Runs::Primary
+    fn is_possible_in(self, state_name: &str) -> bool {
+        state_name != "returning_lease" || self.runs != Runs::Primary
     }
 
     fn all() -> Vec<Case> {
         let mut cases = Vec::new();
-        for decided in [Decided::Mine, Decided::Theirs, Decided::Nobody] {
-            for lies in [
-                Lies::Empty,
-                Lies::Incomplete,
-                Lies::Standby,
-                Lies::StandbyAhead,
-                Lies::Primary,
-                Lies::PrimaryAhead,
-                Lies::Stranger,
+        for lease_holder in [LeaseHolder::Mine, LeaseHolder::Theirs, LeaseHolder::Nobody] {
+            for data_state in [
+                DataState::Empty,
+                DataState::Incomplete,
+                DataState::Standby,
+                DataState::StandbyAhead,
+                DataState::Primary,
+                DataState::PrimaryAhead,
+                DataState::Foreign,
             ] {
                 for runs in [Runs::Nothing, Runs::Standby, Runs::Primary] {
                     for armed in [Armed::No, Armed::Now, Armed::Before] {
                         for more in 0..4 {
-                            let (synchronous, knows) = (more & 1 == 1, more & 2 == 2);
+                            let (synchronous, has_current_knowledge) =
+                                (more & 1 == 1, more & 2 == 2);
                             let case = Case {
-                                decided,
-                                lies,
+                                lease_holder,
+                                data_state,
                                 runs,
                                 armed,
                                 synchronous,
-                                knows,
+                                has_current_knowledge,
                                 unmanaged: false,
                                 paused: false,
                             };
-                            cases.extend(case.can_be().then_some(case));
+                            cases.extend(case.is_possible().then_some(case));
                         }
                     }
                 }
@@ -145,26 +151,26 @@ fn source(at: usize) -> Source {
 }
 
 fn holder(case: Case) -> Option<usize> {
-    match case.decided {
-        Decided::Mine => Some(0),
-        Decided::Theirs => Some(1),
-        Decided::Nobody => None,
+    match case.lease_holder {
+        LeaseHolder::Mine => Some(0),
+        LeaseHolder::Theirs => Some(1),
+        LeaseHolder::Nobody => None,
     }
 }
 
-fn led_last(case: Case) -> usize {
+fn last_leader(case: Case) -> usize {
     holder(case).unwrap_or(1)
 }
 
 /// Returns the synchronous standby, for cases with synchronous mode.
 fn standby(case: Case) -> String {
-    format!("n{}", if led_last(case) == 1 { 2 } else { 1 })
+    format!("n{}", if last_leader(case) == 1 { 2 } else { 1 })
 }
 
 fn state(case: Case) -> ClusterState {
     let lease = holder(case).map(|at| Lease::new(raft_id(at), EPOCH, TTL_MS, Purpose::Lead));
     let sync = Sync {
-        leader: format!("n{}", led_last(case)),
+        leader: format!("n{}", last_leader(case)),
         sync_standby: vec![standby(case)],
         ..Sync::default()
     };
@@ -198,7 +204,7 @@ fn copy(identity: u64, standby: bool, tail: u64) -> Cluster {
     let mut wal = Wal::default();
     (0..RECORDS).for_each(|at| wal.push(2, identity + at));
     (0..tail).for_each(|at| wal.push(2, 900_000_000 + at));
-    Cluster { clean: false, ..Cluster::whole(identity, wal, standby) }
+    Cluster { clean: false, ..Cluster::complete(identity, wal, standby) }
 }
 
 /// Returns `synchronous_standby_names` as set on the leader and inherited by every replica.
@@ -207,25 +213,25 @@ fn names(case: Case) -> String {
 }
 
 /// Sets up another running member in the role that the lease implies.
-fn place_other(world: &mut World, at: usize, case: Case) {
+fn set_up_other_node(world: &mut World, at: usize, case: Case) {
     let leads = holder(case) == Some(at);
     let upstream = holder(case).filter(|holder| *holder != at);
     let mut copy = copy(IDENTITY, !leads, 0);
-    if case.decided == Decided::Theirs {
+    if case.lease_holder == LeaseHolder::Theirs {
         copy.wal.push(3, 800_000_000); // n1 was promoted; n0 has not seen it
     }
     copy.synchronous_standby_names = names(case);
     world.hosts[at].postgres.data = Data::Present(copy);
     world.hosts[at].postgres.start(!leads, upstream);
-    accepts(world, at);
+    accept_connections(world, at);
     let known = NodeFlow { epoch: EPOCH, upstream: upstream.map(source), ..NodeFlow::default() };
-    remember(world, at, if leads { "leading" } else { "following" }, known);
+    write_journal(world, at, if leads { "leading" } else { "following" }, known);
     if leads {
         arm(world, at, EPOCH, TTL_MS - 700);
     }
 }
 
-fn accepts(world: &mut World, at: usize) {
+fn accept_connections(world: &mut World, at: usize) {
     let now = world.now();
     if let Some(server) = &mut world.hosts[at].postgres.server {
         (server.accepts, server.streamed_at) = (true, Some(now));
@@ -234,15 +240,15 @@ fn accepts(world: &mut World, at: usize) {
 
 fn arm(world: &mut World, at: usize, epoch: u64, ahead_ms: u64) {
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
-    let (deadline, life) = (host.local(ctx) + ahead_ms, ctx.fresh());
-    host.guard.process = Some(GuardProcess::new(epoch, deadline, life));
+    let (deadline, incarnation) = (host.local(ctx) + ahead_ms, ctx.next_serial());
+    host.guard.process = Some(GuardProcess::new(epoch, deadline, incarnation));
     host.guard.set_timer(host.postgres.runs(), ctx);
 }
 
 /// Writes a journal entry that puts the node in the given state.
-fn remember(world: &mut World, at: usize, place: &str, known: NodeFlow) {
+fn write_journal(world: &mut World, at: usize, state_name: &str, known: NodeFlow) {
     let (_, step) = Machine::start(known);
-    let record = Record { to: place.to_owned(), ..step.record };
+    let record = Record { to: state_name.to_owned(), ..step.record };
     let mut value = serde_json::to_value(&record).expect("the record is serializable");
     value["run"] = serde_json::to_value(Run::default()).expect("the run is serializable");
     let Record { seq, visit, from, to, cause, .. } = record;
@@ -251,23 +257,27 @@ fn remember(world: &mut World, at: usize, place: &str, known: NodeFlow) {
     world.hosts[at].disk.journal.insert(NodeFlow::ID, entry);
 }
 
-fn place_own(world: &mut World, case: Case, place: &str) {
-    let tail = if matches!(case.lies, Lies::StandbyAhead | Lies::PrimaryAhead) { 9 } else { 0 };
+fn set_up_own_node(world: &mut World, case: Case, state_name: &str) {
+    let tail = if matches!(case.data_state, DataState::StandbyAhead | DataState::PrimaryAhead) {
+        9
+    } else {
+        0
+    };
     let own = |standby| {
         let names = names(case);
         Data::Present(Cluster { synchronous_standby_names: names, ..copy(IDENTITY, standby, tail) })
     };
-    world.hosts[0].postgres.data = match case.lies {
-        Lies::Empty => Data::Empty,
-        Lies::Incomplete => Data::Incomplete,
-        Lies::Standby | Lies::StandbyAhead => own(true),
-        Lies::Primary | Lies::PrimaryAhead => own(false),
-        Lies::Stranger => Data::Present(copy(STRANGER, false, 0)),
+    world.hosts[0].postgres.data = match case.data_state {
+        DataState::Empty => Data::Empty,
+        DataState::Incomplete => Data::Incomplete,
+        DataState::Standby | DataState::StandbyAhead => own(true),
+        DataState::Primary | DataState::PrimaryAhead => own(false),
+        DataState::Foreign => Data::Present(copy(FOREIGN_IDENTITY, false, 0)),
     };
     let upstream = holder(case).filter(|holder| *holder != 0);
     if case.runs != Runs::Nothing {
         world.hosts[0].postgres.start(case.runs == Runs::Standby, upstream);
-        accepts(world, 0);
+        accept_connections(world, 0);
         let server = world.hosts[0].postgres.server.as_mut().expect("the server was started");
         server.unmanaged = case.unmanaged;
     }
@@ -276,26 +286,27 @@ fn place_own(world: &mut World, case: Case, place: &str) {
         Armed::Now => arm(world, 0, EPOCH, TTL_MS - 700),
         Armed::Before => arm(world, 0, EPOCH - 1, 0),
     }
-    let mut known = memory(world, case, upstream);
+    let mut known = stored_knowledge(world, case, upstream);
     // The only transition into this state clears the upstream.
-    known.upstream.take_if(|_| place == "detaching");
-    remember(world, 0, place, known);
+    known.upstream.take_if(|_| state_name == "detaching");
+    write_journal(world, 0, state_name, known);
 }
 
 /// Returns the knowledge that the node had when it stopped, either current or outdated.
-fn memory(world: &World, case: Case, upstream: Option<usize>) -> NodeFlow {
+fn stored_knowledge(world: &World, case: Case, upstream: Option<usize>) -> NodeFlow {
     // An epoch has only one holder, so a node never remembers the epoch of another node's lease as
     // its epoch.
-    let epoch = EPOCH - u64::from(!(case.knows && case.decided == Decided::Mine));
-    let known = if case.knows { upstream } else { Some(2) };
-    let data = match case.knows {
+    let epoch =
+        EPOCH - u64::from(!(case.has_current_knowledge && case.lease_holder == LeaseHolder::Mine));
+    let known = if case.has_current_knowledge { upstream } else { Some(2) };
+    let data = match case.has_current_knowledge {
         true => world.hosts[0].postgres.data_directory(),
         false => DataDirectory::Empty,
     };
     let inspection = Inspection {
         data,
-        postmaster_alive: case.knows && case.runs != Runs::Nothing,
-        running_as_primary: case.knows && case.runs == Runs::Primary,
+        postmaster_alive: case.has_current_knowledge && case.runs != Runs::Nothing,
+        running_as_primary: case.has_current_knowledge && case.runs == Runs::Primary,
         unmanaged: case.unmanaged && case.runs != Runs::Nothing,
         numbered: true,
     };
@@ -303,22 +314,22 @@ fn memory(world: &World, case: Case, upstream: Option<usize>) -> NodeFlow {
     NodeFlow { epoch, upstream, inspection, ..NodeFlow::default() }
 }
 
-fn world(case: Case, place: &str, seed: u64) -> World {
+fn world(case: Case, state_name: &str, seed: u64) -> World {
     let mut plan = Plan::quiet(seed, 3);
     (plan.config, plan.heal_at, plan.synchronous) = (config(case), 1, case.synchronous);
     let mut world = World::new(plan);
     let state = state(case);
     for at in 0..3 {
         let votes = ((0..3).map(raft_id).collect(), Vec::new());
-        world.hosts[at].disk.log = DurableLog::standing(&state, 4, votes);
+        world.hosts[at].disk.log = DurableLog::from_state(&state, 4, votes);
         let cluster_id = Some(String::from("c"));
         world.hosts[at].disk.founding_record =
             FoundingRecord { cluster_id, ..FoundingRecord::default() };
         world.hosts[at].member = state.members[&raft_id(at)].clone();
     }
-    (1..3).for_each(|at| place_other(&mut world, at, case));
-    place_own(&mut world, case, place);
-    if place == "rebuilding" {
+    (1..3).for_each(|at| set_up_other_node(&mut world, at, case));
+    set_up_own_node(&mut world, case, state_name);
+    if state_name == "rebuilding" {
         world.checks.reinitialized.insert(0); // required to reach this state
     }
     world.checks.cluster_id = Some(String::from("c"));
@@ -333,36 +344,37 @@ const STOP: Option<Fault> = Some(Fault::Stop { target: Target::Node(0), ms: 2 * 
 const POSTGRES_DIES: Option<Fault> = Some(Fault::KillPostgres { target: Target::Node(0) });
 
 /// Runs every case in every state and returns the covered transitions.
-fn everywhere(happens: Option<Fault>, cases: impl IntoIterator<Item = Case>) -> Walked {
-    let (cases, places) = (Vec::from_iter(cases), places(NodeFlow::ID));
-    assert!(places.len() > 25 && cases.len() > 30, "{} {}", places.len(), cases.len());
-    every((cases.len() * places.len()) as u64, |number| {
+fn run_in_every_state(injected: Option<Fault>, cases: impl IntoIterator<Item = Case>) -> Coverage {
+    let (cases, states) = (Vec::from_iter(cases), resting_states(NodeFlow::ID));
+    assert!(states.len() > 25 && cases.len() > 30, "{} {}", states.len(), cases.len());
+    run_cases((cases.len() * states.len()) as u64, |number| {
         let case = cases[number as usize % cases.len()];
-        let place = &places[number as usize / cases.len()];
-        if !case.can_be_at(place) {
-            return Ok((0, Walked::new()));
+        let state_name = &states[number as usize / cases.len()];
+        if !case.is_possible_in(state_name) {
+            return Ok((0, Coverage::new()));
         }
-        let mut world = world(case, place, number);
+        let mut world = world(case, state_name, number);
         if case.paused {
             world.ctx.after(4 * TTL_MS, Event::Fault(Box::new(Fault::Resume)));
         }
-        if let Some(fault) = happens {
+        if let Some(fault) = injected {
             start_daemon(&mut world, 0);
             world.ctx.after(2, Event::Fault(Box::new(fault)));
         }
-        comes_back(world, 6 * TTL_MS).map_err(|why| format!("{place}, {case:?}: {why}"))
+        run_until_recovered(world, 6 * TTL_MS)
+            .map_err(|why| format!("{state_name}, {case:?}: {why}"))
     })
 }
 
 #[test]
 fn cluster_recovers_from_every_node_state() {
-    everywhere(NOTHING, Case::all());
+    run_in_every_state(NOTHING, Case::all());
 }
 
 /// PostgreSQL dies immediately if it is running.
 #[test]
 fn cluster_recovers_from_postgres_crash_in_every_state() {
-    assert_walked("(postgres_died)", &everywhere(POSTGRES_DIES, Case::all()), &[]);
+    assert_covered("(postgres_died)", &run_in_every_state(POSTGRES_DIES, Case::all()), &[]);
 }
 
 /// The daemon is signaled to stop as soon as it has resumed in the state, and is restarted later.
@@ -370,26 +382,26 @@ fn cluster_recovers_from_postgres_crash_in_every_state() {
 #[test]
 fn daemon_can_be_stopped_in_every_state() {
     let unmanaged = Case::all().into_iter().map(|case| Case { unmanaged: true, ..case });
-    let mut walked = everywhere(STOP, Case::all());
-    walked.extend(everywhere(STOP, unmanaged));
-    assert_walked("→ shutting_down", &walked, &[]);
+    let mut walked = run_in_every_state(STOP, Case::all());
+    walked.extend(run_in_every_state(STOP, unmanaged));
+    assert_covered("→ shutting_down", &walked, &[]);
 }
 
 /// PostgreSQL keeps running in this case. The pause ends after the daemon has restarted.
 #[test]
 fn daemon_can_be_stopped_in_every_state_while_paused() {
     let running = Case::all().into_iter().filter(|case| case.runs != Runs::Nothing);
-    let walked = everywhere(STOP, running.map(|case| Case { paused: true, ..case }));
+    let walked = run_in_every_state(STOP, running.map(|case| Case { paused: true, ..case }));
     // `must_start_first` takes precedence over this transition.
     let never = ["restarting → giving_up_vote (situation_changed)"];
-    assert_walked("→ giving_up_vote", &walked, &never);
+    assert_covered("→ giving_up_vote", &walked, &never);
 }
 
 /// Asserts that every transition whose text contains `part` was covered, except for those in
 /// `never`.
 #[track_caller]
-fn assert_walked(part: &str, walked: &Walked, never: &[&str]) {
-    let mut missing = missing(NodeFlow::ID, walked);
+fn assert_covered(part: &str, walked: &Coverage, never: &[&str]) {
+    let mut missing = uncovered(NodeFlow::ID, walked);
     missing.retain(|step| step.contains(part));
-    assert!(!is_whole() || missing == never, "{missing:?}");
+    assert!(!runs_all_cases() || missing == never, "{missing:?}");
 }

@@ -14,29 +14,29 @@ use surus::sim::inject::operator::edit_section;
 use surus::sim::inject::sites::hand_over;
 use surus::sim::plan::{Plan, standby_section};
 
-use super::{comes_back, every, is_whole, missing, places};
+use super::{resting_states, run_cases, run_until_recovered, runs_all_cases, uncovered};
 
 /// Time by which all members are streaming.
 const READY_MS: u64 = 15_000;
 /// Maximum time for the initial events to lead to the target state.
-const COMES_THERE_MS: u64 = 9_000;
+const REACH_STATE_MS: u64 = 9_000;
 /// Time at which all faults end and this site is promoted.
-const HEAL_MS: u64 = READY_MS + COMES_THERE_MS + 6_000;
+const HEAL_MS: u64 = READY_MS + REACH_STATE_MS + 6_000;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Happens {
+enum Incident {
     SiteIsDown,
     /// A different cluster responds at the remote site's address.
     SiteIsReplaced,
-    SiteIsItselfAgain,
+    SiteIsRestored,
     /// A standby responds at the remote site's address.
     SiteIsReadOnly,
     /// The remote site was promoted without the latest WAL that this site has.
-    SiteWentAnotherWay,
+    SiteDiverged,
     Stop,
     DaemonDies,
     Switchover,
-    NobodyToSwitchTo,
+    SwitchoverWithoutCandidate,
     PostgresDies,
     SectionIsEdited,
     SectionIsRemoved,
@@ -46,18 +46,18 @@ enum Happens {
     Promotion,
 }
 
-use Happens::*;
+use Incident::*;
 
-const ALL: [Happens; 16] = [
+const ALL: [Incident; 16] = [
     SiteIsDown,
     SiteIsReplaced,
-    SiteIsItselfAgain,
+    SiteIsRestored,
     SiteIsReadOnly,
-    SiteWentAnotherWay,
+    SiteDiverged,
     Stop,
     DaemonDies,
     Switchover,
-    NobodyToSwitchTo,
+    SwitchoverWithoutCandidate,
     PostgresDies,
     SectionIsEdited,
     SectionIsRemoved,
@@ -69,15 +69,15 @@ const ALL: [Happens; 16] = [
 
 /// Event sequences that lead to the different states. `OperationsFail` precedes the event whose
 /// operation should fail.
-const FIRST: [&[Happens]; 10] = [
+const INITIAL_INCIDENTS: [&[Incident]; 10] = [
     &[SiteIsReadOnly, OperationsFail, SectionIsEdited],
     &[SectionIsEdited],
     &[OperationsFail, SectionIsEdited],
     &[SiteIsDown, SectionIsEdited],
     &[SiteIsReplaced],
-    &[SiteWentAnotherWay],
+    &[SiteDiverged],
     &[Switchover],
-    &[NobodyToSwitchTo],
+    &[SwitchoverWithoutCandidate],
     &[OperationsFail, Switchover],
     &[PostgresDies],
 ];
@@ -93,36 +93,36 @@ fn standby_cluster(seed: u64) -> (World, usize) {
         world.step().expect("no fault has been injected");
     }
     let holder = world.holder().expect("there is a lease holder");
-    assert_eq!(place(&world), "leading_standbys", "{}", world.standing());
+    assert_eq!(current_state(&world), "leading_standbys", "{}", world.describe_state());
     world.ctx.plan.operation_ms_max = 1_500;
     (world, holder)
 }
 
 /// Returns the state of the standby leader's machine, or an empty string if there is none.
-fn place(world: &World) -> String {
+fn current_state(world: &World) -> String {
     let flows = world.hosts.iter().filter_map(|host| Some(&host.daemon.as_ref()?.flows));
     let mut machines = flows.flatten().map(|flow| flow.frame.machine());
     let machine = machines.find(|machine| machine.flow() == StandbyLeader::ID);
     machine.map(|machine| machine.state().to_string()).unwrap_or_default()
 }
 
-fn happen(world: &mut World, holder: usize, what: Happens) {
+fn apply_incident(world: &mut World, holder: usize, incident: Incident) {
     let target = Target::Node(holder);
     let remote = &mut world.remote;
-    match what {
+    match incident {
         SiteIsDown => remote.up = false,
         SiteIsReplaced => remote.replaced = true,
-        SiteIsItselfAgain => (remote.up, remote.replaced) = (true, false),
+        SiteIsRestored => (remote.up, remote.replaced) = (true, false),
         SiteIsReadOnly => remote.writable = false,
-        SiteWentAnotherWay => {
+        SiteDiverged => {
             let (length, timeline) = (remote.wal.len(), remote.wal.timeline());
-            remote.wal.cut(length - 5);
+            remote.wal.truncate(length - 5);
             remote.wal.push(timeline + 1, 400_000_000);
         }
         Stop => inject(world, Fault::Stop { target, ms: 3_000 }),
         DaemonDies => inject(world, Fault::KillDaemon { target, back_ms: 300 }),
         Switchover => ask_for_switchover(world, holder, None),
-        NobodyToSwitchTo => ask_for_switchover(world, holder, Some("n8")),
+        SwitchoverWithoutCandidate => ask_for_switchover(world, holder, Some("n8")),
         PostgresDies => inject(world, Fault::KillPostgres { target }),
         SectionIsEdited => edit_section(world, json!({"host": "also_there", "port": 5432})),
         SectionIsRemoved => edit_section(world, Value::Null),
@@ -143,19 +143,22 @@ fn ask_for_switchover(world: &mut World, holder: usize, candidate: Option<&str>)
 
 #[test]
 fn cluster_recovers_from_any_event_in_every_state() {
-    let places = places(StandbyLeader::ID);
-    let count = FIRST.len() * places.len() * ALL.len();
-    let walked = every(count as u64, |number| {
-        let (first, rest) = (number as usize % FIRST.len(), number as usize / FIRST.len());
-        let (there, then) = (&places[rest % places.len()], ALL[rest / places.len()]);
-        let case = format!("{:?}, then at {there} {then:?}", FIRST[first]);
+    let states = resting_states(StandbyLeader::ID);
+    let count = INITIAL_INCIDENTS.len() * states.len() * ALL.len();
+    let walked = run_cases(count as u64, |number| {
+        let (first, rest) =
+            (number as usize % INITIAL_INCIDENTS.len(), number as usize / INITIAL_INCIDENTS.len());
+        let (target_state, then) = (&states[rest % states.len()], ALL[rest / states.len()]);
+        let case = format!("{:?}, then at {target_state} {then:?}", INITIAL_INCIDENTS[first]);
         let (mut world, holder) = standby_cluster(number);
-        FIRST[first].iter().for_each(|what| happen(&mut world, holder, *what));
-        while place(&world) != *there && world.now() < READY_MS + COMES_THERE_MS {
-            world.step().map_err(|broken| format!("{case}: {broken}"))?;
+        INITIAL_INCIDENTS[first]
+            .iter()
+            .for_each(|incident| apply_incident(&mut world, holder, *incident));
+        while current_state(&world) != *target_state && world.now() < READY_MS + REACH_STATE_MS {
+            world.step().map_err(|violation| format!("{case}: {violation}"))?;
         }
-        happen(&mut world, holder, then);
-        comes_back(world, HEAL_MS + 3_000).map_err(|why| format!("{case}: {why}"))
+        apply_incident(&mut world, holder, then);
+        run_until_recovered(world, HEAL_MS + 3_000).map_err(|why| format!("{case}: {why}"))
     });
     // No member is promoted while the remote site is ahead. If the Raft log rejects a command, a
     // newer lease has made it obsolete, and the flow learns of that lease first. Without the lease
@@ -166,6 +169,6 @@ fn cluster_recovers_from_any_event_in_every_state() {
         "leaving_standby → backing_off (error)",
         "yielding → judging (error)",
     ];
-    let missing = missing(StandbyLeader::ID, &walked);
-    assert!(!is_whole() || missing == never, "{missing:?}");
+    let missing = uncovered(StandbyLeader::ID, &walked);
+    assert!(!runs_all_cases() || missing == never, "{missing:?}");
 }

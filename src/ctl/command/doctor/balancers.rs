@@ -11,20 +11,20 @@ use surus_pure::doctor::{Finding, Severity};
 
 /// Longest acceptable health check interval, in ms. A slower load balancer detects a new leader
 /// late.
-const EVERY_MS_MAX: u64 = 10_000;
+const CHECK_INTERVAL_MAX_MS: u64 = 10_000;
 
 /// The load balancers that send leader health checks to one member.
-pub struct Asked {
+pub struct HealthChecks {
     member: String,
     /// The health check interval in ms, keyed by load balancer address.
-    by: BTreeMap<IpAddr, u64>,
+    intervals_ms: BTreeMap<IpAddr, u64>,
 }
 
-impl Asked {
+impl HealthChecks {
     /// Parses a member's response. Returns `None` if the member can never become the leader or does
     /// not report its load balancers. A member reports them only after its first minute, and only
     /// to an admin.
-    pub fn of(member: &Member, answer: &Value) -> Option<Asked> {
+    pub fn of(member: &Member, answer: &Value) -> Option<HealthChecks> {
         let rows = answer["balancers"].as_array()?;
         // A client on the member's own host may connect through the member's advertised address.
         let own = member.base.rsplit('/').next().and_then(|at| at.parse::<SocketAddr>().ok());
@@ -35,26 +35,26 @@ impl Asked {
             Some((address, row["every_ms"].as_u64()?))
         };
         let may_lead = !Tags::from(&member.row["tags"]).nofailover();
-        let by = rows.iter().filter_map(balancer).collect();
-        may_lead.then(|| Asked { member: member.name.clone(), by })
+        let intervals_ms = rows.iter().filter_map(balancer).collect();
+        may_lead.then(|| HealthChecks { member: member.name.clone(), intervals_ms })
     }
 }
 
-pub fn findings(members: &[Asked]) -> Vec<Finding> {
-    let unasked = members.iter().filter_map(|member| unasked(member, members));
-    unasked.chain(seldom(members)).collect()
+pub fn findings(members: &[HealthChecks]) -> Vec<Finding> {
+    let unasked = members.iter().filter_map(|member| unchecked_member(member, members));
+    unasked.chain(slow_balancers(members)).collect()
 }
 
 /// Returns a finding if load balancers check other members but not `member`. A client that checks
 /// only one member may be a script dedicated to that member, so that case is only informational.
-fn unasked(member: &Asked, members: &[Asked]) -> Option<Finding> {
+fn unchecked_member(member: &HealthChecks, members: &[HealthChecks]) -> Option<Finding> {
     // A load balancer on the member's own host may use a different address for this member.
-    if member.by.keys().any(IpAddr::is_loopback) {
+    if member.intervals_ms.keys().any(IpAddr::is_loopback) {
         return None;
     }
     let mut others: BTreeMap<IpAddr, usize> = BTreeMap::new();
-    for address in members.iter().flat_map(|other| other.by.keys()) {
-        if !address.is_loopback() && !member.by.contains_key(address) {
+    for address in members.iter().flat_map(|other| other.intervals_ms.keys()) {
+        if !address.is_loopback() && !member.intervals_ms.contains_key(address) {
             *others.entry(*address).or_default() += 1;
         }
     }
@@ -76,20 +76,23 @@ fn unasked(member: &Asked, members: &[Asked]) -> Option<Finding> {
     })
 }
 
-fn seldom(members: &[Asked]) -> Option<Finding> {
-    let all = members.iter().flat_map(|member| &member.by).filter(|(at, _)| !at.is_loopback());
-    let late: BTreeMap<&IpAddr, u64> =
-        all.filter(|(_, every)| **every > EVERY_MS_MAX).map(|(at, every)| (at, *every)).collect();
-    let told = late.iter().map(|(at, every)| format!("{at} every {} s", every / 1000));
-    let told: Vec<String> = told.collect();
-    (!told.is_empty()).then(|| Finding {
+fn slow_balancers(members: &[HealthChecks]) -> Option<Finding> {
+    let all =
+        members.iter().flat_map(|member| &member.intervals_ms).filter(|(at, _)| !at.is_loopback());
+    let slow: BTreeMap<&IpAddr, u64> = all
+        .filter(|(_, every)| **every > CHECK_INTERVAL_MAX_MS)
+        .map(|(at, every)| (at, *every))
+        .collect();
+    let reported = slow.iter().map(|(at, every)| format!("{at} every {} s", every / 1000));
+    let reported: Vec<String> = reported.collect();
+    (!reported.is_empty()).then(|| Finding {
         severity: Severity::Info,
         member: None,
         id: "balancer_slow".into(),
         sentence: format!(
             "these load balancers have a long health check interval and detect a new leader late: \
              {}",
-            told.join(", ")
+            reported.join(", ")
         ),
         remedy:
             "set the health check interval to one or two seconds (`inter 1s fall 2` in HAProxy)"
@@ -106,19 +109,20 @@ mod tests {
     /// Returns the findings for members that have observed the given load balancers and intervals
     /// (in ms).
     fn found(seen: &[&[(&str, u64)]]) -> Vec<(Severity, Option<String>, String)> {
-        let members: Vec<Asked> =
-            seen.iter().enumerate().map(|(at, seen)| asked(at, seen)).collect();
+        let members: Vec<HealthChecks> =
+            seen.iter().enumerate().map(|(at, seen)| health_checks(at, seen)).collect();
         let found = findings(&members).into_iter();
         found.map(|one| (one.severity, one.member, one.id)).collect()
     }
 
-    fn asked(at: usize, seen: &[(&str, u64)]) -> Asked {
+    fn health_checks(at: usize, seen: &[(&str, u64)]) -> HealthChecks {
         let row =
             |(address, every_ms): &(&str, u64)| json!({"address": address, "every_ms": every_ms});
         let rows: Vec<Value> = seen.iter().map(row).collect();
         let base = format!("http://10.0.0.{at}:8008");
         let member = Member { name: format!("n{at}"), base, row: json!({}) };
-        Asked::of(&member, &json!({ "balancers": rows })).expect("the member can become the leader")
+        HealthChecks::of(&member, &json!({ "balancers": rows }))
+            .expect("the member can become the leader")
     }
 
     /// n2 was added to the cluster but not to the HAProxy configuration.
@@ -145,9 +149,11 @@ mod tests {
     #[test]
     fn nofailover_and_non_reporting_members_are_skipped() {
         let member = |row| Member { name: "n1".into(), base: String::new(), row };
-        let told = json!({"balancers": []});
-        assert!(Asked::of(&member(json!({})), &json!({"balancers": null})).is_none());
-        assert!(Asked::of(&member(json!({})), &told).is_some());
-        assert!(Asked::of(&member(json!({"tags": {"nofailover": true}})), &told).is_none());
+        let reported = json!({"balancers": []});
+        assert!(HealthChecks::of(&member(json!({})), &json!({"balancers": null})).is_none());
+        assert!(HealthChecks::of(&member(json!({})), &reported).is_some());
+        assert!(
+            HealthChecks::of(&member(json!({"tags": {"nofailover": true}})), &reported).is_none()
+        );
     }
 }

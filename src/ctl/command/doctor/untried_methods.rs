@@ -18,10 +18,11 @@ pub fn untried(answer: &Value) -> Untried {
 /// Returns a finding for the methods that every member lists as untried. There is no finding if a
 /// member does not report its methods, because it may have used any of them. A single-member
 /// cluster creates no replicas and has no finding either.
-pub fn finding(scope: &str, told: Vec<Untried>) -> Option<Finding> {
-    let told = told.into_iter().collect::<Option<Vec<_>>>().filter(|told| told.len() > 1)?;
-    let by_all = told.into_iter().reduce(|one, other| &one & &other)?;
-    let names: Vec<&str> = by_all.iter().map(String::as_str).collect();
+pub fn finding(scope: &str, reports: Vec<Untried>) -> Option<Finding> {
+    let reports =
+        reports.into_iter().collect::<Option<Vec<_>>>().filter(|reports| reports.len() > 1)?;
+    let untried_by_all = reports.into_iter().reduce(|one, other| &one & &other)?;
+    let names: Vec<&str> = untried_by_all.iter().map(String::as_str).collect();
     let first = names.first()?;
     Some(Finding {
         severity: Severity::Info,
@@ -48,22 +49,22 @@ mod tests {
     /// Spec: CON-18.
     #[test]
     fn method_untried_by_all_members_is_reported() {
-        let told = |answers: &[Value]| {
-            let told = answers.iter().map(|names| untried(&json!({ "untried_methods": names })));
-            finding("main", told.collect()).map(|one| (one.severity, one.sentence, one.remedy))
+        let reports = |answers: &[Value]| {
+            let reports = answers.iter().map(|names| untried(&json!({ "untried_methods": names })));
+            finding("main", reports.collect()).map(|one| (one.severity, one.sentence, one.remedy))
         };
         let [both, one, none] = [json!(["a", "b"]), json!(["b"]), json!([])];
-        let (severity, sentence, remedy) =
-            told(&[both.clone(), one]).expect("b is untried on both members");
+        let (severity, message, remedy) =
+            reports(&[both.clone(), one]).expect("b is untried on both members");
         assert_eq!(severity, Severity::Info, "a new cluster has not created a replica yet");
-        assert!(sentence.starts_with("no replica was created with b in the last"), "{sentence}");
+        assert!(message.starts_with("no replica was created with b in the last"), "{message}");
         assert!(remedy.contains("`surus ctl reinit main NAME --method b`"), "{remedy}");
-        assert_eq!(told(&[both.clone(), none]), None);
+        assert_eq!(reports(&[both.clone(), none]), None);
         assert_eq!(
-            told(&[both.clone(), Value::Null]),
+            reports(&[both.clone(), Value::Null]),
             None,
             "one member does not report its methods"
         );
-        assert_eq!(told(&[both]), None, "a single member creates no replicas");
+        assert_eq!(reports(&[both]), None, "a single member creates no replicas");
     }
 }

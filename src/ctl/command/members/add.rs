@@ -8,17 +8,17 @@ use serde_json::Value;
 use super::change::rows;
 use crate::ctl::Outcome;
 use crate::ctl::args::{AddMember, JoinRole, NewToken};
-use crate::ctl::client::{Client, Silence};
+use crate::ctl::client::{Client, OutageTimer};
 use crate::ctl::command::tokens;
 use crate::ctl::render::table::line;
 
 /// The interval between polls of the member list.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum wait for the new member, which has to copy the data first.
 const WAIT_MAX: Duration = Duration::from_secs(24 * 3600);
 
-pub fn add(client: &Client, order: &AddMember) -> Outcome {
-    let role = match (order.witness, order.learner) {
+pub fn add(client: &Client, args: &AddMember) -> Outcome {
+    let role = match (args.witness, args.learner) {
         (true, _) => JoinRole::Witness,
         (_, true) => JoinRole::Learner,
         _ => JoinRole::Voter,
@@ -26,7 +26,7 @@ pub fn add(client: &Client, order: &AddMember) -> Outcome {
     let scope = client.scope(&client.cluster()?);
     let before = names(client)?;
     let (token, issuers) =
-        tokens::issue(client, &NewToken { role, ttl: order.ttl.clone(), uses: 1 })?;
+        tokens::issue(client, &NewToken { role, ttl: args.ttl.clone(), uses: 1 })?;
     let postgresql = match role {
         JoinRole::Witness => "omit the `postgresql` section",
         _ => "copy the `postgresql` section from another node",
@@ -40,7 +40,7 @@ pub fn add(client: &Client, order: &AddMember) -> Outcome {
         issuers.until,
         token.text()
     ));
-    if order.wait { wait(client, &before, role) } else { Ok(()) }
+    if args.wait { wait(client, &before, role) } else { Ok(()) }
 }
 
 fn names(client: &Client) -> Outcome<Vec<Value>> {
@@ -49,22 +49,23 @@ fn names(client: &Client) -> Outcome<Vec<Value>> {
 
 /// Prints each status change of the new member until it has reached its requested role.
 fn wait(client: &Client, before: &[Value], role: JoinRole) -> Outcome {
-    let (began, mut told, mut silence) = (Instant::now(), Value::Null, Silence::default());
-    while began.elapsed() < WAIT_MAX {
-        let seen = silence.tolerate(rows(client))?.unwrap_or_default();
-        let new = seen.into_iter().find(|member| !before.contains(&member["name"]));
+    let (started, mut reported, mut silence) =
+        (Instant::now(), Value::Null, OutageTimer::default());
+    while started.elapsed() < WAIT_MAX {
+        let members = silence.tolerate(rows(client))?.unwrap_or_default();
+        let new = members.into_iter().find(|member| !before.contains(&member["name"]));
         if let Some(member) = new {
             let vote = member["vote"].clone();
-            if vote != told {
-                let word = |value: &Value| value.as_str().unwrap_or("?").to_owned();
-                eprintln!("{} is a {}", word(&member["name"]), word(&vote));
-                told = vote;
+            if vote != reported {
+                let text = |value: &Value| value.as_str().unwrap_or("?").to_owned();
+                eprintln!("{} is a {}", text(&member["name"]), text(&vote));
+                reported = vote;
             }
-            if role == JoinRole::Learner || told == "voter" || told == "witness" {
+            if role == JoinRole::Learner || reported == "voter" || reported == "witness" {
                 return Ok(());
             }
         }
-        sleep(LOOK_EVERY);
+        sleep(POLL_INTERVAL);
     }
     Err("the new node is not a voter yet; check its log for the reason".into())
 }

@@ -12,7 +12,7 @@ use crate::ctl::{Outcome, Stop, prompt};
 
 /// How long to wait for a member that already has the data to become a voter.
 const VOTE_WAIT: Duration = Duration::from_secs(60);
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Returns all members with their voting roles.
 pub fn rows(client: &Client) -> Outcome<Vec<Value>> {
@@ -36,25 +36,26 @@ pub fn set_vote(client: &Client, name: &str, vote: bool) -> Outcome {
 }
 
 /// Removes a permanently lost member.
-pub fn remove(client: &Client, order: &RemoveMember) -> Outcome {
+pub fn remove(client: &Client, request: &RemoveMember) -> Outcome {
     let rows = rows(client)?;
-    let Some(member) = rows.iter().find(|member| member["name"] == *order.name) else {
-        let text = format!("{} is not a member of the cluster", order.name);
-        if !order.if_exists {
+    let Some(member) = rows.iter().find(|member| member["name"] == *request.name) else {
+        let text = format!("{} is not a member of the cluster", request.name);
+        if !request.if_exists {
             return Err(text.into());
         }
         line(&text);
         return Ok(());
     };
-    let (vote, heard) = (&member["vote"], &member["heard_s_ago"]);
+    let (vote, last_contact) = (&member["vote"], &member["heard_s_ago"]);
     let vote = vote.as_str().unwrap_or("member");
-    let heard = heard.as_u64().map_or(String::from("never"), |s| format!("{s} s ago"));
-    line(&format!("{} is a {vote}; last contact: {heard}", order.name));
-    if order.dry_run && order.even_if_alive {
-        return tell_removable(member);
+    let last_contact =
+        last_contact.as_u64().map_or(String::from("never"), |s| format!("{s} s ago"));
+    line(&format!("{} is a {vote}; last contact: {last_contact}", request.name));
+    if request.dry_run && request.even_if_alive {
+        return report_removable(member);
     }
-    if !order.force && !order.dry_run {
-        let question = match order.even_if_alive {
+    if !request.force && !request.dry_run {
+        let question = match request.even_if_alive {
             true => {
                 "may still be running, and the other members will no longer communicate with it"
             }
@@ -62,17 +63,17 @@ pub fn remove(client: &Client, order: &RemoveMember) -> Outcome {
                 "must be permanently shut down and must never start again with its raft.data_dir"
             }
         };
-        prompt::confirm(&format!("{} {question}. Remove it?", order.name))?;
+        prompt::confirm(&format!("{} {question}. Remove it?", request.name))?;
     }
-    let query = match (order.dry_run, order.even_if_alive) {
+    let query = match (request.dry_run, request.even_if_alive) {
         (true, _) => "?dry_run",
         (false, true) => "?even_if_alive",
         (false, false) => "",
     };
-    let answer = client.change("DELETE", &format!("{}{query}", path_of(&order.name)), None)?;
+    let answer = client.change("DELETE", &format!("{}{query}", path_of(&request.name)), None)?;
     match answer.code {
         200 | 202 => line(answer.body.trim()),
-        404 if order.if_exists => line(answer.body.trim()),
+        404 if request.if_exists => line(answer.body.trim()),
         _ => return Err(answer.body.trim().into()),
     }
     if let Ok(after) = client.any("/members").and_then(parse) {
@@ -84,7 +85,7 @@ pub fn remove(client: &Client, order: &RemoveMember) -> Outcome {
 /// Reports, from the member's row, whether it can be removed even though it is reachable. No
 /// dry-run request is sent, because version 0.1.0 treats a request with any parameter besides
 /// `dry_run` as a real removal.
-fn tell_removable(row: &Value) -> Outcome {
+fn report_removable(row: &Value) -> Outcome {
     let why = row.get("not_removable").ok_or(
         "the queried member runs an older version of Surus that does not support this check; \
          upgrade it or query another member (-d)",
@@ -101,7 +102,7 @@ fn member_row(client: &Client, name: &str) -> Outcome<Value> {
     row.ok_or_else(|| format!("{name} is not a member of the cluster").into())
 }
 
-fn votes(row: &Value) -> bool {
+fn is_voter(row: &Value) -> bool {
     row["vote"] == "voter" || row["vote"] == "witness"
 }
 
@@ -113,40 +114,40 @@ fn was_removed(client: &Client, name: &str) -> bool {
 }
 
 /// Removes a lost member and waits until its replacement is a voter.
-pub fn replace(client: &Client, order: &ReplaceMember) -> Outcome {
-    let next = member_row(client, &order.with)?;
+pub fn replace(client: &Client, request: &ReplaceMember) -> Outcome {
+    let next = member_row(client, &request.with)?;
     if next["answers"] != true {
-        return Err(format!("{} is unreachable; start it first", order.with).into());
+        return Err(format!("{} is unreachable; start it first", request.with).into());
     }
     let lost = RemoveMember {
-        name: order.name.clone(),
+        name: request.name.clone(),
         // An earlier invocation may have removed the member and exited before the replacement
         // became a voter.
-        if_exists: !votes(&next) && was_removed(client, &order.name),
+        if_exists: !is_voter(&next) && was_removed(client, &request.name),
         even_if_alive: false,
         dry_run: false,
-        force: order.force,
+        force: request.force,
     };
     remove(client, &lost)?;
     if next["without_vote"].is_string() {
-        set_vote(client, &order.with, true)?;
+        set_vote(client, &request.with, true)?;
     }
-    await_vote(client, &order.with, VOTE_WAIT)?;
-    line(&format!("{} has replaced it as a voter", order.with));
+    await_vote(client, &request.with, VOTE_WAIT)?;
+    line(&format!("{} has replaced it as a voter", request.with));
     Ok(())
 }
 
 /// Polls until the member is a voter. Failed requests are retried because daemons may be
 /// restarting.
-fn await_vote(client: &Client, name: &str, at_most: Duration) -> Outcome {
-    let began = Instant::now();
+fn await_vote(client: &Client, name: &str, timeout: Duration) -> Outcome {
+    let started = Instant::now();
     loop {
-        let seen = member_row(client, name);
-        if seen.as_ref().is_ok_and(votes) {
+        let observed = member_row(client, name);
+        if observed.as_ref().is_ok_and(is_voter) {
             return Ok(());
         }
-        if began.elapsed() >= at_most {
-            let why = match seen {
+        if started.elapsed() >= timeout {
+            let why = match observed {
                 Err(Stop::Error(why)) => {
                     format!("could not determine whether {name} is a voter: {why}")
                 }
@@ -154,7 +155,7 @@ fn await_vote(client: &Client, name: &str, at_most: Duration) -> Outcome {
             };
             return Err(why.into());
         }
-        sleep(LOOK_EVERY);
+        sleep(POLL_INTERVAL);
     }
 }
 
@@ -170,8 +171,8 @@ pub fn move_arbiter(client: &Client, to: &str) -> Outcome {
     let cluster = client.cluster()?;
     let url = cluster["surus"]["members"][now]["api_url"].as_str();
     let url = url.ok_or_else(|| format!("the REST address of {now} is not known"))?;
-    let order = json!({"member": to});
-    let answer = client.call("POST", &base(url), "/arbiter", Some(&order), ACTION_WAIT)?;
+    let request = json!({"member": to});
+    let answer = client.call("POST", &base(url), "/arbiter", Some(&request), ACTION_WAIT)?;
     if answer.code != 200 {
         return Err(answer.body.trim().into());
     }
@@ -187,23 +188,23 @@ mod tests {
     /// Returns a client for a cluster that has lost n2 and whose only other member is n4. n4 is a
     /// voter from poll number `votes_at` onward.
     fn cluster(votes_at: usize) -> Client {
-        let mut looks = 0;
-        testing::client(move |asked| {
-            if asked.starts_with("GET /events ") {
+        let mut polls = 0;
+        testing::client(move |request_text| {
+            if request_text.starts_with("GET /events ") {
                 return Some(json!([{"what": "n2 is no longer a member"}]));
             }
-            looks += usize::from(asked.starts_with("GET /members "));
-            let vote = if looks >= votes_at { "voter" } else { "learner" };
+            polls += usize::from(request_text.starts_with("GET /members "));
+            let vote = if polls >= votes_at { "voter" } else { "learner" };
             Some(json!([{"name": "n4", "vote": vote, "answers": true}]))
         })
     }
 
     #[test]
     fn half_finished_replacement_resumes() {
-        let order = ReplaceMember { name: "n2".into(), with: "n4".into(), force: true };
-        assert_eq!(replace(&cluster(3), &order), Ok(()));
+        let request = ReplaceMember { name: "n2".into(), with: "n4".into(), force: true };
+        assert_eq!(replace(&cluster(3), &request), Ok(()));
         assert!(
-            replace(&cluster(0), &order).is_err(),
+            replace(&cluster(0), &request).is_err(),
             "with nothing left to do, the name is treated as mistyped"
         );
     }
@@ -211,45 +212,49 @@ mod tests {
     #[test]
     fn wait_for_vote_survives_missing_response() {
         let mut was_silent = false;
-        let restarts = testing::client(move |asked| {
-            let is_silent = !was_silent && asked.starts_with("GET /members ");
+        let restarts = testing::client(move |request_text| {
+            let is_silent = !was_silent && request_text.starts_with("GET /members ");
             was_silent |= is_silent;
             (!is_silent).then(|| json!([{"name": "n4", "vote": "voter"}]))
         });
         assert_eq!(await_vote(&restarts, "n4", VOTE_WAIT), Ok(()));
         let silent = testing::client(|_| None);
-        let told = format!("{:?}", await_vote(&silent, "n4", Duration::ZERO));
-        assert!(told.contains(&format!("no response from {}", silent.doors()[0])), "{told}");
+        let message = format!("{:?}", await_vote(&silent, "n4", Duration::ZERO));
+        assert!(
+            message.contains(&format!("no response from {}", silent.endpoints()[0])),
+            "{message}"
+        );
     }
 
     /// A version 0.1.0 member would remove the other member without confirmation.
     #[test]
     fn dry_run_with_even_if_alive_sends_no_delete() {
-        let ended = |row: Value| {
-            let client =
-                testing::client(move |asked| asked.starts_with("GET ").then(|| json!([row])));
-            let order = RemoveMember {
+        let run_with = |row: Value| {
+            let client = testing::client(move |request_text| {
+                request_text.starts_with("GET ").then(|| json!([row]))
+            });
+            let request = RemoveMember {
                 name: "n2".into(),
                 if_exists: false,
                 even_if_alive: true,
                 dry_run: true,
                 force: true,
             };
-            remove(&client, &order)
+            remove(&client, &request)
         };
-        assert_eq!(ended(json!({"name": "n2", "not_removable": null})), Ok(()));
+        assert_eq!(run_with(json!({"name": "n2", "not_removable": null})), Ok(()));
         let leads = json!({"name": "n2", "not_removable": "it leads"});
-        assert_eq!(ended(leads), Err("it leads".into()));
-        let told = format!("{:?}", ended(json!({"name": "n2"})));
-        assert!(told.contains("an older version"), "{told}");
+        assert_eq!(run_with(leads), Err("it leads".into()));
+        let message = format!("{:?}", run_with(json!({"name": "n2"})));
+        assert!(message.contains("an older version"), "{message}");
     }
 
     /// Otherwise the command would succeed while the lost member kept its vote.
     #[test]
     fn replace_rejects_mistyped_name() {
-        let order = ReplaceMember { name: "m2".into(), with: "n4".into(), force: true };
-        let told: Outcome = Err("m2 is not a member of the cluster".into());
-        assert_eq!(replace(&cluster(3), &order), told);
+        let request = ReplaceMember { name: "m2".into(), with: "n4".into(), force: true };
+        let message: Outcome = Err("m2 is not a member of the cluster".into());
+        assert_eq!(replace(&cluster(3), &request), message);
     }
 
     /// The cluster would end up with one voter fewer.
@@ -258,8 +263,8 @@ mod tests {
         let row = |name: &str| json!({"name": name, "vote": "voter", "answers": false});
         let rows = json!([row("n2"), row("n4")]);
         let client = testing::client(move |_| Some(rows.clone()));
-        let order = ReplaceMember { name: "n2".into(), with: "n4".into(), force: true };
-        let told: Outcome = Err("n4 is unreachable; start it first".into());
-        assert_eq!(replace(&client, &order), told);
+        let request = ReplaceMember { name: "n2".into(), with: "n4".into(), force: true };
+        let message: Outcome = Err("n4 is unreachable; start it first".into());
+        assert_eq!(replace(&client, &request), message);
     }
 }

@@ -12,8 +12,8 @@ use crate::ctl::{Outcome, Stop};
 
 /// Maximum number of polls for all members to have applied the same entry. Most clusters write only
 /// one entry every few minutes.
-const LOOKS: u32 = 50;
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLLS_MAX: u32 = 50;
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A member's last applied entry and the digest of its state after that entry.
 type State = (u64, String);
@@ -23,22 +23,22 @@ type State = (u64, String);
 pub fn check(client: &Client) -> Outcome {
     let body = client.cluster()?;
     let members = body["surus"]["members"].as_object().cloned().unwrap_or_default();
-    for _ in 0..LOOKS {
-        let (mut states, mut silent) = (BTreeMap::new(), Vec::new());
+    for _ in 0..POLLS_MAX {
+        let (mut states, mut unreachable) = (BTreeMap::new(), Vec::new());
         for (name, member) in &members {
             match state(client, member) {
                 Some(state) => drop(states.insert(name.clone(), state)),
-                None => silent.push(name.as_str()),
+                None => unreachable.push(name.as_str()),
             }
         }
-        if let Some(judged) = judge(&states) {
-            if !silent.is_empty() {
-                eprintln!("not checked because they are unreachable: {}", silent.join(", "));
+        if let Some(comparison) = compare_states(&states) {
+            if !unreachable.is_empty() {
+                eprintln!("not checked because they are unreachable: {}", unreachable.join(", "));
             }
-            line(&judged?);
-            return if silent.is_empty() { Ok(()) } else { Err(Stop::Code(1)) };
+            line(&comparison?);
+            return if unreachable.is_empty() { Ok(()) } else { Err(Stop::Code(1)) };
         }
-        sleep(LOOK_EVERY);
+        sleep(POLL_INTERVAL);
     }
     Err("could not compare the members because new Raft log entries are being written too \
          quickly; try again when the cluster is less busy"
@@ -53,7 +53,7 @@ fn state(client: &Client, member: &Value) -> Option<State> {
 
 /// Compares the digests. Returns `None` if the members are at different entries and cannot be
 /// compared.
-fn judge(states: &BTreeMap<String, State>) -> Option<Outcome<String>> {
+fn compare_states(states: &BTreeMap<String, State>) -> Option<Outcome<String>> {
     let mut by_digest: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     let entry = states.values().next().map_or(0, |(entry, _)| *entry);
     for (name, (at, digest)) in states {
@@ -83,18 +83,18 @@ mod tests {
     /// Spec: CON-17.
     #[test]
     fn differing_members_are_reported_with_entry() {
-        let judged = |states: &[(&str, u64, &str)]| {
+        let comparison = |states: &[(&str, u64, &str)]| {
             let state = |(name, entry, digest): &(&str, u64, &str)| {
                 (name.to_string(), (*entry, digest.to_string()))
             };
-            judge(&states.iter().map(state).collect())
+            compare_states(&states.iter().map(state).collect())
         };
-        assert_eq!(judged(&[("n1", 7, "aa"), ("n2", 8, "aa")]), None);
-        let same = judged(&[("n1", 7, "aa"), ("n2", 7, "aa")]);
+        assert_eq!(comparison(&[("n1", 7, "aa"), ("n2", 8, "aa")]), None);
+        let same = comparison(&[("n1", 7, "aa"), ("n2", 7, "aa")]);
         assert_eq!(same, Some(Ok("identical state at entry 7: aa on n1, n2".into())));
-        match judged(&[("n1", 7, "aa"), ("n2", 7, "bb"), ("n3", 7, "aa")]) {
-            Some(Err(Stop::Error(said))) => {
-                assert!(said.contains("at entry 7: aa on n1, n3; bb on n2."), "{said}");
+        match comparison(&[("n1", 7, "aa"), ("n2", 7, "bb"), ("n3", 7, "aa")]) {
+            Some(Err(Stop::Error(message))) => {
+                assert!(message.contains("at entry 7: aa on n1, n3; bb on n2."), "{message}");
             }
             other => panic!("{other:?}"),
         }

@@ -24,14 +24,14 @@ const COLUMNS: [Column; 12] = [
 
 pub fn members(client: &Client, task: &Members) -> Outcome {
     match &task.task {
-        Some(MembersTask::Add(order)) => add::add(client, order),
+        Some(MembersTask::Add(args)) => add::add(client, args),
         Some(MembersTask::Promote(member)) => change::set_vote(client, &member.name, true),
         Some(MembersTask::Demote(member)) => change::set_vote(client, &member.name, false),
-        Some(MembersTask::Remove(order)) => change::remove(client, order),
-        Some(MembersTask::Replace(order)) => change::replace(client, order),
-        Some(MembersTask::Move(order)) => move_address::move_member(client, order),
+        Some(MembersTask::Remove(args)) => change::remove(client, args),
+        Some(MembersTask::Replace(args)) => change::replace(client, args),
+        Some(MembersTask::Move(args)) => move_address::move_member(client, args),
         Some(MembersTask::Check) => check::check(client),
-        Some(MembersTask::Rekey(order)) => rekey::rekey(client, order),
+        Some(MembersTask::Rekey(args)) => rekey::rekey(client, args),
         None => show(client, task),
     }
 }
@@ -56,20 +56,20 @@ fn show(client: &Client, task: &Members) -> Outcome {
     let rows: Vec<Row> = body["members"].as_array().into_iter().flatten().map(row).collect();
     line(&table::render(task.format, None, &COLUMNS, &rows));
     if task.format == Format::Pretty {
-        line(&below(&body));
+        line(&footer(&body));
     }
     Ok(())
 }
 
 /// Returns the text to print below the table.
-fn below(body: &Value) -> String {
-    let sentence = body["sentence"].as_str().unwrap_or_default();
+fn footer(body: &Value) -> String {
+    let summary = body["sentence"].as_str().unwrap_or_default();
     if body["quorum"] != false {
-        return format!(" {sentence}");
+        return format!(" {summary}");
     }
     let node = body["node"].as_str().unwrap_or("?");
     let age = body["quorum_age_s"].as_u64().map_or("?".to_owned(), |s| s.to_string());
-    format!(" No quorum: showing the state known to member {node} {age} s ago\n {sentence}")
+    format!(" No quorum: showing the state known to member {node} {age} s ago\n {summary}")
 }
 
 fn row(member: &Value) -> Row {
@@ -104,16 +104,17 @@ mod tests {
             "answers": false, "heard_s_ago": 90, "arbiter": false}));
         assert_eq!(shown["Vote"], "voter, being removed");
         let since = "2026-01-31T07:05:00.123Z";
-        let held = row(&json!({"vote": "learner", "without_vote": "by order", "since": since}));
-        assert_eq!((&shown["Since"], &held["Since"]), (&json!(null), &json!("2026-01-31")));
-        assert_eq!(held["Vote"], "learner, by order");
+        let non_voter =
+            row(&json!({"vote": "learner", "without_vote": "by order", "since": since}));
+        assert_eq!((&shown["Since"], &non_voter["Since"]), (&json!(null), &json!("2026-01-31")));
+        assert_eq!(non_voter["Vote"], "learner, by order");
         assert_eq!((&shown["Answers"], &shown["Heard s ago"]), (&json!("no"), &json!(90)));
     }
 
     #[test]
     fn footer_without_quorum_shows_age_of_state() {
         let body = json!({"quorum": false, "node": "n1", "quorum_age_s": 7, "sentence": "s"});
-        assert_eq!(below(&body), " No quorum: showing the state known to member n1 7 s ago\n s");
-        assert_eq!(below(&json!({"quorum": true, "sentence": "s"})), " s");
+        assert_eq!(footer(&body), " No quorum: showing the state known to member n1 7 s ago\n s");
+        assert_eq!(footer(&json!({"quorum": true, "sentence": "s"})), " s");
     }
 }

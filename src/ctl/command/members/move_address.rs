@@ -12,42 +12,46 @@ use crate::ctl::render::table::line;
 use surus_pure::problem::Problem;
 
 /// The response timeout. A member tries for ten seconds to reach the member that has moved.
-const ANSWER_WAIT: Duration = Duration::from_secs(15);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A member's name and its response, or an error if it did not respond.
-type Told = (String, Result<Response, Problem>);
+type MemberResponse = (String, Result<Response, Problem>);
 
 /// Makes the other members connect to a member's new address. Each member is contacted directly,
 /// because without a majority the change cannot be replicated.
-pub fn move_member(client: &Client, order: &MoveMember) -> Outcome {
-    let mut is_dialled = false;
-    for (name, answer) in tell_others(client, order, ANSWER_WAIT)? {
-        let told = match answer {
+pub fn move_member(client: &Client, args: &MoveMember) -> Outcome {
+    let mut is_accepted = false;
+    for (name, answer) in notify_members(client, args, RESPONSE_TIMEOUT)? {
+        let message = match answer {
             Ok(answer) => {
-                is_dialled |= matches!(answer.code, 200 | 202);
+                is_accepted |= matches!(answer.code, 200 | 202);
                 answer.body.trim().to_owned()
             }
-            Err(silence) => silence.to_string(),
+            Err(error) => error.to_string(),
         };
-        line(&format!("{name}: {told}"));
+        line(&format!("{name}: {message}"));
     }
-    if is_dialled {
+    if is_accepted {
         return Ok(());
     }
-    Err(format!("no member accepted the new address of {}", order.name).into())
+    Err(format!("no member accepted the new address of {}", args.name).into())
 }
 
 /// Sends the new address to all other members concurrently, so that a frozen daemon does not delay
 /// the rest.
-fn tell_others(client: &Client, order: &MoveMember, wait: Duration) -> Outcome<Vec<Told>> {
+fn notify_members(
+    client: &Client,
+    args: &MoveMember,
+    wait: Duration,
+) -> Outcome<Vec<MemberResponse>> {
     let body = client.cluster()?;
     let members = body["surus"]["members"].as_object().cloned().unwrap_or_default();
-    let others = members.into_iter().filter(|(name, _)| *name != order.name);
+    let others = members.into_iter().filter(|(name, _)| *name != args.name);
     let calls = others.map(|(name, member)| {
-        let (client, path) = (client.clone(), path_of(&order.name));
-        let door = base(member["api_url"].as_str().unwrap_or_default());
-        let wanted = json!({"address": order.address});
-        let call = move || client.call("PATCH", &door, &path, Some(&wanted), wait);
+        let (client, path) = (client.clone(), path_of(&args.name));
+        let endpoint = base(member["api_url"].as_str().unwrap_or_default());
+        let wanted = json!({"address": args.address});
+        let call = move || client.call("PATCH", &endpoint, &path, Some(&wanted), wait);
         (name, thread::spawn(call))
     });
     let calls: Vec<_> = calls.collect();
@@ -71,21 +75,21 @@ mod tests {
 
     /// Notifies n1 and n2, which both use `listener`, that n3 has moved. Returns whether each
     /// member responded.
-    fn told_at(listener: &TcpListener, wait: Duration) -> Vec<(String, bool)> {
+    fn notify_via(listener: &TcpListener, wait: Duration) -> Vec<(String, bool)> {
         let at = listener.local_addr().expect("the listener has an address");
         let member = json!({"api_url": format!("http://{at}/patroni")});
         let members = json!({"n1": member, "n2": member, "n3": member});
         let client = testing::client(move |_| Some(json!({"surus": {"members": members}})));
-        let order = MoveMember { name: "n3".into(), address: "10.0.0.9:2380".into() };
-        let answers = tell_others(&client, &order, wait).expect("the member list is available");
+        let args = MoveMember { name: "n3".into(), address: "10.0.0.9:2380".into() };
+        let answers = notify_members(&client, &args, wait).expect("the member list is available");
         answers.into_iter().map(|(name, answer)| (name, answer.is_ok())).collect()
     }
 
     /// Otherwise each frozen daemon would delay the next member by the full timeout.
     #[test]
     fn move_notifies_members_concurrently() {
-        let asked = listener();
-        let own = asked.try_clone().expect("a second handle");
+        let shared_listener = listener();
+        let own = shared_listener.try_clone().expect("a second handle");
         thread::spawn(move || {
             // Respond only after both requests have arrived.
             let both: Vec<TcpStream> = own.incoming().flatten().take(2).collect();
@@ -95,13 +99,13 @@ mod tests {
             }
         });
         let answers = [("n1".to_owned(), true), ("n2".to_owned(), true)];
-        assert_eq!(told_at(&asked, ANSWER_WAIT), answers);
+        assert_eq!(notify_via(&shared_listener, RESPONSE_TIMEOUT), answers);
     }
 
     /// These members use the new address only once the Raft log contains it.
     #[test]
     fn unresponsive_members_are_listed() {
         let silent = [("n1".to_owned(), false), ("n2".to_owned(), false)];
-        assert_eq!(told_at(&listener(), Duration::from_millis(20)), silent);
+        assert_eq!(notify_via(&listener(), Duration::from_millis(20)), silent);
     }
 }

@@ -6,12 +6,12 @@ use crate::ctl::args::RekeyMembers;
 use crate::ctl::client::{ACTION_WAIT, Client, base};
 use crate::ctl::render::table::line;
 
-pub fn rekey(client: &Client, order: &RekeyMembers) -> Outcome {
+pub fn rekey(client: &Client, args: &RekeyMembers) -> Outcome {
     let body = client.cluster()?;
     let members = &body["surus"]["members"];
-    let names = match order.all {
+    let names = match args.all {
         true => members.as_object().into_iter().flat_map(|all| all.keys().cloned()).collect(),
-        false => order.names.clone(),
+        false => args.names.clone(),
     };
     for name in &names {
         rekey_one(client, name, &members[name.as_str()])?;

@@ -25,11 +25,12 @@ pub struct Login {
 impl Login {
     /// Resolves the credentials for this command, prompting for the password if requested.
     pub fn of(task: &Query) -> Outcome<Login> {
-        let some = |text: Option<String>| text.filter(|text| !text.is_empty());
-        let first = |names: &[&str]| names.iter().find_map(|name| some(env::var(name).ok()));
-        let user = some(task.username.clone()).or_else(|| first(&["PGUSER", "USER", "LOGNAME"]));
+        let non_empty = |text: Option<String>| text.filter(|text| !text.is_empty());
+        let first = |names: &[&str]| names.iter().find_map(|name| non_empty(env::var(name).ok()));
+        let user =
+            non_empty(task.username.clone()).or_else(|| first(&["PGUSER", "USER", "LOGNAME"]));
         let user = user.unwrap_or_else(|| "postgres".into());
-        let database = some(task.dbname.clone()).or_else(|| first(&["PGDATABASE"]));
+        let database = non_empty(task.dbname.clone()).or_else(|| first(&["PGDATABASE"]));
         let database = database.unwrap_or_else(|| user.clone());
         let password = match task.password {
             true => Some(prompt::ask_secret("Password")?),

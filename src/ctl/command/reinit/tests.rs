@@ -12,11 +12,11 @@ fn build(state: &str, machine: &str, seq: u64, build: Value) -> Value {
 /// An option that is not given is omitted, so that the member's configuration applies.
 #[test]
 fn request_contains_only_given_options() {
-    let sent = |words: &str| {
-        let words = format!("ctl reinit c a {words}");
+    let sent = |args: &str| {
+        let args = format!("ctl reinit c a {args}");
         let task =
-            Arguments::try_parse_from(words.split_whitespace()).expect("valid arguments").task;
-        let Task::Reinit(reinit) = task else { panic!("{words}") };
+            Arguments::try_parse_from(args.split_whitespace()).expect("valid arguments").task;
+        let Task::Reinit(reinit) = task else { panic!("{args}") };
         request(&reinit, reinit.force)
     };
     assert_eq!(sent(""), json!({"force": false, "from_leader": false}));
@@ -27,11 +27,11 @@ fn request_contains_only_given_options() {
 #[test]
 fn running_before_build_starts_is_not_done() {
     let before = build("running", "streaming", 7, Value::Null);
-    assert_eq!(stage(&before, Some(&before), false), Stage::NotBegun);
+    assert_eq!(stage(&before, Some(&before), false), Stage::NotStarted);
     let copying = build("creating replica", "copying", 9, json!({"phase": "copying"}));
-    assert_eq!(stage(&copying, Some(&before), false), Stage::Going);
+    assert_eq!(stage(&copying, Some(&before), false), Stage::Running);
     let starting = build("starting", "watching", 12, Value::Null);
-    assert_eq!(stage(&starting, Some(&before), true), Stage::Going);
+    assert_eq!(stage(&starting, Some(&before), true), Stage::Running);
     let done = build("running", "streaming", 14, Value::Null);
     assert_eq!(stage(&done, Some(&before), true), Stage::Done);
 }
@@ -56,7 +56,7 @@ fn failed_build_reports_reason() {
     let why = Stage::Failed("it was cancelled".into());
     assert_eq!(stage(&cancelled, Some(&before), true), why);
     // A failure from before the request does not belong to this build.
-    assert_eq!(stage(&failed, Some(&failed), false), Stage::Going);
+    assert_eq!(stage(&failed, Some(&failed), false), Stage::Running);
 }
 
 #[test]
@@ -71,17 +71,17 @@ fn same_sequence_number_at_later_time_is_a_new_run() {
 
 #[test]
 fn one_failed_member_fails_the_command() {
-    let mut looks = 0;
-    let client = testing::client(move |asked| {
-        if !asked.starts_with("GET /replica-build ") {
-            let at = asked.lines().find_map(|line| line.split_once("ost: "));
+    let mut polls = 0;
+    let client = testing::client(move |request_text| {
+        if !request_text.starts_with("GET /replica-build ") {
+            let at = request_text.lines().find_map(|line| line.split_once("ost: "));
             let row = |name: &str| json!({"name": name, "api_url": at.map(|(_, at)| at)});
             return Some(json!([row("a"), row("b")]));
         }
-        looks += 1;
+        polls += 1;
         // The first two polls precede the reinitialize requests.
-        let machine = if looks == 3 { "cancelled" } else { "streaming" };
-        Some(build("running", machine, looks, Value::Null))
+        let machine = if polls == 3 { "cancelled" } else { "streaming" };
+        Some(build("running", machine, polls, Value::Null))
     });
     let task = Reinit {
         cluster: None,

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::*;
 use crate::consensus::peer_tests::{core_of, node};
-use crate::node::testing::MadeUp;
+use crate::node::testing::FakeNode;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::state::{ClusterState, Lease, Member, Purpose};
 
@@ -48,7 +48,7 @@ async fn rest_promise_is_equivalent_to_raft_port_promise() {
     let promise = node.core.founding_record().promise.expect("the promise is persisted");
     assert_eq!((promise.epoch, promise.ttl_ms), (4, 3_000));
     assert!(
-        node.core.heard().contains_key(&2),
+        node.core.received_facts().contains_key(&2),
         "the leader's facts are recorded for slot maintenance"
     );
 }
@@ -59,18 +59,18 @@ async fn rest_promise_is_equivalent_to_raft_port_promise() {
 #[tokio::test]
 async fn rest_promise_requires_verifiable_certificate() {
     let mut node = node().await;
-    let mut door = |api_url: &str, certificate: Option<&str>| {
+    let mut endpoint = |api_url: &str, certificate: Option<&str>| {
         node.core = core_of(&cluster(1, api_url));
         let certificate = certificate.map(str::to_owned);
         let facts = Facts { raft_id: 2, certificate, ..Facts::default() };
-        node.tell(Input::Peer { from: 2, message: PeerMessage::Facts(facts.into()) });
-        node.door_of(2)
+        node.handle_input(Input::Peer { from: 2, message: PeerMessage::Facts(facts.into()) });
+        node.endpoint_of(2)
     };
-    assert_eq!(door("http://n2:8008/patroni", None), None);
+    assert_eq!(endpoint("http://n2:8008/patroni", None), None);
     let own = Some((String::from("https://n2:8008"), Some(String::from("ab"))));
-    assert_eq!(door("http://n2:8008/patroni", Some("ab")), own);
+    assert_eq!(endpoint("http://n2:8008/patroni", Some("ab")), own);
     let signed = Some((String::from("https://n2:8008"), None));
-    assert_eq!(door("https://n2:8008/patroni", None), signed);
+    assert_eq!(endpoint("https://n2:8008/patroni", None), signed);
 }
 
 /// Spec: FS-27.
@@ -78,10 +78,10 @@ async fn rest_promise_requires_verifiable_certificate() {
 async fn member_silent_on_raft_port_is_requested_over_rest() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let at = listener.local_addr().expect("the listener is bound");
-    let (mut node, other) = (node().await, MadeUp::new(""));
+    let (mut node, other) = (node().await, FakeNode::new(""));
     node.core = core_of(&cluster(1, &format!("https://{at}/patroni")));
     node.handle(AskOverRest(other.context.config.clone()), &mut Context::new());
-    node.over_rest.note(2, &PROMISED);
+    node.over_rest.record_raft_message(2, &PROMISED);
     node.ask_over_rest("n2:1", &PROMISE);
     // The request is sent from a separate thread.
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -89,9 +89,9 @@ async fn member_silent_on_raft_port_is_requested_over_rest() {
     assert!(listener.accept().is_err(), "the member answered the last request on the Raft port");
     listener.set_nonblocking(false).expect("an option");
     node.ask_over_rest("n2:1", &PROMISE);
-    let asked = tokio::task::spawn_blocking(move || listener.accept().is_ok());
-    let asked = tokio::time::timeout(Duration::from_secs(30), asked).await;
-    assert!(asked.is_ok_and(|asked| asked.is_ok_and(|asked| asked)));
+    let contacted = tokio::task::spawn_blocking(move || listener.accept().is_ok());
+    let contacted = tokio::time::timeout(Duration::from_secs(30), contacted).await;
+    assert!(contacted.is_ok_and(|contacted| contacted.is_ok_and(|contacted| contacted)));
 }
 
 #[tokio::test]
@@ -106,7 +106,7 @@ async fn reason_for_missing_promise_is_logged() {
     let answer = json!({"raft_id": 2, "ttl_ms": 3_000, "facts": facts});
     node.handle(Answered(2, renewal, Ok(answer)), &mut Context::new());
     assert!(
-        node.core.heard().contains_key(&2),
+        node.core.received_facts().contains_key(&2),
         "the member's facts are recorded for slot maintenance"
     );
 }

@@ -8,27 +8,27 @@ use surus_pure::consensus::message::FoundingStatus;
 use surus_pure::consensus::recovery::snapshot_file::Voucher;
 
 /// Returns the parts of a node with its Raft log in `dir`.
-fn parts(place: &Path) -> Parts {
+fn parts(dir: &Path) -> Parts {
     let text = "scope: s\nname: n\nraft: {data_dir: /r, self_addr: '127.0.0.1:1'}\nrestapi: {listen: 'h:1'}\n";
     let config =
         load("surus.yml".as_ref(), text, &Default::default()).expect("the configuration is valid");
-    Parts::made_up(9, config, place)
+    Parts::for_test(9, config, dir)
 }
 
 /// Members from before a snapshot restore trust the node only because of its voucher, even after it
 /// restarts.
 #[test]
 fn handshake_contains_stored_voucher() {
-    let place = tempfile::tempdir().expect("a directory");
-    let (mut log, _) = SledLog::open(place.path()).expect("the log opens");
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut log, _) = SledLog::open(dir.path()).expect("the log opens");
     let voucher = Some(Voucher { key: NodeKey([5; 32]), signature: "by a member".into() });
     let identity = Identity { voucher: voucher.clone(), ..Identity::default() };
     log.write_identity(&identity).expect("the log is writable");
     drop(log);
     let record = FoundingRecord { cluster_epoch: 3, ..FoundingRecord::default() };
-    let told = hello("s", &parts(place.path()), &Member::default(), &record);
+    let announced = hello("s", &parts(dir.path()), &Member::default(), &record);
     assert_eq!(
-        (told.voucher, told.cluster_epoch),
+        (announced.voucher, announced.cluster_epoch),
         (voucher, 3),
         "otherwise the node would be considered left behind"
     );
@@ -38,22 +38,22 @@ fn handshake_contains_stored_voucher() {
 /// forming a cluster would appear available (P3).
 #[test]
 fn initial_handshake_reflects_founding_record() {
-    let place = tempfile::tempdir().expect("a directory");
-    let parts = parts(place.path());
-    let told = |record: &FoundingRecord| {
-        let told = hello("s", &parts, &Member::default(), record);
-        let standing = serde_json::from_value::<FoundingStatus>(told.state);
-        (told.cluster_id, standing.expect("peers can parse the status"))
+    let dir = tempfile::tempdir().expect("a directory");
+    let parts = parts(dir.path());
+    let announced = |record: &FoundingRecord| {
+        let announced = hello("s", &parts, &Member::default(), record);
+        let status = serde_json::from_value::<FoundingStatus>(announced.state);
+        (announced.cluster_id, status.expect("peers can parse the status"))
     };
     let heard_of = Some(HeardOf { name: "n2".into(), ..HeardOf::default() });
     let outside =
         FoundingRecord { voted_for: Some(4), heard_of: heard_of.clone(), ..Default::default() };
-    let standing = FoundingStatus { voted_for: Some(4), heard_of, ..FoundingStatus::default() };
-    assert_eq!(told(&outside), (None, standing));
+    let status = FoundingStatus { voted_for: Some(4), heard_of, ..FoundingStatus::default() };
+    assert_eq!(announced(&outside), (None, status));
     let cluster_id = Some(String::from("c"));
     let member = FoundingRecord { cluster_id: cluster_id.clone(), ..FoundingRecord::default() };
-    let standing = FoundingStatus { cluster_id: cluster_id.clone(), ..FoundingStatus::default() };
-    assert_eq!(told(&member), (cluster_id, standing));
+    let status = FoundingStatus { cluster_id: cluster_id.clone(), ..FoundingStatus::default() };
+    assert_eq!(announced(&member), (cluster_id, status));
 }
 
 /// The first lease uses the file's ttl, because the dynamic configuration reaches the Raft log only
@@ -61,8 +61,8 @@ fn initial_handshake_reflects_founding_record() {
 /// depend on it.
 #[test]
 fn new_cluster_uses_ttl_and_voters_from_file() {
-    let place = tempfile::tempdir().expect("a directory");
-    let mut parts = parts(place.path());
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut parts = parts(dir.path());
     let config = Arc::make_mut(&mut parts.config);
     let bootstrap = Bootstrap { dcs: json!({"ttl": 40}), ..Bootstrap::default() };
     (config.bootstrap, config.raft.voters_max) = (Some(bootstrap), 3);
@@ -78,7 +78,7 @@ async fn only_founding_record_writes_are_awaited() {
     let dir = tempfile::tempdir().expect("a directory");
     let (log, _) = SledLog::open(dir.path()).expect("the log opens");
     let (writer, mut written, kept) = writer(log).expect("the writer starts");
-    for number in [1, KEYS_WRITTEN, KEEP_NUMBERS + 1] {
+    for number in [1, KEYS_WRITTEN, FOUNDING_WRITE_BASE + 1] {
         writer.submit(number, LogWrite::default());
     }
     drop(writer);
@@ -93,7 +93,7 @@ async fn only_founding_record_writes_are_awaited() {
 fn node_with_token_knows_that_cluster_exists() {
     let issuer = "10.0.0.1:2380".parse().expect("an address");
     let token = JoinToken::new([7; 16], &[[1; 32]], vec![issuer]);
-    let record = aware_of_cluster(FoundingRecord::default(), Some(&token), "s");
+    let record = with_token_issuer(FoundingRecord::default(), Some(&token), "s");
     let known = record.heard_of.expect("the node does not form a new cluster");
     assert_eq!(known.addr, "10.0.0.1:2380");
 }
@@ -101,17 +101,17 @@ fn node_with_token_knows_that_cluster_exists() {
 /// This is a node from a version without keys. The Raft log identifies it by its ID.
 #[test]
 fn node_without_key_gets_key_and_keeps_id() {
-    let place = tempfile::tempdir().expect("a directory");
-    let (mut log, _) = SledLog::open(place.path()).expect("the log opens");
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut log, _) = SledLog::open(dir.path()).expect("the log opens");
     log.write_identity(&Identity { raft_id: 7, ..Identity::default() })
         .expect("the log is writable");
     drop(log);
-    let life = || {
-        let mut parts = parts(place.path());
+    let start_once = || {
+        let mut parts = parts(dir.path());
         let id = parts.loaded.identity.as_ref().map(|own| own.raft_id);
         (id, identify(&mut parts, &FoundingRecord::default()).expect("the log is writable"))
     };
-    let (id, keys) = life();
+    let (id, keys) = start_once();
     assert_eq!((id, keys.len()), (Some(7), 1));
-    assert_eq!(life(), (id, keys));
+    assert_eq!(start_once(), (id, keys));
 }

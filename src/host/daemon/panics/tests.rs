@@ -6,8 +6,8 @@ use super::*;
 const CHILD: &str = "SURUS_TEST_PANIC_HOOK";
 
 /// Panics if `input` contains `panic-in-PLACE`. Only unit test builds have the calls.
-pub(crate) fn inject(input: &[u8], place: &str) {
-    if String::from_utf8_lossy(input).contains(&format!("panic-in-{place}")) {
+pub(crate) fn inject(input: &[u8], site: &str) {
+    if String::from_utf8_lossy(input).contains(&format!("panic-in-{site}")) {
         panic!("injected");
     }
 }

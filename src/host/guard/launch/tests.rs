@@ -7,11 +7,11 @@ use super::*;
 fn pidfd_failure_blocks_new_guard_only_if_identity_matches() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("guard.pid");
-    let looks = |is_its_own: bool| {
+    let probe = |identity_matches: bool| {
         // The kernel refuses to open a pidfd for a thread other than the main thread.
         let pid = rustix::thread::gettid().as_raw_nonzero().get();
         let own = identity(pid).expect("the identity is readable").expect("the thread is running");
-        let identity = if is_its_own { own } else { "of before".into() };
+        let identity = if identity_matches { own } else { "of before".into() };
         // This is the format of 0.2.0, whose guard must be recognized after an upgrade.
         private_file::write(&file, &format!("{pid}\n{identity}\n7\nsurus\n")).expect("written");
         let found = find(&file).map(|found| found.is_some()).ok();
@@ -20,7 +20,7 @@ fn pidfd_failure_blocks_new_guard_only_if_identity_matches() {
         (found, is_tried)
     };
     let found = std::thread::scope(|scope| {
-        scope.spawn(|| [true, false].map(looks)).join().expect("the thread does not panic")
+        scope.spawn(|| [true, false].map(probe)).join().expect("the thread does not panic")
     });
     assert_eq!(found, [(None, false), (Some(false), true)], "a second guard must not be started");
 }
@@ -28,27 +28,27 @@ fn pidfd_failure_blocks_new_guard_only_if_identity_matches() {
 /// Otherwise the guard would mistake the next server for the previous one and stop it.
 #[test]
 fn disarm_waits_for_acknowledgment() {
-    let guard = Guard::unread(1, crate::os::clock::now() + 60_000);
-    let before = guard.page.bell();
-    guard.begin_reading();
+    let guard = Guard::without_process(1, crate::os::clock::now() + 60_000);
+    let before = guard.page.sequence();
+    guard.start_acknowledging();
     guard.disarm();
-    let bell = guard.page.bell();
-    assert!(bell != before && guard.page.has_heard(bell) && guard.armed().is_none());
+    let bell = guard.page.sequence();
+    assert!(bell != before && guard.page.has_acknowledged(bell) && guard.armed().is_none());
 }
 
 /// The waiting thread also polls PostgreSQL and runs the flows, which must not stall for three
 /// seconds.
 #[tokio::test]
 async fn slow_guard_does_not_block_other_tasks() {
-    let guard = Guard::unread(1, crate::os::clock::now() + 60_000);
+    let guard = Guard::without_process(1, crate::os::clock::now() + 60_000);
     let others = async {
         for _ in 0..20 {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        guard.page.hear(guard.page.bell());
+        guard.page.acknowledge(guard.page.sequence());
     };
-    let (seen, ()) = tokio::join!(guard.until_seen(), others);
-    seen.expect("the page is acknowledged after twenty other steps");
+    let (acknowledged, ()) = tokio::join!(guard.wait_for_ack_async(), others);
+    acknowledged.expect("the page is acknowledged after twenty other steps");
 }
 
 /// Otherwise the daemon would start a second guard after an upgrade, and the first guard would stop
@@ -63,10 +63,10 @@ fn guard_is_recognized_after_binary_is_replaced() {
     assert!(install().is_ok_and(|ended| ended.success()));
     let mut guard = Command::new(&program).arg("60").spawn().expect("the process starts");
     let pid = guard.id().cast_signed();
-    let noted = exe_of(pid).expect("the process is running");
+    let recorded_exe = exe_of(pid).expect("the process is running");
     fs::remove_file(&program).expect("the file exists");
     assert!(install().is_ok_and(|ended| ended.success()));
-    let is_known = is_ours(pid, &noted);
+    let is_known = is_ours(pid, &recorded_exe);
     guard.kill().and_then(|()| guard.wait()).expect("the process exits");
-    assert!(is_known.is_ok_and(|known| known), "{noted}");
+    assert!(is_known.is_ok_and(|known| known), "{recorded_exe}");
 }

@@ -25,7 +25,7 @@ fn guard_of(data: &Path) -> Guard {
 
 /// Returns the number of stops, the duration of the first stop, and whether the postmaster has
 /// exited.
-fn noted(guard: &Guard) -> (u64, u64, u32) {
+fn counters(guard: &Guard) -> (u64, u64, u32) {
     let page = &guard.page;
     let (count, took) = (page.fenced_count.load(SeqCst), page.fence_last_ms.load(SeqCst));
     (count, took, page.postmaster_dead.load(SeqCst))
@@ -35,12 +35,12 @@ fn noted(guard: &Guard) -> (u64, u64, u32) {
 fn guard_wakes_up_in_time_for_deadline() {
     let home = tempfile::tempdir().expect("a directory");
     let mut guard = guard_of(home.path());
-    assert_eq!(guard.look(Grant::NONE, 1_000), IDLE_PAUSE);
+    assert_eq!(guard.check_deadline(Grant::NONE, 1_000), IDLE_INTERVAL);
     let grant = Grant::new(7, 1_950);
-    assert_eq!(guard.look(grant, 1_000), Duration::from_millis(ARMED_PAUSE_MS));
-    assert_eq!(guard.look(grant, 1_920), Duration::from_millis(30));
+    assert_eq!(guard.check_deadline(grant, 1_000), Duration::from_millis(ARMED_INTERVAL_MS));
+    assert_eq!(guard.check_deadline(grant, 1_920), Duration::from_millis(30));
     assert_eq!(guard.search_at, 1_000 + SEARCH_MS, "the guard scans once a second");
-    assert_eq!(noted(&guard), (0, 0, 0), "there was no server");
+    assert_eq!(counters(&guard), (0, 0, 0), "there was no server");
 }
 
 /// Otherwise the guard would stop a healthy PostgreSQL when it resumes.
@@ -49,44 +49,47 @@ fn deadline_extended_during_guard_stall_applies() {
     let home = tempfile::tempdir().expect("a directory");
     let guard = guard_of(home.path());
     guard.page.set_grant(Grant::new(7, 1_000));
-    let stands_still = || {
+    let stalled_clock = || {
         assert!(guard.page.move_deadline(7, 9_000), "the lease is renewed");
         5_000
     };
-    let (now, grant) = guard.time_and_grant(stands_still);
-    assert!(!grant.is_over(now));
+    let (now, grant) = guard.time_and_grant(stalled_clock);
+    assert!(!grant.is_expired(now));
 }
 
 /// Otherwise a guard without a daemon would scan ten times a second forever.
 #[test]
 fn fenced_guard_rescans_only_after_new_process() {
-    let quiet = Quiet { began: 1_000, newest: 7 };
-    assert!(quiet.lasts(Some(7), 999 + SEARCH_MS) && !quiet.lasts(Some(7), 1_000 + SEARCH_MS));
-    assert!(!quiet.lasts(Some(8), 1_000) && !quiet.lasts(None, 1_000));
+    let quiet = EmptyScan { started: 1_000, newest: 7 };
+    assert!(
+        quiet.is_still_valid(Some(7), 999 + SEARCH_MS)
+            && !quiet.is_still_valid(Some(7), 1_000 + SEARCH_MS)
+    );
+    assert!(!quiet.is_still_valid(Some(8), 1_000) && !quiet.is_still_valid(None, 1_000));
 
     let home = tempfile::tempdir().expect("a directory");
     let server = Server::example(&home.path().canonicalize().expect("the directory exists"));
     let mut guard = guard_of(&server.data_dir);
-    assert_eq!(guard.fence(1, 2), FENCED_PAUSE);
-    assert_eq!(noted(&guard), (0, 0, 0), "nothing had to be stopped");
-    let rests = guard.fence.as_ref().is_some_and(|fence| fence.quiet.is_some());
-    assert_eq!(rests, guard.scan.newest_process().is_some());
+    assert_eq!(guard.fence(1, 2), FENCED_INTERVAL);
+    assert_eq!(counters(&guard), (0, 0, 0), "nothing had to be stopped");
+    let skips_scans = guard.fence.as_ref().is_some_and(|fence| fence.quiet.is_some());
+    assert_eq!(skips_scans, guard.scan.newest_process().is_some());
 
     let mut running = Process::start(&server, "postgres", "");
     guard.fence(1, 3);
-    assert!(!running.ends_well(), "the server was killed");
+    assert!(!running.exits_successfully(), "the server was killed");
     guard.fence(1, 4);
-    assert_eq!(noted(&guard), (1, 0, 0), "a later kill records no stop duration");
-    guard.look(Grant::new(8, 1_000), 5);
+    assert_eq!(counters(&guard), (1, 0, 0), "a later kill records no stop duration");
+    guard.check_deadline(Grant::new(8, 1_000), 5);
     assert!(guard.fence.is_none(), "the next lease gets a new grace period");
 }
 
 #[test]
 fn grace_period_applies_only_to_first_stop() {
     let fence =
-        |finished| Fence { deadline: 900, began: 1_000, found: true, finished, quiet: None };
-    assert!(fence(false).is_patient(1_000) && fence(false).is_patient(999 + QUIT_MS));
-    assert!(!fence(false).is_patient(1_000 + QUIT_MS) && !fence(true).is_patient(1_000));
+        |finished| Fence { deadline: 900, started: 1_000, found: true, finished, quiet: None };
+    assert!(fence(false).in_grace_period(1_000) && fence(false).in_grace_period(999 + QUIT_MS));
+    assert!(!fence(false).in_grace_period(1_000 + QUIT_MS) && !fence(true).in_grace_period(1_000));
 }
 
 /// The data directory was moved before the guard had seen the server in it. Promise P1.
@@ -98,13 +101,13 @@ fn tracked_server_is_stopped_even_if_scan_misses_it() {
     let mut guard = guard_of(Path::new("/moved"));
     guard.watch(Watched::new(running.pid().unsigned_abs()));
     guard.fence(1, 2);
-    assert!(!running.ends_well(), "a signal terminated the server");
+    assert!(!running.exits_successfully(), "a signal terminated the server");
     guard.fence(1, 3);
-    let (count, _, is_dead) = noted(&guard);
+    let (count, _, is_dead) = counters(&guard);
     assert_eq!((count, is_dead), (1, 1), "the stop is recorded in the page");
     let next = Process::start(&server, "postgres", "");
     guard.watch(Watched::new(next.pid().unsigned_abs()));
-    assert_eq!(noted(&guard).2, 0, "the next server is running");
+    assert_eq!(counters(&guard).2, 0, "the next server is running");
 }
 
 /// By the time the guard reads the PID, it may belong to another process, which must not be killed.
@@ -117,13 +120,13 @@ fn server_is_tracked_only_if_start_time_matches() {
     let start = start_ticks(running.pid())
         .expect("the start time is readable")
         .expect("the process is running");
-    let held = |named: u64| {
+    let tracked_pid = |start_time: u64| {
         let mut guard = guard_of(&server.data_dir);
-        guard.page.set_server(pid, named);
+        guard.page.set_server(pid, start_time);
         guard.follow_server();
         guard.postmaster.pid
     };
-    assert_eq!([start + 1, start].map(held), [0, pid]);
+    assert_eq!([start + 1, start].map(tracked_pid), [0, pid]);
 }
 
 /// The kernel reuses PIDs, and no scan would find the next server in a directory that was moved.
@@ -152,6 +155,6 @@ fn stop_in_progress_completes_after_disarm() {
     let server = Server::example(&home.path().canonicalize().expect("the directory exists"));
     let _running = Process::start(&server, "postgres", "");
     let mut guard = guard_of(&server.data_dir);
-    guard.look(Grant::new(7, 1_000), 1_000);
-    assert_ne!(guard.look(Grant::NONE, 1_001), IDLE_PAUSE);
+    guard.check_deadline(Grant::new(7, 1_000), 1_000);
+    assert_ne!(guard.check_deadline(Grant::NONE, 1_001), IDLE_INTERVAL);
 }

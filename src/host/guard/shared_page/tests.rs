@@ -6,11 +6,11 @@ fn moved_deadline_is_visible_in_other_mapping() {
     assert!(!memory.move_deadline(0, 100), "a disarmed page stays disarmed");
     memory.set_grant(Grant::new(7, 100));
     assert!(!memory.move_deadline(6, 200) && memory.move_deadline(7, 200));
-    let bell = memory.bell();
+    let sequence = memory.sequence();
     assert!(memory.move_deadline(7, 200) && memory.move_deadline(7, 201));
-    assert_eq!(memory.bell(), bell, "a later deadline does not wake the guard");
+    assert_eq!(memory.sequence(), sequence, "a later deadline does not wake the guard");
     assert!(memory.move_deadline(7, 150), "the ttl was lowered");
-    assert_ne!(memory.bell(), bell, "an earlier deadline wakes the guard");
+    assert_ne!(memory.sequence(), sequence, "an earlier deadline wakes the guard");
     assert_eq!((memory.grant().deadline(), memory.grant().is_of(7)), (150, true));
     let other = Memory::open(&fd).expect("the same page");
     assert_eq!((other.grant(), other.path()), (memory.grant(), b"/data".to_vec()));
@@ -20,13 +20,13 @@ fn moved_deadline_is_visible_in_other_mapping() {
 #[test]
 fn notification_is_acknowledged_only_by_later_read() {
     let (memory, _fd) = Memory::create(b"/data").expect("a memfd");
-    let first = memory.ring();
-    assert!(!memory.has_heard(first));
-    memory.hear(memory.bell());
-    let second = memory.ring();
-    assert!(memory.has_heard(first) && !memory.has_heard(second));
-    memory.hear(second.wrapping_add(3));
-    assert!(memory.has_heard(first) && memory.has_heard(second));
+    let first = memory.notify();
+    assert!(!memory.has_acknowledged(first));
+    memory.acknowledge(memory.sequence());
+    let second = memory.notify();
+    assert!(memory.has_acknowledged(first) && !memory.has_acknowledged(second));
+    memory.acknowledge(second.wrapping_add(3));
+    assert!(memory.has_acknowledged(first) && memory.has_acknowledged(second));
     assert_eq!(memory.server(), (0, 0));
     memory.set_server(7, 99);
     assert_eq!(memory.server(), (7, 99));

@@ -22,14 +22,14 @@ fn testing_driver_writes_commands_to_pipe() {
     let mut watchdog = Watchdog::activate(&config, 21_000).expect("the pipe has a reader");
     watchdog.fed_at = 0;
     watchdog.feed(clock::now() + 21_000);
-    let shown = view(&config, Some(&watchdog), None);
-    assert!(shown.timeout_s == Some(16) && shown.fed_at > Some(0), "{shown:?}");
+    let published = view(&config, Some(&watchdog), None);
+    assert!(published.timeout_s == Some(16) && published.fed_at > Some(0), "{published:?}");
     // Every renewal calls this, but only the first call changes the timeout.
     assert!(watchdog.follow_ttl(20_000) && watchdog.follow_ttl(20_000));
     assert_eq!(view(&config, Some(&watchdog), None).timeout_s, Some(15));
-    watchdog.stand_down();
-    let said = io::read_to_string(reader.expect("open succeeds")).expect("read succeeds");
-    assert_eq!(said, "Ctimeout=16\n1Ctimeout=15\nV");
+    watchdog.disarm();
+    let written = io::read_to_string(reader.expect("open succeeds")).expect("read succeeds");
+    assert_eq!(written, "Ctimeout=16\n1Ctimeout=15\nV");
 }
 
 /// A machine that was frozen processes its acknowledgments late. With the full timeout, the device
@@ -53,8 +53,8 @@ fn late_renewal_shortens_timeout_to_lease() {
         assert_eq!(watchdog.countdown.timeout_s, 22, "the shorter timeout is kept");
     }
     drop(watchdog);
-    let said = io::read_to_string(reader.expect("open succeeds")).expect("read succeeds");
-    assert_eq!(said, "Ctimeout=25\n1Ctimeout=9\n1Ctimeout=25\n1Ctimeout=22\n");
+    let written = io::read_to_string(reader.expect("open succeeds")).expect("read succeeds");
+    assert_eq!(written, "Ctimeout=25\n1Ctimeout=9\n1Ctimeout=25\n1Ctimeout=22\n");
 }
 
 /// Otherwise the device would reset a healthy machine or outlast the lease.
@@ -78,15 +78,15 @@ fn too_short_ttl_closes_device_unless_required() {
 /// Spec: WD-13.
 #[test]
 fn previous_reset_is_read_from_sysfs() {
-    let notes = tempfile::tempdir().expect("a directory");
+    let sysfs = tempfile::tempdir().expect("a directory");
     for (name, status) in [("watchdog0", "32\n"), ("watchdog1", "0\n"), ("watchdog2", "33\n")] {
-        let place = notes.path().join(name);
-        std::fs::create_dir(&place).expect("a directory");
-        std::fs::write(place.join("bootstatus"), status).expect("written");
+        let device_dir = sysfs.path().join(name);
+        std::fs::create_dir(&device_dir).expect("a directory");
+        std::fs::write(device_dir.join("bootstatus"), status).expect("written");
     }
-    let told = ["watchdog", "watchdog0", "watchdog1", "watchdog2", "watchdog3"]
-        .map(|name| has_reset(&Path::new("/nowhere").join(name), notes.path()));
-    assert_eq!(told, [true, true, false, true, false]);
+    let outcome = ["watchdog", "watchdog0", "watchdog1", "watchdog2", "watchdog3"]
+        .map(|name| has_reset(&Path::new("/nowhere").join(name), sysfs.path()));
+    assert_eq!(outcome, [true, true, false, true, false]);
 }
 
 /// If the daemon is killed while PostgreSQL stops and the next daemon is not the leader, the
@@ -94,15 +94,18 @@ fn previous_reset_is_read_from_sysfs() {
 #[test]
 fn device_left_running_by_earlier_daemon_is_disarmed() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (device, notes) = (dir.path().join("watchdog"), dir.path().join("notes"));
-    std::fs::create_dir_all(notes.join("watchdog0")).expect("a directory");
-    let told = |state: &str| {
+    let (device, sysfs) = (dir.path().join("watchdog"), dir.path().join("notes"));
+    std::fs::create_dir_all(sysfs.join("watchdog0")).expect("a directory");
+    let outcome = |state: &str| {
         std::fs::write(&device, "").expect("a file");
-        std::fs::write(notes.join("watchdog0/state"), state).expect("written");
-        (stops(&device, &notes), std::fs::read_to_string(&device).expect("read succeeds"))
+        std::fs::write(sysfs.join("watchdog0/state"), state).expect("written");
+        (
+            disarm_if_running(&device, &sysfs),
+            std::fs::read_to_string(&device).expect("read succeeds"),
+        )
     };
-    assert_eq!(told("active\n"), (true, String::from("V")));
-    assert_eq!(told("inactive\n"), (false, String::new()), "opening the device would start it");
+    assert_eq!(outcome("active\n"), (true, String::from("V")));
+    assert_eq!(outcome("inactive\n"), (false, String::new()), "opening the device would start it");
 }
 
 #[test]
@@ -125,11 +128,11 @@ fn non_watchdog_device_is_rejected_with_its_path() {
 fn only_required_watchdog_prevents_leadership() {
     let missing =
         |mode: &str| config::Watchdog { mode: mode.into(), ..required("/nowhere/watchdog".into()) };
-    assert_eq!(trouble(&missing("automatic"), 30_000), None);
-    let refused = trouble(&missing("required"), 30_000);
+    assert_eq!(unusable_reason(&missing("automatic"), 30_000), None);
+    let refused = unusable_reason(&missing("required"), 30_000);
     assert!(refused.is_some_and(|text| text.contains("/nowhere")));
     // Not even root may write to this file.
-    let refused = trouble(&required("/proc/sys/kernel/osrelease".into()), 30_000);
+    let refused = unusable_reason(&required("/proc/sys/kernel/osrelease".into()), 30_000);
     assert!(refused.is_some_and(|text| text.contains("osrelease")));
 }
 
@@ -140,10 +143,10 @@ fn required_watchdog_with_short_ttl_prevents_leadership() {
     let device = dir.path().join("dog");
     std::fs::write(&device, "").expect("a file");
     let config = required(device);
-    assert!(trouble(&config, 6_000).is_some_and(|text| text.contains("4250")));
-    assert_eq!(trouble(&config, 30_000), None);
+    assert!(unusable_reason(&config, 6_000).is_some_and(|text| text.contains("4250")));
+    assert_eq!(unusable_reason(&config, 30_000), None);
     let automatic = config::Watchdog { mode: "automatic".into(), ..config };
-    assert_eq!(trouble(&automatic, 6_000), None);
+    assert_eq!(unusable_reason(&automatic, 6_000), None);
 }
 
 #[test]

@@ -19,7 +19,7 @@ use surus_pure::problem::Problem;
 /// # Errors
 /// Returns all validation errors of the file. Nothing is changed in that case.
 pub async fn reload(context: &Rc<NodeContext>) -> Result<Vec<String>, Problem> {
-    let _turn = context.asked.reloading.lock().await;
+    let _lock = context.asked.reloading.lock().await;
     let old = context.config();
     let reading = config::examine(&old.path);
     let Some(new) = reading.config else {
@@ -27,39 +27,45 @@ pub async fn reload(context: &Rc<NodeContext>) -> Result<Vec<String>, Problem> {
         return Err(faults.join("; ").into());
     };
     let (mut new, mut changed) = change(&old, new);
-    redact::learn(&new);
-    follow_first(context, &old, &mut new, &mut changed);
+    redact::register(&new);
+    apply_rejectable_changes(context, &old, &mut new, &mut changed);
     for warning in &new.warnings {
         tracing::warn!(warning, "configuration");
     }
-    put(context, new);
-    follow(context, &old, &mut changed).await;
+    store_config(context, new);
+    propagate_changes(context, &old, &mut changed).await;
     tracing::info!("the configuration was reloaded: {changed}");
     for (key, effect) in &changed.0 {
         tracing::debug!(key, ?effect, "a configuration key changed");
     }
-    let mut told = changed.pending();
+    let mut messages = changed.pending();
     if let Err(problem) = apply(context).await {
-        told.push(format!("could not apply the configuration to PostgreSQL: {problem}"));
+        messages.push(format!("could not apply the configuration to PostgreSQL: {problem}"));
     } else if context.seen.borrow().server.postmaster_alive {
-        told.extend(context.seen.borrow().settings.verdict.refusals().map(config_files::omission));
+        messages
+            .extend(context.seen.borrow().settings.verdict.refusals().map(config_files::omission));
     }
     context.wake.poll.notify_one();
     context.wake.cycle.notify_one();
-    Ok(told)
+    Ok(messages)
 }
 
 /// Updates the components that can reject a new value. A rejected value leaves the old one in
 /// effect.
-fn follow_first(context: &Rc<NodeContext>, old: &Config, new: &mut Config, changed: &mut Change) {
+fn apply_rejectable_changes(
+    context: &Rc<NodeContext>,
+    old: &Config,
+    new: &mut Config,
+    changed: &mut Change,
+) {
     if changed.touches("log")
-        && let Err(why) = log::change(&new.log)
+        && let Err(why) = log::reconfigure(&new.log)
     {
         changed.refuse("log", &why);
         new.log = old.log.clone();
     }
     // Do this even if only the certificate files have changed.
-    if let Err(why) = context.rest.encrypt(new) {
+    if let Err(why) = context.rest.reconfigure_tls(new) {
         changed.refuse("restapi (TLS)", &why);
         new.restapi.tls = old.restapi.tls.clone();
     }
@@ -87,11 +93,11 @@ fn follow_first(context: &Rc<NodeContext>, old: &Config, new: &mut Config, chang
 }
 
 /// Updates the components that hold copies of the old values.
-async fn follow(context: &Rc<NodeContext>, old: &Config, changed: &mut Change) {
+async fn propagate_changes(context: &Rc<NodeContext>, old: &Config, changed: &mut Change) {
     // Always do this, because the password may be stored only in the home directory of PostgreSQL's
     // OS user.
     reconnect(context);
-    note_addresses(context, old);
+    record_address_change(context, old);
     let keys = ["raft.password", "raft.password_previous", "raft.token", "raft.token_file"];
     let keys: Vec<_> = keys.into_iter().filter(|key| changed.touches(key)).collect();
     let access = if keys.is_empty() { Ok(None) } else { new_access(context).await.map(Some) };
@@ -100,7 +106,7 @@ async fn follow(context: &Rc<NodeContext>, old: &Config, changed: &mut Change) {
         keys.into_iter().for_each(|key| changed.refuse(key, why));
         let new = context.config();
         let raft = Raft { tls: new.raft.tls.clone(), ..old.raft.clone() };
-        put(context, Config { raft, ..(*new).clone() });
+        store_config(context, Config { raft, ..(*new).clone() });
     }
     let access = access.unwrap_or_default();
     context.consensus.do_send(SetMember(context.member(), access));
@@ -109,7 +115,7 @@ async fn follow(context: &Rc<NodeContext>, old: &Config, changed: &mut Change) {
     {
         changed.refuse("watchdog", &why);
         let config = Config { watchdog: old.watchdog.clone(), ..(*context.config()).clone() };
-        put(context, config);
+        store_config(context, config);
         if let Err(problem) = watchdog::change_watchdog(context) {
             tracing::error!(%problem, "could not reopen the watchdog");
         }
@@ -118,13 +124,13 @@ async fn follow(context: &Rc<NodeContext>, old: &Config, changed: &mut Change) {
 
 /// Returns the new rule for admitting peers. Deriving its key takes about 0.1 s.
 async fn new_access(context: &NodeContext) -> Result<Access, Problem> {
-    let (config, is_inside) = (context.config(), !context.view().cluster.members.is_empty());
-    blocking(move || Access::of(&config, is_inside)).await?
+    let (config, is_member) = (context.config(), !context.view().cluster.members.is_empty());
+    blocking(move || Access::of(&config, is_member)).await?
 }
 
-fn put(context: &NodeContext, config: Config) {
-    let mut place = context.config.write().unwrap_or_else(|poisoned| poisoned.into_inner());
-    *place = Arc::new(config);
+fn store_config(context: &NodeContext, config: Config) {
+    let mut current = context.config.write().unwrap_or_else(|poisoned| poisoned.into_inner());
+    *current = Arc::new(config);
 }
 
 /// Applies the new users, passwords and password file to subsequent connections. The address and
@@ -148,7 +154,7 @@ fn reconnect(context: &NodeContext) {
 
 /// Records that the listen addresses of a running PostgreSQL have changed. Other members keep using
 /// the old address until it restarts.
-fn note_addresses(context: &NodeContext, old: &Config) {
+fn record_address_change(context: &NodeContext, old: &Config) {
     let (Some(old), Ok(new)) = (&old.postgresql, context.postgresql()) else { return };
     let mut seen = context.seen.borrow_mut();
     let is_moved = old.listen_addresses != new.listen_addresses;

@@ -7,7 +7,7 @@ use serde_json::Value;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::consensus::key_rotation::Rekey;
-use crate::consensus::snapshot_key::DrawSnapshotKey;
+use crate::consensus::snapshot_key::GenerateSnapshotKey;
 use crate::consensus::{Consensus, PromiseOverRest, Propose};
 use crate::node::NodeContext;
 use crate::node::api::reload;
@@ -26,16 +26,16 @@ use surus_pure::postgres::state::PgState;
 use surus_pure::problem::{Problem, problem};
 
 /// Timeout for a cancelled task to finish.
-const CALL_OFF_MAX: Duration = Duration::from_secs(10);
-const CALL_OFF_LOOK: Duration = Duration::from_millis(10);
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
+const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Patroni's default for `pg_ctl_timeout`. It applies if no other setting limits the duration of a
 /// start.
 const START_MAX: Duration = Duration::from_secs(60);
-const START_LOOK: Duration = Duration::from_millis(250);
-const PROPOSE_AGAIN: Duration = Duration::from_millis(50);
+const START_POLL_INTERVAL: Duration = Duration::from_millis(250);
+const PROPOSE_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Handles requests until the REST API shuts down. Slow requests run concurrently with later ones.
-pub async fn keep_answering(context: Rc<NodeContext>, mut requests: mpsc::Receiver<Request>) {
+pub async fn serve_requests(context: Rc<NodeContext>, mut requests: mpsc::Receiver<Request>) {
     while let Some(request) = requests.recv().await {
         answer(&context, request).await;
     }
@@ -47,18 +47,18 @@ async fn answer(context: &Rc<NodeContext>, request: Request) {
         Request::Vet { change, reply } => {
             let context = context.clone();
             actix::spawn(async move {
-                reply.send(vet(&context, &change).await).ok();
+                reply.send(validate_change(&context, &change).await).ok();
             });
         }
         Request::Restart { timeout_ms, reply } => restart(context, timeout_ms, reply),
         Request::Reinitialize { force, reinit, reply } => {
-            let asked = reinitialize(context, force, reinit);
+            let requested = reinitialize(context, force, reinit);
             let context = context.clone();
             actix::spawn(async move {
-                if force && asked.is_ok() {
-                    until_called_off(&context).await;
+                if force && requested.is_ok() {
+                    until_build_cancelled(&context).await;
                 }
-                reply.send(asked).ok();
+                reply.send(requested).ok();
             });
         }
         Request::CancelReinitialize { reply } => {
@@ -75,7 +75,7 @@ async fn answer(context: &Rc<NodeContext>, request: Request) {
             reply.send(Ok(schedule_restart(context, schedule))).ok();
         }
         Request::Rekey { reply } => context.consensus.do_send(Rekey(reply)),
-        Request::DrawSnapshotKey { reply } => context.consensus.do_send(DrawSnapshotKey(reply)),
+        Request::DrawSnapshotKey { reply } => context.consensus.do_send(GenerateSnapshotKey(reply)),
         Request::EndUpgrade => context.feed_consensus(Input::EndUpgrade),
         Request::MoveArbiter { to } => context.feed_consensus(Input::MoveArbiter { to }),
         Request::MoveMember { id, addr } => {
@@ -87,7 +87,7 @@ async fn answer(context: &Rc<NodeContext>, request: Request) {
         Request::HostFacts { reply } => {
             let context = context.clone();
             actix::spawn(async move {
-                reply.send(host::look(&context).await).ok();
+                reply.send(host::collect_host_facts(&context).await).ok();
             });
         }
         Request::Dump { reply } => {
@@ -96,7 +96,7 @@ async fn answer(context: &Rc<NodeContext>, request: Request) {
     }
 }
 
-async fn vet(context: &Rc<NodeContext>, change: &Value) -> Result<(), Problem> {
+async fn validate_change(context: &Rc<NodeContext>, change: &Value) -> Result<(), Problem> {
     config_files::check_settings(context, change).await?;
     remote_monitor::check_section(context, change).await
 }
@@ -105,16 +105,16 @@ async fn vet(context: &Rc<NodeContext>, change: &Value) -> Result<(), Problem> {
 /// false if nothing changed. The schedule is tied to the running server, because any other restart
 /// makes it redundant.
 fn schedule_restart(context: &Rc<NodeContext>, schedule: Option<Value>) -> bool {
-    let mut place = context.asked.scheduled_restart.borrow_mut();
+    let mut scheduled = context.asked.scheduled_restart.borrow_mut();
     context.wake.poll.notify_one();
-    let Some(mut schedule) = schedule else { return place.take().is_some() };
-    if place.get().is_some() {
+    let Some(mut schedule) = schedule else { return scheduled.take().is_some() };
+    if scheduled.get().is_some() {
         return false;
     }
     if let Some(sql) = &context.seen.borrow().server.sql {
         schedule[STARTED] = sql.postmaster_start_time.as_str().into();
     }
-    place.set(schedule);
+    scheduled.set(schedule);
     true
 }
 
@@ -124,10 +124,10 @@ fn propose(
     reply: oneshot::Sender<Result<Outcome, Problem>>,
 ) {
     let (consensus, limit) = (context.consensus.clone(), propose_max(context));
-    let tidy = tidied(command);
+    let command_to_propose = normalized(command);
     actix::spawn(async move {
-        let agreed = agree(&consensus, tidy);
-        let outcome = match tokio::time::timeout(limit, agreed).await {
+        let decided = propose_until_decided(&consensus, command_to_propose);
+        let outcome = match tokio::time::timeout(limit, decided).await {
             Ok(outcome) => outcome,
             Err(_) => Err("no quorum: the change was not committed in time".into()),
         };
@@ -142,7 +142,10 @@ fn propose_max(context: &NodeContext) -> Duration {
 
 /// Proposes `command` until there is an outcome. A receipt with an error means that the command was
 /// not proposed or was lost, because the arbiter is changing; a new arbiter is elected shortly.
-async fn agree(consensus: &Addr<Consensus>, command: Command) -> Result<Outcome, Problem> {
+async fn propose_until_decided(
+    consensus: &Addr<Consensus>,
+    command: Command,
+) -> Result<Outcome, Problem> {
     loop {
         let (sender, answer) = oneshot::channel();
         consensus.do_send(Propose(command.clone(), sender));
@@ -151,12 +154,12 @@ async fn agree(consensus: &Addr<Consensus>, command: Command) -> Result<Outcome,
             Ok(Err(why)) => tracing::debug!(%why, "retrying the proposal"),
             Err(_) => return Err("the consensus thread has stopped".into()),
         }
-        tokio::time::sleep(PROPOSE_AGAIN).await;
+        tokio::time::sleep(PROPOSE_RETRY_INTERVAL).await;
     }
 }
 
 /// Returns the command with the empty strings of a failover request replaced by `None`.
-fn tidied(command: Command) -> Command {
+fn normalized(command: Command) -> Command {
     let Command::SetFailover { request } = command else { return command };
     let some = |text: Option<String>| text.filter(|t| !t.is_empty());
     Command::SetFailover {
@@ -181,18 +184,18 @@ fn restart(
         reply.send(Err(problem!("{task} already in progress"))).ok();
         return;
     }
-    if let Err((reply, why)) = context.asked.order_restart(reply) {
+    if let Err((reply, why)) = context.asked.request_restart(reply) {
         reply.send(Err(why)).ok();
         return;
     }
-    actix::spawn(answer_slow_start(context.clone(), patience(context, timeout_ms)));
+    actix::spawn(respond_to_slow_start(context.clone(), start_timeout(context, timeout_ms)));
     context.seen.borrow_mut().restart_timeout_ms = timeout_ms;
     context.wake.cycle.notify_one();
 }
 
 /// Returns how long the client of a restart waits for PostgreSQL to start: the client's timeout,
 /// otherwise `pg_ctl_timeout` if set, otherwise `primary_start_timeout`.
-fn patience(context: &NodeContext, timeout_ms: Option<u64>) -> Duration {
+fn start_timeout(context: &NodeContext, timeout_ms: Option<u64>) -> Duration {
     let configured = context.settings().pg_ctl_timeout.map(Duration::from_secs);
     let usual = Duration::from_millis(context.dynamic().primary_start_timeout_ms);
     let usual = if usual.is_zero() { START_MAX } else { usual };
@@ -201,7 +204,7 @@ fn patience(context: &NodeContext, timeout_ms: Option<u64>) -> Duration {
 
 /// Responds to the restart request once PostgreSQL has been starting for `limit`. The start
 /// continues, but the client need not wait for it.
-async fn answer_slow_start(context: Rc<NodeContext>, limit: Duration) {
+async fn respond_to_slow_start(context: Rc<NodeContext>, limit: Duration) {
     let mut since = None;
     while context.asked.restart_reply.borrow().is_some() {
         let starts = context.pg_state() == PgState::Starting;
@@ -211,7 +214,7 @@ async fn answer_slow_start(context: Rc<NodeContext>, limit: Duration) {
         {
             reply.send(Err("postgres is still starting".into())).ok();
         }
-        tokio::time::sleep(START_LOOK).await;
+        tokio::time::sleep(START_POLL_INTERVAL).await;
     }
 }
 
@@ -233,34 +236,34 @@ fn reinitialize(
     if let Some(why) = context.holds_foreign_data() {
         return Err(why.into());
     }
-    context.asked.order_copy(force, reinit)?;
+    context.asked.request_reinitialize(force, reinit)?;
     context.wake.cycle.notify_one();
     Ok(())
 }
 
 /// Waits until the running build has been cancelled. A forced reinitialize is acknowledged only
 /// after that.
-async fn until_called_off(context: &Rc<NodeContext>) {
-    let under_way = || {
+async fn until_build_cancelled(context: &Rc<NodeContext>) {
+    let in_progress = || {
         let doing = context.seen.borrow().shown.doing;
         let copies = doing.is_some_and(|(_, state)| state == PgState::CreatingReplica);
         context.asked.requests.borrow().reinitialize || copies
     };
     let ended = async {
-        while under_way() {
-            tokio::time::sleep(CALL_OFF_LOOK).await;
+        while in_progress() {
+            tokio::time::sleep(CANCEL_POLL_INTERVAL).await;
         }
     };
-    tokio::time::timeout(CALL_OFF_MAX, ended).await.ok();
+    tokio::time::timeout(CANCEL_TIMEOUT, ended).await.ok();
 }
 
 /// Cancels a pending or running reinitialize. Returns false if there was none.
 fn cancel_reinitialize(context: &Rc<NodeContext>) -> Result<bool, Problem> {
-    let asked = std::mem::take(&mut context.asked.requests.borrow_mut().reinitialize);
+    let requested = std::mem::take(&mut context.asked.requests.borrow_mut().reinitialize);
     let builds = context.flows.borrow().reinitializes();
     context.asked.requests.borrow_mut().cancel_build = builds;
     context.wake.cycle.notify_one();
-    Ok(asked || builds)
+    Ok(requested || builds)
 }
 
 fn dump(context: &Rc<NodeContext>) -> Value {
@@ -275,7 +278,7 @@ fn dump(context: &Rc<NodeContext>) -> Value {
     );
     value["wall"] = clock::wall().into();
     value["callbacks"] =
-        serde_json::to_value(context.callbacks.borrow().ends()).unwrap_or_default();
+        serde_json::to_value(context.callbacks.borrow().last_results()).unwrap_or_default();
     value
 }
 

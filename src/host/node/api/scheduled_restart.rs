@@ -36,7 +36,7 @@ impl ScheduledRestart {
     /// Stores a schedule. If the file cannot be written, the schedule is lost when the daemon
     /// exits.
     pub fn set(&mut self, value: Value) {
-        if let Err(error) = private_file::write_for_good(&self.file, &value.to_string()) {
+        if let Err(error) = private_file::write_durably(&self.file, &value.to_string()) {
             tracing::error!(%error, file = %self.file.display(), "could not save the scheduled restart; it will be lost if the daemon restarts");
         }
         self.value = Some(value);

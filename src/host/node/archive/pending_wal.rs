@@ -8,7 +8,7 @@ use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::recovery::timelines::Archiving;
-use crate::postgres::wal::archive_pending::{Handed, Originals};
+use crate::postgres::wal::archive_pending::{ArchiveOutcome, Originals};
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::postgres::guc::recovery::setting_in;
@@ -18,31 +18,34 @@ use surus_pure::problem::{Problem, problem};
 
 /// Total timeout for archiving all files. The remainder is retained in a separate directory, so
 /// that a faulty archive cannot keep a node out of service.
-pub const HAND_OVER_MAX: Duration = Duration::from_secs(60);
+pub const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The same timeout while there is no leader. This node may have the only data that can lead, so
 /// its start must not wait for a hanging archive.
-const HAND_OVER_ALONE_MAX: Duration = Duration::from_secs(3);
+const LEADERLESS_ARCHIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout without a leader for archiving and for copying the files that the archive does not
 /// accept.
-const KEEP_ALONE_MAX: Duration = Duration::from_secs(5);
+const LEADERLESS_TOTAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time that one attempt to archive retained files may spend on rejected files. The archive may
 /// already have them, and other files are queued behind them.
-const REFUSED_MAX: Duration = Duration::from_secs(10);
+const REJECTED_FILES_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between attempts to archive retained WAL.
-const OFFER_PAUSE_MS: Millis = 10_000;
+const RETRY_INTERVAL_MS: Millis = 10_000;
 /// Backoff after archive_library rejects a file. PostgreSQL archives no other WAL while it retries
 /// a failing file.
-const LIBRARY_PAUSE_MS: Millis = 600_000;
+const LIBRARY_BACKOFF_MS: Millis = 600_000;
 
 /// Returns the completed segments that this stopped server has not archived and that have no
 /// archive status file.
 ///
 /// # Errors
 /// Returns an error if this cannot be determined.
-pub async fn without_note(context: &NodeContext, server: &Server) -> Result<Vec<String>, Problem> {
-    let looks = server.clone();
-    let found = blocking(move || looks.segments_without_note()).await??;
-    if found.is_empty() || server.hold_postmaster().await?.is_some() {
+pub async fn segments_without_status(
+    context: &NodeContext,
+    server: &Server,
+) -> Result<Vec<String>, Problem> {
+    let reader = server.clone();
+    let found = blocking(move || reader.segments_without_status()).await??;
+    if found.is_empty() || server.postmaster_handle().await?.is_some() {
         return Ok(Vec::new());
     }
     // A standby's segments are archived by its primary.
@@ -58,12 +61,12 @@ pub async fn without_note(context: &NodeContext, server: &Server) -> Result<Vec<
 ///
 /// # Errors
 /// Returns an error if WAL could be neither archived nor retained.
-pub async fn hand_over(
+pub async fn archive_pending(
     context: &NodeContext,
     server: &Server,
     at_most: Duration,
 ) -> Result<(), Problem> {
-    hand_over_or_keep(context, server, at_most, Originals::Stay, || Ok(())).await
+    archive_or_retain(context, server, at_most, Originals::Stay, || Ok(())).await
 }
 
 /// Like [`archive_pending`], for a data directory that is about to be removed. Archiving can take a
@@ -73,24 +76,26 @@ pub async fn hand_over(
 /// # Errors
 /// Returns an error if WAL could be neither archived nor retained, or if the data directory may no
 /// longer be removed.
-pub async fn hand_over_all(
+pub async fn archive_pending_before_removal(
     context: &NodeContext,
     server: &Server,
-    may_go: impl Fn() -> Result<(), Problem>,
+    may_remove: impl Fn() -> Result<(), Problem>,
 ) -> Result<(), Problem> {
-    hand_over_or_keep(context, server, HAND_OVER_MAX, Originals::Go, may_go).await
+    archive_or_retain(context, server, ARCHIVE_TIMEOUT, Originals::Go, may_remove).await
 }
 
 /// Like [`archive_pending`], for use while there is no leader. This node may have the only data
 /// that can lead, and would then archive the WAL itself. An unavailable archive or a lack of space
 /// for copies therefore does not prevent the start.
-pub async fn hand_over_alone(context: &NodeContext, server: &Server) {
-    let handed =
-        tokio::time::timeout(KEEP_ALONE_MAX, hand_over(context, server, HAND_OVER_ALONE_MAX));
-    let handed = handed
+pub async fn archive_pending_without_leader(context: &NodeContext, server: &Server) {
+    let outcome = tokio::time::timeout(
+        LEADERLESS_TOTAL_TIMEOUT,
+        archive_pending(context, server, LEADERLESS_ARCHIVE_TIMEOUT),
+    );
+    let outcome = outcome
         .await
         .unwrap_or_else(|_| Err("timed out because too much WAL is waiting to be archived".into()));
-    if let Err(problem) = handed {
+    if let Err(problem) = outcome {
         tracing::error!(
             %problem,
             "could not archive or retain pending WAL; starting anyway because there is no leader; \
@@ -99,59 +104,59 @@ pub async fn hand_over_alone(context: &NodeContext, server: &Server) {
     }
 }
 
-async fn hand_over_or_keep(
+async fn archive_or_retain(
     context: &NodeContext,
     server: &Server,
     at_most: Duration,
     originals: Originals,
-    may_go: impl Fn() -> Result<(), Problem>,
+    may_remove: impl Fn() -> Result<(), Problem>,
 ) -> Result<(), Problem> {
-    let lost = without_note(context, server).await?;
+    let lost = segments_without_status(context, server).await?;
     if !lost.is_empty() {
         tracing::info!(segments = lost.len(), "recreating missing archive status files");
-        let notes = server.clone();
-        server.held.changing(move || notes.note_waiting(&lost)).await??;
+        let writer = server.clone();
+        server.held.changing(move || writer.mark_ready_for_archive(&lost)).await??;
     }
-    let looks = server.clone();
-    let waiting = blocking(move || looks.waiting_for_archive()).await??;
-    if waiting.is_empty() || server.hold_postmaster().await?.is_some() {
+    let reader = server.clone();
+    let waiting = blocking(move || reader.waiting_for_archive()).await??;
+    if waiting.is_empty() || server.postmaster_handle().await?.is_some() {
         return Ok(());
     }
-    let handed = match archive(context, server).await {
+    let outcome = match archive(context, server).await {
         Archiving::Off => return Ok(()),
         Archiving::Command(command) => {
             let files = waiting.len();
             tracing::info!(files, "archiving the WAL that this server has not archived yet");
-            server.hand_to_archive(&command, waiting, at_most).await?
+            server.archive_waiting(&command, waiting, at_most).await?
         }
         Archiving::Library | Archiving::Waiting => left_to_library(waiting),
     };
-    if handed.left.is_empty() {
+    if outcome.left.is_empty() {
         return Ok(());
     }
-    may_go()?;
-    let place = server.keep_unarchived(&handed.left, originals).await?;
+    may_remove()?;
+    let dir = server.preserve_unarchived(&outcome.left, originals).await?;
     tracing::warn!(
-        files = ?handed.left,
-        place = %place.display(),
-        problem = handed.problem,
+        files = ?outcome.left,
+        dir = %dir.display(),
+        problem = outcome.problem,
         "could not archive this WAL, and no other node will archive it; it is retained in the \
          given directory and will be retried"
     );
     let offer_at = &mut context.seen.borrow_mut().upkeep.offer_at;
     // A running attempt schedules the next one when it finishes.
     if *offer_at != Millis::MAX {
-        *offer_at = clock::now() + OFFER_PAUSE_MS;
+        *offer_at = clock::now() + RETRY_INTERVAL_MS;
     }
     Ok(())
 }
 
 /// Only a running primary can call its archive library. History files are left in place, because
 /// each leader archives those of its ancestor timelines.
-fn left_to_library(waiting: Vec<String>) -> Handed {
+fn left_to_library(waiting: Vec<String>) -> ArchiveOutcome {
     let left = waiting.into_iter().filter(|name| !name.ends_with(".history")).collect();
     let problem = String::from("archive_library will archive it once this member is the leader");
-    Handed { left, problem, ..Handed::default() }
+    ArchiveOutcome { left, problem, ..ArchiveOutcome::default() }
 }
 
 /// Returns the archiving configuration that currently applies to a primary, because a primary wrote
@@ -193,7 +198,7 @@ fn is_on(mode: String) -> bool {
 
 /// Starts an attempt to archive the retained WAL in the background. Called by housekeeping; returns
 /// immediately.
-pub fn keep_offering(context: &Rc<NodeContext>) {
+pub fn retry_retained(context: &Rc<NodeContext>) {
     let Ok(server) = context.server() else { return };
     let now = clock::now();
     if now < context.seen.borrow().upkeep.offer_at {
@@ -202,17 +207,17 @@ pub fn keep_offering(context: &Rc<NodeContext>) {
     context.seen.borrow_mut().upkeep.offer_at = Millis::MAX;
     let context = context.clone();
     actix::spawn(async move {
-        if let Err(problem) = offer(&context, &server).await {
-            let told = format!("could not archive retained WAL: {problem}");
-            context.warn_once(&told);
+        if let Err(problem) = archive_retained(&context, &server).await {
+            let message = format!("could not archive retained WAL: {problem}");
+            context.warn_once(&message);
         }
-        context.seen.borrow_mut().upkeep.offer_at = clock::now() + OFFER_PAUSE_MS;
+        context.seen.borrow_mut().upkeep.offer_at = clock::now() + RETRY_INTERVAL_MS;
     });
 }
 
-async fn offer(context: &NodeContext, server: &Server) -> Result<(), Problem> {
+async fn archive_retained(context: &NodeContext, server: &Server) -> Result<(), Problem> {
     let poll = server.clone();
-    if blocking(move || poll.kept_for_archive()).await??.is_empty() {
+    if blocking(move || poll.preserved_files()).await??.is_empty() {
         return Ok(());
     }
     let archiving = archive(context, server).await;
@@ -229,24 +234,24 @@ async fn offer(context: &NodeContext, server: &Server) -> Result<(), Problem> {
             return Ok(());
         }
         Archiving::Library => Duration::ZERO,
-        _ => REFUSED_MAX,
+        _ => REJECTED_FILES_TIMEOUT,
     };
     let mut last = std::mem::take(&mut context.seen.borrow_mut().upkeep.refused_last);
-    let handed = server.offer_kept(&archiving, refused_max, &mut last).await;
+    let outcome = server.archive_preserved(&archiving, refused_max, &mut last).await;
     context.seen.borrow_mut().upkeep.refused_last = last;
-    let handed = handed?;
-    if archiving == Archiving::Library && !handed.left.is_empty() {
-        context.seen.borrow_mut().upkeep.library_at = clock::now() + LIBRARY_PAUSE_MS;
+    let outcome = outcome?;
+    if archiving == Archiving::Library && !outcome.left.is_empty() {
+        context.seen.borrow_mut().upkeep.library_at = clock::now() + LIBRARY_BACKOFF_MS;
     }
-    if !handed.archived.is_empty() {
-        tracing::info!(files = ?handed.archived, "archived retained WAL");
+    if !outcome.archived.is_empty() {
+        tracing::info!(files = ?outcome.archived, "archived retained WAL");
     }
-    match handed.left.len() {
+    match outcome.left.len() {
         0 => Ok(()),
         left => Err(problem!(
             "{left} files in {} are not in the archive: {}",
             server.unarchived_dir().display(),
-            handed.problem
+            outcome.problem
         )),
     }
 }

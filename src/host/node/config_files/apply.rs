@@ -1,7 +1,7 @@
 //! Applies configuration changes to a running server by rewriting its files and reloading it.
 use std::rc::Rc;
 
-use super::refused::name_refused_rule;
+use super::refused::warn_about_rejected_rule;
 use super::{files, files_in_role};
 use crate::node::NodeContext;
 use crate::node::health::monitor;
@@ -41,15 +41,18 @@ pub async fn apply_as_primary(
 ///
 /// # Errors
 /// Returns an error if the files could not be written or PostgreSQL could not be reloaded.
-pub async fn apply_configuration(context: &Rc<NodeContext>, ordered: bool) -> Result<(), Problem> {
+pub async fn apply_configuration(
+    context: &Rc<NodeContext>,
+    requested: bool,
+) -> Result<(), Problem> {
     let server = context.server()?;
     if let Err(problem) = renew_passwords(context, &server).await {
         tracing::warn!(%problem, "could not update the passfile; it may still contain old passwords");
     }
-    if server.hold_postmaster().await?.is_none() {
+    if server.postmaster_handle().await?.is_none() {
         return Ok(());
     }
-    if context.is_creating() {
+    if context.is_bootstrapping() {
         tracing::info!(
             "the cluster is being bootstrapped; configuration changes are deferred until that has \
              finished"
@@ -58,19 +61,19 @@ pub async fn apply_configuration(context: &Rc<NodeContext>, ordered: bool) -> Re
     }
     // If the server rejects the login (the password was changed), take the role from the signal
     // file.
-    let told = context.seen.borrow().server.sql.as_ref().map(|sql| sql.in_recovery);
-    let in_recovery = match told {
+    let observed = context.seen.borrow().server.sql.as_ref().map(|sql| sql.in_recovery);
+    let in_recovery = match observed {
         Some(in_recovery) => in_recovery,
-        None => server.files().is_there(&server.data_dir.join("standby.signal"))?,
+        None => server.files().exists(&server.data_dir.join("standby.signal"))?,
     };
     let standby = match in_recovery {
-        true => match upstream_to_name(context, &server)? {
+        true => match upstream_to_configure(context, &server)? {
             None => return Ok(()),
             some => some,
         },
         false => None,
     };
-    if ordered {
+    if requested {
         context.seen.borrow_mut().settings.verdict.expire_refusals();
     }
     let files = files(context, &server, standby.as_ref()).await?;
@@ -82,9 +85,9 @@ pub async fn apply_configuration(context: &Rc<NodeContext>, ordered: bool) -> Re
         server.write_passfile(&source::passfile(&context.postgresql()?, source)).await?;
     }
     let changed = server.reload_with(&files).await?;
-    name_overridden(context, &server).await;
-    name_refused_rule(context, &server).await;
-    if ordered || changed {
+    log_overridden_settings(context, &server).await;
+    warn_about_rejected_rule(context, &server).await;
+    if requested || changed {
         callbacks::reloaded(context);
     }
     monitor::pending_restart(context, &server, &files).await;
@@ -95,7 +98,7 @@ pub async fn apply_configuration(context: &Rc<NodeContext>, ordered: bool) -> Re
 /// The `node` flow also reports no upstream before it has selected one, for example after a replica
 /// build. The files then still contain the upstream that the standby streams from, and removing it
 /// would stop replication.
-fn upstream_to_name(
+fn upstream_to_configure(
     context: &NodeContext,
     server: &Server,
 ) -> Result<Option<Option<Source>>, Problem> {
@@ -122,7 +125,7 @@ async fn renew_passwords(context: &NodeContext, server: &Server) -> Result<(), P
 
 /// Logs the dynamic configuration settings that are overridden on this node. All other settings are
 /// already in effect, so an unreadable file is not an error.
-async fn name_overridden(context: &NodeContext, server: &Server) {
+async fn log_overridden_settings(context: &NodeContext, server: &Server) {
     let (Ok(auto_conf), Ok(own)) = (server.auto_conf().await, context.postgresql()) else { return };
     let found = overridden(&own, &context.dynamic(), &auto_conf).join(", ");
     if !found.is_empty() {

@@ -13,13 +13,13 @@ pub(super) const RESTORE_COMMAND: &str = "restore_command";
 /// files. The configuration no longer contains it, but PostgreSQL needs it until a leader of this
 /// cluster accepts writes. Returns `None` if no site was followed or the command is no longer
 /// needed.
-pub(super) fn left_archive(
+pub(super) fn former_archive_command(
     context: &NodeContext,
     server: &Server,
     control: &Control,
 ) -> Result<Option<String>, Problem> {
-    let writes = a_member_writes(context);
-    if !context.view().cluster.needs_left_archive(control.position().0, writes) {
+    let writes = any_member_is_writable(context);
+    if !context.view().cluster.needs_former_remote_archive(control.position().0, writes) {
         return Ok(None);
     }
     let text = server.conf_text()?;
@@ -27,7 +27,7 @@ pub(super) fn left_archive(
     Ok(command.filter(|command| !command.is_empty()))
 }
 
-fn a_member_writes(context: &NodeContext) -> bool {
+fn any_member_is_writable(context: &NodeContext) -> bool {
     context.reports(&context.view()).all().any(|facts| facts.is_writable())
 }
 
@@ -35,37 +35,41 @@ fn a_member_writes(context: &NodeContext) -> bool {
 ///
 /// # Errors
 /// Returns an error if this cannot be determined.
-pub async fn needs_left_archive(context: &NodeContext, server: &Server) -> Result<bool, Problem> {
+pub async fn needs_former_archive(context: &NodeContext, server: &Server) -> Result<bool, Problem> {
     // Avoid running an external command during an ordinary promotion, which takes only 0.1 s.
-    let may_need = context.view().cluster.needs_left_archive(0, a_member_writes(context));
-    Ok(may_need && left_archive(context, server, &control(server).await?)?.is_some())
+    let may_need =
+        context.view().cluster.needs_former_remote_archive(0, any_member_is_writable(context));
+    Ok(may_need && former_archive_command(context, server, &control(server).await?)?.is_some())
 }
 
 /// Returns true if the files still refer to another site's archive, which is no longer needed
 /// because a leader of this cluster accepts writes.
-pub fn left_archive_is_over(context: &NodeContext) -> bool {
-    context.seen.borrow().settings.keeps_left_archive && a_member_writes(context)
+pub fn former_archive_is_obsolete(context: &NodeContext) -> bool {
+    context.seen.borrow().settings.keeps_left_archive && any_member_is_writable(context)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
     use surus_pure::cluster::facts::Facts;
     use surus_pure::cluster::facts::sql::SqlFacts;
     use surus_pure::postgres::state::PgState;
 
     #[actix::test]
     async fn former_archive_is_needed_until_member_is_writable() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let sql = Some(SqlFacts::default());
         let leader = Facts { raft_id: 2, state: PgState::Running, sql, ..Facts::default() };
-        assert!(!left_archive_is_over(&node.context));
+        assert!(!former_archive_is_obsolete(&node.context));
         node.context.seen.borrow_mut().settings.keeps_left_archive = true;
-        assert!(!left_archive_is_over(&node.context), "no member is writable");
-        node.hear(leader);
-        assert!(left_archive_is_over(&node.context));
+        assert!(!former_archive_is_obsolete(&node.context), "no member is writable");
+        node.receive_facts(leader);
+        assert!(former_archive_is_obsolete(&node.context));
         node.context.seen.borrow_mut().settings.keeps_left_archive = false;
-        assert!(!left_archive_is_over(&node.context), "the files do not refer to the archive");
+        assert!(
+            !former_archive_is_obsolete(&node.context),
+            "the files do not refer to the archive"
+        );
     }
 }

@@ -18,7 +18,7 @@ const PRELOADED: [(&str, &str); 3] = [
 ///
 /// # Errors
 /// Returns an error for the first parameter with an unmet requirement.
-pub(super) async fn check_needs(
+pub(super) async fn check_requirements(
     context: &NodeContext,
     server: &Server,
     key: &str,
@@ -27,10 +27,11 @@ pub(super) async fn check_needs(
     let own = context.postgresql()?.settings;
     changed.retain(|name, _| own.parameter(name).is_none());
     // If the search path changes too, the libraries are loaded from a different location.
-    let moves = changed.keys().any(|name| name.eq_ignore_ascii_case("dynamic_library_path"));
+    let changes_library_path =
+        changed.keys().any(|name| name.eq_ignore_ascii_case("dynamic_library_path"));
     for (name, effect) in PRELOADED {
         let named = changed.iter().find(|(other, _)| other.eq_ignore_ascii_case(name));
-        let Some((_, named)) = named.filter(|_| !moves) else { continue };
+        let Some((_, named)) = named.filter(|_| !changes_library_path) else { continue };
         if let Some(missing) = server.missing_library(name, named).await {
             return Err(problem!(
                 "postgresql.{key}.{name}: `{missing}` is not installed on this node, so \
@@ -38,10 +39,10 @@ pub(super) async fn check_needs(
             ));
         }
     }
-    match server.unmet_need(&changed).await {
+    match server.unmet_requirement(&changed).await {
         None => Ok(()),
-        Some((name, lacks)) => Err(problem!(
-            "postgresql.{key}.{name}: {lacks}, so PostgreSQL would fail to restart; fix this on \
+        Some((name, reason)) => Err(problem!(
+            "postgresql.{key}.{name}: {reason}, so PostgreSQL would fail to restart; fix this on \
              every node first; nothing was changed"
         )),
     }

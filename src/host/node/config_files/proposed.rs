@@ -1,7 +1,7 @@
 //! Checks a change of the dynamic configuration against PostgreSQL before the change is stored.
 use serde_json::Value;
 
-use super::prerequisites::check_needs;
+use super::prerequisites::check_requirements;
 use crate::node::NodeContext;
 use crate::postgres::Server;
 use crate::postgres::conf::validate::{Refusal, Scope, Subject, Verdict};
@@ -9,7 +9,7 @@ use surus_pure::cluster::state::config_patch::merge;
 use surus_pure::config::section::by_role::holds_parameters;
 use surus_pure::config::{Dynamic, Postgresql, effective};
 use surus_pure::postgres::guc::entries::{Effect, Entry, Kind, ROLES, as_configured, effect_of};
-use surus_pure::postgres::guc::settings::to_vet;
+use surus_pure::postgres::guc::settings::to_validate;
 use surus_pure::postgres::state::Role;
 use surus_pure::postgres::version::Version;
 use surus_pure::problem::{Problem, problem};
@@ -30,7 +30,13 @@ pub async fn check_settings(context: &NodeContext, change: &Value) -> Result<(),
     for (key, given) in sections.filter(|(key, _)| holds_parameters(key)) {
         let Some(given) = given.as_object() else { continue };
         changes_tls |= given.keys().any(|name| name.to_lowercase().starts_with("ssl"));
-        check_needs(context, &server, key, to_vet(given, stored["postgresql"].get(key))).await?;
+        check_requirements(
+            context,
+            &server,
+            key,
+            to_validate(given, stored["postgresql"].get(key)),
+        )
+        .await?;
     }
     let mut next = stored.clone();
     merge(&mut next, change);
@@ -109,7 +115,7 @@ fn on_this_node(
     let settings = settings.in_role(role);
     let usual = Some(server.config_dir().join("pg_hba.conf"));
     let usual =
-        usual.filter(|it| settings.pg_hba.is_none() && server.files().is_there(it) == Ok(true));
+        usual.filter(|it| settings.pg_hba.is_none() && server.files().exists(it) == Ok(true));
     let named = settings.parameter("hba_file").and_then(Value::as_str);
     if let Some(path) = named.map(|name| server.config_dir().join(name)).or(usual) {
         entries.push(Entry {

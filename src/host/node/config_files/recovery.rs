@@ -14,7 +14,7 @@ use surus_pure::problem::Problem;
 pub fn restored(server: &Server, method: &CustomMethod) -> Result<Restored, Problem> {
     let at = |name: &str| server.data_dir.join(name);
     let auto = server.files().read(&at("postgresql.auto.conf"))?.unwrap_or_default();
-    let recovers = server.files().is_there(&at("recovery.signal"))?;
+    let recovers = server.files().exists(&at("recovery.signal"))?;
     let keeps = method.keep_existing_recovery_conf;
     let keeps = keeps || recovers && recovery::sets_target(method, &auto);
     let method = CustomMethod { keep_existing_recovery_conf: keeps, ..method.clone() };

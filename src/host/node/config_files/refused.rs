@@ -84,10 +84,10 @@ pub(super) fn ident_text(entries: &[Entry], verdict: &Verdict) -> Option<String>
 /// Warns about a rule that only the running server can detect as invalid, for example because it
 /// was built without the authentication method or cannot resolve the RADIUS server. The server
 /// keeps its previous rules, but its next start fails.
-pub(super) async fn name_refused_rule(context: &NodeContext, server: &Server) {
+pub(super) async fn warn_about_rejected_rule(context: &NodeContext, server: &Server) {
     match refused_rule(server).await {
         Ok(Some(refused)) => {
-            let refused = redact::shown(&refused).unwrap_or_default();
+            let refused = redact::redact(&refused).unwrap_or_default();
             context.warn_once(&format!(
                 "PostgreSQL could not load pg_hba.conf ({refused}); the previous rules remain in \
                  effect; correct the file, or the next start will fail"
@@ -111,15 +111,15 @@ async fn refused_rule(server: &Server) -> Result<Option<String>, Problem> {
 ///
 /// # Errors
 /// Returns an error if the data directory cannot be read.
-pub(super) async fn raise_to_data(
+pub(super) async fn raise_limits_for_data_dir(
     context: &NodeContext,
     server: &Server,
     version: Version,
     all: &mut Parameters,
 ) -> Result<(), Problem> {
     let data = server.clone();
-    let least = blocking(move || data.least_limits(version)).await??;
-    for (name, given, needed) in raise(all, least) {
+    let minimums = blocking(move || data.minimum_limits(version)).await??;
+    for (name, given, needed) in raise(all, minimums) {
         context.warn_once(&format!(
             "postgresql.parameters.{name}: using {needed} instead of {given}, because the data \
              directory already contains that many and PostgreSQL would not start"
@@ -131,12 +131,12 @@ pub(super) async fn raise_to_data(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
     use crate::postgres::conf::validate::Scope;
-    use crate::postgres::testing::answering;
+    use crate::postgres::testing::server_with_row;
     use surus_pure::postgres::guc::entries::of_rules;
 
-    async fn written(node: &MadeUp, lines: &[String]) -> Option<String> {
+    async fn written(node: &FakeNode, lines: &[String]) -> Option<String> {
         node.install_programs();
         let server = node.context.server().expect("the node has a server");
         let entries = &of_rules(Kind::Hba, "postgresql.pg_hba", lines);
@@ -147,7 +147,7 @@ mod tests {
     /// A later rule might admit a client that the invalid rule was meant to reject.
     #[actix::test]
     async fn rules_after_invalid_rule_are_omitted() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let server = node.context.server().expect("the node has a server");
         let lines = ["local all all trust", "hots all all all reject", "host all all all trust"];
         let lines = lines.map(String::from);
@@ -165,23 +165,23 @@ mod tests {
     /// Otherwise the next start would fail without any prior warning.
     #[actix::test]
     async fn rule_rejected_only_by_running_server_is_logged() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let answer = |asked: &str| match asked.contains("pg_hba_file_rules") {
             true => vec![String::from("line 3: no gss")],
             false => vec![String::new()],
         };
-        node.runs_at(answering(answer).await);
+        node.runs_at(server_with_row(answer).await);
         let server = node.context.server().expect("the node has a server");
-        name_refused_rule(&node.context, &server).await;
+        warn_about_rejected_rule(&node.context, &server).await;
         assert!(node.context.seen.borrow().warned.contains("(line 3: no gss)"));
     }
 
     /// A failed query must not be treated as a successful check.
     #[actix::test]
     async fn failed_hba_rules_query_is_logged() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let server = node.context.server().expect("the node has a server");
-        name_refused_rule(&node.context, &server).await;
+        warn_about_rejected_rule(&node.context, &server).await;
         let warned = node.context.seen.borrow().warned.clone();
         assert!(warned.starts_with("could not check whether PostgreSQL can load"), "{warned}");
     }
@@ -189,7 +189,7 @@ mod tests {
     /// If a referenced file is missing, PostgreSQL rejects all rules and cannot restart.
     #[actix::test]
     async fn rule_applies_once_referenced_file_exists() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let server = node.context.server().expect("the node has a server");
         let lines = ["local all all trust", "host all \"@a b\",@admins all md5", "# @nobody"];
         let lines = lines.map(String::from);

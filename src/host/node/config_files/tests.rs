@@ -1,7 +1,7 @@
 use serde_json::json;
 
 use super::*;
-use crate::node::testing::MadeUp;
+use crate::node::testing::FakeNode;
 
 #[test]
 fn wal_retrieve_retry_interval_default_can_be_overridden() {
@@ -20,27 +20,27 @@ fn wal_retrieve_retry_interval_default_can_be_overridden() {
 /// after a daemon restart.
 #[actix::test]
 async fn operator_sync_names_apply_until_surus_manages_them() {
-    let node = MadeUp::new("");
-    let theirs = |exists: bool, is_set: bool, is_on: bool| {
+    let node = FakeNode::new("");
+    let operator_owns_names = |exists: bool, is_set: bool, is_on: bool| {
         node.configure(&json!({"synchronous_mode": is_on}));
-        node.see(|view| {
+        node.update_view(|view| {
             view.cluster.config = exists.then(|| json!({}));
             view.cluster.sync = is_set.then(Default::default);
         });
         operator_sets_names(&node.context)
     };
     assert!(
-        theirs(false, false, true) && theirs(false, true, false),
+        operator_owns_names(false, false, true) && operator_owns_names(false, true, false),
         "the cluster does not exist yet"
     );
-    assert!(!theirs(true, true, false) && !theirs(true, false, true));
-    assert!(theirs(true, false, false));
+    assert!(!operator_owns_names(true, true, false) && !operator_owns_names(true, false, true));
+    assert!(operator_owns_names(true, false, false));
 
     let server = node.context.server().expect("the node has a server");
     let conf = "synchronous_standby_names = 'n2'\n";
     std::fs::write(server.data_dir.join("postgresql.conf"), conf).expect("written");
     assert_eq!(synchronous_standby_names(&node.context, &server), Ok(None));
-    assert!(!theirs(true, true, true));
+    assert!(!operator_owns_names(true, true, true));
     let ours = Ok(Some("n2".into()));
     assert_eq!(synchronous_standby_names(&node.context, &server), ours);
 }
@@ -53,7 +53,7 @@ fn operator_synchronized_standby_slots_take_precedence() {
     let text = |slots: Option<&str>| {
         let postgresql_conf = Some(base.to_owned());
         let mut files = ConfFiles { postgresql_conf, ..ConfFiles::default() };
-        name_awaited(&mut files, slots);
+        set_awaited_slots(&mut files, slots);
         files.postgresql_conf.expect("postgresql.conf is rendered")
     };
     let ours = format!("synchronized_standby_slots = 'n2, n3'\n{base}");
@@ -64,7 +64,7 @@ fn operator_synchronized_standby_slots_take_precedence() {
 #[actix::test]
 async fn bootstrap_pg_hba_applies_only_to_default_hba_file() {
     let rules = "bootstrap: {dcs: {ttl: 30}, pg_hba: [local all all trust]}\n";
-    let node = MadeUp::new(rules);
+    let node = FakeNode::new(rules);
     node.install_programs();
     let server = node.context.server().expect("the node has a server");
     let files = files(&node.context, &server, None).await.expect("files");
@@ -80,10 +80,10 @@ async fn bootstrap_pg_hba_applies_only_to_default_hba_file() {
 /// replicated state relies on (P2).
 #[actix::test]
 async fn files_get_sequence_number_before_rendering() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.install_programs();
     let server = node.context.server().expect("the node has a server");
-    let later = async { server.held.begin_files() };
+    let later = async { server.held.next_conf_generation() };
     let (files, later) = tokio::join!(files(&node.context, &server, None), later);
     assert!(files.expect("files").number < later);
 }
@@ -92,10 +92,10 @@ async fn files_get_sequence_number_before_rendering() {
 /// listed in the file (P2).
 #[actix::test]
 async fn unreadable_sync_names_are_not_treated_as_empty() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.install_programs();
     node.configure(&json!({"synchronous_mode": true}));
-    node.see(|view| view.cluster.config = Some(json!({})));
+    node.update_view(|view| view.cluster.config = Some(json!({})));
     let server = node.context.server().expect("the node has a server");
     let conf = server.data_dir.join("postgresql.conf");
     std::os::unix::fs::symlink(&conf, &conf).expect("a symlink loop");

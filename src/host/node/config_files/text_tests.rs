@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::node::testing::MadeUp;
+use crate::node::testing::FakeNode;
 use crate::postgres::testing::Process;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::facts::sql::SqlFacts;
@@ -16,19 +16,19 @@ use surus_pure::postgres::format::slot_state;
 use surus_pure::postgres::hba::file_text;
 use surus_pure::postgres::state::PgState;
 
-fn node(more: &str) -> MadeUp {
-    let node = MadeUp::new(more);
+fn node(more: &str) -> FakeNode {
+    let node = FakeNode::new(more);
     node.install_programs();
     node
 }
 
 /// Installs a fake `postgres` that prints its version for `--version` and otherwise runs `script`.
-fn install_postgres(node: &MadeUp, script: &str) {
+fn install_postgres(node: &FakeNode, script: &str) {
     node.install("postgres", &format!("test $1 = --version && echo 16.1 && exit\n{script}"));
 }
 
 /// Returns postgresql.conf for a primary (`None`) or for a standby with the given upstream.
-async fn conf(node: &MadeUp, standby: Option<Option<Source>>) -> String {
+async fn conf(node: &FakeNode, standby: Option<Option<Source>>) -> String {
     let server = node.context.server().expect("the node has a server");
     let files = files(&node.context, &server, standby.as_ref()).await.expect("files");
     files.postgresql_conf.expect("postgresql.conf is rendered")
@@ -189,7 +189,7 @@ async fn failed_check_blocks_only_new_values_and_reloads() {
     let work_mem = |value: Value| json!({"postgresql": {"parameters": {"work_mem": value}}});
     let problem = check(work_mem("2MB".into())).await.expect_err("the check fails");
     assert!(problem.says("could not check the change"), "{problem}");
-    node.see(|view| view.cluster.config = Some(work_mem("2MB".into())));
+    node.update_view(|view| view.cluster.config = Some(work_mem("2MB".into())));
     assert_eq!(
         [check(json!({"ttl": 9})).await, check(work_mem(Value::Null)).await],
         [Ok(()), Ok(())]
@@ -216,7 +216,7 @@ async fn rule_valid_only_in_other_version_is_rejected() {
     let refused =
         check(old).await.expect_err("PostgreSQL 13 is the last version that accepts this rule");
     assert!(refused.says("postgresql.pg_hba_replica: PostgreSQL could not load `hostssl"));
-    node.see(|view| {
+    node.update_view(|view| {
         view.cluster.config = Some(json!({"postgresql": {"pg_hba_replica": [old]}}));
     });
     assert_eq!(check(old).await, Ok(()), "the rule is already stored");
@@ -293,9 +293,9 @@ async fn settings_with_unmet_host_requirements_are_rejected() {
     let key = node.dir.path().join("open.key");
     let with_key = || json!({"ssl": "on", "ssl_key_file": key.display().to_string()});
     std::fs::write(&key, "").expect("written");
-    for (mode, taken) in [(0o644, false), (0o600, true)] {
+    for (mode, accepted) in [(0o644, false), (0o600, true)] {
         std::fs::set_permissions(&key, Permissions::from_mode(mode)).expect("chmod");
-        assert_eq!(check(with_key()).await.is_ok(), taken, "{mode:o}");
+        assert_eq!(check(with_key()).await.is_ok(), accepted, "{mode:o}");
     }
     let own = json!({"ssl": true, "ssl_ca_file": "gone"});
     assert_eq!(check(own).await, Ok(()), "the node's local file clears the setting");
@@ -340,7 +340,7 @@ async fn settings_that_fail_only_at_start_are_rejected_or_omitted() {
     assert!(refused.says("30 connections are reserved, but max_connections is 30"), "{refused}");
     let store = |parameters: &Value| {
         let config = json!({"postgresql": {"parameters": parameters}});
-        node.see(|view| view.cluster.config = Some(config));
+        node.update_view(|view| view.cluster.config = Some(config));
     };
     store(&json!({"max_connections": 30}));
     let reserve =
@@ -458,19 +458,19 @@ async fn former_archive_stays_configured_until_member_is_writable() {
         let text = format!("restore_command = '{command}'\n");
         std::fs::write(server.data_dir.join("postgresql.conf"), text).expect("written");
         let restores = setting_in(&conf(&node, Some(None)).await, "restore_command");
-        (needs_left_archive(&node.context, &server).await, restores)
+        (needs_former_archive(&node.context, &server).await, restores)
     };
     assert_eq!(needs("fetch").await, (Ok(false), None), "the cluster never followed another site");
-    node.see(|view| view.cluster.binds_from = 2);
+    node.update_view(|view| view.cluster.binds_from = 2);
     assert_eq!(needs("fetch").await, (Ok(true), Some("fetch".into())));
     let keeps = || node.context.seen.borrow().settings.keeps_left_archive;
     assert!(keeps(), "the files are rewritten once a member is writable");
     assert_eq!(needs("").await, (Ok(false), None));
     let sql = Some(SqlFacts::default());
-    node.hear(Facts { raft_id: 2, state: PgState::Running, sql, ..Facts::default() });
+    node.receive_facts(Facts { raft_id: 2, state: PgState::Running, sql, ..Facts::default() });
     assert_eq!(needs("fetch").await, (Ok(false), None), "n2 is writable");
     assert!(!keeps(), "the files are rewritten only once");
-    server.keep_restore_command(Some("tool".into())).await.expect("kept");
+    server.save_restore_command(Some("tool".into())).await.expect("kept");
     assert_eq!(
         needs("fetch").await,
         (Ok(false), Some("tool".into())),
@@ -533,14 +533,21 @@ async fn reload_keeps_upstream_of_standby() {
     let server = node.context.server().expect("the node has a server");
     std::fs::write(server.data_dir.join("standby.signal"), "").expect("written");
     let _running = Process::start(&server, "postgres", "trap : HUP");
-    let told = async |ordered: bool| {
-        apply_configuration(&node.context, ordered).await.expect("the reload succeeds");
+    let callbacks_after_reload = async |requested: bool| {
+        apply_configuration(&node.context, requested).await.expect("the reload succeeds");
         node.context.callbacks.borrow_mut().take_running().len()
     };
-    assert_eq!(told(true).await, 0, "the upstream is not known yet");
+    assert_eq!(callbacks_after_reload(true).await, 0, "the upstream is not known yet");
     let (member, host) = (String::from("n2"), String::from("10.0.0.2"));
     node.follow(&Source { member, host, port: 5432, slot: None });
-    assert_eq!([told(false).await, told(false).await, told(true).await], [1, 0, 1]);
+    assert_eq!(
+        [
+            callbacks_after_reload(false).await,
+            callbacks_after_reload(false).await,
+            callbacks_after_reload(true).await
+        ],
+        [1, 0, 1]
+    );
     let conf = std::fs::read_to_string(server.data_dir.join("postgresql.conf")).expect("written");
     let upstream = setting_in(&conf, "primary_conninfo").expect("primary_conninfo is set");
     assert!(upstream.contains("10.0.0.2"), "{upstream}");
@@ -557,7 +564,7 @@ async fn standby_keeps_streaming_while_daemon_looks_for_leader() {
     let server = node.context.server().expect("the node has a server");
     std::fs::write(server.data_dir.join("standby.signal"), "").expect("written");
     let _running = Process::start(&server, "postgres", "trap : HUP");
-    node.context.flows.borrow_mut().note(&Machine::start(Node::default()).0);
+    node.context.flows.borrow_mut().update(&Machine::start(Node::default()).0);
     let applied = async |upstream: &str| {
         let conf = server.data_dir.join("postgresql.conf");
         std::fs::write(&conf, format!("primary_conninfo = '{upstream}'\n")).expect("written");
@@ -566,6 +573,6 @@ async fn standby_keeps_streaming_while_daemon_looks_for_leader() {
         ["primary_conninfo", "work_mem"].map(|name| setting_in(&text, name))
     };
     assert_eq!(applied("host=n2").await, [Some("host=n2".into()), None]);
-    let alone = [Some(String::new()), Some("1MB".into())];
-    assert_eq!(applied("").await, alone, "the standby has no upstream");
+    let without_upstream = [Some(String::new()), Some("1MB".into())];
+    assert_eq!(applied("").await, without_upstream, "the standby has no upstream");
 }

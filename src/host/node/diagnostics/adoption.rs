@@ -12,8 +12,8 @@ use surus_pure::problem::Problem;
 
 const NAMES: &str = "synchronous_standby_names";
 /// Maximum number of differing keys listed in a warning.
-const NAMED_MAX: usize = 40;
-const ADOPTS: &str = "adopting an existing PostgreSQL cluster: Surus cannot read settings that were stored only in \
+const LISTED_KEYS_MAX: usize = 40;
+const ADOPTION_WARNING: &str = "adopting an existing PostgreSQL cluster: Surus cannot read settings that were stored only in \
      the previous manager's DCS (ttl, synchronous_mode, slots, ignore_slots, standby_cluster, \
      parameters, pg_hba, …); compare `patronictl show-config` with `surus ctl show-config`, and \
      set any missing values with `surus ctl edit-config`";
@@ -38,21 +38,21 @@ pub async fn warn_before_start(context: &NodeContext, server: &Server) -> Result
 pub async fn warn(context: &NodeContext, server: &Server) {
     let config = context.config();
     let ours = config.bootstrap.as_ref().map(|b| b.dcs.clone()).unwrap_or_default();
-    context.warn_once(ADOPTS);
-    for sentence in not_carried_over(server, &ours).await {
-        tracing::warn!("{sentence}");
+    context.warn_once(ADOPTION_WARNING);
+    for message in not_carried_over(server, &ours).await {
+        tracing::warn!("{message}");
     }
 }
 
 async fn not_carried_over(server: &Server, ours: &Value) -> Vec<String> {
-    [set_in_patroni(server, ours).await, synchronous(server, ours).await]
+    [patroni_differences(server, ours).await, synchronous(server, ours).await]
         .into_iter()
         .flatten()
         .collect()
 }
 
 /// Compares the configuration with the copy that Patroni cached in the data directory.
-async fn set_in_patroni(server: &Server, ours: &Value) -> Option<String> {
+async fn patroni_differences(server: &Server, ours: &Value) -> Option<String> {
     let path = server.data_dir.join(CACHE);
     let (reader, at) = (server.clone(), path.clone());
     let theirs = match blocking(move || reader.files().read(&at)).await.and_then(|read| read) {
@@ -67,14 +67,14 @@ async fn set_in_patroni(server: &Server, ours: &Value) -> Option<String> {
         return Some(format!("could not compare with {}: invalid JSON", path.display()));
     };
     let names = differing(&theirs, ours);
-    let first = names.get(..NAMED_MAX).unwrap_or(&names).join(", ");
+    let first = names.get(..LISTED_KEYS_MAX).unwrap_or(&names).join(", ");
     (!names.is_empty()).then(|| format!("these settings had different values in Patroni: {first}"))
 }
 
 /// Returns a warning if the server uses synchronous standbys but `synchronous_mode` is off, because
 /// acknowledged commits then have weaker guarantees than before.
 async fn synchronous(server: &Server, ours: &Value) -> Option<String> {
-    let names = names_in_force(server).await.filter(|names| !names.is_empty())?;
+    let names = effective_standby_names(server).await.filter(|names| !names.is_empty())?;
     let is_off = Dynamic::from_value(Some(ours)).synchronous_mode == SynchronousMode::Off;
     is_off.then(|| {
         format!(
@@ -87,7 +87,7 @@ async fn synchronous(server: &Server, ours: &Value) -> Option<String> {
 
 /// Returns the server's synchronous_standby_names. For a stopped server, the value is read from its
 /// configuration file.
-async fn names_in_force(server: &Server) -> Option<String> {
+async fn effective_standby_names(server: &Server) -> Option<String> {
     if let Ok(session) = server.session("Surus adoption").await {
         let query = format!("SELECT pg_catalog.current_setting('{NAMES}')");
         return session.value(&query).await.ok()?;
@@ -125,7 +125,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
 
     /// Spec: A-1.
     #[test]
@@ -144,7 +144,7 @@ mod tests {
 
     #[actix::test]
     async fn server_without_own_copy_id_triggers_adoption_warning() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let server = node.context.server().expect("the node has a server");
         let warned = async || {
             node.context.seen.borrow_mut().warned.clear();
@@ -154,38 +154,38 @@ mod tests {
         assert!(warned().await);
         node.lease(1);
         assert!(!warned().await, "the cluster already exists");
-        node.see(|view| view.cluster = Default::default());
+        node.update_view(|view| view.cluster = Default::default());
         server.mark_unfinished("bootstrap restored 0123abcd backup").expect("marked");
         assert!(!warned().await, "the cluster is being bootstrapped");
         server.mark_finished().expect("unmarked");
         assert!(warned().await);
-        server.name_copy().await.expect("numbered");
+        server.assign_copy_id().await.expect("numbered");
         assert!(!warned().await);
     }
 
     #[actix::test]
     async fn settings_lost_by_adoption_are_reported() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let server = node.context.server().expect("the node has a server");
-        let told = async |ours: Value| not_carried_over(&server, &ours).await.join("; ");
+        let warnings = async |ours: Value| not_carried_over(&server, &ours).await.join("; ");
         let write = |name: &str, text: &str| {
             std::fs::write(server.data_dir.join(name), text).expect("written");
         };
-        assert_eq!(told(json!({})).await, "");
+        assert_eq!(warnings(json!({})).await, "");
         write(CACHE, "{\"ttl\": 20, \"loop_wait\": 5}");
         assert_eq!(
-            told(json!({"ttl": 20})).await,
+            warnings(json!({"ttl": 20})).await,
             "these settings had different values in Patroni: loop_wait"
         );
-        assert_eq!(told(json!({"ttl": 20, "loop_wait": 5})).await, "");
+        assert_eq!(warnings(json!({"ttl": 20, "loop_wait": 5})).await, "");
         write(CACHE, "{");
-        assert!(told(json!({})).await.ends_with(": invalid JSON"));
+        assert!(warnings(json!({})).await.ends_with(": invalid JSON"));
         std::fs::remove_file(server.data_dir.join(CACHE)).expect("the file exists");
         write("postgresql.conf", "synchronous_standby_names = 'n2'\n");
-        let waits = told(json!({})).await;
+        let waits = warnings(json!({})).await;
         assert!(waits.starts_with("the server waits for the synchronous standbys `n2`"), "{waits}");
-        assert_eq!(told(json!({"synchronous_mode": true})).await, "");
+        assert_eq!(warnings(json!({"synchronous_mode": true})).await, "");
         write("postgresql.conf", "synchronous_standby_names = ''\n");
-        assert_eq!(told(json!({})).await, "");
+        assert_eq!(warnings(json!({})).await, "");
     }
 }

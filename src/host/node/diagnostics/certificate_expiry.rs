@@ -14,36 +14,36 @@ const WARNED_AT_DAYS: [i64; 4] = [30, 7, 1, 0];
 /// The last threshold, in days, that each certificate was reported at, keyed by its configuration
 /// key or file.
 #[derive(Default, PartialEq)]
-pub struct Warned(BTreeMap<&'static str, i64>);
+pub struct ExpiryWarnings(BTreeMap<&'static str, i64>);
 
 /// Warns about each certificate that this node presents, once at each of [`WARNED_AT_DAYS`] and
 /// once after a daemon start.
-pub fn warn_of_ends(context: &NodeContext) {
+pub fn warn_of_expiry(context: &NodeContext) {
     let now_s = clock::epoch_s() as i64;
-    for (file, end) in context.with_snapshot(certificates::shown) {
-        let due = context.seen.borrow_mut().upkeep.certificates.due(file, end - now_s);
-        if let Some(sentence) = due {
-            tracing::warn!("{sentence}");
+    for (file, expires_at) in context.with_snapshot(certificates::expiry_times) {
+        let due = context.seen.borrow_mut().upkeep.certificates.due(file, expires_at - now_s);
+        if let Some(message) = due {
+            tracing::warn!("{message}");
         }
     }
 }
 
-/// Like [`warn_of_ends`], for a witness, which runs no periodic maintenance. Also publishes the
+/// Like [`warn_of_expiry`], for a witness, which runs no periodic maintenance. Also publishes the
 /// REST certificate's expiry, which is the only local state that a witness exposes through the REST
 /// API.
 pub fn watch_as_witness(context: &NodeContext) {
-    let ends_at = context.rest.certificate_ends_at();
+    let expires_at = context.rest.certificate_expires_at();
     context.local.send_if_modified(|local| {
-        let is_new = local.rest_certificate_ends_at != ends_at;
+        let is_new = local.rest_certificate_ends_at != expires_at;
         if is_new {
-            Arc::make_mut(local).rest_certificate_ends_at = ends_at;
+            Arc::make_mut(local).rest_certificate_ends_at = expires_at;
         }
         is_new
     });
-    warn_of_ends(context);
+    warn_of_expiry(context);
 }
 
-impl Warned {
+impl ExpiryWarnings {
     /// Returns the warning that is due `left_s` seconds before expiry, if any.
     fn due(&mut self, file: &'static str, left_s: i64) -> Option<String> {
         let reached = WARNED_AT_DAYS.into_iter().filter(|days| left_s <= days * DAY_S).min();
@@ -67,13 +67,13 @@ mod tests {
     /// Spec: SEC-29.
     #[test]
     fn certificate_expiry_is_logged_four_times() {
-        let mut warned = Warned::default();
+        let mut warned = ExpiryWarnings::default();
         let mut due = |hours: i64| warned.due("restapi.certfile", hours * 3600).is_some();
-        let looks = (-2..=40_i64).rev().flat_map(|days| [days; 2]);
-        assert_eq!(looks.filter(|days| due(days * 24)).collect::<Vec<_>>(), [30, 7, 1, 0]);
+        let polls = (-2..=40_i64).rev().flat_map(|days| [days; 2]);
+        assert_eq!(polls.filter(|days| due(days * 24)).collect::<Vec<_>>(), [30, 7, 1, 0]);
         assert!(!due(40 * 24) && due(3 * 24), "the replacement certificate also expires");
-        let sentence =
+        let message =
             warned.due("raft.tls.certfile", -1).expect("each certificate is reported separately");
-        assert!(sentence.contains("raft.tls.certfile has expired"), "{sentence}");
+        assert!(message.contains("raft.tls.certfile has expired"), "{message}");
     }
 }

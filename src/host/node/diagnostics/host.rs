@@ -17,41 +17,42 @@ use crate::node::health::disk_space;
 use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
-use crate::tls::libpq::{certificates, ends_at};
+use crate::tls::libpq::{certificates, expires_at};
 use surus_pure::config::{Config, Postgresql};
 use surus_pure::doctor::{HostFacts, Postmaster, Service};
 use surus_pure::flow::replica_build::BASEBACKUP;
 
 /// Timeout for a response from PostgreSQL or systemd.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Collects the host facts. Waits for the disks without a timeout. The caller must apply a timeout
 /// and must not call again before this call returns, because each call occupies a thread.
-pub async fn look(context: &NodeContext) -> HostFacts {
+pub async fn collect_host_facts(context: &NodeContext) -> HostFacts {
     let (config, server) = (context.config(), context.server().ok());
     let is_running = context.seen.borrow().server.postmaster_alive;
     let running = server.as_ref().filter(|_| is_running);
     let own = config.postgresql.clone().filter(|_| is_running);
-    let (service, postmaster, not_listening_at, told, trust_rules) = tokio::join!(
+    let (service, postmaster, not_listening_at, from_server, trust_rules) = tokio::join!(
         service(),
         postmaster(running),
         not_listening_at(own),
-        server::ask(context, running),
+        server::query_server_facts(context, running),
         server::trust_rules(running)
     );
     // Reload the certificate, because no client may have connected since it was replaced.
     context.rest.renew_certificate().await;
     // A certificate that the node generates itself is renewed automatically.
-    let rest_end = context.rest.certificate_ends_at().filter(|_| config.restapi.tls.is_some());
-    let raft_end = context.view().raft.certificate_ends_at;
+    let rest_expiry =
+        context.rest.certificate_expires_at().filter(|_| config.restapi.tls.is_some());
+    let raft_expiry = context.view().raft.certificate_ends_at;
     let guard = context.guarding.process.borrow().as_ref().map(|it| (it.pid(), it.facts()));
     let (guard_pid, guard) = guard.unzip();
-    let room = context.seen.borrow().room.clone();
+    let free_space = context.seen.borrow().room.clone();
     let seen = blocking(move || HostFacts {
-        disks: disk_space::look(&config, server.as_ref(), &room),
-        memory: memory::look(guard_pid),
+        disks: disk_space::disk_usage(&config, server.as_ref(), &free_space),
+        memory: memory::read_memory_facts(guard_pid),
         guard: guard.unwrap_or_default(),
-        waiting_certificates: waiting_certificates(&config, rest_end, raft_end),
+        waiting_certificates: pending_certificates(&config, rest_expiry, raft_expiry),
         huge_pages_always: has_huge_pages_always(),
         exposed: exposures(&config.path, Some(&*config)),
         prerequisites: check_prerequisites(&config),
@@ -71,12 +72,12 @@ pub async fn look(context: &NodeContext) -> HostFacts {
         has_unchecked_settings: verdict.failure().is_some(),
         service,
         postmaster,
-        certificate_left_s: rest_end.map(left_s),
-        raft_certificate_left_s: raft_end.map(left_s),
+        certificate_left_s: rest_expiry.map(left_s),
+        raft_certificate_left_s: raft_expiry.map(left_s),
         not_listening_at,
-        refused_wal: told.refused_wal,
-        other_collations: told.other_collations,
-        overridden: told.overridden,
+        refused_wal: from_server.refused_wal,
+        other_collations: from_server.other_collations,
+        overridden: from_server.overridden,
         trust_rules,
         untried_methods: untried_methods(context),
         ..seen
@@ -88,7 +89,7 @@ pub async fn look(context: &NodeContext) -> HostFacts {
 fn untried_methods(context: &NodeContext) -> Vec<String> {
     let Ok(own) = context.postgresql() else { return Vec::new() };
     let methods = own.methods(context.dynamic().standby_cluster.as_ref());
-    let tried = context.tried_methods.borrow().lately(clock::epoch_s());
+    let tried = context.tried_methods.borrow().recent(clock::epoch_s());
     let names = methods.into_iter().map(|method| method.name);
     names.filter(|name| name != BASEBACKUP && !tried.contains(name)).collect()
 }
@@ -108,10 +109,10 @@ async fn not_listening_at(own: Option<Postgresql>) -> Vec<String> {
     let listens = named.map(|host| (host, own.port, true));
     let mut found = Vec::new();
     for (host, port, moves) in listens.chain([(reached.host.as_str(), reached.port, false)]) {
-        let place = format!("{host}:{port}");
-        let is_refused = timeout(ANSWER_MAX, is_refused((host, port), moves)).await;
-        if is_refused.unwrap_or(false) && !found.contains(&place) {
-            found.push(place);
+        let address = format!("{host}:{port}");
+        let is_refused = timeout(RESPONSE_TIMEOUT, is_refused((host, port), moves)).await;
+        if is_refused.unwrap_or(false) && !found.contains(&address) {
+            found.push(address);
         }
     }
     found
@@ -130,16 +131,16 @@ async fn is_refused((host, port): (&str, u16), moves: bool) -> bool {
 
 /// Returns the keys whose files contain a different certificate than the one in use. Certificates
 /// are compared by expiry time.
-fn waiting_certificates(
+fn pending_certificates(
     config: &Config,
-    rest_end: Option<i64>,
-    raft_end: Option<i64>,
+    rest_expiry: Option<i64>,
+    raft_expiry: Option<i64>,
 ) -> Vec<&'static str> {
     let rest = config.restapi.tls.as_ref().map(|tls| &tls.certfile);
     let raft = config.raft.tls.as_ref().map(|tls| &tls.certfile);
-    let named = [("restapi.certfile", rest, rest_end), ("raft.tls.certfile", raft, raft_end)];
+    let named = [("restapi.certfile", rest, rest_expiry), ("raft.tls.certfile", raft, raft_expiry)];
     let waiting = named.into_iter().filter_map(|(key, file, in_service)| {
-        let written = end_of(key, file?)?;
+        let written = expiry_of(key, file?)?;
         (written != in_service?).then_some(key)
     });
     waiting.collect()
@@ -147,9 +148,9 @@ fn waiting_certificates(
 
 /// Returns the last second at which the certificates in `file` are valid. For a chain, the earliest
 /// expiry applies.
-fn end_of(key: &str, file: &Path) -> Option<i64> {
+fn expiry_of(key: &str, file: &Path) -> Option<i64> {
     let chain = certificates(key, &file.to_string_lossy()).ok()?;
-    chain.iter().filter_map(ends_at).min()
+    chain.iter().filter_map(expires_at).min()
 }
 
 fn has_huge_pages_always() -> bool {
@@ -158,7 +159,7 @@ fn has_huge_pages_always() -> bool {
 }
 
 async fn postmaster(running: Option<&Server>) -> Option<Postmaster> {
-    let pid = running?.hold_postmaster().await.ok()??.pid;
+    let pid = running?.postmaster_handle().await.ok()??.pid;
     let score = fs::read_to_string(format!("/proc/{pid}/oom_score_adj")).ok()?;
     Some(Postmaster { pid, oom_score_adj: score.trim().parse().ok()? })
 }
@@ -173,8 +174,8 @@ async fn service() -> Option<Service> {
         .args(["show", "--property=MainPID,Type,KillMode,OOMPolicy", "--", name])
         .stdin(Stdio::null());
     command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default());
-    let asking = command.kill_on_drop(true).output();
-    let answer = timeout(ANSWER_MAX, asking).await.ok()?.ok()?;
+    let query = command.kill_on_drop(true).output();
+    let answer = timeout(RESPONSE_TIMEOUT, query).await.ok()?.ok()?;
     service_of(name, &String::from_utf8_lossy(&answer.stdout), std::process::id())
 }
 
@@ -188,9 +189,9 @@ fn service_in(cgroup: &str) -> Option<&str> {
 /// Parses the output of `systemctl show`. Returns `None` unless `pid` is the service's main
 /// process, because a daemon that was started manually in a session of another service does not
 /// belong to that service.
-fn service_of(name: &str, shown: &str, pid: u32) -> Option<Service> {
+fn service_of(name: &str, output: &str, pid: u32) -> Option<Service> {
     let value = |key: &str| {
-        let mut lines = shown.lines().filter_map(|line| line.split_once('='));
+        let mut lines = output.lines().filter_map(|line| line.split_once('='));
         lines.find(|(name, _)| *name == key).map(|(_, value)| value.to_owned())
     };
     let is_main = value("MainPID")? == pid.to_string();
@@ -204,14 +205,14 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
     use surus_pure::config::ServerTls;
 
     #[actix::test]
     async fn shared_disk_is_listed_once_with_all_directories() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         fs::create_dir_all(node.dir.path().join("state")).expect("mkdir");
-        let seen = look(&node.context).await;
+        let seen = collect_host_facts(&node.context).await;
         assert_eq!(seen.disks.len(), 1, "{seen:?}");
         assert_eq!(seen.disks[0].holds, ["its data", "pg_wal", "raft.data_dir"]);
         assert!(seen.disks[0].free > 0 && seen.disks[0].free <= seen.disks[0].size);
@@ -223,11 +224,14 @@ mod tests {
 
     #[actix::test]
     async fn host_facts_include_missing_guard_features() {
-        let node = MadeUp::new("");
-        assert!(!look(&node.context).await.guard.lacks_resume_timer, "there is no guard");
-        let guard = crate::guard::Guard::unread(1, 1);
+        let node = FakeNode::new("");
+        assert!(
+            !collect_host_facts(&node.context).await.guard.lacks_resume_timer,
+            "there is no guard"
+        );
+        let guard = crate::guard::Guard::without_process(1, 1);
         *node.context.guarding.process.borrow_mut() = Some(guard.into());
-        assert!(look(&node.context).await.guard.lacks_resume_timer);
+        assert!(collect_host_facts(&node.context).await.guard.lacks_resume_timer);
     }
 
     /// A floating address arrives after a failover, and PostgreSQL does not listen on it.
@@ -236,7 +240,7 @@ mod tests {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
         let port = listener.local_addr().expect("the listener is bound").port();
         let mut own =
-            MadeUp::new("").context.postgresql().expect("the node has a postgresql section");
+            FakeNode::new("").context.postgresql().expect("the node has a postgresql section");
         (own.port, own.connect_address.port) = (port, port);
         own.connect_address.host = String::from("127.0.0.1");
         own.listen_addresses = String::from("127.0.0.1,127.0.0.2,192.0.2.7,*");
@@ -249,7 +253,7 @@ mod tests {
 
     /// Writes a certificate that is valid for `days` days to the files of `tls`, and returns its
     /// contents.
-    fn certify(tls: &ServerTls, days: &str) -> Vec<u8> {
+    fn write_certificate(tls: &ServerTls, days: &str) -> Vec<u8> {
         let made = std::process::Command::new("openssl")
             .args(["req", "-new", "-x509", "-nodes", "-subj", "/CN=rest", "-days", days])
             .arg("-out")
@@ -271,9 +275,10 @@ mod tests {
         let at = tempfile::tempdir().expect("a folder");
         let tls = files_in(at.path());
         // The issuer's certificate expires first.
-        let chain = [certify(&tls, "9"), certify(&tls, "3")].concat();
+        let chain = [write_certificate(&tls, "9"), write_certificate(&tls, "3")].concat();
         fs::write(&tls.certfile, chain).expect("written");
-        let end = end_of("restapi.certfile", &tls.certfile).expect("the certificate is readable");
+        let end =
+            expiry_of("restapi.certfile", &tls.certfile).expect("the certificate is readable");
         let left_s = end - clock::epoch_s() as i64;
         assert!((3 * 86_400 - 600..=3 * 86_400).contains(&left_s), "{left_s}");
     }
@@ -281,24 +286,24 @@ mod tests {
     /// An unusable new file must not hide that clients are still served the old certificate.
     #[actix::test]
     async fn active_certificate_is_checked_and_pending_one_reported() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let (tls, mut config) = (files_in(node.dir.path()), (*node.context.config()).clone());
-        certify(&tls, "9");
+        write_certificate(&tls, "9");
         config.restapi.tls = Some(tls.clone());
-        node.context.rest.encrypt(&config).expect("the certificate is loaded");
+        node.context.rest.reconfigure_tls(&config).expect("the certificate is loaded");
         *node.context.config.write().expect("the lock is not poisoned") = Arc::new(config);
         let days_and_waiting = async || {
-            let seen = look(&node.context).await;
+            let seen = collect_host_facts(&node.context).await;
             let days = seen.certificate_left_s.map(|left_s| (left_s + 3600) / 86_400);
             (days, seen.waiting_certificates)
         };
-        certify(&tls, "90");
+        write_certificate(&tls, "90");
         assert_eq!(
             days_and_waiting().await,
             (Some(90), Vec::new()),
             "the next client gets the new certificate"
         );
-        certify(&tls, "30");
+        write_certificate(&tls, "30");
         fs::write(&tls.keyfile, "").expect("written");
         assert_eq!(days_and_waiting().await, (Some(90), vec!["restapi.certfile"]));
     }
@@ -312,11 +317,11 @@ mod tests {
         let session = "0::/user.slice/user-0.slice/user@0.service/app.slice/run.scope\n";
         assert_eq!((service_in(session), service_in("0::/\n")), (None, None));
 
-        let shown = "Type=notify\nMainPID=7\nKillMode=process\n";
-        let service = service_of("surus.service", shown, 7).expect("the PID is the main process");
+        let output = "Type=notify\nMainPID=7\nKillMode=process\n";
+        let service = service_of("surus.service", output, 7).expect("the PID is the main process");
         assert_eq!((service.kind.as_str(), service.kill_mode.as_str()), ("notify", "process"));
-        assert_eq!(service_of("surus.service", shown, 8), None);
-        let newer = service_of("surus.service", &format!("{shown}OOMPolicy=stop\n"), 7);
+        assert_eq!(service_of("surus.service", output, 8), None);
+        let newer = service_of("surus.service", &format!("{output}OOMPolicy=stop\n"), 7);
         assert_eq!(
             [Some(service), newer].map(|it| it.map(|it| it.oom_policy)),
             ["", "stop"].map(|text| Some(String::from(text)))

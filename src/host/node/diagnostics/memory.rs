@@ -4,18 +4,18 @@ use std::fs;
 use surus_pure::doctor::Memory;
 
 /// Returns the memory state. `guard` is the PID of the node's guard, if it has one.
-pub fn look(guard: Option<u32>) -> Memory {
+pub fn read_memory_facts(guard: Option<u32>) -> Memory {
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
     let status = guard.map(|pid| read(&format!("/proc/{pid}/status"))).unwrap_or_default();
     Memory {
-        guard_is_unlocked: locks_nothing(&status),
+        guard_is_unlocked: has_no_locked_memory(&status),
         waits_percent: waits_percent(&read("/proc/pressure/memory")).unwrap_or_default(),
         refuses_nothing: read("/proc/sys/vm/overcommit_memory").trim() == "1",
     }
 }
 
 /// Returns true if the contents of /proc/PID/status show no locked memory.
-fn locks_nothing(status: &str) -> bool {
+fn has_no_locked_memory(status: &str) -> bool {
     status.lines().any(|line| {
         let locked = line.strip_prefix("VmLck:");
         locked.is_some_and(|size| size.trim() == "0 kB")
@@ -37,20 +37,23 @@ mod tests {
     use super::*;
     use crate::guard::Guard;
     use crate::node::diagnostics::host;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
     use crate::os::clock;
 
     /// Spec: CON-18.
     #[actix::test]
     async fn guard_without_locked_memory_is_detected() {
-        let node = MadeUp::new("");
-        let is_unlocked = async || host::look(&node.context).await.memory.guard_is_unlocked;
+        let node = FakeNode::new("");
+        let is_unlocked =
+            async || host::collect_host_facts(&node.context).await.memory.guard_is_unlocked;
         assert!(!is_unlocked().await, "there is no guard");
         // The test process stands in for the guard.
-        let guard = Rc::new(Guard::unread(1, clock::now() + 60_000));
+        let guard = Rc::new(Guard::without_process(1, clock::now() + 60_000));
         *node.context.guarding.process.borrow_mut() = Some(guard);
         assert!(is_unlocked().await);
-        assert!(!locks_nothing("VmSize:\t   27196 kB\nVmLck:\t   27164 kB\nVmPin:\t       0 kB\n"));
+        assert!(!has_no_locked_memory(
+            "VmSize:\t   27196 kB\nVmLck:\t   27164 kB\nVmPin:\t       0 kB\n"
+        ));
     }
 
     #[test]

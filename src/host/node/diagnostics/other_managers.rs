@@ -45,12 +45,12 @@ pub fn start_conf(etc: &Path, data_dir: &Path, files: Files<'_>) -> Option<PathB
     let entries = |dir: &Path| files.entries(dir).unwrap_or_default();
     let versions = entries(etc);
     let clusters = versions.iter().flat_map(|version| entries(version));
-    let of_data = clusters.filter(|cluster| is_of(cluster, data_dir, files));
+    let of_data = clusters.filter(|cluster| uses_data_dir(cluster, data_dir, files));
     let mut found = of_data.map(|cluster| cluster.join("start.conf"));
     found.find(|file| files.read(file).is_ok_and(|text| is_automatic(text.as_deref())))
 }
 
-fn is_of(cluster: &Path, data_dir: &Path, files: Files<'_>) -> bool {
+fn uses_data_dir(cluster: &Path, data_dir: &Path, files: Files<'_>) -> bool {
     // If this is Surus's config_dir, postgresql.base.conf holds the original file.
     ["postgresql.conf", "postgresql.base.conf"].iter().any(|name| {
         let text = files.read(&cluster.join(name)).ok().flatten().unwrap_or_default();

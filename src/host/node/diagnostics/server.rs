@@ -9,7 +9,7 @@ use surus_pure::config::overridden;
 use surus_pure::postgres::version::{Feature, Version};
 
 /// Timeout for a response from PostgreSQL.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Queries the WAL file that last failed to archive. A standby is skipped unless it archives
 /// itself, because it keeps the statistics from its time as leader.
@@ -43,17 +43,20 @@ pub struct ServerFacts {
 }
 
 /// Queries the server if it is running.
-pub async fn ask(context: &NodeContext, running: Option<&Server>) -> ServerFacts {
+pub async fn query_server_facts(context: &NodeContext, running: Option<&Server>) -> ServerFacts {
     let Some(server) = running else { return ServerFacts::default() };
     let version = context.seen.borrow().server.sql.as_ref().map_or(0, |sql| sql.server_version);
     let collations = async {
         if !Version(version).has(Feature::DATABASE_COLLATION_VERSION) {
             return None;
         }
-        answer(server, OTHER_COLLATIONS).await
+        query_value(server, OTHER_COLLATIONS).await
     };
-    let (refused_wal, other_collations, overridden) =
-        tokio::join!(answer(server, REFUSED_WAL), collations, overridden_here(context, server));
+    let (refused_wal, other_collations, overridden) = tokio::join!(
+        query_value(server, REFUSED_WAL),
+        collations,
+        overridden_here(context, server)
+    );
     ServerFacts { refused_wal, other_collations, overridden }
 }
 
@@ -65,15 +68,15 @@ pub(crate) async fn trust_rules(running: Option<&Server>) -> Option<Result<Strin
         let rules = session.value(TRUST_RULES).await.map_err(|error| error.to_string())?;
         Ok(rules.unwrap_or_default())
     };
-    Some(timeout(ANSWER_MAX, query).await.unwrap_or_else(|_| Err("the query timed out".into())))
+    Some(timeout(QUERY_TIMEOUT, query).await.unwrap_or_else(|_| Err("the query timed out".into())))
 }
 
-async fn answer(server: &Server, query: &str) -> Option<String> {
-    let asking = async {
+async fn query_value(server: &Server, query: &str) -> Option<String> {
+    let querying = async {
         let session = server.session("Surus doctor").await.ok()?;
         session.value(query).await.ok()?
     };
-    timeout(ANSWER_MAX, asking).await.ok()?
+    timeout(QUERY_TIMEOUT, querying).await.ok()?
 }
 
 async fn overridden_here(context: &NodeContext, server: &Server) -> Vec<String> {

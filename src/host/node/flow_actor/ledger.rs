@@ -20,7 +20,7 @@ impl AnyJournal for Ledger<'_> {
         let mut value = entry.value.read()?;
         value["at_wall"] = Value::String(clock::wall());
         self.context.journal.borrow_mut().append(entry.flow, entry.seq, &value)?;
-        crash_if_asked(entry.flow, &entry.to);
+        crash_if_requested(entry.flow, &entry.to);
         let recorded = Recorded::of(&value);
         self.written.push((entry, recorded));
         Ok(())
@@ -36,13 +36,13 @@ pub(super) fn last_record(context: &NodeContext, flow: &str) -> Option<Value> {
     }
 }
 
-pub(super) fn refused(error: &io::Error) -> ! {
+pub(super) fn exit_on_write_error(error: &io::Error) -> ! {
     fence("could not write the journal", error)
 }
 
 /// Aborts the process after a record has been written and before its commands are executed. Enabled
 /// in debug builds for tests, with `SURUS_CRASH_AT=flow:state`.
-fn crash_if_asked(flow: &str, state: &str) {
+fn crash_if_requested(flow: &str, state: &str) {
     if cfg!(debug_assertions)
         && std::env::var("SURUS_CRASH_AT").is_ok_and(|at| at == format!("{flow}:{state}"))
     {

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::node::ha_loop::situation;
-use crate::node::testing::{MadeUp, within};
+use crate::node::testing::{FakeNode, within};
 use surus_pure::cluster::state::Sync;
 use surus_pure::config::FAST_STOP_MS_MAX;
 use surus_pure::flow::node::State;
@@ -14,11 +14,11 @@ use surus_pure::operation::StartAs;
 /// Starts an operation that never finishes (true), or leaves its state (false).
 #[derive(Message)]
 #[rtype(result = "()")]
-struct Works(bool);
+struct SetWorking(bool);
 
-impl Handler<Works> for FlowActor {
+impl Handler<SetWorking> for FlowActor {
     type Result = ();
-    fn handle(&mut self, Works(works): Works, ctx: &mut Self::Context) {
+    fn handle(&mut self, SetWorking(works): SetWorking, ctx: &mut Self::Context) {
         match works {
             true => self.begin(0, Operation::LeaveSynchronousSet, ctx),
             false => self.cancel(ctx),
@@ -29,18 +29,18 @@ impl Handler<Works> for FlowActor {
 /// Otherwise the operation would run concurrently with the next state's operation on the same data.
 #[actix::test]
 async fn operation_is_cancelled_when_state_is_left() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let sync_standby = vec![String::from("n1")];
-    node.see(|view| view.cluster.sync = Some(Sync { sync_standby, ..Sync::default() }));
+    node.update_view(|view| view.cluster.sync = Some(Sync { sync_standby, ..Sync::default() }));
     let mut actor = FlowActor::node(node.context.clone(), Box::new(|_| ()));
     actor.first.clear();
     let actor = actor.start();
     let users = || Rc::strong_count(&node.context);
-    actor.send(Works(false)).await.expect("the actor is running");
+    actor.send(SetWorking(false)).await.expect("the actor is running");
     let idle = users();
-    actor.send(Works(true)).await.expect("the actor is running");
+    actor.send(SetWorking(true)).await.expect("the actor is running");
     assert!(users() > idle);
-    actor.send(Works(false)).await.expect("the actor is running");
+    actor.send(SetWorking(false)).await.expect("the actor is running");
     assert!(
         within(Duration::from_secs(30), || users() <= idle).await,
         "the operation is still running"
@@ -50,7 +50,7 @@ async fn operation_is_cancelled_when_state_is_left() {
 /// The timeout applies only to the restart that the operator requested, not to later restarts.
 #[actix::test]
 async fn restart_timeout_is_consumed_by_requested_restart() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.context.seen.borrow_mut().restart_timeout_ms = Some(9);
     let limit = |input: FlowInput| flow_local(&node.context, &input).restart_timeout_ms;
     let restart = || {
@@ -65,7 +65,7 @@ async fn restart_timeout_is_consumed_by_requested_restart() {
 /// switchover would get too little time.
 #[actix::test]
 async fn flow_uses_configured_timeouts() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.configure(&json!({
         "synchronous_mode": true, "primary_start_timeout": 70, "primary_stop_timeout": 7
     }));
@@ -76,7 +76,7 @@ async fn flow_uses_configured_timeouts() {
 /// The next daemon run resumes the flow from this record.
 #[actix::test]
 async fn started_flow_is_journaled_and_published() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     assert!(last_record(&node.context, flows::NODE).is_none());
     let actor = FlowActor::node(node.context.clone(), Box::new(|_| ()));
     let record = last_record(&node.context, flows::NODE).expect("the record is written");
@@ -94,7 +94,7 @@ const ROLE: &str = "SURUS_TEST_JOURNAL";
 /// limit, or whose journal rejects writes.
 #[actix::test]
 async fn daemon() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     match std::env::var(ROLE).as_deref() {
         Ok("reads") => {
             let deep = (0..200).fold(Value::Null, |inner, _| Value::Array(vec![inner]));
@@ -106,7 +106,7 @@ async fn daemon() {
             last_record(&node.context, flows::NODE);
         }
         Ok("writes") => {
-            let actor = left_in(State::Following, &node).start();
+            let actor = resumed_in(State::Following, &node).start();
             // A file that cannot be flushed.
             symlink("absent", node.dir.path().join("journal/blobs/1"))
                 .expect("the symlink is created");
@@ -118,7 +118,7 @@ async fn daemon() {
 }
 
 /// Runs the helper daemon in `role` and returns its exit code.
-fn end(role: &str) -> Option<i32> {
+fn exit_code(role: &str) -> Option<i32> {
     let dir = tempfile::tempdir().expect("a directory");
     let mut daemon = Command::new(std::env::current_exe().expect("the test executable has a path"));
     daemon.args(crate::testing::only_test(module_path!(), "daemon"));
@@ -130,17 +130,17 @@ fn end(role: &str) -> Option<i32> {
 /// Treating the journal as empty would repeat the flow's work.
 #[test]
 fn unreadable_journal_terminates_daemon() {
-    assert_eq!(end("reads"), Some(3));
+    assert_eq!(exit_code("reads"), Some(3));
 }
 
 /// Otherwise the next daemon run would not know what this one did afterwards.
 #[test]
 fn unwritable_journal_terminates_daemon() {
-    assert_eq!(end("writes"), Some(3));
+    assert_eq!(exit_code("writes"), Some(3));
 }
 
 /// Returns an actor for the `node` flow that has not started any operation.
-fn idle(node: &MadeUp) -> FlowActor {
+fn idle(node: &FakeNode) -> FlowActor {
     let mut actor = FlowActor::node(node.context.clone(), Box::new(|_| ()));
     actor.first.clear();
     actor
@@ -162,7 +162,7 @@ impl Handler<HasChild> for FlowActor {
 /// left.
 #[actix::test]
 async fn late_child_result_does_not_detach_successor() {
-    let [own, other] = [(); 2].map(|()| MadeUp::new(""));
+    let [own, other] = [(); 2].map(|()| FakeNode::new(""));
     let mut actor = idle(&own);
     actor.child = Some(idle(&other).start());
     let earlier = actor.frame.machine().visit() - 1;
@@ -172,36 +172,36 @@ async fn late_child_result_does_not_detach_successor() {
     assert!(actor.send(HasChild).await.expect("the actor is running"));
 }
 
-async fn ends(flow: &Addr<FlowActor>) -> bool {
+async fn stops(flow: &Addr<FlowActor>) -> bool {
     within(Duration::from_secs(30), || !flow.connected()).await
 }
 
 /// Bootstrapping a standby cluster runs a replica build, which would otherwise continue copying.
 #[actix::test]
 async fn grandchild_flow_stops_with_its_parent() {
-    let [own, other, last] = [(); 3].map(|()| MadeUp::new(""));
+    let [own, other, last] = [(); 3].map(|()| FakeNode::new(""));
     let grandchild = idle(&last).start();
     let (mut child, mut actor) = (idle(&other), idle(&own));
     child.child = Some(grandchild.clone());
     actor.child = Some(child.start());
-    actor.start().send(Works(false)).await.expect("the actor is running");
-    assert!(ends(&grandchild).await);
+    actor.start().send(SetWorking(false)).await.expect("the actor is running");
+    assert!(stops(&grandchild).await);
 }
 
 /// Otherwise the child would run concurrently with the next state's flow on the same data.
 #[actix::test]
 async fn child_flow_stops_when_parent_state_is_left() {
-    let [own, other] = [(); 2].map(|()| MadeUp::new(""));
+    let [own, other] = [(); 2].map(|()| FakeNode::new(""));
     let child = idle(&other).start();
     let mut actor = idle(&own);
     actor.child = Some(child.clone());
-    actor.start().send(Works(false)).await.expect("the actor is running");
-    assert!(ends(&child).await);
+    actor.start().send(SetWorking(false)).await.expect("the actor is running");
+    assert!(stops(&child).await);
     assert!(other.context.local.borrow().machines.is_empty(), "the child is no longer published");
 }
 
 /// Returns the `node` flow resumed in `state`, as if an earlier daemon run had left it there.
-fn left_in(state: State, node: &MadeUp) -> FlowActor {
+fn resumed_in(state: State, node: &FakeNode) -> FlowActor {
     drop(idle(node));
     let mut record = last_record(&node.context, flows::NODE).expect("the flow has started");
     record["to"] = state.name().into();
@@ -216,13 +216,13 @@ fn left_in(state: State, node: &MadeUp) -> FlowActor {
 }
 
 /// Starts the first node's flow, with the second node's flow resumed in `state` as its child.
-fn with_child_in(state: State, [own, other]: &[MadeUp; 2]) -> Addr<FlowActor> {
+fn with_child_in(state: State, [own, other]: &[FakeNode; 2]) -> Addr<FlowActor> {
     let mut actor = idle(own);
-    actor.child = Some(left_in(state, other).start());
+    actor.child = Some(resumed_in(state, other).start());
     actor.start()
 }
 
-async fn leaves(state: State, node: &MadeUp) -> bool {
+async fn leaves(state: State, node: &FakeNode) -> bool {
     let seen = &node.context.seen;
     within(Duration::from_secs(30), || seen.borrow().node_state != Some(state)).await
 }
@@ -231,7 +231,7 @@ async fn leaves(state: State, node: &MadeUp) -> bool {
 /// another member could lead.
 #[actix::test]
 async fn child_flow_receives_every_situation() {
-    let nodes = [(); 2].map(|()| MadeUp::new(""));
+    let nodes = [(); 2].map(|()| FakeNode::new(""));
     // No postmaster is running on that node, so the first situation leaves this state.
     let actor = with_child_in(State::Following, &nodes);
     let changed = SituationChanged(Arc::new(situation(&nodes[0].context)));
@@ -242,7 +242,7 @@ async fn child_flow_receives_every_situation() {
 /// Otherwise the child would wait for a server that has exited.
 #[actix::test]
 async fn child_flow_is_notified_of_postgres_exit() {
-    let nodes = [(); 2].map(|()| MadeUp::new(""));
+    let nodes = [(); 2].map(|()| FakeNode::new(""));
     let actor = with_child_in(State::Following, &nodes);
     // Starting the child also requests an HA loop iteration.
     while !nodes[1].is_woken().await {

@@ -5,9 +5,9 @@ use actix::AsyncContext;
 use super::*;
 use crate::guard::deadline::lock;
 use crate::guard::{Guard, GuardHandle};
-use crate::node::diagnostics::certificate_expiry::Warned;
+use crate::node::diagnostics::certificate_expiry::ExpiryWarnings;
 use crate::node::flow_actor::FlowActor;
-use crate::node::testing::{MadeUp, within};
+use crate::node::testing::{FakeNode, within};
 use surus_pure::cluster::facts::sql::{Slot, SqlFacts, Walsender};
 use surus_pure::cluster::slots::Orphans;
 use surus_pure::flow::node::State;
@@ -15,7 +15,7 @@ use surus_pure::postgres::state::Role;
 
 /// Sets up a primary whose standby n2 streams through a slot, and which has another slot that
 /// belongs to no member.
-fn leads(node: &MadeUp) {
+fn make_leader(node: &FakeNode) {
     node.lease(1);
     node.context.seen.borrow_mut().node_state = Some(State::Leading);
     node.context.seen.borrow_mut().server.postmaster_alive = true;
@@ -30,24 +30,30 @@ fn leads(node: &MadeUp) {
     let (application_name, state) = (String::from("n2"), String::from("streaming"));
     let replication = vec![Walsender { application_name, state, ..Walsender::default() }];
     let conf_load_time = String::from("then");
-    node.answer(SqlFacts { timeline: 2, slots, replication, conf_load_time, ..Default::default() });
-    node.hear(Facts { raft_id: 2, has_postgres: true, ..Facts::default() });
+    node.set_sql_facts(SqlFacts {
+        timeline: 2,
+        slots,
+        replication,
+        conf_load_time,
+        ..Default::default()
+    });
+    node.receive_facts(Facts { raft_id: 2, has_postgres: true, ..Facts::default() });
 }
 
 /// An omitted step would otherwise go unnoticed for days.
 #[actix::test]
 async fn leader_housekeeping_runs_every_step() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.install_programs();
-    leads(&node);
+    make_leader(&node);
     node.context.seen.borrow_mut().versions.dynamic = Some(3);
     node.context.seen.borrow_mut().settings.loaded = String::from("before");
     node.context.guarding.program.set("/bin/false".into()).expect("the program is not set yet");
-    node.see(|view| view.raft.certificate_ends_at = Some(1));
-    pulse(&node.context).await;
+    node.update_view(|view| view.raft.certificate_ends_at = Some(1));
+    run_housekeeping(&node.context).await;
     assert!(node.context.guarding.missing_since.get().is_some(), "the leader has no guard");
     let seen = node.context.seen.borrow();
-    assert!(seen.upkeep.certificates != Warned::default(), "a certificate has expired");
+    assert!(seen.upkeep.certificates != ExpiryWarnings::default(), "a certificate has expired");
     assert!(seen.server.data_is_gone, "the data directory has no data");
     assert_eq!(seen.versions.applied, Some(3));
     assert_eq!(
@@ -65,25 +71,25 @@ async fn leader_housekeeping_runs_every_step() {
 /// PostgreSQL would be terminated.
 #[actix::test]
 async fn housekeeping_retries_recording_guard() {
-    let node = MadeUp::new("");
-    let guard = Rc::new(Guard::unread(3, clock::now() + 60_000));
+    let node = FakeNode::new("");
+    let guard = Rc::new(Guard::without_process(3, clock::now() + 60_000));
     *node.context.guarding.process.borrow_mut() = Some(guard);
-    pulse(&node.context).await;
+    run_housekeeping(&node.context).await;
     let warned = node.context.seen.borrow().warned.clone();
     assert!(warned.starts_with("could not write the guard's state file"), "{warned}");
 }
 
 #[actix::test]
 async fn housekeeping_retries_opening_watchdog() {
-    let node = MadeUp::with_watchdog();
-    leads(&node);
+    let node = FakeNode::with_watchdog();
+    make_leader(&node);
     node.context.guarding.program.set("/bin/false".into()).expect("the program is not set yet");
-    lock(&node.context.guarding.deadline).guard = Some(GuardHandle::unread());
-    watchdog::keep_watchdog(&node.context, true);
+    lock(&node.context.guarding.deadline).guard = Some(GuardHandle::without_process());
+    watchdog::maintain_watchdog(&node.context, true);
     let is_open = || lock(&node.context.guarding.deadline).watchdog.is_some();
     assert!(!is_open(), "the device has no reader");
     let _held = node.read_watchdog();
-    pulse(&node.context).await;
+    run_housekeeping(&node.context).await;
     assert!(is_open());
 }
 
@@ -94,10 +100,10 @@ const SOON: Duration = Duration::from_secs(60);
 /// the next housekeeping pass.
 #[actix::test]
 async fn new_leader_opens_watchdog_in_next_iteration() {
-    let node = MadeUp::with_watchdog();
+    let node = FakeNode::with_watchdog();
     let _held = node.read_watchdog();
     node.context.dynamic.send_modify(|all| Arc::make_mut(all).loop_wait_ms = 120_000);
-    lock(&node.context.guarding.deadline).guard = Some(GuardHandle::unread());
+    lock(&node.context.guarding.deadline).guard = Some(GuardHandle::without_process());
     let flow = actix::Context::<FlowActor>::new().address();
     actix::spawn(run_cycles(node.context.clone(), flow));
     let seen = &node.context.seen;
@@ -109,7 +115,7 @@ async fn new_leader_opens_watchdog_in_next_iteration() {
 
 #[actix::test]
 async fn standby_housekeeping_runs_every_step() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.lease(2);
     node.context.seen.borrow_mut().node_state = Some(State::Following);
     let log = node.context.server().expect("the node has a server").log_path();
@@ -117,8 +123,8 @@ async fn standby_housekeeping_runs_every_step() {
     file.set_len(1 << 30).expect("a sparse file");
     let replication_state = Some(String::from("streaming"));
     let sql = SqlFacts { replication_state, in_recovery: true, ..SqlFacts::default() };
-    node.answer(SqlFacts { replay_paused: true, ..sql });
-    pulse(&node.context).await;
+    node.set_sql_facts(SqlFacts { replay_paused: true, ..sql });
+    run_housekeeping(&node.context).await;
     let warned = node.context.seen.borrow().warned.clone();
     assert!(warned.starts_with("could not determine why replay is paused"), "{warned}");
     assert!(node.context.seen.borrow().upkeep.streamed, "the upstream is monitored");
@@ -136,32 +142,32 @@ async fn standby_housekeeping_runs_every_step() {
 /// it.
 #[actix::test]
 async fn each_iteration_notifies_callbacks_of_role() {
-    let node = MadeUp::new("");
-    leads(&node);
+    let node = FakeNode::new("");
+    make_leader(&node);
     node.context.seen.borrow_mut().shown.role = Role::Primary;
     node.context.guarding.program.set("/bin/false".into()).expect("the program is not set yet");
     let flow = actix::Context::<FlowActor>::new().address();
     actix::spawn(run_cycles(node.context.clone(), flow));
     let seen = &node.context.seen;
-    let knows = |role: Role| {
+    let callback_saw = |role: Role| {
         within(Duration::from_secs(30), move || seen.borrow().called.role == Some(role))
     };
-    assert!(knows(Role::Primary).await, "the primary was running before the daemon started");
+    assert!(callback_saw(Role::Primary).await, "the primary was running before the daemon started");
     seen.borrow_mut().server = Default::default();
     node.lease(2);
     // A separate test checks that a change during housekeeping triggers the next iteration.
     node.context.wake.cycle.notify_one();
-    assert!(knows(Role::Demoted).await, "another member is the leader");
+    assert!(callback_saw(Role::Demoted).await, "another member is the leader");
 }
 
 /// A subscription creates its slot without any change to the cluster's configuration.
 #[actix::test]
 async fn standby_enables_slot_synchronization_when_leader_gets_failover_slot() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.install_programs();
     node.install("postgres", "echo 'postgres (PostgreSQL) 17.1'");
     node.lease(2);
-    node.answer(SqlFacts { in_recovery: true, ..SqlFacts::default() });
+    node.set_sql_facts(SqlFacts { in_recovery: true, ..SqlFacts::default() });
     let (context, server) = (&node.context, node.context.server().expect("a server"));
     let source = surus_pure::operation::Source::default();
     let write = async || config_files::write_standby_files(context, &server, &source).await;
@@ -170,7 +176,7 @@ async fn standby_enables_slot_synchronization_when_leader_gets_failover_slot() {
     assert!(!is_missing());
     let slots = vec![Slot { name: "sub".into(), failover: true, ..Slot::default() }];
     let sql = Some(SqlFacts { slots, ..SqlFacts::default() });
-    node.hear(Facts { raft_id: 2, sql, ..Facts::default() });
+    node.receive_facts(Facts { raft_id: 2, sql, ..Facts::default() });
     assert!(is_missing());
     write().await.expect("written");
     assert!(!is_missing());

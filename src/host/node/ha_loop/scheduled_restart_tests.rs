@@ -2,7 +2,7 @@
 use serde_json::json;
 
 use super::*;
-use crate::node::testing::MadeUp;
+use crate::node::testing::FakeNode;
 use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
 use surus_pure::cluster::state::Pause;
 
@@ -11,15 +11,15 @@ use surus_pure::cluster::state::Pause;
 /// Spec: SD-10.
 #[actix::test]
 async fn scheduled_restart_is_dropped_when_obsolete() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let postmaster_start_time = String::from("now");
-    node.answer(SqlFacts { postmaster_start_time, ..SqlFacts::default() });
+    node.set_sql_facts(SqlFacts { postmaster_start_time, ..SqlFacts::default() });
     let restarts = |late_ms: i64, of: &str, paused: bool| {
         let at = Timestamp::from_millisecond(Timestamp::now().as_millisecond() - late_ms);
         let mut schedule = json!({"schedule": at.expect("a time").to_string(), "timeout": 7});
         schedule[STARTED] = of.into();
         node.context.asked.scheduled_restart.borrow_mut().set(schedule);
-        node.see(|view| view.cluster.pause = paused.then(Pause::default));
+        node.update_view(|view| view.cluster.pause = paused.then(Pause::default));
         node.context.asked.requests.borrow_mut().restart = false;
         run_scheduled_restart(&node.context);
         node.context.asked.requests.borrow().restart
@@ -28,14 +28,14 @@ async fn scheduled_restart_is_dropped_when_obsolete() {
     assert_eq!(node.context.seen.borrow().restart_timeout_ms, Some(7_000));
     assert!(!restarts(10, "now", true), "the cluster is paused");
     assert!(!restarts(10, "before", false), "PostgreSQL was restarted in the meantime");
-    let told = || node.context.facts(0).remarks;
+    let notices = || node.context.facts(0).remarks;
     assert!(
-        told()[0].ends_with("became due while the cluster was paused, and was dropped"),
+        notices()[0].ends_with("became due while the cluster was paused, and was dropped"),
         "{:?}",
-        told()
+        notices()
     );
     assert!(!restarts(3_600_000, "now", false), "the restart is long overdue");
-    assert!(told()[0].ends_with("is long overdue, and was dropped"), "{:?}", told());
+    assert!(notices()[0].ends_with("is long overdue, and was dropped"), "{:?}", notices());
     assert_eq!(restart_due_in_ms(&node.context), None, "the restart was dropped");
     assert!(!restarts(-60_000, "now", false), "the restart is not due yet");
     let due = restart_due_in_ms(&node.context).expect("the restart is still scheduled");
@@ -49,13 +49,13 @@ async fn scheduled_restart_is_dropped_when_obsolete() {
 
 #[actix::test]
 async fn scheduled_restart_waits_for_server_facts() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let schedule = json!({"schedule": Timestamp::now().to_string()});
     node.context.asked.scheduled_restart.borrow_mut().set(schedule);
     assert_eq!(restart_due_in_ms(&node.context), Some(0));
     node.context.seen.borrow_mut().server.postmaster_alive = true;
-    assert_eq!(restart_due_in_ms(&node.context), Some(FACTS_AGAIN_MS));
-    node.answer(SqlFacts::default());
+    assert_eq!(restart_due_in_ms(&node.context), Some(FACTS_RETRY_MS));
+    node.set_sql_facts(SqlFacts::default());
     assert_eq!(restart_due_in_ms(&node.context), Some(0));
     node.context.seen.borrow_mut().server.sql = None;
     node.context.seen.borrow_mut().server.sql_failure = Some(SqlFailure::default());

@@ -2,7 +2,7 @@ use super::*;
 use crate::guard::deadline::lock;
 use crate::guard::watchdog_device::Watchdog;
 use crate::node::flow_actor::FlowActor;
-use crate::node::testing::{MadeUp, within};
+use crate::node::testing::{FakeNode, within};
 use crate::postgres::testing::{Process, listening};
 use actix::AsyncContext;
 use serde_json::json;
@@ -13,10 +13,10 @@ use surus_pure::flow::node::State;
 use surus_pure::node::situation::LeaseStatus;
 use surus_pure::postgres::state::PgState;
 use surus_pure::postgres::wal::lsn::Lsn;
-use surus_pure::view::{Heard, PeerView};
+use surus_pure::view::{PeerView, ReceivedFacts};
 
 /// Returns true if housekeeping runs within `ms` milliseconds.
-async fn is_kept(node: &MadeUp, ms: u64) -> bool {
+async fn housekeeping_ran(node: &FakeNode, ms: u64) -> bool {
     node.context.wake.cycle.notify_one();
     let seen = &node.context.seen;
     seen.borrow_mut().shown.sentence.clear();
@@ -26,18 +26,18 @@ async fn is_kept(node: &MadeUp, ms: u64) -> bool {
 /// Otherwise slots and configuration would be maintained either never or in a busy loop.
 #[actix::test]
 async fn housekeeping_runs_once_per_loop_wait_and_on_demand() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.context.dynamic.send_modify(|all| Arc::make_mut(all).loop_wait_ms = 120_000);
     let flow = actix::Context::<FlowActor>::new().address();
     let cycles = actix::spawn(run_cycles(node.context.clone(), flow));
     // Without a trigger, housekeeping would run only after two minutes.
-    assert!(is_kept(&node, 60_000).await, "housekeeping runs immediately");
-    assert!(!is_kept(&node, 100).await, "only an HA loop iteration runs");
+    assert!(housekeeping_ran(&node, 60_000).await, "housekeeping runs immediately");
+    assert!(!housekeeping_ran(&node, 100).await, "only an HA loop iteration runs");
     node.context.wake.housekeeping.set(true);
     node.context.dynamic.send_modify(|all| Arc::make_mut(all).loop_wait_ms = 50);
-    assert!(is_kept(&node, 60_000).await, "housekeeping was requested");
+    assert!(housekeeping_ran(&node, 60_000).await, "housekeeping was requested");
     assert!(!node.context.wake.housekeeping.get(), "once");
-    assert!(is_kept(&node, 60_000).await, "housekeeping runs repeatedly");
+    assert!(housekeeping_ran(&node, 60_000).await, "housekeeping runs repeatedly");
     node.context.is_over.set(true);
     node.context.wake.cycle.notify_one();
     tokio::time::timeout(Duration::from_secs(30), cycles)
@@ -49,19 +49,19 @@ async fn housekeeping_runs_once_per_loop_wait_and_on_demand() {
 /// Otherwise a new leader or a pause would be noticed ten seconds late.
 #[actix::test]
 async fn view_change_during_housekeeping_is_not_missed() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.context.dynamic.send_modify(|all| Arc::make_mut(all).loop_wait_ms = 120_000);
     let (listener, login) = listening().await;
     node.context.server.borrow_mut().as_mut().expect("the node has a server").connection = login;
-    node.answer(SqlFacts { conf_load_time: "then".into(), ..SqlFacts::default() });
+    node.set_sql_facts(SqlFacts { conf_load_time: "then".into(), ..SqlFacts::default() });
     let flow = actix::Context::<FlowActor>::new().address();
     actix::spawn(run_cycles(node.context.clone(), flow));
-    let asked = listener.accept().await.expect("housekeeping queries PostgreSQL's settings");
-    node.see(|view| {
+    let connection = listener.accept().await.expect("housekeeping queries PostgreSQL's settings");
+    node.update_view(|view| {
         view.cluster.config = Some(json!({"ttl": 40}));
         view.cluster.config_version = 7;
     });
-    drop((asked, listener));
+    drop((connection, listener));
     let is_known = || node.context.dynamic().ttl_ms == 40_000;
     assert!(
         within(Duration::from_secs(60), is_known).await,
@@ -86,20 +86,22 @@ impl actix::Handler<SituationChanged> for Flow {
 /// Otherwise a promotion would start 0.1 s late with twenty slots, and seconds late on a slow disk.
 #[actix::test]
 async fn lease_grant_does_not_wait_for_housekeeping() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let (listener, login) = listening().await;
     node.context.server.borrow_mut().as_mut().expect("the node has a server").connection = login;
-    node.answer(SqlFacts { conf_load_time: "then".into(), ..SqlFacts::default() });
+    node.set_sql_facts(SqlFacts { conf_load_time: "then".into(), ..SqlFacts::default() });
     node.context.seen.borrow_mut().shown.sentence.clear();
-    let told = Rc::<std::cell::Cell<u32>>::default();
-    actix::spawn(run_cycles(node.context.clone(), actix::Actor::start(Flow(told.clone()))));
-    let _asked = listener.accept().await.expect("housekeeping queries PostgreSQL's settings");
-    node.see(|view| view.cluster.timeline = 7);
-    assert!(within(Duration::from_secs(60), || told.get() == 7).await);
-    let is_kept = || !node.context.seen.borrow().shown.sentence.is_empty();
-    assert!(!is_kept(), "housekeeping finished first");
-    node.see(|view| (view.cluster.timeline, view.cluster.config) = (8, Some(json!({"ttl": 40}))));
-    assert!(within(Duration::from_secs(60), || told.get() == 8).await);
+    let observed = Rc::<std::cell::Cell<u32>>::default();
+    actix::spawn(run_cycles(node.context.clone(), actix::Actor::start(Flow(observed.clone()))));
+    let _connection = listener.accept().await.expect("housekeeping queries PostgreSQL's settings");
+    node.update_view(|view| view.cluster.timeline = 7);
+    assert!(within(Duration::from_secs(60), || observed.get() == 7).await);
+    let housekeeping_ran = || !node.context.seen.borrow().shown.sentence.is_empty();
+    assert!(!housekeeping_ran(), "housekeeping finished first");
+    node.update_view(|view| {
+        (view.cluster.timeline, view.cluster.config) = (8, Some(json!({"ttl": 40})))
+    });
+    assert!(within(Duration::from_secs(60), || observed.get() == 8).await);
     assert_eq!(
         node.context.dynamic().ttl_ms,
         40_000,
@@ -109,7 +111,7 @@ async fn lease_grant_does_not_wait_for_housekeeping() {
 
 #[actix::test]
 async fn configuration_is_deferred_until_bootstrap_finishes() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.context.seen.borrow_mut().versions.dynamic = Some(3);
     let applied = async |state| {
         node.context.seen.borrow_mut().node_state = Some(state);
@@ -129,7 +131,7 @@ async fn configuration_is_deferred_until_bootstrap_finishes() {
 /// The next housekeeping pass retries.
 #[actix::test]
 async fn failed_configuration_stays_pending() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.install("postgres", "exit 1");
     let server = node.context.server().expect("the node has a server");
     let _running = Process::start(&server, "postgres", "");
@@ -141,34 +143,34 @@ async fn failed_configuration_stays_pending() {
 
 #[actix::test]
 async fn second_primary_is_reported_once() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.lease(1);
     let sql = SqlFacts { system_identifier: "7".into(), ..SqlFacts::default() };
     let primary = |raft_id| {
         let state = PgState::Running;
         let facts = Facts { raft_id, state, sql: Some(sql.clone()), ..Facts::default() };
-        (raft_id, Heard { facts: facts.into(), heard_at: clock::now() })
+        (raft_id, ReceivedFacts { facts: facts.into(), heard_at: clock::now() })
     };
-    node.see(|view| view.facts = [primary(1), primary(2)].into());
+    node.update_view(|view| view.facts = [primary(1), primary(2)].into());
     assert_eq!(
         new_second_primaries(&node.context),
         None,
         "outside a pause a second primary is stopped immediately"
     );
-    node.see(|view| view.cluster.pause = Some(Pause::default()));
-    let told = new_second_primaries(&node.context).expect("there is a second primary");
-    assert!(told.contains("n2") && !told.contains("n1"), "{told}");
+    node.update_view(|view| view.cluster.pause = Some(Pause::default()));
+    let observed = new_second_primaries(&node.context).expect("there is a second primary");
+    assert!(observed.contains("n2") && !observed.contains("n1"), "{observed}");
     assert_eq!(new_second_primaries(&node.context), None, "already reported");
-    node.see(|view| view.cluster.pause = None);
+    node.update_view(|view| view.cluster.pause = None);
     assert_eq!(new_second_primaries(&node.context), None);
-    node.see(|view| view.cluster.pause = Some(Pause::default()));
+    node.update_view(|view| view.cluster.pause = Some(Pause::default()));
     assert!(new_second_primaries(&node.context).is_some(), "reported again in the next pause");
 }
 
 /// Otherwise every configuration change would close a leader's open watchdog.
 #[actix::test]
 async fn watchdog_is_reopened_only_when_pause_ends() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let device = node.dir.path().join("pipe");
     rustix::fs::mkfifoat(rustix::fs::CWD, &device, 0o600.into()).expect("a pipe");
     let reader = std::fs::OpenOptions::new().read(true).write(true).open(&device);
@@ -180,7 +182,7 @@ async fn watchdog_is_reopened_only_when_pause_ends() {
         lock(&node.context.guarding.deadline).watchdog = Some(watchdog);
         node.configure(&json!({"pause": before}));
         version += 1;
-        node.see(|view| {
+        node.update_view(|view| {
             view.cluster.config = Some(json!({"pause": after}));
             view.cluster.config_version = version;
         });
@@ -193,11 +195,11 @@ async fn watchdog_is_reopened_only_when_pause_ends() {
 
 #[actix::test]
 async fn next_iteration_starts_at_earliest_deadline() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let now = clock::now();
-    let wakes = |pulse_in_ms: u64, deadline: Option<u64>| {
-        node.see(|view| view.lease.deadline = deadline);
-        next_wake(&node.context, now + pulse_in_ms)
+    let wakes = |housekeeping_in_ms: u64, deadline: Option<u64>| {
+        node.update_view(|view| view.lease.deadline = deadline);
+        next_wake(&node.context, now + housekeeping_in_ms)
     };
     let long = 50_000..=60_000;
     assert!(long.contains(&wakes(60_000, None)), "housekeeping");
@@ -213,19 +215,19 @@ async fn next_iteration_starts_at_earliest_deadline() {
 /// Without this value, a standby would never be considered to have all commits.
 #[actix::test]
 async fn own_facts_include_lsn_since_which_commits_wait() {
-    let node = MadeUp::new("");
-    node.answer(SqlFacts::default());
+    let node = FakeNode::new("");
+    node.set_sql_facts(SqlFacts::default());
     let sql = Some(SqlFacts { waits_since: Lsn(7), ..SqlFacts::default() });
-    node.hear(Facts { raft_id: 1, sql, ..Facts::default() });
+    node.receive_facts(Facts { raft_id: 1, sql, ..Facts::default() });
     let own = own_facts(&node.context, &node.context.view());
     assert_eq!(own.sql.map(|sql| sql.waits_since), Some(Lsn(7)));
 }
 
 #[actix::test]
 async fn each_configuration_version_takes_effect_once() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let ttl_ms = |version: u64, ttl_s: u64| {
-        node.see(|view| {
+        node.update_view(|view| {
             view.cluster.config = Some(json!({"ttl": ttl_s}));
             view.cluster.config_version = version;
         });
@@ -240,9 +242,9 @@ async fn each_configuration_version_takes_effect_once() {
 #[actix::test]
 async fn node_refusing_remote_commands_ignores_replicated_commands() {
     for (word, taken) in [("accept", true), ("refuse", false)] {
-        let node = MadeUp::new(&format!("security: {{remote_commands: {word}}}\n"));
+        let node = FakeNode::new(&format!("security: {{remote_commands: {word}}}\n"));
         let config = json!({"postgresql": {"pre_promote": "script"}});
-        node.see(|view| view.cluster.config = Some(config));
+        node.update_view(|view| view.cluster.config = Some(config));
         refresh_dynamic(&node.context);
         assert_eq!(node.context.settings().pre_promote.is_some(), taken, "{word}");
     }
@@ -254,7 +256,7 @@ async fn node_refusing_remote_commands_ignores_replicated_commands() {
 async fn build_methods_keep_their_flags() {
     let tools = "  create_replica_methods: [delta, archive]\n  \
             delta: {command: a, keep_data: true}\n  archive: {command: b, no_leader: true}\n";
-    let found = methods(&MadeUp::new(tools).context);
+    let found = methods(&FakeNode::new(tools).context);
     let found: Vec<_> = found.iter().map(|m| (&*m.name, m.keep_data, m.no_leader)).collect();
     assert_eq!(found, [("delta", true, false), ("archive", false, true)]);
 }
@@ -262,7 +264,7 @@ async fn build_methods_keep_their_flags() {
 /// If the remote is an archive, there is no server for `basebackup` to copy.
 #[actix::test]
 async fn standby_cluster_uses_its_configured_replica_methods() {
-    let node = MadeUp::new("  archive: {command: b, no_leader: true}\n");
+    let node = FakeNode::new("  archive: {command: b, no_leader: true}\n");
     let section = json!({"restore_command": "c", "create_replica_methods": ["archive"]});
     node.configure(&json!({"standby_cluster": section}));
     let found = methods(&node.context);
@@ -274,33 +276,33 @@ async fn standby_cluster_uses_its_configured_replica_methods() {
 /// PostgreSQL.
 #[actix::test]
 async fn situation_includes_local_and_consensus_observations() {
-    let node = MadeUp::new("");
-    let told = || {
+    let node = FakeNode::new("");
+    let observed = || {
         let Situation { policy, local, .. } = situation(&node.context);
         let by_consensus = [policy.another_can_lead, policy.is_returning];
         (by_consensus, [local.postmaster_alive, local.data_is_gone])
     };
-    assert_eq!(told(), ([false, false], [false, false]));
-    node.see(|view| view.another_can_lead = true);
-    assert_eq!(told(), ([true, false], [false, false]));
-    node.see(|view| view.is_returning = true);
+    assert_eq!(observed(), ([false, false], [false, false]));
+    node.update_view(|view| view.another_can_lead = true);
+    assert_eq!(observed(), ([true, false], [false, false]));
+    node.update_view(|view| view.is_returning = true);
     node.context.seen.borrow_mut().server.postmaster_alive = true;
-    assert_eq!(told(), ([true, true], [true, false]));
+    assert_eq!(observed(), ([true, true], [true, false]));
     node.context.seen.borrow_mut().server.data_is_gone = true;
-    assert_eq!(told(), ([true, true], [true, true]));
+    assert_eq!(observed(), ([true, true], [true, true]));
     assert!(!situation(&node.context).local.data_is_back);
     node.context.seen.borrow_mut().server.data_is_back = true;
     assert!(situation(&node.context).local.data_is_back);
-    node.answer(SqlFacts { timeline: 3, ..SqlFacts::default() });
+    node.set_sql_facts(SqlFacts { timeline: 3, ..SqlFacts::default() });
     assert_eq!(situation(&node.context).local.timeline, 3, "taken from the node's last poll");
 }
 
 #[actix::test]
 async fn lease_is_valid_until_its_deadline() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.lease(1);
     let live = |deadline| {
-        node.see(|view| view.lease.deadline = deadline);
+        node.update_view(|view| view.lease.deadline = deadline);
         matches!(situation(&node.context).lease, LeaseStatus::Mine { .. })
     };
     assert!(live(Some(clock::now() + 60_000)) && !live(Some(clock::now())) && !live(None));
@@ -309,17 +311,17 @@ async fn lease_is_valid_until_its_deadline() {
 /// The member may itself be down, and the leader would stop for nothing.
 #[actix::test]
 async fn unreachable_member_is_not_handover_candidate() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.lease(1);
     let sql = SqlFacts { in_recovery: true, system_identifier: "7".into(), ..SqlFacts::default() };
     let candidate = |connected: bool, heard_at: u64| {
         let (name, state) = (String::from("n2"), PgState::Running);
         let sql = Some(sql.clone());
         let facts = Facts { raft_id: 2, name, has_postgres: true, state, sql, ..Facts::default() };
-        node.see(|view| {
+        node.update_view(|view| {
             view.lease.deadline = Some(clock::now() + 60_000);
             view.cluster.failover = Some(FailoverRequest::default());
-            view.facts = [(2, Heard { facts: facts.into(), heard_at })].into();
+            view.facts = [(2, ReceivedFacts { facts: facts.into(), heard_at })].into();
             view.raft.peers = vec![PeerView { id: 2, connected, ..PeerView::default() }];
         });
         situation(&node.context).hand_over.expect("a handover is due").candidate

@@ -21,13 +21,13 @@ pub async fn watch_disk(context: Rc<NodeContext>) {
         let Some(server) = context.server().ok().filter(|_| runs) else { continue };
         match write_block(&server) {
             Ok(writing) => {
-                let refused = watch(&context, Part::Disk, refusal(writing)).await;
+                let refused = watch(&context, Part::Disk, write_error(writing)).await;
                 let runs = context.seen.borrow().server.postmaster_alive;
-                if let Some(sentence) = refused.filter(|_| runs) {
-                    context.warn_once(&sentence);
+                if let Some(message) = refused.filter(|_| runs) {
+                    context.warn_once(&message);
                 }
                 // The disk has just responded, so this call is unlikely to hang.
-                let fits = blocking(move || server.fits_a_segment()).await.unwrap_or(true);
+                let fits = blocking(move || server.has_space_for_segment()).await.unwrap_or(true);
                 context.seen.borrow_mut().server.lacks_segment = !fits;
             }
             Err(problem) => context.warn_once(&problem.to_string()),
@@ -52,12 +52,12 @@ fn write_block(server: &Server) -> Result<Child, Problem> {
 /// Returns the error message for a full, read-only or faulty disk, or `None` if the write
 /// succeeded. Such a disk does not hang: PostgreSQL gets the same error and exits by itself if its
 /// WAL is affected.
-async fn refusal(writing: Child) -> Option<String> {
-    let ended = writing.wait_with_output().await.ok()?;
-    let said = String::from_utf8_lossy(&ended.stderr);
-    let why = said.lines().next().map_or_else(|| ended.status.to_string(), str::to_owned);
-    let refuses = "could not write to the disk of the data directory";
-    (!ended.status.success()).then(|| format!("{refuses}: {why}"))
+async fn write_error(writing: Child) -> Option<String> {
+    let output = writing.wait_with_output().await.ok()?;
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let why = stderr.lines().next().map_or_else(|| output.status.to_string(), str::to_owned);
+    let prefix = "could not write to the disk of the data directory";
+    (!output.status.success()).then(|| format!("{prefix}: {why}"))
 }
 
 #[cfg(test)]
@@ -66,14 +66,14 @@ mod tests {
 
     use super::*;
     use crate::node::health::hang_detector::STEP;
-    use crate::node::testing::{MadeUp, within};
+    use crate::node::testing::{FakeNode, within};
     use surus_pure::cluster::facts::sql::SqlFacts;
 
     /// Without a flush the write would complete in memory regardless of the disk's state. /dev/null
     /// accepts any write but rejects a flush.
     #[actix::test]
     async fn probe_block_is_flushed() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let server = node.context.server().expect("the node has a server");
         let probe = server.data_dir.join("pg_wal").join(DISK_PROBE);
         std::os::unix::fs::symlink("/dev/null", probe).expect("a link");
@@ -84,23 +84,23 @@ mod tests {
     /// A disk that is full or was remounted read-only must not be treated as writable.
     #[actix::test]
     async fn failed_probe_write_is_logged() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let probe = node.dir.path().join("data/pg_wal").join(DISK_PROBE);
         std::fs::create_dir(probe).expect("a directory makes the write fail");
         node.context.dynamic.send_modify(|dynamic| Arc::make_mut(dynamic).loop_wait_ms = 10);
         node.context.seen.borrow_mut().server.postmaster_alive = true;
         actix::spawn(watch_disk(node.context.clone()));
         let warned = || node.context.seen.borrow().warned.clone();
-        let is_named =
+        let is_logged =
             || warned().contains("could not write to the disk") && warned().contains(DISK_PROBE);
-        assert!(within(Duration::from_secs(30), is_named).await, "{}", warned());
+        assert!(within(Duration::from_secs(30), is_logged).await, "{}", warned());
     }
 
     /// Otherwise, with full disks, each member would be chosen in turn once per second. PostgreSQL
     /// would exit during every promotion, and each attempt would use up a timeline.
     #[actix::test]
     async fn standby_without_space_for_wal_segment_is_not_chosen() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let segment = node.dir.path().join("data/pg_wal/000000010000000000000001");
         let made = std::fs::File::create(&segment).and_then(|file| file.set_len(4 << 40));
         made.expect("a sparse file");
@@ -112,24 +112,24 @@ mod tests {
         };
         runs(true);
         actix::spawn(watch_disk(node.context.clone()));
-        let is_told = || node.context.facts(0).disk_hangs;
+        let is_reported = || node.context.facts(0).disk_hangs;
         assert!(
-            within(Duration::from_secs(30), is_told).await,
+            within(Duration::from_secs(30), is_reported).await,
             "the standby is still eligible to lead"
         );
         runs(false);
-        assert!(!is_told(), "a primary continues with its existing segments");
+        assert!(!is_reported(), "a primary continues with its existing segments");
         runs(true);
         std::fs::remove_file(&segment).expect("the segment exists");
         assert!(
-            within(Duration::from_secs(30), || !is_told()).await,
+            within(Duration::from_secs(30), || !is_reported()).await,
             "free space is available again"
         );
     }
 
     #[actix::test]
     async fn probe_block_is_written_only_while_postgres_runs() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let block = node.dir.path().join("data/pg_wal").join(DISK_PROBE);
         node.context.dynamic.send_modify(|dynamic| Arc::make_mut(dynamic).loop_wait_ms = 10);
         actix::spawn(watch_disk(node.context.clone()));

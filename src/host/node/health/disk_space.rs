@@ -15,22 +15,22 @@ use surus_pure::config::Config;
 use surus_pure::doctor::{Disk, Trend};
 
 /// Sampling interval.
-const MINUTE: Duration = Duration::from_secs(60);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Per-minute history of each disk's free bytes, keyed by device number.
-pub type Room = BTreeMap<u64, Trend>;
+pub type FreeSpaceHistory = BTreeMap<u64, Trend>;
 
 /// Records the free space once per minute.
-pub async fn watch_room(context: Rc<NodeContext>) {
+pub async fn watch_free_space(context: Rc<NodeContext>) {
     loop {
-        tokio::time::sleep(MINUTE).await;
-        note_room(&context).await;
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
+        record_free_space(&context).await;
     }
 }
 
 /// Records the free space only while PostgreSQL is running. A base backup also fills the disk, but
 /// it was already checked to fit.
-async fn note_room(context: &NodeContext) {
+async fn record_free_space(context: &NodeContext) {
     let (config, server) = (context.config(), context.server().ok());
     let found = blocking(move || disks(&config, server.as_ref())).await.unwrap_or_default();
     let seen = &mut *context.seen.borrow_mut();
@@ -38,14 +38,14 @@ async fn note_room(context: &NodeContext) {
         return seen.room.clear();
     }
     for (device, disk) in found {
-        seen.room.entry(device).or_default().note(disk.free);
+        seen.room.entry(device).or_default().record(disk.free);
     }
 }
 
 /// Returns each disk once. Blocks without a timeout until the disks respond.
-pub fn look(config: &Config, server: Option<&Server>, room: &Room) -> Vec<Disk> {
+pub fn disk_usage(config: &Config, server: Option<&Server>, space: &FreeSpaceHistory) -> Vec<Disk> {
     let found = disks(config, server).into_iter();
-    let fills = |device: u64| room.get(&device).map_or(0, Trend::falls);
+    let fills = |device: u64| space.get(&device).map_or(0, Trend::decrease_per_minute);
     found.map(|(device, disk)| Disk { fills: fills(device), ..disk }).collect()
 }
 
@@ -59,11 +59,12 @@ fn disks(config: &Config, server: Option<&Server>) -> BTreeMap<u64, Disk> {
     for (name, dir) in places.chain([("raft.data_dir", config.raft.data_dir.clone())]) {
         let dir = dir.as_path();
         let seen = files.at(dir, || Ok((fs::metadata(dir)?.dev(), statvfs(dir)?)));
-        let Ok((device, room)) = seen else { continue };
-        let bytes = |blocks: u64| blocks.saturating_mul(room.f_frsize);
-        let used = room.f_blocks.saturating_sub(room.f_bfree);
+        let Ok((device, space)) = seen else { continue };
+        let bytes = |blocks: u64| blocks.saturating_mul(space.f_frsize);
+        let used = space.f_blocks.saturating_sub(space.f_bfree);
         let disk = found.entry(device).or_default();
-        (disk.free, disk.size) = (bytes(room.f_bavail), bytes(used.saturating_add(room.f_bavail)));
+        (disk.free, disk.size) =
+            (bytes(space.f_bavail), bytes(used.saturating_add(space.f_bavail)));
         disk.holds.push(name);
     }
     found
@@ -73,15 +74,15 @@ fn disks(config: &Config, server: Option<&Server>) -> BTreeMap<u64, Disk> {
 mod tests {
     use super::*;
     use crate::node::diagnostics::host;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
 
     /// Spec: CON-18.
     #[actix::test]
     async fn disk_fill_rate_is_tracked_only_while_postgres_runs() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let readings = async |is_running| {
             node.context.seen.borrow_mut().server.postmaster_alive = is_running;
-            note_room(&node.context).await;
+            record_free_space(&node.context).await;
             node.context.seen.borrow().room.len()
         };
         assert_eq!(
@@ -91,9 +92,9 @@ mod tests {
         );
         assert_eq!(readings(true).await, 1);
         let mut trend = Trend::default();
-        (0..=10).for_each(|minute| trend.note(1_000 - 7 * minute));
+        (0..=10).for_each(|minute| trend.record(1_000 - 7 * minute));
         node.context.seen.borrow_mut().room.values_mut().for_each(|known| *known = trend.clone());
         node.context.seen.borrow_mut().server.postmaster_alive = false;
-        assert_eq!(host::look(&node.context).await.disks[0].fills, 7);
+        assert_eq!(host::collect_host_facts(&node.context).await.disks[0].fills, 7);
     }
 }

@@ -20,21 +20,21 @@ pub enum Part {
 
 /// Waits for `response` and returns it. A wait longer than the ttl is reported to consensus, which
 /// lets another member take over if one can.
-pub async fn watch<T>(context: &NodeContext, part: Part, answer: impl Future<Output = T>) -> T {
-    let begun = clock::now();
-    let mut answer = std::pin::pin!(answer);
+pub async fn watch<T>(context: &NodeContext, part: Part, response: impl Future<Output = T>) -> T {
+    let started = clock::now();
+    let mut response = std::pin::pin!(response);
     loop {
-        if let Ok(answer) = tokio::time::timeout(STEP, answer.as_mut()).await {
-            note(context, part, false);
-            return answer;
+        if let Ok(response) = tokio::time::timeout(STEP, response.as_mut()).await {
+            record_hang(context, part, false);
+            return response;
         }
-        if hangs_since(begun, context.dynamic().ttl_ms, clock::now()) {
-            note(context, part, true);
+        if hangs_since(started, context.dynamic().ttl_ms, clock::now()) {
+            record_hang(context, part, true);
         }
     }
 }
 
-fn note(context: &NodeContext, part: Part, hangs: bool) {
+fn record_hang(context: &NodeContext, part: Part, hangs: bool) {
     let before = {
         let mut seen = context.seen.borrow_mut();
         let known = match part {
@@ -68,12 +68,12 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
 
     #[actix::test]
     async fn hang_is_reported_when_response_exceeds_ttl() {
         for (part, known) in [(Part::Disk, (true, false)), (Part::Postmaster, (false, true))] {
-            let node = MadeUp::new("");
+            let node = FakeNode::new("");
             let hangs = || {
                 let seen = node.context.seen.borrow();
                 (seen.server.disk_hangs, seen.server.postmaster_hangs)
@@ -86,8 +86,8 @@ mod tests {
             }
             watch(&node.context, part, std::future::ready(())).await;
             assert_eq!(hangs(), (false, false), "{part:?} responds again");
-            let told = node.context.seen.borrow().serial;
-            assert_eq!(told, 2, "only state changes are reported");
+            let report_count = node.context.seen.borrow().serial;
+            assert_eq!(report_count, 2, "only state changes are reported");
         }
     }
 }

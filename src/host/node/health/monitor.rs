@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
-use crate::consensus::Word;
+use crate::consensus::NodeRequest;
 use crate::node::NodeContext;
 use crate::node::health::second_primary;
 use crate::os::clock;
@@ -23,11 +23,11 @@ use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
 use surus_pure::cluster::failover::reception::shared_position;
 use surus_pure::config::POLL_MS_MAX;
 use surus_pure::consensus::io::Input;
-use surus_pure::postgres::guc::session_options::question_ms;
+use surus_pure::postgres::guc::session_options::status_query_timeout_ms;
 use surus_pure::postgres::state::Role;
 use surus_pure::postgres::wal::timeline_history::Switch;
 
-pub use pending_restart::{keep_pending_restart, pending_restart};
+pub use pending_restart::{pending_restart, refresh_pending_restart};
 pub use postmaster::{PostgresDied, watch_data, watch_postmaster};
 
 thread_local! {
@@ -43,26 +43,32 @@ pub fn session() -> Option<Arc<Session>> {
 
 /// Polls once per `loop_wait` or [`POLL_MS_MAX`], whichever is shorter, on each request from
 /// consensus, and after each change.
-pub async fn keep_polling(context: Rc<NodeContext>, mut words: mpsc::UnboundedReceiver<Word>) {
+pub async fn keep_polling(
+    context: Rc<NodeContext>,
+    mut requests: mpsc::UnboundedReceiver<NodeRequest>,
+) {
     loop {
-        let pulse = Duration::from_millis(context.dynamic().loop_wait_ms.min(POLL_MS_MAX));
-        let asked = tokio::select! {
-            word = words.recv() => match word {
-                Some(first) => rounds(first, &mut words),
+        let interval = Duration::from_millis(context.dynamic().loop_wait_ms.min(POLL_MS_MAX));
+        let requested_rounds = tokio::select! {
+            request = requests.recv() => match request {
+                Some(first) => rounds(first, &mut requests),
                 None => return,
             },
             () = context.wake.poll.notified() => BTreeSet::from([0]),
-            () = tokio::time::sleep(pulse) => BTreeSet::from([0]),
+            () = tokio::time::sleep(interval) => BTreeSet::from([0]),
         };
-        poll_for(&context, &asked).await;
+        poll_for(&context, &requested_rounds).await;
     }
 }
 
 /// Returns the distinct rounds of all pending requests. A single poll that starts now answers all
 /// of them, so no request queues behind polls for other requests.
-fn rounds(first: Word, words: &mut mpsc::UnboundedReceiver<Word>) -> BTreeSet<u64> {
-    let waiting = std::iter::from_fn(|| words.try_recv().ok());
-    std::iter::once(first).chain(waiting).map(|Word::AskFresh(round)| round).collect()
+fn rounds(
+    first: NodeRequest,
+    requests: &mut mpsc::UnboundedReceiver<NodeRequest>,
+) -> BTreeSet<u64> {
+    let waiting = std::iter::from_fn(|| requests.try_recv().ok());
+    std::iter::once(first).chain(waiting).map(|NodeRequest::AskFresh(round)| round).collect()
 }
 
 /// Polls PostgreSQL once, if it is running, and publishes the facts. The facts carry the consensus
@@ -76,17 +82,18 @@ async fn poll_for(context: &Rc<NodeContext>, rounds: &BTreeSet<u64>) {
     if context.seen.borrow().server.postmaster_alive {
         let ours = context.sync_names.borrow().is_some();
         let number = context.seen.borrow_mut().server.looks.begin();
-        let mut answer = query(context).await;
-        if let Ok(sql) = &mut answer {
-            held_wal::count(context, sql).await;
-            sql.beside_on = second_primary::beside_on(context).await;
-            sql.left = left(context, sql).await;
+        let mut result = query(context).await;
+        if let Ok(sql) = &mut result {
+            held_wal::add_unreplayed_wal(context, sql).await;
+            sql.beside_on = second_primary::second_primary_timeline(context).await;
+            sql.left = timeline_switch(context, sql).await;
             sql.reception_stalled = is_reception_stalled(context, sql);
             sql.names_are_ours = ours;
-            sql.names_from_the_start = context.seen.borrow().server.knows_from_the_start(sql);
+            sql.names_from_the_start =
+                context.seen.borrow().server.names_unchanged_since_promotion(sql);
         }
-        note(context, number, answer);
-        second_primary::note_writes(context).await;
+        record_poll(context, number, result);
+        second_primary::record_writes(context).await;
     }
     for round in rounds {
         let facts = context.facts(*round);
@@ -117,18 +124,18 @@ fn is_reception_stalled(context: &NodeContext, sql: &SqlFacts) -> bool {
 /// timeline and server start, because rebuilt data may have a different timeline with the same
 /// number. A standby has the history file before any WAL of a new timeline. The file is read on
 /// another thread, because this thread must remain able to report a hanging disk.
-async fn left(context: &NodeContext, sql: &SqlFacts) -> Option<Switch> {
+async fn timeline_switch(context: &NodeContext, sql: &SqlFacts) -> Option<Switch> {
     let of = (sql.timeline, sql.postmaster_start_time.clone());
     let known = context.seen.borrow().server.left.clone().filter(|(known, _)| *known == of);
     if let Some((_, left)) = known {
         return left;
     }
-    let way = async {
+    let history = async {
         let (server, timeline) = (context.server()?, sql.timeline);
         blocking(move || server.own_history(timeline)).await?
     };
-    let left = match way.await {
-        Ok(way) => way.and_then(|way| way.last().copied()),
+    let left = match history.await {
+        Ok(history) => history.and_then(|history| history.last().copied()),
         Err(problem) => {
             context.warn_once(&format!(
                 "could not read the switch point of timeline {}: {problem}",
@@ -143,13 +150,13 @@ async fn left(context: &NodeContext, sql: &SqlFacts) -> Option<Switch> {
 
 /// Records the result of a poll, unless a later poll has already finished. Operations and requests
 /// poll concurrently.
-fn note(context: &NodeContext, number: u64, answer: Answer) {
+fn record_poll(context: &NodeContext, number: u64, result: PollResult) {
     let standby = context.standby_role();
     let mut seen = context.seen.borrow_mut();
-    if !seen.server.looks.is_news(number) {
+    if !seen.server.looks.is_newest(number) {
         return;
     }
-    match &answer {
+    match &result {
         Ok(sql) => seen.shown.role = if sql.in_recovery { standby } else { Role::Primary },
         Err((_, Some(in_recovery))) => {
             seen.shown.role = if *in_recovery { standby } else { Role::Primary }
@@ -157,8 +164,8 @@ fn note(context: &NodeContext, number: u64, answer: Answer) {
         Err(_) => {}
     }
     let alive = seen.server.postmaster_alive;
-    let failure = answer.as_ref().err().and_then(|(failure, _)| failure.clone()).filter(|_| alive);
-    match change(seen.server.sql_failure.as_ref(), failure.as_ref(), answer.is_ok()) {
+    let failure = result.as_ref().err().and_then(|(failure, _)| failure.clone()).filter(|_| alive);
+    match change(seen.server.sql_failure.as_ref(), failure.as_ref(), result.is_ok()) {
         Some(Change::Denied(text)) => tracing::error!(
             "PostgreSQL rejected Surus's login: {text}; check postgresql.authentication.superuser \
              and pg_hba.conf"
@@ -170,7 +177,7 @@ fn note(context: &NodeContext, number: u64, answer: Answer) {
         None => {}
     }
     seen.server.sql_failure = failure;
-    seen.server.sql = answer.ok().filter(|_| alive);
+    seen.server.sql = result.ok().filter(|_| alive);
 }
 
 /// A change in the poll's failure state, with the error text.
@@ -185,13 +192,13 @@ enum Change<'a> {
 fn change<'a>(
     before: Option<&SqlFailure>,
     now: Option<&'a SqlFailure>,
-    answers: bool,
+    has_facts: bool,
 ) -> Option<Change<'a>> {
     match now {
         Some(now) if before == Some(now) => None,
         Some(now) if now.denied => Some(Change::Denied(&now.text)),
         Some(now) => Some(Change::Failed(&now.text)),
-        None => before.filter(|_| answers).map(|_| Change::Ended),
+        None => before.filter(|_| has_facts).map(|_| Change::Ended),
     }
 }
 
@@ -203,14 +210,15 @@ fn fingerprint(context: &NodeContext) -> (Option<bool>, bool, bool) {
 
 /// The facts of a poll. On error, the failure (if any) and whether the control file shows that the
 /// server is in recovery.
-type Answer = Result<SqlFacts, (Option<SqlFailure>, Option<bool>)>;
+type PollResult = Result<SqlFacts, (Option<SqlFailure>, Option<bool>)>;
 
-async fn query(context: &NodeContext) -> Answer {
+async fn query(context: &NodeContext) -> PollResult {
     let Ok(mut server) = context.server() else { return Err((None, None)) };
-    server.connection.statement_ms = Some(question_ms(context.dynamic().retry_timeout_ms));
+    server.connection.statement_ms =
+        Some(status_query_timeout_ms(context.dynamic().retry_timeout_ms));
     let mut monitor = MONITOR.with_borrow_mut(Option::take).unwrap_or_default();
     let facts = monitor.facts(&server.connection).await;
-    MONITOR.with_borrow_mut(|place| *place = Some(monitor));
+    MONITOR.with_borrow_mut(|cell| *cell = Some(monitor));
     match facts {
         Ok(facts) => Ok(facts),
         Err(Refusal::Denied(problem)) => {
@@ -232,14 +240,14 @@ async fn query(context: &NodeContext) -> Answer {
 
 /// Truncates PostgreSQL's log file so that it does not fill the disk that it shares with the Raft
 /// log. Runs in a separate task, because the disk may be slow.
-pub fn keep_log_short(context: &Rc<NodeContext>) {
+pub fn limit_log_size(context: &Rc<NodeContext>) {
     let Ok(server) = context.server() else { return };
     if std::mem::replace(&mut context.seen.borrow_mut().upkeep.shortens_log, true) {
         return;
     }
     let context = context.clone();
     actix::spawn(async move {
-        let shortened = blocking(move || server.shorten_log()).await;
+        let shortened = blocking(move || server.truncate_log()).await;
         if let Err(problem) = shortened.and_then(|done| done) {
             context.warn_once(&problem.to_string());
         }

@@ -6,26 +6,26 @@ use std::time::Duration;
 use crate::node::NodeContext;
 use crate::node::health::hang_detector::{Part, watch};
 use crate::postgres::Server;
-use crate::postgres::client::probe::until_answered;
+use crate::postgres::client::probe::wait_for_response;
 
 /// Opens a new connection once per ttl while PostgreSQL is running.
-pub async fn watch_answers(context: Rc<NodeContext>) {
+pub async fn watch_new_connections(context: Rc<NodeContext>) {
     loop {
         tokio::time::sleep(Duration::from_millis(context.dynamic().ttl_ms)).await;
         if let Ok(server) = context.server() {
-            try_postmaster(&context, &server).await;
+            probe_postmaster(&context, &server).await;
         }
     }
 }
 
 /// Waits until the current postmaster responds or exits. If its listen queue is full, the kernel
 /// retries the connection with increasing backoff, even after another postmaster has replaced it.
-async fn try_postmaster(context: &NodeContext, server: &Server) {
+async fn probe_postmaster(context: &NodeContext, server: &Server) {
     let Some(postmaster) = server.held.alive() else { return };
     let answer = async {
         tokio::select! {
-            () = until_answered(&server.connection) => {}
-            () = postmaster.ended() => {}
+            () = wait_for_response(&server.connection) => {}
+            () = postmaster.exited() => {}
         }
     };
     watch(context, Part::Postmaster, answer).await;
@@ -36,22 +36,22 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::node::testing::MadeUp;
-    use crate::postgres::process::pidfd::Hold;
+    use crate::node::testing::FakeNode;
+    use crate::postgres::process::pidfd::ProcessHandle;
     use crate::postgres::testing::{Process, listening};
 
     /// Otherwise the next postmaster would also be considered hung for up to a minute.
     #[actix::test]
     async fn connection_probe_ends_when_its_postmaster_exits() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let (_never_accepts, connection) = listening().await;
         let server = Server { connection, ..node.context.server().expect("the node has a server") };
         let postmaster = Process::start(&server, "postgres", "");
-        let hold = Hold::open(postmaster.pid())
+        let hold = ProcessHandle::open(postmaster.pid())
             .expect("a process handle can be opened")
             .expect("the process is running");
         server.held.set(Arc::new(hold));
-        let mut trying = std::pin::pin!(try_postmaster(&node.context, &server));
+        let mut trying = std::pin::pin!(probe_postmaster(&node.context, &server));
         let early = tokio::time::timeout(Duration::from_millis(100), trying.as_mut()).await;
         assert!(early.is_err(), "the postmaster has not responded");
         drop(postmaster);

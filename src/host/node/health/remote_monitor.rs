@@ -10,7 +10,7 @@ use crate::node::standby::source;
 use crate::postgres::Server;
 use crate::postgres::replication::identify_system::Probe;
 use surus_pure::cluster::facts::RemoteFacts;
-use surus_pure::cluster::standby::remote::{RemoteRelation, SLOT_LOOKS};
+use surus_pure::cluster::standby::remote::{RemoteRelation, SLOT_BUSY_POLLS};
 use surus_pure::config::{HostPort, StandbyCluster};
 use surus_pure::operation::Source;
 use surus_pure::postgres::state::Role;
@@ -19,50 +19,54 @@ use surus_pure::problem::{Problem, problem};
 pub use section::check_section;
 
 /// Interval between inspections while there is no problem. Otherwise the interval is `loop_wait`.
-const CALM: Duration = Duration::from_secs(10);
+const HEALTHY_INTERVAL: Duration = Duration::from_secs(10);
 /// The problem reported while replay is paused. PostgreSQL pauses replay when the remote raises a
 /// parameter above the local value.
 const REPLAY_PAUSED: &str = "replay is paused on this node; if PostgreSQL's log reports a parameter that is lower than on \
      the remote, raise it in the dynamic configuration and restart; otherwise resume replay with \
      pg_wal_replay_resume()";
-const IDLE: Duration = Duration::from_secs(3600);
+const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// The inputs of an inspection. A change triggers the next inspection.
 #[derive(Clone, Debug, PartialEq)]
-struct Duty {
+struct InspectionTarget {
     section: StandbyCluster,
     config_version: u64,
 }
 
-fn duty(context: &NodeContext) -> Option<Duty> {
+fn inspection_target(context: &NodeContext) -> Option<InspectionTarget> {
     let view = context.view();
     let leads = context.standby_role() == Role::StandbyLeader;
     let section = context.dynamic().standby_cluster.clone().filter(|_| leads)?;
-    Some(Duty { section, config_version: view.cluster.config_version })
+    Some(InspectionTarget { section, config_version: view.cluster.config_version })
 }
 
 /// Inspects the remote while this node is a standby leader. Runs until the daemon exits.
-pub async fn keep_watch(context: Rc<NodeContext>) {
+pub async fn watch_remote(context: Rc<NodeContext>) {
     let mut view = context.view.clone();
     let mut dynamic = context.dynamic.subscribe();
     loop {
-        let duty_now = duty(&context);
+        let current_target = inspection_target(&context);
         let mut streamed = false;
-        let nap = match &duty_now {
+        let interval = match &current_target {
             None => {
                 context.seen.borrow_mut().remote = None;
-                IDLE
+                IDLE_INTERVAL
             }
             Some(duty) => {
-                let facts = look(&context, duty).await;
-                let calm = facts.as_ref().is_none_or(|facts| is_calm(&context, facts));
-                note(&context, facts);
-                streamed = calm && streams(&context);
-                if calm { CALM } else { Duration::from_millis(context.dynamic().loop_wait_ms) }
+                let facts = inspect_remote(&context, duty).await;
+                let healthy = facts.as_ref().is_none_or(|facts| is_healthy(&context, facts));
+                record_remote_facts(&context, facts);
+                streamed = healthy && streams(&context);
+                if healthy {
+                    HEALTHY_INTERVAL
+                } else {
+                    Duration::from_millis(context.dynamic().loop_wait_ms)
+                }
             }
         };
-        let wake = tokio::time::Instant::now() + nap;
-        while duty(&context) == duty_now && (!streamed || streams(&context)) {
+        let wake = tokio::time::Instant::now() + interval;
+        while inspection_target(&context) == current_target && (!streamed || streams(&context)) {
             tokio::select! {
                 changed = view.changed() => if changed.is_err() { return },
                 _ = dynamic.changed() => {}
@@ -72,10 +76,10 @@ pub async fn keep_watch(context: Rc<NodeContext>) {
     }
 }
 
-fn is_calm(context: &NodeContext, facts: &RemoteFacts) -> bool {
+fn is_healthy(context: &NodeContext, facts: &RemoteFacts) -> bool {
     let seen = context.seen.borrow();
-    let fed = seen.server.sql.as_ref().is_some_and(|sql| sql.replication_state.is_some());
-    facts.problems.is_empty() && fed && !context.dynamic().leaves_standby
+    let receives_wal = seen.server.sql.as_ref().is_some_and(|sql| sql.replication_state.is_some());
+    facts.problems.is_empty() && receives_wal && !context.dynamic().leaves_standby
 }
 
 fn streams(context: &NodeContext) -> bool {
@@ -84,7 +88,7 @@ fn streams(context: &NodeContext) -> bool {
     state == Some("streaming")
 }
 
-fn note(context: &NodeContext, facts: Option<RemoteFacts>) {
+fn record_remote_facts(context: &NodeContext, facts: Option<RemoteFacts>) {
     let before = context.seen.borrow_mut().remote.take();
     if let Some(facts) = &facts {
         let old = before.as_ref().map(|f| f.problems.clone()).unwrap_or_default();
@@ -103,26 +107,29 @@ fn note(context: &NodeContext, facts: Option<RemoteFacts>) {
     }
 }
 
-async fn look(context: &Rc<NodeContext>, duty: &Duty) -> Option<RemoteFacts> {
+async fn inspect_remote(
+    context: &Rc<NodeContext>,
+    inspection_target: &InspectionTarget,
+) -> Option<RemoteFacts> {
     let server = context.server().ok()?;
     let identity = context.view().cluster.system_identifier().map(str::to_string);
-    let mut facts = ask(context, &server, &duty.section).await;
-    facts.config_version = duty.config_version;
-    judge(&server, &duty.section, identity.as_deref(), &mut facts).await;
+    let mut facts = probe_hosts(context, &server, &inspection_target.section).await;
+    facts.config_version = inspection_target.config_version;
+    add_remote_problems(&server, &inspection_target.section, identity.as_deref(), &mut facts).await;
     if context.seen.borrow().server.sql.as_ref().is_some_and(|sql| sql.replay_paused) {
         facts.problems.push(String::from(REPLAY_PAUSED));
     }
-    facts.slot_busy_looks = slot_busy_looks(context, duty.config_version);
-    let answers = facts.answered_by.is_some();
-    if answers && facts.standing(identity.as_deref()) != RemoteRelation::Foreign {
-        match see_to_slot(context, &server, &duty.section, &facts).await {
-            Ok(true) => facts.slot_busy_looks = SLOT_LOOKS.min(facts.slot_busy_looks + 1),
+    facts.slot_busy_looks = slot_busy_count(context, inspection_target.config_version);
+    let responds = facts.answered_by.is_some();
+    if responds && facts.relation(identity.as_deref()) != RemoteRelation::Foreign {
+        match ensure_slot(context, &server, &inspection_target.section, &facts).await {
+            Ok(true) => facts.slot_busy_looks = SLOT_BUSY_POLLS.min(facts.slot_busy_looks + 1),
             Ok(false) => facts.slot_busy_looks = 0,
             Err(problem) => facts.problems.push(problem.into()),
         }
     }
     if facts.slot_is_taken() {
-        let slot = duty.section.primary_slot_name.as_deref().unwrap_or_default();
+        let slot = inspection_target.section.primary_slot_name.as_deref().unwrap_or_default();
         facts.problems.push(format!(
             "slot `{slot}` on the remote {} is in use by another server, possibly a former \
              standby leader whose daemon is not running; streaming without the slot until it is \
@@ -135,7 +142,7 @@ async fn look(context: &Rc<NodeContext>, duty: &Duty) -> Option<RemoteFacts> {
 
 /// Returns the number of consecutive inspections under the same configuration that found the slot
 /// in use.
-fn slot_busy_looks(context: &NodeContext, config_version: u64) -> u8 {
+fn slot_busy_count(context: &NodeContext, config_version: u64) -> u8 {
     let seen = context.seen.borrow();
     let last = seen.remote.as_ref().filter(|facts| facts.config_version == config_version);
     last.map_or(0, |facts| facts.slot_busy_looks)
@@ -143,9 +150,13 @@ fn slot_busy_looks(context: &NodeContext, config_version: u64) -> u8 {
 
 /// Returns the facts of the first host that accepts writes, or otherwise of the first host that
 /// responds.
-async fn ask(context: &Rc<NodeContext>, server: &Server, section: &StandbyCluster) -> RemoteFacts {
+async fn probe_hosts(
+    context: &Rc<NodeContext>,
+    server: &Server,
+    section: &StandbyCluster,
+) -> RemoteFacts {
     let mut facts = RemoteFacts { address: section.address(), ..RemoteFacts::default() };
-    let mut silent = Vec::new();
+    let mut errors = Vec::new();
     for host in section.hosts() {
         match probe(context, server, &host).await {
             Ok(probe) => {
@@ -157,11 +168,11 @@ async fn ask(context: &Rc<NodeContext>, server: &Server, section: &StandbyCluste
                     break;
                 }
             }
-            Err(problem) => silent.push(problem.to_string()),
+            Err(problem) => errors.push(problem.to_string()),
         }
     }
-    if facts.answered_by.is_none() && !silent.is_empty() {
-        let why = silent.join("; ");
+    if facts.answered_by.is_none() && !errors.is_empty() {
+        let why = errors.join("; ");
         facts.problems.push(format!("the remote {} does not respond: {why}", facts.address));
     }
     facts
@@ -187,7 +198,7 @@ async fn probe(
 }
 
 /// Adds the problems with the section and the remote to `facts`.
-async fn judge(
+async fn add_remote_problems(
     server: &Server,
     section: &StandbyCluster,
     identity: Option<&str>,
@@ -203,7 +214,7 @@ async fn judge(
     if facts.answered_by.is_none() {
         return;
     }
-    if facts.standing(identity) == RemoteRelation::Foreign {
+    if facts.relation(identity) == RemoteRelation::Foreign {
         let own = identity.unwrap_or_default();
         facts.problems.push(format!(
             "the remote {address} has system identifier {}, but this cluster has {own}; it is a \
@@ -228,7 +239,7 @@ async fn judge(
 }
 
 /// Creates the slot on the remote if it is missing. Returns true if another server is using it.
-async fn see_to_slot(
+async fn ensure_slot(
     context: &Rc<NodeContext>,
     server: &Server,
     section: &StandbyCluster,
@@ -239,7 +250,7 @@ async fn see_to_slot(
     if streams(context) && !facts.slot_is_taken() {
         return Ok(false);
     }
-    let Some(host) = answering_host(section, facts) else { return Ok(false) };
+    let Some(host) = responding_host(section, facts) else { return Ok(false) };
     let source = Source::remote(&host.host, host.port, None);
     let from = source::replication_remote(context, &source).await?;
     match server.ensure_remote_slot(&from, slot).await {
@@ -255,7 +266,7 @@ async fn see_to_slot(
     }
 }
 
-fn answering_host(section: &StandbyCluster, facts: &RemoteFacts) -> Option<HostPort> {
+fn responding_host(section: &StandbyCluster, facts: &RemoteFacts) -> Option<HostPort> {
     let wanted = facts.answered_by.as_deref()?;
     section.hosts().into_iter().find(|host| host.to_string() == wanted)
 }
@@ -268,11 +279,11 @@ pub async fn must_be_same_cluster(context: &Rc<NodeContext>) -> Result<RemoteFac
     let section = context.dynamic().standby_cluster.clone();
     let section = section.ok_or("this cluster is no longer a standby cluster")?;
     let config_version = context.view().cluster.config_version;
-    let facts = look(context, &Duty { section, config_version }).await;
+    let facts = inspect_remote(context, &InspectionTarget { section, config_version }).await;
     let facts = facts.ok_or("a witness does not run PostgreSQL")?;
-    note(context, Some(facts.clone()));
+    record_remote_facts(context, Some(facts.clone()));
     let identity = context.view().cluster.system_identifier().map(str::to_string);
-    match facts.standing(identity.as_deref()) {
+    match facts.relation(identity.as_deref()) {
         RemoteRelation::Same => Ok(facts),
         _ => Err(facts.problems.first().cloned().unwrap_or_default().into()),
     }

@@ -14,23 +14,23 @@ use surus_pure::problem::{Problem, problem};
 /// Interval between checks. The data is accepted once its size has been stable for this long,
 /// because `cp` may write the control file long before the last table, and a server must not start
 /// on incomplete data.
-const STEP: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Checks for such data periodically while the daemon runs.
 pub async fn watch_for_data(context: Rc<NodeContext>) {
     let mut bytes = None;
     loop {
-        tokio::time::sleep(STEP).await;
-        bytes = look(&context, bytes).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        bytes = check_returned_data(&context, bytes).await;
     }
 }
 
 /// Records whether the data is present and complete, and returns its current size. `before` is the
 /// size at the previous check.
-async fn look(context: &NodeContext, before: Option<u64>) -> Option<u64> {
+async fn check_returned_data(context: &NodeContext, before: Option<u64>) -> Option<u64> {
     let runs = context.seen.borrow().server.postmaster_alive;
     let found = match context.server().ok().filter(|_| waits_for_copy(context)) {
-        Some(server) => blocking(move || bytes_of_others(&server, runs)).await.and_then(|it| it),
+        Some(server) => blocking(move || supplied_data_size(&server, runs)).await.and_then(|it| it),
         None => Ok(None),
     };
     let bytes = found.inspect_err(|problem| context.warn_once(&problem.to_string())).ok().flatten();
@@ -53,12 +53,12 @@ fn waits_for_copy(context: &NodeContext) -> bool {
 /// Returns the size of a cluster that this node did not copy itself, or `None` if there is none.
 /// The marker file is read last, because a build writes it before its first data file. If a server
 /// `runs`, the size is irrelevant and 0 is returned. This call blocks.
-fn bytes_of_others(server: &Server, runs: bool) -> Result<Option<u64>, Problem> {
+fn supplied_data_size(server: &Server, runs: bool) -> Result<Option<u64>, Problem> {
     let files = server.files();
-    let is_cluster = files.is_there(&server.data_dir.join("global/pg_control"))?;
+    let is_cluster = files.exists(&server.data_dir.join("global/pg_control"))?;
     let bytes = || if runs { Ok(0) } else { exact_bytes_in(files, &server.data_dir) };
-    let is_others = is_cluster && server.unfinished()?.is_none();
-    is_others.then(bytes).transpose().map_err(|problem| {
+    let is_supplied = is_cluster && server.unfinished()?.is_none();
+    is_supplied.then(bytes).transpose().map_err(|problem| {
         problem!(
             "the data that was placed in the data directory cannot be used yet: {problem}; \
              complete the data and make PostgreSQL's OS user the owner of all files"
@@ -71,12 +71,12 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
     use surus_pure::flow::node::State;
 
     /// Returns a node that is waiting for a build and has a control file in its data directory.
-    fn waiting() -> (MadeUp, Server) {
-        let node = MadeUp::new("");
+    fn waiting() -> (FakeNode, Server) {
+        let node = FakeNode::new("");
         let server = node.context.server().expect("the node has a server");
         fs::create_dir_all(server.data_dir.join("global")).expect("mkdir");
         fs::write(server.data_dir.join("global/pg_control"), "control").expect("written");
@@ -85,7 +85,7 @@ mod tests {
         (node, server)
     }
 
-    fn is_back(node: &MadeUp) -> bool {
+    fn is_back(node: &FakeNode) -> bool {
         node.context.seen.borrow().server.data_is_back
     }
 
@@ -93,15 +93,15 @@ mod tests {
     #[actix::test]
     async fn data_is_accepted_once_size_is_stable() {
         let (node, server) = waiting();
-        let first = look(&node.context, None).await;
+        let first = check_returned_data(&node.context, None).await;
         assert!(!is_back(&node), "the size has been measured only once");
         fs::write(server.data_dir.join("table"), "rows").expect("written");
-        let second = look(&node.context, first).await;
+        let second = check_returned_data(&node.context, first).await;
         assert!(!is_back(&node), "the data has grown");
-        look(&node.context, second).await;
+        check_returned_data(&node.context, second).await;
         assert!(is_back(&node));
         node.context.seen.borrow_mut().server.postmaster_alive = true;
-        look(&node.context, first).await;
+        check_returned_data(&node.context, first).await;
         assert!(is_back(&node), "a running server may write indefinitely");
     }
 
@@ -112,12 +112,14 @@ mod tests {
         let wal = node.dir.path().join("wal");
         fs::remove_dir_all(server.data_dir.join("pg_wal")).expect("pg_wal exists");
         std::os::unix::fs::symlink(&wal, server.data_dir.join("pg_wal")).expect("symlink");
-        let two_looks = async || look(&node.context, look(&node.context, None).await).await;
-        two_looks().await;
+        let check_twice = async || {
+            check_returned_data(&node.context, check_returned_data(&node.context, None).await).await
+        };
+        check_twice().await;
         assert!(!is_back(&node));
         assert!(node.context.seen.borrow().warned.contains("pg_wal: No such file"));
         fs::create_dir(&wal).expect("mkdir");
-        two_looks().await;
+        check_twice().await;
         assert!(is_back(&node));
     }
 
@@ -126,12 +128,12 @@ mod tests {
     async fn own_build_is_not_mistaken_for_operator_data() {
         let (node, server) = waiting();
         server.mark_unfinished("basebackup").expect("marked");
-        assert_eq!(look(&node.context, None).await, None);
+        assert_eq!(check_returned_data(&node.context, None).await, None);
         server.mark_finished().expect("unmarked");
-        assert!(look(&node.context, None).await.is_some());
+        assert!(check_returned_data(&node.context, None).await.is_some());
         node.context.seen.borrow_mut().node_state = Some(State::Following);
         assert_eq!(
-            look(&node.context, None).await,
+            check_returned_data(&node.context, None).await,
             None,
             "only a node that waits for a build measures its files"
         );

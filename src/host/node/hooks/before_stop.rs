@@ -8,7 +8,7 @@ use surus_pure::operation::StopMode;
 use surus_pure::problem::Problem;
 
 /// Timeout for `before_stop`, after which the script is killed and PostgreSQL is stopped.
-const BEFORE_STOP_MAX: Duration = Duration::from_secs(10);
+const BEFORE_STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs `before_stop` while PostgreSQL is still serving clients. The script is also bounded by the
 /// lease, because the guard stops PostgreSQL when the lease expires.
@@ -16,17 +16,17 @@ pub async fn run(context: &NodeContext, server: &Server, mode: StopMode) {
     // Until the cluster exists there are no clients to prepare for a stop.
     let exists = context.view().cluster.system_identifier().is_some();
     let Some(command) = context.settings().before_stop.filter(|_| exists) else { return };
-    let Ok(Some(postmaster)) = server.hold_postmaster().await else { return };
+    let Ok(Some(postmaster)) = server.postmaster_handle().await else { return };
     // A reinitialization is also a requested stop, although the old data needs no clean shutdown.
-    let is_ordered =
+    let is_requested =
         mode == StopMode::Fast || context.seen.borrow().node_state == Some(State::Rebuilding);
-    if !is_ordered {
+    if !is_requested {
         tracing::info!("skipping before_stop because PostgreSQL must stop immediately");
         return;
     }
     let done = tokio::select! {
         done = run_script(server, &command) => done,
-        () = postmaster.ended() => Err("PostgreSQL exited before the script finished".into()),
+        () = postmaster.exited() => Err("PostgreSQL exited before the script finished".into()),
     };
     if let Err(problem) = done {
         tracing::warn!(%problem, "before_stop failed; stopping PostgreSQL anyway");
@@ -34,5 +34,5 @@ pub async fn run(context: &NodeContext, server: &Server, mode: StopMode) {
 }
 
 async fn run_script(server: &Server, command: &str) -> Result<(), Problem> {
-    server.script(command)?.timeout(BEFORE_STOP_MAX).run().await.map(|_| ())
+    server.script(command)?.timeout(BEFORE_STOP_TIMEOUT).run().await.map(|_| ())
 }

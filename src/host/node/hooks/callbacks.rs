@@ -13,7 +13,7 @@ use surus_pure::flow::node::State;
 use surus_pure::postgres::state::Role;
 
 /// Maximum time to wait for callbacks when the daemon exits.
-const FINISH_MAX: Duration = Duration::from_secs(10);
+const FINISH_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn call(context: &NodeContext, action: Action, role: Role) {
     // No callbacks run during bootstrap; `created` invokes the first.
@@ -33,10 +33,10 @@ pub fn created(context: &NodeContext) {
         seen.called.role = Some(role);
         seen.creation.adopts
     };
-    run(context, of_creation(role, adopts), role);
+    run(context, action_for_creation(role, adopts), role);
 }
 
-fn of_creation(role: Role, adopts: bool) -> Action {
+fn action_for_creation(role: Role, adopts: bool) -> Action {
     if adopts && role == Role::StandbyLeader { Action::OnRoleChange } else { Action::OnStart }
 }
 
@@ -81,10 +81,10 @@ pub fn started(context: &NodeContext, role: Role) {
         seen.called.stop = false;
         (seen.called.role.replace(role), seen.phase() == Phase::Restarting)
     };
-    call(context, of_start(before, role, restarting), role);
+    call(context, action_for_start(before, role, restarting), role);
 }
 
-fn of_start(before: Option<Role>, role: Role, restarting: bool) -> Action {
+fn action_for_start(before: Option<Role>, role: Role, restarting: bool) -> Action {
     match before {
         Some(old) if old != role => Action::OnRoleChange,
         _ if restarting => Action::OnRestart,
@@ -93,7 +93,7 @@ fn of_start(before: Option<Role>, role: Role, restarting: bool) -> Action {
 }
 
 /// Returns the current role of the server. The role from the last poll may predate the lease.
-fn role_now(context: &NodeContext) -> Role {
+fn current_role(context: &NodeContext) -> Role {
     let standby = context.standby_role();
     let seen = context.seen.borrow();
     let in_recovery = seen.server.sql.as_ref().map(|sql| sql.in_recovery);
@@ -103,43 +103,51 @@ fn role_now(context: &NodeContext) -> Role {
 /// Calls `on_role_change` in the HA loop iteration that finds a leader without both its server and
 /// its lease. Surus stopped nothing, so `on_stop` was not called, but a script that holds an
 /// address for the leader must release it.
-pub fn gave_up(context: &NodeContext) {
+pub fn lost_leadership(context: &NodeContext) {
     let held = context.view().lease.held;
-    let over = {
+    let is_demoted = {
         let seen = context.seen.borrow();
-        leads_no_more(seen.called.role, seen.called.stop, seen.server.postmaster_alive, held)
+        has_lost_leadership(seen.called.role, seen.called.stop, seen.server.postmaster_alive, held)
     };
-    if over {
+    if is_demoted {
         context.seen.borrow_mut().called.role = Some(Role::Demoted);
         call(context, Action::OnRoleChange, Role::Demoted);
     }
 }
 
-fn leads_no_more(told: Option<Role>, told_stop: bool, alive: bool, held: bool) -> bool {
-    matches!(told, Some(Role::Primary | Role::StandbyLeader)) && !told_stop && !alive && !held
+fn has_lost_leadership(
+    reported: Option<Role>,
+    reported_stop: bool,
+    alive: bool,
+    held: bool,
+) -> bool {
+    matches!(reported, Some(Role::Primary | Role::StandbyLeader))
+        && !reported_stop
+        && !alive
+        && !held
 }
 
 /// Calls `on_start` for a server that was already running when the daemon started, as Patroni does.
 /// The next role change is then reported as such.
 pub fn adopted(context: &Rc<NodeContext>) {
-    let untold = {
+    let is_unreported = {
         let seen = context.seen.borrow();
         let serves = seen.phase().serves();
-        let told = seen.called.role.is_some();
-        seen.server.sql.is_some() && serves && !told
+        let reported = seen.called.role.is_some();
+        seen.server.sql.is_some() && serves && !reported
     };
-    if untold {
-        started(context, role_now(context));
+    if is_unreported {
+        started(context, current_role(context));
     }
 }
 
 /// Calls `on_role_change` for a standby that has become the standby leader. `/standby_leader`
 /// already returns 200, so a script that moves an address need not wait for the comparison with the
 /// remote cluster.
-pub fn leads_standbys(context: &NodeContext) {
+pub fn became_standby_leader(context: &NodeContext) {
     let serves = context.seen.borrow().server.sql.is_some();
-    let told = context.seen.borrow().called.role;
-    if serves && told == Some(Role::Replica) && context.standby_role() == Role::StandbyLeader {
+    let reported = context.seen.borrow().called.role;
+    if serves && reported == Some(Role::Replica) && context.standby_role() == Role::StandbyLeader {
         started(context, Role::StandbyLeader);
     }
 }
@@ -150,17 +158,17 @@ pub fn stopped(context: &Rc<NodeContext>, role: Role) {
     let state = context.seen.borrow().node_state;
     if state != Some(State::Restarting) {
         let switching = matches!(state, Some(State::SwitchingOver | State::SteppingDown));
-        let told = if switching && role == Role::Primary { Role::Demoted } else { role };
+        let reported = if switching && role == Role::Primary { Role::Demoted } else { role };
         context.seen.borrow_mut().called.stop = true;
-        call(context, Action::OnStop, told);
+        call(context, Action::OnStop, reported);
     }
 }
 
 /// Calls `on_role_change` if the new upstream changes the role, or else `on_reload` if the upstream
 /// has changed.
-pub fn pointed(context: &Rc<NodeContext>, changed: bool) {
+pub fn upstream_updated(context: &Rc<NodeContext>, changed: bool) {
     let role = context.standby_role();
-    if context.seen.borrow().called.role.is_some_and(|told| told != role) {
+    if context.seen.borrow().called.role.is_some_and(|reported| reported != role) {
         started(context, role);
     } else if changed {
         reloaded(context);
@@ -175,14 +183,14 @@ pub async fn finish(context: &NodeContext) {
         return;
     }
     let running = context.callbacks.borrow_mut().take_running();
-    let ended = async {
+    let all_finished = async {
         for callback in running {
             callback.await.ok();
         }
     };
-    if tokio::time::timeout(FINISH_MAX, ended).await.is_err() {
+    if tokio::time::timeout(FINISH_TIMEOUT, all_finished).await.is_err() {
         tracing::warn!(
-            "a callback is still running after {FINISH_MAX:?} and will be killed when the daemon \
+            "a callback is still running after {FINISH_TIMEOUT:?} and will be killed when the daemon \
              exits"
         );
     }
@@ -190,7 +198,7 @@ pub async fn finish(context: &NodeContext) {
 
 /// Calls `on_reload`.
 pub fn reloaded(context: &Rc<NodeContext>) {
-    call(context, Action::OnReload, role_now(context));
+    call(context, Action::OnReload, current_role(context));
 }
 
 #[cfg(test)]

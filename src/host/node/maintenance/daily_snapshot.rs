@@ -15,7 +15,7 @@ use jiff::civil::Date;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use crate::consensus::snapshot_key::DrawSnapshotKey;
+use crate::consensus::snapshot_key::GenerateSnapshotKey;
 use crate::node::NodeContext;
 use crate::node::maintenance::key_rotation;
 use crate::os::procfs::blocking;
@@ -24,60 +24,60 @@ use surus_pure::consensus::recovery::snapshot_file::{Saved, SnapshotKey};
 use surus_pure::problem::{Problem, ResultExt};
 
 /// Name of the snapshot directory in `raft.data_dir`.
-const PLACE: &str = "backup";
+const BACKUP_DIR: &str = "backup";
 /// Number of snapshots to retain.
-const KEPT: usize = 7;
+const RETAINED_SNAPSHOTS: usize = 7;
 /// Length of the date prefix of a formatted wall-clock time.
 const DATE_CHARS: usize = 10;
 /// Interval between checks for today's snapshot.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Timeout for consensus to generate a snapshot key.
-const KEY_WAIT: Duration = Duration::from_secs(1);
+const KEY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Writes one snapshot per day until the daemon exits.
-pub async fn keep_daily(context: Rc<NodeContext>) {
-    let mut told: Option<Problem> = None;
+pub async fn run_daily_snapshots(context: Rc<NodeContext>) {
+    let mut last_error: Option<Problem> = None;
     while !context.is_over.get() {
         // The old members trust a snapshot only by this node's current key, so rewrite it after a
         // renewal.
         match key_rotation::renew(&context).await {
-            Ok(true) => forget_today(&context).await,
+            Ok(true) => remove_today(&context).await,
             Ok(false) => {}
             Err(problem) => {
                 tracing::debug!(%problem, "could not renew the node key; keeping the current key for now")
             }
         }
-        if let Err(problem) = keep(&context).await
-            && told.replace(problem.clone()).as_ref() != Some(&problem)
+        if let Err(problem) = write_today(&context).await
+            && last_error.replace(problem.clone()).as_ref() != Some(&problem)
         {
             tracing::warn!(%problem, "could not write today's snapshot of the cluster state");
         }
-        sleep(LOOK_EVERY).await;
+        sleep(CHECK_INTERVAL).await;
     }
 }
 
 /// Returns the snapshot directory and the path of today's snapshot.
-fn of_today(context: &NodeContext) -> (PathBuf, PathBuf) {
-    let (place, today) = (context.config().raft.data_dir.join(PLACE), clock::wall());
-    let file = place.join(format!("{}.json", &today[..DATE_CHARS]));
-    (place, file)
+fn today_paths(context: &NodeContext) -> (PathBuf, PathBuf) {
+    let (dir, today) = (context.config().raft.data_dir.join(BACKUP_DIR), clock::wall());
+    let file = dir.join(format!("{}.json", &today[..DATE_CHARS]));
+    (dir, file)
 }
 
 /// Removes today's snapshot so that it is written again.
-async fn forget_today(context: &NodeContext) {
-    let (_, file) = of_today(context);
+async fn remove_today(context: &NodeContext) {
+    let (_, file) = today_paths(context);
     blocking(move || fs::remove_file(file).ok()).await.ok();
 }
 
 /// Writes today's snapshot, unless it already exists or the cluster does not exist yet.
-async fn keep(context: &NodeContext) -> Result<(), Problem> {
-    let (place, file) = of_today(context);
+async fn write_today(context: &NodeContext) -> Result<(), Problem> {
+    let (dir, file) = today_paths(context);
     let (shown, wanted) = (file.display().to_string(), file.clone());
     if blocking(move || wanted.exists()).await? {
         return Ok(());
     }
     let Some(text) = state(context).await? else { return Ok(()) };
-    blocking(move || put(&place, &file, &text)).await?.context(shown)
+    blocking(move || write_and_prune(&dir, &file, &text)).await?.context(shown)
 }
 
 /// Returns the state in the format of `surus snapshot save`. Returns `None` if the cluster does not
@@ -87,17 +87,17 @@ async fn keep(context: &NodeContext) -> Result<(), Problem> {
 /// # Errors
 /// Returns an error if consensus is too busy to generate a snapshot key.
 async fn state(context: &NodeContext) -> Result<Option<String>, Problem> {
-    let saved = context.with_snapshot(|look| {
-        if !look.fresh() || look.view.is_returning {
+    let saved = context.with_snapshot(|snapshot| {
+        if !snapshot.fresh() || snapshot.view.is_returning {
             return None;
         }
-        let names = (look.config.whole_scope(), look.view.raft.cluster_id.clone());
-        Saved::new(&look.view.cluster, names, clock::wall()).ok()
+        let names = (snapshot.config.qualified_scope(), snapshot.view.raft.cluster_id.clone());
+        Saved::new(&snapshot.view.cluster, names, clock::wall()).ok()
     });
     let Some(saved) = saved else { return Ok(None) };
     let (reply, key) = oneshot::channel();
-    context.consensus.do_send(DrawSnapshotKey(reply));
-    let key = drawn(key, KEY_WAIT).await?;
+    context.consensus.do_send(GenerateSnapshotKey(reply));
+    let key = wait_for_key(key, KEY_TIMEOUT).await?;
     Ok(Some(format!("{:#}", saved.with_key(key).sealed())))
 }
 
@@ -106,7 +106,7 @@ async fn state(context: &NodeContext) -> Result<Option<String>, Problem> {
 /// # Errors
 /// Returns an error on timeout, because a snapshot written without its key would lack it for the
 /// whole day.
-async fn drawn(
+async fn wait_for_key(
     key: oneshot::Receiver<SnapshotKey>,
     at_most: Duration,
 ) -> Result<Option<SnapshotKey>, Problem> {
@@ -121,25 +121,25 @@ async fn drawn(
 
 /// Writes the snapshot and removes the oldest snapshots. The file contains secrets, so only the
 /// daemon's OS user can read it.
-fn put(place: &Path, file: &Path, text: &str) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(place)?;
-    if !fs::symlink_metadata(place)?.is_dir() {
+fn write_and_prune(dir: &Path, file: &Path, text: &str) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    if !fs::symlink_metadata(dir)?.is_dir() {
         return Err(ErrorKind::NotADirectory.into());
     }
-    private_file::write_for_good(file, text)?;
-    let found = fs::read_dir(place)?.map(|entry| entry.map(|entry| entry.path()));
+    private_file::write_durably(file, text)?;
+    let found = fs::read_dir(dir)?.map(|entry| entry.map(|entry| entry.path()));
     let mut days = found.collect::<io::Result<Vec<PathBuf>>>()?;
-    days.retain(|path| is_of_a_day(path));
+    days.retain(|path| is_daily_snapshot(path));
     // Snapshots dated in the future come from a wrong clock and are removed first. Otherwise
     // today's snapshot would be removed and written again.
     days.sort_by_key(|path| (path.as_path() <= file, path.clone()));
-    let excess = days.len().saturating_sub(KEPT);
+    let excess = days.len().saturating_sub(RETAINED_SNAPSHOTS);
     days.drain(..excess).try_for_each(fs::remove_file)
 }
 
 /// Returns true for a file name that Surus generates. Files added by operators, for example with a
 /// time of day in the name, are kept.
-fn is_of_a_day(path: &Path) -> bool {
+fn is_daily_snapshot(path: &Path) -> bool {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let date = name.strip_suffix(".json").filter(|date| date.len() == DATE_CHARS);
     date.is_some_and(|date| date.parse::<Date>().is_ok())
@@ -150,39 +150,42 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
 
     /// Spec: CON-14.
     #[actix::test]
     async fn daily_snapshots_are_retained_for_one_week() {
-        let node = MadeUp::new("");
-        let place = node.dir.path().join("state").join(PLACE);
-        keep(&node.context).await.expect("nothing to do");
-        assert!(!place.exists(), "the cluster does not exist yet");
+        let node = FakeNode::new("");
+        let dir = node.dir.path().join("state").join(BACKUP_DIR);
+        write_today(&node.context).await.expect("nothing to do");
+        assert!(!dir.exists(), "the cluster does not exist yet");
         node.lease(1);
-        keep(&node.context).await.expect("nothing to do");
-        assert!(!place.exists(), "the node may have missed many commits while it was away");
-        node.see(|view| view.raft.quorum_at = clock::now());
-        fs::create_dir_all(&place).expect("mkdir");
+        write_today(&node.context).await.expect("nothing to do");
+        assert!(!dir.exists(), "the node may have missed many commits while it was away");
+        node.update_view(|view| view.raft.quorum_at = clock::now());
+        fs::create_dir_all(&dir).expect("mkdir");
         let earlier = (1..=9).map(|day| format!("2020-01-0{day}.json"));
-        let theirs = ["2020-01-01T10:00.json", "mine.json"].map(String::from);
-        for name in earlier.chain(theirs) {
-            fs::write(place.join(name), "").expect("written");
+        let operator_files = ["2020-01-01T10:00.json", "mine.json"].map(String::from);
+        for name in earlier.chain(operator_files) {
+            fs::write(dir.join(name), "").expect("written");
         }
-        keep(&node.context).await.expect("the snapshot is written");
-        let found = fs::read_dir(&place).expect("the directory exists").flatten();
+        write_today(&node.context).await.expect("the snapshot is written");
+        let found = fs::read_dir(&dir).expect("the directory exists").flatten();
         let mut files: Vec<PathBuf> = found.map(|entry| entry.path()).collect();
         files.sort();
-        assert_eq!(files.len(), KEPT + 2, "{files:?}");
+        assert_eq!(files.len(), RETAINED_SNAPSHOTS + 2, "{files:?}");
         assert!(files[0].ends_with("2020-01-01T10:00.json"), "the operator's file is kept");
-        assert!(files[1].ends_with("2020-01-04.json") && files[KEPT + 1].ends_with("mine.json"));
-        let today = &files[KEPT];
+        assert!(
+            files[1].ends_with("2020-01-04.json")
+                && files[RETAINED_SNAPSHOTS + 1].ends_with("mine.json")
+        );
+        let today = &files[RETAINED_SNAPSHOTS];
         let text = fs::read_to_string(today).expect("the snapshot is readable");
         assert!(Saved::read(&text).is_ok(), "{text}");
         let mode = fs::metadata(today).expect("the snapshot exists").permissions().mode();
         assert_eq!(mode & 0o777, 0o600, "the snapshot contains the configuration's secrets");
         fs::write(today, "as it was").expect("written");
-        keep(&node.context).await.expect("nothing to do");
+        write_today(&node.context).await.expect("nothing to do");
         assert_eq!(
             fs::read_to_string(today).expect("the snapshot is readable"),
             "as it was",
@@ -195,23 +198,23 @@ mod tests {
     #[tokio::test]
     async fn snapshot_waits_for_its_key() {
         let (reply, key) = oneshot::channel();
-        drawn(key, Duration::ZERO).await.expect_err("consensus is busy");
+        wait_for_key(key, Duration::ZERO).await.expect_err("consensus is busy");
         drop(reply);
         let (reply, key) = oneshot::channel();
         drop(reply);
-        assert_eq!(drawn(key, KEY_WAIT).await, Ok(None), "this node has no key");
+        assert_eq!(wait_for_key(key, KEY_TIMEOUT).await, Ok(None), "this node has no key");
     }
 
     /// Otherwise today's snapshot would be removed as the oldest and rewritten on every check.
     #[test]
     fn todays_snapshot_survives_future_dated_snapshots() {
         let home = tempfile::tempdir().expect("a directory");
-        let place = home.path().join(PLACE);
-        let file = |day: &str| place.join(format!("{day}.json"));
-        fs::create_dir(&place).expect("mkdir");
-        (1..=KEPT)
+        let dir = home.path().join(BACKUP_DIR);
+        let file = |day: &str| dir.join(format!("{day}.json"));
+        fs::create_dir(&dir).expect("mkdir");
+        (1..=RETAINED_SNAPSHOTS)
             .for_each(|day| fs::write(file(&format!("2999-01-0{day}")), "").expect("written"));
-        put(&place, &file("2026-12-23"), "").expect("the snapshot is written");
+        write_and_prune(&dir, &file("2026-12-23"), "").expect("the snapshot is written");
         assert!(file("2026-12-23").exists() && !file("2999-01-01").exists());
     }
 }

@@ -19,13 +19,13 @@ use surus_pure::problem::{Problem, ResultExt};
 
 /// The state file in `raft.data_dir`. It contains the key and the Unix time at which the key was
 /// first observed.
-const NOTE: &str = "key-since";
+const STATE_FILE: &str = "key-since";
 /// Minimum key age for rotation, in seconds. Each node authenticates with only its last few keys,
 /// so a member that was away for longer than those lasted could not communicate with any other. It
 /// is also easy to write `365` instead of `365d`.
 const AFTER_S_MIN: u64 = 86_400;
 /// Interval between the key rotations of two members, in seconds.
-const APART_S: u64 = 3_600;
+const STAGGER_S: u64 = 3_600;
 
 /// Generates a new key if rotation is due, and returns true if it did.
 ///
@@ -38,15 +38,17 @@ pub async fn renew(context: &NodeContext) -> Result<bool, Problem> {
     let own = members.get(&view.own_id).and_then(|own| own.key);
     let Some(key) = own.filter(|_| after_s > 0) else { return Ok(false) };
     let place = members.keys().take_while(|id| **id != view.own_id).count() as u64;
-    let (note, now_s) = (context.config().raft.data_dir.join(NOTE), clock::epoch_s());
-    let shown = note.display().to_string();
-    let since_s = blocking(move || since(&note, &key.to_string(), now_s)).await?.context(shown)?;
+    let (state_file, now_s) = (context.config().raft.data_dir.join(STATE_FILE), clock::epoch_s());
+    let shown = state_file.display().to_string();
+    let since_s = blocking(move || in_use_since(&state_file, &key.to_string(), now_s))
+        .await?
+        .context(shown)?;
     if !is_due(now_s.saturating_sub(since_s), after_s, place) {
         return Ok(false);
     }
-    let (reply, drawn) = oneshot::channel();
+    let (reply, generated) = oneshot::channel();
     context.consensus.do_send(Rekey(reply));
-    let key = drawn.await.context("could not generate a new key")??;
+    let key = generated.await.context("could not generate a new key")??;
     tracing::info!("rotated the node key as configured by rekey_after; the new key is {key}");
     Ok(true)
 }
@@ -54,25 +56,25 @@ pub async fn renew(context: &NodeContext) -> Result<bool, Problem> {
 /// Returns true if rotation is due. Members rotate one after another; `place` is this member's
 /// position in that order.
 fn is_due(age_s: u64, after_s: u64, place: u64) -> bool {
-    age_s >= after_s.max(AFTER_S_MIN) + APART_S * place
+    age_s >= after_s.max(AFTER_S_MIN) + STAGGER_S * place
 }
 
 /// Returns the time since which `key` has been in use. If the state file does not contain the key,
 /// records and returns the current time.
-fn since(note: &Path, key: &str, now_s: u64) -> io::Result<u64> {
-    let text = private_file::read(note)?.unwrap_or_default();
-    let noted = text.trim().split_once(' ').filter(|(known, _)| *known == key);
-    if let Some(since_s) = noted.and_then(|(_, since_s)| since_s.parse().ok()) {
+fn in_use_since(state_file: &Path, key: &str, now_s: u64) -> io::Result<u64> {
+    let text = private_file::read(state_file)?.unwrap_or_default();
+    let recorded = text.trim().split_once(' ').filter(|(known, _)| *known == key);
+    if let Some(since_s) = recorded.and_then(|(_, since_s)| since_s.parse().ok()) {
         return Ok(since_s);
     }
-    private_file::write_for_good(note, &format!("{key} {now_s}\n"))?;
+    private_file::write_durably(state_file, &format!("{key} {now_s}\n"))?;
     Ok(now_s)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
     use surus_pure::cluster::membership::node_key::NodeKey;
     use surus_pure::cluster::state::Member;
 
@@ -80,11 +82,12 @@ mod tests {
     #[test]
     fn key_age_starts_when_key_is_first_observed() {
         let place = tempfile::tempdir().expect("a directory");
-        let note = place.path().join(NOTE);
-        let seen =
-            |key: &str, now_s: u64| since(&note, key, now_s).expect("the state file is writable");
+        let state_file = place.path().join(STATE_FILE);
+        let seen = |key: &str, now_s: u64| {
+            in_use_since(&state_file, key, now_s).expect("the state file is writable")
+        };
         assert_eq!([seen("ab", 5), seen("ab", 9), seen("cd", 11), seen("cd", 12)], [5, 5, 11, 11]);
-        std::fs::write(&note, "cd soon").expect("written");
+        std::fs::write(&state_file, "cd soon").expect("written");
         assert_eq!(seen("cd", 20), 20, "the state file was corrupt");
     }
 
@@ -103,27 +106,32 @@ mod tests {
     /// Spec: SEC-15.
     #[actix::test]
     async fn key_is_not_rotated_unless_configured() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let key = Some(NodeKey([7; 32]));
-        node.see(|view| drop(view.cluster.members.insert(1, Member { key, ..Member::default() })));
+        node.update_view(|view| {
+            drop(view.cluster.members.insert(1, Member { key, ..Member::default() }))
+        });
         assert_eq!(renew(&node.context).await, Ok(false));
-        assert!(!node.dir.path().join("state").join(NOTE).exists());
+        assert!(!node.dir.path().join("state").join(STATE_FILE).exists());
     }
 
     /// Otherwise every check would generate a new key, and a member that was away for a minute
     /// could not communicate with any other. Rule SEC-15.
     #[actix::test]
     async fn key_is_rotated_only_when_old() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.configure(&serde_json::json!({"rekey_after": 30 * 86_400}));
         let key = Some(NodeKey([7; 32]));
-        node.see(|view| drop(view.cluster.members.insert(1, Member { key, ..Member::default() })));
+        node.update_view(|view| {
+            drop(view.cluster.members.insert(1, Member { key, ..Member::default() }))
+        });
         let place = node.dir.path().join("state");
         std::fs::create_dir_all(&place).expect("mkdir");
         assert_eq!(renew(&node.context).await, Ok(false), "the key was first observed just now");
-        let noted = std::fs::read_to_string(place.join(NOTE)).expect("the state file exists");
-        let (key, _) = noted.split_once(' ').expect("the state file contains a time");
-        std::fs::write(place.join(NOTE), format!("{key} 1\n")).expect("written");
+        let recorded =
+            std::fs::read_to_string(place.join(STATE_FILE)).expect("the state file exists");
+        let (key, _) = recorded.split_once(' ').expect("the state file contains a time");
+        std::fs::write(place.join(STATE_FILE), format!("{key} 1\n")).expect("written");
         renew(&node.context).await.expect_err("no consensus is running to generate a new key");
     }
 }

@@ -12,11 +12,11 @@ pub const CACHE: &str = "patroni.dynamic.json";
 ///
 /// # Errors
 /// Returns an error if the file cannot be written.
-pub async fn keep(context: &NodeContext) -> Result<(), Problem> {
+pub async fn write_patroni_cache(context: &NodeContext) -> Result<(), Problem> {
     let Some(config) = context.view().cluster.config.clone() else { return Ok(()) };
     let server = context.server()?;
     blocking(move || {
-        if !server.files().is_there(&server.data_dir.join("PG_VERSION"))? {
+        if !server.files().exists(&server.data_dir.join("PG_VERSION"))? {
             return Ok(());
         }
         server.files().write_private(&server.data_dir.join(CACHE), &config.to_string())
@@ -29,19 +29,19 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
 
     /// An empty data directory must stay empty, because a base backup will be written into it.
     #[actix::test]
     async fn patroni_cache_is_written_only_if_data_exists() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let server = node.context.server().expect("the node has a server");
-        let kept = || std::fs::read_to_string(server.data_dir.join(CACHE)).ok();
-        node.see(|view| view.cluster.config = Some(json!({"ttl": 30})));
-        keep(&node.context).await.expect("nothing to do");
-        assert_eq!(kept(), None);
+        let cached = || std::fs::read_to_string(server.data_dir.join(CACHE)).ok();
+        node.update_view(|view| view.cluster.config = Some(json!({"ttl": 30})));
+        write_patroni_cache(&node.context).await.expect("nothing to do");
+        assert_eq!(cached(), None);
         std::fs::write(server.data_dir.join("PG_VERSION"), "16").expect("written");
-        keep(&node.context).await.expect("the file is written");
-        assert_eq!(kept().as_deref(), Some("{\"ttl\":30}"));
+        write_patroni_cache(&node.context).await.expect("the file is written");
+        assert_eq!(cached().as_deref(), Some("{\"ttl\":30}"));
     }
 }

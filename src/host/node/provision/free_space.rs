@@ -9,9 +9,9 @@ use crate::postgres::Server;
 use crate::postgres::client::error::{Refusal, sqlstate};
 use crate::postgres::datadir::free_space::size_of;
 use crate::postgres::provision::rewind_space::source_files;
-use crate::postgres::wal::prune::wal_of;
+use crate::postgres::wal::prune::retained_wal_bytes;
 use surus_pure::cluster::facts::Phase;
-use surus_pure::cluster::failover::data_loss::parted;
+use surus_pure::cluster::failover::data_loss::divergence_point;
 use surus_pure::operation::{Source, WipePermission};
 use surus_pure::postgres::wal::timeline_history::Lineage;
 use surus_pure::problem::{Problem, problem};
@@ -27,9 +27,9 @@ pub async fn for_copy(
     source: Option<&Source>,
 ) -> Result<(), Problem> {
     // Data that is moved aside keeps its disk space.
-    let stays = must_preserve(context, server)?;
-    let checked = server.has_room(size(context, source).await, !stays).await;
-    checked.map_err(|problem| match stays {
+    let is_preserved = must_preserve(context, server)?;
+    let checked = server.check_free_space(size(context, source).await, !is_preserved).await;
+    checked.map_err(|problem| match is_preserved {
         true => problem!(
             "{problem}; the current contents of the data directory are preserved and keep their \
              disk space, unless you discard them with `surus ctl reinit --force`"
@@ -51,7 +51,7 @@ pub(crate) fn must_preserve(context: &NodeContext, server: &Server) -> Result<bo
     }
     Ok(server.unfinished()?.as_deref() == Some("rewind")
         || server.bootstrap_marker()?.is_some_and(|marker| marker.is_worth_keeping())
-        || server.holds_other_data()?)
+        || server.has_foreign_data()?)
 }
 
 /// Checks that a rejoining node has the minimum free disk space for pg_rewind. The exact
@@ -64,7 +64,7 @@ pub async fn for_rewind(context: &NodeContext, server: &Server) -> Result<(), Pr
     if !rejoins || context.settings().use_pg_rewind != Some(true) {
         return Ok(());
     }
-    server.has_room(None, false).await
+    server.check_free_space(None, false).await
 }
 
 /// Frees space for the source's WAL on the file system of pg_wal when a node with diverged WAL
@@ -80,8 +80,9 @@ pub async fn for_wal(
     if context.seen.borrow().phase() != Phase::Rejoining {
         return Ok(());
     }
-    let theirs = wal_of(&source::superuser_at(&context.postgresql()?, source)).await;
-    free_wal_space(context, server, lineage, theirs).await
+    let source_wal_bytes =
+        retained_wal_bytes(&source::superuser_at(&context.postgresql()?, source)).await;
+    free_wal_space(context, server, lineage, source_wal_bytes).await
 }
 
 /// Removes WAL that is no longer needed if `wanted` bytes do not fit on the file system of pg_wal.
@@ -93,9 +94,11 @@ async fn free_wal_space(
 ) -> Result<(), Problem> {
     let timeline = server.control().await?.position().0;
     let ours = server.own_history(timeline)?;
-    let Some(left) = parted(timeline, ours.as_deref(), lineage, false) else { return Ok(()) };
-    let waiting = pending_wal::without_note(context, server).await?;
-    server.make_room_for_wal(wanted, left.at, waiting).await
+    let Some(left) = divergence_point(timeline, ours.as_deref(), lineage, false) else {
+        return Ok(());
+    };
+    let waiting = pending_wal::segments_without_status(context, server).await?;
+    server.free_wal_space(wanted, left.at, waiting).await
 }
 
 /// Checks that everything pg_rewind will copy from `source` fits on its file system. A pg_rewind
@@ -144,9 +147,9 @@ fn classify(problem: Problem) -> Refusal {
 ///
 /// # Errors
 /// Returns an error if there is not enough space. The message lists what can be removed.
-pub async fn beside(context: &NodeContext, server: &Server) -> Result<(), Problem> {
+pub async fn for_copy_keeping_data(context: &NodeContext, server: &Server) -> Result<(), Problem> {
     let source = context.flows.borrow().upstream_in_use().flatten();
-    server.has_room(size(context, source.as_ref()).await, false).await
+    server.check_free_space(size(context, source.as_ref()).await, false).await
 }
 
 /// Returns the size of the source in bytes, or `None` if it is unknown. A remote cluster is not
@@ -159,8 +162,8 @@ async fn size(context: &NodeContext, source: Option<&Source>) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing::MadeUp;
-    use crate::postgres::testing::{answering, control_data, write_segment};
+    use crate::node::testing::FakeNode;
+    use crate::postgres::testing::{control_data, server_with_row, write_segment};
     use surus_pure::flow::node::State;
     use surus_pure::postgres::wal::lsn::Lsn;
     use surus_pure::postgres::wal::timeline_history::Switch;
@@ -169,8 +172,8 @@ mod tests {
         replication: {username: rep}}\n";
 
     /// Returns a member n2 whose PostgreSQL answers every query with `size`.
-    async fn answers(size: u64) -> Source {
-        let to = answering(move |_| vec![size.to_string()]).await;
+    async fn source_of_size(size: u64) -> Source {
+        let to = server_with_row(move |_| vec![size.to_string()]).await;
         Source { member: "n2".into(), host: to.host, port: to.port, slot: None }
     }
 
@@ -178,11 +181,13 @@ mod tests {
     /// filling the disk.
     #[actix::test]
     async fn backup_next_to_old_data_needs_space_for_source() {
-        let node = MadeUp::new(LOGINS);
+        let node = FakeNode::new(LOGINS);
         node.has_full_disk();
-        node.follow(&answers(1000 << 20).await);
+        node.follow(&source_of_size(1000 << 20).await);
         let server = node.context.server().expect("the node has a server");
-        let refused = beside(&node.context, &server).await.expect_err("there is no free space");
+        let refused = for_copy_keeping_data(&node.context, &server)
+            .await
+            .expect_err("there is no free space");
         assert!(refused.says("1064 MB required"), "{refused}");
     }
 
@@ -191,7 +196,7 @@ mod tests {
     #[actix::test]
     async fn unarchived_wal_is_not_removed_to_free_space() {
         let archive = "  parameters: {archive_mode: 'on', archive_command: 'true'}\n";
-        let node = MadeUp::new(&format!("{archive}{LOGINS}"));
+        let node = FakeNode::new(&format!("{archive}{LOGINS}"));
         node.install_programs();
         node.install("pg_controldata", &control_data("in production"));
         node.context.seen.borrow_mut().node_state = Some(State::Rejoining);
@@ -202,7 +207,7 @@ mod tests {
         std::fs::write(server.data_dir.join(first), "").expect("written");
         let history = vec![Switch { timeline: 1, at: Lsn(0x400_0000) }];
         let lineage = Lineage { timeline: 2, history, ..Lineage::default() };
-        let source = answers(u64::MAX).await;
+        let source = source_of_size(u64::MAX).await;
         for_wal(&node.context, &server, (&source, &lineage))
             .await
             .expect("the disk has enough free space");

@@ -11,7 +11,7 @@ use surus_pure::problem::{Problem, ResultExt};
 
 const FILE: &str = "tried-methods.json";
 /// How long a successful build counts as a test of its method, in seconds (30 days).
-const PROVES_S: u64 = 30 * 86_400;
+const VALIDITY_S: u64 = 30 * 86_400;
 
 /// For each method, the Unix time at which the last replica that it built was in service.
 #[derive(Default)]
@@ -32,19 +32,18 @@ impl TriedMethods {
     }
 
     /// Records that a replica built by `method` is in service.
-    pub fn note(&mut self, method: &str, now_s: u64) {
+    pub fn record(&mut self, method: &str, now_s: u64) {
         self.last.insert(method.to_owned(), now_s);
-        if let Err(error) = private_file::write_for_good(&self.file, &json!(self.last).to_string())
-        {
+        if let Err(error) = private_file::write_durably(&self.file, &json!(self.last).to_string()) {
             tracing::warn!(%error, file = %self.file.display(), "could not save the record of tested replica methods; it will be lost if the \
                  daemon restarts");
         }
     }
 
     /// Returns the names of the methods that were used within the last 30 days.
-    pub fn lately(&self, now_s: u64) -> Vec<String> {
-        let young = self.last.iter().filter(|(_, at_s)| now_s < **at_s + PROVES_S);
-        young.map(|(method, _)| method.clone()).collect()
+    pub fn recent(&self, now_s: u64) -> Vec<String> {
+        let valid = self.last.iter().filter(|(_, at_s)| now_s < **at_s + VALIDITY_S);
+        valid.map(|(method, _)| method.clone()).collect()
     }
 }
 
@@ -62,10 +61,10 @@ mod tests {
     fn method_counts_as_tested_for_30_days() {
         let dir = tempfile::tempdir().expect("a directory");
         let mut first = TriedMethods::load(dir.path());
-        first.note("backup", 1_000);
-        first.note("delta", 2_000);
+        first.record("backup", 1_000);
+        first.record("delta", 2_000);
         let next = TriedMethods::load(dir.path());
-        assert_eq!(next.lately(999 + PROVES_S), ["backup", "delta"]);
-        assert_eq!(next.lately(1_000 + PROVES_S), ["delta"]);
+        assert_eq!(next.recent(999 + VALIDITY_S), ["backup", "delta"]);
+        assert_eq!(next.recent(1_000 + VALIDITY_S), ["delta"]);
     }
 }

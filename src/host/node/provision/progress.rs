@@ -2,7 +2,7 @@
 use crate::node::NodeContext;
 use crate::node::state::local::CopyOutput;
 use crate::os::clock;
-use crate::postgres::provision::progress::News;
+use crate::postgres::provision::progress::CopyEvent;
 use surus_pure::cluster::facts::BuildProgress;
 use surus_pure::flow::replica_build::{ReplicaBuild, State};
 use surus_pure::machine::Flow;
@@ -12,13 +12,13 @@ const LINES_SHOWN: usize = 5;
 const LINE_CHARS_MAX: usize = 300;
 
 /// Records a progress report or an output line of the running replica method.
-pub fn note(context: &NodeContext, news: News) {
+pub fn record_progress(context: &NodeContext, news: CopyEvent) {
     match news {
-        News::Bytes(seen) => {
-            context.copying.borrow_mut().seen = seen;
+        CopyEvent::Bytes(transfer) => {
+            context.copying.borrow_mut().seen = transfer;
             context.wake.poll.notify_one();
         }
-        News::Said(line) => {
+        CopyEvent::Said(line) => {
             tracing::debug!(line, "replica method output");
             let live = &mut *context.copying.borrow_mut();
             live.lines.push(line.chars().take(LINE_CHARS_MAX).collect());
@@ -41,11 +41,11 @@ pub fn progress(context: &NodeContext) -> Option<BuildProgress> {
 }
 
 /// Records that the build's method works, because the replica that it created is now in service.
-pub fn note_service(context: &NodeContext) {
+pub fn record_method_success(context: &NodeContext) {
     let flows = context.flows.borrow();
     let build = flows.running_build().map(|(_, build)| build);
     if let Some(method) = build.and_then(|build| build.methods.get(build.method)) {
-        context.tried_methods.borrow_mut().note(&method.name, clock::epoch_s());
+        context.tried_methods.borrow_mut().record(&method.name, clock::epoch_s());
     }
 }
 
@@ -55,17 +55,17 @@ fn add_output(progress: &mut BuildProgress, state: State, live: &CopyOutput) {
     if matches!(state, State::Waiting | State::Leaderless | State::BackingOff) {
         return;
     }
-    let seen = live.seen;
-    (progress.bytes_done, progress.bytes_total) = (seen.bytes_done, seen.bytes_total);
-    progress.bytes_per_second = seen.bytes_per_second;
+    let transfer = live.seen;
+    (progress.bytes_done, progress.bytes_total) = (transfer.bytes_done, transfer.bytes_total);
+    progress.bytes_per_second = transfer.bytes_per_second;
     if state != State::Copying {
         return;
     }
-    let left = seen.bytes_total.saturating_sub(seen.bytes_done);
-    let eta = left.checked_div(seen.bytes_per_second);
-    progress.eta_s = eta.filter(|_| seen.bytes_total > 0);
+    let remaining = transfer.bytes_total.saturating_sub(transfer.bytes_done);
+    let eta = remaining.checked_div(transfer.bytes_per_second);
+    progress.eta_s = eta.filter(|_| transfer.bytes_total > 0);
     let waits = live.lines.last().is_some_and(|line| line.contains("waiting for checkpoint"));
-    if waits && seen.bytes_done == 0 {
+    if waits && transfer.bytes_done == 0 {
         progress.phase = String::from("waiting for a checkpoint of the source");
     }
 }
@@ -73,7 +73,7 @@ fn add_output(progress: &mut BuildProgress, state: State, live: &CopyOutput) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
     use crate::postgres::provision::progress::CopyProgress;
     use surus_pure::flow::node::Node;
     use surus_pure::machine::{Machine, Record};
@@ -83,10 +83,14 @@ mod tests {
     #[test]
     fn eta_is_reported_while_data_arrives() {
         let shown = |state, bytes_done, bytes_total, line: &str| {
-            let seen =
+            let transfer =
                 CopyProgress { bytes_done, bytes_total, bytes_per_second: 10, is_received: false };
             let mut progress = BuildProgress::default();
-            add_output(&mut progress, state, &CopyOutput { seen, lines: vec![line.into()] });
+            add_output(
+                &mut progress,
+                state,
+                &CopyOutput { seen: transfer, lines: vec![line.into()] },
+            );
             (progress.bytes_done, progress.eta_s, !progress.phase.is_empty())
         };
         let waits = "pg_basebackup: initiating base backup, waiting for checkpoint to complete";
@@ -106,12 +110,12 @@ mod tests {
     #[actix::test]
     async fn next_build_attempt_is_reported_in_seconds() {
         let next_attempt_s = |state: &str| {
-            let node = MadeUp::new("");
+            let node = FakeNode::new("");
             let permission = WipePermission::OwnLeftovers;
             let build = ReplicaBuild::new("n1", permission, vec![], ReinitOptions::default());
             let mut flows = node.context.flows.borrow_mut();
-            flows.note(&at("building", Node::default()));
-            flows.note(&at(state, build));
+            flows.update(&at("building", Node::default()));
+            flows.update(&at(state, build));
             drop(flows);
             let until = Some(clock::now() + 9_000);
             let view = MachineView { until, ..MachineView::default() };
@@ -130,15 +134,18 @@ mod tests {
 
     #[actix::test]
     async fn last_output_lines_of_method_are_kept() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         for number in 1..=7 {
-            note(&node.context, News::Said(format!("{number}{}", "x".repeat(LINE_CHARS_MAX))));
+            record_progress(
+                &node.context,
+                CopyEvent::Said(format!("{number}{}", "x".repeat(LINE_CHARS_MAX))),
+            );
         }
-        let seen = CopyProgress { bytes_done: 5, ..CopyProgress::default() };
-        note(&node.context, News::Bytes(seen));
+        let transfer = CopyProgress { bytes_done: 5, ..CopyProgress::default() };
+        record_progress(&node.context, CopyEvent::Bytes(transfer));
         let live = node.context.copying.borrow();
-        let begins: String = live.lines.iter().flat_map(|line| line.chars().next()).collect();
-        assert_eq!((begins.as_str(), live.lines[0].len()), ("34567", LINE_CHARS_MAX));
-        assert_eq!(live.seen, seen);
+        let first_chars: String = live.lines.iter().flat_map(|line| line.chars().next()).collect();
+        assert_eq!((first_chars.as_str(), live.lines[0].len()), ("34567", LINE_CHARS_MAX));
+        assert_eq!(live.seen, transfer);
     }
 }

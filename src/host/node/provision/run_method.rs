@@ -12,16 +12,16 @@ use crate::postgres::Server;
 use crate::postgres::datadir::size;
 use crate::postgres::provision::basebackup::{Call, Remote};
 use crate::postgres::provision::custom_method;
-use crate::postgres::provision::progress::{CopyProgress, Meter, News};
+use crate::postgres::provision::progress::{CopyEvent, CopyProgress, ThroughputMeter};
 use surus_pure::config::ReplicaMethod;
 use surus_pure::problem::{Problem, problem};
 
 /// Time without new data after which pg_basebackup is considered hung. It reports progress every
 /// second.
-const STALL: Duration = Duration::from_secs(600);
+const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 /// Minimum interval between size measurements of a custom method's data. The actual interval is at
 /// least ten times the duration of a measurement.
-const DISK_LOOK: Duration = Duration::from_secs(1);
+const SIZE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs pg_basebackup.
 ///
@@ -33,41 +33,44 @@ pub async fn basebackup(
     remote: &Remote,
     options: &[String],
 ) -> Result<(), Problem> {
-    let (told, mut heard) = unbounded_channel();
+    let (sender, mut receiver) = unbounded_channel();
     let mut on_news = move |news| {
-        told.send(news).ok();
+        sender.send(news).ok();
     };
     let copying = server.basebackup(remote, options, &mut on_news);
     tokio::pin!(copying);
-    let mut last_byte = LastByte { bytes_done: 0, at: Instant::now() };
+    let mut last_progress = LastProgress { bytes_done: 0, at: Instant::now() };
     loop {
         tokio::select! {
             done = &mut copying => return done,
-            Some(news) = heard.recv() => progress::note(context, news),
+            Some(news) = receiver.recv() => progress::record_progress(context, news),
             () = tokio::time::sleep(Duration::from_secs(5)) => {}
         }
-        if last_byte.is_too_old(&context.copying.borrow().seen, Instant::now()) {
-            return Err(problem!("aborted after receiving no data for {} s", STALL.as_secs()));
+        if last_progress.is_stalled(&context.copying.borrow().seen, Instant::now()) {
+            return Err(problem!(
+                "aborted after receiving no data for {} s",
+                STALL_TIMEOUT.as_secs()
+            ));
         }
     }
 }
 
 /// The most recent progress of a base backup: the byte count and the time at which it was reached.
-struct LastByte {
+struct LastProgress {
     bytes_done: u64,
     at: Instant,
 }
 
-impl LastByte {
+impl LastProgress {
     /// Records a progress report and returns true if the base backup has stalled. The timeout does
     /// not apply before the first byte, while the source writes a checkpoint, or after the last
     /// byte, while all files are flushed. Both can take hours.
-    fn is_too_old(&mut self, seen: &CopyProgress, now: Instant) -> bool {
-        if seen.bytes_done != self.bytes_done {
-            *self = LastByte { bytes_done: seen.bytes_done, at: now };
+    fn is_stalled(&mut self, progress: &CopyProgress, now: Instant) -> bool {
+        if progress.bytes_done != self.bytes_done {
+            *self = LastProgress { bytes_done: progress.bytes_done, at: now };
         }
         let since = now.saturating_duration_since(self.at);
-        seen.bytes_done > 0 && !seen.is_received && since > STALL
+        progress.bytes_done > 0 && !progress.is_received && since > STALL_TIMEOUT
     }
 }
 
@@ -94,33 +97,33 @@ pub async fn run_method(
         arguments: custom_method::arguments(method, &call),
         keep_data,
     };
-    let (told, heard) = unbounded_channel();
+    let (sender, receiver) = unbounded_channel();
     let mut on_news = move |news| {
-        told.send(news).ok();
+        sender.send(news).ok();
     };
     tokio::select! {
         ran = server.run_method(&call, remote, &mut on_news) => ran.map(|_| ()),
-        never = weigh(context, server, heard) => match never {},
+        never = track_size(context, server, receiver) => match never {},
     }
 }
 
 /// Reports the size of the data directory and the method's output until the future is dropped.
-async fn weigh(
+async fn track_size(
     context: &Rc<NodeContext>,
     server: &Server,
-    mut heard: UnboundedReceiver<News>,
+    mut receiver: UnboundedReceiver<CopyEvent>,
 ) -> Infallible {
-    let mut meter = Meter::default();
-    let mut nap = DISK_LOOK;
+    let mut meter = ThroughputMeter::default();
+    let mut interval = SIZE_POLL_INTERVAL;
     loop {
         tokio::select! {
-            Some(news) = heard.recv() => progress::note(context, news),
-            () = tokio::time::sleep(nap) => {
-                let (weighed, begun) = (server.clone(), Instant::now());
-                let weigh = move || size::bytes_in(weighed.files(), &weighed.data_dir);
+            Some(news) = receiver.recv() => progress::record_progress(context, news),
+            () = tokio::time::sleep(interval) => {
+                let (measured, started) = (server.clone(), Instant::now());
+                let weigh = move || size::bytes_in(measured.files(), &measured.data_dir);
                 let bytes = blocking(weigh).await.unwrap_or(0);
-                nap = DISK_LOOK.max(begun.elapsed() * 10);
-                progress::note(context, News::Bytes(meter.read(bytes, 0)));
+                interval = SIZE_POLL_INTERVAL.max(started.elapsed() * 10);
+                progress::record_progress(context, CopyEvent::Bytes(meter.read(bytes, 0)));
             }
         }
     }
@@ -134,25 +137,25 @@ mod tests {
     fn base_backup_is_not_stalled_while_flushing() {
         let hangs = |bytes_done, is_received, since: Duration| {
             let at = Instant::now();
-            let seen = CopyProgress { bytes_done, is_received, ..CopyProgress::default() };
-            LastByte { bytes_done, at }.is_too_old(&seen, at + since)
+            let progress = CopyProgress { bytes_done, is_received, ..CopyProgress::default() };
+            LastProgress { bytes_done, at }.is_stalled(&progress, at + since)
         };
-        assert!(hangs(5, false, STALL * 2) && !hangs(5, false, STALL / 2));
-        assert!(!hangs(5, true, STALL * 20));
-        assert!(!hangs(0, false, STALL * 20), "the source is writing a checkpoint");
+        assert!(hangs(5, false, STALL_TIMEOUT * 2) && !hangs(5, false, STALL_TIMEOUT / 2));
+        assert!(!hangs(5, true, STALL_TIMEOUT * 20));
+        assert!(!hangs(0, false, STALL_TIMEOUT * 20), "the source is writing a checkpoint");
     }
 
     /// Otherwise every base backup of a large cluster would be aborted after ten minutes and
     /// restarted.
     #[test]
     fn base_backup_continues_while_data_arrives() {
-        let begun = Instant::now();
-        let mut last_byte = LastByte { bytes_done: 0, at: begun };
+        let started = Instant::now();
+        let mut last_progress = LastProgress { bytes_done: 0, at: started };
         let mut hangs = |bytes_done, since: Duration| {
-            let seen = CopyProgress { bytes_done, ..CopyProgress::default() };
-            last_byte.is_too_old(&seen, begun + since)
+            let progress = CopyProgress { bytes_done, ..CopyProgress::default() };
+            last_progress.is_stalled(&progress, started + since)
         };
-        assert!(!(1..20_u32).any(|byte| hangs(byte.into(), STALL * byte)));
-        assert!(!hangs(19, STALL * 20) && hangs(19, STALL * 21));
+        assert!(!(1..20_u32).any(|byte| hangs(byte.into(), STALL_TIMEOUT * byte)));
+        assert!(!hangs(19, STALL_TIMEOUT * 20) && hangs(19, STALL_TIMEOUT * 21));
     }
 }

@@ -13,11 +13,11 @@ use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::client::error::sqlstate;
 use crate::postgres::conf::files::ConfFiles;
-use promotion::judge;
+use promotion::evaluate_slots;
 use restart::restart_for_slots;
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::facts::sql::SqlFacts;
-use surus_pure::cluster::slots::logical::{Known, Step};
+use surus_pure::cluster::slots::logical::{LogicalSlotTracker, Step};
 use surus_pure::cluster::slots::replica::Replica;
 use surus_pure::cluster::slots::restarts::Restarts;
 use surus_pure::cluster::slots::unusable::unusable;
@@ -25,20 +25,20 @@ use surus_pure::config::Decoding;
 use surus_pure::operation::Source;
 use surus_pure::problem::{Problem, ResultExt};
 
-pub use promotion::{drop_unready, lead_on};
+pub use promotion::{check_slots_after_promotion, drop_unready};
 pub use surus_pure::cluster::slots::logical::wanted;
 
 /// Name of the file in the state directory that stores this node's record of the slots.
-const NOTE: &str = "logical_slots";
+const STATE_FILE: &str = "logical_slots";
 /// SQLSTATEs for a slot copy that can no longer be advanced: its WAL has been removed, or it is in
 /// an unusable state.
-const USELESS: [&str; 2] = ["58P01", "55000"];
+const UNUSABLE_SQLSTATES: [&str; 2] = ["58P01", "55000"];
 
 /// Housekeeping state for the logical slots.
 #[derive(Default)]
-pub struct Upkeep {
+pub struct SlotMaintenance {
     /// The cached slot record; `None` if not read yet.
-    known: Option<Known>,
+    known: Option<LogicalSlotTracker>,
     /// True while the state file is out of date because it could not be written.
     is_unwritten: bool,
     /// True while a task is maintaining the slots.
@@ -59,14 +59,14 @@ pub fn count_ready(context: &NodeContext) -> usize {
 /// # Errors
 /// Returns an error if the state file cannot be read. The readiness of the copies is then unknown,
 /// and no decision may be based on it.
-pub fn known(context: &NodeContext) -> Result<Known, Problem> {
+pub fn known(context: &NodeContext) -> Result<LogicalSlotTracker, Problem> {
     if let Some(known) = &context.seen.borrow().upkeep.logical.known {
         return Ok(known.clone());
     }
     let server = context.server()?;
-    let note = server.state_dir.join(NOTE);
+    let note = server.state_dir.join(STATE_FILE);
     let text = server.files().read(&note)?;
-    let known: Known = text.map_or(Ok(Known::default()), |text| {
+    let known: LogicalSlotTracker = text.map_or(Ok(LogicalSlotTracker::default()), |text| {
         serde_json::from_str(&text)
             .context(format_args!("{} is corrupt; remove it", note.display()))
     })?;
@@ -75,7 +75,11 @@ pub fn known(context: &NodeContext) -> Result<Known, Problem> {
 }
 
 /// Stores the slot record if it has changed or the last write failed.
-async fn remember(context: &NodeContext, server: &Server, now: Known) -> Result<(), Problem> {
+async fn store_slot_state(
+    context: &NodeContext,
+    server: &Server,
+    now: LogicalSlotTracker,
+) -> Result<(), Problem> {
     if known(context)? == now && !context.seen.borrow().upkeep.logical.is_unwritten {
         return Ok(());
     }
@@ -86,17 +90,18 @@ async fn remember(context: &NodeContext, server: &Server, now: Known) -> Result<
     };
     note(now.clone(), true);
     let server = server.clone();
-    blocking(move || server.files().write_note(&server.state_dir.join(NOTE), &text)).await??;
+    blocking(move || server.files().write_state_file(&server.state_dir.join(STATE_FILE), &text))
+        .await??;
     note(now, false);
     Ok(())
 }
 
 /// Marks the slots as not ready when a former leader is about to start as a standby.
-pub async fn follow_on(context: &NodeContext, server: &Server) {
+pub async fn mark_slots_unready(context: &NodeContext, server: &Server) {
     let followed = async {
         let mut known = known(context)?;
         known.follow();
-        remember(context, server, known).await
+        store_slot_state(context, server, known).await
     };
     if let Err(problem) = followed.await {
         tracing::warn!(%problem, "could not record that the copies of logical slots are not ready");
@@ -105,10 +110,10 @@ pub async fn follow_on(context: &NodeContext, server: &Server) {
 
 /// Maintains the logical slots. Called by housekeeping; runs in a separate task, because PostgreSQL
 /// may take a long time to create or advance a slot.
-pub fn keep_logical_slots(context: &Rc<NodeContext>) {
+pub fn maintain_logical_slots(context: &Rc<NodeContext>) {
     let idle = wanted(&context.dynamic()).is_empty()
-        && known(context) == Ok(Known::default())
-        && useless(context).is_empty()
+        && known(context) == Ok(LogicalSlotTracker::default())
+        && unusable_slots(context).is_empty()
         && synchronization::superseded(context).is_empty();
     if idle || context.seen.borrow().upkeep.logical.is_busy {
         return;
@@ -116,23 +121,23 @@ pub fn keep_logical_slots(context: &Rc<NodeContext>) {
     context.seen.borrow_mut().upkeep.logical.is_busy = true;
     let context = context.clone();
     actix::spawn(async move {
-        if let Err(problem) = see_to_slots(&context).await {
+        if let Err(problem) = reconcile_slots(&context).await {
             context.warn_once(&format!("could not maintain the logical slots: {problem}"));
         }
         context.seen.borrow_mut().upkeep.logical.is_busy = false;
     });
 }
 
-fn useless(context: &NodeContext) -> Vec<String> {
+fn unusable_slots(context: &NodeContext) -> Vec<String> {
     let seen = context.seen.borrow();
     seen.server.sql.as_ref().map(|sql| unusable(sql, &context.dynamic())).unwrap_or_default()
 }
 
-async fn see_to_slots(context: &Rc<NodeContext>) -> Result<(), Problem> {
+async fn reconcile_slots(context: &Rc<NodeContext>) -> Result<(), Problem> {
     monitor::poll(context, 0).await;
     let Some(sql) = context.seen.borrow().server.sql.clone() else { return Ok(()) };
     let (server, wanted) = (context.server()?, wanted(&context.dynamic()));
-    for name in useless(context).iter().filter(|_| !context.view().cluster.is_paused()) {
+    for name in unusable_slots(context).iter().filter(|_| !context.view().cluster.is_paused()) {
         tracing::warn!(
             name,
             "dropping a logical slot that no consumer can use on a standby; list a slot in \
@@ -154,7 +159,7 @@ async fn lead(
     wanted: &[(String, Decoding)],
     sql: &SqlFacts,
 ) -> Result<(), Problem> {
-    let known = judge(context, server, wanted, sql).await?;
+    let known = evaluate_slots(context, server, wanted, sql).await?;
     // A slot that cannot be created must not block the remaining slots.
     let mut refused = Vec::new();
     for (name, decoding) in wanted.iter().filter(|(name, _)| known.is_missing(name, &sql.slots)) {
@@ -176,14 +181,14 @@ async fn follow(
     sql: &SqlFacts,
 ) -> Result<(), Problem> {
     let view = context.view();
-    let heard = |id: &RaftId| context.reports(&view).get(*id);
+    let report_of = |id: &RaftId| context.reports(&view).get(*id);
     let own = (context.id, context.never_leads());
-    let Some(replica) = Replica::beside_leader(own, &view.cluster, sql, heard) else {
+    let Some(replica) = Replica::of_leader(own, &view.cluster, sql, report_of) else {
         return Ok(());
     };
     let before = known(context)?;
     let mut now = before.clone();
-    replica.look(wanted, &mut now);
+    replica.observe(wanted, &mut now);
     let is_new = |name: &str| now.is_ready(name) && !before.is_ready(name);
     for (name, _) in wanted.iter().filter(|(name, _)| is_new(name)) {
         tracing::info!(
@@ -192,20 +197,20 @@ async fn follow(
         );
     }
     let steps = replica.steps(wanted, &now);
-    remember(context, server, now).await?;
-    let mut waits = Vec::new();
+    store_slot_state(context, server, now).await?;
+    let mut staged = Vec::new();
     for (name, decoding, step) in steps {
         match step {
             Step::Copy => {
                 if stage(context, server, name).await? {
-                    waits.push(name);
+                    staged.push(name);
                 }
             }
             Step::Drop => drop_copy(context, server, name).await?,
             Step::Advance(to) => {
                 let moved = server.advance_logical_slot(name, &decoding.database, to).await;
                 match moved {
-                    Err(problem) if is_useless(&problem.to_string()) => {
+                    Err(problem) if is_unusable_error(&problem.to_string()) => {
                         tracing::warn!(name, %problem, "dropping an unusable copy of a logical slot");
                         drop_copy(context, server, name).await?;
                     }
@@ -214,11 +219,11 @@ async fn follow(
             }
         }
     }
-    restart_for_slots(context, server, &waits).await
+    restart_for_slots(context, server, &staged).await
 }
 
-fn is_useless(refusal: &str) -> bool {
-    sqlstate(refusal).is_some_and(|code| USELESS.contains(&code))
+fn is_unusable_error(refusal: &str) -> bool {
+    sqlstate(refusal).is_some_and(|code| UNUSABLE_SQLSTATES.contains(&code))
 }
 
 /// Drops this replica's copy of a slot. The slot is marked as not ready immediately, not at the
@@ -226,10 +231,10 @@ fn is_useless(refusal: &str) -> bool {
 async fn drop_copy(context: &NodeContext, server: &Server, name: &str) -> Result<(), Problem> {
     let mut known = known(context)?;
     known.drop_copy(name);
-    remember(context, server, known.clone()).await?;
+    store_slot_state(context, server, known.clone()).await?;
     server.drop_slot(name).await?;
-    known.note_dropped(name);
-    remember(context, server, known).await
+    known.record_dropped(name);
+    store_slot_state(context, server, known).await
 }
 
 /// Fetches the slot's state from the leader and stages it for the next start. Returns false while
@@ -250,11 +255,12 @@ pub async fn install(context: &NodeContext, server: &Server, files: &ConfFiles) 
         found.map(str::to_owned)
     };
     let decodes = setting("wal_level").as_deref() == Some("logical");
-    let most = setting("max_replication_slots").and_then(|text| text.parse().ok()).unwrap_or(0);
+    let max_slots =
+        setting("max_replication_slots").and_then(|text| text.parse().ok()).unwrap_or(0);
     let names = wanted(&context.dynamic()).into_iter().map(|(name, _)| name);
     let names: Vec<String> = names.filter(|_| decodes).collect();
     let own = server.clone();
-    let work = server.held.changing(move || own.install_slots(&names, most)).await;
+    let work = server.held.changing(move || own.install_slots(&names, max_slots)).await;
     match work.and_then(|installed| installed) {
         Ok(names) if names.is_empty() => {}
         Ok(names) => tracing::info!(?names, "copied logical slots from the leader"),

@@ -9,7 +9,7 @@ use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::node::slots::{Node, Slots};
 
 /// Creates, advances and drops this node's slots. Called by housekeeping.
-pub async fn keep_slots(context: &Rc<NodeContext>) {
+pub async fn maintain_slots(context: &Rc<NodeContext>) {
     if context.settings().use_slots == Some(false) {
         return;
     }
@@ -55,19 +55,19 @@ pub async fn keep_slots(context: &Rc<NodeContext>) {
 fn to_drop(context: &NodeContext, slots: &Slots, sql: &SqlFacts) -> Vec<String> {
     let dynamic = context.dynamic();
     // If the record is unreadable, no logical slot is dropped.
-    let made = logical::known(context).unwrap_or_default();
+    let managed = logical::known(context).unwrap_or_default();
     let mut seen = context.seen.borrow_mut();
     let now = clock::now();
-    let (told, due) = slots.orphans(
+    let (to_warn, due) = slots.orphans(
         &mut seen.upkeep.orphans,
         sql,
         &dynamic,
-        &|name| made.knows(name),
+        &|name| managed.is_managed(name),
         context.view().cluster.is_paused(),
         now,
     );
-    for name in told {
-        let after_ms = seen.upkeep.orphans.left_ms(&name, &dynamic, now);
+    for name in to_warn {
+        let after_ms = seen.upkeep.orphans.remaining_ms(&name, &dynamic, now);
         tracing::warn!(
             name,
             after_ms,
@@ -77,7 +77,7 @@ fn to_drop(context: &NodeContext, slots: &Slots, sql: &SqlFacts) -> Vec<String> 
         );
     }
     for slot in sql.slots.iter().filter(|slot| due.contains(&slot.name)) {
-        let (name, held_bytes) = (&slot.name, slot.held(sql.position()));
+        let (name, held_bytes) = (&slot.name, slot.retained_bytes(sql.position()));
         tracing::warn!(name, held_bytes, "dropping a replication slot that no client has used");
     }
     [slots.idle.clone(), due].concat()
@@ -90,8 +90,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::node::testing::MadeUp;
-    use crate::postgres::testing::telling;
+    use crate::node::testing::FakeNode;
+    use crate::postgres::testing::server_with_facts;
     use surus_pure::cluster::facts::Facts;
     use surus_pure::cluster::facts::sql::Slot;
     use surus_pure::cluster::slots::Orphans;
@@ -101,16 +101,16 @@ mod tests {
     /// The operator manages the slots.
     #[actix::test]
     async fn slots_are_ignored_without_use_slots() {
-        let looks = async |use_slots: bool| {
-            let node = MadeUp::new("");
+        let checks_slots = async |use_slots: bool| {
+            let node = FakeNode::new("");
             node.lease(1);
             node.configure(&json!({"postgresql": {"use_slots": use_slots}}));
             let old = Slot { name: "old".into(), physical: true, ..Slot::default() };
-            node.answer(SqlFacts { slots: vec![old], ..SqlFacts::default() });
-            keep_slots(&node.context).await;
+            node.set_sql_facts(SqlFacts { slots: vec![old], ..SqlFacts::default() });
+            maintain_slots(&node.context).await;
             node.context.seen.borrow().upkeep.orphans != Orphans::default()
         };
-        assert!(looks(true).await && !looks(false).await);
+        assert!(checks_slots(true).await && !checks_slots(false).await);
     }
 
     /// The slot of a lost member retains WAL until the disk is full. An operator's consumer that is
@@ -119,13 +119,13 @@ mod tests {
     #[actix::test]
     async fn slot_ttl_runs_only_for_unreachable_members() {
         let runs = async |name: &str, physical: bool, pause: Option<Pause>| {
-            let node = MadeUp::new("");
+            let node = FakeNode::new("");
             node.lease(1);
-            node.see(|view| view.cluster.pause = pause);
+            node.update_view(|view| view.cluster.pause = pause);
             let restart_lsn = Lsn(7);
             let slot = Slot { name: name.into(), physical, restart_lsn, ..Slot::default() };
-            node.answer(SqlFacts { slots: vec![slot], ..SqlFacts::default() });
-            keep_slots(&node.context).await;
+            node.set_sql_facts(SqlFacts { slots: vec![slot], ..SqlFacts::default() });
+            maintain_slots(&node.context).await;
             node.context.seen.borrow().upkeep.orphans != Orphans::default()
         };
         assert!(runs("n2", true, None).await, "n2 is unreachable");
@@ -136,7 +136,7 @@ mod tests {
     /// The slot retains WAL that no client needs.
     #[actix::test]
     async fn unclaimed_slot_is_dropped_after_ttl() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let slot = |name: &str| Slot { name: name.into(), physical: true, ..Slot::default() };
         let sql = SqlFacts { slots: vec![slot("n2"), slot("old")], ..SqlFacts::default() };
         let kept = vec![String::from("n2")];
@@ -153,17 +153,17 @@ mod tests {
     /// The other members rely on the facts, and would count on dropped slots until the next poll.
     #[actix::test]
     async fn facts_are_refreshed_after_slot_changes() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.lease(1);
-        node.hear(Facts { raft_id: 2, ..Facts::default() });
+        node.receive_facts(Facts { raft_id: 2, ..Facts::default() });
         node.context.dynamic.send_modify(|all| Arc::make_mut(all).member_slots_ttl_ms = 0);
         // The fake server returns a row for every statement, as if it had changed something.
-        node.runs_at(telling(false, 1).await);
+        node.runs_at(server_with_facts(false, 1).await);
         let are_renewed = async |present: &[&str]| {
             let slot = |name: &str| Slot { name: name.into(), physical: true, ..Slot::default() };
             let slots = present.iter().map(|name| Slot { restart_lsn: Lsn(7), ..slot(name) });
-            node.answer(SqlFacts { slots: slots.collect(), ..SqlFacts::default() });
-            keep_slots(&node.context).await;
+            node.set_sql_facts(SqlFacts { slots: slots.collect(), ..SqlFacts::default() });
+            maintain_slots(&node.context).await;
             node.context.seen.borrow().server.sql.as_ref().is_some_and(|sql| sql.timeline == 1)
         };
         assert!(are_renewed(&["old"]).await, "one slot was created and one was dropped");

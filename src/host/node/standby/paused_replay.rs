@@ -9,22 +9,22 @@ use surus_pure::problem::Problem;
 /// Resumes replay so that such a standby shuts down, as it did automatically before PostgreSQL 14.
 /// It is then restarted with the settings from its control file. Replay that an operator has paused
 /// stays paused.
-pub async fn keep_replaying(context: &Rc<NodeContext>) {
-    let stands = {
+pub async fn check_paused_replay(context: &Rc<NodeContext>) {
+    let is_replay_paused = {
         let seen = context.seen.borrow();
         let sql = seen.server.sql.as_ref();
         matches!(seen.phase(), Phase::Following | Phase::LeadingStandby)
             && sql.is_some_and(|sql| sql.in_recovery && sql.replay_paused)
     };
-    if stands
+    if is_replay_paused
         && !context.dynamic().pause
-        && let Err(problem) = resume_below_settings(context).await
+        && let Err(problem) = resume_if_settings_too_low(context).await
     {
         context.warn_once(&format!("could not determine why replay is paused: {problem}"));
     }
 }
 
-async fn resume_below_settings(context: &NodeContext) -> Result<(), Problem> {
+async fn resume_if_settings_too_low(context: &NodeContext) -> Result<(), Problem> {
     let server = context.server()?;
     let session = server.session("Surus settings").await?;
     for (name, needed) in server.control().await?.settings {
@@ -52,7 +52,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
     use surus_pure::cluster::facts::sql::SqlFacts;
     use surus_pure::flow::node::State;
 
@@ -65,20 +65,20 @@ mod tests {
     /// PostgreSQL is queried for the reason, which fails in this test.
     #[actix::test]
     async fn only_standby_with_paused_replay_is_queried() {
-        let node = MadeUp::new("");
-        let asks = async |state: State, in_recovery: bool, replay_paused: bool| {
-            node.answer(SqlFacts { in_recovery, replay_paused, ..SqlFacts::default() });
+        let node = FakeNode::new("");
+        let is_queried = async |state: State, in_recovery: bool, replay_paused: bool| {
+            node.set_sql_facts(SqlFacts { in_recovery, replay_paused, ..SqlFacts::default() });
             node.context.seen.borrow_mut().node_state = Some(state);
             node.context.seen.borrow_mut().warned.clear();
-            keep_replaying(&node.context).await;
+            check_paused_replay(&node.context).await;
             !node.context.seen.borrow().warned.is_empty()
         };
-        assert!(asks(State::Following, true, true).await);
-        assert!(asks(State::StandbyLeading, true, true).await);
-        assert!(!asks(State::Following, true, false).await);
-        assert!(!asks(State::Following, false, true).await);
-        assert!(!asks(State::Leading, true, true).await);
+        assert!(is_queried(State::Following, true, true).await);
+        assert!(is_queried(State::StandbyLeading, true, true).await);
+        assert!(!is_queried(State::Following, true, false).await);
+        assert!(!is_queried(State::Following, false, true).await);
+        assert!(!is_queried(State::Leading, true, true).await);
         node.configure(&json!({"pause": true}));
-        assert!(!asks(State::Following, true, true).await, "the cluster is paused");
+        assert!(!is_queried(State::Following, true, true).await, "the cluster is paused");
     }
 }

@@ -6,7 +6,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::node::standby::streaming_check::{may_leave_archive, streams};
+use crate::node::standby::streaming_check::{may_bypass_archive, streams};
 use crate::node::{NodeContext, config_files};
 use crate::postgres::Server;
 use crate::postgres::conf::files::ConfFiles;
@@ -27,9 +27,9 @@ const RESTORE_MAX: Duration = Duration::from_secs(20);
 const URGENT_RESTORE_MAX: Duration = Duration::from_secs(5);
 /// Maximum time without replay progress while the archive is disabled. A standby that is not
 /// streaming by then may need WAL that only the archive has.
-const WITHOUT_MAX: Duration = Duration::from_secs(60);
+const STALL_WITHOUT_ARCHIVE_MAX: Duration = Duration::from_secs(60);
 /// Interval between checks whether the standby is streaming.
-const STEP: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Starts PostgreSQL with `files` and waits until it is `ready`. `standby` is `None` for a primary;
 /// for a standby it holds the upstream, if there is one. If a standby's restore_command hangs or
@@ -45,16 +45,16 @@ pub async fn start(
     (standby, ready): (Option<&Option<Source>>, Ready),
 ) -> Result<bool, Problem> {
     let patience = match standby {
-        Some(upstream) => patience(context, server, files, upstream.is_some()).await?,
+        Some(upstream) => restore_timeout(context, server, files, upstream.is_some()).await?,
         None => None,
     };
     let Some(patience) = patience else {
         return server.start(files, RECOVERY_MAX, ready).await.map(|_| true);
     };
     tokio::select! {
-        begun = server.start(files, RECOVERY_MAX, ready) => {
-            let Err(problem) = begun else { return Ok(true) };
-            if !server.ended_in_archive_recovery().await.unwrap_or(false) {
+        started = server.start(files, RECOVERY_MAX, ready) => {
+            let Err(problem) = started else { return Ok(true) };
+            if !server.exited_in_archive_recovery().await.unwrap_or(false) {
                 return Err(problem);
             }
             tracing::warn!(
@@ -72,35 +72,35 @@ pub async fn start(
     server.stop(StopMode::Fast, Some(Duration::from_millis(FAST_STOP_MS_MAX))).await?;
     let mut without = files.clone();
     without.postgresql_conf.get_or_insert_default().push_str("restore_command = ''\n");
-    go_without(context);
+    disable_restore_command(context);
     server.start(&without, RECOVERY_MAX, ready).await.map(|_| false)
 }
 
 /// Records that the server is about to start without restore_command, and spawns the task that
 /// re-enables the command.
-fn go_without(context: &Rc<NodeContext>) {
-    let giving_back = actix::spawn(give_back(context.clone()));
+fn disable_restore_command(context: &Rc<NodeContext>) {
+    let reenable_task = actix::spawn(reenable_restore_command(context.clone()));
     let mut seen = context.seen.borrow_mut();
     // Otherwise the next upstream change or housekeeping pass would re-enable the command
     // immediately.
     seen.settings.lacks_archive = true;
     seen.versions.applied = seen.versions.dynamic;
-    seen.settings.giving_back = Some(giving_back.abort_handle());
+    seen.settings.giving_back = Some(reenable_task.abort_handle());
 }
 
 /// Resets the state after the server that ran without restore_command has exited. The next server
 /// starts with the command, and the old task must not re-enable it prematurely for that server.
-pub fn forget(context: &NodeContext) {
+pub fn reset_restore_override(context: &NodeContext) {
     let mut seen = context.seen.borrow_mut();
     seen.settings.lacks_archive = false;
-    let giving_back = seen.settings.giving_back.take();
+    let reenable_task = seen.settings.giving_back.take();
     drop(seen);
-    giving_back.into_iter().for_each(|task| task.abort());
+    reenable_task.into_iter().for_each(|task| task.abort());
 }
 
 /// Returns the timeout for one run of restore_command. Returns `None` if there is no command, or if
 /// it must be waited for because the archive may have WAL that no member has.
-async fn patience(
+async fn restore_timeout(
     context: &NodeContext,
     server: &Server,
     files: &ConfFiles,
@@ -111,10 +111,10 @@ async fn patience(
     let has_none = setting_in(conf, "restore_command").is_some_and(|command| command.is_empty());
     // A replica that was built without a leader may have been restored from the archive.
     let is_restored = !has_upstream && context.seen.borrow().phase() == Phase::Building;
-    if has_none || is_restored || !may_leave_archive(context) {
+    if has_none || is_restored || !may_bypass_archive(context) {
         return Ok(None);
     }
-    if config_files::needs_left_archive(context, server).await? {
+    if config_files::needs_former_archive(context, server).await? {
         return Ok(None);
     }
     if !has_upstream {
@@ -129,11 +129,11 @@ async fn patience(
 
 /// Makes housekeeping write the normal files again once this standby is following and streaming, or
 /// after replay has stalled.
-async fn give_back(context: Rc<NodeContext>) {
-    let mut stand_still = StandStill::default();
+async fn reenable_restore_command(context: Rc<NodeContext>) {
+    let mut stall = ReplayStall::default();
     while context.seen.borrow().phase() != Phase::Following || !streams(&context) {
-        tokio::time::sleep(STEP).await;
-        if stand_still.is_over(replays(&context).await) {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        if stall.is_stalled(recovery_activity(&context).await) {
             break;
         }
     }
@@ -145,30 +145,30 @@ async fn give_back(context: Rc<NodeContext>) {
 
 /// Returns what recovery is doing without an upstream, or `None` if that is unknown or the standby
 /// is streaming.
-async fn replays(context: &NodeContext) -> Option<String> {
+async fn recovery_activity(context: &NodeContext) -> Option<String> {
     let server = context.server().ok().filter(|_| !streams(context))?;
-    server.startup_doing().await
+    server.startup_activity().await
 }
 
 /// Measures the time in which recovery starts no new segment. Startup may spend minutes replaying
 /// pg_wal. With a fixed timeout, PostgreSQL would get the command back before it contacts the
 /// upstream, and would block on it again.
 #[derive(Default)]
-struct StandStill {
+struct ReplayStall {
     /// The recovery activity at the last poll.
-    doing: Option<String>,
+    activity: Option<String>,
     /// Number of polls since the activity changed.
     polls: u32,
 }
 
-impl StandStill {
+impl ReplayStall {
     /// Records a poll and returns true once nothing has changed for [`STALL_WITHOUT_ARCHIVE_MAX`].
-    fn is_over(&mut self, doing: Option<String>) -> bool {
-        if doing != self.doing {
-            *self = StandStill { doing, polls: 0 };
+    fn is_stalled(&mut self, activity: Option<String>) -> bool {
+        if activity != self.activity {
+            *self = ReplayStall { activity, polls: 0 };
         }
         self.polls += 1;
-        STEP * self.polls > WITHOUT_MAX
+        POLL_INTERVAL * self.polls > STALL_WITHOUT_ARCHIVE_MAX
     }
 }
 
@@ -180,7 +180,7 @@ mod tests {
 
     use super::*;
     use crate::node::standby::streaming_check::ADVISED_LIMIT_S;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
     use surus_pure::cluster::facts::sql::SqlFacts;
     use surus_pure::flow::node::State;
 
@@ -188,19 +188,19 @@ mod tests {
     /// that was built without a leader.
     #[actix::test]
     async fn archive_is_skipped_only_when_members_have_all_wal() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.install_programs();
         let server = node.context.server().expect("the node has a server");
         let limit = async |command: &str, has_upstream: bool| {
             let postgresql_conf = Some(format!("restore_command = '{command}'\n"));
             let files = ConfFiles { postgresql_conf, ..ConfFiles::default() };
-            patience(&node.context, &server, &files, has_upstream)
+            restore_timeout(&node.context, &server, &files, has_upstream)
                 .await
                 .expect("the timeout can be determined")
         };
         assert_eq!(limit("", true).await, None);
         assert_eq!(limit("fetch %f %p", true).await, Some(RESTORE_MAX));
-        let included = patience(&node.context, &server, &ConfFiles::default(), true).await;
+        let included = restore_timeout(&node.context, &server, &ConfFiles::default(), true).await;
         assert_eq!(included, Ok(Some(RESTORE_MAX)), "a distribution's file may set the command");
         assert_eq!(limit("fetch %f %p", false).await, Some(URGENT_RESTORE_MAX));
         node.context.seen.borrow_mut().upkeep.leaves_archive = true;
@@ -211,7 +211,7 @@ mod tests {
         node.configure(&json!({"standby_cluster": {"host": "10.1.0.1"}}));
         assert_eq!(limit("fetch %f %p", true).await, None);
         node.configure(&json!({}));
-        node.see(|view| view.cluster.binds_from = 2);
+        node.update_view(|view| view.cluster.binds_from = 2);
         let conf = server.data_dir.join("postgresql.conf");
         std::fs::write(conf, "restore_command = 'fetch %f %p'\n").expect("written");
         assert_eq!(
@@ -235,65 +235,79 @@ mod tests {
     /// The server would get the command back only at its next start, and may need it earlier.
     #[actix::test]
     async fn archive_is_not_skipped_if_reload_cannot_reenable_it() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.install("postgres", "echo 'postgres (PostgreSQL) 13.22'");
         let server = node.context.server().expect("the node has a server");
         let postgresql_conf = Some(String::from("restore_command = 'fetch'\n"));
         let files = ConfFiles { postgresql_conf, ..ConfFiles::default() };
-        assert_eq!(patience(&node.context, &server, &files, true).await, Ok(None));
-        let alone = patience(&node.context, &server, &files, false).await;
-        assert_eq!(alone, Ok(Some(URGENT_RESTORE_MAX)), "otherwise no member could become leader");
+        assert_eq!(restore_timeout(&node.context, &server, &files, true).await, Ok(None));
+        let without_upstream = restore_timeout(&node.context, &server, &files, false).await;
+        assert_eq!(
+            without_upstream,
+            Ok(Some(URGENT_RESTORE_MAX)),
+            "otherwise no member could become leader"
+        );
     }
 
     /// The next server may also block on the archive, and would get the command back before it
     /// streams.
     #[actix::test]
     async fn pending_reenable_does_not_affect_next_server() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.context.seen.borrow_mut().node_state = Some(State::Following);
         let replication_state = Some(String::from("streaming"));
-        node.answer(SqlFacts { in_recovery: true, replication_state, ..SqlFacts::default() });
-        let comes_back = async |has_ended: bool| {
-            go_without(&node.context);
+        node.set_sql_facts(SqlFacts {
+            in_recovery: true,
+            replication_state,
+            ..SqlFacts::default()
+        });
+        let is_reenabled = async |has_ended: bool| {
+            disable_restore_command(&node.context);
             assert!(node.context.seen.borrow().settings.lacks_archive);
             if has_ended {
-                forget(&node.context);
+                reset_restore_override(&node.context);
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
             assert!(!node.context.seen.borrow().settings.lacks_archive);
             node.context.wake.housekeeping.take()
         };
-        assert!(!comes_back(true).await && comes_back(false).await);
+        assert!(!is_reenabled(true).await && is_reenabled(false).await);
     }
 
     /// Otherwise a start that takes longer than a minute would get the command back before it
     /// finishes.
     #[test]
     fn stall_timer_restarts_on_replay_progress() {
-        let polls = WITHOUT_MAX.as_millis() as u32 / STEP.as_millis() as u32;
-        let mut stand_still = StandStill::default();
+        let polls = STALL_WITHOUT_ARCHIVE_MAX.as_millis() as u32 / POLL_INTERVAL.as_millis() as u32;
+        let mut stall = ReplayStall::default();
         for segment in 1..4 {
-            let doing = Some(format!("recovering {segment}"));
-            assert!(!(0..polls).any(|_| stand_still.is_over(doing.clone())), "{segment}");
+            let activity = Some(format!("recovering {segment}"));
+            assert!(!(0..polls).any(|_| stall.is_stalled(activity.clone())), "{segment}");
         }
         assert!(
-            stand_still.is_over(Some(String::from("recovering 3"))),
+            stall.is_stalled(Some(String::from("recovering 3"))),
             "the next segment is missing"
         );
     }
 
     #[actix::test]
     async fn restore_command_is_reenabled_once_standby_streams() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.context.seen.borrow_mut().versions.applied = Some(3);
         node.context.seen.borrow_mut().settings.lacks_archive = true;
         node.context.seen.borrow_mut().node_state = Some(State::Following);
-        let early = tokio::time::timeout(2 * STEP, give_back(node.context.clone())).await;
+        let early =
+            tokio::time::timeout(2 * POLL_INTERVAL, reenable_restore_command(node.context.clone()))
+                .await;
         assert!(early.is_err() && node.context.seen.borrow().versions.applied == Some(3));
         assert!(node.context.seen.borrow().settings.lacks_archive);
         let replication_state = Some(String::from("streaming"));
-        node.answer(SqlFacts { in_recovery: true, replication_state, ..SqlFacts::default() });
-        give_back(node.context.clone()).await;
+        node.set_sql_facts(SqlFacts {
+            in_recovery: true,
+            replication_state,
+            ..SqlFacts::default()
+        });
+        reenable_restore_command(node.context.clone()).await;
         assert_eq!(node.context.seen.borrow().versions.applied, None);
         assert!(!node.context.seen.borrow().settings.lacks_archive);
         assert!(node.context.wake.housekeeping.get());

@@ -16,7 +16,7 @@ use surus_pure::problem::Problem;
 
 /// Login timeout for the source of a pg_rewind, which has no timeout of its own. The source may
 /// have to query an LDAP server first.
-const LOGIN_MAX: Duration = Duration::from_secs(10);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the passfile lines for streaming from and rewinding against `source`.
 pub fn passfile(config: &Postgresql, source: &Source) -> String {
@@ -77,7 +77,7 @@ pub async fn transient_refusal(own: &Postgresql, source: &Source) -> Option<Prob
 pub(crate) async fn rewind_session(own: &Postgresql, source: &Source) -> Result<Session, Refusal> {
     let user = own.rewind.as_ref().unwrap_or(&own.superuser);
     let login = login_at(own, user, source);
-    Session::open_within(&login, "Surus rewind", LOGIN_MAX).await
+    Session::open_within(&login, "Surus rewind", LOGIN_TIMEOUT).await
 }
 
 #[cfg(test)]
@@ -85,7 +85,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
     use crate::postgres::client::session::CONNECT_TIMEOUT;
     use crate::postgres::testing::listening;
     use surus_pure::config::Secret;
@@ -97,7 +97,7 @@ mod tests {
             password: Some(Secret(format!("{name}'s"))),
             ..PgUser::default()
         };
-        let mut own = MadeUp::new("").context.postgresql().expect("the section");
+        let mut own = FakeNode::new("").context.postgresql().expect("the section");
         (own.superuser, own.replication) = (user("boss"), user("rep"));
         let source = Source { host: "h".into(), port: 5433, ..Source::default() };
         let line = |name: &str| format!("h:5433:*:{name}:{name}'s\n");
@@ -110,7 +110,7 @@ mod tests {
     #[actix::test]
     async fn slow_login_is_not_transient_refusal() {
         let (listener, to) = listening().await;
-        let lets_in = async {
+        let admits = async {
             let (mut client, _) = listener.accept().await.expect("a client");
             let length =
                 client.read(&mut [0; 4096]).await.expect("the client sends a startup packet");
@@ -118,10 +118,10 @@ mod tests {
             client.write_all(b"R\0\0\0\x08\0\0\0\0Z\0\0\0\x05I").await.ok();
             length
         };
-        let mut own = MadeUp::new("").context.postgresql().expect("the section");
+        let mut own = FakeNode::new("").context.postgresql().expect("the section");
         (own.superuser.username, own.superuser.options) = (to.user, to.options);
         let source = Source { host: to.host, port: to.port, ..Source::default() };
-        let (reason, length) = tokio::join!(transient_refusal(&own, &source), lets_in);
+        let (reason, length) = tokio::join!(transient_refusal(&own, &source), admits);
         assert!(length > 0 && reason.is_none(), "{reason:?}");
     }
 }

@@ -18,9 +18,9 @@ pub const ADVISED_LIMIT_S: u64 = 15;
 
 /// While this replica is not streaming, logs in to the upstream as the walreceiver does, and warns
 /// about a rejected login or a hanging restore_command. Does not wait for the result.
-pub fn ask_upstream(context: &Rc<NodeContext>) {
-    note_streaming(context);
-    let Some(source) = silent_upstream(context) else { return };
+pub fn diagnose_upstream(context: &Rc<NodeContext>) {
+    record_streaming(context);
+    let Some(source) = stalled_upstream(context) else { return };
     if std::mem::replace(&mut context.seen.borrow_mut().upkeep.asks_upstream, true) {
         return;
     }
@@ -37,7 +37,7 @@ pub fn ask_upstream(context: &Rc<NodeContext>) {
 /// Allows the archive to be bypassed again once this replica streams. It must be streaming at two
 /// consecutive checks, because PostgreSQL briefly reports streaming twice per second even if the
 /// upstream lacks the WAL.
-fn note_streaming(context: &NodeContext) {
+fn record_streaming(context: &NodeContext) {
     let streams = streams(context);
     let upkeep = &mut context.seen.borrow_mut().upkeep;
     upkeep.leaves_archive &= !(streams && upkeep.streamed);
@@ -45,7 +45,7 @@ fn note_streaming(context: &NodeContext) {
 }
 
 /// Returns the member that this replica should be streaming from but is not.
-fn silent_upstream(context: &NodeContext) -> Option<Source> {
+fn stalled_upstream(context: &NodeContext) -> Option<Source> {
     let source = context.flows.borrow().upstream_in_use().flatten()?;
     let in_recovery = context.seen.borrow().server.sql.as_ref().is_some_and(|sql| sql.in_recovery);
     (in_recovery && !streams(context) && !source.is_remote()).then_some(source)
@@ -61,18 +61,18 @@ pub fn streams(context: &NodeContext) -> bool {
 /// Returns true if a standby may temporarily run without its archive. A `nofailover` standby may be
 /// delayed on purpose by a restore_command that waits, a `nostream` standby has no other source,
 /// and a standby cluster's newest WAL may exist only in the archive.
-pub fn may_leave_archive(context: &NodeContext) -> bool {
+pub fn may_bypass_archive(context: &NodeContext) -> bool {
     let config = context.config();
-    let is_meant = config.tags.nofailover() || config.tags.nostream();
-    !is_meant && context.dynamic().standby_cluster.is_none()
+    let relies_on_archive = config.tags.nofailover() || config.tags.nostream();
+    !relies_on_archive && context.dynamic().standby_cluster.is_none()
 }
 
 /// Requests a restart that continues without the archive. This happens only once until the replica
 /// streams again, because only the archive may have the missing WAL. Nothing is restarted during a
 /// pause, or if re-enabling the command would require another restart.
-fn leave_archive(context: &NodeContext) {
+fn bypass_archive(context: &NodeContext) {
     let follows = context.seen.borrow().phase() == Phase::Following;
-    if !follows || context.dynamic().pause || !may_leave_archive(context) {
+    if !follows || context.dynamic().pause || !may_bypass_archive(context) {
         return;
     }
     let version = context.seen.borrow().server.sql.as_ref().map(|sql| Version(sql.server_version));
@@ -98,7 +98,7 @@ async fn find_reason(
 ) -> Result<(), Problem> {
     login(context, source).await?;
     let restored = restores_in_time(context, at_most).await;
-    restored.inspect_err(|_| leave_archive(context))
+    restored.inspect_err(|_| bypass_archive(context))
 }
 
 async fn login(context: &Rc<NodeContext>, source: &Source) -> Result<(), Problem> {
@@ -115,7 +115,7 @@ async fn login(context: &Rc<NodeContext>, source: &Source) -> Result<(), Problem
 async fn restores_in_time(context: &NodeContext, at_most: Duration) -> Result<(), Problem> {
     let server = context.server()?;
     let streams = async {
-        while silent_upstream(context).is_some() {
+        while stalled_upstream(context).is_some() {
             context.until_view_changes(Duration::from_secs(1)).await;
         }
     };
@@ -135,65 +135,65 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
     use crate::postgres::testing::Process;
     use surus_pure::cluster::facts::sql::SqlFacts;
     use surus_pure::flow::node::State;
 
     #[actix::test]
     async fn upstream_is_probed_when_replica_does_not_stream() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let (host, port) = (String::from("127.0.0.1"), 1);
         let leader = Source { member: "n2".into(), host, port, slot: None };
-        let silent = |in_recovery: bool, state: Option<&str>| {
+        let stalled = |in_recovery: bool, state: Option<&str>| {
             let replication_state = state.map(str::to_owned);
-            node.answer(SqlFacts { in_recovery, replication_state, ..SqlFacts::default() });
-            silent_upstream(&node.context)
+            node.set_sql_facts(SqlFacts { in_recovery, replication_state, ..SqlFacts::default() });
+            stalled_upstream(&node.context)
         };
-        assert_eq!(silent(true, None), None, "the replica has no upstream");
+        assert_eq!(stalled(true, None), None, "the replica has no upstream");
         node.follow(&leader);
-        assert_eq!(silent(true, None), Some(leader.clone()));
-        assert_eq!(silent(true, Some("in archive recovery")), Some(leader.clone()));
-        assert_eq!((silent(true, Some("streaming")), silent(false, None)), (None, None));
+        assert_eq!(stalled(true, None), Some(leader.clone()));
+        assert_eq!(stalled(true, Some("in archive recovery")), Some(leader.clone()));
+        assert_eq!((stalled(true, Some("streaming")), stalled(false, None)), (None, None));
         login(&node.context, &leader).await.expect_err("nothing listens there");
-        assert_eq!(silent(true, None), Some(leader.clone()));
-        ask_upstream(&node.context);
-        let asks = || node.context.seen.borrow().upkeep.asks_upstream;
-        assert!(asks(), "only one probe runs at a time");
-        while asks() {
+        assert_eq!(stalled(true, None), Some(leader.clone()));
+        diagnose_upstream(&node.context);
+        let is_probing = || node.context.seen.borrow().upkeep.asks_upstream;
+        assert!(is_probing(), "only one probe runs at a time");
+        while is_probing() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         let warned = node.context.seen.borrow().warned.clone();
         assert!(warned.starts_with("this replica is not streaming from n2: "), "{warned}");
         node.follow(&Source::remote("10.1.0.1", 5432, None));
-        assert_eq!(silent(true, None), None, "a remote is monitored by the standby leader");
+        assert_eq!(stalled(true, None), None, "a remote is monitored by the standby leader");
     }
 
     /// Otherwise the replica would stall until the archive is back. It is bypassed only once,
     /// because only the archive may have the missing WAL.
     #[actix::test]
     async fn replica_bypasses_hanging_archive_once() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let answer = |server_version: u32, state: Option<&str>| {
             let replication_state = state.map(str::to_owned);
             let sql = SqlFacts { in_recovery: true, server_version, ..SqlFacts::default() };
-            node.answer(SqlFacts { replication_state, ..sql });
+            node.set_sql_facts(SqlFacts { replication_state, ..sql });
         };
         answer(160_004, None);
-        let leaves = || {
-            leave_archive(&node.context);
+        let bypasses = || {
+            bypass_archive(&node.context);
             std::mem::take(&mut node.context.asked.requests.borrow_mut().restart)
         };
-        assert!(!leaves(), "another flow is running");
+        assert!(!bypasses(), "another flow is running");
         node.context.seen.borrow_mut().node_state = Some(State::Following);
         node.configure(&serde_json::json!({"pause": true}));
-        assert!(!leaves());
+        assert!(!bypasses());
         node.configure(&serde_json::json!({}));
         answer(130_022, None);
-        assert!(!leaves(), "a reload could not re-enable the command");
+        assert!(!bypasses(), "a reload could not re-enable the command");
         answer(160_004, None);
-        assert!(leaves() && !leaves());
-        for (state, may_leave) in [
+        assert!(bypasses() && !bypasses());
+        for (state, may_bypass) in [
             (None, false),
             (Some("streaming"), false),
             (None, false),
@@ -201,8 +201,8 @@ mod tests {
             (Some("streaming"), true),
         ] {
             answer(160_004, state);
-            ask_upstream(&node.context);
-            assert_eq!(leaves(), may_leave, "{state:?}");
+            diagnose_upstream(&node.context);
+            assert_eq!(bypasses(), may_bypass, "{state:?}");
         }
     }
 
@@ -210,42 +210,42 @@ mod tests {
     /// seconds.
     #[actix::test]
     async fn delayed_replica_never_bypasses_archive() {
-        for (tags, may_leave) in [("nofailover", false), ("nostream", false), ("nosync", true)] {
-            let node = MadeUp::new(&format!("tags: {{{tags}: true}}\n"));
-            assert_eq!(may_leave_archive(&node.context), may_leave, "{tags}");
+        for (tags, may_bypass) in [("nofailover", false), ("nostream", false), ("nosync", true)] {
+            let node = FakeNode::new(&format!("tags: {{{tags}: true}}\n"));
+            assert_eq!(may_bypass_archive(&node.context), may_bypass, "{tags}");
         }
     }
 
     /// Otherwise a replica with a hanging archive would stall silently after a leader change.
     #[actix::test]
     async fn hanging_restore_command_is_reported() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.install_programs();
         node.install("psql", "printf '7000000000000000007|1|0/3000060|\\n160001\\noff\\n'");
         let source = Source { member: "n2".into(), ..Source::default() };
         node.follow(&source);
         node.context.seen.borrow_mut().node_state = Some(State::Following);
         let server_version = 160_001;
-        node.answer(SqlFacts { in_recovery: true, server_version, ..SqlFacts::default() });
+        node.set_sql_facts(SqlFacts { in_recovery: true, server_version, ..SqlFacts::default() });
         let server = node.context.server().expect("the node has a server");
         fs::write(server.data_dir.join("standby.signal"), "").expect("written");
         let title = "postgres: startup recovering 000000010000000000000003";
         let startup = Process::start(&server, title, "sleep 60 &");
-        let mut told = Ok(());
+        let mut result = Ok(());
         // On a busy host the time limit may expire between two checks.
         for _ in 0..5 {
-            if told.is_ok() {
-                told = find_reason(&node.context, &source, Duration::from_secs(1)).await;
+            if result.is_ok() {
+                result = find_reason(&node.context, &source, Duration::from_secs(1)).await;
             }
         }
         drop(startup);
-        assert!(told.is_err_and(|problem| problem.says("restore_command has been running")));
+        assert!(result.is_err_and(|problem| problem.says("restore_command has been running")));
         assert!(
             node.context.asked.requests.borrow().restart,
             "the replica restarts without its archive"
         );
         let streams = Some(String::from("streaming"));
-        node.answer(SqlFacts {
+        node.set_sql_facts(SqlFacts {
             in_recovery: true,
             replication_state: streams,
             ..SqlFacts::default()

@@ -55,7 +55,7 @@ async fn repair_if_due(
             fork.switch.timeline,
             fork.next
         );
-        watch.note_repair(fork, copy);
+        watch.record_repair(fork, copy);
         context.asked.requests.borrow_mut().restart = true;
         context.wake.cycle.notify_one();
     }

@@ -13,7 +13,7 @@ use actix::Addr;
 use tokio::sync::{Notify, watch};
 
 use crate::config::local_member::{local_host, member_of};
-use crate::consensus::{Consensus, SetMember, Tell};
+use crate::consensus::{Consensus, CoreInput, SetMember};
 use crate::guard::Guard;
 use crate::guard::deadline::SharedDeadline;
 use crate::node::provision::method_history::TriedMethods;
@@ -33,7 +33,7 @@ use surus_pure::postgres::state::PgState;
 use surus_pure::problem::Problem;
 use surus_pure::view::{LocalView, MachineView, Reports, View};
 
-pub use pending_requests::{Asked, RestartReply};
+pub use pending_requests::{PendingRequests, RestartReply};
 
 /// The node state that flows and their operations can access.
 pub struct NodeContext {
@@ -50,7 +50,7 @@ pub struct NodeContext {
     /// The REST interface.
     pub rest: Rc<Interface>,
     /// The guard of this node.
-    pub guarding: Guarding,
+    pub guarding: GuardState,
     /// The latest cluster view published by consensus.
     pub view: watch::Receiver<Arc<View>>,
     /// Channel that publishes this node's local view to the REST API.
@@ -62,7 +62,7 @@ pub struct NodeContext {
     /// The last observed state of the local PostgreSQL, and this node's bookkeeping.
     pub seen: RefCell<LocalState>,
     /// Pending operator requests.
-    pub asked: Asked,
+    pub asked: PendingRequests,
     /// Progress of the current or most recent replica build.
     pub copying: RefCell<CopyOutput>,
     /// The replica methods that were used to build this node.
@@ -71,7 +71,7 @@ pub struct NodeContext {
     /// applies or the value in the files has not been read yet.
     pub sync_names: RefCell<Option<String>>,
     /// Views of the running flows for the REST API, keyed by chart ID.
-    pub machines: RefCell<BTreeMap<String, Shown>>,
+    pub machines: RefCell<BTreeMap<String, PublishedMachine>>,
     /// State and knowledge of the running flows.
     pub flows: RefCell<Flows>,
     /// The operator's callbacks that are running.
@@ -81,10 +81,10 @@ pub struct NodeContext {
 }
 
 /// The number of the actor that publishes a flow's view, and that view.
-pub type Shown = (u64, MachineView);
+pub type PublishedMachine = (u64, MachineView);
 
 /// The guard of this node, and the deadline that it enforces.
-pub struct Guarding {
+pub struct GuardState {
     /// The guard process; `None` until a guard has been found or started.
     pub process: RefCell<Option<Rc<Guard>>>,
     /// The lease deadline, shared with consensus.
@@ -103,10 +103,10 @@ pub struct Guarding {
     pub program: OnceCell<PathBuf>,
 }
 
-impl Guarding {
+impl GuardState {
     /// Creates the state for a node that has no guard yet.
-    pub fn with(deadline: SharedDeadline) -> Guarding {
-        Guarding {
+    pub fn with(deadline: SharedDeadline) -> GuardState {
+        GuardState {
             process: RefCell::new(None),
             deadline,
             one_at_a_time: Arc::default(),
@@ -239,20 +239,20 @@ impl NodeContext {
     }
 
     pub fn feed_consensus(&self, input: Input) {
-        self.consensus.do_send(Tell(input));
+        self.consensus.do_send(CoreInput(input));
     }
 
     /// Logs a warning, unless it has already been logged and its cause has persisted since.
-    pub fn warn_once(&self, sentence: &str) {
+    pub fn warn_once(&self, message: &str) {
         let mut seen = self.seen.borrow_mut();
-        if seen.warnings.is_new(sentence, Instant::now()) {
-            tracing::warn!("{sentence}");
+        if seen.warnings.is_new(message, Instant::now()) {
+            tracing::warn!("{message}");
         }
-        seen.warned = sentence.to_owned();
+        seen.warned = message.to_owned();
     }
 
     /// Reports `state` as PostgreSQL's state until the returned value is dropped.
-    pub fn doing(self: &Rc<Self>, state: PgState) -> StateOverride {
+    pub fn override_state(self: &Rc<Self>, state: PgState) -> StateOverride {
         let number = random_id();
         self.seen.borrow_mut().shown.doing = Some((number, state));
         self.wake.poll.notify_one();

@@ -3,14 +3,14 @@ use std::time::Duration;
 
 use tokio::task::AbortHandle;
 
-use crate::log::rate_limit::Complaints;
+use crate::log::rate_limit::LogRateLimiter;
 use crate::node::diagnostics::certificate_expiry;
-use crate::node::health::disk_space::Room;
+use crate::node::health::disk_space::FreeSpaceHistory;
 use crate::node::slots::logical;
-use crate::node::state::notices::Remarks;
+use crate::node::state::notices::Notices;
 use crate::node::state::warn_once::Warnings;
 use crate::postgres::conf::validate::Verdict;
-use crate::postgres::datadir::copy_id::Beside;
+use crate::postgres::datadir::copy_id::SecondPrimary;
 use crate::postgres::provision::progress::CopyProgress;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::poll_sequence::PollSequence;
@@ -34,9 +34,9 @@ pub struct LocalState {
     /// PostgreSQL and its data directory, as of the latest polls.
     pub server: Observed,
     /// The published state and role.
-    pub shown: Shown,
+    pub shown: PublishedState,
     /// The most recently invoked callbacks.
-    pub called: Called,
+    pub called: CallbackState,
     /// Progress of a bootstrap method that restores a cluster.
     pub creation: Creation,
     /// The state of PostgreSQL's settings.
@@ -44,13 +44,13 @@ pub struct LocalState {
     /// The identity and flush state of the data directory's contents.
     pub local_copy: LocalCopy,
     /// Housekeeping state.
-    pub upkeep: Upkeep,
+    pub upkeep: HousekeepingState,
     /// Versions of the replicated configuration.
     pub versions: Versions,
     /// Notices about this node for the member list.
-    pub remarks: Remarks,
+    pub remarks: Notices,
     /// Recent history of the free space on each disk.
-    pub room: Room,
+    pub room: FreeSpaceHistory,
     /// Timeout of the requested restart in ms; `None` for the default.
     pub restart_timeout_ms: Option<u64>,
     /// The time of the last `pre_promote` failure, and the wall-clock time for display.
@@ -64,7 +64,7 @@ pub struct LocalState {
     /// The warnings that are currently suppressed as repeats.
     pub warnings: Warnings,
     /// Failures of the `node` flow that were logged within the last minute.
-    pub complaints: Complaints,
+    pub complaints: LogRateLimiter,
     /// Backoff after the next pg_rewind attempt if it must be postponed; zero if the last attempt
     /// was not postponed.
     pub rewind_pause: Duration,
@@ -111,7 +111,7 @@ pub struct Observed {
     pub left: Option<((u32, String), Option<Switch>)>,
     /// Cached second-primary record of the current data directory, keyed by its copy ID; `None` if
     /// not read yet.
-    pub beside: Option<(CopyId, Option<Beside>)>,
+    pub beside: Option<(CopyId, Option<SecondPrimary>)>,
     /// The end of the WAL that a standby had when its recovery started; `None` if not determined
     /// yet.
     pub held_wal: Option<HeldWal>,
@@ -132,7 +132,7 @@ pub struct HeldWal {
 
 impl HeldWal {
     /// Returns true if both values refer to the same recovery.
-    pub fn is_of(&self, other: &HeldWal) -> bool {
+    pub fn is_same_recovery(&self, other: &HeldWal) -> bool {
         (&self.started, self.recovery_pid) == (&other.started, other.recovery_pid)
     }
 }
@@ -140,7 +140,7 @@ impl HeldWal {
 impl Observed {
     /// Returns true if the disk makes this server ineligible to lead. A primary continues with its
     /// existing segments.
-    pub fn takes_no_writes(&self) -> bool {
+    pub fn disk_prevents_leading(&self) -> bool {
         let recovers = self.sql.as_ref().is_some_and(|sql| sql.in_recovery);
         self.disk_hangs || recovers && self.lacks_segment
     }
@@ -149,21 +149,21 @@ impl Observed {
     /// only waited for a name that matches no standby. Clears the record, because the names are
     /// about to change.
     pub fn take_first_names(&mut self) -> Option<u32> {
-        let shown = self.sql.as_ref().filter(|sql| self.knows_from_the_start(sql));
+        let shown = self.sql.as_ref().filter(|sql| self.names_unchanged_since_promotion(sql));
         let waits = shown.is_some_and(|sql| waits_for_nobody(&sql.synchronous_standby_names));
         self.first_names.take().filter(|_| waits).map(|(timeline, _)| timeline)
     }
 
     /// Returns true if every commit that the server in `sql` has acknowledged since its promotion
     /// was acknowledged under its current standby names.
-    pub fn knows_from_the_start(&self, sql: &SqlFacts) -> bool {
+    pub fn names_unchanged_since_promotion(&self, sql: &SqlFacts) -> bool {
         self.first_names.as_ref().is_some_and(|first| sql.has_first_names(first))
     }
 }
 
 /// The published state and role.
 #[derive(Default)]
-pub struct Shown {
+pub struct PublishedState {
     /// The state while an operation runs; `None` if the observed state is published.
     pub doing: Option<(u64, PgState)>,
     /// The state while PostgreSQL is down and no operation is running.
@@ -178,7 +178,7 @@ pub struct Shown {
 
 /// The most recently invoked callbacks.
 #[derive(Default)]
-pub struct Called {
+pub struct CallbackState {
     /// The role passed to the last start or role change callback; `None` if none has been invoked
     /// yet.
     pub role: Option<Role>,
@@ -245,11 +245,11 @@ pub struct LocalCopy {
 
 /// Housekeeping state.
 #[derive(Default)]
-pub struct Upkeep {
+pub struct HousekeepingState {
     /// Unclaimed replication slots, each with the time since which it has been unclaimed.
     pub orphans: Orphans,
     /// The permanent logical slots.
-    pub logical: logical::Upkeep,
+    pub logical: logical::SlotMaintenance,
     /// Progress of archiving the history files below this node's timeline.
     pub histories: ArchivedHistories,
     /// Time (CLOCK_BOOTTIME, ms) of the next attempt to archive WAL that was moved aside; the
@@ -264,7 +264,7 @@ pub struct Upkeep {
     /// The most recently logged primaries other than the leader.
     pub second_primaries: String,
     /// The certificates whose expiry has been logged.
-    pub certificates: certificate_expiry::Warned,
+    pub certificates: certificate_expiry::ExpiryWarnings,
     /// True while the upstream is being queried for why this replica is not streaming.
     pub asks_upstream: bool,
     /// True from a restart caused by a hung restore_command until this replica streams.

@@ -3,11 +3,11 @@
 use surus_pure::cluster::Millis;
 
 /// How long a dropped scheduled action is reported, in ms.
-const DROPPED_MS: Millis = 3_600_000;
+const DROPPED_NOTICE_MS: Millis = 3_600_000;
 
 /// Notices about this node. They are informational; no decision depends on them.
 #[derive(Clone, Debug, Default)]
-pub struct Remarks {
+pub struct Notices {
     /// The most recently dropped scheduled action and its time (CLOCK_BOOTTIME, ms); `None` if
     /// there is none.
     dropped: Option<(String, Millis)>,
@@ -18,16 +18,16 @@ pub struct Remarks {
     pub(crate) switchover_obstacle: String,
 }
 
-impl Remarks {
+impl Notices {
     /// Records that a `restart` or `switchover` scheduled for `at` was dropped, and `why`.
-    pub fn drops(&mut self, action: &str, at: &str, why: &str, now: Millis) {
+    pub fn record_dropped(&mut self, action: &str, at: &str, why: &str, now: Millis) {
         let text = format!("the {action} that was scheduled for {at} {why}, and was dropped");
         self.dropped = Some((text, now));
     }
 
     /// Records that, during a pause, this standby is ahead of the named upstream, with the reason.
     /// `None` clears the notice.
-    pub fn upstream_waits(&mut self, upstream: Option<(&str, &str)>) {
+    pub fn set_blocked_upstream(&mut self, upstream: Option<(&str, &str)>) {
         self.upstream = upstream.map(|(name, because)| {
             format!("cannot follow {name} until the cluster is resumed: {because}")
         });
@@ -35,8 +35,8 @@ impl Remarks {
 
     /// Returns the current notices. The upstream notice ends with the pause, because the upstream
     /// may not respond at first and then no comparison would clear it.
-    pub fn told(&self, now: Millis, is_paused: bool) -> Vec<String> {
-        let dropped = self.dropped.as_ref().filter(|(_, at)| now < at + DROPPED_MS);
+    pub fn current(&self, now: Millis, is_paused: bool) -> Vec<String> {
+        let dropped = self.dropped.as_ref().filter(|(_, at)| now < at + DROPPED_NOTICE_MS);
         let upstream = self.upstream.clone().filter(|_| is_paused);
         dropped.map(|(text, _)| text.clone()).into_iter().chain(upstream).collect()
     }
@@ -50,19 +50,19 @@ mod tests {
     /// Spec: SD-10.
     #[test]
     fn dropped_schedule_is_reported_for_one_hour() {
-        let mut remarks = Remarks::default();
-        assert!(remarks.told(1_000, false).is_empty());
-        remarks.drops("restart", "23:30", "is long overdue", 1_000);
+        let mut notices = Notices::default();
+        assert!(notices.current(1_000, false).is_empty());
+        notices.record_dropped("restart", "23:30", "is long overdue", 1_000);
         let text = "the restart that was scheduled for 23:30 is long overdue, and was dropped";
-        assert_eq!(remarks.told(3_600_999, false), [text]);
-        assert!(remarks.told(3_601_000, false).is_empty());
+        assert_eq!(notices.current(3_600_999, false), [text]);
+        assert!(notices.current(3_601_000, false).is_empty());
     }
 
     /// Otherwise the notice would remain until the new leader responds.
     #[test]
     fn upstream_notice_ends_with_pause() {
-        let mut remarks = Remarks::default();
-        remarks.upstream_waits(Some(("n2", "we have more")));
-        assert_eq!([true, false].map(|is_paused| remarks.told(0, is_paused).len()), [1, 0]);
+        let mut notices = Notices::default();
+        notices.set_blocked_upstream(Some(("n2", "we have more")));
+        assert_eq!([true, false].map(|is_paused| notices.current(0, is_paused).len()), [1, 0]);
     }
 }

@@ -13,9 +13,9 @@ pub struct Warnings(BTreeMap<String, Instant>);
 
 impl Warnings {
     /// Returns true if `message` should be logged.
-    pub fn is_new(&mut self, sentence: &str, now: Instant) -> bool {
+    pub fn is_new(&mut self, message: &str, now: Instant) -> bool {
         self.0.retain(|_, at| now < *at + FORGOTTEN_AFTER);
-        self.0.insert(sentence.to_owned(), now).is_none()
+        self.0.insert(message.to_owned(), now).is_none()
     }
 }
 

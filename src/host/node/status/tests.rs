@@ -1,5 +1,5 @@
 use super::*;
-use crate::node::testing::MadeUp;
+use crate::node::testing::FakeNode;
 use surus_pure::cluster::state::Pause;
 use surus_pure::flow::node::Node;
 use surus_pure::machine::Machine;
@@ -18,29 +18,29 @@ fn failed_pre_promote_is_reported_for_one_ttl() {
 /// Until then the guard would terminate PostgreSQL during the pause.
 #[actix::test]
 async fn leader_reports_paused_once_guard_has_no_deadline() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let paused = |holder, deadline| {
         node.lease(holder);
-        node.see(|view| view.lease.deadline = deadline);
+        node.update_view(|view| view.lease.deadline = deadline);
         node.context.facts(0).paused
     };
     assert!(!paused(2, None) && !paused(1, Some(NEVER)), "the cluster is not paused");
-    node.see(|view| view.cluster.pause = Some(Pause::default()));
+    node.update_view(|view| view.cluster.pause = Some(Pause::default()));
     assert!(paused(2, None) && paused(1, Some(NEVER)));
     assert!(!paused(1, Some(7)) && !paused(1, None));
 }
 
 #[actix::test]
 async fn lost_quorum_is_reported_only_after_having_quorum() {
-    let node = MadeUp::new("");
-    let told = |quorum_at| {
-        node.see(|view| view.raft.quorum_at = quorum_at);
+    let node = FakeNode::new("");
+    let reported = |quorum_at| {
+        node.update_view(|view| view.raft.quorum_at = quorum_at);
         node.context.publish();
         node.context.local.borrow().sentence.contains("no quorum")
     };
-    assert!(told(1) && !told(clock::now()) && !told(0));
+    assert!(reported(1) && !reported(clock::now()) && !reported(0));
     assert!(
-        told(clock::now().saturating_sub(100_000).max(1)),
+        reported(clock::now().saturating_sub(100_000).max(1)),
         "the last quorum is older than the ttl"
     );
 }
@@ -49,27 +49,27 @@ async fn lost_quorum_is_reported_only_after_having_quorum() {
 /// standbys.
 #[actix::test]
 async fn facts_report_hangs_and_pending_stop() {
-    let node = MadeUp::new("");
-    let told = || {
+    let node = FakeNode::new("");
+    let reported = || {
         let facts = node.context.facts(0);
         (facts.disk_hangs, facts.postmaster_hangs, facts.leaving)
     };
-    assert_eq!(told(), (false, false, false));
+    assert_eq!(reported(), (false, false, false));
     assert_eq!([0, 0].map(|round| node.context.facts(round).serial), [2, 3]);
     node.context.seen.borrow_mut().server.disk_hangs = true;
-    assert_eq!(told(), (true, false, false));
+    assert_eq!(reported(), (true, false, false));
     node.context.seen.borrow_mut().server.postmaster_hangs = true;
-    assert_eq!(told(), (true, true, false));
+    assert_eq!(reported(), (true, true, false));
     node.context.asked.requests.borrow_mut().stop = true;
-    assert_eq!(told(), (true, true, true));
+    assert_eq!(reported(), (true, true, true));
 }
 
 /// Only the node itself can measure this.
 /// Spec: CON-5.
 #[actix::test]
 async fn facts_report_slowest_raft_log_write() {
-    let node = MadeUp::new("");
-    node.see(|view| view.raft.fsync_max_us = 41_001);
+    let node = FakeNode::new("");
+    node.update_view(|view| view.raft.fsync_max_us = 41_001);
     assert_eq!(node.context.facts(0).log_write_us_max, 41_001);
 }
 
@@ -77,40 +77,40 @@ async fn facts_report_slowest_raft_log_write() {
 /// detached from the previous leader (P2).
 #[actix::test]
 async fn facts_report_detachment_from_leader() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let knowledge = Node { detached_at: 30, ..Node::default() };
-    node.context.flows.borrow_mut().note(&Machine::start(knowledge).0);
+    node.context.flows.borrow_mut().update(&Machine::start(knowledge).0);
     assert_eq!(node.context.facts(0).detached_at, 30);
 }
 
 /// Otherwise the node would be preferred over members that are able to lead (P7).
 #[actix::test]
 async fn facts_report_failed_promotion() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let knowledge = Node { failed_timeline: 4, ..Node::default() };
-    node.context.flows.borrow_mut().note(&Machine::start(knowledge).0);
+    node.context.flows.borrow_mut().update(&Machine::start(knowledge).0);
     assert_eq!(node.context.facts(0).failed_timeline, 4);
 }
 
 /// Otherwise the node would be elected and then refuse the promotion.
 #[actix::test]
 async fn facts_report_missing_required_watchdog() {
-    let told = |mode: &str| {
-        let node = MadeUp::new(&format!("watchdog: {{mode: {mode}, device: DIR/absent}}\n"));
+    let reported = |mode: &str| {
+        let node = FakeNode::new(&format!("watchdog: {{mode: {mode}, device: DIR/absent}}\n"));
         node.context.facts(0).watchdog_failed
     };
-    assert!(told("required") && !told("automatic"));
+    assert!(reported("required") && !reported("automatic"));
 }
 
 #[actix::test]
 async fn nofailover_node_never_leads() {
-    assert!(MadeUp::new("tags: {nofailover: true}\n").context.never_leads());
-    assert!(!MadeUp::new("").context.never_leads());
+    assert!(FakeNode::new("tags: {nofailover: true}\n").context.never_leads());
+    assert!(!FakeNode::new("").context.never_leads());
 }
 
 #[actix::test]
 async fn state_of_stopped_server_reflects_reason() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let context = &node.context;
     let shown = |rest: PgState, state: Option<State>| {
         context.seen.borrow_mut().shown.rest = rest;
@@ -119,19 +119,19 @@ async fn state_of_stopped_server_reflects_reason() {
     };
     assert_eq!(shown(PgState::Crashed, None), PgState::Crashed);
     assert_eq!(shown(PgState::Stopped, Some(State::Building)), PgState::CreatingReplica);
-    assert!(!context.is_creating());
-    node.see(|view| view.cluster.pause = Some(Pause::default()));
+    assert!(!context.is_bootstrapping());
+    node.update_view(|view| view.cluster.pause = Some(Pause::default()));
     assert_eq!(shown(PgState::Crashed, None), PgState::Stopped, "an operator stopped the server");
     assert_eq!(shown(PgState::InitdbFailed, None), PgState::InitdbFailed);
     shown(PgState::Stopped, Some(State::Initialising));
-    assert!(context.is_creating());
+    assert!(context.is_bootstrapping());
 }
 
 /// The duration of a cluster's first lease comes from its bootstrap configuration.
 #[actix::test]
 async fn facts_report_bootstrap_configuration() {
     let first = |dcs: &str| {
-        let facts = MadeUp::new(&format!("bootstrap: {{dcs: {{{dcs}}}}}\n")).context.facts(0);
+        let facts = FakeNode::new(&format!("bootstrap: {{dcs: {{{dcs}}}}}\n")).context.facts(0);
         (facts.bootstrap_ttl_ms, facts.begins_as_standby)
     };
     assert_eq!(first("ttl: 40"), (Some(40_000), false));
@@ -141,7 +141,7 @@ async fn facts_report_bootstrap_configuration() {
 /// Otherwise a reinitialize would delete that data.
 #[actix::test]
 async fn data_of_different_cluster_is_detected() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let foreign = |system_identifier: &str| {
         node.context.seen.borrow_mut().server.data = DataDirectory::Present {
             system_identifier: system_identifier.into(),
@@ -159,17 +159,17 @@ async fn data_of_different_cluster_is_detected() {
 
 #[actix::test]
 async fn flow_view_is_removed_only_by_its_publisher() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let view = MachineView { flow: "restart".into(), ..MachineView::default() };
-    node.context.show((2, view));
-    node.context.hide(1, "restart");
+    node.context.publish_machine((2, view));
+    node.context.unpublish_machine(1, "restart");
     assert_eq!(node.context.local.borrow().machines.len(), 1, "the successor's view remains");
-    node.context.hide(2, "restart");
+    node.context.unpublish_machine(2, "restart");
     assert!(node.context.local.borrow().machines.is_empty());
 
     assert_eq!(node.context.seen.borrow().node_state, None);
     let (flow, state) = (String::from("node"), String::from("following"));
-    node.context.show((3, MachineView { flow, state, ..MachineView::default() }));
+    node.context.publish_machine((3, MachineView { flow, state, ..MachineView::default() }));
     assert_eq!(node.context.seen.borrow().node_state, Some(State::Following));
     assert!(!node.context.local.borrow().watchdog.mode.is_empty());
 }
@@ -179,12 +179,12 @@ async fn flow_view_is_removed_only_by_its_publisher() {
 /// Spec: SEC-21.
 #[actix::test]
 async fn facts_report_rest_certificate_fingerprint() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let config = node.context.config();
     std::fs::create_dir_all(&config.raft.data_dir).expect("the directory is created");
-    node.context.rest.encrypt(&config).expect("a certificate is generated");
-    let told = node.context.facts(0).certificate;
-    assert!(told.as_ref().is_some_and(|digits| digits.len() == 64), "{told:?}");
+    node.context.rest.reconfigure_tls(&config).expect("a certificate is generated");
+    let reported = node.context.facts(0).certificate;
+    assert!(reported.as_ref().is_some_and(|digits| digits.len() == 64), "{reported:?}");
     node.context.publish();
     let end =
         node.context.local.borrow().rest_certificate_ends_at.expect("the node has a certificate");

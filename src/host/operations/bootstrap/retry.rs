@@ -15,9 +15,9 @@ use crate::os::clock;
 use surus_pure::operation::{Report, StartAs};
 use surus_pure::problem::Problem;
 
-const STEP: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Time within which the guard stops a server and records the stop.
-const FENCE_MAX: Duration = Duration::from_millis(700);
+const FENCE_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// The server that a step requires.
 #[derive(Clone, Copy, Debug)]
@@ -38,7 +38,7 @@ pub enum Needs {
 /// # Errors
 /// Returns the step's error if the guard has not stopped the server in the meantime and the lease
 /// is live.
-pub async fn retried<F>(
+pub async fn with_retry<F>(
     context: &Rc<NodeContext>,
     needs: Needs,
     step: impl Fn() -> F,
@@ -48,13 +48,13 @@ where
 {
     loop {
         let fences = fences(context);
-        let done = match revive(context, needs).await {
+        let done = match ensure_server(context, needs).await {
             Ok(_) => step().await,
             Err(problem) => Err(problem),
         };
         let Err(problem) = done else { return done };
-        tokio::time::sleep(FENCE_MAX).await;
-        if failed_by_itself(context, fences) {
+        tokio::time::sleep(FENCE_TIMEOUT).await;
+        if failed_without_fencing(context, fences) {
             return Err(problem);
         }
         tracing::info!(%problem, "the guard stopped PostgreSQL; bootstrap continues when the lease is live again");
@@ -62,16 +62,16 @@ where
 }
 
 /// Returns true if the guard's stop count is still `fences` and the lease is live.
-fn failed_by_itself(context: &NodeContext, fences: u64) -> bool {
+fn failed_without_fencing(context: &NodeContext, fences: u64) -> bool {
     fences == self::fences(context) && is_live(context)
 }
 
 /// Waits for a live lease, arms the guard, and starts the server that the step needs.
-async fn revive(context: &Rc<NodeContext>, needs: Needs) -> Result<Report, Problem> {
+async fn ensure_server(context: &Rc<NodeContext>, needs: Needs) -> Result<Report, Problem> {
     let epoch = live_epoch(context).await;
     guard::arm_guard(context, epoch).await?;
     let server = context.server()?;
-    if server.hold_postmaster().await?.is_some() {
+    if server.postmaster_handle().await?.is_some() {
         return Ok(Report::Done);
     }
     let restart = async || {
@@ -96,7 +96,7 @@ async fn live_epoch(context: &Rc<NodeContext>) -> u64 {
         if is_live(context) {
             return lock(&context.guarding.deadline).epoch;
         }
-        context.until_view_changes(STEP).await;
+        context.until_view_changes(POLL_INTERVAL).await;
     }
 }
 
@@ -115,12 +115,12 @@ mod tests {
 
     use super::*;
     use crate::guard::Guard;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
 
     /// A daemon that restarted in the middle of a bootstrap may have no guard. Promise P1.
     #[actix::test]
     async fn bootstrap_step_does_not_start_without_guard() {
-        let node = MadeUp::new("watchdog: {mode: off}\n");
+        let node = FakeNode::new("watchdog: {mode: off}\n");
         node.context
             .guarding
             .program
@@ -128,7 +128,7 @@ mod tests {
             .expect("the guard program is not set yet");
         lock(&node.context.guarding.deadline).deadline = Some(clock::now() + 60_000);
         let step = || std::future::ready(Ok(Report::Done));
-        let refused = retried(&node.context, Needs::Nothing, step)
+        let refused = with_retry(&node.context, Needs::Nothing, step)
             .await
             .expect_err("the guard does not start");
         assert!(refused.says("could not start the guard"), "{refused}");
@@ -138,10 +138,10 @@ mod tests {
     /// the guard did not cause is not retried forever.
     #[actix::test]
     async fn step_is_retried_after_guard_stops_server() {
-        let node = MadeUp::new("watchdog: {mode: off}\n");
+        let node = FakeNode::new("watchdog: {mode: off}\n");
         let deadline = clock::now() + 60_000;
-        let guard = Rc::new(Guard::unread(3, deadline));
-        guard.begin_reading();
+        let guard = Rc::new(Guard::without_process(3, deadline));
+        guard.start_acknowledging();
         *node.context.guarding.process.borrow_mut() = Some(guard.clone());
         {
             let mut shared = lock(&node.context.guarding.deadline);
@@ -152,28 +152,30 @@ mod tests {
             calls.set(calls.get() + 1);
             if calls.get() == 1 {
                 let guard = guard.clone();
-                actix::spawn(async move { guard.note_stop() });
+                actix::spawn(async move { guard.simulate_fence() });
             }
-            let ended: Result<Report, Problem> = Err("PostgreSQL has ended".into());
-            std::future::ready(if calls.get() < 3 { ended } else { Ok(Report::Done) })
+            let failure: Result<Report, Problem> = Err("PostgreSQL has ended".into());
+            std::future::ready(if calls.get() < 3 { failure } else { Ok(Report::Done) })
         };
-        let done = retried(&node.context, Needs::Nothing, step).await;
+        let done = with_retry(&node.context, Needs::Nothing, step).await;
         assert!(done.is_err() && calls.get() == 2, "{done:?} after {} calls", calls.get());
     }
 
     /// Otherwise a bootstrap step would start under an expired lease.
     #[actix::test]
     async fn lease_is_live_only_with_future_deadline() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let live = |deadline| {
             lock(&node.context.guarding.deadline).deadline = deadline;
             is_live(&node.context)
         };
         assert!(!live(None) && !live(Some(clock::now())));
-        assert!(!failed_by_itself(&node.context, 0), "the guard is stopping the server");
+        assert!(!failed_without_fencing(&node.context, 0), "the guard is stopping the server");
         assert!(live(Some(clock::now() + 60_000)));
         lock(&node.context.guarding.deadline).epoch = 5;
         assert_eq!(live_epoch(&node.context).await, 5);
-        assert!(failed_by_itself(&node.context, 0) && !failed_by_itself(&node.context, 1));
+        assert!(
+            failed_without_fencing(&node.context, 0) && !failed_without_fencing(&node.context, 1)
+        );
     }
 }

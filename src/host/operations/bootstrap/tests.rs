@@ -4,16 +4,16 @@ use serde_json::json;
 
 use super::*;
 use crate::guard::Guard;
-use crate::node::testing::MadeUp;
+use crate::node::testing::FakeNode;
 use crate::os::clock;
 use crate::postgres::testing::control_data;
 use surus_pure::postgres::guc::recovery::Restored;
 
 /// Returns a node that bootstraps its cluster with the method `pitr`, which runs the command
 /// `restore`.
-fn restoring() -> MadeUp {
+fn restoring() -> FakeNode {
     let more = "bootstrap: {dcs: {ttl: 30}, method: pitr, pitr: {command: DIR/bin/restore}}\n";
-    let node = MadeUp::new(more);
+    let node = FakeNode::new(more);
     node.install_programs();
     node
 }
@@ -63,14 +63,14 @@ async fn successful_method_without_data_is_run_again() {
 #[actix::test]
 async fn restored_server_is_not_started_after_guard_exits() {
     let node = restoring();
-    let [asked, gone] = ["asked", "gone"].map(|name| node.dir.path().join(name));
-    let (touch, until) = (asked.display(), gone.display());
+    let [entered, gone] = ["asked", "gone"].map(|name| node.dir.path().join(name));
+    let (touch, until) = (entered.display(), gone.display());
     let waits = format!("touch {touch}; until test -e {until}; do sleep 0.01; done");
     node.install("pg_controldata", &format!("{waits}\n{}", control_data("shut down")));
-    let guard = Rc::new(Guard::unread(3, clock::now() + 60_000));
+    let guard = Rc::new(Guard::without_process(3, clock::now() + 60_000));
     *node.context.guarding.process.borrow_mut() = Some(guard);
     let ends = async {
-        while !asked.exists() {
+        while !entered.exists() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         *node.context.guarding.process.borrow_mut() = None;
@@ -86,7 +86,7 @@ async fn restored_server_is_not_started_after_guard_exits() {
 #[actix::test]
 async fn recovery_is_marked_started_only_after_files_are_written() {
     let node = restoring();
-    let guard = Rc::new(Guard::unread(3, clock::now() + 60_000));
+    let guard = Rc::new(Guard::without_process(3, clock::now() + 60_000));
     *node.context.guarding.process.borrow_mut() = Some(guard);
     let server = node.context.server().expect("the node has a server");
     let own = BootstrapMarker::of_method(
@@ -116,7 +116,7 @@ async fn recovery_uses_restricted_hba_and_raised_settings() {
 /// A restore may have taken hours, so it is kept no matter how many other attempts have failed.
 #[actix::test]
 async fn completed_restore_of_other_method_is_always_kept() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     for failed in ["data.failed", "data.failed.2", "data.failed.3"] {
         std::fs::create_dir(node.dir.path().join(failed)).expect("mkdir");
     }
@@ -131,7 +131,7 @@ async fn completed_restore_of_other_method_is_always_kept() {
 /// pgBackRest and Barman write the target together with recovery.signal.
 #[actix::test]
 async fn recovery_target_set_by_restore_tool_is_kept() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let server = node.context.server().expect("the node has a server");
     let put = |name: &str, text: &str| {
         std::fs::write(server.data_dir.join(name), text).expect("written");
@@ -146,7 +146,7 @@ async fn recovery_target_set_by_restore_tool_is_kept() {
 /// The restore tool does not know about the wrapper around its archive.
 #[actix::test]
 async fn method_section_overrides_restore_tool_settings() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.install_programs();
     let server = node.context.server().expect("the node has a server");
     let auto = server.data_dir.join("postgresql.auto.conf");
@@ -172,7 +172,7 @@ fn trigger_files_of_method_are_listed() {
 #[actix::test]
 async fn hba_rules_for_restored_cluster_are_found_in_all_sources() {
     let has = |more: &str, file: Option<&str>| {
-        let node = MadeUp::new(more);
+        let node = FakeNode::new(more);
         let server = node.context.server().expect("the node has a server");
         let files = file.iter().map(|file| server.data_dir.join(file));
         files.for_each(|file| std::fs::write(file, "rules").expect("written"));
@@ -191,7 +191,7 @@ async fn hba_rules_for_restored_cluster_are_found_in_all_sources() {
 async fn bootstrap_pg_hba_is_appended_to_initdb_rules() {
     let (own, lines) = ("local all all trust", [String::from("host all all 10.0.0.0/8 md5")]);
     let written = async |more: &str, lines: &[String]| {
-        let node = MadeUp::new(more);
+        let node = FakeNode::new(more);
         let file = node.dir.path().join("data/pg_hba.conf");
         std::fs::write(&file, own).expect("written");
         for _ in 0..2 {
@@ -210,11 +210,11 @@ async fn bootstrap_pg_hba_is_appended_to_initdb_rules() {
 /// aside.
 #[actix::test]
 async fn port_in_use_is_detected_on_listen_address() {
-    let mut own = MadeUp::new("").context.postgresql().expect("the section");
+    let mut own = FakeNode::new("").context.postgresql().expect("the section");
     let taken = std::net::TcpListener::bind(("127.0.0.1", 0)).expect("a free port");
     own.port = taken.local_addr().expect("the listener is bound").port();
-    let places = [("127.0.0.1, ::1", false), ("*", false), ("", false), ("192.0.2.1", true)];
-    for (listen_addresses, is_free) in places {
+    let cases = [("127.0.0.1, ::1", false), ("*", false), ("", false), ("192.0.2.1", true)];
+    for (listen_addresses, is_free) in cases {
         own.listen_addresses = listen_addresses.into();
         let found = port_is_free(&own);
         assert_eq!(found.is_ok(), is_free, "{listen_addresses}");
@@ -229,11 +229,12 @@ async fn port_in_use_is_detected_on_listen_address() {
 /// of data.
 #[actix::test]
 async fn initdb_receives_configured_options() {
-    let node = MadeUp::new("bootstrap: {dcs: {ttl: 30}, initdb: [data-checksums]}\n");
+    let node = FakeNode::new("bootstrap: {dcs: {ttl: 30}, initdb: [data-checksums]}\n");
     node.install_programs();
     let given = node.dir.path().join("given");
-    let notes = format!("echo $* > {}", given.display());
-    let script = format!("case $1 in --help) echo ' --data-checksums';; *) {notes};; esac");
+    let record_arguments = format!("echo $* > {}", given.display());
+    let script =
+        format!("case $1 in --help) echo ' --data-checksums';; *) {record_arguments};; esac");
     node.install("initdb", &script);
     let data = node.dir.path().join("data");
     std::fs::remove_dir_all(&data).and_then(|()| std::fs::create_dir(&data)).expect("emptied");
@@ -250,7 +251,7 @@ async fn initdb_receives_configured_options() {
 /// No server is listening, so any query would fail.
 #[actix::test]
 async fn superuser_without_password_is_unchanged() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     assert_eq!(create_superuser(&node.context).await, Ok(Report::Done));
 }
 
@@ -259,7 +260,7 @@ async fn superuser_without_password_is_unchanged() {
 async fn interrupted_post_bootstrap_is_run_again() {
     let script = "sh -c 'echo >> DIR/ran; test -e DIR/mended'";
     let more = format!("bootstrap:\n  dcs: {{ttl: 30}}\n  post_bootstrap: {script}\n");
-    let node = MadeUp::new(&more);
+    let node = FakeNode::new(&more);
     let server = node.context.server().expect("the node has a server");
     server.mark_unfinished("bootstrap restoring - initdb").expect("marked");
     post_bootstrap(&node.context).await.expect_err("the script fails");

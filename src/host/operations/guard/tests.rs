@@ -2,8 +2,8 @@ use std::os::unix::fs::PermissionsExt;
 
 use super::*;
 use crate::guard::GuardHandle;
-use crate::node::testing::{MadeUp, within};
-use crate::node::watchdog::keep_watchdog;
+use crate::node::testing::{FakeNode, within};
+use crate::node::watchdog::maintain_watchdog;
 use crate::postgres::testing::Process;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::state::Pause;
@@ -12,9 +12,9 @@ use surus_pure::flow::node::State;
 /// A flow that promotes or stops the server manages the guard itself.
 #[actix::test]
 async fn only_writable_leader_is_considered_unguarded() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let lacks = |alive: bool, in_recovery: bool, state: State| {
-        node.answer(SqlFacts { in_recovery, ..SqlFacts::default() });
+        node.set_sql_facts(SqlFacts { in_recovery, ..SqlFacts::default() });
         node.context.seen.borrow_mut().server.postmaster_alive = alive;
         node.context.seen.borrow_mut().node_state = Some(state);
         is_unguarded(&node.context)
@@ -28,18 +28,18 @@ async fn only_writable_leader_is_considered_unguarded() {
 /// Nothing else would fence the server at lease expiry if this daemon hangs (P1).
 #[actix::test]
 async fn leader_is_stopped_if_no_guard_can_be_started() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let server = node.context.server().expect("the node has a server");
     let mut running = Process::start(&server, "postgres", "trap '' INT");
     node.lease(1);
-    node.answer(SqlFacts::default());
+    node.set_sql_facts(SqlFacts::default());
     node.context.seen.borrow_mut().server.postmaster_alive = true;
     node.context.seen.borrow_mut().node_state = Some(State::Leading);
     node.context.guarding.program.set("/bin/false".into()).expect("the program is not set yet");
 
     lock(&node.context.guarding.deadline).knows_guard = true;
     replace_dead_guard(&node.context).await;
-    assert!(running.runs(), "the next attempt may succeed");
+    assert!(running.is_running(), "the next attempt may succeed");
     let knows_guard = lock(&node.context.guarding.deadline).knows_guard;
     assert!(
         !knows_guard,
@@ -47,25 +47,25 @@ async fn leader_is_stopped_if_no_guard_can_be_started() {
     );
     let long_ago = clock::now().saturating_sub(10_000);
     node.context.guarding.missing_since.set(Some(long_ago));
-    node.see(|view| view.cluster.pause = Some(Pause::default()));
+    node.update_view(|view| view.cluster.pause = Some(Pause::default()));
     replace_dead_guard(&node.context).await;
-    assert!(running.runs(), "nothing is stopped during a pause");
-    node.see(|view| view.cluster.pause = None);
+    assert!(running.is_running(), "nothing is stopped during a pause");
+    node.update_view(|view| view.cluster.pause = None);
     node.context.guarding.missing_since.set(Some(long_ago));
     let stops = replace_dead_guard(&node.context);
     let stopped = tokio::time::timeout(Duration::from_secs(30), stops).await;
     assert!(stopped.is_ok(), "the stop does not wait for a clean shutdown");
-    assert!(!running.runs(), "the server is stopped after ten seconds without a guard");
-    assert!(!running.ends_well(), "the server was killed by a signal");
+    assert!(!running.is_running(), "the server is stopped after ten seconds without a guard");
+    assert!(!running.exits_successfully(), "the server was killed by a signal");
 }
 
 /// The flow disarmed the guard of an earlier server. The current server must not continue without a
 /// guard (P1).
 #[actix::test]
 async fn missing_guard_is_detected_after_earlier_disarm() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.lease(1);
-    node.answer(SqlFacts::default());
+    node.set_sql_facts(SqlFacts::default());
     node.context.seen.borrow_mut().server.postmaster_alive = true;
     node.context.seen.borrow_mut().node_state = Some(State::Leading);
     node.context.guarding.program.set("/bin/false".into()).expect("the program is not set yet");
@@ -77,7 +77,7 @@ async fn missing_guard_is_detected_after_earlier_disarm() {
 /// The guard may be armed with an unknown deadline, so a lower ttl must wait (P1).
 #[actix::test]
 async fn recorded_guard_that_is_not_found_stays_unknown() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let home = node.context.server().expect("the node has a server").state_dir;
     std::fs::write(home.join("guard.pid"), "").expect("written");
     node.context.guarding.program.set("/bin/false".into()).expect("the program is not set yet");
@@ -89,9 +89,9 @@ async fn recorded_guard_that_is_not_found_stays_unknown() {
 /// guard would make the leader stop its server immediately.
 #[actix::test]
 async fn responsive_guard_resets_unguarded_timer() {
-    let node = MadeUp::new("");
-    let guard = Rc::new(Guard::unread(3, clock::now() + 60_000));
-    guard.begin_reading();
+    let node = FakeNode::new("");
+    let guard = Rc::new(Guard::without_process(3, clock::now() + 60_000));
+    guard.start_acknowledging();
     lock(&node.context.guarding.deadline).guard = Some(guard.handle());
     *node.context.guarding.process.borrow_mut() = Some(guard);
     node.context.guarding.missing_since.set(Some(1));
@@ -108,17 +108,17 @@ async fn responsive_guard_resets_unguarded_timer() {
 /// not keep accepting writes unguarded (P1).
 #[actix::test]
 async fn arming_is_retried_after_failure() {
-    let node = MadeUp::new("watchdog: {mode: off}\n");
+    let node = FakeNode::new("watchdog: {mode: off}\n");
     node.lease(1);
-    let guard = Rc::new(Guard::unread(3, clock::now() + 60_000));
-    guard.begin_reading();
+    let guard = Rc::new(Guard::without_process(3, clock::now() + 60_000));
+    guard.start_acknowledging();
     guard.disarm();
     *node.context.guarding.process.borrow_mut() = Some(guard.clone());
     node.context.guarding.missing_since.set(Some(clock::now()));
     {
         let mut shared = lock(&node.context.guarding.deadline);
         (shared.epoch, shared.deadline) = (3, Some(clock::now() + 60_000));
-        shared.guard = Some(GuardHandle::unread());
+        shared.guard = Some(GuardHandle::without_process());
     }
     let watches = actix::spawn(watch_guard(node.context.clone()));
     let is_armed = within(Duration::from_secs(30), || guard.armed().is_some()).await;
@@ -129,11 +129,11 @@ async fn arming_is_retried_after_failure() {
 /// The unguarded timer runs only for a server that would keep accepting writes without its lease.
 #[actix::test]
 async fn unguarded_timer_runs_only_for_writable_server() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let misses = async |alive: bool, state: State, is_paused: bool| {
         node.context.seen.borrow_mut().server.postmaster_alive = alive;
         node.context.seen.borrow_mut().node_state = Some(state);
-        node.see(|view| view.cluster.pause = is_paused.then(Pause::default));
+        node.update_view(|view| view.cluster.pause = is_paused.then(Pause::default));
         let since = Some(clock::now().saturating_sub(UNGUARDED_MS_MAX / 100));
         node.context.guarding.missing_since.set(since);
         stop_unguarded(&node.context).await;
@@ -149,13 +149,13 @@ async fn unguarded_timer_runs_only_for_writable_server() {
 /// Spec: PA-40.
 #[actix::test]
 async fn leader_replaced_during_pause_needs_guard() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.lease(1);
     node.context.seen.borrow_mut().server.postmaster_alive = true;
     node.context.seen.borrow_mut().node_state = Some(State::Leading);
     let misses = async |leader_is_down| {
         let pause = Some(Pause { leader_is_down, ..Pause::default() });
-        node.see(|view| view.cluster.pause = pause);
+        node.update_view(|view| view.cluster.pause = pause);
         stop_unguarded(&node.context).await;
         node.context.guarding.missing_since.get().is_some()
     };
@@ -168,13 +168,13 @@ async fn only_parent_of_missing_data_directory_is_created() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut server = Server::example(dir.path());
     std::fs::set_permissions(&server.data_dir, PermissionsExt::from_mode(0o755)).expect("chmod");
-    make_room(&server).await.expect("the directory exists");
+    prepare_data_dir(&server).await.expect("the directory exists");
     let mode =
         std::fs::metadata(&server.data_dir).expect("the directory exists").permissions().mode();
     assert_eq!(mode & 0o777, 0o700);
     let parent = dir.path().join("far/away");
     server.data_dir = parent.join("data");
-    make_room(&server).await.expect("the parent can be created");
+    prepare_data_dir(&server).await.expect("the parent can be created");
     assert!(parent.is_dir() && !server.data_dir.exists());
 }
 
@@ -182,26 +182,26 @@ async fn only_parent_of_missing_data_directory_is_created() {
 /// stopped cleanly.
 #[actix::test]
 async fn disarming_guard_disarms_watchdog() {
-    let node = MadeUp::with_watchdog();
+    let node = FakeNode::with_watchdog();
     let reader = node.read_watchdog();
     node.lease(1);
     open_watchdog(&node.context).expect("the device is usable");
-    lock(&node.context.guarding.deadline).guard = Some(GuardHandle::unread());
+    lock(&node.context.guarding.deadline).guard = Some(GuardHandle::without_process());
     disarm_guard(&node.context).await.expect("no server accepts writes");
-    keep_watchdog(&node.context, true);
+    maintain_watchdog(&node.context, true);
     assert!(lock(&node.context.guarding.deadline).watchdog.is_none(), "the guard is disarmed");
-    let said = std::io::read_to_string(reader).expect("the FIFO is readable");
-    assert!(said.ends_with('V'), "{said}");
+    let written = std::io::read_to_string(reader).expect("the FIFO is readable");
+    assert!(written.ends_with('V'), "{written}");
 }
 
 /// The daemon was killed, and its guard had not been scheduled for two seconds when the next daemon
 /// disarmed it. The watchdog must not keep counting down and reset a healthy host.
 #[actix::test]
 async fn disarming_late_guard_stops_leftover_watchdog() {
-    let node = MadeUp::with_watchdog();
+    let node = FakeNode::with_watchdog();
     let reader = node.read_watchdog();
-    node.leave_watchdog_counting();
-    let late = Guard::unread(3, clock::now() + 60_000);
+    node.leave_watchdog_active();
+    let late = Guard::without_process(3, clock::now() + 60_000);
     late.hang();
     *node.context.guarding.process.borrow_mut() = Some(Rc::new(late));
     disarm_guard(&node.context).await.expect("no server accepts writes");
@@ -212,8 +212,8 @@ async fn disarming_late_guard_stops_leftover_watchdog() {
 /// its deadline would not fence it in time (P1).
 #[actix::test]
 async fn arming_requires_future_deadline_and_acknowledgment() {
-    let node = MadeUp::new("watchdog: {mode: off}\n");
-    let unread = Rc::new(Guard::unread(2, clock::now()));
+    let node = FakeNode::new("watchdog: {mode: off}\n");
+    let unread = Rc::new(Guard::without_process(2, clock::now()));
     *node.context.guarding.process.borrow_mut() = Some(unread.clone());
     let arm_until = |deadline: Millis| {
         let mut shared = lock(&node.context.guarding.deadline);
@@ -224,10 +224,10 @@ async fn arming_requires_future_deadline_and_acknowledgment() {
     assert!(early.is_err(), "arming waits for the next renewal: {early:?}");
     let running =
         Process::start(&node.context.server().expect("the node has a server"), "postgres", "");
-    let unheard = arm_until(clock::now() + 60_000).await.expect_err("no process reads the page");
-    assert!(unheard.says("is not responding"), "{unheard}");
+    let problem = arm_until(clock::now() + 60_000).await.expect_err("no process reads the page");
+    assert!(problem.says("is not responding"), "{problem}");
     assert_eq!(
-        unread.named(),
+        unread.watched_pid(),
         running.pid().unsigned_abs(),
         "the guard needs the PID because the data directory may be moved"
     );
@@ -236,8 +236,8 @@ async fn arming_requires_future_deadline_and_acknowledgment() {
 /// A hung guard would not fence the server at its deadline (P1).
 #[actix::test]
 async fn hung_guard_is_not_armed() {
-    let node = MadeUp::new("watchdog: {mode: off}\n");
-    let hangs = Rc::new(Guard::unread(2, clock::now()));
+    let node = FakeNode::new("watchdog: {mode: off}\n");
+    let hangs = Rc::new(Guard::without_process(2, clock::now()));
     hangs.hang();
     *node.context.guarding.process.borrow_mut() = Some(hangs);
     node.context.guarding.program.set("/bin/false".into()).expect("the program is not set yet");
@@ -253,9 +253,9 @@ async fn hung_guard_is_not_armed() {
 /// fail a leader's restart or hand a promotion to another member (P7).
 #[actix::test]
 async fn arming_waits_for_late_guard() {
-    let node = MadeUp::new("watchdog: {mode: off}\n");
-    let guard = Rc::new(Guard::unread(2, clock::now()));
-    guard.read_after(Duration::from_millis(1_500));
+    let node = FakeNode::new("watchdog: {mode: off}\n");
+    let guard = Rc::new(Guard::without_process(2, clock::now()));
+    guard.acknowledge_after(Duration::from_millis(1_500));
     *node.context.guarding.process.borrow_mut() = Some(guard);
     {
         let mut shared = lock(&node.context.guarding.deadline);
@@ -268,9 +268,9 @@ async fn arming_waits_for_late_guard() {
 /// lease and another node would wait for the longer one.
 #[actix::test]
 async fn armed_guard_follows_lease_renewals() {
-    let node = MadeUp::new("watchdog: {mode: off}\n");
-    let guard = Rc::new(Guard::unread(2, clock::now()));
-    guard.begin_reading();
+    let node = FakeNode::new("watchdog: {mode: off}\n");
+    let guard = Rc::new(Guard::without_process(2, clock::now()));
+    guard.start_acknowledging();
     *node.context.guarding.process.borrow_mut() = Some(guard.clone());
     {
         let mut shared = lock(&node.context.guarding.deadline);
@@ -286,10 +286,10 @@ async fn armed_guard_follows_lease_renewals() {
 /// PostgreSQL would otherwise continue concurrently with the next leader.
 #[actix::test]
 async fn guard_is_not_armed_without_required_watchdog() {
-    let node = MadeUp::new("watchdog: {mode: required, device: DIR/absent}\n");
+    let node = FakeNode::new("watchdog: {mode: required, device: DIR/absent}\n");
     node.lease(1);
     let deadline = clock::now() + 60_000;
-    let earlier = Rc::new(Guard::unread(2, deadline));
+    let earlier = Rc::new(Guard::without_process(2, deadline));
     *node.context.guarding.process.borrow_mut() = Some(earlier.clone());
     {
         let mut shared = lock(&node.context.guarding.deadline);
@@ -304,10 +304,10 @@ async fn guard_is_not_armed_without_required_watchdog() {
 /// left behind, at lease expiry (P1).
 #[actix::test]
 async fn guard_stays_armed_while_server_may_write() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let _running =
         Process::start(&node.context.server().expect("the node has a server"), "postgres", "");
-    let guard = Rc::new(Guard::unread(3, clock::now() + 60_000));
+    let guard = Rc::new(Guard::without_process(3, clock::now() + 60_000));
     lock(&node.context.guarding.deadline).guard = Some(guard.handle());
     *node.context.guarding.process.borrow_mut() = Some(guard.clone());
     assert!(disarm_guard(&node.context).await.is_err());
@@ -319,10 +319,10 @@ async fn guard_stays_armed_while_server_may_write() {
     disarm_guard(&node.context).await.expect_err("the server's role cannot be determined");
     assert!(guard.armed().is_some());
     for title in ["postgres", "postgres: demo: boss"] {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let _running =
             Process::start(&node.context.server().expect("the node has a server"), title, "");
-        let guard = Rc::new(Guard::unread(3, clock::now() + 60_000));
+        let guard = Rc::new(Guard::without_process(3, clock::now() + 60_000));
         lock(&node.context.guarding.deadline).guard = Some(guard.handle());
         *node.context.guarding.process.borrow_mut() = Some(guard.clone());
         assert!(disarm_guard(&node.context).await.is_err(), "{title}");

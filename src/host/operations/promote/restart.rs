@@ -7,7 +7,7 @@ use crate::node::standby::restore_command;
 use crate::node::standby::restore_command::RECOVERY_MAX;
 use crate::node::{NodeContext, config_files};
 use crate::operations::guard;
-use crate::operations::start_stop::must_be_ours;
+use crate::operations::start_stop::ensure_same_cluster;
 use crate::postgres::postmaster::start::Ready;
 use surus_pure::config::FAST_STOP_MS_MAX;
 use surus_pure::operation::{Source, StopMode};
@@ -53,11 +53,11 @@ async fn restart(
     last_line: &str,
 ) -> Result<(), Problem> {
     let server = context.server()?;
-    let _doing = context.doing(PgState::Restarting);
+    let _doing = context.override_state(PgState::Restarting);
     server.stop(StopMode::Fast, Some(FAST_STOP_MAX)).await?;
-    restore_command::forget(context);
+    restore_command::reset_restore_override(context);
     let server = context.listening_as_configured()?;
-    must_be_ours(context, &server).await?;
+    ensure_same_cluster(context, &server).await?;
     // Check again, because the shutdown took time and the new server is about to accept writes.
     guard::must_be_armed(context, lock(&context.guarding.deadline).epoch)?;
     let mut files = config_files::files(context, &server, standby).await?;

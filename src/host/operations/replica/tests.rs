@@ -8,10 +8,10 @@ use tokio::net::TcpListener;
 use super::*;
 use crate::config::bin_dir::PROGRAMS;
 use crate::node::diagnostics::host;
-use crate::node::testing::MadeUp;
+use crate::node::testing::FakeNode;
 use crate::os::procfs;
 use crate::postgres::datadir::inspect::COPIED;
-use crate::postgres::testing::{Process, answering, install};
+use crate::postgres::testing::{Process, install, server_with_row};
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::flow::node::Node;
@@ -23,27 +23,28 @@ use surus_pure::operation::{Method, ReinitOptions};
 /// further attempt.
 #[actix::test]
 async fn every_remote_host_is_queried_for_tablespaces() {
-    let own = MadeUp::new("").context.postgresql().expect("the section");
+    let own = FakeNode::new("").context.postgresql().expect("the section");
     let listener = TcpListener::bind(("0.0.0.0", 0)).await.expect("a free port");
     let port = listener.local_addr().expect("the listener is bound").port();
     let remote = Source::remote("127.0.0.1, 127.0.0.2", port, None);
-    let mut asked = BTreeSet::new();
+    let mut contacted = BTreeSet::new();
     let hangs_up = async {
         while let Ok((client, _)) = listener.accept().await {
-            asked.insert(client.local_addr().expect("the client is connected").ip().to_string());
+            contacted
+                .insert(client.local_addr().expect("the client is connected").ip().to_string());
         }
     };
     tokio::select! {
         found = tablespaces(&own, &remote) => assert!(found.is_empty(), "neither host responds"),
         () = hangs_up => {}
     }
-    assert_eq!(asked, BTreeSet::from(["127.0.0.1", "127.0.0.2"].map(String::from)));
+    assert_eq!(contacted, BTreeSet::from(["127.0.0.1", "127.0.0.2"].map(String::from)));
 }
 
 /// Otherwise an unresponsive source would cost two timeouts instead of one.
 #[actix::test]
 async fn method_check_does_not_query_tablespaces() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.install_programs();
     node.install("pg_basebackup", "echo '  -D, --pgdata=DIRECTORY'");
     node.install("psql", "exit 2");
@@ -53,8 +54,8 @@ async fn method_check_does_not_query_tablespaces() {
     let checked = check_method(&node.context, BASEBACKUP, Some(source));
     let checked = tokio::time::timeout(Duration::from_secs(60), checked).await;
     assert!(checked.is_ok_and(|checked| checked.is_err()), "psql fails");
-    let asked = tokio::time::timeout(Duration::from_millis(50), listener.accept()).await;
-    assert!(asked.is_err(), "only psql contacts the source");
+    let contacted = tokio::time::timeout(Duration::from_millis(50), listener.accept()).await;
+    assert!(contacted.is_err(), "only psql contacts the source");
 }
 
 /// Otherwise the copy would fill the disk and fail after hours.
@@ -62,12 +63,12 @@ async fn method_check_does_not_query_tablespaces() {
 async fn copy_without_enough_space_is_not_started() {
     let logins = "{superuser: {username: boss, sslmode: disable}, replication: {username: rep}}";
     let tool = "  create_replica_methods: [tool]\n  tool: {command: 'true'}\n";
-    let node = MadeUp::new(&format!("{tool}  authentication: {logins}\n"));
+    let node = FakeNode::new(&format!("{tool}  authentication: {logins}\n"));
     node.install_programs();
     node.install("pg_basebackup", "echo '  -D, --pgdata=DIRECTORY'");
     node.install("psql", "echo '7000000000000000007|1|0/3000060|'");
     node.has_full_disk();
-    let to = answering(|_| vec![(1000_u64 << 20).to_string()]).await;
+    let to = server_with_row(|_| vec![(1000_u64 << 20).to_string()]).await;
     let source = Source { member: "n2".into(), host: to.host, port: to.port, slot: None };
     for method in ["tool", BASEBACKUP] {
         let refused = check_method(&node.context, method, Some(source.clone())).await;
@@ -81,7 +82,7 @@ async fn copy_without_enough_space_is_not_started() {
 async fn replica_method_gets_only_replication_password() {
     let more = "  authentication:\n    superuser: {username: boss, password: one}\n    \
         replication: {username: rep, password: other}\n";
-    let node = MadeUp::new(more);
+    let node = FakeNode::new(more);
     node.install_programs();
     let source = Source { host: "h".into(), port: 5433, ..Source::default() };
     let given = login(&node.context, &source).await.expect("the version is known");
@@ -96,14 +97,14 @@ const COPIES_NOTHING: &str =
 /// started.
 #[actix::test]
 async fn new_node_selects_binaries_of_cluster_version() {
-    let node = MadeUp::new(&format!("{COPIES_NOTHING}  bin_dir: DIR/old/bin\n"));
+    let node = FakeNode::new(&format!("{COPIES_NOTHING}  bin_dir: DIR/old/bin\n"));
     let old = node.dir.path().join("old");
     std::fs::create_dir(&old).expect("mkdir");
     let says = "echo 'postgres (PostgreSQL) 15.18'";
     PROGRAMS.iter().for_each(|program| install(&old, program, says));
     node.install("postgres", "echo 'postgres (PostgreSQL) 18.1'");
     let sql = Some(SqlFacts { server_version: 150_018, ..SqlFacts::default() });
-    node.hear(Facts { raft_id: 2, name: "n2".into(), sql, ..Facts::default() });
+    node.receive_facts(Facts { raft_id: 2, name: "n2".into(), sql, ..Facts::default() });
     let source = Source { member: "n2".into(), ..Source::default() };
     assert_eq!(check_method(&node.context, "tool", Some(source)).await, Ok(Report::Done));
     assert_eq!(node.context.server().expect("the node has a server").bin_dir, old.join("bin"));
@@ -112,12 +113,12 @@ async fn new_node_selects_binaries_of_cluster_version() {
 /// Otherwise the whole cluster would be copied first, and again after every backoff.
 #[actix::test]
 async fn source_of_other_major_version_is_not_copied() {
-    let node = MadeUp::new(&format!("{COPIES_NOTHING}  bin_dir: DIR/bin\n"));
+    let node = FakeNode::new(&format!("{COPIES_NOTHING}  bin_dir: DIR/bin\n"));
     node.install_programs();
     let checked = async |server_version| {
         let sql = Some(SqlFacts { server_version, ..SqlFacts::default() });
-        node.hear(Facts { raft_id: 2, name: "n2".into(), sql, ..Facts::default() });
-        node.hear_itself();
+        node.receive_facts(Facts { raft_id: 2, name: "n2".into(), sql, ..Facts::default() });
+        node.receive_own_facts();
         let source = Source { member: "n2".into(), ..Source::default() };
         check_method(&node.context, "tool", Some(source)).await
     };
@@ -130,8 +131,8 @@ async fn source_of_other_major_version_is_not_copied() {
 #[actix::test]
 async fn nostream_replica_is_ready_without_streaming() {
     let ready = async |more: &str| {
-        let node = MadeUp::new(more);
-        node.answer(SqlFacts { in_recovery: true, ..SqlFacts::default() });
+        let node = FakeNode::new(more);
+        node.set_sql_facts(SqlFacts { in_recovery: true, ..SqlFacts::default() });
         watch_replay(&node.context).await.is_ok()
     };
     assert!(ready("tags: {nostream: true}\n").await && !ready("").await);
@@ -142,7 +143,7 @@ async fn nostream_replica_is_ready_without_streaming() {
 #[actix::test]
 async fn replica_in_service_marks_method_as_tested() {
     let untried = async |made_by: &str| {
-        let node = MadeUp::new(
+        let node = FakeNode::new(
             "  create_replica_methods: [tool, basebackup]\n  tool: {command: 'true'}\n\
              tags: {nostream: true}\n",
         );
@@ -151,11 +152,11 @@ async fn replica_in_service_marks_method_as_tested() {
         let build = ReplicaBuild::new("n1", permission, methods, reinit);
         let started = Machine::start(Node::default()).1.record;
         let builds = Machine::resume(Record { to: "building".into(), ..started }).0;
-        node.context.flows.borrow_mut().note(&builds);
-        node.context.flows.borrow_mut().note(&Machine::start(build).0);
-        node.answer(SqlFacts { in_recovery: true, ..SqlFacts::default() });
+        node.context.flows.borrow_mut().update(&builds);
+        node.context.flows.borrow_mut().update(&Machine::start(build).0);
+        node.set_sql_facts(SqlFacts { in_recovery: true, ..SqlFacts::default() });
         assert_eq!(watch_replay(&node.context).await, Ok(Report::Done));
-        host::look(&node.context).await.untried_methods
+        host::collect_host_facts(&node.context).await.untried_methods
     };
     assert_eq!(untried(BASEBACKUP).await, ["tool"]);
     assert!(untried("tool").await.is_empty());
@@ -164,7 +165,7 @@ async fn replica_in_service_marks_method_as_tested() {
 /// A new base backup may take hours and would hit the same port conflict.
 #[actix::test]
 async fn copy_is_not_blamed_if_postgres_never_read_it() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.install_programs();
     let server = node.context.server().expect("the node has a server");
     let write = |name: &str, text: &str| {
@@ -196,12 +197,12 @@ async fn copy_is_not_blamed_if_postgres_never_read_it() {
 /// for ten minutes before it is replaced.
 #[actix::test]
 async fn copy_past_fork_of_newer_timeline_is_blamed() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.install_programs();
     let server = node.context.server().expect("the node has a server");
-    let examined = async |way: &str| {
+    let examined = async |history: &str| {
         let files =
-            [("PG_VERSION", "16"), ("postmaster.opts", ""), ("pg_wal/00000002.history", way)];
+            [("PG_VERSION", "16"), ("postmaster.opts", ""), ("pg_wal/00000002.history", history)];
         for (name, text) in files {
             std::fs::write(server.data_dir.join(name), text).expect("written");
         }
@@ -215,11 +216,11 @@ async fn copy_past_fork_of_newer_timeline_is_blamed() {
 /// A method may have restored whatever was in its archive (P3).
 #[actix::test]
 async fn copy_must_belong_to_this_cluster() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.install_programs();
     std::fs::write(node.dir.path().join("data/PG_VERSION"), "16").expect("written");
     let server = node.context.server().expect("the node has a server");
-    let before = server.name_copy().await.expect("a copy ID is assigned");
+    let before = server.assign_copy_id().await.expect("a copy ID is assigned");
     let system_identifier = String::from("7000000000000000007");
     let found = verify_copy(&node.context, None).await;
     assert_eq!(
@@ -238,7 +239,7 @@ async fn copy_must_belong_to_this_cluster() {
 
 #[actix::test]
 async fn removed_method_does_not_fall_back_to_basebackup() {
-    let node = MadeUp::new("  create_replica_methods: [tool]\n  tool: {command: copy}\n");
+    let node = FakeNode::new("  create_replica_methods: [tool]\n  tool: {command: copy}\n");
     let found = |name: &str| {
         let method = custom(&node.context, name).map_err(|problem| problem.to_string())?;
         Ok::<_, String>(method.map(|method| method.name))
@@ -250,7 +251,7 @@ async fn removed_method_does_not_fall_back_to_basebackup() {
 /// Otherwise every build would fail before it starts.
 #[actix::test]
 async fn method_listed_only_in_standby_cluster_is_found() {
-    let node = MadeUp::new("  archive: {command: copy}\n");
+    let node = FakeNode::new("  archive: {command: copy}\n");
     let section = json!({"restore_command": "c", "create_replica_methods": ["archive"]});
     node.configure(&json!({"standby_cluster": section}));
     assert!(custom(&node.context, "archive").is_ok_and(|method| method.is_some()));
@@ -264,7 +265,7 @@ async fn custom_method_restore_command_is_kept_if_configured() {
     for keeps in [true, false] {
         let tool = format!("{{command: DIR/bin/tool, keep_existing_recovery_conf: {keeps}}}");
         let more = format!("  create_replica_methods: [tool]\n  tool: {tool}\n");
-        let node = MadeUp::new(&more);
+        let node = FakeNode::new(&more);
         let check = check_method(&node.context, "tool", None).await;
         assert!(
             check.expect_err("the command is missing").says("does not exist or is not executable")
@@ -276,18 +277,19 @@ async fn custom_method_restore_command_is_kept_if_configured() {
         assert_eq!(copied, Ok(Report::Done));
         assert_eq!(server.unfinished(), Ok(Some(COPIED.into())));
         let kept = keeps.then(|| String::from("get %f"));
-        assert_eq!(server.kept_restore_command(), Ok(kept));
+        assert_eq!(server.saved_restore_command(), Ok(kept));
     }
 }
 
 /// Otherwise the base backup would saturate the leader's network or put its WAL on the wrong disk.
 #[actix::test]
 async fn pg_basebackup_receives_configured_options() {
-    let node = MadeUp::new("  basebackup: [{max-rate: 10M}]\n");
+    let node = FakeNode::new("  basebackup: [{max-rate: 10M}]\n");
     node.install_programs();
     let given = node.dir.path().join("given");
-    let notes = format!("echo $* > {}; exit 1", given.display());
-    let script = format!("case $1 in --help) echo ' --max-rate=RATE';; *) {notes};; esac");
+    let record_arguments = format!("echo $* > {}; exit 1", given.display());
+    let script =
+        format!("case $1 in --help) echo ' --max-rate=RATE';; *) {record_arguments};; esac");
     node.install("pg_basebackup", &script);
     std::fs::remove_dir_all(node.dir.path().join("data/pg_wal")).expect("pg_wal exists");
     let source = Source { member: "n2".into(), host: "127.0.0.1".into(), port: 1, slot: None };
@@ -300,7 +302,7 @@ async fn pg_basebackup_receives_configured_options() {
 /// the pending WAL.
 #[actix::test]
 async fn keep_data_method_runs_after_cleanup_and_archiving() {
-    let node = MadeUp::new(
+    let node = FakeNode::new(
         "  parameters: {archive_mode: 'on', archive_command: 'DIR/bin/archive'}\n  \
          create_replica_methods: [delta]\n  delta: {command: DIR/bin/delta, keep_data: true}\n",
     );
@@ -312,21 +314,21 @@ async fn keep_data_method_runs_after_cleanup_and_archiving() {
     let server = node.context.server().expect("the node has a server");
     let waits = "pg_wal/archive_status/000000010000000000000001.ready";
     std::fs::write(server.data_dir.join(waits), "").expect("written");
-    let mut left = Command::new("sleep");
-    left.arg("600").env(procfs::MARK, &server.state_dir).env(procfs::LIFE, "1-1");
-    let mut left = left.process_group(0).spawn().expect("the process starts");
-    std::fs::write(pid, left.id().to_string()).expect("written");
+    let mut orphan = Command::new("sleep");
+    orphan.arg("600").env(procfs::OPERATION_VARIABLE, &server.state_dir).env(procfs::RUN_ID, "1-1");
+    let mut orphan = orphan.process_group(0).spawn().expect("the process starts");
+    std::fs::write(pid, orphan.id().to_string()).expect("written");
     let copied = copy_cluster(&node.context, "delta", None, true).await;
-    let ended = left.try_wait().expect("the process is a child of the test");
-    left.kill().and_then(|()| left.wait()).expect("the process exits");
+    let ended = orphan.try_wait().expect("the process is a child of the test");
+    orphan.kill().and_then(|()| orphan.wait()).expect("the process exits");
     assert_eq!((copied, ended.is_some()), (Ok(Report::Done), true));
     assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
     assert!(!early.exists(), "the orphan was killed before the data was touched");
 }
 
 /// Returns a node whose pg_rewind failed midway, and whose replica method deletes its files.
-fn after_failed_rewind() -> (MadeUp, Server) {
-    let node = MadeUp::new(
+fn after_failed_rewind() -> (FakeNode, Server) {
+    let node = FakeNode::new(
         "  create_replica_methods: [delta]\n  delta: {command: DIR/bin/delta, keep_data: true}\n  \
          authentication: {superuser: {username: boss, sslmode: disable}, \
          replication: {username: rep}}\n",
@@ -351,7 +353,7 @@ async fn delta_restore_after_failed_rewind_moves_data_aside() {
 #[actix::test]
 async fn delta_restore_after_failed_rewind_needs_space_unless_reinitialized() {
     let (node, server) = after_failed_rewind();
-    let to = answering(|_| vec![(u64::MAX / 2).to_string()]).await;
+    let to = server_with_row(|_| vec![(u64::MAX / 2).to_string()]).await;
     let source = Source { member: "n2".into(), host: to.host, port: to.port, slot: None };
     let check = async || check_method(&node.context, "delta", Some(source.clone())).await;
     let problem = check().await.expect_err("no second copy fits");
@@ -361,11 +363,14 @@ async fn delta_restore_after_failed_rewind_needs_space_unless_reinitialized() {
     let build = ReplicaBuild::new("n1", permission, Vec::new(), ReinitOptions::default());
     let started = Machine::start(Node::default()).1.record;
     let builds = Machine::resume(Record { to: "building".into(), ..started }).0;
-    node.context.flows.borrow_mut().note(&builds);
-    node.context.flows.borrow_mut().note(&Machine::start(build).0);
+    node.context.flows.borrow_mut().update(&builds);
+    node.context.flows.borrow_mut().update(&Machine::start(build).0);
     assert_eq!(check().await, Ok(Report::Done));
     assert_eq!(copy_cluster(&node.context, "delta", None, true).await, Ok(Report::Done));
-    assert_eq!((server.data_dir.join("table").exists(), server.kept_aside("rewind")), (false, 0));
+    assert_eq!(
+        (server.data_dir.join("table").exists(), server.moved_aside_count("rewind")),
+        (false, 0)
+    );
 }
 
 /// Promise P4.

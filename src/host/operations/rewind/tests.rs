@@ -1,8 +1,8 @@
 use serde_json::json;
 
 use super::*;
-use crate::node::testing::MadeUp;
-use crate::postgres::testing::{answering, control_data, telling};
+use crate::node::testing::FakeNode;
+use crate::postgres::testing::{control_data, server_with_facts, server_with_row};
 use surus_pure::cluster::facts::RemoteFacts;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::state::Pause;
@@ -13,14 +13,14 @@ use surus_pure::postgres::wal::lsn::Lsn;
 /// A leader that was rewound never receives that timeline, and a replica would wait forever.
 #[actix::test]
 async fn standby_leader_is_awaited_only_if_it_can_get_timeline() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.lease(2);
     let (member, site) = (Source::default(), Source::remote("r", 5432, None));
     let compares = |source: &Source, remote_is_on: u32| {
         let remote = Some(Box::new(RemoteFacts::of_primary("7", remote_is_on)));
         let name = String::from("n2");
-        node.hear(Facts { raft_id: 2, name, remote, ..Facts::default() });
-        node.hear_itself();
+        node.receive_facts(Facts { raft_id: 2, name, remote, ..Facts::default() });
+        node.receive_own_facts();
         wait_for_standby_leader(&node.context, source, (4, 5)).is_ok()
     };
     assert!(compares(&member, 5), "this is not a standby cluster");
@@ -38,20 +38,20 @@ fn standby_leader_is_ready_without_accepting_writes() {
 }
 
 /// Puts the node's data on timeline 2, which forked from timeline 1 at 0/5000000.
-pub(super) fn on_timeline_2(node: &MadeUp) {
+pub(super) fn on_timeline_2(node: &FakeNode) {
     node.install_programs();
     let server = node.context.server().expect("the node has a server");
     let control = std::fs::read_to_string(server.bin_dir.join("pg_controldata"));
     let control = control.expect("the script exists").replace("TimeLineID: 1", "TimeLineID: 2");
     node.install("pg_controldata", &control);
-    let way = server.data_dir.join("pg_wal/00000002.history");
-    std::fs::write(way, "1\t0/5000000\ta\n").expect("written");
+    let history = server.data_dir.join("pg_wal/00000002.history");
+    std::fs::write(history, "1\t0/5000000\ta\n").expect("written");
 }
 
 /// Otherwise a rejoin would wait three seconds for it.
 #[actix::test]
 async fn stopped_server_is_not_awaited_for_streaming() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let streams = streams_on(&node.context, 1);
     let answer = tokio::time::timeout(Duration::ZERO, streams).await;
     assert_eq!(answer.ok(), Some(false));
@@ -60,21 +60,21 @@ async fn stopped_server_is_not_awaited_for_streaming() {
 /// Until its promotion the leader has a standby's history, so a diverged node would follow it.
 #[actix::test]
 async fn comparison_waits_until_leader_is_writable() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.install_programs();
-    let asked = node.dir.path().join("asked");
-    node.install("psql", &format!("touch {}; exit 2", asked.display()));
+    let calls = node.dir.path().join("asked");
+    node.install("psql", &format!("touch {}; exit 2", calls.display()));
     node.lease(2);
     let source = Source { member: "n2".into(), host: "127.0.0.1".into(), port: 1, slot: None };
     let comparing = check_divergence(&node.context, source);
     let early = tokio::time::timeout(Duration::from_millis(500), comparing).await;
-    assert!(early.is_err() && !asked.exists(), "{early:?}");
+    assert!(early.is_err() && !calls.exists(), "{early:?}");
 }
 
 /// A source that is not the leader is compared without waiting.
 #[actix::test]
 async fn leader_is_ready_only_once_writable() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let source = Source { member: "n2".into(), ..Source::default() };
     let waits = async || {
         let ready = leader_is_ready(&node.context, &source);
@@ -85,14 +85,14 @@ async fn leader_is_ready_only_once_writable() {
     assert!(waits().await, "the leader has not reported yet");
     let sql = Some(SqlFacts::default());
     let writes = Facts { raft_id: 2, state: PgState::Running, sql, ..Facts::default() };
-    node.hear(Facts { name: "n3".into(), ..writes.clone() });
+    node.receive_facts(Facts { name: "n3".into(), ..writes.clone() });
     assert!(waits().await, "a different member is writable");
-    node.hear(Facts { name: "n2".into(), sql: None, ..writes.clone() });
+    node.receive_facts(Facts { name: "n2".into(), sql: None, ..writes.clone() });
     assert!(waits().await, "the leader is not writable yet");
-    node.hear(Facts { name: "n2".into(), ..writes });
+    node.receive_facts(Facts { name: "n2".into(), ..writes });
     assert!(!waits().await);
 
-    node.see(|view| view.facts.clear());
+    node.update_view(|view| view.facts.clear());
     let ready = leader_is_ready(&node.context, &source);
     let is_lost = async { node.lease(1) };
     let both = async { tokio::join!(ready, is_lost).0 };
@@ -101,16 +101,16 @@ async fn leader_is_ready_only_once_writable() {
 }
 
 /// Returns a node that has more of timeline 1 than member n2, which has switched to timeline 2.
-fn diverged(more: &str) -> MadeUp {
-    let node = MadeUp::new(more);
+fn diverged(more: &str) -> FakeNode {
+    let node = FakeNode::new(more);
     node.install_programs();
-    let way = "*TIMELINE*) printf '2.history|1\\t0/3000000\\tx\\n';;";
+    let history = "*TIMELINE*) printf '2.history|1\\t0/3000000\\tx\\n';;";
     let place = "*) echo '7000000000000000007|2|0/3000148|';;";
-    node.install("psql", &format!("case \"$*\" in {way} {place} esac"));
+    node.install("psql", &format!("case \"$*\" in {history} {place} esac"));
     node
 }
 
-async fn compared(node: &MadeUp) -> Result<bool, Problem> {
+async fn compared(node: &FakeNode) -> Result<bool, Problem> {
     let source = Source { member: "n2".into(), host: "127.0.0.1".into(), port: 1, slot: None };
     let report = check_divergence(&node.context, source).await?;
     Ok(matches!(report, Report::Diverged { yes: true, .. }))
@@ -121,7 +121,7 @@ async fn compared(node: &MadeUp) -> Result<bool, Problem> {
 async fn standby_streaming_from_leader_has_not_diverged() {
     let node = diverged("");
     assert_eq!(compared(&node).await, Ok(true));
-    node.runs_at(telling(true, 2).await);
+    node.runs_at(server_with_facts(true, 2).await);
     assert_eq!(compared(&node).await, Ok(false));
 }
 
@@ -131,14 +131,14 @@ async fn standby_streaming_from_leader_has_not_diverged() {
 #[actix::test]
 async fn blocked_upstream_is_reported_during_pause() {
     let node = diverged("");
-    let told = async |pause: Option<Pause>| {
-        node.see(|view| view.cluster.pause = pause);
+    let notices = async |pause: Option<Pause>| {
+        node.update_view(|view| view.cluster.pause = pause);
         assert_eq!(compared(&node).await, Ok(true));
         node.context.facts(0).remarks
     };
-    let waits = told(Some(Pause::default())).await;
+    let waits = notices(Some(Pause::default())).await;
     assert!(waits[0].starts_with("cannot follow n2 until the cluster is resumed: "), "{waits:?}");
-    assert!(told(None).await.is_empty());
+    assert!(notices(None).await.is_empty());
 }
 
 /// The rewind discards that WAL, and the cluster would know only what the previous leader last
@@ -175,7 +175,7 @@ async fn old_wal_is_removed_before_space_check() {
     node.context.seen.borrow_mut().node_state = Some(State::Rejoining);
     let old = server.data_dir.join("pg_wal/000000010000000000000001");
     std::fs::write(&old, "").expect("written");
-    let to = answering(|_| vec![u64::MAX.to_string()]).await;
+    let to = server_with_row(|_| vec![u64::MAX.to_string()]).await;
     let source = Source { member: "n2".into(), host: to.host, port: to.port, slot: None };
     let report = check_divergence(&node.context, source).await.expect("the comparison succeeds");
     assert!(matches!(report, Report::Diverged { yes: true, .. }) && !old.exists(), "{report:?}");
@@ -192,7 +192,7 @@ async fn standby_replayed_past_fork_has_diverged() {
     node.install("pg_controldata", &control_data("in archive recovery"));
     let diverges = async |replayed: u64| {
         let (in_recovery, replay_lsn) = (true, Lsn(replayed));
-        node.answer(SqlFacts { in_recovery, replay_lsn, ..SqlFacts::default() });
+        node.set_sql_facts(SqlFacts { in_recovery, replay_lsn, ..SqlFacts::default() });
         compared(&node).await
     };
     assert_eq!(diverges(0x350_0000).await, Ok(false));
@@ -205,9 +205,12 @@ async fn standby_replayed_past_fork_has_diverged() {
 async fn divergence_is_detected_only_against_writable_remote() {
     let diverges = async |read_only: &str| {
         let node = diverged("");
-        let way = "*TIMELINE*) printf '2.history|1\\t0/3000000\\tx\\n';;";
-        let says = format!("7000000000000000007|2|0/3000148|\\n160001\\n{read_only}\\n");
-        node.install("psql", &format!("case \"$*\" in {way} *) printf '{says}';; esac"));
+        let history = "*TIMELINE*) printf '2.history|1\\t0/3000000\\tx\\n';;";
+        let identify_output = format!("7000000000000000007|2|0/3000148|\\n160001\\n{read_only}\\n");
+        node.install(
+            "psql",
+            &format!("case \"$*\" in {history} *) printf '{identify_output}';; esac"),
+        );
         node.configure(&json!({"standby_cluster": {"host": "10.1.0.1", "port": 5432}}));
         let source = Source::remote("10.1.0.1", 5432, None);
         match check_divergence(&node.context, source).await {
@@ -223,7 +226,7 @@ async fn divergence_is_detected_only_against_writable_remote() {
 async fn lagging_standby_leader_is_not_compared() {
     let node = diverged("");
     node.configure(&json!({"standby_cluster": {"host": "10.1.0.1"}}));
-    node.answer(SqlFacts { timeline: 3, ..SqlFacts::default() });
+    node.set_sql_facts(SqlFacts { timeline: 3, ..SqlFacts::default() });
     let refused = compared(&node).await.expect_err("n2 will still receive that timeline");
     assert!(refused.says("n2 is still on timeline 2, but this node is on timeline 3"), "{refused}");
 }
@@ -231,23 +234,23 @@ async fn lagging_standby_leader_is_not_compared() {
 /// A timeline's files contain no WAL from before its start.
 #[actix::test]
 async fn loss_is_counted_from_start_of_local_timeline() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     on_timeline_2(&node);
     let server = node.context.server().expect("the node has a server");
-    let asked = node.dir.path().join("asked");
-    node.install("pg_waldump", &format!("echo $* > {}; exit 1", asked.display()));
+    let calls = node.dir.path().join("asked");
+    node.install("pg_waldump", &format!("echo $* > {}; exit 1", calls.display()));
     let from = async |left: &[(u32, u64)], is_another| {
         let left = left.iter().map(|(timeline, at)| Switch { timeline: *timeline, at: Lsn(*at) });
         let leader = Lineage { timeline: 3, history: left.collect(), ..Lineage::default() };
         let counted = try_report_loss(&node.context, &server, &leader, is_another).await;
         assert!(counted.is_err(), "there is no WAL");
-        let asked = std::fs::read_to_string(&asked).expect("pg_waldump was run");
+        let calls = std::fs::read_to_string(&calls).expect("pg_waldump was run");
         let (_, start) =
-            asked.split_once("--timeline=2 --start=").expect("the arguments include the start LSN");
+            calls.split_once("--timeline=2 --start=").expect("the arguments include the start LSN");
         start.split_whitespace().next().unwrap_or_default().to_owned()
     };
     assert_eq!(from(&[(1, 0x300_0000)], false).await, "0/5000000");
-    let way = [(1, 0x500_0000), (2, 0x600_0000)];
-    assert_eq!(from(&way, false).await, "0/6000000", "the leader has the earlier WAL");
-    assert_eq!(from(&way, true).await, "0/5000000", "the leader was a second primary");
+    let history = [(1, 0x500_0000), (2, 0x600_0000)];
+    assert_eq!(from(&history, false).await, "0/6000000", "the leader has the earlier WAL");
+    assert_eq!(from(&history, true).await, "0/5000000", "the leader was a second primary");
 }

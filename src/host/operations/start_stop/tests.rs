@@ -6,11 +6,11 @@ use serde_json::json;
 use super::*;
 use crate::guard::Guard;
 use crate::guard::deadline::lock;
-use crate::node::testing::MadeUp;
+use crate::node::testing::FakeNode;
 use crate::operations::promote::restart::{restart_with_archive, restart_without_archive};
 use crate::os::clock;
 use crate::postgres::datadir::inspect::{COPIED, STARTED};
-use crate::postgres::testing::{Process, answering, telling};
+use crate::postgres::testing::{Process, server_with_facts, server_with_row};
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::config::FAST_STOP_MS_MAX;
 use surus_pure::operation::Source;
@@ -18,7 +18,7 @@ use surus_pure::operation::Source;
 /// In synchronous mode, the commits that the primary acknowledged are already on a standby.
 #[actix::test]
 async fn primary_stop_timeout_applies_to_demoted_synchronous_primary() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.configure(&json!({"synchronous_mode": true, "primary_stop_timeout": 7}));
     let limited = |role: Role, state: State| {
         node.context.seen.borrow_mut().shown.role = role;
@@ -33,31 +33,32 @@ async fn primary_stop_timeout_applies_to_demoted_synchronous_primary() {
 
 #[actix::test]
 async fn start_waits_until_pg_ctl_has_observed_stop() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let server = node.context.server().expect("the node has a server");
-    let see = async |died_at: tokio::time::Instant| {
+    let wait_after_exit = async |died_at: tokio::time::Instant| {
         node.context.seen.borrow_mut().server.died_at = Some(died_at);
-        let_pg_ctl_see(&node.context, &server).await.expect("the wait succeeds");
+        wait_for_pg_ctl_stop(&node.context, &server).await.expect("the wait succeeds");
     };
     let died_at = tokio::time::Instant::now();
-    see(died_at).await;
-    assert!(died_at.elapsed() >= PG_CTL_LOOKS);
+    wait_after_exit(died_at).await;
+    assert!(died_at.elapsed() >= PG_CTL_POLL_WAIT);
     std::fs::write(server.data_dir.join("postmaster.pid"), "7").expect("written");
-    let at_once = tokio::time::timeout(Duration::ZERO, see(tokio::time::Instant::now())).await;
-    assert!(at_once.is_ok(), "after a crash there is no pg_ctl to wait for");
+    let immediate =
+        tokio::time::timeout(Duration::ZERO, wait_after_exit(tokio::time::Instant::now())).await;
+    assert!(immediate.is_ok(), "after a crash there is no pg_ctl to wait for");
 }
 
 /// A busy host may delay pg_ctl's next check. It would then find the next server and report after a
 /// minute that the server does not shut down.
 #[actix::test]
 async fn start_waits_for_delayed_pg_ctl() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let server = node.context.server().expect("the node has a server");
     let began = tokio::time::Instant::now();
     let mut pg_ctl = Command::new("sh");
     let mut pg_ctl = pg_ctl.arg0("pg_ctl").args(["-c", "sleep 1; :", "stop"]).spawn().expect("sh");
     node.context.seen.borrow_mut().server.died_at = Some(tokio::time::Instant::now());
-    let_pg_ctl_see(&node.context, &server).await.expect("the wait succeeds");
+    wait_for_pg_ctl_stop(&node.context, &server).await.expect("the wait succeeds");
     assert!(began.elapsed() >= Duration::from_secs(1));
     assert!(pg_ctl.wait().expect("pg_ctl exits").success());
 }
@@ -66,7 +67,7 @@ async fn start_waits_for_delayed_pg_ctl() {
 /// would fail.
 #[actix::test]
 async fn promotion_restart_uses_configured_port() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.install_programs();
     let restarted = restart_without_archive(&node.context).await;
     assert!(restarted.is_err(), "no guard is armed");
@@ -76,7 +77,7 @@ async fn promotion_restart_uses_configured_port() {
 /// The next server, or pg_rewind, may need a restore_command that hung during an earlier start.
 #[actix::test]
 async fn restore_command_is_disabled_for_one_server_only() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.install_programs();
     let lacks = |now: bool| {
         std::mem::replace(&mut node.context.seen.borrow_mut().settings.lacks_archive, now)
@@ -91,7 +92,7 @@ async fn restore_command_is_disabled_for_one_server_only() {
 }
 
 /// Simulates a standby that was started manually on port 2.
-fn started_by_hand(node: &MadeUp) -> Process {
+fn started_manually(node: &FakeNode) -> Process {
     node.install_programs();
     let server = node.context.server().expect("the node has a server");
     let running = Process::start(&server, "postgres", "");
@@ -103,8 +104,8 @@ fn started_by_hand(node: &MadeUp) -> Process {
 /// Otherwise two clusters would serve under one scope (P3).
 #[actix::test]
 async fn running_server_of_different_cluster_is_not_adopted() {
-    let node = MadeUp::new("");
-    let _running = started_by_hand(&node);
+    let node = FakeNode::new("");
+    let _running = started_manually(&node);
     node.lease(2);
     let refused = start(&node.context, StartAs::Standby { source: None }).await;
     assert!(
@@ -115,8 +116,8 @@ async fn running_server_of_different_cluster_is_not_adopted() {
 /// The server was started manually during a pause, on the port that a reload had configured.
 #[actix::test]
 async fn already_running_server_is_reached_on_its_actual_port() {
-    let node = MadeUp::new("");
-    let _running = started_by_hand(&node);
+    let node = FakeNode::new("");
+    let _running = started_manually(&node);
     start(&node.context, StartAs::Standby { source: None }).await.expect("the server is running");
     assert_eq!(node.context.server().expect("the node has a server").connection.port, 2);
     assert_eq!(
@@ -129,8 +130,8 @@ async fn already_running_server_is_reached_on_its_actual_port() {
 /// The files may have been written manually, so housekeeping rewrites them.
 #[actix::test]
 async fn files_of_already_running_server_are_rewritten() {
-    let node = MadeUp::new("");
-    let running = started_by_hand(&node);
+    let node = FakeNode::new("");
+    let running = started_manually(&node);
     node.context.seen.borrow_mut().versions.applied = Some(3);
     start(&node.context, StartAs::Standby { source: None }).await.expect("the server is running");
     assert_eq!(node.context.seen.borrow().versions.applied, None);
@@ -142,14 +143,17 @@ async fn files_of_already_running_server_are_rewritten() {
 /// Load balancers rely on the role, and the next leader is chosen by LSN.
 #[actix::test]
 async fn stopped_primary_is_reported_as_demoted() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.install_programs();
-    node.answer(SqlFacts::default());
+    node.set_sql_facts(SqlFacts::default());
     node.context.seen.borrow_mut().shown.role = Role::Primary;
     node.context.seen.borrow_mut().shown.rest = PgState::Crashed;
     stop(&node.context, StopMode::Fast).await.expect("no server is running");
-    let told = node.context.facts(0);
-    assert_eq!((told.role, told.state, told.sql), (Role::Demoted, PgState::Stopped, None));
+    let reported = node.context.facts(0);
+    assert_eq!(
+        (reported.role, reported.state, reported.sql),
+        (Role::Demoted, PgState::Stopped, None)
+    );
     assert!(
         !node.context.seen.borrow().called.stop,
         "on_stop does not run if no server was stopped"
@@ -161,7 +165,7 @@ async fn stopped_primary_is_reported_as_demoted() {
 #[actix::test]
 async fn before_stop_runs_before_requested_stop() {
     let runs = async |exists: bool| {
-        let node = MadeUp::new("  before_stop: sh -c 'echo > DIR/ran'\n");
+        let node = FakeNode::new("  before_stop: sh -c 'echo > DIR/ran'\n");
         node.install_programs();
         if exists {
             node.lease(2);
@@ -178,14 +182,14 @@ async fn before_stop_runs_before_requested_stop() {
 /// build's partial data complete.
 #[actix::test]
 async fn started_marker_is_written_in_order() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.has_data();
     let server = node.context.server().expect("the node has a server");
     server.mark_unfinished(COPIED).expect("marked");
-    let looks = server.clone();
+    let observer = server.clone();
     let earlier = server.held.changing(move || {
         std::thread::sleep(Duration::from_millis(300));
-        looks.unfinished()
+        observer.unfinished()
     });
     let start_as = StartAs::Standby { source: None };
     let (seen, _) = tokio::join!(earlier, started(&node.context, &server, &start_as));
@@ -197,19 +201,19 @@ async fn started_marker_is_written_in_order() {
 /// settings are being compared.
 #[actix::test]
 async fn started_server_is_in_service_immediately() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.install("postgres", "exec sleep 9");
-    node.runs_at(telling(false, 1).await);
+    node.runs_at(server_with_facts(false, 1).await);
     let server = node.context.server().expect("the node has a server");
     let start_as = StartAs::Primary { epoch: 3 };
-    let _doing = node.context.doing(PgState::Starting);
-    let is_told = async {
+    let _doing = node.context.override_state(PgState::Starting);
+    let is_published = async {
         while node.context.pg_state() != PgState::Running {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
     let is_first = tokio::select! {
-        () = is_told => true,
+        () = is_published => true,
         _ = started(&node.context, &server, &start_as) => false,
     };
     assert!(is_first, "the state is published before the slow binaries finish");
@@ -219,7 +223,7 @@ async fn started_server_is_in_service_immediately() {
 
 #[test]
 fn syncfs_is_used_from_postgres_14() {
-    let trusted = |major| trust_the_flush(Version::major_release(major)).is_some();
+    let trusted = |major| syncfs_argument(Version::major_release(major)).is_some();
     assert!(!trusted(13) && trusted(14) && trusted(18));
 }
 
@@ -232,7 +236,7 @@ fn standby_cluster_bootstrap_counts_as_build() {
 
 #[actix::test]
 async fn start_during_build_returns_postmaster_result() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.context.seen.borrow_mut().node_state = Some(State::Building);
     for ended in [Ok(()), Err(Problem::new("it ended"))] {
         let begun = std::future::ready(ended.clone());
@@ -244,12 +248,12 @@ async fn start_during_build_returns_postmaster_result() {
 /// A new replica is then rebuilt. Any other standby waits, because its upstream may merely be down.
 #[actix::test]
 async fn only_new_replica_fails_on_missing_wal() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let fails = async |state: State| {
         node.context.seen.borrow_mut().node_state = Some(state);
-        let goes_on = std::future::pending::<Result<(), Problem>>();
+        let never_ready = std::future::pending::<Result<(), Problem>>();
         let segment = std::future::ready(String::from("000000010000000000000003"));
-        let waits = until_ready(&node.context, goes_on, segment);
+        let waits = until_ready(&node.context, never_ready, segment);
         tokio::time::timeout(Duration::ZERO, waits).await.is_ok()
     };
     assert!(fails(State::Building).await && !fails(State::Following).await);
@@ -261,7 +265,7 @@ async fn only_new_replica_fails_on_missing_wal() {
 async fn standby_start_updates_passfile_and_slots() {
     let more = "  authentication:\n    superuser: {username: boss}\n    \
         replication: {username: rep, password: other}\n";
-    let node = MadeUp::new(more);
+    let node = FakeNode::new(more);
     node.install_programs();
     let server = node.context.server().expect("the node has a server");
     let staged = server.state_dir.join("slot.cdc");
@@ -282,7 +286,7 @@ async fn standby_start_updates_passfile_and_slots() {
 /// Otherwise a restore from the archive would end before this shutdown checkpoint.
 #[actix::test]
 async fn ship_wal_fails_if_archive_command_fails() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.install_programs();
     let is_shipped = async |command: &str| {
         let settings = format!("case $2 in archive_mode) echo on;; *) echo {command};; esac");
@@ -313,17 +317,17 @@ async fn has_written(server: &Server, name: &str) {
 /// to the server.
 #[actix::test]
 async fn server_is_reported_as_stopping_until_exit() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.install_programs();
     let server = node.context.server().expect("the node has a server");
     let _running = slow_to_stop(&server).await;
-    let looks = async {
+    let observer = async {
         has_written(&server, "stops").await;
         let shown = node.context.pg_state();
         std::fs::write(server.data_dir.join("over"), "").expect("written");
         shown
     };
-    let (stopped, shown) = tokio::join!(stop(&node.context, StopMode::Fast), looks);
+    let (stopped, shown) = tokio::join!(stop(&node.context, StopMode::Fast), observer);
     assert_eq!((stopped.is_ok(), shown), (true, PgState::Stopping));
     assert_eq!(node.context.pg_state(), PgState::Stopped);
 }
@@ -334,28 +338,29 @@ async fn server_is_reported_as_stopping_until_exit() {
 async fn on_stop_callback_receives_previous_role() {
     let (primary, replica) = (Role::Primary, Role::Replica);
     let cases = [(primary, primary), (replica, Role::StandbyLeader), (replica, replica)];
-    for (shown, told_last) in cases {
+    for (shown, last_callback_role) in cases {
         let script = "sh -c 'echo $2 > DIR/told' script";
-        let node = MadeUp::new(&format!("  callbacks: {{on_stop: \"{script}\"}}\n"));
+        let node = FakeNode::new(&format!("  callbacks: {{on_stop: \"{script}\"}}\n"));
         node.install_programs();
         node.lease(2);
         node.context.seen.borrow_mut().shown.role = shown;
-        node.context.seen.borrow_mut().called.role = Some(told_last);
+        node.context.seen.borrow_mut().called.role = Some(last_callback_role);
         let server = node.context.server().expect("the node has a server");
         let _running = Process::start(&server, "postgres", "");
         stop(&node.context, StopMode::Fast).await.expect("the server stops");
         callbacks::finish(&node.context).await;
-        let told = std::fs::read_to_string(node.dir.path().join("told")).expect("the callback ran");
-        assert_eq!(told.trim(), told_last.text());
+        let reported =
+            std::fs::read_to_string(node.dir.path().join("told")).expect("the callback ran");
+        assert_eq!(reported.trim(), last_callback_role.text());
     }
 }
 
 /// A shutdown takes time, and another node may hold the lease when it finishes (P1).
 #[actix::test]
 async fn restart_is_refused_if_guard_expires_during_stop() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.install_programs();
-    let armed = Rc::new(Guard::unread(3, clock::now() + 60_000));
+    let armed = Rc::new(Guard::without_process(3, clock::now() + 60_000));
     *node.context.guarding.process.borrow_mut() = Some(armed.clone());
     lock(&node.context.guarding.deadline).epoch = 3;
     let server = node.context.server().expect("the node has a server");
@@ -378,19 +383,19 @@ async fn restart_is_refused_if_guard_expires_during_stop() {
 
 /// Returns the number of checkpoints requested from a server that takes `ms` milliseconds for each.
 async fn checkpoints_of(ms: u64) -> usize {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.install_programs();
-    let (asks, asked) = std::sync::mpsc::channel();
-    let login = answering(move |question| {
-        if question.contains("CHECKPOINT") {
+    let (query_sender, queries) = std::sync::mpsc::channel();
+    let login = server_with_row(move |query| {
+        if query.contains("CHECKPOINT") {
             std::thread::sleep(Duration::from_millis(ms));
-            asks.send(()).ok();
+            query_sender.send(()).ok();
         }
         vec![String::new()]
     });
     node.runs_at(login.await);
     checkpoint(&node.context).await.expect("the checkpoints succeed");
-    asked.try_iter().count()
+    queries.try_iter().count()
 }
 
 /// Otherwise the leader would spend minutes flushing during shutdown, while no other member could
@@ -410,7 +415,7 @@ async fn long_checkpoint_is_repeated() {
 /// exits.
 #[actix::test]
 async fn orphaned_child_is_not_taken_for_server() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.install_programs();
     let server = node.context.server().expect("the node has a server");
     let _child = Process::start(&server, "postgres", "sleep 0.2; exit");
@@ -421,8 +426,8 @@ async fn orphaned_child_is_not_taken_for_server() {
 
 /// Returns a node that has attempted to start a standby on flushed data. The start fails because no
 /// PostgreSQL is installed.
-async fn standby_begun() -> MadeUp {
-    let node = MadeUp::new("");
+async fn after_standby_start() -> FakeNode {
+    let node = FakeNode::new("");
     node.install_programs();
     let data_dir = node.dir.path().join("data");
     std::fs::write(data_dir.join("PG_VERSION"), "16").expect("written");
@@ -436,7 +441,7 @@ async fn standby_begun() -> MadeUp {
 /// After a crash, PostgreSQL must fsync every file that it has written since.
 #[actix::test]
 async fn flushed_flag_applies_to_one_start() {
-    let node = standby_begun().await;
+    let node = after_standby_start().await;
     assert!(!node.context.seen.borrow().local_copy.is_flushed);
 }
 
@@ -444,16 +449,16 @@ async fn flushed_flag_applies_to_one_start() {
 /// would lose the consumers' positions.
 #[actix::test]
 async fn restarted_standby_keeps_logical_slots() {
-    let node = standby_begun().await;
-    let note =
+    let node = after_standby_start().await;
+    let state_file =
         node.context.server().expect("the node has a server").state_dir.join("logical_slots");
-    assert!(!note.exists(), "nothing has changed");
+    assert!(!state_file.exists(), "nothing has changed");
 }
 
 /// Settings that were stored only in the former manager's DCS are lost.
 #[actix::test]
 async fn data_of_other_manager_is_adopted_with_warning() {
-    let node = standby_begun().await;
-    let told = node.context.seen.borrow().warned.clone();
-    assert!(told.contains("previous manager's DCS"), "{told}");
+    let node = after_standby_start().await;
+    let reported = node.context.seen.borrow().warned.clone();
+    assert!(reported.contains("previous manager's DCS"), "{reported}");
 }

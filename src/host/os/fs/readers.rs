@@ -36,11 +36,11 @@ pub fn mode_of(path: &Path, dir: &Path, readers: Readers) -> io::Result<u32> {
     };
     let is_setting =
         path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"postgresql"));
-    let beside = || mode(&dir.join("postgresql.conf")).filter(|_| is_setting);
-    let kept = mode(path).or_else(beside).unwrap_or(0);
-    let entered_by = fs::metadata(dir)?.mode() & 0o077;
-    let group = if entered_by & 0o050 == 0o050 { 0o040 } else { 0 };
-    let others = if entered_by & 0o005 == 0o005 { 0o004 } else { 0 };
-    let shared = if entered_by == 0o050 { 0o040 } else { 0 };
+    let sibling_mode = || mode(&dir.join("postgresql.conf")).filter(|_| is_setting);
+    let kept = mode(path).or_else(sibling_mode).unwrap_or(0);
+    let dir_mode = fs::metadata(dir)?.mode() & 0o077;
+    let group = if dir_mode & 0o050 == 0o050 { 0o040 } else { 0 };
+    let others = if dir_mode & 0o005 == 0o005 { 0o004 } else { 0 };
+    let shared = if dir_mode == 0o050 { 0o040 } else { 0 };
     Ok(0o600 | shared | kept & (group | others))
 }

@@ -12,8 +12,8 @@ fn fifo_device_and_huge_file_are_not_read() {
     let hole = fs::File::create(at("hole")).expect("created");
     hole.set_len(1 << 33).expect("a sparse file");
     for name in ["pipe", "endless", "hole"] {
-        let told = Files::of(None).read(&at(name)).expect_err(name);
-        assert!(told.says("could not read") && told.says(name), "{told}");
+        let error = Files::of(None).read(&at(name)).expect_err(name);
+        assert!(error.says("could not read") && error.says(name), "{error}");
     }
     std::os::unix::fs::symlink("/dev/null", at("none")).expect("a link");
     assert_eq!(Files::of(None).read(&at("none")), Ok(Some(String::new())));
@@ -85,10 +85,10 @@ fn file_owner_depends_on_who_controls_the_directory() {
     [&ours, &theirs].iter().for_each(|dir| fs::create_dir(dir).expect("mkdir"));
     account.own(&theirs).expect("chown");
     let files = Files::of(Some(&account));
-    assert!(files.may_give_away(&ours.join("x")) && !files.may_give_away(&theirs.join("x")));
-    assert!(Files::of(None).may_give_away(&theirs.join("x")));
+    assert!(files.may_chown(&ours.join("x")) && !files.may_chown(&theirs.join("x")));
+    assert!(Files::of(None).may_chown(&theirs.join("x")));
     let owners = |dir: &Path| {
-        files.write_note(&dir.join("note"), "x").expect("written");
+        files.write_state_file(&dir.join("note"), "x").expect("written");
         files.write(&dir.join("file"), "x").expect("written");
         files.make_dir(&dir.join("a/b")).expect("made");
         ["note", "file", "a/b"].map(|name| fs::metadata(dir.join(name)).expect("there").uid())
@@ -110,7 +110,7 @@ fn user_controlled_path_is_read_without_root_privileges() {
     fs::write(&secret, "root's own").expect("written");
     fs::set_permissions(&secret, PermissionsExt::from_mode(0o600)).expect("ours");
     let read = || fs::read(&secret);
-    assert!(read().is_ok() && files.by_account(read).is_err());
+    assert!(read().is_ok() && files.as_postgres_user(read).is_err());
 }
 
 #[test]
@@ -150,5 +150,5 @@ fn removing_missing_file_succeeds_on_read_only_file_system() {
     }
     let _mounted = Mounted(dir.path());
     let mark = dir.path().join("data.surus-incomplete");
-    assert_eq!(Files::of(None).remove_for_good(&mark), Ok(()));
+    assert_eq!(Files::of(None).remove_durably(&mark), Ok(()));
 }

@@ -3,7 +3,7 @@ use super::*;
 
 #[test]
 fn run_id_consists_of_pid_and_start_time() {
-    let life = this_life();
+    let life = run_id();
     assert!(life.starts_with(&format!("{}-", std::process::id())));
     assert!(!life.ends_with("-0"));
 }
@@ -25,14 +25,14 @@ fn zombie_is_treated_as_exited() {
     let mut child = std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
     let pid = child.id() as i32;
     assert!(
-        looked(pid, "environ", denied()).is_err(),
+        interpret_read(pid, "environ", denied()).is_err(),
         "the process is running but cannot be inspected"
     );
     child.kill().expect("the process is killed");
     while !is_zombie(pid) {
         std::thread::yield_now();
     }
-    assert_eq!(looked(pid, "environ", denied()), Ok(None));
+    assert_eq!(interpret_read(pid, "environ", denied()), Ok(None));
     child.wait().expect("the process is reaped");
 }
 
@@ -41,19 +41,20 @@ fn zombie_is_treated_as_exited() {
 #[test]
 fn process_in_exec_is_found_by_its_environment() {
     let again = "exec /bin/sh -c \"$AGAIN\"";
-    let mut begins = std::process::Command::new("/bin/sh");
-    begins.args(["-c", again]).env_clear().env("AGAIN", again).env(MARK, "here");
+    let mut child = std::process::Command::new("/bin/sh");
+    child.args(["-c", again]).env_clear().env("AGAIN", again).env(OPERATION_VARIABLE, "here");
     // Many variables make the kernel take longer.
-    begins.envs((0..500).map(|number| (format!("V{number}"), "")));
-    let mut begins = begins.spawn().expect("the shell starts");
-    let (pid, begun) = (begins.id().cast_signed(), Instant::now());
-    let is_marked = || environment(pid).is_ok_and(|found| has(&found, &format!("{MARK}=here")));
+    child.envs((0..500).map(|number| (format!("V{number}"), "")));
+    let mut child = child.spawn().expect("the shell starts");
+    let (pid, started) = (child.id().cast_signed(), Instant::now());
+    let is_marked =
+        || environment(pid).is_ok_and(|found| has(&found, &format!("{OPERATION_VARIABLE}=here")));
     let is_known = || is_marked() && (0..20).all(|_| has_environment(pid) == Ok(true));
     let mut stays = true;
-    while stays && begun.elapsed() < Duration::from_millis(300) {
+    while stays && started.elapsed() < Duration::from_millis(300) {
         stays = is_known();
     }
-    begins.kill().and_then(|()| begins.wait()).expect("the shell exits");
+    child.kill().and_then(|()| child.wait()).expect("the shell exits");
     assert!(stays);
 }
 
@@ -62,9 +63,10 @@ fn process_in_exec_is_found_by_its_environment() {
 #[test]
 fn only_exited_process_is_treated_as_absent() {
     let pid = std::process::id().cast_signed();
-    let look = |code: i32| looked(pid, "comm", Err::<(), _>(io::Error::from_raw_os_error(code)));
-    assert_eq!([libc::ENOENT, libc::ESRCH].map(look), [Ok(None), Ok(None)]);
-    let failed = [libc::EMFILE, libc::ENFILE, libc::ENOMEM, libc::EIO].map(look);
+    let interpret =
+        |code: i32| interpret_read(pid, "comm", Err::<(), _>(io::Error::from_raw_os_error(code)));
+    assert_eq!([libc::ENOENT, libc::ESRCH].map(interpret), [Ok(None), Ok(None)]);
+    let failed = [libc::EMFILE, libc::ENFILE, libc::ENOMEM, libc::EIO].map(interpret);
     assert!(failed.iter().all(Result::is_err), "{failed:?}");
 }
 
@@ -73,18 +75,18 @@ fn only_exited_process_is_treated_as_absent() {
 async fn abandoned_blocking_work_finishes_before_next_starts() {
     static TURN: Mutex<()> = Mutex::const_new(());
     let (end, ended) = std::sync::mpsc::channel::<()>();
-    let hangs = blocking_in_turn(&TURN, move || ended.recv().is_ok());
+    let hangs = blocking_serialized(&TURN, move || ended.recv().is_ok());
     assert!(tokio::time::timeout(Duration::from_millis(50), hangs).await.is_err());
-    let next = || blocking_in_turn(&TURN, || ());
-    let begun = tokio::time::timeout(Duration::from_millis(50), next()).await;
-    assert!(begun.is_err(), "the second call ran concurrently with the first");
+    let next = || blocking_serialized(&TURN, || ());
+    let started = tokio::time::timeout(Duration::from_millis(50), next()).await;
+    assert!(started.is_err(), "the second call ran concurrently with the first");
     end.send(()).expect("the first call is still waiting");
     next().await.expect("the lock is free");
 }
 
 #[test]
 fn suffix_is_appended_without_trailing_slash() {
-    assert_eq!(beside(Path::new("/data/pg/"), ".failed"), Path::new("/data/pg.failed"));
+    assert_eq!(with_suffix(Path::new("/data/pg/"), ".failed"), Path::new("/data/pg.failed"));
 }
 
 #[test]
@@ -93,10 +95,10 @@ fn process_is_killed_with_its_descendants() {
     shell.args(["-c", "setsid sleep 600 & echo $!; wait"]).stdout(std::process::Stdio::piped());
     let mut shell = shell.spawn().expect("the shell starts");
     let mut line = String::new();
-    let mut said = io::BufReader::new(shell.stdout.take().expect("a pipe"));
-    io::BufRead::read_line(&mut said, &mut line).expect("a line");
+    let mut output = io::BufReader::new(shell.stdout.take().expect("a pipe"));
+    io::BufRead::read_line(&mut output, &mut line).expect("a line");
     let child: i32 = line.trim().parse().expect("a pid");
-    kill_family(shell.id() as i32).expect("the process tree is killed");
+    kill_process_tree(shell.id() as i32).expect("the process tree is killed");
     shell.wait().expect("the shell is reaped");
     let began = Instant::now();
     while start_ticks(child) != Ok(None) && !is_zombie(child) {
@@ -120,9 +122,9 @@ fn parent_and_start_time_are_read_from_proc() {
     let mut child = std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
     let pid = child.id().cast_signed();
     assert_eq!(parent(pid), Ok(Some(own)));
-    let [begun, later] =
+    let [started, later] =
         [own, pid].map(|pid| start_ticks(pid).expect("the start time is readable"));
-    assert!(begun > Some(1) && begun <= later);
+    assert!(started > Some(1) && started <= later);
     child.kill().and_then(|()| child.wait()).expect("sleep exits");
 }
 
@@ -133,10 +135,10 @@ fn process_identity_includes_boot_id() {
     let pid = std::process::id().cast_signed();
     let start =
         start_ticks(pid).expect("the start time is readable").expect("the process is running");
-    let noted = format!("{pid} {start} {}", boot.trim());
+    let expected = format!("{pid} {start} {}", boot.trim());
     assert_eq!(
         identity(pid),
-        Ok(Some(noted)),
+        Ok(Some(expected)),
         "an upgraded daemon recognizes its guard by this format"
     );
 }
@@ -168,15 +170,15 @@ fn process_of_another_user_is_not_foreign_to_root() {
 /// A failed search never means that no process exists.
 #[test]
 fn failed_process_search_is_retried() {
-    let looks = std::cell::Cell::new(0);
+    let attempts = std::cell::Cell::new(0);
     let find = || -> Result<Vec<i32>, Problem> {
-        looks.set(looks.get() + 1);
-        if looks.get() < 3 { Err("no descriptor".into()) } else { Ok(Vec::new()) }
+        attempts.set(attempts.get() + 1);
+        if attempts.get() < 3 { Err("no descriptor".into()) } else { Ok(Vec::new()) }
     };
     assert_eq!(kill_all(find, false, Duration::from_secs(60)), Ok(0));
-    assert_eq!(looks.get(), 3);
-    let blind = kill_all(|| Err("no descriptor".into()), false, Duration::ZERO);
-    assert!(blind.expect_err("the running processes are unknown").says("no descriptor"));
+    assert_eq!(attempts.get(), 3);
+    let failed = kill_all(|| Err("no descriptor".into()), false, Duration::ZERO);
+    assert!(failed.expect_err("the running processes are unknown").says("no descriptor"));
 }
 
 /// A daemon that was started by a command of its previous run is in that command's process group.
@@ -195,7 +197,7 @@ const ROLE: &str = "SURUS_TEST_STARTED_BY_LEFTOVER";
 #[test]
 fn daemon() {
     if let Ok(mark) = std::env::var(ROLE) {
-        eprintln!("left={:?}", leftovers(&mark, &this_life()));
+        eprintln!("left={:?}", orphaned_processes(&mark, &run_id()));
     }
 }
 
@@ -206,8 +208,8 @@ fn daemon_is_not_an_orphan_of_its_previous_run() {
     let test = std::env::current_exe().expect("the test binary has a path");
     let mut daemon = std::process::Command::new(test);
     daemon.args(crate::testing::only_test(module_path!(), "daemon")).arg("--nocapture");
-    daemon.env(ROLE, dir.path()).env(MARK, dir.path()).env(LIFE, "1-1");
+    daemon.env(ROLE, dir.path()).env(OPERATION_VARIABLE, dir.path()).env(RUN_ID, "1-1");
     let ended = daemon.output().expect("the test binary runs");
-    let said = String::from_utf8_lossy(&ended.stderr);
-    assert!(said.contains("left=Ok([])"), "{said}");
+    let output = String::from_utf8_lossy(&ended.stderr);
+    assert!(output.contains("left=Ok([])"), "{output}");
 }

@@ -1,9 +1,9 @@
 //! Decides whether to trust a peer, based on its `Hello`, its keys, and the password or token that
 //! admits it.
-use super::{Failure, Greeting, Side};
+use super::{Failure, HelloFrame, Side};
 use crate::os::clock;
 use crate::peer::hello::{self, End, Hello, NONCE_BYTES, clip};
-use crate::peer::identity::{Own, Session, Shown, is_signed};
+use crate::peer::identity::{Own, PeerCredentials, Session, is_signed};
 use surus_pure::cluster::membership::known_keys::KnownKeys;
 use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::config::JoinToken;
@@ -20,7 +20,7 @@ impl Side<'_> {
     pub(super) fn check_issuer(&self, shown: Option<NodeKey>) -> Result<(), Problem> {
         let Some(token) = self.token().filter(|_| self.end == End::Dialled) else { return Ok(()) };
         let known = self.known.borrow();
-        if shown.is_some_and(|key| token.names(&key.0) || known.is_of_member(key)) {
+        if shown.is_some_and(|key| token.lists_key(&key.0) || known.is_member_key(key)) {
             return Ok(());
         }
         Err("the peer is not one of the members that raft.token names: the token belongs to \
@@ -42,37 +42,45 @@ impl Side<'_> {
     /// Returns true for a peer that has the password, for any peer if no password is required, and
     /// for the members that this node's token names.
     fn trusts(&self, keys: &[NodeKey], has_password: bool) -> bool {
-        let named = |token: &JoinToken| keys.iter().any(|key| token.names(&key.0));
+        let named = |token: &JoinToken| keys.iter().any(|key| token.lists_key(&key.0));
         let has_none = self.demand.keys.is_none() && !has_password;
-        self.proves(has_password)
+        self.both_have_password(has_password)
             || self.demand.is_open && has_none
             || self.token().is_some_and(named)
     }
 
     /// Returns true if both sides have a password and will therefore prove it.
-    fn proves(&self, has_password: bool) -> bool {
+    fn both_have_password(&self, has_password: bool) -> bool {
         self.demand.keys.is_some() && has_password
     }
 }
 
-pub(super) fn shown(side: &Side<'_>, session: Session, peer: &Greeting) -> Result<Shown, Problem> {
+pub(super) fn shown(
+    side: &Side<'_>,
+    session: Session,
+    peer: &HelloFrame,
+) -> Result<PeerCredentials, Problem> {
     let keys = session.proved(&peer.card.keys)?;
     let token = session.proved(peer.token.as_slice())?.pop();
     let is_trusted = side.trusts(&keys, peer.password);
-    Ok(Shown { keys, token, is_trusted, certificate: None })
+    Ok(PeerCredentials { keys, token, is_trusted, certificate: None })
 }
 
 /// Returns the member that signed the snapshot from which the peer's cluster was started. Returns
 /// `None` if the peer presents no signature or the member is no longer known.
-pub(super) fn signer(side: &Side<'_>, peer: &Hello, shown: &Shown) -> Option<u64> {
+pub(super) fn signer(side: &Side<'_>, peer: &Hello, shown: &PeerCredentials) -> Option<u64> {
     let cluster_id = side.own.hello.cluster_id.as_deref()?;
     let voucher = peer.voucher.as_ref().filter(|voucher| shown.keys.contains(&voucher.key))?;
     let known = side.known.borrow();
-    known.member_whose_key(|key| is_signed(voucher, cluster_id, key))
+    known.find_member_by_key(|key| is_signed(voucher, cluster_id, key))
 }
 
 /// Checks that the peer has the key of the member that it claims to be, and that it is admitted.
-pub fn check_shown(known: &KnownKeys, peer: &Hello, shown: &Shown) -> Result<(), Problem> {
+pub fn check_credentials(
+    known: &KnownKeys,
+    peer: &Hello,
+    shown: &PeerCredentials,
+) -> Result<(), Problem> {
     known.check(peer.raft_id, &clip(&peer.name), &shown.keys)?;
     if shown.is_trusted {
         return Ok(());
@@ -82,10 +90,10 @@ pub fn check_shown(known: &KnownKeys, peer: &Hello, shown: &Shown) -> Result<(),
 
 /// Detects whether a refused peer is this node itself or runs with a copy of its state directory.
 /// Returns `None` for any other peer.
-pub(super) fn same_id(
+pub(super) fn detect_duplicate_id(
     own: &Own,
     session: Session,
-    peer: &Greeting,
+    peer: &HelloFrame,
     why: Problem,
 ) -> Option<Failure> {
     let hello = &peer.card.hello;
@@ -93,7 +101,7 @@ pub(super) fn same_id(
         return Some(Failure::NoPeer(why));
     }
     let proved = session.proved(&peer.card.keys).unwrap_or_default();
-    let has_our_key = own.keys.present().is_some_and(|key| proved.contains(&key));
+    let has_our_key = own.keys.current().is_some_and(|key| proved.contains(&key));
     (hello.raft_id == own.hello.raft_id && has_our_key).then(|| {
         Failure::Copied(problem!(
             "{} has the raft id and the key of {}: one of the two machines was copied with its \
@@ -105,7 +113,11 @@ pub(super) fn same_id(
     })
 }
 
-pub(crate) fn judge(own: &Hello, peer: &Greeting, is_encrypted: bool) -> Result<(), Problem> {
+pub(crate) fn validate_hello(
+    own: &Hello,
+    peer: &HelloFrame,
+    is_encrypted: bool,
+) -> Result<(), Problem> {
     hello::check(own, &peer.card.hello)?;
     if peer.tls && !is_encrypted {
         return Err("both nodes support TLS, but this connection is in plain text".into());

@@ -1,7 +1,7 @@
 use serde_json::Map;
 
 use super::*;
-use crate::peer::handshake::Greeting;
+use crate::peer::handshake::HelloFrame;
 
 fn own() -> Hello {
     Hello::new("/service/batman", 1, "a", "10.0.0.1:2222")
@@ -24,13 +24,13 @@ fn incompatible_peers_are_refused() {
         |h| h.cluster_id = Some("other".into()),
         |h| h.cluster_epoch = 9,
     ];
-    let mut founded = own();
-    founded.cluster_id = Some("c".into());
+    let mut member = own();
+    member.cluster_id = Some("c".into());
     for (number, change) in changes.iter().enumerate() {
-        let mut peer = Hello { raft_id: 2, name: "b".into(), ..founded.clone() };
-        assert_eq!(check(&founded, &peer), Ok(()));
+        let mut peer = Hello { raft_id: 2, name: "b".into(), ..member.clone() };
+        assert_eq!(check(&member, &peer), Ok(()));
         change(&mut peer);
-        assert!(check(&founded, &peer).is_err(), "change {number}");
+        assert!(check(&member, &peer).is_err(), "change {number}");
     }
 }
 
@@ -44,13 +44,13 @@ fn version_mismatch_names_the_node_to_upgrade() {
         version_oldest,
         ..own()
     };
-    let told = |one: &Hello, other: &Hello| check(one, other).map_err(|why| why.to_string());
+    let outcome = |one: &Hello, other: &Hello| check(one, other).map_err(|why| why.to_string());
     let (old, new) = (at("a", 3, None), at("b", 5, Some(3)));
-    assert_eq!((told(&old, &new), told(&new, &old)), (Ok(()), Ok(())));
+    assert_eq!((outcome(&old, &new), outcome(&new, &old)), (Ok(()), Ok(())));
     let new = at("b", 5, Some(4));
     let why = "a uses version 3 of the peer protocol, but b requires at least version 4; upgrade surus \
          on a";
-    assert_eq!((told(&old, &new), told(&new, &old)), (Err(why.into()), Err(why.into())));
+    assert_eq!((outcome(&old, &new), outcome(&new, &old)), (Err(why.into()), Err(why.into())));
 }
 
 #[test]
@@ -66,15 +66,21 @@ fn node_left_behind_by_recovery_gets_instructions() {
     let new = at("c+1.2", 1);
     assert!(is_left_behind(&old, &new) && !is_left_behind(&new, &old));
     assert!(!is_left_behind(&old, &at("d", 1)), "the peer belongs to another cluster");
-    let told = check_cluster(&old, &new).expect_err("another epoch");
-    assert!(told.to_string().starts_with("this node was left behind by `surus recover`"), "{told}");
-    assert!(told.says("stop a, move its raft.data_dir away"), "{told}");
-    let told = check_cluster(&new, &old).expect_err("another epoch");
-    assert!(told.to_string().starts_with("it was left behind") && told.says("stop a,"), "{told}");
+    let outcome = check_cluster(&old, &new).expect_err("another epoch");
+    assert!(
+        outcome.to_string().starts_with("this node was left behind by `surus recover`"),
+        "{outcome}"
+    );
+    assert!(outcome.says("stop a, move its raft.data_dir away"), "{outcome}");
+    let outcome = check_cluster(&new, &old).expect_err("another epoch");
+    assert!(
+        outcome.to_string().starts_with("it was left behind") && outcome.says("stop a,"),
+        "{outcome}"
+    );
     let twin = Hello { raft_id: 3, ..at("c+1.3", 1) };
     assert!(!is_left_behind(&new, &twin));
-    let told = check_cluster(&new, &twin).expect_err("two recoveries");
-    assert!(told.says("were recovered independently"), "{told}");
+    let outcome = check_cluster(&new, &twin).expect_err("two recoveries");
+    assert!(outcome.says("were recovered independently"), "{outcome}");
 }
 
 /// Otherwise any process with the password could make an operator stop a healthy node.
@@ -82,8 +88,8 @@ fn node_left_behind_by_recovery_gets_instructions() {
 fn unproved_left_behind_claim_gives_no_instructions() {
     let reason = Problem::from("stop a, move its raft.data_dir away");
     assert_eq!(left_behind_text(Some(2), &reason), reason.to_string());
-    let told = left_behind_text(None, &reason);
-    assert!(told.contains("no key of a member") && !told.contains("stop"), "{told}");
+    let outcome = left_behind_text(None, &reason);
+    assert!(outcome.contains("no key of a member") && !outcome.contains("stop"), "{outcome}");
 }
 
 #[test]
@@ -103,7 +109,7 @@ fn hello_format_is_stable_across_versions() {
             "keys": [{{"key": "{key}", "signature": "AA=="}}], "nonce": [7], "password": true,
             "tls": true, "asks_certificate": true}}"#
     );
-    let read: Greeting = serde_json::from_str(&before).expect("the old format parses");
+    let read: HelloFrame = serde_json::from_str(&before).expect("the old format parses");
     let now = serde_json::to_value(read).expect("serialization succeeds");
     let before: Map<String, Value> =
         serde_json::from_str(&before).expect("the sample is valid JSON");
@@ -116,18 +122,18 @@ fn hello_format_is_stable_across_versions() {
 fn proof_is_bound_to_side_password_and_exchange() {
     let a = Opening { greeting: b"a".to_vec(), nonce: vec![1; 32] };
     let b = Opening { greeting: b"b".to_vec(), nonce: vec![2; 32] };
-    let whole = Exchange { dialled: a.clone(), accepted: b.clone(), binding: Some([5; 32]) };
+    let exchange = Exchange { dialled: a.clone(), accepted: b.clone(), binding: Some([5; 32]) };
     let secret = Key::from_bytes([3; 32]);
-    let proof = prove(&secret, End::Dialled, &whole);
+    let proof = prove(&secret, End::Dialled, &exchange);
     let known: [u8; 8] = [215, 233, 81, 175, 222, 44, 152, 30];
     assert_eq!(proof[..8], known, "the proof must not change between versions");
-    assert!(verify(&secret, End::Dialled, &whole, &proof));
-    assert!(!verify(&secret, End::Accepted, &whole, &proof));
-    assert!(!verify(&Key::from_bytes([4; 32]), End::Dialled, &whole, &proof));
-    assert!(!verify(&secret, End::Dialled, &whole, &proof[..31]));
-    let turned = Exchange { dialled: b, accepted: a, ..whole.clone() };
-    let others = [Some([6; 32]), None].map(|binding| Exchange { binding, ..whole.clone() });
-    for other in others.into_iter().chain([turned]) {
+    assert!(verify(&secret, End::Dialled, &exchange, &proof));
+    assert!(!verify(&secret, End::Accepted, &exchange, &proof));
+    assert!(!verify(&Key::from_bytes([4; 32]), End::Dialled, &exchange, &proof));
+    assert!(!verify(&secret, End::Dialled, &exchange, &proof[..31]));
+    let swapped = Exchange { dialled: b, accepted: a, ..exchange.clone() };
+    let others = [Some([6; 32]), None].map(|binding| Exchange { binding, ..exchange.clone() });
+    for other in others.into_iter().chain([swapped]) {
         assert!(!verify(&secret, End::Dialled, &other, &proof), "{other:?}");
     }
 }

@@ -7,7 +7,7 @@ use surus_pure::config::load;
 #[path = "../../../../tests/common/authority.rs"]
 mod authority;
 
-use authority::{Authority, KINDS, Pair};
+use authority::{Authority, KEY_TYPES, Pair};
 
 const SESSION: Option<[u8; 32]> = Some([5; 32]);
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -23,7 +23,7 @@ fn config(Pair { certfile, keyfile }: &Pair, more: &str) -> Config {
     load("f".as_ref(), &text, &Default::default()).expect("the configuration is valid")
 }
 
-fn asking(authority: &Authority) -> String {
+fn cafile_setting(authority: &Authority) -> String {
     format!(", cafile: '{}'", authority.cafile().display())
 }
 
@@ -34,12 +34,12 @@ fn hello(id: u64, name: &str) -> Hello {
 /// Spec: SEC-18.
 #[test]
 fn certificate_proof_is_bound_to_key_and_session() {
-    let place = tempfile::tempdir().expect("a directory");
-    let ours = Authority::new(place.path(), "ours");
+    let dir = tempfile::tempdir().expect("a directory");
+    let ours = Authority::new(dir.path(), "ours");
     let mut before: Option<Proof> = None;
-    for (number, kind) in KINDS.into_iter().enumerate() {
+    for (number, kind) in KEY_TYPES.into_iter().enumerate() {
         let pair = ours.sign(&format!("k{number}"), "URI:surus:s/n1", kind);
-        let pki = Pki::of(&config(&pair, &asking(&ours))).expect(kind);
+        let pki = Pki::of(&config(&pair, &cafile_setting(&ours))).expect(kind);
         let proof =
             pki.prove(End::Dialled, SESSION).expect(kind).expect("the node has a certificate");
         let shown = Certificate::proved(&proof, End::Dialled, SESSION).expect(kind);
@@ -47,8 +47,8 @@ fn certificate_proof_is_bound_to_key_and_session() {
         for (end, binding) in
             [(End::Accepted, SESSION), (End::Dialled, Some([6; 32])), (End::Dialled, None)]
         {
-            let told = Certificate::proved(&proof, end, binding).expect_err(kind);
-            assert!(told.says("could not prove possession of its certificate's key"), "{told}");
+            let error = Certificate::proved(&proof, end, binding).expect_err(kind);
+            assert!(error.says("could not prove possession of its certificate's key"), "{error}");
         }
         let own: Proof = serde_json::from_slice(&proof).expect("the proof parses");
         if let Some(Proof { chain, .. }) = before {
@@ -64,13 +64,13 @@ fn certificate_proof_is_bound_to_key_and_session() {
 /// Spec: SEC-18.
 #[test]
 fn certificate_must_identify_the_member() {
-    let place = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("a directory");
     let (ours, foreign) =
-        (Authority::new(place.path(), "ours"), Authority::new(place.path(), "foreign"));
-    let own = ours.sign("own", "URI:surus:s/n1", KINDS[0]);
-    let pki = Pki::of(&config(&own, &asking(&ours))).expect("the files are valid");
+        (Authority::new(dir.path(), "ours"), Authority::new(dir.path(), "foreign"));
+    let own = ours.sign("own", "URI:surus:s/n1", KEY_TYPES[0]);
+    let pki = Pki::of(&config(&own, &cafile_setting(&ours))).expect("the files are valid");
     let shown = |authority: &Authority, names: &str| {
-        let pair = authority.sign("other", names, KINDS[0]);
+        let pair = authority.sign("other", names, KEY_TYPES[0]);
         let files = Files {
             section: "raft.tls",
             certfile: &pair.certfile,
@@ -78,19 +78,20 @@ fn certificate_must_identify_the_member() {
             password: None,
         };
         let chain = files.read(&default_provider()).expect("a pair").cert;
-        Certificate { chain, shown_at: UnixTime::now() }
+        Certificate { chain, presented_at: UnixTime::now() }
     };
-    let judged = |name: &str, shown: Option<&Certificate>| {
+    let validate = |name: &str, shown: Option<&Certificate>| {
         pki.check(&KnownKeys::default(), &hello(2, name), shown).map_err(String::from)
     };
     let good = shown(&ours, "DNS:pg2,URI:surus:s/n2,URI:surus:s/n%203");
-    assert_eq!([judged("n2", Some(&good)), judged("n 3", Some(&good))], [Ok(()), Ok(())]);
+    assert_eq!([validate("n2", Some(&good)), validate("n 3", Some(&good))], [Ok(()), Ok(())]);
     let members = [(2, Member { name: "n2".into(), ..Member::default() })].into();
     let log = ClusterState { members, ..ClusterState::default() }.known_keys();
     let renamed = pki.check(&log, &hello(2, "n4"), Some(&good));
     assert_eq!(renamed, Ok(()), "the Raft log has the member's previous name");
-    let late = UnixTime::since_unix_epoch(Duration::from_secs(good.shown_at.as_secs()) + 40 * DAY);
-    let late = Certificate { shown_at: late, ..good.clone() };
+    let late =
+        UnixTime::since_unix_epoch(Duration::from_secs(good.presented_at.as_secs()) + 40 * DAY);
+    let late = Certificate { presented_at: late, ..good.clone() };
     let cases = [
         ("n2", None, "n2 presented no certificate, but raft.tls.cafile requires one"),
         ("n4", Some(good), "have one issued with the URI surus:s/n4"),
@@ -103,22 +104,22 @@ fn certificate_must_identify_the_member() {
         ("n2", Some(shown(&ours, "URI:surus:t/n2")), "have one issued with the URI surus:s/n2"),
     ];
     for (name, shown, wanted) in cases {
-        let told = judged(name, shown.as_ref()).expect_err(wanted);
-        assert!(told.contains(wanted), "{told}");
+        let error = validate(name, shown.as_ref()).expect_err(wanted);
+        assert!(error.contains(wanted), "{error}");
     }
-    let silent = Pki { authorities: None, ..pki.clone() };
-    assert_eq!(silent.check(&KnownKeys::default(), &hello(2, "n2"), None), Ok(()));
+    let without_cafile = Pki { authorities: None, ..pki.clone() };
+    assert_eq!(without_cafile.check(&KnownKeys::default(), &hello(2, "n2"), None), Ok(()));
 }
 
 /// Spec: SEC-18.
 #[test]
 fn unusable_files_are_reported_with_config_key() {
-    let place = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("a directory");
     let (ours, foreign) =
-        (Authority::new(place.path(), "ours"), Authority::new(place.path(), "foreign"));
-    let good = ours.sign("good", "URI:surus:s/n1", KINDS[0]);
-    let other = ours.sign("other", "DNS:n1", KINDS[0]);
-    let encrypted = place.path().join("encrypted.key");
+        (Authority::new(dir.path(), "ours"), Authority::new(dir.path(), "foreign"));
+    let good = ours.sign("good", "URI:surus:s/n1", KEY_TYPES[0]);
+    let other = ours.sign("other", "DNS:n1", KEY_TYPES[0]);
+    let encrypted = dir.path().join("encrypted.key");
     let done = std::process::Command::new("openssl")
         .args(["pkcs8", "-topk8", "-v2", "aes-256-cbc", "-passout", "pass:geheim", "-in"])
         .arg(&good.keyfile)
@@ -128,9 +129,10 @@ fn unusable_files_are_reported_with_config_key() {
     assert!(done.expect("openssl").status.success());
     let with = |certfile: &Path, keyfile: &Path, more: &str| {
         let pair = Pair { certfile: certfile.to_owned(), keyfile: keyfile.to_owned() };
-        Pki::of(&config(&pair, more)).map_err(|Flaw { key, problem }| (key, problem.to_string()))
+        Pki::of(&config(&pair, more))
+            .map_err(|PkiError { key, problem }| (key, problem.to_string()))
     };
-    let absent = format!(", cafile: '{}'", place.path().join("absent").display());
+    let absent = format!(", cafile: '{}'", dir.path().join("absent").display());
     let cases = [
         (with(&good.certfile, &other.keyfile, ""), CERTFILE, "do not match"),
         (
@@ -140,15 +142,15 @@ fn unusable_files_are_reported_with_config_key() {
         ),
         (with(&other.certfile, &other.keyfile, ""), CERTFILE, "(subjectAltName=URI:surus:s/n1)"),
         (
-            with(&good.certfile, &good.keyfile, &asking(&foreign)),
+            with(&good.certfile, &good.keyfile, &cafile_setting(&foreign)),
             CERTFILE,
             "not signed by an authority in",
         ),
         (with(&good.certfile, &good.keyfile, &absent), CAFILE, "absent"),
     ];
     for (flaw, key, wanted) in cases {
-        let (at, told) = flaw.expect_err(wanted);
-        assert!(at == key && told.contains(key) && told.contains(wanted), "{at}: {told}");
+        let (at, error) = flaw.expect_err(wanted);
+        assert!(at == key && error.contains(key) && error.contains(wanted), "{at}: {error}");
     }
     let open = ", keyfile_password: geheim";
     let pki = with(&good.certfile, &encrypted, open).expect("the password is correct");
@@ -156,24 +158,25 @@ fn unusable_files_are_reported_with_config_key() {
     assert_eq!(pki.check_time(now), Ok(()));
     let ends_at = pki.ends_at().expect("the certificate has an expiry time");
     let end = UnixTime::since_unix_epoch(Duration::from_secs(ends_at as u64 + 1));
-    let told = pki.check_time(end).expect_err("the certificate has expired");
-    assert!(told.says("raft.tls.certfile: the certificate has expired"), "{told}");
+    let error = pki.check_time(end).expect_err("the certificate has expired");
+    assert!(error.says("raft.tls.certfile: the certificate has expired"), "{error}");
 }
 
 /// The whole chain becomes invalid at that time, and operators must be warned beforehand.
 #[test]
 fn chain_expires_with_earliest_certificate() {
-    let place = tempfile::tempdir().expect("a directory");
-    let ours = Authority::new(place.path(), "ours");
-    let pair = ours.sign("own", "URI:surus:s/n1", KINDS[0]);
-    let words = "req -new -x509 -nodes -days 3 -subj /CN=short -keyout short.key -out short.crt";
+    let dir = tempfile::tempdir().expect("a directory");
+    let ours = Authority::new(dir.path(), "ours");
+    let pair = ours.sign("own", "URI:surus:s/n1", KEY_TYPES[0]);
+    let arguments =
+        "req -new -x509 -nodes -days 3 -subj /CN=short -keyout short.key -out short.crt";
     let mut openssl = std::process::Command::new("openssl");
-    let made = openssl.args(words.split(' ')).current_dir(place.path()).output();
-    assert!(made.expect("openssl").status.success());
-    let short = place.path().join("short.crt");
+    let output = openssl.args(arguments.split(' ')).current_dir(dir.path()).output();
+    assert!(output.expect("openssl").status.success());
+    let short = dir.path().join("short.crt");
     let chain = [&pair.certfile, &short].map(|file| std::fs::read(file).expect("a certificate"));
     std::fs::write(&pair.certfile, chain.concat()).expect("written");
     let short = certificates(CERTFILE, &short.to_string_lossy()).expect("a certificate");
     let pki = Pki::of(&config(&pair, "")).expect("the files are valid");
-    assert!(pki.ends_at().is_some() && pki.ends_at() == short.iter().find_map(ends_at));
+    assert!(pki.ends_at().is_some() && pki.ends_at() == short.iter().find_map(expires_at));
 }

@@ -20,7 +20,7 @@ use super::error::{Refusal, refusal};
 use crate::os::account::Account;
 use crate::os::fs::Files;
 use crate::os::keepalive;
-use crate::os::procfs::blocking_in_turn;
+use crate::os::procfs::blocking_serialized;
 use crate::postgres::Connection;
 use crate::tls::libpq::{self, SslMode, keyword};
 use surus_pure::postgres::connection_security::{
@@ -34,9 +34,9 @@ const ALPN_PROTOCOL: &[u8] = b"postgresql";
 
 /// Held while a thread accesses the lock file or the socket, so that a hung disk blocks one thread
 /// instead of one per attempt.
-static AT_SOCKET: Mutex<()> = Mutex::const_new(());
-/// Like [`AT_SOCKET`], for the TLS files.
-static AT_CERTIFICATES: Mutex<()> = Mutex::const_new(());
+static SOCKET_ACCESS: Mutex<()> = Mutex::const_new(());
+/// Like [`SOCKET_ACCESS`], for the TLS files.
+static TLS_FILE_ACCESS: Mutex<()> = Mutex::const_new(());
 
 /// A client session and the task that drives its connection.
 pub type Open = (Client, JoinHandle<()>);
@@ -66,8 +66,8 @@ pub async fn connect(to: &Connection, mut config: Config) -> Result<Open, Refusa
         _ => ChannelBinding::Prefer,
     });
     match socket_path(to).await? {
-        Some(path) => by_socket(to, config, path).await,
-        None => by_network(to, config).await,
+        Some(path) => connect_by_socket(to, config, path).await,
+        None => connect_by_tcp(to, config).await,
     }
 }
 
@@ -79,24 +79,28 @@ pub(crate) async fn socket_path(to: &Connection) -> Result<Option<PathBuf>, Refu
     }
     let Some(socket) = to.socket.clone() else { return Ok(None) };
     let read = move || Files::of(socket.account.as_ref()).read(&socket.pid_file);
-    let read = blocking_in_turn(&AT_SOCKET, read).await;
+    let read = blocking_serialized(&SOCKET_ACCESS, read).await;
     let text = read.and_then(|read| read).map_err(Refusal::NotThere)?;
     let file = text.as_deref().and_then(|text| postmaster_pid::parse(text).ok());
     let dir = file.and_then(|file| file.socket_dir);
     Ok(dir.map(|dir| Path::new(&dir).join(format!(".s.PGSQL.{}", to.port))))
 }
 
-async fn by_socket(to: &Connection, config: Config, path: PathBuf) -> Result<Open, Refusal> {
-    let place = path.display().to_string();
+async fn connect_by_socket(
+    to: &Connection,
+    config: Config,
+    path: PathBuf,
+) -> Result<Open, Refusal> {
+    let address = path.display().to_string();
     let account = to.socket.as_ref().and_then(|socket| socket.account.clone());
     let open = move || open_socket(&path, account.as_ref());
-    let opened = blocking_in_turn(&AT_SOCKET, open).await;
+    let opened = blocking_serialized(&SOCKET_ACCESS, open).await;
     let stream = opened
         .and_then(|opened| opened.and_then(UnixStream::from_std).map_err(|e| e.to_string().into()))
-        .context(&place)
+        .context(&address)
         .map_err(Refusal::NotThere)?;
     let opened = config.connect_raw(stream, NoTls).await;
-    Ok(driven(opened.map_err(|error| refusal(&place, &error))?))
+    Ok(spawn_connection(opened.map_err(|error| refusal(&address, &error))?))
 }
 
 /// Connects as `account`. The kernel records the effective user of the connecting thread, so a
@@ -115,14 +119,14 @@ fn open_socket(path: &Path, account: Option<&Account>) -> std::io::Result<Blocki
     };
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("socket".into());
-        let ended = thread.spawn_scoped(scope, connecting)?.join();
-        ended.unwrap_or_else(|_| Err(std::io::Error::other("the connecting thread panicked")))
+        let joined = thread.spawn_scoped(scope, connecting)?.join();
+        joined.unwrap_or_else(|_| Err(std::io::Error::other("the connecting thread panicked")))
     })
 }
 
 /// Connects through TCP in the same order as libpq: `prefer` retries without TLS if the TLS login
 /// is refused, and `allow` does the opposite.
-async fn by_network(to: &Connection, config: Config) -> Result<Open, Refusal> {
+async fn connect_by_tcp(to: &Connection, config: Config) -> Result<Open, Refusal> {
     let mode = SslMode::parse(sslmode(&to.options)).map_err(Refusal::Denied)?;
     let (first, second) = match mode {
         SslMode::Disable => (SslMode::Disable, None),
@@ -149,17 +153,17 @@ async fn open_tcp(to: &Connection) -> std::io::Result<TcpStream> {
 }
 
 async fn attempt(to: &Connection, config: &Config, mode: SslMode) -> Result<Open, Refusal> {
-    let place = format!("{}:{}", to.host, to.port);
-    let stream = open_tcp(to).await.context(&place).map_err(Refusal::NotThere)?;
+    let address = format!("{}:{}", to.host, to.port);
+    let stream = open_tcp(to).await.context(&address).map_err(Refusal::NotThere)?;
     let mut config = config.clone();
     if mode == SslMode::Disable {
         config.ssl_mode(Wanted::Disable);
-        return open(config, stream, NoTls, &place).await;
+        return open(config, stream, NoTls, &address).await;
     }
     config.ssl_mode(if mode == SslMode::Prefer { Wanted::Prefer } else { Wanted::Require });
     let (options, public) = (to.options.clone(), to.public_host.clone());
     let read = move || libpq::client(&options, mode, public.as_deref());
-    let client = blocking_in_turn(&AT_CERTIFICATES, read).await;
+    let client = blocking_serialized(&TLS_FILE_ACCESS, read).await;
     let mut client = client.and_then(|client| client).map_err(Refusal::Denied)?;
     if negotiates_directly(&to.options) {
         config.ssl_negotiation(SslNegotiation::Direct);
@@ -171,21 +175,21 @@ async fn attempt(to: &Connection, config: &Config, mode: SslMode) -> Result<Open
         Err(_) => "localhost",
     };
     let made = MakeTlsConnect::<TcpStream>::make_tls_connect(&mut maker, name);
-    let tls = made.context(&place).map_err(Refusal::Denied)?;
-    open(config, stream, tls, &place).await
+    let tls = made.context(&address).map_err(Refusal::Denied)?;
+    open(config, stream, tls, &address).await
 }
 
-async fn open<S, T>(config: Config, stream: S, tls: T, place: &str) -> Result<Open, Refusal>
+async fn open<S, T>(config: Config, stream: S, tls: T, address: &str) -> Result<Open, Refusal>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     T: TlsConnect<S>,
     T::Stream: Send + 'static,
 {
     let opened = config.connect_raw(stream, tls).await;
-    Ok(driven(opened.map_err(|error| refusal(place, &error))?))
+    Ok(spawn_connection(opened.map_err(|error| refusal(address, &error))?))
 }
 
-fn driven<S, T>((client, connection): (Client, tokio_postgres::Connection<S, T>)) -> Open
+fn spawn_connection<S, T>((client, connection): (Client, tokio_postgres::Connection<S, T>)) -> Open
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -299,10 +303,10 @@ mod tests {
         let pid_file = dir.path().join("postmaster.pid");
         let socket = Some(Socket { pid_file, account: None });
         let to = Connection { host: "127.0.0.1".into(), socket, ..Connection::default() };
-        let hangs = AT_SOCKET.lock().await;
-        let looking = Duration::from_millis(50);
-        assert!(tokio::time::timeout(looking, socket_path(&to)).await.is_err());
-        drop(hangs);
+        let held_lock = SOCKET_ACCESS.lock().await;
+        let timeout = Duration::from_millis(50);
+        assert!(tokio::time::timeout(timeout, socket_path(&to)).await.is_err());
+        drop(held_lock);
         assert!(socket_path(&to).await.is_ok_and(|path| path.is_none()), "there is no server");
     }
 
@@ -317,18 +321,18 @@ mod tests {
             ("allow", starts, 1),
         ] {
             let (listener, to) = listening().await;
-            let asked = std::cell::Cell::new(0);
+            let requests = std::cell::Cell::new(0);
             let refuse = async {
-                while asked.get() < 9 {
+                while requests.get() < 9 {
                     let (mut client, _) = listener.accept().await.expect("a client");
-                    asked.set(asked.get() + 1);
-                    let mut question = client.read(&mut [0; 1024]).await;
-                    if matches!(question, Ok(8)) {
+                    requests.set(requests.get() + 1);
+                    let mut request = client.read(&mut [0; 1024]).await;
+                    if matches!(request, Ok(8)) {
                         // The client requests TLS first, and disconnects if it requires TLS.
                         client.write_all(b"N").await.expect("the client waits for the reply");
-                        question = client.read(&mut [0; 1024]).await;
+                        request = client.read(&mut [0; 1024]).await;
                     }
-                    if question.is_ok_and(|bytes| bytes > 0) {
+                    if request.is_ok_and(|bytes| bytes > 0) {
                         client
                             .write_all(&fatal(code))
                             .await
@@ -349,18 +353,18 @@ mod tests {
                 format!("{refused:?}").contains(code),
                 "the first error is reported: {refused:?}"
             );
-            assert_eq!(asked.get(), expected, "{mode} {code}");
+            assert_eq!(requests.get(), expected, "{mode} {code}");
         }
     }
 
     #[tokio::test]
     async fn server_without_tls_is_refused_only_if_tls_is_required() {
-        for (mode, goes_on) in [("prefer", true), ("require", false)] {
+        for (mode, continues) in [("prefer", true), ("require", false)] {
             let (listener, to) = listening().await;
             let declines = async {
                 let (mut client, _) = listener.accept().await.expect("a client");
-                let asked = client.read(&mut [0; 1024]).await;
-                assert!(asked.is_ok_and(|bytes| bytes > 0));
+                let requests = client.read(&mut [0; 1024]).await;
+                assert!(requests.is_ok_and(|bytes| bytes > 0));
                 client.write_all(b"N").await.expect("the client waits for the reply");
                 client.read(&mut [0; 1024]).await.is_ok_and(|bytes| bytes > 0)
             };
@@ -369,13 +373,13 @@ mod tests {
             let mut config = Config::new();
             config.user("boss");
             let connecting = tokio::time::timeout(Duration::from_secs(60), connect(&to, config));
-            let (opened, went_on) = tokio::join!(connecting, declines);
-            assert_eq!(went_on, goes_on, "{mode}");
+            let (opened, continued) = tokio::join!(connecting, declines);
+            assert_eq!(continued, continues, "{mode}");
             let refused = opened
                 .expect("the attempt finishes")
                 .map(drop)
                 .expect_err("the client is not admitted");
-            assert_eq!(refused.is_denied(), !goes_on, "a server without TLS is up: {refused:?}");
+            assert_eq!(refused.is_denied(), !continues, "a server without TLS is up: {refused:?}");
         }
     }
 

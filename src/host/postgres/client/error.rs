@@ -3,7 +3,7 @@ use surus_pure::problem::{Problem, problem};
 use tokio_postgres::error::SqlState;
 
 /// The text that precedes the SQLSTATE in an error message.
-const CODE: &str = "(SQLSTATE ";
+const SQLSTATE_PREFIX: &str = "(SQLSTATE ";
 
 /// The reason why there is no usable connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,8 +50,8 @@ impl From<Refusal> for Problem {
     }
 }
 
-pub(crate) fn refusal(place: &str, error: &tokio_postgres::Error) -> Refusal {
-    let said = told(error);
+pub(crate) fn refusal(address: &str, error: &tokio_postgres::Error) -> Refusal {
+    let message = describe_error(error);
     let code = error.code().map(SqlState::code).unwrap_or_default();
     // A server that is starting, stopping or recovering reports 57P0x. Any other code, such as a
     // refused login, a connection limit or a database that accepts no connections, comes from a
@@ -59,18 +59,23 @@ pub(crate) fn refusal(place: &str, error: &tokio_postgres::Error) -> Refusal {
     // GSSAPI was requested.
     let up = !code.is_empty() && !code.starts_with("57P0");
     let gave_up = ["password missing", "authentication error"];
-    let asked = error.code().is_none() && gave_up.iter().any(|words| said.contains(words));
+    let auth_requested =
+        error.code().is_none() && gave_up.iter().any(|phrase| message.contains(phrase));
     // A failed TLS negotiation also means that the server is up.
-    let encrypted = error.code().is_none() && said.contains("TLS");
-    let problem = problem!("{place}: {said}");
-    if up || asked || encrypted { Refusal::Denied(problem) } else { Refusal::NotThere(problem) }
+    let tls_failed = error.code().is_none() && message.contains("TLS");
+    let problem = problem!("{address}: {message}");
+    if up || auth_requested || tls_failed {
+        Refusal::Denied(problem)
+    } else {
+        Refusal::NotThere(problem)
+    }
 }
 
 /// Returns the SQLSTATE at the end of a server error, or `None` if the text is not such an error.
 /// Only the end is examined, because a role or slot name earlier in the text may look like a
 /// SQLSTATE.
 pub fn sqlstate(text: &str) -> Option<&str> {
-    text.strip_suffix(')')?.rsplit_once(CODE).map(|(_, code)| code)
+    text.strip_suffix(')')?.rsplit_once(SQLSTATE_PREFIX).map(|(_, code)| code)
 }
 
 fn is_of_class(text: &str, class: &str) -> bool {
@@ -78,9 +83,14 @@ fn is_of_class(text: &str, class: &str) -> bool {
 }
 
 /// Returns the server's error message, or else the complete chain of causes.
-pub(crate) fn told(error: &tokio_postgres::Error) -> String {
+pub(crate) fn describe_error(error: &tokio_postgres::Error) -> String {
     if let Some(db) = error.as_db_error() {
-        return format!("{}: {} {CODE}{})", db.severity(), db.message(), db.code().code());
+        return format!(
+            "{}: {} {SQLSTATE_PREFIX}{})",
+            db.severity(),
+            db.message(),
+            db.code().code()
+        );
     }
     let mut text = error.to_string();
     let mut cause = std::error::Error::source(error);
@@ -129,14 +139,15 @@ mod tests {
     #[tokio::test]
     async fn gssapi_request_means_server_is_up() {
         let (near, mut far) = tokio::io::duplex(1024);
-        let ask = async {
+        let request_gssapi = async {
             assert!(far.read(&mut [0; 1024]).await.expect("the client sends a startup packet") > 0);
             let gssapi = b"R\0\0\0\x08\0\0\0\x07";
             far.write_all(gssapi).await.expect("the client waits for the reply");
         };
         let mut config = tokio_postgres::Config::new();
         config.user("boss");
-        let (opened, ()) = tokio::join!(config.connect_raw(near, tokio_postgres::NoTls), ask);
+        let (opened, ()) =
+            tokio::join!(config.connect_raw(near, tokio_postgres::NoTls), request_gssapi);
         let refused = refusal("here", &opened.err().expect("the client gives up"));
         assert!(refused.is_denied() && !refused.is_transient(), "{refused:?}");
     }
@@ -165,8 +176,8 @@ mod tests {
             let (opened, ()) =
                 tokio::join!(config.connect_raw(near, tokio_postgres::NoTls), refuse);
             let refused = refusal("here", &opened.err().expect("the login is refused"));
-            let seen = (refused.is_denied(), refused.is_after_login(), refused.is_transient());
-            assert_eq!(seen, (is_up, is_after_login, is_transient), "{code}");
+            let actual = (refused.is_denied(), refused.is_after_login(), refused.is_transient());
+            assert_eq!(actual, (is_up, is_after_login, is_transient), "{code}");
         }
     }
 }

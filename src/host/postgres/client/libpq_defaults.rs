@@ -38,26 +38,26 @@ const VARIABLES: [(&str, &str); 11] = [
 /// Missing security options are taken from libpq's environment variables. `account` is the OS user
 /// that external commands run as, if it differs from the daemon's.
 pub fn with_home_files(account: Option<&Account>, to: Connection) -> Connection {
-    let kept = || {
+    let stored_password = || {
         let text = Files::of(account).read(&passfile(account)?).ok()??;
         // Other local programs write `localhost` for any loopback address.
         let local = is_loopback(&to.host).then_some("localhost");
         let mut hosts = std::iter::once(to.host.as_str()).chain(local);
         hosts.find_map(|host| {
-            let place = [host, &to.port.to_string(), &to.database, &to.user].map(str::to_owned);
-            from_passfile(&text, &place)
+            let key = [host, &to.port.to_string(), &to.database, &to.user].map(str::to_owned);
+            from_passfile(&text, &key)
         })
     };
-    let password = to.password.clone().or_else(|| kept().map(Secret));
+    let password = to.password.clone().or_else(|| stored_password().map(Secret));
     let mut options = to.options.clone();
     add_from_environment(&mut options, |variable| env::var(variable).ok());
-    for (word, variable, file) in TLS_FILES {
+    for (option, variable, file) in TLS_FILES {
         // libpq reads the default CRL file only if no CRL directory is specified.
-        let has_default = word != "sslcrl" || keyword(&options, "sslcrldir").is_none();
-        if keyword(&options, word).is_none()
+        let has_default = option != "sslcrl" || keyword(&options, "sslcrldir").is_none();
+        if keyword(&options, option).is_none()
             && let Some(path) = tls_file(account, variable, has_default.then_some(file))
         {
-            options.push((word.to_owned(), path));
+            options.push((option.to_owned(), path));
         }
     }
     Connection { password, options, ..to }
@@ -67,11 +67,11 @@ fn add_from_environment(
     options: &mut Vec<(String, String)>,
     read: impl Fn(&str) -> Option<String>,
 ) {
-    for (word, variable) in VARIABLES {
-        if keyword(options, word).is_none()
+    for (option, variable) in VARIABLES {
+        if keyword(options, option).is_none()
             && let Some(value) = read(variable).filter(|value| !value.is_empty())
         {
-            options.push((word.to_owned(), value));
+            options.push((option.to_owned(), value));
         }
     }
 }
@@ -89,21 +89,21 @@ fn passfile(account: Option<&Account>) -> Option<PathBuf> {
 }
 
 fn tls_file(account: Option<&Account>, variable: &str, name: Option<&str>) -> Option<String> {
-    let at_home = || {
+    let default_path = || {
         let path = home(account)?.join(".postgresql").join(name?);
-        Files::of(account).is_there(&path).ok()?.then(|| path.display().to_string())
+        Files::of(account).exists(&path).ok()?.then(|| path.display().to_string())
     };
-    env::var(variable).ok().filter(|path| !path.is_empty()).or_else(at_home)
+    env::var(variable).ok().filter(|path| !path.is_empty()).or_else(default_path)
 }
 
 /// Returns the password of the first line that matches host, port, database and user.
-fn from_passfile(text: &str, place: &[String; 4]) -> Option<String> {
+fn from_passfile(text: &str, key: &[String; 4]) -> Option<String> {
     let lines = text.lines().filter(|line| !line.starts_with('#')).map(fields);
-    let fits = |fields: &Vec<String>| {
-        let same = place.iter().zip(fields).all(|(is, wanted)| wanted == "*" || wanted == is);
+    let matches = |fields: &Vec<String>| {
+        let same = key.iter().zip(fields).all(|(is, wanted)| wanted == "*" || wanted == is);
         fields.len() == 5 && same
     };
-    lines.into_iter().find(fits).and_then(|mut fields| fields.pop())
+    lines.into_iter().find(matches).and_then(|mut fields| fields.pop())
 }
 
 /// Splits a password file line into fields. `\:` and `\\` are escape sequences, and the last field
@@ -133,8 +133,8 @@ mod tests {
     fn first_matching_passfile_line_is_used() {
         let text = "# mine\nh:5432\nh:5432:a:joe:o:ne\n*:*:*:joe:t\\:w\\\\o\n*:*:*:*:three\n";
         let of = |host: &str, user: &str| {
-            let place = [host, "5432", "a", user].map(str::to_owned);
-            from_passfile(text, &place)
+            let key = [host, "5432", "a", user].map(str::to_owned);
+            from_passfile(text, &key)
         };
         assert_eq!(of("h", "joe").as_deref(), Some("o:ne"));
         assert_eq!(of("other", "joe").as_deref(), Some("t:w\\o"));

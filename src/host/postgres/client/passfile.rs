@@ -12,7 +12,7 @@ use crate::postgres::Server;
 use surus_pure::problem::Problem;
 
 /// Maximum time to wait for another daemon that is writing the same password file.
-const TURN_MAX: Duration = Duration::from_secs(1);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Server {
     /// Adds `lines` (`host:port:database:user:password`, escaped) to the password file, replacing
@@ -36,21 +36,24 @@ impl Server {
 
     /// Like [`Server::write_passfile`], for a single command. The newly added lines are removed
     /// when the result is dropped.
-    pub async fn lend_passfile(&self, lines: &str) -> Result<Lent, Problem> {
+    pub async fn add_temporary_passwords(
+        &self,
+        lines: &str,
+    ) -> Result<TemporaryPasswords, Problem> {
         let (path, owner) = (self.pgpass.clone(), self.run_as.clone());
-        let mut lent = Lent { path, owner, lines: String::new() };
+        let mut temporary = TemporaryPasswords { path, owner, lines: String::new() };
         if lines.trim().is_empty() {
-            return Ok(lent);
+            return Ok(temporary);
         }
         let lines = lines.to_owned();
         blocking(move || {
             let mut new = String::new();
-            change(Files::of(lent.owner.as_ref()), &lent.path, |present| {
+            change(Files::of(temporary.owner.as_ref()), &temporary.path, |present| {
                 new = without(&lines, present);
                 merge(present, &lines)
             })?;
-            lent.lines = new;
-            Ok(lent)
+            temporary.lines = new;
+            Ok(temporary)
         })
         .await?
     }
@@ -62,13 +65,13 @@ impl Server {
 }
 
 /// Lines that were added to the password file for a single command, and are removed on drop.
-pub struct Lent {
+pub struct TemporaryPasswords {
     path: PathBuf,
     owner: Option<Account>,
     lines: String,
 }
 
-impl Drop for Lent {
+impl Drop for TemporaryPasswords {
     fn drop(&mut self) {
         if self.lines.is_empty() {
             return;
@@ -82,25 +85,25 @@ impl Drop for Lent {
 
 /// Lock that serializes updates of a password file, which several daemons may share. The lock is
 /// taken on the file's directory. After one second, the update proceeds without it.
-struct Turn(
+struct PassfileLock(
     #[expect(dead_code, reason = "the lock is released when the descriptor is closed")]
     Option<File>,
 );
 
-impl Turn {
-    fn take(files: Files<'_>, path: &Path) -> Turn {
+impl PassfileLock {
+    fn take(files: Files<'_>, path: &Path) -> PassfileLock {
         let Some(dir) = path.parent().filter(|dir| !dir.as_os_str().is_empty()) else {
-            return Turn(None);
+            return PassfileLock(None);
         };
-        let Ok(held) = files.below(dir, || File::open(dir)) else { return Turn(None) };
-        let begun = Instant::now();
+        let Ok(held) = files.below(dir, || File::open(dir)) else { return PassfileLock(None) };
+        let started = Instant::now();
         while flock(&held, FlockOperation::NonBlockingLockExclusive).is_err() {
-            if begun.elapsed() > TURN_MAX {
-                return Turn(None);
+            if started.elapsed() > LOCK_TIMEOUT {
+                return PassfileLock(None);
             }
             std::thread::sleep(Duration::from_millis(5));
         }
-        Turn(Some(held))
+        PassfileLock(Some(held))
     }
 }
 
@@ -111,7 +114,7 @@ fn add(files: Files<'_>, path: &Path, lines: &str) -> Result<(), Problem> {
 
 /// Updates the password file under the lock. The file is removed if it becomes empty.
 fn change(files: Files<'_>, path: &Path, by: impl FnOnce(&str) -> String) -> Result<(), Problem> {
-    let _turn = Turn::take(files, path);
+    let _lock = PassfileLock::take(files, path);
     let present = files.read(path)?.unwrap_or_default();
     let changed = by(&present);
     if changed == present {
@@ -143,18 +146,18 @@ pub(crate) fn merge(present: &str, new: &str) -> String {
     let mut text = renewed(present, new);
     for line in new.lines().filter(|line| !line.trim().is_empty()) {
         if !text.lines().any(|other| other == line) {
-            let before = text.split_inclusive('\n').take_while(|other| !fits_too(other, line));
-            let place: usize = before.map(str::len).sum();
-            text.insert_str(place, &format!("{line}\n"));
+            let before = text.split_inclusive('\n').take_while(|other| !also_matches(other, line));
+            let offset: usize = before.map(str::len).sum();
+            text.insert_str(offset, &format!("{line}\n"));
         }
     }
     text
 }
 
 /// Returns true if libpq could use `line` for a login that `new` is intended for.
-fn fits_too(line: &str, new: &str) -> bool {
-    let fits = |(one, other): (&&str, &&str)| one == other || [*one, *other].contains(&"*");
-    fields(line).iter().zip(&fields(new)).all(fits)
+fn also_matches(line: &str, new: &str) -> bool {
+    let matches = |(one, other): (&&str, &&str)| one == other || [*one, *other].contains(&"*");
+    fields(line).iter().zip(&fields(new)).all(matches)
 }
 
 /// Returns the host, port, database and user of a password file line, still escaped.
@@ -242,8 +245,8 @@ mod tests {
         assert_eq!(merge(present, new), format!("a:1:*:boss:one\n{new}*:*:*:*:two\n"));
         let for_one = "b\\:c:5432:replication:rep:old\n";
         assert_eq!(merge(for_one, new), format!("{new}{for_one}"), "a role has one password");
-        let others = "b\\:c:*:*:boss:two\n\nb:5432:*:rep:x\n";
-        assert_eq!(merge(others, new), format!("{others}{new}"), "no existing line matches");
+        let unrelated = "b\\:c:*:*:boss:two\n\nb:5432:*:rep:x\n";
+        assert_eq!(merge(unrelated, new), format!("{unrelated}{new}"), "no existing line matches");
     }
 
     #[test]
@@ -280,18 +283,18 @@ mod tests {
         let pgpass = dir.path().join("pgpass");
         let server = Server { pgpass: pgpass.clone(), ..Server::example(dir.path()) };
         let text = || std::fs::read_to_string(&pgpass).unwrap_or_default();
-        let (kept, lent) = ("b:1:*:u:two\n", "a:1:*:u:one\n");
-        drop(server.lend_passfile(lent).await.expect("lent"));
+        let (kept, temporary) = ("b:1:*:u:two\n", "a:1:*:u:one\n");
+        drop(server.add_temporary_passwords(temporary).await.expect("lent"));
         assert!(!pgpass.exists(), "the file has no other lines");
         server.write_passfile(kept).await.expect("written");
-        let program = server.lend_passfile(lent).await.expect("lent");
-        assert_eq!(text(), format!("{kept}{lent}"));
+        let program = server.add_temporary_passwords(temporary).await.expect("lent");
+        assert_eq!(text(), format!("{kept}{temporary}"));
         drop(program);
         assert_eq!(text(), kept);
-        drop(server.lend_passfile(kept).await.expect("lent"));
+        drop(server.add_temporary_passwords(kept).await.expect("lent"));
         assert_eq!(text(), kept, "the operator's line is kept");
-        let _hangs = Turn::take(Files::of(None), &pgpass);
-        server.write_passfile(lent).await.expect("written");
-        assert_eq!(text(), format!("{kept}{lent}"));
+        let _hangs = PassfileLock::take(Files::of(None), &pgpass);
+        server.write_passfile(temporary).await.expect("written");
+        assert_eq!(text(), format!("{kept}{temporary}"));
     }
 }

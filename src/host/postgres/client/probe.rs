@@ -12,42 +12,44 @@ use super::connect::socket_path;
 use crate::postgres::Connection;
 
 /// Retry interval while the listen backlog is full.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout for name resolution. A hung DNS server does not indicate a problem with PostgreSQL.
-const NAME_MAX: Duration = Duration::from_secs(1);
+const DNS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Waits until the server responds to a new connection or turns out not to be listening. There is
 /// no timeout.
-pub async fn until_answered(to: &Connection) {
+pub async fn wait_for_response(to: &Connection) {
     match socket_path(to).await {
-        Ok(Some(path)) => by_socket(&path).await,
-        Ok(None) => by_network(lookup_host((to.host.as_str(), to.port))).await,
+        Ok(Some(path)) => probe_socket(&path).await,
+        Ok(None) => probe_tcp(lookup_host((to.host.as_str(), to.port))).await,
         Err(_) => {}
     }
 }
 
-async fn by_socket(path: &Path) {
+async fn probe_socket(path: &Path) {
     loop {
         match UnixStream::connect(path).await {
-            Ok(stream) => return leave(stream).await,
+            Ok(stream) => return disconnect(stream).await,
             // A hung server accepts no connections, so its listen backlog fills up.
-            Err(error) if error.kind() == ErrorKind::WouldBlock => tokio::time::sleep(AGAIN).await,
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                tokio::time::sleep(RETRY_INTERVAL).await
+            }
             Err(_) => return,
         }
     }
 }
 
-async fn by_network<T: Iterator<Item = SocketAddr>>(looking: impl Future<Output = io::Result<T>>) {
-    let Ok(Ok(found)) = tokio::time::timeout(NAME_MAX, looking).await else { return };
+async fn probe_tcp<T: Iterator<Item = SocketAddr>>(lookup: impl Future<Output = io::Result<T>>) {
+    let Ok(Ok(found)) = tokio::time::timeout(DNS_TIMEOUT, lookup).await else { return };
     let found: Vec<SocketAddr> = found.collect();
     if let Ok(stream) = TcpStream::connect(found.as_slice()).await {
-        leave(stream).await;
+        disconnect(stream).await;
     }
 }
 
 /// Closes the connection without sending anything, so that the server logs nothing unless
 /// `log_connections` is on.
-async fn leave(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
+async fn disconnect(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
     stream.shutdown().await.ok();
     stream.read_u8().await.ok();
 }
@@ -64,19 +66,21 @@ mod tests {
     #[tokio::test]
     async fn probe_waits_until_postmaster_accepts() {
         let (listener, to) = listening().await;
-        let mut answer = std::pin::pin!(until_answered(&to));
-        assert!(tokio::time::timeout(SHORT, answer.as_mut()).await.is_err());
+        let mut probe = std::pin::pin!(wait_for_response(&to));
+        assert!(tokio::time::timeout(SHORT, probe.as_mut()).await.is_err());
         drop(listener.accept().await.expect("a client"));
-        answer.await;
+        probe.await;
         drop(listener);
-        until_answered(&to).await;
+        wait_for_response(&to).await;
     }
 
     /// Otherwise a healthy leader would step down when its own host name cannot be resolved.
     #[tokio::test]
     async fn hung_dns_is_not_reported_as_hung_postmaster() {
-        let looking = std::future::pending::<io::Result<std::vec::IntoIter<SocketAddr>>>();
-        tokio::time::timeout(10 * NAME_MAX, by_network(looking)).await.expect("the probe gives up");
+        let lookup = std::future::pending::<io::Result<std::vec::IntoIter<SocketAddr>>>();
+        tokio::time::timeout(10 * DNS_TIMEOUT, probe_tcp(lookup))
+            .await
+            .expect("the probe gives up");
     }
 
     /// Every client that times out remains in the listen backlog.
@@ -95,6 +99,10 @@ mod tests {
         }
         let host = dir.path().display().to_string();
         let to = Connection { host, port: 5432, ..Connection::default() };
-        assert!(tokio::time::timeout(SHORT, until_answered(&to)).await.is_err(), "{}", queue.len());
+        assert!(
+            tokio::time::timeout(SHORT, wait_for_response(&to)).await.is_err(),
+            "{}",
+            queue.len()
+        );
     }
 }

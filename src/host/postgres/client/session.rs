@@ -5,7 +5,7 @@ use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Config, SimpleQueryMessage, SimpleQueryRow};
 
 use super::connect;
-use super::error::{Refusal, told};
+use super::error::{Refusal, describe_error};
 use crate::postgres::Connection;
 use surus_pure::postgres::guc::session_options::{
     LATER_TIMEOUTS, NO_EVENT_TRIGGERS, STATEMENT_MS, session_options,
@@ -15,7 +15,7 @@ use surus_pure::problem::{Problem, problem};
 /// Timeout for a connection attempt, including authentication.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Margin by which the client-side statement timeout exceeds `statement_timeout`.
-const LATER: Duration = Duration::from_secs(1);
+const CLIENT_TIMEOUT_MARGIN: Duration = Duration::from_secs(1);
 /// Number of attempts of [`Session::open_with_retries`], which take 30 seconds in total.
 const ATTEMPTS_MAX: u32 = 15;
 
@@ -46,7 +46,7 @@ impl Session {
     /// Returns a [`Refusal`] if the server is unavailable or refuses the login.
     pub async fn open(to: &Connection, application_name: &str) -> Result<Session, Refusal> {
         let statement_ms = to.statement_ms.unwrap_or(STATEMENT_MS);
-        let limit = Duration::from_millis(statement_ms.into()) + LATER;
+        let limit = Duration::from_millis(statement_ms.into()) + CLIENT_TIMEOUT_MARGIN;
         Self::connect(to, application_name, statement_ms, Some(limit)).await
     }
 
@@ -54,11 +54,11 @@ impl Session {
     ///
     /// # Errors
     /// See [`Session::open`].
-    pub async fn open_patient(to: &Connection, name: &str) -> Result<Session, Refusal> {
+    pub async fn open_without_timeout(to: &Connection, name: &str) -> Result<Session, Refusal> {
         Self::connect(to, name, 0, None).await
     }
 
-    /// Like [`Session::open_patient`], for a step that must not fail because the server is busy.
+    /// Like [`Session::open_without_timeout`], for a step that must not fail because the server is busy.
     /// Retries if the server is up but does not complete the login within [`CONNECT_TIMEOUT`].
     ///
     /// # Errors
@@ -66,7 +66,7 @@ impl Session {
     pub async fn open_with_retries(to: &Connection, name: &str) -> Result<Session, Refusal> {
         let mut attempts = 1;
         loop {
-            match Session::open_patient(to, name).await {
+            match Session::open_without_timeout(to, name).await {
                 Err(Refusal::Failed(_)) if attempts < ATTEMPTS_MAX => attempts += 1,
                 opened => return opened,
             }
@@ -89,9 +89,9 @@ impl Session {
     pub async fn open_within(
         to: &Connection,
         name: &str,
-        at_most: Duration,
+        timeout: Duration,
     ) -> Result<Session, Refusal> {
-        Self::begin(to, config(to, name), (at_most, None)).await
+        Self::begin(to, config(to, name), (timeout, None)).await
     }
 
     async fn connect(
@@ -109,7 +109,7 @@ impl Session {
                 config.options(format!("{options} {NO_EVENT_TRIGGERS}"));
                 Self::begin(to, config, limits).await.map_err(|_| refused)?
             }
-            begun => begun?,
+            opened => opened?,
         };
         session.run(LATER_TIMEOUTS).await.map_err(Refusal::Failed)?;
         Ok(session)
@@ -118,9 +118,9 @@ impl Session {
     async fn begin(
         to: &Connection,
         config: Config,
-        (at_most, limit): (Duration, Option<Duration>),
+        (timeout, limit): (Duration, Option<Duration>),
     ) -> Result<Session, Refusal> {
-        let connecting = tokio::time::timeout(at_most, connect::connect(to, config));
+        let connecting = tokio::time::timeout(timeout, connect::connect(to, config));
         // A server that is starting or stopping reports that immediately, so a timeout means that
         // the server is up but busy.
         let (client, driver) = connecting.await.map_err(|_| {
@@ -174,15 +174,15 @@ impl Session {
     }
 
     async fn messages(&self, sql: &str) -> Result<Vec<SimpleQueryMessage>, Problem> {
-        let asking = self.client.simple_query(sql);
+        let query = self.client.simple_query(sql);
         let messages = match self.limit {
-            None => asking.await,
-            Some(limit) => tokio::time::timeout(limit, asking)
+            None => query.await,
+            Some(limit) => tokio::time::timeout(limit, query)
                 .await
                 .map_err(|_| format!("PostgreSQL did not respond within {limit:?}"))?,
         };
-        let messages = messages.map_err(|error| told(&error))?;
-        if let Some(column) = messages.iter().find_map(unreadable) {
+        let messages = messages.map_err(|error| describe_error(&error))?;
+        if let Some(column) = messages.iter().find_map(non_utf8_column) {
             return Err(problem!(
                 "column `{column}` in the query result is not UTF-8; it contains text from a \
                  database with a different encoding"
@@ -211,7 +211,7 @@ impl Drop for Session {
 /// Returns the name of a column whose value is not UTF-8. PostgreSQL does not convert names and
 /// statements from a database with a different encoding, and the driver panics when such a value is
 /// accessed.
-fn unreadable(message: &SimpleQueryMessage) -> Option<&str> {
+fn non_utf8_column(message: &SimpleQueryMessage) -> Option<&str> {
     let SimpleQueryMessage::Row(row) = message else { return None };
     let mut columns = row.columns().iter().enumerate();
     columns.find(|(at, _)| row.try_get(*at).is_err()).map(|(_, column)| column.name())
@@ -250,7 +250,7 @@ mod tests {
     use tokio::net::TcpStream;
 
     use super::*;
-    use crate::postgres::testing::{answering, fatal, listening};
+    use crate::postgres::testing::{fatal, listening, server_with_row};
 
     /// A login trigger that writes would make every standby inaccessible, so that none could become
     /// the leader.
@@ -258,17 +258,15 @@ mod tests {
     async fn session_refused_by_login_trigger_is_retried_without_it() {
         for (code, tried) in [("25006", vec![false, true]), ("28P01", vec![false])] {
             let (listener, to) = listening().await;
-            let asked = std::cell::RefCell::new(Vec::new());
+            let requests = std::cell::RefCell::new(Vec::new());
             let refuse = async {
-                while asked.borrow().len() < 9 {
+                while requests.borrow().len() < 9 {
                     let (mut client, _) = listener.accept().await.expect("a client");
-                    let mut question = [0; 4096];
-                    let length = client
-                        .read(&mut question)
-                        .await
-                        .expect("the client sends a startup packet");
-                    let text = String::from_utf8_lossy(&question[..length]).into_owned();
-                    asked.borrow_mut().push(text.contains(NO_EVENT_TRIGGERS));
+                    let mut packet = [0; 4096];
+                    let length =
+                        client.read(&mut packet).await.expect("the client sends a startup packet");
+                    let text = String::from_utf8_lossy(&packet[..length]).into_owned();
+                    requests.borrow_mut().push(text.contains(NO_EVENT_TRIGGERS));
                     client.write_all(&fatal(code)).await.expect("the client waits for the reply");
                 }
             };
@@ -277,7 +275,7 @@ mod tests {
                 () = refuse => panic!("the client keeps retrying"),
             };
             assert!(refused.is_denied());
-            assert_eq!(*asked.borrow(), tried, "{code}");
+            assert_eq!(*requests.borrow(), tried, "{code}");
         }
     }
 
@@ -306,7 +304,7 @@ mod tests {
     #[tokio::test]
     async fn slow_login_is_retried() {
         let (listener, to) = listening().await;
-        let busy = answering(|_| vec![String::new()]).await;
+        let busy = server_with_row(|_| vec![String::new()]).await;
         let serves = async {
             let _unanswered = listener.accept().await.expect("a client");
             while let Ok((mut client, _)) = listener.accept().await {
@@ -332,17 +330,17 @@ mod tests {
         let answers = async {
             let (mut client, _) = listener.accept().await.expect("a client");
             let welcome = b"R\0\0\0\x08\0\0\0\0Z\0\0\0\x05I";
-            for said in [welcome.to_vec(), [&columns[..], row].concat()] {
+            for reply in [welcome.to_vec(), [&columns[..], row].concat()] {
                 assert!(client.read(&mut [0; 4096]).await.expect("the client sends a request") > 0);
-                client.write_all(&said).await.expect("the client waits for the reply");
+                client.write_all(&reply).await.expect("the client waits for the reply");
             }
             client
         };
-        let asks = async {
+        let query = async {
             let session = Session::open_for_user(&to, "test").await.expect("the login succeeds");
             session.value("SELECT datname FROM pg_database").await
         };
-        let (answer, _server) = tokio::join!(asks, answers);
+        let (answer, _server) = tokio::join!(query, answers);
         assert!(answer.is_err_and(|problem| problem.to_string().contains("`x`")));
     }
 
@@ -350,14 +348,15 @@ mod tests {
     /// would cancel a checkpoint.
     #[tokio::test]
     async fn client_timeout_follows_statement_timeout() {
-        let usual = answering(|_| vec![String::new()]).await;
+        let usual = server_with_row(|_| vec![String::new()]).await;
         let longer = Connection { statement_ms: Some(5_000), ..usual.clone() };
         for (to, seconds) in [(&usual, 3), (&longer, 6)] {
             let session = Session::open(to, "test").await.expect("the server responds");
             assert_eq!(session.limit, Some(Duration::from_secs(seconds)));
         }
-        let patient = Session::open_patient(&longer, "test").await.expect("the server responds");
-        assert_eq!(patient.limit, None);
+        let unlimited =
+            Session::open_without_timeout(&longer, "test").await.expect("the server responds");
+        assert_eq!(unlimited.limit, None);
     }
 
     /// Such a server is up but busy. If it were classified as starting, no problem would be

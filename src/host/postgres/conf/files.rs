@@ -32,7 +32,7 @@ pub struct ConfFiles {
     /// Whether Surus manages synchronous_standby_names. If so, a value set with ALTER SYSTEM is
     /// removed, because it would take precedence.
     pub owns_sync_names: bool,
-    /// Generation number, obtained from [`begin_files`](super::held::Held::begin_files) before the
+    /// Generation number, obtained from [`next_conf_generation`](super::held::Held::begin_files) before the
     /// contents were assembled. A reload never overwrites newer files with older ones. Files with
     /// number 0 are always written.
     pub number: u64,
@@ -76,11 +76,11 @@ impl Server {
     /// blocks.
     pub fn is_read_elsewhere(&self, running: &str) -> bool {
         let (running, own) = (Path::new(running), self.conf_file());
-        let place = |file: &Path| {
+        let file_id = |file: &Path| {
             let meta = self.files().at(file, || fs::metadata(file)).ok()?;
             Some((meta.dev(), meta.ino()))
         };
-        running.is_absolute() && running != own && place(running) != place(&own)
+        running.is_absolute() && running != own && file_id(running) != file_id(&own)
     }
 
     /// Returns the file name of the original configuration, which the generated postgresql.conf
@@ -100,11 +100,15 @@ impl Server {
     /// Writes the files whose contents differ. Returns false if all three were up to date. This
     /// call blocks.
     pub fn write_conf_files(&self, files: &ConfFiles) -> Result<bool, Problem> {
-        self.held.note_files(files.number);
+        self.held.record_conf_generation(files.number);
         self.make_inner_config_dir()?;
         let (dir, mut changed) = (self.config_dir(), false);
         if files.postgresql_conf.is_some() {
-            keep_base((dir, self.conf_name.as_str()), &self.spare_base()?, self.files())?;
+            preserve_base_conf(
+                (dir, self.conf_name.as_str()),
+                &self.base_conf_backup_path()?,
+                self.files(),
+            )?;
         }
         let conf = files.postgresql_conf.as_ref().map(|text| self.with_data_directory(text));
         if let Some(text) = &conf {
@@ -112,11 +116,11 @@ impl Server {
         }
         for (name, text) in [("pg_hba.conf", &files.pg_hba), ("pg_ident.conf", &files.pg_ident)] {
             if let Some(text) = text {
-                changed |= self.files().write_behind_link(&dir.join(name), text)?;
+                changed |= self.files().write_through_symlink(&dir.join(name), text)?;
             }
         }
         self.fill_missing(&files.hba_where_missing)?;
-        self.keep_spares()?;
+        self.write_backup_copies()?;
         self.write_signal(files.signal)?;
         if !files.keep_auto_conf {
             self.scrub_auto_conf(files.owns_sync_names)?;
@@ -127,10 +131,10 @@ impl Server {
     /// Returns the path of the backup copy of the original configuration. Falls back to the default
     /// name if only that file exists, because the source of the base backup, or this server at an
     /// earlier time, may have used the default name.
-    fn spare_base(&self) -> Result<PathBuf, Problem> {
+    fn base_conf_backup_path(&self) -> Result<PathBuf, Problem> {
         let usual = self.data_dir.join("postgresql.base.conf.backup");
         let spare = self.data_dir.join(format!("{}.backup", self.base_conf()));
-        let is_usual = !self.files().is_there(&spare)? && self.files().is_there(&usual)?;
+        let is_usual = !self.files().exists(&spare)? && self.files().exists(&usual)?;
         Ok(if is_usual { usual } else { spare })
     }
 
@@ -141,7 +145,7 @@ impl Server {
     /// Returns an error if the directory cannot be created.
     pub fn make_inner_config_dir(&self) -> Result<(), Problem> {
         let dir = self.config_dir();
-        if !dir.starts_with(&self.data_dir) || !self.files().is_there(&self.data_dir)? {
+        if !dir.starts_with(&self.data_dir) || !self.files().exists(&self.data_dir)? {
             return Ok(());
         }
         let made = self.files().make_dir(dir);
@@ -159,15 +163,15 @@ impl Server {
         }
     }
 
-    /// Creates a missing pg_hba.conf or pg_ident.conf from the sources that [`Server::hba_at_hand`]
+    /// Creates a missing pg_hba.conf or pg_ident.conf from the sources that [`Server::fallback_hba`]
     /// uses. Existing files are left unchanged.
     fn fill_missing(&self, lines: &[String]) -> Result<(), Problem> {
         for (name, lines) in [("pg_hba.conf", lines), ("pg_ident.conf", &[])] {
             let path = self.config_dir().join(name);
-            if self.files().is_there(&path)? {
+            if self.files().exists(&path)? {
                 continue;
             }
-            if let Some(text) = self.at_hand(name, lines)? {
+            if let Some(text) = self.fallback_contents(name, lines)? {
                 self.files().write(&path, &text)?;
             }
         }
@@ -178,13 +182,13 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if a source cannot be read.
-    pub fn hba_at_hand(&self, lines: &[String]) -> Result<Option<String>, Problem> {
-        self.at_hand("pg_hba.conf", lines)
+    pub fn fallback_hba(&self, lines: &[String]) -> Result<Option<String>, Problem> {
+        self.fallback_contents("pg_hba.conf", lines)
     }
 
     /// Returns the backup copy, which is complete, or else the file in the data directory with
     /// `lines` appended.
-    fn at_hand(&self, name: &str, lines: &[String]) -> Result<Option<String>, Problem> {
+    fn fallback_contents(&self, name: &str, lines: &[String]) -> Result<Option<String>, Problem> {
         let spare = self.data_dir.join(format!("{name}.backup"));
         if let Some(text) = self.files().read(&spare)? {
             return Ok(Some(text));
@@ -199,7 +203,7 @@ impl Server {
     /// Copies the configuration files to `.backup` names in the data directory, because some backup
     /// tools exclude the standard names. The generated postgresql.conf is not copied, because it is
     /// regenerated wherever it is needed.
-    fn keep_spares(&self) -> Result<(), Problem> {
+    fn write_backup_copies(&self) -> Result<(), Problem> {
         let base = self.base_conf();
         for name in [base.as_str(), "pg_hba.conf", "pg_ident.conf"] {
             if let Some(text) = self.files().read(&self.config_dir().join(name))? {
@@ -225,7 +229,7 @@ impl Server {
         for name in ["standby.signal", "recovery.signal"] {
             if wanted != Some(name) {
                 // Remove durably, because PostgreSQL relies on these files after a power failure.
-                self.files().remove_for_good(&self.data_dir.join(name))?;
+                self.files().remove_durably(&self.data_dir.join(name))?;
             }
         }
         Ok(())
@@ -236,14 +240,14 @@ impl Server {
         let Some(text) = self.files().read(&path)? else { return Ok(()) };
         let mut wanted = without_recovery(&text);
         if owns_sync_names {
-            let others = without(&wanted, |name| name.eq_ignore_ascii_case(SYNC_NAMES));
-            if others != wanted {
+            let remaining = without(&wanted, |name| name.eq_ignore_ascii_case(SYNC_NAMES));
+            if remaining != wanted {
                 tracing::warn!(
                     "removing {SYNC_NAMES} set by ALTER SYSTEM, because synchronous_mode manages \
                      it"
                 );
             }
-            wanted = others;
+            wanted = remaining;
         }
         self.files().write_if_changed(&path, &wanted).map(|_| ())
     }
@@ -254,28 +258,33 @@ impl Server {
 ///
 /// A deleted base file is restored from its `spare` copy in the data directory. The generated file
 /// must not take its place, because it would include itself and PostgreSQL would not start.
-fn keep_base((dir, name): (&Path, &str), spare: &Path, files: Files<'_>) -> Result<(), Problem> {
+fn preserve_base_conf(
+    (dir, name): (&Path, &str),
+    spare: &Path,
+    files: Files<'_>,
+) -> Result<(), Problem> {
     let own = format!("{name}.base.conf");
     let base = dir.join(&own);
-    if files.is_there(&base)? {
+    if files.exists(&base)? {
         return Ok(());
     }
     let includes_itself = |text: &String| setting_in(text, "include").as_ref() == Some(&own);
     let originals = ["conf", "conf.backup"].map(|end| dir.join(format!("{name}.{end}")));
     for path in originals.iter().map(|path| path.as_path()).chain([spare]) {
         if let Some(text) = files.read(path)?.filter(|text| !includes_itself(text)) {
-            if path != spare && link_alike(files, path, &base)? {
+            if path != spare && copy_symlink(files, path, &base)? {
                 return Ok(());
             }
-            let text = if path == spare { without_missing(&text, dir, files)? } else { text };
+            let text =
+                if path == spare { without_missing_includes(&text, dir, files)? } else { text };
             return files.write(&base, &text);
         }
     }
     // Fall back to initdb's file, which sets the time zone and locale. Skip it if it has includes,
     // because the included files are next to it and not in this directory.
     let includes = |text: &String| {
-        let words = ["include", "include_if_exists", "include_dir"];
-        words.iter().any(|word| setting_in(text, word).is_some())
+        let directives = ["include", "include_if_exists", "include_dir"];
+        directives.iter().any(|directive| setting_in(text, directive).is_some())
     };
     let made = files.read(&spare.with_file_name("postgresql.conf"))?.filter(|text| !includes(text));
     files.write(&base, &made.unwrap_or_default())
@@ -283,7 +292,7 @@ fn keep_base((dir, name): (&Path, &str), spare: &Path, files: Files<'_>) -> Resu
 
 /// If the original at `path` is a symlink, makes `base` a symlink to the same target, so that the
 /// operator's later changes there still apply. Returns false if `path` is not a symlink.
-fn link_alike(files: Files<'_>, path: &Path, base: &Path) -> Result<bool, Problem> {
+fn copy_symlink(files: Files<'_>, path: &Path, base: &Path) -> Result<bool, Problem> {
     let Ok(target) = files.at(path, || fs::read_link(path)) else { return Ok(false) };
     files.remove(base)?;
     let linked = files.at(base, || symlink(target, base));
@@ -293,19 +302,24 @@ fn link_alike(files: Files<'_>, path: &Path, base: &Path) -> Result<bool, Proble
 /// Returns `text` without the includes of files and directories that do not exist here, which would
 /// prevent PostgreSQL from starting. Debian's configuration includes `conf.d`, and the backup copy
 /// may come from another host.
-pub(crate) fn without_missing(text: &str, dir: &Path, files: Files<'_>) -> Result<String, Problem> {
-    let is_there = |name: String| files.by_account(|| dir.join(name).try_exists());
-    let mut left = String::new();
+pub(crate) fn without_missing_includes(
+    text: &str,
+    dir: &Path,
+    files: Files<'_>,
+) -> Result<String, Problem> {
+    let is_there = |name: String| files.as_postgres_user(|| dir.join(name).try_exists());
+    let mut kept = String::new();
     for line in text.split_inclusive('\n') {
-        let named = ["include", "include_dir"].iter().find_map(|word| setting_in(line, word));
+        let named =
+            ["include", "include_dir"].iter().find_map(|directive| setting_in(line, directive));
         if named
             .map_or(Ok(true), is_there)
             .context("could not check the includes of postgresql.base.conf")?
         {
-            left.push_str(line);
+            kept.push_str(line);
         }
     }
-    Ok(left)
+    Ok(kept)
 }
 
 #[cfg(test)]

@@ -17,16 +17,16 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if the data directory cannot be read.
-    pub fn least_limits(&self, version: Version) -> Result<[(&'static str, u64); 2], Problem> {
-        let slots = self.entries_kept("pg_replslot")?;
+    pub fn minimum_limits(&self, version: Version) -> Result<[(&'static str, u64); 2], Problem> {
+        let slots = self.count_entries("pg_replslot")?;
         let origins = if version.has(Feature::LIMIT_OF_ORIGINS) { 0 } else { self.origins()? };
-        let prepared = self.entries_kept("pg_twophase")?;
+        let prepared = self.count_entries("pg_twophase")?;
         Ok([("max_replication_slots", slots.max(origins)), ("max_prepared_transactions", prepared)])
     }
 
     /// Returns the number of entries in `dir`, excluding temporary (`.tmp`) entries, which
     /// PostgreSQL removes at startup.
-    fn entries_kept(&self, dir: &str) -> Result<u64, Problem> {
+    fn count_entries(&self, dir: &str) -> Result<u64, Problem> {
         let all = self.files().entries(&self.data_dir.join(dir))?;
         Ok(all.iter().filter(|path| path.extension().is_none()).count() as u64)
     }
@@ -47,22 +47,22 @@ mod tests {
     fn minimum_limits_cover_slots_origins_and_prepared_xacts() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        let least = |major: u32| {
+        let minimum = |major: u32| {
             let limits = server
-                .least_limits(Version::major_release(major))
+                .minimum_limits(Version::major_release(major))
                 .expect("the data directory is readable");
-            limits.map(|(_, least)| least)
+            limits.map(|(_, minimum)| minimum)
         };
-        assert_eq!(least(17), [0, 0]);
-        for place in ["pg_replslot/n2", "pg_replslot/n3", "pg_replslot/n4.tmp", "pg_logical"] {
-            fs::create_dir_all(server.data_dir.join(place)).expect("mkdir");
+        assert_eq!(minimum(17), [0, 0]);
+        for path in ["pg_replslot/n2", "pg_replslot/n3", "pg_replslot/n4.tmp", "pg_logical"] {
+            fs::create_dir_all(server.data_dir.join(path)).expect("mkdir");
         }
         fs::create_dir(server.data_dir.join("pg_twophase")).expect("mkdir");
         fs::write(server.data_dir.join("pg_twophase/000002E5"), "").expect("written");
-        assert_eq!(least(17), [2, 1]);
+        assert_eq!(minimum(17), [2, 1]);
         fs::write(server.data_dir.join(ORIGINS), [0_u8; 8 + 3 * 16]).expect("written");
         assert_eq!(
-            [17, 18].map(least),
+            [17, 18].map(minimum),
             [[3, 1], [2, 1]],
             "PostgreSQL 18 has a separate limit for origins"
         );

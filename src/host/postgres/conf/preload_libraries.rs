@@ -3,15 +3,15 @@
 use std::fs;
 use std::path::Path;
 
-use crate::os::procfs::beside;
+use crate::os::procfs::with_suffix;
 use crate::postgres::Server;
 
 /// Possible library directories, relative to the parent of the binary directory.
-const PLACES: [&str; 4] = ["lib", "lib/postgresql", "lib64/pgsql", "lib/pgsql"];
+const LIBRARY_DIRS: [&str; 4] = ["lib", "lib/postgresql", "lib64/pgsql", "lib/pgsql"];
 /// A library that ships with PostgreSQL, used to identify the library directory.
-const OWN: &str = "libpqwalreceiver.so";
+const BUNDLED_LIBRARY: &str = "libpqwalreceiver.so";
 /// The setting that any role can set, and the subdirectory from which its libraries are loaded.
-const ANYBODYS: (&str, &str) = ("local_preload_libraries", "plugins");
+const LOCAL_PRELOAD: (&str, &str) = ("local_preload_libraries", "plugins");
 
 impl Server {
     /// Returns the first library in `named`, a value for `setting`, that is not installed. Also
@@ -20,16 +20,18 @@ impl Server {
         // Only the default path is checked. A custom path is the operator's responsibility.
         let path = self.configured("dynamic_library_path").await.ok()?;
         let programs = fs::canonicalize(self.program("postgres")).ok()?;
-        let home = programs.parent()?.parent()?;
-        let mut places = PLACES.iter().map(|place| home.join(place));
-        let dir = places.find(|dir| path == "$libdir" && may_be_there(&dir.join(OWN)))?;
-        let usual = if setting == ANYBODYS.0 { &dir.join(ANYBODYS.1) } else { &dir };
+        let prefix = programs.parent()?.parent()?;
+        let mut candidates = LIBRARY_DIRS.iter().map(|lib_dir| prefix.join(lib_dir));
+        let dir =
+            candidates.find(|dir| path == "$libdir" && may_exist(&dir.join(BUNDLED_LIBRARY)))?;
+        let default_dir =
+            if setting == LOCAL_PRELOAD.0 { &dir.join(LOCAL_PRELOAD.1) } else { &dir };
         let is_missing = |name: &&str| {
             let file = match name.strip_prefix("$libdir/") {
                 Some(inside) => dir.join(inside),
-                None => usual.join(name),
+                None => default_dir.join(name),
             };
-            !name.is_empty() && !may_be_there(&file) && !may_be_there(&beside(&file, ".so"))
+            !name.is_empty() && !may_exist(&file) && !may_exist(&with_suffix(&file, ".so"))
         };
         let mut names = named.split(',').map(|name| name.trim().trim_matches('"'));
         names.find(is_missing).map(str::to_owned)
@@ -37,7 +39,7 @@ impl Server {
 }
 
 /// Returns false only if the OS reports that the file does not exist.
-fn may_be_there(file: &Path) -> bool {
+fn may_exist(file: &Path) -> bool {
     file.try_exists().unwrap_or(true)
 }
 
@@ -53,10 +55,10 @@ mod tests {
     async fn inaccessible_library_is_not_reported_missing() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = with_programs(dir.path(), &[("postgres", "echo '$libdir'")]);
-        let place = dir.path().join("lib");
-        fs::create_dir(&place).expect("mkdir");
-        fs::write(place.join(OWN), "").expect("written");
-        let hidden = place.join("hidden.so");
+        let lib_dir = dir.path().join("lib");
+        fs::create_dir(&lib_dir).expect("mkdir");
+        fs::write(lib_dir.join(BUNDLED_LIBRARY), "").expect("written");
+        let hidden = lib_dir.join("hidden.so");
         symlink(&hidden, &hidden).expect("a symlink loop");
         let missing = async |named: &str| {
             server.missing_library("shared_preload_libraries", named).await.unwrap_or_default()

@@ -19,27 +19,27 @@ const SOCKETS: &str = "unix_socket_directories";
 /// The unit of `shared_buffers` in kB if none is specified.
 const BLOCK_KB: i64 = 8;
 /// File with the number of additional huge pages that the kernel can allocate on demand.
-const FURTHER_PAGES: &str = "/proc/sys/vm/nr_overcommit_hugepages";
+const OVERCOMMIT_HUGE_PAGES: &str = "/proc/sys/vm/nr_overcommit_hugepages";
 
 impl Server {
     /// Returns the first changed setting that would prevent PostgreSQL from restarting on this
     /// host, and the reason. Also returns `None` if this cannot be determined.
-    pub async fn unmet_need(&self, changed: &Parameters) -> Option<(&'static str, String)> {
-        if let Some(unfit) = self.unfit_tls_file(changed).await {
-            return Some(unfit);
+    pub async fn unmet_requirement(&self, changed: &Parameters) -> Option<(&'static str, String)> {
+        if let Some(unusable) = self.unusable_tls_file(changed).await {
+            return Some(unusable);
         }
-        let log = self.closed_log_directory(changed).await.map(|dir| ("log_directory", dir));
-        let closed = match log {
-            None => self.closed_socket_directory(changed).await.map(|dir| (SOCKETS, dir)),
+        let log = self.unwritable_log_directory(changed).await.map(|dir| ("log_directory", dir));
+        let unwritable = match log {
+            None => self.unwritable_socket_directory(changed).await.map(|dir| (SOCKETS, dir)),
             log => log,
         };
-        if let Some((name, dir)) = closed {
-            let lacks = format!("the PostgreSQL OS user cannot write to {}", dir.display());
-            return Some((name, lacks));
+        if let Some((name, dir)) = unwritable {
+            let reason = format!("the PostgreSQL OS user cannot write to {}", dir.display());
+            return Some((name, reason));
         }
         let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
-        let (name, lacks) =
-            if given(changed, "shared_buffers").is_some_and(|size| is_too_much(size, &memory)) {
+        let (name, reason) =
+            if given(changed, "shared_buffers").is_some_and(|size| exceeds_memory(size, &memory)) {
                 ("shared_buffers", "this host does not have that much memory")
             } else if self.lacks_huge_pages(changed, &memory).await {
                 ("huge_pages", "this host has no huge pages (vm.nr_hugepages)")
@@ -48,12 +48,12 @@ impl Server {
             } else {
                 return None;
             };
-        Some((name, lacks.to_owned()))
+        Some((name, reason.to_owned()))
     }
 
     /// Returns the log directory if PostgreSQL could not create a log file in it. A running server
     /// does not notice, because it keeps its current file open.
-    async fn closed_log_directory(&self, changed: &Parameters) -> Option<PathBuf> {
+    async fn unwritable_log_directory(&self, changed: &Parameters) -> Option<PathBuf> {
         let is_about_log = |name: &&str| given(changed, name).is_some();
         if !["log_directory", "logging_collector"].iter().any(is_about_log) {
             return None;
@@ -62,38 +62,40 @@ impl Server {
             return None;
         }
         let dir = self.data_dir.join(self.changed_setting(changed, "log_directory").await?);
-        self.takes_no_files(&dir).await.then_some(dir)
+        self.is_unwritable(&dir).await.then_some(dir)
     }
 
     /// Returns the first directory in which PostgreSQL could not create a socket. A running server
     /// does not notice, because it keeps its existing sockets.
-    async fn closed_socket_directory(&self, changed: &Parameters) -> Option<PathBuf> {
+    async fn unwritable_socket_directory(&self, changed: &Parameters) -> Option<PathBuf> {
         for dir in directories(given(changed, SOCKETS)?) {
-            if self.takes_no_files(dir).await {
+            if self.is_unwritable(dir).await {
                 return Some(dir.to_owned());
             }
         }
         None
     }
 
-    async fn takes_no_files(&self, dir: &Path) -> bool {
+    async fn is_unwritable(&self, dir: &Path) -> bool {
         let mut above = dir.ancestors();
-        let Some(there) = above.find(|dir| self.files().is_there(dir) != Ok(false)) else {
+        let Some(existing) = above.find(|dir| self.files().exists(dir) != Ok(false)) else {
             return false;
         };
         // A missing directory is created at startup, by root if the daemon runs as root.
-        let is_made = there != dir && self.run_as.is_some();
-        !is_made && (self.refuses(there, "-w").await || self.refuses(there, "-x").await)
+        let is_made = existing != dir && self.run_as.is_some();
+        !is_made
+            && (self.denies_access(existing, "-w").await
+                || self.denies_access(existing, "-x").await)
     }
 
-    async fn refuses(&self, path: &Path, flag: &str) -> bool {
+    async fn denies_access(&self, path: &Path, flag: &str) -> bool {
         self.allows(path, flag).await == Some(false)
     }
 
     async fn lacks_huge_pages(&self, changed: &Parameters, meminfo: &str) -> bool {
-        let further = fs::read_to_string(FURTHER_PAGES).unwrap_or_default();
+        let overcommit = fs::read_to_string(OVERCOMMIT_HUGE_PAGES).unwrap_or_default();
         let wants = given(changed, "huge_pages").is_some_and(is_on);
-        if !wants || !has_no_huge_pages(meminfo, &further) {
+        if !wants || !has_no_huge_pages(meminfo, &overcommit) {
             return false;
         }
         // /proc/meminfo only counts huge pages of the default size.
@@ -108,7 +110,7 @@ impl Server {
 
     /// Returns the first TLS file setting that would prevent PostgreSQL from starting, and the
     /// reason.
-    async fn unfit_tls_file(&self, changed: &Parameters) -> Option<(&'static str, String)> {
+    async fn unusable_tls_file(&self, changed: &Parameters) -> Option<(&'static str, String)> {
         let is_about_tls = |name: &&str| given(changed, name).is_some();
         if !TLS_FILES.iter().chain(&["ssl"]).any(is_about_tls) {
             return None;
@@ -123,14 +125,17 @@ impl Server {
             }
             let path = self.data_dir.join(&named);
             let shown = path.display();
-            if self.files().is_there(&path) == Ok(false) {
+            if self.files().exists(&path) == Ok(false) {
                 return Some((name, format!("file {shown} does not exist")));
             }
-            if self.refuses(&path, "-r").await {
+            if self.denies_access(&path, "-r").await {
                 return Some((name, format!("the PostgreSQL OS user cannot read {shown}")));
             }
             // The mode of a key inside the data directory is fixed at startup.
-            if name == KEY && inside(&self.data_dir, &named).is_none() && self.is_open_key(&path) {
+            if name == KEY
+                && inside(&self.data_dir, &named).is_none()
+                && self.is_insecure_key(&path)
+            {
                 return Some((
                     name,
                     format!(
@@ -143,7 +148,7 @@ impl Server {
     }
 
     /// Returns true if PostgreSQL rejects the key because of its owner or mode.
-    fn is_open_key(&self, path: &Path) -> bool {
+    fn is_insecure_key(&self, path: &Path) -> bool {
         let own = self.run_as.as_ref().map(|account| account.uid);
         let own = own.unwrap_or_else(|| rustix::process::geteuid().as_raw());
         let meta = self.files().at(path, || fs::metadata(path));
@@ -181,25 +186,25 @@ fn refuses_key(owner: u32, mode: u32, own: u32) -> bool {
 }
 
 /// Returns a value from /proc/meminfo. Memory sizes are in kB.
-fn figure(meminfo: &str, name: &str) -> Option<i64> {
+fn meminfo_value(meminfo: &str, name: &str) -> Option<i64> {
     let mut lines = meminfo.lines().filter_map(|line| line.split_once(':'));
     let (_, text) = lines.find(|(other, _)| *other == name)?;
     text.trim().trim_end_matches(" kB").parse().ok()
 }
 
 /// Returns true if the kernel has no reserved huge pages and cannot allocate any on demand.
-fn has_no_huge_pages(meminfo: &str, further: &str) -> bool {
-    figure(meminfo, "HugePages_Total") == Some(0) && further.trim() == "0"
+fn has_no_huge_pages(meminfo: &str, overcommit: &str) -> bool {
+    meminfo_value(meminfo, "HugePages_Total") == Some(0) && overcommit.trim() == "0"
 }
 
 /// Returns true if `shared_buffers` exceeds the total of memory and swap in `meminfo`, in which
 /// case the kernel refuses the allocation.
-pub(crate) fn is_too_much(shared_buffers: &str, meminfo: &str) -> bool {
+pub(crate) fn exceeds_memory(shared_buffers: &str, meminfo: &str) -> bool {
     let size = Value::from(shared_buffers);
     let blocks = parse_int(&size, None).map(|blocks| blocks.saturating_mul(BLOCK_KB));
     let wanted_kb = blocks.or_else(|| parse_int(&size, Some("kB")));
-    let swap_kb = figure(meminfo, "SwapTotal").unwrap_or(0);
-    let all_kb = figure(meminfo, "MemTotal").map(|memory| memory + swap_kb);
+    let swap_kb = meminfo_value(meminfo, "SwapTotal").unwrap_or(0);
+    let all_kb = meminfo_value(meminfo, "MemTotal").map(|memory| memory + swap_kb);
     wanted_kb.zip(all_kb).is_some_and(|(wanted, all)| wanted > all)
 }
 
@@ -214,9 +219,9 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         // No command can be started with a NUL byte in an argument.
-        let place = dir.path().join("log\0");
-        assert_eq!(server.allows(&place, "-w").await, None);
-        assert!(!server.takes_no_files(&place).await);
+        let path = dir.path().join("log\0");
+        assert_eq!(server.allows(&path, "-w").await, None);
+        assert!(!server.is_unwritable(&path).await);
     }
 
     #[test]
@@ -225,9 +230,9 @@ mod tests {
         for (size, expected) in
             [("1MB", false), ("1025kB", true), ("128", false), ("129", true), ("odd", false)]
         {
-            assert_eq!(is_too_much(size, meminfo), expected, "{size}");
+            assert_eq!(exceeds_memory(size, meminfo), expected, "{size}");
         }
-        assert!(!is_too_much("9TB", ""), "the memory size is unknown");
+        assert!(!exceeds_memory("9TB", ""), "the memory size is unknown");
     }
 
     /// PostgreSQL starts with Debian's default key, which is owned by root and readable by a group.
@@ -246,8 +251,8 @@ mod tests {
 
     #[test]
     fn huge_pages_are_reserved_or_allocatable() {
-        let none = |total: u8, further| {
-            has_no_huge_pages(&format!("HugePages_Total:      {total}\n"), further)
+        let none = |total: u8, overcommit| {
+            has_no_huge_pages(&format!("HugePages_Total:      {total}\n"), overcommit)
         };
         assert!(none(0, "0\n") && !none(0, "64\n") && !none(8, "0\n"));
         assert!(!has_no_huge_pages("", "0"), "the number of huge pages is unknown");

@@ -29,8 +29,8 @@ impl Server {
 
     /// Saves the command for the lifetime of this copy. `None` removes the command saved for an
     /// earlier copy.
-    pub async fn keep_restore_command(&self, command: Option<String>) -> Result<(), Problem> {
-        let (server, path) = (self.clone(), self.kept());
+    pub async fn save_restore_command(&self, command: Option<String>) -> Result<(), Problem> {
+        let (server, path) = (self.clone(), self.restore_command_path());
         blocking(move || match command {
             Some(command) => server.files().write_if_changed(&path, &command).map(|_| ()),
             None => server.files().remove(&path),
@@ -43,11 +43,11 @@ impl Server {
     /// # Errors
     /// Returns an error if the file cannot be read. Without the command, a standby may miss WAL
     /// that only the archive has.
-    pub fn kept_restore_command(&self) -> Result<Option<String>, Problem> {
-        self.files().read(&self.kept())
+    pub fn saved_restore_command(&self) -> Result<Option<String>, Problem> {
+        self.files().read(&self.restore_command_path())
     }
 
-    fn kept(&self) -> PathBuf {
+    fn restore_command_path(&self) -> PathBuf {
         self.state_dir.join(NAME)
     }
 }
@@ -65,9 +65,9 @@ mod tests {
         std::fs::write(server.data_dir.join("postgresql.auto.conf"), written).expect("written");
         let found = server.restore_command_of_tool().await.expect("the file is readable");
         assert_eq!(found.as_deref(), Some("fetch %f"));
-        assert_eq!(server.keep_restore_command(found.clone()).await, Ok(()));
-        assert_eq!(server.kept_restore_command(), Ok(found));
-        assert_eq!(server.keep_restore_command(None).await, Ok(()));
-        assert_eq!(server.kept_restore_command(), Ok(None));
+        assert_eq!(server.save_restore_command(found.clone()).await, Ok(()));
+        assert_eq!(server.saved_restore_command(), Ok(found));
+        assert_eq!(server.save_restore_command(None).await, Ok(()));
+        assert_eq!(server.saved_restore_command(), Ok(None));
     }
 }

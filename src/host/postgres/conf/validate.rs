@@ -60,7 +60,7 @@ impl Refusal {
     pub fn explanation(&self) -> String {
         match self.entry.is_rule() && !self.entry.is_blank() {
             true => {
-                let rule = redact::shown(&self.entry.text).unwrap_or_default();
+                let rule = redact::redact(&self.entry.text).unwrap_or_default();
                 format!("PostgreSQL could not load `{rule}`: {}", self.reason)
             }
             false => self.reason.clone(),

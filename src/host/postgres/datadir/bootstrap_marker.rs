@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 
 use crate::os::procfs::{self, blocking};
 use crate::postgres::Server;
-use crate::postgres::conf::files::without_missing;
+use crate::postgres::conf::files::without_missing_includes;
 use surus_pure::config::CustomMethod;
 use surus_pure::postgres::connection_security::requires_channel_binding;
 use surus_pure::problem::{Problem, problem};
 
-const MARK: &str = "bootstrap";
+const MARKER_PREFIX: &str = "bootstrap";
 /// Name of the pg_hba file that allows local connections without a password while the restored
 /// passwords are unknown.
 const TRUSTING_HBA: &str = "surus_recovery_hba.conf";
@@ -49,49 +49,53 @@ pub struct BootstrapMarker {
     pub method: String,
     /// Checksum of the method's configuration section, or `-` for initdb. A changed section is
     /// treated as a different restore.
-    print: String,
+    fingerprint: String,
 }
 
 impl BootstrapMarker {
     pub fn of_initdb() -> BootstrapMarker {
-        BootstrapMarker { phase: Phase::Restoring, method: "initdb".into(), print: "-".into() }
+        BootstrapMarker {
+            phase: Phase::Restoring,
+            method: "initdb".into(),
+            fingerprint: "-".into(),
+        }
     }
 
     pub fn of_method(method: &CustomMethod) -> BootstrapMarker {
         // The marker outlives the process that wrote it, so the hash must be the same in every
         // build.
-        let print = format!("{:08x}", crc32fast::hash(format!("{method:?}").as_bytes()));
-        BootstrapMarker { phase: Phase::Restoring, method: method.name.clone(), print }
+        let fingerprint = format!("{:08x}", crc32fast::hash(format!("{method:?}").as_bytes()));
+        BootstrapMarker { phase: Phase::Restoring, method: method.name.clone(), fingerprint }
     }
 
     pub fn at(&self, phase: Phase) -> BootstrapMarker {
         BootstrapMarker { phase, ..self.clone() }
     }
 
-    pub fn is_of(&self, other: &BootstrapMarker) -> bool {
-        (&self.method, &self.print) == (&other.method, &other.print)
+    pub fn is_same_bootstrap(&self, other: &BootstrapMarker) -> bool {
+        (&self.method, &self.fingerprint) == (&other.method, &other.fingerprint)
     }
 
     /// Returns true for a custom restore that succeeded. It may have taken hours, so its data is
     /// moved aside instead of being removed.
     pub fn is_worth_keeping(&self) -> bool {
-        self.phase > Phase::Restoring && self.print != "-"
+        self.phase > Phase::Restoring && self.fingerprint != "-"
     }
 
     pub fn text(&self) -> String {
         let phase = PHASES.iter().find(|(phase, _)| *phase == self.phase).map_or("", |(_, t)| t);
-        format!("{MARK} {phase} {} {}", self.print, self.method)
+        format!("{MARKER_PREFIX} {phase} {} {}", self.fingerprint, self.method)
     }
 
     pub fn parse(mark: &str) -> Option<BootstrapMarker> {
-        let mut words = mark.splitn(4, ' ');
-        words.next().filter(|word| *word == MARK)?;
-        let (phase, print, method) = (words.next()?, words.next()?, words.next()?);
+        let mut fields = mark.splitn(4, ' ');
+        fields.next().filter(|word| *word == MARKER_PREFIX)?;
+        let (phase, fingerprint, method) = (fields.next()?, fields.next()?, fields.next()?);
         let (phase, _) = PHASES.iter().find(|(_, text)| *text == phase)?;
         Some(BootstrapMarker {
             phase: *phase,
             method: method.to_string(),
-            print: print.to_string(),
+            fingerprint: fingerprint.to_string(),
         })
     }
 }
@@ -114,7 +118,8 @@ impl Server {
         let (server, bootstrap_marker) = (self.clone(), bootstrap_marker.clone());
         let mark = move || match server.bootstrap_marker()? {
             Some(known)
-                if known.is_of(&bootstrap_marker) && known.phase >= bootstrap_marker.phase =>
+                if known.is_same_bootstrap(&bootstrap_marker)
+                    && known.phase >= bootstrap_marker.phase =>
             {
                 Ok(())
             }
@@ -128,7 +133,7 @@ impl Server {
         let server = self.clone();
         let seal = move || {
             server.files().remove(&trusting_hba(&server.data_dir))?;
-            server.keep_made_conf()?;
+            server.keep_generated_conf()?;
             server.mark_finished()
         };
         self.held.changing(seal).await?
@@ -144,10 +149,10 @@ impl Server {
             let dir = server.config_dir();
             let (conf, base) = (format!("{}.conf", server.conf_name), server.base_conf());
             for name in [conf.as_str(), base.as_str(), "pg_hba.conf", "pg_ident.conf"] {
-                server.put_back(dir, name)?;
+                server.restore_conf_file(dir, name)?;
             }
             let ident = dir.join("pg_ident.conf");
-            if !server.files().is_there(&ident)? {
+            if !server.files().exists(&ident)? {
                 server.files().write(&ident, "")?;
             }
             server.files().remove(&server.data_dir.join("promote"))?;
@@ -157,14 +162,14 @@ impl Server {
         self.held.changing(complete).await?
     }
 
-    fn put_back(&self, dir: &Path, name: &str) -> Result<(), Problem> {
-        if self.files().is_there(&dir.join(name))? {
+    fn restore_conf_file(&self, dir: &Path, name: &str) -> Result<(), Problem> {
+        if self.files().exists(&dir.join(name))? {
             return Ok(());
         }
-        let spare = self.files().read(&self.data_dir.join(format!("{name}.backup")))?;
-        let Some(text) = spare else { return Ok(()) };
+        let backup = self.files().read(&self.data_dir.join(format!("{name}.backup")))?;
+        let Some(text) = backup else { return Ok(()) };
         let is_base = name == self.base_conf();
-        let text = if is_base { without_missing(&text, dir, self.files())? } else { text };
+        let text = if is_base { without_missing_includes(&text, dir, self.files())? } else { text };
         self.files().write(&dir.join(name), &text)
     }
 
@@ -189,9 +194,9 @@ impl Server {
     }
 
     /// Rotates the server log, so that the next start writes to a new file.
-    pub async fn put_log_away(&self) -> Result<(), Problem> {
+    pub async fn rotate_server_log(&self) -> Result<(), Problem> {
         let (server, path) = (self.clone(), self.log_path());
-        let older = procfs::beside(&path, ".1");
+        let older = procfs::with_suffix(&path, ".1");
         blocking(move || match server.files().at(&path, || fs::rename(&path, &older)) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 Err(problem!("could not rename {}: {error}", path.display()))
@@ -203,13 +208,14 @@ impl Server {
 
     /// Returns the activity in the process title of the startup process, such as `recovering 0000…`
     /// or `waiting for 0000…`, or `None` if there is none.
-    pub async fn startup_doing(&self) -> Option<String> {
+    pub async fn startup_activity(&self) -> Option<String> {
         let server = self.clone();
-        let look = move || server.place(None)?.inhabitants();
-        let inhabitants = blocking(look).await.and_then(|found| found).ok()?;
-        inhabitants.iter().find_map(|one| {
-            let (_, doing) = one.title.split_once("startup ")?;
-            Some(doing.trim_matches(['\0', ' ']).to_string()).filter(|doing| !doing.is_empty())
+        let scan = move || server.place(None)?.processes();
+        let running = blocking(scan).await.and_then(|found| found).ok()?;
+        running.iter().find_map(|one| {
+            let (_, activity) = one.title.split_once("startup ")?;
+            Some(activity.trim_matches(['\0', ' ']).to_string())
+                .filter(|activity| !activity.is_empty())
         })
     }
 

@@ -11,16 +11,16 @@ use surus_pure::cluster::state::CopyId;
 use surus_pure::postgres::wal::timeline_history::Switch;
 use surus_pure::problem::Problem;
 
-const FILE: &str = "surus.copy";
+const COPY_ID_FILE: &str = "surus.copy";
 /// File in the state directory with the same ID, by which this node recognizes the copy as its own.
-const NOTE: &str = "copy";
+const OWN_COPY_ID_FILE: &str = "copy";
 /// File in the state directory with a copy ID and the timeline on which that copy accepted writes
 /// while another member was the leader.
-const BESIDE: &str = "beside";
+const SECOND_PRIMARY_FILE: &str = "beside";
 
 /// The timeline on which a copy acted as a second primary.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Beside {
+pub struct SecondPrimary {
     /// The timeline ID.
     pub timeline: u32,
     /// The timeline history, oldest switch first. Empty if there is no history, and `None` if it
@@ -30,13 +30,13 @@ pub struct Beside {
 
 impl Server {
     /// Generates, stores and returns a new copy ID.
-    pub async fn name_copy(&self) -> Result<CopyId, Problem> {
+    pub async fn assign_copy_id(&self) -> Result<CopyId, Problem> {
         let (server, id) = (self.clone(), random_id());
         blocking(move || {
             let text = format!("{id:016x}\n");
-            server.files().write_note(&server.state_dir.join(NOTE), &text)?;
-            server.files().write(&server.data_dir.join(FILE), &text)?;
-            server.note_locations();
+            server.files().write_state_file(&server.state_dir.join(OWN_COPY_ID_FILE), &text)?;
+            server.files().write(&server.data_dir.join(COPY_ID_FILE), &text)?;
+            server.record_locations();
             Ok::<_, Problem>(())
         })
         .await??;
@@ -44,11 +44,11 @@ impl Server {
     }
 
     /// Returns the copy ID, generating a new one unless this node assigned the current one.
-    pub async fn number_copy(&self) -> Result<CopyId, Problem> {
+    pub async fn ensure_copy_id(&self) -> Result<CopyId, Problem> {
         match self.copy_id().await? {
-            0 => self.name_copy().await,
+            0 => self.assign_copy_id().await,
             known if self.knows_copy(known).await? => Ok(known),
-            _ => self.name_copy().await,
+            _ => self.assign_copy_id().await,
         }
     }
 
@@ -60,7 +60,10 @@ impl Server {
             return Ok(());
         }
         let text = format!("{id:016x}\n");
-        blocking(move || server.files().write_note(&server.state_dir.join(NOTE), &text)).await?
+        blocking(move || {
+            server.files().write_state_file(&server.state_dir.join(OWN_COPY_ID_FILE), &text)
+        })
+        .await?
     }
 
     /// Returns true if this node assigned `id` to its copy. An ID left by an earlier cluster, an
@@ -70,10 +73,10 @@ impl Server {
     /// Returns an error if the state file cannot be read.
     pub async fn knows_copy(&self, id: CopyId) -> Result<bool, Problem> {
         let server = self.clone();
-        let read = move || server.files().read(&server.state_dir.join(NOTE));
-        let noted = blocking(read).await??;
-        let noted = noted.and_then(|text| CopyId::from_str_radix(text.trim(), 16).ok());
-        Ok(id != 0 && noted == Some(id))
+        let read = move || server.files().read(&server.state_dir.join(OWN_COPY_ID_FILE));
+        let recorded = blocking(read).await??;
+        let recorded = recorded.and_then(|text| CopyId::from_str_radix(text.trim(), 16).ok());
+        Ok(id != 0 && recorded == Some(id))
     }
 
     /// Records that this copy accepts writes on `timeline` while another member is the leader. Once
@@ -81,13 +84,13 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if the state file cannot be written.
-    pub async fn note_beside(&self, timeline: u32) -> Result<(), Problem> {
+    pub async fn record_second_primary(&self, timeline: u32) -> Result<(), Problem> {
         let text = format!("{:016x} {timeline}\n", self.copy_id().await?);
         let server = self.clone();
         blocking(move || {
-            let (files, note) = (server.files(), server.state_dir.join(BESIDE));
-            let is_known = files.read(&note)?.as_ref() == Some(&text);
-            if is_known { Ok(()) } else { files.write_note(&note, &text) }
+            let (files, state_file) = (server.files(), server.state_dir.join(SECOND_PRIMARY_FILE));
+            let is_known = files.read(&state_file)?.as_ref() == Some(&text);
+            if is_known { Ok(()) } else { files.write_state_file(&state_file, &text) }
         })
         .await?
     }
@@ -96,13 +99,13 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if the state file cannot be read.
-    pub async fn beside_on(&self, id: CopyId) -> Result<Option<u32>, Problem> {
+    pub async fn second_primary_timeline(&self, id: CopyId) -> Result<Option<u32>, Problem> {
         let server = self.clone();
-        let read = move || server.files().read(&server.state_dir.join(BESIDE));
+        let read = move || server.files().read(&server.state_dir.join(SECOND_PRIMARY_FILE));
         let text = blocking(read).await??.unwrap_or_default();
-        let noted = text.trim().split_once(' ');
-        let noted = noted.filter(|(copy, _)| CopyId::from_str_radix(copy, 16) == Ok(id));
-        Ok(noted.and_then(|(_, timeline)| timeline.parse().ok()))
+        let recorded = text.trim().split_once(' ');
+        let recorded = recorded.filter(|(copy, _)| CopyId::from_str_radix(copy, 16) == Ok(id));
+        Ok(recorded.and_then(|(_, timeline)| timeline.parse().ok()))
     }
 
     /// Returns the copy ID stored in the data directory, or 0 if there is none.
@@ -112,7 +115,8 @@ impl Server {
     /// data look like a different copy.
     pub async fn copy_id(&self) -> Result<CopyId, Problem> {
         let server = self.clone();
-        let text = blocking(move || server.files().read(&server.data_dir.join(FILE))).await??;
+        let text =
+            blocking(move || server.files().read(&server.data_dir.join(COPY_ID_FILE))).await??;
         Ok(text.and_then(|t| CopyId::from_str_radix(t.trim(), 16).ok()).unwrap_or_default())
     }
 }
@@ -127,12 +131,12 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         assert_eq!((server.copy_id().await, server.knows_copy(0).await), (Ok(0), Ok(false)));
-        let own = server.number_copy().await.expect("an ID is assigned");
+        let own = server.ensure_copy_id().await.expect("an ID is assigned");
         assert_eq!((server.copy_id().await, server.knows_copy(own).await), (Ok(own), Ok(true)));
-        assert_eq!(server.number_copy().await, Ok(own), "the ID is kept");
-        std::fs::write(server.data_dir.join(FILE), "7\n").expect("written");
+        assert_eq!(server.ensure_copy_id().await, Ok(own), "the ID is kept");
+        std::fs::write(server.data_dir.join(COPY_ID_FILE), "7\n").expect("written");
         assert_eq!((server.copy_id().await, server.knows_copy(7).await), (Ok(7), Ok(false)));
-        let next = server.number_copy().await.expect("a new ID is assigned");
+        let next = server.ensure_copy_id().await.expect("a new ID is assigned");
         assert!(next != own && server.copy_id().await == Ok(next));
     }
 
@@ -141,7 +145,7 @@ mod tests {
     async fn new_copy_id_records_data_locations() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        server.name_copy().await.expect("an ID is assigned");
+        server.assign_copy_id().await.expect("an ID is assigned");
         assert!(dir.path().join("locations").exists());
     }
 
@@ -150,13 +154,13 @@ mod tests {
     async fn second_primary_record_applies_only_to_its_copy() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        let first = server.name_copy().await.expect("an ID is assigned");
-        assert_eq!(server.beside_on(first).await, Ok(None));
+        let first = server.assign_copy_id().await.expect("an ID is assigned");
+        assert_eq!(server.second_primary_timeline(first).await, Ok(None));
         for timeline in [3, 4, 4] {
-            server.note_beside(timeline).await.expect("noted");
-            assert_eq!(server.beside_on(first).await, Ok(Some(timeline)));
+            server.record_second_primary(timeline).await.expect("noted");
+            assert_eq!(server.second_primary_timeline(first).await, Ok(Some(timeline)));
         }
-        let next = server.name_copy().await.expect("a new ID is assigned");
-        assert_eq!(server.beside_on(next).await, Ok(None));
+        let next = server.assign_copy_id().await.expect("a new ID is assigned");
+        assert_eq!(server.second_primary_timeline(next).await, Ok(None));
     }
 }

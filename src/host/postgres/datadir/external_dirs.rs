@@ -15,7 +15,7 @@ pub const DISK_PROBE: &str = "surus.disk";
 
 /// A symlink out of the data directory, and the entries of its target that belong to this cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Outside {
+pub struct ExternalDir {
     /// Path of the symlink inside the data directory.
     pub link: PathBuf,
     /// Canonical path of the target directory.
@@ -29,16 +29,16 @@ pub struct Outside {
 /// Returns the pg_wal and tablespace symlinks of a data directory whose targets exist.
 /// `catalog_version` comes from pg_control; without it, all tablespace directories of this major
 /// version are included. This call blocks.
-pub fn outside(
+pub fn external_dirs(
     files: Files<'_>,
     data_dir: &Path,
     catalog_version: Option<&str>,
-) -> Result<Vec<Outside>, Problem> {
+) -> Result<Vec<ExternalDir>, Problem> {
     let mut found = Vec::new();
     let link = data_dir.join("pg_wal");
-    if let Some(target) = linked(files, &link)? {
+    if let Some(target) = link_target(files, &link)? {
         let ours = entries_where(files, &target, is_wal_name)?;
-        found.push(Outside { link, target, ours, wal: true });
+        found.push(ExternalDir { link, target, ours, wal: true });
     }
     let major = files.read(&data_dir.join("PG_VERSION"))?.unwrap_or_default();
     let prefix = format!("PG_{}_{}", major.trim(), catalog_version.unwrap_or_default());
@@ -47,9 +47,9 @@ pub fn outside(
         None => name.strip_prefix(&prefix).is_some_and(all_digits),
     };
     for link in entries_where(files, &data_dir.join("pg_tblspc"), all_digits)? {
-        if let Some(target) = linked(files, &link)? {
+        if let Some(target) = link_target(files, &link)? {
             let ours = entries_where(files, &target, is_version_dir)?;
-            found.push(Outside { link, target, ours, wal: false });
+            found.push(ExternalDir { link, target, ours, wal: false });
         }
     }
     Ok(found)
@@ -70,7 +70,7 @@ pub fn is_in_tablespace(path: &Path) -> bool {
 
 /// Returns the directory that a symlink points to, or `None` if `link` is not a symlink or is
 /// dangling.
-fn linked(files: Files<'_>, link: &Path) -> Result<Option<PathBuf>, Problem> {
+fn link_target(files: Files<'_>, link: &Path) -> Result<Option<PathBuf>, Problem> {
     let target = files.at(link, || {
         let is_link = fs::symlink_metadata(link)?.is_symlink();
         let target = fs::canonicalize(link)?;
@@ -99,9 +99,9 @@ fn all_digits(name: &str) -> bool {
 /// Returns true for the names that belong in pg_wal: WAL files, PostgreSQL's directories and
 /// temporary files, and the disk probe.
 fn is_wal_name(name: &str) -> bool {
-    const OTHERS: [&str; 5] =
+    const OTHER_NAMES: [&str; 5] =
         ["archive_status", "summaries", "RECOVERYXLOG", "RECOVERYHISTORY", DISK_PROBE];
-    OTHERS.contains(&name) || name.starts_with("xlogtemp.") || wal::is_file_name(name)
+    OTHER_NAMES.contains(&name) || name.starts_with("xlogtemp.") || wal::is_file_name(name)
 }
 
 #[cfg(test)]
@@ -137,15 +137,15 @@ mod tests {
         }
         std::os::unix::fs::symlink(&space, data.join("pg_tblspc/16400")).expect("symlink");
         for catalog in [Some("202209061"), None] {
-            let found = outside(Files::of(None), &data, catalog).expect("readable");
+            let found = external_dirs(Files::of(None), &data, catalog).expect("readable");
             assert_eq!(found.len(), 1);
             assert_eq!(found[0].ours.len(), 1);
             assert!(found[0].ours[0].ends_with("PG_15_202209061"));
             fs::create_dir_all(data.join("pg_wal"))
                 .expect("a real pg_wal directory is not external");
         }
-        let (endless, files) = (data.join("pg_tblspc/7"), Files::of(None));
-        std::os::unix::fs::symlink(&endless, &endless).expect("symlink");
-        assert!(outside(files, &data, None).is_err(), "the symlink cannot be resolved");
+        let (symlink_loop, files) = (data.join("pg_tblspc/7"), Files::of(None));
+        std::os::unix::fs::symlink(&symlink_loop, &symlink_loop).expect("symlink");
+        assert!(external_dirs(files, &data, None).is_err(), "the symlink cannot be resolved");
     }
 }

@@ -9,7 +9,7 @@ use std::time::UNIX_EPOCH;
 use super::bootstrap_marker::BootstrapMarker;
 use crate::os::fs::{Files, is_absent};
 use crate::postgres::Server;
-use crate::postgres::process::backends::{real_path, servers};
+use crate::postgres::process::backends::{real_path, server_directories};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 impl Server {
@@ -20,14 +20,15 @@ impl Server {
     /// # Errors
     /// Returns an error if the file cannot be checked. If it were treated as absent, foreign data
     /// would be mistaken for this node's unfinished work.
-    pub(crate) fn control_file(&self) -> Result<String, Problem> {
+    pub(crate) fn control_file_identity(&self) -> Result<String, Problem> {
         let path = self.data_dir.join("global/pg_control");
-        let seen = match self.files().at(&path, || fs::metadata(&path)) {
+        let metadata = match self.files().at(&path, || fs::metadata(&path)) {
             Err(error) if is_absent(&error) => return Ok(String::new()),
-            seen => seen.context(format_args!("could not stat {}", path.display()))?,
+            metadata => metadata.context(format_args!("could not stat {}", path.display()))?,
         };
-        let made = seen.created().ok().and_then(|made| made.duration_since(UNIX_EPOCH).ok());
-        Ok(format!("{} {}", seen.ino(), made.unwrap_or_default().as_nanos()))
+        let created =
+            metadata.created().ok().and_then(|created| created.duration_since(UNIX_EPOCH).ok());
+        Ok(format!("{} {}", metadata.ino(), created.unwrap_or_default().as_nanos()))
     }
 
     /// Returns true if the data directory contains a complete cluster that the unfinished-operation
@@ -36,20 +37,20 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if this cannot be determined.
-    pub fn holds_other_data(&self) -> Result<bool, Problem> {
+    pub fn has_foreign_data(&self) -> Result<bool, Problem> {
         let Some(mark) = self.mark()? else { return Ok(false) };
-        let control = self.control_file()?;
+        let control = self.control_file_identity()?;
         let is_known = control.is_empty() || mark.lines().nth(1) == Some(control.as_str());
         if is_known || self.held.has_marked() {
             return Ok(false);
         }
-        let is_there = |name: &str| self.files().is_there(&self.data_dir.join(name));
+        let exists = |name: &str| self.files().exists(&self.data_dir.join(name));
         // pg_basebackup renames its manifest last, and may have outlived the daemon.
-        let is_copy = is_there("backup_manifest.tmp")?
-            || mark.starts_with("basebackup\n") && is_there("backup_manifest")?;
+        let is_copy = exists("backup_manifest.tmp")?
+            || mark.starts_with("basebackup\n") && exists("backup_manifest")?;
         // An interrupted initdb leaves neither file, so a server has run here or a backup was
         // restored.
-        Ok(is_there("postmaster.opts")? || !is_copy && is_there("backup_label")?)
+        Ok(exists("postmaster.opts")? || !is_copy && exists("backup_label")?)
     }
 
     /// Removes the marker of an interrupted initdb if the directory now contains foreign data,
@@ -59,18 +60,18 @@ impl Server {
     /// # Errors
     /// Returns an error if this cannot be determined or the marker cannot be removed.
     pub fn forget_initdb(&self) -> Result<bool, Problem> {
-        let is_initdbs = self.bootstrap_marker()? == Some(BootstrapMarker::of_initdb());
-        let is_void = is_initdbs && self.holds_other_data()?;
-        if is_void {
+        let is_initdb_marker = self.bootstrap_marker()? == Some(BootstrapMarker::of_initdb());
+        let is_obsolete = is_initdb_marker && self.has_foreign_data()?;
+        if is_obsolete {
             self.mark_finished()?;
         }
-        Ok(is_void)
+        Ok(is_obsolete)
     }
 
     /// Fails if the data directory contains another cluster or a mounted file system. Call it
     /// before an operation that affects all contents of the directory. This call blocks.
-    pub(crate) fn refuse_others_inside(&self) -> Result<(), Problem> {
-        match others_inside(self.files(), &self.data_dir)? {
+    pub(crate) fn refuse_foreign_data_inside(&self) -> Result<(), Problem> {
+        match foreign_data_inside(self.files(), &self.data_dir)? {
             None => Ok(()),
             Some(other) => Err(problem!(
                 "{} is another cluster or a mount point and would be removed or moved with {}; \
@@ -87,17 +88,19 @@ impl Server {
     /// # Errors
     /// Returns an error if a sibling that may be a cluster cannot be inspected.
     pub(crate) fn clusters_elsewhere(&self, real: &Path) -> Result<Vec<PathBuf>, Problem> {
-        let mut found = self.clusters_beside(real)?;
+        let mut found = self.sibling_clusters(real)?;
         // Directories of other OS users are often inaccessible, and share nothing with this
         // cluster.
-        found.extend(servers()?.into_iter().filter(|dir| self.may_be_cluster(dir) == Ok(true)));
+        found.extend(
+            server_directories()?.into_iter().filter(|dir| self.may_be_cluster(dir) == Ok(true)),
+        );
         Ok(found)
     }
 
     /// Returns the siblings of `real` that may be data directories, with symlinks resolved.
-    pub(crate) fn clusters_beside(&self, real: &Path) -> Result<Vec<PathBuf>, Problem> {
+    pub(crate) fn sibling_clusters(&self, real: &Path) -> Result<Vec<PathBuf>, Problem> {
         let mut found = Vec::new();
-        for dir in self.beside(real)? {
+        for dir in self.siblings(real)? {
             if self.may_be_cluster(&dir)? {
                 found.push(real_path(&dir)?);
             }
@@ -107,7 +110,7 @@ impl Server {
 
     /// Returns the entries of the parent directory. The result is empty if the PostgreSQL OS user
     /// can traverse that directory but not list it.
-    fn beside(&self, real: &Path) -> Result<Vec<PathBuf>, Problem> {
+    fn siblings(&self, real: &Path) -> Result<Vec<PathBuf>, Problem> {
         let Some(parent) = real.parent() else { return Ok(Vec::new()) };
         match self.files().below(parent, || fs::read_dir(parent)) {
             Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(Vec::new()),
@@ -118,15 +121,16 @@ impl Server {
 
 /// Returns a subdirectory that PostgreSQL did not create and that is a mount point or contains a
 /// cluster.
-fn others_inside(files: Files<'_>, data_dir: &Path) -> Result<Option<PathBuf>, Problem> {
-    for path in files.entries(data_dir)?.into_iter().filter(|path| !is_postgresqls(path)) {
-        let look = || Ok((fs::symlink_metadata(&path)?, fs::metadata(data_dir)?.dev()));
-        let seen = files.at(&path, look);
-        let (seen, disk) = seen.context(format_args!("could not stat {}", path.display()))?;
-        if !seen.is_dir() {
+fn foreign_data_inside(files: Files<'_>, data_dir: &Path) -> Result<Option<PathBuf>, Problem> {
+    for path in files.entries(data_dir)?.into_iter().filter(|path| !is_postgres_directory(path)) {
+        let stat = || Ok((fs::symlink_metadata(&path)?, fs::metadata(data_dir)?.dev()));
+        let metadata = files.at(&path, stat);
+        let (metadata, disk) =
+            metadata.context(format_args!("could not stat {}", path.display()))?;
+        if !metadata.is_dir() {
             continue;
         }
-        if seen.dev() != disk || is_cluster(files, &path)? {
+        if metadata.dev() != disk || is_cluster(files, &path)? {
             return Ok(Some(path));
         }
         for below in files.entries(&path)? {
@@ -140,7 +144,7 @@ fn others_inside(files: Files<'_>, data_dir: &Path) -> Result<Option<PathBuf>, P
 
 /// Returns true for PostgreSQL's own subdirectories. This includes `log`, because a former leader
 /// with logs on a separate disk could otherwise never be rewound.
-fn is_postgresqls(path: &Path) -> bool {
+fn is_postgres_directory(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     ["base", "global", "log"].contains(&&*name) || name.starts_with("pg_")
 }
@@ -149,7 +153,9 @@ pub(crate) fn is_cluster(files: Files<'_>, dir: &Path) -> Result<bool, Problem> 
     let control = dir.join("global/pg_control");
     match files.at(&control, || fs::symlink_metadata(&control)) {
         Err(error) if is_absent(&error) => Ok(false),
-        seen => seen.map(|_| true).context(format_args!("could not stat {}", control.display())),
+        metadata => {
+            metadata.map(|_| true).context(format_args!("could not stat {}", control.display()))
+        }
     }
 }
 

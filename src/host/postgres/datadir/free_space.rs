@@ -16,23 +16,23 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Free bytes required in addition to the size of the backup, for WAL that is written during the
 /// backup or rewind. If the size is unknown, only this amount is required.
-const ROOM_MIN: u64 = 64 * MB;
+const FREE_SPACE_MIN: u64 = 64 * MB;
 const MB: u64 = 1024 * 1024;
 /// Timeout for the size query, during which the source server has to stat every file.
-const SIZE_MAX: Duration = Duration::from_secs(15);
+const SIZE_QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Magic numbers of ZFS, btrfs and bcachefs. These file systems may compress data, so file sizes do
 /// not predict disk usage.
-const COMPRESSING: [i64; 3] = [0x2fc1_2fc1, 0x9123_683e, 0xca45_1a4e];
+const COMPRESSING_FILE_SYSTEMS: [i64; 3] = [0x2fc1_2fc1, 0x9123_683e, 0xca45_1a4e];
 /// Suffixes under which a data directory is moved aside.
 const SUFFIXES: [&str; 5] = ["diverged", "failed", "rewind", "failed_bootstrap", "unknown"];
 /// Queries the size of the default tablespaces only, because other tablespaces may be on other
 /// disks.
-const SIZE: &str = "SELECT sum(pg_catalog.pg_tablespace_size(oid))::text \
+const SIZE_QUERY: &str = "SELECT sum(pg_catalog.pg_tablespace_size(oid))::text \
     FROM pg_catalog.pg_tablespace WHERE spcname IN ('pg_default', 'pg_global')";
 
 /// A data directory that was moved aside and still exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Kept {
+pub struct MovedAsideDir {
     /// Path of the directory.
     pub path: PathBuf,
     /// Size of its files in bytes; unreadable ones count as 0.
@@ -47,12 +47,12 @@ impl Server {
     /// # Errors
     /// Returns an error that lists the available space, the required space and the moved-aside
     /// directories that can be removed. A failure to query the file system is only logged.
-    pub async fn has_room(&self, size: Option<u64>, replaced: bool) -> Result<(), Problem> {
+    pub async fn check_free_space(&self, size: Option<u64>, replaced: bool) -> Result<(), Problem> {
         let server = self.clone();
-        blocking(move || server.look_for_room(size, replaced)).await?
+        blocking(move || server.check_free_space_blocking(size, replaced)).await?
     }
 
-    fn look_for_room(&self, size: Option<u64>, replaced: bool) -> Result<(), Problem> {
+    fn check_free_space_blocking(&self, size: Option<u64>, replaced: bool) -> Result<(), Problem> {
         let (free, compresses) = match self.free() {
             Ok(found) => found,
             Err(error) => {
@@ -61,63 +61,68 @@ impl Server {
                 return Ok(());
             }
         };
-        let needed = ROOM_MIN.saturating_add(size.filter(|_| !compresses).unwrap_or(0));
+        let needed = FREE_SPACE_MIN.saturating_add(size.filter(|_| !compresses).unwrap_or(0));
         if free >= needed {
             return Ok(());
         }
-        let kept = self.set_aside_here();
-        let room = free.saturating_add(if replaced { self.goes(&kept) } else { 0 });
-        match room >= needed {
+        let kept = self.moved_aside_dirs();
+        let space = free.saturating_add(if replaced { self.reclaimable_bytes(&kept) } else { 0 });
+        match space >= needed {
             true => Ok(()),
-            false => Err(no_room(&self.data_dir, room, needed, &kept)),
+            false => Err(insufficient_space(&self.data_dir, space, needed, &kept)),
         }
     }
 
     /// Checks that the file system of `dir` has space for `size` more bytes. Unless `is_own` marks
     /// it as the data directory's file system, 10% is reserved for other users.
-    pub(crate) fn has_room_beside(
+    pub(crate) fn check_free_space_in(
         &self,
         dir: &Path,
         size: u64,
         is_own: bool,
     ) -> Result<(), Problem> {
-        let room = self.files().at(dir, || Ok(statvfs(dir)?));
-        let room =
-            room.context(format_args!("could not determine the free space in {}", dir.display()))?;
-        let others = if is_own { 0 } else { room.f_blocks / 10 };
-        let free = room.f_bavail.saturating_sub(others).saturating_mul(room.f_frsize);
-        let needed = size.saturating_add(ROOM_MIN);
+        let space = self.files().at(dir, || Ok(statvfs(dir)?));
+        let space = space
+            .context(format_args!("could not determine the free space in {}", dir.display()))?;
+        let reserved = if is_own { 0 } else { space.f_blocks / 10 };
+        let free = space.f_bavail.saturating_sub(reserved).saturating_mul(space.f_frsize);
+        let needed = size.saturating_add(FREE_SPACE_MIN);
         match free >= needed {
             true => Ok(()),
-            false => Err(no_room(dir, free, needed, &self.set_aside_here())),
+            false => Err(insufficient_space(dir, free, needed, &self.moved_aside_dirs())),
         }
     }
 
     /// Returns the bytes that removing the data directory frees, excluding the moved-aside
     /// directories inside it.
-    fn goes(&self, kept: &[Kept]) -> u64 {
+    fn reclaimable_bytes(&self, kept: &[MovedAsideDir]) -> u64 {
         let inside = kept.iter().filter(|one| one.path.starts_with(&self.data_dir));
-        let stays = inside.map(|one| one.bytes).sum();
-        bytes_in(self.files(), &self.data_dir).saturating_sub(stays)
+        let retained = inside.map(|one| one.bytes).sum();
+        bytes_in(self.files(), &self.data_dir).saturating_sub(retained)
     }
 
     /// Returns the bytes available to unprivileged users on the file system of the data directory
     /// (or its nearest existing ancestor), and whether that file system may compress data.
     fn free(&self) -> io::Result<(u64, bool)> {
-        let dir = self.data_dir.ancestors().find(|dir| self.files().is_there(dir).unwrap_or(false));
+        let dir = self.data_dir.ancestors().find(|dir| self.files().exists(dir).unwrap_or(false));
         let dir = dir.unwrap_or(Path::new("/"));
         self.files().at(dir, || {
-            let (room, kind) = (statvfs(dir)?, statfs(dir)?);
+            let (space, kind) = (statvfs(dir)?, statfs(dir)?);
             #[allow(clippy::unnecessary_cast)]
             let kind = kind.f_type as i64 & 0xffff_ffff;
-            Ok((room.f_bavail.saturating_mul(room.f_frsize), COMPRESSING.contains(&kind)))
+            Ok((
+                space.f_bavail.saturating_mul(space.f_frsize),
+                COMPRESSING_FILE_SYSTEMS.contains(&kind),
+            ))
         })
     }
 
     /// Returns the moved-aside directories, largest first. This call blocks.
-    pub fn set_aside_here(&self) -> Vec<Kept> {
-        let weighed = |path: PathBuf| Kept { bytes: bytes_in(self.files(), &path), path };
-        let mut kept: Vec<Kept> = self.moved_aside(is_suffix).into_iter().map(weighed).collect();
+    pub fn moved_aside_dirs(&self) -> Vec<MovedAsideDir> {
+        let with_size =
+            |path: PathBuf| MovedAsideDir { bytes: bytes_in(self.files(), &path), path };
+        let mut kept: Vec<MovedAsideDir> =
+            self.moved_aside(is_suffix).into_iter().map(with_size).collect();
         kept.sort_by_key(|one| std::cmp::Reverse(one.bytes));
         kept
     }
@@ -128,10 +133,10 @@ impl Server {
         let real = self.files().at(&self.data_dir, || fs::canonicalize(&self.data_dir));
         let real = real.unwrap_or_else(|_| self.data_dir.clone());
         let places = [inside(&real), real];
-        places.iter().flat_map(|place| self.kept_beside(place, &wanted)).collect()
+        places.iter().flat_map(|place| self.siblings_with_suffix(place, &wanted)).collect()
     }
 
-    fn kept_beside(&self, place: &Path, wanted: impl Fn(&str) -> bool) -> Vec<PathBuf> {
+    fn siblings_with_suffix(&self, place: &Path, wanted: impl Fn(&str) -> bool) -> Vec<PathBuf> {
         let Some((dir, name)) = place.parent().zip(place.file_name()) else { return Vec::new() };
         let name = name.to_string_lossy();
         let is_kept = |path: &PathBuf| {
@@ -156,7 +161,7 @@ pub(crate) fn is_suffix(text: &str) -> bool {
         && parts.next().is_none()
 }
 
-fn no_room(dir: &Path, free: u64, needed: u64, kept: &[Kept]) -> Problem {
+fn insufficient_space(dir: &Path, free: u64, needed: u64, kept: &[MovedAsideDir]) -> Problem {
     let mb = |bytes: u64| bytes.div_ceil(MB);
     let listed = kept.iter().map(|one| format!("{} ({} MB)", one.path.display(), mb(one.bytes)));
     let listed: Vec<String> = listed.collect();
@@ -177,13 +182,13 @@ fn no_room(dir: &Path, free: u64, needed: u64, kept: &[Kept]) -> Problem {
 /// times out.
 pub async fn size_of(to: &Connection) -> Option<u64> {
     let ask = async {
-        let session = Session::open_patient(to, "Surus size").await?;
+        let session = Session::open_without_timeout(to, "Surus size").await?;
         // Without a statement timeout, the source would continue the query after this node has
         // given up.
-        session.run(&format!("SET statement_timeout = {}", SIZE_MAX.as_millis())).await?;
-        session.value(SIZE).await
+        session.run(&format!("SET statement_timeout = {}", SIZE_QUERY_TIMEOUT.as_millis())).await?;
+        session.value(SIZE_QUERY).await
     };
-    match tokio::time::timeout(SIZE_MAX, ask).await {
+    match tokio::time::timeout(SIZE_QUERY_TIMEOUT, ask).await {
         Ok(Ok(size)) => size?.parse().ok(),
         Ok(Err(problem)) => {
             tracing::info!(%problem, "could not query the size of the source server");
@@ -217,16 +222,16 @@ mod tests {
 
     #[test]
     fn insufficient_space_error_lists_removable_directories() {
-        let one = Kept { path: PathBuf::from("/d/data.diverged"), bytes: 5 * MB - 1 };
-        let said = no_room(Path::new("/d/data"), 3 * MB, 64 * MB, &[one]);
+        let one = MovedAsideDir { path: PathBuf::from("/d/data.diverged"), bytes: 5 * MB - 1 };
+        let message = insufficient_space(Path::new("/d/data"), 3 * MB, 64 * MB, &[one]);
         assert_eq!(
-            said.to_string(),
+            message.to_string(),
             "not enough free space in /d/data: 3 MB available, 64 MB required (these moved-aside \
              directories can be removed: /d/data.diverged (5 MB)); free some space and Surus will \
              retry"
         );
-        let said = no_room(Path::new("/d/data"), 3 * MB, 64 * MB, &[]);
-        assert!(said.says("no directories were moved aside"), "{said}");
+        let message = insufficient_space(Path::new("/d/data"), 3 * MB, 64 * MB, &[]);
+        assert!(message.says("no directories were moved aside"), "{message}");
     }
 
     #[test]
@@ -243,14 +248,14 @@ mod tests {
     fn other_file_system_keeps_ten_percent_reserved() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        let room = statvfs(dir.path()).expect("statvfs succeeds");
-        let tenth = room.f_blocks / 10 * room.f_frsize;
-        let free = (room.f_bavail * room.f_frsize).saturating_sub(ROOM_MIN);
-        if tenth < 16 * ROOM_MIN || free < 2 * tenth {
+        let space = statvfs(dir.path()).expect("statvfs succeeds");
+        let tenth = space.f_blocks / 10 * space.f_frsize;
+        let free = (space.f_bavail * space.f_frsize).saturating_sub(FREE_SPACE_MIN);
+        if tenth < 16 * FREE_SPACE_MIN || free < 2 * tenth {
             return eprintln!("SKIPPED: the disk is too small, or too full");
         }
         let fits =
-            |size: u64, is_own: bool| server.has_room_beside(dir.path(), size, is_own).is_ok();
+            |size: u64, is_own: bool| server.check_free_space_in(dir.path(), size, is_own).is_ok();
         assert!(fits(free - tenth / 2, true) && !fits(free - tenth / 2, false));
         assert!(fits(free - tenth * 3 / 2, false));
     }
@@ -259,9 +264,9 @@ mod tests {
     #[test]
     fn free_space_is_reported_in_bytes() {
         let dir = tempfile::tempdir().expect("a directory");
-        let room = statvfs(dir.path()).expect("statvfs succeeds");
+        let space = statvfs(dir.path()).expect("statvfs succeeds");
         let (free, _) = Server::example(dir.path()).free().expect("statvfs succeeds");
-        assert!(free / 8 > room.f_bavail, "{free} of {} blocks", room.f_bavail);
+        assert!(free / 8 > space.f_bavail, "{free} of {} blocks", space.f_bavail);
     }
 
     /// Otherwise a base backup would start without enough free space.
@@ -273,7 +278,8 @@ mod tests {
         fs::create_dir(&aside).expect("mkdir");
         fs::write(aside.join("file"), "123").expect("written");
         fs::write(server.data_dir.join("file"), "12345").expect("written");
-        let kept = [aside, dir.path().join("data.failed")].map(|path| Kept { path, bytes: 3 });
-        assert_eq!(server.goes(&kept), 5);
+        let kept =
+            [aside, dir.path().join("data.failed")].map(|path| MovedAsideDir { path, bytes: 3 });
+        assert_eq!(server.reclaimable_bytes(&kept), 5);
     }
 }

@@ -2,8 +2,8 @@
 //! and which processes use it.
 use std::path::{Path, PathBuf};
 
-use crate::os::procfs::{beside, blocking};
-use crate::postgres::process::backends::{DirId, Place};
+use crate::os::procfs::{blocking, with_suffix};
+use crate::postgres::process::backends::{DirId, DirMatcher};
 use crate::postgres::process::command::quoted;
 use crate::postgres::{Server, TOOL_TIMEOUT};
 use surus_pure::cluster::facts::DataDirectory;
@@ -59,7 +59,7 @@ pub struct Inspected {
 impl Inspected {
     /// Returns true unless the directory is unfinished. A base backup on which a server has run is
     /// complete, even if replica creation then failed.
-    fn is_whole(&self) -> bool {
+    fn is_complete(&self) -> bool {
         match self.unfinished.as_deref() {
             None | Some(STARTED) => true,
             Some(COPIED) => self.postmaster.is_some(),
@@ -82,24 +82,24 @@ impl Server {
     /// cannot be read.
     pub async fn inspect(&self) -> Result<Inspected, Problem> {
         let server = self.clone();
-        let mut found = blocking(move || server.look()).await??;
+        let mut found = blocking(move || server.inspect_files()).await??;
         if found.data != DataDirectory::Unknown {
             return Ok(found);
         }
-        let control = self.look_at_control().await?;
+        let control = self.read_control().await?;
         found.control = control.as_ref().ok().cloned();
         found.running_as_primary = found.postmaster.is_some()
             && !found.standby_signal
             && found.control.as_ref().is_some_and(Control::out_of_recovery);
-        found.data = match (found.is_whole(), control) {
+        found.data = match (found.is_complete(), control) {
             (false, _) => DataDirectory::Incomplete,
             (true, Err(problem)) => {
                 // Binaries of another version may mistake the control file for a corrupt one.
-                let unfit = match found.major {
-                    Some(major) => self.unfit_for(major).await,
+                let mismatch = match found.major {
+                    Some(major) => self.version_mismatch(major).await,
                     None => None,
                 };
-                DataDirectory::Broken { problem: unfit.unwrap_or(problem).into() }
+                DataDirectory::Broken { problem: mismatch.unwrap_or(problem).into() }
             }
             (true, Ok(_)) if found.major.is_none() && found.postmaster.is_none() => {
                 let problem = "PG_VERSION is missing or unreadable, so PostgreSQL cannot start on this data \
@@ -113,32 +113,32 @@ impl Server {
 
     /// Returns the parsed output of `pg_controldata` for the data directory.
     pub async fn control(&self) -> Result<Control, Problem> {
-        self.look_at_control().await?
+        self.read_control().await?
     }
 
     /// Returns the parsed control file or, as the inner error, the reason why it is invalid.
     ///
     /// # Errors
     /// Returns an error if the check could not be run, which implies nothing about the data.
-    pub(crate) async fn look_at_control(&self) -> Result<Result<Control, Problem>, Problem> {
+    pub(crate) async fn read_control(&self) -> Result<Result<Control, Problem>, Problem> {
         let run = self.tool("pg_controldata").arg("-D").arg(&self.data_dir);
         let output = run.timeout(TOOL_TIMEOUT).run_any(&mut |_, _| true).await?;
-        let said = quoted(&output.tail);
+        let details = quoted(&output.tail);
         match output.code {
-            0 if output.stdout.contains(DAMAGED) || said.contains(DAMAGED) => {
+            0 if output.stdout.contains(DAMAGED) || details.contains(DAMAGED) => {
                 return Ok(Err("the control file is damaged: its checksum is wrong".into()));
             }
             0 => return Ok(controldata::parse(&output.stdout)),
-            signal if signal < 0 => return Err(problem!("pg_controldata was killed{said}")),
+            signal if signal < 0 => return Err(problem!("pg_controldata was killed{details}")),
             _ => {}
         }
         // pg_controldata fails in the same way for a truncated file and for a transient error
         // opening it.
         let (server, path) = (self.clone(), self.data_dir.join("global/pg_control"));
         let content = blocking(move || server.files().read_bytes(&path)).await??;
-        let failed = problem!("pg_controldata ended with exit code {}{said}", output.code);
-        let is_whole = content.is_some_and(|content| content.len() >= CONTROL_BYTES_MAX);
-        if is_whole { Err(failed) } else { Ok(Err(failed)) }
+        let failed = problem!("pg_controldata ended with exit code {}{details}", output.code);
+        let is_complete = content.is_some_and(|content| content.len() >= CONTROL_BYTES_MAX);
+        if is_complete { Err(failed) } else { Ok(Err(failed)) }
     }
 
     /// Returns the running PostgreSQL processes of this data directory. Blocks for about a
@@ -149,15 +149,20 @@ impl Server {
     pub fn presence(&self) -> Result<Presence, Problem> {
         let known = match self.held.alive() {
             Some(hold) => Some(hold.pid),
-            None => self.held.noted()?,
+            None => self.held.recorded_pid()?,
         };
-        let inhabitants = self.place(known)?.inhabitants()?;
+        let processes = self.place(known)?.processes()?;
         let named = self.named();
         let postmaster = known
-            .or_else(|| inhabitants.iter().map(|one| one.pid).find(|pid| Some(*pid) == named))
-            .or_else(|| inhabitants.iter().find(|one| !one.backend).map(|one| one.pid));
-        let others =
-            inhabitants.iter().map(|one| one.pid).filter(|pid| Some(*pid) != postmaster).collect();
+            .or_else(|| processes.iter().map(|process| process.pid).find(|pid| Some(*pid) == named))
+            .or_else(|| {
+                processes.iter().find(|process| !process.backend).map(|process| process.pid)
+            });
+        let others = processes
+            .iter()
+            .map(|process| process.pid)
+            .filter(|pid| Some(*pid) != postmaster)
+            .collect();
         Ok(Presence { postmaster, others })
     }
 
@@ -166,12 +171,12 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if such a process exists or this cannot be determined.
-    pub(crate) fn refuse_alone(&self) -> Result<(), Problem> {
-        let inhabitants = self.place(None)?.inhabitants()?;
-        match inhabitants.iter().find(|one| one.is_alone()) {
-            Some(one) => Err(problem!(
+    pub(crate) fn refuse_single_user(&self) -> Result<(), Problem> {
+        let processes = self.place(None)?.processes()?;
+        match processes.iter().find(|process| process.is_single_user()) {
+            Some(process) => Err(problem!(
                 "process {} (`postgres --single`) is using {}; wait for it to exit or terminate it",
-                one.pid,
+                process.pid,
                 self.data_dir.display()
             )),
             None => Ok(()),
@@ -184,25 +189,25 @@ impl Server {
     /// # Errors
     /// Returns an error if this cannot be determined.
     pub fn data_is_in_place(&self) -> Result<bool, Problem> {
-        if !self.files().is_there(&self.data_dir.join("global/pg_control"))? {
+        if !self.files().exists(&self.data_dir.join("global/pg_control"))? {
             return Ok(false);
         }
-        let (Some(works_in), true) = (self.held.dir(), self.held.alive().is_some()) else {
+        let (Some(working_dir), true) = (self.held.dir(), self.held.alive().is_some()) else {
             return Ok(true);
         };
         let shown = self.data_dir.display();
         let named = self.files().at(&self.data_dir, || DirId::of(&self.data_dir));
-        Ok(named.context(format_args!("could not stat {shown}"))? == works_in)
+        Ok(named.context(format_args!("could not stat {shown}"))? == working_dir)
     }
 
     /// Returns a matcher for the configured data directory and the working directory of the known
     /// postmaster.
-    pub(crate) fn place(&self, known: Option<i32>) -> Result<Place, Problem> {
+    pub(crate) fn place(&self, known: Option<i32>) -> Result<DirMatcher, Problem> {
         let dir = match self.held.dir() {
             Some(dir) => Some(dir),
             None => known.map(DirId::of_process).transpose()?.flatten(),
         };
-        Place::new(&self.data_dir, dir)
+        DirMatcher::new(&self.data_dir, dir)
     }
 
     /// Returns the PID in the lock file, if it is readable. The PID is only a hint.
@@ -221,28 +226,29 @@ impl Server {
 
     /// Performs the part of the inspection that needs no external command. The data is classified
     /// only if the directory is empty. This call blocks.
-    fn look(&self) -> Result<Inspected, Problem> {
+    fn inspect_files(&self) -> Result<Inspected, Problem> {
         let files = self.files();
         let empty = files.is_empty(&self.data_dir)?;
         let presence = self.presence()?;
         let file = |name: &str| files.read(&self.data_dir.join(name));
         let pid_file = self.pid_file().ok().flatten();
         let label = file("backup_label")?.and_then(|text| backup_label::parse(&text).ok());
-        let away = if empty && presence.postmaster.is_none() { self.missing_disk()? } else { None };
+        let missing_disk =
+            if empty && presence.postmaster.is_none() { self.missing_disk()? } else { None };
         Ok(Inspected {
-            data: match away {
+            data: match missing_disk {
                 Some(problem) => DataDirectory::Broken { problem },
                 None if empty => DataDirectory::Empty,
                 None => DataDirectory::Unknown,
             },
             started_by_us: match presence.postmaster {
-                Some(pid) => self.is_our_own(pid)?,
+                Some(pid) => self.was_started_by_surus(pid)?,
                 None => false,
             },
             pid_file: pid_file.filter(|file| Some(file.pid) == presence.postmaster),
             postmaster: presence.postmaster,
-            standby_signal: files.is_there(&self.data_dir.join("standby.signal"))?,
-            recovery_signal: files.is_there(&self.data_dir.join("recovery.signal"))?,
+            standby_signal: files.exists(&self.data_dir.join("standby.signal"))?,
+            recovery_signal: files.exists(&self.data_dir.join("recovery.signal"))?,
             backup_label: label,
             unfinished: if empty { None } else { self.unfinished()? },
             major: file("PG_VERSION")?.and_then(|text| text.trim().parse().ok()),
@@ -270,11 +276,11 @@ impl Server {
     /// Marks the directory as having the unfinished operation `work`, until
     /// [`Server::mark_finished`] is called. This call blocks.
     pub fn mark_unfinished(&self, work: &str) -> Result<(), Problem> {
-        let text = format!("{work}\n{}\n", self.control_file()?);
+        let text = format!("{work}\n{}\n", self.control_file_identity()?);
         self.write_mark(&text)?;
         // Record this only after the write succeeded. Otherwise data that the operator put here
         // would be treated as this daemon's own.
-        self.held.note_mark();
+        self.held.record_marked();
         Ok(())
     }
 
@@ -282,10 +288,10 @@ impl Server {
         let (files, paths) = (self.files(), self.marker_paths());
         let mut last = String::new();
         for (place, path) in paths.iter().enumerate() {
-            match files.write_note(path, text) {
+            match files.write_state_file(path, text) {
                 // An older marker at a path that is read first would take precedence.
                 Ok(()) => {
-                    return paths[..place].iter().try_for_each(|path| files.remove_for_good(path));
+                    return paths[..place].iter().try_for_each(|path| files.remove_durably(path));
                 }
                 Err(problem) => last = problem.into(),
             }
@@ -305,14 +311,14 @@ impl Server {
     /// Removes the marker durably, so that it cannot reappear after a power failure. Call it when
     /// the operation is complete and on disk. This call blocks.
     pub fn mark_finished(&self) -> Result<(), Problem> {
-        self.marker_paths().iter().try_for_each(|path| self.files().remove_for_good(path))
+        self.marker_paths().iter().try_for_each(|path| self.files().remove_durably(path))
     }
 
     pub(crate) fn marker_paths(&self) -> [PathBuf; 2] {
         let name: String = self.data_dir.display().to_string();
         let flat = name.trim_matches('/').replace('/', "-");
         [
-            beside(&self.data_dir, ".surus-incomplete"),
+            with_suffix(&self.data_dir, ".surus-incomplete"),
             self.state_dir.join(format!("{flat}.surus-incomplete")),
         ]
     }

@@ -13,7 +13,7 @@ use std::path::Path;
 use rustix::fs::{AtFlags, Mode, OFlags, open, openat, unlinkat};
 
 use super::inspect::{CLEARING, COPIED, STARTED};
-use crate::os::procfs::{beside, identity};
+use crate::os::procfs::{identity, with_suffix};
 use crate::postgres::Server;
 use surus_pure::problem::{Problem, ResultExt};
 
@@ -29,8 +29,8 @@ impl Server {
             self.convert_marker(&in_state_dir, None),
             self.convert_marker(&beside_data, Some(&in_state_dir)),
             self.convert_postmaster_identity(),
-            self.set_log_aside(&self.log_path()),
-            self.set_log_aside(&beside(&self.log_path(), ".1")),
+            self.move_log_aside(&self.log_path()),
+            self.move_log_aside(&with_suffix(&self.log_path(), ".1")),
         ];
         for problem in results.into_iter().filter_map(Result::err) {
             tracing::warn!(
@@ -43,10 +43,10 @@ impl Server {
     /// Rewrites a marker, or moves it to `fallback` if only root can write to its directory.
     fn convert_marker(&self, path: &Path, fallback: Option<&Path>) -> Result<(), Problem> {
         let Some(file) = self.open_root_file(path)? else { return Ok(()) };
-        let text = format!("{}\n", known_work(&file.line));
-        match (self.files().write_note(path, &text), fallback) {
+        let text = format!("{}\n", known_operation(&file.line));
+        match (self.files().write_state_file(path, &text), fallback) {
             (Err(_), Some(fallback)) => {
-                self.files().write_note(fallback, &text)?;
+                self.files().write_state_file(fallback, &text)?;
                 file.remove(path).context(format_args!("could not remove {}", path.display()))
             }
             (written, _) => written,
@@ -54,21 +54,21 @@ impl Server {
     }
 
     fn convert_postmaster_identity(&self) -> Result<(), Problem> {
-        let path = self.own_note();
+        let path = self.started_marker_path();
         let Some(file) = self.open_root_file(&path)? else { return Ok(()) };
         let pid = file.line.split(' ').next().and_then(|pid| pid.parse().ok());
         match pid.map(identity).transpose()?.flatten() {
-            Some(running) if running == file.line => self.files().write_note(&path, &running),
+            Some(running) if running == file.line => self.files().write_state_file(&path, &running),
             _ => self.files().remove(&path),
         }
     }
 
     /// Renames a log that cannot be opened. A running postmaster continues to write to it.
-    fn set_log_aside(&self, path: &Path) -> Result<(), Problem> {
+    fn move_log_aside(&self, path: &Path) -> Result<(), Problem> {
         if !self.is_unreadable(path) {
             return Ok(());
         }
-        let renamed = self.files().at(path, || fs::rename(path, beside(path, ".old")));
+        let renamed = self.files().at(path, || fs::rename(path, with_suffix(path, ".old")));
         renamed.context(format_args!("could not rename {}", path.display()))
     }
 
@@ -92,7 +92,7 @@ impl Server {
 
 /// Returns the text for a converted marker. The name of a custom replica method cannot be
 /// distinguished from a secret, and is replaced.
-fn known_work(line: &str) -> &str {
+fn known_operation(line: &str) -> &str {
     let is_known = ["basebackup", "rewind", CLEARING, COPIED, STARTED].contains(&line)
         || line.starts_with("bootstrap ")
         || line.starts_with("move-aside /");
@@ -166,10 +166,13 @@ mod tests {
     fn root_owned_files_are_usable_after_conversion() {
         let Some((_dir, server)) = server() else { return };
         let pid = std::process::id().cast_signed();
-        write_as_root(&server.own_note(), &identity(pid).expect("readable").expect("running"));
+        write_as_root(
+            &server.started_marker_path(),
+            &identity(pid).expect("readable").expect("running"),
+        );
         write_as_root(&server.log_path(), "LOG:  database system is ready\n");
         let open_log = || server.open_log(File::options().create(true).append(true));
-        assert!(server.is_our_own(pid).is_err() && open_log().is_err());
+        assert!(server.was_started_by_surus(pid).is_err() && open_log().is_err());
         for marker in server.marker_paths() {
             write_as_root(&marker, "bootstrap restored 0a0a0a0a pitr\n");
             assert!(server.unfinished().is_err());
@@ -177,8 +180,8 @@ mod tests {
             assert_eq!(server.unfinished(), Ok(Some("bootstrap restored 0a0a0a0a pitr".into())));
             server.mark_finished().expect("removed");
         }
-        assert_eq!(server.is_our_own(pid), Ok(true));
-        assert!(open_log().is_ok() && beside(&server.log_path(), ".old").exists());
+        assert_eq!(server.was_started_by_surus(pid), Ok(true));
+        assert!(open_log().is_ok() && with_suffix(&server.log_path(), ".old").exists());
     }
 
     /// 0.1.0 created missing parents of the data directory as root.
@@ -198,10 +201,10 @@ mod tests {
     fn conversion_does_not_disclose_other_root_owned_files() {
         let Some((_dir, server)) = server() else { return };
         write_as_root(&server.marker_paths()[0], "secret\n");
-        write_as_root(&server.own_note(), "1 secret\n");
+        write_as_root(&server.started_marker_path(), "1 secret\n");
         server.convert_legacy_files();
         assert_eq!(server.unfinished(), Ok(Some("replica method".into())));
-        assert!(!server.own_note().exists());
+        assert!(!server.started_marker_path().exists());
     }
 
     #[tokio::test]
@@ -211,6 +214,6 @@ mod tests {
         fs::write(server.data_dir.join("surus.copy"), "0000000000000007\n").expect("written");
         assert_eq!(server.knows_copy(7).await, Ok(false));
         server.adopt_copy_id().await.expect("adopted");
-        assert_eq!(server.number_copy().await, Ok(7));
+        assert_eq!(server.ensure_copy_id().await, Ok(7));
     }
 }

@@ -15,14 +15,14 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::geteuid;
 
-use super::external_dirs::{is_in_tablespace, outside, wal_in};
+use super::external_dirs::{external_dirs, is_in_tablespace, wal_in};
 use crate::os::fs::Files;
 use crate::postgres::Server;
 use crate::postgres::process::backends::real_path;
 use surus_pure::problem::{Problem, ResultExt};
 
 /// File in the state directory. Each line contains one of the following keys and a path.
-const NOTE: &str = "locations";
+const LOCATIONS_FILE: &str = "locations";
 /// Key of the data directory that the other entries belong to.
 const DATA: &str = "data";
 /// Key of the mount point of the data directory's file system.
@@ -36,13 +36,13 @@ impl Server {
     /// Records the locations of the cluster. After a removal or a move, the cluster no longer owns
     /// any external directory, but the next copy belongs on the same disk. A failure is only
     /// logged. This call blocks.
-    pub(crate) fn note_locations(&self) {
-        let noted = self.locations().and_then(|text| {
-            let (files, note) = (self.files(), self.locations_note());
-            let is_known = files.read(&note)?.as_ref() == Some(&text);
-            if is_known { Ok(()) } else { files.write_note(&note, &text) }
+    pub(crate) fn record_locations(&self) {
+        let recorded = self.locations().and_then(|text| {
+            let (files, state_file) = (self.files(), self.locations_file());
+            let is_known = files.read(&state_file)?.as_ref() == Some(&text);
+            if is_known { Ok(()) } else { files.write_state_file(&state_file, &text) }
         });
-        if let Err(problem) = noted {
+        if let Err(problem) = recorded {
             tracing::warn!(%problem, "could not record the locations of the cluster's directories");
         }
     }
@@ -53,7 +53,7 @@ impl Server {
         let mount = mount
             .context(format_args!("could not determine the mount point of {}", dir.display()))?;
         let mut found = vec![(DATA, dir.clone()), (MOUNT, mount)];
-        for one in outside(files, dir, None)? {
+        for one in external_dirs(files, dir, None)? {
             match one.wal {
                 true => found.push((WAL, one.target)),
                 false => found.extend(one.ours.into_iter().map(|path| (TABLESPACE, path))),
@@ -65,18 +65,18 @@ impl Server {
     /// Forgets the recorded mount point, because the operator has requested a new copy at the
     /// current location of the data directory. This call blocks.
     pub(crate) fn forget_disk(&self) -> Result<(), Problem> {
-        let (files, note) = (self.files(), self.locations_note());
-        let Some(text) = files.read(&note)? else { return Ok(()) };
+        let (files, state_file) = (self.files(), self.locations_file());
+        let Some(text) = files.read(&state_file)? else { return Ok(()) };
         let stays = |line: &&str| line.split(' ').next() != Some(MOUNT);
         let left: String = text.lines().filter(stays).map(|line| format!("{line}\n")).collect();
-        files.write_note(&note, &left)
+        files.write_state_file(&state_file, &left)
     }
 
     /// Returns a message if the recorded file system is not mounted, in which case an empty data
     /// directory does not mean that the cluster is gone. Returns `None` if it is mounted or none
     /// was recorded. This call blocks.
     pub(crate) fn missing_disk(&self) -> Result<Option<String>, Problem> {
-        let Some(mount) = self.noted(MOUNT)?.pop() else { return Ok(None) };
+        let Some(mount) = self.recorded(MOUNT)?.pop() else { return Ok(None) };
         if self.state_dir.starts_with(&mount) {
             // The state file was stored on the same file system, so all of its contents have been
             // moved.
@@ -105,8 +105,8 @@ impl Server {
 
     /// Returns the external WAL directory of the most recent cluster in this data directory. This
     /// call blocks.
-    pub(crate) fn noted_waldir(&self) -> Result<Option<PathBuf>, Problem> {
-        Ok(self.noted(WAL)?.pop())
+    pub(crate) fn recorded_waldir(&self) -> Result<Option<PathBuf>, Problem> {
+        Ok(self.recorded(WAL)?.pop())
     }
 
     /// Returns the external files of a cluster whose data directory was emptied manually. The
@@ -118,17 +118,17 @@ impl Server {
             return Ok(Vec::new());
         }
         let mut left = Vec::new();
-        for dir in self.noted(WAL)? {
+        for dir in self.recorded(WAL)? {
             left.extend(wal_in(files, &dir)?);
         }
-        for dir in self.noted(TABLESPACE)? {
+        for dir in self.recorded(TABLESPACE)? {
             // Validate the path, because the PostgreSQL OS user could have written anything to the
             // state file.
-            if is_in_tablespace(&dir) && files.is_there(&dir)? {
+            if is_in_tablespace(&dir) && files.exists(&dir)? {
                 left.push(dir);
             }
         }
-        Ok(if self.is_moved_beside(&left)? { Vec::new() } else { left })
+        Ok(if self.is_still_referenced(&left)? { Vec::new() } else { left })
     }
 
     /// Returns true if a sibling directory, or the data directory of a server running on this host,
@@ -136,7 +136,7 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if a directory that might be the cluster cannot be inspected.
-    fn is_moved_beside(&self, left: &[PathBuf]) -> Result<bool, Problem> {
+    fn is_still_referenced(&self, left: &[PathBuf]) -> Result<bool, Problem> {
         if left.is_empty() {
             return Ok(false);
         }
@@ -144,7 +144,7 @@ impl Server {
         // Fail if the parent directory cannot be listed, because the cluster might be in it.
         real.parent().map(|parent| self.files().entries(parent)).transpose()?;
         for dir in self.clusters_elsewhere(&real)? {
-            let found = outside(self.files(), &dir, None)?;
+            let found = external_dirs(self.files(), &dir, None)?;
             if found.iter().any(|one| left.iter().any(|path| path.starts_with(&one.target))) {
                 return Ok(true);
             }
@@ -163,9 +163,10 @@ impl Server {
             {
                 Ok(false)
             }
-            seen => {
-                let seen = seen.context(format_args!("could not stat {}", path.display()))?;
-                Ok(seen.is_dir() && seen.uid() == own)
+            metadata => {
+                let metadata =
+                    metadata.context(format_args!("could not stat {}", path.display()))?;
+                Ok(metadata.is_dir() && metadata.uid() == own)
             }
         }
     }
@@ -173,7 +174,7 @@ impl Server {
     /// Moves the remaining external files aside, so that a new base backup finds its directories
     /// empty. A failure is only logged, because the WAL can be stored elsewhere and pg_basebackup
     /// itself reports a non-empty tablespace. This call blocks.
-    pub(crate) fn set_left_behind_aside(&self) {
+    pub(crate) fn move_leftovers_aside(&self) {
         let mut by_dir = BTreeMap::<PathBuf, Vec<PathBuf>>::new();
         let left = self.left_behind().unwrap_or_else(|problem| {
             tracing::warn!(%problem, "could not determine the external files of the emptied data directory");
@@ -184,7 +185,7 @@ impl Server {
             by_dir.entry(dir).or_default().push(path);
         }
         for (dir, entries) in by_dir {
-            match self.set_entries_aside(&dir, &entries) {
+            match self.move_entries_aside(&dir, &entries) {
                 Ok(to) => tracing::warn!(
                     ?to,
                     "moved aside the external files of the emptied data directory"
@@ -198,18 +199,18 @@ impl Server {
 
     /// Returns the recorded paths for a key. The result is empty if the record is for a different
     /// data directory.
-    fn noted(&self, word: &str) -> Result<Vec<PathBuf>, Problem> {
-        let text = self.files().read(&self.locations_note())?.unwrap_or_default();
-        let of = |word: &str| -> Vec<PathBuf> {
+    fn recorded(&self, key: &str) -> Result<Vec<PathBuf>, Problem> {
+        let text = self.files().read(&self.locations_file())?.unwrap_or_default();
+        let of = |key: &str| -> Vec<PathBuf> {
             let lines = text.lines().filter_map(|line| line.split_once(' '));
-            lines.filter(|(what, _)| *what == word).map(|(_, path)| path.into()).collect()
+            lines.filter(|(what, _)| *what == key).map(|(_, path)| path.into()).collect()
         };
         let is_ours = of(DATA).contains(&self.data_dir);
-        Ok(if is_ours { of(word) } else { Vec::new() })
+        Ok(if is_ours { of(key) } else { Vec::new() })
     }
 
-    fn locations_note(&self) -> PathBuf {
-        self.state_dir.join(NOTE)
+    fn locations_file(&self) -> PathBuf {
+        self.state_dir.join(LOCATIONS_FILE)
     }
 }
 
@@ -220,20 +221,20 @@ fn device(files: Files<'_>, dir: &Path) -> io::Result<u64> {
 /// Returns the mount point of the file system that contains `dir`.
 fn mount_of(files: Files<'_>, dir: &Path) -> io::Result<PathBuf> {
     let (own, mut mount) = (device(files, dir)?, dir);
-    for above in dir.ancestors().skip(1) {
-        if device(files, above)? != own {
+    for ancestor in dir.ancestors().skip(1) {
+        if device(files, ancestor)? != own {
             break;
         }
-        mount = above;
+        mount = ancestor;
     }
     Ok(mount.to_owned())
 }
 
 fn is_mounted(files: Files<'_>, dir: &Path) -> io::Result<bool> {
-    let Some(above) = dir.parent() else { return Ok(true) };
+    let Some(ancestor) = dir.parent() else { return Ok(true) };
     match device(files, dir) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
-        found => Ok(found? != device(files, above)?),
+        found => Ok(found? != device(files, ancestor)?),
     }
 }
 

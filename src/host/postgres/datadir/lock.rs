@@ -12,13 +12,13 @@ use std::time::Duration;
 
 use rustix::fs::{FlockOperation, flock};
 
-use crate::os::procfs::{beside, blocking};
+use crate::os::procfs::{blocking, with_suffix};
 use crate::postgres::Server;
 use crate::postgres::process::backends::real_path;
 use surus_pure::problem::{Problem, problem};
 
 /// Timeout for acquiring the lock, so that a hung disk does not keep the node from voting.
-const LOCK_MAX: Duration = Duration::from_secs(5);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Server {
     /// Locks the data directory for as long as a clone of this value exists. If locking is
@@ -30,8 +30,8 @@ impl Server {
     /// opened.
     pub async fn lock_data_dir(&self) -> Result<(), Problem> {
         let server = self.clone();
-        let locking = blocking(move || server.lock_now());
-        match tokio::time::timeout(LOCK_MAX, locking).await {
+        let locking = blocking(move || server.lock_data_dir_blocking());
+        match tokio::time::timeout(LOCK_TIMEOUT, locking).await {
             Ok(locked) => locked?,
             Err(_) => {
                 tracing::warn!(dir = %self.data_dir.display(), "timed out locking the data directory because the disk is slow; continuing \
@@ -41,12 +41,12 @@ impl Server {
         }
     }
 
-    fn lock_now(&self) -> Result<(), Problem> {
+    fn lock_data_dir_blocking(&self) -> Result<(), Problem> {
         let dir = real_path(&self.data_dir).unwrap_or_else(|_| self.data_dir.clone());
         let files = self.files();
-        let path = beside(&dir, ".surus-lock");
+        let path = with_suffix(&dir, ".surus-lock");
         let opened = match files.at(&path, || open(&path)) {
-            Err(error) if is_lasting(&error) => files.at(&dir, || File::open(&dir)),
+            Err(error) if is_permanent(&error) => files.at(&dir, || File::open(&dir)),
             Err(error) => {
                 return Err(problem!(
                     "postgresql.data_dir: could not open lock file {}: {error}; fix the cause and \
@@ -81,7 +81,7 @@ impl Server {
 /// Returns true if every other daemon gets the same error and therefore also locks the directory.
 /// After a transient error, such as running out of file descriptors or disk space, the next daemon
 /// could open the file, and the two daemons would hold different locks.
-fn is_lasting(error: &io::Error) -> bool {
+fn is_permanent(error: &io::Error) -> bool {
     use ErrorKind::{IsADirectory, PermissionDenied, ReadOnlyFilesystem};
     matches!(error.kind(), PermissionDenied | ReadOnlyFilesystem | IsADirectory)
 }
@@ -98,10 +98,10 @@ mod tests {
     /// The second daemon would stop the primary that the first daemon runs.
     #[tokio::test]
     async fn second_daemon_cannot_lock_data_directory() {
-        for has_room_beside in [true, false] {
+        for can_create_lock_file in [true, false] {
             let dir = tempfile::tempdir().expect("a directory");
             let daemon = || Server::example(dir.path());
-            if !has_room_beside {
+            if !can_create_lock_file {
                 fs::create_dir(dir.path().join("data.surus-lock"))
                     .expect("a directory blocks the lock file");
             }
@@ -110,7 +110,7 @@ mod tests {
             let refused =
                 second.lock_data_dir().await.expect_err("the first daemon holds the lock");
             assert!(refused.says("another Surus daemon"), "{refused}");
-            if has_room_beside {
+            if can_create_lock_file {
                 fs::rename(&first.data_dir, dir.path().join("data.failed")).expect("moved aside");
                 assert!(
                     second.lock_data_dir().await.is_err(),

@@ -8,9 +8,9 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use super::external_dirs::{Outside, outside};
+use super::external_dirs::{ExternalDir, external_dirs};
 use crate::os::fs::Files;
-use crate::os::procfs::beside;
+use crate::os::procfs::with_suffix;
 use crate::postgres::Server;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
@@ -21,7 +21,7 @@ const MOVING: &str = "move-aside ";
 const INSIDE: &str = ".surus-aside";
 /// Name prefix of the entries in that subdirectory. pg_basebackup and pg_rewind skip such names, so
 /// the entries are never copied to a replica.
-const LEFT_OUT: &str = "pgsql_tmp.data";
+const EXCLUDED_PREFIX: &str = "pgsql_tmp.data";
 
 /// A move in progress.
 #[derive(Debug, PartialEq)]
@@ -50,15 +50,15 @@ impl Server {
     /// a numbered variant, and returns the new location. Afterwards the data directory exists and
     /// is empty.
     pub async fn move_aside(&self, suffix: &str) -> Result<PathBuf, Problem> {
-        self.keep_own().await;
+        self.save_local_files().await;
         let catalog = self.catalog_version().await;
         let (server, suffix) = (self.clone(), suffix.to_owned());
-        self.held.changing(move || server.set_aside(&suffix, catalog.as_deref())).await?
+        self.held.changing(move || server.move_aside_blocking(&suffix, catalog.as_deref())).await?
     }
 
     /// Returns the number of existing directories that were moved aside with this suffix, or 0 if
     /// they cannot be listed.
-    pub fn kept_aside(&self, suffix: &str) -> usize {
+    pub fn moved_aside_count(&self, suffix: &str) -> usize {
         let is_of = |end: &str| {
             let number = end.strip_prefix('.').and_then(|end| end.strip_prefix(suffix));
             number.is_some_and(|number| number.is_empty() || number.starts_with('.'))
@@ -68,7 +68,7 @@ impl Server {
 
     /// Fails if moved-aside data is stored inside one of the cluster's directories. Call it before
     /// an operation that removes unknown files from them. This call blocks.
-    pub(crate) fn keeps_nothing_inside(&self) -> Result<(), Problem> {
+    pub(crate) fn check_no_moved_aside_inside(&self) -> Result<(), Problem> {
         let files = self.files();
         let spaces = files.entries(&self.data_dir.join("pg_tblspc"))?;
         let own = [self.data_dir.clone(), self.data_dir.join("pg_wal")];
@@ -89,14 +89,14 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if the entries cannot be moved to a sibling directory.
-    pub(crate) fn set_entries_aside(
+    pub(crate) fn move_entries_aside(
         &self,
         dir: &Path,
         entries: &[PathBuf],
     ) -> Result<PathBuf, Problem> {
         let files = self.files();
-        let [beside, _] = places(dir, &free_tail(files, &[dir.to_owned()], "left")?);
-        if !makes_beside(files, dir, &beside) {
+        let [beside, _] = places(dir, &unused_suffix(files, &[dir.to_owned()], "left")?);
+        if !try_create_sibling(files, dir, &beside) {
             return Err(problem!(
                 "could not move the contents of {} to a sibling directory; empty it",
                 dir.display()
@@ -112,7 +112,7 @@ impl Server {
     /// # Errors
     /// Returns an error if the marker file is unreadable or was written by another version. The
     /// directory may then contain a partial cluster.
-    pub(crate) fn begun_move(&self) -> Result<Option<Move>, Problem> {
+    pub(crate) fn interrupted_move(&self) -> Result<Option<Move>, Problem> {
         let mark = self.unfinished()?.filter(|mark| mark.starts_with(MOVING));
         let Some(mark) = mark else { return Ok(None) };
         Move::parse(&mark).map(Some).ok_or_else(|| {
@@ -127,16 +127,16 @@ impl Server {
     /// Returns true if a move was interrupted, so that part of the cluster is still here. This call
     /// blocks.
     pub(crate) fn is_partly_moved(&self) -> Result<bool, Problem> {
-        Ok(self.begun_move()?.is_some())
+        Ok(self.interrupted_move()?.is_some())
     }
 
-    fn set_aside(&self, suffix: &str, catalog: Option<&str>) -> Result<PathBuf, Problem> {
-        self.refuse_inhabited()?;
-        let begun = match self.begun_move()? {
-            Some(begun) => begun,
+    fn move_aside_blocking(&self, suffix: &str, catalog: Option<&str>) -> Result<PathBuf, Problem> {
+        self.refuse_in_use()?;
+        let started = match self.interrupted_move()? {
+            Some(started) => started,
             None => self.begin_move(suffix, catalog)?,
         };
-        self.finish_move(&begun, catalog)
+        self.finish_move(&started, catalog)
     }
 
     fn begin_move(&self, suffix: &str, catalog: Option<&str>) -> Result<Move, Problem> {
@@ -144,27 +144,27 @@ impl Server {
         let real = files
             .at(&self.data_dir, || fs::canonicalize(&self.data_dir))
             .context(format_args!("could not read {}", self.data_dir.display()))?;
-        let elsewhere = outside(files, &self.data_dir, catalog)?;
+        let elsewhere = external_dirs(files, &self.data_dir, catalog)?;
         let mut places: Vec<PathBuf> = elsewhere.into_iter().map(|one| one.target).collect();
         places.push(real.clone());
-        let begun = Move { tail: free_tail(files, &places, suffix)?, real };
-        self.mark_unfinished(&begun.text())?;
-        Ok(begun)
+        let started = Move { tail: unused_suffix(files, &places, suffix)?, real };
+        self.mark_unfinished(&started.text())?;
+        Ok(started)
     }
 
     /// Moves everything that is still in its old location, and returns the new location of the
     /// cluster.
     pub(crate) fn finish_move(
         &self,
-        begun: &Move,
+        started: &Move,
         catalog: Option<&str>,
     ) -> Result<PathBuf, Problem> {
         let files = self.files();
-        for outside in outside(files, &self.data_dir, catalog)? {
-            move_outside(files, &outside, &begun.tail)?;
+        for outside in external_dirs(files, &self.data_dir, catalog)? {
+            move_outside(files, &outside, &started.tail)?;
         }
-        let target = move_data(files, begun)?;
-        self.note_locations();
+        let target = move_data(files, started)?;
+        self.record_locations();
         self.mark_finished()?;
         Ok(target)
     }
@@ -174,44 +174,48 @@ impl Server {
 /// mount point or no sibling directory can be created.
 fn move_data(files: Files<'_>, Move { tail, real }: &Move) -> Result<PathBuf, Problem> {
     let [beside, _] = places(real, tail);
-    let is_first = files.is_there(real)? && begun_at(files, real, tail)?.is_none();
-    let is_whole = is_first && files.at(real, || fs::rename(real, &beside)).is_ok();
-    if is_whole || !files.is_there(real)? {
-        make_like(files, &beside, real)
+    let is_first = files.exists(real)? && destination_in_use(files, real, tail)?.is_none();
+    let is_renamed = is_first && files.at(real, || fs::rename(real, &beside)).is_ok();
+    if is_renamed || !files.exists(real)? {
+        create_dir_like(files, &beside, real)
             .context(format_args!("could not create {}", real.display()))?;
         real.parent().map_or(Ok(()), |parent| files.sync_dir(parent))?;
         return Ok(beside);
     }
-    let target = room_for(files, real, tail)?;
+    let target = create_destination(files, real, tail)?;
     move_entries(files, &files.entries(real)?, &target)?;
     files.sync_dir(&target)?;
     files.sync_dir(real)?;
     Ok(target)
 }
 
-fn move_outside(files: Files<'_>, outside: &Outside, tail: &str) -> Result<(), Problem> {
-    let begun = begun_at(files, &outside.target, tail)?;
-    if ends_with(&outside.target, tail) || outside.ours.is_empty() && begun.is_none() {
+fn move_outside(files: Files<'_>, outside: &ExternalDir, tail: &str) -> Result<(), Problem> {
+    let started = destination_in_use(files, &outside.target, tail)?;
+    if ends_with(&outside.target, tail) || outside.ours.is_empty() && started.is_none() {
         return Ok(());
     }
-    let target = room_for(files, &outside.target, tail)?;
+    let target = create_destination(files, &outside.target, tail)?;
     move_entries(files, &outside.ours, &target)?;
     files.sync_dir(&target)?;
-    point(files, &outside.link, &target)
+    retarget_symlink(files, &outside.link, &target)
 }
 
 /// Returns the path to which a suffix is appended to form a destination inside `dir`.
 pub(crate) fn inside(dir: &Path) -> PathBuf {
-    dir.join(INSIDE).join(LEFT_OUT)
+    dir.join(INSIDE).join(EXCLUDED_PREFIX)
 }
 
 /// Returns the two possible destinations for the entries of `dir`: next to it and inside it.
 fn places(dir: &Path, tail: &str) -> [PathBuf; 2] {
-    [beside(dir, &format!(".{tail}")), beside(&inside(dir), &format!(".{tail}"))]
+    [with_suffix(dir, &format!(".{tail}")), with_suffix(&inside(dir), &format!(".{tail}"))]
 }
 
 /// Returns the destination that already contains entries, if any.
-fn begun_at(files: Files<'_>, dir: &Path, tail: &str) -> Result<Option<PathBuf>, Problem> {
+fn destination_in_use(
+    files: Files<'_>,
+    dir: &Path,
+    tail: &str,
+) -> Result<Option<PathBuf>, Problem> {
     for place in places(dir, tail) {
         if !files.entries(&place)?.is_empty() {
             return Ok(Some(place));
@@ -222,24 +226,24 @@ fn begun_at(files: Files<'_>, dir: &Path, tail: &str) -> Result<Option<PathBuf>,
 
 /// Creates a directory into which the entries of `dir` can be renamed, next to `dir` if possible
 /// and otherwise inside it.
-fn room_for(files: Files<'_>, dir: &Path, tail: &str) -> Result<PathBuf, Problem> {
-    if let Some(begun) = begun_at(files, dir, tail)? {
-        return Ok(begun);
+fn create_destination(files: Files<'_>, dir: &Path, tail: &str) -> Result<PathBuf, Problem> {
+    if let Some(started) = destination_in_use(files, dir, tail)? {
+        return Ok(started);
     }
     let [beside, inside] = places(dir, tail);
-    if makes_beside(files, dir, &beside) {
+    if try_create_sibling(files, dir, &beside) {
         return Ok(beside);
     }
-    make_like(files, dir, &dir.join(INSIDE))
-        .and_then(|()| make_like(files, dir, &inside))
+    create_dir_like(files, dir, &dir.join(INSIDE))
+        .and_then(|()| create_dir_like(files, dir, &inside))
         .context(format_args!("could not create a move-aside directory in {}", dir.display()))?;
     Ok(inside)
 }
 
 /// Creates the sibling directory `beside`. Returns false if the entries of `dir` cannot be renamed
 /// into it.
-fn makes_beside(files: Files<'_>, dir: &Path, beside: &Path) -> bool {
-    let is_made = make_like(files, dir, beside).is_ok() && same_device(dir, beside);
+fn try_create_sibling(files: Files<'_>, dir: &Path, beside: &Path) -> bool {
+    let is_made = create_dir_like(files, dir, beside).is_ok() && same_device(dir, beside);
     if !is_made {
         let _ = files.at(beside, || fs::remove_dir(beside));
     }
@@ -257,7 +261,7 @@ fn ends_with(dir: &Path, tail: &str) -> bool {
 
 /// Returns `suffix`, with a number appended if one of `dirs` or one of their existing destinations
 /// already has that suffix.
-fn free_tail(files: Files<'_>, dirs: &[PathBuf], suffix: &str) -> Result<String, Problem> {
+fn unused_suffix(files: Files<'_>, dirs: &[PathBuf], suffix: &str) -> Result<String, Problem> {
     let is_free = |path: &PathBuf| match files.at(path, || fs::symlink_metadata(path)) {
         Ok(_) => Ok(false),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(true),
@@ -292,25 +296,25 @@ fn move_entries(files: Files<'_>, paths: &[PathBuf], target: &Path) -> Result<()
 
 /// Retargets a symlink with a single rename, so that the link always exists. The temporary link has
 /// a fixed name, so that an interrupted attempt leaves no stale file behind.
-fn point(files: Files<'_>, link: &Path, target: &Path) -> Result<(), Problem> {
-    let draft = beside(link, ".surus");
-    let pointed = files.at(link, || {
-        let _ = fs::remove_file(&draft);
-        std::os::unix::fs::symlink(target, &draft)?;
-        let (had, has) = (fs::symlink_metadata(link)?, fs::symlink_metadata(&draft)?);
+fn retarget_symlink(files: Files<'_>, link: &Path, target: &Path) -> Result<(), Problem> {
+    let temporary = with_suffix(link, ".surus");
+    let result = files.at(link, || {
+        let _ = fs::remove_file(&temporary);
+        std::os::unix::fs::symlink(target, &temporary)?;
+        let (had, has) = (fs::symlink_metadata(link)?, fs::symlink_metadata(&temporary)?);
         if (had.uid(), had.gid()) != (has.uid(), has.gid()) {
-            std::os::unix::fs::lchown(&draft, Some(had.uid()), Some(had.gid()))?;
+            std::os::unix::fs::lchown(&temporary, Some(had.uid()), Some(had.gid()))?;
         }
-        fs::rename(&draft, link)
+        fs::rename(&temporary, link)
     });
-    if pointed.is_err() {
-        let _ = files.at(link, || fs::remove_file(&draft));
+    if result.is_err() {
+        let _ = files.at(link, || fs::remove_file(&temporary));
     }
-    pointed.context(format_args!("could not change the target of symlink {}", link.display()))
+    result.context(format_args!("could not change the target of symlink {}", link.display()))
 }
 
 /// Creates a directory, unless it exists, and gives it the owner and mode of `model`.
-fn make_like(files: Files<'_>, model: &Path, new: &Path) -> io::Result<()> {
+fn create_dir_like(files: Files<'_>, model: &Path, new: &Path) -> io::Result<()> {
     let meta = files.at(model, || fs::metadata(model))?;
     files.at(new, || {
         match fs::create_dir(new) {

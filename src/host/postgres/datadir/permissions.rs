@@ -19,10 +19,10 @@ impl Server {
     /// Removes only the permissions that would prevent PostgreSQL from starting. `conf` is the text
     /// of its configuration. If a mode cannot be changed, PostgreSQL itself reports the problem.
     /// This call blocks.
-    pub(crate) fn close_to_others(&self, conf: &str) {
+    pub(crate) fn restrict_permissions(&self, conf: &str) {
         let (files, dir) = (self.files(), &self.data_dir);
         let Ok(meta) = files.at(dir, || fs::metadata(dir)) else { return };
-        self.close(dir, &meta, DIRECTORY_REFUSED);
+        self.restrict(dir, &meta, DIRECTORY_REFUSED);
         let named = setting_in(conf, "ssl_key_file").unwrap_or_else(|| "server.key".into());
         let Some(inside) = inside(dir, &named) else { return };
         let key = dir.join(inside);
@@ -30,18 +30,18 @@ impl Server {
         // the cluster.
         let own = files.at(&key, || fs::symlink_metadata(&key)).ok();
         if let Some(own) = own.filter(|own| own.is_file() && own.uid() == meta.uid()) {
-            self.close(&key, &own, KEY_REFUSED);
+            self.restrict(&key, &own, KEY_REFUSED);
         }
     }
 
-    fn close(&self, path: &Path, meta: &Metadata, refused: u32) {
+    fn restrict(&self, path: &Path, meta: &Metadata, refused: u32) {
         let mode = meta.mode() & 0o7777;
         if mode & refused == 0 {
             return;
         }
-        let close = || fs::set_permissions(path, Permissions::from_mode(mode & !refused));
-        let (closed, path) = (self.files().at(path, close), path.display());
-        match closed {
+        let restrict = || fs::set_permissions(path, Permissions::from_mode(mode & !refused));
+        let (result, path) = (self.files().at(path, restrict), path.display());
+        match result {
             Ok(()) => {
                 tracing::info!(%path, "removed permissions that would prevent PostgreSQL from starting")
             }
@@ -63,15 +63,15 @@ mod tests {
         let server = Server::example(home.path());
         let at = |name: &str| server.data_dir.join(name);
         let mode = |path: &Path| fs::metadata(path).expect("there").mode() & 0o777;
-        let open = |path: &Path, mode| {
+        let set_mode = |path: &Path, mode| {
             fs::set_permissions(path, Permissions::from_mode(mode)).expect("chmod");
         };
         for name in ["server.key", "own.key", "../key"] {
             fs::write(at(name), "a key").expect("written");
         }
         for (before, wanted) in [(0o770, 0o750), (0o755, 0o750), (0o750, 0o750), (0o700, 0o700)] {
-            open(&server.data_dir, before);
-            server.close_to_others("");
+            set_mode(&server.data_dir, before);
+            server.restrict_permissions("");
             assert_eq!(mode(&server.data_dir), wanted, "{before:o}");
         }
         for (conf, key, wanted) in [
@@ -80,8 +80,8 @@ mod tests {
             ("ssl_key_file = 'own.key'\n", "server.key", 0o660),
             ("ssl_key_file = '../key'\n", "../key", 0o660),
         ] {
-            open(&at(key), 0o660);
-            server.close_to_others(conf);
+            set_mode(&at(key), 0o660);
+            server.restrict_permissions(conf);
             assert_eq!(mode(&at(key)), wanted, "{conf} {key}");
         }
     }

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
 
-use super::external_dirs::outside;
+use super::external_dirs::external_dirs;
 use super::inspect::CLEARING;
 use crate::os::account::Account;
 use crate::os::fs::Files;
@@ -28,7 +28,7 @@ impl Server {
     /// cluster nor an unfinished copy. If a move aside was interrupted, completes that move
     /// instead.
     pub async fn clear_data_directory(&self) -> Result<(), Problem> {
-        self.keep_own().await;
+        self.save_local_files().await;
         let catalog = self.catalog_version().await;
         let server = self.clone();
         self.held.changing(move || server.clear(catalog.as_deref())).await?
@@ -39,7 +39,7 @@ impl Server {
     }
 
     fn clear(&self, catalog: Option<&str>) -> Result<(), Problem> {
-        self.refuse_inhabited()?;
+        self.refuse_in_use()?;
         self.clear_staging()?;
         self.clear_tablespaces()?;
         let files = self.files();
@@ -47,11 +47,11 @@ impl Server {
             self.forget_disk()?;
             return self.mark_finished();
         }
-        if let Some(begun) = self.begun_move()? {
-            return self.finish_move(&begun, catalog).map(drop);
+        if let Some(interrupted) = self.interrupted_move()? {
+            return self.finish_move(&interrupted, catalog).map(drop);
         }
-        let is_cluster = files.is_there(&self.data_dir.join("PG_VERSION"))?
-            || files.is_there(&self.data_dir.join("global/pg_control"))?;
+        let is_cluster = files.exists(&self.data_dir.join("PG_VERSION"))?
+            || files.exists(&self.data_dir.join("global/pg_control"))?;
         if !is_cluster && self.unfinished()?.is_none() {
             return Err(problem!(
                 "{} contains files that do not belong to PostgreSQL; move them away or correct \
@@ -61,7 +61,7 @@ impl Server {
         }
         // Resolve the symlinks before marking. The marker declares that parts are missing, which
         // allows the rest to be removed even without a leader.
-        let elsewhere = outside(files, &self.data_dir, catalog)?;
+        let elsewhere = external_dirs(files, &self.data_dir, catalog)?;
         self.mark_unfinished(CLEARING)?;
         for outside in elsewhere {
             outside.ours.iter().try_for_each(|path| remove(files, path))?;
@@ -70,7 +70,7 @@ impl Server {
             remove(files, &path)?;
         }
         files.sync_dir(&self.data_dir)?;
-        self.note_locations();
+        self.record_locations();
         self.mark_finished()
     }
 
@@ -78,10 +78,10 @@ impl Server {
     /// WAL and tablespaces.
     pub(crate) fn clear_staging(&self) -> Result<(), Problem> {
         let (files, staging) = (self.files(), self.data_dir.join(STAGING));
-        if !files.is_there(&staging)? {
+        if !files.exists(&staging)? {
             return Ok(());
         }
-        let elsewhere = outside(files, &staging, None)?;
+        let elsewhere = external_dirs(files, &staging, None)?;
         self.refuse_shared(&elsewhere)?;
         for outside in elsewhere {
             outside.ours.iter().try_for_each(|path| remove(files, path))?;
@@ -91,7 +91,7 @@ impl Server {
 
     /// Fails if a PostgreSQL process uses the data directory or another cluster shares its files.
     /// Call it before removing or moving them.
-    pub(crate) fn refuse_inhabited(&self) -> Result<(), Problem> {
+    pub(crate) fn refuse_in_use(&self) -> Result<(), Problem> {
         let presence = self.presence()?;
         match presence.postmaster.or_else(|| presence.others.first().copied()) {
             Some(pid) => Err(problem!(
@@ -120,29 +120,29 @@ pub(crate) fn remove(files: Files<'_>, path: &Path) -> Result<(), Problem> {
 /// other users. Group read access from `initdb --allow-group-access` is preserved. This call
 /// blocks.
 pub fn make_data_dir(dir: &Path, owner: Option<&Account>) -> Result<(), Problem> {
-    let wrong = |error: io::Error| format!("could not create {}: {error}", dir.display());
+    let create_error = |error: io::Error| format!("could not create {}: {error}", dir.display());
     let files = Files::of(owner);
     if !files.at(dir, || fs::metadata(dir)).is_ok_and(|meta| meta.is_dir()) {
         let make = || {
             fs::create_dir_all(dir)?;
             fs::set_permissions(dir, Permissions::from_mode(0o700))
         };
-        files.at(dir, make).map_err(wrong)?;
+        files.at(dir, make).map_err(create_error)?;
     }
-    let meta = files.at(dir, || fs::metadata(dir)).map_err(wrong)?;
+    let meta = files.at(dir, || fs::metadata(dir)).map_err(create_error)?;
     if let Some(account) = owner.filter(|account| meta.uid() != account.uid) {
-        give_away(files, dir, account)?;
+        change_owner(files, dir, account)?;
     }
     if meta.mode() & 0o027 != 0 {
-        let close = || fs::set_permissions(dir, Permissions::from_mode(0o700));
-        files.at(dir, close).map_err(wrong)?;
+        let restrict = || fs::set_permissions(dir, Permissions::from_mode(0o700));
+        files.at(dir, restrict).map_err(create_error)?;
     }
     Ok(())
 }
 
 /// Makes `account` the owner of an empty directory or mount point that root prepared. No symlinks
 /// are followed if a user other than root could have placed one in the path (rule SEC-4).
-fn give_away(files: Files<'_>, dir: &Path, account: &Account) -> Result<(), Problem> {
+fn change_owner(files: Files<'_>, dir: &Path, account: &Account) -> Result<(), Problem> {
     let shown = dir.display();
     if !files.is_empty(dir)? {
         return Err(problem!(
@@ -151,10 +151,10 @@ fn give_away(files: Files<'_>, dir: &Path, account: &Account) -> Result<(), Prob
             account.name
         ));
     }
-    let way =
-        if files.may_give_away(dir) { ResolveFlags::empty() } else { ResolveFlags::NO_SYMLINKS };
+    let resolve =
+        if files.may_chown(dir) { ResolveFlags::empty() } else { ResolveFlags::NO_SYMLINKS };
     let flags = OFlags::DIRECTORY | OFlags::CLOEXEC;
-    let held = openat2(CWD, dir, flags, Mode::empty(), way).map_err(|error| {
+    let opened = openat2(CWD, dir, flags, Mode::empty(), resolve).map_err(|error| {
         format!(
             "{shown} is owned by another OS user and is reached through a symbolic link that \
              users other than root can change ({error}); correct the path, or run `chown {}` on \
@@ -162,7 +162,7 @@ fn give_away(files: Files<'_>, dir: &Path, account: &Account) -> Result<(), Prob
             account.name
         )
     })?;
-    std::os::unix::fs::fchown(held, Some(account.uid), Some(account.gid))
+    std::os::unix::fs::fchown(opened, Some(account.uid), Some(account.gid))
         .context(format_args!("could not change the owner of {shown} to {}", account.name))
 }
 
@@ -186,12 +186,12 @@ mod tests {
             server.clear_data_directory().await.expect_err("a process uses the directory");
         assert!(refused.says(&format!("PostgreSQL process {}", running.pid())), "{refused}");
         drop(running);
-        let note = format!("data {}\nwal /elsewhere\n", server.data_dir.display());
-        fs::write(dir.path().join("locations"), note).expect("written");
+        let record = format!("data {}\nwal /elsewhere\n", server.data_dir.display());
+        fs::write(dir.path().join("locations"), record).expect("written");
         server.clear_data_directory().await.expect("cleared");
         assert_eq!(fs::read_dir(&server.data_dir).expect("the directory remains").count(), 0);
         assert_eq!(
-            server.noted_waldir(),
+            server.recorded_waldir(),
             Ok(None),
             "the cluster's directories are now free for other use"
         );
@@ -220,23 +220,26 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         server.mark_unfinished("copy").expect("noted");
-        let is_over = Arc::new(AtomicBool::new(false));
+        let is_finished = Arc::new(AtomicBool::new(false));
         let earlier = || {
-            let is_over = is_over.clone();
-            is_over.store(false, SeqCst);
+            let is_finished = is_finished.clone();
+            is_finished.store(false, SeqCst);
             server.held.changing(move || {
                 std::thread::sleep(Duration::from_millis(300));
-                is_over.store(true, SeqCst);
+                is_finished.store(true, SeqCst);
             })
         };
         let clears = async {
             server.clear_data_directory().await.expect("cleared");
-            assert!(is_over.load(SeqCst), "the removal ran concurrently with the earlier work");
+            assert!(is_finished.load(SeqCst), "the removal ran concurrently with the earlier work");
         };
         tokio::join!(earlier(), clears).0.expect("the earlier work finishes");
         let fills = async {
-            server.begin_fill("copy").await.expect("begun");
-            assert!(is_over.load(SeqCst), "the copy started concurrently with the earlier work");
+            server.begin_populate("copy").await.expect("begun");
+            assert!(
+                is_finished.load(SeqCst),
+                "the copy started concurrently with the earlier work"
+            );
         };
         tokio::join!(earlier(), fills).0.expect("the earlier work finishes");
     }
@@ -248,10 +251,10 @@ mod tests {
         let server = Server::example(dir.path());
         server.mark_unfinished("copy").expect("noted");
         let wal = server.data_dir.join("pg_wal");
-        let others = async {
+        let other_work = async {
             while wal.exists() {
                 let wal = wal.clone();
-                let turn = server.held.changing(move || {
+                let work = server.held.changing(move || {
                     let before = wal.exists();
                     std::thread::sleep(Duration::from_millis(300));
                     assert_eq!(
@@ -260,10 +263,10 @@ mod tests {
                         "the removal ran concurrently with other work"
                     );
                 });
-                turn.await.expect("the other work finishes");
+                work.await.expect("the other work finishes");
             }
         };
-        tokio::join!(others, async { server.clear_data_directory().await.expect("cleared") });
+        tokio::join!(other_work, async { server.clear_data_directory().await.expect("cleared") });
     }
 
     #[test]
@@ -296,9 +299,9 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         fs::write(server.data_dir.join("PG_VERSION"), "15").expect("written");
-        let endless = server.data_dir.join("pg_tblspc/7");
+        let symlink_loop = server.data_dir.join("pg_tblspc/7");
         fs::create_dir(server.data_dir.join("pg_tblspc")).expect("mkdir");
-        std::os::unix::fs::symlink(&endless, &endless).expect("a link");
+        std::os::unix::fs::symlink(&symlink_loop, &symlink_loop).expect("a link");
         server.clear_data_directory().await.expect_err("the symlink cannot be resolved");
         assert_eq!(server.unfinished(), Ok(None), "the cluster is intact");
         assert!(server.data_dir.join("PG_VERSION").exists());

@@ -5,7 +5,7 @@
 //! identifies the owner of their targets, so the operator has to remove one of the links.
 use std::path::Path;
 
-use super::external_dirs::{Outside, outside};
+use super::external_dirs::{ExternalDir, external_dirs};
 use super::foreign_data::is_cluster;
 use super::free_space::is_suffix;
 use crate::os::procfs::blocking;
@@ -22,16 +22,16 @@ impl Server {
 
     /// Blocking form of [`Server::ensure_exclusive`].
     pub(crate) fn ensure_exclusive_blocking(&self) -> Result<(), Problem> {
-        self.refuse_others_inside()?;
-        self.refuse_shared(&outside(self.files(), &self.data_dir, None)?)
+        self.refuse_foreign_data_inside()?;
+        self.refuse_shared(&external_dirs(self.files(), &self.data_dir, None)?)
     }
 
     /// Fails if another cluster uses the target of one of `links`, or has a symlink into the data
     /// directory. This call blocks.
-    pub(crate) fn refuse_shared(&self, links: &[Outside]) -> Result<(), Problem> {
+    pub(crate) fn refuse_shared(&self, links: &[ExternalDir]) -> Result<(), Problem> {
         let real = real_path(&self.data_dir)?;
         let candidates = match links.is_empty() {
-            true => self.clusters_beside(&real)?,
+            true => self.sibling_clusters(&real)?,
             false => self.clusters_elsewhere(&real)?,
         };
         for dir in candidates {
@@ -46,9 +46,9 @@ impl Server {
         &self,
         other: &Path,
         real: &Path,
-        links: &[Outside],
+        links: &[ExternalDir],
     ) -> Result<(), Problem> {
-        let theirs = outside(self.files(), other, None)?;
+        let theirs = external_dirs(self.files(), other, None)?;
         if let Some(inbound) = theirs.iter().find(|link| link.target.starts_with(real)) {
             return Err(problem!(
                 "{} points to {}, which is inside the data directory; move that storage \
@@ -60,7 +60,7 @@ impl Server {
         }
         for own in links {
             let is_their_wal = own.target == other.join("pg_wal")
-                && self.files().is_there(&other.join("PG_VERSION"))?;
+                && self.files().exists(&other.join("PG_VERSION"))?;
             if is_their_wal || theirs.iter().any(|link| is_shared(own, link)) {
                 return Err(problem!(
                     "{} points to {}, which also belongs to the cluster in {}; remove the link \
@@ -91,7 +91,7 @@ fn is_same_directory(one: &Path, other: &Path) -> bool {
 
 /// Returns true if both symlinks point to the same WAL or tablespace. Clusters of different major
 /// versions use different subdirectories of a tablespace location.
-fn is_shared(own: &Outside, other: &Outside) -> bool {
+fn is_shared(own: &ExternalDir, other: &ExternalDir) -> bool {
     let is_same = || own.ours.iter().any(|path| other.ours.contains(path));
     own.target == other.target && (own.wal || is_same())
 }
@@ -140,7 +140,7 @@ mod tests {
             ("move", server.move_aside("diverged").await.map(drop)),
             ("pg_rewind", server.rewind_by(server.tool("pg_rewind"), Duration::MAX).await),
             ("restore", server.begin_restore("delta").await.map(drop)),
-            ("WAL removal", server.make_room_for_wal(u64::MAX, Lsn(u64::MAX), Vec::new()).await),
+            ("WAL removal", server.free_wal_space(u64::MAX, Lsn(u64::MAX), Vec::new()).await),
         ];
         for (repair, result) in results {
             let problem = result.expect_err(repair);
@@ -161,7 +161,7 @@ mod tests {
                 link(&storage, &server.data_dir.join(name));
                 link(&storage, &other.join(name));
                 // An earlier start does not prove ownership: the directory may have been swapped.
-                server.note_locations();
+                server.record_locations();
                 assert_every_repair_fails(&server, sibling).await;
                 assert!(file.exists());
                 fs::remove_file(other.join(name)).expect("unlink");
@@ -196,7 +196,7 @@ mod tests {
                 link(&storage, &staging.join("pg_tblspc/16384"));
                 fs::remove_dir_all(staging.join("global")).expect("the copy is incomplete");
             } else {
-                server.note_tablespaces(std::slice::from_ref(&storage), &[], 15).expect("noted");
+                server.record_tablespaces(std::slice::from_ref(&storage), &[], 15).expect("noted");
             }
             let table = put(storage.join(TABLE));
             cluster(&other);

@@ -10,7 +10,7 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 /// and tablespaces. Unreadable entries are skipped, so the result is a lower bound. This call
 /// blocks.
 pub fn bytes_in(files: Files<'_>, dir: &Path) -> u64 {
-    files.below(dir, || Ok(weigh(dir).bytes)).unwrap_or(0)
+    files.below(dir, || Ok(measure(dir).bytes)).unwrap_or(0)
 }
 
 /// Like [`bytes_in`], for decisions that need the exact size. This call blocks.
@@ -18,10 +18,10 @@ pub fn bytes_in(files: Files<'_>, dir: &Path) -> u64 {
 /// # Errors
 /// Returns an error if an entry cannot be read or a followed symlink is dangling.
 pub fn exact_bytes_in(files: Files<'_>, dir: &Path) -> Result<u64, Problem> {
-    let size = files.below(dir, || Ok(weigh(dir)));
-    let Size { bytes, unread, .. } =
+    let size = files.below(dir, || Ok(measure(dir)));
+    let Size { bytes, first_error, .. } =
         size.context(format_args!("could not read {}", dir.display()))?;
-    unread.map_or(Ok(bytes), |(path, error)| {
+    first_error.map_or(Ok(bytes), |(path, error)| {
         Err(problem!("could not read {}: {error}", path.display()))
     })
 }
@@ -31,20 +31,20 @@ pub fn exact_bytes_in(files: Files<'_>, dir: &Path) -> Result<u64, Problem> {
 struct Size {
     bytes: u64,
     /// The first entry that could not be measured, with its error.
-    unread: Option<(PathBuf, io::Error)>,
+    first_error: Option<(PathBuf, io::Error)>,
     /// Directories that have not been read yet.
-    left: Vec<PathBuf>,
+    pending: Vec<PathBuf>,
 }
 
-fn weigh(dir: &Path) -> Size {
-    let mut size = Size { left: vec![dir.to_owned()], ..Size::default() };
-    while let Some(dir) = size.left.pop() {
+fn measure(dir: &Path) -> Size {
+    let mut size = Size { pending: vec![dir.to_owned()], ..Size::default() };
+    while let Some(dir) = size.pending.pop() {
         let read = fs::read_dir(&dir).and_then(|mut all| {
             all.try_for_each(|entry| entry.map(|entry| size.add(&dir, &entry)))
         });
         // Ignore errors for the file system's special directories, which are owned by root.
         if let Some(error) = read.err().filter(|_| !is_not_data(&dir)) {
-            size.unread.get_or_insert((dir, error));
+            size.first_error.get_or_insert((dir, error));
         }
     }
     size
@@ -55,10 +55,10 @@ impl Size {
         let path = entry.path();
         let outside = dir.ends_with("pg_tblspc") || entry.file_name() == "pg_wal";
         match if outside { fs::metadata(&path) } else { entry.metadata() } {
-            Ok(meta) if meta.is_dir() => self.left.push(path),
+            Ok(meta) if meta.is_dir() => self.pending.push(path),
             Ok(meta) if meta.is_file() => self.bytes += meta.len(),
             Err(error) if outside || error.kind() != ErrorKind::NotFound => {
-                self.unread.get_or_insert((path, error));
+                self.first_error.get_or_insert((path, error));
             }
             _ => {}
         }
@@ -92,8 +92,8 @@ mod tests {
         link(&space, "pg_tblspc/16400");
         assert_eq!(bytes_in(Files::of(None), &data), 15);
         link(dir.path(), "up");
-        assert_eq!(weigh(&data).bytes, 15, "other symlinks are not followed");
-        assert_eq!(weigh(&dir.path().join("absent")).bytes, 0);
+        assert_eq!(measure(&data).bytes, 15, "other symlinks are not followed");
+        assert_eq!(measure(&dir.path().join("absent")).bytes, 0);
         assert_eq!(exact_bytes_in(Files::of(None), &data), Ok(15));
         fs::remove_dir_all(&space).expect("removed");
         assert!(exact_bytes_in(Files::of(None), &data).is_err(), "a tablespace is missing");
@@ -107,11 +107,14 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o777)).expect("chmod");
         let (files, data) = (Files::of(account.as_ref()), dir.path());
-        let close = |name: &str| fs::DirBuilder::new().mode(0o0).create(data.join(name));
+        let create_unreadable =
+            |name: &str| fs::DirBuilder::new().mode(0o0).create(data.join(name));
         fs::write(data.join("PG_VERSION"), "15").expect("write");
-        close("lost+found").and_then(|()| close(".snapshot")).expect("mkdir");
+        create_unreadable("lost+found")
+            .and_then(|()| create_unreadable(".snapshot"))
+            .expect("mkdir");
         assert_eq!(exact_bytes_in(files, data), Ok(2));
-        close("base").expect("mkdir");
+        create_unreadable("base").expect("mkdir");
         let problem = exact_bytes_in(files, data).expect_err("the directory is unreadable");
         assert!(problem.to_string().contains("base: Permission denied"), "{problem}");
         assert_eq!(bytes_in(files, data), 2);

@@ -3,7 +3,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::syncfs;
 
-use super::external_dirs::outside;
+use super::external_dirs::external_dirs;
 use super::inspect::COPIED;
 use super::remove::{STAGING, make_data_dir};
 use crate::os::fs::Files;
@@ -13,7 +13,7 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// A directory that is being populated. This is the data directory itself, or a staging directory
 /// inside it if it contains entries that Surus ignores but the tools reject.
-pub struct Filling {
+pub struct CopyTarget {
     /// Directory that the tool writes to.
     pub path: PathBuf,
     staged: bool,
@@ -22,14 +22,14 @@ pub struct Filling {
 impl Server {
     /// Marks the data directory as unfinished, and returns a directory that every tool accepts as
     /// empty.
-    pub async fn begin_fill(&self, work: &str) -> Result<Filling, Problem> {
+    pub async fn begin_populate(&self, work: &str) -> Result<CopyTarget, Problem> {
         let (server, work) = (self.clone(), work.to_owned());
-        self.held.changing(move || server.begin_fill_blocking(&work)).await?
+        self.held.changing(move || server.begin_populate_blocking(&work)).await?
     }
 
     /// Marks the data directory as unfinished without changing it. A missing directory is not
     /// created, because the script that receives its path creates it.
-    pub async fn begin_restore(&self, work: &str) -> Result<Filling, Problem> {
+    pub async fn begin_restore(&self, work: &str) -> Result<CopyTarget, Problem> {
         let (server, work) = (self.clone(), work.to_owned());
         self.held
             .changing(move || {
@@ -38,9 +38,9 @@ impl Server {
                 server.ensure_exclusive_blocking()?;
                 server.clear_staging()?;
                 server.clear_tablespaces()?;
-                server.set_left_behind_aside();
+                server.move_leftovers_aside();
                 server.mark_unfinished(&work)?;
-                Ok(Filling { path: server.data_dir, staged: false })
+                Ok(CopyTarget { path: server.data_dir, staged: false })
             })
             .await?
     }
@@ -50,11 +50,11 @@ impl Server {
             Some(pid) => {
                 Err(problem!("PostgreSQL is running as process {pid}; stop it before copying"))
             }
-            None => self.refuse_alone(),
+            None => self.refuse_single_user(),
         }
     }
 
-    fn begin_fill_blocking(&self, work: &str) -> Result<Filling, Problem> {
+    fn begin_populate_blocking(&self, work: &str) -> Result<CopyTarget, Problem> {
         self.refuse_running()?;
         if !self.files().is_empty(&self.data_dir)? {
             return Err(problem!("{} is not empty", self.data_dir.display()));
@@ -65,21 +65,21 @@ impl Server {
         self.clear_staging()?;
         // A failed pg_basebackup empties the data directory, but not the tablespace directories.
         self.clear_tablespaces()?;
-        self.set_left_behind_aside();
+        self.move_leftovers_aside();
         make_data_dir(&self.data_dir, self.run_as.as_ref())?;
         let any = || Ok(std::fs::read_dir(&self.data_dir)?.next().is_some());
         let hidden = files.below(&self.data_dir, any).unwrap_or(false);
         if !hidden {
-            return Ok(Filling { path: self.data_dir.clone(), staged: false });
+            return Ok(CopyTarget { path: self.data_dir.clone(), staged: false });
         }
         let path = self.data_dir.join(STAGING);
         make_data_dir(&path, self.run_as.as_ref())?;
-        Ok(Filling { path, staged: true })
+        Ok(CopyTarget { path, staged: true })
     }
 
     /// Finishes a base backup. The data is complete, but stays marked until a server has run on it.
-    pub async fn end_copy(&self, filling: Filling) -> Result<(), Problem> {
-        self.fill_ended(filling, COPIED.to_owned()).await
+    pub async fn finish_copy(&self, target: CopyTarget) -> Result<(), Problem> {
+        self.finish_populate(target, COPIED.to_owned()).await
     }
 
     /// Finishes a restore by the operator's command. The data is synced first, because the command
@@ -89,19 +89,20 @@ impl Server {
     /// # Errors
     /// Also returns an error if the command copied symlinks to another cluster's WAL or
     /// tablespaces, which this server would then write to.
-    pub async fn restore_ended(&self, filling: Filling, mark: String) -> Result<(), Problem> {
+    pub async fn finish_restore(&self, target: CopyTarget, mark: String) -> Result<(), Problem> {
         let server = self.clone();
-        let check = move || server.refuse_shared(&outside(server.files(), &server.data_dir, None)?);
+        let check =
+            move || server.refuse_shared(&external_dirs(server.files(), &server.data_dir, None)?);
         blocking(check).await??;
-        self.own_restored().await?;
+        self.claim_restored_data().await?;
         self.flush().await?;
-        self.fill_ended(filling, mark).await
+        self.finish_populate(target, mark).await
     }
 
     /// Marks the restored data as the result of this operation. Otherwise a daemon that starts
     /// during the sync, which can take minutes, would preserve the data as a manual restore and
     /// have no space for the next base backup.
-    async fn own_restored(&self) -> Result<(), Problem> {
+    async fn claim_restored_data(&self) -> Result<(), Problem> {
         let server = self.clone();
         let mark = move || match server.unfinished()? {
             Some(work) => server.mark_unfinished(&work),
@@ -114,7 +115,7 @@ impl Server {
     /// into an existing directory, so the next attempt can then succeed. A failure is only logged.
     pub(crate) async fn make_absent_data_dir(&self) {
         let server = self.clone();
-        let make = move || match server.files().is_there(&server.data_dir)? {
+        let make = move || match server.files().exists(&server.data_dir)? {
             true => Ok(()),
             false => make_data_dir(&server.data_dir, server.run_as.as_ref()),
         };
@@ -127,15 +128,16 @@ impl Server {
     /// Syncs the file systems of the data directory, its WAL and its tablespaces.
     pub(crate) async fn flush(&self) -> Result<(), Problem> {
         let server = self.clone();
-        blocking(move || server.flush_filled()).await?
+        blocking(move || server.flush_blocking()).await?
     }
 
     /// Blocking implementation of [`Server::flush`].
-    fn flush_filled(&self) -> Result<(), Problem> {
+    fn flush_blocking(&self) -> Result<(), Problem> {
         let files = self.files();
-        let elsewhere = outside(files, &self.data_dir, None)?.into_iter().map(|one| one.target);
+        let elsewhere =
+            external_dirs(files, &self.data_dir, None)?.into_iter().map(|one| one.target);
         for dir in std::iter::once(self.data_dir.clone()).chain(elsewhere) {
-            if files.is_there(&dir)? {
+            if files.exists(&dir)? {
                 let flushed = files.below(&dir, || Ok(syncfs(std::fs::File::open(&dir)?)?));
                 flushed
                     .context(format_args!("could not sync the file system of {}", dir.display()))?;
@@ -145,12 +147,12 @@ impl Server {
     }
 
     /// Moves any staged files into place and replaces the marker with `mark`.
-    pub async fn fill_ended(&self, filling: Filling, mark: String) -> Result<(), Problem> {
+    pub async fn finish_populate(&self, target: CopyTarget, mark: String) -> Result<(), Problem> {
         let server = self.clone();
         self.held
             .changing(move || {
-                if filling.staged {
-                    move_up(server.files(), &filling.path, &server.data_dir)?;
+                if target.staged {
+                    move_up(server.files(), &target.path, &server.data_dir)?;
                 }
                 server.mark_unfinished(&mark)
             })
@@ -160,11 +162,11 @@ impl Server {
 
 /// Returns true if syncfs reports write errors, which it does since Linux 5.8. fsync on a single
 /// file reports them on every kernel. Source: syncfs(2).
-pub(crate) fn flush_reports_losses() -> bool {
-    reports_losses(&rustix::system::uname().release().to_string_lossy())
+pub(crate) fn syncfs_reports_errors() -> bool {
+    release_reports_errors(&rustix::system::uname().release().to_string_lossy())
 }
 
-fn reports_losses(release: &str) -> bool {
+fn release_reports_errors(release: &str) -> bool {
     let mut numbers = release.split(['.', '-']).map_while(|part| part.parse::<u32>().ok());
     (numbers.next(), numbers.next()) >= (Some(5), Some(8))
 }
@@ -187,7 +189,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::postgres::process::pidfd::Hold;
+    use crate::postgres::process::pidfd::ProcessHandle;
     use crate::postgres::testing::Process;
 
     /// The server keeps writing to the moved directory although the original path is empty. Promise
@@ -197,13 +199,13 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let running = Process::start(&server, "postgres", "");
-        let hold = Hold::open(running.pid())
+        let hold = ProcessHandle::open(running.pid())
             .expect("a pidfd can be opened")
             .expect("the process is running");
         server.held.set(Arc::new(hold));
         std::fs::rename(&server.data_dir, dir.path().join("moved")).expect("moved");
-        for begun in [server.begin_fill("copy").await, server.begin_restore("method").await] {
-            let refused = begun.err().expect("a server is running");
+        for result in [server.begin_populate("copy").await, server.begin_restore("method").await] {
+            let refused = result.err().expect("a server is running");
             assert!(refused.says("stop it before copying"), "{refused}");
         }
         assert_eq!(server.unfinished(), Ok(None));
@@ -211,8 +213,9 @@ mod tests {
 
     #[test]
     fn syncfs_reports_errors_only_since_linux_5_8() {
-        let told = ["4.18.0-553.el8", "5.4.0-216-generic", "5.8", "5.10.0-32-amd64", "6.1.0", "?"];
-        assert_eq!(told.map(reports_losses), [false, false, true, true, true, false]);
+        let releases =
+            ["4.18.0-553.el8", "5.4.0-216-generic", "5.8", "5.10.0-32-amd64", "6.1.0", "?"];
+        assert_eq!(releases.map(release_reports_errors), [false, false, true, true, true, false]);
     }
 
     /// Otherwise a daemon that is restarted in the meantime would start PostgreSQL on an incomplete
@@ -222,7 +225,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         std::fs::remove_dir_all(&server.data_dir).expect("the directory exists");
-        server.begin_fill("copy").await.expect("the directory is absent");
+        server.begin_populate("copy").await.expect("the directory is absent");
         assert_eq!(server.unfinished(), Ok(Some("copy".into())));
     }
 
@@ -232,14 +235,14 @@ mod tests {
     async fn restore_linking_to_foreign_wal_is_refused() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        let filling = server.begin_restore("method").await.expect("begun");
+        let target = server.begin_restore("method").await.expect("begun");
         std::fs::remove_dir_all(&server.data_dir).expect("the directory exists");
         for data in ["data", "old"].map(|name| dir.path().join(name)) {
             std::fs::create_dir(&data).expect("mkdir");
             std::os::unix::fs::symlink(dir.path(), data.join("pg_wal")).expect("a link");
         }
-        let ended = server.restore_ended(filling, COPIED.to_owned()).await;
-        let refused = ended.expect_err("the WAL belongs to another cluster");
+        let result = server.finish_restore(target, COPIED.to_owned()).await;
+        let refused = result.expect_err("the WAL belongs to another cluster");
         assert!(refused.says("belongs to the cluster in"), "{refused}");
         assert_eq!(server.unfinished(), Ok(Some("method".into())));
     }
@@ -255,10 +258,10 @@ mod tests {
         for name in ["global/pg_control", "backup_label"] {
             std::fs::write(server.data_dir.join(name), "").expect("written");
         }
-        let next_life = Server { held: Default::default(), ..server.clone() };
-        assert_eq!(next_life.holds_other_data(), Ok(true), "the data could be a manual restore");
-        server.own_restored().await.expect("marked");
-        assert_eq!(next_life.holds_other_data(), Ok(false));
+        let restarted = Server { held: Default::default(), ..server.clone() };
+        assert_eq!(restarted.has_foreign_data(), Ok(true), "the data could be a manual restore");
+        server.claim_restored_data().await.expect("marked");
+        assert_eq!(restarted.has_foreign_data(), Ok(false));
     }
 
     /// The backup would be mixed with the existing files. Promise P4.
@@ -266,7 +269,7 @@ mod tests {
     async fn base_backup_into_non_empty_directory_is_refused() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        let refused = server.begin_fill("copy").await.err().expect("pg_wal exists");
+        let refused = server.begin_populate("copy").await.err().expect("pg_wal exists");
         assert!(refused.says("is not empty"), "{refused}");
         assert_eq!(server.unfinished(), Ok(None));
     }

@@ -20,76 +20,76 @@ const WAL: &str = "pg_wal";
 const DIRECTORIES: [&str; 3] = ["log", "pg_log", "pg_stat_tmp"];
 /// Temporary name of a symlink. It starts with a dot so that the directory is still treated as
 /// empty.
-const DRAFT: &str = ".surus-link";
+const TEMPORARY_LINK: &str = ".surus-link";
 
 impl Server {
     /// Saves the files that are specific to this server: its certificate and its symlinks. Call it
     /// before the data directory is rewound, emptied or moved aside.
-    pub(crate) async fn keep_own(&self) {
-        self.keep_tls_files().await;
-        self.keep_links().await;
+    pub(crate) async fn save_local_files(&self) {
+        self.save_tls_files().await;
+        self.save_links().await;
     }
 
     /// Records the symlinks. An earlier record is kept until a server has run, because the
     /// directory may now contain a partial copy of another server. A failure is only logged.
-    async fn keep_links(&self) {
+    async fn save_links(&self) {
         let server = self.clone();
         // Take the lock, because the thread of a canceled rewind may still be removing symlinks.
-        let noted = self.held.changing(move || server.note_links()).await;
-        if let Err(problem) = noted.and_then(|noted| noted) {
+        let recorded = self.held.changing(move || server.record_links()).await;
+        if let Err(problem) = recorded.and_then(|recorded| recorded) {
             tracing::warn!(%problem, "could not record the symlinks in the data directory; they may be lost");
         }
     }
 
-    fn note_links(&self) -> Result<(), Problem> {
-        let (files, note, mut text) = (self.files(), self.links_note(), String::new());
-        if files.is_there(&note)? {
-            if !self.has_run_since(&note) {
+    fn record_links(&self) -> Result<(), Problem> {
+        let (files, record, mut text) = (self.files(), self.links_file(), String::new());
+        if files.exists(&record)? {
+            if !self.has_run_since(&record) {
                 return Ok(());
             }
-            files.remove(&note)?;
+            files.remove(&record)?;
         }
         for path in files.entries(&self.data_dir)? {
             let target = files.at(&path, || target(&path)).ok().flatten();
             text.extend(target.and_then(|target| line(&path, &target)));
         }
-        if text.is_empty() { Ok(()) } else { files.write_note(&note, &text) }
+        if text.is_empty() { Ok(()) } else { files.write_state_file(&record, &text) }
     }
 
     /// Replaces the files copied from another server with the recorded symlinks, unless a server
     /// has run since they were recorded. A failure is only logged. This call blocks.
-    pub(crate) fn return_links(&self) {
-        if let Err(problem) = self.try_return_links() {
+    pub(crate) fn restore_links(&self) {
+        if let Err(problem) = self.try_restore_links() {
             tracing::warn!(%problem, "could not restore a symlink in the data directory");
         }
     }
 
-    fn try_return_links(&self) -> Result<(), Problem> {
-        let (files, note) = (self.files(), self.links_note());
-        let noted = self.noted_links()?;
-        if !noted.is_empty() && !self.has_run_since(&note) {
+    fn try_restore_links(&self) -> Result<(), Problem> {
+        let (files, record) = (self.files(), self.links_file());
+        let recorded = self.recorded_links()?;
+        if !recorded.is_empty() && !self.has_run_since(&record) {
             // A failure does not prevent the remaining symlinks from being restored.
-            let mut returned = Ok(());
-            for (path, target) in &noted {
-                returned = returned.and(self.return_link(path, target));
+            let mut restored = Ok(());
+            for (path, target) in &recorded {
+                restored = restored.and(self.restore_link(path, target));
             }
-            returned?;
+            restored?;
             // Sync before removing the record, so that a power failure cannot lose both.
             files.sync_dir(&self.data_dir)?;
         }
-        files.remove(&note)
+        files.remove(&record)
     }
 
-    fn return_link(&self, path: &Path, target: &Path) -> Result<(), Problem> {
+    fn restore_link(&self, path: &Path, target: &Path) -> Result<(), Problem> {
         let files = self.files();
         let found = files.at(path, || fs::symlink_metadata(path)).ok();
         let is_dir = found.as_ref().is_some_and(fs::Metadata::is_dir);
         let is_link = found.is_some_and(|found| found.is_symlink());
-        if path.ends_with(WAL) || is_link || is_dir && !may_lie_elsewhere(path) {
+        if path.ends_with(WAL) || is_link || is_dir && !may_be_symlink(path) {
             return Ok(());
         }
         // PostgreSQL would not start with a dangling symlink, but it starts with the current file.
-        if !files.is_there(&self.data_dir.join(target))? {
+        if !files.exists(&self.data_dir.join(target))? {
             return Err(problem!(
                 "{} pointed to {}, which no longer exists",
                 path.display(),
@@ -99,11 +99,11 @@ impl Server {
         if is_dir {
             remove(files, path)?;
         }
-        let draft = self.data_dir.join(DRAFT);
+        let temporary = self.data_dir.join(TEMPORARY_LINK);
         let linked = files.at(path, || {
-            let _ = fs::remove_file(&draft);
-            symlink(target, &draft)?;
-            fs::rename(&draft, path)
+            let _ = fs::remove_file(&temporary);
+            symlink(target, &temporary)?;
+            fs::rename(&temporary, path)
         });
         linked.context(format_args!("could not recreate symlink {}", path.display()))
     }
@@ -111,14 +111,16 @@ impl Server {
     /// Replaces the recorded symlinks and read-only files with writable files, because pg_rewind
     /// would fail on them midway. This call blocks.
     pub(crate) fn make_writable(&self) -> Result<(), Problem> {
-        let (files, noted) = (self.files(), self.noted_links()?);
+        let (files, recorded) = (self.files(), self.recorded_links()?);
         for path in files.entries(&self.data_dir)?.iter().filter(|path| !path.ends_with(WAL)) {
-            let look = || Ok((path.is_symlink(), path.is_dir()));
-            let (is_link, is_dir) = files.at(path, look).unwrap_or_default();
-            let is_noted = is_link && noted.iter().any(|(link, _)| link == path);
-            if is_noted && is_dir {
+            let stat = || Ok((path.is_symlink(), path.is_dir()));
+            let (is_link, is_dir) = files.at(path, stat).unwrap_or_default();
+            let is_recorded = is_link && recorded.iter().any(|(link, _)| link == path);
+            if is_recorded && is_dir {
                 files.remove(path)?;
-            } else if is_noted || self.is_closed(path) && self.open_up(path).is_err() {
+            } else if is_recorded
+                || self.is_read_only(path) && self.add_write_permission(path).is_err()
+            {
                 let content = files.read_bytes(path).map(Option::unwrap_or_default);
                 let written = content.and_then(|bytes| files.write_private_bytes(path, &bytes));
                 if let Err(problem) = written {
@@ -129,7 +131,7 @@ impl Server {
         Ok(())
     }
 
-    fn is_closed(&self, path: &Path) -> bool {
+    fn is_read_only(&self, path: &Path) -> bool {
         let opened = self.files().at(path, || {
             let is_file = fs::symlink_metadata(path)?.is_file();
             if is_file { OpenOptions::new().append(true).open(path).map(drop) } else { Ok(()) }
@@ -139,7 +141,7 @@ impl Server {
 
     /// Adds write permission to a file owned by the PostgreSQL OS user. A file owned by another
     /// user has to be replaced instead.
-    fn open_up(&self, path: &Path) -> io::Result<()> {
+    fn add_write_permission(&self, path: &Path) -> io::Result<()> {
         self.files().at(path, || {
             let mode = fs::symlink_metadata(path)?.mode() & 0o7777;
             fs::set_permissions(path, Permissions::from_mode(mode | 0o200))
@@ -148,7 +150,7 @@ impl Server {
 
     /// Adds the previous cluster's WAL directory to pg_basebackup's options, unless they already
     /// specify `waldir`.
-    pub(crate) async fn with_own_waldir(
+    pub(crate) async fn with_previous_waldir(
         &self,
         mut options: Vec<String>,
     ) -> Result<Vec<String>, Problem> {
@@ -156,7 +158,7 @@ impl Server {
             return Ok(options);
         }
         let server = self.clone();
-        let Some((dir, free)) = blocking(move || server.own_waldir()).await?? else {
+        let Some((dir, free)) = blocking(move || server.previous_waldir()).await?? else {
             return Ok(options);
         };
         // If the WAL disk is not mounted, the path is an empty directory owned by root.
@@ -176,21 +178,21 @@ impl Server {
 
     /// Returns the previous WAL directory and, if there is one, an empty directory at that location
     /// that can receive the WAL.
-    fn own_waldir(&self) -> Result<Option<(PathBuf, Option<PathBuf>)>, Problem> {
-        let noted = self.noted_links()?.into_iter().find(|(path, _)| path.ends_with(WAL));
-        let dir = match noted {
+    fn previous_waldir(&self) -> Result<Option<(PathBuf, Option<PathBuf>)>, Problem> {
+        let recorded = self.recorded_links()?.into_iter().find(|(path, _)| path.ends_with(WAL));
+        let dir = match recorded {
             Some((_, dir)) => Some(dir),
-            None => self.noted_waldir()?,
+            None => self.recorded_waldir()?,
         };
         Ok(dir.map(|dir| {
-            let free = self.empty_in(&dir).ok().flatten();
+            let free = self.empty_dir_in(&dir).ok().flatten();
             (dir, free)
         }))
     }
 
     /// Returns `dir` if it is empty, or else an empty `pg_wal` subdirectory. pg_basebackup requires
     /// an empty directory, but a mount point contains `lost+found`.
-    fn empty_in(&self, dir: &Path) -> io::Result<Option<PathBuf>> {
+    fn empty_dir_in(&self, dir: &Path) -> io::Result<Option<PathBuf>> {
         let files = self.files();
         let is_empty = |dir: &Path| files.below(dir, || Ok(fs::read_dir(dir)?.next().is_none()));
         if is_empty(dir)? {
@@ -205,16 +207,16 @@ impl Server {
     }
 
     /// Returns the paths and targets of the recorded symlinks.
-    fn noted_links(&self) -> Result<Vec<(PathBuf, PathBuf)>, Problem> {
-        let note = self.files().read(&self.links_note())?.unwrap_or_default();
-        let links = note.lines().filter_map(|line| line.split_once(' '));
+    fn recorded_links(&self) -> Result<Vec<(PathBuf, PathBuf)>, Problem> {
+        let record = self.files().read(&self.links_file())?.unwrap_or_default();
+        let links = record.lines().filter_map(|line| line.split_once(' '));
         // Validate the names, because the PostgreSQL OS user could have written anything to the
         // file.
         let links = links.filter(|(name, _)| !name.contains('/') && !name.starts_with('.'));
         Ok(links.map(|(name, target)| (self.data_dir.join(name), target.into())).collect())
     }
 
-    fn links_note(&self) -> PathBuf {
+    fn links_file(&self) -> PathBuf {
         self.state_dir.join("own.links")
     }
 }
@@ -225,14 +227,14 @@ fn target(path: &Path) -> io::Result<Option<PathBuf>> {
         Ok(None)
     } else if path.ends_with(WAL) {
         fs::canonicalize(path).map(Some)
-    } else if fs::metadata(path)?.is_dir() && !may_lie_elsewhere(path) {
+    } else if fs::metadata(path)?.is_dir() && !may_be_symlink(path) {
         Ok(None)
     } else {
         fs::read_link(path).map(Some)
     }
 }
 
-fn may_lie_elsewhere(dir: &Path) -> bool {
+fn may_be_symlink(dir: &Path) -> bool {
     DIRECTORIES.iter().any(|name| dir.ends_with(name))
 }
 

@@ -18,7 +18,7 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
-use crate::tls::libpq::ends_at;
+use crate::tls::libpq::expires_at;
 use surus_pure::problem::{Problem, ResultExt};
 
 /// The settings that name the preserved files.
@@ -30,14 +30,14 @@ type Texts = BTreeMap<String, String>;
 impl Server {
     /// Saves the files. Call it before they can be replaced with another server's. A failure is
     /// only logged.
-    pub(crate) async fn keep_tls_files(&self) {
-        if let Err(problem) = self.try_keep_tls_files().await {
+    pub(crate) async fn save_tls_files(&self) {
+        if let Err(problem) = self.try_save_tls_files().await {
             tracing::warn!(%problem, "could not save this server's certificate; it may be lost");
         }
     }
 
-    async fn try_keep_tls_files(&self) -> Result<(), Problem> {
-        let is_configured = self.files().is_there(&self.conf_file())?;
+    async fn try_save_tls_files(&self) -> Result<(), Problem> {
+        let is_configured = self.files().exists(&self.conf_file())?;
         let mut named = Vec::new();
         for setting in SETTINGS {
             match self.configured(setting).await {
@@ -48,24 +48,25 @@ impl Server {
             }
         }
         let server = self.clone();
-        blocking(move || server.keep_named(&named)).await?
+        blocking(move || server.save_files(&named)).await?
     }
 
-    fn keep_named(&self, named: &[String]) -> Result<(), Problem> {
-        let (files, kept) = (self.files(), self.kept_tls_files());
+    fn save_files(&self, named: &[String]) -> Result<(), Problem> {
+        let (files, saved) = (self.files(), self.saved_tls_files_path());
         // Keep the files from an earlier call, because the directory may now contain a partial copy
         // of another server.
-        if files.is_there(&kept)? {
-            if !self.has_run_since(&kept) {
+        if files.exists(&saved)? {
+            if !self.has_run_since(&saved) {
                 return Ok(());
             }
-            files.remove(&kept)?;
+            files.remove(&saved)?;
         }
         let mut texts = Texts::new();
         for inside in named.iter().filter_map(|file| inside(&self.data_dir, file)) {
             let path = self.data_dir.join(inside);
-            let look = files.at(&path, || fs::symlink_metadata(&path));
-            let text = if look.is_ok_and(|it| it.is_file()) { files.read(&path)? } else { None };
+            let metadata = files.at(&path, || fs::symlink_metadata(&path));
+            let text =
+                if metadata.is_ok_and(|it| it.is_file()) { files.read(&path)? } else { None };
             // Save both files or neither, because a single file would not match the other server's.
             let Some(text) = text else { return Ok(()) };
             texts.insert(inside.display().to_string(), text);
@@ -73,8 +74,8 @@ impl Server {
         if texts.is_empty() {
             return Ok(());
         }
-        files.write_note(
-            &kept,
+        files.write_state_file(
+            &saved,
             &serde_json::to_string(&texts).expect("a string map serializes to JSON"),
         )
     }
@@ -84,13 +85,14 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if a file cannot be read or written. The next start tries again.
-    pub(crate) fn return_tls_files(&self) -> Result<(), Problem> {
-        let (files, kept) = (self.files(), self.kept_tls_files());
-        let Some(text) = files.read(&kept)? else { return Ok(()) };
+    pub(crate) fn restore_tls_files(&self) -> Result<(), Problem> {
+        let (files, saved) = (self.files(), self.saved_tls_files_path());
+        let Some(text) = files.read(&saved)? else { return Ok(()) };
         // The PostgreSQL OS user could have written anything to this file.
         let texts: Texts = serde_json::from_str(&text).unwrap_or_default();
-        let is_over = self.has_run_since(&kept) || texts.values().any(|text| has_ended(text));
-        for (named, own) in texts.iter().filter(|_| !is_over) {
+        let is_obsolete =
+            self.has_run_since(&saved) || texts.values().any(|text| has_expired(text));
+        for (named, own) in texts.iter().filter(|_| !is_obsolete) {
             let Some(inside) = inside(&self.data_dir, named) else { continue };
             let path = self.data_dir.join(inside);
             if files.read(&path)?.as_ref() == Some(own) {
@@ -102,19 +104,19 @@ impl Server {
             files.write_private(&path, own)?;
             tracing::info!(path = %path.display(), "restored this server's TLS file");
         }
-        files.remove(&kept)
+        files.remove(&saved)
     }
 
     /// Returns true if a server was started here outside of Surus since the file `saved` was
     /// written. The current files are then in use and may be newer. Every start writes
     /// postmaster.opts, which pg_rewind and pg_basebackup do not copy.
-    pub(crate) fn has_run_since(&self, kept: &Path) -> bool {
+    pub(crate) fn has_run_since(&self, saved: &Path) -> bool {
         let written = |path: &Path| self.files().at(path, || fs::metadata(path)?.modified()).ok();
         let started = written(&self.data_dir.join("postmaster.opts"));
-        started.zip(written(kept)).is_some_and(|(started, kept)| started > kept)
+        started.zip(written(saved)).is_some_and(|(started, saved)| started > saved)
     }
 
-    fn kept_tls_files(&self) -> PathBuf {
+    fn saved_tls_files_path(&self) -> PathBuf {
         self.state_dir.join("own-certificate")
     }
 }
@@ -130,10 +132,10 @@ pub(crate) fn inside<'a>(data_dir: &Path, named: &'a str) -> Option<&'a Path> {
 
 /// Returns true if the certificate has expired. The source's certificate then works for more
 /// clients.
-fn has_ended(text: &str) -> bool {
+fn has_expired(text: &str) -> bool {
     let certificate = CertificateDer::from_pem_slice(text.as_bytes()).ok();
     let now = i64::try_from(UnixTime::now().as_secs()).unwrap_or(i64::MAX);
-    certificate.as_ref().and_then(ends_at).is_some_and(|end| end < now)
+    certificate.as_ref().and_then(expires_at).is_some_and(|end| end < now)
 }
 
 #[cfg(test)]
@@ -153,7 +155,7 @@ mod tests {
 
     /// Returns the certificate that a start would use.
     fn found(server: &Server) -> String {
-        server.return_tls_files().expect("the files are restored");
+        server.restore_tls_files().expect("the files are restored");
         fs::read_to_string(server.data_dir.join("server.crt")).expect("the certificate exists")
     }
 
@@ -166,17 +168,17 @@ mod tests {
         let put = |text: &str| fs::write(&path, text).expect("written");
         fs::write(dir.path().join("key"), "a key").expect("written");
         put("its own\n");
-        server.keep_tls_files().await;
+        server.save_tls_files().await;
         put("that of half a copy");
-        server.keep_tls_files().await;
+        server.save_tls_files().await;
         assert_eq!(found(&server), "its own\n");
         put("renewed");
         assert_eq!(found(&server), "renewed", "the certificate is restored only once");
 
         let command = format!("cp {} {}", dir.path().join("key").display(), path.display());
         let call = Call { name: "delta", command: &command, arguments: vec![], keep_data: true };
-        let ended = server.run_method(&call, &Remote::default(), &mut |_| {}).await;
-        ended.expect("the method replaces the certificate");
+        let result = server.run_method(&call, &Remote::default(), &mut |_| {}).await;
+        result.expect("the method replaces the certificate");
         assert_eq!(found(&server), "renewed");
     }
 
@@ -189,7 +191,7 @@ mod tests {
         fs::write(&cert, "its own").expect("written");
         // A copy omits the symlink or has a regular file in its place.
         std::os::unix::fs::symlink("../key", &key).expect("a link");
-        server.keep_tls_files().await;
+        server.save_tls_files().await;
         fs::write(&cert, "the source's").expect("written");
         assert_eq!(found(&server), "the source's");
     }
@@ -199,10 +201,10 @@ mod tests {
     async fn unreadable_configuration_is_reported() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = with_programs(dir.path(), &[("postgres", "echo 'syntax error' >&2; exit 1")]);
-        assert_eq!(server.try_keep_tls_files().await, Ok(()), "a new node has no configuration");
+        assert_eq!(server.try_save_tls_files().await, Ok(()), "a new node has no configuration");
         fs::write(server.data_dir.join("postgresql.conf"), "ssl_cert_file").expect("written");
-        let told = server.try_keep_tls_files().await.expect_err("the file names are unknown");
-        assert!(told.says("syntax error"), "{told}");
+        let error = server.try_save_tls_files().await.expect_err("the file names are unknown");
+        assert!(error.says("syntax error"), "{error}");
     }
 
     /// Weeks may pass between saving and restoring, and the operator may have repaired the server
@@ -212,16 +214,16 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let server = server(dir.path(), "../key");
         let [path, opts] = ["server.crt", "postmaster.opts"].map(|it| server.data_dir.join(it));
-        let openssl = |words: &str| {
+        let openssl = |args: &str| {
             let mut command = Command::new("openssl");
-            let made = command.args(words.split(' ')).current_dir(dir.path()).output();
-            assert!(made.is_ok_and(|made| made.status.success()), "{words}");
+            let made = command.args(args.split(' ')).current_dir(dir.path()).output();
+            assert!(made.is_ok_and(|made| made.status.success()), "{args}");
         };
         openssl("req -new -x509 -newkey rsa:2048 -nodes -subj /CN=pg -keyout key -out good");
         openssl("x509 -in good -signkey key -days -1 -out ended");
         for (own, has_run) in [("good", false), ("ended", false), ("good", true)] {
             fs::copy(dir.path().join(own), &path).expect("copied");
-            server.keep_tls_files().await;
+            server.save_tls_files().await;
             fs::write(&path, "the source's").expect("written");
             if has_run {
                 let started = SystemTime::now() + Duration::from_secs(9);

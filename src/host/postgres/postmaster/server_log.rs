@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use crate::os::procfs;
 use crate::postgres::Server;
 use crate::postgres::process::command::{TAIL_LINES, quoted};
-use lines::{is_fatal, told};
+use lines::{is_fatal, public_lines};
 use surus_pure::problem::{Problem, ResultExt};
 
 /// Size above which the log is rotated. One older log is kept.
@@ -22,7 +22,7 @@ const LOG_BYTES_MAX: u64 = 16 << 20;
 /// Number of bytes at the end of the log that are searched for the cause of a failure.
 const LOG_BYTES_READ: u64 = 1 << 20;
 /// File in the data directory that lists the logging collector's current files.
-pub(crate) const COLLECTED: &str = "current_logfiles";
+pub(crate) const CURRENT_LOGFILES: &str = "current_logfiles";
 /// Text that appears in the first log line of every start, in any language.
 const FIRST_LINE: &str = ", compiled by ";
 
@@ -35,7 +35,7 @@ impl Server {
 
     /// Returns the last log lines of a server that has exited, formatted as the suffix of a
     /// message. This call blocks.
-    pub fn last_words(&self) -> String {
+    pub fn log_tail(&self) -> String {
         self.log_since(0)
     }
 
@@ -46,12 +46,12 @@ impl Server {
     /// logging collector has taken over, the lines come from its file. This call blocks.
     pub(crate) fn log_since(&self, start: u64) -> String {
         let mut lines = self.own_lines(start);
-        if fatal(&lines).is_none()
-            && let Some(collected) = self.collected()
+        if last_fatal(&lines).is_none()
+            && let Some(collector_output) = self.collector_output()
         {
-            lines = told(&collected);
+            lines = public_lines(&collector_output);
         }
-        quoted(telling(&lines))
+        quoted(relevant_lines(&lines))
     }
 
     /// Like [`Server::log_since`], for a server that had been running. The logging collector's file
@@ -59,8 +59,8 @@ impl Server {
     /// Refers to the log's path if the server log shows no cause. This call blocks.
     pub(crate) fn reason_since(&self, start: u64) -> String {
         let lines = self.own_lines(start);
-        match fatal(&lines) {
-            Some(_) => quoted(telling(&lines)),
+        match last_fatal(&lines) {
+            Some(_) => quoted(relevant_lines(&lines)),
             None => format!(": see {}", self.log_path().display()),
         }
     }
@@ -68,42 +68,43 @@ impl Server {
     /// Returns the lines of the server log after byte `start` that are safe to publish.
     fn own_lines(&self, start: u64) -> Vec<String> {
         let start = if self.log_bytes() < start { 0 } else { start };
-        let own = self.open_log(OpenOptions::new().read(true)).and_then(|log| end_of(log, start));
-        told(&own.unwrap_or_default())
+        let own =
+            self.open_log(OpenOptions::new().read(true)).and_then(|log| read_tail(log, start));
+        public_lines(&own.unwrap_or_default())
     }
 
     /// Returns the logging collector's output since the last start as plain text, or `None` if
     /// there is none or it does not include that start.
-    fn collected(&self) -> Option<String> {
-        let names = self.files().read(&self.data_dir.join(COLLECTED)).ok()??;
+    fn collector_output(&self) -> Option<String> {
+        let names = self.files().read(&self.data_dir.join(CURRENT_LOGFILES)).ok()??;
         let named = |form: &'static str| {
             let name = names.lines().find_map(|line| line.strip_prefix(form)?.strip_prefix(' '));
             name.map(|name| (form, name))
         };
         let (form, name) = ["stderr", "csvlog", "jsonlog"].into_iter().find_map(named)?;
-        let mut how = OpenOptions::new();
-        how.read(true).custom_flags(libc::O_NONBLOCK);
-        let log = self.files().by_account(|| how.open(self.data_dir.join(name))).ok()?;
-        let text = end_of(log, 0).ok()?;
+        let mut options = OpenOptions::new();
+        options.read(true).custom_flags(libc::O_NONBLOCK);
+        let log = self.files().as_postgres_user(|| options.open(self.data_dir.join(name))).ok()?;
+        let text = read_tail(log, 0).ok()?;
         let line = |at: usize| text[..at].rfind('\n').map_or(0, |end| end + 1);
         let start = text.rfind(FIRST_LINE).map(line);
         Some(match form {
             // Parsing must begin at the start of a record, or the following records could not be
             // separated.
-            "csvlog" => records::of_table(&text[start?..]),
-            "jsonlog" => records::of_json(&text[start?..]),
+            "csvlog" => records::from_csv(&text[start?..]),
+            "jsonlog" => records::from_json(&text[start?..]),
             _ => text[start.unwrap_or(0)..].to_owned(),
         })
     }
 
     /// Opens the log without following a symlink, because the daemon itself created the file.
-    pub(crate) fn open_log(&self, how: &mut OpenOptions) -> io::Result<File> {
-        self.open_own(&self.log_path(), how)
+    pub(crate) fn open_log(&self, options: &mut OpenOptions) -> io::Result<File> {
+        self.open_no_follow(&self.log_path(), options)
     }
 
-    fn open_own(&self, path: &Path, how: &mut OpenOptions) -> io::Result<File> {
+    fn open_no_follow(&self, path: &Path, options: &mut OpenOptions) -> io::Result<File> {
         let flags = libc::O_NOFOLLOW | libc::O_NONBLOCK;
-        self.files().at(path, || how.custom_flags(flags).open(path))
+        self.files().at(path, || options.custom_flags(flags).open(path))
     }
 
     /// Returns the size of the log, or 0 if it does not exist.
@@ -112,8 +113,8 @@ impl Server {
         self.files().at(&path, || fs::symlink_metadata(&path)).map_or(0, |meta| meta.len())
     }
 
-    fn older_log(&self) -> PathBuf {
-        procfs::beside(&self.log_path(), ".1")
+    fn rotated_log_path(&self) -> PathBuf {
+        procfs::with_suffix(&self.log_path(), ".1")
     }
 
     /// Truncates the log if it is too large. A running server continues at the new end, because it
@@ -122,7 +123,7 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if the log cannot be truncated.
-    pub fn shorten_log(&self) -> Result<(), Problem> {
+    pub fn truncate_log(&self) -> Result<(), Problem> {
         if self.log_bytes() <= LOG_BYTES_MAX {
             return Ok(());
         }
@@ -138,9 +139,9 @@ impl Server {
     fn copy_log(&self) -> io::Result<()> {
         let mut log = self.open_log(OpenOptions::new().read(true))?;
         log.seek(SeekFrom::Start(log.metadata()?.len().saturating_sub(LOG_BYTES_MAX)))?;
-        let mut how = OpenOptions::new();
-        how.create(true).write(true).truncate(true).mode(0o600);
-        let mut older = self.open_own(&self.older_log(), &mut how)?;
+        let mut options = OpenOptions::new();
+        options.create(true).write(true).truncate(true).mode(0o600);
+        let mut older = self.open_no_follow(&self.rotated_log_path(), &mut options)?;
         let copied = io::copy(&mut log.take(LOG_BYTES_MAX), &mut older);
         if copied.is_err() {
             older.set_len(0)?;
@@ -150,7 +151,7 @@ impl Server {
 }
 
 /// Returns the text after byte `start`, or only its end if it is long.
-fn end_of(mut log: File, start: u64) -> io::Result<String> {
+fn read_tail(mut log: File, start: u64) -> io::Result<String> {
     let start = start.max(log.metadata()?.len().saturating_sub(LOG_BYTES_READ));
     log.seek(SeekFrom::Start(start))?;
     let mut bytes = Vec::new();
@@ -160,23 +161,23 @@ fn end_of(mut log: File, start: u64) -> io::Result<String> {
 
 /// Number of lines before the fatal line that are also kept, because they can name an invalid
 /// setting.
-const LEAD_LINES: usize = 3;
+const CONTEXT_LINES: usize = 3;
 
 /// Returns the index of the last fatal line. Earlier fatal lines terminated a session or, as in
 /// every promotion, the WAL receiver, but not the server.
-fn fatal(lines: &[String]) -> Option<usize> {
+fn last_fatal(lines: &[String]) -> Option<usize> {
     lines.iter().rposition(|line| is_fatal(line))
 }
 
 /// Returns the lines that explain a failure: the last fatal line with its preceding lines and its
 /// details, or else the last lines of the log. Later lines are omitted, because they would push the
 /// cause out of a truncated message.
-fn telling(lines: &[String]) -> &[String] {
-    match fatal(lines) {
+fn relevant_lines(lines: &[String]) -> &[String] {
+    match last_fatal(lines) {
         Some(fatal) => {
             let explains = lines[fatal + 1..].iter().take_while(|line| !line.contains("LOG: "));
             let end = fatal + explains.take(TAIL_LINES - 1).count();
-            &lines[fatal.saturating_sub(LEAD_LINES)..=end]
+            &lines[fatal.saturating_sub(CONTEXT_LINES)..=end]
         }
         None => &lines[lines.len().saturating_sub(TAIL_LINES)..],
     }
@@ -199,10 +200,13 @@ mod tests {
              FATAL:  could not open \"x\" with password=five\n",
         );
         fs::write(server.log_path(), log).expect("written");
-        let told = server.last_words();
-        assert!(told.ends_with("FATAL:  could not open \"x\" with password=<secret>"), "{told}");
+        let message = server.log_tail();
+        assert!(
+            message.ends_with("FATAL:  could not open \"x\" with password=<secret>"),
+            "{message}"
+        );
         let secrets = ["one", "two", "three", "four", "five"];
-        assert!(!secrets.iter().any(|secret| told.contains(secret)), "{told}");
+        assert!(!secrets.iter().any(|secret| message.contains(secret)), "{message}");
     }
 
     /// The log can grow for days on the Raft log's disk while the daemon is stopped.
@@ -214,8 +218,8 @@ mod tests {
         log.set_len(3 * LOG_BYTES_MAX).expect("a sparse file");
         let last = OpenOptions::new().append(true).open(server.log_path());
         io::Write::write_all(&mut last.expect("there"), b"the last line\n").expect("written");
-        server.shorten_log().expect("shortened");
-        let kept = fs::read(server.older_log()).expect("kept");
+        server.truncate_log().expect("shortened");
+        let kept = fs::read(server.rotated_log_path()).expect("kept");
         assert!(kept.len() as u64 == LOG_BYTES_MAX && kept.ends_with(b"the last line\n"));
         assert_eq!(server.log_bytes(), 0);
     }
@@ -223,19 +227,20 @@ mod tests {
     #[test]
     fn failure_is_explained_by_fatal_line_and_context() {
         let lines = |text: &str| -> Vec<String> { text.lines().map(str::to_owned).collect() };
-        let said = lines("a\nz\nb\nLOG:  unrecognized \"x\"\nFATAL:  aborted\nDETAIL:  it\n");
-        assert_eq!(telling(&said), &said[1..]);
-        let calm = lines(&"LOG:  redo\n".repeat(TAIL_LINES + 5));
-        assert_eq!(telling(&calm).len(), TAIL_LINES);
-        let at_once = lines("FATAL:  no directory\nHINT:  make it\nLOG:  startup process exited\n");
-        assert_eq!(telling(&at_once), &at_once[..2], "later lines are irrelevant");
+        let logged = lines("a\nz\nb\nLOG:  unrecognized \"x\"\nFATAL:  aborted\nDETAIL:  it\n");
+        assert_eq!(relevant_lines(&logged), &logged[1..]);
+        let uneventful = lines(&"LOG:  redo\n".repeat(TAIL_LINES + 5));
+        assert_eq!(relevant_lines(&uneventful).len(), TAIL_LINES);
+        let immediate =
+            lines("FATAL:  no directory\nHINT:  make it\nLOG:  startup process exited\n");
+        assert_eq!(relevant_lines(&immediate), &immediate[..2], "later lines are irrelevant");
         let promoted = "FATAL:  terminating walreceiver process due to administrator command\n\
             LOG:  redo done\nPANIC:  no room\nLOG:  startup process exited\n";
         let promoted = lines(promoted);
-        assert_eq!(telling(&promoted), &promoted[..3], "the excerpt ends with the cause");
+        assert_eq!(relevant_lines(&promoted), &promoted[..3], "the excerpt ends with the cause");
         let long = lines(&format!("FATAL:  it\n{}", "DETAIL:  a\n".repeat(TAIL_LINES + 5)));
-        assert_eq!(telling(&long).len(), TAIL_LINES);
-        assert!(telling(&[]).is_empty());
+        assert_eq!(relevant_lines(&long).len(), TAIL_LINES);
+        assert!(relevant_lines(&[]).is_empty());
     }
 
     /// Another user could have created the symlink, and the REST API exposes the last lines.
@@ -245,9 +250,9 @@ mod tests {
         let (server, other) = (Server::example(dir.path()), dir.path().join("other"));
         fs::write(&other, "FATAL:  a secret\n").expect("written");
         std::os::unix::fs::symlink(&other, server.log_path()).expect("a link");
-        assert_eq!(server.last_words(), " and produced no output");
+        assert_eq!(server.log_tail(), " and produced no output");
         fs::rename(&other, server.log_path()).expect("put in place");
-        assert!(server.last_words().contains("a secret"));
+        assert!(server.log_tail().contains("a secret"));
     }
 
     /// The server log ends with the message that logging continues elsewhere.
@@ -260,17 +265,17 @@ mod tests {
         };
         fs::write(server.log_path(), "LOG:  redirecting log output\n").expect("written");
         assert_eq!(
-            server.last_words(),
+            server.log_tail(),
             ": LOG:  redirecting log output",
             "the collector has no file yet"
         );
-        write(COLLECTED, "csvlog Tue.csv\nstderr Tue.log\n");
+        write(CURRENT_LOGFILES, "csvlog Tue.csv\nstderr Tue.log\n");
         let begins = "LOG:  starting PostgreSQL 15.18 on x86_64, compiled by gcc, 64-bit";
         write("Tue.log", &format!("{begins}\nFATAL:  of before\n{begins}\nFATAL:  of now\n"));
-        let told = server.last_words();
-        assert!(told.ends_with("FATAL:  of now") && !told.contains("of before"), "{told}");
+        let message = server.log_tail();
+        assert!(message.ends_with("FATAL:  of now") && !message.contains("of before"), "{message}");
         fs::write(server.log_path(), "FATAL:  too early for it\n").expect("written");
-        assert_eq!(server.last_words(), ": FATAL:  too early for it");
+        assert_eq!(server.log_tail(), ": FATAL:  too early for it");
     }
 
     /// The cause of a failed start must also be found if PostgreSQL writes only machine-readable
@@ -292,13 +297,13 @@ mod tests {
             {\"error_severity\":\"FATAL\",\"message\":\"of now\"}\n";
         write("Tue.json", json);
         for named in ["csvlog Tue.csv\njsonlog Tue.json\n", "jsonlog Tue.json\n"] {
-            write(COLLECTED, named);
-            let told = server.last_words();
+            write(CURRENT_LOGFILES, named);
+            let told = server.log_tail();
             assert!(told.ends_with("FATAL:  of now") && !told.contains("of before"), "{told}");
         }
         write("Tue.csv", &record("FATAL", "of a start that it does not show"));
-        write(COLLECTED, "csvlog Tue.csv\n");
-        assert_eq!(server.last_words(), " and produced no output");
+        write(CURRENT_LOGFILES, "csvlog Tue.csv\n");
+        assert_eq!(server.log_tail(), " and produced no output");
     }
 
     /// The log of an earlier failed start is irrelevant to the current start.

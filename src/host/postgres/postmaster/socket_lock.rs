@@ -16,7 +16,7 @@ use surus_pure::problem::Problem;
 /// Default socket directories of upstream PostgreSQL and of Debian.
 const DEFAULT_DIRS: &str = "/tmp, /var/run/postgresql";
 /// Time within which a starting server has written its PID to the lock file.
-const BEGINS_MAX: Duration = Duration::from_secs(1);
+const EMPTY_LOCK_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 impl Server {
     /// Removes the lock files in the socket directories of `files` that refer to this data
@@ -65,7 +65,7 @@ impl Server {
     /// a file, which prevents all later starts. A server that is currently starting fills it
     /// immediately.
     fn remove_empty_lock(&self, lock: &Path) -> Result<(), Problem> {
-        std::thread::sleep(BEGINS_MAX);
+        std::thread::sleep(EMPTY_LOCK_GRACE_PERIOD);
         if self.files().read(lock)?.is_none_or(|text| !text.is_empty()) {
             return Ok(());
         }
@@ -125,11 +125,11 @@ mod tests {
             server.remove_empty_lock(&lock).expect("the lock file is readable");
             lock.exists()
         };
-        let seen = std::thread::scope(|scope| {
-            let looks = ["", "7\n"].map(|text| scope.spawn(move || stays(text)));
-            looks.map(|look| look.join().expect("the thread finishes"))
+        let remaining = std::thread::scope(|scope| {
+            let threads = ["", "7\n"].map(|text| scope.spawn(move || stays(text)));
+            threads.map(|thread| thread.join().expect("the thread finishes"))
         });
-        assert_eq!(seen, [false, true]);
+        assert_eq!(remaining, [false, true]);
     }
 
     /// PostgreSQL's default directory is used if the configuration specifies none.

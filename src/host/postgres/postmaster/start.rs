@@ -12,15 +12,15 @@ use std::time::{Duration, Instant};
 use tokio::process::Command;
 use tokio::sync::watch;
 
-use super::server_log::COLLECTED;
-use crate::os::environment::{clean_environment, without_other_logins};
+use super::server_log::CURRENT_LOGFILES;
+use crate::os::environment::{clean_environment, remove_libpq_overrides};
 use crate::os::procfs::{self, blocking};
 use crate::postgres::Server;
 use crate::postgres::client::error::Refusal;
 use crate::postgres::client::session::Session;
 use crate::postgres::conf::files::ConfFiles;
 use crate::postgres::datadir::inspect::Presence;
-use crate::postgres::process::pidfd::Hold;
+use crate::postgres::process::pidfd::ProcessHandle;
 use surus_pure::postgres::format::postmaster_pid::Status;
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::postgres::guc::settings::directories;
@@ -38,14 +38,14 @@ pub enum Ready {
 }
 
 /// Polling interval for a starting server.
-const STEP: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Timeout for the children of a failed postmaster to exit. On a busy host they may be stalled for
 /// seconds.
-const CHILDREN_END: Duration = Duration::from_secs(5);
+const CHILD_EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The setting that lists the socket directories.
 const SOCKETS: &str = "unix_socket_directories";
 /// The socket directories that distributions compile into PostgreSQL.
-const BUILT_IN: [&str; 2] = ["/var/run/postgresql", "/run/postgresql"];
+const BUILT_IN_SOCKET_DIRS: [&str; 2] = ["/var/run/postgresql", "/run/postgresql"];
 
 impl Server {
     /// Writes the configuration files and starts PostgreSQL. Returns the postmaster's PID once the
@@ -58,15 +58,15 @@ impl Server {
         timeout: Duration,
         ready: Ready,
     ) -> Result<i32, Problem> {
-        let begun = Instant::now();
+        let started = Instant::now();
         let (server, wanted) = (self.clone(), files.clone());
         let log_start = self.held.changing(move || server.prepare_start(&wanted)).await??;
-        for dir in BUILT_IN {
-            self.make_built_in_dir(files, Path::new(dir)).await;
+        for dir in BUILT_IN_SOCKET_DIRS {
+            self.create_built_in_socket_dir(files, Path::new(dir)).await;
         }
         let (pid, exit) = self.launch(files)?;
         let server = self.clone();
-        if let Err(problem) = blocking(move || server.note_own(pid)).await? {
+        if let Err(problem) = blocking(move || server.record_started(pid)).await? {
             // Only warn, because the server is running and an error would imply that it is not.
             tracing::warn!(
                 %problem,
@@ -75,9 +75,9 @@ impl Server {
             );
         }
         loop {
-            let ended = exit.borrow().clone();
-            if let Some(code) = ended {
-                self.children_end().await;
+            let outcome = exit.borrow().clone();
+            if let Some(code) = outcome {
+                self.wait_for_children().await;
                 return Err(problem!(
                     "could not start PostgreSQL ({code}){}",
                     self.log_since(log_start)
@@ -86,27 +86,27 @@ impl Server {
             if self.is_ready(pid, ready).await? {
                 return Ok(pid);
             }
-            if begun.elapsed() > timeout {
-                let said = self.log_since(log_start);
+            if started.elapsed() > timeout {
+                let details = self.log_since(log_start);
                 return Err(problem!(
-                    "PostgreSQL is not ready after {timeout:?} but is still running{said}"
+                    "PostgreSQL is not ready after {timeout:?} but is still running{details}"
                 ));
             }
-            tokio::time::sleep(STEP).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Waits briefly for the children of a postmaster that has exited. The logging collector exits
     /// last and writes until then.
-    async fn children_end(&self) {
-        let deadline = Instant::now() + CHILDREN_END;
+    async fn wait_for_children(&self) {
+        let deadline = Instant::now() + CHILD_EXIT_TIMEOUT;
         loop {
             let server = self.clone();
             let left = blocking(move || server.presence()).await.and_then(|left| left);
             if left.is_ok_and(|left| left == Presence::default()) || Instant::now() > deadline {
                 return;
             }
-            tokio::time::sleep(STEP).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -115,18 +115,18 @@ impl Server {
     /// # Errors
     /// Returns an error if the postmaster exits, or if it is a standby and `ready` requires it to
     /// accept writes.
-    pub async fn await_ready(&self, held: &Hold, ready: Ready) -> Result<(), Problem> {
-        while !self.is_ready(held.pid, ready).await? {
-            if held.is_ended() {
+    pub async fn await_ready(&self, handle: &ProcessHandle, ready: Ready) -> Result<(), Problem> {
+        while !self.is_ready(handle.pid, ready).await? {
+            if handle.has_exited() {
                 let log = self.log_path();
                 return Err(problem!("PostgreSQL exited during startup; see {}", log.display()));
             }
             let (server, signal) = (self.clone(), self.data_dir.join("standby.signal"));
-            let standby = blocking(move || server.files().is_there(&signal)).await??;
+            let standby = blocking(move || server.files().exists(&signal)).await??;
             if standby && ready == Ready::ReadWrite {
                 return Err("PostgreSQL is already running as a standby".into());
             }
-            tokio::time::sleep(STEP).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -138,19 +138,19 @@ impl Server {
                 self.data_dir.display()
             ));
         }
-        self.refuse_alone()?;
-        self.end_orphans()?;
+        self.refuse_single_user()?;
+        self.kill_orphans()?;
         self.remove_stale_lock()?;
         self.remove_stale_socket_locks(files)?;
-        self.make_named_dirs(files);
-        self.return_links();
-        self.note_locations();
+        self.create_configured_dirs(files);
+        self.restore_links();
+        self.record_locations();
         // The tablespace directories of an interrupted base backup may belong to another cluster by
         // the time of the next base backup.
         self.forget_tablespaces()?;
-        self.close_to_others(files.postgresql_conf.as_deref().unwrap_or_default());
+        self.restrict_permissions(files.postgresql_conf.as_deref().unwrap_or_default());
         self.write_conf_files(files)?;
-        if let Err(problem) = self.return_tls_files() {
+        if let Err(problem) = self.restore_tls_files() {
             tracing::warn!(%problem, "could not restore the TLS files; the current certificate may belong to another \
                  server");
         }
@@ -165,19 +165,19 @@ impl Server {
             tracing::warn!(%problem, "could not withdraw pending archive requests; WAL archiving may be blocked until \
                  the archive accepts a history file");
         }
-        self.shorten_log()?;
+        self.truncate_log()?;
         // The file names the log of an earlier start. PostgreSQL removes it too, but not if it
         // fails early.
-        self.files().remove(&self.data_dir.join(COLLECTED))?;
+        self.files().remove(&self.data_dir.join(CURRENT_LOGFILES))?;
         Ok(self.log_bytes())
     }
 
     /// Creates missing directories that the settings refer to. Doing this at daemon startup is not
     /// enough, because the dynamic configuration changes and other programs empty /run. A failure
     /// is only logged, because PostgreSQL may not need the directory. This call blocks.
-    fn make_named_dirs(&self, files: &ConfFiles) {
+    fn create_configured_dirs(&self, files: &ConfFiles) {
         let conf = files.postgresql_conf.as_deref().unwrap_or_default();
-        let tell = |name: &str, dir: &Path, made: io::Result<()>| {
+        let report = |name: &str, dir: &Path, made: io::Result<()>| {
             if let Err(error) = made {
                 let shown = dir.display();
                 tracing::warn!(%error, "postgresql.parameters.{name}: could not create {shown}");
@@ -185,13 +185,13 @@ impl Server {
         };
         for name in [SOCKETS, "stats_temp_directory"] {
             let named = setting_in(conf, name).unwrap_or_default();
-            directories(&named).for_each(|dir| tell(name, dir, self.files().make_dir(dir)));
+            directories(&named).for_each(|dir| report(name, dir, self.files().make_dir(dir)));
         }
         // PostgreSQL creates only the last component of the log directory, which other users cannot
         // enter, and does not start if the parents are missing.
         let log = PathBuf::from(setting_in(conf, "log_directory").unwrap_or_default());
         if log.is_absolute() {
-            tell("log_directory", &log, self.files().make_dir_like(&log, &self.data_dir));
+            report("log_directory", &log, self.files().make_dir_like(&log, &self.data_dir));
         }
     }
 
@@ -200,15 +200,15 @@ impl Server {
     ///
     /// Other directories that only PostgreSQL's own files name are not created. The PostgreSQL OS
     /// user can write those files, and could make root give it a directory anywhere.
-    async fn make_built_in_dir(&self, files: &ConfFiles, dir: &Path) {
+    async fn create_built_in_socket_dir(&self, files: &ConfFiles, dir: &Path) {
         let conf = files.postgresql_conf.as_deref().unwrap_or_default();
         if dir.exists() || setting_in(conf, SOCKETS).is_some() {
             return;
         }
         let used = self.configured(SOCKETS).await.unwrap_or_default();
         if directories(&used).any(|used| used == dir) {
-            let (server, place) = (self.clone(), dir.to_owned());
-            let made = blocking(move || server.files().make_dir(&place)).await;
+            let (server, path) = (self.clone(), dir.to_owned());
+            let made = blocking(move || server.files().make_dir(&path)).await;
             if let Err(problem) = made.and_then(|made| made.context(dir.display())) {
                 tracing::warn!(%problem, "{SOCKETS}: could not create a socket directory");
             }
@@ -221,26 +221,26 @@ impl Server {
             .spawn()
             .context(format_args!("could not start {}", self.bin_dir.display()))?;
         let pid = child.id().ok_or("PostgreSQL exited immediately after it was started")? as i32;
-        if let Err(problem) = self.hold_child(pid) {
+        if let Err(problem) = self.track_child(pid) {
             // Without a pidfd the server could not be stopped reliably, so kill it now.
             let _ = child.start_kill();
             return Err(problem);
         }
-        let (tell, exit) = watch::channel(None);
+        let (report, exit) = watch::channel(None);
         // Reap the postmaster when it exits, which may be long after this start.
         tokio::spawn(async move {
-            let ended = child.wait().await;
-            let text = ended.map_or_else(|error| error.to_string(), |status| status.to_string());
-            let _ = tell.send(Some(text));
+            let outcome = child.wait().await;
+            let text = outcome.map_or_else(|error| error.to_string(), |status| status.to_string());
+            let _ = report.send(Some(text));
         });
         Ok((pid, exit))
     }
 
     /// Starts tracking a child that has not been reaped yet, so that its PID cannot have been
     /// reused.
-    fn hold_child(&self, pid: i32) -> Result<(), Problem> {
-        let held = Hold::open(pid).context("could not open a pidfd for PostgreSQL")?;
-        held.into_iter().for_each(|hold| self.held.set(Arc::new(hold)));
+    fn track_child(&self, pid: i32) -> Result<(), Problem> {
+        let handle = ProcessHandle::open(pid).context("could not open a pidfd for PostgreSQL")?;
+        handle.into_iter().for_each(|process| self.held.set(Arc::new(process)));
         Ok(())
     }
 
@@ -248,7 +248,7 @@ impl Server {
         let log = self.open_log(OpenOptions::new().create(true).append(true).mode(0o600));
         let log = log
             .context(format_args!("could not open {} for PostgreSQL", self.log_path().display()))?;
-        let again =
+        let stderr_log =
             log.try_clone().context("could not duplicate the file descriptor of the server log")?;
         let mut command = Command::new(self.program("postgres"));
         command.arg("-D").arg(&self.data_dir);
@@ -257,10 +257,10 @@ impl Server {
         command.arg(format!("--data_directory={}", self.data_dir.display()));
         command.args(self.conf_argument());
         command.args(&files.arguments).current_dir("/");
-        command.stdin(Stdio::null()).stdout(log).stderr(again);
+        command.stdin(Stdio::null()).stdout(log).stderr(stderr_log);
         clean_environment(command.as_std_mut(), self.run_as.as_ref());
         if files.postgresql_conf.as_ref().is_some_and(|text| text.contains("passfile=")) {
-            without_other_logins(command.as_std_mut());
+            remove_libpq_overrides(command.as_std_mut());
         }
         // If a systemd unit protects the daemon from the OOM killer, the postmaster inherits that
         // protection, but its backends must not (PostgreSQL manual, "Linux Memory Overcommit").
@@ -286,12 +286,12 @@ impl Server {
         match status {
             Some(_) if ready == Ready::LeaseStatus => Ok(true),
             Some(Status::Standby) => Ok(ready == Ready::Accepting),
-            Some(Status::Ready) => Ok(self.answers(ready).await),
+            Some(Status::Ready) => Ok(self.is_responding(ready).await),
             _ => Ok(false),
         }
     }
 
-    async fn answers(&self, ready: Ready) -> bool {
+    async fn is_responding(&self, ready: Ready) -> bool {
         match Session::open(&self.connection, "Surus start").await {
             // The server is up. A refused login is reported by the operation that needs it.
             Err(Refusal::Denied(_)) if ready == Ready::Accepting => true,
@@ -308,9 +308,9 @@ impl Server {
     }
 
     /// Records for later runs of the daemon that Surus started this postmaster.
-    fn note_own(&self, pid: i32) -> Result<(), Problem> {
-        let note = procfs::identity(pid)?.unwrap_or_default();
-        self.files().write_note(&self.own_note(), &note)
+    fn record_started(&self, pid: i32) -> Result<(), Problem> {
+        let recorded = procfs::identity(pid)?.unwrap_or_default();
+        self.files().write_state_file(&self.started_marker_path(), &recorded)
     }
 
     /// Returns true if the running process `pid` is the postmaster that Surus started most
@@ -318,12 +318,12 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if this cannot be determined.
-    pub fn is_our_own(&self, pid: i32) -> Result<bool, Problem> {
-        let note = self.files().read(&self.own_note())?;
-        Ok(note.is_some() && note == procfs::identity(pid)?)
+    pub fn was_started_by_surus(&self, pid: i32) -> Result<bool, Problem> {
+        let recorded = self.files().read(&self.started_marker_path())?;
+        Ok(recorded.is_some() && recorded == procfs::identity(pid)?)
     }
 
-    pub(crate) fn own_note(&self) -> PathBuf {
+    pub(crate) fn started_marker_path(&self) -> PathBuf {
         self.state_dir.join("postmaster.own")
     }
 }

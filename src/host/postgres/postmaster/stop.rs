@@ -10,10 +10,10 @@ use crate::postgres::Server;
 use crate::postgres::datadir::inspect::{Presence, is_there};
 use crate::postgres::process::backends::is_server;
 use crate::postgres::process::command::Program;
-use crate::postgres::process::pidfd::Hold;
+use crate::postgres::process::pidfd::ProcessHandle;
 use surus_pure::operation::StopMode;
 use surus_pure::postgres::format::controldata::Control;
-use surus_pure::postgres::wal::archive_words;
+use surus_pure::postgres::wal::expand_archive_command;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
@@ -45,16 +45,16 @@ pub enum StoppedBy {
 }
 
 /// Timeout for an immediate shutdown, after which SIGKILL is sent.
-const IMMEDIATE_MAX: Duration = Duration::from_secs(5);
+const IMMEDIATE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the remaining processes of a server that has shut down, such as an archiver whose
 /// command ignores signals.
-const LEFT_MAX: Duration = Duration::from_secs(1);
+const REMAINING_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for killed processes to exit.
 const KILL_WAIT: Duration = Duration::from_secs(30);
 /// Time for which a stop keeps retrying while it cannot determine whether a server is running.
-const LOOK_MAX: Duration = Duration::from_secs(30);
+const SCAN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between those retries.
-const LOOK_PAUSE: Duration = Duration::from_millis(100);
+const SCAN_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Server {
     /// Stops PostgreSQL, and returns only when no process of this data directory is left.
@@ -69,18 +69,18 @@ impl Server {
         escalate_after: Option<Duration>,
     ) -> Result<Stopped, Problem> {
         let mut by = StoppedBy::Nothing;
-        let begun = Instant::now();
+        let started = Instant::now();
         // Repeat until a complete scan finds neither the tracked postmaster nor its children.
         loop {
-            if let Some(postmaster) = self.look_until_seen().await? {
-                by = by.max(self.end(&postmaster, mode, escalate_after).await?);
+            if let Some(postmaster) = self.find_postmaster_with_retry().await? {
+                by = by.max(self.shut_down(&postmaster, mode, escalate_after).await?);
             }
             let server = self.clone();
-            let left = blocking(move || server.left_without_orphans()).await??;
+            let left = blocking(move || server.remaining_after_orphans()).await??;
             if left == Presence::default() {
                 break;
             }
-            if begun.elapsed() > escalate_after.unwrap_or_default() + LOOK_MAX {
+            if started.elapsed() > escalate_after.unwrap_or_default() + SCAN_TIMEOUT {
                 return Err(problem!(
                     "could not stop PostgreSQL because it keeps being restarted; still running: \
                      {left:?}"
@@ -99,33 +99,33 @@ impl Server {
 
     /// Kills any orphans and returns the remaining processes. Needs only one scan if there are no
     /// processes. This call blocks.
-    fn left_without_orphans(&self) -> Result<Presence, Problem> {
+    fn remaining_after_orphans(&self) -> Result<Presence, Problem> {
         if self.presence() == Ok(Presence::default()) {
-            self.held.forget_ended();
+            self.held.forget_exited();
             return Ok(Presence::default());
         }
-        self.end_orphans()?;
+        self.kill_orphans()?;
         self.presence()
     }
 
-    /// Finds the postmaster, retrying for [`LOOK_MAX`] while the scan fails. No scan is needed if
+    /// Finds the postmaster, retrying for [`SCAN_TIMEOUT`] while the scan fails. No scan is needed if
     /// the postmaster is already tracked.
-    async fn look_until_seen(&self) -> Result<Option<Arc<Hold>>, Problem> {
-        let begun = Instant::now();
+    async fn find_postmaster_with_retry(&self) -> Result<Option<Arc<ProcessHandle>>, Problem> {
+        let started = Instant::now();
         loop {
-            match self.hold_postmaster().await {
-                Err(problem) if begun.elapsed() < LOOK_MAX => {
+            match self.postmaster_handle().await {
+                Err(problem) if started.elapsed() < SCAN_TIMEOUT => {
                     tracing::debug!(%problem, "could not find the server to stop; retrying");
-                    tokio::time::sleep(LOOK_PAUSE).await;
+                    tokio::time::sleep(SCAN_RETRY_INTERVAL).await;
                 }
-                seen => return seen,
+                result => return result,
             }
         }
     }
 
-    async fn end(
+    async fn shut_down(
         &self,
-        postmaster: &Hold,
+        postmaster: &ProcessHandle,
         mode: StopMode,
         escalate_after: Option<Duration>,
     ) -> Result<StoppedBy, Problem> {
@@ -133,44 +133,51 @@ impl Server {
             let clients = self.clients(postmaster).await;
             signal(postmaster, Signal::INT)?;
             let Some(limit) = escalate_after else {
-                postmaster.ended().await;
+                postmaster.exited().await;
                 return Ok(StoppedBy::Fast);
             };
-            let is_over = tokio::select! {
-                is_over = self.shuts_down_within(postmaster, clients, limit) => is_over,
-                never = self.end_slow_cleanups() => match never {},
+            let has_finished = tokio::select! {
+                has_finished = self.shuts_down_within(postmaster, clients, limit) => has_finished,
+                never = self.kill_slow_cleanups() => match never {},
             };
-            if !is_over {
+            if !has_finished {
                 // Reading the control file blocks if the disk is hung.
-                let control = tokio::time::timeout(LEFT_MAX, self.control()).await;
+                let control = tokio::time::timeout(REMAINING_TIMEOUT, self.control()).await;
                 let control = control.ok().and_then(Result::ok).unwrap_or_default();
-                return self.end_now(postmaster, time_to_end(&control, limit)).await;
+                return self
+                    .shut_down_immediately(postmaster, immediate_timeout(&control, limit))
+                    .await;
             }
             return Ok(StoppedBy::Fast);
         }
-        self.end_now(postmaster, escalate_after.unwrap_or(IMMEDIATE_MAX)).await
+        self.shut_down_immediately(postmaster, escalate_after.unwrap_or(IMMEDIATE_TIMEOUT)).await
     }
 
-    async fn end_now(&self, postmaster: &Hold, limit: Duration) -> Result<StoppedBy, Problem> {
+    async fn shut_down_immediately(
+        &self,
+        postmaster: &ProcessHandle,
+        limit: Duration,
+    ) -> Result<StoppedBy, Problem> {
         // Find the server's external commands first. A command that the archiver is waiting for
         // would outlive the server and archive a file whose contents have changed. PostgreSQL kills
         // the command's process group, but `timeout` creates a separate group. The intermediate
         // shell exits immediately, after which the command can no longer be traced to this server.
-        let begun = Instant::now();
-        let looking = tokio::time::timeout((limit / 2).min(LEFT_MAX), commands(postmaster.pid));
-        let commands = looking.await.unwrap_or_default();
-        let end_commands = || commands.iter().for_each(|it| drop(it.signal(Signal::KILL)));
+        let started = Instant::now();
+        let scan =
+            tokio::time::timeout((limit / 2).min(REMAINING_TIMEOUT), commands(postmaster.pid));
+        let commands = scan.await.unwrap_or_default();
+        let kill_commands = || commands.iter().for_each(|it| drop(it.signal(Signal::KILL)));
         signal(postmaster, Signal::QUIT)?;
-        let limit = limit.saturating_sub(begun.elapsed());
-        if postmaster.ended_within(limit.min(IMMEDIATE_MAX)).await {
-            end_commands();
+        let limit = limit.saturating_sub(started.elapsed());
+        if postmaster.exited_within(limit.min(IMMEDIATE_TIMEOUT)).await {
+            kill_commands();
             return Ok(StoppedBy::Immediate);
         }
         let pid = postmaster.pid;
-        let family = blocking(move || procfs::family(pid)).await.and_then(|found| found);
+        let descendants = blocking(move || procfs::process_tree(pid)).await.and_then(|found| found);
         signal(postmaster, Signal::KILL)?;
-        family.iter().flatten().skip(1).for_each(|pid| procfs::kill_one(*pid, false));
-        end_commands();
+        descendants.iter().flatten().skip(1).for_each(|pid| procfs::kill_one(*pid, false));
+        kill_commands();
         let server = self.clone();
         let find = move || {
             let presence = server.presence()?;
@@ -204,9 +211,9 @@ impl Server {
         &self,
         command: &str,
         file: &str,
-        at_most: Duration,
+        timeout: Duration,
     ) -> Result<(), Problem> {
-        self.archive_from(command, &format!("pg_wal/{file}"), file, at_most).await
+        self.archive_from(command, &format!("pg_wal/{file}"), file, timeout).await
     }
 
     /// Like [`Server::archive`], for a file at `path`, which is absolute or relative to the data
@@ -216,20 +223,20 @@ impl Server {
         command: &str,
         path: &str,
         file: &str,
-        at_most: Duration,
+        timeout: Duration,
     ) -> Result<(), Problem> {
         let quoted = |text: &str| {
             let quoted = shlex::try_quote(text).map(|text| text.into_owned());
             quoted.map_err(|error| error.to_string())
         };
-        let place = quoted(&self.data_dir.display().to_string())?;
+        let data_dir = quoted(&self.data_dir.display().to_string())?;
         // Few commands quote `%p`, because the paths that PostgreSQL passes need no quoting.
         let has_quotes = command.contains("\"%p\"") || command.contains("'%p'");
         let path = if has_quotes { path.to_owned() } else { quoted(path)? };
-        let text = format!("cd {place} && {}", archive_words(command, &path, file));
+        let text = format!("cd {data_dir} && {}", expand_archive_command(command, &path, file));
         Program::new("/bin/sh", &self.state_dir, self.run_as.as_ref())
             .args(["-c".to_owned(), text])
-            .timeout(at_most)
+            .timeout(timeout)
             .run()
             .await
             .map(|_| ())
@@ -238,9 +245,9 @@ impl Server {
     /// Waits until the current postmaster exits and returns its PID. Returns `None` immediately if
     /// no postmaster is found.
     pub async fn watch_postmaster(&self) -> Option<i32> {
-        let hold = self.hold_postmaster().await.ok().flatten()?;
-        hold.ended().await;
-        Some(hold.pid)
+        let handle = self.postmaster_handle().await.ok().flatten()?;
+        handle.exited().await;
+        Some(handle.pid)
     }
 
     /// Returns a handle of the running postmaster. Scans for the process unless it is already
@@ -248,22 +255,22 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if no postmaster is tracked and the scan fails.
-    pub async fn hold_postmaster(&self) -> Result<Option<Arc<Hold>>, Problem> {
-        if let Some(hold) = self.held.alive() {
-            return Ok(Some(hold));
+    pub async fn postmaster_handle(&self) -> Result<Option<Arc<ProcessHandle>>, Problem> {
+        if let Some(handle) = self.held.alive() {
+            return Ok(Some(handle));
         }
         let Some(pid) = self.postmaster_pid().await? else { return Ok(None) };
-        let held =
-            Hold::open(pid).context(format_args!("could not open a pidfd for process {pid}"))?;
-        let Some(hold) = held else { return Ok(None) };
+        let opened = ProcessHandle::open(pid)
+            .context(format_args!("could not open a pidfd for process {pid}"))?;
+        let Some(handle) = opened else { return Ok(None) };
         // Check again, now that the pidfd prevents unnoticed PID reuse.
         let server = self.clone();
         if blocking(move || server.presence()).await??.postmaster != Some(pid) {
             return Ok(None);
         }
-        let hold = Arc::new(hold);
-        self.held.set(hold.clone());
-        Ok(Some(hold))
+        let handle = Arc::new(handle);
+        self.held.set(handle.clone());
+        Ok(Some(handle))
     }
 
     /// Returns true if no server is running here, or only a standby that has not been asked to
@@ -272,7 +279,7 @@ impl Server {
     /// # Errors
     /// Returns an error if this cannot be determined.
     pub async fn cannot_write(&self) -> Result<bool, Problem> {
-        self.hold_postmaster().await?;
+        self.postmaster_handle().await?;
         let server = self.clone();
         blocking(move || {
             let Presence { postmaster, others } = server.presence()?;
@@ -294,37 +301,37 @@ impl Server {
 
     /// Kills the commands that an earlier run of the daemon left behind, including their process
     /// groups, and returns their number. Call it before anything modifies the data directory.
-    pub async fn kill_leftovers(&self) -> Result<usize, Problem> {
+    pub async fn kill_orphaned_commands(&self) -> Result<usize, Problem> {
         let mark = self.state_dir.display().to_string();
-        let life = procfs::this_life();
-        let find = move || procfs::leftovers(&mark, &life);
+        let run_id = procfs::run_id();
+        let find = move || procfs::orphaned_processes(&mark, &run_id);
         blocking(move || procfs::kill_all(find, true, KILL_WAIT)).await?
     }
 }
 
 /// Returns handles of the external commands that this postmaster's processes are running. The
 /// result is empty if the scan fails.
-async fn commands(postmaster: i32) -> Vec<Hold> {
+async fn commands(postmaster: i32) -> Vec<ProcessHandle> {
     let find = move || {
-        let mut family = procfs::family(postmaster)?;
-        family.retain(|pid| is_server(*pid) == Ok(false));
-        Ok::<_, Problem>(family)
+        let mut descendants = procfs::process_tree(postmaster)?;
+        descendants.retain(|pid| is_server(*pid) == Ok(false));
+        Ok::<_, Problem>(descendants)
     };
     let found = blocking(find).await.and_then(|found| found).unwrap_or_default();
-    found.into_iter().filter_map(|pid| Hold::open(pid).ok().flatten()).collect()
+    found.into_iter().filter_map(|pid| ProcessHandle::open(pid).ok().flatten()).collect()
 }
 
 /// Returns the timeout for the immediate shutdown that follows a slow fast shutdown. No client can
 /// write during this time.
-fn time_to_end(control: &Control, limit: Duration) -> Duration {
-    if control.clean() { limit.min(LEFT_MAX) } else { limit }
+fn immediate_timeout(control: &Control, limit: Duration) -> Duration {
+    if control.clean() { limit.min(REMAINING_TIMEOUT) } else { limit }
 }
 
 /// Signals the postmaster. It is not an error if the process has already exited.
-fn signal(hold: &Hold, signal: Signal) -> Result<(), Problem> {
-    match hold.signal(signal) {
+fn signal(handle: &ProcessHandle, signal: Signal) -> Result<(), Problem> {
+    match handle.signal(signal) {
         Err(error) if error.raw_os_error() != Some(libc::ESRCH) => {
-            Err(problem!("could not signal the postmaster, process {}: {error}", hold.pid))
+            Err(problem!("could not signal the postmaster, process {}: {error}", handle.pid))
         }
         _ => Ok(()),
     }

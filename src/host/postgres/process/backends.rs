@@ -14,7 +14,7 @@ use std::{fs, io};
 
 use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 
-use crate::os::procfs::{looked, pids, read};
+use crate::os::procfs::{interpret_read, pids, read};
 use surus_pure::config::is_server_name;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
@@ -47,7 +47,7 @@ impl DirId {
     /// Returns an error if the working directory cannot be read.
     pub fn of_process(pid: i32) -> Result<Option<DirId>, Problem> {
         let root = DirId::of(Path::new("/")).context("could not stat /")?;
-        let found = looked(pid, "cwd", DirId::of(Path::new(&format!("/proc/{pid}/cwd"))))?;
+        let found = interpret_read(pid, "cwd", DirId::of(Path::new(&format!("/proc/{pid}/cwd"))))?;
         Ok(found.filter(|found| *found != root))
     }
 
@@ -62,7 +62,7 @@ impl DirId {
 
 /// A `postgres` process whose working directory is a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Inhabitant {
+pub struct ServerProcess {
     /// Process ID.
     pub pid: i32,
     /// Whether this is a child of a postmaster (recognized by its title) or a single-user server,
@@ -72,52 +72,52 @@ pub struct Inhabitant {
     pub title: String,
 }
 
-impl Inhabitant {
-    fn new(pid: i32, title: String) -> Inhabitant {
-        let backend = title.starts_with("postgres:") || is_alone(&title);
-        Inhabitant { pid, backend, title }
+impl ServerProcess {
+    fn new(pid: i32, title: String) -> ServerProcess {
+        let backend = title.starts_with("postgres:") || is_single_user(&title);
+        ServerProcess { pid, backend, title }
     }
 
     /// Returns true for `postgres --single`, which has no postmaster and accepts no clients. It may
     /// be the crash recovery before pg_rewind, a step of initdb, or an operator's session.
-    pub fn is_alone(&self) -> bool {
-        is_alone(&self.title)
+    pub fn is_single_user(&self) -> bool {
+        is_single_user(&self.title)
     }
 }
 
 /// Returns true for a single-user or bootstrap command line. PostgreSQL recognizes these options
 /// only as the first argument.
-fn is_alone(title: &str) -> bool {
+fn is_single_user(title: &str) -> bool {
     matches!(title.split('\0').nth(1), Some("--single" | "--boot"))
 }
 
 /// Matches the working directories of a server: the configured path and the tracked directories.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct DirMatcher {
     path: PathBuf,
     dirs: Vec<DirId>,
 }
 
-impl Place {
+impl DirMatcher {
     /// Matches the directory at `data_dir`, and also the directory `also`, which was at that path
     /// earlier.
     ///
     /// # Errors
     /// Returns an error if the path cannot be resolved. A missing directory is not an error.
-    pub fn new(data_dir: &Path, also: Option<DirId>) -> Result<Place, Problem> {
-        Ok(Place { path: real_path(data_dir)?, dirs: also.into_iter().collect() })
+    pub fn new(data_dir: &Path, also: Option<DirId>) -> Result<DirMatcher, Problem> {
+        Ok(DirMatcher { path: real_path(data_dir)?, dirs: also.into_iter().collect() })
     }
 
     /// Returns all `postgres` processes whose working directory matches. This call blocks.
     ///
     /// # Errors
     /// Returns an error if a process could not be inspected, because it might be a match.
-    pub fn inhabitants(&self) -> Result<Vec<Inhabitant>, Problem> {
+    pub fn processes(&self) -> Result<Vec<ServerProcess>, Problem> {
         let mut found = Vec::new();
         for pid in pids()? {
-            if self.holds(pid)? {
+            if self.matches(pid)? {
                 let title = read(pid, "cmdline")?.unwrap_or_default();
-                found.push(Inhabitant::new(pid, String::from_utf8_lossy(&title).into_owned()));
+                found.push(ServerProcess::new(pid, String::from_utf8_lossy(&title).into_owned()));
             }
         }
         Ok(found)
@@ -127,7 +127,7 @@ impl Place {
     ///
     /// # Errors
     /// Returns an error if the process cannot be inspected.
-    pub fn holds(&self, pid: i32) -> Result<bool, Problem> {
+    pub fn matches(&self, pid: i32) -> Result<bool, Problem> {
         if !is_server(pid)? {
             return Ok(false);
         }
@@ -154,7 +154,7 @@ pub fn is_server(pid: i32) -> Result<bool, Problem> {
 ///
 /// # Errors
 /// Returns an error if a process could not be inspected, because it might be a server.
-pub(crate) fn servers() -> Result<BTreeSet<PathBuf>, Problem> {
+pub(crate) fn server_directories() -> Result<BTreeSet<PathBuf>, Problem> {
     let mut found = BTreeSet::new();
     for pid in pids()? {
         if is_server(pid)? {
@@ -168,13 +168,13 @@ pub(crate) fn servers() -> Result<BTreeSet<PathBuf>, Problem> {
 ///
 /// # Errors
 /// Returns an error if the process cannot be inspected.
-pub fn is_working(pid: i32) -> Result<bool, Problem> {
+pub fn is_alive(pid: i32) -> Result<bool, Problem> {
     Ok(working_directory(pid)?.is_some())
 }
 
 /// Returns the working directory of a process, or `None` for a zombie, which has none.
 fn working_directory(pid: i32) -> Result<Option<PathBuf>, Problem> {
-    looked(pid, "cwd", fs::read_link(format!("/proc/{pid}/cwd")))
+    interpret_read(pid, "cwd", fs::read_link(format!("/proc/{pid}/cwd")))
 }
 
 /// Resolves the symlinks in `path`, even if its last components do not exist.
@@ -207,7 +207,7 @@ mod tests {
 
     #[test]
     fn single_user_server_and_children_are_not_postmasters() {
-        let is_backend = |title: &str| Inhabitant::new(7, title.replace(' ', "\0")).backend;
+        let is_backend = |title: &str| ServerProcess::new(7, title.replace(' ', "\0")).backend;
         assert!(!is_backend("/usr/bin/postgres -D --single") && !is_backend("postgres"));
         assert!(is_backend("/usr/bin/postgres --single -D /data template1"));
         assert!(is_backend("postgres --boot -F") && is_backend("postgres: checkpointer"));
@@ -219,10 +219,11 @@ mod tests {
         let home = tempfile::tempdir().expect("a directory");
         let server = Server::example(home.path());
         let (running, data) = (Process::start(&server, "postgres", ""), &server.data_dir);
-        let holds = |dir: &Path| Place::new(dir, None).and_then(|place| place.holds(running.pid()));
-        let (before, elsewhere) = (holds(data), holds(home.path()));
+        let matches =
+            |dir: &Path| DirMatcher::new(dir, None).and_then(|place| place.matches(running.pid()));
+        let (before, elsewhere) = (matches(data), matches(home.path()));
         fs::remove_dir_all(data).expect("the directory exists");
-        let after = holds(data);
+        let after = matches(data);
         assert_eq!((before, elsewhere, after), (Ok(true), Ok(false), Ok(true)));
     }
 
@@ -231,23 +232,23 @@ mod tests {
     #[test]
     fn process_in_root_directory_has_no_dir_id() {
         let dir = tempfile::tempdir().expect("a directory");
-        let lives_in = |place: &Path| {
+        let dir_id_in = |place: &Path| {
             let mut process = std::process::Command::new("sleep");
             let mut process = process.arg("60").current_dir(place).spawn().expect("sleep starts");
-            let seen = DirId::of_process(process.id().cast_signed());
+            let observed = DirId::of_process(process.id().cast_signed());
             process.kill().and_then(|()| process.wait()).expect("sleep exits");
-            seen
+            observed
         };
-        assert_eq!(lives_in(Path::new("/")), Ok(None));
-        assert_eq!(lives_in(dir.path()), Ok(DirId::of(dir.path()).ok()));
-        assert!(Place::new(&dir.path().join("not/yet/there"), None).is_ok());
+        assert_eq!(dir_id_in(Path::new("/")), Ok(None));
+        assert_eq!(dir_id_in(dir.path()), Ok(DirId::of(dir.path()).ok()));
+        assert!(DirMatcher::new(&dir.path().join("not/yet/there"), None).is_ok());
     }
 
     /// A server that is not detected would be started a second time.
     #[test]
     fn server_is_recognized_by_each_process_name() {
         let dir = tempfile::tempdir().expect("a directory");
-        let counts = |name: &str| {
+        let is_recognized = |name: &str| {
             let program = dir.path().join(name);
             std::os::unix::fs::symlink("/bin/sh", &program).expect("a link");
             let mut shell = std::process::Command::new(program);
@@ -260,11 +261,11 @@ mod tests {
                 .expect("a pipe")
                 .read_exact(&mut [0])
                 .expect("the shell prints a line");
-            let seen = is_server(shell.id().cast_signed());
+            let observed = is_server(shell.id().cast_signed());
             shell.wait().expect("the shell exits at the end of its input");
-            seen
+            observed
         };
-        assert_eq!(SERVER_NAMES.map(counts), [Ok(true), Ok(true), Ok(true)]);
-        assert_eq!(counts("postgresql"), Ok(false));
+        assert_eq!(SERVER_NAMES.map(is_recognized), [Ok(true), Ok(true), Ok(true)]);
+        assert_eq!(is_recognized("postgresql"), Ok(false));
     }
 }

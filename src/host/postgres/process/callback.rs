@@ -18,7 +18,7 @@ use crate::os::account::Account;
 use crate::os::clock;
 
 /// Time after which a warning is logged for a callback that blocks the queue.
-const PATIENCE: Duration = Duration::from_secs(60);
+const SLOW_CALLBACK_THRESHOLD: Duration = Duration::from_secs(60);
 
 /// The event that triggers a callback. Its name is the script's first argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,17 +68,17 @@ pub struct Callbacks {
     running: Option<JoinHandle<()>>,
     reloading: Option<JoinHandle<()>>,
     queue: Arc<Mutex<Queue>>,
-    ends: Ends,
-    /// [`PATIENCE`], or a shorter time in tests.
-    patience: Duration,
+    last_results: LastResults,
+    /// [`SLOW_CALLBACK_THRESHOLD`], or a shorter time in tests.
+    slow_threshold: Duration,
 }
 
 /// The most recent result of each kind of callback.
-type Ends = Arc<Mutex<BTreeMap<&'static str, Ended>>>;
+type LastResults = Arc<Mutex<BTreeMap<&'static str, CallbackResult>>>;
 
 /// The result of a callback, for the dump. The output is omitted because it may contain secrets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Ended {
+pub struct CallbackResult {
     /// Wall-clock time in ISO 8601 format.
     pub at: String,
     /// Exit code, or `None` if the command could not be run.
@@ -92,19 +92,28 @@ pub struct Ended {
 struct Queue {
     waiting: Vec<(Action, Program)>,
     /// Whether a task is draining the queue.
-    is_served: bool,
+    has_worker: bool,
 }
 
 impl Callbacks {
     pub fn new(state_dir: PathBuf, run_as: Option<Account>) -> Callbacks {
-        let (running, reloading, queue, ends) = (None, None, Arc::default(), Arc::default());
-        Callbacks { state_dir, run_as, running, reloading, queue, ends, patience: PATIENCE }
+        let (running, reloading, queue, last_results) =
+            (None, None, Arc::default(), Arc::default());
+        Callbacks {
+            state_dir,
+            run_as,
+            running,
+            reloading,
+            queue,
+            last_results,
+            slow_threshold: SLOW_CALLBACK_THRESHOLD,
+        }
     }
 
     /// Returns the most recent result of each kind of callback, keyed by action name. Callbacks
     /// that were killed by a newer one are not included.
-    pub fn ends(&self) -> BTreeMap<&'static str, Ended> {
-        lock(&self.ends).clone()
+    pub fn last_results(&self) -> BTreeMap<&'static str, CallbackResult> {
+        lock(&self.last_results).clone()
     }
 
     /// Starts or queues the command and returns immediately. Call it on a reactor thread that lives
@@ -112,12 +121,13 @@ impl Callbacks {
     pub fn call(&mut self, call: &Call) {
         // A promotion in progress is reported to scripts as the primary role.
         let role = if call.role == "promoted" { "primary" } else { call.role };
-        let program = Program::from_words(call.command, &self.state_dir, self.run_as.as_ref());
+        let program =
+            Program::from_command_line(call.command, &self.state_dir, self.run_as.as_ref());
         match program {
             Ok(program) => {
                 let program = program
                     .args([call.action.text(), role, call.scope])
-                    .leaves_background()
+                    .allow_background_processes()
                     .env("SURUS_EPOCH", call.epoch.to_string())
                     .env("SURUS_LEADER", call.leader);
                 if call.waits {
@@ -139,20 +149,20 @@ impl Callbacks {
     fn replace(&mut self, action: Action, program: Program) {
         *lock(&self.queue) = Queue::default();
         let on_reload = action == Action::OnReload;
-        let lane = if on_reload { &mut self.reloading } else { &mut self.running };
-        let older = lane.take();
+        let slot = if on_reload { &mut self.reloading } else { &mut self.running };
+        let older = slot.take();
         // Abort immediately. Otherwise the old task could dequeue a newly queued callback, which
         // would then be killed with it.
         if let Some(older) = &older {
             older.abort();
         }
-        let ends = self.ends.clone();
-        *lane = Some(tokio::spawn(async move {
+        let last_results = self.last_results.clone();
+        *slot = Some(tokio::spawn(async move {
             if let Some(older) = older {
                 // The old process group has been killed when this returns.
                 let _ = older.await;
             }
-            run(action, program, &ends).await;
+            run(action, program, &last_results).await;
         }));
     }
 
@@ -162,17 +172,18 @@ impl Callbacks {
         let mut queue = lock(&self.queue);
         queue.waiting.retain(|(other, _)| *other != action);
         queue.waiting.push((action, program));
-        if std::mem::replace(&mut queue.is_served, true) {
+        if std::mem::replace(&mut queue.has_worker, true) {
             return;
         }
-        let (queue, older, patience) = (self.queue.clone(), self.running.take(), self.patience);
-        let ends = self.ends.clone();
+        let (queue, older, slow_threshold) =
+            (self.queue.clone(), self.running.take(), self.slow_threshold);
+        let last_results = self.last_results.clone();
         self.running = Some(tokio::spawn(async move {
             if let Some(older) = older {
                 let _ = older.await;
             }
             while let Some((action, program)) = next(&queue) {
-                run_in_turn(action, program, patience, &ends).await;
+                run_queued(action, program, slow_threshold, &last_results).await;
             }
         }));
     }
@@ -181,7 +192,7 @@ impl Callbacks {
 fn next(queue: &Mutex<Queue>) -> Option<(Action, Program)> {
     let mut queue = lock(queue);
     let first = (!queue.waiting.is_empty()).then(|| queue.waiting.remove(0));
-    queue.is_served = first.is_some();
+    queue.has_worker = first.is_some();
     first
 }
 
@@ -191,18 +202,23 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Drop for Callbacks {
     fn drop(&mut self) {
-        for lane in [&self.running, &self.reloading].into_iter().flatten() {
-            lane.abort();
+        for slot in [&self.running, &self.reloading].into_iter().flatten() {
+            slot.abort();
         }
     }
 }
 
 /// Runs a callback that later callbacks wait for, and logs one warning if it takes long.
-async fn run_in_turn(action: Action, program: Program, patience: Duration, ends: &Ends) {
-    let mut running = pin!(run(action, program, ends));
-    if tokio::time::timeout(patience, running.as_mut()).await.is_err() {
+async fn run_queued(
+    action: Action,
+    program: Program,
+    slow_threshold: Duration,
+    last_results: &LastResults,
+) {
+    let mut running = pin!(run(action, program, last_results));
+    if tokio::time::timeout(slow_threshold, running.as_mut()).await.is_err() {
         tracing::warn!(
-            "callback {} is still running after {patience:?}; later callbacks wait until it exits \
+            "callback {} is still running after {slow_threshold:?}; later callbacks wait until it exits \
              (postgresql.callbacks_mode: queue)",
             action.text()
         );
@@ -210,22 +226,22 @@ async fn run_in_turn(action: Action, program: Program, patience: Duration, ends:
     }
 }
 
-async fn run(action: Action, program: Program, ends: &Ends) {
-    let (name, begun) = (action.text(), Instant::now());
-    let ended = program.run_any(&mut |_, _| true).await;
-    let took = begun.elapsed();
-    let code = ended.as_ref().ok().map(|output| output.code);
+async fn run(action: Action, program: Program, last_results: &LastResults) {
+    let (name, started) = (action.text(), Instant::now());
+    let result = program.run_any(&mut |_, _| true).await;
+    let took = started.elapsed();
+    let code = result.as_ref().ok().map(|output| output.code);
     let took_ms = took.as_millis() as u64;
-    lock(ends).insert(name, Ended { at: clock::wall(), code, took_ms });
-    match ended {
+    lock(last_results).insert(name, CallbackResult { at: clock::wall(), code, took_ms });
+    match result {
         Ok(output) if output.code == 0 => {
-            let said = Some(&output.tail[..]).filter(|tail| !tail.is_empty());
-            let said = said.map(quoted).unwrap_or_default();
-            tracing::info!(?took, "callback {name} succeeded{said}");
+            let details = Some(&output.tail[..]).filter(|tail| !tail.is_empty());
+            let details = details.map(quoted).unwrap_or_default();
+            tracing::info!(?took, "callback {name} succeeded{details}");
         }
         Ok(output) => {
-            let said = quoted(&output.tail);
-            tracing::warn!(?took, "callback {name} ended with exit code {}{said}", output.code);
+            let details = quoted(&output.tail);
+            tracing::warn!(?took, "callback {name} ended with exit code {}{details}", output.code);
         }
         Err(error) => tracing::warn!(?took, "could not run callback {name}: {error}"),
     }
@@ -243,9 +259,10 @@ mod tests {
         let lines = tracing_subscriber::fmt().with_writer(log.reopen().expect("opened")).finish();
         let _logs = tracing::subscriber::set_default(lines);
         let mut callbacks = Callbacks::new(dir.path().to_owned(), None);
-        callbacks.patience = Duration::from_millis(20);
-        let until_named = "until grep -q 'still running'";
-        let slow = format!("sh -c \"{until_named} {}; do sleep 0.01; done\"", log.path().display());
+        callbacks.slow_threshold = Duration::from_millis(20);
+        let until_logged = "until grep -q 'still running'";
+        let slow =
+            format!("sh -c \"{until_logged} {}; do sleep 0.01; done\"", log.path().display());
         for (action, command) in [(Action::OnStart, &*slow), (Action::OnStop, "echo moved #3")] {
             let (role, scope, leader) = ("replica", "demo", "n1");
             callbacks.call(&Call { action, command, role, scope, epoch: 1, leader, waits: true });
@@ -253,14 +270,14 @@ mod tests {
         for running in callbacks.take_running() {
             running.await.expect("all callbacks have run");
         }
-        let told = std::fs::read_to_string(log.path()).expect("read");
+        let logged = std::fs::read_to_string(log.path()).expect("read");
         assert_eq!(
-            told.matches("callback on_start is still running after 20ms").count(),
+            logged.matches("callback on_start is still running after 20ms").count(),
             1,
-            "{told}"
+            "{logged}"
         );
-        assert!(told.contains("callback on_stop succeeded"), "{told}");
-        assert!(told.contains("moved #3 on_stop replica demo"), "{told}");
+        assert!(logged.contains("callback on_stop succeeded"), "{logged}");
+        assert!(logged.contains("moved #3 on_stop replica demo"), "{logged}");
     }
 
     /// The mode can change at any time. Obsolete callbacks must not run, and all later callbacks
@@ -268,7 +285,7 @@ mod tests {
     #[tokio::test]
     async fn replacing_callback_discards_queued_callbacks() {
         let dir = tempfile::tempdir().expect("a directory");
-        let note = dir.path().join("note");
+        let output_file = dir.path().join("note");
         let mut callbacks = Callbacks::new(dir.path().to_owned(), None);
         for (action, word, waits) in [
             (Action::OnStart, "one", true),
@@ -276,13 +293,13 @@ mod tests {
             (Action::OnRoleChange, "three", false),
             (Action::OnStart, "four", true),
         ] {
-            let command = &format!("sh -c 'echo {word} >> {}'", note.display());
+            let command = &format!("sh -c 'echo {word} >> {}'", output_file.display());
             let (role, scope, leader) = ("replica", "demo", "n1");
             callbacks.call(&Call { action, command, role, scope, epoch: 1, leader, waits });
         }
         for running in callbacks.take_running() {
             running.await.expect("all callbacks have run");
         }
-        assert_eq!(std::fs::read_to_string(&note).expect("written"), "three\nfour\n");
+        assert_eq!(std::fs::read_to_string(&output_file).expect("written"), "three\nfour\n");
     }
 }

@@ -23,7 +23,7 @@ use tokio::process::Command;
 
 use crate::log::redact;
 use crate::os::account::Account;
-use crate::os::environment::{clean_environment, without_other_logins};
+use crate::os::environment::{clean_environment, remove_libpq_overrides};
 use crate::os::procfs;
 use group::{Group, watch};
 use surus_pure::config::command_words;
@@ -65,14 +65,14 @@ impl Program {
 
     /// Creates a command by splitting a command line with shell quoting rules, without running a
     /// shell.
-    pub fn from_words(
+    pub fn from_command_line(
         command: &str,
         mark: &Path,
         run_as: Option<&Account>,
     ) -> Result<Program, Problem> {
         let open_quote = || {
-            let told = redact::shown(command).unwrap_or_default();
-            format!("`{told}` has an unterminated quote; add the closing quote")
+            let redacted = redact::redact(command).unwrap_or_default();
+            format!("`{redacted}` has an unterminated quote; add the closing quote")
         };
         let mut words = command_words(command).ok_or_else(open_quote)?.into_iter();
         let first = words.next().ok_or("the command is empty; specify a program")?;
@@ -106,7 +106,7 @@ impl Program {
 
     /// Lets background processes keep running after the command has exited on its own. They are
     /// still killed if the command itself is killed.
-    pub fn leaves_background(mut self) -> Program {
+    pub fn allow_background_processes(mut self) -> Program {
         self.mark = None;
         self
     }
@@ -127,18 +127,18 @@ impl Program {
     /// for in PATH.
     pub fn missing(&self) -> Option<String> {
         use std::os::unix::fs::PermissionsExt;
-        let runs = |path: &Path| {
+        let is_executable = |path: &Path| {
             let meta = std::fs::metadata(path);
             meta.is_ok_and(|meta| meta.is_file() && meta.permissions().mode() & 0o111 != 0)
         };
         let program = Path::new(&self.argv[0]);
         let found = if program.components().count() > 1 {
-            runs(program)
+            is_executable(program)
         } else {
             let path = std::env::var_os("PATH").unwrap_or_default();
-            std::env::split_paths(&path).any(|dir| runs(&dir.join(program)))
+            std::env::split_paths(&path).any(|dir| is_executable(&dir.join(program)))
         };
-        (!found).then(|| self.shown())
+        (!found).then(|| self.display_path())
     }
 
     /// Returns the program's file name, for use in messages.
@@ -162,28 +162,30 @@ impl Program {
     /// Like [`Program::run_with`], but a non-zero exit code is not an error.
     pub async fn run_any(self, on_line: OnLine<'_>) -> Result<Output, Problem> {
         let (name, timeout) = (self.name(), self.timeout);
-        let mut child =
-            self.command().spawn().context(format_args!("could not start {}", self.shown()))?;
+        let mut child = self
+            .command()
+            .spawn()
+            .context(format_args!("could not start {}", self.display_path()))?;
         let mut group = Group::of(&child, self.mark.is_none());
         let mut output = Output::default();
         let work = watch(&mut child, &mut group, &mut output, on_line);
-        let ended = match timeout {
+        let result = match timeout {
             None => work.await,
             Some(limit) => match tokio::time::timeout(limit, work).await {
-                Ok(ended) => ended,
+                Ok(result) => result,
                 Err(_) => {
                     drop(group);
-                    let said = quoted(&output.tail);
-                    return Err(problem!("{name} did not end within {limit:?}{said}"));
+                    let details = quoted(&output.tail);
+                    return Err(problem!("{name} did not end within {limit:?}{details}"));
                 }
             },
         };
-        let status = ended.context(format_args!("could not wait for {name}"))?;
+        let status = result.context(format_args!("could not wait for {name}"))?;
         output.code = code(status);
         Ok(output)
     }
 
-    fn shown(&self) -> String {
+    fn display_path(&self) -> String {
         PathBuf::from(&self.argv[0]).display().to_string()
     }
 
@@ -202,10 +204,10 @@ impl Program {
         // inherits the daemon's locale.
         command.env("LANGUAGE", "en");
         if self.env.iter().any(|(name, _)| name == "PGPASSFILE") {
-            without_other_logins(command.as_std_mut());
+            remove_libpq_overrides(command.as_std_mut());
         }
         if let Some(mark) = &self.mark {
-            command.env(procfs::MARK, mark).env(procfs::LIFE, procfs::this_life());
+            command.env(procfs::OPERATION_VARIABLE, mark).env(procfs::RUN_ID, procfs::run_id());
         }
         command.envs(self.env.iter().map(|(name, value)| (name, value)));
         let (run_as, parent) = (self.run_as.clone(), rustix::process::getpid());

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use super::initdb::option_name;
-use super::progress::{CopyProgress, Meter, News, OnNews};
+use super::progress::{CopyEvent, CopyProgress, OnCopyEvent, ThroughputMeter};
 use crate::os::procfs::blocking;
 use crate::postgres::datadir::external_dirs;
 use crate::postgres::datadir::inspect::{COPIED, Presence};
@@ -18,9 +18,9 @@ use surus_pure::postgres::version::Feature;
 use surus_pure::problem::{Problem, problem};
 
 /// Time for which the verification of a copy is retried if the copy cannot be inspected.
-const LOOK_MAX: Duration = Duration::from_secs(60);
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval between those retries.
-const LOOK_PAUSE: Duration = Duration::from_millis(500);
+const VERIFY_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The server to copy from.
 #[derive(Clone, Debug, Default)]
@@ -54,12 +54,12 @@ impl Server {
         &self,
         from: &Remote,
         options: &[String],
-        on_news: OnNews<'_>,
+        on_event: OnCopyEvent<'_>,
     ) -> Result<(), Problem> {
         let options = self.basebackup_options(options).await?;
         self.write_passfile(&from.passfile).await?;
-        let target = self.begin_fill("basebackup").await?;
-        let options = self.with_own_waldir(options).await?;
+        let target = self.begin_populate("basebackup").await?;
+        let options = self.with_previous_waldir(options).await?;
         let mut program = self
             .tool("pg_basebackup")
             .arg(format!("--pgdata={}", target.path.display()))
@@ -69,19 +69,23 @@ impl Server {
         if let Some((name, path)) = self.passfile_env(&from.passfile) {
             program = program.env(name, path);
         }
-        let (server, there, major) = (self.clone(), from.tablespaces.clone(), self.major().await?);
+        let (server, locations, major) =
+            (self.clone(), from.tablespaces.clone(), self.major().await?);
         let mapped_by = options.clone();
-        blocking(move || server.note_tablespaces(&there, &mapped_by, major)).await??;
-        let mut meter = Meter::default();
+        blocking(move || server.record_tablespaces(&locations, &mapped_by, major)).await??;
+        let mut meter = ThroughputMeter::default();
         let copied = program
             .run_with(&mut |stream, line| match basebackup_progress::parse(line) {
-                Some(seen) if stream == Stream::Stderr => {
-                    let read = meter.read(seen.bytes_done, seen.bytes_total);
-                    on_news(News::Bytes(CopyProgress { is_received: seen.is_received(), ..read }));
+                Some(reported) if stream == Stream::Stderr => {
+                    let read = meter.read(reported.bytes_done, reported.bytes_total);
+                    on_event(CopyEvent::Bytes(CopyProgress {
+                        is_received: reported.is_received(),
+                        ..read
+                    }));
                     false
                 }
                 _ => {
-                    on_news(News::Said(line.to_owned()));
+                    on_event(CopyEvent::Said(line.to_owned()));
                     true
                 }
             })
@@ -92,7 +96,7 @@ impl Server {
                 // Do this first. The tablespaces are now reachable through symlinks, and a stale
                 // record would get them removed later.
                 blocking(move || server.forget_tablespaces()).await??;
-                self.end_copy(target).await
+                self.finish_copy(target).await
             }
             Err(problem) => {
                 if problem.to_string().contains("is not empty") {
@@ -116,19 +120,23 @@ impl Server {
     /// Fails if `waldir` contains anything other than the WAL of the data directory being replaced,
     /// of a manually emptied data directory, or of an interrupted base backup.
     fn waldir_is_free(&self, waldir: &Path) -> Result<(), Problem> {
-        let held = self.files().entries(waldir)?;
+        let entries = self.files().entries(waldir)?;
         let real = self.files().at(waldir, || std::fs::canonicalize(waldir)).unwrap_or_default();
-        let mut outside = external_dirs::outside(self.files(), &self.data_dir, None)?;
-        outside.extend(external_dirs::outside(self.files(), &self.data_dir.join(STAGING), None)?);
+        let mut outside = external_dirs::external_dirs(self.files(), &self.data_dir, None)?;
+        outside.extend(external_dirs::external_dirs(
+            self.files(),
+            &self.data_dir.join(STAGING),
+            None,
+        )?);
         let ours = outside.iter().find(|outside| outside.wal && outside.target == real);
         let left = self.left_behind()?;
-        let strange = held.iter().find(|path| {
+        let foreign = entries.iter().find(|path| {
             let name = path.file_name().unwrap_or_default();
             let is_ours =
                 ours.is_some_and(|ours| ours.ours.iter().any(|own| own.file_name() == Some(name)));
             !is_ours && !left.contains(&real.join(name))
         });
-        match strange {
+        match foreign {
             None => Ok(()),
             Some(path) => Err(problem!(
                 "postgresql.basebackup: waldir {} is not empty (it contains {}); empty it or \
@@ -181,7 +189,7 @@ impl Server {
         &self,
         call: &Call<'_>,
         from: &Remote,
-        on_news: OnNews<'_>,
+        on_event: OnCopyEvent<'_>,
     ) -> Result<Output, Problem> {
         self.write_passfile(&from.passfile).await?;
         let mut program = self.script(call.command)?.args(call.arguments.clone());
@@ -193,29 +201,29 @@ impl Server {
         }
         if call.keep_data {
             let server = self.clone();
-            blocking(move || server.keeps_nothing_inside()).await??;
+            blocking(move || server.check_no_moved_aside_inside()).await??;
         }
-        self.keep_tls_files().await;
+        self.save_tls_files().await;
         let absent = self.data_dir_is_left_absent(call.keep_data).await?;
         let target = self.begin_restore(call.name).await?;
         if call.keep_data {
             // A killed server may have left its lock file, which tools would mistake for a running
             // server.
             let server = self.clone();
-            blocking(move || server.remove_dead_lock()).await??;
+            blocking(move || server.remove_stale_pid_file()).await??;
         }
-        let ended = program
+        let result = program
             .run_with(&mut |_, line| {
-                on_news(News::Said(line.to_owned()));
+                on_event(CopyEvent::Said(line.to_owned()));
                 true
             })
             .await;
-        if ended.is_err() {
+        if result.is_err() {
             self.make_absent_data_dir().await;
         }
-        let output = ended?;
-        self.take_over_made(absent).await?;
-        self.restore_ended(target, COPIED.to_owned()).await?;
+        let output = result?;
+        self.adopt_created_dir(absent).await?;
+        self.finish_restore(target, COPIED.to_owned()).await?;
         Ok(output)
     }
 
@@ -223,7 +231,7 @@ impl Server {
     /// Otherwise prepares the directory for PostgreSQL. That is the case if the directory exists,
     /// the PostgreSQL OS user cannot create it, or the method reuses existing data (`keep_data`).
     async fn data_dir_is_left_absent(&self, keep_data: bool) -> Result<bool, Problem> {
-        let absent = !keep_data && !self.files().is_there(&self.data_dir)?;
+        let absent = !keep_data && !self.files().exists(&self.data_dir)?;
         let parent = self.data_dir.parent().unwrap_or(Path::new("/"));
         if absent && self.may_write(parent).await {
             return Ok(true);
@@ -239,7 +247,7 @@ impl Server {
 
     /// Gives the directory that the method created the owner and mode that PostgreSQL requires.
     /// Fails if the method created a symlink instead.
-    async fn take_over_made(&self, absent: bool) -> Result<(), Problem> {
+    async fn adopt_created_dir(&self, absent: bool) -> Result<(), Problem> {
         if absent && self.data_dir.is_symlink() {
             return Err(problem!(
                 "{} became a symbolic link during replica creation; create the link beforehand so \
@@ -248,14 +256,14 @@ impl Server {
             ));
         }
         let server = self.clone();
-        blocking(move || match server.files().is_there(&server.data_dir)? {
+        blocking(move || match server.files().exists(&server.data_dir)? {
             true => make_data_dir(&server.data_dir, server.run_as.as_ref()),
             false => Ok(()), // the result is verified later
         })
         .await?
     }
 
-    fn remove_dead_lock(&self) -> Result<(), Problem> {
+    fn remove_stale_pid_file(&self) -> Result<(), Problem> {
         match self.presence()? {
             Presence { postmaster: None, others } if others.is_empty() => {
                 self.files().remove(&self.data_dir.join("postmaster.pid"))
@@ -266,11 +274,11 @@ impl Server {
 
     async fn is_empty_now(&self) -> Result<bool, Problem> {
         let server = self.clone();
-        let look = move || {
+        let check = move || {
             server.refuse_missing_disk()?;
             server.files().is_empty(&server.data_dir)
         };
-        blocking(look).await?
+        blocking(check).await?
     }
 
     /// Checks that the directory contains a cluster with the version of the binaries and, if given,
@@ -279,14 +287,14 @@ impl Server {
     /// If the copy cannot be inspected, the check is retried for a while, because a failure
     /// discards a copy that may have taken hours.
     pub async fn verify_copy(&self, system_identifier: Option<&str>) -> Result<String, Problem> {
-        let begun = Instant::now();
+        let started = Instant::now();
         loop {
-            match self.judge_copy(system_identifier).await {
-                Err(problem) if begun.elapsed() < LOOK_MAX => {
+            match self.try_verify_copy(system_identifier).await {
+                Err(problem) if started.elapsed() < VERIFY_TIMEOUT => {
                     tracing::warn!(%problem, "could not verify the copy; retrying");
-                    tokio::time::sleep(LOOK_PAUSE).await;
+                    tokio::time::sleep(VERIFY_RETRY_INTERVAL).await;
                 }
-                judged => return judged?,
+                verdict => return verdict?,
             }
         }
     }
@@ -296,7 +304,7 @@ impl Server {
     /// # Errors
     /// Returns an error if the copy cannot be inspected now, which implies nothing about its
     /// validity.
-    async fn judge_copy(
+    async fn try_verify_copy(
         &self,
         system_identifier: Option<&str>,
     ) -> Result<Result<String, Problem>, Problem> {
@@ -310,7 +318,7 @@ impl Server {
                 version.trim()
             )));
         }
-        let control = match self.look_at_control().await? {
+        let control = match self.read_control().await? {
             Ok(control) => control,
             Err(problem) => return Ok(Err(problem)),
         };
@@ -335,7 +343,7 @@ impl Server {
     async fn recoverable(&self, control: &Control) -> Result<Result<(), Problem>, Problem> {
         let server = self.clone();
         let (fresh, label) = blocking(move || {
-            let label = server.files().is_there(&server.data_dir.join("backup_label"))?;
+            let label = server.files().exists(&server.data_dir.join("backup_label"))?;
             Ok::<_, Problem>((server.unfinished()?.as_deref() == Some(COPIED), label))
         })
         .await??;

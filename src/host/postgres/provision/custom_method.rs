@@ -15,7 +15,7 @@ pub struct MethodCall<'a> {
 }
 
 /// Keys that Surus itself interprets. They are not passed to a method that sets `no_params`.
-const OURS: [&str; 3] = ["no_params", "no_leader", "keep_data"];
+const INTERNAL_KEYS: [&str; 3] = ["no_params", "no_leader", "keep_data"];
 
 /// Returns the method's `command`, or its name if no command is configured.
 pub fn command(method: &ReplicaMethod) -> &str {
@@ -29,7 +29,9 @@ pub fn arguments(method: &ReplicaMethod, call: &MethodCall<'_>) -> Vec<String> {
     let mut pairs: Vec<(String, String)> = method
         .extra
         .iter()
-        .filter(|(key, _)| key != "command" && !(method.no_params && OURS.contains(&key.as_str())))
+        .filter(|(key, _)| {
+            key != "command" && !(method.no_params && INTERNAL_KEYS.contains(&key.as_str()))
+        })
         .cloned()
         .collect();
     if !method.no_params {

@@ -6,7 +6,7 @@
 //! marker, the files belong to the operator and are kept.
 use std::fs;
 
-use crate::os::procfs::beside;
+use crate::os::procfs::with_suffix;
 use crate::postgres::Server;
 use surus_pure::problem::{Problem, ResultExt};
 
@@ -16,25 +16,25 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if the files cannot be checked or renamed.
-    pub(crate) fn set_made_conf_aside(&self) -> Result<(), Problem> {
+    pub(crate) fn move_generated_conf_aside(&self) -> Result<(), Problem> {
         let (files, dir) = (self.files(), self.config_dir());
         if dir.starts_with(&self.data_dir) {
             return Ok(());
         }
         let names = [format!("{}.conf", self.conf_name), self.base_conf()];
         let rules = ["pg_hba.conf", "pg_ident.conf"].map(str::to_owned);
-        let mut left = Vec::new();
+        let mut existing = Vec::new();
         for path in names.into_iter().chain(rules).map(|name| dir.join(name)) {
-            if files.is_there(&path)? {
-                left.push(path);
+            if files.exists(&path)? {
+                existing.push(path);
             }
         }
-        let note = self.state_dir.join("conf.made");
-        if !files.is_there(&note)? {
-            return if left.is_empty() { files.write_note(&note, "") } else { Ok(()) };
+        let marker = self.state_dir.join("conf.made");
+        if !files.exists(&marker)? {
+            return if existing.is_empty() { files.write_state_file(&marker, "") } else { Ok(()) };
         }
-        for path in left {
-            let aside = beside(&path, ".failed");
+        for path in existing {
+            let aside = with_suffix(&path, ".failed");
             tracing::info!(aside = %aside.display(), "moving aside a configuration file from the failed bootstrap attempt");
             let moved = files.at(&path, || fs::rename(&path, &aside));
             moved.context(format_args!("could not rename {}", path.display()))?;
@@ -46,15 +46,15 @@ impl Server {
     /// file that the operator adds afterwards is kept. This call blocks.
     ///
     /// # Errors
-    /// See [`Server::set_made_conf_aside`].
-    pub(crate) fn clear_made_conf(&self) -> Result<(), Problem> {
-        self.set_made_conf_aside()?;
-        self.keep_made_conf()
+    /// See [`Server::move_generated_conf_aside`].
+    pub(crate) fn clear_generated_conf(&self) -> Result<(), Problem> {
+        self.move_generated_conf_aside()?;
+        self.keep_generated_conf()
     }
 
     /// Removes the marker, after which the files belong to the cluster or the operator. This call
     /// blocks.
-    pub(crate) fn keep_made_conf(&self) -> Result<(), Problem> {
+    pub(crate) fn keep_generated_conf(&self) -> Result<(), Problem> {
         self.files().remove(&self.state_dir.join("conf.made"))
     }
 }

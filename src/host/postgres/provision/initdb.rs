@@ -14,12 +14,12 @@ use surus_pure::postgres::conninfo::conninfo;
 use surus_pure::problem::{Problem, problem};
 
 /// Environment variable that tags all processes started by one run of a bootstrap method.
-const WORK: &str = "SURUS_WORK";
+const PROCESS_TAG_VARIABLE: &str = "SURUS_WORK";
 /// PGOPTIONS for post_bootstrap. A script that loads data must not wait for standbys that do not
 /// exist yet, and must be able to write regardless of the cluster's session defaults.
 pub const POST_BOOTSTRAP_OPTIONS: &str =
     "-c synchronous_commit=local -c statement_timeout=0 -c default_transaction_read_only=off";
-const CHILDREN_END: Duration = Duration::from_secs(10);
+const CHILD_EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Server {
     /// Creates an empty cluster in an empty data directory. The cluster is treated as unfinished
@@ -41,13 +41,13 @@ impl Server {
             }
         }
         let bootstrap_marker = BootstrapMarker::of_initdb();
-        let target = self.begin_fill(&bootstrap_marker.text()).await?;
+        let target = self.begin_populate(&bootstrap_marker.text()).await?;
         let mut program = self.initdb_program().args(initdb_arguments(options, superuser));
         if let Some(password) = password {
             program = program.secret_arg("pwfile", &format!("{}\n", password.0))?;
         }
         let output = program.arg("-D").arg(&target.path).run().await?;
-        self.fill_ended(target, bootstrap_marker.at(Phase::Restored).text()).await?;
+        self.finish_populate(target, bootstrap_marker.at(Phase::Restored).text()).await?;
         Ok(output)
     }
 
@@ -77,22 +77,26 @@ impl Server {
         scope: &str,
     ) -> Result<Output, Problem> {
         let bootstrap_marker = BootstrapMarker::of_method(method);
-        let word = format!("bootstrap {}", self.data_dir.display());
-        let program = self.script(&method.command)?.env(WORK, &word);
-        end_carriers(&word).await?;
-        let absent = !self.files().is_there(&self.data_dir)?;
+        let tag = format!("bootstrap {}", self.data_dir.display());
+        let program = self.script(&method.command)?.env(PROCESS_TAG_VARIABLE, &tag);
+        kill_tagged_processes(&tag).await?;
+        let absent = !self.files().exists(&self.data_dir)?;
         let target = self.begin_restore(&bootstrap_marker.text()).await?;
         let server = self.clone();
-        self.held.changing(move || server.set_made_conf_aside()).await??;
-        let ended = program.args(bootstrap_arguments(method, scope, &self.data_dir)).run().await;
-        end_carriers(&word).await?;
-        if ended.is_err() {
+        self.held.changing(move || server.move_generated_conf_aside()).await??;
+        let result = program.args(bootstrap_arguments(method, scope, &self.data_dir)).run().await;
+        kill_tagged_processes(&tag).await?;
+        if result.is_err() {
             self.make_absent_data_dir().await;
             let server = self.clone();
             // If this fails, the next attempt cleans up.
-            self.held.changing(move || server.clear_made_conf()).await.and_then(|done| done).ok();
+            self.held
+                .changing(move || server.clear_generated_conf())
+                .await
+                .and_then(|done| done)
+                .ok();
         }
-        let output = ended?;
+        let output = result?;
         if absent && self.data_dir.is_symlink() {
             // The guard identifies the server by its working directory.
             return Err(problem!(
@@ -101,7 +105,7 @@ impl Server {
                 self.data_dir.display()
             ));
         }
-        self.restore_ended(target, bootstrap_marker.at(Phase::Restored).text()).await?;
+        self.finish_restore(target, bootstrap_marker.at(Phase::Restored).text()).await?;
         Ok(output)
     }
 
@@ -113,7 +117,7 @@ impl Server {
         dsn: &str,
         passfile: &str,
     ) -> Result<Output, Problem> {
-        let _lent = self.lend_passfile(passfile).await?;
+        let _lent = self.add_temporary_passwords(passfile).await?;
         let mut program = self.script(command)?.arg(dsn).env("PGOPTIONS", POST_BOOTSTRAP_OPTIONS);
         if let Some((name, path)) = self.passfile_env(passfile) {
             program = program.env(name, path);
@@ -165,7 +169,7 @@ impl Server {
     ///
     /// Returns `to` unchanged if `verify-full` is not in effect or psql cannot connect under any
     /// name. `passfile` returns the password file lines for a connection.
-    pub async fn certified(
+    pub async fn with_verified_host(
         &self,
         to: Connection,
         passfile: impl Fn(&Connection) -> String,
@@ -180,17 +184,17 @@ impl Server {
             options.push(("hostaddr".to_owned(), address.ip().to_string()));
             Connection { host: host.to_owned(), options, ..to.clone() }
         };
-        let others = std::iter::once("localhost").chain(to.public_host.as_deref());
-        for one in std::iter::once(to.clone()).chain(others.map(named)) {
-            if self.lets_in(&one, &passfile(&one)).await {
-                return one;
+        let other_names = std::iter::once("localhost").chain(to.public_host.as_deref());
+        for candidate in std::iter::once(to.clone()).chain(other_names.map(named)) {
+            if self.can_connect(&candidate, &passfile(&candidate)).await {
+                return candidate;
             }
         }
         to
     }
 
-    async fn lets_in(&self, to: &Connection, passfile: &str) -> bool {
-        let Ok(_lent) = self.lend_passfile(passfile).await else { return false };
+    async fn can_connect(&self, to: &Connection, passfile: &str) -> bool {
+        let Ok(_lent) = self.add_temporary_passwords(passfile).await else { return false };
         let mut psql = self.tool("psql").args(["-X", "-w", "-c", "SELECT 1", "-d"]);
         if let Some((name, path)) = self.passfile_env(passfile) {
             psql = psql.env(name, path);
@@ -200,9 +204,10 @@ impl Server {
 }
 
 /// Kills processes of the bootstrap method that left its process group and might continue to write.
-async fn end_carriers(word: &str) -> Result<usize, Problem> {
-    let left = format!("{WORK}={word}");
-    blocking(move || kill_all(|| procfs::carriers(&left), false, CHILDREN_END)).await?
+async fn kill_tagged_processes(tag: &str) -> Result<usize, Problem> {
+    let variable = format!("{PROCESS_TAG_VARIABLE}={tag}");
+    blocking(move || kill_all(|| procfs::processes_with_env(&variable), false, CHILD_EXIT_TIMEOUT))
+        .await?
 }
 
 /// Returns the arguments of a custom method: `--scope` and `--datadir` unless `no_params` is set,

@@ -5,7 +5,7 @@ use super::basebackup::Remote;
 use super::initdb::option_name;
 use crate::os::procfs::{parent, pids, read, start_ticks};
 use crate::postgres::conf::files::Signal;
-use crate::postgres::datadir::staging::flush_reports_losses;
+use crate::postgres::datadir::staging::syncfs_reports_errors;
 use crate::postgres::process::command::Program;
 use crate::postgres::recovery::restore_command::Run;
 use crate::postgres::{Server, TOOL_TIMEOUT};
@@ -47,18 +47,18 @@ impl Server {
         options: &[String],
     ) -> Result<Program, Problem> {
         self.check_rewind_options(options).await?;
-        self.keep_own().await;
-        let missing_wal = self.missing_wal().await?;
+        self.save_local_files().await;
+        let archive_options = self.archive_options().await?;
         self.write_passfile(&from.passfile).await?;
         // pg_rewind would sync each file separately, which takes seconds on a busy disk.
-        let flushes = flush_reports_losses();
+        let uses_syncfs = syncfs_reports_errors();
         let mut program = self
             .tool("pg_rewind")
             .arg(format!("--target-pgdata={}", self.data_dir.display()))
             .arg(format!("--source-server={}", from.conninfo))
             .arg("--progress")
-            .args(flushes.then_some("--no-sync"))
-            .args(options.iter().cloned().chain(missing_wal));
+            .args(uses_syncfs.then_some("--no-sync"))
+            .args(options.iter().cloned().chain(archive_options));
         if let Some((name, path)) = self.passfile_env(&from.passfile) {
             program = program.env(name, path);
         }
@@ -73,7 +73,7 @@ impl Server {
     /// # Errors
     /// See [`Server::rewind`].
     pub async fn rewind_by(&self, program: Program, restore_max: Duration) -> Result<(), Problem> {
-        let (control, flushes) = (self.control().await?, flush_reports_losses());
+        let (control, uses_syncfs) = (self.control().await?, syncfs_reports_errors());
         let crashed = !control.clean();
         // Crash recovery appends WAL that no other member has, so the server cannot follow any
         // leader until it is rewound.
@@ -81,31 +81,31 @@ impl Server {
         let server = self.clone();
         self.held.changing(move || server.prepare_rewind(crashed, was_standby)).await??;
         if crashed {
-            self.recover_alone().await?;
+            self.recover_single_user().await?;
         }
         let server = self.clone();
         let begin = move || server.make_writable().and_then(|()| server.mark_unfinished("rewind"));
         self.held.changing(begin).await??;
-        let mut changing = false;
+        let mut has_modified = false;
         let mut on_line = |_, line: &str| {
-            changing |= line.contains(FIRST_CHANGE);
+            has_modified |= line.contains(FIRST_CHANGE);
             !line.contains(" kB (")
         };
-        let mut ended = tokio::select! {
-            ended = program.run_with(&mut on_line) => ended.map(|_| ()),
-            _ = self.hangs(restore_max, Server::child_of_rewind) => Err(problem!(
+        let mut result = tokio::select! {
+            result = program.run_with(&mut on_line) => result.map(|_| ()),
+            _ = self.wait_for_hang(restore_max, Server::child_of_rewind) => Err(problem!(
                 "pg_rewind needs WAL from the archive, but restore_command did not finish within \
                  {restore_max:?}"
             )),
         };
-        if flushes && ended.is_ok() {
-            ended = self.flush().await;
+        if uses_syncfs && result.is_ok() {
+            result = self.flush().await;
         }
-        if ended.is_ok() || !changing && !was_standby {
+        if result.is_ok() || !has_modified && !was_standby {
             let server = self.clone();
             self.held.changing(move || server.mark_finished()).await??;
         }
-        ended
+        result
     }
 
     async fn check_rewind_options(&self, options: &[String]) -> Result<(), Problem> {
@@ -124,13 +124,13 @@ impl Server {
     /// Returns the restore_command process that pg_rewind is waiting for, if any.
     fn child_of_rewind(&self) -> Result<Option<Run>, Problem> {
         let target = format!("--target-pgdata={}", self.data_dir.display());
-        let words = |pid| Ok::<_, Problem>(read(pid, "cmdline")?.unwrap_or_default());
+        let cmdline = |pid| Ok::<_, Problem>(read(pid, "cmdline")?.unwrap_or_default());
         let is_rewind =
-            |words: &[u8]| words.split(|byte| *byte == 0).any(|word| word == target.as_bytes());
+            |cmdline: &[u8]| cmdline.split(|byte| *byte == 0).any(|arg| arg == target.as_bytes());
         for pid in pids()? {
             let Some(parent) = parent(pid)? else { continue };
-            if is_rewind(&words(parent)?) {
-                return Ok(start_ticks(pid)?.map(|begun| (pid, begun)));
+            if is_rewind(&cmdline(parent)?) {
+                return Ok(start_ticks(pid)?.map(|started| (pid, started)));
             }
         }
         Ok(None)
@@ -139,16 +139,17 @@ impl Server {
     /// Returns the options that make pg_rewind fetch missing WAL with restore_command, if one is
     /// configured. Before PostgreSQL 15, pg_rewind only reads the configuration in the data
     /// directory.
-    async fn missing_wal(&self) -> Result<Vec<String>, Problem> {
+    async fn archive_options(&self) -> Result<Vec<String>, Problem> {
         let named = self.version().await?.has(Feature::REWIND_CONFIG_FILE);
         if !named && self.conf_argument().is_some() {
             return Ok(Vec::new());
         }
         let file = self.conf_file().display().to_string();
         let data_dir = self.data_dir.display().to_string();
-        let ask = ["-D", &data_dir, "-C", "restore_command", "-c", &format!("config_file={file}")];
-        let answer = self.tool("postgres").args(ask).timeout(TOOL_TIMEOUT).run().await?.stdout;
-        if answer.trim().is_empty() {
+        let args = ["-D", &data_dir, "-C", "restore_command", "-c", &format!("config_file={file}")];
+        let restore_command =
+            self.tool("postgres").args(args).timeout(TOOL_TIMEOUT).run().await?.stdout;
+        if restore_command.trim().is_empty() {
             return Ok(Vec::new());
         }
         let own_file = named.then(|| format!("--config-file={file}"));
@@ -161,26 +162,26 @@ impl Server {
                 "PostgreSQL is running as process {pid}; stop it before rewinding"
             ));
         }
-        self.refuse_alone()?;
+        self.refuse_single_user()?;
         if let Some(work) = self.unfinished()? {
             return Err(problem!(
                 "cannot rewind after an unfinished {work}; reinitialize this member"
             ));
         }
-        if self.files().is_there(&self.data_dir.join("backup_label"))? {
+        if self.files().exists(&self.data_dir.join("backup_label"))? {
             return Err("cannot rewind: the data directory contains a backup_label, so it is an \
                  unrecovered backup that needs its primary's WAL instead of crash recovery; \
                  reinitialize this member"
                 .into());
         }
-        self.keeps_nothing_inside()?;
+        self.check_no_moved_aside_inside()?;
         self.ensure_exclusive_blocking()?;
-        self.end_orphans()?;
+        self.kill_orphans()?;
         if was_standby {
             self.mark_unfinished("rewind")?;
         }
         if crashed {
-            self.close_to_others("");
+            self.restrict_permissions("");
             // Crash recovery runs first, and PostgreSQL refuses to run it while a signal file
             // exists.
             self.write_signal(Signal::None)?;
@@ -204,8 +205,8 @@ mod tests {
         let server = with_programs(dir.path(), &[("pg_rewind", help)]);
         let is_refused = async |option: &str| {
             let (from, options) = (Remote::default(), [option.to_owned()]);
-            let ended = server.rewind(&from, &options, Duration::ZERO).await;
-            ended.expect_err("there is no cluster").says("cannot be given")
+            let result = server.rewind(&from, &options, Duration::ZERO).await;
+            result.expect_err("there is no cluster").says("cannot be given")
         };
         assert!(is_refused("--target-pgdata=/x").await && is_refused("--no-snyc").await);
         assert!(!is_refused("--no-sync").await);
@@ -241,7 +242,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let prepared = || server.prepare_rewind(true, false);
-        for (left, why) in [
+        for (left, reason) in [
             ("data/backup_label", "contains a backup_label"),
             ("data.surus-incomplete", "an unfinished copy"),
             ("data/.surus-aside/pgsql_tmp.data.failed", "was moved aside"),
@@ -251,21 +252,21 @@ mod tests {
             std::fs::create_dir_all(path.parent().expect("the path has a parent")).expect("mkdir");
             std::fs::write(&path, "copy\n").expect("written");
             let refused = prepared().expect_err(left);
-            assert!(refused.says(why), "{refused}");
+            assert!(refused.says(reason), "{refused}");
             std::fs::remove_file(&path).expect("the file exists");
         }
         let running = Process::start(&server, "postgres", "");
-        assert!(prepared().is_err_and(|why| why.says("stop it before rewinding")));
+        assert!(prepared().is_err_and(|reason| reason.says("stop it before rewinding")));
         drop(running);
         let mut orphan = Process::start(&server, "postgres: demo: checkpointer", "");
         assert_eq!(prepared(), Ok(()));
-        assert!(!orphan.runs(), "the orphan would write concurrently with pg_rewind");
+        assert!(!orphan.is_running(), "the orphan would write concurrently with pg_rewind");
     }
 
     /// WAL that is missing locally may be in the archive.
     #[tokio::test]
     async fn pg_rewind_uses_archive_if_it_can_read_the_config() {
-        let told = async |major: u32, is_elsewhere: bool, command: &str| {
+        let options_for = async |major: u32, is_elsewhere: bool, command: &str| {
             let dir = tempfile::tempdir().expect("a directory");
             let script = format!(
                 "test $1 = --version && echo 'postgres (PostgreSQL) {major}.1' || echo '{command}'"
@@ -273,47 +274,54 @@ mod tests {
             let server = with_programs(dir.path(), &[("postgres", script.as_str())]);
             let config_dir = is_elsewhere.then(|| dir.path().join("etc"));
             let options = Server { config_dir, ..server }
-                .missing_wal()
+                .archive_options()
                 .await
                 .expect("postgres reports the setting");
             let name = |option: &String| option_name(option).to_owned();
             options.iter().map(name).collect::<Vec<_>>()
         };
         let (wal, file) = ("restore-target-wal", "config-file");
-        assert_eq!(told(15, true, "cp").await, [wal, file]);
-        assert_eq!(told(15, false, "cp").await, [wal, file]);
-        assert_eq!(told(14, false, "cp").await, [wal]);
-        assert!(told(14, true, "cp").await.is_empty() && told(15, true, "").await.is_empty());
+        assert_eq!(options_for(15, true, "cp").await, [wal, file]);
+        assert_eq!(options_for(15, false, "cp").await, [wal, file]);
+        assert_eq!(options_for(14, false, "cp").await, [wal]);
+        assert!(
+            options_for(14, true, "cp").await.is_empty()
+                && options_for(15, true, "").await.is_empty()
+        );
     }
 
     /// Otherwise the source would terminate the idle session on every attempt while pg_rewind reads
     /// a long local history.
     #[tokio::test]
     async fn pg_rewind_disables_idle_session_timeout() {
-        let is_told = async |major: u32| {
+        let disables_timeout = async |major: u32| {
             let dir = tempfile::tempdir().expect("a directory");
             let control = control_data("shut down");
-            let tells = format!("test $1 != --version || echo 'postgres (PostgreSQL) {major}.1'");
+            let version_script =
+                format!("test $1 != --version || echo 'postgres (PostgreSQL) {major}.1'");
             let programs = [
-                ("postgres", tells.as_str()),
+                ("postgres", version_script.as_str()),
                 ("pg_controldata", control.as_str()),
                 ("pg_rewind", "test $1 = --help && exit; echo \"$PGOPTIONS\" >&2; exit 1"),
             ];
             let server = with_programs(dir.path(), &programs);
-            let ended = server.rewind(&Remote::default(), &[], Duration::from_secs(60)).await;
-            let said = ended.expect_err("pg_rewind fails");
-            assert!(said.says("-c statement_timeout=0"), "{said}");
-            said.says(" -c idle_session_timeout=0")
+            let result = server.rewind(&Remote::default(), &[], Duration::from_secs(60)).await;
+            let message = result.expect_err("pg_rewind fails");
+            assert!(message.says("-c statement_timeout=0"), "{message}");
+            message.says(" -c idle_session_timeout=0")
         };
-        assert!(is_told(14).await);
-        assert!(!is_told(13).await, "PostgreSQL 13 refuses a session that sets this parameter");
+        assert!(disables_timeout(14).await);
+        assert!(
+            !disables_timeout(13).await,
+            "PostgreSQL 13 refuses a session that sets this parameter"
+        );
     }
 
     /// An unnecessary marker costs a full base backup, and a missing marker lets inconsistent data
     /// start.
     #[tokio::test]
     async fn failed_rewind_stays_marked_if_data_is_inconsistent() {
-        for (state, said, left) in [
+        for (state, message, left) in [
             ("shut down", "no route", None),
             ("shut down", "need to copy 5 MB", Some("rewind")),
             ("in production", "no route", None),
@@ -321,7 +329,8 @@ mod tests {
         ] {
             let dir = tempfile::tempdir().expect("a directory");
             let control = control_data(state);
-            let rewinds = format!("test $1 = --help && exit; printf '{said}\nfailed' >&2; exit 1");
+            let rewinds =
+                format!("test $1 = --help && exit; printf '{message}\nfailed' >&2; exit 1");
             let version = "test $1 != --version || echo 'postgres (PostgreSQL) 15.1'";
             let programs = [
                 ("postgres", version),
@@ -329,9 +338,9 @@ mod tests {
                 ("pg_rewind", rewinds.as_str()),
             ];
             let server = with_programs(dir.path(), &programs);
-            let ended = server.rewind(&Remote::default(), &[], Duration::from_secs(60)).await;
-            assert!(ended.expect_err("pg_rewind fails").says(said), "{state}");
-            assert_eq!(server.unfinished(), Ok(left.map(str::to_owned)), "{state}: {said}");
+            let result = server.rewind(&Remote::default(), &[], Duration::from_secs(60)).await;
+            assert!(result.expect_err("pg_rewind fails").says(message), "{state}");
+            assert_eq!(server.unfinished(), Ok(left.map(str::to_owned)), "{state}: {message}");
         }
     }
 }

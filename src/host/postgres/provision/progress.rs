@@ -17,26 +17,26 @@ pub struct CopyProgress {
 
 /// A report from a running base backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum News {
+pub enum CopyEvent {
     /// Progress, reported about once a second.
     Bytes(CopyProgress),
     /// One line of the program's output.
     Said(String),
 }
 
-pub type OnNews<'a> = &'a mut (dyn FnMut(News) + Send);
+pub type OnCopyEvent<'a> = &'a mut (dyn FnMut(CopyEvent) + Send);
 
 /// Measures the average throughput since the first report.
 #[derive(Default)]
-pub struct Meter {
-    begun: Option<(Instant, u64)>,
+pub struct ThroughputMeter {
+    started: Option<(Instant, u64)>,
 }
 
-impl Meter {
+impl ThroughputMeter {
     /// Returns the progress after `bytes_done` bytes. Pass 0 for `bytes_total` if it is unknown.
     pub fn read(&mut self, bytes_done: u64, bytes_total: u64) -> CopyProgress {
-        let (begun, first) = *self.begun.get_or_insert((Instant::now(), bytes_done));
-        let millis = begun.elapsed().as_millis() as u64;
+        let (started, first) = *self.started.get_or_insert((Instant::now(), bytes_done));
+        let millis = started.elapsed().as_millis() as u64;
         let bytes = bytes_done.saturating_sub(first);
         CopyProgress {
             bytes_done,
@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn throughput_is_measured_from_first_report() {
-        let mut meter = Meter::default();
+        let mut meter = ThroughputMeter::default();
         let first = meter.read(100, 0);
         assert_eq!((first.bytes_done, first.bytes_total, first.bytes_per_second), (100, 0, 0));
         std::thread::sleep(Duration::from_millis(100));

@@ -20,7 +20,7 @@ const BLOCK_BYTES: u64 = 4096;
 
 /// Lists the source's files with the two functions that the rewind user must be able to execute.
 /// The query skips the directories that pg_rewind omits, as listed in its manual.
-const FILES: &str = "SET statement_timeout = '10min';
+const FILES_QUERY: &str = "SET statement_timeout = '10min';
 WITH RECURSIVE entry(path, size, is_dir) AS (
     SELECT '.'::text, 0::bigint, true
     UNION ALL
@@ -50,7 +50,7 @@ pub(crate) struct SourceFile {
 /// Lists the files that pg_rewind would compare with the local ones.
 pub(crate) async fn source_files(session: &Session) -> Result<Vec<SourceFile>, Problem> {
     let mut files = Vec::new();
-    for row in session.rows(FILES).await? {
+    for row in session.rows(FILES_QUERY).await? {
         let column = |index: usize| row.try_get(index).ok().flatten().unwrap_or_default();
         files.push(SourceFile {
             path: column(0).into(),
@@ -91,7 +91,7 @@ impl Server {
     /// Fails unless every file system has space for its growth and a safety margin.
     pub(crate) async fn check_growth(&self, growth: Vec<Growth>) -> Result<(), Problem> {
         let server = self.clone();
-        let fits = move |one: &Growth| server.has_room_beside(&one.dir, one.bytes, true);
+        let fits = move |one: &Growth| server.check_free_space_in(&one.dir, one.bytes, true);
         let checked = blocking(move || growth.iter().try_for_each(fits)).await?;
         checked.context("not enough disk space to start pg_rewind")
     }

@@ -1,6 +1,6 @@
 //! Runs crash recovery in single-user mode before pg_rewind.
 use crate::postgres::Server;
-use crate::postgres::datadir::staging::flush_reports_losses;
+use crate::postgres::datadir::staging::syncfs_reports_errors;
 use surus_pure::postgres::version::Feature;
 use surus_pure::problem::{Problem, ResultExt};
 
@@ -9,23 +9,23 @@ use surus_pure::problem::{Problem, ResultExt};
 const KEEP_WAL: &str = "wal_keep_size=1TB";
 /// Makes crash recovery start by syncing the whole file system once. By default it syncs each of at
 /// least a thousand files separately, which takes seconds on a busy disk.
-const FLUSH_AT_ONCE: &str = "recovery_init_sync_method=syncfs";
+const USE_SYNCFS: &str = "recovery_init_sync_method=syncfs";
 
 impl Server {
     /// Runs the crash recovery that pg_rewind requires. pg_rewind can run it itself, but before
     /// PostgreSQL 15 it cannot find a configuration outside the data directory.
-    pub(crate) async fn recover_alone(&self) -> Result<(), Problem> {
+    pub(crate) async fn recover_single_user(&self) -> Result<(), Problem> {
         let file = self.conf_file();
         let data_dir = self.data_dir.display().to_string();
         let config_file = format!("config_file={}", file.display());
-        let mut words = vec!["--single", "-D", &data_dir, "-c", &config_file];
-        let has_it = self.version().await?.has(Feature::RECOVERY_INIT_SYNC_METHOD);
-        if has_it && flush_reports_losses() {
-            words.extend(["-c", FLUSH_AT_ONCE]);
+        let mut args = vec!["--single", "-D", &data_dir, "-c", &config_file];
+        let has_syncfs = self.version().await?.has(Feature::RECOVERY_INIT_SYNC_METHOD);
+        if has_syncfs && syncfs_reports_errors() {
+            args.extend(["-c", USE_SYNCFS]);
         }
-        words.extend(["-c", KEEP_WAL, "template1"]);
-        let ended = self.tool("postgres").args(words).run().await;
-        ended.context("crash recovery before pg_rewind failed").map(|_| ())
+        args.extend(["-c", KEEP_WAL, "template1"]);
+        let result = self.tool("postgres").args(args).run().await;
+        result.context("crash recovery before pg_rewind failed").map(|_| ())
     }
 }
 
@@ -37,19 +37,22 @@ mod tests {
     /// PostgreSQL 13 does not know the setting and would refuse to start.
     #[tokio::test]
     async fn crash_recovery_uses_syncfs_where_supported() {
-        let is_told = async |major: u32| {
+        let uses_syncfs = async |major: u32| {
             let dir = tempfile::tempdir().expect("a directory");
-            let told = dir.path().join("told");
+            let recorded = dir.path().join("told");
             let version = format!("postgres (PostgreSQL) {major}.1");
-            let notes = format!("echo \"$*\" > {}", told.display());
-            let script = format!("test $1 = --version && echo '{version}' || {notes}");
+            let record_args = format!("echo \"$*\" > {}", recorded.display());
+            let script = format!("test $1 = --version && echo '{version}' || {record_args}");
             let server = with_programs(dir.path(), &[("postgres", script.as_str())]);
-            server.recover_alone().await.expect("recovery succeeds");
-            let told = std::fs::read_to_string(told).expect("postgres was called");
-            assert!(told.starts_with("--single") && told.ends_with(" template1\n"), "{told}");
-            told.contains(FLUSH_AT_ONCE)
+            server.recover_single_user().await.expect("recovery succeeds");
+            let recorded = std::fs::read_to_string(recorded).expect("postgres was called");
+            assert!(
+                recorded.starts_with("--single") && recorded.ends_with(" template1\n"),
+                "{recorded}"
+            );
+            recorded.contains(USE_SYNCFS)
         };
-        assert!(!is_told(13).await);
-        assert_eq!(is_told(14).await, flush_reports_losses());
+        assert!(!uses_syncfs(13).await);
+        assert_eq!(uses_syncfs(14).await, syncfs_reports_errors());
     }
 }

@@ -9,25 +9,25 @@ use std::path::{Path, PathBuf};
 use crate::postgres::Connection;
 use crate::postgres::Server;
 use crate::postgres::client::session::Session;
-use crate::postgres::datadir::external_dirs::Outside;
+use crate::postgres::datadir::external_dirs::ExternalDir;
 use crate::postgres::datadir::remove::remove;
 use crate::postgres::process::backends::real_path;
 use surus_pure::problem::Problem;
 
 /// File in the state directory. Each line contains a directory and the prefix of the names that the
 /// base backup creates in it.
-const NOTE: &str = "copied-tablespaces";
-const LOCATIONS: &str = "SELECT string_agg(pg_tablespace_location(oid), E'\\n') FROM pg_catalog.pg_tablespace \
+const TABLESPACES_FILE: &str = "copied-tablespaces";
+const LOCATIONS_QUERY: &str = "SELECT string_agg(pg_tablespace_location(oid), E'\\n') FROM pg_catalog.pg_tablespace \
      WHERE pg_tablespace_location(oid) LIKE '/%'";
 
 /// Returns the locations of a server's tablespaces. The result is empty if they cannot be queried.
 pub async fn tablespaces_of(to: &Connection) -> Vec<PathBuf> {
-    let ask = async {
+    let query = async {
         let session = Session::open(to, "Surus tablespaces").await?;
-        session.value(LOCATIONS).await
+        session.value(LOCATIONS_QUERY).await
     };
-    match ask.await {
-        Ok(said) => said.unwrap_or_default().lines().map(PathBuf::from).collect(),
+    match query.await {
+        Ok(locations) => locations.unwrap_or_default().lines().map(PathBuf::from).collect(),
         Err(problem) => {
             tracing::info!(%problem, "could not query the tablespaces of the source server");
             Vec::new()
@@ -37,47 +37,49 @@ pub async fn tablespaces_of(to: &Connection) -> Vec<PathBuf> {
 
 /// Returns the local path of a tablespace at `location` on the source, according to
 /// `--tablespace-mapping`.
-fn mapped(there: &Path, options: &[String]) -> PathBuf {
+fn mapped(location: &Path, options: &[String]) -> PathBuf {
     let pairs = options.iter().filter_map(|option| option.strip_prefix("--tablespace-mapping="));
     let mut pairs = pairs.filter_map(|pair| pair.split_once('='));
-    let found = pairs.find(|(from, _)| Path::new(from) == there);
-    found.map_or_else(|| there.to_owned(), |(_, to)| to.into())
+    let found = pairs.find(|(from, _)| Path::new(from) == location);
+    found.map_or_else(|| location.to_owned(), |(_, to)| to.into())
 }
 
 impl Server {
     /// Records the tablespaces that a base backup is about to populate. This call blocks.
-    pub(crate) fn note_tablespaces(
+    pub(crate) fn record_tablespaces(
         &self,
-        there: &[PathBuf],
+        location: &[PathBuf],
         options: &[String],
         major: u32,
     ) -> Result<(), Problem> {
         let prefix = format!("PG_{major}_");
         let mut lines = String::new();
-        for dir in there.iter().map(|there| mapped(there, options)) {
+        for dir in location.iter().map(|location| mapped(location, options)) {
             if self.versions_in(&dir, &prefix)?.is_empty() {
                 lines.push_str(&format!("{prefix} {}\n", dir.display()));
             }
         }
         match lines.is_empty() {
             true => self.forget_tablespaces(),
-            false => self.files().write_note(&self.state_dir.join(NOTE), &lines),
+            false => self.files().write_state_file(&self.state_dir.join(TABLESPACES_FILE), &lines),
         }
     }
 
     /// Removes the record. Call it when the base backup has created its symlinks or has found a
     /// directory in use. This call blocks.
     pub(crate) fn forget_tablespaces(&self) -> Result<(), Problem> {
-        self.files().remove_for_good(&self.state_dir.join(NOTE))
+        self.files().remove_durably(&self.state_dir.join(TABLESPACES_FILE))
     }
 
     /// Removes the files that an interrupted base backup left in its tablespaces. This call blocks.
     pub(crate) fn clear_tablespaces(&self) -> Result<(), Problem> {
-        let Some(note) = self.files().read(&self.state_dir.join(NOTE))? else { return Ok(()) };
-        for (prefix, dir) in note.lines().filter_map(|line| line.split_once(' ')) {
+        let Some(record) = self.files().read(&self.state_dir.join(TABLESPACES_FILE))? else {
+            return Ok(());
+        };
+        for (prefix, dir) in record.lines().filter_map(|line| line.split_once(' ')) {
             let target = real_path(Path::new(dir))?;
             let ours = self.versions_in(&target, prefix)?;
-            self.refuse_shared(&[Outside {
+            self.refuse_shared(&[ExternalDir {
                 link: dir.into(),
                 target,
                 ours: ours.clone(),
@@ -114,13 +116,13 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let (fresh, used) = (dir.path().join("fresh"), dir.path().join("used"));
-        let make = |place: &Path, name: &str| fs::create_dir_all(place.join(name)).expect("mkdir");
+        let make = |path: &Path, name: &str| fs::create_dir_all(path.join(name)).expect("mkdir");
         make(&fresh, "theirs");
         make(&used, "PG_15_1");
         let options = [format!("--tablespace-mapping=/there={}", fresh.display())];
-        let there = [PathBuf::from("/there"), used.clone()];
-        server.note_tablespaces(&there, &options, 15).expect("noted");
-        [&fresh, &used].iter().for_each(|place| make(place, "PG_15_2"));
+        let location = [PathBuf::from("/there"), used.clone()];
+        server.record_tablespaces(&location, &options, 15).expect("noted");
+        [&fresh, &used].iter().for_each(|path| make(path, "PG_15_2"));
         make(&fresh, "PG_14_1");
         server.clear_tablespaces().expect("cleared");
         assert!(!fresh.join("PG_15_2").exists());
@@ -143,16 +145,16 @@ mod tests {
             fs::remove_dir_all(&server.data_dir).expect("the data directory is removed");
             let staging = server.data_dir.join(".surus-copy");
             fs::create_dir_all(staging.join("base")).expect("mkdir");
-            let place = dir.path().join("tablespace");
-            fs::create_dir(&place).expect("mkdir");
-            server.note_tablespaces(std::slice::from_ref(&place), &[], 15).expect("noted");
-            fs::create_dir(place.join("PG_15_1")).expect("mkdir");
-            let begun = match by_method {
+            let path = dir.path().join("tablespace");
+            fs::create_dir(&path).expect("mkdir");
+            server.record_tablespaces(std::slice::from_ref(&path), &[], 15).expect("noted");
+            fs::create_dir(path.join("PG_15_1")).expect("mkdir");
+            let result = match by_method {
                 true => server.begin_restore("method").await,
-                false => server.begin_fill("copy").await,
+                false => server.begin_populate("copy").await,
             };
-            begun.expect("begun");
-            assert!(!place.join("PG_15_1").exists() && !staging.exists(), "{by_method}");
+            result.expect("begun");
+            assert!(!path.join("PG_15_1").exists() && !staging.exists(), "{by_method}");
         }
     }
 }

@@ -8,18 +8,18 @@ use std::time::Duration;
 use crate::postgres::Server;
 
 /// Polling interval.
-const STEP: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of consecutive polls that must find replay waiting before sessions are terminated.
-const LOOKS_MAX: u32 = 5;
+const WAITING_POLLS_MAX: u32 = 5;
 
 /// Query that checks whether replay is waiting for a client's snapshot, lock or buffer pin.
-const WAITS: &str = "SELECT wait_event FROM pg_catalog.pg_stat_activity \
+const REPLAY_WAIT_QUERY: &str = "SELECT wait_event FROM pg_catalog.pg_stat_activity \
     WHERE backend_type = 'startup' AND wait_event IS NOT NULL \
     AND (wait_event LIKE 'RecoveryConflict%' OR wait_event_type IN ('Lock', 'BufferPin', 'Buffer'))";
 
 /// Returns the query that terminates all clients whose transaction is at least `seconds` old. For
 /// snapshot conflicts, PostgreSQL does not show which client blocks replay.
-fn end(seconds: u32) -> String {
+fn terminate_query(seconds: u32) -> String {
     format!(
         "SELECT count(pg_catalog.pg_terminate_backend(pid)) FROM pg_catalog.pg_stat_activity \
          WHERE backend_type = 'client backend' \
@@ -31,27 +31,27 @@ fn end(seconds: u32) -> String {
 impl Server {
     /// Terminates sessions that block replay for more than a few seconds, until the future is
     /// dropped.
-    pub async fn end_conflicts(&self) -> Infallible {
-        let mut looks = 0;
+    pub async fn terminate_conflicting_sessions(&self) -> Infallible {
+        let mut polls = 0;
         loop {
-            tokio::time::sleep(STEP).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let Ok(session) = self.session("Surus promote").await else { continue };
-            let Ok(Some(event)) = session.value(WAITS).await else {
-                looks = 0;
+            let Ok(Some(event)) = session.value(REPLAY_WAIT_QUERY).await else {
+                polls = 0;
                 continue;
             };
-            looks += 1;
-            if looks < LOOKS_MAX {
+            polls += 1;
+            if polls < WAITING_POLLS_MAX {
                 continue;
             }
             // Transactions that started after the wait began do not block it. The exception is a
             // buffer pin, which new readers can keep taking.
-            let seconds = if looks < 2 * LOOKS_MAX { LOOKS_MAX - 1 } else { 0 };
-            let ended = session.value(&end(seconds)).await.ok().flatten();
-            if let Some(ended) = ended.filter(|ended| ended != "0") {
+            let seconds = if polls < 2 * WAITING_POLLS_MAX { WAITING_POLLS_MAX - 1 } else { 0 };
+            let terminated = session.value(&terminate_query(seconds)).await.ok().flatten();
+            if let Some(terminated) = terminated.filter(|terminated| terminated != "0") {
                 tracing::warn!(
                     event,
-                    "terminated {ended} sessions on this standby that blocked WAL replay and \
+                    "terminated {terminated} sessions on this standby that blocked WAL replay and \
                      delayed the promotion"
                 );
             }

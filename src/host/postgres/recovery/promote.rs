@@ -10,31 +10,33 @@ use crate::os::procfs::{blocking, handles_hangup};
 use crate::postgres::Server;
 use crate::postgres::client::error::Refusal;
 use crate::postgres::client::session::{Session, literal};
-use crate::postgres::process::pidfd::Hold;
+use crate::postgres::process::pidfd::ProcessHandle;
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Polling interval while the server leaves recovery.
-const STEP: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum time for a newly started process to install its signal handlers. The HA loop is blocked
 /// during this wait.
-const BEGINS_MAX: Duration = Duration::from_secs(5);
+const SIGNAL_HANDLER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Queries the timeline and the WAL position. The query needs a transaction ID, which a server in
 /// recovery or shutdown refuses to assign. The transaction is rolled back, because it would
 /// otherwise be the new leader's first commit. All statements are sent in one message, so that no
 /// other query on the same session runs in between.
-const POSITION: &str = "BEGIN; SELECT pg_catalog.txid_current() IS NOT NULL, \
+const POSITION_QUERY: &str = "BEGIN; SELECT pg_catalog.txid_current() IS NOT NULL, \
     ('x' || pg_catalog.substr(pg_catalog.pg_walfile_name(\
         pg_catalog.pg_current_wal_insert_lsn()), 1, 8))::bit(32)::int, \
     pg_catalog.pg_current_wal_flush_lsn(); ROLLBACK";
 
 /// Queries the timeline of the last checkpoint.
-const CHECKPOINTED: &str = "SELECT timeline_id FROM pg_catalog.pg_control_checkpoint()";
+const CHECKPOINT_TIMELINE_QUERY: &str =
+    "SELECT timeline_id FROM pg_catalog.pg_control_checkpoint()";
 
 /// Queries the timeline that a standby is streaming.
-const RECEIVED: &str = "SELECT received_tli FROM pg_catalog.pg_stat_get_wal_receiver()";
+const RECEIVED_TIMELINE_QUERY: &str =
+    "SELECT received_tli FROM pg_catalog.pg_stat_get_wal_receiver()";
 
 impl Server {
     /// Promotes the server and waits until it accepts writes. Returns its new timeline and WAL
@@ -50,37 +52,37 @@ impl Server {
         open: Option<Arc<Session>>,
         timeout: Duration,
     ) -> Result<(u32, Lsn), Problem> {
-        let (begun, log_start) = (Instant::now(), self.log_bytes());
-        let postmaster = self.running().await?;
+        let (started, log_start) = (Instant::now(), self.log_bytes());
+        let postmaster = self.running_postmaster().await?;
         let mut session = match open.filter(|open| !open.is_closed()) {
             None => self.promotion_session().await,
             open => open,
         };
-        if !in_recovery(session.as_deref()).await.is_ok_and(|answer| !answer) {
+        if !in_recovery(session.as_deref()).await.is_ok_and(|recovering| !recovering) {
             let server = self.clone();
             let pid = postmaster.pid;
-            let order = move || {
-                server.held.note_promotion(pid)?;
+            let request = move || {
+                server.held.record_promotion(pid)?;
                 server.files().signal(&server.data_dir.join("promote"))
             };
             // Write the file under the lock, because a late write would promote the next server
             // that is started.
-            self.held.changing(order).await??;
+            self.held.changing(request).await??;
             postmaster.signal(Signal::USR1).context(format_args!(
                 "could not signal the postmaster, process {}",
                 postmaster.pid
             ))?;
         }
         let mut problem = String::new();
-        while begun.elapsed() < timeout {
-            if postmaster.ended_within(Duration::ZERO).await {
-                let said = self.reason_since(log_start);
-                return Err(problem!("PostgreSQL exited during promotion{said}"));
+        while started.elapsed() < timeout {
+            if postmaster.exited_within(Duration::ZERO).await {
+                let reason = self.reason_since(log_start);
+                return Err(problem!("PostgreSQL exited during promotion{reason}"));
             }
             if session.as_deref().is_none_or(Session::is_closed) {
                 let opened = Session::open(&self.connection, "Surus promote").await;
                 if opened.as_ref().is_err_and(Refusal::is_denied)
-                    && let Some(position) = self.written_position().await?
+                    && let Some(position) = self.position_from_files().await?
                 {
                     return Ok(position);
                 }
@@ -95,7 +97,7 @@ impl Server {
                 Ok(true) => {}
                 Err(text) => (problem, session) = (format!(": {text}"), None),
             }
-            tokio::time::sleep(STEP).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Err(problem!(
             "PostgreSQL does not accept writes {timeout:?} after the promotion request{problem}"
@@ -104,7 +106,7 @@ impl Server {
 
     /// Returns the timeline and the last checkpoint of a primary from its files, for a server that
     /// may have no free connection slot. Returns `None` if it is still in recovery.
-    async fn written_position(&self) -> Result<Option<(u32, Lsn)>, Problem> {
+    async fn position_from_files(&self) -> Result<Option<(u32, Lsn)>, Problem> {
         let control = self.control().await?;
         if control.state != "in production" {
             return Ok(None);
@@ -169,7 +171,7 @@ impl Server {
             return Ok(()); // reserved by an older version, or promoted before the daemon died
         }
         let received = match session {
-            Some(session) => session.value(RECEIVED).await.ok().flatten(),
+            Some(session) => session.value(RECEIVED_TIMELINE_QUERY).await.ok().flatten(),
             None => None,
         };
         let received = received.and_then(|text| text.parse().ok()).unwrap_or(0);
@@ -181,7 +183,7 @@ impl Server {
 
     async fn position(&self, session: Option<&Session>) -> Result<(u32, Lsn), Problem> {
         let session = session.ok_or("the connection was lost")?;
-        let rows = session.rows(POSITION).await;
+        let rows = session.rows(POSITION_QUERY).await;
         if rows.is_err() {
             // An error aborts the message before its final ROLLBACK.
             session.run("ROLLBACK").await?;
@@ -196,8 +198,8 @@ impl Server {
     /// Makes the server reload its configuration files. Waits until a newly started server handles
     /// SIGHUP, because the signal would otherwise terminate it.
     pub async fn reload(&self) -> Result<(), Problem> {
-        let postmaster = self.running().await?;
-        await_handler(&postmaster, BEGINS_MAX).await?;
+        let postmaster = self.running_postmaster().await?;
+        await_handler(&postmaster, SIGNAL_HANDLER_TIMEOUT).await?;
         postmaster.signal(Signal::HUP).context("could not reload PostgreSQL")
     }
 
@@ -213,7 +215,7 @@ impl Server {
     ) -> Result<bool, Problem> {
         let (server, mut files) = (self.clone(), files.clone());
         files.signal = crate::postgres::conf::files::Signal::Keep;
-        let write = move || match server.held.has_newer_files(files.number) {
+        let write = move || match server.held.has_newer_conf(files.number) {
             true => Ok(false),
             false => server.write_conf_files(&files),
         };
@@ -228,27 +230,27 @@ impl Server {
         value: &str,
         timeout: Duration,
     ) -> Result<(), Problem> {
-        let begun = Instant::now();
+        let started = Instant::now();
         let session = self.session("Surus reload").await?;
-        let question = format!("SELECT pg_catalog.current_setting({})", literal(name));
+        let query = format!("SELECT pg_catalog.current_setting({})", literal(name));
         loop {
-            let now = session.value(&question).await?.unwrap_or_default();
+            let now = session.value(&query).await?.unwrap_or_default();
             if now == value {
                 return Ok(());
             }
-            if begun.elapsed() > timeout {
+            if started.elapsed() > timeout {
                 return Err(problem!("{name} is still `{now}` {timeout:?} after the reload"));
             }
-            tokio::time::sleep(STEP).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Runs a checkpoint without a timeout. An archive_cleanup_command that blocks it is killed.
     pub async fn checkpoint(&self) -> Result<(), Problem> {
-        let session = Session::open_patient(&self.connection, "Surus checkpoint").await?;
+        let session = Session::open_without_timeout(&self.connection, "Surus checkpoint").await?;
         tokio::select! {
             done = session.run("CHECKPOINT") => done,
-            never = self.end_slow_cleanups() => match never {},
+            never = self.kill_slow_cleanups() => match never {},
         }
     }
 
@@ -256,7 +258,7 @@ impl Server {
     /// would add load to a busy server and delay the caller.
     pub async fn checkpoint_on(&self, timeline: u32) -> Result<(), Problem> {
         let last = match self.session("Surus checkpoint").await {
-            Ok(session) => session.value(CHECKPOINTED).await.ok().flatten(),
+            Ok(session) => session.value(CHECKPOINT_TIMELINE_QUERY).await.ok().flatten(),
             Err(_) => None,
         };
         if last == Some(timeline.to_string()) {
@@ -270,18 +272,18 @@ impl Server {
         Ok(Session::open(&self.connection, application_name).await?)
     }
 
-    async fn running(&self) -> Result<Arc<Hold>, Problem> {
-        self.hold_postmaster()
+    async fn running_postmaster(&self) -> Result<Arc<ProcessHandle>, Problem> {
+        self.postmaster_handle()
             .await?
             .ok_or_else(|| problem!("PostgreSQL is not running on {}", self.data_dir.display()))
     }
 }
 
 /// Waits until the process handles SIGHUP or has exited.
-async fn await_handler(postmaster: &Hold, limit: Duration) -> Result<(), Problem> {
-    let begun = Instant::now();
-    while !handles_hangup(postmaster.pid) && !postmaster.ended_within(STEP).await {
-        if begun.elapsed() > limit {
+async fn await_handler(postmaster: &ProcessHandle, limit: Duration) -> Result<(), Problem> {
+    let started = Instant::now();
+    while !handles_hangup(postmaster.pid) && !postmaster.exited_within(POLL_INTERVAL).await {
+        if started.elapsed() > limit {
             return Err(problem!(
                 "PostgreSQL (process {}) is still starting and cannot be reloaded yet",
                 postmaster.pid

@@ -12,12 +12,12 @@ use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
 /// Polling interval.
-const STEP: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Time for which recovery may wait for a segment before the segment is treated as missing. It is
 /// long because a base backup that may have taken hours is at stake, and the upstream may only be
 /// temporarily unreachable.
-const SEGMENT_WAIT: Duration = Duration::from_secs(600);
+const SEGMENT_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Identifies one execution of a command by PID and start time, because a PID can be reused.
 pub(crate) type Run = (i32, u64);
@@ -25,13 +25,13 @@ pub(crate) type Run = (i32, u64);
 impl Server {
     /// Waits until the startup process has been waiting for the same restore_command for `timeout`,
     /// and returns that child's PID. A failed poll restarts the timer.
-    pub async fn restore_command_hangs(&self, patience: Duration) -> i32 {
-        self.hangs(patience, |server| server.child_of_recovery(false)).await
+    pub async fn restore_command_hangs(&self, timeout: Duration) -> i32 {
+        self.wait_for_hang(timeout, |server| server.child_of_recovery(false)).await
     }
 
     /// Like [`Server::restore_command_hangs`], for recovery_end_command.
-    pub async fn recovery_end_command_hangs(&self, patience: Duration) -> i32 {
-        self.hangs(patience, |server| server.child_of_recovery(true)).await
+    pub async fn recovery_end_command_hangs(&self, timeout: Duration) -> i32 {
+        self.wait_for_hang(timeout, |server| server.child_of_recovery(true)).await
     }
 
     /// Returns true if PostgreSQL exited during a recovery with a restore_command, before it
@@ -39,8 +39,8 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if this cannot be determined.
-    pub async fn ended_in_archive_recovery(&self) -> Result<bool, Problem> {
-        if self.hold_postmaster().await?.is_some() || self.is_out_of_archive()? {
+    pub async fn exited_in_archive_recovery(&self) -> Result<bool, Problem> {
+        if self.postmaster_handle().await?.is_some() || self.is_out_of_archive()? {
             return Ok(false);
         }
         Ok(!self.configured("restore_command").await?.is_empty())
@@ -53,8 +53,8 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if this cannot be determined.
-    pub async fn ended_on_new_timeline(&self, timeline: u32) -> Result<bool, Problem> {
-        if self.hold_postmaster().await?.is_some() || !self.is_out_of_archive()? {
+    pub async fn exited_on_new_timeline(&self, timeline: u32) -> Result<bool, Problem> {
+        if self.postmaster_handle().await?.is_some() || !self.is_out_of_archive()? {
             return Ok(false);
         }
         Ok(has_begun(timeline, self.control().await?.min_recovery_timeline))
@@ -63,12 +63,12 @@ impl Server {
     /// Waits until recovery has waited too long for the same WAL segment, and returns the segment
     /// name. Time during which restore_command runs is not counted, because it may be fetching the
     /// segment from a slow archive.
-    pub async fn misses_segment(&self) -> String {
+    pub async fn wait_for_missing_segment(&self) -> String {
         let mut wait = SegmentWait::default();
         loop {
-            tokio::time::sleep(STEP).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let (wanted, fetches) = self.wanted_segment().await;
-            if wait.is_over(wanted.as_deref(), fetches) {
+            if wait.has_timed_out(wanted.as_deref(), fetches) {
                 return wait.segment;
             }
         }
@@ -77,31 +77,31 @@ impl Server {
     /// Returns the segment that recovery is waiting for, if any, and whether restore_command may be
     /// fetching it.
     async fn wanted_segment(&self) -> (Option<String>, bool) {
-        let doing = self.startup_doing().await.unwrap_or_default();
+        let activity = self.startup_activity().await.unwrap_or_default();
         let server = self.clone();
         let child = blocking(move || server.child_of_recovery(false)).await;
-        (doing.strip_prefix("waiting for ").map(str::to_owned), !matches!(child, Ok(Ok(None))))
+        (activity.strip_prefix("waiting for ").map(str::to_owned), !matches!(child, Ok(Ok(None))))
     }
 
     /// Waits until `find` has returned the same process for `timeout`, and returns its PID.
-    pub(crate) async fn hangs(
+    pub(crate) async fn wait_for_hang(
         &self,
-        patience: Duration,
+        timeout: Duration,
         find: fn(&Server) -> Result<Option<Run>, Problem>,
     ) -> i32 {
         let mut since: Option<(Run, Instant)> = None;
         loop {
             // Sleep first, because a stop or promotion has usually finished by then and each
             // process scan would slow it down.
-            tokio::time::sleep(STEP).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let server = self.clone();
             let child = blocking(move || find(&server)).await;
             since = match (child.and_then(|found| found).ok().flatten(), since) {
-                (Some(run), Some((known, begun))) if run == known => {
-                    if begun.elapsed() >= patience {
+                (Some(run), Some((known, started))) if run == known => {
+                    if started.elapsed() >= timeout {
                         return run.0;
                     }
-                    Some((known, begun))
+                    Some((known, started))
                 }
                 (Some(run), _) => Some((run, Instant::now())),
                 (None, _) => None,
@@ -112,8 +112,9 @@ impl Server {
     /// Returns the replay LSN and the segment named in the title of the startup process. Each is
     /// `None` if it is unavailable.
     pub async fn replay_progress(&self) -> (Option<Lsn>, Option<String>) {
-        let doing = self.startup_doing().await;
-        let segment = doing.and_then(|doing| doing.split(' ').next_back().map(str::to_owned));
+        let activity = self.startup_activity().await;
+        let segment =
+            activity.and_then(|activity| activity.split(' ').next_back().map(str::to_owned));
         let Ok(session) = self.session("Surus promote").await else { return (None, segment) };
         let position = session.value("SELECT pg_catalog.pg_last_wal_replay_lsn()").await;
         (position.ok().flatten().and_then(|text| text.parse().ok()), segment)
@@ -122,16 +123,16 @@ impl Server {
     /// Returns the child of the startup process, if any. With `ended`, only a child that runs after
     /// archive recovery has ended is returned, and otherwise only a child that runs before.
     fn child_of_recovery(&self, ended: bool) -> Result<Option<Run>, Problem> {
-        let child = self.child_of(recovers)?;
+        let child = self.child_of(is_startup_process)?;
         Ok(if child.is_some() && self.is_out_of_archive()? == ended { child } else { None })
     }
 
     /// Returns a child of the server process whose title satisfies the predicate, if any.
-    pub(crate) fn child_of(&self, is_it: fn(&str) -> bool) -> Result<Option<Run>, Problem> {
-        let Some(process) = self.process(is_it)? else { return Ok(None) };
+    pub(crate) fn child_of(&self, matches_title: fn(&str) -> bool) -> Result<Option<Run>, Problem> {
+        let Some(process) = self.process(matches_title)? else { return Ok(None) };
         for pid in pids()? {
             if parent(pid)? == Some(process) {
-                return Ok(start_ticks(pid)?.map(|begun| (pid, begun)));
+                return Ok(start_ticks(pid)?.map(|started| (pid, started)));
             }
         }
         Ok(None)
@@ -140,14 +141,14 @@ impl Server {
     /// Returns true if the signal files are gone. PostgreSQL removes them when it has finished
     /// reading from the archive, and then runs recovery_end_command.
     fn is_out_of_archive(&self) -> Result<bool, Problem> {
-        let is_there = |name| self.files().is_there(&self.data_dir.join(name));
-        Ok(!is_there("standby.signal")? && !is_there("recovery.signal")?)
+        let exists = |name| self.files().exists(&self.data_dir.join(name));
+        Ok(!exists("standby.signal")? && !exists("recovery.signal")?)
     }
 
-    fn process(&self, is_it: fn(&str) -> bool) -> Result<Option<i32>, Problem> {
+    fn process(&self, matches_title: fn(&str) -> bool) -> Result<Option<i32>, Problem> {
         for pid in self.presence()?.others {
             let title = read(pid, "cmdline")?.unwrap_or_default();
-            if is_it(&String::from_utf8_lossy(&title)) {
+            if matches_title(&String::from_utf8_lossy(&title)) {
                 return Ok(Some(pid));
             }
         }
@@ -166,24 +167,24 @@ struct SegmentWait {
 impl SegmentWait {
     /// Records a poll, given the segment that is `wanted` and whether it is being fetched. Returns
     /// true if the wait has timed out.
-    fn is_over(&mut self, wanted: Option<&str>, fetches: bool) -> bool {
+    fn has_timed_out(&mut self, wanted: Option<&str>, fetches: bool) -> bool {
         let wanted = wanted.unwrap_or_default();
         if wanted != self.segment {
             *self = SegmentWait { segment: wanted.to_owned(), idle: 0 };
         }
         self.idle += u32::from(!wanted.is_empty() && !fetches);
-        STEP * self.idle > SEGMENT_WAIT
+        POLL_INTERVAL * self.idle > SEGMENT_TIMEOUT
     }
 }
 
 /// Returns true for the title of the startup process, such as `postgres: demo: startup recovering
 /// 000000010000000000000003`. The cluster_name is optional.
-fn recovers(title: &str) -> bool {
+fn is_startup_process(title: &str) -> bool {
     let title = title.trim_end_matches(['\0', ' ']);
     title.starts_with("postgres:")
         && [" startup recovering ", " startup waiting for "]
             .iter()
-            .any(|words| title.contains(words))
+            .any(|phrase| title.contains(phrase))
         || title.ends_with(": startup")
 }
 
@@ -197,14 +198,14 @@ mod tests {
 
     #[test]
     fn segment_being_fetched_is_not_missing() {
-        let polls = SEGMENT_WAIT.as_millis() as u32 / STEP.as_millis() as u32;
+        let polls = SEGMENT_TIMEOUT.as_millis() as u32 / POLL_INTERVAL.as_millis() as u32;
         let mut wait = SegmentWait::default();
-        assert!(!(0..10 * polls).any(|_| wait.is_over(Some("1"), true)));
-        assert!(!(0..polls).any(|_| wait.is_over(Some("1"), false)));
-        assert!(!wait.is_over(Some("2"), false), "recovery has advanced");
-        assert!(!(1..polls).any(|_| wait.is_over(Some("2"), false)));
-        assert!(wait.is_over(Some("2"), false));
-        assert!(!(0..2 * polls).any(|_| wait.is_over(None, false)));
+        assert!(!(0..10 * polls).any(|_| wait.has_timed_out(Some("1"), true)));
+        assert!(!(0..polls).any(|_| wait.has_timed_out(Some("1"), false)));
+        assert!(!wait.has_timed_out(Some("2"), false), "recovery has advanced");
+        assert!(!(1..polls).any(|_| wait.has_timed_out(Some("2"), false)));
+        assert!(wait.has_timed_out(Some("2"), false));
+        assert!(!(0..2 * polls).any(|_| wait.has_timed_out(None, false)));
     }
 
     /// Otherwise a new replica would wait forever for WAL that is permanently gone, or be abandoned
@@ -215,21 +216,21 @@ mod tests {
         let server = Server::example(dir.path());
         fs::write(server.data_dir.join("standby.signal"), "").expect("written");
         let segment = "000000010000000000000003";
-        for (doing, script, wanted) in [
+        for (activity, script, wanted) in [
             ("waiting for", "", (Some(segment.to_owned()), false)),
             ("waiting for", "sleep 60 &", (Some(segment.to_owned()), true)),
             ("recovering", "", (None, false)),
         ] {
-            let title = format!("postgres: demo: startup {doing} {segment}");
+            let title = format!("postgres: demo: startup {activity} {segment}");
             let _startup = Process::start(&server, &title, script);
-            let is_seen = async {
+            let is_observed = async {
                 // The shell may not have started its child yet.
                 while server.wanted_segment().await != wanted {
                     tokio::time::sleep(Duration::from_millis(5)).await;
                 }
             };
-            let seen = tokio::time::timeout(Duration::from_secs(20), is_seen).await;
-            assert!(seen.is_ok(), "{title} {script}");
+            let observed = tokio::time::timeout(Duration::from_secs(20), is_observed).await;
+            assert!(observed.is_ok(), "{title} {script}");
         }
     }
 
@@ -237,14 +238,15 @@ mod tests {
     fn startup_process_is_identified_by_process_title() {
         let title = "postgres: demo: startup recovering 000000010000000000000003\0\0";
         assert!(
-            recovers(title) && recovers("postgres: startup waiting for 000000020000000000000003")
+            is_startup_process(title)
+                && is_startup_process("postgres: startup waiting for 000000020000000000000003")
         );
-        assert!(recovers("postgres: demo: startup  \0"));
+        assert!(is_startup_process("postgres: demo: startup  \0"));
         assert!(
-            !recovers("postgres: demo: startup postgres 127.0.0.1(5) idle"),
+            !is_startup_process("postgres: demo: startup postgres 127.0.0.1(5) idle"),
             "a backend of a role named startup"
         );
-        assert!(!recovers("postgres: demo: checkpointer "));
+        assert!(!is_startup_process("postgres: demo: checkpointer "));
     }
 
     /// PostgreSQL removes the signal files between restore_command and recovery_end_command.
@@ -255,7 +257,7 @@ mod tests {
         let segment = "000000010000000000000003";
         let title = format!("postgres: demo: startup recovering {segment}");
         let _startup = Process::start(&server, &title, "sleep 60 &");
-        assert_eq!(server.startup_doing().await, Some(format!("recovering {segment}")));
+        assert_eq!(server.startup_activity().await, Some(format!("recovering {segment}")));
         assert_eq!(server.replay_progress().await, (None, Some(segment.to_owned())));
         let restores = || server.restore_command_hangs(Duration::ZERO);
         let ends = || server.recovery_end_command_hangs(Duration::ZERO);
@@ -290,11 +292,11 @@ mod tests {
         let control = control.replace("ending loc's timeline: 0", "ending loc's timeline: 3");
         let server = with_programs(dir.path(), &[("pg_controldata", &control)]);
         for (reserved, has_begun) in [(0, false), (3, true), (4, false)] {
-            assert_eq!(server.ended_on_new_timeline(reserved).await, Ok(has_begun), "{reserved}");
+            assert_eq!(server.exited_on_new_timeline(reserved).await, Ok(has_begun), "{reserved}");
         }
         fs::write(server.data_dir.join("standby.signal"), "").expect("written");
         assert_eq!(
-            server.ended_on_new_timeline(3).await,
+            server.exited_on_new_timeline(3).await,
             Ok(false),
             "the server is still a standby"
         );
@@ -303,12 +305,12 @@ mod tests {
     /// An archive that delivers one segment after another is not hung, and a PID may be reused.
     #[tokio::test]
     async fn only_same_long_running_process_is_hung() {
-        static LOOKS: AtomicU64 = AtomicU64::new(0);
+        static POLLS: AtomicU64 = AtomicU64::new(0);
         fn find(_: &Server) -> Result<Option<Run>, Problem> {
-            Ok(Some((7, LOOKS.fetch_add(1, Ordering::SeqCst).min(1))))
+            Ok(Some((7, POLLS.fetch_add(1, Ordering::SeqCst).min(1))))
         }
         let dir = tempfile::tempdir().expect("a directory");
-        let hangs = Server::example(dir.path()).hangs(Duration::ZERO, find).await;
-        assert_eq!((hangs, LOOKS.load(Ordering::SeqCst)), (7, 3));
+        let wait_for_hang = Server::example(dir.path()).wait_for_hang(Duration::ZERO, find).await;
+        assert_eq!((wait_for_hang, POLLS.load(Ordering::SeqCst)), (7, 3));
     }
 }

@@ -21,27 +21,27 @@ use surus_pure::postgres::format::backup_label::BackupLabel;
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::timeline_history::{
-    self, Left, Lineage, NO_WAY, before, divergence, is_no_way,
+    self, LastRun, Lineage, PLACEHOLDER_HISTORY, before, divergence, is_placeholder,
 };
 use surus_pure::problem::{Problem, problem};
 
 /// Maximum number of timeline IDs below the leader's whose histories are archived after a
 /// promotion.
-const NUMBERS_MAX: usize = 64;
+const HISTORIES_MAX: usize = 64;
 /// The same limit if the server's archiver is used. No WAL is archived while it retries a rejected
 /// file.
-const NUMBERS_BY_SERVER_MAX: usize = 8;
+const HISTORIES_BY_SERVER_MAX: usize = 8;
 /// Number of history files that are written to pg_wal per lock acquisition. All other changes to
 /// the data directory wait for that lock, as do commits that need a new synchronous_standby_names.
-const FILLED_AT_ONCE: u32 = 16;
+const HISTORY_BATCH_SIZE: u32 = 16;
 /// Timeout for one run of archive_command on a file of a few lines.
-const ARCHIVE_MAX: Duration = Duration::from_secs(60);
+const ARCHIVE_COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 /// The same timeout for the server's archiver.
-const BY_SERVER_MAX: Duration = Duration::from_secs(5);
+const ARCHIVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The result of archiving the histories below the leader's timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Passage {
+pub enum HistoryArchiving {
     /// The leader's own history has not been archived yet.
     NotYet,
     /// The archive has all histories, or this server does not archive.
@@ -55,7 +55,7 @@ pub enum Passage {
 /// Writes placeholder history files for all IDs between the current timeline and the wanted one.
 pub(crate) fn skip(dir: &Path, own: u32, wanted: u32, files: Files<'_>) -> Result<(), Problem> {
     let mut next = own + 1;
-    while files.is_there(&file(dir, next))? {
+    while files.exists(&file(dir, next))? {
         next += 1;
     }
     if next > wanted {
@@ -64,7 +64,7 @@ pub(crate) fn skip(dir: &Path, own: u32, wanted: u32, files: Files<'_>) -> Resul
              {next}, which another leader could also start"
         ));
     }
-    (next..wanted).try_for_each(|number| files.write(&file(dir, number), NO_WAY))
+    (next..wanted).try_for_each(|number| files.write(&file(dir, number), PLACEHOLDER_HISTORY))
 }
 
 /// Returns the name of a timeline's history file, which contains the ID in hexadecimal.
@@ -76,7 +76,7 @@ fn file(dir: &Path, timeline: u32) -> PathBuf {
     dir.join(name(timeline))
 }
 
-const ARCHIVING: &str = "SELECT pg_catalog.current_setting('archive_mode'), \
+const ARCHIVING_QUERY: &str = "SELECT pg_catalog.current_setting('archive_mode'), \
     pg_catalog.current_setting('archive_library', true), \
     pg_catalog.current_setting('archive_command')";
 
@@ -94,7 +94,7 @@ pub enum Archiving {
 impl Server {
     /// Returns the archiving method of the running server according to its settings.
     pub async fn archiving(&self) -> Result<Archiving, Problem> {
-        let rows = self.session("Surus archive").await?.rows(ARCHIVING).await?;
+        let rows = self.session("Surus archive").await?.rows(ARCHIVING_QUERY).await?;
         let row = rows.first().ok_or("PostgreSQL did not report its archive settings")?;
         let text = |column: usize| row.get(column).unwrap_or_default();
         Ok(match (text(0), text(1), text(2)) {
@@ -116,7 +116,7 @@ impl Server {
         let mut found = self.histories()?;
         found.sort_unstable_by_key(|(number, _)| std::cmp::Reverse(*number));
         let left: Vec<u32> =
-            found.iter().take_while(|(_, text)| is_no_way(text)).map(|(n, _)| *n).collect();
+            found.iter().take_while(|(_, text)| is_placeholder(text)).map(|(n, _)| *n).collect();
         for number in &left {
             self.files().remove(&file(&self.wal_dir(), *number))?;
         }
@@ -125,14 +125,14 @@ impl Server {
 
     fn histories(&self) -> Result<Vec<(u32, String)>, Problem> {
         let dir = self.wal_dir();
-        let wrong = |error| format!("could not read {}: {error}", dir.display());
+        let read_error = |error| format!("could not read {}: {error}", dir.display());
         let mut found = Vec::new();
         let entries = match self.files().below(&dir, || std::fs::read_dir(&dir)) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(found),
-            entries => entries.map_err(wrong)?,
+            entries => entries.map_err(read_error)?,
         };
         for entry in entries {
-            let name = entry.map_err(wrong)?.file_name();
+            let name = entry.map_err(read_error)?.file_name();
             let Some(number) = name.to_str().and_then(timeline_history::file_number) else {
                 continue;
             };
@@ -144,84 +144,96 @@ impl Server {
     /// Returns true if PostgreSQL can never start on this copy, because its recovery starts at or
     /// must reach a point that is not in the history of the newest timeline. PostgreSQL stores that
     /// history in pg_wal before it fails, so every later start fails too. This call blocks.
-    pub fn is_off_the_newest_way(
+    pub fn diverges_from_newest_timeline(
         &self,
         control: &Control,
         label: Option<&BackupLabel>,
     ) -> Result<bool, Problem> {
-        let known = self.histories()?.into_iter().filter(|(_, text)| !is_no_way(text));
+        let known = self.histories()?.into_iter().filter(|(_, text)| !is_placeholder(text));
         let own = control.timeline.max(control.min_recovery_timeline);
         let newest = known.max_by_key(|(number, _)| *number).filter(|(number, _)| *number > own);
         let Some((timeline, text)) = newest else { return Ok(false) };
-        let way =
+        let lineage =
             Lineage { timeline, history: timeline_history::parse(&text)?, ..Lineage::default() };
-        let leaves = |timeline, left| divergence(timeline, None, left, &way).yes;
+        let diverges = |timeline, left| divergence(timeline, None, left, &lineage).yes;
         let checkpoint = label.map_or(control.checkpoint, |label| label.checkpoint);
         let begins_on = label.and_then(|label| label.timeline).unwrap_or(control.timeline);
         let end = control.min_recovery_end;
-        Ok(leaves(begins_on, Left::CleanPrimary { checkpoint })
-            || end > Lsn(0) && leaves(control.min_recovery_timeline, Left::Standby { end }))
+        Ok(diverges(begins_on, LastRun::CleanPrimary { checkpoint })
+            || end > Lsn(0) && diverges(control.min_recovery_timeline, LastRun::Standby { end }))
     }
 
     /// Archives the histories below `timeline`, on which this server is the primary, so that
     /// recovery from any older backup can reach it. Also writes missing histories to pg_wal for
     /// replicas.
-    pub async fn archive_way_to(
+    pub async fn archive_histories_up_to(
         &self,
         timeline: u32,
         archiving: &Archiving,
-    ) -> Result<Passage, Problem> {
-        self.withdraw_left().await?;
-        let Some(own) = self.look_at_history(timeline).await? else { return Ok(Passage::Lost) };
+    ) -> Result<HistoryArchiving, Problem> {
+        self.withdraw_stale_requests().await?;
+        let Some(own) = self.read_history(timeline).await? else {
+            return Ok(HistoryArchiving::Lost);
+        };
         let parents = timeline_history::parse(&own)?;
-        for first in (2..timeline).step_by(FILLED_AT_ONCE as usize) {
-            let numbers = first..timeline.min(first + FILLED_AT_ONCE);
-            let (server, way) = (self.clone(), own.clone());
-            self.held.changing(move || server.fill(numbers, (timeline, &way))).await??;
+        for first in (2..timeline).step_by(HISTORY_BATCH_SIZE as usize) {
+            let numbers = first..timeline.min(first + HISTORY_BATCH_SIZE);
+            let (server, lineage) = (self.clone(), own.clone());
+            self.held
+                .changing(move || server.write_missing_histories(numbers, (timeline, &lineage)))
+                .await??;
         }
         let state = self.archive_state(&name(timeline)).await?;
-        let led = |number: u32| parents.iter().any(|switch| switch.timeline == number);
+        let is_ancestor = |number: u32| parents.iter().any(|switch| switch.timeline == number);
         let offered = match archiving {
-            Archiving::Off => return Ok(Passage::Whole),
-            _ if state == ArchiveState::Waiting => return Ok(Passage::NotYet),
-            Archiving::Waiting => return Ok(Passage::NotYet),
-            Archiving::Command(_) => NUMBERS_MAX,
-            Archiving::Library => NUMBERS_BY_SERVER_MAX,
+            Archiving::Off => return Ok(HistoryArchiving::Whole),
+            _ if state == ArchiveState::Waiting => return Ok(HistoryArchiving::NotYet),
+            Archiving::Waiting => return Ok(HistoryArchiving::NotYet),
+            Archiving::Command(_) => HISTORIES_MAX,
+            Archiving::Library => HISTORIES_BY_SERVER_MAX,
         };
         if state != ArchiveState::Archived
             && let Err(problem) = self.archive_own_history(archiving, timeline).await
         {
             // Without the leader's history, a reader would mistake a skipped ID for the newest
             // timeline.
-            let skipped = (2..timeline).filter(|number| !led(*number));
-            let lacks = std::iter::once(timeline).chain(skipped).collect();
-            return Ok(Passage::Lacks(lacks, problem.into()));
+            let skipped = (2..timeline).filter(|number| !is_ancestor(*number));
+            let missing = std::iter::once(timeline).chain(skipped).collect();
+            return Ok(HistoryArchiving::Lacks(missing, problem.into()));
         }
-        let (mut lacks, mut said) = (Vec::new(), String::new());
-        let (mut may_be_there, begun) = (false, Instant::now());
+        let (mut missing, mut last_error) = (Vec::new(), String::new());
+        let (mut may_be_archived, started) = (false, Instant::now());
         for number in (2..timeline).rev().take(offered) {
-            if may_be_there && begun.elapsed() > ARCHIVE_MAX {
+            if may_be_archived && started.elapsed() > ARCHIVE_COMMAND_TIMEOUT {
                 break;
             }
-            match self.archive_history(archiving, (number, led(number)), &own).await {
+            match self.archive_history(archiving, (number, is_ancestor(number)), &own).await {
                 Ok(()) => {}
                 // The leader of that timeline archived its history and then the earlier ones,
                 // unless it failed in between. They are offered again, and the archive rejects any
                 // that it already has.
-                Err(_) if led(number) => may_be_there = true,
-                Err(_) if may_be_there => {}
+                Err(_) if is_ancestor(number) => may_be_archived = true,
+                Err(_) if may_be_archived => {}
                 Err(problem) => {
-                    lacks.push(number);
-                    said = problem.into();
+                    missing.push(number);
+                    last_error = problem.into();
                 }
             }
         }
-        Ok(if lacks.is_empty() { Passage::Whole } else { Passage::Lacks(lacks, said) })
+        Ok(if missing.is_empty() {
+            HistoryArchiving::Whole
+        } else {
+            HistoryArchiving::Lacks(missing, last_error)
+        })
     }
 
     /// Writes the missing histories in `numbers` to pg_wal. A replica on an old timeline requests
     /// each history up to the current one, and stops at the first that is missing.
-    fn fill(&self, numbers: Range<u32>, (timeline, own): (u32, &str)) -> Result<(), Problem> {
+    fn write_missing_histories(
+        &self,
+        numbers: Range<u32>,
+        (timeline, own): (u32, &str),
+    ) -> Result<(), Problem> {
         // Since the lock was last held, the data may have been rewound and have reached this
         // timeline through a different history.
         if self.history_text(timeline)?.as_deref() != Some(own) {
@@ -230,11 +242,12 @@ impl Server {
         let parents = timeline_history::parse(own)?;
         let files = self.files();
         for number in numbers {
-            if files.is_there(&file(&self.wal_dir(), number))? {
+            if files.exists(&file(&self.wal_dir(), number))? {
                 continue;
             }
-            let led = parents.iter().any(|switch| switch.timeline == number);
-            let text = if led { before(own, number) } else { NO_WAY.to_owned() };
+            let is_ancestor = parents.iter().any(|switch| switch.timeline == number);
+            let text =
+                if is_ancestor { before(own, number) } else { PLACEHOLDER_HISTORY.to_owned() };
             files.write(&file(&self.wal_dir(), number), &text)?;
         }
         Ok(())
@@ -259,26 +272,26 @@ impl Server {
     async fn archive_history(
         &self,
         archiving: &Archiving,
-        (number, led): (u32, bool),
+        (number, is_ancestor): (u32, bool),
         own: &str,
     ) -> Result<(), Problem> {
-        let (path, way) = (file(&self.wal_dir(), number), before(own, number));
+        let (path, lineage) = (file(&self.wal_dir(), number), before(own, number));
         // A daemon that exited during archiving may have left the leader's history in the file.
-        let is_skipped = |text: String| is_no_way(&text) || !led && text == way;
-        if !self.look_at_history(number).await?.is_none_or(is_skipped) {
+        let is_skipped = |text: String| is_placeholder(&text) || !is_ancestor && text == lineage;
+        if !self.read_history(number).await?.is_none_or(is_skipped) {
             return self.archive_by(archiving, number).await;
         }
         let (to, server) = (path.clone(), self.clone());
-        self.held.changing(move || server.files().write(&to, &way)).await??;
+        self.held.changing(move || server.files().write(&to, &lineage)).await??;
         let archived = self.archive_by(archiving, number).await;
         let server = self.clone();
-        self.held.changing(move || server.files().write(&path, NO_WAY)).await??;
+        self.held.changing(move || server.files().write(&path, PLACEHOLDER_HISTORY)).await??;
         archived
     }
 
     /// Like [`Server::history_text`], but on a blocking thread, because the disk of a running
     /// server may hang.
-    async fn look_at_history(&self, timeline: u32) -> Result<Option<String>, Problem> {
+    async fn read_history(&self, timeline: u32) -> Result<Option<String>, Problem> {
         let server = self.clone();
         blocking(move || server.history_text(timeline)).await?
     }
@@ -286,8 +299,10 @@ impl Server {
     /// Archives the history file of a timeline as it is in pg_wal.
     async fn archive_by(&self, archiving: &Archiving, number: u32) -> Result<(), Problem> {
         match archiving {
-            Archiving::Command(command) => self.archive(command, &name(number), ARCHIVE_MAX).await,
-            _ => self.archive_by_server(&name(number), BY_SERVER_MAX).await,
+            Archiving::Command(command) => {
+                self.archive(command, &name(number), ARCHIVE_COMMAND_TIMEOUT).await
+            }
+            _ => self.archive_by_server(&name(number), ARCHIVER_TIMEOUT).await,
         }
     }
 }

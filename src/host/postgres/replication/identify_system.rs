@@ -14,7 +14,7 @@ use crate::postgres::provision::basebackup::Remote;
 use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::timeline_history::{
-    self, Divergence, Left, Lineage, Switch, divergence,
+    self, Divergence, LastRun, Lineage, Switch, divergence,
 };
 use surus_pure::problem::{Problem, problem};
 
@@ -26,18 +26,18 @@ const DUPLICATE_OBJECT: &str = "42710:";
 /// psql's exit code for a failed connection.
 const NO_CONNECTION: i32 = 2;
 /// Timeout for one run of psql, including the connection.
-const ANSWER: Duration = Duration::from_secs(10);
+const PSQL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Server {
     /// Queries the lineage of the server at `from` as a replication user.
     pub async fn lineage(&self, from: &Remote) -> Result<Lineage, Problem> {
         self.write_passfile(&from.passfile).await?;
-        let answer = self.ask(from, "IDENTIFY_SYSTEM").run().await?.stdout;
-        let mut lineage = identified(&answer)?;
+        let output = self.psql_command(from, "IDENTIFY_SYSTEM").run().await?.stdout;
+        let mut lineage = parse_identify_system(&output)?;
         if lineage.timeline > 1 {
-            let question = format!("TIMELINE_HISTORY {}", lineage.timeline);
-            let answer = self.ask(from, &question).run().await?.stdout;
-            let (_, text) = answer.split_once('|').ok_or("the timeline history is empty")?;
+            let query = format!("TIMELINE_HISTORY {}", lineage.timeline);
+            let output = self.psql_command(from, &query).run().await?.stdout;
+            let (_, text) = output.split_once('|').ok_or("the timeline history is empty")?;
             lineage.history = timeline_history::parse(text)?;
         }
         Ok(lineage)
@@ -46,10 +46,9 @@ impl Server {
     /// Queries the identity and version of the server at `from`, and whether it accepts writes.
     pub async fn probe(&self, from: &Remote) -> Result<Probe, Problem> {
         self.write_passfile(&from.passfile).await?;
-        let questions =
-            ["IDENTIFY_SYSTEM", "SHOW server_version_num", "SHOW transaction_read_only"];
-        let answer = self.ask_all(from, &questions).run().await?.stdout;
-        probed(&answer)
+        let queries = ["IDENTIFY_SYSTEM", "SHOW server_version_num", "SHOW transaction_read_only"];
+        let output = self.psql_command_for_all(from, &queries).run().await?.stdout;
+        parse_probe(&output)
     }
 
     /// Creates a physical slot on the server at `from` unless it exists, and returns true if it was
@@ -57,13 +56,13 @@ impl Server {
     pub async fn ensure_remote_slot(&self, from: &Remote, slot: &str) -> Result<bool, Problem> {
         self.write_passfile(&from.passfile).await?;
         let create = format!("CREATE_REPLICATION_SLOT {} PHYSICAL RESERVE_WAL", identifier(slot));
-        let program = self.ask(from, &create).args(["-v", "VERBOSITY=verbose"]);
+        let program = self.psql_command(from, &create).args(["-v", "VERBOSITY=verbose"]);
         let name = program.name();
-        let answer = program.run_any(&mut |_, _| true).await?;
-        if answer.code != 0 && quoted(&answer.tail).contains(DUPLICATE_OBJECT) {
+        let output = program.run_any(&mut |_, _| true).await?;
+        if output.code != 0 && quoted(&output.tail).contains(DUPLICATE_OBJECT) {
             return Ok(false);
         }
-        answer.successful(&name).map(|_| true)
+        output.successful(&name).map(|_| true)
     }
 
     /// Returns true if a client is streaming through this slot on the server at `from`. The check
@@ -72,13 +71,13 @@ impl Server {
     pub async fn remote_slot_is_busy(&self, from: &Remote, slot: &str) -> Result<bool, Problem> {
         self.write_passfile(&from.passfile).await?;
         let take = format!("START_REPLICATION SLOT {} PHYSICAL FFFFFFFF/0", identifier(slot));
-        let program = self.ask(from, &take).args(["-v", "VERBOSITY=sqlstate"]);
-        let answer = program.run_any(&mut |_, _| true).await?;
-        let said = quoted(&answer.tail);
-        if answer.code == NO_CONNECTION || answer.code < 0 {
-            return Err(problem!("could not determine whether slot `{slot}` is in use{said}"));
+        let program = self.psql_command(from, &take).args(["-v", "VERBOSITY=sqlstate"]);
+        let output = program.run_any(&mut |_, _| true).await?;
+        let message = quoted(&output.tail);
+        if output.code == NO_CONNECTION || output.code < 0 {
+            return Err(problem!("could not determine whether slot `{slot}` is in use{message}"));
         }
-        Ok(said.contains(OBJECT_IN_USE))
+        Ok(message.contains(OBJECT_IN_USE))
     }
 
     /// Compares the stopped cluster's history with that of `leader`. `replayed` is the last known
@@ -102,11 +101,11 @@ impl Server {
         // A signal file only determines the next start, whereas the control file shows the last
         // state. A fresh base backup has its source's control file, but recovers like a standby.
         let left = if !control.out_of_recovery() || found.backup_label.is_some() {
-            Left::Standby { end: end.max(replayed.unwrap_or_default()) }
+            LastRun::Standby { end: end.max(replayed.unwrap_or_default()) }
         } else if control.clean() {
-            Left::CleanPrimary { checkpoint: control.checkpoint }
+            LastRun::CleanPrimary { checkpoint: control.checkpoint }
         } else {
-            Left::CrashedPrimary
+            LastRun::CrashedPrimary
         };
         let ours = self.own_history(timeline)?;
         Ok(divergence(timeline, ours.as_deref(), left, leader))
@@ -121,20 +120,27 @@ impl Server {
     /// It is ignored until this node has assigned it a copy ID at its first start, and as long as
     /// the signal file of that start exists. A server that is a standby again is included if it was
     /// observed accepting writes.
-    pub async fn wrote_beside(
+    pub async fn was_second_primary(
         &self,
         leader: &Lineage,
         has_led: impl Fn(u32, &[Switch]) -> bool,
     ) -> Result<Option<String>, Problem> {
         let copy = self.copy_id().await?;
-        let (ran_here, seen_on) = (self.knows_copy(copy).await?, self.beside_on(copy).await?);
+        let (ran_here, observed_timeline) =
+            (self.knows_copy(copy).await?, self.second_primary_timeline(copy).await?);
         match self.inspect().await?.data {
             DataDirectory::Present { timeline, was_primary, .. }
-                if ran_here && (was_primary || seen_on == Some(timeline)) =>
+                if ran_here && (was_primary || observed_timeline == Some(timeline)) =>
             {
-                let way = self.own_history(timeline)?.unwrap_or_default();
-                let by_hand = seen_on == Some(timeline) && !has_led(timeline, &way);
-                Ok(timeline_history::wrote_beside(timeline, Left::CrashedPrimary, by_hand, leader))
+                let ancestors = self.own_history(timeline)?.unwrap_or_default();
+                let promoted_manually =
+                    observed_timeline == Some(timeline) && !has_led(timeline, &ancestors);
+                Ok(timeline_history::concurrent_writes(
+                    timeline,
+                    LastRun::CrashedPrimary,
+                    promoted_manually,
+                    leader,
+                ))
             }
             _ => Ok(None),
         }
@@ -143,9 +149,13 @@ impl Server {
     /// Checks for a timeline ID collision, in which the leader's timeline has the same ID as the
     /// local one but a different history. A streaming standby does not notice this. Returns a
     /// description of the difference.
-    pub async fn namesake(&self, leader: &Lineage) -> Result<Option<String>, Problem> {
+    pub async fn timeline_collision(&self, leader: &Lineage) -> Result<Option<String>, Problem> {
         let timeline = self.control().await?.position().0;
-        Ok(timeline_history::namesake(timeline, self.own_history(timeline)?.as_deref(), leader))
+        Ok(timeline_history::timeline_collision(
+            timeline,
+            self.own_history(timeline)?.as_deref(),
+            leader,
+        ))
     }
 
     /// Returns the ancestors of `timeline` from its history file, or `None` if that file does not
@@ -155,20 +165,20 @@ impl Server {
         self.files().read(&file)?.map(|text| timeline_history::parse(&text)).transpose()
     }
 
-    fn ask(&self, from: &Remote, question: &str) -> Program {
-        self.ask_all(from, &[question])
+    fn psql_command(&self, from: &Remote, query: &str) -> Program {
+        self.psql_command_for_all(from, &[query])
     }
 
-    fn ask_all(&self, from: &Remote, questions: &[&str]) -> Program {
+    fn psql_command_for_all(&self, from: &Remote, queries: &[&str]) -> Program {
         // If one host in a list is dead, half of the time remains for the next.
-        let connect_s = ANSWER.as_secs() / 2;
+        let connect_s = PSQL_TIMEOUT.as_secs() / 2;
         let conninfo = format!("{} connect_timeout={connect_s} replication=true", from.conninfo);
         let program = self
             .tool("psql")
             .args(["-X", "-A", "-t", "-w", "-F", "|", "-v", "ON_ERROR_STOP=1"])
-            .args(questions.iter().flat_map(|question| ["-c", question]))
+            .args(queries.iter().flat_map(|query| ["-c", query]))
             .args(["-d".to_owned(), conninfo])
-            .timeout(ANSWER);
+            .timeout(PSQL_TIMEOUT);
         match self.passfile_env(&from.passfile) {
             Some((name, path)) => program.env(name, path),
             None => program,
@@ -189,28 +199,28 @@ pub struct Probe {
 }
 
 /// Parses the results of the queries of [`Server::probe`], one per line.
-pub(crate) fn probed(answer: &str) -> Result<Probe, Problem> {
-    let mut lines = answer.lines().map(str::trim).filter(|line| !line.is_empty());
-    let lineage = identified(lines.next().unwrap_or_default())?;
+pub(crate) fn parse_probe(output: &str) -> Result<Probe, Problem> {
+    let mut lines = output.lines().map(str::trim).filter(|line| !line.is_empty());
+    let lineage = parse_identify_system(lines.next().unwrap_or_default())?;
     let version = lines.next().and_then(|text| text.parse().ok());
     let (Some(server_version), Some(read_only)) = (version, lines.next()) else {
         return Err(problem!(
             "could not parse the server's identity and version: `{}`",
-            answer.trim()
+            output.trim()
         ));
     };
     Ok(Probe { lineage, server_version, accepts_writes: read_only == "off" })
 }
 
 /// Parses the result of IDENTIFY_SYSTEM: `system identifier|timeline|position|database`.
-fn identified(answer: &str) -> Result<Lineage, Problem> {
-    let wrong = || format!("unexpected response to IDENTIFY_SYSTEM: `{}`", answer.trim());
-    let mut fields = answer.trim().split('|');
-    let mut next = || fields.next().ok_or_else(wrong);
+fn parse_identify_system(output: &str) -> Result<Lineage, Problem> {
+    let unexpected = || format!("unexpected response to IDENTIFY_SYSTEM: `{}`", output.trim());
+    let mut fields = output.trim().split('|');
+    let mut next = || fields.next().ok_or_else(unexpected);
     Ok(Lineage {
         system_identifier: next()?.to_owned(),
-        timeline: next()?.parse().map_err(|_| wrong())?,
-        position: next()?.parse().map_err(|_| wrong())?,
+        timeline: next()?.parse().map_err(|_| unexpected())?,
+        position: next()?.parse().map_err(|_| unexpected())?,
         history: Vec::new(),
     })
 }
@@ -225,25 +235,27 @@ mod tests {
     async fn slot_is_busy_only_on_object_in_use_error() {
         let refused = |state: &str| format!("echo 'ERROR:  {state}' >&2; exit 1");
         let (busy, ahead) = (refused(OBJECT_IN_USE), refused("22023"));
-        let (away, killed) = (String::from("exit 2"), String::from("kill -9 $$"));
-        let answers = [(busy, Ok(true)), (ahead, Ok(false)), (away, Err(())), (killed, Err(()))];
+        let (unreachable, killed) = (String::from("exit 2"), String::from("kill -9 $$"));
+        let answers =
+            [(busy, Ok(true)), (ahead, Ok(false)), (unreachable, Err(())), (killed, Err(()))];
         for (script, is_busy) in answers {
             let dir = tempfile::tempdir().expect("a directory");
             let server = with_programs(dir.path(), &[("psql", script.as_str())]);
-            let seen = server.remote_slot_is_busy(&Remote::default(), "one").await;
-            assert_eq!(seen.map_err(drop), is_busy, "{script}");
+            let result = server.remote_slot_is_busy(&Remote::default(), "one").await;
+            assert_eq!(result.map_err(drop), is_busy, "{script}");
         }
     }
 
     /// Otherwise the base backup would start without a slot and find that its WAL has been removed.
     #[tokio::test]
     async fn slot_exists_only_on_duplicate_object_error() {
-        for (said, exists) in [("42710: it \"s\" exists", true), ("53400: no \"s42710\"", false)] {
+        for (message, exists) in [("42710: it \"s\" exists", true), ("53400: no \"s42710\"", false)]
+        {
             let dir = tempfile::tempdir().expect("a directory");
-            let script = format!("echo 'ERROR:  {said}' >&2; exit 1");
+            let script = format!("echo 'ERROR:  {message}' >&2; exit 1");
             let server = with_programs(dir.path(), &[("psql", script.as_str())]);
             let made = server.ensure_remote_slot(&Remote::default(), "s").await;
-            assert_eq!(made == Ok(false), exists, "{said}");
+            assert_eq!(made == Ok(false), exists, "{message}");
         }
     }
 
@@ -277,11 +289,11 @@ mod tests {
 
     #[test]
     fn identify_system_and_probe_output_are_parsed() {
-        let lineage = identified("7575292331414216201|3|0/3000148|\n").expect("whole");
+        let lineage = parse_identify_system("7575292331414216201|3|0/3000148|\n").expect("whole");
         assert_eq!((lineage.timeline, lineage.position.0), (3, 0x300_0148));
-        let probe = probed("7575292331414216201|3|0/3000148|\n150018\noff\n").expect("whole");
+        let probe = parse_probe("7575292331414216201|3|0/3000148|\n150018\noff\n").expect("whole");
         assert_eq!((probe.server_version, probe.accepts_writes), (150_018, true));
-        assert!(probed("7575292331414216201|3|0/3000148|\n150018\n").is_err());
-        assert!(identified("").is_err() && identified("1|x|0/0|").is_err());
+        assert!(parse_probe("7575292331414216201|3|0/3000148|\n150018\n").is_err());
+        assert!(parse_identify_system("").is_err() && parse_identify_system("1|x|0/0|").is_err());
     }
 }

@@ -26,12 +26,12 @@ use surus_pure::postgres::wal::file_name;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt};
 
-const NAME: &str = "Surus slots";
+const APPLICATION_NAME: &str = "Surus slots";
 /// Name prefix of the staged files in the state directory, each of which contains a slot's state in
 /// Base64.
-const STAGED: &str = "slot.";
+const STAGED_PREFIX: &str = "slot.";
 /// Separator between the state and the Base64-encoded snapshot in a staged file.
-const SNAPSHOT: char = ':';
+const SNAPSHOT_SEPARATOR: char = ':';
 /// Maximum size of a file that is read from the primary. A snapshot has four bytes per transaction.
 const FILE_BYTES_MAX: u32 = 16 << 20;
 
@@ -43,9 +43,9 @@ impl Server {
     /// Returns PostgreSQL's error, for example if the database or the plugin does not exist, or
     /// wal_level is not logical.
     pub async fn create_logical_slot(&self, name: &str, of: &Decoding) -> Result<(), Problem> {
-        let session = self.patient_session(&of.database).await?;
-        let follows = self.version().await?.has(Feature::FAILOVER_SLOTS);
-        let failover = if follows { ", failover => true" } else { "" };
+        let session = self.session_without_timeout(&of.database).await?;
+        let has_failover_slots = self.version().await?.has(Feature::FAILOVER_SLOTS);
+        let failover = if has_failover_slots { ", failover => true" } else { "" };
         let (name, plugin) = (literal(name), literal(&of.plugin));
         let create = "pg_catalog.pg_create_logical_replication_slot";
         session.run(&format!("SELECT {create}({name}, {plugin}{failover})")).await
@@ -61,7 +61,7 @@ impl Server {
         database: &str,
         to: Lsn,
     ) -> Result<(), Problem> {
-        let session = self.patient_session(database).await?;
+        let session = self.session_without_timeout(database).await?;
         let advance = "pg_catalog.pg_replication_slot_advance";
         session.run(&format!("SELECT {advance}({}, '{to}')", literal(name))).await
     }
@@ -71,15 +71,15 @@ impl Server {
     /// # Errors
     /// Returns PostgreSQL's error.
     pub async fn drop_slot(&self, name: &str) -> Result<bool, Problem> {
-        let session = self.session(NAME).await?;
+        let session = self.session(APPLICATION_NAME).await?;
         session.run(&drop_statement(name)).await?;
         let left = "SELECT slot_name FROM pg_catalog.pg_replication_slots WHERE slot_name =";
         Ok(session.value(&format!("{left} {}", literal(name))).await?.is_none())
     }
 
-    async fn patient_session(&self, database: &str) -> Result<Session, Problem> {
+    async fn session_without_timeout(&self, database: &str) -> Result<Session, Problem> {
         let to = Connection { database: database.to_owned(), ..self.connection.clone() };
-        Ok(Session::open_patient(&to, NAME).await?)
+        Ok(Session::open_without_timeout(&to, APPLICATION_NAME).await?)
     }
 
     /// Reads the state of a slot from the server at `from` and stages it for the next start of this
@@ -88,31 +88,31 @@ impl Server {
     /// # Errors
     /// Returns an error if the source does not respond or the state could not be stored.
     pub async fn stage_slot(&self, from: &Connection, name: &str) -> Result<bool, Problem> {
-        let session = Session::open(from, NAME).await?;
+        let session = Session::open(from, APPLICATION_NAME).await?;
         let file = format!("pg_replslot/{name}/state");
-        let Some(text) = file_of(&session, &file).await? else { return Ok(false) };
-        let state = slot_state::parse(&bytes_of(&text)?)?;
-        let snapshot = file_of(&session, &snapshot_file(state.restart_lsn)).await?;
+        let Some(text) = read_remote_file(&session, &file).await? else { return Ok(false) };
+        let state = slot_state::parse(&decode_base64(&text)?)?;
+        let snapshot = read_remote_file(&session, &snapshot_file(state.restart_lsn)).await?;
         // A new slot has no snapshot and needs none. If the state has changed, the slot has just
         // advanced and its previous snapshot was removed.
-        if snapshot.is_none() && file_of(&session, &file).await?.as_ref() != Some(&text) {
+        if snapshot.is_none() && read_remote_file(&session, &file).await?.as_ref() != Some(&text) {
             return Ok(false);
         }
-        let text = format!("{text}{SNAPSHOT}{}", snapshot.unwrap_or_default());
+        let text = format!("{text}{SNAPSHOT_SEPARATOR}{}", snapshot.unwrap_or_default());
         let segment_bytes = self.control().await?.wal_segment_bytes;
         let (server, staged) = (self.clone(), self.staged(name));
         blocking(move || {
-            let here = state.logical && server.has_wal(state.restart_lsn, segment_bytes)?;
-            if here {
-                server.files().write_note(&staged, &text)?;
+            let is_usable = state.logical && server.has_wal(state.restart_lsn, segment_bytes)?;
+            if is_usable {
+                server.files().write_state_file(&staged, &text)?;
             }
-            Ok(here)
+            Ok(is_usable)
         })
         .await?
     }
 
     fn staged(&self, name: &str) -> PathBuf {
-        self.state_dir.join(format!("{STAGED}{name}"))
+        self.state_dir.join(format!("{STAGED_PREFIX}{name}"))
     }
 
     /// Returns true if pg_wal contains the segment with `lsn`, on any timeline.
@@ -137,18 +137,19 @@ impl Server {
         let mut installed = Vec::new();
         for staged in self.files().entries(&self.state_dir)? {
             let name = staged.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            let Some(name) = name.strip_prefix(STAGED) else { continue };
-            let room = self.files().entries(&dir)?.len() < most;
-            let there = self.files().is_there(&dir.join(name))?;
+            let Some(name) = name.strip_prefix(STAGED_PREFIX) else { continue };
+            let has_capacity = self.files().entries(&dir)?.len() < most;
+            let exists = self.files().exists(&dir.join(name))?;
             let text = self.files().read(&staged)?.unwrap_or_default();
             // Remove the staged file first, so that a slot that cannot be installed is not retried
             // at every start.
             self.files().remove(&staged)?;
-            if wanted.iter().any(|wanted| wanted == name) && room && !there {
-                let (state, snapshot) = text.split_once(SNAPSHOT).unwrap_or((text.as_str(), ""));
-                let state = bytes_of(state)?;
+            if wanted.iter().any(|wanted| wanted == name) && has_capacity && !exists {
+                let (state, snapshot) =
+                    text.split_once(SNAPSHOT_SEPARATOR).unwrap_or((text.as_str(), ""));
+                let state = decode_base64(state)?;
                 // Install the snapshot first, so that the slot never exists without it.
-                self.install_snapshot(&state, &bytes_of(snapshot)?)?;
+                self.install_snapshot(&state, &decode_base64(snapshot)?)?;
                 self.install(name, &state)?;
                 installed.push(name.to_owned());
             }
@@ -160,8 +161,8 @@ impl Server {
         if snapshot.is_empty() {
             return Ok(());
         }
-        let place = self.data_dir.join(snapshot_file(slot_state::parse(slot)?.restart_lsn));
-        self.files().write_bytes(&place, snapshot)
+        let destination = self.data_dir.join(snapshot_file(slot_state::parse(slot)?.restart_lsn));
+        self.files().write_bytes(&destination, snapshot)
     }
 
     /// Installs a slot atomically through a `.tmp` directory, which PostgreSQL removes if it is
@@ -169,19 +170,23 @@ impl Server {
     fn install(&self, name: &str, bytes: &[u8]) -> Result<(), Problem> {
         slot_state::parse(bytes)?;
         let dir = self.data_dir.join("pg_replslot");
-        let (draft, place) = (dir.join(format!("{name}.tmp")), dir.join(name));
+        let (temporary, destination) = (dir.join(format!("{name}.tmp")), dir.join(name));
         let files = self.files();
         let make = || {
-            if draft.try_exists()? {
-                fs::remove_dir_all(&draft)?;
+            if temporary.try_exists()? {
+                fs::remove_dir_all(&temporary)?;
             }
-            fs::create_dir(&draft)
+            fs::create_dir(&temporary)
         };
-        files.below(&dir, make).context(format_args!("could not create {}", draft.display()))?;
-        files.write_bytes(&draft.join("state"), bytes)?;
-        files.sync_dir(&draft)?;
-        let put = || fs::rename(&draft, &place);
-        files.below(&dir, put).context(format_args!("could not create {}", place.display()))?;
+        files
+            .below(&dir, make)
+            .context(format_args!("could not create {}", temporary.display()))?;
+        files.write_bytes(&temporary.join("state"), bytes)?;
+        files.sync_dir(&temporary)?;
+        let rename = || fs::rename(&temporary, &destination);
+        files
+            .below(&dir, rename)
+            .context(format_args!("could not create {}", destination.display()))?;
         files.sync_dir(&dir)
     }
 
@@ -226,7 +231,7 @@ impl Server {
     pub async fn is_busy(&self) -> Result<bool, Problem> {
         const BUSY: &str = "SELECT count(*) FROM pg_catalog.pg_stat_activity WHERE state <> 'idle' \
             AND backend_type = 'client backend' AND application_name NOT LIKE 'Surus%'";
-        let session = self.session(NAME).await?;
+        let session = self.session(APPLICATION_NAME).await?;
         let busy = tokio::time::timeout(TOOL_TIMEOUT, session.value(BUSY)).await;
         Ok(busy.map_err(|_| "PostgreSQL did not respond")??.as_deref() != Some("0"))
     }
@@ -238,13 +243,13 @@ fn snapshot_file(at: Lsn) -> String {
 }
 
 /// Returns a file from the server's data directory in Base64, or `None` if it does not exist.
-async fn file_of(session: &Session, path: &str) -> Result<Option<String>, Problem> {
+async fn read_remote_file(session: &Session, path: &str) -> Result<Option<String>, Problem> {
     let path = literal(path);
     let bytes = format!("pg_catalog.pg_read_binary_file({path}, 0, {FILE_BYTES_MAX}, true)");
     session.value(&format!("SELECT pg_catalog.encode({bytes}, 'base64')")).await
 }
 
-fn bytes_of(text: &str) -> Result<Vec<u8>, Problem> {
+fn decode_base64(text: &str) -> Result<Vec<u8>, Problem> {
     let text: String = text.split_whitespace().collect();
     BASE64_STANDARD.decode(text).context("could not decode the state of a replication slot")
 }

@@ -35,21 +35,21 @@ impl Server {
         let session = self.session("Surus slots").await?;
         for name in drop {
             let outcome = change(&session, &drop_statement(name)).await;
-            note(name, outcome, &mut changes.dropped, &mut changes.problems);
+            record(name, outcome, &mut changes.dropped, &mut changes.problems);
         }
-        for (name, due) in steps {
-            let outcome = take_step(&session, name, *due).await;
-            let mut moved = Vec::new();
-            let made = !matches!(due, Step::Advance(_));
-            let done = if made { &mut changes.created } else { &mut moved };
-            note(name, outcome, done, &mut changes.problems);
+        for (name, step) in steps {
+            let outcome = apply_step(&session, name, *step).await;
+            let mut advanced = Vec::new();
+            let is_creation = !matches!(step, Step::Advance(_));
+            let done = if is_creation { &mut changes.created } else { &mut advanced };
+            record(name, outcome, done, &mut changes.problems);
         }
         Ok(changes)
     }
 }
 
-async fn take_step(session: &Session, name: &str, due: Step) -> Result<bool, Problem> {
-    match due {
+async fn apply_step(session: &Session, name: &str, step: Step) -> Result<bool, Problem> {
+    match step {
         Step::Make => change(session, &create_statement(name)).await,
         Step::Remake => {
             change(session, &drop_statement(name)).await?;
@@ -64,7 +64,7 @@ async fn change(session: &Session, statement: &str) -> Result<bool, Problem> {
     Ok(!session.rows(statement).await?.is_empty())
 }
 
-fn note(
+fn record(
     name: &str,
     outcome: Result<bool, Problem>,
     done: &mut Vec<String>,
@@ -112,7 +112,7 @@ mod tests {
     fn slot_changes_and_failures_are_recorded() {
         let (mut done, mut problems) = (Vec::new(), Vec::new());
         for (name, outcome) in [("a", Ok(true)), ("b", Ok(false)), ("c", Err("in use".into()))] {
-            note(name, outcome, &mut done, &mut problems);
+            record(name, outcome, &mut done, &mut problems);
         }
         assert_eq!((done, problems), (vec!["a".into()], vec!["slot `c`: in use".into()]));
     }

@@ -29,7 +29,7 @@ pub enum RoleKind {
 
 /// Settings that keep this session's statements out of logs and statistics views, and prevent it
 /// from waiting for standbys.
-const QUIET: &str = "SET log_statement TO none; SET log_min_duration_statement TO -1; \
+const DISABLE_LOGGING: &str = "SET log_statement TO none; SET log_min_duration_statement TO -1; \
     SET log_min_duration_sample TO -1; SET log_duration TO off; \
     SET log_min_error_statement TO panic; SET track_activities TO off; \
     SET pg_stat_statements.track_utility TO off; SET pgaudit.log TO none; \
@@ -49,7 +49,7 @@ impl Server {
         // Retry, so that one slow login does not abandon a bootstrap whose restore may have taken
         // hours.
         let session = Session::open_with_retries(&self.connection, "Surus roles").await?;
-        session.run(QUIET).await?;
+        session.run(DISABLE_LOGGING).await?;
         let md5 = session.value("SHOW password_encryption").await?.as_deref() == Some("md5");
         for role in roles {
             create_or_alter(&session, role, md5)
@@ -97,31 +97,31 @@ fn statement(verb: &str, role: &Role, md5: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::postgres::testing::answering;
+    use crate::postgres::testing::server_with_row;
 
     /// PostgreSQL logs a failed statement, including the password verifier.
     /// Spec: QC-24.
     #[tokio::test]
     async fn statement_logging_is_disabled_before_passwords_are_sent() {
         let dir = tempfile::tempdir().expect("a directory");
-        let (asks, asked) = std::sync::mpsc::channel();
-        let connection = answering(move |question| {
-            asks.send(question.to_owned()).ok();
+        let (sender, queries) = std::sync::mpsc::channel();
+        let connection = server_with_row(move |query| {
+            sender.send(query.to_owned()).ok();
             vec![String::new()]
         });
         let server = Server { connection: connection.await, ..Server::example(dir.path()) };
         let (name, password) = (String::from("rep"), Some(Secret("hunter2".into())));
         let role = Role { name, password, kind: RoleKind::Replication };
         server.create_roles(&[role]).await.expect("the server responds");
-        let asked: Vec<String> = asked.try_iter().collect();
-        let first = |text: &str| asked.iter().position(|question| question.contains(text));
+        let queries: Vec<String> = queries.try_iter().collect();
+        let first = |text: &str| queries.iter().position(|query| query.contains(text));
         let quiet =
             first("log_min_error_statement TO panic").expect("statement logging is disabled");
         assert!(
             first("synchronous_commit TO local").is_some(),
             "the session would wait for a standby"
         );
-        assert!(first("PASSWORD").is_some_and(|sends| quiet < sends), "{asked:?}");
+        assert!(first("PASSWORD").is_some_and(|sends| quiet < sends), "{queries:?}");
     }
 
     /// Spec: P-2.

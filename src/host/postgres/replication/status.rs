@@ -19,7 +19,7 @@ use surus_pure::problem::Problem;
 /// The statement is prepared by the first query of a session, because planning takes four times as
 /// long as execution and a leader change waits for several results. It does not read the view of
 /// all settings, which would be slower still.
-const FACTS: &str = r#"
+const FACTS_QUERY: &str = r#"
 PREPARE surus_facts AS
 WITH here AS (SELECT pg_catalog.pg_is_in_recovery() AS rec),
 receiver AS (
@@ -75,7 +75,7 @@ SELECT here.rec AS in_recovery,
 FROM here;
 EXECUTE surus_facts"#;
 /// The statement for every later query of the same session.
-const FACTS_AGAIN: &str = "EXECUTE surus_facts";
+const PREPARED_FACTS_QUERY: &str = "EXECUTE surus_facts";
 
 /// Queries the server over a persistent connection. A refused login is retried with backoff.
 #[derive(Default)]
@@ -86,14 +86,14 @@ pub struct Monitor {
 }
 
 struct Refused {
-    why: Refusal,
+    reason: Refusal,
     until: Instant,
-    pause: Duration,
+    backoff: Duration,
 }
 
 /// Backoff after a refused login. It doubles with each refusal, from the minimum to the maximum.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 impl Monitor {
     /// Queries the facts once, and reconnects once if the connection was lost. Takes at most about
@@ -110,7 +110,7 @@ impl Monitor {
         // Take the session out, so that a partially read session is not reused after a failure or
         // cancellation.
         if let Some(session) = self.session.take() {
-            match ask(&session, FACTS_AGAIN).await {
+            match query_facts(&session, PREPARED_FACTS_QUERY).await {
                 Ok(facts) => {
                     self.session = Some(session);
                     return Ok(facts);
@@ -120,7 +120,7 @@ impl Monitor {
             }
         }
         let session = Arc::new(self.open().await?);
-        let facts = ask(&session, FACTS).await.map_err(Refusal::Failed)?;
+        let facts = query_facts(&session, FACTS_QUERY).await.map_err(Refusal::Failed)?;
         self.session = Some(session);
         Ok(facts)
     }
@@ -133,23 +133,23 @@ impl Monitor {
 
     async fn open(&mut self) -> Result<Session, Refusal> {
         if let Some(refused) = self.refused.as_ref().filter(|it| Instant::now() < it.until) {
-            return Err(refused.why.clone());
+            return Err(refused.reason.clone());
         }
         let opened = Session::open(&self.connection, "Surus heartbeat").await;
         let last = self.refused.take();
-        if let Err(why) = &opened
-            && why.is_denied()
+        if let Err(reason) = &opened
+            && reason.is_denied()
         {
-            let pause = last.map_or(PAUSE_MIN, |last| (last.pause * 2).min(PAUSE_MAX));
-            let until = Instant::now() + pause;
-            self.refused = Some(Refused { why: why.clone(), until, pause });
+            let backoff = last.map_or(BACKOFF_MIN, |last| (last.backoff * 2).min(BACKOFF_MAX));
+            let until = Instant::now() + backoff;
+            self.refused = Some(Refused { reason: reason.clone(), until, backoff });
         }
         opened
     }
 }
 
-async fn ask(session: &Session, question: &str) -> Result<SqlFacts, Problem> {
-    let rows = session.rows(question).await?;
+async fn query_facts(session: &Session, query: &str) -> Result<SqlFacts, Problem> {
+    let rows = session.rows(query).await?;
     let row = rows.first().ok_or("the monitoring query returned no rows")?;
     facts(row).ok_or_else(|| "could not parse the result of the monitoring query".into())
 }
@@ -217,8 +217,8 @@ struct SlotRow {
 /// later). PostgreSQL drops such slots at promotion.
 fn slots(text: Option<&str>) -> Option<Vec<Slot>> {
     let rows: Vec<SlotRow> = list(text, |row| row)?;
-    let lasting = rows.into_iter().filter(|row| !(row.synced && row.temporary));
-    Some(lasting.map(SlotRow::into).collect())
+    let persistent = rows.into_iter().filter(|row| !(row.synced && row.temporary));
+    Some(persistent.map(SlotRow::into).collect())
 }
 
 impl From<SlotRow> for Slot {
@@ -281,7 +281,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::postgres::testing::refusing;
+    use crate::postgres::testing::refusing_server;
 
     /// Older versions lack some columns, and roles other than a superuser get nulls.
     #[test]
@@ -323,14 +323,15 @@ mod tests {
     /// A longer backoff would leave the node without facts for minutes after the cause is fixed.
     #[tokio::test]
     async fn login_backoff_is_bounded() {
-        let mut monitor = Monitor { connection: refusing("28P01").await, ..Monitor::default() };
-        let mut pauses = Vec::new();
+        let mut monitor =
+            Monitor { connection: refusing_server("28P01").await, ..Monitor::default() };
+        let mut backoffs = Vec::new();
         for _ in 0..6 {
-            assert!(monitor.open().await.is_err_and(|why| why.is_denied()));
+            assert!(monitor.open().await.is_err_and(|reason| reason.is_denied()));
             let refused = monitor.refused.as_mut().expect("the refusal is recorded");
             refused.until = Instant::now();
-            pauses.push(refused.pause.as_millis());
+            backoffs.push(refused.backoff.as_millis());
         }
-        assert_eq!(pauses, [100, 200, 400, 800, 1000, 1000]);
+        assert_eq!(backoffs, [100, 200, 400, 800, 1000, 1000]);
     }
 }

@@ -7,10 +7,10 @@ use surus_pure::cluster::sync::waits_for_nobody;
 use surus_pure::problem::{Problem, problem};
 
 /// Interval for polling whether the test commit is waiting.
-const STEP: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Maximum interval between two test commits.
-const PAUSE_MAX: Duration = Duration::from_millis(100);
-const NAMES: &str = "SELECT pg_catalog.current_setting('synchronous_standby_names')";
+const BACKOFF_MAX: Duration = Duration::from_millis(100);
+const STANDBY_NAMES_QUERY: &str = "SELECT pg_catalog.current_setting('synchronous_standby_names')";
 /// The smallest transaction that waits for a standby. Its cancellation is not logged.
 const COMMIT: &str = "SET synchronous_commit TO on; SET log_min_messages TO error; \
     SELECT pg_catalog.pg_logical_emit_message(true, 'surus', '')";
@@ -33,7 +33,7 @@ impl Server {
     /// Returns true if `synchronous_standby_names` is empty or contains only the placeholder, so
     /// that no standby can have acknowledged a commit.
     pub async fn may_wait_for_nobody(&self) -> Result<bool, Problem> {
-        let names = self.session("Surus reload").await?.value(NAMES).await?;
+        let names = self.session("Surus reload").await?.value(STANDBY_NAMES_QUERY).await?;
         Ok(names.is_none_or(|names| waits_for_nobody(&names)))
     }
 
@@ -62,7 +62,7 @@ impl Server {
                 break;
             }
             session.run(LOCAL_COMMIT).await?;
-            tokio::time::sleep(2 * STEP).await;
+            tokio::time::sleep(2 * POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -87,17 +87,17 @@ impl Server {
         timeout: Duration,
         first: Option<u64>,
     ) -> Result<bool, Problem> {
-        let begun = Instant::now();
+        let started = Instant::now();
         let (watcher, committer) =
             tokio::try_join!(self.session("Surus reload"), self.session("Surus commit"))?;
-        let mut pause = STEP;
-        while begun.elapsed() < timeout {
-            let rest = timeout.saturating_sub(begun.elapsed());
-            if let Some(is_first) = waits(&watcher, &committer, rest, first).await? {
+        let mut backoff = POLL_INTERVAL;
+        while started.elapsed() < timeout {
+            let rest = timeout.saturating_sub(started.elapsed());
+            if let Some(is_first) = probe_commit(&watcher, &committer, rest, first).await? {
                 return Ok(is_first);
             }
-            tokio::time::sleep(pause).await;
-            pause = PAUSE_MAX.min(pause * 2);
+            tokio::time::sleep(backoff).await;
+            backoff = BACKOFF_MAX.min(backoff * 2);
         }
         Err(problem!(
             "commits are still not waiting for synchronous standbys {timeout:?} after the reload"
@@ -107,40 +107,44 @@ impl Server {
 
 /// Runs a test commit, and cancels it if it waits. Returns `None` if it did not wait, and otherwise
 /// whether no transaction from `first` on had committed by then.
-async fn waits(
+async fn probe_commit(
     watcher: &Session,
     committer: &Session,
     limit: Duration,
     first: Option<u64>,
 ) -> Result<Option<bool>, Problem> {
     let pid = committer.value("SELECT pg_catalog.pg_backend_pid()").await?.unwrap_or_default();
-    let seen = tokio::select! {
+    let observed = tokio::select! {
         done = committer.run(COMMIT) => return done.map(|()| None),
-        seen = tokio::time::timeout(limit, seen_waiting(watcher, &pid, first)) => match seen {
-            Ok(seen) => seen?,
+        observed = tokio::time::timeout(limit, wait_for_sync_rep(watcher, &pid, first)) => match observed {
+            Ok(observed) => observed?,
             Err(_) => return Ok(None),
         },
     };
     // Cancel only after the check, so that the canceled test commit is not mistaken for a client's
     // commit.
     watcher.run(&format!("SELECT pg_catalog.pg_cancel_backend({pid})")).await?;
-    Ok(Some(seen))
+    Ok(Some(observed))
 }
 
 /// Waits until the test commit is waiting, and returns whether no transaction from `first` on had
 /// committed by then. The test commit itself would be included once it is canceled.
-async fn seen_waiting(watcher: &Session, pid: &str, first: Option<u64>) -> Result<bool, Problem> {
+async fn wait_for_sync_rep(
+    watcher: &Session,
+    pid: &str,
+    first: Option<u64>,
+) -> Result<bool, Problem> {
     let event = format!("SELECT wait_event FROM pg_catalog.pg_stat_activity WHERE pid = {pid}");
     while watcher.value(&event).await?.as_deref() != Some("SyncRep") {
-        tokio::time::sleep(STEP).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     let Some(first) = first else { return Ok(false) };
-    Ok(watcher.value(&none_ended(first)).await?.as_deref() == Some("t"))
+    Ok(watcher.value(&none_committed_query(first)).await?.as_deref() == Some("t"))
 }
 
 /// Returns the query that checks that no transaction from `first` on has been committed or
 /// prepared.
-fn none_ended(first: u64) -> String {
+fn none_committed_query(first: u64) -> String {
     format!(
         "SELECT CASE WHEN next - {first} > {TRANSACTIONS_MAX} THEN false ELSE NOT EXISTS (
             SELECT FROM pg_catalog.generate_series({first}, next - 1) AS id

@@ -25,18 +25,18 @@ use surus_pure::postgres::wal;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Timeout for one run of archive_command, within the overall timeout.
-const ONE_MAX: Duration = Duration::from_secs(30);
+const COMMAND_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 /// Minimum timeout for one run if the files can be preserved instead. A short timeout keeps a hung
 /// archive from blocking the node.
-const ONE_MIN: Duration = Duration::from_secs(3);
+const COMMAND_TIMEOUT_MIN: Duration = Duration::from_secs(3);
 /// Number of consecutive failures after which the archive is treated as unavailable.
-const REFUSALS_MAX: u32 = 2;
+const FAILURES_MAX: u32 = 2;
 /// Timeout for preserving one file.
-const COPY_MAX: Duration = Duration::from_secs(120);
+const COPY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Script that copies to a temporary name first, so that a file with the final name is always
 /// complete and durable.
-const KEEP: &str = r#"set -e
+const COPY_SCRIPT: &str = r#"set -e
 rm -f -- "$2"/*.part
 cp -p -- "$1" "$2/$3.part"
 sync -- "$2/$3.part" 2>/dev/null || sync
@@ -44,7 +44,7 @@ mv -- "$2/$3.part" "$2/$3""#;
 
 /// The result of archiving the waiting files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Handed {
+pub struct ArchiveOutcome {
     /// Names of the files that were archived, in processing order.
     pub archived: Vec<String>,
     /// Names of the files that were not archived, in processing order.
@@ -103,11 +103,11 @@ impl Server {
 
     /// Returns the directory of the files that could not be archived.
     pub fn unarchived_dir(&self) -> PathBuf {
-        procfs::beside(&self.data_dir, ".unarchived")
+        procfs::with_suffix(&self.data_dir, ".unarchived")
     }
 
     /// Returns the names of the files preserved in [`Server::unarchived_dir`]. This call blocks.
-    pub fn kept_for_archive(&self) -> Result<Vec<String>, Problem> {
+    pub fn preserved_files(&self) -> Result<Vec<String>, Problem> {
         names_in(self.files(), &self.unarchived_dir(), "")
     }
 
@@ -119,51 +119,52 @@ impl Server {
     /// Runs archive_command for the `waiting` files of a stopped server, and marks each success as
     /// archived. Gives up after two consecutive failures, after one run that times out, or after
     /// `timeout`.
-    pub async fn hand_to_archive(
+    pub async fn archive_waiting(
         &self,
         command: &str,
         waiting: Vec<String>,
-        at_most: Duration,
-    ) -> Result<Handed, Problem> {
-        let begun = Instant::now();
+        timeout: Duration,
+    ) -> Result<ArchiveOutcome, Problem> {
+        let started = Instant::now();
         let (server, names) = (self.clone(), waiting.clone());
-        let can_be_kept = blocking(move || server.has_room_for_wal(&names)).await?.is_ok();
-        let one_max = if can_be_kept { ONE_MIN.max(at_most / 6) } else { ONE_MAX };
-        let (mut handed, mut refused) = (Handed::default(), 0);
+        let can_preserve = blocking(move || server.check_space_for_wal(&names)).await?.is_ok();
+        let command_timeout =
+            if can_preserve { COMMAND_TIMEOUT_MIN.max(timeout / 6) } else { COMMAND_TIMEOUT_MAX };
+        let (mut outcome, mut refused) = (ArchiveOutcome::default(), 0);
         for name in waiting {
-            let left = at_most.saturating_sub(begun.elapsed());
-            if refused >= REFUSALS_MAX || left.is_zero() {
-                handed.left.push(name);
+            let left = timeout.saturating_sub(started.elapsed());
+            if refused >= FAILURES_MAX || left.is_zero() {
+                outcome.left.push(name);
                 continue;
             }
-            let (limit, asked) = (one_max.min(left), Instant::now());
+            let (limit, attempt_started) = (command_timeout.min(left), Instant::now());
             match self.archive(command, &name, limit).await {
                 Ok(()) => {
                     self.mark_archived(&name).await?;
-                    handed.archived.push(name);
+                    outcome.archived.push(name);
                     refused = 0;
                 }
                 Err(problem) => {
-                    if handed.left.is_empty() {
-                        handed.problem = problem.into();
+                    if outcome.left.is_empty() {
+                        outcome.problem = problem.into();
                     }
-                    handed.left.push(name);
-                    refused += if asked.elapsed() < limit { 1 } else { REFUSALS_MAX };
+                    outcome.left.push(name);
+                    refused += if attempt_started.elapsed() < limit { 1 } else { FAILURES_MAX };
                 }
             }
         }
-        Ok(handed)
+        Ok(outcome)
     }
 
     async fn mark_archived(&self, name: &str) -> Result<(), Problem> {
         let (server, name) = (self.clone(), name.to_owned());
-        self.held.changing(move || server.note_archived(&name)).await?
+        self.held.changing(move || server.mark_archived_blocking(&name)).await?
     }
 
     /// Marks a waiting file as archived, so that the archiver ignores it. This call blocks.
-    pub(crate) fn note_archived(&self, name: &str) -> Result<(), Problem> {
+    pub(crate) fn mark_archived_blocking(&self, name: &str) -> Result<(), Problem> {
         let status = self.status_dir().join(name);
-        let named = |end: &str| procfs::beside(&status, end);
+        let named = |end: &str| procfs::with_suffix(&status, end);
         let (ready, done) = (named(".ready"), named(".done"));
         match self.files().at(&ready, || fs::rename(&ready, &done)) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -180,7 +181,7 @@ impl Server {
     /// # Errors
     /// Returns an error without changing anything if there is not enough space for all files. On a
     /// permission error, the file named in the error is left unchanged.
-    pub async fn keep_unarchived(
+    pub async fn preserve_unarchived(
         &self,
         files: &[String],
         originals: Originals,
@@ -189,27 +190,27 @@ impl Server {
         let server = self.clone();
         // The marker of an interrupted move records that the cluster must be preserved, so leave
         // both the marker and the files in place.
-        let is_moving = blocking(move || server.begun_move()).await??.is_some();
+        let is_moving = blocking(move || server.interrupted_move()).await??.is_some();
         let moves = originals == Originals::Go && !is_moving && self.shares_disk_with(&dir);
         if !moves {
             let (server, files) = (self.clone(), files.to_vec());
-            blocking(move || server.has_room_for_wal(&files)).await??;
+            blocking(move || server.check_space_for_wal(&files)).await??;
         }
-        self.make_beside(&dir).await?;
+        self.create_sibling_dir(&dir).await?;
         if moves {
             let server = self.clone();
             self.held.changing(move || server.mark_unfinished(CLEARING)).await??;
         }
         for name in files {
             let source = self.data_dir.join("pg_wal").join(name);
-            if self.files().is_there(&source)? {
+            if self.files().exists(&source)? {
                 let (server, from, to) = (self.clone(), source.clone(), dir.join(name));
-                self.held.changing(move || server.spare_kept(&from, &to)).await??;
-                let kept = match moves {
+                self.held.changing(move || server.rename_conflicting(&from, &to)).await??;
+                let preserved = match moves {
                     true => self.move_wal(&source, dir.join(name)).await,
                     false => self.copy_wal(&source, &dir, name).await,
                 };
-                kept.context(format_args!(
+                preserved.context(format_args!(
                     "could not preserve the unarchived file {name} in {}",
                     dir.display()
                 ))?;
@@ -224,29 +225,29 @@ impl Server {
     /// Renames a previously preserved file that has the same name but different contents. It
     /// belongs to an earlier cluster in this location, and may not be in any archive. This call
     /// blocks.
-    fn spare_kept(&self, source: &Path, kept: &Path) -> Result<(), Problem> {
+    fn rename_conflicting(&self, source: &Path, preserved: &Path) -> Result<(), Problem> {
         let files = self.files();
-        if !files.is_there(kept)? || self.are_equal(source, kept)? {
+        if !files.exists(preserved)? || self.are_equal(source, preserved)? {
             return Ok(());
         }
         let mut number = 1;
-        let spared = loop {
+        let renamed = loop {
             // This is not a valid WAL file name, so the file is never archived.
-            let free = procfs::beside(kept, &format!(".{number}"));
-            if !files.is_there(&free)? {
+            let free = procfs::with_suffix(preserved, &format!(".{number}"));
+            if !files.exists(&free)? {
                 break free;
             }
             number += 1;
         };
-        files.at(kept, || fs::rename(kept, &spared)).context(kept.display())?;
-        let spared = spared.display();
-        tracing::warn!("{spared} is WAL from an earlier cluster; remove it if it is not needed");
+        files.at(preserved, || fs::rename(preserved, &renamed)).context(preserved.display())?;
+        let renamed = renamed.display();
+        tracing::warn!("{renamed} is WAL from an earlier cluster; remove it if it is not needed");
         Ok(())
     }
 
     /// Returns true if the two files have the same contents. This call blocks.
     pub(crate) fn are_equal(&self, one: &Path, other: &Path) -> Result<bool, Problem> {
-        self.files().by_account(|| is_same(one, other)).context(other.display())
+        self.files().as_postgres_user(|| is_same(one, other)).context(other.display())
     }
 
     async fn move_wal(&self, source: &Path, to: PathBuf) -> Result<(), Problem> {
@@ -258,8 +259,8 @@ impl Server {
     async fn copy_wal(&self, source: &Path, dir: &Path, name: &str) -> Result<(), Problem> {
         let program = Program::new("/bin/sh", &self.state_dir, self.run_as.as_ref());
         let (source, dir) = (source.display().to_string(), dir.display().to_string());
-        let words = ["-c", KEEP, "keep", &source, &dir, name];
-        program.args(words).timeout(COPY_MAX).run().await.map(drop)
+        let args = ["-c", COPY_SCRIPT, "keep", &source, &dir, name];
+        program.args(args).timeout(COPY_TIMEOUT).run().await.map(drop)
     }
 
     /// Returns true if files in pg_wal can be renamed into `dir`, which need not exist.
@@ -270,25 +271,27 @@ impl Server {
         wal.is_some() && wal == there
     }
 
-    fn has_room_for_wal(&self, names: &[String]) -> Result<(), Problem> {
+    fn check_space_for_wal(&self, names: &[String]) -> Result<(), Problem> {
         let bytes = |name: &String| {
             let path = self.data_dir.join("pg_wal").join(name);
             self.files().at(&path, || fs::metadata(&path)).map_or(0, |meta| meta.len())
         };
         let dir = self.unarchived_dir();
-        let beside = dir.parent().unwrap_or(Path::new("/"));
+        let parent = dir.parent().unwrap_or(Path::new("/"));
         let is_own = self.shares_disk_with(&dir);
-        self.has_room_beside(beside, names.iter().map(bytes).sum(), is_own).context(format_args!(
-            "could not preserve {} unarchived WAL files; fix archive_command",
-            names.len()
-        ))
+        self.check_free_space_in(parent, names.iter().map(bytes).sum(), is_own).context(
+            format_args!(
+                "could not preserve {} unarchived WAL files; fix archive_command",
+                names.len()
+            ),
+        )
     }
 
     /// Creates a directory next to the data directory, as the PostgreSQL OS user if that user has
     /// write access.
-    async fn make_beside(&self, dir: &Path) -> Result<(), Problem> {
-        let seen = self.files().at(dir, || fs::symlink_metadata(dir));
-        if seen.is_ok_and(|meta| meta.is_dir()) {
+    async fn create_sibling_dir(&self, dir: &Path) -> Result<(), Problem> {
+        let metadata = self.files().at(dir, || fs::symlink_metadata(dir));
+        if metadata.is_ok_and(|meta| meta.is_dir()) {
             return Ok(());
         }
         let parent = dir.parent().unwrap_or(Path::new("/"));
@@ -302,23 +305,27 @@ impl Server {
     /// Returns the directory of the preserved files relative to the data directory, like the paths
     /// that PostgreSQL passes, because some commands prepend the data directory. Returns the
     /// absolute path if a symlink makes the relative path wrong.
-    fn way_to_kept(&self) -> PathBuf {
+    fn preserved_dir_path(&self) -> PathBuf {
         let dir = self.unarchived_dir();
-        let way = Path::new("..").join(dir.file_name().unwrap_or_default());
+        let relative = Path::new("..").join(dir.file_name().unwrap_or_default());
         let real = |path: &Path| self.files().at(path, || fs::canonicalize(path)).ok();
         let there = real(&dir);
-        if there.is_some() && real(&self.data_dir.join(&way)) == there { way } else { dir }
+        if there.is_some() && real(&self.data_dir.join(&relative)) == there {
+            relative
+        } else {
+            dir
+        }
     }
 
     /// Returns the path of the `.ready` file for a preserved file. An asynchronous archiver
     /// (pgBackRest's archive-async) expects it in `archive_status` next to the file, as in pg_wal.
-    fn kept_status(&self, name: &str) -> PathBuf {
+    fn preserved_status_path(&self, name: &str) -> PathBuf {
         self.unarchived_dir().join(format!("archive_status/{name}.ready"))
     }
 
-    fn note_kept(&self, names: &[String]) -> Result<(), Problem> {
-        for ready in names.iter().map(|name| self.kept_status(name)) {
-            if !self.files().is_there(&ready)? {
+    fn write_status_files(&self, names: &[String]) -> Result<(), Problem> {
+        for ready in names.iter().map(|name| self.preserved_status_path(name)) {
+            if !self.files().exists(&ready)? {
                 let dir = ready.parent().unwrap_or(Path::new("/"));
                 self.files().make_dir(dir).context(dir.display())?;
                 self.files().write(&ready, "")?;
@@ -334,48 +341,49 @@ impl Server {
     /// reject the file forever. A failure therefore does not stop the later files until failures
     /// have taken `refused_max` in total. `last` is then set to the current file, and the next call
     /// resumes after it.
-    pub async fn offer_kept(
+    pub async fn archive_preserved(
         &self,
         archiving: &Archiving,
         refused_max: Duration,
         last: &mut String,
-    ) -> Result<Handed, Problem> {
-        let (server, mut handed) = (self.clone(), Handed::default());
-        let look = move || {
-            let kept = server.kept_for_archive()?;
-            server.note_kept(&kept).ok(); // most archivers do not need these files
-            Ok::<_, Problem>((kept, server.way_to_kept()))
+    ) -> Result<ArchiveOutcome, Problem> {
+        let (server, mut outcome) = (self.clone(), ArchiveOutcome::default());
+        let list = move || {
+            let preserved = server.preserved_files()?;
+            server.write_status_files(&preserved).ok(); // most archivers do not need these files
+            Ok::<_, Problem>((preserved, server.preserved_dir_path()))
         };
-        let (mut kept, way) = blocking(look).await??;
-        let behind = std::mem::take(last);
-        let first = kept.iter().position(|name| *name == behind).map_or(0, |at| at + 1);
-        kept.rotate_left(first);
-        let (mut kept, mut refused) = (kept.into_iter(), Duration::ZERO);
-        for name in kept.by_ref() {
-            let (path, begun) = (way.join(&name).display().to_string(), Instant::now());
-            let taken = match archiving {
+        let (mut preserved, relative) = blocking(list).await??;
+        let resume_after = std::mem::take(last);
+        let first = preserved.iter().position(|name| *name == resume_after).map_or(0, |at| at + 1);
+        preserved.rotate_left(first);
+        let (mut preserved, mut refused) = (preserved.into_iter(), Duration::ZERO);
+        for name in preserved.by_ref() {
+            let (path, started) = (relative.join(&name).display().to_string(), Instant::now());
+            let archived = match archiving {
                 Archiving::Command(command) => {
-                    self.archive_from(command, &path, &name, ONE_MAX).await
+                    self.archive_from(command, &path, &name, COMMAND_TIMEOUT_MAX).await
                 }
-                _ => self.archive_kept_by_server(&name, ONE_MAX).await,
+                _ => self.archive_preserved_by_server(&name, COMMAND_TIMEOUT_MAX).await,
             };
-            match taken {
+            match archived {
                 Ok(()) => {
                     let server = self.clone();
                     // Remove the status file first, because the archiver would fail forever on a
                     // status file without its WAL file.
-                    let gone = [self.kept_status(&name), self.unarchived_dir().join(&name)];
+                    let paths =
+                        [self.preserved_status_path(&name), self.unarchived_dir().join(&name)];
                     let remove =
-                        move || gone.iter().try_for_each(|path| server.files().remove(path));
+                        move || paths.iter().try_for_each(|path| server.files().remove(path));
                     blocking(remove).await??;
-                    handed.archived.push(name);
+                    outcome.archived.push(name);
                 }
                 Err(problem) => {
-                    if handed.left.is_empty() {
-                        handed.problem = problem.into();
+                    if outcome.left.is_empty() {
+                        outcome.problem = problem.into();
                     }
-                    handed.left.push(name.clone());
-                    refused += begun.elapsed();
+                    outcome.left.push(name.clone());
+                    refused += started.elapsed();
                     if refused > refused_max {
                         *last = name;
                         break;
@@ -383,15 +391,15 @@ impl Server {
                 }
             }
         }
-        handed.left.extend(kept);
-        if handed.left.is_empty() {
+        outcome.left.extend(preserved);
+        if outcome.left.is_empty() {
             let dir = self.unarchived_dir();
             for dir in [dir.join("archive_status"), dir] {
                 // a directory with other files is kept
                 self.files().at(&dir, || fs::remove_dir(&dir)).ok();
             }
         }
-        Ok(handed)
+        Ok(outcome)
     }
 }
 

@@ -15,22 +15,24 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if pg_wal cannot be read.
-    pub fn segments_without_note(&self) -> Result<Vec<String>, Problem> {
+    pub fn segments_without_status(&self) -> Result<Vec<String>, Problem> {
         let all = self.files().entries(&self.data_dir.join("pg_wal"))?;
         // Skip unreadable files, because they may be the reason why the operator requested a
         // reinitialization.
         let last = all.iter().rev().find_map(|path| self.segment(path).ok().flatten());
         let Some(last) = last else { return Ok(Vec::new()) };
         let [_, last] = last.files_from(last.begin);
-        let is_on_it = |name: &str| name.get(..8) == last.get(..8);
-        let notes = self.files().entries(&self.status_dir())?;
-        let notes = notes.iter().filter_map(|note| note.file_stem()?.to_str());
-        let noted: BTreeSet<&str> = notes.filter(|name| is_on_it(name)).collect();
-        let Some(first) = noted.first().copied() else { return Ok(Vec::new()) };
+        let is_on_timeline = |name: &str| name.get(..8) == last.get(..8);
+        let status_files = self.files().entries(&self.status_dir())?;
+        let status_files =
+            status_files.iter().filter_map(|status_file| status_file.file_stem()?.to_str());
+        let with_status: BTreeSet<&str> =
+            status_files.filter(|name| is_on_timeline(name)).collect();
+        let Some(first) = with_status.first().copied() else { return Ok(Vec::new()) };
         // There may be many thousands of segments, so no further file is opened.
         let is_lost = |name: &str| {
             let is_finished = name.len() == last.len() && name > first && name < last.as_str();
-            is_finished && is_on_it(name) && !noted.contains(name)
+            is_finished && is_on_timeline(name) && !with_status.contains(name)
         };
         let names = all.iter().filter_map(|path| path.file_name()?.to_str());
         Ok(names.filter(|name| is_lost(name)).map(str::to_owned).collect())
@@ -40,11 +42,12 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if a status file cannot be written.
-    pub fn note_waiting(&self, segments: &[String]) -> Result<(), Problem> {
+    pub fn mark_ready_for_archive(&self, segments: &[String]) -> Result<(), Problem> {
         let dir = self.status_dir();
         self.files().make_dir(&dir).context(dir.display())?;
-        let note = |name: &String| self.files().write(&dir.join(format!("{name}.ready")), "");
-        segments.iter().try_for_each(note)
+        let status_file =
+            |name: &String| self.files().write(&dir.join(format!("{name}.ready")), "");
+        segments.iter().try_for_each(status_file)
     }
 }
 
@@ -60,16 +63,16 @@ mod tests {
     fn completed_segment_without_status_file_is_found() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        assert_eq!(server.segments_without_note(), Ok(Vec::new()), "there is no WAL");
+        assert_eq!(server.segments_without_status(), Ok(Vec::new()), "there is no WAL");
         let names = [1, 2, 3, 4, 5].map(|number| write_segment(&server, number));
-        assert_eq!(server.segments_without_note(), Ok(Vec::new()), "the server does not archive");
+        assert_eq!(server.segments_without_status(), Ok(Vec::new()), "the server does not archive");
         for (name, end) in [(&names[1], "done"), (&names[2], "ready")] {
             fs::write(server.status_dir().join(format!("{name}.{end}")), "").expect("written");
         }
-        let found = server.segments_without_note().expect("pg_wal is readable");
+        let found = server.segments_without_status().expect("pg_wal is readable");
         assert_eq!(found, names[3..4], "the last segment is not complete");
-        server.note_waiting(&found).expect("noted");
-        assert_eq!(server.segments_without_note(), Ok(Vec::new()));
+        server.mark_ready_for_archive(&found).expect("noted");
+        assert_eq!(server.segments_without_status(), Ok(Vec::new()));
         assert_eq!(server.waiting_for_archive(), Ok(names[2..4].to_vec()));
     }
 
@@ -82,6 +85,6 @@ mod tests {
         fs::write(server.status_dir().join(format!("{}.done", names[0])), "").expect("written");
         let unreadable = server.data_dir.join("pg_wal/000000010000000000000004");
         fs::create_dir(unreadable).expect("mkdir");
-        assert_eq!(server.segments_without_note(), Ok(vec![names[1].clone()]));
+        assert_eq!(server.segments_without_status(), Ok(vec![names[1].clone()]));
     }
 }

@@ -15,15 +15,16 @@ use crate::postgres::Server;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Polling interval for a file that is waiting to be archived.
-const STEP: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Contents of the `.ready` files that Surus writes. PostgreSQL's are empty.
-const OURS: &str = "surus\n";
+const OWN_STATUS_CONTENT: &str = "surus\n";
 /// Held while the archiver has a request from this daemon. Any other `.ready` file written by Surus
 /// is from an earlier run.
-static GIVEN: Mutex<()> = Mutex::const_new(());
+static REQUEST_LOCK: Mutex<()> = Mutex::const_new(());
 /// Name of an incomplete copy. PostgreSQL removes such a file at startup.
-const DRAFT: &str = "xlogtemp.surus";
-const WRITTEN: &str = "SELECT pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_lsn())";
+const TEMPORARY_SEGMENT: &str = "xlogtemp.surus";
+const CURRENT_SEGMENT_QUERY: &str =
+    "SELECT pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_lsn())";
 
 /// The archiving state of a file, according to PostgreSQL's status files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,17 +47,17 @@ impl Server {
         file: &str,
         at_most: Duration,
     ) -> Result<(), Problem> {
-        let _given = GIVEN.lock().await;
+        let _request = REQUEST_LOCK.lock().await;
         let (server, name) = (self.clone(), file.to_owned());
-        self.held.changing(move || server.ask_archiver(&name)).await??;
-        let taken = self.until_taken(file, at_most).await;
-        if taken.is_err() {
+        self.held.changing(move || server.request_archiving(&name)).await??;
+        let archived = self.wait_until_archived(file, at_most).await;
+        if archived.is_err() {
             let (server, name) = (self.clone(), file.to_owned());
             self.held.changing(move || server.withdraw(&name)).await??;
             // Wake the archiver, which sleeps for a minute after three failures.
             self.reload().await.ok();
         }
-        taken
+        archived
     }
 
     /// Like [`Server::archive_by_server`], for a file that was preserved next to a primary's data.
@@ -69,18 +70,18 @@ impl Server {
     /// - there is not enough free space;
     /// - pg_wal still contains a different file with that name;
     /// - the file is a history file, whose timeline ID may collide with another.
-    pub(crate) async fn archive_kept_by_server(
+    pub(crate) async fn archive_preserved_by_server(
         &self,
         file: &str,
         at_most: Duration,
     ) -> Result<(), Problem> {
-        let written = self.session("Surus archive").await?.value(WRITTEN).await?;
+        let written = self.session("Surus archive").await?.value(CURRENT_SEGMENT_QUERY).await?;
         // PostgreSQL would mistake a later segment for one that it preallocated for future WAL.
         if file.ends_with(".history") || written.is_none_or(|written| *file >= *written) {
             return Err(problem!("{file} is not part of the WAL that this server has written"));
         }
         let (server, name) = (self.clone(), file.to_owned());
-        self.held.changing(move || server.return_kept(&name)).await??;
+        self.held.changing(move || server.restore_preserved(&name)).await??;
         self.archive_by_server(file, at_most).await
     }
 
@@ -89,8 +90,8 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if the status files cannot be read or removed.
-    pub(crate) async fn withdraw_left(&self) -> Result<(), Problem> {
-        let _none_is_given = GIVEN.lock().await;
+    pub(crate) async fn withdraw_stale_requests(&self) -> Result<(), Problem> {
+        let _no_request = REQUEST_LOCK.lock().await;
         let server = self.clone();
         if self.held.changing(move || server.withdraw_all()).await?? {
             self.reload().await.ok();
@@ -103,8 +104,10 @@ impl Server {
     pub(crate) fn withdraw_all(&self) -> Result<bool, Problem> {
         let mut left = self.waiting_for_archive()?;
         left.retain(|file| {
-            let note = self.archive_note(file, "ready");
-            self.files().at(&note, || fs::metadata(&note)).is_ok_and(|meta| meta.len() > 0)
+            let status_file = self.status_path(file, "ready");
+            self.files()
+                .at(&status_file, || fs::metadata(&status_file))
+                .is_ok_and(|meta| meta.len() > 0)
         });
         left.iter().try_for_each(|file| self.withdraw(file))?;
         Ok(!left.is_empty())
@@ -114,10 +117,11 @@ impl Server {
     pub(crate) async fn archive_state(&self, file: &str) -> Result<ArchiveState, Problem> {
         let (server, file) = (self.clone(), file.to_owned());
         blocking(move || {
-            let is_noted = |end: &str| server.files().is_there(&server.archive_note(&file, end));
-            Ok(match is_noted("ready")? {
+            let has_status =
+                |extension: &str| server.files().exists(&server.status_path(&file, extension));
+            Ok(match has_status("ready")? {
                 true => ArchiveState::Waiting,
-                false if is_noted("done")? => ArchiveState::Archived,
+                false if has_status("done")? => ArchiveState::Archived,
                 false => ArchiveState::Unknown,
             })
         })
@@ -125,9 +129,9 @@ impl Server {
     }
 
     /// Wakes the archiver with a reload, and waits until it has marked the file as archived.
-    async fn until_taken(&self, file: &str, at_most: Duration) -> Result<(), Problem> {
+    async fn wait_until_archived(&self, file: &str, at_most: Duration) -> Result<(), Problem> {
         self.reload().await?;
-        let begun = Instant::now();
+        let started = Instant::now();
         loop {
             match self.archive_state(file).await? {
                 ArchiveState::Archived => return Ok(()),
@@ -138,53 +142,54 @@ impl Server {
                             .into(),
                     );
                 }
-                ArchiveState::Waiting if begun.elapsed() > at_most => {
+                ArchiveState::Waiting if started.elapsed() > at_most => {
                     return Err("archive_library did not archive it; see the PostgreSQL log".into());
                 }
-                ArchiveState::Waiting => tokio::time::sleep(STEP).await,
+                ArchiveState::Waiting => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
     }
 
-    fn archive_note(&self, file: &str, end: &str) -> PathBuf {
-        self.status_dir().join(format!("{file}.{end}"))
+    fn status_path(&self, file: &str, extension: &str) -> PathBuf {
+        self.status_dir().join(format!("{file}.{extension}"))
     }
 
-    fn ask_archiver(&self, file: &str) -> Result<(), Problem> {
+    fn request_archiving(&self, file: &str) -> Result<(), Problem> {
         self.withdraw_all()?;
         // PostgreSQL may remove a segment that has a `.done` file, even if it also has a `.ready`
         // file.
-        self.files().remove(&self.archive_note(file, "done"))?;
-        self.files().write(&self.archive_note(file, "ready"), OURS)
+        self.files().remove(&self.status_path(file, "done"))?;
+        self.files().write(&self.status_path(file, "ready"), OWN_STATUS_CONTENT)
     }
 
     fn withdraw(&self, file: &str) -> Result<(), Problem> {
         match file.ends_with(".history") {
-            true => self.files().remove(&self.archive_note(file, "ready")),
+            true => self.files().remove(&self.status_path(file, "ready")),
             // PostgreSQL would archive a segment that has no status file.
-            false => self.note_archived(file),
+            false => self.mark_archived_blocking(file),
         }
     }
 
-    fn return_kept(&self, file: &str) -> Result<(), Problem> {
+    fn restore_preserved(&self, file: &str) -> Result<(), Problem> {
         let wal = self.data_dir.join("pg_wal");
-        let (kept, draft, place) =
-            (self.unarchived_dir().join(file), wal.join(DRAFT), wal.join(file));
-        if self.files().is_there(&place)? {
+        let (preserved, temporary, destination) =
+            (self.unarchived_dir().join(file), wal.join(TEMPORARY_SEGMENT), wal.join(file));
+        if self.files().exists(&destination)? {
             // Otherwise the file in pg_wal would be archived instead, and the preserved file
             // removed.
-            return match self.are_equal(&kept, &place)? {
+            return match self.are_equal(&preserved, &destination)? {
                 true => Ok(()),
                 false => Err(problem!(
                     "waiting until the different file named {file} is removed from pg_wal"
                 )),
             };
         }
-        let bytes = self.files().at(&kept, || fs::metadata(&kept)).map_or(0, |meta| meta.len());
-        self.has_room_beside(&wal, bytes, true)?;
-        let copied = self.files().by_account(|| {
-            fs::copy(&kept, &draft)?;
-            fs::rename(&draft, &place)
+        let bytes =
+            self.files().at(&preserved, || fs::metadata(&preserved)).map_or(0, |meta| meta.len());
+        self.check_free_space_in(&wal, bytes, true)?;
+        let copied = self.files().as_postgres_user(|| {
+            fs::copy(&preserved, &temporary)?;
+            fs::rename(&temporary, &destination)
         });
         copied.context(format_args!("could not copy {file} back into pg_wal"))
     }
@@ -205,7 +210,7 @@ mod tests {
         fs::write(server.unarchived_dir().join(name), "kept").expect("written");
         for (present, is_same) in [("kept", true), ("another", false)] {
             fs::write(server.data_dir.join("pg_wal").join(name), present).expect("written");
-            assert_eq!(server.return_kept(name).is_ok(), is_same);
+            assert_eq!(server.restore_preserved(name).is_ok(), is_same);
         }
     }
 
@@ -214,7 +219,7 @@ mod tests {
     #[tokio::test]
     async fn file_is_archived_by_server_or_withdrawn() {
         let takes = "mv a.history.ready a.history.done";
-        for (at_a_reload, limit_ms, is_taken) in [(takes, 20_000, true), (":", 50, false)] {
+        for (at_a_reload, limit_ms, is_archived) in [(takes, 20_000, true), (":", 50, false)] {
             let dir = tempfile::tempdir().expect("a directory");
             let server = Server::example(dir.path());
             let script = format!(
@@ -222,12 +227,15 @@ mod tests {
             );
             let _running = Process::start(&server, "postgres", &script);
             let limit = Duration::from_millis(limit_ms);
-            let taken = server.archive_by_server("a.history", limit).await;
-            assert_eq!(taken.is_ok(), is_taken, "{taken:?}");
-            let is_there = |end: &str| {
-                server.data_dir.join(format!("pg_wal/archive_status/a.history.{end}")).exists()
+            let archived = server.archive_by_server("a.history", limit).await;
+            assert_eq!(archived.is_ok(), is_archived, "{archived:?}");
+            let exists = |extension: &str| {
+                server
+                    .data_dir
+                    .join(format!("pg_wal/archive_status/a.history.{extension}"))
+                    .exists()
             };
-            assert_eq!((is_there("ready"), is_there("done")), (false, is_taken));
+            assert_eq!((exists("ready"), exists("done")), (false, is_archived));
         }
     }
 }

@@ -21,7 +21,7 @@ const NOTHING_FOLLOWS: &str = "could not find a valid record";
 const NOT_WRITTEN: [ErrorKind; 2] = [ErrorKind::NotFound, ErrorKind::UnexpectedEof];
 
 /// Timeout for reading a complete segment, which may be as large as 1 GB.
-const SEGMENT_MAX: Duration = Duration::from_secs(120);
+const SEGMENT_READ_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Number of bytes before the last segment that are read with it. A record is only known to be
 /// valid if it links to its predecessor, so the first record that is read may be stale data in a
@@ -41,7 +41,8 @@ impl Server {
         if last.is_some_and(|(_, last)| (last.timeline, last.end) == (timeline, begin)) {
             return Ok((begin, 0));
         }
-        printed(self.waldump(timeline, begin).timeout(SEGMENT_MAX), (timeline, begin)).await
+        scan_records(self.waldump(timeline, begin).timeout(SEGMENT_READ_TIMEOUT), (timeline, begin))
+            .await
     }
 
     /// Returns the end of the WAL on a standby that has replayed up to `replayed`. Does not modify
@@ -54,7 +55,7 @@ impl Server {
     /// # Errors
     /// Returns an error if pg_wal is unreadable, pg_waldump cannot be run, or no record starts in
     /// the last segment.
-    pub async fn held_wal(&self, replayed: Lsn) -> Result<Lsn, Problem> {
+    pub async fn end_of_received_wal(&self, replayed: Lsn) -> Result<Lsn, Problem> {
         let server = self.clone();
         let found = blocking(move || server.last_segment()).await??;
         let Some((before, last)) = found.filter(|(_, last)| last.end > replayed) else {
@@ -80,17 +81,17 @@ impl Server {
         // file, even an empty one, and waits five seconds for the next. There may be a hundred
         // thousand records, so only the last is printed, by a second run.
         let quiet = self.waldump(last.timeline, begin).arg("--quiet").args(last.files_from(begin));
-        let output = quiet.timeout(SEGMENT_MAX).run_any(&mut |_, _| true).await?;
-        let said = quoted(&output.tail);
-        match wal::last_read(&said) {
+        let output = quiet.timeout(SEGMENT_READ_TIMEOUT).run_any(&mut |_, _| true).await?;
+        let details = quoted(&output.tail);
+        match wal::last_read(&details) {
             Some(record) => {
                 let program = self.waldump(last.timeline, record).args(last.files_from(record));
-                Ok(Some(printed(program, (last.timeline, record)).await?.0))
+                Ok(Some(scan_records(program, (last.timeline, record)).await?.0))
             }
             None if output.code == 0 => Ok(Some(last.end)),
-            None if said.contains(NOTHING_FOLLOWS) => Ok(None),
+            None if details.contains(NOTHING_FOLLOWS) => Ok(None),
             None => {
-                Err(problem!("pg_waldump could not find the end of the WAL from {begin}{said}"))
+                Err(problem!("pg_waldump could not find the end of the WAL from {begin}{details}"))
             }
         }
     }
@@ -130,23 +131,26 @@ impl Server {
 
 /// Runs a pg_waldump command that prints the WAL of a timeline from an LSN on. Returns the end of
 /// the WAL and the number of commits.
-async fn printed(program: Program, (timeline, begin): (u32, Lsn)) -> Result<(Lsn, u64), Problem> {
+async fn scan_records(
+    program: Program,
+    (timeline, begin): (u32, Lsn),
+) -> Result<(Lsn, u64), Problem> {
     let (mut end, mut commits) = (begin, 0);
     let mut on_line = |_, line: &str| {
-        let Some((behind, is_commit)) = wal::record(line) else { return true };
-        end = behind;
+        let Some((record_end, is_commit)) = wal::record(line) else { return true };
+        end = record_end;
         commits += u64::from(is_commit);
         false
     };
     let output = program.run_any(&mut on_line).await?;
-    let said = quoted(&output.tail);
+    let details = quoted(&output.tail);
     // pg_waldump always reports an error at the end of the WAL. If it was killed, it did not get
     // that far.
     if output.code < 0 {
-        return Err(problem!("pg_waldump was killed at {end}{said}"));
+        return Err(problem!("pg_waldump was killed at {end}{details}"));
     }
-    if end == begin && !said.contains(NOTHING_FOLLOWS) {
-        return Err(problem!("pg_waldump found no WAL at {begin} on timeline {timeline}{said}"));
+    if end == begin && !details.contains(NOTHING_FOLLOWS) {
+        return Err(problem!("pg_waldump found no WAL at {begin} on timeline {timeline}{details}"));
     }
     Ok((end, commits))
 }

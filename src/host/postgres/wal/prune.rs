@@ -19,15 +19,15 @@ use surus_pure::problem::Problem;
 
 /// Default WAL segment size, which initdb can override.
 const SEGMENT_BYTES: u64 = 16 << 20;
-const SIZE: &str = "SELECT sum(size)::text FROM pg_catalog.pg_ls_waldir()";
+const WAL_SIZE_QUERY: &str = "SELECT sum(size)::text FROM pg_catalog.pg_ls_waldir()";
 
 /// Returns the size in bytes of the WAL that a server retains, or 0 if it cannot be queried.
-pub async fn wal_of(to: &Connection) -> u64 {
-    let ask = async {
+pub async fn retained_wal_bytes(to: &Connection) -> u64 {
+    let query = async {
         let session = Session::open(to, "Surus size").await?;
-        session.value(SIZE).await
+        session.value(WAL_SIZE_QUERY).await
     };
-    match ask.await {
+    match query.await {
         Ok(size) => size.and_then(|size| size.parse().ok()).unwrap_or(0),
         Err(problem) => {
             tracing::info!(%problem, "could not query the WAL size of the source server");
@@ -46,22 +46,22 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if there is still not enough space for a repair.
-    pub async fn make_room_for_wal(
+    pub async fn free_wal_space(
         &self,
         wanted: u64,
-        parted: Lsn,
+        divergence: Lsn,
         waiting: Vec<String>,
     ) -> Result<(), Problem> {
         let (server, control) = (self.clone(), self.control().await?);
         let make = move || {
             let dir = server.data_dir.join("pg_wal");
-            if server.has_room_beside(&dir, wanted, true).is_ok() {
+            if server.check_free_space_in(&dir, wanted, true).is_ok() {
                 return Ok(());
             }
-            if control.checkpoint < parted {
+            if control.checkpoint < divergence {
                 server.remove_old_wal(&dir, &control, waiting)?;
             }
-            server.has_room_beside(&dir, 0, true)
+            server.check_free_space_in(&dir, 0, true)
         };
         self.held.changing(make).await?
     }
@@ -69,14 +69,14 @@ impl Server {
     /// Returns false if there is no space for another WAL segment. A promotion creates one, and
     /// PostgreSQL would crash doing so. Returns true if the free space is unknown. This call
     /// blocks.
-    pub fn fits_a_segment(&self) -> bool {
+    pub fn has_space_for_segment(&self) -> bool {
         let (files, dir) = (self.files(), self.data_dir.join("pg_wal"));
-        let Ok(room) = files.at(&dir, || Ok(statvfs(dir.as_path())?)) else { return true };
+        let Ok(space) = files.at(&dir, || Ok(statvfs(dir.as_path())?)) else { return true };
         let all = files.entries(&dir).unwrap_or_default();
         let segment = all.iter().find(|path| is_segment(name_of(path)));
-        let seen = segment.and_then(|path| files.at(path, || fs::metadata(path)).ok());
-        let bytes = seen.map_or(SEGMENT_BYTES, |meta| meta.len());
-        room.f_blocks == 0 || room.f_bavail.saturating_mul(room.f_frsize) >= bytes
+        let metadata = segment.and_then(|path| files.at(path, || fs::metadata(path)).ok());
+        let bytes = metadata.map_or(SEGMENT_BYTES, |meta| meta.len());
+        space.f_blocks == 0 || space.f_bavail.saturating_mul(space.f_frsize) >= bytes
     }
 
     fn remove_old_wal(
@@ -85,7 +85,7 @@ impl Server {
         control: &Control,
         mut waiting: Vec<String>,
     ) -> Result<(), Problem> {
-        self.refuse_inhabited()?;
+        self.refuse_in_use()?;
         let first = wal::file_name(0, control.redo, control.wal_segment_bytes);
         waiting.extend(self.waiting_for_archive()?);
         let is_old = |path: &&PathBuf| {
@@ -135,25 +135,25 @@ mod tests {
         for name in names.iter().map(String::as_str).chain(["00000002.history", ready.as_str()]) {
             fs::write(wal.join(name), "").expect("written");
         }
-        let stays = async |wanted: u64, parted: u64, waiting: &[String]| {
-            let made = server.make_room_for_wal(wanted, Lsn(parted), waiting.to_vec()).await;
+        let remaining = async |wanted: u64, divergence: u64, waiting: &[String]| {
+            let made = server.free_wal_space(wanted, Lsn(divergence), waiting.to_vec()).await;
             made.expect("the disk has enough space");
             names.each_ref().map(|name| wal.join(name).exists())
         };
         let all = [true; 3];
-        assert_eq!(stays(0, 0x400_0000, &[]).await, all);
+        assert_eq!(remaining(0, 0x400_0000, &[]).await, all);
         assert_eq!(
-            stays(u64::MAX, 0x300_0060, &[]).await,
+            remaining(u64::MAX, 0x300_0060, &[]).await,
             all,
             "pg_rewind starts at an earlier checkpoint"
         );
         assert_eq!(
-            stays(u64::MAX, 0x300_0061, &names[..1]).await,
+            remaining(u64::MAX, 0x300_0061, &names[..1]).await,
             all,
             "neither old segment is archived"
         );
         assert_eq!(
-            stays(u64::MAX, 0x300_0061, &[]).await,
+            remaining(u64::MAX, 0x300_0061, &[]).await,
             [false, true, true],
             "the second segment is not archived"
         );
@@ -176,16 +176,16 @@ mod tests {
         let segments = [0, 1, 2].map(|number| wal.join(format!("0000000100000000{number:08X}")));
         segments.iter().for_each(|path| fs::write(path, "").expect("written"));
         let left = || segments.each_ref().map(|path| path.exists());
-        let make_room = async || {
-            let behind = Lsn(0x800_0061);
-            server.make_room_for_wal(u64::MAX, behind, Vec::new()).await
+        let free_space = async || {
+            let divergence = Lsn(0x800_0061);
+            server.free_wal_space(u64::MAX, divergence, Vec::new()).await
         };
 
         let running = Process::start(&server, "postgres", "");
-        make_room().await.expect_err("a server is running");
+        free_space().await.expect_err("a server is running");
         assert_eq!(left(), [true; 3]);
         drop(running);
-        make_room().await.expect("the disk has enough space");
+        free_space().await.expect("the disk has enough space");
         assert_eq!(left(), [false, true, true]);
     }
 
@@ -193,10 +193,10 @@ mod tests {
     fn segment_fits_only_with_enough_free_space() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        assert!(server.fits_a_segment(), "the default segment size is assumed");
+        assert!(server.has_space_for_segment(), "the default segment size is assumed");
         let path = server.data_dir.join("pg_wal/000000010000000000000001");
         let made = fs::File::create(path).and_then(|file| file.set_len(4 << 40));
         made.expect("a sparse file");
-        assert!(!server.fits_a_segment());
+        assert!(!server.has_space_for_segment());
     }
 }

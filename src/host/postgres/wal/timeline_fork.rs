@@ -13,7 +13,7 @@ use surus_pure::postgres::wal::timeline_history;
 use surus_pure::problem::{Problem, ResultExt};
 
 /// Name of the unfinished segment. PostgreSQL removes files with this prefix after a crash.
-const DRAFT: &str = "xlogtemp.surus";
+const TEMPORARY_SEGMENT: &str = "xlogtemp.surus";
 
 impl Server {
     /// Returns the fork at `replayed` if the newest timeline history in pg_wal has a switch at that
@@ -69,22 +69,22 @@ impl Server {
     fn copy_to_switch(&self, fork: Fork, segment_bytes: u64) -> Result<(), Problem> {
         let [old, new] = [fork.switch.timeline, fork.next]
             .map(|timeline| self.segment_path(timeline, fork.switch.at, segment_bytes));
-        if self.files().is_there(&new)? {
+        if self.files().exists(&new)? {
             return Ok(());
         }
         let (dir, shared_bytes) = (self.data_dir.join("pg_wal"), fork.switch.at.0 % segment_bytes);
-        let draft = dir.join(DRAFT);
-        self.files().remove(&draft)?;
+        let temporary = dir.join(TEMPORARY_SEGMENT);
+        self.files().remove(&temporary)?;
         let created = self.files().below(&dir, || {
-            write_prefix(&old, &draft, shared_bytes, segment_bytes)?;
+            write_prefix(&old, &temporary, shared_bytes, segment_bytes)?;
             // Unlike a rename, a hard link never replaces a segment that the WAL receiver has just
             // created.
-            match fs::hard_link(&draft, &new) {
+            match fs::hard_link(&temporary, &new) {
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
                 linked => linked,
             }
         });
-        let removed = self.files().remove_for_good(&draft);
+        let removed = self.files().remove_durably(&temporary);
         created.context(format_args!("could not create {}", new.display())).and(removed)
     }
 }
@@ -121,7 +121,8 @@ mod tests {
             let (old, new) = (file("000000010000000000000003"), file("000000030000000000000003"));
             let at = Lsn(3 * SEGMENT_BYTES + offset as u64);
             fs::write(file("00000003.history"), format!("1\t{at}\tpromoted\n")).expect("written");
-            fs::write(file("00000004.history"), timeline_history::NO_WAY).expect("written");
+            fs::write(file("00000004.history"), timeline_history::PLACEHOLDER_HISTORY)
+                .expect("written");
             assert_eq!(server.switch_at(Lsn(at.0 - 8)), Ok(None));
             let fork = server.switch_at(at).expect("the history is readable").expect("a switch");
             assert_eq!(server.has_record_at(fork, SEGMENT_BYTES), Ok(false), "no segment");
@@ -136,7 +137,7 @@ mod tests {
             assert_eq!(server.copy_to_switch(fork, SEGMENT_BYTES), Ok(()));
             assert!(
                 fs::read(&new).expect("the segment was created") == content
-                    && !file(DRAFT).exists()
+                    && !file(TEMPORARY_SEGMENT).exists()
             );
             fs::write(&new, "streamed").expect("written");
             assert_eq!(server.copy_to_switch(fork, SEGMENT_BYTES), Ok(()));

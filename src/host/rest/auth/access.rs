@@ -21,53 +21,54 @@ use surus_pure::config::value::cidr::Network;
 use surus_pure::config::{RestApi, RestRole, VerifyClient};
 use surus_pure::patroni::auth::basic::{self, Refusal};
 
-const FROM_AFAR: &str = "without restapi.authentication, changes are accepted only from this host and from members, \
+const REMOTE_CHANGE_REFUSED: &str = "without restapi.authentication, changes are accepted only from this host and from members, \
      and not through a proxy; set restapi.authentication or restapi.allowlist";
 
 /// Headers that a proxy adds to a forwarded request.
-const OF_PROXIES: [&str; 4] = ["forwarded", "via", "x-forwarded-for", "x-real-ip"];
+const PROXY_HEADERS: [&str; 4] = ["forwarded", "via", "x-forwarded-for", "x-real-ip"];
 
-const ONLY_READS: &str = "remote hosts have read-only access over plain HTTP (restapi.plain); run the command on this \
+const PLAIN_HTTP_READ_ONLY: &str = "remote hosts have read-only access over plain HTTP (restapi.plain); run the command on this \
      member's host or use https";
 
 /// Timeout for the DNS lookups that authorize a read.
-const LOOKUP_MAX: Duration = Duration::from_secs(1);
-const NOT_LOOKED_UP: &str = "timed out resolving the names of the allowed hosts; try again, or list their IP addresses in \
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+const LOOKUP_TIMED_OUT: &str = "timed out resolving the names of the allowed hosts; try again, or list their IP addresses in \
      restapi.allowlist";
 
 /// The client that requests a change.
-pub struct Asker {
+pub struct Caller {
     /// The user name, or the subject of the client certificate. `anybody` if neither is required.
     pub name: String,
     /// The client's role, which determines its privileges.
     pub role: RestRole,
 }
 
-impl Asker {
+impl Caller {
     /// Returns a client that was admitted without a password. Such rules have no roles, so the
     /// client is an admin.
-    fn without_login(request: &HttpRequest) -> Asker {
+    fn without_login(request: &HttpRequest) -> Caller {
         let name = match (request.conn_data::<Local>(), request.conn_data::<Certified>()) {
             (Some(Local(uid)), _) => format!("uid {uid}"),
             (None, Some(Certified { subject, .. })) => format!("certificate {subject}"),
             (None, None) => String::from("anybody"),
         };
-        Asker { name, role: RestRole::Admin }
+        Caller { name, role: RestRole::Admin }
     }
 
     /// Returns the user in `restapi.users` whose certificate this connection presented.
-    fn by_certificate(request: &HttpRequest, restapi: &RestApi) -> Option<Asker> {
-        let shown = &request.conn_data::<Certified>()?.fingerprint;
-        let user = restapi.users.iter().find(|user| user.cert_sha256.as_ref() == Some(shown))?;
-        Some(Asker { name: user.login.username.clone(), role: user.role })
+    fn by_certificate(request: &HttpRequest, restapi: &RestApi) -> Option<Caller> {
+        let presented = &request.conn_data::<Certified>()?.fingerprint;
+        let user =
+            restapi.users.iter().find(|user| user.cert_sha256.as_ref() == Some(presented))?;
+        Some(Caller { name: user.login.username.clone(), role: user.role })
     }
 }
 
 /// Checks the origin, the allowlist and the password, in Patroni's order. A client on the Unix
 /// socket is authenticated by the kernel and skips these checks.
-pub async fn check(request: &HttpRequest, handle: &Handle) -> Result<Asker, Reply> {
+pub async fn check(request: &HttpRequest, handle: &Handle) -> Result<Caller, Reply> {
     if request.conn_data::<Local>().is_some() {
-        return Ok(Asker::without_login(request));
+        return Ok(Caller::without_login(request));
     }
     csrf::check(request, handle)?;
     let config = current(handle);
@@ -84,41 +85,41 @@ pub async fn check(request: &HttpRequest, handle: &Handle) -> Result<Asker, Repl
             return Err(Reply::text(403, "Access is denied"));
         }
     }
-    let wants = restapi.tls.as_ref().map(|tls| tls.verify_client).unwrap_or_default();
-    if wants != VerifyClient::None && request.conn_data::<Certified>().is_none() {
+    let verify_client = restapi.tls.as_ref().map(|tls| tls.verify_client).unwrap_or_default();
+    if verify_client != VerifyClient::None && request.conn_data::<Certified>().is_none() {
         return Err(Reply::text(403, "client certificate required"));
     }
-    if restapi.asks_for_password() {
-        return prove(request, restapi, handle).await;
+    if restapi.requires_authentication() {
+        return authenticate(request, restapi, handle).await;
     }
-    if wants == VerifyClient::None {
+    if verify_client == VerifyClient::None {
         csrf::check_name(request, handle)?;
     }
-    let known = wants != VerifyClient::None || has_allowlist;
-    let near = client.filter(|_| !is_forwarded(request));
-    if known || is_near(near, &member_hosts(handle)).await {
-        return Ok(Asker::without_login(request));
+    let known = verify_client != VerifyClient::None || has_allowlist;
+    let direct_client = client.filter(|_| !is_forwarded(request));
+    if known || is_local_or_member(direct_client, &member_hosts(handle)).await {
+        return Ok(Caller::without_login(request));
     }
-    Err(Reply::text(403, FROM_AFAR))
+    Err(Reply::text(403, REMOTE_CHANGE_REFUSED))
 }
 
 /// Returns true if a proxy forwarded the request, in which case the source address does not
 /// identify the client.
 fn is_forwarded(request: &HttpRequest) -> bool {
-    OF_PROXIES.iter().any(|name| request.headers().contains_key(*name))
+    PROXY_HEADERS.iter().any(|name| request.headers().contains_key(*name))
 }
 
 /// Refuses an unencrypted request from a remote host if `restapi.plain` requires that, because it
 /// could be read or modified in transit.
 fn check_plain(request: &HttpRequest, restapi: &RestApi) -> Result<(), Reply> {
-    let stays_here = request.peer_addr().is_some_and(|at| at.ip().to_canonical().is_loopback());
-    if restapi.plain_changes || request.conn_data::<Encrypted>().is_some() || stays_here {
+    let is_loopback = request.peer_addr().is_some_and(|at| at.ip().to_canonical().is_loopback());
+    if restapi.plain_changes || request.conn_data::<Encrypted>().is_some() || is_loopback {
         return Ok(());
     }
-    Err(Reply::text(426, ONLY_READS))
+    Err(Reply::text(426, PLAIN_HTTP_READ_ONLY))
 }
 
-async fn is_near(client: Option<IpAddr>, members: &[String]) -> bool {
+async fn is_local_or_member(client: Option<IpAddr>, members: &[String]) -> bool {
     client.is_some_and(|ip| ip.to_canonical().is_loopback()) || allowed(client, members).await
 }
 
@@ -133,10 +134,10 @@ pub fn client(request: &HttpRequest) -> String {
 /// no password is required, the rules for changes apply.
 pub async fn is_admin(request: &HttpRequest, handle: &Handle) -> bool {
     match login(request, handle).await {
-        Ok(Some(asker)) => asker.role == RestRole::Admin,
+        Ok(Some(caller)) => caller.role == RestRole::Admin,
         Ok(None) => {
-            let asker = check_read(request, handle).await;
-            asker.is_ok_and(|asker| asker.role == RestRole::Admin)
+            let caller = check_read(request, handle).await;
+            caller.is_ok_and(|caller| caller.role == RestRole::Admin)
         }
         Err(_) => false,
     }
@@ -144,75 +145,81 @@ pub async fn is_admin(request: &HttpRequest, handle: &Handle) -> bool {
 
 /// Like [`check`], but with a timeout, because DNS may be unresponsive and reads must not block on
 /// other systems.
-pub async fn check_read(request: &HttpRequest, handle: &Handle) -> Result<Asker, Reply> {
-    let checked = timeout(LOOKUP_MAX, check(request, handle)).await;
-    checked.unwrap_or_else(|_| Err(Reply::text(503, NOT_LOOKED_UP)))
+pub async fn check_read(request: &HttpRequest, handle: &Handle) -> Result<Caller, Reply> {
+    let checked = timeout(LOOKUP_TIMEOUT, check(request, handle)).await;
+    checked.unwrap_or_else(|_| Err(Reply::text(503, LOOKUP_TIMED_OUT)))
 }
 
 /// Returns true if the client is authenticated as any user, or if no authentication is configured.
 pub async fn is_trusted(request: &HttpRequest, handle: &Handle) -> bool {
-    prove_reader(request, handle).await.is_ok()
+    authenticate_reader(request, handle).await.is_ok()
 }
 
 /// Like [`is_trusted`], but returns the error response for an untrusted client.
-pub async fn prove_reader(request: &HttpRequest, handle: &Handle) -> Result<(), Reply> {
+pub async fn authenticate_reader(request: &HttpRequest, handle: &Handle) -> Result<(), Reply> {
     login(request, handle).await.map(drop)
 }
 
 /// Authenticates the client of a read. Returns `None` if no authentication is required.
-async fn login(request: &HttpRequest, handle: &Handle) -> Result<Option<Asker>, Reply> {
+async fn login(request: &HttpRequest, handle: &Handle) -> Result<Option<Caller>, Reply> {
     let config = current(handle);
-    if !config.restapi.asks_for_password() || request.conn_data::<Local>().is_some() {
+    if !config.restapi.requires_authentication() || request.conn_data::<Local>().is_some() {
         return Ok(None);
     }
     check_plain(request, &config.restapi)?;
-    prove(request, &config.restapi, handle).await.map(Some)
+    authenticate(request, &config.restapi, handle).await.map(Some)
 }
 
 /// Authenticates the client. The response to a wrong password is delayed, and repeated failures
 /// block the address.
-async fn prove(request: &HttpRequest, restapi: &RestApi, handle: &Handle) -> Result<Asker, Reply> {
+async fn authenticate(
+    request: &HttpRequest,
+    restapi: &RestApi,
+    handle: &Handle,
+) -> Result<Caller, Reply> {
     let has_logins = restapi.logins().next().is_some();
     let received = request.headers().get(AUTHORIZATION).filter(|_| has_logins);
     let received = received.map(|value| value.as_bytes());
     // A password takes precedence. It is sent deliberately, whereas a certificate is presented to
     // any server that requests one.
     if received.is_none()
-        && let Some(asker) = Asker::by_certificate(request, restapi)
+        && let Some(caller) = Caller::by_certificate(request, restapi)
     {
-        return Ok(asker);
+        return Ok(caller);
     }
     let guesses = request.app_data::<web::Data<Guesses>>();
     let client = request.peer_addr().map(|address| address.ip().to_canonical());
     let counted = guesses.zip(client);
     let is_closed = counted.is_some_and(|(guesses, client)| {
-        guesses.is_closed(client, is_favoured(client, handle), Instant::now())
+        guesses.is_blocked(client, is_preferred(client, handle), Instant::now())
     });
     if is_closed {
         return Err(Reply::text(429, "too many wrong passwords from this address; wait a minute"));
     }
-    let refusal = match basic::who(received, restapi.logins()) {
-        Ok((login, role)) => return Ok(Asker { name: login.username.clone(), role }),
+    let refusal = match basic::authenticate(received, restapi.logins()) {
+        Ok((login, role)) => return Ok(Caller { name: login.username.clone(), role }),
         Err(refusal) => refusal,
     };
     if refusal == Refusal::Wrong
         && let Some((guesses, client)) = counted
     {
-        if let Some(count) = guesses.note(client, Instant::now()) {
+        if let Some(count) = guesses.record_failure(client, Instant::now()) {
             tracing::warn!(%client, count, "password authentication failed repeatedly on the REST API");
         }
         tokio::time::sleep(lockout::DELAY).await;
     }
-    Err(Reply::challenge(&refused(request, restapi, refusal)))
+    Err(Reply::challenge(&refusal_text(request, restapi, refusal)))
 }
 
 /// Returns Patroni's refusal message. For a client with only a certificate, adds that no user has
 /// its fingerprint, which changes on renewal.
-fn refused(request: &HttpRequest, restapi: &RestApi, refusal: Refusal) -> String {
+fn refusal_text(request: &HttpRequest, restapi: &RestApi, refusal: Refusal) -> String {
     let text = refusal.text();
-    let counts = restapi.users.iter().any(|user| user.cert_sha256.is_some());
+    let has_certificate_users = restapi.users.iter().any(|user| user.cert_sha256.is_some());
     match request.conn_data::<Certified>() {
-        Some(Certified { fingerprint, .. }) if counts && refusal == Refusal::Missing => {
+        Some(Certified { fingerprint, .. })
+            if has_certificate_users && refusal == Refusal::Missing =>
+        {
             format!("{text}, and no user of restapi.users has the certificate {fingerprint}")
         }
         _ => text.to_owned(),
@@ -221,7 +228,7 @@ fn refused(request: &HttpRequest, restapi: &RestApi, refusal: Refusal) -> String
 
 /// Returns true if this address may use the reserved connection slots: it is on the allowlist,
 /// belongs to a member, or is loopback. Host names are not resolved.
-pub(crate) fn is_favoured(client: IpAddr, handle: &Handle) -> bool {
+pub(crate) fn is_preferred(client: IpAddr, handle: &Handle) -> bool {
     let client = client.to_canonical();
     let listed = &current(handle).restapi.allowlist;
     let members = member_hosts(handle);

@@ -7,19 +7,19 @@ use serde_json::{Map, Value};
 use tokio::sync::oneshot;
 
 use super::access;
-use super::audit_file::Refused;
+use super::audit_file::AuditFile;
 use crate::daemon::panics::contain;
 use crate::os::clock;
 use crate::os::rng::random_id;
 use crate::rest::handle::{Handle, Request};
 use crate::rest::reply::Reply;
-use crate::rest::{changed, segment, snapshot};
+use crate::rest::{dispatch_change, segment, snapshot};
 use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::cluster::state::events::{Event, Operator};
 use surus_pure::patroni::events;
 
 /// The part of a request body that describes the change, as parsed by its handler.
-pub struct Asked(pub Map<String, Value>);
+pub struct RequestedChange(pub Map<String, Value>);
 
 /// The response header that contains the request ID.
 const HEADER: &str = "x-surus-request";
@@ -46,22 +46,23 @@ pub fn name(request: &HttpRequest, mut response: HttpResponse) -> HttpResponse {
 pub async fn change(request: &HttpRequest, payload: web::Payload, handle: &Handle) -> Reply {
     let at = clock::wall();
     request.extensions_mut().insert(Id(format!("{:016x}", random_id())));
-    let asker = match access::check(request, handle).await {
-        Ok(asker) => asker,
+    let caller = match access::check(request, handle).await {
+        Ok(caller) => caller,
         Err(refusal) => {
-            refused(request, &event(request, handle, at, "", &refusal));
+            record_refusal(request, &event(request, handle, at, "", &refusal));
             return refusal;
         }
     };
     let (request, handle) = (request.clone(), handle.clone());
     let done = rt::spawn(contain(SUBJECT, async move {
         // Contained separately, so that a change that panics is still recorded.
-        let reply = contain(SUBJECT, changed(&request, payload, &handle, asker.role)).await;
+        let reply =
+            contain(SUBJECT, dispatch_change(&request, payload, &handle, caller.role)).await;
         let reply = reply.unwrap_or_else(internal_error);
         // `/failsafe` is requested by the leader on every lease renewal, never by an operator. A
         // check on behalf of a witness changes nothing, and the witness records the request.
         if !matches!(segment(request.path()), "failsafe" | "check-config") {
-            record(&request, &handle, event(&request, &handle, at, &asker.name, &reply));
+            record(&request, &handle, event(&request, &handle, at, &caller.name, &reply));
         }
         reply
     }));
@@ -77,23 +78,23 @@ fn internal_error() -> Reply {
 
 fn event(request: &HttpRequest, handle: &Handle, at: String, by: &str, reply: &Reply) -> Event {
     let extensions = request.extensions();
-    let body = extensions.get::<Asked>().map(|asked| &asked.0);
+    let body = extensions.get::<RequestedChange>().map(|requested| &requested.0);
     let path = request.uri().path_and_query().map_or("", |path| path.as_str());
     let operator = Operator {
         by: events::line(by),
         from: access::client(request),
         member: snapshot(handle, |snapshot| snapshot.view.own_name.clone()),
         code: reply.code,
-        answer: events::line(reply.sentence()),
+        answer: events::line(reply.message()),
         request: extensions.get::<Id>().map(|Id(id)| id.clone()).unwrap_or_default(),
     };
     let what = events::request(request.method().as_str(), path, body);
     Event { at, what, operator: Some(operator) }
 }
 
-fn refused(request: &HttpRequest, event: &Event) {
-    if let Some(refused) = request.app_data::<web::Data<Refused>>() {
-        refused.note(event);
+fn record_refusal(request: &HttpRequest, event: &Event) {
+    if let Some(refused) = request.app_data::<web::Data<AuditFile>>() {
+        refused.record(event);
     }
 }
 
@@ -102,7 +103,7 @@ fn record(request: &HttpRequest, handle: &Handle, event: Event) {
     if let Some(Operator { by, from, code, request: id, .. }) = &event.operator {
         tracing::info!("{} by {by} from {from}: {code} (request {id})", event.what);
         if is_refusal(*code) {
-            return refused(request, &event);
+            return record_refusal(request, &event);
         }
     }
     let (reply, outcome) = oneshot::channel();
@@ -113,7 +114,7 @@ fn record(request: &HttpRequest, handle: &Handle, event: Event) {
     let request = request.clone();
     rt::spawn(contain(SUBJECT, async move {
         if sent.is_err() || !matches!(outcome.await, Ok(Ok(Outcome::Done))) {
-            refused(&request, &event);
+            record_refusal(&request, &event);
         }
     }));
 }

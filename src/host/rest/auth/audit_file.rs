@@ -18,7 +18,7 @@ const LINES_MAX: u32 = 10;
 const WINDOW: Duration = Duration::from_secs(1);
 
 /// The local audit file.
-pub struct Refused {
+pub struct AuditFile {
     /// The writer, or `None` if the directory does not exist or is not writable.
     file: Option<Queue>,
     written: Mutex<Written>,
@@ -29,29 +29,29 @@ struct Written {
     /// Start of the current window and the number of lines written in it.
     window: Option<(Instant, u32)>,
     /// Number of requests omitted since the last line.
-    left_out: u64,
+    omitted: u64,
 }
 
-impl Refused {
+impl AuditFile {
     /// Opens the file.
-    pub fn open(config: &Config) -> Refused {
+    pub fn open(config: &Config) -> AuditFile {
         let dir = Some(&config.raft.data_dir).filter(|dir| dir.is_dir());
         let file = dir.map(|dir| log::file(&dir.join(NAME), BYTES_MAX)).transpose();
         let file = file.unwrap_or_else(|problem| {
             tracing::warn!(%problem, "could not open the audit file; refused changes will not be recorded");
             None
         });
-        Refused { file, written: Mutex::default() }
+        AuditFile { file, written: Mutex::default() }
     }
 
     /// Writes a line for this request. Never blocks.
-    pub fn note(&self, event: &Event) {
+    pub fn record(&self, event: &Event) {
         let Some(file) = &self.file else { return };
         let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(left_out) = written.takes(Instant::now()) {
+        if let Some(omitted) = written.admit(Instant::now()) {
             let mut row = events::row(event);
-            if left_out > 0 {
-                row["left_out_before"] = left_out.into();
+            if omitted > 0 {
+                row["left_out_before"] = omitted.into();
             }
             file.put(format!("{}\n", python_json::dumps(&row)).as_bytes());
         }
@@ -61,15 +61,15 @@ impl Refused {
 impl Written {
     /// Returns the number of requests omitted before this one, or `None` if this request must be
     /// omitted too.
-    fn takes(&mut self, now: Instant) -> Option<u64> {
+    fn admit(&mut self, now: Instant) -> Option<u64> {
         let (since, lines) =
             self.window.filter(|(since, _)| now < *since + WINDOW).unwrap_or((now, 0));
         if lines >= LINES_MAX {
-            self.left_out += 1;
+            self.omitted += 1;
             return None;
         }
         self.window = Some((since, lines + 1));
-        Some(std::mem::take(&mut self.left_out))
+        Some(std::mem::take(&mut self.omitted))
     }
 }
 
@@ -82,27 +82,27 @@ mod tests {
     /// Spec: SEC-36.
     #[test]
     fn flood_is_counted_instead_of_written() {
-        let (mut written, begin) = (Written::default(), Instant::now());
-        let taken: Vec<_> = (0..1000).filter_map(|_| written.takes(begin)).collect();
+        let (mut written, start) = (Written::default(), Instant::now());
+        let taken: Vec<_> = (0..1000).filter_map(|_| written.admit(start)).collect();
         assert_eq!(taken, [0; LINES_MAX as usize]);
-        assert_eq!(written.takes(begin + WINDOW), Some(1000 - u64::from(LINES_MAX)));
-        assert_eq!(written.takes(begin + WINDOW), Some(0));
+        assert_eq!(written.admit(start + WINDOW), Some(1000 - u64::from(LINES_MAX)));
+        assert_eq!(written.admit(start + WINDOW), Some(0));
     }
 
     /// The file contains operator names, and it must not appear complete if lines were omitted.
     #[test]
     fn audit_file_is_private_and_reports_omitted_lines() {
-        let place = tempfile::tempdir().expect("a directory");
-        let path = place.path().join(NAME);
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join(NAME);
         let file = log::file(&path, BYTES_MAX).expect("open succeeds");
-        let written = Mutex::new(Written { window: None, left_out: 1 });
-        let refused = Refused { file: Some(file.clone()), written };
-        refused.note(&Event::default());
-        refused.note(&Event::default());
+        let written = Mutex::new(Written { window: None, omitted: 1 });
+        let refused = AuditFile { file: Some(file.clone()), written };
+        refused.record(&Event::default());
+        refused.record(&Event::default());
         file.flush(Duration::from_secs(10));
         let text = std::fs::read_to_string(&path).expect("the file exists");
-        let tells = |line: &str| line.contains("\"left_out_before\": 1");
-        assert_eq!(text.lines().map(tells).collect::<Vec<_>>(), [true, false], "{text}");
+        let reports_gap = |line: &str| line.contains("\"left_out_before\": 1");
+        assert_eq!(text.lines().map(reports_gap).collect::<Vec<_>>(), [true, false], "{text}");
         let mode = std::fs::metadata(&path).expect("the file exists").permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
     }

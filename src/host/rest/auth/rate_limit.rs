@@ -31,7 +31,7 @@ const REFUSED: &str =
 
 /// First path segments that operators and monitoring systems read, but load balancers do not. Reads
 /// that depend on authentication are classified separately.
-const DATA: [&str; 7] =
+const DATA_SEGMENTS: [&str; 7] =
     ["cluster", "history", "leader-changes", "members", "metrics", "replica-build", "tokens"];
 
 #[derive(Default)]
@@ -66,17 +66,17 @@ impl Rates {
 ///
 /// # Errors
 /// Returns the response for a refused request.
-pub async fn pace(request: &HttpRequest, handle: &Handle) -> Result<(), Reply> {
+pub async fn throttle(request: &HttpRequest, handle: &Handle) -> Result<(), Reply> {
     let Some(rates) = request.app_data::<web::Data<Rates>>() else { return Ok(()) };
     let Some(client) = request.peer_addr().map(|at| at.ip().to_canonical()) else { return Ok(()) };
     let segment = segment(request.path());
     let may_be_check = match *request.method() {
-        Method::GET => !DATA.contains(&segment) && !depends_on_login("GET", segment),
+        Method::GET => !DATA_SEGMENTS.contains(&segment) && !depends_on_login("GET", segment),
         Method::HEAD | Method::OPTIONS => true,
         _ => false,
     };
     let is_too_fast = rates.is_too_fast(client, may_be_check, Instant::now());
-    if !is_too_fast || access::is_favoured(client, handle) {
+    if !is_too_fast || access::is_preferred(client, handle) {
         return Ok(());
     }
     // Delay refusals too. Otherwise the client would only retry faster.
@@ -95,16 +95,16 @@ mod tests {
     /// Spec: SEC-41.
     #[test]
     fn address_is_limited_to_100_requests_per_second() {
-        let (rates, begin) = (Rates::default(), Instant::now());
-        let late = |client: &str, ms: u64| {
+        let (rates, start) = (Rates::default(), Instant::now());
+        let limited = |client: &str, ms: u64| {
             let client = client.parse().expect("an address");
-            let at = begin + Duration::from_millis(ms);
+            let at = start + Duration::from_millis(ms);
             (0..150).filter(|_| rates.is_too_fast(client, false, at)).count()
         };
-        assert_eq!([late("10.0.0.1", 0), late("10.0.0.2", 999)], [50, 50]);
-        assert_eq!([late("10.0.0.1", 999), late("10.0.0.1", 1000)], [150, 50]);
+        assert_eq!([limited("10.0.0.1", 0), limited("10.0.0.2", 999)], [50, 50]);
+        assert_eq!([limited("10.0.0.1", 999), limited("10.0.0.1", 1000)], [150, 50]);
         assert_eq!(
-            [late("fd00::1", 1000), late("fd00::2", 1000)],
+            [limited("fd00::1", 1000), limited("fd00::2", 1000)],
             [50, 150],
             "both addresses are in one network"
         );
@@ -116,16 +116,16 @@ mod tests {
     async fn refused((method, path): (Method, &str), [checks, others]: [u32; 2]) -> Option<u16> {
         let file = "scope: s\nname: n\nraft: {data_dir: /r, self_addr: 127.0.0.1:2380}\n\
                     restapi: {listen: 127.0.0.1}\n";
-        let (handle, rates) = (Handle::made_up(file), web::Data::new(Rates::default()));
+        let (handle, rates) = (Handle::fake(file), web::Data::new(Rates::default()));
         let from = SocketAddr::from(([10, 0, 0, 1], 5));
         let later = Instant::now() + 3600 * SECOND;
         for (count, are_checks) in [(checks, true), (others, false)] {
-            let late = (0..count).filter(|_| rates.is_too_fast(from.ip(), are_checks, later));
-            assert_eq!(late.count() as u32, count.saturating_sub(MAX));
+            let limited = (0..count).filter(|_| rates.is_too_fast(from.ip(), are_checks, later));
+            assert_eq!(limited.count() as u32, count.saturating_sub(MAX));
         }
         let request = TestRequest::with_uri(path).method(method).peer_addr(from);
         let request = request.app_data(rates).to_http_request();
-        pace(&request, &handle).await.err().map(|reply| reply.code)
+        throttle(&request, &handle).await.err().map(|reply| reply.code)
     }
 
     /// Spec: SEC-41.

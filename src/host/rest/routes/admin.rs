@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use super::check_config::delegate;
 use super::read::parameters;
 use crate::os::clock;
-use crate::rest::auth::audit::Asked;
+use crate::rest::auth::audit::RequestedChange;
 use crate::rest::body::Body;
 use crate::rest::handle::{Handle, Request, propose_wait_ms};
 use crate::rest::reply::Reply;
@@ -26,7 +26,7 @@ use surus_pure::problem::{Problem, problem};
 use surus_pure::view::View;
 
 /// Maximum time to wait for this node's view to reflect a change.
-const SHOWN_MAX: Duration = Duration::from_millis(500);
+const VIEW_UPDATE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The response once the daemon no longer accepts requests.
 pub const STOPPING: &str = "the daemon is stopping and no longer accepts requests";
@@ -35,7 +35,7 @@ pub const STOPPING: &str = "the daemon is stopping and no longer accepts request
 ///
 /// # Errors
 /// Returns an error if the daemon is stopping or refuses the request.
-pub async fn ask<T>(
+pub async fn send_request<T>(
     handle: &Handle,
     make: impl FnOnce(oneshot::Sender<Result<T, Problem>>) -> Request,
 ) -> Result<T, Problem> {
@@ -47,8 +47,8 @@ pub async fn ask<T>(
 /// Proposes a command to the Raft log and waits until a majority has committed it.
 pub async fn propose(handle: &Handle, command: Command) -> Result<Outcome, Problem> {
     let wait_ms = propose_wait_ms(&handle.dynamic.borrow());
-    let asked = ask(handle, |reply| Request::Propose { command, reply });
-    match timeout(Duration::from_millis(wait_ms), asked).await {
+    let requested = send_request(handle, |reply| Request::Propose { command, reply });
+    match timeout(Duration::from_millis(wait_ms), requested).await {
         Ok(answer) => answer,
         Err(_) => Err(problem!(
             "no quorum: no majority confirmed the change within {} s; it may still take effect",
@@ -57,16 +57,18 @@ pub async fn propose(handle: &Handle, command: Command) -> Result<Outcome, Probl
     }
 }
 
-async fn vet(handle: &Handle, change: &Value) -> Result<(), Reply> {
+async fn validate(handle: &Handle, change: &Value) -> Result<(), Reply> {
     delegate(handle, change).await?;
     let change = change.clone();
-    ask(handle, |reply| Request::Vet { change, reply }).await.map_err(|why| Reply::error(400, why))
+    send_request(handle, |reply| Request::Vet { change, reply })
+        .await
+        .map_err(|why| Reply::error(400, why))
 }
 
 /// Checks a patch with PostgreSQL on behalf of a witness, and stores nothing.
 pub async fn check_only(handle: &Handle, body: Body<'_>) -> Reply {
     let checked = match body.required().await {
-        Ok(patch) => vet(handle, &Value::Object(patch)).await,
+        Ok(patch) => validate(handle, &Value::Object(patch)).await,
         Err(reply) => return reply,
     };
     checked.err().unwrap_or_else(|| Reply::text(200, "PostgreSQL accepts the change"))
@@ -88,11 +90,11 @@ fn may_change(handle: &Handle, next: &Value, query: &[(String, String)]) -> Resu
 /// Returns warnings about settings that have no effect and about members that the pg_hba.conf rules
 /// lock out.
 fn warnings(handle: &Handle, before: Option<&Value>, after: &Value) -> Vec<String> {
-    let shut_out = snapshot(handle, |snapshot| hba_check::warnings(snapshot, before, after));
-    for warning in &shut_out {
+    let locked_out = snapshot(handle, |snapshot| hba_check::warnings(snapshot, before, after));
+    for warning in &locked_out {
         tracing::warn!(warning, "configuration");
     }
-    config::warnings(before, after).into_iter().chain(shut_out).collect()
+    config::warnings(before, after).into_iter().chain(locked_out).collect()
 }
 
 /// Merges the body into the dynamic configuration and responds with the result.
@@ -111,20 +113,20 @@ pub async fn patch_config(handle: &Handle, body: Body<'_>, role: RestRole) -> Re
     if let Err(answer) = config::check(&config::different(Some(&current), &patch)) {
         return answer.into();
     }
-    let patch = config::in_one_spelling(&current, Value::Object(patch));
+    let patch = config::with_case_variants_deleted(&current, Value::Object(patch));
     let merged = config::patched(&current, &patch);
     if let Err(answer) = may_change(handle, &merged, &demoted) {
         return answer.into();
     }
-    if let Err(reply) = vet(handle, &patch).await {
+    if let Err(reply) = validate(handle, &patch).await {
         return reply;
     }
     match propose(handle, Command::PatchConfig { patch }).await {
         Ok(Outcome::Done) => {
             // The operator role may pause the cluster but may not read secrets.
             let is_admin = role == RestRole::Admin;
-            let shown = if is_admin { merged.clone() } else { redacted(&merged) };
-            Reply::json(200, &shown).warned(warnings(handle, Some(&current), &merged))
+            let published = if is_admin { merged.clone() } else { redacted(&merged) };
+            Reply::json(200, &published).with_warnings(warnings(handle, Some(&current), &merged))
         }
         Ok(Outcome::Refused(why)) | Err(why) => Reply::error(409, &why),
     }
@@ -149,8 +151,8 @@ pub async fn put_config(handle: &Handle, body: Body<'_>) -> Reply {
     }
     let value = Value::Object(config);
     let change = difference(current.as_ref().unwrap_or(&Value::Null), &value);
-    if let Value::Object(asked) = &change {
-        request.extensions_mut().insert(Asked(asked.clone()));
+    if let Value::Object(requested) = &change {
+        request.extensions_mut().insert(RequestedChange(requested.clone()));
     }
     if current.as_ref() == Some(&value) {
         return Reply::json(200, &value);
@@ -158,12 +160,12 @@ pub async fn put_config(handle: &Handle, body: Body<'_>) -> Reply {
     if let Err(answer) = may_change(handle, &value, &demoted) {
         return answer.into();
     }
-    if let Err(reply) = vet(handle, &change).await {
+    if let Err(reply) = validate(handle, &change).await {
         return reply;
     }
     match propose(handle, Command::SetConfig { value: value.clone(), expected }).await {
         Ok(Outcome::Done) => {
-            Reply::json(200, &value).warned(warnings(handle, current.as_ref(), &value))
+            Reply::json(200, &value).with_warnings(warnings(handle, current.as_ref(), &value))
         }
         Ok(Outcome::Refused(why)) if expected.is_some() => Reply::error(409, &why),
         Ok(Outcome::Refused(why)) | Err(why) => Reply::error(502, &why),
@@ -195,7 +197,8 @@ pub async fn promote_cluster(handle: &Handle, body: Body<'_>) -> Reply {
         Ok(body) => body,
         Err(reply) => return reply,
     };
-    let order = match snapshot(handle, |snapshot| standby::order(snapshot, &body)) {
+    let order = match snapshot(handle, |snapshot| standby::parse_promotion_request(snapshot, &body))
+    {
         Ok(order) => order,
         Err(answer) => return answer.into(),
     };
@@ -209,7 +212,7 @@ pub async fn promote_cluster(handle: &Handle, body: Body<'_>) -> Reply {
 /// Reloads the configuration file. The response lists the file's validation errors, or contains
 /// Patroni's text followed by one line for each change that needs a restart.
 pub async fn reload(handle: &Handle) -> Reply {
-    match ask(handle, |reply| Request::Reload { reply }).await {
+    match send_request(handle, |reply| Request::Reload { reply }).await {
         Ok(pending) => {
             let lines = std::iter::once(String::from("reload scheduled")).chain(pending);
             Reply::text(202, lines.collect::<Vec<_>>().join("\n"))
@@ -224,8 +227,8 @@ pub async fn restart(handle: &Handle, body: Body<'_>) -> Reply {
         Ok(body) => body,
         Err(reply) => return reply,
     };
-    let is_for_later = body.contains_key("schedule");
-    if is_for_later && snapshot(handle, |snapshot| snapshot.view.cluster.is_paused()) {
+    let is_scheduled = body.contains_key("schedule");
+    if is_scheduled && snapshot(handle, |snapshot| snapshot.view.cluster.is_paused()) {
         return Reply::text(500, "Can't schedule restart in the paused state");
     }
     let wanted = match restart::parse(&body, clock::epoch_s()) {
@@ -243,7 +246,7 @@ pub async fn restart(handle: &Handle, body: Body<'_>) -> Reply {
         return Reply::text(503, "restart conditions are not satisfied");
     }
     let timeout_ms = wanted.timeout_ms;
-    match ask(handle, |reply| Request::Restart { timeout_ms, reply }).await {
+    match send_request(handle, |reply| Request::Restart { timeout_ms, reply }).await {
         Ok(()) => Reply::text(200, "restarted successfully"),
         Err(why) => Reply::text(503, why),
     }
@@ -253,11 +256,12 @@ pub async fn restart(handle: &Handle, body: Body<'_>) -> Reply {
 /// client may read it immediately.
 async fn schedule_restart(handle: &Handle, schedule: Option<Value>) -> Result<bool, Problem> {
     let wanted = schedule.is_some();
-    let changed = ask(handle, |reply| Request::ScheduleRestart { schedule, reply }).await?;
+    let changed =
+        send_request(handle, |reply| Request::ScheduleRestart { schedule, reply }).await?;
     if changed {
         let mut views = handle.view.clone();
-        let shown = views.wait_for(|view| has_schedule(view) == wanted);
-        timeout(SHOWN_MAX, shown).await.ok();
+        let published = views.wait_for(|view| has_schedule(view) == wanted);
+        timeout(VIEW_UPDATE_TIMEOUT, published).await.ok();
     }
     Ok(changed)
 }
@@ -287,7 +291,7 @@ pub async fn reinitialize(handle: &Handle, body: Body<'_>) -> Reply {
     };
     let reinit::Reinit { force, from_leader, method, source, keep_data } = wanted;
     let reinit = ReinitOptions { from_leader, method, source, keep_data };
-    match ask(handle, |reply| Request::Reinitialize { force, reinit, reply }).await {
+    match send_request(handle, |reply| Request::Reinitialize { force, reinit, reply }).await {
         Ok(()) => Reply::text(200, "reinitialize started"),
         Err(why) => Reply::text(503, why),
     }
@@ -295,7 +299,7 @@ pub async fn reinitialize(handle: &Handle, body: Body<'_>) -> Reply {
 
 /// Cancels a reinitialize.
 pub async fn delete_reinitialize(handle: &Handle) -> Reply {
-    match ask(handle, |reply| Request::CancelReinitialize { reply }).await {
+    match send_request(handle, |reply| Request::CancelReinitialize { reply }).await {
         Ok(true) => Reply::text(200, "reinitialize cancelled"),
         Ok(false) => Reply::text(404, "no reinitialize is in progress"),
         Err(why) => Reply::text(503, why),

@@ -14,7 +14,7 @@ use surus_pure::patroni::snapshot::Snapshot;
 use surus_pure::postgres::guc::entries::{Effect, effect_of};
 
 /// Timeout for one member's response.
-const ANSWER_MAX: Duration = Duration::from_secs(8);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// A member that has PostgreSQL.
 struct Checker {
@@ -36,11 +36,11 @@ pub async fn delegate(handle: &Handle, change: &Value) -> Result<(), Reply> {
     let mut failures = Vec::new();
     for checker in snapshot(handle, checkers) {
         let (name, config, change) = (checker.name.clone(), Config::clone(&config), change.clone());
-        let asked = blocking(move || {
+        let request = blocking(move || {
             let client = Client::pinned(Some(config), vec![checker.url.clone()], checker.pin);
-            client.call("POST", &checker.url, "/check-config", Some(&change), ANSWER_MAX)
+            client.call("POST", &checker.url, "/check-config", Some(&change), RESPONSE_TIMEOUT)
         });
-        match asked.await.and_then(|answer| answer) {
+        match request.await.and_then(|answer| answer) {
             Ok(answer) if answer.code == 200 => return Ok(()),
             Ok(answer) if answer.code == 400 => {
                 return Err(Reply::error(400, format!("{} (checked by {name})", answer.body)));
@@ -73,7 +73,7 @@ fn checkers(snapshot: &Snapshot) -> Vec<Checker> {
     let mut members: Vec<_> = view.cluster.members.iter().filter(|(_, it)| !it.witness).collect();
     members.sort_by_key(|(id, _)| std::cmp::Reverse(view.facts.get(*id).map(|it| it.heard_at)));
     let checkers = members.into_iter().map(|(id, member)| {
-        let pin = view.facts.get(id).and_then(|heard| heard.facts.certificate.clone());
+        let pin = view.facts.get(id).and_then(|peer| peer.facts.certificate.clone());
         let url = base(&member.api_url);
         // A member with a self-signed certificate also accepts TLS on its plain HTTP port.
         let url = if pin.is_some() { url.replacen("http://", "https://", 1) } else { url };

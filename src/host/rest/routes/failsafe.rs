@@ -1,6 +1,6 @@
 //! Handles `POST /failsafe`: a promise to a leader that cannot reach this node on the Raft port
 //! (FS-27).
-use super::admin::ask;
+use super::admin::send_request;
 use crate::rest::body::Body;
 use crate::rest::handle::{Handle, Request};
 use crate::rest::reply::Reply;
@@ -18,7 +18,7 @@ pub async fn promise(handle: &Handle, body: Body<'_>) -> Reply {
         Ok(request) => request,
         Err(answer) => return answer.into(),
     };
-    match ask(handle, |reply| Request::Promise { request, reply }).await {
+    match send_request(handle, |reply| Request::Promise { request, reply }).await {
         Ok(ttl_ms) => {
             snapshot(handle, |snapshot| Reply::json(200, &failsafe::promise(snapshot, ttl_ms)))
         }

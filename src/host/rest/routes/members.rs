@@ -11,7 +11,7 @@ use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
-use super::admin::{STOPPING, ask, propose};
+use super::admin::{STOPPING, propose, send_request};
 use crate::rest::body::Body;
 use crate::rest::handle::{Handle, Request};
 use crate::rest::reply::Reply;
@@ -25,23 +25,23 @@ use surus_pure::view::View;
 
 /// Timeout for the arbiter to carry out a request. It checks every few hundred milliseconds, and
 /// another change may be in progress.
-const CARRIED_OUT_MAX: Duration = Duration::from_secs(10);
+const COMPLETION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Removes the member. `?even_if_alive` also allows removing a reachable member. With `?dry_run`,
 /// the response only states whether the member may be removed.
 pub async fn remove(handle: &Handle, path: &str, query: &str) -> Reply {
-    let name = named(path);
+    let name = member_name(path);
     if name.is_empty() {
         return Reply::text(400, "the member name is missing; use DELETE /members/NAME");
     }
-    let Removal { even_if_alive, dry_run } = match Removal::asked(query) {
+    let Removal { even_if_alive, dry_run } = match Removal::from_query(query) {
         Ok(removal) => removal,
         Err(answer) => return answer.into(),
     };
     let since = snapshot(handle, |snapshot| snapshot.view.cluster.applied);
-    let judged =
+    let validated =
         snapshot(handle, |snapshot| members::may_be_removed(snapshot, &name, even_if_alive));
-    let id = match judged {
+    let id = match validated {
         Ok(id) => id,
         Err(answer) => return answer.into(),
     };
@@ -49,14 +49,14 @@ pub async fn remove(handle: &Handle, path: &str, query: &str) -> Reply {
         return Reply::text(200, format!("{name} may be removed"));
     }
     match propose(handle, Command::RemoveMember { id, even_if_alive }).await {
-        Ok(Outcome::Done) => carried_out(handle, id, &name, since).await,
+        Ok(Outcome::Done) => wait_for_removal(handle, id, &name, since).await,
         Ok(Outcome::Refused(why)) => Reply::text(409, why),
         Err(why) => Reply::text(503, why),
     }
 }
 
 /// Returns the member name in the path.
-fn named(path: &str) -> String {
+fn member_name(path: &str) -> String {
     let name = path.trim_start_matches('/').strip_prefix("members").unwrap_or_default();
     percent_decode_str(name.trim_matches('/')).decode_utf8_lossy().into_owned()
 }
@@ -65,7 +65,7 @@ fn named(path: &str) -> String {
 /// it.
 pub async fn change(handle: &Handle, path: &str, body: Body<'_>) -> Reply {
     let (name, body) = match body.required().await {
-        Ok(body) => (named(path), body),
+        Ok(body) => (member_name(path), body),
         Err(reply) => return reply,
     };
     match (body.get("vote"), body.get("address")) {
@@ -82,8 +82,8 @@ pub async fn change(handle: &Handle, path: &str, body: Body<'_>) -> Reply {
 /// Connects to a member at a new address. The rest of the cluster learns the address from the
 /// member, whose configuration file contains it.
 async fn move_member(handle: &Handle, name: String, address: &str) -> Reply {
-    let judged = snapshot(handle, |snapshot| members::to_dial(snapshot, &name, address));
-    let (id, addr) = match judged {
+    let validated = snapshot(handle, |snapshot| members::to_dial(snapshot, &name, address));
+    let (id, addr) = match validated {
         Ok((id, addr)) => (id, addr.to_string()),
         Err(answer) => return answer.into(),
     };
@@ -92,14 +92,14 @@ async fn move_member(handle: &Handle, name: String, address: &str) -> Reply {
         return Reply::text(503, STOPPING);
     }
     let done = |view: &View| {
-        let is_there = view.raft.peers.iter().any(|peer| peer.id == id && peer.connected);
-        is_there.then(|| Reply::text(200, format!("{name} is reachable at {addr}")))
+        let is_connected = view.raft.peers.iter().any(|peer| peer.id == id && peer.connected);
+        is_connected.then(|| Reply::text(200, format!("{name} is reachable at {addr}")))
     };
-    let late = format!(
+    let pending = format!(
         "{name} is not reachable at {addr} yet; this daemon keeps trying that address until \
              it exits"
     );
-    awaited(handle, done).await.unwrap_or_else(|| Reply::text(202, late))
+    wait_for_view(handle, done).await.unwrap_or_else(|| Reply::text(202, pending))
 }
 
 /// Grants or revokes a member's vote.
@@ -117,7 +117,7 @@ async fn set_vote(handle: &Handle, name: String, vote: bool) -> Reply {
         let text = if vote { "votes" } else { "has no vote" };
         (view.raft.voters.contains(&id) == vote).then(|| Reply::text(200, format!("{name} {text}")))
     };
-    let late = match vote {
+    let pending = match vote {
         true => {
             "the member will get a vote once it has caught up and there are fewer voters than \
              raft.voters_max"
@@ -127,7 +127,9 @@ async fn set_vote(handle: &Handle, name: String, vote: bool) -> Reply {
              without it"
         }
     };
-    awaited(handle, done).await.unwrap_or_else(|| Reply::text(202, format!("{name}: {late}")))
+    wait_for_view(handle, done)
+        .await
+        .unwrap_or_else(|| Reply::text(202, format!("{name}: {pending}")))
 }
 
 /// Transfers the arbiter role to the voter named in the body. Only the current arbiter can do this.
@@ -149,52 +151,53 @@ pub async fn move_arbiter(handle: &Handle, body: Body<'_>) -> Reply {
     let done = |view: &View| {
         (view.raft.leader == to).then(|| Reply::text(200, format!("{name} is the arbiter")))
     };
-    let late = || {
+    let pending = || {
         let text = "this node or another voter is the arbiter (see `surus ctl members`)";
         Reply::text(409, format!("{name} did not take over: {text}"))
     };
-    awaited(handle, done).await.unwrap_or_else(late)
+    wait_for_view(handle, done).await.unwrap_or_else(pending)
 }
 
 /// Generates a new key for this node and waits until the Raft log records it.
 pub async fn rekey(handle: &Handle) -> Reply {
-    let key = match ask(handle, |reply| Request::Rekey { reply }).await {
+    let key = match send_request(handle, |reply| Request::Rekey { reply }).await {
         Ok(key) => key,
         Err(why) => return Reply::text(409, why),
     };
     let own = |view: &View| view.cluster.members.get(&view.own_id).cloned().unwrap_or_default();
-    let is_named = |view: &View| {
+    let is_recorded = |view: &View| {
         let member = own(view);
         let text = || Reply::text(200, format!("{} has the key {key}", member.name));
         (member.key == Some(key)).then(text)
     };
-    let late = "the node has a new key; the Raft log will record it once a majority is reachable";
-    awaited(handle, is_named).await.unwrap_or_else(|| Reply::text(202, late))
+    let pending =
+        "the node has a new key; the Raft log will record it once a majority is reachable";
+    wait_for_view(handle, is_recorded).await.unwrap_or_else(|| Reply::text(202, pending))
 }
 
 /// Finalizes an upgrade and waits until the Raft log records that.
 pub async fn end_upgrade(handle: &Handle) -> Reply {
-    if let Err(answer) = snapshot(handle, upgrade::may_end) {
+    if let Err(answer) = snapshot(handle, upgrade::check_can_finalize) {
         return answer.into();
     }
     if handle.requests.send(Request::EndUpgrade).await.is_err() {
         return Reply::text(503, STOPPING);
     }
     let is_final = |view: &View| view.cluster.has_keys().then(|| Reply::text(200, upgrade::FINAL));
-    let late = "the request is pending and will be carried out once a majority is reachable";
-    awaited(handle, is_final).await.unwrap_or_else(|| Reply::text(202, late))
+    let pending = "the request is pending and will be carried out once a majority is reachable";
+    wait_for_view(handle, is_final).await.unwrap_or_else(|| Reply::text(202, pending))
 }
 
 /// Waits for the outcome of a removal.
-async fn carried_out(handle: &Handle, id: RaftId, name: &str, since: u64) -> Reply {
+async fn wait_for_removal(handle: &Handle, id: RaftId, name: &str, since: u64) -> Reply {
     let outcome = |view: &View| members::outcome(view, id, name, since).map(Reply::from);
-    let late = "the removal was requested but is not complete yet; check `surus ctl members`";
-    awaited(handle, outcome).await.unwrap_or_else(|| Reply::text(202, late))
+    let pending = "the removal was requested but is not complete yet; check `surus ctl members`";
+    wait_for_view(handle, outcome).await.unwrap_or_else(|| Reply::text(202, pending))
 }
 
 /// Waits until the callback derives a response from a view. Returns `None` on timeout.
-async fn awaited(handle: &Handle, answer: impl Fn(&View) -> Option<Reply>) -> Option<Reply> {
-    let deadline = Instant::now() + CARRIED_OUT_MAX;
+async fn wait_for_view(handle: &Handle, answer: impl Fn(&View) -> Option<Reply>) -> Option<Reply> {
+    let deadline = Instant::now() + COMPLETION_TIMEOUT;
     let mut views = handle.view.clone();
     loop {
         let view = views.borrow_and_update().clone();

@@ -30,7 +30,7 @@ static DUMPS: Semaphore = Semaphore::const_new(4);
 
 /// How long `/doctor` waits for the host facts, and the limit on outstanding requests for them.
 const HOST_WAIT: Duration = Duration::from_secs(3);
-static HOST_LOOKS: Semaphore = Semaphore::const_new(4);
+static HOST_REQUESTS: Semaphore = Semaphore::const_new(4);
 
 /// How long `/snapshot` waits for a key, and the limit on outstanding key requests.
 const KEY_WAIT: Duration = Duration::from_secs(1);
@@ -57,7 +57,7 @@ pub async fn get(handle: &Handle, segment: &str, path: &str, query: &str) -> Rep
                 "history" => Reply::json(200, &cluster::history(snapshot)),
                 "leader-changes" => Reply::json(200, &cluster::leader_changes(snapshot)),
                 "metrics" => {
-                    let own = metrics::wrong_passwords(snapshot, lockout::all());
+                    let own = metrics::wrong_passwords(snapshot, lockout::total());
                     Reply::metrics(metrics::text(snapshot) + &own)
                 }
                 "liveness" => probe(probe::liveness(snapshot)),
@@ -90,8 +90,8 @@ pub fn configuration(handle: &Handle, segment: &str, trusted: bool) -> Reply {
         match config.map(|config| if trusted { config.clone() } else { redacted(config) }) {
             Some(config) if segment == "dcs" => Reply::text(200, config.to_string()),
             Some(config) => Reply::json(200, &config)
-                .versioned(cluster.config_version)
-                .warned(config::warnings(None, &config)),
+                .with_version(cluster.config_version)
+                .with_warnings(config::warnings(None, &config)),
             None if segment == "dcs" => Reply::text(404, "there is no key config"),
             None => Reply::error(502, "the cluster has no configuration yet"),
         }
@@ -106,10 +106,11 @@ pub fn events(handle: &Handle) -> Reply {
 /// Handles `GET /snapshot`: the cluster state, including its secrets, in the format that `surus
 /// snapshot` saves.
 pub async fn saved(handle: &Handle) -> Reply {
-    let drawn = made_by_node(handle, &SNAPSHOT_KEYS, |reply| Request::DrawSnapshotKey { reply });
-    let key = timeout(KEY_WAIT, drawn).await.ok().flatten();
+    let generated =
+        request_from_node(handle, &SNAPSHOT_KEYS, |reply| Request::DrawSnapshotKey { reply });
+    let key = timeout(KEY_WAIT, generated).await.ok().flatten();
     let saved = snapshot(handle, |snapshot| {
-        let names = (snapshot.config.whole_scope(), snapshot.view.raft.cluster_id.clone());
+        let names = (snapshot.config.qualified_scope(), snapshot.view.raft.cluster_id.clone());
         Saved::new(&snapshot.view.cluster, names, clock::wall())
     });
     match saved {
@@ -121,7 +122,7 @@ pub async fn saved(handle: &Handle) -> Reply {
 /// Handles `GET /dump`. Only a `trusted` client sees the output of external commands and the audit
 /// events.
 pub async fn dump(handle: &Handle, trusted: bool) -> Reply {
-    let mut value = dumped(handle).await;
+    let mut value = collect_dump(handle).await;
     if !trusted {
         strip_output::remove(&mut value);
         if let Some(cluster) = value["cluster"].as_object_mut() {
@@ -135,12 +136,14 @@ pub async fn dump(handle: &Handle, trusted: bool) -> Reply {
 /// `wall`, `balancers` (the clients that check whether this member is the leader) and
 /// `untried_methods` are for `surus ctl`, which compares the members.
 pub async fn doctor(handle: &Handle, trusted: bool, balancers: Value) -> Reply {
-    let seen = made_by_node(handle, &HOST_LOOKS, |reply| Request::HostFacts { reply });
-    let seen = timeout(HOST_WAIT, seen).await.ok().flatten();
-    let mut body = snapshot(handle, |snapshot| doctor::body(snapshot, seen.as_ref(), trusted));
+    let host_facts =
+        request_from_node(handle, &HOST_REQUESTS, |reply| Request::HostFacts { reply });
+    let host_facts = timeout(HOST_WAIT, host_facts).await.ok().flatten();
+    let mut body =
+        snapshot(handle, |snapshot| doctor::body(snapshot, host_facts.as_ref(), trusted));
     body["wall"] = clock::wall().into();
     body["balancers"] = balancers;
-    body["untried_methods"] = seen.map(|seen| seen.untried_methods).into();
+    body["untried_methods"] = host_facts.map(|host_facts| host_facts.untried_methods).into();
     Reply::json(200, &body)
 }
 
@@ -157,7 +160,7 @@ fn key(handle: &Handle, path: &str) -> Reply {
 fn replica_build(snapshot: &surus_pure::patroni::snapshot::Snapshot) -> Value {
     let build = snapshot.facts().and_then(|facts| facts.build.as_ref());
     let machine = snapshot.local.machines.iter().find(|machine| machine.flow == ReplicaBuild::ID);
-    snapshot.shown(
+    snapshot.redact_output(
         json!({"name": snapshot.config.name, "state": snapshot.state_text(), "build": build,
         "failures": machine.map(|machine| machine.knowledge["failures"].clone()),
         "sentence": snapshot.local.sentence, "machine": machine}),
@@ -166,9 +169,9 @@ fn replica_build(snapshot: &surus_pure::patroni::snapshot::Snapshot) -> Value {
 
 /// Returns the node's dump, or a dump built from the published views if the node does not respond
 /// in time.
-async fn dumped(handle: &Handle) -> Value {
-    let made = made_by_node(handle, &DUMPS, |reply| Request::Dump { reply });
-    match timeout(DUMP_WAIT, made).await {
+async fn collect_dump(handle: &Handle) -> Value {
+    let requested = request_from_node(handle, &DUMPS, |reply| Request::Dump { reply });
+    match timeout(DUMP_WAIT, requested).await {
         Ok(Some(value)) => value,
         _ => {
             let postgres = json!({"unknown": "the node's actor did not respond in time"});
@@ -190,7 +193,7 @@ async fn dumped(handle: &Handle) -> Value {
 /// Sends a request to the node and returns the reply. Returns `None` if too many requests of this
 /// kind are outstanding, because change requests share the same queue. A request stays outstanding
 /// until the node replies, even if its client has given up.
-async fn made_by_node<T: Send + 'static>(
+async fn request_from_node<T: Send + 'static>(
     handle: &Handle,
     slots: &'static Semaphore,
     request: impl FnOnce(oneshot::Sender<T>) -> Request,
@@ -217,9 +220,9 @@ mod tests {
     async fn outstanding_dumps_do_not_fill_request_queue() {
         let text = "scope: s\nname: n\nraft: {data_dir: /r, self_addr: 127.0.0.1:2380}\nrestapi: {listen: 127.0.0.1}\n";
         let (requests, mut queue) = mpsc::channel(64);
-        let handle = Handle { requests, ..Handle::made_up(text) };
+        let handle = Handle { requests, ..Handle::fake(text) };
         for _ in 0..3 {
-            let dumps = join_all((0..40).map(|_| dumped(&handle))).await;
+            let dumps = join_all((0..40).map(|_| collect_dump(&handle))).await;
             assert!(dumps.iter().all(|dump| dump["schema"] == dump::SCHEMA));
         }
         assert_eq!(queue.len(), 4, "only four requests are outstanding");

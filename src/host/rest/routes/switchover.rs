@@ -19,17 +19,17 @@ use surus_pure::problem::Problem;
 
 /// Time after which a request that has not appeared in any view is treated as finished. Views can
 /// lag slightly behind the Raft log.
-const SEEN_AFTER: Duration = Duration::from_secs(2);
+const REQUEST_VISIBLE_AFTER: Duration = Duration::from_secs(2);
 
 /// Time within which a view reflects another node's log entries and reported facts.
-const KNOWN_AFTER: Duration = Duration::from_millis(500);
+const VIEW_LAG_MAX: Duration = Duration::from_millis(500);
 
 pub async fn post(handle: &Handle, body: Body<'_>, action: Action) -> Reply {
     let body = match body.required().await {
         Ok(body) => body,
         Err(reply) => return reply,
     };
-    let accepted = match judged(handle, action, &body).await {
+    let accepted = match validate(handle, action, &body).await {
         Ok(accepted) => accepted,
         Err(answer) => return answer.into(),
     };
@@ -51,7 +51,7 @@ pub async fn post(handle: &Handle, body: Body<'_>, action: Action) -> Reply {
 /// Validates the request. If the cluster state forbids it, validation is retried briefly, because a
 /// conflicting schedule may just have been deleted on another node, or the candidate may just have
 /// come back.
-async fn judged(
+async fn validate(
     handle: &Handle,
     action: Action,
     body: &Map<String, Value>,
@@ -59,7 +59,7 @@ async fn judged(
     // The operator may just have resumed replay, which only the standby's next report shows.
     let awaits_report = switchover::has_permanent_obstacle(&handle.view.borrow());
     let report = Duration::from_millis(if awaits_report { POLL_MS_MAX } else { 0 });
-    let deadline = Instant::now() + KNOWN_AFTER + report;
+    let deadline = Instant::now() + VIEW_LAG_MAX + report;
     let mut views = handle.view.clone();
     loop {
         views.mark_unchanged();
@@ -81,24 +81,24 @@ fn done(answer: Result<Outcome, Problem>) -> Result<(), Problem> {
 
 /// Waits until the leader changes or the request disappears, checking each new view.
 async fn watch(handle: &Handle, accepted: &Accepted, leader: Option<&str>) -> Reply {
-    let patience_s = switchover::patience_s(handle.dynamic.borrow().loop_wait_ms);
-    let begun = Instant::now();
-    let deadline = begun + Duration::from_secs(patience_s);
+    let timeout_s = switchover::wait_timeout_s(handle.dynamic.borrow().loop_wait_ms);
+    let started = Instant::now();
+    let deadline = started + Duration::from_secs(timeout_s);
     let mut views = handle.view.clone();
     let mut seen = false;
     loop {
         let view = views.borrow_and_update().clone();
         let pending = view.cluster.failover.as_ref() == Some(&accepted.request);
-        seen |= pending || begun.elapsed() >= SEEN_AFTER;
+        seen |= pending || started.elapsed() >= REQUEST_VISIBLE_AFTER;
         let settled = seen && !pending;
         if let Some(answer) = switchover::outcome(&view, accepted, leader, settled) {
             return answer.into();
         }
-        let wake = if seen { deadline } else { deadline.min(begun + SEEN_AFTER) };
+        let wake = if seen { deadline } else { deadline.min(started + REQUEST_VISIBLE_AFTER) };
         let woken = timeout_at(wake, views.changed()).await;
         let over = Instant::now() >= deadline;
         if over || matches!(woken, Ok(Err(_))) {
-            return switchover::unknown(accepted.action, patience_s).into();
+            return switchover::unknown(accepted.action, timeout_s).into();
         }
     }
 }
@@ -134,8 +134,8 @@ mod tests {
         let text = "scope: s\nname: a\nraft: {data_dir: /r, self_addr: '127.0.0.1:1'}\nrestapi: {listen: 'h:1'}\n";
         let (views, view) = watch::channel(Default::default());
         views.send_modify(|view: &mut Arc<View>| Arc::make_mut(view).raft.quorum_at = clock::now());
-        let handle = Handle { view, ..Handle::made_up(text) };
-        let leads = async {
+        let handle = Handle { view, ..Handle::fake(text) };
+        let become_leader = async {
             tokio::task::yield_now().await; // validation has now seen the stale view
             views.send_modify(|view| {
                 let cluster = &mut Arc::make_mut(view).cluster;
@@ -144,7 +144,8 @@ mod tests {
             });
         };
         let body = json!({"leader": "a"}).as_object().cloned().expect("an object");
-        let (answer, ()) = tokio::join!(judged(&handle, Action::Switchover, &body), leads);
+        let (answer, ()) =
+            tokio::join!(validate(&handle, Action::Switchover, &body), become_leader);
         let refused = answer.map(|_| ()).expect_err("there is no other member");
         assert!(refused.text.ends_with("does not have members except leader"), "{refused:?}");
     }

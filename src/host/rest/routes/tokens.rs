@@ -15,13 +15,13 @@ pub async fn issue(handle: &Handle, body: Body<'_>) -> Reply {
         Err(reply) => return reply,
     };
     let now_s = clock::epoch_s();
-    let wanted = snapshot(handle, |snapshot| tokens::wanted(snapshot, request, now_s));
+    let wanted = snapshot(handle, |snapshot| tokens::prepare_token(snapshot, request, now_s));
     let (token, issuers) = match wanted {
         Ok(wanted) => wanted,
         Err(answer) => return answer.into(),
     };
     let body = serde_json::to_value(issuers).expect("serialization succeeds");
-    done(handle, Command::IssueToken { token }, Reply::json(200, &body)).await
+    propose_and_reply(handle, Command::IssueToken { token }, Reply::json(200, &body)).await
 }
 
 /// Revokes the token named in the path.
@@ -30,13 +30,13 @@ pub async fn revoke(handle: &Handle, path: &str) -> Reply {
     match snapshot(handle, |snapshot| tokens::named(&snapshot.view.cluster, id)) {
         Ok(key) => {
             let reply = Reply::text(200, format!("the token {id} was revoked"));
-            done(handle, Command::RevokeToken { key }, reply).await
+            propose_and_reply(handle, Command::RevokeToken { key }, reply).await
         }
         Err(answer) => answer.into(),
     }
 }
 
-async fn done(handle: &Handle, command: Command, reply: Reply) -> Reply {
+async fn propose_and_reply(handle: &Handle, command: Command, reply: Reply) -> Reply {
     match propose(handle, command).await {
         Ok(Outcome::Done) => reply,
         Ok(Outcome::Refused(why)) => Reply::text(409, why),

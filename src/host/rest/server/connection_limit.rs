@@ -13,9 +13,9 @@ const PER_ADDRESS_MAX: usize = 32;
 const PER_NETWORK_MAX: usize = 256;
 /// Maximum number of connections per preferred address: one that is on the allowlist, belongs to a
 /// member, or is loopback.
-const PER_FAVOURED_MAX: usize = 128;
+const PER_PREFERRED_MAX: usize = 128;
 /// Number of slots reserved for preferred addresses.
-const KEPT: usize = 8;
+const RESERVED_SLOTS: usize = 8;
 
 #[derive(Default)]
 struct Taken {
@@ -34,40 +34,43 @@ pub fn network_of(address: IpAddr) -> Option<IpAddr> {
 
 /// The connection slots of one listener.
 #[derive(Clone)]
-pub struct Places {
+pub struct Slots {
     max: usize,
     taken: Arc<Mutex<Taken>>,
 }
 
 /// The slot of one connection. Dropping it frees the slot.
-pub struct Place {
+pub struct Slot {
     address: IpAddr,
-    places: Places,
+    slots: Slots,
 }
 
-impl Places {
-    pub fn new(max: usize) -> Places {
-        Places { max, taken: Arc::default() }
+impl Slots {
+    pub fn new(max: usize) -> Slots {
+        Slots { max, taken: Arc::default() }
     }
 
     /// Takes a slot for a connection from this address. Returns `None` if no slot is available to
     /// it.
-    pub fn take(&self, address: IpAddr, favoured: bool) -> Option<Place> {
+    pub fn take(&self, address: IpAddr, is_preferred: bool) -> Option<Slot> {
         let address = address.to_canonical();
         let mut taken = self.lock();
-        let (kept, per_address) =
-            if favoured { (0, PER_FAVOURED_MAX) } else { (KEPT, PER_ADDRESS_MAX) };
+        let (reserved, per_address) =
+            if is_preferred { (0, PER_PREFERRED_MAX) } else { (RESERVED_SLOTS, PER_ADDRESS_MAX) };
         let held = |at: IpAddr| taken.by_address.get(&at).copied().unwrap_or_default();
-        let crowded = network_of(address).is_some_and(|it| held(it) >= PER_NETWORK_MAX);
-        let here = held(address);
-        if taken.count + kept >= self.max || here >= per_address || crowded && !favoured {
+        let network_is_full = network_of(address).is_some_and(|it| held(it) >= PER_NETWORK_MAX);
+        let address_count = held(address);
+        if taken.count + reserved >= self.max
+            || address_count >= per_address
+            || network_is_full && !is_preferred
+        {
             return None;
         }
         taken.count += 1;
         for at in iter::once(address).chain(network_of(address)) {
             *taken.by_address.entry(at).or_default() += 1;
         }
-        Some(Place { address, places: self.clone() })
+        Some(Slot { address, slots: self.clone() })
     }
 
     fn lock(&self) -> MutexGuard<'_, Taken> {
@@ -75,14 +78,14 @@ impl Places {
     }
 }
 
-impl Drop for Place {
+impl Drop for Slot {
     fn drop(&mut self) {
-        let mut taken = self.places.lock();
+        let mut taken = self.slots.lock();
         taken.count -= 1;
         for at in iter::once(self.address).chain(network_of(self.address)) {
-            if let Some(here) = taken.by_address.get_mut(&at) {
-                *here -= 1;
-                if *here == 0 {
+            if let Some(address_count) = taken.by_address.get_mut(&at) {
+                *address_count -= 1;
+                if *address_count == 0 {
                     taken.by_address.remove(&at);
                 }
             }
@@ -96,36 +99,36 @@ mod tests {
 
     #[test]
     fn one_address_cannot_take_all_slots() {
-        let places = Places::new(64);
+        let slots = Slots::new(64);
         let at = |last: u8| IpAddr::from([10, 0, 0, last]);
-        let mut held: Vec<Place> = (0..100).filter_map(|_| places.take(at(1), false)).collect();
+        let mut held: Vec<Slot> = (0..100).filter_map(|_| slots.take(at(1), false)).collect();
         assert_eq!(held.len(), PER_ADDRESS_MAX);
-        held.extend((0..100).filter_map(|_| places.take(at(2), false)));
-        assert_eq!(held.len(), 64 - KEPT);
-        assert!(places.take(at(3), false).is_none());
-        held.extend((0..100).filter_map(|_| places.take(at(4), true)));
+        held.extend((0..100).filter_map(|_| slots.take(at(2), false)));
+        assert_eq!(held.len(), 64 - RESERVED_SLOTS);
+        assert!(slots.take(at(3), false).is_none());
+        held.extend((0..100).filter_map(|_| slots.take(at(4), true)));
         assert_eq!(held.len(), 64);
         drop(held);
-        assert!(places.lock().by_address.is_empty() && places.take(at(3), false).is_some());
+        assert!(slots.lock().by_address.is_empty() && slots.take(at(3), false).is_some());
     }
 
     /// Spec: SEC-41.
     #[test]
     fn one_ipv6_network_cannot_take_all_slots() {
-        let places = Places::new(512);
+        let slots = Slots::new(512);
         let at = |network: u16, host: u16| {
             IpAddr::from(Ipv6Addr::new(0x2001, 0xdb8, 0, network, 0, 0, 0, host))
         };
-        let mut held: Vec<Place> = (0..600).filter_map(|n| places.take(at(1, n), false)).collect();
+        let mut held: Vec<Slot> = (0..600).filter_map(|n| slots.take(at(1, n), false)).collect();
         assert_eq!(held.len(), PER_NETWORK_MAX);
-        held.extend(places.take(at(1, 1), true));
-        held.extend(places.take(at(2, 1), false));
+        held.extend(slots.take(at(1, 1), true));
+        held.extend(slots.take(at(2, 1), false));
         assert_eq!(
             held.len(),
             PER_NETWORK_MAX + 2,
             "a member in that network and another network still get slots"
         );
         drop(held);
-        assert!(places.lock().by_address.is_empty());
+        assert!(slots.lock().by_address.is_empty());
     }
 }

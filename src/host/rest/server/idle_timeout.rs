@@ -10,11 +10,11 @@ use tokio::time::{Instant, sleep_until};
 
 /// Time from the end of a request within which the client must read the response and send the
 /// complete head of its next request.
-pub const IDLE_MAX: Duration = Duration::from_secs(30);
+pub const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Request activity on one connection.
 struct Requests {
-    under_way: Cell<u32>,
+    in_progress: Cell<u32>,
     /// When the last request finished, or when the connection was opened if there was no request
     /// yet.
     ended_at: Cell<Instant>,
@@ -25,31 +25,34 @@ tokio::task_local! {
 }
 
 /// Marks a request as in progress on the current connection until this value is dropped.
-pub struct UnderWay(Option<Rc<Requests>>);
+pub struct InProgress(Option<Rc<Requests>>);
 
-impl UnderWay {
-    pub fn begin() -> UnderWay {
+impl InProgress {
+    pub fn begin() -> InProgress {
         let requests = REQUESTS.try_with(Rc::clone).ok();
         if let Some(requests) = &requests {
-            requests.under_way.set(requests.under_way.get() + 1);
+            requests.in_progress.set(requests.in_progress.get() + 1);
         }
-        UnderWay(requests)
+        InProgress(requests)
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for InProgress {
     fn drop(&mut self) {
         if let Some(requests) = &self.0 {
-            requests.under_way.set(requests.under_way.get() - 1);
+            requests.in_progress.set(requests.in_progress.get() - 1);
             requests.ended_at.set(Instant::now());
         }
     }
 }
 
 /// Serves a connection until it closes. Returns `None` if it was idle for `limit`.
-pub async fn while_used<T>(limit: Duration, connection: impl Future<Output = T>) -> Option<T> {
+pub async fn with_idle_timeout<T>(
+    limit: Duration,
+    connection: impl Future<Output = T>,
+) -> Option<T> {
     let now = Instant::now();
-    let requests = Rc::new(Requests { under_way: Cell::new(0), ended_at: Cell::new(now) });
+    let requests = Rc::new(Requests { in_progress: Cell::new(0), ended_at: Cell::new(now) });
     tokio::select! {
         biased;
         outcome = REQUESTS.scope(requests.clone(), connection) => Some(outcome),
@@ -59,7 +62,7 @@ pub async fn while_used<T>(limit: Duration, connection: impl Future<Output = T>)
 
 async fn until_idle(limit: Duration, requests: &Requests) {
     loop {
-        let since = match requests.under_way.get() {
+        let since = match requests.in_progress.get() {
             0 => requests.ended_at.get(),
             _ => Instant::now(),
         };
@@ -84,16 +87,16 @@ mod tests {
     /// Spec: SEC-41.
     #[tokio::test]
     async fn connection_times_out_only_while_idle() {
-        assert_eq!(while_used(LIMIT, pending::<()>()).await, None);
-        let takes_long = async {
-            let _under_way = UnderWay::begin();
+        assert_eq!(with_idle_timeout(LIMIT, pending::<()>()).await, None);
+        let slow_request = async {
+            let _in_progress = InProgress::begin();
             sleep(20 * LIMIT).await;
         };
-        assert_eq!(while_used(LIMIT, takes_long).await, Some(()));
-        let asks_no_more = async {
-            drop(UnderWay::begin());
+        assert_eq!(with_idle_timeout(LIMIT, slow_request).await, Some(()));
+        let goes_idle = async {
+            drop(InProgress::begin());
             pending::<()>().await;
         };
-        assert_eq!(while_used(LIMIT, asks_no_more).await, None);
+        assert_eq!(with_idle_timeout(LIMIT, goes_idle).await, None);
     }
 }

@@ -15,7 +15,7 @@ use surus_pure::config::{Config, HostPort};
 use surus_pure::problem::Problem;
 
 /// Time allowed for responding to the request that changed the address.
-const ANSWER_MAX: Duration = Duration::from_millis(200);
+const RESPONSE_GRACE: Duration = Duration::from_millis(200);
 
 /// A running REST API server.
 pub struct Interface {
@@ -42,7 +42,7 @@ impl Interface {
     ///
     /// # Errors
     /// Returns an error if a file is unusable. The previous configuration then stays in effect.
-    pub fn encrypt(&self, config: &Config) -> Result<(), Problem> {
+    pub fn reconfigure_tls(&self, config: &Config) -> Result<(), Problem> {
         self.tls.replace(config)
     }
 
@@ -54,7 +54,7 @@ impl Interface {
 
     /// Returns the last second (Unix time) at which the presented certificate is valid, or `None`
     /// if there is no certificate.
-    pub fn certificate_ends_at(&self) -> Option<i64> {
+    pub fn certificate_expires_at(&self) -> Option<i64> {
         self.tls.ends_at()
     }
 
@@ -71,16 +71,19 @@ impl Interface {
     /// Returns an error if the address cannot be bound. The server then stays at its current
     /// address.
     pub fn move_to(self: &Rc<Self>, listen: &HostPort) -> Result<(), Problem> {
-        let here = self.now.borrow().0.clone();
+        let current_address = self.now.borrow().0.clone();
         match serve_at(self.handle.clone(), listen, self.tls.clone()) {
             Ok(server) => {
-                let old = self.exchange(listen, server);
+                let old = self.replace_server(listen, server);
                 actix::spawn(async move { old.stop(true).await });
                 Ok(())
             }
             // The port may be in use by this server's current listener.
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse && here.port == listen.port => {
-                actix::spawn(self.clone().widen(here, listen.clone()));
+            Err(error)
+                if error.kind() == io::ErrorKind::AddrInUse
+                    && current_address.port == listen.port =>
+            {
+                actix::spawn(self.clone().rebind_same_port(current_address, listen.clone()));
                 Ok(())
             }
             Err(error) => Err(error.to_string().into()),
@@ -89,14 +92,14 @@ impl Interface {
 
     /// Moves to another address with the same port. The old listener is closed first, and reopened
     /// if the new one fails.
-    async fn widen(self: Rc<Self>, from: HostPort, to: HostPort) {
-        tokio::time::sleep(ANSWER_MAX).await;
+    async fn rebind_same_port(self: Rc<Self>, from: HostPort, to: HostPort) {
+        tokio::time::sleep(RESPONSE_GRACE).await;
         let old = self.now.borrow().1.clone();
         old.stop(true).await;
         for listen in [&to, &from] {
             match serve_at(self.handle.clone(), listen, self.tls.clone()) {
                 Ok(server) => {
-                    self.exchange(listen, server);
+                    self.replace_server(listen, server);
                     return;
                 }
                 Err(error) => tracing::error!(%error, "could not open the REST API listener"),
@@ -104,7 +107,7 @@ impl Interface {
         }
     }
 
-    fn exchange(&self, listen: &HostPort, server: Server) -> ServerHandle {
+    fn replace_server(&self, listen: &HostPort, server: Server) -> ServerHandle {
         let fresh = (listen.clone(), server.handle());
         actix::spawn(server);
         self.now.replace(fresh).1
@@ -127,7 +130,7 @@ mod tests {
 
     fn handle() -> Handle {
         let text = "scope: s\nname: n\nraft: {data_dir: /r, self_addr: '127.0.0.1:1'}\nrestapi: {listen: 'h:1'}\n";
-        Handle::made_up(text)
+        Handle::fake(text)
     }
 
     /// The address may have been changed precisely so that some hosts can no longer reach the
@@ -139,12 +142,12 @@ mod tests {
             free.map(|it| it.local_addr().expect("the listener is bound").port());
         let at = |port| HostPort { host: "127.0.0.1".into(), port };
         let interface = Interface::open(handle(), &at(first)).expect("the server starts");
-        let is_there = |port| TcpStream::connect(("127.0.0.1", port)).is_ok();
+        let is_listening = |port| TcpStream::connect(("127.0.0.1", port)).is_ok();
         for (old, new) in [(first, second), (second, third)] {
             interface.move_to(&at(new)).expect("the server moves");
-            assert!(is_there(new));
+            assert!(is_listening(new));
             let left = async {
-                while is_there(old) {
+                while is_listening(old) {
                     tokio::time::sleep(Duration::from_millis(5)).await;
                 }
             };
@@ -156,11 +159,11 @@ mod tests {
     /// Otherwise a typo in the configuration would make the node unreachable for operators.
     #[actix::test]
     async fn failed_move_restores_old_address() {
-        let in_the_way = TcpListener::bind("127.0.0.2:0").expect("a free port");
-        let port = in_the_way.local_addr().expect("the listener is bound").port();
+        let conflicting = TcpListener::bind("127.0.0.2:0").expect("a free port");
+        let port = conflicting.local_addr().expect("the listener is bound").port();
         let at = |host: &str| HostPort { host: host.into(), port };
         let interface = Interface::open(handle(), &at("127.0.0.1")).expect("the server starts");
-        interface.clone().widen(at("127.0.0.1"), at("*")).await;
+        interface.clone().rebind_same_port(at("127.0.0.1"), at("*")).await;
         assert!(TcpStream::connect(("127.0.0.1", port)).is_ok());
         interface.close().await;
     }
@@ -170,10 +173,10 @@ mod tests {
     /// Spec: SEC-24.
     #[actix::test]
     async fn failed_move_keeps_unix_socket() {
-        let place = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("a directory");
         let handle = handle();
         let mut config = Config::clone(&current(&handle));
-        config.raft.data_dir = place.path().to_owned();
+        config.raft.data_dir = dir.path().to_owned();
         *handle.config.write().expect("no thread panics") = Arc::new(config);
         let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let at = |port| HostPort { host: "127.0.0.1".into(), port };
@@ -183,7 +186,7 @@ mod tests {
                 .move_to(&at(taken.local_addr().expect("the listener is bound").port()))
                 .is_err()
         );
-        assert!(UnixStream::connect(place.path().join(NAME)).is_ok());
+        assert!(UnixStream::connect(dir.path().join(NAME)).is_ok());
         interface.close().await;
     }
 }

@@ -17,15 +17,15 @@ use actix_web::rt::net::{TcpStream, UnixStream};
 use actix_web::{App, HttpResponse, web};
 use tokio_util::either::Either;
 
-use super::connection_limit::{self, Place, Places};
+use super::connection_limit::{self, Slot, Slots};
 use super::default_host::DefaultHost;
-use super::idle_timeout::{IDLE_MAX, while_used};
+use super::idle_timeout::{IDLE_TIMEOUT, with_idle_timeout};
 use super::tls::{self, Stream, Tls};
 use super::unix_socket;
 use crate::daemon::panics::{catch, contain};
 use crate::os::rlimit;
 use crate::rest::auth::access;
-use crate::rest::auth::audit_file::Refused;
+use crate::rest::auth::audit_file::AuditFile;
 use crate::rest::auth::lockout::Guesses;
 use crate::rest::auth::rate_limit::Rates;
 use crate::rest::handle::Handle;
@@ -49,12 +49,12 @@ pub struct Certified {
 
 /// State shared by all connections.
 #[derive(Clone)]
-struct Door {
-    places: Places,
+struct ListenerState {
+    slots: Slots,
     guesses: web::Data<Guesses>,
     rates: web::Data<Rates>,
     balancers: web::Data<Balancers>,
-    refused: web::Data<Refused>,
+    refused: web::Data<AuditFile>,
     handle: Handle,
 }
 
@@ -68,17 +68,20 @@ pub fn serve(
     tls: Arc<Tls>,
     handle: Handle,
 ) -> io::Result<Server> {
-    let door = Door::new(handle);
+    let listener_state = ListenerState::new(handle);
     let mut server = Server::build().workers(1).shutdown_timeout(1).disable_signals();
     for listener in listeners {
-        let (door, tls, ending) = (door.clone(), tls.clone(), server.graceful_shutdown_signal());
-        let ends = move || {
-            let ending = ending.clone();
-            async move { ending.notified().await }
+        let (listener_state, tls, shutdown) =
+            (listener_state.clone(), tls.clone(), server.graceful_shutdown_signal());
+        let shutdown_signal = move || {
+            let shutdown = shutdown.clone();
+            async move { shutdown.notified().await }
         };
         server = server.listen("rest", listener, move || {
             let http = HttpService::build().client_disconnect_timeout(DISCONNECT_TIMEOUT);
-            let http = http.graceful_shutdown_signal(ends.clone()).on_connect_ext(mark);
+            let http = http
+                .graceful_shutdown_signal(shutdown_signal.clone())
+                .on_connect_ext(mark_connection);
             let tls = tls.clone();
             let open = move |stream: TcpStream| {
                 let (tls, client) = (tls.clone(), stream.peer_addr().ok());
@@ -87,25 +90,28 @@ pub fn serve(
                     Ok::<_, DispatchError>((DefaultHost::new(opened), Protocol::Http1, client))
                 }
             };
-            contained(door.counted(fn_service(open).and_then(http.finish(door.app()))))
+            contained(
+                listener_state
+                    .with_slot_limit(fn_service(open).and_then(http.finish(listener_state.app()))),
+            )
         })?;
     }
     if let Some(local) = local {
-        let ending = server.graceful_shutdown_signal();
+        let shutdown = server.graceful_shutdown_signal();
         server = server.listen_uds("local", local, move || {
-            let ending = ending.clone();
+            let shutdown = shutdown.clone();
             let http = HttpService::build().client_disconnect_timeout(DISCONNECT_TIMEOUT);
             let http = http.graceful_shutdown_signal(move || {
-                let ending = ending.clone();
-                async move { ending.notified().await }
+                let shutdown = shutdown.clone();
+                async move { shutdown.notified().await }
             });
-            let http = http.on_connect_ext(|stream: &DefaultHost<UnixStream>, held| {
-                unix_socket::identify(stream.get_ref(), held);
+            let http = http.on_connect_ext(|stream: &DefaultHost<UnixStream>, extensions| {
+                unix_socket::identify(stream.get_ref(), extensions);
             });
             let plain = |stream: UnixStream| async {
                 Ok((DefaultHost::new(stream), Protocol::Http1, None))
             };
-            contained(fn_service(plain).and_then(http.finish(door.app())))
+            contained(fn_service(plain).and_then(http.finish(listener_state.app())))
         })?;
     }
     Ok(server.run())
@@ -128,22 +134,22 @@ where
     })
 }
 
-fn mark(stream: &DefaultHost<Stream>, held: &mut Extensions) {
+fn mark_connection(stream: &DefaultHost<Stream>, extensions: &mut Extensions) {
     let Either::Right(stream) = stream.get_ref() else { return };
-    held.insert(Encrypted);
+    extensions.insert(Encrypted);
     if let Some([own, ..]) = stream.get_ref().1.peer_certificates() {
-        held.insert(Certified { subject: tls::subject(own), fingerprint: fingerprint(own) });
+        extensions.insert(Certified { subject: tls::subject(own), fingerprint: fingerprint(own) });
     }
 }
 
-impl Door {
-    fn new(handle: Handle) -> Door {
-        let places = Places::new(rlimit::for_strangers(connection_limit::CONNECTIONS_MAX));
-        let refused = web::Data::new(Refused::open(&current(&handle)));
+impl ListenerState {
+    fn new(handle: Handle) -> ListenerState {
+        let slots = Slots::new(rlimit::client_connection_limit(connection_limit::CONNECTIONS_MAX));
+        let refused = web::Data::new(AuditFile::open(&current(&handle)));
         let guesses = web::Data::new(Guesses::default());
         let rates = web::Data::new(Rates::default());
         let balancers = web::Data::new(Balancers::default());
-        Door { places, guesses, rates, balancers, refused, handle }
+        ListenerState { slots, guesses, rates, balancers, refused, handle }
     }
 
     fn app(
@@ -167,28 +173,30 @@ impl Door {
 
     /// Wraps a service so that it serves only connections that get a slot. The rest are closed
     /// immediately.
-    fn counted<F>(
+    fn with_slot_limit<F>(
         &self,
         http: F,
     ) -> impl ServiceFactory<TcpStream, Config = (), InitError = F::InitError> + use<F>
     where
         F: ServiceFactory<TcpStream, Config = (), Response = ()>,
     {
-        let door = self.clone();
+        let listener_state = self.clone();
         apply_fn_factory(http, move |stream: TcpStream, http: &F::Service| {
-            let served = door.place(&stream).map(|place| (place, http.call(stream)));
+            let served = listener_state.slot(&stream).map(|slot| (slot, http.call(stream)));
             async move {
                 match served {
-                    Some((_place, served)) => while_used(IDLE_MAX, served).await.unwrap_or(Ok(())),
+                    Some((_place, served)) => {
+                        with_idle_timeout(IDLE_TIMEOUT, served).await.unwrap_or(Ok(()))
+                    }
                     None => Ok(()),
                 }
             }
         })
     }
 
-    fn place(&self, stream: &TcpStream) -> Option<Place> {
+    fn slot(&self, stream: &TcpStream) -> Option<Slot> {
         let address = stream.peer_addr().ok()?.ip();
-        self.places.take(address, access::is_favoured(address, &self.handle))
+        self.slots.take(address, access::is_preferred(address, &self.handle))
     }
 }
 
@@ -208,19 +216,23 @@ mod tests {
     use crate::tls::libpq::{SslMode, client};
 
     /// Returns the state of a node that has a password, which remote hosts may send only over TLS.
-    fn door(data_dir: &Path) -> Door {
+    fn listener_state(data_dir: &Path) -> ListenerState {
         let text = format!(
             "scope: s\nname: n\nraft: {{data_dir: {}, self_addr: '127.0.0.1:1'}}\nrestapi:\n  \
              listen: 'h:1'\n  plain: reads\n  authentication: {{username: u, password: p}}\n",
             data_dir.display()
         );
-        Door::new(Handle::made_up(&text))
+        ListenerState::new(Handle::fake(&text))
     }
 
     /// Spec: SEC-41.
     #[actix::test]
     async fn flood_from_one_address_is_rate_limited() {
-        let app = door("/absent".as_ref()).app().new_service(()).await.expect("the service starts");
+        let app = listener_state("/absent".as_ref())
+            .app()
+            .new_service(())
+            .await
+            .expect("the service starts");
         let from = SocketAddr::from(([10, 0, 0, 3], 5));
         for _ in 0..10_000 {
             let request = TestRequest::with_uri("/history").peer_addr(from).to_request();
@@ -235,11 +247,15 @@ mod tests {
     /// Spec: SEC-41.
     #[actix::test]
     async fn slow_request_is_not_closed_as_idle() {
-        let app = door("/absent".as_ref()).app().new_service(()).await.expect("the service starts");
+        let app = listener_state("/absent".as_ref())
+            .app()
+            .new_service(())
+            .await
+            .expect("the service starts");
         let from = SocketAddr::from(([127, 0, 0, 1], 5));
         let wrong = TestRequest::with_uri("/events").peer_addr(from);
         let wrong = wrong.insert_header((AUTHORIZATION, "Basic eDp5")).to_request();
-        let answer = while_used(DELAY / 4, app.call(wrong))
+        let answer = with_idle_timeout(DELAY / 4, app.call(wrong))
             .await
             .expect("the request is not treated as idle");
         assert_eq!(answer.expect("a response").status().as_u16(), 401);
@@ -249,30 +265,33 @@ mod tests {
     /// Spec: SEC-22.
     #[actix::test]
     async fn remote_change_is_possible_over_tls() {
-        let place = tempfile::tempdir().expect("a directory");
-        let door = door(place.path());
+        let slot = tempfile::tempdir().expect("a directory");
+        let door = listener_state(slot.path());
         let tls = Tls::of(&current(&door.handle)).expect("the node has a certificate");
-        let http = HttpService::build().on_connect_ext(mark).finish(door.app());
+        let http = HttpService::build().on_connect_ext(mark_connection).finish(door.app());
         let http = http.new_service(()).await.expect("the service starts");
         let ours = client(&[], SslMode::Prefer, None).expect("any server is trusted");
         let ours = TlsConnector::from(Arc::new(ours));
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let at = listener.local_addr().expect("the listener is bound");
         for (by_tls, wanted) in [(false, b"HTTP/1.1 426"), (true, b"HTTP/1.1 401")] {
-            let near = TcpStream::connect(at).await.expect("connect succeeds");
-            let (far, _) = listener.accept().await.expect("accept succeeds");
-            let serves = async {
-                let opened = tls.open(far).await.expect("the listener accepts TLS and plain text");
+            let client_stream = TcpStream::connect(at).await.expect("connect succeeds");
+            let (server_stream, _) = listener.accept().await.expect("accept succeeds");
+            let server_side = async {
+                let opened =
+                    tls.open(server_stream).await.expect("the listener accepts TLS and plain text");
                 let from = SocketAddr::from(([10, 0, 0, 3], 5));
                 http.call((DefaultHost::new(opened), Protocol::Http1, Some(from))).await.ok();
             };
-            let asks = async {
+            let client_side = async {
                 let name = ServerName::try_from("h").expect("a name");
                 let mut link = match by_tls {
                     true => Either::Right(
-                        ours.connect(name, near).await.expect("the TLS handshake succeeds"),
+                        ours.connect(name, client_stream)
+                            .await
+                            .expect("the TLS handshake succeeds"),
                     ),
-                    false => Either::Left(near),
+                    false => Either::Left(client_stream),
                 };
                 let request = b"POST /reload HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n";
                 link.write_all(request).await.expect("write succeeds");
@@ -280,7 +299,7 @@ mod tests {
                 link.read_exact(&mut head).await.expect("the server responds");
                 assert_eq!(&head, wanted, "TLS: {by_tls}");
             };
-            tokio::join!(serves, asks);
+            tokio::join!(server_side, client_side);
         }
     }
 }

@@ -38,14 +38,14 @@ use x509_cert::{Certificate, TbsCertificate, Version};
 
 use crate::os::rng::random_id;
 use crate::os::{clock, private_file};
-use crate::tls::libpq::{fingerprint, in_time};
+use crate::tls::libpq::{check_validity, fingerprint};
 use surus_pure::config::Config;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Name of the file in `raft.data_dir` that contains the certificate and its key.
 const NAME: &str = "rest.pem";
 const DAY_S: u64 = 24 * 3600;
-const LIFE_S: u64 = 3650 * DAY_S;
+const VALIDITY_S: u64 = 3650 * DAY_S;
 /// How long before its expiry the certificate is renewed, in seconds.
 const RENEWAL_S: u64 = 365 * DAY_S;
 
@@ -54,7 +54,7 @@ const RENEWAL_S: u64 = 365 * DAY_S;
 pub struct OwnCertificate {
     path: PathBuf,
     names: Vec<ServerName<'static>>,
-    held: Mutex<Arc<CertifiedKey>>,
+    cached: Mutex<Arc<CertifiedKey>>,
     /// Held while a new certificate is generated.
     renewal: Mutex<()>,
 }
@@ -71,39 +71,39 @@ impl OwnCertificate {
             return Ok(None);
         }
         let (path, names) = (dir.join(NAME), names(config));
-        let held = Mutex::new(kept_or_new(&path, &names, clock::epoch_s())?);
-        Ok(Some(OwnCertificate { path, names, held, renewal: Mutex::default() }))
+        let cached = Mutex::new(load_or_generate(&path, &names, clock::epoch_s())?);
+        Ok(Some(OwnCertificate { path, names, cached, renewal: Mutex::default() }))
     }
 
     /// Returns the fingerprint by which the other members identify this node's REST API.
     pub fn fingerprint(&self) -> Option<String> {
-        self.held().cert.first().map(fingerprint)
+        self.cached().cert.first().map(fingerprint)
     }
 
     fn current(&self, now_s: u64) -> Arc<CertifiedKey> {
-        let held = self.held();
-        if lasts(&held, now_s) {
-            return held;
+        let cached = self.cached();
+        if is_fresh(&cached, now_s) {
+            return cached;
         }
         // Serialize renewals. Otherwise the file could contain one certificate while clients are
         // presented another.
-        let _turn = self.renewal.lock().unwrap_or_else(PoisonError::into_inner);
-        match kept_or_new(&self.path, &self.names, now_s) {
+        let _lock = self.renewal.lock().unwrap_or_else(PoisonError::into_inner);
+        match load_or_generate(&self.path, &self.names, now_s) {
             Ok(fresh) => {
-                *self.held.lock().unwrap_or_else(PoisonError::into_inner) = fresh.clone();
+                *self.cached.lock().unwrap_or_else(PoisonError::into_inner) = fresh.clone();
                 fresh
             }
             Err(problem) => {
                 tracing::error!(%problem, "could not renew the REST API certificate; keeping the previous one");
-                held
+                cached
             }
         }
     }
 
     /// Returns the cached certificate. This lock is never held during disk I/O, because the node
     /// reads the fingerprint whenever it collects its facts.
-    pub(crate) fn held(&self) -> Arc<CertifiedKey> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub(crate) fn cached(&self) -> Arc<CertifiedKey> {
+        self.cached.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
@@ -116,40 +116,41 @@ impl ResolvesServerCert for OwnCertificate {
 /// Returns this node's configured host names and addresses, plus the loopback names.
 fn names(config: &Config) -> Vec<ServerName<'static>> {
     let restapi = &config.restapi;
-    let given = [restapi.connect_address.host.clone(), restapi.listen.host.clone()];
-    let here = ["localhost", "127.0.0.1", "::1"].map(String::from);
+    let configured = [restapi.connect_address.host.clone(), restapi.listen.host.clone()];
+    let loopback = ["localhost", "127.0.0.1", "::1"].map(String::from);
     let is_any = |name: &String| name.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified());
-    let all: BTreeSet<String> = given.into_iter().chain(here).filter(|it| !is_any(it)).collect();
+    let all: BTreeSet<String> =
+        configured.into_iter().chain(loopback).filter(|it| !is_any(it)).collect();
     // Names in a certificate have no trailing dot.
     let all = all.iter().map(|name| name.trim_end_matches('.').to_owned());
     all.filter_map(|name| ServerName::try_from(name).ok()).collect()
 }
 
 /// Returns true if the certificate is valid now and not yet due for renewal.
-fn lasts(held: &CertifiedKey, now_s: u64) -> bool {
+fn is_fresh(cached: &CertifiedKey, now_s: u64) -> bool {
     let at = |s: u64| UnixTime::since_unix_epoch(Duration::from_secs(s));
-    let counts = |s| held.cert.first().is_some_and(|own| in_time(own, at(s)).is_ok());
-    counts(now_s) && counts(now_s + RENEWAL_S)
+    let is_valid_at = |s| cached.cert.first().is_some_and(|own| check_validity(own, at(s)).is_ok());
+    is_valid_at(now_s) && is_valid_at(now_s + RENEWAL_S)
 }
 
-fn has_names(held: &CertifiedKey, names: &[ServerName<'static>]) -> bool {
-    let Some(own) = held.cert.first() else { return false };
+fn has_names(cached: &CertifiedKey, names: &[ServerName<'static>]) -> bool {
+    let Some(own) = cached.cert.first() else { return false };
     let Ok(own) = ParsedCertificate::try_from(own) else { return false };
     names.iter().all(|name| verify_server_name(&own, name).is_ok())
 }
 
-fn kept_or_new(
+fn load_or_generate(
     path: &Path,
     names: &[ServerName<'static>],
     now_s: u64,
 ) -> Result<Arc<CertifiedKey>, Problem> {
-    let kept = kept(path)?.filter(|kept| lasts(kept, now_s) && has_names(kept, names));
-    kept.map_or_else(|| draw(path, names, now_s), Ok).map(Arc::new)
+    let kept = stored(path)?.filter(|kept| is_fresh(kept, now_s) && has_names(kept, names));
+    kept.map_or_else(|| generate(path, names, now_s), Ok).map(Arc::new)
 }
 
 /// Reads the certificate and key from the file. Returns `None` if this OS user has not written one.
 /// An unreadable file is an error and is not replaced, because clients may trust its certificate.
-fn kept(path: &Path) -> Result<Option<CertifiedKey>, Problem> {
+fn stored(path: &Path) -> Result<Option<CertifiedKey>, Problem> {
     let text = private_file::read(path).map_err(|error| {
         let file = path.display();
         problem!(
@@ -157,10 +158,10 @@ fn kept(path: &Path) -> Result<Option<CertifiedKey>, Problem> {
              generated"
         )
     })?;
-    Ok(text.and_then(|text| pair(text.as_bytes())))
+    Ok(text.and_then(|text| parse_pair(text.as_bytes())))
 }
 
-fn pair(text: &[u8]) -> Option<CertifiedKey> {
+fn parse_pair(text: &[u8]) -> Option<CertifiedKey> {
     let certificate = CertificateDer::from_pem_slice(text).ok()?;
     let key = PrivateKeyDer::from_pem_slice(text).ok()?;
     CertifiedKey::from_der(vec![certificate], key, &default_provider()).ok()
@@ -168,26 +169,31 @@ fn pair(text: &[u8]) -> Option<CertifiedKey> {
 
 /// Generates a certificate and key and writes them to the file. If the write fails, they are used
 /// until the next start.
-fn draw(path: &Path, names: &[ServerName<'static>], now_s: u64) -> Result<CertifiedKey, Problem> {
-    const WHAT: &str = "could not generate a certificate for the REST API";
-    let drawn = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &SystemRandom::new());
-    let key = PrivatePkcs8KeyDer::from(drawn.context(WHAT)?.as_ref().to_vec());
+fn generate(
+    path: &Path,
+    names: &[ServerName<'static>],
+    now_s: u64,
+) -> Result<CertifiedKey, Problem> {
+    const GENERATION_FAILED: &str = "could not generate a certificate for the REST API";
+    let generated =
+        EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &SystemRandom::new());
+    let key = PrivatePkcs8KeyDer::from(generated.context(GENERATION_FAILED)?.as_ref().to_vec());
     // Also include the machine's host name. It differs in every new container, so a change does not
     // trigger a new certificate.
     let own = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let own = ServerName::try_from(own).ok().filter(|own| !names.contains(own));
     let names: Vec<_> = names.iter().cloned().chain(own).collect();
-    let certificate = certificate(&key, &names, now_s).context(WHAT)?;
+    let certificate = certificate(&key, &names, now_s).context(GENERATION_FAILED)?;
     let text = pem("CERTIFICATE", &certificate) + &pem("PRIVATE KEY", key.secret_pkcs8_der());
     let file = path.display();
-    match private_file::write_for_good(path, &text) {
+    match private_file::write_durably(path, &text) {
         Ok(()) => tracing::info!(%file, "generated a new certificate for the REST API"),
         Err(error) => {
             tracing::warn!(%file, %error, "could not save the REST API certificate; it will change at the next restart");
         }
     }
     let chain = vec![CertificateDer::from(certificate)];
-    CertifiedKey::from_der(chain, key.into(), &default_provider()).context(WHAT)
+    CertifiedKey::from_der(chain, key.into(), &default_provider()).context(GENERATION_FAILED)
 }
 
 /// Returns a DER certificate that is self-signed with this key.
@@ -205,19 +211,19 @@ fn certificate(
     let signed = signer
         .sign(&unsigned.to_der().context("encoding the certificate")?)
         .context("signing the certificate")?;
-    let whole = Certificate {
+    let signed_certificate = Certificate {
         signature_algorithm: unsigned.signature.clone(),
         tbs_certificate: unsigned,
         signature: BitString::from_bytes(&signed).context("encoding the signature")?,
     };
-    whole.to_der().context("encoding the certificate")
+    signed_certificate.to_der().context("encoding the certificate")
 }
 
 fn unsigned(public: &[u8], names: &[ServerName<'_>], now_s: u64) -> der::Result<TbsCertificate> {
     let number = random_id();
     // OpenSSL looks certificates up by subject, so each subject must be unique.
     let subject: Name = format!("CN=surus-{number:x}").parse()?;
-    let names = SubjectAltName(names.iter().filter_map(general).collect());
+    let names = SubjectAltName(names.iter().filter_map(general_name).collect());
     Ok(TbsCertificate {
         version: Version::V3,
         serial_number: SerialNumber::from(number),
@@ -225,7 +231,7 @@ fn unsigned(public: &[u8], names: &[ServerName<'_>], now_s: u64) -> der::Result<
         issuer: subject.clone(),
         validity: Validity {
             not_before: time(now_s.saturating_sub(DAY_S))?,
-            not_after: time(now_s + LIFE_S)?,
+            not_after: time(now_s + VALIDITY_S)?,
         },
         subject_public_key_info: SubjectPublicKeyInfoOwned::from_der(public)?,
         issuer_unique_id: None,
@@ -235,7 +241,7 @@ fn unsigned(public: &[u8], names: &[ServerName<'_>], now_s: u64) -> der::Result<
     })
 }
 
-fn general(name: &ServerName<'_>) -> Option<GeneralName> {
+fn general_name(name: &ServerName<'_>) -> Option<GeneralName> {
     match name {
         ServerName::DnsName(name) => {
             let text: &str = name.as_ref();

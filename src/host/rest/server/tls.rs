@@ -23,15 +23,15 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use self::clients::Clients;
+use self::clients::ClientVerifier;
 use super::self_signed::OwnCertificate;
 use crate::tls::key_pair::Files;
-use crate::tls::libpq::{certificates, ends_at};
+use crate::tls::libpq::{certificates, expires_at};
 use surus_pure::config::{Config, ServerTls, VerifyClient};
 use surus_pure::problem::{Problem, ResultExt};
 
 /// Timeout for the TLS handshake.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(3);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// ALPN name of the protocol.
 const HTTP: &[u8] = b"http/1.1";
@@ -43,10 +43,10 @@ pub type Stream = Either<TcpStream, TlsStream<TcpStream>>;
 
 /// The protocols accepted for new connections. A reload changes them without affecting open
 /// connections.
-pub struct Tls(RwLock<Beginning>);
+pub struct Tls(RwLock<Protocols>);
 
 #[derive(Clone)]
-struct Beginning {
+struct Protocols {
     /// The TLS acceptor, or `None` if TLS is not offered.
     acceptor: Option<TlsAcceptor>,
     /// Whether plain HTTP is also served.
@@ -55,7 +55,7 @@ struct Beginning {
     /// is used.
     own: Option<Arc<OwnCertificate>>,
     /// The certificate from `restapi.certfile`, if that is set.
-    named: Option<Arc<Certificate>>,
+    configured: Option<Arc<Certificate>>,
 }
 
 impl Tls {
@@ -65,11 +65,11 @@ impl Tls {
     /// Returns an error if a file is missing, is unreadable or does not contain what its setting
     /// requires.
     pub fn of(config: &Config) -> Result<Arc<Tls>, Problem> {
-        let first = match Beginning::of(config) {
+        let first = match Protocols::of(config) {
             // TLS was not configured, so the node runs even if it cannot offer TLS.
             Err(problem) if config.restapi.tls.is_none() => {
                 tracing::warn!(%problem, "could not enable TLS; the REST API accepts only plain HTTP");
-                Beginning { acceptor: None, plain: true, own: None, named: None }
+                Protocols { acceptor: None, plain: true, own: None, configured: None }
             }
             first => first?,
         };
@@ -82,52 +82,52 @@ impl Tls {
     /// Like [`Tls::of`], and also fails if the self-signed certificate is unavailable. Nothing is
     /// changed on error.
     pub fn replace(&self, config: &Config) -> Result<(), Problem> {
-        let fresh = Beginning::of(config)?;
+        let fresh = Protocols::of(config)?;
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = fresh;
         Ok(())
     }
 
     /// Returns the fingerprint of the node's self-signed certificate, if that is the one in use.
     pub fn own_fingerprint(&self) -> Option<String> {
-        let beginning = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        beginning.own.as_ref()?.fingerprint()
+        let protocols = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        protocols.own.as_ref()?.fingerprint()
     }
 
     /// Returns the last second (Unix time) at which the presented certificate is valid, or `None`
     /// if there is no certificate. Never waits for disk I/O.
     pub fn ends_at(&self) -> Option<i64> {
-        let beginning = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        let named = beginning.named.as_ref().and_then(|named| named.ends_at());
-        named.or_else(|| first_end(&beginning.own.as_ref()?.held()))
+        let protocols = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let configured = protocols.configured.as_ref().and_then(|configured| configured.ends_at());
+        configured.or_else(|| earliest_expiry(&protocols.own.as_ref()?.cached()))
     }
 
     /// Reloads the certificate files of `restapi` if they have changed, as the next connection
     /// would. This call blocks.
     pub fn renew(&self) {
-        let named = self.0.read().unwrap_or_else(PoisonError::into_inner).named.clone();
-        if let Some(named) = named {
-            named.current();
+        let configured = self.0.read().unwrap_or_else(PoisonError::into_inner).configured.clone();
+        if let Some(configured) = configured {
+            configured.current();
         }
     }
 
     /// Prepares a new connection for HTTP, performing the TLS handshake if needed.
     pub async fn open(&self, stream: TcpStream) -> io::Result<Stream> {
-        let beginning = self.0.read().unwrap_or_else(PoisonError::into_inner).clone();
-        timeout(HANDSHAKE_MAX, beginning.open(stream)).await?
+        let protocols = self.0.read().unwrap_or_else(PoisonError::into_inner).clone();
+        timeout(HANDSHAKE_TIMEOUT, protocols.open(stream)).await?
     }
 }
 
-impl Beginning {
-    fn of(config: &Config) -> Result<Beginning, Problem> {
+impl Protocols {
+    fn of(config: &Config) -> Result<Protocols, Problem> {
         let acceptor = |server: ServerConfig| TlsAcceptor::from(Arc::new(server));
         if let Some(tls) = &config.restapi.tls {
-            let (server, named) = server(tls)?;
-            let (acceptor, named) = (Some(acceptor(server)), Some(named));
-            return Ok(Beginning { acceptor, plain: false, own: None, named });
+            let (server, configured) = server(tls)?;
+            let (acceptor, configured) = (Some(acceptor(server)), Some(configured));
+            return Ok(Protocols { acceptor, plain: false, own: None, configured });
         }
         let own = OwnCertificate::of(config)?.map(Arc::new);
         let server = own.clone().map(server_with).transpose()?;
-        Ok(Beginning { acceptor: server.map(acceptor), plain: true, own, named: None })
+        Ok(Protocols { acceptor: server.map(acceptor), plain: true, own, configured: None })
     }
 
     async fn open(self, stream: TcpStream) -> io::Result<Stream> {
@@ -170,7 +170,7 @@ fn server(config: &ServerTls) -> Result<(ServerConfig, Arc<Certificate>), Proble
         Some(cafile) => {
             let known = certificates("restapi.cafile", &cafile.to_string_lossy())?;
             let is_optional = config.verify_client == VerifyClient::Optional;
-            let clients = Clients::new(known, is_optional, provider)?;
+            let clients = ClientVerifier::new(known, is_optional, provider)?;
             builder.with_client_cert_verifier(Arc::new(clients))
         }
     };
@@ -185,7 +185,7 @@ fn server(config: &ServerTls) -> Result<(ServerConfig, Arc<Certificate>), Proble
 struct Certificate {
     config: ServerTls,
     provider: Arc<CryptoProvider>,
-    read: Mutex<(Changed, Arc<CertifiedKey>)>,
+    read: Mutex<(ChangeTimes, Arc<CertifiedKey>)>,
     /// The last second (Unix time) at which the certificate is valid, or 0 if unknown. It is stored
     /// outside the lock, which is held while files are read, because the node must not wait for
     /// disk I/O.
@@ -194,8 +194,8 @@ struct Certificate {
 
 impl Certificate {
     fn of(config: &ServerTls, provider: &Arc<CryptoProvider>) -> Result<Certificate, Problem> {
-        let (at, first) = (remembered(changed(config)), read(config, provider)?);
-        let ends_at = AtomicI64::new(first_end(&first).unwrap_or_default());
+        let (at, first) = (cacheable(change_times(config)), read(config, provider)?);
+        let ends_at = AtomicI64::new(earliest_expiry(&first).unwrap_or_default());
         let (config, provider) = (config.clone(), provider.clone());
         Ok(Certificate { config, provider, read: Mutex::new((at, first)), ends_at })
     }
@@ -206,14 +206,15 @@ impl Certificate {
 
     fn current(&self) -> Arc<CertifiedKey> {
         let mut known = self.read.lock().unwrap_or_else(PoisonError::into_inner);
-        let at = changed(&self.config);
+        let at = change_times(&self.config);
         if at != known.0 {
             // Read only once per change, because decrypting a key is slow. However, a file that was
             // read while half written may be complete by now and still have the same timestamp.
-            known.0 = remembered(at);
+            known.0 = cacheable(at);
             match read(&self.config, &self.provider) {
                 Ok(fresh) => {
-                    self.ends_at.store(first_end(&fresh).unwrap_or_default(), Ordering::Relaxed);
+                    self.ends_at
+                        .store(earliest_expiry(&fresh).unwrap_or_default(), Ordering::Relaxed);
                     known.1 = fresh;
                 }
                 Err(problem) => {
@@ -232,8 +233,8 @@ impl ResolvesServerCert for Certificate {
 }
 
 /// Returns the earliest expiry time in this certificate chain.
-fn first_end(shown: &CertifiedKey) -> Option<i64> {
-    shown.cert.iter().filter_map(ends_at).min()
+fn earliest_expiry(chain: &CertifiedKey) -> Option<i64> {
+    chain.cert.iter().filter_map(expires_at).min()
 }
 
 /// Returns the subject of a client certificate, such as `CN=operator`.
@@ -244,13 +245,13 @@ pub fn subject(certificate: &CertificateDer<'_>) -> String {
 
 /// The ctime of the certificate file and of the key file, since the Unix epoch. It also reflects
 /// changes of owner and mode.
-type Changed = [Option<Duration>; 2];
+type ChangeTimes = [Option<Duration>; 2];
 
 /// The kernel gives changes within a few milliseconds the same timestamp. A change after this
 /// interval gets a different one.
-const DATED_ALIKE: Duration = Duration::from_millis(100);
+const TIMESTAMP_GRANULARITY: Duration = Duration::from_millis(100);
 
-fn changed(config: &ServerTls) -> Changed {
+fn change_times(config: &ServerTls) -> ChangeTimes {
     [&config.certfile, &config.keyfile].map(|path| {
         let meta = std::fs::metadata(path).ok()?;
         Some(Duration::new(meta.ctime().unsigned_abs(), meta.ctime_nsec() as u32))
@@ -259,10 +260,10 @@ fn changed(config: &ServerTls) -> Changed {
 
 /// Returns the timestamps to cache. Returns empty ones if another change could still get the same
 /// timestamp.
-fn remembered(at: Changed) -> Changed {
+fn cacheable(at: ChangeTimes) -> ChangeTimes {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let is_settled = at.iter().flatten().all(|at| now.abs_diff(*at) > DATED_ALIKE);
-    if is_settled { at } else { Changed::default() }
+    let is_settled = at.iter().flatten().all(|at| now.abs_diff(*at) > TIMESTAMP_GRANULARITY);
+    if is_settled { at } else { ChangeTimes::default() }
 }
 
 fn read(config: &ServerTls, provider: &CryptoProvider) -> Result<Arc<CertifiedKey>, Problem> {

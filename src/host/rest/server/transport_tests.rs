@@ -34,7 +34,7 @@ struct Listener {
 impl Listener {
     fn start() -> Listener {
         let data_dir = tempfile::tempdir().expect("a directory");
-        let handle = Handle::made_up(&format!(
+        let handle = Handle::fake(&format!(
             "scope: s\nname: n\nraft: {{data_dir: {}, self_addr: '127.0.0.1:1'}}\n\
              restapi: {{listen: '127.0.0.1:2'}}\n",
             data_dir.path().display()

@@ -25,14 +25,14 @@ pub struct Local(pub u32);
 pub fn open(config: &Config) -> Option<UnixListener> {
     let dir = Some(&config.raft.data_dir).filter(|dir| dir.is_dir())?;
     let path = dir.join(NAME);
-    let told = |error: &io::Error| {
+    let log_failure = |error: &io::Error| {
         let place = path.display();
         tracing::warn!(
             "{place}: {error}; without this socket, `surus ctl` on this host needs the REST \
              password"
         );
     };
-    open_at(&path).inspect_err(told).ok()
+    open_at(&path).inspect_err(log_failure).ok()
 }
 
 /// Creates the socket and sets its mode before binding. The directory may belong to another OS
@@ -50,16 +50,16 @@ fn open_at(path: &Path) -> io::Result<UnixListener> {
 }
 
 /// Marks the connection as local if its OS user has full access.
-pub fn identify(stream: &UnixStream, held: &mut Extensions) {
+pub fn identify(stream: &UnixStream, extensions: &mut Extensions) {
     let own = rustix::process::geteuid().as_raw();
     if let Some(uid) =
-        stream.peer_cred().ok().map(|peer| peer.uid()).filter(|uid| counts(*uid, own))
+        stream.peer_cred().ok().map(|peer| peer.uid()).filter(|uid| is_privileged(*uid, own))
     {
-        held.insert(Local(uid));
+        extensions.insert(Local(uid));
     }
 }
 
-fn counts(uid: u32, own: u32) -> bool {
+fn is_privileged(uid: u32, own: u32) -> bool {
     uid == 0 || uid == own
 }
 
@@ -76,12 +76,17 @@ mod tests {
         let path = place.path().join(NAME);
         std::fs::write(place.path().join("theirs"), "").expect("written");
         symlink(place.path().join("theirs"), &path).expect("planted");
-        for life in 0..2 {
+        for run in 0..2 {
             let _listener = open_at(&path).expect("open succeeds");
             let meta = std::fs::symlink_metadata(&path).expect("the socket exists");
-            assert!(meta.file_type().is_socket(), "in run {life}");
+            assert!(meta.file_type().is_socket(), "in run {run}");
             assert_eq!(meta.permissions().mode() & 0o777, 0o600);
         }
-        assert!(counts(0, 26) && counts(26, 26) && !counts(1000, 26) && !counts(26, 0));
+        assert!(
+            is_privileged(0, 26)
+                && is_privileged(26, 26)
+                && !is_privileged(1000, 26)
+                && !is_privileged(26, 0)
+        );
     }
 }

@@ -115,12 +115,12 @@ mod tests {
     fn create_preserves_existing_count() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("acknowledged");
-        for (found, noted) in [(0, 5), (5, 6)] {
+        for (found, recorded) in [(0, 5), (5, 6)] {
             Mark::create(&path).expect("the file exists afterwards");
             let mut mark = Mark::open(&path).expect("the file is intact");
             assert_eq!(mark.value(), found);
-            mark.write(noted).expect("written");
-            assert_eq!(mark.value(), noted);
+            mark.write(recorded).expect("written");
+            assert_eq!(mark.value(), recorded);
         }
     }
 }

@@ -29,14 +29,14 @@ use self::commit_marker::Mark;
 use self::waker::Waker;
 
 /// The key under which each tree stores its commit count.
-const COUNT: &[u8] = b"#";
+const COUNT_KEY: &[u8] = b"#";
 /// Name of sled's default tree, which always exists and holds no Surus data.
 const DEFAULT_TREE: &[u8] = b"__sled__default";
 
 /// Size of sled's page cache in bytes.
 const CACHE_BYTES: u64 = 1_048_576;
 /// Timeout for an earlier handle in this process to release its files.
-const CLOSING_MAX: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A sled database in which every commit is durable.
 pub struct Database {
@@ -90,7 +90,7 @@ impl Database {
     fn try_commit(&mut self, tree: &Tree, mut batch: Batch) -> io::Result<()> {
         let count = self.counts.entry(tree.name().to_vec()).or_default();
         *count += 1;
-        record::put_fresh(&mut batch, COUNT, &count.to_be_bytes());
+        record::put_fresh(&mut batch, COUNT_KEY, &count.to_be_bytes());
         self.waker.watch(|| {
             tree.apply_batch(batch).map_err(from_sled)?;
             self.db.flush().map_err(from_sled)
@@ -114,7 +114,7 @@ fn open(path: &Path) -> io::Result<Database> {
     if is_new && mark.value() == 0 {
         remove_unfinished(path)?;
     }
-    remove_drafts(path)?;
+    remove_partial_snapshots(path)?;
     if !is_new {
         // A killed process may have left data in the page cache that is not on disk yet. A vote
         // that is read from there, acted on and then lost in a power failure could be cast twice.
@@ -150,7 +150,7 @@ fn remove_unfinished(path: &Path) -> io::Result<()> {
 
 /// Removes snapshots that sled was writing when its process exited or the disk became full. sled
 /// would read such a snapshot instead of the last complete one and report the database as corrupt.
-fn remove_drafts(path: &Path) -> io::Result<()> {
+fn remove_partial_snapshots(path: &Path) -> io::Result<()> {
     for entry in fs::read_dir(path)? {
         let path = entry?.path();
         if path.extension().is_some_and(|end| end == "generating") {
@@ -172,7 +172,7 @@ fn open_sled(config: &Config) -> io::Result<Db> {
     loop {
         match config.open() {
             Err(e) if e.to_string().contains("could not acquire lock") => {
-                if began.elapsed() > CLOSING_MAX {
+                if began.elapsed() > CLOSE_TIMEOUT {
                     return Err(io::Error::new(ErrorKind::WouldBlock, e.to_string()));
                 }
                 std::thread::sleep(Duration::from_millis(5));
@@ -186,9 +186,9 @@ fn open_sled(config: &Config) -> io::Result<Db> {
 /// existing directory.
 fn create_directory(path: &Path) -> io::Result<()> {
     if path.is_dir() {
-        let is_closed = fs::metadata(path)?.permissions().mode() & 0o077 == 0;
-        let close = || fs::set_permissions(path, Permissions::from_mode(0o700));
-        return if is_closed { Ok(()) } else { close() };
+        let is_private = fs::metadata(path)?.permissions().mode() & 0o077 == 0;
+        let restrict = || fs::set_permissions(path, Permissions::from_mode(0o700));
+        return if is_private { Ok(()) } else { restrict() };
     }
     DirBuilder::new().recursive(true).mode(0o700).create(path)?;
     match path.parent() {
@@ -239,7 +239,7 @@ fn counts(db: &Db) -> io::Result<BTreeMap<Vec<u8>, u64>> {
     let mut counts = BTreeMap::new();
     for name in own_trees(db) {
         let tree = db.open_tree(&name).map_err(from_sled)?;
-        let count = match record::get(&tree, COUNT)? {
+        let count = match record::get(&tree, COUNT_KEY)? {
             None => 0,
             Some(bytes) => u64::from_be_bytes(
                 bytes.try_into().map_err(|_| damaged("the commit count is malformed"))?,
@@ -260,13 +260,13 @@ pub fn damaged(what: impl Into<String>) -> io::Error {
 pub fn from_sled(e: sled::Error) -> io::Error {
     match e {
         sled::Error::Io(e) if e.raw_os_error().is_some() => e,
-        e => copied(&e.to_string()).unwrap_or_else(|| damaged(e.to_string())),
+        e => os_error_from_text(&e.to_string()).unwrap_or_else(|| damaged(e.to_string())),
     }
 }
 
 /// Recovers the operating system error from a cloned sled error, which contains only its text. A
 /// flush returns such a clone when another thread failed to write.
-fn copied(text: &str) -> Option<io::Error> {
+fn os_error_from_text(text: &str) -> Option<io::Error> {
     let (_, code) = text.split_once("Os { code: ")?;
     code.split(',').next()?.parse().ok().map(io::Error::from_raw_os_error)
 }

@@ -167,7 +167,7 @@ mod tests {
 
     #[test]
     fn corrupt_pieces_are_detected() {
-        let spoilings: [fn(&Tree, Vec<u8>); 4] = [
+        let corruptions: [fn(&Tree, Vec<u8>); 4] = [
             |tree, key| {
                 let mut value = tree.get(&key).expect("reads").expect("the piece exists").to_vec();
                 let at = value.len() - 1;
@@ -183,10 +183,10 @@ mod tests {
                 tree.insert(key, value).expect("the write succeeds");
             },
         ];
-        for (number, spoil) in spoilings.iter().enumerate() {
+        for (number, corrupt) in corruptions.iter().enumerate() {
             for (key, piece) in [(b"a", 0), (b"a", 1), (b"a", 2), (b"b", 0), (b"b", 2)] {
                 let tree = stored();
-                spoil(&tree, piece_key(key, piece));
+                corrupt(&tree, piece_key(key, piece));
                 let e = all(&tree).expect_err("the corruption is detected");
                 assert_eq!(e.kind(), io::ErrorKind::InvalidData, "{number}, {piece} of {key:?}");
             }

@@ -44,12 +44,12 @@ fn partial_snapshot_is_not_read() {
     batch.insert(b"key", b"value");
     database.commit(&tree, batch).expect("the commit succeeds");
     drop((tree, database));
-    let draft = dir.path().join("snap.7FFFFFFFFFFFFFFF.generating");
-    fs::write(&draft, "half").expect("written");
+    let partial = dir.path().join("snap.7FFFFFFFFFFFFFFF.generating");
+    fs::write(&partial, "half").expect("written");
     let database = Database::open(dir.path()).expect("only complete data is read");
     let tree = database.tree("one").expect("the tree opens");
     assert_eq!(tree.get("key").expect("the read succeeds").as_deref(), Some(&b"value"[..]));
-    assert!(!draft.exists());
+    assert!(!partial.exists());
 }
 
 /// `log.dir` may be the same directory and is created first. Every OS user could then read the
@@ -67,7 +67,7 @@ fn existing_directory_is_made_private() {
 fn temporary_copy_is_removed_after_reading() {
     let place = tempfile::tempdir().expect("a directory");
     fs::write(place.path().join("db"), "secret").expect("written");
-    for is_sound in [true, false] {
+    for is_valid in [true, false] {
         let mut copied = PathBuf::new();
         let read = with_copy(place.path(), |copy| {
             copied = copy.to_owned();
@@ -77,9 +77,9 @@ fn temporary_copy_is_removed_after_reading() {
                 0,
                 "the copy is private while it exists"
             );
-            if is_sound { Ok(()) } else { Err(damaged("it is rotten")) }
+            if is_valid { Ok(()) } else { Err(damaged("it is rotten")) }
         });
-        assert_eq!((read.is_ok(), copied.exists()), (is_sound, false));
+        assert_eq!((read.is_ok(), copied.exists()), (is_valid, false));
     }
 }
 

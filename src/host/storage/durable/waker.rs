@@ -16,10 +16,10 @@ use std::time::Duration;
 use sled::{Config, Db};
 
 /// Interval between checks for an error while a write is in progress.
-const LOOKS_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Lock held by the database that is writing.
-static WRITES: Mutex<()> = Mutex::new(());
+static WRITE_LOCK: Mutex<()> = Mutex::new(());
 
 const IDLE: u8 = 0;
 const WRITING: u8 = 1;
@@ -39,14 +39,14 @@ impl Waker {
         let state = Arc::new(AtomicU8::new(IDLE));
         let shared = state.clone();
         let thread = thread::Builder::new().name("sled-waker".to_owned());
-        let thread = thread.spawn(move || work(&db, &config, &shared))?;
+        let thread = thread.spawn(move || wake_on_error(&db, &config, &shared))?;
         Ok(Waker { state, thread: Some(thread) })
     }
 
     /// Calls `write` once no other database in this process is writing. If a disk write fails,
     /// calls inside `write` are woken instead of blocking forever.
     pub fn watch<T>(&self, write: impl FnOnce() -> T) -> T {
-        let _only = WRITES.lock().unwrap_or_else(PoisonError::into_inner);
+        let _lock = WRITE_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
         self.enter(WRITING);
         let result = write();
         self.state.store(IDLE, Ordering::Release);
@@ -69,11 +69,11 @@ impl Drop for Waker {
     }
 }
 
-fn work(db: &Db, config: &Config, state: &AtomicU8) {
+fn wake_on_error(db: &Db, config: &Config, state: &AtomicU8) {
     loop {
         match state.load(Ordering::Acquire) {
             CLOSED => return,
-            WRITING => thread::park_timeout(LOOKS_EVERY),
+            WRITING => thread::park_timeout(POLL_INTERVAL),
             _ => thread::park(),
         }
         if config.global_error().is_err() {

@@ -50,7 +50,7 @@ impl PrivateKey {
     ///
     /// # Errors
     /// Returns an error if the kernel provides no random bytes.
-    pub fn draw() -> io::Result<PrivateKey> {
+    pub fn generate() -> io::Result<PrivateKey> {
         let mut key = [0; 32];
         // getrandom(2) always fills requests of up to 256 bytes completely.
         rustix::rand::getrandom(&mut key, rustix::rand::GetRandomFlags::empty())?;

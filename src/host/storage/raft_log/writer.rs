@@ -25,14 +25,14 @@ impl LogWriter {
     /// channel, pass `move |number, result| { sender.send((number, result)).ok(); }`.
     pub fn start(
         store: impl LogStore + 'static,
-        answer: impl FnMut(u64, io::Result<Duration>) + Send + 'static,
+        on_complete: impl FnMut(u64, io::Result<Duration>) + Send + 'static,
     ) -> io::Result<LogWriter> {
-        let (jobs, taken) = channel();
+        let (jobs, receiver) = channel();
         let pending = Pending::default();
         let shared = pending.clone();
         let thread = std::thread::Builder::new()
             .name("raft-log".to_owned())
-            .spawn(move || work(store, taken, shared, answer))?;
+            .spawn(move || write_loop(store, receiver, shared, on_complete))?;
         Ok(LogWriter { jobs: Some(jobs), pending, thread: Some(thread) })
     }
 
@@ -59,16 +59,16 @@ impl Drop for LogWriter {
     }
 }
 
-fn work(
+fn write_loop(
     mut store: impl LogStore,
     jobs: Receiver<(u64, LogWrite)>,
     pending: Pending,
-    mut answer: impl FnMut(u64, io::Result<Duration>),
+    mut on_complete: impl FnMut(u64, io::Result<Duration>),
 ) {
     for (number, write) in jobs {
         let result = store.write(write);
         lock(&pending).pop_front();
-        answer(number, result);
+        on_complete(number, result);
     }
 }
 
@@ -93,7 +93,7 @@ mod tests {
     #[test]
     fn writes_complete_in_order_and_age_tracks_oldest() {
         let (permit, wait) = channel();
-        let (report, answers) = channel();
+        let (report, results) = channel();
         let writer = LogWriter::start(Slow(wait), move |number, result| {
             report.send((number, result.is_ok())).expect("the test is running");
         })
@@ -105,14 +105,14 @@ mod tests {
         writer.submit(2, LogWrite::default());
         assert!(writer.age_of_oldest_pending() >= Some(Duration::from_millis(30)));
         permit.send(Ok(())).expect("the writer thread is running");
-        assert_eq!(answers.recv(), Ok((1, true)));
+        assert_eq!(results.recv(), Ok((1, true)));
         let age = writer.age_of_oldest_pending();
         assert!(
             age.is_some() && age <= Some(second.elapsed()),
             "the age is that of the second write"
         );
         permit.send(Err(io::Error::other("disk gone"))).expect("the writer thread is running");
-        assert_eq!(answers.recv(), Ok((2, false)));
+        assert_eq!(results.recv(), Ok((2, false)));
         assert_eq!(writer.age_of_oldest_pending(), None);
     }
 
@@ -121,9 +121,9 @@ mod tests {
     #[test]
     fn drop_waits_for_submitted_writes() {
         let (permit, wait) = channel();
-        let (report, answers) = channel();
-        let answer = move |number, _| report.send(number).expect("the test is running");
-        let writer = LogWriter::start(Slow(wait), answer).expect("a thread starts");
+        let (report, results) = channel();
+        let on_complete = move |number, _| report.send(number).expect("the test is running");
+        let writer = LogWriter::start(Slow(wait), on_complete).expect("a thread starts");
         writer.submit(1, LogWrite::default());
         writer.submit(2, LogWrite::default());
         std::thread::spawn(move || {
@@ -134,6 +134,6 @@ mod tests {
                 .expect("the writer thread is running");
         });
         drop(writer);
-        assert_eq!(answers.try_iter().collect::<Vec<u64>>(), [1, 2]);
+        assert_eq!(results.try_iter().collect::<Vec<u64>>(), [1, 2]);
     }
 }

@@ -14,7 +14,7 @@ pub(super) fn parsed<'a>(
 }
 
 /// Checks that the certificate is valid at the time `now`.
-pub(crate) fn in_time(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), Error> {
+pub(crate) fn check_validity(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), Error> {
     let validity = parsed(certificate)?.validity().clone();
     let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
     if now < validity.not_before.timestamp() {
@@ -28,7 +28,7 @@ pub(crate) fn in_time(certificate: &CertificateDer<'_>, now: UnixTime) -> Result
 
 /// Returns the last second at which the certificate is valid, as a Unix timestamp, or `None` if it
 /// cannot be parsed.
-pub(crate) fn ends_at(certificate: &CertificateDer<'_>) -> Option<i64> {
+pub(crate) fn expires_at(certificate: &CertificateDer<'_>) -> Option<i64> {
     parsed(certificate).ok().map(|it| it.validity().not_after.timestamp())
 }
 

@@ -8,26 +8,26 @@ use rustls::pki_types::pem::{Error, PemObject};
 
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-type List = CertificateRevocationListDer<'static>;
+type Crl = CertificateRevocationListDer<'static>;
 
 /// Returns all CRLs in the file and the directory. As in libpq, a missing file or directory is
 /// ignored.
 ///
 /// # Errors
 /// Returns an error if a file is unreadable or contains no CRL.
-pub(super) fn lists(file: Option<&str>, dir: Option<&str>) -> Result<Vec<List>, Problem> {
+pub(super) fn lists(file: Option<&str>, dir: Option<&str>) -> Result<Vec<Crl>, Problem> {
     let mut found = match file {
         Some(file) => lists_in("sslcrl", Path::new(file))?,
         None => Vec::new(),
     };
-    for path in dir.map_or(Ok(Vec::new()), hashed)? {
+    for path in dir.map_or(Ok(Vec::new()), hashed_crl_files)? {
         found.extend(lists_in("sslcrldir", &path)?);
     }
     Ok(found)
 }
 
-fn lists_in(keyword: &str, path: &Path) -> Result<Vec<List>, Problem> {
-    let read = List::pem_file_iter(path).and_then(|found| found.collect::<Result<Vec<_>, _>>());
+fn lists_in(keyword: &str, path: &Path) -> Result<Vec<Crl>, Problem> {
+    let read = Crl::pem_file_iter(path).and_then(|found| found.collect::<Result<Vec<_>, _>>());
     match read {
         Err(Error::Io(error)) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
         Ok(found) if found.is_empty() => {
@@ -39,7 +39,7 @@ fn lists_in(keyword: &str, path: &Path) -> Result<Vec<List>, Problem> {
 
 /// Returns the files in a directory that OpenSSL would read, whose names consist of eight digits,
 /// `.r` and a number.
-fn hashed(dir: &str) -> Result<Vec<PathBuf>, Problem> {
+fn hashed_crl_files(dir: &str) -> Result<Vec<PathBuf>, Problem> {
     let entries = match std::fs::read_dir(dir) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries.context(format_args!("sslcrldir: {dir}"))?,

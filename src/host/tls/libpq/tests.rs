@@ -32,25 +32,25 @@ fn root_certificate_is_loaded_only_in_verifying_modes() {
         let refused = made(mode, absent).expect_err("the file is missing");
         assert!(refused.says("sslrootcert: /no/such/root.crt"), "{refused}");
     }
-    assert!(made(SslMode::VerifyCa, None).is_err_and(|why| why.says("need sslrootcert")));
+    assert!(made(SslMode::VerifyCa, None).is_err_and(|problem| problem.says("need sslrootcert")));
     let system = made(SslMode::Require, Some("system"));
     assert!(
-        !system.is_err_and(|why| why.says("sslrootcert: system")),
+        !system.is_err_and(|problem| problem.says("sslrootcert: system")),
         "`system` is not a file name"
     );
 }
 
 /// Creates a CA, a server certificate, and CRLs from before and after that certificate was revoked.
-fn authority(place: &Path) {
+fn create_ca(dir: &Path) {
     let conf = "[ca]\ndefault_ca = own\n[own]\ndatabase = known\ncrlnumber = number\ndefault_md = sha256\n\
                 default_crl_days = 3\n";
     for (file, text) in
         [("conf", conf), ("known", ""), ("number", "01\n"), ("names", "subjectAltName=DNS:pg\n")]
     {
-        std::fs::write(place.join(file), text).expect("written");
+        std::fs::write(dir.join(file), text).expect("written");
     }
     let signs = "ca -config conf -keyfile root.key -cert root";
-    for words in [
+    for args in [
         "req -new -x509 -newkey rsa:2048 -nodes -subj /CN=root -keyout root.key -out root",
         "req -new -newkey rsa:2048 -nodes -subj /CN=pg -keyout key -out request",
         "x509 -req -in request -CA root -CAkey root.key -set_serial 7 -days 9 -extfile names -out cert",
@@ -59,8 +59,8 @@ fn authority(place: &Path) {
         &format!("{signs} -gencrl -out after"),
     ] {
         let mut command = std::process::Command::new("openssl");
-        let made = command.args(words.split(' ')).current_dir(place).output().expect("openssl");
-        assert!(made.status.success(), "{words}: {}", String::from_utf8_lossy(&made.stderr));
+        let made = command.args(args.split(' ')).current_dir(dir).output().expect("openssl");
+        assert!(made.status.success(), "{args}: {}", String::from_utf8_lossy(&made.stderr));
     }
 }
 
@@ -68,7 +68,7 @@ fn authority(place: &Path) {
 #[test]
 fn revoked_server_certificate_is_rejected() {
     let dir = tempfile::tempdir().expect("a directory");
-    authority(dir.path());
+    create_ca(dir.path());
     let at = |name: &str| dir.path().join(name).display().to_string();
     let server = certificates("sslcert", &at("cert")).expect("the certificate was generated");
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -76,8 +76,8 @@ fn revoked_server_certificate_is_rejected() {
     let is_trusted = |keyword: &str, value: String| {
         let options = [("sslrootcert".into(), at("root")), (keyword.to_owned(), value)];
         let verifier = Verifier::new(Vec::new(), &options, SslMode::VerifyFull, &provider)?;
-        let judged = verifier.verify_server_cert(&server[0], &[], &name, &[], UnixTime::now());
-        Ok::<bool, Problem>(judged.is_ok())
+        let verified = verifier.verify_server_cert(&server[0], &[], &name, &[], UnixTime::now());
+        Ok::<bool, Problem>(verified.is_ok())
     };
     assert_eq!(is_trusted("sslcrl", at("before")), Ok(true));
     assert_eq!(is_trusted("sslcrl", at("after")), Ok(false));
@@ -104,7 +104,7 @@ fn revoked_server_certificate_is_rejected() {
 #[test]
 fn expired_crl_fails_verification() {
     let dir = tempfile::tempdir().expect("a directory");
-    authority(dir.path());
+    create_ca(dir.path());
     let at = |name: &str| dir.path().join(name).display().to_string();
     let server = certificates("sslcert", &at("cert")).expect("the certificate was generated");
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -127,12 +127,12 @@ fn expired_crl_fails_verification() {
 fn common_name_is_used_only_without_alternative_names() {
     let dir = tempfile::tempdir().expect("a directory");
     let is_pg = |more: &str| {
-        let words = format!(
+        let args = format!(
             "req -new -x509 -newkey rsa:2048 -nodes -subj /CN=pg -keyout key -out cert{more}"
         );
         let mut command = std::process::Command::new("openssl");
-        let made = command.args(words.split(' ')).current_dir(dir.path()).output();
-        assert!(made.is_ok_and(|made| made.status.success()), "{words}");
+        let made = command.args(args.split(' ')).current_dir(dir.path()).output();
+        assert!(made.is_ok_and(|made| made.status.success()), "{args}");
         let path = dir.path().join("cert").display().to_string();
         let found = certificates("sslcert", &path).expect("the certificate was generated");
         has_name(&found[0], &ServerName::try_from("pg").expect("a name")).is_ok()
@@ -144,7 +144,7 @@ fn common_name_is_used_only_without_alternative_names() {
 #[test]
 fn root_certificate_is_trusted_until_it_expires() {
     let dir = tempfile::tempdir().expect("a directory");
-    authority(dir.path());
+    create_ca(dir.path());
     let root = dir.path().join("root").display().to_string();
     let shown = certificates("sslcert", &root).expect("the certificate was generated");
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -169,14 +169,14 @@ fn root_certificate_is_trusted_until_it_expires() {
 #[tokio::test]
 async fn certificate_without_matching_key_is_rejected() {
     let dir = tempfile::tempdir().expect("a directory");
-    authority(dir.path());
+    create_ca(dir.path());
     let at = |name: &str| dir.path().join(name).display().to_string();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let options = [("sslrootcert".to_owned(), at("root"))];
     let ours = client(&options, SslMode::VerifyFull, None).expect("the file is valid");
     let ours = TlsConnector::from(Arc::new(ours));
     for version in [&TLS12, &TLS13] {
-        for (key, is_its_own) in [("key", true), ("root.key", false)] {
+        for (key, key_matches) in [("key", true), ("root.key", false)] {
             let chain =
                 certificates("sslcert", &at("cert")).expect("the certificate was generated");
             let key = PrivateKeyDer::from_pem_file(at(key)).expect("the key was generated");
@@ -191,7 +191,7 @@ async fn certificate_without_matching_key_is_rejected() {
             let (near, far) = tokio::io::duplex(1 << 16);
             let name = ServerName::try_from("pg").expect("a name");
             let (_, opened) = tokio::join!(theirs.accept(far), ours.connect(name, near));
-            assert_eq!(opened.is_ok(), is_its_own, "{version:?}");
+            assert_eq!(opened.is_ok(), key_matches, "{version:?}");
         }
     }
 }
@@ -200,18 +200,19 @@ async fn certificate_without_matching_key_is_rejected() {
 #[tokio::test]
 async fn client_certificate_is_sent_when_requested() {
     let dir = tempfile::tempdir().expect("a directory");
-    authority(dir.path());
+    create_ca(dir.path());
     let at = |name: &str| dir.path().join(name).display().to_string();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(
         certificates("sslrootcert", &at("root")).expect("the root certificate was generated"),
     );
-    let asks = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone());
+    let client_verifier =
+        WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone());
     let theirs = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("the protocol versions are supported")
-        .with_client_cert_verifier(asks.build().expect("the verifier has a root"))
+        .with_client_cert_verifier(client_verifier.build().expect("the verifier has a root"))
         .with_single_cert(
             certificates("sslcert", &at("cert")).expect("the certificate was generated"),
             PrivateKeyDer::from_pem_file(at("key")).expect("the key was generated"),
@@ -219,12 +220,12 @@ async fn client_certificate_is_sent_when_requested() {
     let theirs = TlsAcceptor::from(Arc::new(theirs.expect("the certificate and the key match")));
     let own = [("sslcert", "cert"), ("sslkey", "key")];
     let own = own.map(|(keyword, file)| (keyword.to_owned(), at(file)));
-    for (options, is_let_in) in [(&own[..0], false), (&own[..], true)] {
+    for (options, is_admitted) in [(&own[..0], false), (&own[..], true)] {
         let ours = client(options, SslMode::Require, None).expect("the files are valid");
         let ours = TlsConnector::from(Arc::new(ours));
         let (near, far) = tokio::io::duplex(1 << 16);
         let name = ServerName::try_from("pg").expect("a name");
         let (opened, _) = tokio::join!(theirs.accept(far), ours.connect(name, near));
-        assert_eq!(opened.is_ok(), is_let_in);
+        assert_eq!(opened.is_ok(), is_admitted);
     }
 }

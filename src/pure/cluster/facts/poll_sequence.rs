@@ -7,23 +7,23 @@
 /// Numbers polls in the order in which they started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PollSequence {
-    begun: u64,
-    told: u64,
+    last_started: u64,
+    last_reported: u64,
 }
 
 impl PollSequence {
     /// Registers the start of a poll and returns its sequence number.
     pub fn begin(&mut self) -> u64 {
-        self.begun += 1;
-        self.begun
+        self.last_started += 1;
+        self.last_started
     }
 
     /// Registers the completion of poll `number`. Returns true if its result is newer than all
     /// results so far.
-    pub fn is_news(&mut self, number: u64) -> bool {
-        let news = number > self.told;
-        self.told = self.told.max(number);
-        news
+    pub fn is_newest(&mut self, number: u64) -> bool {
+        let is_newer = number > self.last_reported;
+        self.last_reported = self.last_reported.max(number);
+        is_newer
     }
 }
 
@@ -33,14 +33,14 @@ mod tests {
 
     #[test]
     fn earlier_poll_is_stale_after_later_poll_finishes() {
-        let mut looks = PollSequence::default();
-        let (slow, quick) = (looks.begin(), looks.begin());
-        assert!(looks.is_news(quick));
+        let mut polls = PollSequence::default();
+        let (slow, quick) = (polls.begin(), polls.begin());
+        assert!(polls.is_newest(quick));
         assert!(
-            !looks.is_news(slow) && !looks.is_news(quick),
+            !polls.is_newest(slow) && !polls.is_newest(quick),
             "each result is accepted at most once"
         );
-        let next = looks.begin();
-        assert!(looks.is_news(next));
+        let next = polls.begin();
+        assert!(polls.is_newest(next));
     }
 }

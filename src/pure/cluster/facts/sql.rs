@@ -123,10 +123,13 @@ impl SqlFacts {
     /// Copies `waits_since` and `waits_for` from the previous facts, provided that they are from
     /// the same server run with the same setting. PostgreSQL does not report these values, so the
     /// consensus layer maintains them.
-    pub fn remember_waits(&mut self, kept: &SqlFacts) {
-        let names = kept.synchronous_standby_names == self.synchronous_standby_names;
-        if names && kept.postmaster_start_time == self.postmaster_start_time && !kept.in_recovery {
-            (self.waits_since, self.waits_for) = (kept.waits_since, kept.waits_for.clone());
+    pub fn carry_over_waits(&mut self, previous: &SqlFacts) {
+        let names = previous.synchronous_standby_names == self.synchronous_standby_names;
+        if names
+            && previous.postmaster_start_time == self.postmaster_start_time
+            && !previous.in_recovery
+        {
+            (self.waits_since, self.waits_for) = (previous.waits_since, previous.waits_for.clone());
         }
     }
 
@@ -139,7 +142,7 @@ impl SqlFacts {
 
     /// Accounts for unreplayed WAL up to `end` on this standby, which may have acknowledged that
     /// WAL before it was restarted.
-    pub fn count_held(&mut self, end: Lsn) {
+    pub fn account_for_local_wal(&mut self, end: Lsn) {
         if self.may_hold_more() && end > self.replay_lsn {
             self.receive_lsn = end;
         }
@@ -158,7 +161,7 @@ impl SqlFacts {
 
     /// Returns true if this server wrote its current timeline without a lease, so that none of that
     /// WAL is a leader's.
-    pub fn is_beside(&self) -> bool {
+    pub fn wrote_without_lease(&self) -> bool {
         self.beside_on != 0 && [self.timeline, ANY_TIMELINE].contains(&self.beside_on)
     }
 
@@ -172,7 +175,7 @@ impl SqlFacts {
     /// Returns true if servers at different addresses stream from this server under `name`, so that
     /// any of them may have acknowledged a commit. A standby that has just reconnected does not
     /// match, because its old connection has the same address.
-    pub fn has_namesake(&self, name: &str) -> bool {
+    pub fn has_duplicate_standby_name(&self, name: &str) -> bool {
         let streams = |sender: &&Walsender| {
             sender.state == "streaming" && sender.application_name.eq_ignore_ascii_case(name)
         };
@@ -222,7 +225,7 @@ impl Walsender {
     /// Returns the LSN up to which this standby has acknowledged commits under the leader's
     /// `synchronous_commit`. For `remote_write` the flush LSN is used, because a power failure on
     /// the standby loses unflushed WAL.
-    pub fn answered_lsn(&self, synchronous_commit: &str) -> Lsn {
+    pub fn acknowledged_lsn(&self, synchronous_commit: &str) -> Lsn {
         if synchronous_commit == "remote_apply" { self.replay_lsn } else { self.flush_lsn }
     }
 }
@@ -269,7 +272,7 @@ pub struct Slot {
 
 impl Slot {
     /// Returns the bytes of WAL that the slot retains on a server whose WAL ends at `end`.
-    pub fn held(&self, end: Lsn) -> u64 {
+    pub fn retained_bytes(&self, end: Lsn) -> u64 {
         if self.restart_lsn == Lsn(0) { 0 } else { end.since(self.restart_lsn) }
     }
 

@@ -83,7 +83,7 @@ fn data_directory_display_describes_contents() {
         clean: true,
     };
     let broken = DataDirectory::Broken { problem: String::from("cut off") };
-    for (data, words) in [
+    for (data, expected) in [
         (DataDirectory::Unknown, "contents that have not been inspected"),
         (DataDirectory::Empty, "nothing"),
         (DataDirectory::Incomplete, "incomplete data"),
@@ -91,7 +91,7 @@ fn data_directory_display_describes_contents() {
         (present(true), "a primary's data (system identifier 77, timeline 3, 0/10)"),
         (present(false), "a standby's data (system identifier 77, timeline 3, 0/10)"),
     ] {
-        assert_eq!(data.to_string(), words);
+        assert_eq!(data.to_string(), expected);
     }
     assert!(Phase::Leading.serves() && Phase::Following.serves() && !Phase::Promoting.serves());
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::timelines::Timelines;
 use crate::postgres::wal::lsn::Lsn;
-use crate::postgres::wal::timeline_history::{Lineage, Switch, namesake};
+use crate::postgres::wal::timeline_history::{Lineage, Switch, timeline_collision};
 
 /// Tolerance of one WAL page. A reported LSN may be in the middle of a record, which a crash
 /// discards.
@@ -77,34 +77,34 @@ impl fmt::Display for Loss {
 /// indicated by `is_another`, as for a second primary.
 ///
 /// Returns `None` if the leader itself is behind.
-pub fn parted(
+pub fn divergence_point(
     timeline: u32,
     ours: Option<&[Switch]>,
     leader: &Lineage,
     is_another: bool,
 ) -> Option<Switch> {
     let passed = leader.history.iter().any(|switch| switch.timeline == timeline);
-    let is_another = is_another || passed && namesake(timeline, ours, leader).is_some();
+    let is_another = is_another || passed && timeline_collision(timeline, ours, leader).is_some();
     // The first timeline has no parent, and the history of a later one may be missing. In both
     // cases the leader's switch point on that timeline is used.
-    let parent = ours.filter(|_| is_another).and_then(|ours| left_at(ours, leader));
+    let parent = ours.filter(|_| is_another).and_then(|ours| last_common_switch(ours, leader));
     if parent.is_none() && timeline >= leader.timeline {
         return None;
     }
     let mut known = Timelines::default();
     let end = parent.unwrap_or_else(|| {
-        known.note(timeline, ours.unwrap_or_default());
+        known.record(timeline, ours.unwrap_or_default());
         Switch { timeline, at: Lsn(u64::MAX) }
     });
-    known.note(leader.timeline, &leader.history);
-    let (timeline, at) = known.kept(end.timeline, end.at)?;
+    known.record(leader.timeline, &leader.history);
+    let (timeline, at) = known.shared_position(end.timeline, end.at)?;
     Some(Switch { timeline, at })
 }
 
 /// Returns the end of the WAL that a server can share with a leader that has no part of the
 /// server's timeline. This is the server's first switch point that the leader does not have, or
 /// else the switch point on its parent timeline.
-fn left_at(ours: &[Switch], leader: &Lineage) -> Option<Switch> {
+fn last_common_switch(ours: &[Switch], leader: &Lineage) -> Option<Switch> {
     let first = ours.iter().find(|switch| !leader.history.contains(switch));
     first.or(ours.last()).copied()
 }
@@ -113,7 +113,7 @@ fn left_at(ours: &[Switch], leader: &Lineage) -> Option<Switch> {
 mod tests {
     use super::*;
 
-    fn way(switches: &[(u32, u64)]) -> Vec<Switch> {
+    fn switch_points(switches: &[(u32, u64)]) -> Vec<Switch> {
         switches.iter().map(|(timeline, at)| Switch { timeline: *timeline, at: Lsn(*at) }).collect()
     }
 
@@ -121,55 +121,76 @@ mod tests {
     /// a standby diverged at its own switch point on timeline 1.
     #[test]
     fn histories_diverge_where_leader_left_common_timeline() {
-        let leader = Lineage { timeline: 3, history: way(&[(1, 700)]), ..Lineage::default() };
-        let parts =
-            |timeline, ours: &[(u32, u64)]| parted(timeline, Some(&way(ours)), &leader, false);
-        assert_eq!(parts(1, &[]), Some(way(&[(1, 700)])[0]));
-        assert_eq!(parts(2, &[(1, 650)]), Some(way(&[(1, 650)])[0]));
-        assert_eq!(parts(2, &[(1, 750)]), Some(way(&[(1, 700)])[0]));
+        let leader =
+            Lineage { timeline: 3, history: switch_points(&[(1, 700)]), ..Lineage::default() };
+        let parts = |timeline, ours: &[(u32, u64)]| {
+            divergence_point(timeline, Some(&switch_points(ours)), &leader, false)
+        };
+        assert_eq!(parts(1, &[]), Some(switch_points(&[(1, 700)])[0]));
+        assert_eq!(parts(2, &[(1, 650)]), Some(switch_points(&[(1, 650)])[0]));
+        assert_eq!(parts(2, &[(1, 750)]), Some(switch_points(&[(1, 700)])[0]));
         assert_eq!(
             (parts(3, &[(1, 700)]), parts(4, &[(1, 700)])),
             (None, None),
             "the leader lacks nothing"
         );
-        assert_eq!(parted(1, None, &leader, false), parts(1, &[]), "timeline 1 has no history");
+        assert_eq!(
+            divergence_point(1, None, &leader, false),
+            parts(1, &[]),
+            "timeline 1 has no history"
+        );
     }
 
     /// Counting only the WAL after the end of the leader's timeline could report no loss at all.
     #[test]
     fn all_wal_of_second_primary_counts_as_lost() {
-        let history = way(&[(1, 700), (2, 900)]);
+        let history = switch_points(&[(1, 700), (2, 900)]);
         let leader = Lineage { timeline: 3, history, ..Lineage::default() };
-        let parts = |began, is_another| parted(2, Some(&way(&[(1, began)])), &leader, is_another);
+        let parts = |began, is_another| {
+            divergence_point(2, Some(&switch_points(&[(1, began)])), &leader, is_another)
+        };
         assert_eq!(
             parts(700, false),
-            Some(way(&[(2, 900)])[0]),
+            Some(switch_points(&[(2, 900)])[0]),
             "the server is on the leader's timeline 2"
         );
-        assert_eq!(parts(700, true), Some(way(&[(1, 700)])[0]));
-        assert_eq!(parts(600, false), Some(way(&[(1, 600)])[0]), "their histories differ");
-        let leader = Lineage { timeline: 2, history: way(&[(1, 700)]), ..Lineage::default() };
-        let parts = |is_another| parted(2, Some(&way(&[(1, 700)])), &leader, is_another);
-        assert_eq!((parts(false), parts(true)), (None, Some(way(&[(1, 700)])[0])));
+        assert_eq!(parts(700, true), Some(switch_points(&[(1, 700)])[0]));
+        assert_eq!(
+            parts(600, false),
+            Some(switch_points(&[(1, 600)])[0]),
+            "their histories differ"
+        );
+        let leader =
+            Lineage { timeline: 2, history: switch_points(&[(1, 700)]), ..Lineage::default() };
+        let parts = |is_another| {
+            divergence_point(2, Some(&switch_points(&[(1, 700)])), &leader, is_another)
+        };
+        assert_eq!((parts(false), parts(true)), (None, Some(switch_points(&[(1, 700)])[0])));
     }
 
     /// The first timeline has no parent to count from, but the loss must still be reported. Promise
     /// P2.
     #[test]
     fn second_primary_on_timeline_1_loses_wal_after_switch_point() {
-        let leader = Lineage { timeline: 2, history: way(&[(1, 700)]), ..Lineage::default() };
-        let rest = Some(way(&[(1, 700)])[0]);
-        assert_eq!(parted(1, None, &leader, true), rest);
-        assert_eq!(parted(1, Some(&[]), &leader, true), rest);
+        let leader =
+            Lineage { timeline: 2, history: switch_points(&[(1, 700)]), ..Lineage::default() };
+        let rest = Some(switch_points(&[(1, 700)])[0]);
+        assert_eq!(divergence_point(1, None, &leader, true), rest);
+        assert_eq!(divergence_point(1, Some(&[]), &leader, true), rest);
         let leader = Lineage { timeline: 1, ..Lineage::default() };
-        assert_eq!(parted(1, None, &leader, true), None, "the point of divergence is unknown");
+        assert_eq!(
+            divergence_point(1, None, &leader, true),
+            None,
+            "the point of divergence is unknown"
+        );
     }
 
     #[test]
     fn loss_message_depends_on_source_of_evidence() {
         let found = Some(Found { member: "n1".into(), commits: 3 });
         let loss = |bytes, found| {
-            Loss { at: String::new(), left: way(&[(1, 0x500_0000)])[0], bytes, found }.to_string()
+            Loss { at: String::new(), left: switch_points(&[(1, 0x500_0000)])[0], bytes, found }
+                .to_string()
         };
         assert_eq!(
             loss(312, found),
@@ -183,7 +204,7 @@ mod tests {
     fn measured_or_larger_loss_supersedes_recorded_loss() {
         let loss = |bytes, commits: Option<u64>| {
             let found = commits.map(|commits| Found { member: String::new(), commits });
-            Loss { at: String::new(), left: way(&[(1, 7)])[0], bytes, found }
+            Loss { at: String::new(), left: switch_points(&[(1, 7)])[0], bytes, found }
         };
         let adds = |new: Loss, known: Loss| new.adds_to(&known);
         assert!(adds(loss(9, None), loss(8, None)) && !adds(loss(8, None), loss(8, None)));

@@ -11,7 +11,7 @@
 //! ([`sync`](super::sync)), a commit waits for enough standbys to include one of those members.
 //! That member therefore had every acknowledged commit before it detached, and so does the next
 //! leader. A position includes all WAL that the member holds, replayed or not
-//! ([`SqlFacts::count_held`](super::sql_facts::SqlFacts::count_held)). A member that may hold more
+//! ([`SqlFacts::account_for_local_wal`](super::sql_facts::SqlFacts::count_held)). A member that may hold more
 //! than it reports is not counted.
 use crate::cluster::facts::Facts;
 use crate::cluster::state::{ClusterState, Sync};
@@ -20,7 +20,7 @@ impl ClusterState {
     /// Returns the index of the entry after which no standby may confirm commits of the last
     /// leader. Returns 0 if there is a leader or no standby has to detach.
     pub fn detaches_since(&self) -> u64 {
-        self.left_sets().map(|sync| sync.ended_at).max().unwrap_or(0)
+        self.former_sets().map(|sync| sync.ended_at).max().unwrap_or(0)
     }
 
     /// Returns true for a synchronous standby that still has to detach from the last leader, so
@@ -29,18 +29,18 @@ impl ClusterState {
     pub fn is_to_detach(&self, facts: &Facts) -> bool {
         let is_standby = facts.sql.as_ref().is_some_and(|sql| sql.in_recovery);
         let is_named = |sync: &Sync| sync.sync_standby.contains(&facts.name);
-        is_standby && facts.detached_at < self.detaches_since() && self.left_sets().any(is_named)
+        is_standby && facts.detached_at < self.detaches_since() && self.former_sets().any(is_named)
     }
 
     /// Returns the last leader's synchronous set and the earlier sets that may still apply. Returns
     /// nothing while there is a leader.
-    fn left_sets(&self) -> impl Iterator<Item = &Sync> {
+    fn former_sets(&self) -> impl Iterator<Item = &Sync> {
         let last = self.sync.as_ref().filter(|_| self.lease.is_none());
         std::iter::successors(last, |sync| sync.before.as_deref())
     }
 
     /// Records that the lease has just expired, in which case its holder may still resume.
-    pub(crate) fn note_end_by_time(&mut self) {
+    pub(crate) fn record_lease_expiry(&mut self) {
         // A version without node keys would never detach, and cannot read the field.
         let (index, is_known) = (self.applied, self.has_keys());
         if let Some(sync) = self.sync.as_mut().filter(|sync| is_known && sync.quorum > 0) {
@@ -72,7 +72,7 @@ mod tests {
         cluster
     }
 
-    fn by_time() -> Command {
+    fn expiry() -> Command {
         Command::LeaseOver { epoch: 4, reason: String::new(), last: None, judged_at: None }
     }
 
@@ -81,32 +81,32 @@ mod tests {
     #[test]
     fn detach_is_required_only_after_expiry_with_quorum() {
         let key = Some(NodeKey([7; 32]));
-        assert_eq!(ended(1, key, by_time()).detaches_since(), 30);
+        assert_eq!(ended(1, key, expiry()).detaches_since(), 30);
         assert_eq!(
-            ended(0, key, by_time()).detaches_since(),
+            ended(0, key, expiry()).detaches_since(),
             0,
             "every commit waited for the next leader"
         );
         assert_eq!(
-            ended(1, None, by_time()).detaches_since(),
+            ended(1, None, expiry()).detaches_since(),
             0,
             "a member may run an older version"
         );
-        let given_back = Command::Release {
+        let release = Command::Release {
             epoch: 4,
             reason: String::new(),
             shutdown: None,
             hand_over_to: None,
             carried_out: false,
         };
-        assert_eq!(ended(1, key, given_back).detaches_since(), 0);
+        assert_eq!(ended(1, key, release).detaches_since(), 0);
     }
 
     /// If an intermediate grant was never used, the previous leader's set still applies, and that
     /// leader may still resume.
     #[test]
     fn standby_must_detach_until_new_leader_exists() {
-        let mut cluster = ended(1, Some(NodeKey([7; 32])), by_time());
+        let mut cluster = ended(1, Some(NodeKey([7; 32])), expiry());
         let sql = |in_recovery| Some(SqlFacts { in_recovery, ..SqlFacts::default() });
         let streams = Facts { name: "b".into(), sql: sql(true), ..Facts::default() };
         let facts = |detached_at| Facts { detached_at, ..streams.clone() };

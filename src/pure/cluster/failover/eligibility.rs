@@ -22,7 +22,7 @@ mod position;
 mod quorum;
 
 pub use ineligible::Ineligible;
-use position::{answers, kept, lags, older};
+use position::{check_lag, check_timeline, effective_position, reported_position};
 
 /// A member together with its facts.
 #[derive(Clone, Copy)]
@@ -90,7 +90,7 @@ impl<'a> Election<'a> {
     /// Returns true if the operator named this member and there is no leader, so that it is
     /// accepted with whatever WAL it has. A running leader must not stop for a candidate that
     /// cannot receive the missing WAL.
-    fn is_ordered(&self, member: &Member) -> bool {
+    fn is_chosen_by_operator(&self, member: &Member) -> bool {
         self.wants(member) && !self.leader_runs
     }
 
@@ -103,13 +103,13 @@ impl<'a> Election<'a> {
 
     /// Returns true for a standby cluster. It acknowledges no commits, and its leader gets missing
     /// WAL from the remote server, so the most advanced member is chosen regardless of its lag.
-    fn only_follows(&self) -> bool {
+    fn is_standby_cluster(&self) -> bool {
         self.cluster.only_follows(self.dynamic)
     }
 }
 
 /// The effective timeline and LSN of an eligible member.
-pub type Kept = (u32, Lsn);
+pub type EffectivePosition = (u32, Lsn);
 
 /// Checks whether this member may be the leader, regardless of the contents of its data directory.
 ///
@@ -176,7 +176,7 @@ pub fn eligible(
     election: &Election,
     all: &[Candidate],
     candidate: &Candidate,
-) -> Result<Kept, Ineligible> {
+) -> Result<EffectivePosition, Ineligible> {
     let facts = may_lead(candidate.member, candidate.fresh)?;
     if election.cluster.is_outside_failsafe(candidate.id, election.wanted) {
         let released = election.cluster.failsafe.as_ref().is_some_and(|known| known.released);
@@ -192,18 +192,19 @@ pub fn eligible(
     if shares_timeline(election, candidate.member, facts) {
         return Err(Ineligible::SharesTimeline);
     }
-    if passes_for_a_leader(election, candidate.member, facts) {
+    if has_timeline_collision(election, candidate.member, facts) {
         return Err(Ineligible::WroteBeside);
     }
-    let (timeline, position) = answers(election, candidate.member, facts)?;
-    let (kept_on, position) = kept(election, candidate.member, timeline, position)?;
-    same_cluster(election, facts)?;
-    let holds_all = synchronous(election, all, candidate, (kept_on, position))?;
+    let (timeline, position) = reported_position(election, candidate.member, facts)?;
+    let (effective_timeline, position) =
+        effective_position(election, candidate.member, timeline, position)?;
+    check_same_cluster(election, facts)?;
+    let holds_all = check_synchronous(election, all, candidate, (effective_timeline, position))?;
     if !holds_all || election.leader_runs {
-        lags(election, candidate.member, facts, (timeline, position))?;
+        check_lag(election, candidate.member, facts, (timeline, position))?;
     }
-    older(election, candidate.member, (timeline, position))?;
-    Ok((kept_on, position))
+    check_timeline(election, candidate.member, (timeline, position))?;
+    Ok((effective_timeline, position))
 }
 
 /// Returns true if an operator started this member as a primary during a pause without promoting
@@ -220,13 +221,14 @@ fn shares_timeline(election: &Election, member: &Member, facts: &Facts) -> bool 
 /// timeline at the same LSN. Their timeline histories are then identical. The member's commits
 /// would be mistaken for that leader's commits, which it lacks, and the next leader's data would be
 /// mistaken for theirs. The operator may still choose the member explicitly.
-fn passes_for_a_leader(election: &Election, member: &Member, facts: &Facts) -> bool {
-    let sql = facts.sql.as_ref().filter(|sql| sql.is_beside());
-    let is_one = sql.is_some_and(|sql| election.timelines.began(sql.timeline) == sql.left);
-    is_one && !election.is_ordered(member) && !election.only_follows()
+fn has_timeline_collision(election: &Election, member: &Member, facts: &Facts) -> bool {
+    let sql = facts.sql.as_ref().filter(|sql| sql.wrote_without_lease());
+    let has_same_history =
+        sql.is_some_and(|sql| election.timelines.began(sql.timeline) == sql.left);
+    has_same_history && !election.is_chosen_by_operator(member) && !election.is_standby_cluster()
 }
 
-fn same_cluster(election: &Election, facts: &Facts) -> Result<(), Ineligible> {
+fn check_same_cluster(election: &Election, facts: &Facts) -> Result<(), Ineligible> {
     let own = facts.sql.as_ref().map_or("", |sql| sql.system_identifier.as_str());
     match election.cluster.system_identifier() {
         Some(sysid) if sysid != own => {
@@ -239,17 +241,17 @@ fn same_cluster(election: &Election, facts: &Facts) -> Result<(), Ineligible> {
 /// Enforces that, with `synchronous_mode` on, only a member of the set that holds every
 /// acknowledged commit may be the leader. Returns true for such a member: any WAL of the last
 /// leader that it lacks was never acknowledged to a client.
-fn synchronous(
+fn check_synchronous(
     election: &Election,
     all: &[Candidate],
     candidate: &Candidate,
-    kept: Kept,
+    kept: EffectivePosition,
 ) -> Result<bool, Ineligible> {
-    if election.dynamic.synchronous_mode == SynchronousMode::Off || election.only_follows() {
+    if election.dynamic.synchronous_mode == SynchronousMode::Off || election.is_standby_cluster() {
         return Ok(false);
     }
     let Some(sync) = &election.cluster.sync else { return Ok(false) };
-    let sync = in_force(sync, all);
+    let sync = effective_set(sync, all);
     let name = &candidate.member.name;
     if election.wants(candidate.member) && election.forced {
         return Ok(false);
@@ -274,7 +276,7 @@ fn synchronous(
 /// timeline has acknowledged nothing, so the previous set still applies. That is known either from
 /// the leader's PostgreSQL, or because its data directory is still the granted one and is
 /// incomplete, since an incomplete one is never promoted.
-fn in_force<'a>(sync: &'a Sync, all: &[Candidate]) -> &'a Sync {
+fn effective_set<'a>(sync: &'a Sync, all: &[Candidate]) -> &'a Sync {
     let leader = all.iter().find(|c| c.member.name == sync.leader);
     let facts = leader.and_then(|c| c.fresh);
     let never_led = facts.is_some_and(|facts| {
@@ -284,7 +286,7 @@ fn in_force<'a>(sync: &'a Sync, all: &[Candidate]) -> &'a Sync {
         same && (unfinished || recovers.is_some_and(|sql| sql.timeline < sync.timeline))
     });
     match sync.before.as_deref().filter(|_| never_led) {
-        Some(before) => in_force(before, all),
+        Some(before) => effective_set(before, all),
         None => sync,
     }
 }

@@ -20,8 +20,8 @@ impl ClusterState {
         self.failsafe.as_ref().is_some_and(|failsafe| {
             let is_back = member.is_some_and(|member| failsafe.addrs.contains(&member.raft_addr));
             let is_wanted = member.is_some_and(|member| wanted == Some(member.name.as_str()));
-            let is_ordered = failsafe.released && is_wanted;
-            !failsafe.members.contains(&id) && !is_back && !is_ordered
+            let is_chosen_by_operator = failsafe.released && is_wanted;
+            !failsafe.members.contains(&id) && !is_back && !is_chosen_by_operator
         })
     }
 

@@ -33,7 +33,7 @@ impl LastLeader {
         let mut known = cluster.timelines.clone();
         let newer = known.newest().is_none_or(|newest| newest < self.on);
         if let Some(left) = self.left.filter(|_| newer) {
-            known.note(self.on, &[left]);
+            known.record(self.on, &[left]);
         }
         known
     }
@@ -42,7 +42,7 @@ impl LastLeader {
     /// newest timeline. WAL of an earlier timeline beyond its switch point has already been
     /// abandoned.
     pub fn optime(&self, cluster: &ClusterState, timelines: &Timelines) -> Lsn {
-        let kept = |on, at| timelines.kept(on, at).map_or(at, |(_, kept)| kept);
+        let kept = |on, at| timelines.shared_position(on, at).map_or(at, |(_, kept)| kept);
         let status = &cluster.status;
         kept(self.on, self.at).max(kept(status.timeline, status.optime))
     }
@@ -60,18 +60,18 @@ mod tests {
         let last = LastLeader { epoch: 4, on: 3, at: Lsn(700), left };
         let cluster = ClusterState::default();
         let timelines = last.timelines(&cluster);
-        assert_eq!(timelines.kept(2, Lsn(900)), Some((2, Lsn(500))));
+        assert_eq!(timelines.shared_position(2, Lsn(900)), Some((2, Lsn(500))));
         assert_eq!(last.optime(&cluster, &timelines), Lsn(700));
         let mut known = ClusterState::default();
-        known.timelines.note(3, &[Switch { timeline: 2, at: Lsn(400) }]);
+        known.timelines.record(3, &[Switch { timeline: 2, at: Lsn(400) }]);
         assert_eq!(
-            last.timelines(&known).kept(2, Lsn(900)),
+            last.timelines(&known).shared_position(2, Lsn(900)),
             Some((2, Lsn(400))),
             "the recorded switch point takes precedence"
         );
         let mut known = ClusterState::default();
-        known.timelines.note(2, &[Switch { timeline: 1, at: Lsn(100) }]);
-        assert_eq!(last.timelines(&known).kept(2, Lsn(900)), Some((2, Lsn(500))));
+        known.timelines.record(2, &[Switch { timeline: 1, at: Lsn(100) }]);
+        assert_eq!(last.timelines(&known).shared_position(2, Lsn(900)), Some((2, Lsn(500))));
     }
 
     /// No member has the abandoned WAL, so requiring it would make every member ineligible.
@@ -79,7 +79,7 @@ mod tests {
     fn abandoned_wal_does_not_constrain_candidates() {
         let last = LastLeader { epoch: 4, on: 2, at: Lsn(900), left: None };
         let mut cluster = ClusterState::default();
-        cluster.timelines.note(3, &[Switch { timeline: 2, at: Lsn(500) }]);
+        cluster.timelines.record(3, &[Switch { timeline: 2, at: Lsn(500) }]);
         assert_eq!(last.optime(&cluster, &cluster.timelines), Lsn(500));
     }
 }

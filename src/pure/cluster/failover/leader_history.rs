@@ -16,7 +16,7 @@ impl ClusterState {
         self.leader_changes.iter().rev().find(|change| change.left == Some(left))
     }
 
-    pub(crate) fn note_phases(&mut self, change: LeaderChange) -> Outcome {
+    pub(crate) fn record_phases(&mut self, change: LeaderChange) -> Outcome {
         if self.leader_changes.iter().any(|known| known.epoch == change.epoch) {
             return Outcome::refused("the phases of this leader change are already recorded");
         }
@@ -31,7 +31,7 @@ impl ClusterState {
     /// # Errors
     /// Returns an error if it adds nothing, or if some member could not read the entry.
     pub fn check_loss(&self, loss: &Loss) -> Result<(), Problem> {
-        self.check_takes_events()?;
+        self.check_events_supported()?;
         let known = self.losses.iter().find(|known| known.left == loss.left);
         match known.is_none_or(|known| loss.adds_to(known)) {
             true => Ok(()),
@@ -39,7 +39,7 @@ impl ClusterState {
         }
     }
 
-    pub(crate) fn note_loss(&mut self, mut loss: Loss) -> Outcome {
+    pub(crate) fn record_loss(&mut self, mut loss: Loss) -> Outcome {
         if let Err(why) = self.check_loss(&loss) {
             return Outcome::refused(why);
         }
@@ -54,12 +54,12 @@ impl ClusterState {
 
     /// Records the WAL that a new leader lacks compared with the previous leader's last reported
     /// LSN. Called when the new leader has started its timeline.
-    pub(crate) fn note_last_report(&mut self, at: &str) {
+    pub(crate) fn record_loss_from_last_report(&mut self, at: &str) {
         let (timeline, end) = (self.status.timeline, self.status.optime);
-        let kept = self.timelines.kept(timeline, end).filter(|_| timeline > 0);
+        let kept = self.timelines.shared_position(timeline, end).filter(|_| timeline > 0);
         let Some((timeline, kept)) = kept.filter(|(_, kept)| *kept < end) else { return };
         let left = Switch { timeline, at: kept };
-        self.note_loss(Loss { at: at.to_owned(), left, bytes: end.since(kept), found: None });
+        self.record_loss(Loss { at: at.to_owned(), left, bytes: end.since(kept), found: None });
     }
 }
 
@@ -81,9 +81,9 @@ mod tests {
             LeaderChange { epoch, left, ..LeaderChange::default() }
         };
         for epoch in 1..=102 {
-            assert_eq!(state.note_phases(change(epoch)), Outcome::Done);
+            assert_eq!(state.record_phases(change(epoch)), Outcome::Done);
         }
-        assert!(matches!(state.note_phases(change(102)), Outcome::Refused(_)));
+        assert!(matches!(state.record_phases(change(102)), Outcome::Refused(_)));
         assert_eq!((state.leader_changes.len(), state.leader_changes[0].epoch), (CHANGES_MAX, 3));
         let found = |at| state.change_at(left(at)).map(|change| change.epoch);
         assert_eq!((found(7), found(2)), (Some(7), None));
@@ -142,8 +142,8 @@ mod tests {
             let member = Member { key: Some(NodeKey([7; 32])), ..Member::default() };
             let members = [(1, member)].into();
             let mut state = ClusterState { members, status, ..ClusterState::default() };
-            state.timelines.note(2, &[Switch { timeline: 1, at: Lsn(700) }]);
-            state.note_last_report("");
+            state.timelines.record(2, &[Switch { timeline: 1, at: Lsn(700) }]);
+            state.record_loss_from_last_report("");
             state.losses.len()
         };
         assert_eq!((lost(1, 700), lost(1, 701), lost(2, 900), lost(0, 900)), (0, 1, 0, 0));

@@ -25,7 +25,7 @@ impl ClusterState {
     }
 
     /// Returns true if the configuration requests a pause, in which case no guard needs a deadline.
-    pub fn pause_is_in_force(&self) -> bool {
+    pub fn pause_is_active(&self) -> bool {
         self.pause.as_ref().is_some_and(|pause| pause.resumed.is_none())
     }
 
@@ -50,8 +50,8 @@ impl ClusterState {
 
     /// Returns true if the pause is active and no lease can expire. PostgreSQL may then run without
     /// a guard, and the watchdog does not apply.
-    pub fn no_lease_ends(&self) -> bool {
-        self.pause_is_in_force() && !self.replaces_leader()
+    pub fn lease_expiry_is_suspended(&self) -> bool {
+        self.pause_is_active() && !self.replaces_leader()
     }
 
     /// Returns true if a lease may be granted. During a pause, this requires an operator request.
@@ -65,7 +65,7 @@ impl ClusterState {
     ///
     /// A manual promotion may complete as the pause ends, or later. Outside a pause, a primary on
     /// timeline 1 is a former leader, because no promotion creates that timeline.
-    pub fn written_beside(
+    pub fn timeline_written_without_lease(
         &self,
         member: RaftId,
         guarded: bool,
@@ -81,9 +81,11 @@ impl ClusterState {
     /// history, or that took it over after a manual promotion. If no leader is recorded, as for the
     /// timeline on which the cluster was created or adopted, returns `remembers`: the member's own
     /// record of having led.
-    pub fn has_led(&self, member: &str, way: &[Switch], remembers: bool) -> bool {
+    pub fn has_led(&self, member: &str, switch_points: &[Switch], remembers: bool) -> bool {
         let began = |row: &&HistoryRow| {
-            way.last().is_some_and(|left| (row.timeline, row.lsn) == (left.timeline, left.at))
+            switch_points
+                .last()
+                .is_some_and(|left| (row.timeline, row.lsn) == (left.timeline, left.at))
         };
         self.history.iter().find(began).map_or(remembers, |row| row.new_leader == member)
     }
@@ -91,13 +93,13 @@ impl ClusterState {
     /// Describes a timeline ID collision between a leader's timeline, given with its history, and
     /// the timeline `beside_on` that `member` wrote without a lease. Returns `None` if the IDs
     /// differ, or if no other member is known to have led on that timeline.
-    pub fn other_timeline(
+    pub fn timeline_collision(
         &self,
         member: &str,
         beside_on: u32,
-        (timeline, way): (u32, &[Switch]),
+        (timeline, switch_points): (u32, &[Switch]),
     ) -> Option<String> {
-        let is_another = beside_on == timeline && !self.has_led(member, way, true);
+        let is_another = beside_on == timeline && !self.has_led(member, switch_points, true);
         is_another.then(|| {
             format!(
                 "{member} has a timeline {timeline} that differs from a leader's timeline with the \
@@ -107,7 +109,7 @@ impl ClusterState {
     }
 
     /// Updates the pause state. Called after every configuration change.
-    pub(crate) fn note_pause(&mut self, index: u64) {
+    pub(crate) fn update_pause(&mut self, index: u64) {
         let wanted = self.config.is_some() && self.dynamic().pause;
         let handing_over = self.pause.as_ref().is_some_and(|pause| pause.handing_over);
         match (&mut self.pause, wanted) {
@@ -133,7 +135,7 @@ impl ClusterState {
 
     /// Returns true if a lease expiry must be rejected, because it was decided before the last
     /// pause started or would end a lease during a pause.
-    pub(crate) fn is_void(&self, epoch: u64, judged_at: Option<u64>) -> bool {
+    pub(crate) fn is_expiry_obsolete(&self, epoch: u64, judged_at: Option<u64>) -> bool {
         self.keeps_lease(epoch) || judged_at.unwrap_or(0) < self.last_pause
     }
 

@@ -6,17 +6,17 @@
 //! The next candidate, which is also chosen by received WAL, would have just as much to replay.
 use crate::cluster::Millis;
 use crate::cluster::state::ClusterState;
-use crate::cluster::sync::counts_on_standbys_of;
+use crate::cluster::sync::sync_set_has_standbys_of;
 use crate::postgres::wal::lsn::Lsn;
 
 /// Time for which replay may stall, in addition to the restore_command timeout.
-const STANDSTILL_MS: Millis = 110_000;
+const REPLAY_STALL_MS: Millis = 110_000;
 /// Timeout for one run of restore_command when the archive may hold WAL that no member received.
-const LEFT_ARCHIVE_MS: Millis = 300_000;
+const NEEDED_ARCHIVE_TIMEOUT_MS: Millis = 300_000;
 
 /// Timeouts of a promotion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Patience {
+pub struct PromotionTimeouts {
     /// Timeout for one run of restore_command, in ms. After it, PostgreSQL is promoted without the
     /// archive.
     pub restore_ms: Millis,
@@ -24,32 +24,37 @@ pub struct Patience {
     pub standstill_ms: Millis,
 }
 
-impl Patience {
+impl PromotionTimeouts {
     /// Returns the timeouts for a promotion. In an ordinary cluster all relevant WAL was streamed,
     /// so a hanging archive is abandoned quickly. In a cluster that followed another site's archive
     /// (`needs_archive`), the newest WAL may exist only there.
-    pub fn new(needs_archive: bool, retry_timeout_ms: Millis) -> Patience {
-        let restore_ms = if needs_archive { LEFT_ARCHIVE_MS } else { retry_timeout_ms };
-        Patience { restore_ms, standstill_ms: restore_ms + STANDSTILL_MS }
+    pub fn new(needs_archive: bool, retry_timeout_ms: Millis) -> PromotionTimeouts {
+        let restore_ms = if needs_archive { NEEDED_ARCHIVE_TIMEOUT_MS } else { retry_timeout_ms };
+        PromotionTimeouts { restore_ms, standstill_ms: restore_ms + REPLAY_STALL_MS }
     }
 }
 
 /// The last observed progress of WAL replay.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Replay {
+pub struct ReplayProgress {
     position: Option<Lsn>,
     segment: Option<String>,
     moved_at: Millis,
 }
 
-impl Replay {
-    pub fn begin(now: Millis) -> Replay {
-        Replay { moved_at: now, ..Replay::default() }
+impl ReplayProgress {
+    pub fn begin(now: Millis) -> ReplayProgress {
+        ReplayProgress { moved_at: now, ..ReplayProgress::default() }
     }
 
     /// Records an observation at `now` and returns how long replay has been stalled, in ms. A value
     /// that could not be observed is `None` and is not progress.
-    pub fn note(&mut self, now: Millis, position: Option<Lsn>, segment: Option<String>) -> Millis {
+    pub fn observe(
+        &mut self,
+        now: Millis,
+        position: Option<Lsn>,
+        segment: Option<String>,
+    ) -> Millis {
         let has_moved = position.is_some() && position != self.position
             || segment.is_some() && segment != self.segment;
         if has_moved {
@@ -75,7 +80,7 @@ pub fn has_begun(reserved: u32, own: u32) -> bool {
 /// acknowledged right after the promotion. The next grant names only the leader and reserves a new
 /// timeline ID.
 pub fn has_led_before(cluster: &ClusterState, leader: &str, reserved: u32, own: u32) -> bool {
-    has_begun(reserved, own) || counts_on_standbys_of(leader, cluster)
+    has_begun(reserved, own) || sync_set_has_standbys_of(leader, cluster)
 }
 
 /// Returns true while a `pre_promote` failure at time `at` keeps its node from leading, which lasts
@@ -101,25 +106,25 @@ mod tests {
     /// indefinitely.
     #[test]
     fn progressing_replay_never_times_out() {
-        let mut replay = Replay::begin(0);
+        let mut replay = ReplayProgress::begin(0);
         for minute in 1..60 {
             let at = Some(Lsn(minute));
-            assert_eq!(replay.note(minute * 60_000, at, None), 0, "minute {minute}");
+            assert_eq!(replay.observe(minute * 60_000, at, None), 0, "minute {minute}");
         }
         let segment = |name: &str| Some(String::from(name));
         assert_eq!(
-            replay.note(3_600_000, None, segment("03")),
+            replay.observe(3_600_000, None, segment("03")),
             0,
             "the server accepts no connections"
         );
-        assert_eq!(replay.note(3_700_000, None, segment("03")), 100_000);
-        assert_eq!(replay.note(3_710_000, None, None), 110_000, "nothing could be observed");
+        assert_eq!(replay.observe(3_700_000, None, segment("03")), 100_000);
+        assert_eq!(replay.observe(3_710_000, None, None), 110_000, "nothing could be observed");
         assert_eq!(
-            replay.note(3_710_000, Some(Lsn(59)), None),
+            replay.observe(3_710_000, Some(Lsn(59)), None),
             110_000,
             "the position is unchanged"
         );
-        assert_eq!(Replay::begin(5_000).note(5_500, None, None), 500);
+        assert_eq!(ReplayProgress::begin(5_000).observe(5_500, None, None), 500);
     }
 
     #[test]
@@ -153,9 +158,9 @@ mod tests {
 
     #[test]
     fn restore_timeout_is_longer_when_archive_is_needed() {
-        let ordinary = Patience::new(false, 2_000);
+        let ordinary = PromotionTimeouts::new(false, 2_000);
         assert_eq!((ordinary.restore_ms, ordinary.standstill_ms), (2_000, 112_000));
-        let left = Patience::new(true, 2_000);
+        let left = PromotionTimeouts::new(true, 2_000);
         assert!(left.restore_ms >= 60_000 && left.standstill_ms > left.restore_ms);
     }
 }

@@ -9,16 +9,17 @@ use crate::postgres::wal::lsn::Lsn;
 
 /// Returns the winner's ID and a verdict for each member.
 pub fn rank(election: &Election, candidates: &[Candidate]) -> (Option<u64>, Vec<Verdict>) {
-    let judged: Vec<(&Candidate, Result<Score, Ineligible>)> =
-        candidates.iter().map(|c| (c, judge(election, candidates, c))).collect();
-    let best = judged
+    let evaluated: Vec<(&Candidate, Result<Score, Ineligible>)> =
+        candidates.iter().map(|c| (c, evaluate(election, candidates, c))).collect();
+    let best = evaluated
         .iter()
         .filter_map(|(c, j)| j.as_ref().ok().map(|score| (score, *c)))
         .max_by(|(a, x), (b, y)| a.cmp(b).then_with(|| y.member.name.cmp(&x.member.name)));
-    let mut may_lead = judged.iter().filter_map(|(_, j)| j.as_ref().ok());
-    let is_passed = best.is_some_and(|(winner, _)| may_lead.any(|it| it.place() > winner.place()));
+    let mut may_lead = evaluated.iter().filter_map(|(_, j)| j.as_ref().ok());
+    let is_passed = best
+        .is_some_and(|(winner, _)| may_lead.any(|it| it.wal_position() > winner.wal_position()));
     let (cluster, best_of) = (election.cluster, (best, is_passed));
-    let verdicts = judged.iter().map(|(c, j)| verdict(cluster, c, j, best_of)).collect();
+    let verdicts = evaluated.iter().map(|(c, j)| verdict(cluster, c, j, best_of)).collect();
     (best.map(|(_, c)| c.id), verdicts)
 }
 
@@ -29,7 +30,7 @@ pub fn furthest<'a>(
     all: &[Candidate],
     among: impl Iterator<Item = &'a Candidate<'a>>,
 ) -> Option<&'a str> {
-    let scored = among.filter_map(|c| Some((judge(election, all, c).ok()?, &c.member.name)));
+    let scored = among.filter_map(|c| Some((evaluate(election, all, c).ok()?, &c.member.name)));
     let best = scored.max_by(|(a, x), (b, y)| a.cmp(b).then_with(|| y.cmp(x)));
     best.map(|(_, name)| name.as_str())
 }
@@ -47,12 +48,12 @@ struct Score {
 }
 
 impl Score {
-    fn place(&self) -> (u32, Lsn) {
+    fn wal_position(&self) -> (u32, Lsn) {
         (self.timeline, self.position)
     }
 }
 
-fn judge(
+fn evaluate(
     election: &Election,
     candidates: &[Candidate],
     candidate: &Candidate,
@@ -79,10 +80,10 @@ fn failed_promotion(facts: &Facts) -> u32 {
 fn verdict(
     cluster: &ClusterState,
     candidate: &Candidate,
-    judged: &Result<Score, Ineligible>,
+    evaluated: &Result<Score, Ineligible>,
     (best, is_passed): (Option<(&Score, &Candidate)>, bool),
 ) -> Verdict {
-    let (outcome, rule, inputs) = match judged {
+    let (outcome, rule, inputs) = match evaluated {
         Err(why) => ("refused", why.to_string(), why.inputs()),
         Ok(score) => {
             let inputs = format!(
@@ -91,7 +92,7 @@ fn verdict(
             );
             match best.filter(|(_, winner)| winner.id != candidate.id) {
                 Some((ahead, winner)) => {
-                    ("eligible", why_not(score, ahead, &winner.member.name), inputs)
+                    ("eligible", reason_for_losing(score, ahead, &winner.member.name), inputs)
                 }
                 None if score.wanted => ("chosen", "was named by the operator".to_owned(), inputs),
                 None if is_passed => {
@@ -103,7 +104,7 @@ fn verdict(
             }
         }
     };
-    let idle = cluster.idle_order_to(&candidate.member.name);
+    let idle = cluster.inactive_request_reason(&candidate.member.name);
     let order = idle.map(|why| format!(" order=\"{why}\"")).unwrap_or_default();
     Verdict {
         member: candidate.member.name.clone(),
@@ -114,7 +115,7 @@ fn verdict(
 }
 
 /// Returns the reason why the winner is preferred, using Patroni's wording where it exists.
-fn why_not(own: &Score, winner: &Score, name: &str) -> String {
+fn reason_for_losing(own: &Score, winner: &Score, name: &str) -> String {
     if winner.wanted {
         return format!("is eligible, but {name} was named by the operator");
     }
@@ -123,7 +124,7 @@ fn why_not(own: &Score, winner: &Score, name: &str) -> String {
             "is eligible, but ranks after {name} because its own last promotion failed"
         );
     }
-    if winner.place() != own.place() {
+    if winner.wal_position() != own.wal_position() {
         return format!("Wal position of {name} is ahead of my wal position");
     }
     if winner.slots != own.slots {

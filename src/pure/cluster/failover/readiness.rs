@@ -159,19 +159,19 @@ impl CandidateWait {
         &mut self,
         now: Millis,
         cluster: &'a ClusterState,
-        heard: impl Fn(&RaftId) -> Option<&'a Facts>,
+        facts_of: impl Fn(&RaftId) -> Option<&'a Facts>,
         preferred: Option<&str>,
         checkpoint: Option<End>,
     ) -> Readiness {
-        let primary = cluster.lease.as_ref().and_then(|lease| heard(&lease.holder));
+        let primary = cluster.lease.as_ref().and_then(|lease| facts_of(&lease.holder));
         if self.rounds == 0 || now >= self.round_began + LAG_MS_MAX {
             let target = flushed(primary).max(checkpoint.map(|(_, end)| end));
             *self = CandidateWait { rounds: self.rounds + 1, round_began: now, target };
         }
         let mut reasons = Vec::new();
         let mut can_improve = self.is_first_round();
-        for (id, name) in self.candidates(cluster, &heard, preferred) {
-            let facts = match may_lead(&cluster.members[&id], heard(&id)) {
+        for (id, name) in self.candidates(cluster, &facts_of, preferred) {
+            let facts = match may_lead(&cluster.members[&id], facts_of(&id)) {
                 Ok(facts) => facts,
                 Err(why) => {
                     reasons.push(format!("{name} {why}"));
@@ -196,7 +196,7 @@ impl CandidateWait {
     fn candidates<'a>(
         &self,
         cluster: &'a ClusterState,
-        heard: &impl Fn(&RaftId) -> Option<&'a Facts>,
+        facts_of: &impl Fn(&RaftId) -> Option<&'a Facts>,
         preferred: Option<&str>,
     ) -> Vec<(RaftId, &'a str)> {
         let members = || cluster.members.iter().map(|(id, member)| (*id, member.name.as_str()));
@@ -206,18 +206,19 @@ impl CandidateWait {
             return found;
         }
         // A replacement must be acceptable to the arbiter, and must keep as many logical slots.
-        let slots = found.iter().filter_map(|(id, _)| heard(id)).map(|it| it.logical_slots_ready);
+        let slots =
+            found.iter().filter_map(|(id, _)| facts_of(id)).map(|it| it.logical_slots_ready);
         let slots = slots.max().unwrap_or(0);
         let sync = cluster.sync.as_ref().filter(|sync| !sync.sync_standby.is_empty());
         let is_replacement = |(id, name): &(RaftId, &str)| {
-            let facts = may_lead(&cluster.members[id], heard(id));
+            let facts = may_lead(&cluster.members[id], facts_of(id));
             ![preferred, cluster.leader()].contains(&Some(*name))
                 && !cluster.removing.contains_key(id)
                 && sync.is_none_or(|sync| sync.sync_standby.iter().any(|it| it == name))
                 && facts.is_ok_and(|facts| facts.logical_slots_ready >= slots)
         };
         let mut others: Vec<_> = members().filter(is_replacement).collect();
-        others.sort_by_key(|(id, _)| std::cmp::Reverse(heard(id).map(Facts::failover_priority)));
+        others.sort_by_key(|(id, _)| std::cmp::Reverse(facts_of(id).map(Facts::failover_priority)));
         found.extend(others);
         found
     }

@@ -47,9 +47,9 @@ impl Timelines {
 
     /// Records the switch points from the history file of `timeline`, which are ordered oldest
     /// first.
-    pub fn note(&mut self, timeline: u32, way: &[Switch]) {
-        let next = way.iter().skip(1).map(|switch| switch.timeline).chain([timeline]);
-        self.0.extend(next.zip(way.iter().copied()));
+    pub fn record(&mut self, timeline: u32, switch_points: &[Switch]) {
+        let next = switch_points.iter().skip(1).map(|switch| switch.timeline).chain([timeline]);
+        self.0.extend(next.zip(switch_points.iter().copied()));
         while self.0.len() > TIMELINES_MAX {
             self.0.pop_first();
         }
@@ -58,14 +58,14 @@ impl Timelines {
     /// Returns the part of a server's WAL that belongs to the history of the newest timeline: the
     /// timeline on which the two histories diverge, and the last shared LSN on it. Returns `None`
     /// if the switch point of the server's timeline is not recorded.
-    pub fn kept(&self, timeline: u32, position: Lsn) -> Option<(u32, Lsn)> {
+    pub fn shared_position(&self, timeline: u32, position: Lsn) -> Option<(u32, Lsn)> {
         let Some(newest) = self.newest().filter(|newest| timeline < *newest) else {
             return Some((timeline, position));
         };
-        let way = self.way(newest);
+        let switch_points = self.switch_points(newest);
         let (mut on, mut end) = (timeline, position);
         loop {
-            if let Some(left) = way.iter().find(|switch| switch.timeline == on) {
+            if let Some(left) = switch_points.iter().find(|switch| switch.timeline == on) {
                 return Some((on, end.min(left.at)));
             }
             let Some(began) = self.0.get(&on).filter(|began| began.timeline < on) else { break };
@@ -73,12 +73,12 @@ impl Timelines {
         }
         // A timeline older than all recorded timelines ended before the first recorded switch
         // point.
-        let first = way.last().filter(|first| on < first.timeline)?;
+        let first = switch_points.last().filter(|first| on < first.timeline)?;
         Some((on, end.min(first.at)))
     }
 
     /// Returns the recorded switch points in the history of `timeline`, newest first.
-    fn way(&self, timeline: u32) -> Vec<Switch> {
+    fn switch_points(&self, timeline: u32) -> Vec<Switch> {
         let before = |switch: &Switch| {
             self.0.get(&switch.timeline).copied().filter(|older| older.timeline < switch.timeline)
         };
@@ -90,7 +90,7 @@ impl Timelines {
 mod tests {
     use super::*;
 
-    fn way(switches: &[(u32, u64)]) -> Vec<Switch> {
+    fn switch_points(switches: &[(u32, u64)]) -> Vec<Switch> {
         switches.iter().map(|(timeline, at)| Switch { timeline: *timeline, at: Lsn(*at) }).collect()
     }
 
@@ -99,41 +99,47 @@ mod tests {
     #[test]
     fn position_is_capped_at_newest_history() {
         let mut known = Timelines::default();
-        assert_eq!(known.kept(2, Lsn(900)), Some((2, Lsn(900))), "nothing is recorded");
-        known.note(5, &way(&[(1, 100), (2, 500)]));
-        let kept = |known: &Timelines, on, at| known.kept(on, Lsn(at)).map(|(on, at)| (on, at.0));
-        assert_eq!(kept(&known, 2, 900), Some((2, 500)), "abandoned WAL on the parent timeline");
-        assert_eq!(kept(&known, 2, 400), Some((2, 400)));
-        assert_eq!(kept(&known, 1, 900), Some((1, 100)));
-        assert_eq!(kept(&known, 5, 900), Some((5, 900)));
-        assert_eq!(kept(&known, 4, 900), None, "the switch point is unknown");
-        known.note(6, &way(&[(1, 100), (2, 600)]));
+        assert_eq!(known.shared_position(2, Lsn(900)), Some((2, Lsn(900))), "nothing is recorded");
+        known.record(5, &switch_points(&[(1, 100), (2, 500)]));
+        let shared_position = |known: &Timelines, on, at| {
+            known.shared_position(on, Lsn(at)).map(|(on, at)| (on, at.0))
+        };
         assert_eq!(
-            kept(&known, 5, 900),
+            shared_position(&known, 2, 900),
+            Some((2, 500)),
+            "abandoned WAL on the parent timeline"
+        );
+        assert_eq!(shared_position(&known, 2, 400), Some((2, 400)));
+        assert_eq!(shared_position(&known, 1, 900), Some((1, 100)));
+        assert_eq!(shared_position(&known, 5, 900), Some((5, 900)));
+        assert_eq!(shared_position(&known, 4, 900), None, "the switch point is unknown");
+        known.record(6, &switch_points(&[(1, 100), (2, 600)]));
+        assert_eq!(
+            shared_position(&known, 5, 900),
             Some((2, 500)),
             "an abandoned timeline is capped at its switch point"
         );
         assert_eq!(
-            kept(&known, 5, 300),
+            shared_position(&known, 5, 300),
             Some((2, 300)),
             "the server had not reached the switch point"
         );
-        assert_eq!(kept(&known, 2, 900), Some((2, 600)));
+        assert_eq!(shared_position(&known, 2, 900), Some((2, 600)));
         assert!(known.began_between(2, 6) && known.began_between(4, 6));
         assert!(!known.began_between(2, 5) && !known.began_between(5, 6));
-        assert_eq!((known.began(6), known.began(4)), (Some(way(&[(2, 600)])[0]), None));
+        assert_eq!((known.began(6), known.began(4)), (Some(switch_points(&[(2, 600)])[0]), None));
     }
 
     #[test]
     fn timeline_before_first_record_is_capped_at_first_switch() {
         let mut known = Timelines::default();
-        known.note(9, &way(&[(7, 300)]));
-        assert_eq!(known.kept(3, Lsn(900)), Some((3, Lsn(300))));
-        assert_eq!(known.kept(3, Lsn(200)), Some((3, Lsn(200))));
-        assert_eq!(known.kept(8, Lsn(900)), None);
-        known.note(5, &way(&[(5, 100)]));
+        known.record(9, &switch_points(&[(7, 300)]));
+        assert_eq!(known.shared_position(3, Lsn(900)), Some((3, Lsn(300))));
+        assert_eq!(known.shared_position(3, Lsn(200)), Some((3, Lsn(200))));
+        assert_eq!(known.shared_position(8, Lsn(900)), None);
+        known.record(5, &switch_points(&[(5, 100)]));
         assert_eq!(
-            known.kept(5, Lsn(900)),
+            known.shared_position(5, Lsn(900)),
             Some((5, Lsn(300))),
             "a timeline recorded as its own parent"
         );
@@ -145,7 +151,7 @@ mod tests {
         assert!(known.is_empty());
         let switches: Vec<Switch> =
             (1..=10_001).map(|timeline| Switch { timeline, at: Lsn(timeline.into()) }).collect();
-        known.note(10_002, &switches);
+        known.record(10_002, &switches);
         assert_eq!((known.0.len(), known.newest()), (TIMELINES_MAX, Some(10_002)));
         assert!(!known.is_empty());
     }

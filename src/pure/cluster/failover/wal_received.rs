@@ -19,17 +19,18 @@ pub fn awaited(cluster: &ClusterState, name: Option<&str>) -> Vec<RaftId> {
 /// facts.
 pub fn receiver<'a>(
     cluster: &'a ClusterState,
-    heard: impl Fn(&RaftId) -> Option<&'a Facts>,
+    facts_of: impl Fn(&RaftId) -> Option<&'a Facts>,
     name: Option<&str>,
     (timeline, end): (u32, Lsn),
 ) -> Option<&'a str> {
-    let bound = cluster.sync.as_ref().filter(|sync| !sync.sync_standby.is_empty());
-    let is_bound = |member: &String| bound.is_none_or(|sync| sync.sync_standby.contains(member));
+    let sync_set = cluster.sync.as_ref().filter(|sync| !sync.sync_standby.is_empty());
+    let is_synchronous =
+        |member: &String| sync_set.is_none_or(|sync| sync.sync_standby.contains(member));
     awaited(cluster, name).iter().find_map(|id| {
         let member = &cluster.members[id];
-        let sql = may_lead(member, heard(id)).ok()?.sql.as_ref()?;
-        let counts = name.is_some() || is_bound(&member.name);
-        (counts && sql.has_received(timeline, end)).then_some(member.name.as_str())
+        let sql = may_lead(member, facts_of(id)).ok()?.sql.as_ref()?;
+        let qualifies = name.is_some() || is_synchronous(&member.name);
+        (qualifies && sql.has_received(timeline, end)).then_some(member.name.as_str())
     })
 }
 
@@ -60,25 +61,25 @@ mod tests {
     fn eligible_member_with_all_wal_ends_wait() {
         let members = [(1, member("a", false)), (2, member("b", false)), (3, member("c", true))];
         let cluster = ClusterState { members: members.into(), ..ClusterState::default() };
-        let heard = BTreeMap::from([(1, at(9)), (2, at(10)), (3, at(10))]);
-        let heard = |id: &RaftId| heard.get(id);
-        let received = |name, end| receiver(&cluster, heard, name, (3, Lsn(end))).is_some();
+        let facts_of = BTreeMap::from([(1, at(9)), (2, at(10)), (3, at(10))]);
+        let facts_of = |id: &RaftId| facts_of.get(id);
+        let received = |name, end| receiver(&cluster, facts_of, name, (3, Lsn(end))).is_some();
         assert!(received(Some("b"), 10) && received(None, 10) && received(Some("a"), 9));
         assert!(!received(Some("a"), 10) && !received(None, 11) && !received(Some("x"), 1));
         assert!(!received(Some("c"), 10), "a witness never leads");
-        assert!(receiver(&cluster, heard, None, (4, Lsn(1))).is_none(), "another timeline");
+        assert!(receiver(&cluster, facts_of, None, (4, Lsn(1))).is_none(), "another timeline");
         let sync_standby = vec![String::from("a")];
         let sync = Some(Sync { sync_standby, ..Sync::default() });
         let cluster = ClusterState { sync, ..cluster.clone() };
-        assert_eq!(receiver(&cluster, heard, None, (3, Lsn(9))), Some("a"));
-        assert_eq!(receiver(&cluster, heard, None, (3, Lsn(10))), None, "b is asynchronous");
+        assert_eq!(receiver(&cluster, facts_of, None, (3, Lsn(9))), Some("a"));
+        assert_eq!(receiver(&cluster, facts_of, None, (3, Lsn(10))), None, "b is asynchronous");
         assert_eq!(
-            receiver(&cluster, heard, Some("b"), (3, Lsn(10))),
+            receiver(&cluster, facts_of, Some("b"), (3, Lsn(10))),
             Some("b"),
             "the operator named b"
         );
         let cluster = ClusterState { sync: Some(Sync::default()), ..cluster.clone() };
-        let found = receiver(&cluster, heard, None, (3, Lsn(10)));
+        let found = receiver(&cluster, facts_of, None, (3, Lsn(10)));
         assert_eq!(found, Some("b"), "the synchronous set is empty");
     }
 }

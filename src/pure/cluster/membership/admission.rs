@@ -16,7 +16,7 @@ impl ClusterState {
     /// # Errors
     /// Returns the reason for the refusal, which is sent to that node.
     pub fn check_token(&self, key: NodeKey, member: &Member, now_s: u64) -> Result<(), Problem> {
-        usable(&self.tokens, key, now_s)?.suits(&member.name, member.witness)
+        usable(&self.tokens, key, now_s)?.check_role(&member.name, member.witness)
     }
 
     /// Stores a token. This is idempotent.
@@ -75,17 +75,17 @@ mod tests {
         let key = |key: u8| NodeKey([key; 32]);
         state.admit(7, member("n7", false), Some(key(1)));
         assert_eq!(state.apply(2, Command::RevokeToken { key: key(2) }), Outcome::Done);
-        let told = |number: u8, now_s| {
+        let check = |number: u8, now_s| {
             let checked = state.check_token(key(number), &member("n8", false), now_s);
             checked.map_err(String::from)
         };
         let again = "create a new one with `surus ctl token new`";
-        assert_eq!(told(1, 0), Err(format!("the token 01010101 was already used; {again}")));
-        assert_eq!(told(2, 0), Err(format!("the token 02020202 was revoked; {again}")));
-        assert_eq!(told(3, 999), Ok(()));
+        assert_eq!(check(1, 0), Err(format!("the token 01010101 was already used; {again}")));
+        assert_eq!(check(2, 0), Err(format!("the token 02020202 was revoked; {again}")));
+        assert_eq!(check(3, 999), Ok(()));
         let expired = format!("the token 03030303 expired at 1970-01-01T00:16:40Z; {again}");
-        assert_eq!(told(3, 1000), Err(expired));
-        assert!(told(4, 0).is_err_and(|why| why.starts_with("this cluster does not know")));
+        assert_eq!(check(3, 1000), Err(expired));
+        assert!(check(4, 0).is_err_and(|why| why.starts_with("this cluster does not know")));
     }
 
     /// Spec: SEC-14.

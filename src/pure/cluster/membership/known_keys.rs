@@ -28,7 +28,7 @@ pub struct KnownKeys {
 impl KnownKeys {
     /// Adds a member that a peer has reported but the local Raft log does not contain yet. The Raft
     /// log takes precedence.
-    pub fn add_named(&mut self, id: RaftId, addr: &str, key: NodeKey) {
+    pub fn add_reported_member(&mut self, id: RaftId, addr: &str, key: NodeKey) {
         if !self.removed.contains(&id) && !self.is_member(id) {
             self.members.insert(id, (addr.to_owned(), Some(key)));
             self.nameless.push(id);
@@ -46,20 +46,20 @@ impl KnownKeys {
     }
 
     /// Returns true if the member's registered key is among the authenticated keys in `proved`.
-    pub fn is_proved(&self, id: RaftId, proved: &[NodeKey]) -> bool {
+    pub fn is_authenticated(&self, id: RaftId, proved: &[NodeKey]) -> bool {
         let known = self.members.get(&id).and_then(|(_, key)| *key);
         known.is_some_and(|known| proved.contains(&known))
     }
 
     /// Returns true if `key` belongs to a member.
-    pub fn is_of_member(&self, key: NodeKey) -> bool {
+    pub fn is_member_key(&self, key: NodeKey) -> bool {
         self.members.values().any(|(_, known)| *known == Some(key))
     }
 
     /// Returns the member whose key satisfies the predicate, if any.
-    pub fn member_whose_key(&self, is_it: impl Fn(NodeKey) -> bool) -> Option<RaftId> {
+    pub fn find_member_by_key(&self, predicate: impl Fn(NodeKey) -> bool) -> Option<RaftId> {
         let mut members = self.members.iter();
-        members.find(|(_, (_, key))| key.is_some_and(&is_it)).map(|(id, _)| *id)
+        members.find(|(_, (_, key))| key.is_some_and(&predicate)).map(|(id, _)| *id)
     }
 
     /// Returns true if a node could be admitted without a password, that is, if other members have
@@ -83,7 +83,7 @@ impl KnownKeys {
         now_s: u64,
     ) -> Result<(), Problem> {
         match token {
-            _ if self.is_proved(id, proved) => Ok(()),
+            _ if self.is_authenticated(id, proved) => Ok(()),
             Some(token) => tokens::usable(&self.tokens, token, now_s).map(drop),
             None => Err(
                 "the two nodes have no raft.password in common, and no member in the Raft log has \
@@ -103,10 +103,10 @@ impl KnownKeys {
         if self.removed.contains(&id) || proved.iter().any(|key| self.revoked.contains(key)) {
             return Err(removed(id, name));
         }
-        let Some(shown) = proved.first() else { return self.check_without_key(name) };
+        let Some(presented) = proved.first() else { return self.check_without_key(name) };
         match self.members.get(&id) {
             Some((name, Some(known))) if !proved.contains(known) => Err(problem!(
-                "{name} ({id:016x}) has the key {known}, not {shown}: if its raft.data_dir was \
+                "{name} ({id:016x}) has the key {known}, not {presented}: if its raft.data_dir was \
                  restored or copied, move that aside and restart the node so that it joins as a \
                  new member; otherwise someone who knows raft.password is impersonating it"
             )),
@@ -118,9 +118,9 @@ impl KnownKeys {
     /// every member runs a version that presents its key.
     fn check_without_key(&self, name: &str) -> Result<(), Problem> {
         let in_use = self.members.values().any(|(_, key)| key.is_some());
-        let told = "presents no key, like versions before 0.2.0; install the version that the other \
+        let message = "presents no key, like versions before 0.2.0; install the version that the other \
              members run";
-        if in_use { Err(problem!("{name} {told}")) } else { Ok(()) }
+        if in_use { Err(problem!("{name} {message}")) } else { Ok(()) }
     }
 }
 
@@ -188,16 +188,18 @@ mod tests {
             Ok(()),
             "the registered key is a previous key of the node"
         );
-        let told = known.check(1, "x", &[key(9)]).expect_err("another").to_string();
+        let message = known.check(1, "x", &[key(9)]).expect_err("another").to_string();
         let both = format!("n1 (0000000000000001) has the key {}, not {}", key(1), key(9));
-        assert!(told.starts_with(&both) && told.contains("move that aside"), "{told}");
+        assert!(message.starts_with(&both) && message.contains("move that aside"), "{message}");
         assert_eq!(
             known.check(2, "n2", &[key(9)]),
             Ok(()),
             "the first key that a member presents is accepted"
         );
-        assert!(known.is_proved(1, &[key(9), key(1)]) && !known.is_proved(1, &[key(9)]));
-        assert!(!known.is_proved(2, &[key(9)]), "the member has no registered key");
+        assert!(
+            known.is_authenticated(1, &[key(9), key(1)]) && !known.is_authenticated(1, &[key(9)])
+        );
+        assert!(!known.is_authenticated(2, &[key(9)]), "the member has no registered key");
         assert_eq!(known.check(7, "n7", &[key(9)]), Ok(()), "an unknown node may ask to join");
     }
 
@@ -210,7 +212,7 @@ mod tests {
         let known = cluster([Some(key(1)), None, None]).known_keys();
         for id in [1, 2, 7] {
             assert!(
-                known.check(id, "n", &[]).is_err_and(|told| told.says("presents no key")),
+                known.check(id, "n", &[]).is_err_and(|message| message.says("presents no key")),
                 "{id}"
             );
         }
@@ -222,11 +224,11 @@ mod tests {
         let mut state = cluster([Some(key(1)), Some(key(2)), Some(key(3))]);
         state.forget_member(3);
         let known = state.known_keys();
-        for (id, shown) in [(3, key(3)), (3, key(9)), (7, key(3))] {
-            let told = known.check(id, "n3", &[shown]).expect_err("the member was removed");
+        for (id, presented) in [(3, key(3)), (3, key(9)), (7, key(3))] {
+            let message = known.check(id, "n3", &[presented]).expect_err("the member was removed");
             assert!(
-                told.says("was removed from the cluster: move its raft.data_dir aside"),
-                "{told}"
+                message.says("was removed from the cluster: move its raft.data_dir aside"),
+                "{message}"
             );
         }
         assert!(
@@ -251,8 +253,8 @@ mod tests {
             })
             .to_vec();
         let known = state.known_keys();
-        let admits = |id, shown: u8, token: Option<u8>, now_s| {
-            known.admit(id, &[key(shown)], token.map(key), now_s)
+        let admits = |id, presented: u8, token: Option<u8>, now_s| {
+            known.admit(id, &[key(presented)], token.map(key), now_s)
         };
         assert_eq!(admits(2, 2, None, 0), Ok(()));
         assert_eq!(
@@ -262,17 +264,19 @@ mod tests {
         );
         assert!(admits(2, 9, None, 0).is_err() && admits(3, 3, None, 0).is_err());
         assert_eq!(admits(9, 9, Some(5), 9), Ok(()));
-        assert!(admits(9, 9, Some(5), 10).is_err_and(|told| told.says("expired")));
-        assert!(admits(9, 9, Some(6), 0).is_err_and(|told| told.says("was already used")));
-        assert!(admits(9, 9, Some(7), 0).is_err_and(|told| told.says("does not know the token")));
+        assert!(admits(9, 9, Some(5), 10).is_err_and(|message| message.says("expired")));
+        assert!(admits(9, 9, Some(6), 0).is_err_and(|message| message.says("was already used")));
+        assert!(
+            admits(9, 9, Some(7), 0).is_err_and(|message| message.says("does not know the token"))
+        );
     }
 
     #[test]
     fn peers_can_report_members_missing_from_local_log() {
         let mut known = cluster([Some(key(1)), None, None]).known_keys();
-        known.add_named(1, "h:1", key(8));
-        known.add_named(9, "h:9", key(9));
-        assert!(known.is_of_member(key(1)) && !known.is_of_member(key(8)));
+        known.add_reported_member(1, "h:1", key(8));
+        known.add_reported_member(9, "h:9", key(9));
+        assert!(known.is_member_key(key(1)) && !known.is_member_key(key(8)));
         assert_eq!(known.admit(9, &[key(9)], None, 0), Ok(()));
         assert_eq!((known.name(1), known.name(9)), (Some("n1"), None), "an address is not a name");
     }
@@ -295,7 +299,7 @@ mod tests {
         assert!(state.known_keys().may_admit());
         state.forget_member(3);
         let mut known = state.known_keys();
-        known.add_named(3, "h:3", key(3));
+        known.add_reported_member(3, "h:3", key(3));
         assert!(known.is_member(2) && !known.is_member(3), "the member was removed");
     }
 }

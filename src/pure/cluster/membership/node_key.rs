@@ -36,14 +36,14 @@ impl TryFrom<String> for NodeKey {
     type Error = Problem;
 
     fn try_from(text: String) -> Result<NodeKey, Problem> {
-        let wrong = || problem!("a node key must have 64 hexadecimal digits");
+        let invalid = || problem!("a node key must have 64 hexadecimal digits");
         if text.len() != 64 || !text.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-            return Err(wrong());
+            return Err(invalid());
         }
         let mut key = [0; 32];
         for (at, byte) in key.iter_mut().enumerate() {
             let digits = &text[2 * at..2 * at + 2];
-            *byte = u8::from_str_radix(digits, 16).map_err(|_| wrong())?;
+            *byte = u8::from_str_radix(digits, 16).map_err(|_| invalid())?;
         }
         Ok(NodeKey(key))
     }

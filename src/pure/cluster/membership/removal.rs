@@ -2,7 +2,7 @@
 //! the arbiter performs it.
 use crate::cluster::RaftId;
 use crate::cluster::state::command::Outcome;
-use crate::cluster::state::{ClusterState, Kept, Member, REMOVED_MAX};
+use crate::cluster::state::{ClusterState, Member, REMOVED_MAX, RejectedRemoval};
 
 impl ClusterState {
     /// Returns the reason why this member cannot be removed, based only on the replicated state, or
@@ -33,13 +33,13 @@ impl ClusterState {
     /// request is accepted for a synchronous standby, and the leader first removes it from the
     /// synchronous set. A member that continues to stream would otherwise stay in the set
     /// indefinitely.
-    pub fn objection_to_order(&self, id: RaftId, even_if_alive: bool) -> Option<String> {
-        let may_wait = even_if_alive && self.leader_counts_on(id);
+    pub fn objection_to_removal_request(&self, id: RaftId, even_if_alive: bool) -> Option<String> {
+        let may_wait = even_if_alive && self.is_sync_standby_of_leader(id);
         self.objection_to_removal(id).filter(|_| !may_wait)
     }
 
     /// Returns true if this member is a synchronous standby of the current leader.
-    pub fn leader_counts_on(&self, id: RaftId) -> bool {
+    pub fn is_sync_standby_of_leader(&self, id: RaftId) -> bool {
         let (leader, name) = (self.leader(), self.name_of(id));
         let Some(sync) = self.sync.as_ref().filter(|it| leader == Some(&*it.leader)) else {
             return false;
@@ -49,7 +49,7 @@ impl ClusterState {
 
     /// Records the operator's removal request. This is idempotent.
     pub(crate) fn remove_member(&mut self, id: RaftId, even_if_alive: bool) -> Outcome {
-        if let Some(rejection) = self.objection_to_order(id, even_if_alive) {
+        if let Some(rejection) = self.objection_to_removal_request(id, even_if_alive) {
             return Outcome::refused(rejection);
         }
         let name = self.name_of(id).unwrap_or_default().to_owned();
@@ -64,7 +64,7 @@ impl ClusterState {
             return Outcome::refused(format!("no removal of {id:016x} was requested"));
         }
         self.removing_alive.remove(&id);
-        self.kept = Some(Kept { id, index: self.applied, reason });
+        self.kept = Some(RejectedRemoval { id, index: self.applied, reason });
         Outcome::Done
     }
 
@@ -72,8 +72,8 @@ impl ClusterState {
     pub fn admit_member(&mut self, id: RaftId, member: Member) {
         let name = member.name.clone();
         if self.members.insert(id, member).is_none() {
-            self.note_member(format!("{name} is a member"));
-            self.note_since(id);
+            self.record_member_event(format!("{name} is a member"));
+            self.record_member_since(id);
         }
     }
 
@@ -81,7 +81,7 @@ impl ClusterState {
     pub fn forget_member(&mut self, id: RaftId) {
         if let Some(member) = self.members.remove(&id) {
             member.key.into_iter().for_each(|key| self.revoke(key));
-            self.note_member(format!("{} is no longer a member", member.name));
+            self.record_member_event(format!("{} is no longer a member", member.name));
         }
         self.removing_alive.remove(&id);
         self.removing.remove(&id);
@@ -122,14 +122,14 @@ mod tests {
     #[test]
     fn removal_rejects_holder_sync_standby_and_unknown_id() {
         let mut state = cluster();
-        let said = refused(&mut state, remove(1));
-        assert!(said.starts_with("n1 holds the leader lease"), "{said}");
-        let said = refused(&mut state, remove(9));
-        assert!(said.ends_with("is not a member of the cluster"), "{said}");
+        let message = refused(&mut state, remove(1));
+        assert!(message.starts_with("n1 holds the leader lease"), "{message}");
+        let message = refused(&mut state, remove(9));
+        assert!(message.ends_with("is not a member of the cluster"), "{message}");
         let sync_standby = vec![String::from("n2")];
         state.sync = Some(Sync { leader: "n1".into(), sync_standby, ..Sync::default() });
-        let said = refused(&mut state, remove(2));
-        assert!(said.starts_with("n2 is in the synchronous set"), "{said}");
+        let message = refused(&mut state, remove(2));
+        assert!(message.starts_with("n2 is in the synchronous set"), "{message}");
         assert_eq!(state.apply(9, remove(3)), Outcome::Done);
     }
 
@@ -176,9 +176,9 @@ mod tests {
     #[test]
     fn even_if_alive_is_cleared_when_request_completes() {
         let mut state = cluster();
-        let insists = Command::RemoveMember { id: 3, even_if_alive: true };
+        let forced = Command::RemoveMember { id: 3, even_if_alive: true };
         let keeps = Command::KeepMember { id: 3, reason: String::new() };
-        for command in [insists.clone(), keeps, insists] {
+        for command in [forced.clone(), keeps, forced] {
             assert_eq!(state.apply(9, command), Outcome::Done);
             assert_eq!(state.removing_alive.len(), state.removing.len());
         }
@@ -192,17 +192,17 @@ mod tests {
     /// Spec: CON-6, SEC-16.
     #[test]
     fn sync_standby_removal_requires_leader() {
-        let insists = Command::RemoveMember { id: 2, even_if_alive: true };
+        let forced = Command::RemoveMember { id: 2, even_if_alive: true };
         let sync_standby = vec![String::from("n2")];
         let sync = Some(Sync { leader: "n1".into(), sync_standby, ..Sync::default() });
         let mut state = ClusterState { sync, ..cluster() };
-        assert_eq!(state.clone().apply(9, insists.clone()), Outcome::Done);
+        assert_eq!(state.clone().apply(9, forced.clone()), Outcome::Done);
         assert!(
             refused(&mut state, remove(2)).contains("synchronous set"),
             "the member may return"
         );
         state.lease = None;
-        assert!(refused(&mut state, insists).contains("synchronous set"));
+        assert!(refused(&mut state, forced).contains("synchronous set"));
     }
 
     /// A member that lost its state directory has rejoined under its old name.

@@ -73,7 +73,7 @@ impl IssuedToken {
     ///
     /// # Errors
     /// Returns an error if the token is for another role.
-    pub fn suits(&self, name: &str, is_witness: bool) -> Result<(), Problem> {
+    pub fn check_role(&self, name: &str, is_witness: bool) -> Result<(), Problem> {
         let id = self.id();
         match (self.role, is_witness) {
             (TokenRole::Any, _) | (TokenRole::Witness, true) => Ok(()),

@@ -3,24 +3,24 @@ use crate::cluster::RaftId;
 use crate::cluster::state::{ClusterState, Member};
 
 /// Returns the members through which `own` streams, starting with `own` and excluding the leader.
-pub fn way_to_the_leader(cluster: &ClusterState, own: RaftId) -> Vec<&Member> {
+pub fn upstream_chain(cluster: &ClusterState, own: RaftId) -> Vec<&Member> {
     let leader = cluster.lease.as_ref().map(|lease| lease.holder);
-    let mut way = Vec::new();
+    let mut chain = Vec::new();
     let mut next = cluster.members.get(&own);
-    while let Some(member) = next.filter(|_| way.len() < cluster.members.len()) {
-        way.push(member);
-        let above = member.tags.replicatefrom();
-        let above = above.and_then(|name| cluster.member_named(&name));
-        next = above.filter(|(id, _)| Some(*id) != leader).map(|(_, member)| member);
+    while let Some(member) = next.filter(|_| chain.len() < cluster.members.len()) {
+        chain.push(member);
+        let upstream = member.tags.replicatefrom();
+        let upstream = upstream.and_then(|name| cluster.member_named(&name));
+        next = upstream.filter(|(id, _)| Some(*id) != leader).map(|(_, member)| member);
     }
-    way
+    chain
 }
 
 /// Returns true if the replica, or one of its upstream members, receives WAL only from an archive.
 /// The leader retains no deleted rows for such a replica, so a copy of a logical slot would be
 /// useless there.
-pub fn is_fed_by_archive(way: &[&Member]) -> bool {
-    way.iter().any(|member| member.tags.nostream())
+pub fn is_fed_by_archive(chain: &[&Member]) -> bool {
+    chain.iter().any(|member| member.tags.nostream())
 }
 
 #[cfg(test)]
@@ -49,11 +49,10 @@ mod tests {
                 Member { name: format!("n{id}"), tags: (&tags).into(), ..Member::default() };
             cluster.members.insert(id, member);
         }
-        let archived = |own| is_fed_by_archive(&way_to_the_leader(&cluster, own));
+        let archived = |own| is_fed_by_archive(&upstream_chain(&cluster, own));
         assert_eq!([2, 3, 4, 5].map(archived), [true, true, false, false]);
-        let names = |own| {
-            way_to_the_leader(&cluster, own).iter().map(|m| m.name.clone()).collect::<Vec<_>>()
-        };
+        let names =
+            |own| upstream_chain(&cluster, own).iter().map(|m| m.name.clone()).collect::<Vec<_>>();
         assert_eq!(names(3), ["n3", "n2"]);
         assert_eq!(names(4), ["n4"], "the leader is excluded");
         assert_eq!(names(5).len(), 6, "a cycle terminates");

@@ -48,7 +48,7 @@ pub fn step(own: Option<&Slot>, leaders: Option<&Slot>, replayed: Lsn) -> Option
 
 /// A node's record of the permanent logical slots, which persists across daemon restarts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Known {
+pub struct LogicalSlotTracker {
     slots: BTreeMap<String, State>,
     /// True if the node followed a leader at the last update. Its copies must be validated when it
     /// becomes the leader.
@@ -75,11 +75,11 @@ struct State {
     dropped: bool,
 }
 
-impl Known {
+impl LogicalSlotTracker {
     /// Updates the state from a replica's slots and its leader's slots. Slots that are neither
     /// configured nor present are forgotten. `kept` is the oldest transaction whose deleted rows
     /// the leader retains for this replica, or 0 if it retains none.
-    pub fn look(&mut self, wanted: &[&str], own: &[Slot], leaders: &[Slot], kept: u32) {
+    pub fn observe(&mut self, wanted: &[&str], own: &[Slot], leaders: &[Slot], kept: u32) {
         (self.follows, self.led_on) = (true, 0);
         for name in wanted {
             let named = |slot: &&Slot| slot.name == **name && !slot.physical;
@@ -98,10 +98,11 @@ impl Known {
 
     /// Updates the state on a replica on which no consumer will resume. If this replica ever
     /// becomes the leader, the previous leader's slots are treated as lost and are not recreated.
-    pub fn look_without_use(&mut self, wanted: &[&str], own: &[Slot], leaders: &[Slot]) {
+    pub fn observe_unusable(&mut self, wanted: &[&str], own: &[Slot], leaders: &[Slot]) {
         (self.follows, self.led_on) = (true, 0);
-        let is_there = |name: &str| leaders.iter().any(|slot| slot.name == name && !slot.physical);
-        for name in wanted.iter().filter(|name| is_there(name)) {
+        let is_present =
+            |name: &str| leaders.iter().any(|slot| slot.name == name && !slot.physical);
+        for name in wanted.iter().filter(|name| is_present(name)) {
             let ready = own.iter().any(|slot| slot.name == **name && slot.synced);
             // An existing slot that was never a copy belongs to the operator.
             let new = State { dropped: true, ..State::default() };
@@ -131,36 +132,41 @@ impl Known {
     /// so its slots remain valid. This does not apply if it has followed another leader since, or
     /// if `begun` shows that another leader started a timeline while this node was down. A consumer
     /// that read from that leader would skip the same amount of WAL here.
-    pub fn judge(&mut self, wanted: &[&str], sql: &SqlFacts, begun: &Timelines) -> Vec<String> {
+    pub fn validate_on_leader(
+        &mut self,
+        wanted: &[&str],
+        sql: &SqlFacts,
+        begun: &Timelines,
+    ) -> Vec<String> {
         let has_left = sql.left.is_some_and(|left| left.timeline == self.led_on);
         if self.follows && has_left && !begun.began_between(self.led_on, sql.timeline) {
             self.slots.values_mut().filter(|s| !s.lost).for_each(|state| state.ready = true);
         }
-        let useless = self.lead(wanted, &sql.slots);
+        let to_drop = self.lead(wanted, &sql.slots);
         self.led_on = if self.slots.is_empty() { 0 } else { sql.timeline };
-        useless
+        to_drop
     }
 
     /// Validates a leader's slots without considering timelines. After a promotion, copies from
     /// which no consumer can resume are returned for dropping. These copies and the missing slots
     /// are treated as lost from then on.
     fn lead(&mut self, wanted: &[&str], own: &[Slot]) -> Vec<String> {
-        let is_there = |name: &str| own.iter().any(|slot| slot.name == name && !slot.physical);
-        let judges = std::mem::replace(&mut self.follows, false);
+        let is_present = |name: &str| own.iter().any(|slot| slot.name == name && !slot.physical);
+        let was_following = std::mem::replace(&mut self.follows, false);
         for (name, state) in &mut self.slots {
-            if judges && !state.lost && !(state.ready && is_there(name)) {
+            if was_following && !state.lost && !(state.ready && is_present(name)) {
                 *state = State { lost: true, ..State::default() };
             }
-            state.dropped |= state.lost && !is_there(name);
+            state.dropped |= state.lost && !is_present(name);
         }
-        for name in wanted.iter().filter(|name| is_there(name)) {
+        for name in wanted.iter().filter(|name| is_present(name)) {
             let state = self.slots.entry((*name).to_owned()).or_default();
             if !state.lost || state.dropped {
                 *state = State { ready: true, ..State::default() };
             }
         }
         self.forget(wanted, own);
-        let is_due = |(name, state): &(&String, &State)| state.lost && is_there(name);
+        let is_due = |(name, state): &(&String, &State)| state.lost && is_present(name);
         self.slots.iter().filter(is_due).map(|(name, _)| name.clone()).collect()
     }
 
@@ -174,14 +180,14 @@ impl Known {
 
     /// Records that a copy that was not ready was dropped before a promotion. Its consumer can
     /// connect as soon as the promotion completes, and may create a new slot before the next poll.
-    pub fn lose(&mut self, name: &str) {
+    pub fn mark_lost(&mut self, name: &str) {
         let lost = State { lost: true, dropped: true, ..State::default() };
         self.slots.insert(name.to_owned(), lost);
     }
 
     /// Records that a slot was dropped here. A slot of this name that appears later was created by
     /// the operator or by its consumer.
-    pub fn note_dropped(&mut self, name: &str) {
+    pub fn record_dropped(&mut self, name: &str) {
         if let Some(state) = self.slots.get_mut(name) {
             state.dropped = true;
         }
@@ -216,7 +222,7 @@ impl Known {
 
     /// Returns true if the slot is or recently was configured in `slots` and has not been dropped
     /// here. A slot that appears after the drop was created by the operator or by its consumer.
-    pub fn knows(&self, name: &str) -> bool {
+    pub fn is_managed(&self, name: &str) -> bool {
         self.slots.get(name).is_some_and(|state| !state.dropped)
     }
 }

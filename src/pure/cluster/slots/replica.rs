@@ -3,8 +3,8 @@
 //!
 //! Invariant: a copy that nothing advances is dropped. Otherwise it would retain WAL on the replica
 //! and deleted rows on the leader indefinitely.
-use super::cascade::{is_fed_by_archive, way_to_the_leader};
-use super::logical::{Known, Step, step};
+use super::cascade::{is_fed_by_archive, upstream_chain};
+use super::logical::{LogicalSlotTracker, Step, step};
 use super::synchronization::{blocks_worker, streams_from_leader};
 use crate::cluster::RaftId;
 use crate::cluster::facts::Facts;
@@ -17,11 +17,11 @@ use crate::postgres::slot::slot_name;
 #[derive(Clone, Debug)]
 pub struct Replica<'a> {
     /// The members through which the replica streams, starting with the replica itself.
-    way: Vec<&'a Member>,
+    chain: Vec<&'a Member>,
     sql: &'a SqlFacts,
     leaders: &'a [Slot],
     /// True if no consumer will ever resume on this replica.
-    is_of_no_use: bool,
+    never_serves_consumers: bool,
     /// True if the replica's tags let it stream directly from the leader.
     is_direct: bool,
 }
@@ -30,26 +30,28 @@ impl<'a> Replica<'a> {
     /// Returns this node's view of the leader's slots, or `None` until the leader is known to be a
     /// primary. The closure returns a member's latest facts. `never_leads` is true if this node's
     /// tags forbid promotion.
-    pub fn beside_leader(
+    pub fn of_leader(
         (own, never_leads): (RaftId, bool),
         cluster: &'a ClusterState,
         sql: &'a SqlFacts,
-        heard: impl Fn(&RaftId) -> Option<&'a Facts>,
+        facts_of: impl Fn(&RaftId) -> Option<&'a Facts>,
     ) -> Option<Replica<'a>> {
         let leader = cluster.lease.as_ref().map(|lease| lease.holder).filter(|id| *id != own)?;
-        let theirs = heard(&leader)?.sql.as_ref().filter(|sql| !sql.in_recovery)?;
-        let way = way_to_the_leader(cluster, own);
-        let is_of_no_use = never_leads || is_fed_by_archive(&way);
+        let theirs = facts_of(&leader)?.sql.as_ref().filter(|sql| !sql.in_recovery)?;
+        let chain = upstream_chain(cluster, own);
+        let never_serves_consumers = never_leads || is_fed_by_archive(&chain);
         let is_direct = streams_from_leader(cluster, own);
-        Some(Replica { way, sql, leaders: &theirs.slots, is_of_no_use, is_direct })
+        Some(Replica { chain, sql, leaders: &theirs.slots, never_serves_consumers, is_direct })
     }
 
     /// Records in `known` which copies exist and how far they have advanced.
-    pub fn look(&self, wanted: &[(String, Decoding)], known: &mut Known) {
+    pub fn observe(&self, wanted: &[(String, Decoding)], known: &mut LogicalSlotTracker) {
         let names: Vec<&str> = wanted.iter().map(|(name, _)| name.as_str()).collect();
-        match self.is_of_no_use {
-            true => known.look_without_use(&names, &self.sql.slots, self.leaders),
-            false => known.look(&names, &self.sql.slots, self.leaders, self.rows_kept()),
+        match self.never_serves_consumers {
+            true => known.observe_unusable(&names, &self.sql.slots, self.leaders),
+            false => {
+                known.observe(&names, &self.sql.slots, self.leaders, self.retained_catalog_xmin())
+            }
         }
     }
 
@@ -59,13 +61,13 @@ impl<'a> Replica<'a> {
     pub fn steps<'w>(
         &self,
         wanted: &'w [(String, Decoding)],
-        known: &Known,
+        known: &LogicalSlotTracker,
     ) -> Vec<(&'w str, &'w Decoding, Step)> {
         let next = |name: &str| {
             let own = named(&self.sql.slots, name);
-            if self.is_of_no_use {
+            if self.never_serves_consumers {
                 let idle = own.filter(|own| !own.physical && !own.active && !own.synced);
-                return idle.filter(|_| known.knows(name)).map(|_| Step::Drop);
+                return idle.filter(|_| known.is_managed(name)).map(|_| Step::Drop);
             }
             let leaders = named(self.leaders, name);
             if !self.is_direct && own.is_some_and(|own| own.synced) {
@@ -96,15 +98,15 @@ impl<'a> Replica<'a> {
 
     /// Returns true for an idle logical slot that PostgreSQL will replace as soon as it is dropped.
     fn is_superseded(&self, own: &Slot) -> bool {
-        let physical = self.way.first().and_then(|it| named(self.leaders, &slot_name(&it.name)));
+        let physical = self.chain.first().and_then(|it| named(self.leaders, &slot_name(&it.name)));
         let can_synchronize = self.is_direct && physical.is_some_and(|slot| slot.active);
         can_synchronize && !own.physical && !own.active && blocks_worker(own, self.leaders)
     }
 
     /// Returns the oldest transaction whose deleted catalog rows the leader retains for this
     /// replica, directly or through its upstream member, or 0 if the leader retains none.
-    fn rows_kept(&self) -> u32 {
-        let names = self.way.iter().map(|member| slot_name(&member.name));
+    fn retained_catalog_xmin(&self) -> u32 {
+        let names = self.chain.iter().map(|member| slot_name(&member.name));
         let mut slots = names.filter_map(|name| named(self.leaders, &name));
         slots.find(|slot| slot.active).map_or(0, |slot| slot.catalog_xmin)
     }
@@ -133,7 +135,11 @@ mod tests {
     }
 
     /// Runs the closure on the replica n2, whose leader n1 has a slot at LSN 50.
-    fn seen<T>(tags: serde_json::Value, sql: &SqlFacts, look: impl FnOnce(&Replica<'_>) -> T) -> T {
+    fn with_replica<T>(
+        tags: serde_json::Value,
+        sql: &SqlFacts,
+        observe: impl FnOnce(&Replica<'_>) -> T,
+    ) -> T {
         let never_leads = tags["nofailover"] == true;
         let lease = Some(Lease::new(1, 1, 30_000, Purpose::Lead));
         let mut cluster = ClusterState { lease, ..ClusterState::default() };
@@ -142,9 +148,9 @@ mod tests {
         let ours = Slot { physical: true, active: true, ..slot("n2", 0) };
         let theirs = SqlFacts { slots: vec![slot("cdc", 50), ours], ..SqlFacts::default() };
         let leader = Facts { sql: Some(theirs), ..Facts::default() };
-        let heard = |id: &RaftId| (*id == 1).then_some(&leader);
-        let replica = Replica::beside_leader((2, never_leads), &cluster, sql, heard);
-        look(&replica.expect("the leader has reported facts"))
+        let facts_of = |id: &RaftId| (*id == 1).then_some(&leader);
+        let replica = Replica::of_leader((2, never_leads), &cluster, sql, facts_of);
+        observe(&replica.expect("the leader has reported facts"))
     }
 
     fn standby(server_version: u32, slots: Vec<Slot>) -> SqlFacts {
@@ -157,8 +163,8 @@ mod tests {
     fn copies_are_created_and_advanced_unless_postgresql_syncs() {
         let next = |version: u32, slots: Vec<Slot>| {
             let all = wanted();
-            seen(json!({}), &standby(version, slots), |replica| {
-                let steps = replica.steps(&all, &Known::default());
+            with_replica(json!({}), &standby(version, slots), |replica| {
+                let steps = replica.steps(&all, &LogicalSlotTracker::default());
                 steps.first().map(|(_, _, step)| *step)
             })
         };
@@ -173,13 +179,13 @@ mod tests {
     fn with_failover_slots<T>(
         (is_direct, streams): (bool, bool),
         own: Vec<Slot>,
-        look: impl FnOnce(&Replica<'_>) -> T,
+        observe: impl FnOnce(&Replica<'_>) -> T,
     ) -> T {
         let failover = |name: &str| Slot { failover: true, ..slot(name, 50) };
         let physical = Slot { physical: true, active: streams, ..slot("n2", 0) };
         let leaders = [failover("cdc"), failover("sub"), physical];
-        seen(json!({}), &standby(170_000, own), |replica| {
-            look(&Replica { leaders: &leaders, is_direct, ..replica.clone() })
+        with_replica(json!({}), &standby(170_000, own), |replica| {
+            observe(&Replica { leaders: &leaders, is_direct, ..replica.clone() })
         })
     }
 
@@ -187,7 +193,10 @@ mod tests {
     fn permanent_copy_is_dropped_only_if_postgresql_replaces_it() {
         let next = |upstream: (bool, bool), own: Vec<Slot>| {
             with_failover_slots(upstream, own, |replica| {
-                replica.steps(&wanted(), &Known::default()).first().map(|(_, _, step)| *step)
+                replica
+                    .steps(&wanted(), &LogicalSlotTracker::default())
+                    .first()
+                    .map(|(_, _, step)| *step)
             })
         };
         let (direct, disconnected, cascading) = ((true, true), (true, false), (false, false));
@@ -226,16 +235,16 @@ mod tests {
     /// Spec: SL-11.
     #[test]
     fn copy_that_no_consumer_will_use_is_dropped() {
-        let (all, mut known) = (wanted(), Known::default());
+        let (all, mut known) = (wanted(), LogicalSlotTracker::default());
         let copied = standby(150_000, vec![slot("cdc", 50)]);
-        let drops = |tags: serde_json::Value, known: &Known, own: Slot| {
-            seen(tags, &standby(150_000, vec![own]), |replica| {
+        let drops = |tags: serde_json::Value, known: &LogicalSlotTracker, own: Slot| {
+            with_replica(tags, &standby(150_000, vec![own]), |replica| {
                 replica.steps(&all, known).iter().any(|(_, _, step)| *step == Step::Drop)
             })
         };
         let never_leads = || json!({"nofailover": true});
         assert!(!drops(never_leads(), &known, slot("cdc", 50)), "the operator created the slot");
-        seen(json!({}), &copied, |replica| replica.look(&all, &mut known));
+        with_replica(json!({}), &copied, |replica| replica.observe(&all, &mut known));
         assert!(!drops(json!({}), &known, slot("cdc", 50)));
         assert!(drops(never_leads(), &known, slot("cdc", 50)));
         assert!(drops(json!({"nostream": true}), &known, slot("cdc", 50)));
@@ -246,7 +255,7 @@ mod tests {
         );
         known.drop_copy("cdc");
         assert!(drops(never_leads(), &known, slot("cdc", 50)), "the copy still exists");
-        known.note_dropped("cdc");
+        known.record_dropped("cdc");
         assert!(
             !drops(never_leads(), &known, slot("cdc", 50)),
             "the operator has since created a new slot"
@@ -258,17 +267,19 @@ mod tests {
     /// Spec: SL-25.
     #[test]
     fn leader_without_copies_does_not_recreate_slots() {
-        let (all, mut known) = (wanted(), Known::default());
+        let (all, mut known) = (wanted(), LogicalSlotTracker::default());
         let mut sql = standby(150_000, vec![slot("cdc", 50)]);
-        seen(json!({"nostream": true}), &sql, |replica| {
-            replica.look(&all, &mut known);
+        with_replica(json!({"nostream": true}), &sql, |replica| {
+            replica.observe(&all, &mut known);
             assert!(replica.steps(&all, &known).is_empty(), "the operator created the slot");
         });
         (sql.in_recovery, sql.slots) = (false, vec![]);
-        known.judge(&["cdc"], &sql, &Timelines::default());
+        known.validate_on_leader(&["cdc"], &sql, &Timelines::default());
         assert!(known.is_lost("cdc") && !known.is_missing("cdc", &sql.slots));
         let synced = standby(170_000, vec![Slot { synced: true, ..slot("cdc", 50) }]);
-        seen(json!({"nofailover": true}), &synced, |replica| replica.look(&all, &mut known));
+        with_replica(json!({"nofailover": true}), &synced, |replica| {
+            replica.observe(&all, &mut known)
+        });
         assert!(
             known.is_ready("cdc"),
             "PostgreSQL has synchronized the slot, and the tag may be removed"
@@ -280,11 +291,11 @@ mod tests {
     fn deleted_rows_are_retained_only_while_replica_streams() {
         let sql = standby(150_000, vec![slot("cdc", 50)]);
         let is_ready = |is_streaming: bool| {
-            seen(json!({}), &sql, |replica| {
+            with_replica(json!({}), &sql, |replica| {
                 let active = |slot: &Slot| Slot { active: is_streaming, ..slot.clone() };
                 let leaders: Vec<Slot> = replica.leaders.iter().map(active).collect();
-                let mut known = Known::default();
-                Replica { leaders: &leaders, ..replica.clone() }.look(&wanted(), &mut known);
+                let mut known = LogicalSlotTracker::default();
+                Replica { leaders: &leaders, ..replica.clone() }.observe(&wanted(), &mut known);
                 known.is_ready("cdc")
             })
         };

@@ -6,7 +6,7 @@ use crate::cluster::{Millis, RaftId};
 
 /// Interval between the slot restarts of two replicas, in ms. It is long enough for each replica to
 /// learn of the other's restart.
-const TURN_MS: Millis = 1_500;
+const STAGGER_MS: Millis = 1_500;
 /// Minimum interval between two restarts of a replica for the same slot, in ms.
 const RESTART_AGAIN_MS: Millis = 60_000;
 
@@ -26,26 +26,26 @@ impl Restarts {
     /// are not allowed. Must be called in every round, even if no slot is waiting.
     pub fn is_due(
         &mut self,
-        waits: &[&str],
+        waiting_slots: &[&str],
         own: RaftId,
         others: &[&Facts],
-        rests: bool,
+        restarts_disabled: bool,
         now: Millis,
     ) -> bool {
-        self.waits_since = (!waits.is_empty()).then(|| self.waits_since.unwrap_or(now));
+        self.waits_since = (!waiting_slots.is_empty()).then(|| self.waits_since.unwrap_or(now));
         self.restarted_for.retain(|_, at| now < *at + RESTART_AGAIN_MS);
         let Some(since) = self.waits_since else { return false };
-        let again = waits.iter().all(|name| self.restarted_for.contains_key(*name));
+        let again = waiting_slots.iter().all(|name| self.restarted_for.contains_key(*name));
         let restarts = |facts: &&Facts| matches!(facts.phase, Phase::Restarting | Phase::Promoting);
-        let waits_too = |facts: &&&Facts| !facts.nofailover() && lacks(facts, waits);
+        let waits_too = |facts: &&&Facts| !facts.nofailover() && lacks(facts, waiting_slots);
         let before_us = others.iter().filter(|facts| facts.raft_id < own).filter(waits_too);
-        let early = now < since + TURN_MS * before_us.count() as Millis;
-        !early && !again && !rests && !others.iter().any(restarts)
+        let early = now < since + STAGGER_MS * before_us.count() as Millis;
+        !early && !again && !restarts_disabled && !others.iter().any(restarts)
     }
 
     /// Records that this replica is restarting for these slots.
-    pub fn note(&mut self, waits: &[&str], now: Millis) {
-        self.restarted_for.extend(waits.iter().map(|name| ((*name).to_owned(), now)));
+    pub fn record_restart(&mut self, waiting_slots: &[&str], now: Millis) {
+        self.restarted_for.extend(waiting_slots.iter().map(|name| ((*name).to_owned(), now)));
     }
 }
 
@@ -78,8 +78,8 @@ mod tests {
             (first, restarts.is_due(&["cdc"], 2, &[other], false, 1_000 + after))
         };
         let (first, second) = (replica(1, &json!({})), replica(3, &json!({})));
-        assert_eq!(due(&first, TURN_MS - 1), (false, false));
-        assert_eq!(due(&first, TURN_MS), (false, true));
+        assert_eq!(due(&first, STAGGER_MS - 1), (false, false));
+        assert_eq!(due(&first, STAGGER_MS), (false, true));
         assert_eq!(due(&second, 0), (true, true));
         assert_eq!(due(&replica(1, &json!({"nofailover": true})), 0), (true, true));
     }
@@ -97,10 +97,10 @@ mod tests {
     #[test]
     fn replica_restarts_at_most_once_a_minute_per_slot() {
         let mut restarts = Restarts::default();
-        let mut is_due = |waits: &[&str], paused: bool, now: Millis| {
-            let due = restarts.is_due(waits, 1, &[], paused, now);
+        let mut is_due = |waiting_slots: &[&str], paused: bool, now: Millis| {
+            let due = restarts.is_due(waiting_slots, 1, &[], paused, now);
             if due {
-                restarts.note(waits, now);
+                restarts.record_restart(waiting_slots, now);
             }
             due
         };

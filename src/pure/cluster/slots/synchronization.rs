@@ -4,7 +4,7 @@
 //! that streams directly from the primary through a physical slot. It updates only local slots that
 //! are marked `synced`, and exits at the first unmarked slot whose name it wants to use.
 //! Source: PostgreSQL manual, "Replication Slot Synchronization".
-use super::cascade::{is_fed_by_archive, way_to_the_leader};
+use super::cascade::{is_fed_by_archive, upstream_chain};
 use super::logical::wanted;
 use crate::cluster::RaftId;
 use crate::cluster::facts::Facts;
@@ -14,8 +14,8 @@ use crate::config::Dynamic;
 
 /// Returns true if the member's tags let it stream directly from the leader.
 pub(crate) fn streams_from_leader(cluster: &ClusterState, member: RaftId) -> bool {
-    let way = way_to_the_leader(cluster, member);
-    way.len() == 1 && !is_fed_by_archive(&way)
+    let chain = upstream_chain(cluster, member);
+    chain.len() == 1 && !is_fed_by_archive(&chain)
 }
 
 /// Returns true if a standby's slot `own` stops the worker, given the slots of the leader.
@@ -39,7 +39,7 @@ impl Synchronization {
         own: RaftId,
         cluster: &ClusterState,
         dynamic: &Dynamic,
-        heard: impl Fn(&RaftId) -> Option<&'a Facts>,
+        facts_of: impl Fn(&RaftId) -> Option<&'a Facts>,
     ) -> Synchronization {
         if dynamic.standby_cluster.is_some() {
             return Synchronization::default();
@@ -48,7 +48,7 @@ impl Synchronization {
         // Between two leaders, any other member may become the source.
         let leader = cluster.lease.as_ref().map(|lease| lease.holder).filter(|id| *id != own);
         let is_source = |id: RaftId| is_direct && id != own && leader.is_none_or(|it| it == id);
-        let sources = cluster.members.keys().filter(|id| is_source(**id)).filter_map(heard);
+        let sources = cluster.members.keys().filter(|id| is_source(**id)).filter_map(facts_of);
         let slots = sources.filter_map(|facts| facts.sql.as_ref()).flat_map(|sql| &sql.slots);
         let copied = slots.filter(|slot| slot.failover && !slot.lost);
         Synchronization {

@@ -30,9 +30,9 @@ pub fn awaited_slots<'a>(
         return None;
     }
     let slot = |(id, member): (&RaftId, &Member)| {
-        let counts = cluster.sync.is_none() || commits_wait_for(&member.name, cluster, &fresh);
-        let may_follow = *id != own && counts && may_lead(member, fresh(id)).is_ok();
-        (may_follow && streams(&member.name, sql)).then(|| slot_name(&member.name))
+        let qualifies = cluster.sync.is_none() || commits_wait_for(&member.name, cluster, &fresh);
+        let is_eligible = *id != own && qualifies && may_lead(member, fresh(id)).is_ok();
+        (is_eligible && streams(&member.name, sql)).then(|| slot_name(&member.name))
     };
     let mut names: Vec<String> = cluster.members.iter().filter_map(slot).collect();
     names.sort();
@@ -65,7 +65,7 @@ mod tests {
         facts: BTreeMap<RaftId, Facts>,
     }
 
-    fn sound() -> Case {
+    fn healthy() -> Case {
         let mut case = Case {
             cluster: ClusterState::default(),
             sql: SqlFacts::default(),
@@ -89,9 +89,9 @@ mod tests {
         case
     }
 
-    fn awaited(bend: impl FnOnce(&mut Case)) -> Option<String> {
-        let mut case = sound();
-        bend(&mut case);
+    fn awaited(modify: impl FnOnce(&mut Case)) -> Option<String> {
+        let mut case = healthy();
+        modify(&mut case);
         awaited_slots(1, &case.cluster, &case.sql, |id| case.facts.get(id))
     }
 

@@ -63,21 +63,21 @@ impl FromStr for Token {
     type Err = Problem;
 
     fn from_str(text: &str) -> Result<Token, Problem> {
-        let wrong = || {
+        let invalid = || {
             problem!(
                 "`{text}` is not a handover token; specify the token that demote-cluster printed, \
                  such as 7575292331414216201:3:0/3000148"
             )
         };
         let mut parts = text.trim().splitn(3, ':');
-        let mut part = || parts.next().ok_or_else(wrong);
+        let mut part = || parts.next().ok_or_else(invalid);
         let system_identifier = part()?.to_owned();
         let digits = system_identifier.bytes().all(|b| b.is_ascii_digit());
         if system_identifier.is_empty() || !digits {
-            return Err(wrong());
+            return Err(invalid());
         }
-        let timeline = part()?.parse().map_err(|_| wrong())?;
-        let lsn = part()?.parse().map_err(|_| wrong())?;
+        let timeline = part()?.parse().map_err(|_| invalid())?;
+        let lsn = part()?.parse().map_err(|_| invalid())?;
         Ok(Token { system_identifier, timeline, lsn })
     }
 }
@@ -93,8 +93,8 @@ mod tests {
         let token: Token = text.parse().expect("a token");
         assert_eq!((token.timeline, token.lsn), (3, Lsn(0x300_0148)));
         assert_eq!(token.to_string(), text);
-        for wrong in ["", "7:3", "x:3:0/1", "7:x:0/1", "7:3:1", ":3:0/1"] {
-            assert!(wrong.parse::<Token>().is_err(), "{wrong}");
+        for invalid in ["", "7:3", "x:3:0/1", "7:x:0/1", "7:3:1", ":3:0/1"] {
+            assert!(invalid.parse::<Token>().is_err(), "{invalid}");
         }
     }
 

@@ -27,13 +27,13 @@ pub enum RemoteRelation {
 
 /// Number of consecutive polls that must find the slot in use. A single poll may still see the
 /// connection of the previous standby leader.
-pub const SLOT_LOOKS: u8 = 2;
+pub const SLOT_BUSY_POLLS: u8 = 2;
 
 impl RemoteFacts {
     /// Returns true if another server is using the slot, such as a former leader whose daemon has
     /// died or a server of another cluster.
     pub fn slot_is_taken(&self) -> bool {
-        self.slot_busy_looks >= SLOT_LOOKS
+        self.slot_busy_looks >= SLOT_BUSY_POLLS
     }
 
     /// Returns the facts of a primary at `r:5432`, for tests.
@@ -50,7 +50,7 @@ impl RemoteFacts {
     }
 
     /// Returns the relation of the polled remote to a cluster with this system identifier.
-    pub fn standing(&self, identity: Option<&str>) -> RemoteRelation {
+    pub fn relation(&self, identity: Option<&str>) -> RemoteRelation {
         match (&self.answered_by, identity) {
             (None, _) => RemoteRelation::Silent,
             (Some(_), Some(own)) if own != self.system_identifier => RemoteRelation::Foreign,
@@ -61,7 +61,7 @@ impl RemoteFacts {
 
 /// Returns the relation of the remote in `section` to a cluster with this system identifier,
 /// according to the last poll.
-pub fn standing(
+pub fn relation(
     section: &StandbyCluster,
     facts: Option<&RemoteFacts>,
     identity: Option<&str>,
@@ -69,7 +69,7 @@ pub fn standing(
     match facts.filter(|facts| facts.address == section.address()) {
         _ if section.host.is_none() => RemoteRelation::Same,
         None => RemoteRelation::Unknown,
-        Some(facts) => facts.standing(identity),
+        Some(facts) => facts.relation(identity),
     }
 }
 
@@ -105,7 +105,7 @@ pub fn remote_lacks_timeline(
 ) -> bool {
     let polled = facts.filter(|facts| facts.address == section.address());
     polled.is_some_and(|facts| {
-        let is_same = facts.standing(identity) == RemoteRelation::Same;
+        let is_same = facts.relation(identity) == RemoteRelation::Same;
         is_same && facts.accepts_writes == Some(true) && facts.timeline < timeline
     })
 }
@@ -127,7 +127,7 @@ mod tests {
     #[test]
     fn remote_is_foreign_only_if_system_identifier_differs() {
         let section = StandbyCluster { host: Some("a".into()), ..StandbyCluster::default() };
-        let at = |facts: Option<&RemoteFacts>| standing(&section, facts, Some("771"));
+        let at = |facts: Option<&RemoteFacts>| relation(&section, facts, Some("771"));
         assert_eq!(at(None), RemoteRelation::Unknown);
         assert_eq!(at(Some(&facts(false, ""))), RemoteRelation::Silent);
         assert_eq!(at(Some(&facts(true, "771"))), RemoteRelation::Same);
@@ -135,7 +135,7 @@ mod tests {
         let old = RemoteFacts { address: "b:5432".into(), ..facts(true, "772") };
         assert_eq!(at(Some(&old)), RemoteRelation::Unknown, "the poll was of another remote");
         let archive = StandbyCluster { restore_command: Some("x".into()), ..Default::default() };
-        assert_eq!(standing(&archive, None, Some("771")), RemoteRelation::Same);
+        assert_eq!(relation(&archive, None, Some("771")), RemoteRelation::Same);
     }
 
     /// Otherwise a replica would wait indefinitely for a leader that was rewound, or would be

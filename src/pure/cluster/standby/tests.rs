@@ -33,7 +33,7 @@ fn own(replayed: u64) -> SqlFacts {
     }
 }
 
-fn seen(cluster: &ClusterState, accepts_writes: Option<bool>) -> RemoteFacts {
+fn polled(cluster: &ClusterState, accepts_writes: Option<bool>) -> RemoteFacts {
     RemoteFacts {
         address: "a:5433".into(),
         config_version: cluster.config_version,
@@ -44,7 +44,7 @@ fn seen(cluster: &ClusterState, accepts_writes: Option<bool>) -> RemoteFacts {
     }
 }
 
-fn may(cluster: &ClusterState, remote: Option<&RemoteFacts>) -> Result<(), Problem> {
+fn check_promotion(cluster: &ClusterState, remote: Option<&RemoteFacts>) -> Result<(), Problem> {
     let section = cluster.dynamic().standby_cluster.expect("the cluster still follows a remote");
     cluster.may_be_promoted(&section, Some(&own(100)), remote)
 }
@@ -70,14 +70,22 @@ fn removing_section_does_not_promote_while_remote_writes() {
     let dynamic = cluster.dynamic();
     assert!(dynamic.leaves_standby, "the cluster follows its previous remote");
     assert_eq!(dynamic.standby_cluster.and_then(|s| s.port), Some(5433));
-    let why =
-        may(&cluster, Some(&seen(&cluster, Some(true)))).expect_err("the remote accepts writes");
+    let why = check_promotion(&cluster, Some(&polled(&cluster, Some(true))))
+        .expect_err("the remote accepts writes");
     assert!(why.says("a:5433 still accepts writes") && why.says("--even-if"), "{why}");
-    assert!(may(&cluster, None).is_err(), "the remote has not been polled");
-    let old = RemoteFacts { config_version: 10, ..seen(&cluster, Some(false)) };
-    assert!(may(&cluster, Some(&old)).is_err(), "the poll predates the edit");
-    assert_eq!(may(&cluster, Some(&seen(&cluster, Some(false)))), Ok(()), "read-only");
-    assert_eq!(may(&cluster, Some(&seen(&cluster, None))), Ok(()), "the remote is down");
+    assert!(check_promotion(&cluster, None).is_err(), "the remote has not been polled");
+    let old = RemoteFacts { config_version: 10, ..polled(&cluster, Some(false)) };
+    assert!(check_promotion(&cluster, Some(&old)).is_err(), "the poll predates the edit");
+    assert_eq!(
+        check_promotion(&cluster, Some(&polled(&cluster, Some(false)))),
+        Ok(()),
+        "read-only"
+    );
+    assert_eq!(
+        check_promotion(&cluster, Some(&polled(&cluster, None))),
+        Ok(()),
+        "the remote is down"
+    );
 }
 
 /// Spec: SC-30.
@@ -86,12 +94,12 @@ fn operator_can_force_promotion_and_require_token() {
     let mut cluster = cluster();
     let order = Order { token: None, even_if_remote_writes: true };
     assert_eq!(cluster.apply(12, Command::PromoteCluster { order }), Outcome::Done);
-    assert_eq!(may(&cluster, None), Ok(()));
+    assert_eq!(check_promotion(&cluster, None), Ok(()));
     let token = Some("771:1:0/64".parse().expect("a token"));
     let order = Order { token, even_if_remote_writes: true };
     assert_eq!(cluster.apply(13, Command::PromoteCluster { order }), Outcome::Done);
     assert!(
-        may(&cluster, None)
+        check_promotion(&cluster, None)
             .expect_err("the checkpoint record starts at 0x64")
             .says("has not passed")
     );
@@ -104,9 +112,13 @@ fn promotion_waits_for_end_of_pause() {
     let order = Order { token: None, even_if_remote_writes: true };
     assert_eq!(cluster.apply(12, Command::PromoteCluster { order }), Outcome::Done);
     cluster.pause = Some(Pause::default());
-    assert!(may(&cluster, None).expect_err("the promotion waits").says("the cluster is paused"));
+    assert!(
+        check_promotion(&cluster, None)
+            .expect_err("the promotion waits")
+            .says("the cluster is paused")
+    );
     cluster.pause = None;
-    assert_eq!(may(&cluster, None), Ok(()));
+    assert_eq!(check_promotion(&cluster, None), Ok(()));
 }
 
 /// Spec: SC-30, EX-95.
@@ -132,8 +144,11 @@ fn leaving_standby_mode_is_recorded_before_promotion() {
     assert_eq!((cluster.standby.clone(), cluster.config_version), (None, 13));
     assert_eq!(cluster.timeline, 7, "the timeline is reserved, so the next leader uses another");
     assert_eq!(cluster.dynamic().standby_cluster, None);
-    assert!(cluster.needs_left_archive(6, false), "the leader is not promoted yet");
-    assert!(!cluster.needs_left_archive(6, true) && !cluster.needs_left_archive(7, false));
+    assert!(cluster.needs_former_remote_archive(6, false), "the leader is not promoted yet");
+    assert!(
+        !cluster.needs_former_remote_archive(6, true)
+            && !cluster.needs_former_remote_archive(7, false)
+    );
     let order = Order::default();
     let again = cluster.apply(14, Command::PromoteCluster { order });
     assert!(matches!(again, Outcome::Refused(_)), "the cluster is no longer a standby cluster");
@@ -149,7 +164,10 @@ fn restoring_section_cancels_promotion_request() {
     cluster.apply(12, Command::PatchConfig { patch });
     assert!(!cluster.dynamic().leaves_standby);
     edit(&mut cluster);
-    assert!(may(&cluster, Some(&seen(&cluster, Some(true)))).is_err(), "the request was canceled");
+    assert!(
+        check_promotion(&cluster, Some(&polled(&cluster, Some(true)))).is_err(),
+        "the request was canceled"
+    );
     let follows = |cluster: &ClusterState| {
         let standby = cluster.standby.as_ref().expect("the cluster follows a remote");
         (standby.section["host"].clone(), standby.order.is_some())
@@ -253,7 +271,8 @@ fn demoted_cluster_is_promoted_only_with_all_its_wal() {
         edit(&mut cluster);
         cluster
     };
-    let asked = |cluster: &ClusterState| may(cluster, Some(&seen(cluster, Some(false))));
+    let asked =
+        |cluster: &ClusterState| check_promotion(cluster, Some(&polled(cluster, Some(false))));
     assert_eq!(asked(&demoted(1, 100)), Ok(()));
     let why = asked(&demoted(1, 101)).expect_err("the leader lacks one byte");
     assert!(why.says("demoted on timeline 1 at 0/65") && why.says("0/64"), "{why}");

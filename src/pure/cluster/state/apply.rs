@@ -11,7 +11,7 @@ use super::{
 use crate::cluster::RaftId;
 use crate::cluster::failover::timelines::Timelines;
 use crate::config::HISTORY_MAX;
-use crate::postgres::slot::share_a_name;
+use crate::postgres::slot::names_collide;
 use crate::postgres::wal::timeline_history::Switch;
 
 mod lease;
@@ -39,7 +39,9 @@ impl ClusterState {
                 let lease = Lease::new(holder, epoch, ttl_ms, purpose);
                 self.grant(index, lease, decision, (copy, timeline))
             }
-            Command::LeaseOver { epoch, judged_at, .. } if self.is_void(epoch, judged_at) => {
+            Command::LeaseOver { epoch, judged_at, .. }
+                if self.is_expiry_obsolete(epoch, judged_at) =>
+            {
                 Outcome::refused(
                     "the cluster is paused, or has been paused since the lease was found to be \
                      expired",
@@ -60,7 +62,7 @@ impl ClusterState {
                 self.initialise_failed(epoch, node, reason, at)
             }
             Command::NobodyEligible { decision } => {
-                self.remember(decision);
+                self.record_decision(decision);
                 Outcome::Done
             }
             Command::SetConfig { value, expected } => self.set_config(index, value, expected),
@@ -75,10 +77,10 @@ impl ClusterState {
                 self.set_failsafe(index, epoch, named, expected)
             }
             Command::AddHistory { row, timeline, way } => self.add_history(row, timeline, &way),
-            Command::NotePhases { change } => self.note_phases(change),
-            Command::NoteLoss { loss } => self.note_loss(loss),
-            Command::NoteEvent { event } => self.note_event(event),
-            Command::NoteDeadVoter { id, silent_s } => self.note_dead_voter(id, silent_s),
+            Command::NotePhases { change } => self.record_phases(change),
+            Command::NoteLoss { loss } => self.record_loss(loss),
+            Command::NoteEvent { event } => self.record_event(event),
+            Command::NoteDeadVoter { id, silent_s } => self.record_dead_voter(id, silent_s),
             Command::DateEvents { at } => self.date_events(&at),
             Command::PromoteCluster { order } => self.promote_cluster(index, order),
             Command::LeaveStandby { epoch, timeline, config_version } => {
@@ -91,19 +93,20 @@ impl ClusterState {
     /// Applies a command that member `origin` proposed. Facts that only the lease holder knows are
     /// accepted only from the holder, and a member's description only from that member (SEC-9).
     pub fn apply_of(&mut self, origin: RaftId, index: u64, command: Command) -> Outcome {
-        if self.is_its_own(origin, &command) {
+        if self.may_propose(origin, &command) {
             return self.apply(index, command);
         }
         self.applied = index;
         Outcome::refused(format!("{origin:016x} is not authorized to propose this command"))
     }
 
-    fn is_its_own(&self, origin: RaftId, command: &Command) -> bool {
+    fn may_propose(&self, origin: RaftId, command: &Command) -> bool {
         match command {
             Command::SetMember { id, .. } => *id == origin,
             Command::NoteEvent { event } => {
-                let asked = event.operator.as_ref().map(|operator| operator.member.as_str());
-                asked.is_some() && asked == self.name_of(origin)
+                let contacted_member =
+                    event.operator.as_ref().map(|operator| operator.member.as_str());
+                contacted_member.is_some() && contacted_member == self.name_of(origin)
             }
             Command::NoteLoss { loss } => {
                 let of = loss.found.as_ref().map(|found| found.member.as_str());
@@ -150,12 +153,12 @@ impl ClusterState {
         // A key can be replaced but never removed, because any node could then claim this member's
         // identity.
         let member = super::Member { key: member.key.or(known.key), ..member };
-        let namesake = self.members.iter().find(|(other, known)| {
+        let conflicting = self.members.iter().find(|(other, known)| {
             **other != id
                 && (is_renamed || known.raft_addr != member.raft_addr)
-                && share_a_name(&known.name, &member.name)
+                && names_collide(&known.name, &member.name)
         });
-        if let Some((_, known)) = namesake {
+        if let Some((_, known)) = conflicting {
             return Outcome::refused(format!(
                 "PostgreSQL cannot distinguish {} from the member {}",
                 member.name, known.name
@@ -175,8 +178,9 @@ impl ClusterState {
         if expected.is_some_and(|version| version != self.sync_version) {
             return Outcome::refused("the synchronous set was changed concurrently");
         }
-        let leaves = |name: &String| self.removing.values().any(|other| other == name);
-        if let Some(name) = sync.iter().flat_map(|s| &s.sync_standby).find(|n| leaves(n)) {
+        let is_being_removed = |name: &String| self.removing.values().any(|other| other == name);
+        if let Some(name) = sync.iter().flat_map(|s| &s.sync_standby).find(|n| is_being_removed(n))
+        {
             return Outcome::refused(format!("{name} is being removed"));
         }
         self.with_lease(epoch, |s| (s.sync, s.sync_version) = (sync, index))
@@ -195,7 +199,7 @@ impl ClusterState {
             s.config_version = index;
             // Do this before setting the system identifier, because a cluster that is created as a
             // standby was never a primary cluster.
-            s.note_standby();
+            s.update_standby();
             s.initialize = Initialize::Done { system_identifier: sysid };
             s.initialize_failure = None;
             // WAL from an earlier bootstrap attempt is not part of this cluster, whatever its
@@ -204,7 +208,7 @@ impl ClusterState {
             if let Some(lease) = &mut s.lease {
                 lease.purpose = Purpose::Lead;
             }
-            s.note_ttl();
+            s.record_lowest_ttl();
         })
     }
 
@@ -233,9 +237,9 @@ impl ClusterState {
         }
         self.config = Some(value);
         self.config_version = index;
-        self.note_standby();
-        self.note_ttl();
-        self.note_pause(index);
+        self.update_standby();
+        self.record_lowest_ttl();
+        self.update_pause(index);
         Outcome::Done
     }
 
@@ -245,9 +249,9 @@ impl ClusterState {
         };
         merge(config, &patch);
         self.config_version = index;
-        self.note_standby();
-        self.note_ttl();
-        self.note_pause(index);
+        self.update_standby();
+        self.record_lowest_ttl();
+        self.update_pause(index);
         Outcome::Done
     }
 
@@ -258,20 +262,20 @@ impl ClusterState {
             );
         }
         let is_late = self.timelines.newest().is_some_and(|newest| newest > timeline);
-        self.timelines.note(timeline, way);
-        self.note_last_report(&row.timestamp);
+        self.timelines.record(timeline, way);
+        self.record_loss_from_last_report(&row.timestamp);
         if is_late {
             return Outcome::Done; // another leader has since started a newer timeline
         }
-        let is_ours = |old: &HistoryRow| {
+        let is_in_history = |old: &HistoryRow| {
             way.iter().any(|switch| (switch.timeline, switch.at) == (old.timeline, old.lsn))
         };
-        self.history.retain(|old| old.timeline != row.timeline && is_ours(old));
+        self.history.retain(|old| old.timeline != row.timeline && is_in_history(old));
         self.history.push(row);
         self.pause.iter_mut().for_each(|pause| pause.handing_over = false);
         let wanted = self.dynamic().max_timelines_history;
-        let most = if wanted == 0 { HISTORY_MAX } else { wanted };
-        let excess = self.history.len().saturating_sub(most);
+        let limit = if wanted == 0 { HISTORY_MAX } else { wanted };
+        let excess = self.history.len().saturating_sub(limit);
         self.history.drain(..excess);
         Outcome::Done
     }
@@ -279,7 +283,7 @@ impl ClusterState {
     /// Records a decision. Keeps the most recent decisions, and always the last one that chose a
     /// leader, however many failed elections follow. That decision is needed to evaluate a second
     /// primary and the operator's assertion that the last leader is down.
-    pub(crate) fn remember(&mut self, decision: Decision) {
+    pub(crate) fn record_decision(&mut self, decision: Decision) {
         self.decisions.push(decision);
         let excess = self.decisions.len().saturating_sub(DECISIONS_MAX);
         let named = self.decisions.iter().rposition(|decision| decision.winner.is_some());

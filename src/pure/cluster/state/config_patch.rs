@@ -30,13 +30,13 @@ pub fn merge(into: &mut Value, patch: &Value) {
 /// Returns the patch with which [`merge`] turns `before` into `after`.
 pub fn difference(before: &Value, after: &Value) -> Value {
     let (Value::Object(old), Value::Object(new)) = (before, after) else { return after.clone() };
-    let gone =
+    let removed =
         old.keys().filter(|key| !new.contains_key(*key)).map(|key| (key.clone(), Value::Null));
     let changed = new.iter().filter(|(key, value)| old.get(*key) != Some(value));
     let changed = changed.map(|(key, value)| {
         (key.clone(), old.get(key).map_or_else(|| value.clone(), |old| difference(old, value)))
     });
-    gone.chain(changed).collect()
+    removed.chain(changed).collect()
 }
 
 #[cfg(test)]

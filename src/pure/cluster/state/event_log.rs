@@ -9,8 +9,8 @@ pub const EVENTS_MAX: usize = 300;
 
 impl ClusterState {
     /// Records an event, provided that every member's version can read it.
-    pub(crate) fn note_event(&mut self, event: Event) -> Outcome {
-        if let Err(why) = self.check_takes_events() {
+    pub(crate) fn record_event(&mut self, event: Event) -> Outcome {
+        if let Err(why) = self.check_events_supported() {
             return Outcome::refused(why);
         }
         self.events.push(event.into());
@@ -20,27 +20,27 @@ impl ClusterState {
     }
 
     /// Records that the entry being applied adds or removes a member.
-    pub(crate) fn note_member(&mut self, what: String) {
-        self.note_event(Event { what, ..Event::default() });
+    pub(crate) fn record_member_event(&mut self, what: String) {
+        self.record_event(Event { what, ..Event::default() });
     }
 
     /// Records when a member joined. The time stays empty until the corresponding event is dated,
     /// and both then get the same time.
-    pub(crate) fn note_since(&mut self, id: RaftId) {
-        if self.check_takes_events().is_ok() {
+    pub(crate) fn record_member_since(&mut self, id: RaftId) {
+        if self.check_events_supported().is_ok() {
             self.member_since.insert(id, String::new());
         }
     }
 
     /// Records why a voter loses its vote. The membership change that follows has no field for the
     /// reason.
-    pub(crate) fn note_dead_voter(&mut self, id: RaftId, silent_s: u64) -> Outcome {
+    pub(crate) fn record_dead_voter(&mut self, id: RaftId, silent_s: u64) -> Outcome {
         let Some(name) = self.name_of(id) else {
             return Outcome::refused(format!("{id:016x} is not a member"));
         };
         let what =
             format!("{name} has not answered for {silent_s} s, and has no vote until it does");
-        self.note_event(Event { what, ..Event::default() })
+        self.record_event(Event { what, ..Event::default() })
     }
 
     /// Returns true if any event has no timestamp yet.
@@ -75,11 +75,11 @@ mod tests {
     }
 
     /// Returns a member that has published its key.
-    fn known(name: &str) -> Member {
+    fn member_with_key(name: &str) -> Member {
         Member { key: Some(NodeKey([7; 32])), ..member(name, "0.2.0") }
     }
 
-    fn noted(member: &str, what: &str) -> Command {
+    fn event_command(member: &str, what: &str) -> Command {
         let operator = Some(Operator { member: member.into(), ..Operator::default() });
         Command::NoteEvent { event: Event { at: "then".into(), what: what.into(), operator } }
     }
@@ -88,24 +88,24 @@ mod tests {
     #[test]
     fn membership_events_are_dated_by_one_entry() {
         let mut state = ClusterState::default();
-        state.admit_member(1, known("a"));
-        state.admit_member(2, known("b"));
-        state.admit_member(2, known("b"));
+        state.admit_member(1, member_with_key("a"));
+        state.admit_member(2, member_with_key("b"));
+        state.admit_member(2, member_with_key("b"));
         state.forget_member(2);
-        let told = |state: &ClusterState| -> Vec<(String, String)> {
+        let events_of = |state: &ClusterState| -> Vec<(String, String)> {
             state.events.iter().map(|event| (event.at.clone(), event.what.clone())).collect()
         };
         let what = ["a is a member", "b is a member", "b is no longer a member"];
-        assert_eq!(told(&state), what.map(|what| (String::new(), what.into())));
+        assert_eq!(events_of(&state), what.map(|what| (String::new(), what.into())));
         assert!(matches!(state.date_events(""), Outcome::Refused(_)));
         assert_eq!(state.apply(7, Command::DateEvents { at: "now".into() }), Outcome::Done);
-        assert_eq!(told(&state), what.map(|what| ("now".into(), what.into())));
+        assert_eq!(events_of(&state), what.map(|what| ("now".into(), what.into())));
         assert!(matches!(state.date_events("later"), Outcome::Refused(_)));
-        state.admit_member(3, known("c"));
+        state.admit_member(3, member_with_key("c"));
         assert_eq!(state.date_events("later"), Outcome::Done);
         let since: Vec<&String> = state.member_since.values().collect();
         assert_eq!(since, ["now", "later"], "the entry for b is removed");
-        let at: Vec<String> = told(&state).into_iter().map(|(at, _)| at).collect();
+        let at: Vec<String> = events_of(&state).into_iter().map(|(at, _)| at).collect();
         assert_eq!(at, ["now", "now", "now", "later"], "existing timestamps are kept");
     }
 
@@ -116,30 +116,37 @@ mod tests {
     fn no_event_is_recorded_until_all_members_can_read_it() {
         let members = [(1, member("a", "0.2.0")), (2, member("b", "0.1.0"))].into();
         let mut state = ClusterState { members, ..ClusterState::default() };
-        assert!(state.check_known(&noted("a", "x")).is_err());
+        assert!(state.check_command_supported(&event_command("a", "x")).is_err());
         state.admit_member(3, member("c", "0.2.0"));
         assert!(state.events.is_empty());
         assert_eq!(state.check_readable_by(&member("d", "0.1.0")), Ok(()));
         state.members.insert(2, member("b", "0.2.0"));
-        assert!(state.check_known(&noted("a", "x")).is_err_and(|why| why.says("rolled back")));
+        assert!(
+            state
+                .check_command_supported(&event_command("a", "x"))
+                .is_err_and(|why| why.says("rolled back"))
+        );
         state.admit_member(4, member("d", "0.2.0"));
         assert!(state.events.is_empty());
-        state.members.insert(1, known("a"));
-        assert_eq!(state.check_known(&noted("a", "x")), Ok(()));
-        assert_eq!(state.apply_of(1, 4, noted("a", "x")), Outcome::Done);
+        state.members.insert(1, member_with_key("a"));
+        assert_eq!(state.check_command_supported(&event_command("a", "x")), Ok(()));
+        assert_eq!(state.apply_of(1, 4, event_command("a", "x")), Outcome::Done);
         assert!(state.check_readable_by(&member("d", "0.1.0")).is_err());
     }
 
     /// Spec: SEC-36, SEC-9.
     #[test]
     fn member_records_only_requests_it_received() {
-        let members = [(1, known("a")), (2, known("b"))].into();
+        let members = [(1, member_with_key("a")), (2, member_with_key("b"))].into();
         let mut state = ClusterState { members, ..ClusterState::default() };
-        assert!(matches!(state.apply_of(2, 4, noted("a", "x")), Outcome::Refused(_)));
-        let made_up = Command::NoteEvent { event: Event::default() };
-        assert!(matches!(state.apply_of(2, 5, made_up), Outcome::Refused(_)));
+        assert!(matches!(state.apply_of(2, 4, event_command("a", "x")), Outcome::Refused(_)));
+        let without_operator = Command::NoteEvent { event: Event::default() };
+        assert!(matches!(state.apply_of(2, 5, without_operator), Outcome::Refused(_)));
         for number in 0..EVENTS_MAX + 3 {
-            assert_eq!(state.apply_of(2, 6, noted("b", &number.to_string())), Outcome::Done);
+            assert_eq!(
+                state.apply_of(2, 6, event_command("b", &number.to_string())),
+                Outcome::Done
+            );
         }
         assert_eq!((state.events.len(), state.events[0].what.as_str()), (EVENTS_MAX, "3"));
     }

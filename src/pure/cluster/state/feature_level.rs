@@ -84,7 +84,7 @@ impl ClusterState {
     ///
     /// # Errors
     /// Returns an error that names a member that would stop at the command.
-    pub fn check_known(&self, command: &Command) -> Result<(), Problem> {
+    pub fn check_command_supported(&self, command: &Command) -> Result<(), Problem> {
         // A member that cannot read the current state has already stopped.
         let Some(since) = command.since().filter(|since| self.since() < Some(*since)) else {
             return Ok(());
@@ -92,8 +92,8 @@ impl ClusterState {
         match command {
             // Registering a key ends the period in which a downgrade is possible, and the
             // registering member already waits for that.
-            Command::SetMember { .. } => self.check_since(since),
-            _ => self.check_takes(since),
+            Command::SetMember { .. } => self.check_member_versions(since),
+            _ => self.check_feature_enabled(since),
         }
     }
 
@@ -101,8 +101,8 @@ impl ClusterState {
     ///
     /// # Errors
     /// Returns an error that names a member that could not read the keys.
-    pub fn check_takes_keys(&self) -> Result<(), Problem> {
-        if self.has_keys() { Ok(()) } else { self.check_since(KEYS) }
+    pub fn check_keys_supported(&self) -> Result<(), Problem> {
+        if self.has_keys() { Ok(()) } else { self.check_member_versions(KEYS) }
     }
 
     /// Checks that events and losses may be stored in the state.
@@ -110,18 +110,18 @@ impl ClusterState {
     /// # Errors
     /// Returns an error if a member could not read them, or could still be downgraded to a version
     /// that cannot.
-    pub(crate) fn check_takes_events(&self) -> Result<(), Problem> {
-        self.check_takes(EVENTS)
+    pub(crate) fn check_events_supported(&self) -> Result<(), Problem> {
+        self.check_feature_enabled(EVENTS)
     }
 
     /// Checks that features of version `since` may be used. New features are enabled only once the
     /// first key is registered, so that nothing else ends the period in which a downgrade is
     /// possible.
-    fn check_takes(&self, since: Version) -> Result<(), Problem> {
+    fn check_feature_enabled(&self, since: Version) -> Result<(), Problem> {
         if self.since() >= Some(since) {
             return Ok(());
         }
-        self.check_since(since)?;
+        self.check_member_versions(since)?;
         Err("the upgrade can still be rolled back; this feature becomes available once members \
              have registered their keys"
             .into())
@@ -172,7 +172,7 @@ impl ClusterState {
         keys.max(phases).max(events).max(joins).max(replaces).max(removes)
     }
 
-    fn check_since(&self, since: Version) -> Result<(), Problem> {
+    fn check_member_versions(&self, since: Version) -> Result<(), Problem> {
         let old = self.members.values().find(|member| version(&member.version) < since);
         let Some(member) = old else { return Ok(()) };
         let [major, minor, patch] = since;
@@ -209,11 +209,12 @@ mod tests {
         };
         let members = [(1, member("a", "0.10.0")), (2, member("b", "0.9.3-rc1"))].into();
         let mut state = ClusterState { members, ..ClusterState::default() };
-        assert_eq!(state.check_since([0, 9, 3]), Ok(()));
-        let told = state.check_since([0, 10, 0]).expect_err("b does not support the command");
-        assert!(told.says("b runs surus 0.9.3-rc1") && told.says("0.10.0 on every"), "{told}");
+        assert_eq!(state.check_member_versions([0, 9, 3]), Ok(()));
+        let error =
+            state.check_member_versions([0, 10, 0]).expect_err("b does not support the command");
+        assert!(error.says("b runs surus 0.9.3-rc1") && error.says("0.10.0 on every"), "{error}");
         state.members.insert(2, member("b", "1.0.0"));
-        assert_eq!(state.check_since([0, 10, 0]), Ok(()));
+        assert_eq!(state.check_member_versions([0, 10, 0]), Ok(()));
     }
 
     /// Nothing that an old node cannot read is written until the last node is upgraded. From then
@@ -224,35 +225,44 @@ mod tests {
         let member =
             |version: &str, key| Member { version: version.into(), key, ..Member::default() };
         let key = Some(crate::cluster::membership::node_key::NodeKey([7; 32]));
-        let tells = Command::SetMember { id: 1, member: member("0.2.0", key) };
+        let register_key = Command::SetMember { id: 1, member: member("0.2.0", key) };
         let members = [(1, member("0.2.0", None)), (2, member("0.1.0", None))].into();
         let mut state = ClusterState { members, ..ClusterState::default() };
-        assert!(state.check_known(&tells).is_err() && state.check_takes_keys().is_err());
+        assert!(
+            state.check_command_supported(&register_key).is_err()
+                && state.check_keys_supported().is_err()
+        );
         assert_eq!(state.check_readable_by(&member("0.1.0", None)), Ok(()));
         state.members.insert(2, member("0.2.0", None));
-        assert_eq!((state.check_known(&tells), state.check_takes_keys()), (Ok(()), Ok(())));
+        assert_eq!(
+            (state.check_command_supported(&register_key), state.check_keys_supported()),
+            (Ok(()), Ok(()))
+        );
         let times = Command::NotePhases { change: LeaderChange::default() };
         assert!(
-            state.check_known(&times).is_err(),
+            state.check_command_supported(&times).is_err(),
             "a downgrade is possible until the first key is registered"
         );
-        state.apply(1, tells.clone());
-        assert_eq!(state.check_known(&times), Ok(()));
-        let told = state
+        state.apply(1, register_key.clone());
+        assert_eq!(state.check_command_supported(&times), Ok(()));
+        let error = state
             .check_readable_by(&member("0.1.0", None))
             .expect_err("0.1.0 cannot read the state");
-        assert!(told.says("requires 0.2.0"), "{told}");
+        assert!(error.says("requires 0.2.0"), "{error}");
         state.members.insert(2, member("0.1.0", None));
-        assert_eq!((state.check_known(&tells), state.check_takes_keys()), (Ok(()), Ok(())));
+        assert_eq!(
+            (state.check_command_supported(&register_key), state.check_keys_supported()),
+            (Ok(()), Ok(()))
+        );
     }
 
     /// Each case sets a field that earlier versions do not know.
     #[test]
     fn state_with_any_new_field_excludes_old_versions() {
         let member = |version: &str| Member { version: version.into(), ..Member::default() };
-        let is_open = |bend: &dyn Fn(&mut ClusterState)| {
+        let is_open = |modify: &dyn Fn(&mut ClusterState)| {
             let mut state = ClusterState::default();
-            bend(&mut state);
+            modify(&mut state);
             assert_eq!(state.check_readable_by(&member("0.2.0")), Ok(()));
             state.check_readable_by(&member("0.1.9")).is_ok()
         };

@@ -36,7 +36,7 @@ impl Lease {
 
     /// Returns the ttl in ms that a renewal may carry: the lower of the agreed ttl and any pending
     /// ttl. The arbiter always waits for `ttl_ms`, which is never less.
-    pub fn counted_ms(&self) -> u64 {
+    pub fn renewal_ttl_ms(&self) -> u64 {
         self.lowest_ms.map_or(self.ttl_ms, |lowest| lowest.min(self.ttl_ms))
     }
 }

@@ -39,7 +39,7 @@ impl Member {
     }
 
     /// Returns true if the two members are equal apart from `key` and `left`.
-    pub fn is_described_like(&self, other: &Member) -> bool {
+    pub fn has_same_description(&self, other: &Member) -> bool {
         let Member { name, raft_addr, api_url, conn_url, version, tags, witness, left: _, key: _ } =
             self;
         let texts = [name, raft_addr, api_url, conn_url, version];
@@ -52,7 +52,7 @@ impl Member {
 /// A removal request that the arbiter rejected.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Kept {
+pub struct RejectedRemoval {
     /// The member that was not removed.
     pub id: RaftId,
     /// Index of the entry that rejected the removal.

@@ -52,7 +52,7 @@ impl ClusterState {
     ///
     /// # Errors
     /// Returns a message for the joining node if it does not.
-    pub fn check_room_for(&self, member: &Member) -> Result<(), Problem> {
+    pub fn check_capacity_for(&self, member: &Member) -> Result<(), Problem> {
         if self.members.len() >= MEMBERS_MAX {
             return Err(problem!(
                 "could not add {}: the limit of {MEMBERS_MAX} members is reached; remove members \
@@ -104,8 +104,8 @@ mod tests {
             Ok(()),
             "repeating the patch does not grow the configuration"
         );
-        let told = full.check_size(&patch("b")).expect_err("the configuration is too large");
-        assert!(told.says("but the limit is 1048576"), "{told}");
+        let error = full.check_size(&patch("b")).expect_err("the configuration is too large");
+        assert!(error.says("but the limit is 1048576"), "{error}");
         assert!(small.check_size(&set(json!([&half, &half]))).is_err());
         let over = state(json!([&half, &half, &half]));
         assert_eq!(
@@ -115,10 +115,10 @@ mod tests {
         );
         let (system_identifier, config) = (String::from("7"), json!([&half, &half]));
         let created = Command::Initialised { epoch: 1, system_identifier, config };
-        let told = ClusterState::default()
+        let error = ClusterState::default()
             .check_size(&created)
             .expect_err("the configuration is too large");
-        assert!(told.says("in bootstrap.dcs would be"), "{told}");
+        assert!(error.says("in bootstrap.dcs would be"), "{error}");
     }
 
     #[test]
@@ -126,8 +126,8 @@ mod tests {
         let member = |bytes| Member { name: "x".repeat(bytes), ..Member::default() };
         let members = [(1, member(MEMBERS_BYTES_MAX / 2))].into();
         let state = ClusterState { members, ..ClusterState::default() };
-        assert_eq!(state.check_room_for(&member(9)), Ok(()));
-        assert!(state.check_room_for(&member(MEMBERS_BYTES_MAX / 2)).is_err());
+        assert_eq!(state.check_capacity_for(&member(9)), Ok(()));
+        assert!(state.check_capacity_for(&member(MEMBERS_BYTES_MAX / 2)).is_err());
     }
 
     /// Every automatically growing list has its maximum length and long texts, and every input has
@@ -166,7 +166,7 @@ mod tests {
         };
         let way: Vec<Switch> =
             (0..20_000).map(|at| Switch { timeline: u32::MAX - at, at: Lsn(u64::MAX) }).collect();
-        state.timelines.note(u32::MAX, &way);
+        state.timelines.record(u32::MAX, &way);
         let length = bytes(&state);
         assert!((6 << 20..8 << 20).contains(&length), "{length}");
     }

@@ -6,7 +6,7 @@ use super::*;
 #[test]
 fn renewal_carries_lower_ttl() {
     let counted =
-        |lowest_ms| Lease { lowest_ms, ..Lease::new(1, 4, 6_000, Purpose::Lead) }.counted_ms();
+        |lowest_ms| Lease { lowest_ms, ..Lease::new(1, 4, 6_000, Purpose::Lead) }.renewal_ttl_ms();
     assert_eq!([counted(None), counted(Some(2_000)), counted(Some(9_000))], [6_000, 2_000, 6_000]);
 }
 
@@ -45,7 +45,7 @@ fn inactive_request_reports_reason() {
         let failover = Some(request);
         let state =
             ClusterState { failover, failover_in_force: in_force, ..ClusterState::default() };
-        state.idle_order_to(name).unwrap_or_default()
+        state.inactive_request_reason(name).unwrap_or_default()
     };
     assert_eq!(why(None, false, "b"), "the leader did not hand over");
     assert_eq!(why(Some("noon"), false, "b"), "scheduled for noon");
@@ -57,7 +57,7 @@ fn inactive_request_reports_reason() {
 #[test]
 fn member_description_ignores_key_and_left() {
     let member = || Member { name: "a".into(), ..Member::default() };
-    let alike = |other: Member| member().is_described_like(&other);
+    let alike = |other: Member| member().has_same_description(&other);
     let key = Some(NodeKey([7; 32]));
     assert!(alike(member()) && alike(Member { left: true, key, ..member() }));
     assert!(!alike(Member { name: "b".into(), ..member() }));

@@ -22,13 +22,13 @@ pub(super) fn able(
     let streaming: Vec<(&Facts, &Walsender)> = members
         .iter()
         .filter(runs)
-        .filter(|f| !f.tags.nosync() && !sql.has_namesake(&f.name))
+        .filter(|f| !f.tags.nosync() && !sql.has_duplicate_standby_name(&f.name))
         .filter_map(|f| Some((*f, sender_of(&f.name, sql)?)))
         .collect();
     let direct = |(f, _): &&(&Facts, &Walsender)| !has_an_upstream(f, &streaming, members);
-    let answered = |sender: &Walsender| sender.answered_lsn(&sql.synchronous_commit);
+    let acknowledged = |sender: &Walsender| sender.acknowledged_lsn(&sql.synchronous_commit);
     let (sure, mut unsure): (Vec<_>, Vec<_>) =
-        streaming.iter().filter(direct).partition(|(f, _)| says_it_streams(f));
+        streaming.iter().filter(direct).partition(|(f, _)| reports_streaming(f));
     // The row of a rebooted host can belong to its connection from before the reboot, which
     // confirms nothing. Commits must not start to wait for such a row.
     unsure.retain(|(_, sender)| is_synchronous(sender) || sender.flush_lsn >= sql.flush_lsn);
@@ -38,13 +38,13 @@ pub(super) fn able(
     // The lag of a single standby is measured against the leader.
     let best = match able.as_slice() {
         [_] => sql.flush_lsn,
-        _ => able.iter().map(|(_, sender)| answered(sender)).max().unwrap_or_default(),
+        _ => able.iter().map(|(_, sender)| acknowledged(sender)).max().unwrap_or_default(),
     };
     let limit = u64::try_from(dynamic.maximum_lag_on_syncnode).ok().filter(|limit| *limit > 0);
     let mut able: Vec<_> = able
         .into_iter()
         .filter_map(|(f, sender)| {
-            let lag = best.since(answered(sender));
+            let lag = best.since(acknowledged(sender));
             let priority = Reverse(f.tags.sync_priority());
             let not_yet = !is_synchronous(sender);
             let order = (!is_promotable(f), priority, not_yet, lag, f.name.clone());
@@ -69,7 +69,7 @@ fn sender_of<'a>(name: &str, sql: &'a SqlFacts) -> Option<&'a Walsender> {
 /// Returns false if the standby's latest facts show that it follows the archive or nothing. Unless
 /// it has just reconnected, the leader's stream under its name then goes to another server, such as
 /// a clone of its host.
-pub(super) fn says_it_streams(facts: &Facts) -> bool {
+pub(super) fn reports_streaming(facts: &Facts) -> bool {
     let streams = |sql: &SqlFacts| sql.replication_state.as_deref() == Some("streaming");
     facts.sql.as_ref().is_none_or(|sql| !sql.in_recovery || streams(sql))
 }
@@ -138,23 +138,23 @@ mod tests {
             state: state.to_owned(),
             ..Walsender::default()
         };
-        let able_beside = |other: Walsender| {
+        let candidates_with = |other: Walsender| {
             let replication = vec![other, streams("b", "10.0.0.2", "streaming")];
             let sql = SqlFacts { replication, ..SqlFacts::default() };
             able("a", &Dynamic::default(), &sql, &[&member("b")]).len()
         };
-        assert_eq!(able_beside(streams("B", "10.1.0.2", "streaming")), 0);
+        assert_eq!(candidates_with(streams("B", "10.1.0.2", "streaming")), 0);
         assert_eq!(
-            able_beside(streams("b", "10.0.0.2", "streaming")),
+            candidates_with(streams("b", "10.0.0.2", "streaming")),
             1,
             "the other row is the member's previous connection"
         );
         assert_eq!(
-            able_beside(streams("b", "10.1.0.2", "backup")),
+            candidates_with(streams("b", "10.1.0.2", "backup")),
             1,
             "no commit waits for a base backup"
         );
-        assert_eq!(able_beside(streams("s/b", "10.1.0.2", "streaming")), 1);
+        assert_eq!(candidates_with(streams("s/b", "10.1.0.2", "streaming")), 1);
     }
 
     /// A clone of the member's host may have taken over its slot and be acknowledging commits in
@@ -168,21 +168,21 @@ mod tests {
         };
         let replication = vec![streams("b"), streams("c")];
         let sql = SqlFacts { replication, ..SqlFacts::default() };
-        let says = |name: &str, state: Option<&str>| {
+        let reporting = |name: &str, state: Option<&str>| {
             let replication_state = state.map(str::to_owned);
             let own = SqlFacts { in_recovery: true, replication_state, ..SqlFacts::default() };
             Facts { sql: Some(own), ..member(name) }
         };
-        let able_beside = |b: Option<&str>, c: Option<&str>| -> Vec<String> {
-            let (b, c) = (says("b", b), says("c", c));
+        let candidates_with = |b: Option<&str>, c: Option<&str>| -> Vec<String> {
+            let (b, c) = (reporting("b", b), reporting("c", c));
             let able = able("a", &Dynamic::default(), &sql, &[&b, &c]);
             able.into_iter().map(|(_, name)| name).collect()
         };
         let (streaming, archive) = (Some("streaming"), Some("in archive recovery"));
-        assert_eq!(able_beside(streaming, streaming), ["b", "c"]);
-        assert_eq!(able_beside(archive, streaming), ["c"]);
+        assert_eq!(candidates_with(streaming, streaming), ["b", "c"]);
+        assert_eq!(candidates_with(archive, streaming), ["c"]);
         assert_eq!(
-            able_beside(None, archive),
+            candidates_with(None, archive),
             ["b", "c"],
             "the standbys may have just reconnected"
         );

@@ -26,13 +26,13 @@ fn foreign_data_or_missing_copy_id_is_never_added_to_set() {
 #[test]
 fn rebuilt_standby_must_qualify_again() {
     let (on, now) = (SynchronousMode::On, leading("b"));
-    let anew = Facts { copy: 8, ..member("b", SqlFacts::default()) };
-    let found = step_with(&with_standbys(&["b"]), on, &now, &anew);
+    let rebuilt = Facts { copy: 8, ..member("b", SqlFacts::default()) };
+    let found = step_with(&with_standbys(&["b"]), on, &now, &rebuilt);
     assert_eq!(found, published(&[]), "the set records another copy ID");
-    let found = step_with(&with_standbys(&[]), on, &now, &anew);
+    let found = step_with(&with_standbys(&[]), on, &now, &rebuilt);
     assert_eq!(found, None, "the LSN from which commits wait for this copy is not known yet");
     let known = SqlFacts { waits_for: BTreeMap::from([(String::from("b"), 8)]), ..now };
-    assert!(step_with(&with_standbys(&[]), on, &known, &anew).is_some());
+    assert!(step_with(&with_standbys(&[]), on, &known, &rebuilt).is_some());
 }
 
 /// Commits still wait for the standby, because it may soon have a copy ID.

@@ -10,7 +10,7 @@
 //! the new leader started.
 use std::collections::BTreeSet;
 
-use super::{Look, SyncStep};
+use super::{SyncInputs, SyncStep};
 use crate::cluster::state::CopyId;
 
 /// Returns the next step when no standby qualifies: commits first wait for the former leader, which
@@ -18,36 +18,36 @@ use crate::cluster::state::CopyId;
 /// have led before, or if the former leader is no longer a member, may not be synchronous, or now
 /// has a different copy. `setting` formats the names for the current mode.
 pub(super) fn next_step(
-    look: &Look,
+    inputs: &SyncInputs,
     setting: impl Fn(&BTreeSet<String>) -> String,
 ) -> Option<SyncStep> {
-    let (name, copy) = former_leader(look)?;
+    let (name, copy) = former_leader(inputs)?;
     let names = BTreeSet::from([name.clone()]);
     let setting = setting(&names);
-    if look.sql.synchronous_standby_names != setting {
+    if inputs.sql.synchronous_standby_names != setting {
         return Some(SyncStep::Apply(setting));
     }
-    if !look.sql.names_from_the_start {
+    if !inputs.sql.names_from_the_start {
         // Only the new leader has the commits that it has acknowledged.
-        return look.publish(&BTreeSet::new(), 0);
+        return inputs.publish(&BTreeSet::new(), 0);
     }
-    let mut sync = look.set_of(&names, 0);
+    let mut sync = inputs.set_of(&names, 0);
     sync.copies.insert(name, copy);
     Some(SyncStep::Publish(Some(sync)))
 }
 
-fn former_leader(look: &Look) -> Option<(String, CopyId)> {
-    let logged = look.logged()?;
+fn former_leader(inputs: &SyncInputs) -> Option<(String, CopyId)> {
+    let logged = inputs.logged()?;
     // The leader may have lost the lease before naming its standbys and then been granted it again.
     // Commits on the timeline of its first grant were not checked.
-    let is_first = look.sql.timeline == logged.timeline;
+    let is_first = inputs.sql.timeline == logged.timeline;
     // After several consecutive unused grants, the last actual leader is uncertain.
     let before = logged.before.as_deref().filter(|set| is_first && set.before.is_none())?;
     let copy = before.copies.get(&before.leader)?;
-    let (id, member) = look.cluster.member_named(&before.leader)?;
-    let is_another = before.leader != look.leader;
-    let stays = is_another && !look.cluster.removing.contains_key(&id) && !member.tags.nosync();
-    let is_same = look.copies.get(&before.leader) == Some(copy);
+    let (id, member) = inputs.cluster.member_named(&before.leader)?;
+    let is_another = before.leader != inputs.leader;
+    let stays = is_another && !inputs.cluster.removing.contains_key(&id) && !member.tags.nosync();
+    let is_same = inputs.copies.get(&before.leader) == Some(copy);
     (stays && is_same).then(|| (before.leader.clone(), *copy))
 }
 

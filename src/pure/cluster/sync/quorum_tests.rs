@@ -150,12 +150,12 @@ fn quorum_set_requires_matching_copy_ids() {
     let mode = SynchronousMode::Quorum;
     let (known, none) = (with_standbys(&["b"]), with_standbys(&[]));
     let b = member("b", SqlFacts::default());
-    let without_a_number = Facts { copy: 0, ..b.clone() };
-    assert_eq!(step_with(&none, mode, &leading(""), &without_a_number), None);
-    let anew = Facts { copy: 8, ..b };
+    let without_copy_id = Facts { copy: 0, ..b.clone() };
+    assert_eq!(step_with(&none, mode, &leading(""), &without_copy_id), None);
+    let rebuilt = Facts { copy: 8, ..b };
     let now = leading("ANY 1 (b)");
     assert_eq!(
-        step_with(&known, mode, &now, &anew),
+        step_with(&known, mode, &now, &rebuilt),
         published(&[]),
         "the set records another copy ID"
     );

@@ -86,7 +86,7 @@ pub(super) fn published(names: &[&str]) -> Option<SyncStep> {
 #[test]
 fn leaders_standbys_stay_in_set_until_next_grant() {
     let counts = |leader: &str, names: &[&str], revoked: Vec<NodeKey>| {
-        counts_on_standbys_of(leader, &ClusterState { revoked, ..with_standbys(names) })
+        sync_set_has_standbys_of(leader, &ClusterState { revoked, ..with_standbys(names) })
     };
     let keys = || vec![NodeKey([7; 32])];
     assert!(counts(LEADER, &["b"], keys()) && !counts(LEADER, &["b"], Vec::new()));
@@ -128,8 +128,8 @@ fn reachable_standby_being_removed_leaves_set() {
 #[test]
 fn standby_is_added_only_after_leader_reports_setting() {
     let (now, b) = (leading("b"), member("b", SqlFacts::default()));
-    let found = |told: &str| {
-        let a = member(LEADER, leading(told));
+    let found = |reported: &str| {
+        let a = member(LEADER, leading(reported));
         let on = dynamic(SynchronousMode::On);
         next_step((LEADER, copy_of(LEADER)), &with_standbys(&[]), &on, &now, &[&a, &b])
     };
@@ -148,13 +148,13 @@ fn standby_is_added_only_if_its_facts_agree() {
             .collect(),
         ..now
     };
-    let said = |timeline, lsn| {
+    let step_at = |timeline, lsn| {
         let receive_lsn = Lsn(lsn);
         let sql = SqlFacts { in_recovery: true, timeline, receive_lsn, ..SqlFacts::default() };
         step_with(&with_standbys(&[]), SynchronousMode::On, &now, &member("b", sql))
     };
-    assert_eq!((said(2, 49), said(1, 50)), (None, None));
-    assert_eq!(said(2, 50), published(&["b"]));
+    assert_eq!((step_at(2, 49), step_at(1, 50)), (None, None));
+    assert_eq!(step_at(2, 50), published(&["b"]));
     let unfinished = Facts { data: DataDirectory::Empty, ..member("b", SqlFacts::default()) };
     let now = leading("b");
     let found = step_with(&with_standbys(&[]), SynchronousMode::On, &now, &unfinished);
@@ -167,12 +167,12 @@ fn standby_is_added_only_if_its_facts_agree() {
 /// Promise P2.
 #[test]
 fn standby_not_reporting_streaming_is_awaited_but_not_in_set() {
-    let says = |state: &str| {
+    let reporting = |state: &str| {
         let replication_state = Some(state.to_owned());
         let sql = SqlFacts { in_recovery: true, replication_state, ..SqlFacts::default() };
         Facts { sql: Some(sql), ..member("b", SqlFacts::default()) }
     };
-    let (archive, streams) = (says("in archive recovery"), says("streaming"));
+    let (archive, streams) = (reporting("in archive recovery"), reporting("streaming"));
     for (mode, names) in [(SynchronousMode::On, "b"), (SynchronousMode::Quorum, "ANY 1 (b)")] {
         let found = |known: &[&str], names: &str, b: &Facts| {
             step_with(&with_standbys(known), mode, &leading(names), b)
@@ -243,8 +243,8 @@ fn strict_mode_waits_for_disconnected_last_standby() {
     };
     assert_eq!(found(&with_standbys(&["b"]), false, &b), published(&[]));
     assert_eq!(found(&with_standbys(&["b"]), true, &b), None);
-    let anew = Facts { copy: 8, ..b.clone() };
-    assert_eq!(found(&with_standbys(&["b"]), true, &anew), published(&[]));
+    let rebuilt = Facts { copy: 8, ..b.clone() };
+    assert_eq!(found(&with_standbys(&["b"]), true, &rebuilt), published(&[]));
     let apply = Some(SyncStep::Apply(STRICT_PLACEHOLDER.to_owned()));
     assert_eq!(found(&with_standbys(&[]), true, &b), apply);
 }
@@ -311,7 +311,7 @@ fn missing_or_other_leaders_set_is_replaced_first() {
 
 #[test]
 fn waiting_for_absent_standbys_is_detected() {
-    let waits = |names: &str| (waits_in_vain(&leading(names)), waits_for_nobody(names));
+    let waits = |names: &str| (waits_for_absent_standbys(&leading(names)), waits_for_nobody(names));
     assert_eq!(["b", "B", "2 (b,c)"].map(waits), [(false, false); 3]);
     assert_eq!(["", "c"].map(waits), [(false, true), (true, false)]);
     assert_eq!(waits(STRICT_PLACEHOLDER), (true, true));

@@ -12,13 +12,13 @@ use crate::postgres::wal::lsn::Lsn;
 
 /// Returns substitute facts, built from the replicated state, for this leader's synchronous
 /// standbys that are missing from `reported`.
-pub(crate) fn unheard(leader: &str, cluster: &ClusterState, heard: &[&Facts]) -> Vec<Facts> {
+pub(crate) fn unheard(leader: &str, cluster: &ClusterState, reported: &[&Facts]) -> Vec<Facts> {
     let Some(sync) = cluster.sync.as_ref().filter(|sync| sync.leader == leader) else {
         return Vec::new();
     };
-    let is_silent = |name: &&String| heard.iter().all(|facts| facts.name != **name);
-    let silent = sync.sync_standby.iter().filter(is_silent);
-    silent.filter_map(|name| as_logged(name, sync, cluster)).collect()
+    let is_unreported = |name: &&String| reported.iter().all(|facts| facts.name != **name);
+    let unreported = sync.sync_standby.iter().filter(is_unreported);
+    unreported.filter_map(|name| as_logged(name, sync, cluster)).collect()
 }
 
 /// Builds a standby's facts from the replicated state. Returns `None` if the standby is no longer a

@@ -7,7 +7,7 @@ use crate::config::{Callbacks, Dynamic, PermanentSlot};
 
 /// PostgreSQL parameters that load or run code, in addition to the names that end in `_command` or
 /// `_preload_libraries`.
-const LOADING: [&str; 7] = [
+const CODE_LOADING_PARAMETERS: [&str; 7] = [
     "archive_library",
     "dynamic_library_path",
     "extension_control_path",
@@ -29,23 +29,25 @@ impl Dynamic {
             ("parameters_standby_leader", &mut all.for_standby_leader.parameters),
             ("recovery_conf", &mut all.recovery_conf),
         ] {
-            refused.extend(taken(settings).map(|name| format!("postgresql.{at}.{name}")));
+            refused.extend(
+                remove_code_settings(settings).map(|name| format!("postgresql.{at}.{name}")),
+            );
         }
         let slots = std::mem::take(&mut self.permanent_slots).into_iter();
         let (out, left): (Vec<_>, Vec<_>) = slots.partition(loads_a_file);
         self.permanent_slots = left;
         refused.extend(out.iter().map(|slot| format!("slots.{}", slot.name)));
-        let mut note = |had: bool, key: &str| refused.extend(had.then(|| key.to_owned()));
+        let mut record = |had: bool, key: &str| refused.extend(had.then(|| key.to_owned()));
         let callbacks = std::mem::take(&mut all.callbacks);
-        note(callbacks != Callbacks::default(), "postgresql.callbacks");
-        note(all.pre_promote.take().is_some(), "postgresql.pre_promote");
-        note(all.before_stop.take().is_some(), "postgresql.before_stop");
+        record(callbacks != Callbacks::default(), "postgresql.callbacks");
+        record(all.pre_promote.take().is_some(), "postgresql.pre_promote");
+        record(all.before_stop.take().is_some(), "postgresql.before_stop");
         if let Some(remote) = &mut self.standby_cluster {
             let methods = std::mem::take(&mut remote.create_replica_methods);
-            note(!methods.is_empty(), "standby_cluster.create_replica_methods");
-            note(remote.restore_command.take().is_some(), "standby_cluster.restore_command");
+            record(!methods.is_empty(), "standby_cluster.create_replica_methods");
+            record(remote.restore_command.take().is_some(), "standby_cluster.restore_command");
             let cleanup = remote.archive_cleanup_command.take();
-            note(cleanup.is_some(), "standby_cluster.archive_cleanup_command");
+            record(cleanup.is_some(), "standby_cluster.archive_cleanup_command");
         }
         if !refused.is_empty() {
             let keys = refused.join(", ");
@@ -55,18 +57,18 @@ impl Dynamic {
     }
 }
 
-fn taken(settings: &mut Map<String, Value>) -> impl Iterator<Item = String> {
+fn remove_code_settings(settings: &mut Map<String, Value>) -> impl Iterator<Item = String> {
     let all = std::mem::take(settings).into_iter();
-    let (out, left): (Map<_, _>, Map<_, _>) = all.partition(|(name, _)| runs_something(name));
+    let (out, left): (Map<_, _>, Map<_, _>) = all.partition(|(name, _)| runs_code(name));
     *settings = left;
     out.into_iter().map(|(name, _)| name)
 }
 
-fn runs_something(name: &str) -> bool {
+fn runs_code(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     name.ends_with("_command")
         || name.ends_with("_preload_libraries")
-        || LOADING.contains(&name.as_str())
+        || CODE_LOADING_PARAMETERS.contains(&name.as_str())
 }
 
 /// Returns true if the slot's plugin is a path. PostgreSQL resolves a plain name only among the
@@ -98,10 +100,10 @@ mod tests {
         let mut dynamic = Dynamic::from_value(Some(&config));
         let before = dynamic.warnings.len();
         dynamic.refuse_commands();
-        let told = &dynamic.warnings[before];
-        let refused = told.split_once(": ").map_or(0, |(_, keys)| keys.split(", ").count());
-        assert_eq!((dynamic.warnings.len(), refused), (before + 1, 16), "{told}");
-        assert!(told.contains("postgresql.parameters_replica.jit_provider"), "{told}");
+        let warning = &dynamic.warnings[before];
+        let refused = warning.split_once(": ").map_or(0, |(_, keys)| keys.split(", ").count());
+        assert_eq!((dynamic.warnings.len(), refused), (before + 1, 16), "{warning}");
+        assert!(warning.contains("postgresql.parameters_replica.jit_provider"), "{warning}");
         let left = json!({"ttl": 20, "slots": {"b": slot("x")}, "postgresql": {
             "parameters": {"work_mem": "4MB"}, "parameters_replica": {"jit": "on"},
             "recovery_conf": {"recovery_target_timeline": "latest"}}, "standby_cluster": {"host": "a"}});

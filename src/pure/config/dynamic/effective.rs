@@ -10,12 +10,15 @@ use crate::postgres::guc::managed::is_owned;
 pub fn effective(config: &Postgresql, dynamic: &Dynamic) -> PostgresSettings {
     let (local, all) = (&config.settings, &dynamic.postgresql);
     PostgresSettings {
-        parameters: without_own_files(config, parameters(&local.parameters, &all.parameters)),
-        pg_hba: over(&local.pg_hba, &all.pg_hba),
-        pg_ident: over(&local.pg_ident, &all.pg_ident),
-        for_primary: local.for_primary.over(&all.for_primary),
-        for_replica: local.for_replica.over(&all.for_replica),
-        for_standby_leader: local.for_standby_leader.over(&all.for_standby_leader),
+        parameters: without_default_auth_files(
+            config,
+            parameters(&local.parameters, &all.parameters),
+        ),
+        pg_hba: local_or_dynamic(&local.pg_hba, &all.pg_hba),
+        pg_ident: local_or_dynamic(&local.pg_ident, &all.pg_ident),
+        for_primary: local.for_primary.merged_over(&all.for_primary),
+        for_replica: local.for_replica.merged_over(&all.for_replica),
+        for_standby_leader: local.for_standby_leader.merged_over(&all.for_standby_leader),
         recovery_conf: maps(&local.recovery_conf, &all.recovery_conf),
         use_pg_rewind: local.use_pg_rewind.or(all.use_pg_rewind),
         use_slots: all.use_slots,
@@ -27,8 +30,8 @@ pub fn effective(config: &Postgresql, dynamic: &Dynamic) -> PostgresSettings {
             .or(all.remove_data_directory_on_diverged_timelines),
         callbacks: callbacks(&local.callbacks, &all.callbacks),
         callbacks_wait: local.callbacks_wait.or(all.callbacks_wait),
-        pre_promote: over(&local.pre_promote, &all.pre_promote),
-        before_stop: over(&local.before_stop, &all.before_stop),
+        pre_promote: local_or_dynamic(&local.pre_promote, &all.pre_promote),
+        before_stop: local_or_dynamic(&local.before_stop, &all.before_stop),
         pg_ctl_timeout: local.pg_ctl_timeout.or(all.pg_ctl_timeout),
     }
 }
@@ -41,7 +44,7 @@ impl Postgresql {
     }
 }
 
-fn over<T: Clone>(local: &Option<T>, all: &Option<T>) -> Option<T> {
+fn local_or_dynamic<T: Clone>(local: &Option<T>, all: &Option<T>) -> Option<T> {
     local.clone().or_else(|| all.clone())
 }
 
@@ -67,7 +70,10 @@ fn parameters(local: &Map<String, Value>, all: &Map<String, Value>) -> Map<Strin
 /// anyway. A distribution's postgresql.conf sets them, so they are often copied into the parameters
 /// without referring to a file that the operator manages. A relative path is resolved against the
 /// configuration directory, as in Patroni.
-fn without_own_files(config: &Postgresql, mut all: Map<String, Value>) -> Map<String, Value> {
+fn without_default_auth_files(
+    config: &Postgresql,
+    mut all: Map<String, Value>,
+) -> Map<String, Value> {
     let dir = config.config_dir.as_ref().unwrap_or(&config.data_dir);
     for (name, file) in [("hba_file", "pg_hba.conf"), ("ident_file", "pg_ident.conf")] {
         all.retain(|other, value| {
@@ -83,11 +89,11 @@ fn without_own_files(config: &Postgresql, mut all: Map<String, Value>) -> Map<St
 
 fn callbacks(local: &Callbacks, all: &Callbacks) -> Callbacks {
     Callbacks {
-        on_start: over(&local.on_start, &all.on_start),
-        on_stop: over(&local.on_stop, &all.on_stop),
-        on_restart: over(&local.on_restart, &all.on_restart),
-        on_reload: over(&local.on_reload, &all.on_reload),
-        on_role_change: over(&local.on_role_change, &all.on_role_change),
+        on_start: local_or_dynamic(&local.on_start, &all.on_start),
+        on_stop: local_or_dynamic(&local.on_stop, &all.on_stop),
+        on_restart: local_or_dynamic(&local.on_restart, &all.on_restart),
+        on_reload: local_or_dynamic(&local.on_reload, &all.on_reload),
+        on_role_change: local_or_dynamic(&local.on_role_change, &all.on_role_change),
     }
 }
 
@@ -146,10 +152,14 @@ mod tests {
             );
             let config = crate::config::load("f".as_ref(), &file, &Default::default());
             let config = config.expect("the file is valid");
-            let is_told = config.warnings.iter().any(|told| told.contains("names another file"));
+            let has_warning =
+                config.warnings.iter().any(|warning| warning.contains("names another file"));
             let own = config.postgresql.expect("the section");
             let is_left = effective(&own, &Dynamic::default()).parameter("hba_file").is_some();
-            assert_eq!(is_told, is_left, "the warning appears exactly when pg_hba has no effect");
+            assert_eq!(
+                has_warning, is_left,
+                "the warning appears exactly when pg_hba has no effect"
+            );
             is_left
         };
         let etc = "config_dir: /etc/pg/,";

@@ -74,15 +74,15 @@ mod tests {
     /// Spec: SL-49.
     #[test]
     fn rule_that_cannot_match_causes_warning() {
-        let told = |rule: Value| {
+        let warns = |rule: Value| {
             let read = Dynamic::from_value(Some(&json!({"ignore_slots": [rule]})));
             assert_eq!(read.ignored_slots.is_empty(), !read.warnings.is_empty(), "{read:?}");
             !read.warnings.is_empty()
         };
-        assert!(told(json!({})) && told(json!("barman")) && told(json!({"nmae": "x"})));
-        assert!(told(json!({"type": "physical", "plugin": "wal2json"})));
+        assert!(warns(json!({})) && warns(json!("barman")) && warns(json!({"nmae": "x"})));
+        assert!(warns(json!({"type": "physical", "plugin": "wal2json"})));
         assert!(
-            !told(json!({"name": "x"})) && !told(json!({"plugin": "wal2json", "database": "d"}))
+            !warns(json!({"name": "x"})) && !warns(json!({"plugin": "wal2json", "database": "d"}))
         );
     }
 }

@@ -90,8 +90,8 @@ impl Dynamic {
     /// shutdown would turn the switchover into a failover.
     pub fn fast_stop_ms(&self, writes: bool, hands_over: bool) -> u64 {
         let given = self.primary_stop_timeout_ms;
-        let counts = writes && given > 0 && self.synchronous_mode != SynchronousMode::Off;
-        match counts {
+        let applies = writes && given > 0 && self.synchronous_mode != SynchronousMode::Off;
+        match applies {
             false => FAST_STOP_MS_MAX,
             true if hands_over => given.max(FAST_STOP_MS_MAX),
             true => given,

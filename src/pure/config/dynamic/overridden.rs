@@ -10,7 +10,7 @@ use crate::postgres::guc::recovery::setting_in;
 /// Returns the names of the overridden parameters, each with the source of the effective value.
 /// `auto_conf` is the content of postgresql.auto.conf, which PostgreSQL reads last.
 pub fn overridden(own: &Postgresql, dynamic: &Dynamic, auto_conf: &str) -> Vec<String> {
-    let place = |name: &str, value: &Value| {
+    let source = |name: &str, value: &Value| {
         let wanted = text_of_setting(name, value)?;
         let own = || text_of_setting(name, own.settings.parameter(name)?);
         match (setting_in(auto_conf, name), own()) {
@@ -20,7 +20,7 @@ pub fn overridden(own: &Postgresql, dynamic: &Dynamic, auto_conf: &str) -> Vec<S
         }
     };
     let all = dynamic.postgresql.parameters.iter().filter(|(name, _)| !is_owned(name));
-    all.filter_map(|(name, value)| Some(format!("{name} ({})", place(name, value)?))).collect()
+    all.filter_map(|(name, value)| Some(format!("{name} ({})", source(name, value)?))).collect()
 }
 
 #[cfg(test)]

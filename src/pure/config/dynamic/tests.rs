@@ -44,8 +44,9 @@ fn timings_that_do_not_fit_are_adjusted_with_warning() {
 /// Source: patroni/patroni#1147.
 #[test]
 fn top_level_parameters_warning_points_to_postgresql() {
-    let told = Dynamic::from_value(Some(&json!({"parameters": {"max_connections": 9}}))).warnings;
-    assert!(told.len() == 1 && told[0].ends_with("put it below `postgresql`"), "{told:?}");
+    let warning =
+        Dynamic::from_value(Some(&json!({"parameters": {"max_connections": 9}}))).warnings;
+    assert!(warning.len() == 1 && warning[0].ends_with("put it below `postgresql`"), "{warning:?}");
 }
 
 #[test]
@@ -54,8 +55,8 @@ fn last_spelling_of_parameter_wins() {
     let read = Dynamic::from_value(Some(&json!({"postgresql": {"parameters": parameters}})));
     let left = json!({"jit": "on", "timezone": "CET"});
     assert_eq!(Value::Object(read.postgresql.parameters), left);
-    let told = "postgresql.parameters.TimeZone: is overridden by `timezone`";
-    assert!(read.warnings.len() == 1 && read.warnings[0].contains(told), "{:?}", read.warnings);
+    let warning = "postgresql.parameters.TimeZone: is overridden by `timezone`";
+    assert!(read.warnings.len() == 1 && read.warnings[0].contains(warning), "{:?}", read.warnings);
 }
 
 /// Spec: CON-13.
@@ -136,8 +137,8 @@ fn standby_cluster_requires_wal_source() {
 fn too_large_number_is_reported_or_saturates() {
     let read = |value: Value| Dynamic::from_value(Some(&value));
     let remote = read(json!({"standby_cluster": {"host": "a", "port": 70_000}}));
-    let told = "standby_cluster.port: must be at most 65535, but is 70000; its default is used";
-    assert!(remote.warnings[0].contains(told), "{:?}", remote.warnings);
+    let warning = "standby_cluster.port: must be at most 65535, but is 70000; its default is used";
+    assert!(remote.warnings[0].contains(warning), "{:?}", remote.warnings);
     let rows = read(json!({"max_timelines_history": 20_000}));
     assert_eq!((rows.max_timelines_history, rows.warnings.len()), (HISTORY_MAX, 1));
     let all = read(json!({"synchronous_node_count": 5_000_000_000_i64}));
@@ -171,8 +172,8 @@ fn keep_unready_applies_only_to_logical_slots() {
     let read = Dynamic::from_value(Some(&json!({"slots": {"cdc": logical, "spare": physical}})));
     let kept: Vec<bool> = read.permanent_slots.iter().map(|slot| slot.keep_unready).collect();
     assert_eq!(kept, [true, false]);
-    let told = read.warnings.join("; ");
-    assert!(told.contains("slots.spare.keep_unready: has no effect"), "{told}");
+    let warning = read.warnings.join("; ");
+    assert!(warning.contains("slots.spare.keep_unready: has no effect"), "{warning}");
 }
 
 /// Otherwise a cluster migrated from Patroni would keep the slots under the newer key and drop the
@@ -184,10 +185,10 @@ fn permanent_slot_aliases_follow_patroni_precedence() {
     let read = Dynamic::from_value(Some(&both));
     let names: Vec<_> = read.permanent_slots.iter().map(|slot| slot.name.as_str()).collect();
     assert_eq!(names, ["old"]);
-    let told = read.warnings.join("; ");
+    let warning = read.warnings.join("; ");
     assert!(
-        told.contains("slots: is ignored because `permanent_replication_slots` is set"),
-        "{told}"
+        warning.contains("slots: is ignored because `permanent_replication_slots` is set"),
+        "{warning}"
     );
 }
 
@@ -204,10 +205,11 @@ fn unknown_key_warning_suggests_nearest_key() {
 fn node_local_parameters_cause_warning() {
     let parameters = json!({"listen_addresses": "::", "Port": 5433, "work_mem": "8MB"});
     let read = Dynamic::from_value(Some(&json!({"postgresql": {"parameters": parameters}})));
-    let told = read.warnings.join("; ");
-    assert_eq!(read.warnings.len(), 2, "{told}");
+    let warning = read.warnings.join("; ");
+    assert_eq!(read.warnings.len(), 2, "{warning}");
     assert!(
-        told.contains("`listen_addresses` has no effect") && told.contains("postgresql.listen")
+        warning.contains("`listen_addresses` has no effect")
+            && warning.contains("postgresql.listen")
     );
 }
 
@@ -215,10 +217,10 @@ fn node_local_parameters_cause_warning() {
 /// address would never run.
 #[test]
 fn misspelled_nested_key_causes_warning() {
-    let told = |value: Value| Dynamic::from_value(Some(&value)).warnings.join("; ");
+    let warning = |value: Value| Dynamic::from_value(Some(&value)).warnings.join("; ");
     let section = json!({"standby_cluster": {"host": "a", "primary_slotname": "x"}});
-    assert!(told(section).contains("did you mean `primary_slot_name`?"));
-    let callbacks = |key: &str| told(json!({"postgresql": {"callbacks": { key: "/x.sh" }}}));
+    assert!(warning(section).contains("did you mean `primary_slot_name`?"));
+    let callbacks = |key: &str| warning(json!({"postgresql": {"callbacks": { key: "/x.sh" }}}));
     assert!(callbacks("on_rolechange").contains("did you mean `on_role_change`?"));
     assert_eq!(callbacks("on_role_change"), "");
 }

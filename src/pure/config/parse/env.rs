@@ -112,7 +112,7 @@ pub fn apply(tree: &mut Node, env: &BTreeMap<String, String>, report: &Report) {
         let path = format!("postgresql.bin_name.{program}");
         set(tree, env, &suffix, &path, Shape::Text, report);
     }
-    name_strangers(env, report);
+    warn_unknown_variables(env, report);
 }
 
 /// Prefixes of the variables for Patroni's DCS types.
@@ -120,7 +120,7 @@ const STORES: [&str; 7] =
     ["ETCD", "CONSUL", "ZOOKEEPER", "EXHIBITOR", "KUBERNETES", "CITUS", "DCS_"];
 
 /// Warns about `PATRONI_*` variables that have no effect.
-fn name_strangers(env: &BTreeMap<String, String>, report: &Report) {
+fn warn_unknown_variables(env: &BTreeMap<String, String>, report: &Report) {
     let known: Vec<String> = known_names().collect();
     for (variable, value) in env {
         let Some(suffix) = variable.strip_prefix("PATRONI_") else { continue };

@@ -1,7 +1,7 @@
 //! Lists the Patroni keys that Surus accepts but does not use, each with the behavior of Surus.
 
 /// Rows of section, keys and the behavior of Surus.
-const INSTEAD: &[(&str, &str, &str)] = &[
+const UNUSED_KEYS: &[(&str, &str, &str)] = &[
     ("", "thread_pool_size thread_stack_size", "threads are sized automatically"),
     ("log", "traceback_level", "errors are logged without tracebacks"),
     ("log", "max_queue_size", "up to 1000 lines are queued while the log cannot be written"),
@@ -32,14 +32,14 @@ pub const REGISTERS_SERVICE: &str = "has no effect in Surus, so clients can no l
 
 /// Returns the keys of a section that have no effect.
 pub fn keys(section: &str) -> impl Iterator<Item = &'static str> {
-    let rows = INSTEAD.iter().filter(move |(at, ..)| *at == section);
+    let rows = UNUSED_KEYS.iter().filter(move |(at, ..)| *at == section);
     rows.flat_map(|(_, keys, _)| keys.split_whitespace())
 }
 
 /// Returns the warning for an unused key.
-pub fn told(section: &str, key: &str) -> String {
+pub fn warning(section: &str, key: &str) -> String {
     let names = |keys: &str| keys.split_whitespace().any(|name| name == key);
-    let row = INSTEAD.iter().find(|(at, keys, _)| *at == section && names(keys));
+    let row = UNUSED_KEYS.iter().find(|(at, keys, _)| *at == section && names(keys));
     let instead = row.map_or("the key is not read", |(.., instead)| instead);
     format!("is a Patroni setting and has no effect in Surus: {instead}; it can be removed")
 }

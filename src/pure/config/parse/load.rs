@@ -96,17 +96,17 @@ pub fn read_for_client(
     });
     let config = tree.as_ref().map(|tree| read(path, &Section::top(tree, &report), env));
     let (mut faults, _) = report.finish();
-    faults.retain(|fault| tree.as_ref().is_none_or(|tree| hinders_client(tree, &fault.key)));
+    faults.retain(|fault| tree.as_ref().is_none_or(|tree| affects_client(tree, &fault.key)));
     let mut config = config.filter(|_| faults.is_empty());
     if let Some(config) = &mut config {
-        config.restapi.authentication.take_if(|own| !own.are_whole());
-        config.ctl.authentication.take_if(|own| !own.are_whole());
+        config.restapi.authentication.take_if(|own| !own.are_complete());
+        config.ctl.authentication.take_if(|own| !own.are_complete());
     }
     Reading { config, faults, warnings: Vec::new() }
 }
 
 /// Returns true if `key` is present in the file and is read by a client.
-fn hinders_client(tree: &Node, key: &str) -> bool {
+fn affects_client(tree: &Node, key: &str) -> bool {
     let key = key.split('[').next().unwrap_or_default();
     // A password file may be readable only by the daemon. A client needs no password on the
     // daemon's socket.
@@ -186,7 +186,7 @@ fn read(path: &Path, top: &Section, env: &BTreeMap<String, String>) -> Config {
         let host = &postgresql.connect_address.host;
         daemon::check_loopback(&postgresql_section, "connect_address", host, &raft);
     }
-    name_witness(top);
+    warn_empty_postgresql_section(top);
     if let Some(postgresql) = &postgresql {
         daemon::check_directories(&postgresql_section, &postgresql.data_dir, &raft.data_dir);
         hba_check::warn(top, postgresql);
@@ -216,7 +216,7 @@ fn refuses_commands(security: &Section) -> bool {
 
 /// Warns about an empty `postgresql` section. It may be a mistake, and it turns the node into a
 /// witness.
-fn name_witness(top: &Section) {
+fn warn_empty_postgresql_section(top: &Section) {
     if top.mentions("postgresql") && top.get("postgresql").is_none() {
         let message = "is empty, so this node is a witness without PostgreSQL; remove the key if that is \
              intended";
@@ -253,7 +253,7 @@ fn name(top: &Section, postgresql: &Section) -> String {
     if name.contains(|c: char| c.is_control() || c == '/' || c == ',') {
         section.fault("name", "must not contain `/`, `,` or control characters; choose another");
     }
-    if let Some(why) = slot::unfit_name(&name) {
+    if let Some(why) = slot::invalid_name_reason(&name) {
         section.fault("name", why);
     }
     name
@@ -281,7 +281,7 @@ mod tests {
             "restapi: {listen: 'h:1', authentication: {username: a}}\npostgresql: {listen: []}";
         let config = client(node).expect("enough");
         assert_eq!((config.restapi.listen.port, config.ctl.authentication), (1, None));
-        for (text, said) in [
+        for (text, expected) in [
             ("scope: [1]", "f:1: scope: must be text, but is a list"),
             ("restapi: 5", "f:1: restapi: must be a map"),
             ("raft: {partner_addrs: 'a:b'}", "f:1: raft.partner_addrs: `a:b` is not an address"),
@@ -292,7 +292,7 @@ mod tests {
             ("scope: 'a", "f:1"),
         ] {
             let faults = client(text).expect_err(text);
-            assert!(faults.starts_with(said), "{faults}");
+            assert!(faults.starts_with(expected), "{faults}");
         }
     }
 }

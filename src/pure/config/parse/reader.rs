@@ -12,7 +12,7 @@ use crate::config::value::scalar::{parse_bool, parse_int, python_truth};
 use crate::config::{HostPort, Secret};
 
 /// Maximum length in bytes of an invalid keyword that is quoted in an error.
-const WORD_SHOWN: usize = 40;
+const QUOTED_WORD_MAX: usize = 40;
 
 /// One map of the configuration. An absent map behaves like an empty one.
 #[derive(Clone)]
@@ -86,26 +86,26 @@ impl<'a> Section<'a> {
 
     /// Reports an error for `key` at its line, or at this section's line if the key is absent.
     pub fn fault(&self, key: &str, message: impl Into<String>) {
-        self.report.fault(self.sentence(key, message.into()));
+        self.report.fault(self.finding(key, message.into()));
     }
 
     /// Reports a warning for `key`.
     pub fn warn(&self, key: &str, message: impl Into<String>) {
-        self.report.warn(self.sentence(key, message.into()));
+        self.report.warn(self.finding(key, message.into()));
     }
 
     /// Reports a finding of another reader as a warning.
-    pub fn pass_on(&self, warning: Fault) {
+    pub fn forward_warning(&self, warning: Fault) {
         self.report.warn(warning);
     }
 
-    fn sentence(&self, key: &str, message: String) -> Fault {
+    fn finding(&self, key: &str, message: String) -> Fault {
         let named = self.entries().iter().find(|(k, _)| k == key).map(|(_, n)| &n.place);
         let path = if key.is_empty() { self.path.clone() } else { join(&self.path, key) };
         Fault::new(named.unwrap_or(&self.place), &path, message)
     }
 
-    fn wrong<T>(&self, key: &str, node: &Node, wanted: &str) -> Option<T> {
+    fn type_error<T>(&self, key: &str, node: &Node, wanted: &str) -> Option<T> {
         self.fault(key, format!("must be {wanted}, but is {}", describe(node)));
         None
     }
@@ -117,9 +117,9 @@ impl<'a> Section<'a> {
             Kind::Scalar(Value::String(text)) => Some(text.clone()),
             Kind::Scalar(Value::Number(number)) => Some(number.to_string()),
             Kind::Scalar(Value::Bool(_)) => {
-                self.wrong(key, node, "text (put it in quotes if it is meant as a string)")
+                self.type_error(key, node, "text (put it in quotes if it is meant as a string)")
             }
-            _ => self.wrong(key, node, "text"),
+            _ => self.type_error(key, node, "text"),
         }
     }
 
@@ -152,7 +152,7 @@ impl<'a> Section<'a> {
     /// absent.
     pub fn flag(&self, key: &str) -> Option<bool> {
         let node = self.filled(key)?;
-        parse_bool(&node.value()).or_else(|| self.wrong(key, node, "true or false"))
+        parse_bool(&node.value()).or_else(|| self.type_error(key, node, "true or false"))
     }
 
     /// Returns the truth value by Python's rules, which Patroni applies to flags that it may also
@@ -171,7 +171,7 @@ impl<'a> Section<'a> {
                 self.fault(key, format!("must be at least {min}, but is {number}"));
                 None
             }
-            None => self.wrong(key, node, &format!("an integer{}", unit_hint(base))),
+            None => self.type_error(key, node, &format!("an integer{}", unit_hint(base))),
         }
     }
 
@@ -182,7 +182,8 @@ impl<'a> Section<'a> {
         let found = allowed.iter().find(|word| word.eq_ignore_ascii_case(&text));
         if found.is_none() {
             // An unterminated quote absorbs the following text, which may include secrets.
-            let is = if text.len() > WORD_SHOWN { "a long string" } else { &format!("`{text}`") };
+            let is =
+                if text.len() > QUOTED_WORD_MAX { "a long string" } else { &format!("`{text}`") };
             self.fault(key, format!("must be one of {}, but is {is}", allowed.join(", ")));
         }
         found.map(|word| word.to_string())
@@ -203,7 +204,7 @@ impl<'a> Section<'a> {
     pub fn lines(&self, key: &str) -> Option<Vec<String>> {
         let node = self.filled(key)?;
         let Kind::List(items) = &node.kind else {
-            return self.wrong(key, node, "a list (one `- …` line for each entry)");
+            return self.type_error(key, node, "a list (one `- …` line for each entry)");
         };
         let mut lines = Vec::new();
         for (index, item) in items.iter().enumerate() {
@@ -226,7 +227,7 @@ impl<'a> Section<'a> {
         let Some(node) = self.get(key) else { return Vec::new() };
         let Kind::List(items) = &node.kind else {
             return self
-                .wrong(key, node, "a list (one `- …` item for each entry)")
+                .type_error(key, node, "a list (one `- …` item for each entry)")
                 .unwrap_or_default();
         };
         let path = |index: usize| format!("{}[{index}]", join(&self.path, key));
@@ -239,7 +240,7 @@ impl<'a> Section<'a> {
         let node = self.filled(key)?;
         match node.value() {
             Value::Object(map) => Some(map),
-            _ => self.wrong(key, node, "a map of keys"),
+            _ => self.type_error(key, node, "a map of keys"),
         }
     }
 
@@ -266,7 +267,7 @@ impl<'a> Section<'a> {
 
     /// Like `address`, but parses `text`, which came from `key`.
     pub fn parsed_address(&self, key: &str, text: &str, port_default: u16) -> Option<HostPort> {
-        let parsed = HostPort::parse(text, port_default).ok().filter(|_| !is_port_alone(text));
+        let parsed = HostPort::parse(text, port_default).ok().filter(|_| !is_bare_port(text));
         if parsed.is_none() {
             let example = format!("write HOST:PORT, for example 10.0.0.1:{port_default}");
             self.fault(key, format!("`{text}` is not an address; {example}"));
@@ -276,7 +277,7 @@ impl<'a> Section<'a> {
 }
 
 /// Returns true for a bare port such as `8008`, which would otherwise be parsed as a host name.
-fn is_port_alone(text: &str) -> bool {
+fn is_bare_port(text: &str) -> bool {
     let text = text.trim();
     (2..=5).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_digit())
 }

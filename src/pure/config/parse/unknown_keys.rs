@@ -111,9 +111,9 @@ pub fn check_dynamic(postgresql: &Section) {
         let usage = known.iter().find(|(name, _)| name == key).map(|(_, usage)| *usage);
         match usage {
             _ if DYNAMIC.contains(&without_role(key)) || node.is_null() => {}
-            Some(Use::Unused) => postgresql.warn(key, ignored_keys::told("postgresql", key)),
-            Some(Use::Read | Use::Open) => postgresql.warn(key, LOCAL),
-            None if node.get("command").is_some() => postgresql.warn(key, LOCAL),
+            Some(Use::Unused) => postgresql.warn(key, ignored_keys::warning("postgresql", key)),
+            Some(Use::Read | Use::Open) => postgresql.warn(key, LOCAL_ONLY_WARNING),
+            None if node.get("command").is_some() => postgresql.warn(key, LOCAL_ONLY_WARNING),
             None => postgresql.warn(key, unknown("postgresql", key, &known)),
         }
     }
@@ -132,7 +132,8 @@ pub fn check_dynamic(postgresql: &Section) {
     }
 }
 
-const LOCAL: &str = "belongs in each node's configuration file and is ignored here; remove it";
+const LOCAL_ONLY_WARNING: &str =
+    "belongs in each node's configuration file and is ignored here; remove it";
 
 /// Warns about every key in `tree` that has no effect.
 pub fn check(tree: &Node, report: &Report) {
@@ -151,15 +152,15 @@ fn walk(node: &Node, path: &str, report: &Report) {
             Some(Use::Read) => walk(child, &here, report),
             Some(Use::Open) => {}
             Some(Use::Unused) => {
-                report.warn(Fault::new(&child.place, &here, ignored_keys::told(path, key)));
+                report.warn(Fault::new(&child.place, &here, ignored_keys::warning(path, key)));
             }
             None if path.is_empty() && STORES.contains(&key.as_str()) => {
                 let message =
                     "is accepted and unused: Surus stores the cluster state itself (section raft)";
                 report.warn(Fault::new(&child.place, &here, message));
-                name_lost_service(&here, child, report);
+                warn_consul_registration(&here, child, report);
             }
-            None if is_users_own(path, child) => {}
+            None if is_custom_method(path, child) => {}
             None => report.warn(Fault::new(&child.place, &here, unknown(path, key, &known))),
         }
     }
@@ -167,7 +168,7 @@ fn walk(node: &Node, path: &str, report: &Report) {
 
 /// Warns about `consul.register_service`, because clients may depend on Consul even though the
 /// cluster no longer does.
-fn name_lost_service(path: &str, store: &Node, report: &Report) {
+fn warn_consul_registration(path: &str, store: &Node, report: &Report) {
     let key = "register_service";
     if let Some(node) = store.get(key).filter(|node| path == "consul" && truth(node)) {
         report.warn(Fault::new(&node.place, &join(path, key), ignored_keys::REGISTERS_SERVICE));
@@ -179,7 +180,7 @@ fn truth(node: &Node) -> bool {
 }
 
 /// Returns true for the section of a custom method, whose name the operator chooses.
-fn is_users_own(path: &str, node: &Node) -> bool {
+fn is_custom_method(path: &str, node: &Node) -> bool {
     matches!(path, "bootstrap" | "postgresql") && node.get("command").is_some()
 }
 
@@ -197,24 +198,24 @@ fn names(path: &str) -> Vec<(String, Use)> {
 fn unknown(path: &str, key: &str, known: &[(String, Use)]) -> String {
     let known = known.iter().map(|(name, _)| name.as_str());
     match path {
-        "" => at_the_top(key, known),
+        "" => top_level_key_message(key, known),
         "postgresql" => {
             nearest(key, known, "put it below `parameters` if it is a PostgreSQL parameter")
         }
-        _ => sentence(key, known),
+        _ => unknown_key_message(key, known),
     }
 }
 
 /// Returns the warning for an unknown top-level key, which may belong one level deeper.
-pub fn at_the_top<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> String {
+pub fn top_level_key_message<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> String {
     if DYNAMIC.contains(&without_role(key)) {
         return "has no effect here; put it below `postgresql`".to_string();
     }
-    sentence(key, known)
+    unknown_key_message(key, known)
 }
 
 /// Returns the warning for a key that is not in `known`, suggesting the nearest known key.
-pub fn sentence<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> String {
+pub fn unknown_key_message<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> String {
     nearest(key, known, "remove it")
 }
 
@@ -259,7 +260,10 @@ mod tests {
         let found = warnings(text);
         let places = ["below `postgresql`", "below `parameters`", "remove it"];
         assert_eq!(found.len(), 3);
-        assert!(found.iter().zip(places).all(|(said, place)| said.contains(place)), "{found:?}");
+        assert!(
+            found.iter().zip(places).all(|(warning, place)| warning.contains(place)),
+            "{found:?}"
+        );
     }
 
     #[test]
@@ -273,8 +277,9 @@ mod tests {
     #[test]
     fn consul_register_service_causes_warning() {
         let found = warnings("consul:\n  host: a\n  register_service: true\n");
-        let named = found.iter().find(|said| said.starts_with("f:3: consul.register_service: "));
-        assert!(named.is_some_and(|said| said.contains("GET /primary")), "{found:?}");
+        let named =
+            found.iter().find(|warning| warning.starts_with("f:3: consul.register_service: "));
+        assert!(named.is_some_and(|warning| warning.contains("GET /primary")), "{found:?}");
         assert_eq!(warnings("consul:\n  register_service: false\n").len(), 1);
     }
 

@@ -32,17 +32,17 @@ pub fn parse(source: &Arc<str>, text: &str, report: &Report) -> Result<Node, Fau
         with_snippet: false,
     };
     match serde_saphyr::from_str_with_options::<Spanned<Raw>>(text, options) {
-        Ok(raw) => Ok(Placer { source, text, report }.node(raw, "")),
+        Ok(raw) => Ok(TreeBuilder { source, text, report }.node(raw, "")),
         Err(error) => {
             let line = error.location().and_then(|at| usize::try_from(at.line()).ok());
             let text = error.to_string();
             let first = text.lines().next().unwrap_or_default();
             // The rest of the parser's message is addressed to programmers.
-            let said = first.split("; use ").next().unwrap_or_default();
+            let detail = first.split("; use ").next().unwrap_or_default();
             Err(Fault::new(
                 &Place::new(source, line.filter(|n| *n > 0)),
                 "",
-                format!("invalid YAML: {said}; check this line and the one before it"),
+                format!("invalid YAML: {detail}; check this line and the one before it"),
             ))
         }
     }
@@ -65,13 +65,13 @@ pub fn value(text: &str) -> Result<Value, Problem> {
 type RawPair = (Spanned<String>, Spanned<Raw>);
 
 /// Converts the parser's spans into locations, and interprets scalars as Patroni's parser does.
-struct Placer<'a> {
+struct TreeBuilder<'a> {
     source: &'a Arc<str>,
     text: &'a str,
     report: &'a Report,
 }
 
-impl Placer<'_> {
+impl TreeBuilder<'_> {
     fn node(&self, raw: Spanned<Raw>, path: &str) -> Node {
         let kind = match raw.value {
             Raw::Scalar(value) => Kind::Scalar(as_yaml_1_1(value, self.spelling(&raw.defined))),
@@ -96,7 +96,7 @@ impl Placer<'_> {
             let mut node = self.node(value, &here);
             node.place.line = line_of(&key.referenced);
             self.check(&key.defined, &node, &here);
-            self.check_cut(&key.defined, &node, &here);
+            self.check_truncated_password(&key.defined, &node, &here);
             self.check_number(written, &node, &here);
             match entries.iter_mut().find(|(k, _)| *k == key.value) {
                 Some((_, old)) => {
@@ -116,7 +116,7 @@ impl Placer<'_> {
     fn check(&self, key: &Location, node: &Node, path: &str) {
         let Kind::Scalar(value) = &node.kind else { return };
         let is_tag = |text: &str| text.starts_with('!') && !text.starts_with("!!");
-        if self.behind(key).is_some_and(is_tag) {
+        if self.text_after(key).is_some_and(is_tag) {
             let message = "starts with `!`, which YAML treats as a type tag and not as text; put the value \
                  in quotes (Surus does not decrypt `!vault`)";
             self.report.fault(Fault::new(&node.place, path, message));
@@ -141,7 +141,7 @@ impl Placer<'_> {
 
     /// Reports a password that YAML parses wholly or partly as a comment or an anchor. An intended
     /// comment is assumed to have a space after the `#`.
-    fn check_cut(&self, key: &Location, node: &Node, path: &str) {
+    fn check_truncated_password(&self, key: &Location, node: &Node, path: &str) {
         let left: &str = match &node.kind {
             Kind::Scalar(Value::Null) => "",
             Kind::Scalar(Value::String(text)) => text,
@@ -150,12 +150,13 @@ impl Placer<'_> {
         let is_other = |end: &&str| path.ends_with(*end);
         let is_password =
             path.contains("password") && !["_file", "password_encryption"].iter().any(is_other);
-        let behind = self.behind(key).and_then(|text| text.strip_prefix(left)).unwrap_or_default();
-        let behind = behind.trim_start_matches([' ', '\t']);
-        let comment = behind.strip_prefix('#').and_then(|text| text.chars().next());
-        let is_cut = comment.is_some_and(|first| !first.is_whitespace())
-            || left.is_empty() && behind.starts_with('&');
-        if is_password && is_cut {
+        let text_after =
+            self.text_after(key).and_then(|text| text.strip_prefix(left)).unwrap_or_default();
+        let text_after = text_after.trim_start_matches([' ', '\t']);
+        let comment = text_after.strip_prefix('#').and_then(|text| text.chars().next());
+        let is_truncated = comment.is_some_and(|first| !first.is_whitespace())
+            || left.is_empty() && text_after.starts_with('&');
+        if is_password && is_truncated {
             let message = "is truncated or empty, because in YAML `#` starts a comment and `&` starts an \
                  anchor; put the value in quotes";
             self.report.warn(Fault::new(&node.place, path, message));
@@ -163,7 +164,7 @@ impl Placer<'_> {
     }
 
     /// Returns the source text after a key and its colon.
-    fn behind(&self, key: &Location) -> Option<&str> {
+    fn text_after(&self, key: &Location) -> Option<&str> {
         let start = usize::try_from(key.span().byte_offset()?).ok()?;
         let (_, value) = self.text.get(start..)?.split_once(':')?;
         Some(value.trim_start_matches([' ', '\t']))

@@ -29,18 +29,18 @@ fn changed(from: &str, to: &str) -> (Config, Change) {
 #[test]
 fn reload_reports_effect_of_each_key() {
     assert_eq!(changed("", "").1.to_string(), "no settings changed");
-    let told = |from: &str, to: &str| changed(from, to).1.to_string();
-    assert_eq!(told("INFO", "DEBUG"), "applied: log.level");
-    assert_eq!(told("old-super", "x"), "applied: postgresql.authentication.superuser");
-    assert_eq!(told("old-raft", "x"), "applied: raft.password");
-    assert_eq!(told(", password: old-raft", ""), "needs a restart of Surus: raft.password");
+    let summary = |from: &str, to: &str| changed(from, to).1.to_string();
+    assert_eq!(summary("INFO", "DEBUG"), "applied: log.level");
+    assert_eq!(summary("old-super", "x"), "applied: postgresql.authentication.superuser");
+    assert_eq!(summary("old-raft", "x"), "applied: raft.password");
+    assert_eq!(summary(", password: old-raft", ""), "needs a restart of Surus: raft.password");
     assert_eq!(
-        told("10.0.0.1:5432", "10.0.0.1:6432"),
+        summary("10.0.0.1:5432", "10.0.0.1:6432"),
         "needs a restart of PostgreSQL: postgresql.listen, postgresql.connect_address"
     );
     // Source: patroni/patroni#404, patroni/patroni#1540.
     assert_eq!(
-        told("name: n1", "name: n1\nbootstrap: {dcs: {ttl: 30}}"),
+        summary("name: n1", "name: n1\nbootstrap: {dcs: {ttl: 30}}"),
         "has no effect on an existing cluster (use `surus ctl edit-config`): bootstrap"
     );
 }
@@ -99,8 +99,8 @@ fn keys_needing_surus_restart_leave_config_unchanged() {
         ("  data_dir", "  bin_dir: /bin\n  data_dir", "postgresql.bin_dir"),
         ("  data_dir", "  config_dir: /etc\n  data_dir", "postgresql.config_dir"),
     ] {
-        let (config, told) = changed(from, to);
-        assert_eq!(told.to_string(), format!("needs a restart of Surus: {key}"));
+        let (config, summary) = changed(from, to);
+        assert_eq!(summary.to_string(), format!("needs a restart of Surus: {key}"));
         let left = change(&read(FILE), config).1;
         assert_eq!(left.to_string(), "no settings changed", "{key}");
     }

@@ -28,7 +28,7 @@ pub(crate) fn read(section: &Section) -> Bootstrap {
     }
     if let Some(dcs) = section.get("dcs") {
         let (_, odd) = crate::config::dynamic::from_node(dcs, &format!("{}.dcs", section.path));
-        odd.into_iter().for_each(|warning| section.pass_on(warning));
+        odd.into_iter().for_each(|warning| section.forward_warning(warning));
         if section.child("dcs").truthy("pause") {
             let message = "cannot be enabled before the cluster exists, because no node would create it; \
                  remove it, and pause the cluster once it is running (patronictl pause)";

@@ -45,11 +45,11 @@ pub(crate) fn read(section: &Section, suffix: &str) -> RoleSettings {
     let mut parameters = section.map(&key("parameters")).unwrap_or_default();
     let place = section.child(&key("parameters"));
     parameters.retain(|name, _| {
-        let counts = !is_owned(name);
-        if !counts {
+        let applies = !is_owned(name);
+        if !applies {
             place.warn(name, "has no effect for one role only; set it in `parameters`");
         }
-        counts
+        applies
     });
     RoleSettings { parameters, pg_hba: lines("pg_hba"), pg_ident: lines("pg_ident") }
 }
@@ -57,7 +57,7 @@ pub(crate) fn read(section: &Section, suffix: &str) -> RoleSettings {
 impl RoleSettings {
     /// Returns this node's settings merged over the cluster-wide settings. Each key is replaced as
     /// a whole.
-    pub(crate) fn over(&self, all: &RoleSettings) -> RoleSettings {
+    pub(crate) fn merged_over(&self, all: &RoleSettings) -> RoleSettings {
         let own = !self.parameters.is_empty();
         RoleSettings {
             parameters: if own { &self.parameters } else { &all.parameters }.clone(),

@@ -53,8 +53,8 @@ fn chosen(list: &str) -> (BTreeSet<u16>, Vec<&str>) {
     let mut unknown = Vec::new();
     // The text after `@` specifies a security level or a sort order, which the supported suites do
     // not need.
-    let words = list.split([':', ',', ' ']).filter_map(|word| word.split('@').next());
-    for word in words.filter(|word| !word.is_empty()) {
+    let keywords = list.split([':', ',', ' ']).filter_map(|word| word.split('@').next());
+    for word in keywords.filter(|word| !word.is_empty()) {
         let found = selected(word.trim_start_matches(['!', '-', '+']));
         match word.as_bytes()[0] {
             b'!' => barred.extend(found),
@@ -73,14 +73,14 @@ fn chosen(list: &str) -> (BTreeSet<u16>, Vec<&str>) {
 }
 
 /// Returns the suites that match all of the `+`-separated keywords.
-fn selected(words: &str) -> Vec<u16> {
+fn selected(keywords: &str) -> Vec<u16> {
     let has = |suite: &Suite, word: &str| {
         let common = if TLS12.contains(suite) { COMMON } else { "" };
         let mut names = suite.2.split_whitespace().chain(common.split_whitespace());
         suite.1 == word || names.any(|name| name == word)
     };
     let all = TLS12.iter().chain(&TLS13);
-    let found = all.filter(|suite| words.split('+').all(|word| has(suite, word)));
+    let found = all.filter(|suite| keywords.split('+').all(|word| has(suite, word)));
     found.map(|suite| suite.0).collect()
 }
 

@@ -32,14 +32,14 @@ pub(crate) fn read(section: &Section) -> Log {
 
 /// Parses the line template. An invalid template does not prevent startup, and causes a warning
 /// only if the template is in use.
-fn log_format(section: &Section, counts: bool) -> LogFormat {
+fn log_format(section: &Section, is_used: bool) -> LogFormat {
     let Some(node) = section.get("format") else { return LogFormat::default() };
     let read = match node.value() {
         Value::String(text) => LogFormat::parse(&text),
         _ => Err(String::from("a list, which Patroni uses with `type: json`,")),
     };
     read.unwrap_or_else(|part| {
-        if counts {
+        if is_used {
             let message = format!(
                 "{part} is not a valid log field; Patroni's default format is used instead"
             );
@@ -50,10 +50,10 @@ fn log_format(section: &Section, counts: bool) -> LogFormat {
 }
 
 /// Like [`log_format()`], but for JSON log lines.
-fn json_fields(section: &Section, counts: bool) -> Vec<(String, LogField)> {
+fn json_fields(section: &Section, is_used: bool) -> Vec<(String, LogField)> {
     let format = section.get("format").map(|node| node.value());
     log_format::json_fields(format.as_ref()).unwrap_or_else(|part| {
-        if counts {
+        if is_used {
             let message =
                 format!("{part} is not a valid log field; Patroni's default keys are used instead");
             section.warn("format", message);

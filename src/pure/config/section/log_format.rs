@@ -76,15 +76,16 @@ impl LogFormat {
     pub fn parse(text: &str) -> Result<LogFormat, String> {
         let text = if text.is_empty() { "%(message)s" } else { text };
         let (mut pieces, mut rest) = (Vec::new(), text);
-        while let Some((before, behind)) = rest.split_once('%') {
+        while let Some((before, remainder)) = rest.split_once('%') {
             pieces.push(Piece::Text(before.to_owned()));
-            rest = match behind.strip_prefix('%') {
+            rest = match remainder.strip_prefix('%') {
                 Some(after) => {
                     pieces.push(Piece::Text("%".to_owned()));
                     after
                 }
                 None => {
-                    let (piece, after) = field(behind).ok_or_else(|| shown(behind))?;
+                    let (piece, after) =
+                        field(remainder).ok_or_else(|| invalid_specifier(remainder))?;
                     pieces.push(piece);
                     after
                 }
@@ -152,17 +153,17 @@ fn named(name: &str, key: &str) -> Result<(String, LogField), String> {
 fn field(text: &str) -> Option<(Piece, &str)> {
     let (name, rest) = text.strip_prefix('(')?.split_once(')')?;
     let end = rest.find(|c: char| c.is_ascii_alphabetic())?;
-    let (flags, behind) = rest.split_at(end);
+    let (flags, remainder) = rest.split_at(end);
     let digits = flags.trim_start_matches(['-', '0', ' ', '+']);
     let digits = digits.split('.').next().unwrap_or("");
     let width = if digits.is_empty() { 0 } else { digits.parse::<u8>().ok()?.into() };
     let (left, zeros) = (flags.starts_with('-'), flags.starts_with('0'));
-    Some((Piece::Field { field: LogField::named(name)?, width, left, zeros }, &behind[1..]))
+    Some((Piece::Field { field: LogField::named(name)?, width, left, zeros }, &remainder[1..]))
 }
 
-fn shown(behind: &str) -> String {
-    let end = behind.find(')').map_or(behind.len().min(1), |at| at + 1);
-    format!("%{}", behind.get(..end).unwrap_or(""))
+fn invalid_specifier(remainder: &str) -> String {
+    let end = remainder.find(')').map_or(remainder.len().min(1), |at| at + 1);
+    format!("%{}", remainder.get(..end).unwrap_or(""))
 }
 
 #[cfg(test)]

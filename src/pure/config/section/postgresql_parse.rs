@@ -21,7 +21,7 @@ use crate::postgres::guc::recovery::without_effect;
 
 /// The error for `sslpassword`. The commands that copy data would need the password on their
 /// command line.
-const KEY_PASSWORD: &str = "a password-protected key is not supported; store the key without a password (openssl pkey \
+const KEY_PASSWORD_ERROR: &str = "a password-protected key is not supported; store the key without a password (openssl pkey \
      -in KEY -out KEY), make it readable only by the OS user that runs Surus, and remove this \
      setting";
 
@@ -50,7 +50,7 @@ pub(crate) fn read(section: &Section, env: &BTreeMap<String, String>) -> Postgre
         user.options.extend(service.clone().map(|name| (String::from("krbsrvname"), name)));
         user
     };
-    name_owned(&section.child("parameters"));
+    warn_managed_parameters(&section.child("parameters"));
     if section.get("use_slots").is_some() {
         section.warn("use_slots", "has no effect here; set it in the dynamic configuration");
     }
@@ -106,7 +106,7 @@ fn base_name(section: &Section) -> String {
 
 /// Warns about parameters that must be equal on all nodes and therefore have no effect in a node's
 /// local file.
-fn name_owned(parameters: &Section) {
+fn warn_managed_parameters(parameters: &Section) {
     for (name, _) in parameters.entries().iter().filter(|(name, _)| is_owned(name)) {
         let message = "has no effect here, because it must be the same on all nodes; set it in the dynamic \
              configuration (bootstrap.dcs before the first start)";
@@ -140,7 +140,7 @@ fn user(section: &Section, example: &str) -> PgUser {
         );
     }
     if section.filled_text("sslpassword").is_some() {
-        section.fault("sslpassword", KEY_PASSWORD);
+        section.fault("sslpassword", KEY_PASSWORD_ERROR);
     }
     let options: Vec<(String, String)> =
         keywords.filter_map(|k| Some((k.to_string(), section.text(k)?))).collect();
@@ -252,8 +252,9 @@ fn method(section: &Section, name: String) -> ReplicaMethod {
         return ReplicaMethod { name, ..ReplicaMethod::default() };
     }
     let own = section.child(&name);
-    let told = |key: &str| !["command", "keep_existing_recovery_conf"].contains(&key);
-    let extra = own.entries().iter().filter(|(key, _)| told(key));
+    let is_passed_to_command =
+        |key: &str| !["command", "keep_existing_recovery_conf"].contains(&key);
+    let extra = own.entries().iter().filter(|(key, _)| is_passed_to_command(key));
     ReplicaMethod {
         command: command(&own, "command").unwrap_or_else(|| name.clone()),
         keep_data: own.truthy("keep_data"),

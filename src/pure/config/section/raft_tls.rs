@@ -59,11 +59,11 @@ mod tests {
     #[test]
     fn cafile_requires_certfile() {
         let tls = |text| read(text).expect("the file is valid").raft.tls;
-        let whole = tls("certfile: /c, cafile: /a").expect("TLS is configured");
-        assert_eq!((whole.keyfile, whole.cafile), ("/c".into(), Some("/a".into())));
+        let complete = tls("certfile: /c, cafile: /a").expect("TLS is configured");
+        assert_eq!((complete.keyfile, complete.cafile), ("/c".into(), Some("/a".into())));
         assert_eq!(tls("certfile: '', keyfile: ''"), None, "a template left the values empty");
-        let told = read("cafile: /a").expect_err("no peer would admit the node");
-        assert!(told.contains("raft.tls.certfile") && told.contains("Some(7)"), "{told}");
+        let error = read("cafile: /a").expect_err("no peer would admit the node");
+        assert!(error.contains("raft.tls.certfile") && error.contains("Some(7)"), "{error}");
     }
 
     #[test]

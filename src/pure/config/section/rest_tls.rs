@@ -117,9 +117,9 @@ pub(crate) fn plain_changes(section: &Section, server: Option<&ServerTls>) -> bo
 pub(crate) fn client(section: &Section, server: Option<&ServerTls>) -> ClientTls {
     let (certfile, keyfile) = (section.filled_path("certfile"), section.filled_path("keyfile"));
     let shared = server.filter(|tls| tls.cafile.is_some() && certfile.is_none());
-    let is_shown = certfile.is_some() || shared.is_some();
+    let has_certificate = certfile.is_some() || shared.is_some();
     let keys = ["keyfile", "keyfile_password"];
-    for key in keys.iter().filter(|key| !is_shown && section.filled_text(key).is_some()) {
+    for key in keys.iter().filter(|key| !has_certificate && section.filled_text(key).is_some()) {
         section.warn(key, "has no effect without ctl.certfile");
     }
     let insecure = section.flag("insecure").unwrap_or(false);

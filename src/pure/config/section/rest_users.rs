@@ -44,7 +44,7 @@ impl RestApi {
 
     /// Returns true if any user is configured, with a password or a certificate. Unauthenticated
     /// clients can then neither make changes nor see secrets.
-    pub fn asks_for_password(&self) -> bool {
+    pub fn requires_authentication(&self) -> bool {
         self.authentication.is_some() || !self.users.is_empty()
     }
 }
@@ -178,10 +178,10 @@ mod tests {
         let restapi = read(&format!("{user}{asked}")).expect("the file is valid");
         assert_eq!(restapi.users[0].cert_sha256, Some("ab".repeat(32)));
         assert_eq!(restapi.logins().count(), 1, "only the user of restapi.authentication");
-        assert!(RestApi { authentication: None, ..restapi }.asks_for_password());
+        assert!(RestApi { authentication: None, ..restapi }.requires_authentication());
         let other = user.replace("oncall", "other");
         let both = user.replace("role", "password: geheim, role");
-        for (users, told) in [
+        for (users, expected) in [
             (user.clone(), "users[0].cert_sha256: needs restapi.verify_client"),
             (
                 format!("{user}{other}{asked}"),
@@ -190,8 +190,11 @@ mod tests {
             (format!("{both}{asked}"), "a user must have only one of them"),
             (format!("    - {{name: a, cert_sha256: 'AB:CD'}}\n{asked}"), "64 hexadecimal digits"),
         ] {
-            let faults = read(&users).expect_err(told).join("\n");
-            assert!(faults.contains(told) && !faults.contains("geheim"), "{told}: {faults}");
+            let faults = read(&users).expect_err(expected).join("\n");
+            assert!(
+                faults.contains(expected) && !faults.contains("geheim"),
+                "{expected}: {faults}"
+            );
         }
     }
 

@@ -16,7 +16,7 @@ const PAIRS: [(&str, &str); 2] = [("nofailover", "failover_priority"), ("nosync"
 const FLAGS: [&str; 6] =
     ["nofailover", "clonefrom", "noloadbalance", "nosync", "nostream", "novote"];
 /// The default priority.
-const PRIORITY: i64 = 1;
+const DEFAULT_PRIORITY: i64 = 1;
 
 /// The tags of one node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -105,11 +105,11 @@ impl Tags {
     /// Returns the effective tags as written. Boolean tags that are false are omitted, unless they
     /// override a priority tag.
     pub fn shown(&self) -> Map<String, Value> {
-        let told = self.0.iter().filter(|(name, _)| !self.is_idle(name));
-        told.map(|(name, value)| (name.clone(), value.clone())).collect()
+        let effective = self.0.iter().filter(|(name, _)| !self.has_no_effect(name));
+        effective.map(|(name, value)| (name.clone(), value.clone())).collect()
     }
 
-    fn is_idle(&self, name: &str) -> bool {
+    fn has_no_effect(&self, name: &str) -> bool {
         let priority = PAIRS.iter().find(|(flag, _)| *flag == name).map(|(_, number)| *number);
         let overrides = priority.is_some_and(|number| self.0.contains_key(number));
         FLAGS.contains(&name) && self.flag(name) != Some(true) && !overrides
@@ -125,7 +125,7 @@ impl Tags {
     }
 
     fn number(&self, name: &str) -> i64 {
-        self.get(name).and_then(|value| parse_int(value, None)).unwrap_or(PRIORITY)
+        self.get(name).and_then(|value| parse_int(value, None)).unwrap_or(DEFAULT_PRIORITY)
     }
 
     fn priority(&self, flag: &str, number: &str) -> i64 {
@@ -145,22 +145,22 @@ pub(crate) fn read(section: &Section) -> Tags {
     let written = section.entries().iter().map(|(key, node)| (key.clone(), node.value()));
     let tags = Tags(written.collect());
     for (flag, number) in PAIRS {
-        name_conflict(section, &tags, flag, number);
+        warn_conflict(section, &tags, flag, number);
     }
     tags
 }
 
 /// Emits Patroni's warning if two tags contradict each other. The boolean tag takes precedence.
-fn name_conflict(section: &Section, tags: &Tags, flag: &str, number: &str) {
+fn warn_conflict(section: &Section, tags: &Tags, flag: &str, number: &str) {
     let (Some(never), Some(_)) = (tags.flag(flag), tags.get(number)) else { return };
     let priority = tags.number(number);
     if never == (priority.cmp(&0) != Ordering::Greater) {
         return;
     }
-    let says = if never { "True" } else { "False" };
+    let flag_text = if never { "True" } else { "False" };
     let message = format!(
-        "Conflicting configuration between {flag}: {says} and {number}: {priority}. Defaulting to \
-         {flag}: {says}"
+        "Conflicting configuration between {flag}: {flag_text} and {number}: {priority}. Defaulting to \
+         {flag}: {flag_text}"
     );
     section.warn(flag, message);
 }

@@ -78,10 +78,10 @@ impl HostPort {
             None => 0,
         };
         // Normalizes spellings such as `::0`, because other code compares with `::`.
-        let is_everywhere = host.parse::<Ipv6Addr>().is_ok_and(|ip| ip.is_unspecified());
-        let host = if is_everywhere { "::" } else { host };
-        let unfit = host.is_empty() || host.contains(|c: char| c.is_whitespace() || c == '/');
-        if unfit { Err(NotAnAddress) } else { Ok(HostPort { host: host.to_owned(), port }) }
+        let is_wildcard = host.parse::<Ipv6Addr>().is_ok_and(|ip| ip.is_unspecified());
+        let host = if is_wildcard { "::" } else { host };
+        let is_invalid = host.is_empty() || host.contains(|c: char| c.is_whitespace() || c == '/');
+        if is_invalid { Err(NotAnAddress) } else { Ok(HostPort { host: host.to_owned(), port }) }
     }
 }
 

@@ -33,8 +33,8 @@ pub struct JoinToken {
 impl JoinToken {
     /// Creates a token for the cluster whose members have these keys.
     pub fn new(secret: [u8; SECRET_BYTES], keys: &[[u8; 32]], addrs: Vec<HostPort>) -> JoinToken {
-        let beginning = |key: &[u8; 32]| std::array::from_fn(|at| key[at]);
-        JoinToken { secret, members: keys.iter().map(beginning).collect(), addrs }
+        let prefix = |key: &[u8; 32]| std::array::from_fn(|at| key[at]);
+        JoinToken { secret, members: keys.iter().map(prefix).collect(), addrs }
     }
 
     /// Parses a token.
@@ -75,7 +75,7 @@ impl JoinToken {
     }
 
     /// Returns true if `key` belongs to a member listed in the token.
-    pub fn names(&self, key: &[u8; 32]) -> bool {
+    pub fn lists_key(&self, key: &[u8; 32]) -> bool {
         self.members.iter().any(|member| key.starts_with(member))
     }
 }
@@ -104,14 +104,14 @@ mod tests {
         let token = JoinToken::new([7; 16], &[[1; 32], [2; 32]], addrs.to_vec());
         let text = token.text();
         assert_eq!(JoinToken::parse(&format!(" {text}\n")), Ok(token.clone()));
-        assert!(token.names(&[2; 32]) && !token.names(&[3; 32]));
+        assert!(token.lists_key(&[2; 32]) && !token.lists_key(&[3; 32]));
         assert_eq!(format!("{token:?}"), "<secret>");
         for at in 0..text.len() {
             assert!(JoinToken::parse(&text[..at]).is_err(), "truncated after {at}");
             let other = if text.as_bytes()[at] == b'4' { "5" } else { "4" };
             let mistyped = format!("{}{other}{}", &text[..at], &text[at + 1..]);
-            let told = JoinToken::parse(&mistyped).expect_err(&mistyped);
-            assert!(told.says("mistyped or truncated"), "{told}");
+            let error = JoinToken::parse(&mistyped).expect_err(&mistyped);
+            assert!(error.says("mistyped or truncated"), "{error}");
         }
     }
 }

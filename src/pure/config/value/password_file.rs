@@ -31,13 +31,13 @@ pub fn variable(file: &str) -> String {
 /// Returns the password files that the configuration refers to, with the paths as written.
 pub(crate) fn named(mut tree: Node) -> Vec<String> {
     let mut found = Vec::new();
-    each(&mut tree, &mut |_, _, node| found.extend(text(node)));
+    for_each_password_file(&mut tree, &mut |_, _, node| found.extend(text(node)));
     found
 }
 
 /// Replaces each password file name with the password that the file contains.
 pub(crate) fn apply(tree: &mut Node, env: &BTreeMap<String, String>, report: &Report) {
-    each(tree, &mut |path, has_password, node| {
+    for_each_password_file(tree, &mut |path, has_password, node| {
         let file = text(node).unwrap_or_default();
         let content = env.get(&variable(&file)).map(|text| text.trim_end_matches(['\n', '\r']));
         let why = match content {
@@ -62,7 +62,7 @@ fn text(node: &Node) -> Option<String> {
 
 /// Calls `act` for each password file key with its path, a flag that is true if the password itself
 /// is also set, and its value. Afterwards renames the key to that of the password.
-fn each(tree: &mut Node, act: &mut dyn FnMut(&str, bool, &mut Node)) {
+fn for_each_password_file(tree: &mut Node, act: &mut dyn FnMut(&str, bool, &mut Node)) {
     for section in SECTIONS {
         let found = section.split('.').try_fold(&mut *tree, |node, key| node.get_mut(key));
         match found.map(|node| &mut node.kind) {
@@ -131,18 +131,18 @@ mod tests {
     /// Spec: SEC-35.
     #[test]
     fn missing_or_empty_password_file_is_an_error() {
-        let told = read(TEXT, &[("/a", "\n")]).expect_err("no password is available");
-        assert!(told.contains("surus.yml:3: raft.password_file: `/a` is empty"), "{told}");
+        let errors = read(TEXT, &[("/a", "\n")]).expect_err("no password is available");
+        assert!(errors.contains("surus.yml:3: raft.password_file: `/a` is empty"), "{errors}");
         assert!(
-            told.contains("restapi.authentication.password_file: could not read `rest`"),
-            "{told}"
+            errors.contains("restapi.authentication.password_file: could not read `rest`"),
+            "{errors}"
         );
         let both = TEXT.replace("username: boss", "username: boss, password: geheim");
-        let told =
+        let errors =
             read(&both, &[("/a", "x"), ("rest", "x"), ("/b", "x")]).expect_err("both keys are set");
         assert!(
-            told.contains("together with the password itself") && !told.contains("geheim"),
-            "{told}"
+            errors.contains("together with the password itself") && !errors.contains("geheim"),
+            "{errors}"
         );
     }
 }

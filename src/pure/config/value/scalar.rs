@@ -48,7 +48,7 @@ fn unit(name: &str) -> Option<(Family, f64)> {
 /// a unit is in `base`.
 pub fn parse_int(value: &Value, base: Option<&str>) -> Option<i64> {
     match value {
-        Value::Number(n) => n.as_i64().or_else(|| n.as_f64().and_then(whole)),
+        Value::Number(n) => n.as_i64().or_else(|| n.as_f64().and_then(round_to_integer)),
         Value::String(text) => parse_text(text.trim(), base),
         _ => None,
     }
@@ -66,11 +66,11 @@ fn parse_text(text: &str, base: Option<&str>) -> Option<i64> {
     let (digits, suffix) = (text[..cut].trim(), text[cut..].trim());
     let number = number(digits, hex)?;
     if suffix.is_empty() {
-        return whole(number);
+        return round_to_integer(number);
     }
     let (family, size) = unit(suffix)?;
     let (base_family, base_size) = unit(base?)?;
-    if family != base_family { None } else { whole(number * size / base_size) }
+    if family != base_family { None } else { round_to_integer(number * size / base_size) }
 }
 
 fn number(digits: &str, hex: bool) -> Option<f64> {
@@ -91,7 +91,7 @@ fn number(digits: &str, hex: bool) -> Option<f64> {
     Some(sign * magnitude)
 }
 
-fn whole(number: f64) -> Option<i64> {
+fn round_to_integer(number: f64) -> Option<i64> {
     let rounded = number.round_ties_even();
     (rounded.abs() < 9.0e18).then_some(rounded as i64)
 }

@@ -11,18 +11,18 @@ use crate::postgres::wal::timeline_history::Switch;
 
 /// Node 1 holds the lease for creating the cluster. Entries up to index 9 were committed before its
 /// restart.
-fn agreed(initialize: Initialize) -> Agreed {
+fn agreed(initialize: Initialize) -> AppliedState {
     let key = Some(NodeKey([7; 32]));
     let member = |name: &str| Member { name: name.into(), key, ..Member::default() };
     let lease = Some(Lease::new(1, 4, 6_000, Purpose::Initialise));
     let members = [(1, member("a")), (2, member("b"))].into();
     let cluster = ClusterState { initialize, lease, members, epoch: 4, ..ClusterState::default() };
-    Agreed { cluster, replayed_to: 9, ..Agreed::default() }
+    AppliedState { cluster, replayed_to: 9, ..AppliedState::default() }
 }
 
 /// Applies this entry on node 1, and returns the consequences and the outputs.
 fn commit(
-    agreed: &mut Agreed,
+    agreed: &mut AppliedState,
     index: u64,
     (origin, ticket): (RaftId, u64),
     command: Command,
@@ -80,9 +80,9 @@ fn applied_commands_report_their_consequences() {
 /// node, and only if a caller waits for it.
 #[test]
 fn entry_emits_event_once_and_receipt_on_proposer() {
-    let told = |index, of, command: Command| {
+    let output_kinds = |index, of, command: Command| {
         let (_, outputs) = commit(&mut agreed(done()), index, of, command);
-        let word = |output: &Output| match output {
+        let kind = |output: &Output| match output {
             Output::Receipt { .. } => "answer",
             Output::Event(ConsensusEvent::Replayed { .. }) => "replayed",
             Output::Event(ConsensusEvent::Applied { .. }) => "applied",
@@ -90,17 +90,26 @@ fn entry_emits_event_once_and_receipt_on_proposer() {
             Output::Event(ConsensusEvent::LossKnown { .. }) => "loss",
             other => panic!("{other:?}"),
         };
-        outputs.iter().map(word).collect::<Vec<_>>().join(" ")
+        outputs.iter().map(kind).collect::<Vec<_>>().join(" ")
     };
     let vote = || Command::SetVote { id: 2, vote: false };
-    assert_eq!([8, 9, 10].map(|index| told(index, (1, 0), vote())), ["", "replayed", "applied"]);
-    assert_eq!(told(10, (1, 0), Command::ClearFailover { expected: None }), "refused");
-    assert_eq!([(1, 5), (2, 5)].map(|of| told(10, of, vote())), ["applied answer", "applied"]);
+    assert_eq!(
+        [8, 9, 10].map(|index| output_kinds(index, (1, 0), vote())),
+        ["", "replayed", "applied"]
+    );
+    assert_eq!(output_kinds(10, (1, 0), Command::ClearFailover { expected: None }), "refused");
+    assert_eq!(
+        [(1, 5), (2, 5)].map(|of| output_kinds(10, of, vote())),
+        ["applied answer", "applied"]
+    );
     let left = Switch { timeline: 1, at: Lsn(700) };
     let found = Some(Found { member: String::from("a"), commits: 3 });
     let loss = Loss { at: String::new(), left, bytes: 9, found };
     let lost = || Command::NoteLoss { loss: loss.clone() };
-    assert_eq!([10, 9].map(|index| told(index, (1, 0), lost())), ["applied loss", "replayed"]);
+    assert_eq!(
+        [10, 9].map(|index| output_kinds(index, (1, 0), lost())),
+        ["applied loss", "replayed"]
+    );
     let mut known = agreed(done());
     commit(&mut known, 10, (1, 0), lost());
     assert_eq!(commit(&mut known, 11, (1, 0), vote()).1.len(), 1, "the loss is already known");
@@ -135,23 +144,23 @@ fn proposal_is_reported_lost_only_if_in_no_log() {
         known.await_outcome(5, 3);
         known
     };
-    let told_by_the_next_arbiter = |known: &mut Agreed| {
+    let outputs_in_next_term = |known: &mut AppliedState| {
         let first = Entry { index: 20, term: 4, ..Entry::default() };
         let mut out = Outbox::default();
         known.commit_command(1, &mut out, &first).expect("the entry is empty");
         outputs(&mut out).len()
     };
-    assert_eq!(told_by_the_next_arbiter(&mut proposed()), 1);
+    assert_eq!(outputs_in_next_term(&mut proposed()), 1);
     let mut answered = proposed();
     commit(&mut answered, 10, (1, 5), Command::SetVote { id: 2, vote: false });
-    assert_eq!(told_by_the_next_arbiter(&mut answered), 0, "the proposal already has a receipt");
+    assert_eq!(outputs_in_next_term(&mut answered), 0, "the proposal already has a receipt");
     let mut behind = proposed();
     let snapshot = serde_json::to_vec(behind.cluster()).expect("the state is serializable");
     behind.install(&mut Outbox::default(), &snapshot).expect("the snapshot can be decoded");
-    assert_eq!(told_by_the_next_arbiter(&mut behind), 0, "the snapshot may include the proposal");
+    assert_eq!(outputs_in_next_term(&mut behind), 0, "the snapshot may include the proposal");
 }
 
-fn configured() -> Agreed {
+fn configured() -> AppliedState {
     let mut agreed = agreed(done());
     agreed.cluster.config = Some(serde_json::json!({"ttl": 30}));
     agreed
@@ -179,7 +188,7 @@ fn deepest_entry_of_0_2_0_is_applied_and_can_be_saved_and_removed() {
     let saved = Saved::new(&agreed.cluster, Default::default(), String::new()).expect("a cluster");
     assert_eq!(Saved::read(&saved.sealed().to_string()), Ok(saved));
     let snapshot = serde_json::to_vec(&agreed.cluster).expect("the state is serializable");
-    let mut restored = Agreed::default();
+    let mut restored = AppliedState::default();
     restored.install(&mut Outbox::default(), &snapshot).expect("the snapshot can be decoded");
     assert_eq!(restored.cluster, agreed.cluster);
 

@@ -22,7 +22,7 @@ fn next(
     let (example, mut out) = (Example::of(cluster), Outbox::default());
     let ctx = example.at(9_000);
     let (mut evidence, mut gossip) = (Evidence::default(), Gossip::new(1));
-    evidence.seen.note(&ctx, &Facts { raft_id: 2, last_leader, ..Facts::default() });
+    evidence.seen.observe(&ctx, &Facts { raft_id: 2, last_leader, ..Facts::default() });
     let command = arbiter.arbitrate(&ctx, (&mut evidence, &mut gossip), &mut out);
     let outputs = out.take().persist(|_| Ok::<(), ()>(()));
     (command, outputs.is_ok_and(|outputs| !outputs.is_empty()))
@@ -72,9 +72,9 @@ fn pause_cancels_earlier_proposed_expiry() {
 
 #[test]
 fn positions_are_requested_only_if_grant_is_possible() {
-    let asks = |bend: &dyn Fn(&mut Arbiter, &mut ClusterState)| {
+    let asks = |modify: &dyn Fn(&mut Arbiter, &mut ClusterState)| {
         let (mut arbiter, mut cluster) = (Arbiter::new(2, 0), cluster());
-        bend(&mut arbiter, &mut cluster);
+        modify(&mut arbiter, &mut cluster);
         next(&mut arbiter, cluster, LastLeader::default()).1
     };
     assert!(asks(&|_, _| {}));
@@ -116,7 +116,7 @@ fn manually_promoted_server_keeps_its_timeline() {
         let sql = Some(SqlFacts { timeline: 3, in_recovery, ..SqlFacts::default() });
         let facts = Facts { raft_id: 2, sql, ..Facts::default() };
         gossip.receive(&ctx, &mut Outbox::default(), facts.into());
-        begun_by_hand(&ctx, &gossip, 2)
+        manually_promoted_timeline(&ctx, &gossip, 2)
     };
     assert_eq!(begun(Some(Pause::default()), false), Some(3));
     assert_eq!((begun(Some(Pause::default()), true), begun(None, false)), (None, None));

@@ -19,7 +19,7 @@ pub fn decide(
     answered: &BTreeSet<RaftId>,
 ) -> (Option<RaftId>, Decision) {
     let fresh = |id: RaftId| gossip.facts_of(id).filter(|_| answered.contains(&id));
-    let wanted = ctx.cluster.order_in_force().and_then(|f| f.candidate.as_deref());
+    let wanted = ctx.cluster.active_request().and_then(|f| f.candidate.as_deref());
     let (winner, verdicts) = ranked(ctx, seen, fresh, wanted);
     let name = winner.and_then(|id| ctx.name_of(id)).map(str::to_string);
     let decision = Decision {
@@ -60,7 +60,7 @@ fn reason(ctx: &Context, winner: Option<&str>, wanted: Option<&str>) -> String {
         (Some(_), _) => "the lease was free",
     });
     let idle = ctx.cluster.failover.as_ref().and_then(|f| f.candidate.as_deref());
-    let why = idle.and_then(|named| Some((named, ctx.cluster.idle_order_to(named)?)));
+    let why = idle.and_then(|named| Some((named, ctx.cluster.inactive_request_reason(named)?)));
     if let Some((named, why)) = why {
         reason.push_str(&format!("; the request for {named} did not apply: {why}"));
     }
@@ -87,9 +87,9 @@ pub fn another_can_lead(ctx: &Context, gossip: &Gossip, seen: &LeaderSeen) -> bo
 fn candidates<'a>(
     ctx: &Context<'a>,
     fresh: impl Fn(RaftId) -> Option<&'a Facts>,
-    stands: impl Fn(RaftId) -> bool,
+    is_candidate: impl Fn(RaftId) -> bool,
 ) -> Vec<Candidate<'a>> {
-    let members = ctx.cluster.members.iter().filter(|(id, _)| stands(**id));
+    let members = ctx.cluster.members.iter().filter(|(id, _)| is_candidate(**id));
     members.map(|(id, member)| Candidate { id: *id, member, fresh: fresh(*id) }).collect()
 }
 
@@ -132,20 +132,20 @@ mod tests {
 
     #[test]
     fn decision_reason_explains_choice_and_ignored_request() {
-        let said = |cluster: &ClusterState, winner: Option<&str>, wanted: Option<&str>| {
+        let reason_for = |cluster: &ClusterState, winner: Option<&str>, wanted: Option<&str>| {
             let (own, dynamic, role) = (Settings::example(1), cluster.dynamic(), Role::default());
             let ctx = Context { now: 1, wall: "", own: &own, cluster, dynamic: &dynamic, role };
             reason(&ctx, winner, wanted)
         };
         let mut cluster = ClusterState::default();
-        assert_eq!(said(&cluster, None, None), "no member is eligible");
-        assert_eq!(said(&cluster, Some("a"), Some("a")), "named by the operator");
-        assert_eq!(said(&cluster, Some("a"), Some("b")), "the lease was free");
+        assert_eq!(reason_for(&cluster, None, None), "no member is eligible");
+        assert_eq!(reason_for(&cluster, Some("a"), Some("a")), "named by the operator");
+        assert_eq!(reason_for(&cluster, Some("a"), Some("b")), "the lease was free");
         let candidate = Some(String::from("b"));
         cluster.failover = Some(FailoverRequest { candidate, ..FailoverRequest::default() });
         let idle =
             "the lease was free; the request for b did not apply: the leader did not hand over";
-        assert_eq!(said(&cluster, Some("a"), None), idle);
+        assert_eq!(reason_for(&cluster, Some("a"), None), idle);
     }
 
     /// Member 1 was promoted manually while the leader was on timeline 3. If another lease was
@@ -158,7 +158,7 @@ mod tests {
         let mut seen = LeaderSeen::default();
         for (raft_id, timeline) in [(2, 3), (1, 4)] {
             let sql = Some(SqlFacts { timeline, ..SqlFacts::default() });
-            seen.note(&led.at(1), &Facts { raft_id, sql, ..Facts::default() });
+            seen.observe(&led.at(1), &Facts { raft_id, sql, ..Facts::default() });
         }
         let timelines = Timelines::default();
         let bound = |epoch| {
@@ -167,10 +167,10 @@ mod tests {
             (made.led_on, made.timeline)
         };
         assert_eq!((bound(4), bound(5)), ((Some(3), 3), (None, 4)));
-        let mut told = example(4, None);
-        told.cluster.status.timeline = 6;
+        let mut recorded = example(4, None);
+        recorded.cluster.status.timeline = 6;
         assert_eq!(
-            election(&told.at(2), &seen, &timelines, None).timeline,
+            election(&recorded.at(2), &seen, &timelines, None).timeline,
             6,
             "the timeline comes from the replicated state"
         );
@@ -207,7 +207,7 @@ mod tests {
         let left = Some(Switch { timeline: 1, at: Lsn(500) });
         let last_leader = LastLeader { epoch, on: 2, at: Lsn(600), left };
         let mut seen = LeaderSeen::default();
-        seen.note(&example.at(1), &Facts { raft_id: 1, last_leader, ..Facts::default() });
+        seen.observe(&example.at(1), &Facts { raft_id: 1, last_leader, ..Facts::default() });
         let facts = [(1, 500), (2, 900)].map(|(id, at)| {
             let mut facts = standby(id);
             facts.sql.iter_mut().for_each(|sql| sql.receive_lsn = Lsn(at));
@@ -270,12 +270,12 @@ mod tests {
     }
 
     /// Returns whether a standby could take over from node 1, which has the facts `own`.
-    fn can_give_way(holder: RaftId, own: Facts, is_connected: bool) -> bool {
+    fn can_step_down(holder: RaftId, own: Facts, is_connected: bool) -> bool {
         let lease = Some(Lease::new(holder, 4, 6_000, Purpose::Lead));
         let example = Example::of(ClusterState { lease, ..two_members() });
         let (ctx, mut gossip, mut out) = (example.at(1), Gossip::new(1), Outbox::default());
         if is_connected {
-            gossip.greeted(&ctx, &mut out, Greeting { id: 2, ..Greeting::default() });
+            gossip.on_handshake(&ctx, &mut out, Greeting { id: 2, ..Greeting::default() });
         }
         for facts in [own, standby(2)] {
             gossip.receive(&ctx, &mut out, facts.into());
@@ -285,16 +285,16 @@ mod tests {
 
     #[test]
     fn only_holder_that_cannot_write_steps_down() {
-        assert!(can_give_way(1, standby(1), true));
-        assert!(!can_give_way(1, standby(1), false), "the standby may be down");
-        assert!(!can_give_way(2, standby(1), true), "node 1 does not hold the lease");
+        assert!(can_step_down(1, standby(1), true));
+        assert!(!can_step_down(1, standby(1), false), "the standby may be down");
+        assert!(!can_step_down(2, standby(1), true), "node 1 does not hold the lease");
         let sql = Some(SqlFacts { timeline: 1, ..SqlFacts::default() });
         let writes = Facts { sql, ..standby(1) };
-        assert!(!can_give_way(1, writes.clone(), true));
+        assert!(!can_step_down(1, writes.clone(), true));
         let hangs = Facts { postmaster_hangs: true, ..writes.clone() };
-        assert!(can_give_way(1, hangs, true), "only existing sessions can write");
+        assert!(can_step_down(1, hangs, true), "only existing sessions can write");
         assert!(
-            can_give_way(1, Facts { disk_hangs: true, ..writes }, true),
+            can_step_down(1, Facts { disk_hangs: true, ..writes }, true),
             "writes will soon block"
         );
     }

@@ -52,7 +52,7 @@ impl Creation {
             return Choice::Wait;
         }
         let survey = Survey { ctx, gossip, failed_at: self.failed_at };
-        let verdicts: Vec<_> = members.iter().map(|id| survey.judge(*id)).collect();
+        let verdicts: Vec<_> = members.iter().map(|id| survey.evaluate(*id)).collect();
         survey.conclude(verdicts)
     }
 }
@@ -94,9 +94,9 @@ impl Survey<'_> {
 
     /// Evaluates one member. A member that restored a backup and was interrupted is preferred to a
     /// member that would start from scratch.
-    fn judge(&self, id: RaftId) -> (Option<Score>, Verdict) {
+    fn evaluate(&self, id: RaftId) -> (Option<Score>, Verdict) {
         let name = self.ctx.cluster.name_of(id).unwrap_or("?").to_string();
-        let no = |rule: &str| {
+        let reject = |rule: &str| {
             let verdict = Verdict {
                 member: name.clone(),
                 outcome: "refused".into(),
@@ -108,12 +108,12 @@ impl Survey<'_> {
         let member = self.ctx.cluster.members.get(&id).ok_or(Ineligible::NotHeard);
         let facts = match member.and_then(|member| may_create(member, self.recent(id))) {
             Ok(facts) => facts,
-            Err(why) => return no(&why.to_string()),
+            Err(why) => return reject(&why.to_string()),
         };
         let failed_last =
             self.ctx.cluster.initialize_failure.as_ref().is_some_and(|f| f.node == name);
-        if !self.backed_off() {
-            return no(match failed_last {
+        if !self.backoff_has_elapsed() {
+            return reject(match failed_last {
                 true => "failed to create the cluster; waiting before the next attempt",
                 false => {
                     "is waiting because the last attempt to create the cluster failed on another \
@@ -124,14 +124,15 @@ impl Survey<'_> {
         // After a failure the choice is randomized. Otherwise two members that cannot create the
         // cluster would alternate indefinitely.
         let failure = self.ctx.cluster.initialize_failure.as_ref();
-        let drawn = failure.map_or(0, |f| random::from_text(&format!("{name} {}", f.attempts)));
+        let random_rank =
+            failure.map_or(0, |f| random::from_text(&format!("{name} {}", f.attempts)));
         let lowest_first = failure.is_none()
             && self.ctx.own.member.raft_addr.as_str()
                 >= self.ctx.cluster.members.get(&id).map_or("", |m| m.raft_addr.as_str());
         let preference = (!failed_last, facts.restored, lowest_first);
-        let (has_data, at) = match self.data_to_begin_with(facts) {
+        let (has_data, at) = match self.initial_data(facts) {
             Ok(found) => found,
-            Err(rule) => return no(&rule.to_string()),
+            Err(rule) => return reject(&rule.to_string()),
         };
         let verdict = Verdict {
             member: name,
@@ -144,7 +145,7 @@ impl Survey<'_> {
             .into(),
             inputs: format!("timeline={} lsn={}", at.0, at.1),
         };
-        (Some((has_data, at, preference, drawn, id)), verdict)
+        (Some((has_data, at, preference, random_rank, id)), verdict)
     }
 
     /// Returns whether the cluster would start from this member's existing data, and the position
@@ -152,11 +153,13 @@ impl Survey<'_> {
     ///
     /// # Errors
     /// Returns the reason why the cluster cannot be created on this member.
-    fn data_to_begin_with(&self, facts: &Facts) -> Result<(bool, (u32, Lsn)), Problem> {
-        let no = |rule: &str| Err(rule.into());
+    fn initial_data(&self, facts: &Facts) -> Result<(bool, (u32, Lsn)), Problem> {
+        let reject = |rule: &str| Err(rule.into());
         match &facts.data {
             DataDirectory::Present { .. } if facts.postmaster_alive && facts.sql.is_none() => {
-                no("has a running PostgreSQL that Surus cannot connect to, so its role is unknown")
+                reject(
+                    "has a running PostgreSQL that Surus cannot connect to, so its role is unknown",
+                )
             }
             DataDirectory::Present { timeline, lsn, was_primary: true, .. } => {
                 Ok((true, (*timeline, *lsn)))
@@ -167,18 +170,18 @@ impl Survey<'_> {
                 Ok((true, (*timeline, *lsn)))
             }
             DataDirectory::Present { .. } => {
-                no("has the data directory of a standby; start the primary's node first")
+                reject("has the data directory of a standby; start the primary's node first")
             }
             DataDirectory::Empty | DataDirectory::Incomplete
                 if facts.bootstrap_ttl_ms.is_some() =>
             {
-                if let Some(other) = self.has_not_looked() {
+                if let Some(other) = self.uninspected_member() {
                     return Err(problem!(
                         "is empty, and {other} has not inspected its data directory yet; if that \
                          directory cannot be read, fix it or stop that daemon"
                     ));
                 }
-                self.holds_data().map_or(Ok((false, (0, Lsn(0)))), |other| {
+                self.member_with_data().map_or(Ok((false, (0, Lsn(0)))), |other| {
                     Err(problem!(
                         "is empty, and {other} has data; start the node of that data's primary \
                          first, or remove the data"
@@ -186,27 +189,27 @@ impl Survey<'_> {
                 })
             }
             DataDirectory::Empty | DataDirectory::Incomplete => {
-                no("has no bootstrap section in its configuration file")
+                reject("has no bootstrap section in its configuration file")
             }
-            DataDirectory::Broken { problem } => no(problem),
-            DataDirectory::Unknown => no("has not inspected its data directory yet"),
+            DataDirectory::Broken { problem } => reject(problem),
+            DataDirectory::Unknown => reject("has not inspected its data directory yet"),
         }
     }
 
     /// Returns a member that has the data of an existing cluster. No new cluster is created while
     /// there is one.
-    fn holds_data(&self) -> Option<&str> {
+    fn member_with_data(&self) -> Option<&str> {
         self.member_with(|facts| matches!(facts.data, DataDirectory::Present { .. }))
     }
 
     /// Returns a reachable member that is still inspecting its data directory. The cluster may have
     /// to start from the data that it finds.
-    fn has_not_looked(&self) -> Option<&str> {
+    fn uninspected_member(&self) -> Option<&str> {
         self.member_with(|facts| facts.has_postgres && facts.data == DataDirectory::Unknown)
     }
 
-    fn member_with(&self, is_so: impl Fn(&Facts) -> bool) -> Option<&str> {
-        let found = |id: &&RaftId| self.recent(**id).is_some_and(&is_so);
+    fn member_with(&self, predicate: impl Fn(&Facts) -> bool) -> Option<&str> {
+        let found = |id: &&RaftId| self.recent(**id).is_some_and(&predicate);
         let member = self.ctx.cluster.members.keys().find(found)?;
         self.ctx.cluster.name_of(*member)
     }
@@ -214,7 +217,7 @@ impl Survey<'_> {
     /// Returns true once the backoff after the last failed attempt has elapsed. The backoff is 2,
     /// 4, 8 and up to 60 s, regardless of which node made the attempt. Otherwise nodes that
     /// alternate would never pause.
-    fn backed_off(&self) -> bool {
+    fn backoff_has_elapsed(&self) -> bool {
         let Some(failure) = &self.ctx.cluster.initialize_failure else { return true };
         let attempts = failure.attempts;
         let wait = (1000 << attempts.min(6)).min(60_000);

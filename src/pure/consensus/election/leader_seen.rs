@@ -35,7 +35,7 @@ impl LeaderSeen {
 
     /// Records the lease holder's position, so that the lag of candidates can be evaluated after it
     /// fails.
-    pub fn note(&mut self, ctx: &Context, facts: &Facts) {
+    pub fn observe(&mut self, ctx: &Context, facts: &Facts) {
         if ctx.cluster.members.contains_key(&facts.raft_id) {
             self.learn(facts.last_leader);
         }
@@ -123,18 +123,18 @@ mod tests {
         let lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));
         let example = Example::of(ClusterState { lease, members, ..ClusterState::default() });
         let mut own = LeaderSeen::default();
-        let mut says = |raft_id, in_recovery, timeline, at| {
+        let mut report = |raft_id, in_recovery, timeline, at| {
             let flush_lsn = Lsn(at);
             let sql = SqlFacts { in_recovery, timeline, flush_lsn, ..SqlFacts::default() };
-            own.note(&example.at(1), &Facts { raft_id, sql: Some(sql), ..Facts::default() });
+            own.observe(&example.at(1), &Facts { raft_id, sql: Some(sql), ..Facts::default() });
             (own.last.epoch, own.last.on, own.last.at.0, own.timeline)
         };
-        assert_eq!(says(1, false, 7, 900), (0, 0, 0, 7), "the member holds no lease");
-        assert_eq!(says(2, true, 2, 900), (0, 0, 0, 7), "the holder is not promoted yet");
-        assert_eq!(says(2, false, 3, 500), (4, 3, 500, 7));
-        assert_eq!(says(2, false, 3, 400), (4, 3, 500, 7), "an older report");
-        assert_eq!(says(2, false, 4, 450), (4, 4, 450, 7), "the holder has abandoned that WAL");
-        assert_eq!(says(1, true, 9, 0), (4, 4, 450, 9), "a standby has seen a newer timeline");
+        assert_eq!(report(1, false, 7, 900), (0, 0, 0, 7), "the member holds no lease");
+        assert_eq!(report(2, true, 2, 900), (0, 0, 0, 7), "the holder is not promoted yet");
+        assert_eq!(report(2, false, 3, 500), (4, 3, 500, 7));
+        assert_eq!(report(2, false, 3, 400), (4, 3, 500, 7), "an older report");
+        assert_eq!(report(2, false, 4, 450), (4, 4, 450, 7), "the holder has abandoned that WAL");
+        assert_eq!(report(1, true, 9, 0), (4, 4, 450, 9), "a standby has seen a newer timeline");
     }
 
     /// If the local disk hangs, the applied state shows a standby cluster for some time after the
@@ -144,14 +144,14 @@ mod tests {
         let lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));
         let config = Some(serde_json::json!({"standby_cluster": {"host": "r"}}));
         let example = Example::of(ClusterState { lease, config, ..ClusterState::default() });
-        let noted = |in_recovery| {
+        let observed = |in_recovery| {
             let (timeline, flush_lsn) = (3, Lsn(500));
             let sql = SqlFacts { in_recovery, timeline, flush_lsn, ..SqlFacts::default() };
             let mut own = LeaderSeen::default();
-            own.note(&example.at(1), &Facts { raft_id: 2, sql: Some(sql), ..Facts::default() });
+            own.observe(&example.at(1), &Facts { raft_id: 2, sql: Some(sql), ..Facts::default() });
             (own.last.epoch, own.last.at.0, own.timeline)
         };
-        assert_eq!((noted(false), noted(true)), ((4, 500, 3), (0, 0, 0)));
+        assert_eq!((observed(false), observed(true)), ((4, 500, 3), (0, 0, 0)));
     }
 
     #[test]

@@ -28,26 +28,26 @@ use crate::cluster::{Millis, RaftId};
 
 /// Initial time to wait for current positions. It doubles, up to the maximum, while a member does
 /// not respond, because PostgreSQL may respond slowly under load.
-const ASK_MS: Millis = 400;
-const ASK_MS_MAX: Millis = 6400;
+const POLL_WAIT_MS: Millis = 400;
+const POLL_WAIT_MS_MAX: Millis = 6400;
 /// Maximum wait for a standby that was at least as far ahead as any other at its last report.
 /// Measured both from its last message and from the request.
-const FURTHEST_MS: Millis = 2000;
+const FURTHEST_STANDBY_WAIT_MS: Millis = 2000;
 /// Time to wait for the candidate that an operator named, if it is not connected (it may have just
 /// restarted) or is alive but slow to report its position.
-const NAMED_MS: Millis = 2000;
+const NAMED_CANDIDATE_WAIT_MS: Millis = 2000;
 /// Maximum wait for synchronous standbys that have responded but are still streaming from the last
 /// leader.
 const DETACH_MS: Millis = 1000;
 /// Interval after which a decision without a winner is repeated, unless a fact changes earlier.
-const AGAIN_MS: Millis = 1000;
+const RETRY_DECISION_MS: Millis = 1000;
 /// Interval after which a proposal that was not applied is repeated.
 const REPEAT_MS: Millis = 1000;
 
 /// The state of a lease holder election while this node is the arbiter.
 pub struct Election {
     round: u64,
-    asking: Option<Asking>,
+    asking: Option<PositionRound>,
     ask_ms: Millis,
     proposed_at: Option<Millis>,
     /// The time at which the positions for the last decision were complete.
@@ -58,7 +58,7 @@ pub struct Election {
 }
 
 /// One round of requests for current positions.
-struct Asking {
+struct PositionRound {
     round: u64,
     since: Millis,
     until: Millis,
@@ -67,23 +67,23 @@ struct Asking {
     answered: BTreeSet<RaftId>,
 }
 
-impl Asking {
+impl PositionRound {
     /// Returns true while a live standby has not responded although, at its last report, it was at
     /// least as far ahead as all responders. Deciding without it could lose WAL that only it has
     /// received.
-    fn lacks_the_furthest(&self, ctx: &Context, gossip: &Gossip) -> bool {
-        let place = |id: &RaftId| {
+    fn awaits_furthest_standby(&self, ctx: &Context, gossip: &Gossip) -> bool {
+        let position = |id: &RaftId| {
             let facts = may_lead(ctx.cluster.members.get(id)?, gossip.facts_of(*id)).ok()?;
             let sql = facts.sql.as_ref().filter(|sql| sql.in_recovery)?;
             Some((sql.timeline, sql.position()))
         };
-        let is_there = |id: &&RaftId| {
-            let last = gossip.last_sign(**id);
-            **id == ctx.own.id || last.is_some_and(|at| ctx.now < at + FURTHEST_MS)
+        let is_alive = |id: &&RaftId| {
+            let last = gossip.last_message_at(**id);
+            **id == ctx.own.id || last.is_some_and(|at| ctx.now < at + FURTHEST_STANDBY_WAIT_MS)
         };
-        let furthest = self.answered.iter().filter_map(place).max();
-        let slow = self.waits_for.iter().filter(is_there).filter_map(place).max();
-        let may_wait = ctx.now < self.since + FURTHEST_MS && named(ctx).is_none();
+        let furthest = self.answered.iter().filter_map(position).max();
+        let slow = self.waits_for.iter().filter(is_alive).filter_map(position).max();
+        let may_wait = ctx.now < self.since + FURTHEST_STANDBY_WAIT_MS && named(ctx).is_none();
         may_wait && slow.is_some() && slow >= furthest
     }
 }
@@ -94,7 +94,7 @@ impl Election {
         Election {
             round: now,
             asking: None,
-            ask_ms: ASK_MS,
+            ask_ms: POLL_WAIT_MS,
             proposed_at: None,
             collected_at: None,
             last_outcome: None,
@@ -103,9 +103,9 @@ impl Election {
     }
 
     /// Resets the election because a lease is held.
-    pub fn rest(&mut self) {
+    pub fn reset(&mut self) {
         self.asking = None;
-        self.ask_ms = ASK_MS;
+        self.ask_ms = POLL_WAIT_MS;
         self.collected_at = None;
         self.last_outcome = None;
         self.start_wait = StartWait::default();
@@ -149,14 +149,15 @@ impl Election {
             .map(|(id, _)| *id)
             .collect();
         let Some(asking) = &mut self.asking else {
-            let rests = self.last_outcome.as_ref().is_some_and(|(_, at)| ctx.now < at + AGAIN_MS);
-            if !rests {
+            let is_backing_off =
+                self.last_outcome.as_ref().is_some_and(|(_, at)| ctx.now < at + RETRY_DECISION_MS);
+            if !is_backing_off {
                 self.ask(ctx, gossip, out, reachable);
             }
             return false;
         };
         let round = asking.round;
-        let answers = gossip.received().iter().filter(|(_, heard)| heard.facts.round == round);
+        let answers = gossip.received().iter().filter(|(_, report)| report.facts.round == round);
         asking.answered.extend(answers.map(|(id, _)| *id));
         asking.waits_for.retain(|id| reachable.contains(id) && !asking.answered.contains(id));
         let named = named(ctx).filter(|id| !asking.answered.contains(id));
@@ -164,8 +165,8 @@ impl Election {
             if reachable.contains(&id) {
                 asking.waits_for.insert(id);
                 asking.until = ctx.now + self.ask_ms;
-                question(ctx, gossip, out, (id, round));
-            } else if ctx.now < asking.since + NAMED_MS {
+                request_facts(ctx, gossip, out, (id, round));
+            } else if ctx.now < asking.since + NAMED_CANDIDATE_WAIT_MS {
                 return false;
             }
         }
@@ -174,15 +175,15 @@ impl Election {
         if ctx.now < asking.since + DETACH_MS && present.any(|id| streams(*id)) {
             return false;
         }
-        let is_named_alive = named.is_some_and(|id| gossip.answers(ctx, id));
-        if is_named_alive && ctx.now < asking.since + NAMED_MS {
+        let is_named_alive = named.is_some_and(|id| gossip.is_responsive(ctx, id));
+        if is_named_alive && ctx.now < asking.since + NAMED_CANDIDATE_WAIT_MS {
             return false;
         }
-        let late = ctx.now >= asking.until && !asking.lacks_the_furthest(ctx, gossip);
+        let late = ctx.now >= asking.until && !asking.awaits_furthest_standby(ctx, gossip);
         let all = asking.waits_for.is_empty();
         self.ask_ms = match (all, late) {
-            (true, _) => ASK_MS,
-            (false, true) => (2 * self.ask_ms).min(ASK_MS_MAX),
+            (true, _) => POLL_WAIT_MS,
+            (false, true) => (2 * self.ask_ms).min(POLL_WAIT_MS_MAX),
             (false, false) => self.ask_ms,
         };
         all || late
@@ -197,9 +198,9 @@ impl Election {
     ) {
         self.round += 1;
         let (round, until) = (self.round, ctx.now + self.ask_ms);
-        members.iter().for_each(|id| question(ctx, gossip, out, (*id, round)));
+        members.iter().for_each(|id| request_facts(ctx, gossip, out, (*id, round)));
         let (since, answered) = (ctx.now, BTreeSet::new());
-        self.asking = Some(Asking { round, since, until, waits_for: members, answered });
+        self.asking = Some(PositionRound { round, since, until, waits_for: members, answered });
     }
 
     /// Returns the best member among the responders, and the decision with its reasons. The next
@@ -221,7 +222,7 @@ impl Election {
 
     /// Returns the command that records that no member is eligible, or `None` if the last such
     /// decision gave the same reasons.
-    pub fn nobody(&mut self, ctx: &Context, decision: Decision) -> Option<Command> {
+    pub fn no_eligible_member(&mut self, ctx: &Context, decision: Decision) -> Option<Command> {
         let found = summary(&decision.verdicts);
         let repeats = self.last_outcome.as_ref().is_some_and(|(old, _)| *old == found);
         let last = ctx.cluster.decisions.last();
@@ -232,9 +233,9 @@ impl Election {
 }
 
 /// Requests current facts from one member, which may be this node.
-fn question(ctx: &Context, gossip: &mut Gossip, out: &mut Outbox, (id, round): (RaftId, u64)) {
+fn request_facts(ctx: &Context, gossip: &mut Gossip, out: &mut Outbox, (id, round): (RaftId, u64)) {
     if id == ctx.own.id {
-        gossip.asked(out, None, round);
+        gossip.on_facts_request(out, None, round);
     } else {
         gossip.send(ctx, out, id, PeerMessage::Ask { round });
     }
@@ -242,7 +243,7 @@ fn question(ctx: &Context, gossip: &mut Gossip, out: &mut Outbox, (id, round): (
 
 /// Returns the candidate named by the active operator request.
 fn named(ctx: &Context) -> Option<RaftId> {
-    let name = ctx.cluster.order_in_force()?.candidate.as_deref()?;
+    let name = ctx.cluster.active_request()?.candidate.as_deref()?;
     ctx.cluster.member_named(name).filter(|(_, member)| !member.witness).map(|(id, _)| id)
 }
 

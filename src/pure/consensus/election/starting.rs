@@ -4,7 +4,7 @@
 //! the meantime would rewind it and discard its commits, although nothing has failed.
 use super::leader_seen::LeaderSeen;
 use crate::cluster::facts::{DataDirectory, Facts};
-use crate::cluster::failover::eligibility::{Kept, may_lead};
+use crate::cluster::failover::eligibility::{EffectivePosition, may_lead};
 use crate::cluster::failover::timelines::Timelines;
 use crate::cluster::state::{Decision, Member, Status};
 use crate::cluster::{Millis, RaftId};
@@ -43,7 +43,7 @@ impl StartWait {
         winner: RaftId,
         decision: &mut Decision,
     ) -> bool {
-        if ctx.cluster.order_in_force().is_some() || ctx.cluster.only_follows(ctx.dynamic) {
+        if ctx.cluster.active_request().is_some() || ctx.cluster.only_follows(ctx.dynamic) {
             return false;
         }
         let Some(best) = Best::new(ctx, gossip, seen, winner) else { return false };
@@ -79,7 +79,7 @@ struct Best<'a> {
     gossip: &'a Gossip,
     seen: &'a LeaderSeen,
     timelines: Timelines,
-    position: Kept,
+    position: EffectivePosition,
     is_last_primary: bool,
 }
 
@@ -92,7 +92,7 @@ impl<'a> Best<'a> {
     ) -> Option<Best<'a>> {
         let timelines = seen.last_leader(ctx.cluster).timelines(ctx.cluster);
         let sql = gossip.facts_of(winner)?.sql.as_ref()?;
-        let position = timelines.kept(sql.timeline, sql.position())?;
+        let position = timelines.shared_position(sql.timeline, sql.position())?;
         let is_last_primary = last_primary(ctx) == ctx.name_of(winner);
         Some(Best { ctx, gossip, seen, timelines, position, is_last_primary })
     }
@@ -126,7 +126,7 @@ impl<'a> Best<'a> {
             PgState::Stopped if *clean || self.is_cold_start() => launch_ms,
             _ => return None,
         };
-        let is_proven = self.timelines.kept(*timeline, *lsn)? > self.position;
+        let is_proven = self.timelines.shared_position(*timeline, *lsn)? > self.position;
         // After a crash, the control file gives only a lower bound for the end of the WAL.
         let is_exact = *clean || ctx.cluster.status == Status { optime: *lsn, timeline: *timeline };
         let may_be_ahead = last_primary(ctx) == Some(name) || self.is_cold_start();

@@ -6,7 +6,7 @@
 use crate::cluster::failover::phases::{LeaderChange, Phases};
 use crate::cluster::state::command::Command;
 use crate::cluster::state::{Lease, Purpose};
-use crate::cluster::sync::waits_in_vain;
+use crate::cluster::sync::waits_for_absent_standbys;
 use crate::cluster::{Millis, RaftId};
 use crate::consensus::context::Context;
 use crate::consensus::peers::gossip::Gossip;
@@ -36,7 +36,7 @@ pub struct Timing {
     timeline: u32,
     /// The time of the last heartbeat from the most recent leader, or `None` if this arbiter has
     /// seen none.
-    sign: Option<Millis>,
+    last_heartbeat: Option<Millis>,
     phases: Phases,
     /// A completed leader change that is not yet committed, with the time of its last proposal.
     finished: Option<(LeaderChange, Option<Millis>)>,
@@ -54,10 +54,10 @@ impl Timing {
     ) -> Option<Command> {
         let lease = ctx.cluster.lease.as_ref().filter(|lease| lease.purpose == Purpose::Lead);
         match lease {
-            None => self.nobody_leads(ctx, collected_at),
+            None => self.observe_no_leader(ctx, collected_at),
             Some(lease) if lease.epoch != self.epoch => self.granted(ctx, gossip, lease),
-            Some(lease) if self.granted_at.is_some() => self.watch_new(ctx, gossip, lease),
-            Some(lease) => self.watch_leader(ctx, gossip, lease.holder),
+            Some(lease) if self.granted_at.is_some() => self.observe_new_leader(ctx, gossip, lease),
+            Some(lease) => self.observe_leader(ctx, gossip, lease.holder),
         }
         self.record(ctx)
     }
@@ -65,15 +65,15 @@ impl Timing {
     /// Returns true while a promotion is being measured, because another arbiter would not know
     /// when it started. The period is limited, because the arbiter should not stay on the leader's
     /// node.
-    pub fn is_open(&self, now: Millis) -> bool {
+    pub fn is_measuring(&self, now: Millis) -> bool {
         now < self.stays_until && (self.granted_at.is_some() || self.finished.is_some())
     }
 
     fn since(&self, at: Millis) -> Option<Millis> {
-        self.sign.map(|sign| at.saturating_sub(sign))
+        self.last_heartbeat.map(|last_heartbeat| at.saturating_sub(last_heartbeat))
     }
 
-    fn nobody_leads(&mut self, ctx: &Context, collected_at: Option<Millis>) {
+    fn observe_no_leader(&mut self, ctx: &Context, collected_at: Option<Millis>) {
         if std::mem::take(&mut self.is_held) {
             // After a failed grant, restart the phases for the next one.
             let (noticed, lease_over) = (self.phases.noticed, self.since(ctx.now));
@@ -83,7 +83,7 @@ impl Timing {
     }
 
     fn granted(&mut self, ctx: &Context, gossip: &Gossip, lease: &Lease) {
-        let is_first = self.epoch == 0 && self.sign.is_none();
+        let is_first = self.epoch == 0 && self.last_heartbeat.is_none();
         (self.epoch, self.is_held) = (lease.epoch, true);
         // A lease that already existed when this node became the arbiter is not measured.
         self.granted_at = (!is_first).then_some(ctx.now);
@@ -95,14 +95,15 @@ impl Timing {
     }
 
     /// Updates the phases from the facts that the new leader has reported since the grant.
-    fn watch_new(&mut self, ctx: &Context, gossip: &Gossip, lease: &Lease) {
+    fn observe_new_leader(&mut self, ctx: &Context, gossip: &Gossip, lease: &Lease) {
         let Some(granted_at) = self.granted_at else { return };
-        let heard = gossip.received().get(&lease.holder);
-        let heard = heard.filter(|heard| heard.heard_at >= granted_at);
-        let sql = heard.and_then(|heard| heard.facts.sql.as_ref()).filter(|sql| !sql.in_recovery);
+        let report = gossip.received().get(&lease.holder);
+        let report = report.filter(|report| report.heard_at >= granted_at);
+        let sql =
+            report.and_then(|report| report.facts.sql.as_ref()).filter(|sql| !sql.in_recovery);
         if let Some(sql) = sql {
             self.phases.promoted = self.phases.promoted.or(self.since(ctx.now));
-            self.phases.writable = self.since(ctx.now).filter(|_| !waits_in_vain(sql));
+            self.phases.writable = self.since(ctx.now).filter(|_| !waits_for_absent_standbys(sql));
         }
         if self.phases.writable.is_none() && ctx.now < granted_at + WAIT_MS {
             return;
@@ -112,15 +113,16 @@ impl Timing {
         let left = sql.filter(|sql| sql.timeline > self.timeline).and_then(|sql| sql.left);
         let phases = std::mem::take(&mut self.phases);
         let change = LeaderChange { epoch: lease.epoch, leader, left, phases };
-        self.finished = self.sign.map(|_| (change, None));
+        self.finished = self.last_heartbeat.map(|_| (change, None));
         self.granted_at = None;
     }
 
     /// Tracks the established leader's last heartbeat, from which the next leader change is
     /// measured.
-    fn watch_leader(&mut self, ctx: &Context, gossip: &Gossip, holder: RaftId) {
-        self.sign = if holder == ctx.own.id { Some(ctx.now) } else { gossip.last_sign(holder) };
-        self.phases.noticed = gossip.parted_at(holder).and_then(|at| self.since(at));
+    fn observe_leader(&mut self, ctx: &Context, gossip: &Gossip, holder: RaftId) {
+        self.last_heartbeat =
+            if holder == ctx.own.id { Some(ctx.now) } else { gossip.last_message_at(holder) };
+        self.phases.noticed = gossip.disconnected_at(holder).and_then(|at| self.since(at));
     }
 
     /// Proposes the record until it is committed. It is not proposed before the Raft log contains
@@ -154,7 +156,7 @@ mod tests {
     use crate::postgres::wal::timeline_history::Switch;
 
     /// An arbiter with its timing state and the facts it has received from other members.
-    struct Desk {
+    struct Fixture {
         own: Settings,
         dynamic: Dynamic,
         cluster: ClusterState,
@@ -162,8 +164,8 @@ mod tests {
         timing: Timing,
     }
 
-    impl Desk {
-        fn new() -> Desk {
+    impl Fixture {
+        fn new() -> Fixture {
             let key = Some(NodeKey([1; 32]));
             let member = |name: &str| Member { name: name.into(), key, ..Member::default() };
             let members = [(1, member("a")), (2, member("b")), (3, member("c"))].into();
@@ -178,7 +180,7 @@ mod tests {
             };
             let cluster = ClusterState { members, ..ClusterState::default() };
             let (dynamic, gossip) = (Dynamic::default(), Gossip::new(3));
-            Desk { own, dynamic, cluster, gossip, timing: Timing::default() }
+            Fixture { own, dynamic, cluster, gossip, timing: Timing::default() }
         }
 
         fn at(&mut self, now: Millis, collected_at: Option<Millis>) -> Option<LeaderChange> {
@@ -195,7 +197,7 @@ mod tests {
             self.cluster.lease = Some(Lease::new(holder, epoch, 2000, Purpose::Lead));
         }
 
-        fn hear(&mut self, now: Millis, raft_id: RaftId, sql: SqlFacts) {
+        fn receive_facts(&mut self, now: Millis, raft_id: RaftId, sql: SqlFacts) {
             let role = Role { is_inside: true, is_arbiter: true, is_settled: true, arbiter: 3 };
             let (own, cluster, dynamic) = (&self.own, &self.cluster, &self.dynamic);
             let ctx = Context { now, wall: "", own, cluster, dynamic, role };
@@ -212,85 +214,89 @@ mod tests {
 
     #[test]
     fn phases_are_measured_from_old_leader_last_heartbeat() {
-        let mut desk = Desk::new();
-        desk.grant(1, 1);
-        assert_eq!((desk.at(900, None), desk.at(901, None)), (None, None));
-        desk.gossip.note_answer(1000, 1);
-        desk.hear(1000, 2, standby(1));
-        desk.at(1001, None);
-        desk.gossip.gone(1020, 1);
-        desk.at(1020, None);
-        desk.cluster.lease = None;
-        desk.at(3030, None);
-        desk.at(3050, Some(3041));
-        desk.grant(2, 2);
-        desk.at(3060, Some(3041));
-        assert_eq!(desk.at(3100, None), None, "the new holder is still a standby");
-        assert!(desk.timing.is_open(3100) && !desk.timing.is_open(8060));
-        let waits = SqlFacts {
+        let mut fixture = Fixture::new();
+        fixture.grant(1, 1);
+        assert_eq!((fixture.at(900, None), fixture.at(901, None)), (None, None));
+        fixture.gossip.record_response(1000, 1);
+        fixture.receive_facts(1000, 2, standby(1));
+        fixture.at(1001, None);
+        fixture.gossip.on_disconnect(1020, 1);
+        fixture.at(1020, None);
+        fixture.cluster.lease = None;
+        fixture.at(3030, None);
+        fixture.at(3050, Some(3041));
+        fixture.grant(2, 2);
+        fixture.at(3060, Some(3041));
+        assert_eq!(fixture.at(3100, None), None, "the new holder is still a standby");
+        assert!(fixture.timing.is_measuring(3100) && !fixture.timing.is_measuring(8060));
+        let blocked = SqlFacts {
             timeline: 2,
             left: Some(LEFT),
             synchronous_standby_names: "a".into(),
             ..SqlFacts::default()
         };
-        desk.hear(3300, 2, waits.clone());
-        assert_eq!(desk.at(3300, None), None, "no commit is acknowledged");
-        desk.hear(3400, 2, SqlFacts { synchronous_standby_names: String::new(), ..waits });
-        let members = desk.cluster.members.clone();
-        desk.cluster.members.values_mut().for_each(|member| member.key = None);
+        fixture.receive_facts(3300, 2, blocked.clone());
+        assert_eq!(fixture.at(3300, None), None, "no commit is acknowledged");
+        fixture.receive_facts(
+            3400,
+            2,
+            SqlFacts { synchronous_standby_names: String::new(), ..blocked },
+        );
+        let members = fixture.cluster.members.clone();
+        fixture.cluster.members.values_mut().for_each(|member| member.key = None);
         assert_eq!(
-            desk.at(3400, None),
+            fixture.at(3400, None),
             None,
             "members may still be downgraded to a version that halts at the record"
         );
-        desk.cluster.members = members;
-        let change = desk.at(3400, None).expect("the leader change is complete");
+        fixture.cluster.members = members;
+        let change = fixture.at(3400, None).expect("the leader change is complete");
         let seen = change.phases.named().map(|(_, at)| at.expect("seen"));
         assert_eq!(seen, [20, 2030, 2041, 2060, 2300, 2400]);
         assert_eq!((change.leader.as_str(), change.left), ("b", Some(LEFT)));
-        assert_eq!(desk.at(3500, None), None, "the proposal is in flight");
-        assert!(desk.at(4400, None).is_some(), "the proposal may have been lost");
-        desk.cluster.leader_changes.push(change);
-        assert_eq!(desk.at(5500, None), None);
-        assert!(!desk.timing.is_open(5500), "the record is committed");
+        assert_eq!(fixture.at(3500, None), None, "the proposal is in flight");
+        assert!(fixture.at(4400, None).is_some(), "the proposal may have been lost");
+        fixture.cluster.leader_changes.push(change);
+        assert_eq!(fixture.at(5500, None), None);
+        assert!(!fixture.timing.is_measuring(5500), "the record is committed");
     }
 
     /// The arbiter died together with the leader. The next arbiter starts while there is no leader
     /// or during the promotion.
     #[test]
     fn unobserved_phases_are_not_recorded() {
-        let mut desk = Desk::new();
-        desk.at(1000, None);
-        desk.grant(2, 2);
-        desk.at(1100, None);
-        desk.hear(1200, 2, SqlFacts { timeline: 2, ..SqlFacts::default() });
-        assert_eq!((desk.at(1200, None), desk.at(1201, None)), (None, None));
-        assert_eq!(desk.timing.phases.lease_over, None);
+        let mut fixture = Fixture::new();
+        fixture.at(1000, None);
+        fixture.grant(2, 2);
+        fixture.at(1100, None);
+        fixture.receive_facts(1200, 2, SqlFacts { timeline: 2, ..SqlFacts::default() });
+        assert_eq!((fixture.at(1200, None), fixture.at(1201, None)), (None, None));
+        assert_eq!(fixture.timing.phases.lease_over, None);
     }
 
     /// The leader's commits wait for a missing standby. It continues without a promotion, so it has
     /// not started a new timeline.
     #[test]
     fn leader_with_blocked_commits_is_recorded_after_one_minute() {
-        let mut desk = Desk::new();
-        desk.grant(1, 1);
-        desk.at(900, None);
-        desk.gossip.note_answer(1000, 1);
-        desk.hear(1000, 2, standby(1));
-        desk.at(1001, None);
-        desk.cluster.lease = None;
-        desk.at(3000, None);
-        desk.grant(2, 2);
-        desk.at(3060, None);
-        let waits = SqlFacts {
+        let mut fixture = Fixture::new();
+        fixture.grant(1, 1);
+        fixture.at(900, None);
+        fixture.gossip.record_response(1000, 1);
+        fixture.receive_facts(1000, 2, standby(1));
+        fixture.at(1001, None);
+        fixture.cluster.lease = None;
+        fixture.at(3000, None);
+        fixture.grant(2, 2);
+        fixture.at(3060, None);
+        let blocked = SqlFacts {
             timeline: 1,
             left: Some(LEFT),
             synchronous_standby_names: "a".into(),
             ..SqlFacts::default()
         };
-        desk.hear(3300, 2, waits);
-        assert_eq!(desk.at(63_059, None), None);
-        let change = desk.at(63_060, None).expect("the leader change is complete");
+        fixture.receive_facts(3300, 2, blocked);
+        assert_eq!(fixture.at(63_059, None), None);
+        let change = fixture.at(63_060, None).expect("the leader change is complete");
         assert_eq!((change.left, change.phases.writable), (None, None));
         assert!(change.phases.promoted.is_some());
     }

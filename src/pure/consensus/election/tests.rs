@@ -19,11 +19,11 @@ fn no_eligible_member_is_logged_only_when_reasons_change() {
     let example = Example::of(ClusterState::default());
     let mut election = Election::new(0);
     let writes = |election: &mut Election, rule: &str| {
-        election.nobody(&example.at(1), decision(None, rule)).is_some()
+        election.no_eligible_member(&example.at(1), decision(None, rule)).is_some()
     };
     let written = ["lags", "lags", "is not heard"].map(|rule| writes(&mut election, rule));
     assert_eq!(written, [true, false, true]);
-    election.rest();
+    election.reset();
     assert!(writes(&mut election, "is not heard"), "a member has led since");
 }
 
@@ -50,7 +50,7 @@ fn decision_already_in_log_is_not_repeated() {
     let writes = |last: Decision, rule: &str| {
         let mut example = Example::of(ClusterState::default());
         example.cluster.decisions.push(last);
-        Election::new(0).nobody(&example.at(1), decision(None, rule)).is_some()
+        Election::new(0).no_eligible_member(&example.at(1), decision(None, rule)).is_some()
     };
     assert!(!writes(decision(None, "lags"), "lags"));
     assert!(writes(decision(None, "lags"), "is not heard"));
@@ -67,7 +67,7 @@ fn position_wait_doubles_after_each_incomplete_round() {
     let mut election = Election::new(0);
     for id in [2, 3] {
         let greeting = Greeting { id, addr: format!("n{id}"), ..Greeting::default() };
-        gossip.greeted(&example.at(0), &mut out, greeting);
+        gossip.on_handshake(&example.at(0), &mut out, greeting);
     }
     let is_over = |election: &mut Election, gossip: &mut Gossip, now| {
         election.has_collected(&example.at(now), gossip, &mut Outbox::default())
@@ -78,7 +78,7 @@ fn position_wait_doubles_after_each_incomplete_round() {
         assert!(is_over(&mut election, &mut gossip, asked_at + waits_ms), "{waits_ms}");
         election.stop_asking();
     }
-    election.rest();
+    election.reset();
     let next = [7_000, 7_399, 7_400].map(|now| is_over(&mut election, &mut gossip, now));
     assert_eq!(next, [false, false, true], "the next election starts with the initial wait");
     election.stop_asking();
@@ -98,7 +98,7 @@ fn position_wait_doubles_after_each_incomplete_round() {
 fn furthest_standby_is_awaited_while_alive() {
     let members = (1..=2).map(|id| (id, Member::default())).collect();
     let example = Example::of(ClusterState { members, ..ClusterState::default() });
-    let hear = |gossip: &mut Gossip, now, (raft_id, round, received)| {
+    let receive_facts = |gossip: &mut Gossip, now, (raft_id, round, received)| {
         let receive_lsn = Lsn(received);
         let sql = Some(SqlFacts { in_recovery: true, receive_lsn, ..SqlFacts::default() });
         let name = format!("n{raft_id}");
@@ -108,14 +108,14 @@ fn furthest_standby_is_awaited_while_alive() {
     let decides_at = |received: u64, is_silent: bool| {
         let (mut election, mut gossip) = (Election::new(0), Gossip::new(1));
         let greeting = Greeting { id: 2, addr: "n2".into(), ..Greeting::default() };
-        gossip.greeted(&example.at(900), &mut Outbox::default(), greeting);
-        hear(&mut gossip, 900, (2, 0, received));
+        gossip.on_handshake(&example.at(900), &mut Outbox::default(), greeting);
+        receive_facts(&mut gossip, 900, (2, 0, received));
         let has_collected = |now: &Millis| {
             if !is_silent {
-                gossip.note_answer(*now, 2);
+                gossip.record_response(*now, 2);
             }
             if *now == 1_100 {
-                hear(&mut gossip, 1_100, (1, 1, 500));
+                receive_facts(&mut gossip, 1_100, (1, 1, 500));
             }
             election.has_collected(&example.at(*now), &mut gossip, &mut Outbox::default())
         };
@@ -189,18 +189,21 @@ fn named_candidate_is_awaited_until_timeout() {
         failover_in_force: true,
         ..ClusterState::default()
     });
-    let looks = |back_at, times: [Millis; 4]| {
+    let collected_at_times = |back_at, times: [Millis; 4]| {
         let (mut election, mut gossip) = (Election::new(0), Gossip::new(1));
         times.map(|now| {
             let (ctx, mut out) = (example.at(now), Outbox::default());
             if now == back_at {
-                gossip.greeted(&ctx, &mut out, Greeting { id: 2, ..Greeting::default() });
+                gossip.on_handshake(&ctx, &mut out, Greeting { id: 2, ..Greeting::default() });
             }
             election.has_collected(&ctx, &mut gossip, &mut out)
         })
     };
-    assert_eq!(looks(0, [1_000, 1_500, 2_999, 3_000]), [false, false, false, true]);
-    assert_eq!(looks(1_500, [1_000, 1_500, 1_899, 1_900]), [false, false, false, true]);
+    assert_eq!(collected_at_times(0, [1_000, 1_500, 2_999, 3_000]), [false, false, false, true]);
+    assert_eq!(
+        collected_at_times(1_500, [1_000, 1_500, 1_899, 1_900]),
+        [false, false, false, true]
+    );
 
     // A candidate that responds to Raft is only slow, and gets the full time.
     let mut election = Election::new(0);
@@ -217,7 +220,7 @@ fn election_is_reset_while_lease_is_held() {
     let (mut election, gossip) = (Election::new(0), Gossip::new(1));
     election.decide(&example.at(700), &gossip, &LeaderSeen::default());
     assert_eq!(election.collected_at(), Some(700));
-    election.rest();
+    election.reset();
     assert_eq!(election.collected_at(), None);
     assert!(election.may_propose(5_000) && !election.may_propose(5_001));
     election.clear_proposal();

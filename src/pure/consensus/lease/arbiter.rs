@@ -2,7 +2,7 @@
 //! confirmed the arbiter, and the lease is honored until it expires.
 use std::collections::BTreeMap;
 
-use super::arithmetic::{Ack, Renewal, Respected};
+use super::arithmetic::{Ack, ExpiryTimer, Renewal};
 use crate::cluster::state::Lease;
 use crate::cluster::{Millis, RaftId};
 use crate::consensus::context::Context;
@@ -14,16 +14,16 @@ const RENEWALS_MAX: usize = 256;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Arbiter {
     term: u64,
-    respected: Respected,
+    expiry: ExpiryTimer,
     /// The last renewal that arrived before this arbiter knew who holds the lease.
-    early: Option<(RaftId, Renewal)>,
+    deferred: Option<(RaftId, Renewal)>,
     /// Renewals whose confirmation round is in progress, keyed by the round's context.
     renewals: BTreeMap<Vec<u8>, (RaftId, Renewal)>,
     /// Rounds confirmed by a majority, kept until the preceding entries are applied on this node.
     confirmed: Vec<(u64, Vec<u8>)>,
     next_context: u64,
     /// The time of the last lease check.
-    looked_at: Millis,
+    checked_at: Millis,
 }
 
 impl Arbiter {
@@ -31,12 +31,12 @@ impl Arbiter {
     pub fn new(term: u64, now: Millis) -> Arbiter {
         Arbiter {
             term,
-            respected: Respected::new(now),
-            early: None,
+            expiry: ExpiryTimer::new(now),
+            deferred: None,
             renewals: BTreeMap::new(),
             confirmed: Vec::new(),
             next_context: 0,
-            looked_at: now,
+            checked_at: now,
         }
     }
 
@@ -46,33 +46,33 @@ impl Arbiter {
 
     /// Returns the time at which the election was won, on this node's clock.
     pub fn won_at(&self) -> Millis {
-        self.respected.won_at
+        self.expiry.won_at
     }
 
     /// Returns the earliest time at which the lease may be declared expired.
     pub fn not_before(&self, epoch: u64, ttl_ms: Millis) -> Millis {
-        self.respected.not_before(epoch, ttl_ms)
+        self.expiry.not_before(epoch, ttl_ms)
     }
 
     /// Returns true if the lease may be declared expired. By then the holder's guard has stopped
     /// PostgreSQL.
-    pub fn is_over(&self, now: Millis, lease: &Lease) -> bool {
+    pub fn is_expired(&self, now: Millis, lease: &Lease) -> bool {
         now >= self.not_before(lease.epoch, lease.ttl_ms)
     }
 
     /// Records a lease check, which happens after every input. An arbiter that was suspended has
     /// received no renewals in the meantime, so it restarts the expiry timer. A leader that
     /// continued in `failsafe_mode` then has a full ttl to renew its lease.
-    pub fn wakes(&mut self, now: Millis, ttl_ms: Millis) {
-        if now > self.looked_at + ttl_ms / 2 {
-            self.respected.won_at = now;
+    pub fn detect_suspension(&mut self, now: Millis, ttl_ms: Millis) {
+        if now > self.checked_at + ttl_ms / 2 {
+            self.expiry.won_at = now;
         }
-        self.looked_at = now;
+        self.checked_at = now;
     }
 
     /// Returns true if this arbiter has proposed to end the lease of `epoch`.
     pub fn is_ending(&self, epoch: u64) -> bool {
-        self.respected.ending == Some(epoch)
+        self.expiry.ending == Some(epoch)
     }
 
     /// Returns a unique context for a confirmation round.
@@ -84,13 +84,13 @@ impl Arbiter {
     /// Defers a renewal until this arbiter has applied the entries committed before its election.
     /// Dropping the renewal would be costly, because the holder sends the next one only after a
     /// third of its timeout.
-    pub fn keep_early(&mut self, from: RaftId, renewal: Renewal) {
-        self.early = Some((from, renewal));
+    pub fn defer_renewal(&mut self, from: RaftId, renewal: Renewal) {
+        self.deferred = Some((from, renewal));
     }
 
     /// Removes and returns the deferred renewal.
-    pub fn take_early(&mut self) -> Option<(RaftId, Renewal)> {
-        self.early.take()
+    pub fn take_deferred(&mut self) -> Option<(RaftId, Renewal)> {
+        self.deferred.take()
     }
 
     /// Registers a renewal and returns the context of the round in which a majority must confirm
@@ -113,7 +113,7 @@ impl Arbiter {
 
     /// Returns acknowledgments for the renewals whose round is confirmed and whose preceding
     /// entries are applied.
-    pub fn answers(&mut self, ctx: &Context) -> Vec<(RaftId, Ack)> {
+    pub fn take_acks(&mut self, ctx: &Context) -> Vec<(RaftId, Ack)> {
         if self.confirmed.is_empty() {
             return Vec::new();
         }
@@ -122,34 +122,34 @@ impl Arbiter {
         let (ready, waiting): (Vec<_>, Vec<_>) =
             confirmed.into_iter().partition(|(index, _)| *index <= applied);
         self.confirmed = waiting;
-        ready.iter().filter_map(|(_, context)| self.answer(ctx, context)).collect()
+        ready.iter().filter_map(|(_, context)| self.ack_for(ctx, context)).collect()
     }
 
-    fn answer(&mut self, ctx: &Context, context: &[u8]) -> Option<(RaftId, Ack)> {
+    fn ack_for(&mut self, ctx: &Context, context: &[u8]) -> Option<(RaftId, Ack)> {
         let (from, renewal) = self.renewals.remove(context)?;
         let lease = ctx.cluster.lease.as_ref()?;
-        let counts = ctx.lease_is(from, renewal.epoch);
-        if !counts || !self.respected.confirm(ctx.now, renewal.epoch) {
+        let is_current_lease = ctx.lease_is(from, renewal.epoch);
+        if !is_current_lease || !self.expiry.confirm(ctx.now, renewal.epoch) {
             return None;
         }
-        let ttl_ms = Some(lease.counted_ms());
+        let ttl_ms = Some(lease.renewal_ttl_ms());
         Some((from, Ack { renewal, applied: ctx.cluster.applied, ttl_ms }))
     }
 
     /// Records that the lease of `epoch` was granted at `now`.
     pub fn granted(&mut self, now: Millis, epoch: u64) {
-        self.respected.confirm(now, epoch);
+        self.expiry.confirm(now, epoch);
     }
 
     /// Cancels a proposed lease expiry because the cluster is paused. Renewals are acknowledged
     /// again.
-    pub fn forget_end(&mut self) {
-        self.respected.ending = None;
+    pub fn cancel_expiry(&mut self) {
+        self.expiry.ending = None;
     }
 
     /// Stops acknowledging renewals of `epoch`.
     pub fn end(&mut self, epoch: u64) {
-        self.respected.ending = Some(epoch);
+        self.expiry.ending = Some(epoch);
     }
 }
 
@@ -165,13 +165,13 @@ mod tests {
 
     /// Returns the serials of the renewals that are acknowledged when node 1 holds the lease and
     /// entry 9 is applied.
-    fn answered(arbiter: &mut Arbiter) -> Vec<u64> {
+    fn acked_serials(arbiter: &mut Arbiter) -> Vec<u64> {
         let lease = Some(Lease::new(1, 4, 6_000, Purpose::Lead));
         let cluster = ClusterState { lease, applied: 9, ..ClusterState::default() };
         let (own, dynamic, role) = (Settings::example(3), cluster.dynamic(), Role::default());
         let ctx =
             Context { now: 1, wall: "", own: &own, cluster: &cluster, dynamic: &dynamic, role };
-        arbiter.answers(&ctx).iter().map(|(_, ack)| ack.renewal.serial).collect()
+        arbiter.take_acks(&ctx).iter().map(|(_, ack)| ack.renewal.serial).collect()
     }
 
     /// A majority that confirmed the arbiter before a renewal arrived proves nothing about that
@@ -183,28 +183,32 @@ mod tests {
         assert_ne!(one, Arbiter::new(3, 0).fresh_context(), "each term has its own rounds");
         arbiter.confirmed(9, one);
         arbiter.confirmed(10, three);
-        assert_eq!(answered(&mut arbiter), [1], "the third renewal waits for an unapplied entry");
+        assert_eq!(
+            acked_serials(&mut arbiter),
+            [1],
+            "the third renewal waits for an unapplied entry"
+        );
         arbiter.confirmed(9, two);
-        assert_eq!(answered(&mut arbiter), [2]);
+        assert_eq!(acked_serials(&mut arbiter), [2]);
         let another = arbiter.renewal(2, renewal(4));
         arbiter.confirmed(9, another);
-        assert!(answered(&mut arbiter).is_empty(), "node 2 does not hold the lease");
+        assert!(acked_serials(&mut arbiter).is_empty(), "node 2 does not hold the lease");
     }
 
     /// Another member may become leader as soon as the expiry is committed (P1).
     #[test]
     fn lease_is_not_renewed_after_expiry_is_proposed() {
         let mut arbiter = Arbiter::new(2, 0);
-        let is_answered = |arbiter: &mut Arbiter, serial: u64| {
+        let is_acked = |arbiter: &mut Arbiter, serial: u64| {
             let round = arbiter.renewal(1, renewal(serial));
             arbiter.confirmed(9, round);
-            answered(arbiter) == [serial]
+            acked_serials(arbiter) == [serial]
         };
-        assert!(is_answered(&mut arbiter, 1));
+        assert!(is_acked(&mut arbiter, 1));
         arbiter.end(4);
-        assert!(!is_answered(&mut arbiter, 2));
-        arbiter.forget_end();
-        assert!(is_answered(&mut arbiter, 3), "pausing the cluster cancels the proposed expiry");
+        assert!(!is_acked(&mut arbiter, 2));
+        arbiter.cancel_expiry();
+        assert!(is_acked(&mut arbiter, 3), "pausing the cluster cancels the proposed expiry");
     }
 
     #[test]
@@ -219,14 +223,14 @@ mod tests {
         arbiter.granted(6_000, 4);
         assert_eq!((arbiter.not_before(4, 2_000), arbiter.not_before(5, 2_000)), (8_020, 7_020));
         let lease = Lease::new(1, 4, 2_000, Purpose::Lead);
-        assert!(!arbiter.is_over(8_019, &lease) && arbiter.is_over(8_020, &lease));
+        assert!(!arbiter.is_expired(8_019, &lease) && arbiter.is_expired(8_020, &lease));
     }
 
     #[test]
     fn suspended_arbiter_restarts_expiry_timer() {
-        let won_at = |looks: [Millis; 2]| {
+        let won_at = |check_times: [Millis; 2]| {
             let mut arbiter = Arbiter::new(2, 0);
-            looks.into_iter().for_each(|now| arbiter.wakes(now, 6_000));
+            check_times.into_iter().for_each(|now| arbiter.detect_suspension(now, 6_000));
             arbiter.won_at()
         };
         assert_eq!((won_at([3_000, 6_000]), won_at([3_000, 6_001])), (0, 6_001));
@@ -235,9 +239,9 @@ mod tests {
     #[test]
     fn deferred_renewal_is_processed_once() {
         let mut arbiter = Arbiter::new(2, 0);
-        arbiter.keep_early(1, renewal(3));
-        assert_eq!(arbiter.take_early(), Some((1, renewal(3))));
-        assert_eq!(arbiter.take_early(), None);
+        arbiter.defer_renewal(1, renewal(3));
+        assert_eq!(arbiter.take_deferred(), Some((1, renewal(3))));
+        assert_eq!(arbiter.take_deferred(), None);
         assert!(!arbiter.is_ending(4));
         arbiter.end(4);
         assert!(arbiter.is_ending(4) && !arbiter.is_ending(5));
@@ -251,7 +255,7 @@ mod tests {
         let mut arbiter = Arbiter::new(2, 0);
         let round = arbiter.renewal(1, renewal(1));
         arbiter.confirmed(0, round);
-        let answers = arbiter.answers(&example.at(1));
-        assert_eq!(answers.first().and_then(|(_, ack)| ack.ttl_ms), Some(2_000));
+        let take_acks = arbiter.take_acks(&example.at(1));
+        assert_eq!(take_acks.first().and_then(|(_, ack)| ack.ttl_ms), Some(2_000));
     }
 }

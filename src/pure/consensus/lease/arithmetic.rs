@@ -53,13 +53,13 @@ pub fn renew_every(ttl_ms: Millis) -> Millis {
 /// Returns the renewal interval for a holder whose guard is backed by a watchdog device. PostgreSQL
 /// must be down before the watchdog resets the machine, which leaves less time for an
 /// acknowledgment.
-pub fn renew_every_watched(ttl_ms: Millis) -> Millis {
+pub fn renew_every_with_watchdog(ttl_ms: Millis) -> Millis {
     renew_every(ttl_ms) * 3 / 4
 }
 
 /// The holder's timing state for one lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Held {
+pub struct HeldLease {
     /// The epoch of the lease.
     pub epoch: u64,
     /// The deadline before `reserve_ms` is subtracted.
@@ -73,8 +73,8 @@ pub struct Held {
     /// is due immediately.
     pub last_sent: Option<Millis>,
     /// The ttl of the last renewal sent, and the ttl of the last renewal acknowledged.
-    carried_ms: Millis,
-    answered_ttl_ms: Option<Millis>,
+    sent_ttl_ms: Millis,
+    acked_ttl_ms: Option<Millis>,
     /// The deadline that the guard enforces, as last reported by the host.
     bound: Option<Millis>,
     /// The time in ms by which the deadline precedes `latest`. See [`super::Holder::reserve`].
@@ -89,9 +89,9 @@ pub struct Held {
     pub paused_at: Option<u64>,
 }
 
-impl Held {
-    pub fn new(epoch: u64, seed: u64) -> Held {
-        Held { epoch, seed, ..Held::default() }
+impl HeldLease {
+    pub fn new(epoch: u64, seed: u64) -> HeldLease {
+        HeldLease { epoch, seed, ..HeldLease::default() }
     }
 
     /// Returns the time on this node's clock at and after which no write may be acknowledged.
@@ -109,7 +109,7 @@ impl Held {
         if self.sent.len() > SENT_MAX {
             self.sent.pop_first();
         }
-        (self.last_sent, self.carried_ms) = (Some(now), ttl_ms);
+        (self.last_sent, self.sent_ttl_ms) = (Some(now), ttl_ms);
         (self.serial, nonce)
     }
 
@@ -127,14 +127,14 @@ impl Held {
     /// Handles an acknowledgment that is valid for at most `ttl_ms`. Returns true if the deadline
     /// was updated. The deadline can move earlier if the ttl was lowered. An acknowledgment that
     /// does not match a sent renewal is ignored and leaves that renewal pending.
-    pub fn answered(&mut self, epoch: u64, serial: u64, nonce: Nonce, ttl_ms: Millis) -> bool {
+    pub fn acknowledged(&mut self, epoch: u64, serial: u64, nonce: Nonce, ttl_ms: Millis) -> bool {
         if epoch != self.epoch || self.sent.get(&serial).is_none_or(|sent| sent.2 != nonce) {
             return false;
         }
         let Some((sent, carried, _)) = self.sent.remove(&serial) else { return false };
         let ttl_ms = carried.min(ttl_ms);
         self.latest = Some(latest_deadline(sent, ttl_ms));
-        self.answered_ttl_ms = Some(ttl_ms);
+        self.acked_ttl_ms = Some(ttl_ms);
         // The last report of the guard does not apply to the new deadline.
         self.bound = None;
         self.sent = self.sent.split_off(&serial);
@@ -143,7 +143,7 @@ impl Held {
 
     /// Extends the deadline in failsafe mode: every candidate has promised not to take the lease
     /// for `ttl_ms` after `sent`. Returns true if the deadline moved later.
-    pub fn goes_on(&mut self, sent: Millis, ttl_ms: Millis) -> bool {
+    pub fn extend_by_promises(&mut self, sent: Millis, ttl_ms: Millis) -> bool {
         let latest = latest_deadline(sent, ttl_ms);
         let is_later = self.latest.is_some_and(|known| known < latest);
         if is_later {
@@ -157,12 +157,12 @@ impl Held {
     /// renewal with the longer ttl is acknowledged.
     pub fn is_due(&self, now: Millis, ttl_ms: Millis) -> bool {
         let Some(last) = self.last_sent else { return true };
-        let shortest = self.answered_ttl_ms.map_or(ttl_ms, |answered| answered.min(ttl_ms));
+        let shortest = self.acked_ttl_ms.map_or(ttl_ms, |acknowledged| acknowledged.min(ttl_ms));
         let every = match self.reserve_ms {
             0 => renew_every(shortest),
-            _ => renew_every_watched(shortest),
+            _ => renew_every_with_watchdog(shortest),
         };
-        self.carried_ms != ttl_ms || now >= last + every
+        self.sent_ttl_ms != ttl_ms || now >= last + every
     }
 
     /// Removes the deadline because the cluster is paused, until a later acknowledgment sets one
@@ -175,8 +175,8 @@ impl Held {
     /// node has caught up with that arbiter. The result carries over to the next pause while the
     /// deadline is still [`NEVER`], because only this node could have ended the previous pause.
     pub fn knows_pause(&mut self, pause: u64, applied: u64) -> bool {
-        let is_answered = self.paused_at.is_some_and(|at| (pause..=applied).contains(&at));
-        let is_known = is_answered || self.latest == Some(NEVER);
+        let is_acked = self.paused_at.is_some_and(|at| (pause..=applied).contains(&at));
+        let is_known = is_acked || self.latest == Some(NEVER);
         if is_known {
             self.paused_at = Some(pause);
         }
@@ -197,7 +197,7 @@ impl Held {
     /// Returns true if the guard enforces the deadline of a renewal whose ttl was at most `ttl_ms`.
     pub fn is_bound_to(&self, ttl_ms: Millis) -> bool {
         let (Some(bound), Some(deadline)) = (self.bound, self.deadline()) else { return false };
-        bound <= deadline && self.answered_ttl_ms.is_some_and(|answered| answered <= ttl_ms)
+        bound <= deadline && self.acked_ttl_ms.is_some_and(|acknowledged| acknowledged <= ttl_ms)
     }
 
     pub fn is_live(&self, now: Millis) -> bool {
@@ -212,7 +212,7 @@ fn latest_deadline(sent: Millis, ttl_ms: Millis) -> Millis {
 
 /// The arbiter's timing state, which determines when a lease may be declared expired.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Respected {
+pub struct ExpiryTimer {
     /// The time at which the election was won, on this node's clock.
     pub won_at: Millis,
     /// The epoch and time of the last confirmed renewal or grant.
@@ -221,9 +221,9 @@ pub struct Respected {
     pub ending: Option<u64>,
 }
 
-impl Respected {
-    pub fn new(won_at: Millis) -> Respected {
-        Respected { won_at, ..Respected::default() }
+impl ExpiryTimer {
+    pub fn new(won_at: Millis) -> ExpiryTimer {
+        ExpiryTimer { won_at, ..ExpiryTimer::default() }
     }
 
     /// Records that a renewal or grant was confirmed at `now`. Returns false if the expiry of

@@ -49,22 +49,23 @@ pub struct Failsafe {
     named: BTreeSet<RaftId>,
     /// Whether one of the pending proposals disables the mode. Once it takes effect, any member may
     /// become leader, including one that joined without this node's knowledge.
-    ends: bool,
+    disable_pending: bool,
     /// The last proposal, or `None` if none is in flight.
     proposed: Option<Proposed>,
     rounds: BTreeMap<u64, Round>,
     /// The time of the last acknowledgment from an arbiter, or `None` if there was none since the
     /// daemon started.
-    answered_at: Option<Millis>,
+    acked_at: Option<Millis>,
     /// The time since which the deadline has depended on promises.
     since: Option<Millis>,
 }
 
 /// Returns the members that could become leader: those that run PostgreSQL and have not left.
-fn writers(ctx: &Context) -> BTreeSet<RaftId> {
+fn candidates(ctx: &Context) -> BTreeSet<RaftId> {
     let members = ctx.cluster.members.iter();
-    let able = members.filter(|(id, member)| **id == ctx.own.id || !member.witness && !member.left);
-    able.map(|(id, _)| *id).collect()
+    let eligible =
+        members.filter(|(id, member)| **id == ctx.own.id || !member.witness && !member.left);
+    eligible.map(|(id, _)| *id).collect()
 }
 
 impl Failsafe {
@@ -75,10 +76,10 @@ impl Failsafe {
         // A standby leader never accepts writes.
         let wanted = ctx.dynamic.failsafe_mode && !ctx.cluster.only_follows(ctx.dynamic);
         let known = ctx.cluster.failsafe.as_ref();
-        let members = wanted.then(|| writers(ctx));
+        let members = wanted.then(|| candidates(ctx));
         let expected = known.map_or(0, |known| known.version);
         // An earlier proposal may still take effect, unless the version has changed.
-        let floats = self.proposed.as_ref().is_some_and(|made| made.expected == expected);
+        let is_in_flight = self.proposed.as_ref().is_some_and(|made| made.expected == expected);
         let agreed = match (known, &members) {
             (None, None) => true,
             (Some(known), Some(members)) => {
@@ -86,17 +87,17 @@ impl Failsafe {
             }
             _ => false,
         };
-        if agreed && !floats {
-            (self.named, self.ends, self.proposed) = (BTreeSet::new(), false, None);
+        if agreed && !is_in_flight {
+            (self.named, self.disable_pending, self.proposed) = (BTreeSet::new(), false, None);
             return None;
         }
         let proposal = members.clone().unwrap_or_default();
-        let rests = |made: &Proposed| made.members == proposal && ctx.now < made.at + REPEAT_MS;
-        if self.proposed.as_ref().is_some_and(rests) {
+        let is_recent = |made: &Proposed| made.members == proposal && ctx.now < made.at + REPEAT_MS;
+        if self.proposed.as_ref().is_some_and(is_recent) {
             return None;
         }
         self.named.extend(&proposal);
-        self.ends |= members.is_none();
+        self.disable_pending |= members.is_none();
         self.proposed = Some(Proposed { members: proposal, expected, at: ctx.now });
         let (epoch, named_by) = (lease.epoch, ctx.own.life);
         Some(Command::SetFailsafe { epoch, members, named_by, expected })
@@ -106,7 +107,7 @@ impl Failsafe {
     /// certain.
     fn others(&self, ctx: &Context) -> Option<BTreeSet<RaftId>> {
         let known = ctx.cluster.failsafe.as_ref();
-        let ours = known.filter(|known| known.named_by == ctx.own.life && !self.ends)?;
+        let ours = known.filter(|known| known.named_by == ctx.own.life && !self.disable_pending)?;
         let all = ours.members.union(&self.named).copied();
         Some(all.filter(|id| *id != ctx.own.id).collect())
     }
@@ -114,12 +115,17 @@ impl Failsafe {
     /// Returns true if no arbiter has acknowledged the last renewals, so that the members must be
     /// asked for promises.
     pub fn is_needed(&self, ctx: &Context, ttl_ms: Millis) -> bool {
-        let silent = self.answered_at.is_some_and(|at| ctx.now >= at + 2 * renew_every(ttl_ms));
+        let silent = self.acked_at.is_some_and(|at| ctx.now >= at + 2 * renew_every(ttl_ms));
         silent && !ctx.cluster.is_paused() && self.others(ctx).is_some()
     }
 
     /// Starts a round for `renewal` and returns the members to which it must also be sent.
-    pub fn ask(&mut self, ctx: &Context, renewal: Renewal, ttl_ms: Millis) -> BTreeSet<RaftId> {
+    pub fn start_round(
+        &mut self,
+        ctx: &Context,
+        renewal: Renewal,
+        ttl_ms: Millis,
+    ) -> BTreeSet<RaftId> {
         let round = Round { renewal, sent: ctx.now, promised: BTreeSet::new(), ttl_ms };
         self.rounds.insert(renewal.serial, round);
         if self.rounds.len() > ROUNDS_MAX {
@@ -144,16 +150,16 @@ impl Failsafe {
         if !others.is_subset(&round.promised) {
             return None;
         }
-        let counts = (round.sent, round.ttl_ms);
+        let validity = (round.sent, round.ttl_ms);
         self.rounds.retain(|serial, _| *serial > renewal.serial);
         self.since.get_or_insert(ctx.now);
-        Some(counts)
+        Some(validity)
     }
 
     /// Records an arbiter's acknowledgment. If the lease depended on promises until now, returns
     /// for how long, in ms.
-    pub fn arbiter_answered(&mut self, now: Millis) -> Option<Millis> {
-        self.answered_at = Some(now);
+    pub fn arbiter_acked(&mut self, now: Millis) -> Option<Millis> {
+        self.acked_at = Some(now);
         self.rounds.clear();
         self.since.take().map(|since| now - since)
     }
@@ -193,14 +199,14 @@ mod tests {
                 None => None,
             }
         };
-        let able = Some(BTreeSet::from([1, 2]));
-        assert_eq!((named(10_000), named(10_999)), (able.clone(), None));
-        assert_eq!(named(11_000), able, "the proposal may have been lost");
+        let eligible = Some(BTreeSet::from([1, 2]));
+        assert_eq!((named(10_000), named(10_999)), (eligible.clone(), None));
+        assert_eq!(named(11_000), eligible, "the proposal may have been lost");
     }
 
     /// Returns a cluster in which node 1 is the leader and its daemon has registered all three
     /// members.
-    fn led() -> Example {
+    fn cluster_with_leader() -> Example {
         let known = Known { members: [1, 2, 3].into(), named_by: 7, ..Known::default() };
         Example::of(ClusterState {
             lease: Some(Lease::new(1, 4, 6_000, Purpose::Lead)),
@@ -213,36 +219,42 @@ mod tests {
 
     #[test]
     fn members_are_reproposed_after_restart_or_member_change() {
-        let asks = |bend: &dyn Fn(&mut ClusterState)| {
-            let mut example = led();
-            bend(&mut example.cluster);
+        let proposes = |modify: &dyn Fn(&mut ClusterState)| {
+            let mut example = cluster_with_leader();
+            modify(&mut example.cluster);
             Failsafe::default().propose(&example.at(5_000)).is_some()
         };
-        assert!(!asks(&|_| {}), "the member set is already committed");
-        assert!(asks(&|cluster| cluster.failsafe = None));
-        assert!(asks(&|cluster| cluster.failsafe.iter_mut().for_each(|known| known.named_by = 8)));
-        assert!(asks(&|cluster| drop(cluster.members.insert(4, Member::default()))));
+        assert!(!proposes(&|_| {}), "the member set is already committed");
+        assert!(proposes(&|cluster| cluster.failsafe = None));
+        assert!(proposes(&|cluster| cluster
+            .failsafe
+            .iter_mut()
+            .for_each(|known| known.named_by = 8)));
+        assert!(proposes(&|cluster| drop(cluster.members.insert(4, Member::default()))));
     }
 
     /// The new member may become leader as soon as the proposal takes effect (P1).
     #[test]
     fn proposed_member_is_asked_before_commit() {
-        let (mut example, mut failsafe) = (led(), Failsafe::default());
+        let (mut example, mut failsafe) = (cluster_with_leader(), Failsafe::default());
         example.cluster.members.insert(4, Member::default());
         assert!(failsafe.propose(&example.at(3_000)).is_some());
         let renewal = Renewal { epoch: 4, serial: 1, nonce: [1, 0] };
-        assert_eq!(failsafe.ask(&example.at(4_000), renewal, 6_000), BTreeSet::from([2, 3, 4]));
+        assert_eq!(
+            failsafe.start_round(&example.at(4_000), renewal, 6_000),
+            BTreeSet::from([2, 3, 4])
+        );
     }
 
     /// Spec: FS-31.
     #[test]
     fn members_are_asked_after_two_unacknowledged_renewals() {
-        let (mut example, mut failsafe) = (led(), Failsafe::default());
+        let (mut example, mut failsafe) = (cluster_with_leader(), Failsafe::default());
         assert!(
             !failsafe.is_needed(&example.at(90_000), 6_000),
             "no arbiter has responded since the daemon started"
         );
-        assert_eq!(failsafe.arbiter_answered(10_000), None);
+        assert_eq!(failsafe.arbiter_acked(10_000), None);
         let is_needed = |example: &Example, now| failsafe.is_needed(&example.at(now), 6_000);
         assert!(!is_needed(&example, 11_999) && is_needed(&example, 12_000));
         example.cluster.pause = Some(Pause::default());
@@ -256,8 +268,8 @@ mod tests {
     /// members may have joined there.
     #[test]
     fn leader_disabling_failsafe_does_not_rely_on_promises() {
-        let (mut example, mut failsafe) = (led(), Failsafe::default());
-        failsafe.arbiter_answered(10_000);
+        let (mut example, mut failsafe) = (cluster_with_leader(), Failsafe::default());
+        failsafe.arbiter_acked(10_000);
         let is_needed =
             |failsafe: &Failsafe, example: &Example| failsafe.is_needed(&example.at(12_000), 6_000);
         assert!(is_needed(&failsafe, &example));
@@ -282,9 +294,9 @@ mod tests {
     /// Spec: FS-28.
     #[test]
     fn renewal_is_valid_once_all_members_promise() {
-        let (example, mut failsafe) = (led(), Failsafe::default());
+        let (example, mut failsafe) = (cluster_with_leader(), Failsafe::default());
         let renewal = |serial| Renewal { epoch: 4, serial, nonce: [serial, 0] };
-        let asked = failsafe.ask(&example.at(4_000), renewal(1), 6_000);
+        let asked = failsafe.start_round(&example.at(4_000), renewal(1), 6_000);
         assert_eq!(asked, BTreeSet::from([2, 3]));
         let mut promised =
             |from, renewal, ttl_ms| failsafe.promised(&example.at(4_100), from, renewal, ttl_ms);
@@ -297,21 +309,22 @@ mod tests {
         assert_eq!(promised(2, renewal(1), 6_000), Some((4_000, 5_000)));
         assert_eq!(promised(2, renewal(1), 6_000), None, "the round is already complete");
         assert!(failsafe.is_active());
-        assert_eq!(failsafe.arbiter_answered(9_100), Some(5_000));
+        assert_eq!(failsafe.arbiter_acked(9_100), Some(5_000));
         assert!(!failsafe.is_active());
     }
 
     #[test]
     fn oldest_round_is_dropped_at_limit() {
-        let (example, mut failsafe) = (led(), Failsafe::default());
+        let (example, mut failsafe) = (cluster_with_leader(), Failsafe::default());
         let renewal = |serial| Renewal { epoch: 4, serial, nonce: [serial, 0] };
         let rounds = ROUNDS_MAX as u64 + 1;
-        (1..=rounds).for_each(|serial| drop(failsafe.ask(&example.at(1), renewal(serial), 6_000)));
-        let mut counts = |serial| {
+        (1..=rounds)
+            .for_each(|serial| drop(failsafe.start_round(&example.at(1), renewal(serial), 6_000)));
+        let mut validity = |serial| {
             let ctx = example.at(1);
             let mut promised = |from| failsafe.promised(&ctx, from, renewal(serial), 6_000);
             promised(2).or(promised(3)).is_some()
         };
-        assert!(!counts(1) && counts(2) && counts(3));
+        assert!(!validity(1) && validity(2) && validity(3));
     }
 }

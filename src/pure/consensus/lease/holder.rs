@@ -4,7 +4,7 @@ mod proposal;
 
 use std::collections::BTreeSet;
 
-use super::arithmetic::{Ack, Held, Renewal};
+use super::arithmetic::{Ack, HeldLease, Renewal};
 use super::failsafe::Failsafe;
 use super::promise::{Promise, Promised};
 use crate::cluster::state::Lease;
@@ -19,7 +19,7 @@ use crate::view::Promises;
 /// The holder's lease state. It is empty while this node holds no lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Holder {
-    held: Option<Held>,
+    held: Option<HeldLease>,
     /// The newest epoch whose lease this node has asked to end, or `None` if it never has.
     relinquished_epoch: Option<u64>,
     /// The epoch, sequence number and ttl of the last ttl change that this node proposed, and the
@@ -30,7 +30,7 @@ pub struct Holder {
     proposed_end: Option<(u64, Millis)>,
     /// The time at which to repeat the release of a lease that the Raft log still assigns to this
     /// node.
-    give_back_at: Option<Millis>,
+    retry_release_at: Option<Millis>,
     /// Whether the pause was in effect at the last renewal. A renewal is due immediately when this
     /// changes.
     paused: bool,
@@ -53,7 +53,7 @@ impl Holder {
 
     /// Returns the time on this node's clock at and after which no write may be acknowledged.
     pub fn deadline(&self) -> Option<Millis> {
-        self.held.as_ref().and_then(Held::deadline)
+        self.held.as_ref().and_then(HeldLease::deadline)
     }
 
     pub fn is_live(&self, now: Millis) -> bool {
@@ -71,8 +71,8 @@ impl Holder {
     /// whether or not this node has caught up with the Raft log.
     pub fn write_deadline(&self, now: Millis) -> Option<(u64, Millis)> {
         let held = self.held.as_ref().filter(|held| held.is_live(now))?;
-        let counts = !self.promised.bars(held.epoch, now);
-        Some((held.epoch, held.deadline().filter(|_| counts)?))
+        let is_usable = !self.promised.blocks(held.epoch, now);
+        Some((held.epoch, held.deadline().filter(|_| is_usable)?))
     }
 
     /// Moves all deadlines earlier by `reserve_ms`. The reserve is needed when a watchdog device
@@ -95,30 +95,30 @@ impl Holder {
     /// Synchronizes the holder with the applied cluster state, and returns the renewal that is due,
     /// if any.
     pub fn follow(&mut self, ctx: &Context, out: &mut Outbox) -> Option<Renewal> {
-        let counts = |lease: &&Lease| {
+        let is_usable = |lease: &&Lease| {
             lease.holder == ctx.own.id && Some(lease.epoch) > self.relinquished_epoch
         };
-        let Some(lease) = ctx.cluster.lease.as_ref().filter(counts) else {
-            self.let_go(out);
+        let Some(lease) = ctx.cluster.lease.as_ref().filter(is_usable) else {
+            self.drop_lease(out);
             return None;
         };
         if self.held.as_ref().is_none_or(|held| held.epoch != lease.epoch) {
-            let held = self.held.insert(Held::new(lease.epoch, ctx.own.seed));
+            let held = self.held.insert(HeldLease::new(lease.epoch, ctx.own.seed));
             held.reserve_ms = self.reserve_ms;
             self.failsafe = Failsafe::default();
             let known = ctx.cluster.failsafe.as_ref();
             if known.is_some_and(|known| !known.members.contains(&ctx.own.id)) {
-                self.promised.may_be_forgotten(lease.ttl_ms);
+                self.promised.assume_lost_promise(lease.ttl_ms);
             }
         }
-        let paused = ctx.cluster.pause_is_in_force() && ctx.cluster.keeps_lease(lease.epoch);
+        let paused = ctx.cluster.pause_is_active() && ctx.cluster.keeps_lease(lease.epoch);
         if std::mem::replace(&mut self.paused, paused) != paused {
             self.arbiter_changed();
         }
         if self.suspend(ctx) {
-            self.tell_deadline(ctx, out);
+            self.publish_deadline(ctx, out);
         }
-        let ttl_ms = lease.counted_ms();
+        let ttl_ms = lease.renewal_ttl_ms();
         let held = self.held.as_mut().filter(|held| held.is_due(ctx.now, ttl_ms))?;
         let has_arbiter = ctx.role.arbiter != 0;
         (has_arbiter || self.failsafe.is_needed(ctx, ttl_ms)).then(|| {
@@ -128,7 +128,7 @@ impl Holder {
     }
 
     /// Drops the lease because this node no longer holds it or must not rely on it.
-    pub fn let_go(&mut self, out: &mut Outbox) {
+    pub fn drop_lease(&mut self, out: &mut Outbox) {
         if let Some(old) = self.held.take() {
             out.push(Output::Deadline { epoch: old.epoch, deadline: None });
         }
@@ -171,30 +171,31 @@ impl Holder {
     /// The acknowledgment is valid only for the ttl that the arbiter knows, and the renewal only
     /// for the ttl known when it was sent. This matters because a daemon that has just restarted
     /// may not yet know what it committed to the Raft log itself.
-    pub fn answered(&mut self, ctx: &Context, out: &mut Outbox, ack: &Ack) -> bool {
+    pub fn acknowledged(&mut self, ctx: &Context, out: &mut Outbox, ack: &Ack) -> bool {
         let Ack { renewal: Renewal { epoch, serial, nonce }, applied, ttl_ms } = *ack;
         let lease = ctx.cluster.lease.as_ref().filter(|lease| lease.epoch == epoch);
         let (Some(held), Some(lease)) = (&mut self.held, lease) else { return false };
-        let ttl_ms = ttl_ms.map_or(lease.counted_ms(), |theirs| theirs.min(lease.counted_ms()));
-        let had_none = held.deadline() == Some(NEVER);
-        let is_news = held.answered(epoch, serial, nonce, ttl_ms);
+        let ttl_ms = ttl_ms
+            .map_or(lease.renewal_ttl_ms(), |arbiter_ttl| arbiter_ttl.min(lease.renewal_ttl_ms()));
+        let had_no_deadline = held.deadline() == Some(NEVER);
+        let is_updated = held.acknowledged(epoch, serial, nonce, ttl_ms);
         // An acknowledgment that arrives too late, for example after a freeze, must not end the
         // pause for the guard. The guard would stop PostgreSQL immediately, although the lease is
         // retained until it has a deadline again.
-        if had_none && !held.is_live(ctx.now) && ctx.cluster.keeps_lease(epoch) {
+        if had_no_deadline && !held.is_live(ctx.now) && ctx.cluster.keeps_lease(epoch) {
             held.suspend();
         }
-        if is_news {
-            if let Some(ms) = self.failsafe.arbiter_answered(ctx.now) {
-                out.note(ConsensusEvent::FailsafeEnded { ms });
+        if is_updated {
+            if let Some(ms) = self.failsafe.arbiter_acked(ctx.now) {
+                out.emit_event(ConsensusEvent::FailsafeEnded { ms });
             }
             held.caught_up_at.get_or_insert(applied);
             let since = held.paused_at.filter(|at| *at >= ctx.cluster.last_pause);
             held.paused_at = since.or(Some(applied));
             self.suspend(ctx);
-            self.tell_deadline(ctx, out);
+            self.publish_deadline(ctx, out);
         }
-        is_news
+        is_updated
     }
 
     /// Sets the deadline to [`NEVER`] during a pause, and returns true if that changed it.
@@ -205,14 +206,14 @@ impl Holder {
     /// the pause has ended.
     fn suspend(&mut self, ctx: &Context) -> bool {
         let (Some(held), cluster) = (&mut self.held, ctx.cluster) else { return false };
-        let is_kept = cluster.pause_is_in_force() && cluster.keeps_lease(held.epoch);
-        is_kept && held.knows_pause(cluster.last_pause, cluster.applied) && held.suspend()
+        let is_retained = cluster.pause_is_active() && cluster.keeps_lease(held.epoch);
+        is_retained && held.knows_pause(cluster.last_pause, cluster.applied) && held.suspend()
     }
 
     /// Sends the deadline to the guard, unless this node has promised to wait for another leader.
-    fn tell_deadline(&self, ctx: &Context, out: &mut Outbox) {
-        let counts = |held: &&Held| !self.promised.bars(held.epoch, ctx.now);
-        if let Some(held) = self.held.as_ref().filter(counts) {
+    fn publish_deadline(&self, ctx: &Context, out: &mut Outbox) {
+        let is_usable = |held: &&HeldLease| !self.promised.blocks(held.epoch, ctx.now);
+        if let Some(held) = self.held.as_ref().filter(is_usable) {
             out.push(Output::Deadline { epoch: held.epoch, deadline: held.deadline() });
             out.push(Output::Changed);
         }
@@ -223,24 +224,24 @@ impl Holder {
     /// Returns the members that must be asked for a failsafe promise with this renewal, and the
     /// ttl. The set is empty while an arbiter responds. If no other member could become leader, the
     /// lease is extended immediately.
-    pub fn ask_members(
+    pub fn request_promises(
         &mut self,
         ctx: &Context,
         out: &mut Outbox,
         renewal: Renewal,
     ) -> (BTreeSet<RaftId>, Millis) {
-        let ttl_ms = ctx.cluster.lease.as_ref().map_or(0, Lease::counted_ms);
+        let ttl_ms = ctx.cluster.lease.as_ref().map_or(0, Lease::renewal_ttl_ms);
         if !self.failsafe.is_needed(ctx, ttl_ms) {
             return (BTreeSet::new(), ttl_ms);
         }
-        let asked = self.failsafe.ask(ctx, renewal, ttl_ms);
-        self.promise_came(ctx, out, ctx.own.id, renewal, ttl_ms);
+        let asked = self.failsafe.start_round(ctx, renewal, ttl_ms);
+        self.promise_received(ctx, out, ctx.own.id, renewal, ttl_ms);
         (asked, ttl_ms)
     }
 
     /// Handles a member's promise not to use another lease for `ttl_ms` from the arrival of this
     /// renewal.
-    pub fn promise_came(
+    pub fn promise_received(
         &mut self,
         ctx: &Context,
         out: &mut Outbox,
@@ -248,19 +249,19 @@ impl Holder {
         renewal: Renewal,
         ttl_ms: Millis,
     ) {
-        let begins = !self.failsafe.is_active();
+        let is_starting = !self.failsafe.is_active();
         let Some(held) = self.held.as_mut().filter(|held| held.epoch == renewal.epoch) else {
             return;
         };
         let Some((sent, ttl_ms)) = self.failsafe.promised(ctx, from, renewal, ttl_ms) else {
             return;
         };
-        if held.goes_on(sent, ttl_ms) {
+        if held.extend_by_promises(sent, ttl_ms) {
             out.push(Output::Deadline { epoch: held.epoch, deadline: held.deadline() });
             out.push(Output::Changed);
         }
-        if begins {
-            out.note(ConsensusEvent::FailsafeBegan);
+        if is_starting {
+            out.emit_event(ConsensusEvent::FailsafeBegan);
         }
     }
 
@@ -283,20 +284,20 @@ impl Holder {
     }
 
     /// Returns true once, when this node's promise has expired.
-    pub fn promise_ends(&mut self, now: Millis) -> bool {
-        self.promised.ends(now)
+    pub fn expire_promise(&mut self, now: Millis) -> bool {
+        self.promised.expire(now)
     }
 
     /// Returns the promises on which this node's lease depends or would depend. Returns `None` if
     /// this node holds no lease or an arbiter is responding.
     pub fn promises(&self, ctx: &Context) -> Option<Promises> {
-        self.held.as_ref().and_then(|held| self.failsafe.shown(ctx, held.deadline()))
+        self.held.as_ref().and_then(|held| self.failsafe.summary(ctx, held.deadline()))
     }
 
     /// Returns true if this node's lease depends on promises, or another node's lease depends on
     /// this node's promise.
     pub fn is_failsafe(&self, now: Millis) -> bool {
-        self.failsafe.is_active() || self.promised.is_in_force(now)
+        self.failsafe.is_active() || self.promised.is_active(now)
     }
 }
 

@@ -5,9 +5,9 @@
 //! Holder: deadline = the time it *sent* the last acknowledged renewal + ttl − margin. A longer ttl
 //! applies to renewals sent after it is committed to the Raft log. A shorter ttl applies from the
 //! first acknowledged renewal that carries it. The holder commits a shorter ttl to the log only
-//! after the guard enforces the resulting deadline ([`Lease::counted_ms`]).
+//! after the guard enforces the resulting deadline ([`Lease::renewal_ttl_ms`]).
 //!
-//! [`Lease::counted_ms`]: crate::pure::cluster::state::Lease::counted_ms
+//! [`Lease::renewal_ttl_ms`]: crate::pure::cluster::state::Lease::counted_ms
 //!
 //! Arbiter: the lease may be declared expired when ttl × (1 + drift) has elapsed on its own clock
 //! since the last renewal it confirmed, since the grant, and since it won its election. The last
@@ -22,6 +22,6 @@ mod promise;
 pub(crate) mod renewal;
 
 pub use arbiter::Arbiter;
-pub use arithmetic::{Ack, Held, MARGIN_MS, Nonce, Renewal, renew_every_watched};
+pub use arithmetic::{Ack, HeldLease, MARGIN_MS, Nonce, Renewal, renew_every_with_watchdog};
 pub use holder::Holder;
 pub use promise::Promise;

@@ -20,7 +20,7 @@ pub struct Promise {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Promised {
     /// The start time of this daemon on this node's clock.
-    began: Millis,
+    started_at: Millis,
     /// The persisted promise, or `None` if no promise is active.
     record: Option<Promise>,
     /// The expiry time of the promise on this node's clock.
@@ -32,23 +32,23 @@ impl Promised {
     /// because the clock may have been reset.
     pub fn restored(record: Option<Promise>, now: Millis) -> Promised {
         let until = record.map_or(0, |promise| now + ttl_with_drift(promise.ttl_ms));
-        Promised { began: now, record, until }
+        Promised { started_at: now, record, until }
     }
 
     /// Returns true while this node must not use a lease of `epoch`.
-    pub fn bars(&self, epoch: u64, now: Millis) -> bool {
+    pub fn blocks(&self, epoch: u64, now: Millis) -> bool {
         now < self.until && self.record.is_some_and(|promise| promise.epoch != epoch)
     }
 
     /// Assumes that a promise was made just before startup. A member that lost its state directory
     /// may have made one, so it waits until that promise would have expired.
-    pub fn may_be_forgotten(&mut self, ttl_ms: Millis) {
-        self.until = self.until.max(self.began + ttl_with_drift(ttl_ms));
+    pub fn assume_lost_promise(&mut self, ttl_ms: Millis) {
+        self.until = self.until.max(self.started_at + ttl_with_drift(ttl_ms));
         self.record.get_or_insert(Promise { epoch: 0, ttl_ms });
     }
 
     /// Returns true while the promise is active.
-    pub fn is_in_force(&self, now: Millis) -> bool {
+    pub fn is_active(&self, now: Millis) -> bool {
         now < self.until
     }
 
@@ -56,7 +56,7 @@ impl Promised {
     /// must be persisted before the response is sent. Returns `None` if a promise to a later leader
     /// is active.
     pub fn give(&mut self, promise: Promise, now: Millis) -> Option<bool> {
-        let known = self.record.filter(|_| self.is_in_force(now));
+        let known = self.record.filter(|_| self.is_active(now));
         if known.is_some_and(|known| known.epoch > promise.epoch) {
             return None;
         }
@@ -74,8 +74,8 @@ impl Promised {
     }
 
     /// Returns true once, when the promise has expired and its record must be removed.
-    pub fn ends(&mut self, now: Millis) -> bool {
-        !self.is_in_force(now) && self.record.take().is_some()
+    pub fn expire(&mut self, now: Millis) -> bool {
+        !self.is_active(now) && self.record.take().is_some()
     }
 }
 
@@ -91,12 +91,14 @@ mod tests {
     #[test]
     fn promise_blocks_other_leases_across_restart() {
         let mut promised = Promised::default();
-        assert!(!promised.bars(5, 1_000) && promised.give(promise(4), 1_000) == Some(true));
+        assert!(!promised.blocks(5, 1_000) && promised.give(promise(4), 1_000) == Some(true));
         assert_eq!(promised.give(promise(4), 1_500), Some(false), "nothing to write");
-        assert!(promised.bars(5, 3_519) && !promised.bars(4, 3_519) && !promised.bars(5, 3_520));
-        let anew = Promised::restored(promised.record(), 9_000);
-        assert!(anew.bars(5, 11_019) && !anew.bars(5, 11_020));
-        assert!(promised.ends(3_520) && !promised.ends(3_521) && promised.record().is_none());
+        assert!(
+            promised.blocks(5, 3_519) && !promised.blocks(4, 3_519) && !promised.blocks(5, 3_520)
+        );
+        let restarted = Promised::restored(promised.record(), 9_000);
+        assert!(restarted.blocks(5, 11_019) && !restarted.blocks(5, 11_020));
+        assert!(promised.expire(3_520) && !promised.expire(3_521) && promised.record().is_none());
     }
 
     #[test]
@@ -105,7 +107,7 @@ mod tests {
         assert_eq!(promised.give(promise(6), 1_000), Some(true));
         assert_eq!(promised.give(promise(5), 1_100), None);
         assert_eq!(promised.give(promise(7), 1_200), Some(true));
-        assert!(promised.bars(6, 1_300));
+        assert!(promised.blocks(6, 1_300));
     }
 
     /// The node's state directory is new. A promise that it made earlier may apply for one ttl
@@ -114,9 +116,9 @@ mod tests {
     #[test]
     fn possibly_forgotten_promise_is_honored() {
         let mut promised = Promised::restored(None, 1_000);
-        assert!(!promised.bars(5, 1_000));
-        promised.may_be_forgotten(2_000);
-        assert!(promised.bars(5, 3_019) && !promised.bars(5, 3_020));
+        assert!(!promised.blocks(5, 1_000));
+        promised.assume_lost_promise(2_000);
+        assert!(promised.blocks(5, 3_019) && !promised.blocks(5, 3_020));
     }
 
     /// The leader may still be relying on the response to an earlier renewal.
@@ -125,7 +127,7 @@ mod tests {
         let mut promised = Promised::default();
         assert_eq!(promised.give(Promise { epoch: 4, ttl_ms: 3_000 }, 1_000), Some(true));
         assert_eq!(promised.give(Promise { epoch: 4, ttl_ms: 1_000 }, 1_100), Some(false));
-        assert!(promised.bars(5, 4_029) && !promised.bars(5, 4_030));
+        assert!(promised.blocks(5, 4_029) && !promised.blocks(5, 4_030));
     }
 
     #[test]
@@ -135,6 +137,6 @@ mod tests {
             .map(|ttl_ms| promised.give(Promise { epoch: 4, ttl_ms }, 1_000));
         assert_eq!(is_new, [Some(true), Some(false), Some(false), Some(true)]);
         assert_eq!(promised.record(), Some(Promise { epoch: 4, ttl_ms: 3_000 }));
-        assert!(promised.is_in_force(4_029) && !promised.is_in_force(4_030));
+        assert!(promised.is_active(4_029) && !promised.is_active(4_030));
     }
 }

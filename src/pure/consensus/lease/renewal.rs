@@ -12,7 +12,7 @@ use crate::consensus::{Consensus, context_of};
 impl Consensus {
     pub(crate) fn hold_lease(&mut self) {
         let renewal = self.holder.follow(&context_of!(self), &mut self.out);
-        if let Some(renewal) = renewal.filter(|_| !self.gives_way()) {
+        if let Some(renewal) = renewal.filter(|_| !self.should_yield_lease()) {
             let arbiter = self.raft.role().arbiter;
             let Renewal { epoch, serial, nonce } = renewal;
             if arbiter == self.own.id {
@@ -21,7 +21,7 @@ impl Consensus {
                 self.send(arbiter, PeerMessage::Renew { epoch, serial, nonce });
             }
             let ctx = context_of!(self);
-            let (members, ttl_ms) = self.holder.ask_members(&ctx, &mut self.out, renewal);
+            let (members, ttl_ms) = self.holder.request_promises(&ctx, &mut self.out, renewal);
             for id in members {
                 self.send(id, PeerMessage::Promise { epoch, serial, nonce, ttl_ms });
             }
@@ -31,14 +31,14 @@ impl Consensus {
         let due = [
             holder.retime(&ctx),
             holder.end_pause(&ctx),
-            holder.give_back_again(&ctx),
-            holder.name_members(&ctx),
+            holder.retry_release(&ctx),
+            holder.propose_failsafe_members(&ctx),
         ];
         due.into_iter().flatten().for_each(|command| self.raft.put(&ctx, command));
     }
 
     /// Handles a request from a leader without an arbiter to promise not to use another lease.
-    pub(crate) fn asked_to_promise(&mut self, from: RaftId, renewal: Renewal, ttl_ms: Millis) {
+    pub(crate) fn promise_requested(&mut self, from: RaftId, renewal: Renewal, ttl_ms: Millis) {
         let ctx = context_of!(self);
         let Renewal { epoch, serial, nonce } = renewal;
         let ttl_ms = ttl_ms.min(ctx.ttl_ms());
@@ -57,27 +57,28 @@ impl Consensus {
     ///
     /// A guard that has no deadline because of a pause would not stop PostgreSQL. In that case
     /// renewals continue until an acknowledgment sets a deadline.
-    fn gives_way(&self) -> bool {
-        let hangs = self.follows_without_postgres()
+    fn should_yield_lease(&self) -> bool {
+        let hangs = self.is_standby_leader_down()
             || self.gossip.facts_of(self.own.id).is_some_and(Facts::hangs);
-        let can_end = !self.cluster().no_lease_ends() && self.holder.deadline() != Some(NEVER);
+        let can_end =
+            !self.cluster().lease_expiry_is_suspended() && self.holder.deadline() != Some(NEVER);
         hangs && can_end && self.another_can_lead()
     }
 
     /// Returns true if this node is a standby leader that keeps failing to start PostgreSQL. Its
     /// replicas then receive nothing from the remote server, and none of them would be promoted. On
     /// a primary, the flow releases the lease in this situation.
-    fn follows_without_postgres(&self) -> bool {
+    fn is_standby_leader_down(&self) -> bool {
         let ctx = context_of!(self);
-        let at_most = ctx.dynamic.primary_start_timeout_ms;
-        ctx.cluster.only_follows(ctx.dynamic) && self.gossip.is_down(ctx.now, at_most)
+        let timeout_ms = ctx.dynamic.primary_start_timeout_ms;
+        ctx.cluster.only_follows(ctx.dynamic) && self.gossip.is_down(ctx.now, timeout_ms)
     }
 
     pub(crate) fn renewal(&mut self, from: RaftId, renewal: Renewal) {
         let ctx = context_of!(self);
         let Some(arbiter) = self.arbiter.as_mut() else { return };
         if !ctx.role.is_settled {
-            return arbiter.lease.keep_early(from, renewal);
+            return arbiter.lease.defer_renewal(from, renewal);
         }
         if ctx.lease_is(from, renewal.epoch) {
             let round = arbiter.lease.renewal(from, renewal);
@@ -85,22 +86,22 @@ impl Consensus {
         }
     }
 
-    pub(crate) fn answer_renewals(&mut self) {
+    pub(crate) fn acknowledge_renewals(&mut self) {
         let ctx = context_of!(self);
         let Some(arbiter) = &mut self.arbiter else { return };
-        for (to, ack) in arbiter.lease.answers(&ctx) {
-            self.raft.note_quorum(ctx.now);
+        for (to, ack) in arbiter.lease.take_acks(&ctx) {
+            self.raft.record_quorum(ctx.now);
             if to == ctx.own.id {
-                self.holder.answered(&ctx, &mut self.out, &ack);
+                self.holder.acknowledged(&ctx, &mut self.out, &ack);
             } else {
                 self.gossip.send(&ctx, &mut self.out, to, PeerMessage::from(ack));
             }
         }
     }
 
-    pub(crate) fn renewal_answered(&mut self, ack: &Ack) {
-        if self.holder.answered(&context_of!(self), &mut self.out, ack) {
-            self.raft.note_quorum(self.clock.now);
+    pub(crate) fn renewal_acknowledged(&mut self, ack: &Ack) {
+        if self.holder.acknowledged(&context_of!(self), &mut self.out, ack) {
+            self.raft.record_quorum(self.clock.now);
         }
     }
 }

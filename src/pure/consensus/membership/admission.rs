@@ -16,7 +16,7 @@ use crate::consensus::raft::Raft;
 use crate::consensus::raft::encoding::check_depth;
 use crate::consensus::raft::entry::Admission;
 use crate::consensus::raft::group::Group;
-use crate::postgres::slot::{share_a_name, unfit_name};
+use crate::postgres::slot::{invalid_name_reason, names_collide};
 use crate::problem::{Problem, problem};
 
 /// Maximum size of a joining node's description, in bytes of JSON. The entry that admits the node
@@ -28,7 +28,7 @@ const TOKEN_REQUIRED: &str = "a new node needs a token to join this cluster (joi
      configuration file to the output of `surus ctl token new`, in place of raft.password";
 
 /// Handles a node's request to join, by forwarding it to the arbiter or deciding it.
-pub fn asked_to_join(
+pub fn handle_join_request(
     ctx: &Context,
     raft: &mut Raft,
     gossip: &mut Gossip,
@@ -40,11 +40,12 @@ pub fn asked_to_join(
     }
     // The member that receives the request may be the only one that the joining node is connected
     // to.
-    let refusal = unfit(ctx, id, &member, token).map(|reason| (reason.to_string(), false));
-    if let Some((reason, is_running)) = refusal.or_else(|| name_is_taken(ctx, gossip, id, &member))
+    let refusal =
+        rejection_reason(ctx, id, &member, token).map(|reason| (reason.to_string(), false));
+    if let Some((reason, is_running)) = refusal.or_else(|| name_conflict(ctx, gossip, id, &member))
     {
-        out.note_once(ConsensusEvent::NameRefused { reason: reason.clone() });
-        gossip.turned_away = Some(member.raft_addr);
+        out.emit_event_once(ConsensusEvent::NameRefused { reason: reason.clone() });
+        gossip.last_rejected_addr = Some(member.raft_addr);
         gossip.send(ctx, out, id, PeerMessage::JoinRefused { reason, is_running });
         return;
     }
@@ -56,14 +57,19 @@ pub fn asked_to_join(
     let arbiter = ctx.role.arbiter;
     if arbiter != ctx.own.id {
         if arbiter != 0 {
-            gossip.send(ctx, out, arbiter, PeerMessage::join(id, member).by_token(id, token));
+            gossip.send(
+                ctx,
+                out,
+                arbiter,
+                PeerMessage::join(id, member).with_verified_token(id, token),
+            );
         }
         return;
     }
     if let Some(known) = ctx.cluster.members.get(&id) {
         if known.raft_addr != member.raft_addr && !gossip.is_reachable(ctx, id) {
             // The forwarding peer vouches at most for the address, so the key is kept.
-            note_move(raft, id, Member { key: known.key, ..member });
+            propose_new_address(raft, id, Member { key: known.key, ..member });
         }
         return;
     }
@@ -81,7 +87,12 @@ pub fn asked_to_join(
 }
 
 /// Returns the reason why this node cannot be admitted under any name.
-fn unfit(ctx: &Context, id: RaftId, member: &Member, token: Option<NodeKey>) -> Option<Problem> {
+fn rejection_reason(
+    ctx: &Context,
+    id: RaftId,
+    member: &Member,
+    token: Option<NodeKey>,
+) -> Option<Problem> {
     // The size is checked first, because the other messages quote the node's name.
     let json = serde_json::to_vec(member).unwrap_or_default();
     let bytes = json.len();
@@ -105,8 +116,8 @@ fn unfit(ctx: &Context, id: RaftId, member: &Member, token: Option<NodeKey>) -> 
         None if ctx.dynamic.join_requires_token => Err(TOKEN_REQUIRED.into()),
         None => Ok(()),
     };
-    let room = if is_member { Ok(()) } else { ctx.cluster.check_room_for(member) };
-    checked.and(room).and_then(|()| ctx.cluster.check_readable_by(member)).err()
+    let capacity = if is_member { Ok(()) } else { ctx.cluster.check_capacity_for(member) };
+    checked.and(capacity).and_then(|()| ctx.cluster.check_readable_by(member)).err()
 }
 
 /// Returns the wall-clock time in seconds since the Unix epoch, or 0 if it is not set.
@@ -118,7 +129,7 @@ fn seconds(wall: &str) -> u64 {
 /// Proposes a member's new address. The member cannot propose it itself, because no peer dials that
 /// address yet (CON-10). The address of a connected member is never changed by other nodes. If the
 /// proposal is lost, the member repeats its request.
-fn note_move(raft: &mut Raft, id: RaftId, member: Member) {
+fn propose_new_address(raft: &mut Raft, id: RaftId, member: Member) {
     raft.put_for(id, Command::SetMember { id, member });
 }
 
@@ -128,13 +139,13 @@ fn note_move(raft: &mut Raft, id: RaftId, member: Member) {
 ///
 /// Returns the reason for the rejection, and whether a node with exactly this name is running
 /// elsewhere.
-fn name_is_taken(
+fn name_conflict(
     ctx: &Context,
     gossip: &Gossip,
     id: RaftId,
     member: &Member,
 ) -> Option<(String, bool)> {
-    if let Some(why) = unfit_name(&member.name) {
+    if let Some(why) = invalid_name_reason(&member.name) {
         return Some((format!("the name {} {why}", member.name), false));
     }
     let returns = |other: RaftId, known: &Member| {
@@ -142,11 +153,11 @@ fn name_is_taken(
         known.name == member.name && known.raft_addr == member.raft_addr && !alive
     };
     let (other, known) = ctx.cluster.members.iter().find(|(other, known)| {
-        **other != id && share_a_name(&known.name, &member.name) && !returns(**other, known)
+        **other != id && names_collide(&known.name, &member.name) && !returns(**other, known)
     })?;
     let (name, addr) = (&known.name, &known.raft_addr);
-    let is_there = gossip.is_reachable(ctx, *other);
-    let says = match (*name == member.name, is_there) {
+    let is_reachable = gossip.is_reachable(ctx, *other);
+    let conflict = match (*name == member.name, is_reachable) {
         (true, true) => format!("a node named {name} is already running at {addr}"),
         (true, false) => format!(
             "{name} at {addr} is still a member (if it is permanently lost, run `surus ctl \
@@ -156,9 +167,11 @@ fn name_is_taken(
             format!("PostgreSQL cannot distinguish {} from the member {name}", member.name)
         }
     };
-    let is_running = is_there && *name == member.name && *addr != member.raft_addr;
-    let reason =
-        format!("{says}: the node at {} is not admitted; give it another name", member.raft_addr);
+    let is_running = is_reachable && *name == member.name && *addr != member.raft_addr;
+    let reason = format!(
+        "{conflict}: the node at {} is not admitted; give it another name",
+        member.raft_addr
+    );
     Some((reason, is_running))
 }
 
@@ -191,11 +204,11 @@ mod tests {
         let refused = |members: usize, id: RaftId| {
             let members = (1..=members as RaftId).map(|id| (id, member(id))).collect();
             let example = Example::of(ClusterState { members, ..ClusterState::default() });
-            unfit(&example.at(1), id, &member(id), None)
+            rejection_reason(&example.at(1), id, &member(id), None)
         };
         assert_eq!(refused(MEMBERS_MAX - 1, 900), None);
-        let told = refused(MEMBERS_MAX, 900).expect("the cluster is full");
-        assert!(told.says("could not add n900: the limit of 128 members is reached"), "{told}");
+        let error = refused(MEMBERS_MAX, 900).expect("the cluster is full");
+        assert!(error.says("could not add n900: the limit of 128 members is reached"), "{error}");
         assert_eq!(refused(MEMBERS_MAX, 7), None, "the node is already a member");
     }
 
@@ -204,7 +217,7 @@ mod tests {
         let example = Example::of(ClusterState::default());
         let refusal = |levels| {
             let member = Member { tags: (&nested(levels)).into(), ..Member::default() };
-            unfit(&example.at(1), 2, &member, None)
+            rejection_reason(&example.at(1), 2, &member, None)
         };
         assert_eq!(refusal(64), None);
         assert!(refusal(120).is_some_and(|why| why.says("nested deeper than 64 levels")));
@@ -225,7 +238,7 @@ mod tests {
         let mut raft = Raft::example(1);
         raft.group_mut().expect("the node is in a Raft group").campaign();
         let moved = Admission { member: member(2, "c:1", key(9)), token: None };
-        asked_to_join(&example.at(1), &mut raft, &mut gossip, &mut out, (2, moved));
+        handle_join_request(&example.at(1), &mut raft, &mut gossip, &mut out, (2, moved));
         let entry = last_entry(&mut raft);
         let proposal: Proposal = serde_json::from_slice(&entry.data).expect("a proposal");
         match proposal.command {
@@ -252,7 +265,7 @@ mod tests {
             let mut raft = Raft::example(1);
             raft.group_mut().expect("the node is in a Raft group").campaign();
             let asks = Admission { member: member(2, key), token: None };
-            asked_to_join(&example.at(1), &mut raft, &mut gossip, &mut out, (2, asks));
+            handle_join_request(&example.at(1), &mut raft, &mut gossip, &mut out, (2, asks));
             let change = change_of(&last_entry(&mut raft)).expect("a membership change");
             Admission::read(change.get_context()).expect("the entry admits n2").member.key
         };
@@ -267,7 +280,7 @@ mod tests {
         let members = [(2, member.clone())].into();
         let example = Example::of(ClusterState { members, ..ClusterState::default() });
         let ctx = example.at(1);
-        let is_taken = |gossip: Gossip| name_is_taken(&ctx, &gossip, 3, &member).is_some();
+        let is_taken = |gossip: Gossip| name_conflict(&ctx, &gossip, 3, &member).is_some();
         assert!(is_taken(Gossip::with_answers(&ctx, &[2])) && !is_taken(Gossip::new(1)));
     }
 }

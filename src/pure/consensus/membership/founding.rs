@@ -34,7 +34,7 @@ pub const GRACE_MS: Millis = 3000;
 /// Retry interval for an unanswered request.
 const RETRY_MS: Millis = 500;
 /// Number of consecutive join requests to one member before the next member is tried.
-const ASKS_IN_A_ROW: usize = 20;
+const JOIN_REQUESTS_PER_MEMBER: usize = 20;
 
 /// Evidence of an earlier cluster in the data directories of the nodes that would form a new one.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -86,7 +86,7 @@ pub struct Founding {
     since: Millis,
     asked_at: Option<Millis>,
     /// Number of join requests sent so far.
-    asks: usize,
+    join_requests: usize,
     waits: Waiting,
     /// The evidence passed to the last [`Founding::advance`].
     traces: Traces,
@@ -121,7 +121,7 @@ impl Founding {
             granted: BTreeMap::new(),
             since: options.now,
             asked_at: None,
-            asks: 0,
+            join_requests: 0,
             waits: Waiting {
                 what: String::from("the first contact with the partners"),
                 is_blocked: false,
@@ -150,9 +150,9 @@ impl Founding {
         self.configured.len() / 2 + 1
     }
 
-    pub fn greeted(&mut self, greeting: Greeting) {
-        self.note_cluster(&greeting);
-        self.refusals.retain(|addr, _| !greeting.answers_at(addr));
+    pub fn on_handshake(&mut self, greeting: Greeting) {
+        self.record_existing_cluster(&greeting);
+        self.refusals.retain(|addr, _| !greeting.responds_at(addr));
         // A node that returns without its state has a new ID.
         self.peers.retain(|id, old| *id == greeting.id || old.addr != greeting.addr);
         let known = self.peers.insert(greeting.id, greeting);
@@ -163,7 +163,7 @@ impl Founding {
 
     /// Records that a peer belongs to an existing cluster, because that peer may be down at the
     /// next attempt.
-    fn note_cluster(&mut self, greeting: &Greeting) {
+    fn record_existing_cluster(&mut self, greeting: &Greeting) {
         let Some(cluster_id) = greeting.standing.cluster_id.clone() else { return };
         let outside =
             self.founding_record.genesis.is_none() && self.founding_record.cluster_id.is_none();
@@ -174,7 +174,7 @@ impl Founding {
         }
     }
 
-    pub fn gone(&mut self, id: RaftId) {
+    pub fn on_disconnect(&mut self, id: RaftId) {
         self.peers.remove(&id);
     }
 
@@ -197,15 +197,15 @@ impl Founding {
         // Nodes that a recovery left behind may still be running, but they cannot admit this node.
         let founded = self.peers.values().filter(|p| p.standing.cluster_id.is_some());
         if let Some(found) = founded.max_by_key(|p| p.standing.cluster_epoch) {
-            let member = self.asked_next(found).clone();
+            let member = self.next_member_to_ask(found).clone();
             return self.join(member, now);
         }
-        let misnamed = self.namesake().or_else(|| self.shared_address());
+        let misnamed = self.name_collision().or_else(|| self.shared_address());
         if let Some(obstacle) = misnamed.or_else(|| self.possible_cluster()) {
             self.waits = Waiting { what: obstacle, is_blocked: true };
             return Vec::new();
         }
-        self.release_void_vote();
+        self.release_obsolete_vote();
         if self.lowest_visible() != self.own_addr()
             && self.founding_record.voted_for != Some(self.own)
         {
@@ -225,11 +225,11 @@ impl Founding {
 
     /// Returns the member of `found`'s cluster to ask next. The requests rotate, because a
     /// partitioned member cannot admit a node.
-    fn asked_next<'a>(&'a self, found: &'a Greeting) -> &'a Greeting {
+    fn next_member_to_ask<'a>(&'a self, found: &'a Greeting) -> &'a Greeting {
         let of = |p: &Greeting| (p.standing.cluster_id.clone(), p.standing.cluster_epoch);
         let mut members = self.peers.values().rev().filter(|p| of(p) == of(found));
         let count = members.clone().count().max(1);
-        members.nth(self.asks / ASKS_IN_A_ROW % count).unwrap_or(found)
+        members.nth(self.join_requests / JOIN_REQUESTS_PER_MEMBER % count).unwrap_or(found)
     }
 
     fn join(&mut self, at: Greeting, now: Millis) -> Vec<FoundingOutput> {
@@ -237,7 +237,7 @@ impl Founding {
         if !self.due(now) {
             return Vec::new();
         }
-        self.asks += 1;
+        self.join_requests += 1;
         let cluster_id = at.standing.cluster_id.unwrap_or_default();
         vec![FoundingOutput::JoinAt { addr: at.addr, cluster_id }]
     }
@@ -251,12 +251,12 @@ impl Founding {
     }
 
     /// Returns the peers that respond at the configured addresses, excluding this node.
-    fn fresh_configured(&self) -> impl Iterator<Item = &Greeting> {
-        self.peers.values().filter(|p| self.configured.iter().any(|addr| p.answers_at(addr)))
+    fn configured_peers(&self) -> impl Iterator<Item = &Greeting> {
+        self.peers.values().filter(|p| self.configured.iter().any(|addr| p.responds_at(addr)))
     }
 
     fn lowest_visible(&self) -> String {
-        let peers = self.fresh_configured().map(|p| p.raft_addr.clone());
+        let peers = self.configured_peers().map(|p| p.raft_addr.clone());
         peers
             .chain([self.own_addr().to_owned()])
             .min()
@@ -264,7 +264,7 @@ impl Founding {
     }
 
     fn found(&mut self, now: Millis) -> Vec<FoundingOutput> {
-        let visible = self.fresh_configured().count() + 1;
+        let visible = self.configured_peers().count() + 1;
         let all = self.all_visible();
         if visible < self.majority() || (!all && now < self.since + GRACE_MS) {
             self.waits.what = match all {
@@ -290,15 +290,15 @@ impl Founding {
         }
         self.granted.insert(self.own, self.member.clone());
         if self.due(now) {
-            outputs.extend(self.ask_everybody());
+            outputs.extend(self.request_votes());
         }
         self.waits.what = String::from(
             "the votes of a majority of the configured nodes (a node that withholds its vote logs \
              the reason)",
         );
-        let everybody = self.granted.len() >= visible;
+        let has_all_votes = self.granted.len() >= visible;
         let waited = now >= self.since + GRACE_MS;
-        if self.granted.len() >= self.majority() && (everybody || waited) {
+        if self.granted.len() >= self.majority() && (has_all_votes || waited) {
             outputs.extend(self.conclude());
         }
         outputs

@@ -59,15 +59,15 @@ impl Joining {
         }
     }
 
-    pub fn greeted(&mut self, greeting: &Greeting) {
+    pub fn greeting_received(&mut self, greeting: &Greeting) {
         if let Some(founding) = &mut self.founding {
-            founding.greeted(greeting.clone());
+            founding.on_handshake(greeting.clone());
         }
     }
 
-    pub fn gone(&mut self, id: RaftId) {
+    pub fn peer_disconnected(&mut self, id: RaftId) {
         if let Some(founding) = &mut self.founding {
-            founding.gone(id);
+            founding.on_disconnect(id);
         }
     }
 
@@ -89,7 +89,7 @@ impl Joining {
         let outputs = founding.advance(ctx.now, gossip.traces(ctx));
         if founding.is_blocked() {
             let waits_for = founding.waits_for().to_owned();
-            out.note_once(ConsensusEvent::FoundingBlocked { waits_for });
+            out.emit_event_once(ConsensusEvent::FoundingBlocked { waits_for });
         }
         outputs
     }
@@ -105,9 +105,9 @@ impl Joining {
         founding.map(|founding| founding.received(from, addr, message)).unwrap_or_default()
     }
 
-    pub fn keep(&mut self, out: &mut Outbox, record: FoundingRecord) {
+    pub fn save_record(&mut self, out: &mut Outbox, record: FoundingRecord) {
         self.record = record;
-        out.keep(self.record.clone());
+        out.save_record(self.record.clone());
         out.push(Output::Greeting(self.status()));
     }
 
@@ -115,21 +115,21 @@ impl Joining {
     /// of this step.
     pub fn relinquished(&mut self, out: &mut Outbox, epoch: u64) {
         self.record.relinquished_epoch = Some(epoch);
-        out.keep(self.record.clone());
+        out.save_record(self.record.clone());
     }
 
     /// Records a new failsafe promise to a leader that cannot reach an arbiter. The record is
     /// persisted before the outputs of this step.
     pub fn promised(&mut self, out: &mut Outbox, promise: Promise) {
         self.record.promise = Some(promise);
-        out.keep(self.record.clone());
+        out.save_record(self.record.clone());
     }
 
     /// Clears the expired promise. The record is written asynchronously, because a promise that
     /// survives a restart is only honored for longer.
     pub fn promise_ended(&mut self, out: &mut Outbox) {
         self.record.promise = None;
-        out.keep_later(self.record.clone());
+        out.save_record_later(self.record.clone());
     }
 
     /// Sends a request to join the existing cluster to the member at `addr`.
@@ -137,7 +137,7 @@ impl Joining {
         let message = PeerMessage::join(ctx.own.id, ctx.own.member.clone());
         if !ctx.role.is_inside && !self.asked.contains(&addr) {
             self.asked.push(addr.clone());
-            out.note(ConsensusEvent::JoinRequested { addr: addr.clone(), cluster_id });
+            out.emit_event(ConsensusEvent::JoinRequested { addr: addr.clone(), cluster_id });
         }
         out.send(&addr, message);
     }
@@ -145,20 +145,20 @@ impl Joining {
     pub fn refused(&mut self, out: &mut Outbox, reason: String) {
         if self.refused.as_ref() != Some(&reason) {
             self.refused = Some(reason.clone());
-            out.note(ConsensusEvent::JoinRefused { reason });
+            out.emit_event(ConsensusEvent::JoinRefused { reason });
             out.push(Output::Changed);
         }
     }
 
     /// Clears earlier refusals after an arbiter has admitted this node.
-    pub fn let_in(&mut self) {
+    pub fn admitted(&mut self) {
         self.refused = None;
     }
 
     /// Records that this node is now in the Raft group of the given cluster.
     pub fn enter(&mut self, out: &mut Outbox, cluster_id: String, cluster_epoch: u64) {
         let cluster_id = Some(cluster_id);
-        self.keep(out, FoundingRecord { cluster_id, cluster_epoch, ..self.record.clone() });
+        self.save_record(out, FoundingRecord { cluster_id, cluster_epoch, ..self.record.clone() });
         self.founding = None;
     }
 
@@ -170,8 +170,8 @@ impl Joining {
     /// Sends the genesis to an initial voter that was unreachable when the cluster was formed.
     pub fn resend_genesis(&self, out: &mut Outbox, greeting: &Greeting) {
         let Some(genesis) = &self.record.genesis else { return };
-        let waits = greeting.standing.cluster_id.is_none();
-        if waits && genesis.voters.iter().any(|(id, _)| *id == greeting.id) {
+        let has_no_cluster = greeting.standing.cluster_id.is_none();
+        if has_no_cluster && genesis.voters.iter().any(|(id, _)| *id == greeting.id) {
             out.send(&greeting.addr, PeerMessage::Genesis(genesis.clone()));
         }
     }
@@ -209,7 +209,7 @@ mod tests {
         assert_eq!(written.and_then(|record| record.relinquished_epoch), Some(7));
     }
 
-    fn inside(record: FoundingRecord) -> Joining {
+    fn joined(record: FoundingRecord) -> Joining {
         Joining { founding: None, record, asked: Vec::new(), refused: None }
     }
 
@@ -221,7 +221,7 @@ mod tests {
     fn genesis_is_resent_only_to_absent_initial_voter() {
         let voters = vec![(2, Member::default())];
         let genesis = Some(Genesis { cluster_id: "c".into(), voters });
-        let joining = inside(FoundingRecord { genesis, ..FoundingRecord::default() });
+        let joining = joined(FoundingRecord { genesis, ..FoundingRecord::default() });
         let is_sent = |id, cluster_id: Option<&str>| {
             let cluster_id = cluster_id.map(str::to_owned);
             let standing = FoundingStatus { cluster_id, ..FoundingStatus::default() };
@@ -234,14 +234,17 @@ mod tests {
 
     #[test]
     fn repeated_refusal_is_reported_once() {
-        let (mut joining, mut out) = (inside(FoundingRecord::default()), Outbox::default());
-        let mut told = |joining: &mut Joining, reason: &str| {
+        let (mut joining, mut out) = (joined(FoundingRecord::default()), Outbox::default());
+        let mut output_count = |joining: &mut Joining, reason: &str| {
             joining.refused(&mut out, reason.into());
             outputs(&mut out)
         };
-        assert_eq!(["no", "no", "never"].map(|reason| told(&mut joining, reason)), [2, 0, 2]);
+        assert_eq!(
+            ["no", "no", "never"].map(|reason| output_count(&mut joining, reason)),
+            [2, 0, 2]
+        );
         assert_eq!(joining.waits_for().as_deref(), Some("never"));
-        joining.let_in();
+        joining.admitted();
         assert_eq!(joining.waits_for(), None);
     }
 
@@ -249,31 +252,37 @@ mod tests {
     fn join_request_is_logged_once_per_member() {
         let mut example = Example::of(ClusterState::default());
         example.role.is_inside = false;
-        let mut joining = inside(FoundingRecord::default());
-        let mut asks = |example: &Example, addr: &str| {
+        let mut joining = joined(FoundingRecord::default());
+        let mut request_join = |example: &Example, addr: &str| {
             let mut out = Outbox::default();
             joining.join_at(&example.at(1), &mut out, addr.into(), "c".into());
             outputs(&mut out)
         };
-        assert_eq!(["a:1", "a:1", "b:1"].map(|addr| asks(&example, addr)), [2, 1, 2]);
+        assert_eq!(["a:1", "a:1", "b:1"].map(|addr| request_join(&example, addr)), [2, 1, 2]);
         example.role.is_inside = true;
-        assert_eq!(asks(&example, "a:1"), 1);
+        assert_eq!(request_join(&example, "a:1"), 1);
     }
 
     /// A node that belongs to a cluster does not advertise another cluster that it has discovered.
     #[test]
     fn greeting_advertises_own_or_discovered_cluster() {
-        let shows = |cluster_id: Option<&str>| {
+        let advertised = |cluster_id: Option<&str>| {
             let (cluster_id, heard_of) = (cluster_id.map(str::to_owned), Some(HeardOf::default()));
-            let (mut joining, mut out) = (inside(FoundingRecord::default()), Outbox::default());
-            joining.keep(&mut out, FoundingRecord { cluster_id, heard_of, ..Default::default() });
+            let (mut joining, mut out) = (joined(FoundingRecord::default()), Outbox::default());
+            joining.save_record(
+                &mut out,
+                FoundingRecord { cluster_id, heard_of, ..Default::default() },
+            );
             match out.take().persist(|_| Ok::<(), ()>(())).as_deref() {
-                Ok([Output::Greeting(shown)]) => {
-                    (shown.cluster_id.clone(), shown.heard_of.is_some())
+                Ok([Output::Greeting(status)]) => {
+                    (status.cluster_id.clone(), status.heard_of.is_some())
                 }
                 other => panic!("{other:?}"),
             }
         };
-        assert_eq!((shows(Some("c")), shows(None)), ((Some("c".into()), false), (None, true)));
+        assert_eq!(
+            (advertised(Some("c")), advertised(None)),
+            ((Some("c".into()), false), (None, true))
+        );
     }
 }

@@ -20,10 +20,11 @@ pub fn carry_out_removal(
 ) -> bool {
     // The leader must first remove the member from the synchronous set. A standby leader does not
     // change that set.
-    let follows = ctx.cluster.only_follows(ctx.dynamic);
-    let waits =
-        |id: &RaftId| ctx.cluster.removing_alive.contains(id) && ctx.cluster.leader_counts_on(*id);
-    let next = ctx.cluster.removing.iter().find(|(id, _)| follows || !waits(id));
+    let is_standby_cluster = ctx.cluster.only_follows(ctx.dynamic);
+    let waits = |id: &RaftId| {
+        ctx.cluster.removing_alive.contains(id) && ctx.cluster.is_sync_standby_of_leader(*id)
+    };
+    let next = ctx.cluster.removing.iter().find(|(id, _)| is_standby_cluster || !waits(id));
     let Some((id, name)) = next.map(|(id, name)| (*id, name.clone())) else { return false };
     match objection(ctx, raft, gossip, (id, &name)) {
         Some(reason) => raft.put(ctx, Command::KeepMember { id, reason }),
@@ -31,7 +32,7 @@ pub fn carry_out_removal(
         // The next arbiter then removes it.
         None if id == ctx.own.id => return false,
         None => {
-            out.note(ConsensusEvent::RemovalProposed { name, id });
+            out.emit_event(ConsensusEvent::RemovalProposed { name, id });
             raft.change(ConfChangeType::RemoveNode, id, Vec::new());
         }
     }
@@ -48,12 +49,13 @@ fn objection(
 ) -> Option<String> {
     // In a standby cluster the synchronous set is left over from earlier, and no acknowledged
     // commit depends on it any more.
-    let is_free = ctx.cluster.only_follows(ctx.dynamic) && ctx.cluster.removing_alive.contains(&id);
-    if let Some(objection) = ctx.cluster.objection_to_order(id, is_free) {
+    let ignores_sync_set =
+        ctx.cluster.only_follows(ctx.dynamic) && ctx.cluster.removing_alive.contains(&id);
+    if let Some(objection) = ctx.cluster.objection_to_removal_request(id, ignores_sync_set) {
         return Some(objection);
     }
-    let is_there = gossip.answers(ctx, id) || gossip.recent(ctx, id).is_some();
-    if is_there && !ctx.cluster.removing_alive.contains(&id) {
+    let is_alive = gossip.is_responsive(ctx, id) || gossip.recent(ctx, id).is_some();
+    if is_alive && !ctx.cluster.removing_alive.contains(&id) {
         return Some(format!(
             "{name} is still responding: stop its daemon first to remove it (a reachable member \
              can be removed only with --even-if-alive)"
@@ -61,7 +63,7 @@ fn objection(
     }
     let rest: Vec<RaftId> =
         raft.group()?.voters().iter().copied().filter(|voter| *voter != id).collect();
-    let answer = rest.iter().filter(|voter| gossip.answers(ctx, **voter)).count();
+    let answer = rest.iter().filter(|voter| gossip.is_responsive(ctx, **voter)).count();
     (answer * 2 <= rest.len()).then(|| {
         format!(
             "without {name} only {answer} of {} voters would be reachable, which is not a \
@@ -84,9 +86,9 @@ mod tests {
     fn removal_requires_unreachable_member_and_remaining_majority() {
         let members = (1..=3).map(|id| (id, Member::default())).collect();
         let example = Example::of(ClusterState { members, ..ClusterState::default() });
-        let why = |answering: &[RaftId]| {
+        let why = |responsive: &[RaftId]| {
             let ctx = example.at(1_000);
-            let gossip = Gossip::with_answers(&ctx, answering);
+            let gossip = Gossip::with_answers(&ctx, responsive);
             objection(&ctx, &Raft::example(3), &gossip, (3, "n3")).unwrap_or_default()
         };
         assert_eq!(why(&[2]), "");
@@ -100,11 +102,11 @@ mod tests {
         let removing_alive = [3].into();
         let state = ClusterState { members, removing_alive, ..ClusterState::default() };
         let (example, raft) = (Example::of(state), Raft::example(3));
-        let stays = |answering: &[RaftId]| {
+        let is_kept = |responsive: &[RaftId]| {
             let ctx = example.at(1_000);
-            objection(&ctx, &raft, &Gossip::with_answers(&ctx, answering), (3, "n3")).is_some()
+            objection(&ctx, &raft, &Gossip::with_answers(&ctx, responsive), (3, "n3")).is_some()
         };
-        assert_eq!([stays(&[2, 3]), stays(&[3])], [false, true]);
+        assert_eq!([is_kept(&[2, 3]), is_kept(&[3])], [false, true]);
     }
 
     /// Otherwise the next leader could lack commits that only this standby has acknowledged (P2).
@@ -126,14 +128,14 @@ mod tests {
         let found = |example: Example| {
             let (ctx, mut raft) = (example.at(1_000), Raft::example(3));
             let gossip = Gossip::with_answers(&ctx, &[2, 3]);
-            let may_go = objection(&ctx, &raft, &gossip, (3, "n3")).is_none();
-            (carry_out_removal(&ctx, &mut raft, &gossip, &mut Outbox::default()), may_go)
+            let is_removable = objection(&ctx, &raft, &gossip, (3, "n3")).is_none();
+            (carry_out_removal(&ctx, &mut raft, &gossip, &mut Outbox::default()), is_removable)
         };
         assert_eq!(found(example(&["n3"], json!({}))), (false, false));
         assert_eq!(found(example(&["n1"], json!({}))), (true, true));
-        let follows = json!({"standby_cluster": {"host": "10.1.0.1"}});
+        let is_standby_cluster = json!({"standby_cluster": {"host": "10.1.0.1"}});
         assert_eq!(
-            found(example(&["n3"], follows)),
+            found(example(&["n3"], is_standby_cluster)),
             (true, true),
             "a standby leader does not change the synchronous set"
         );
@@ -166,7 +168,7 @@ mod tests {
         let mut gossip = Gossip::with_answers(&then, &[2, 3]);
         let facts = Facts { raft_id: 3, ..Facts::default() };
         gossip.receive(&then, &mut Outbox::default(), facts.into());
-        assert!(!gossip.answers(&now, 3));
+        assert!(!gossip.is_responsive(&now, 3));
         let why = objection(&now, &Raft::example(3), &gossip, (3, "n3")).unwrap_or_default();
         assert!(why.starts_with("n3 is still responding: stop its daemon first"), "{why}");
     }

@@ -27,14 +27,14 @@ pub struct Requests {
     /// Whether the operator has chosen to skip that waiting period.
     ends_upgrade: bool,
     /// This node's record in the Raft log, as of the last check.
-    logged: Option<Logged>,
+    logged: Option<LoggedMember>,
 }
 
 /// A cached summary of this node's record in the Raft log and of the cluster's key support. It is
 /// needed for every input, but changes only when entries are applied or the configuration file
 /// changes.
 #[derive(Clone, Copy)]
-struct Logged {
+struct LoggedMember {
     /// The applied index at which the summary was computed.
     applied: u64,
     /// Whether all members support keys.
@@ -46,22 +46,22 @@ struct Logged {
     /// Whether this node is recorded as having left.
     left: bool,
     /// Whether all other fields match this node's configuration.
-    is_right: bool,
+    is_up_to_date: bool,
     /// Whether this node's Raft address differs from the recorded address.
     has_moved: bool,
 }
 
-impl Logged {
+impl LoggedMember {
     /// Computes the summary. Returns `None` if this node is not a member.
-    fn look(ctx: &Context) -> Option<Logged> {
+    fn from_context(ctx: &Context) -> Option<LoggedMember> {
         let (known, own) = (ctx.cluster.members.get(&ctx.own.id)?, &ctx.own.member);
-        Some(Logged {
+        Some(LoggedMember {
             applied: ctx.cluster.applied,
-            reads_keys: ctx.cluster.check_takes_keys().is_ok(),
+            reads_keys: ctx.cluster.check_keys_supported().is_ok(),
             has_keys: ctx.cluster.has_keys(),
             key: known.key,
             left: known.left,
-            is_right: known.is_described_like(own),
+            is_up_to_date: known.has_same_description(own),
             has_moved: known.raft_addr != own.raft_addr,
         })
     }
@@ -126,13 +126,13 @@ impl Requests {
             });
         }
         let logged = self.logged.filter(|logged| logged.applied == ctx.cluster.applied);
-        let logged = logged.or_else(|| Logged::look(ctx))?;
+        let logged = logged.or_else(|| LoggedMember::from_context(ctx))?;
         self.logged = Some(logged);
-        let key = self.key_to_tell(ctx, &logged).or(logged.key);
+        let key = self.key_to_publish(ctx, &logged).or(logged.key);
         let left = self.is_leaving();
         let due = self.member_proposed_at.is_none_or(|at| ctx.now >= at + 2 * REPEAT_MS);
-        let is_right = logged.is_right && (logged.left, logged.key) == (left, key);
-        (!is_right && due && (has_arbiter || logged.has_moved)).then(|| {
+        let is_up_to_date = logged.is_up_to_date && (logged.left, logged.key) == (left, key);
+        (!is_up_to_date && due && (has_arbiter || logged.has_moved)).then(|| {
             self.member_proposed_at = Some(ctx.now);
             let wanted = Member { left, key, ..ctx.own.member.clone() };
             match has_arbiter {
@@ -144,12 +144,12 @@ impl Requests {
         })
     }
 
-    fn key_to_tell(&mut self, ctx: &Context, logged: &Logged) -> Option<NodeKey> {
+    fn key_to_publish(&mut self, ctx: &Context, logged: &LoggedMember) -> Option<NodeKey> {
         let since = self.keys_read_since.unwrap_or(ctx.now);
         self.keys_read_since = logged.reads_keys.then_some(since);
-        let is_over = |since: Millis| self.ends_upgrade || ctx.now >= since + KEYS_AFTER_MS;
-        let stays = self.keys_read_since.is_some_and(is_over);
-        ctx.own.member.key.filter(|_| stays || logged.has_keys)
+        let has_waited = |since: Millis| self.ends_upgrade || ctx.now >= since + KEYS_AFTER_MS;
+        let is_upgrade_final = self.keys_read_since.is_some_and(has_waited);
+        ctx.own.member.key.filter(|_| is_upgrade_final || logged.has_keys)
     }
 }
 
@@ -216,11 +216,11 @@ mod tests {
 
     #[test]
     fn only_one_of_several_voters_must_request_demotion() {
-        let has_one = |id, voters| {
+        let must_ask = |id, voters| {
             let mut example = Example::of(ClusterState::default());
             example.own.id = id;
             must_ask_to_leave(&example.at(0), &Raft::example(voters))
         };
-        assert!(has_one(1, 2) && !has_one(1, 1) && !has_one(9, 2));
+        assert!(must_ask(1, 2) && !must_ask(1, 1) && !must_ask(9, 2));
     }
 }

@@ -17,15 +17,15 @@ use crate::consensus::raft::log::MemoryLog;
 #[test]
 fn demotion_requires_majority_response_after_request() {
     let example = Example::of(ClusterState::default());
-    let spares = |answering: &[RaftId], asked_at: Option<Millis>| {
+    let allows_demotion = |responsive: &[RaftId], asked_at: Option<Millis>| {
         let ctx = example.at(1_000);
         let mut membership = Membership::new(0);
         membership.leaving.extend(asked_at.map(|at| (3, at)));
-        let gossip = Gossip::with_answers(&ctx, answering);
-        membership.can_spare(&ctx, &gossip, 3, &[1, 2, 3, 4, 5])
+        let gossip = Gossip::with_answers(&ctx, responsive);
+        membership.can_demote(&ctx, &gossip, 3, &[1, 2, 3, 4, 5])
     };
-    assert!(spares(&[2, 4], Some(999)) && !spares(&[2], Some(999)));
-    assert!(!spares(&[2, 4], Some(1_000)) && !spares(&[2, 4], None));
+    assert!(allows_demotion(&[2, 4], Some(999)) && !allows_demotion(&[2], Some(999)));
+    assert!(!allows_demotion(&[2, 4], Some(1_000)) && !allows_demotion(&[2, 4], None));
 }
 
 /// A group of up to four nodes with node 1 as the arbiter and at most one operator request.
@@ -34,7 +34,7 @@ struct State {
     voters: Vec<RaftId>,
     learners: Vec<RaftId>,
     /// The responsive members, excluding node 1.
-    answer: Vec<RaftId>,
+    responsive: Vec<RaftId>,
     /// The member that the operator has excluded from voting.
     without_vote: Option<RaftId>,
     /// The member that is being removed.
@@ -46,9 +46,10 @@ struct State {
 fn states() -> impl Iterator<Item = State> {
     // Each of nodes 2 to 4 is a non-member, or a voter or learner that is responsive or not.
     let kinds = |code: u64| [(2, code % 5), (3, code / 5 % 5), (4, code / 25)];
-    let orders = (0..8).flat_map(|order| [(order, 3), (order, 5)]);
-    let all = (0..125).flat_map(move |code| orders.clone().map(move |order| (kinds(code), order)));
-    let state = |(kinds, (order, voters_max)): ([(RaftId, u64); 3], (RaftId, u64))| {
+    let requests = (0..8).flat_map(|request| [(request, 3), (request, 5)]);
+    let all =
+        (0..125).flat_map(move |code| requests.clone().map(move |request| (kinds(code), request)));
+    let state = |(kinds, (request, voters_max)): ([(RaftId, u64); 3], (RaftId, u64))| {
         let of = |wanted: [u64; 2]| {
             let found = kinds.iter().filter(move |(_, kind)| wanted.contains(kind));
             found.map(|(id, _)| *id).collect::<Vec<RaftId>>()
@@ -56,9 +57,9 @@ fn states() -> impl Iterator<Item = State> {
         State {
             voters: [vec![1], of([1, 2])].concat(),
             learners: of([3, 4]),
-            answer: of([1, 3]),
-            without_vote: Some(order).filter(|id| (1..=4).contains(id)),
-            removing: order.checked_sub(3).filter(|id| *id >= 2),
+            responsive: of([1, 3]),
+            without_vote: Some(request).filter(|id| (1..=4).contains(id)),
+            removing: request.checked_sub(3).filter(|id| *id >= 2),
             voters_max,
         }
     };
@@ -68,14 +69,14 @@ fn states() -> impl Iterator<Item = State> {
 impl State {
     /// Returns a state in which all of `voters` are responsive and there is no operator request.
     fn of(voters: &[RaftId]) -> State {
-        let (voters, answer) = (voters.to_vec(), voters[1..].to_vec());
+        let (voters, responsive) = (voters.to_vec(), voters[1..].to_vec());
         let (learners, without_vote, removing) = (Vec::new(), None, None);
-        State { voters, learners, answer, without_vote, removing, voters_max: 5 }
+        State { voters, learners, responsive, without_vote, removing, voters_max: 5 }
     }
 
     fn has_majority(&self, voters: &[RaftId]) -> bool {
-        let answers = |id: &&RaftId| **id == 1 || self.answer.contains(id);
-        voters.iter().filter(answers).count() * 2 > voters.len()
+        let is_responsive = |id: &&RaftId| **id == 1 || self.responsive.contains(id);
+        voters.iter().filter(is_responsive).count() * 2 > voters.len()
     }
 
     fn cluster(&self) -> ClusterState {
@@ -106,7 +107,7 @@ impl State {
             (id, raft)
         };
         let mut nodes: BTreeMap<RaftId, Raft> =
-            [1].into_iter().chain(self.answer.iter().copied()).map(node).collect();
+            [1].into_iter().chain(self.responsive.iter().copied()).map(node).collect();
         nodes.get_mut(&1).and_then(Raft::group_mut).expect("the node is in a group").campaign();
         deliver(&mut nodes);
         nodes
@@ -114,16 +115,16 @@ impl State {
 
     /// Returns the voters after the next change, if the arbiter believes the given nodes to be
     /// responsive.
-    fn next_voters(&self, answer: &[RaftId]) -> Vec<RaftId> {
-        self.next_voters_in(self.cluster(), answer)
+    fn next_voters(&self, responsive: &[RaftId]) -> Vec<RaftId> {
+        self.next_voters_in(self.cluster(), responsive)
     }
 
-    fn next_voters_in(&self, cluster: ClusterState, answer: &[RaftId]) -> Vec<RaftId> {
-        self.nodes_after(cluster, answer)[&1].voters().to_vec()
+    fn next_voters_in(&self, cluster: ClusterState, responsive: &[RaftId]) -> Vec<RaftId> {
+        self.nodes_after(cluster, responsive)[&1].voters().to_vec()
     }
 
     /// Returns the responsive nodes after the next change.
-    fn nodes_after(&self, cluster: ClusterState, answer: &[RaftId]) -> BTreeMap<RaftId, Raft> {
+    fn nodes_after(&self, cluster: ClusterState, responsive: &[RaftId]) -> BTreeMap<RaftId, Raft> {
         let (example, mut nodes) = (Example::of(cluster), self.nodes());
         let raft = nodes.get_mut(&1).expect("node 1 exists");
         assert!(raft.role().is_settled, "{self:?}");
@@ -133,9 +134,13 @@ impl State {
         // previous one.
         for now in [100, 200_000, 201_000] {
             let ctx = example.at(now);
-            let gossip = Gossip::with_answers(&ctx, answer);
+            let gossip = Gossip::with_answers(&ctx, responsive);
             let (raft, gossip, lease) = (&mut *raft, &gossip, &mut lease);
-            membership.keep(&ctx, &mut Tools { raft, gossip, lease, out: &mut out }, false);
+            membership.maintain(
+                &ctx,
+                &mut MembershipTools { raft, gossip, lease, out: &mut out },
+                false,
+            );
         }
         deliver(&mut nodes);
         nodes
@@ -179,11 +184,11 @@ fn deliver(nodes: &mut BTreeMap<RaftId, Raft>) {
 fn voter_change_never_loses_majority() {
     let (mut tried, mut changed) = (0, 0);
     for state in states() {
-        let after = state.next_voters(&state.answer);
-        let came = after.iter().filter(|id| !state.voters.contains(id)).count();
-        let went = state.voters.iter().filter(|id| !after.contains(id)).count();
-        assert!(came + went <= 1 && state.has_majority(&after), "{state:?}: {after:?}");
-        (tried, changed) = (tried + 1, changed + came + went);
+        let after = state.next_voters(&state.responsive);
+        let added = after.iter().filter(|id| !state.voters.contains(id)).count();
+        let removed = state.voters.iter().filter(|id| !after.contains(id)).count();
+        assert!(added + removed <= 1 && state.has_majority(&after), "{state:?}: {after:?}");
+        (tried, changed) = (tried + 1, changed + added + removed);
     }
     assert!(changed * 5 > tried, "{changed} changes from {tried} states");
 }
@@ -195,14 +200,14 @@ fn change_based_on_connections_would_lose_majority() {
 }
 
 /// Runs a closure with node 1 as the arbiter and returns its result.
-fn arbitrates<T>(
+fn as_arbiter<T>(
     nodes: &mut BTreeMap<RaftId, Raft>,
     gossip: &Gossip,
-    does: impl FnOnce(&mut Tools) -> T,
+    action: impl FnOnce(&mut MembershipTools) -> T,
 ) -> T {
     let (mut lease, mut out) = (lease::Arbiter::new(2, 0), Outbox::default());
     let raft = nodes.get_mut(&1).expect("node 1 exists");
-    does(&mut Tools { raft, gossip, lease: &mut lease, out: &mut out })
+    action(&mut MembershipTools { raft, gossip, lease: &mut lease, out: &mut out })
 }
 
 /// Each step costs entries and messages, and entries committed in earlier terms may rule it out.
@@ -215,8 +220,8 @@ fn maintenance_step_waits_for_previous_step() {
         example.cluster.events = is_undated.then(Default::default).into_iter().collect();
         let ctx = Context { wall, ..example.at(now) };
         let (gossip, mut membership) = (Gossip::with_answers(&ctx, &[2, 3]), Membership::new(0));
-        let writes = arbitrates(&mut nodes, &gossip, |tools| {
-            membership.keep(&ctx, tools, false);
+        let writes = as_arbiter(&mut nodes, &gossip, |tools| {
+            membership.maintain(&ctx, tools, false);
             tools.raft.round(now).map_or(0, |round| round.writes.len())
         });
         (membership.step_at == now, writes > 0)
@@ -239,11 +244,11 @@ fn unresponsive_time_resets_with_each_response() {
     let state = State::of(&[1, 2, 3]);
     let (example, mut nodes) = (Example::of(state.cluster()), state.nodes());
     let mut membership = Membership::new(0);
-    let mut since = |now, answering: &[RaftId]| {
+    let mut since = |now, responsive: &[RaftId]| {
         let ctx = example.at(now);
-        let gossip = Gossip::with_answers(&ctx, answering);
-        arbitrates(&mut nodes, &gossip, |tools| membership.note_silence(&ctx, tools));
-        membership.silent.get(&3).copied()
+        let gossip = Gossip::with_answers(&ctx, responsive);
+        as_arbiter(&mut nodes, &gossip, |tools| membership.track_unresponsive_voters(&ctx, tools));
+        membership.unresponsive.get(&3).copied()
     };
     assert_eq!([since(100, &[2]), since(200, &[2])], [Some(100); 2]);
     assert_eq!([since(300, &[2, 3]), since(400, &[2])], [None, Some(400)]);
@@ -253,37 +258,37 @@ fn unresponsive_time_resets_with_each_response() {
 /// remaining voters.
 #[test]
 fn arbiter_grants_leave_request_if_majority_remains() {
-    let follows = |voters: &[RaftId], id: RaftId, has_asked: bool, is_arbiter| {
+    let outcome = |voters: &[RaftId], id: RaftId, has_asked: bool, is_arbiter| {
         let (mut example, mut nodes) =
             (Example::of(State::of(voters).cluster()), State::of(voters).nodes());
         example.role.is_arbiter = is_arbiter;
         let (ctx, mut membership) = (example.at(1_000), Membership::new(0));
         membership.leaving.extend(has_asked.then_some((id, 999)));
         let gossip = Gossip::with_answers(&ctx, &voters[1..]);
-        arbitrates(&mut nodes, &gossip, |tools| {
-            membership.asked_to_leave(&ctx, tools, id);
+        as_arbiter(&mut nodes, &gossip, |tools| {
+            membership.leave_requested(&ctx, tools, id);
             let group = tools.raft.group().expect("the node is in a group");
-            let asks = !has_asked && membership.leaving.contains_key(&id);
-            (group.has_pending_conf(), group.is_transferring(), asks)
+            let polls = !has_asked && membership.leaving.contains_key(&id);
+            (group.has_pending_conf(), group.is_transferring(), polls)
         })
     };
     let all = &[1, 2, 3][..];
     assert_eq!(
-        follows(all, 3, false, true),
+        outcome(all, 3, false, true),
         (false, false, true),
         "the remaining voters are polled first"
     );
-    assert_eq!(follows(all, 3, true, true), (true, false, false));
-    assert_eq!(follows(&[1, 2], 2, true, true), (true, false, false));
+    assert_eq!(outcome(all, 3, true, true), (true, false, false));
+    assert_eq!(outcome(&[1, 2], 2, true, true), (true, false, false));
     assert_eq!(
-        follows(all, 1, true, true),
+        outcome(all, 1, true, true),
         (false, true, false),
         "the arbiter role is transferred first"
     );
     let nothing = (false, false, false);
-    assert_eq!(follows(all, 3, true, false), nothing, "the node is no longer the arbiter");
-    assert_eq!(follows(all, 4, false, true), nothing, "the member is not a voter");
-    assert_eq!(follows(&[1], 1, false, true), nothing, "the member is the only voter");
+    assert_eq!(outcome(all, 3, true, false), nothing, "the node is no longer the arbiter");
+    assert_eq!(outcome(all, 4, false, true), nothing, "the member is not a voter");
+    assert_eq!(outcome(&[1], 1, false, true), nothing, "the member is the only voter");
 }
 
 /// Responses to an old request must not be used for the next request.
@@ -299,48 +304,53 @@ fn leave_request_is_cleared_when_demoted_or_withdrawn() {
     }
     let mut membership = Membership::new(0);
     membership.leaving = [2, 3, 4].map(|id| (id, 999)).into();
-    arbitrates(&mut nodes, &gossip, |tools| membership.check_leave_requests(&ctx, tools));
+    as_arbiter(&mut nodes, &gossip, |tools| membership.check_leave_requests(&ctx, tools));
     assert_eq!(membership.leaving.into_keys().collect::<Vec<RaftId>>(), [3]);
 }
 
 #[test]
 fn arbiter_role_moves_away_from_established_holder() {
-    let moves = |now, purpose, voters: &[RaftId]| {
+    let transfers = |now, purpose, voters: &[RaftId]| {
         let (state, lease) = (State::of(voters), Some(Lease::new(1, 4, 6_000, purpose)));
         let example = Example::of(ClusterState { lease, ..state.cluster() });
         let (ctx, mut nodes) = (example.at(now), state.nodes());
         let (gossip, mut membership) =
-            (Gossip::with_answers(&ctx, &state.answer), Membership::new(0));
-        arbitrates(&mut nodes, &gossip, |tools| {
+            (Gossip::with_answers(&ctx, &state.responsive), Membership::new(0));
+        as_arbiter(&mut nodes, &gossip, |tools| {
             membership.transfer_away_from_holder(&ctx, tools);
             tools.raft.is_busy()
         })
     };
-    assert!(moves(3_000, Purpose::Lead, &[1, 2, 3]) && !moves(2_999, Purpose::Lead, &[1, 2, 3]));
-    assert!(!moves(3_000, Purpose::Initialise, &[1, 2, 3]), "the holder is not the leader yet");
-    assert!(!moves(3_000, Purpose::Lead, &[1, 2]), "losing either of two voters loses the quorum");
+    assert!(
+        transfers(3_000, Purpose::Lead, &[1, 2, 3]) && !transfers(2_999, Purpose::Lead, &[1, 2, 3])
+    );
+    assert!(!transfers(3_000, Purpose::Initialise, &[1, 2, 3]), "the holder is not the leader yet");
+    assert!(
+        !transfers(3_000, Purpose::Lead, &[1, 2]),
+        "losing either of two voters loses the quorum"
+    );
 }
 
 /// A voter with a stalled disk cannot take over, and raft-rs drops all proposals while a transfer
 /// is pending.
 #[test]
 fn arbiter_being_demoted_backs_off_between_transfers() {
-    let moves = |now| {
+    let transfers = |now| {
         let state = State { without_vote: Some(1), ..State::of(&[1, 2, 3]) };
         let (example, mut nodes) = (Example::of(state.cluster()), state.nodes());
         let (ctx, mut membership) = (example.at(now), Membership::new(0));
-        let gossip = Gossip::with_answers(&ctx, &state.answer);
-        arbitrates(&mut nodes, &gossip, |tools| {
-            membership.demote_by_order(&ctx, tools);
+        let gossip = Gossip::with_answers(&ctx, &state.responsive);
+        as_arbiter(&mut nodes, &gossip, |tools| {
+            membership.demote_superfluous_voter(&ctx, tools);
             tools.raft.is_busy()
         })
     };
-    assert!(moves(3_000) && !moves(2_999));
+    assert!(transfers(3_000) && !transfers(2_999));
 }
 
 #[test]
 fn manual_arbiter_transfer_requires_voter() {
-    let moves = |is_settled, is_busy: bool, to| {
+    let transfers = |is_settled, is_busy: bool, to| {
         let (mut example, mut nodes) =
             (Example::of(State::of(&[1, 2, 3]).cluster()), State::of(&[1, 2, 3]).nodes());
         example.role.is_settled = is_settled;
@@ -352,8 +362,8 @@ fn manual_arbiter_transfer_requires_voter() {
         membership.hand_over_to(&example.at(1_000), raft, to);
         membership.transfer_at == 1_000
     };
-    assert!(moves(true, false, 3));
-    assert!(!moves(false, false, 3) && !moves(true, true, 3) && !moves(true, false, 9));
+    assert!(transfers(true, false, 3));
+    assert!(!transfers(false, false, 3) && !transfers(true, true, 3) && !transfers(true, false, 9));
 }
 
 /// The arbiter's write starts at 1 s and never completes. The other nodes have the entry and
@@ -373,7 +383,7 @@ fn arbiter_with_stalled_disk_transfers_then_steps_down() {
     let mut membership = Membership::new(0);
     let mut after = |ms: Millis| {
         let ctx = example.at(1_000 + ms);
-        arbitrates(&mut nodes, &gossip, |tools| {
+        as_arbiter(&mut nodes, &gossip, |tools| {
             membership.step_down_when_disk_stuck(&ctx, tools);
             (tools.raft.is_busy(), tools.raft.role().is_arbiter)
         })
@@ -396,7 +406,7 @@ fn next_arbiter(cluster: ClusterState, connected: &[RaftId], lags: bool) -> Opti
         nodes.insert(3, away);
     }
     let (gossip, mut membership) = (Gossip::with_answers(&ctx, connected), Membership::new(0));
-    arbitrates(&mut nodes, &gossip, |tools| membership.hand_arbitration_over(&ctx, tools));
+    as_arbiter(&mut nodes, &gossip, |tools| membership.transfer_to_best_voter(&ctx, tools));
     deliver(&mut nodes);
     nodes.iter().find(|(_, raft)| raft.role().is_arbiter).map(|(id, _)| *id)
 }
@@ -408,8 +418,8 @@ fn next_arbiter_is_up_to_date_voter_without_lease() {
     assert_eq!(next_arbiter(cluster(), &[2], false), Some(2));
     assert_eq!(next_arbiter(cluster(), &[2, 3], true), Some(2));
     let without_vote = [3].into();
-    let ordered = ClusterState { without_vote, ..cluster() };
-    assert_eq!(next_arbiter(ordered, &[2, 3], false), Some(2));
+    let excluded = ClusterState { without_vote, ..cluster() };
+    assert_eq!(next_arbiter(excluded, &[2, 3], false), Some(2));
     let lease = Some(Lease::new(3, 4, 6_000, Purpose::Lead));
     assert_eq!(next_arbiter(ClusterState { lease, ..cluster() }, &[2, 3], false), Some(2));
 }
@@ -417,13 +427,13 @@ fn next_arbiter_is_up_to_date_voter_without_lease() {
 /// Node 3 lost its state directory and rejoined as node 4.
 #[test]
 fn member_rejoining_with_new_id_replaces_old_id() {
-    let state = State { answer: vec![2], ..State::of(&[1, 2, 3]) };
-    let voters = |answer: &[RaftId], is_back: bool| {
+    let state = State { responsive: vec![2], ..State::of(&[1, 2, 3]) };
+    let voters = |responsive: &[RaftId], is_back: bool| {
         let lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));
         let mut cluster = ClusterState { lease, ..state.cluster() };
         let former = cluster.members[&3].clone();
         cluster.members.extend(is_back.then_some((4, former)));
-        state.next_voters_in(cluster, answer)
+        state.next_voters_in(cluster, responsive)
     };
     assert_eq!(voters(&[2, 4], true), [1, 2]);
     assert_eq!(voters(&[2], false), [1, 2, 3], "the member may return under its old ID");
@@ -434,10 +444,11 @@ fn member_rejoining_with_new_id_replaces_old_id() {
 /// An arbiter is demoted only by its successor.
 #[test]
 fn dead_voter_is_demoted_but_arbiter_never_demotes_itself() {
-    let five = State { learners: vec![6], answer: vec![2, 3, 6], ..State::of(&[1, 2, 3, 4, 5]) };
-    assert_eq!(five.next_voters(&five.answer), [1, 2, 3, 5]);
+    let five =
+        State { learners: vec![6], responsive: vec![2, 3, 6], ..State::of(&[1, 2, 3, 4, 5]) };
+    assert_eq!(five.next_voters(&five.responsive), [1, 2, 3, 5]);
     let three = State { without_vote: Some(1), ..State::of(&[1, 2, 3]) };
-    assert_eq!(three.next_voters(&three.answer), [1, 2, 3]);
+    assert_eq!(three.next_voters(&three.responsive), [1, 2, 3]);
     let four = State::of(&[1, 2, 3, 4]);
     assert_eq!(four.next_voters(&[2]), [1, 2, 3, 4], "half of the voters are not a majority");
 }
@@ -445,16 +456,17 @@ fn dead_voter_is_demoted_but_arbiter_never_demotes_itself() {
 /// The operator may have shut the node down temporarily.
 #[test]
 fn dead_voter_is_not_demoted_during_pause() {
-    let five = State { learners: vec![6], answer: vec![2, 3, 6], ..State::of(&[1, 2, 3, 4, 5]) };
+    let five =
+        State { learners: vec![6], responsive: vec![2, 3, 6], ..State::of(&[1, 2, 3, 4, 5]) };
     let paused = ClusterState { pause: Some(Pause::default()), ..five.cluster() };
-    assert_eq!(five.next_voters_in(paused, &five.answer), [1, 2, 3, 4, 5]);
+    assert_eq!(five.next_voters_in(paused, &five.responsive), [1, 2, 3, 4, 5]);
 }
 
 /// The learner has just given up its vote, and would become an unresponsive voter if promoted
 /// again.
 #[test]
 fn stopping_learner_is_not_promoted() {
-    let state = State { learners: vec![3], answer: vec![2, 3], ..State::of(&[1, 2]) };
+    let state = State { learners: vec![3], responsive: vec![2, 3], ..State::of(&[1, 2]) };
     let (example, nodes) = (Example::of(state.cluster()), state.nodes());
     let ctx = example.at(1_000);
     let candidate = |leaving| {
@@ -468,9 +480,9 @@ fn stopping_learner_is_not_promoted() {
 
 #[test]
 fn learner_is_promotable_once_nearly_caught_up() {
-    let state = |answer: &[RaftId]| State {
+    let state = |responsive: &[RaftId]| State {
         learners: vec![3],
-        answer: answer.to_vec(),
+        responsive: responsive.to_vec(),
         ..State::of(&[1, 2])
     };
     let example = Example::of(state(&[2]).cluster());
@@ -504,15 +516,15 @@ fn leader_has_quorum_while_majority_responded_recently() {
     for voters in [&[1, 2][..], &[1, 2, 3]] {
         let mut nodes = State::of(voters).nodes();
         assert!(
-            !nodes[&2].group().is_some_and(Group::hears_majority),
+            !nodes[&2].group().is_some_and(Group::has_active_majority),
             "node 2 is not the Raft leader"
         );
         let raft = nodes.get_mut(&1).expect("node 1 exists");
         assert!(raft.leader_has_changed() && !raft.leader_has_changed());
         let group = raft.group_mut().expect("the node is in a group");
-        assert!(group.hears_majority());
+        assert!(group.has_active_majority());
         (0..ELECTION_TICKS).for_each(|_| group.tick(false));
-        assert!(group.is_leader() && !group.hears_majority());
+        assert!(group.is_leader() && !group.has_active_majority());
     }
 }
 
@@ -521,15 +533,15 @@ fn leader_has_quorum_while_majority_responded_recently() {
 #[test]
 fn lost_snapshot_is_resent() {
     let mut nodes = State { learners: vec![3], ..State::of(&[1, 2]) }.nodes();
-    let brings = |nodes: &mut BTreeMap<RaftId, Raft>, kind| {
+    let triggers_snapshot = |nodes: &mut BTreeMap<RaftId, Raft>, kind| {
         let raft = nodes.get_mut(&1).expect("node 1 exists");
-        let mut answer = Message::default();
-        answer.set_msg_type(kind);
-        (answer.from, answer.to) = (3, 1);
-        answer.term = raft.group().expect("the node is in a group").term();
+        let mut responsive = Message::default();
+        responsive.set_msg_type(kind);
+        (responsive.from, responsive.to) = (3, 1);
+        responsive.term = raft.group().expect("the node is in a group").term();
         // The log of node 3 is empty.
-        (answer.index, answer.reject) = (1, kind == MessageType::MsgAppendResponse);
-        assert_eq!(raft.step(0, 3, answer), Ok(()));
+        (responsive.index, responsive.reject) = (1, kind == MessageType::MsgAppendResponse);
+        assert_eq!(raft.step(0, 3, responsive), Ok(()));
         let sent = raft.round(0).expect("the node is in a group").messages;
         sent.iter().any(|message| message.get_msg_type() == MessageType::MsgSnapshot)
     };
@@ -543,14 +555,14 @@ fn lost_snapshot_is_resent() {
             deliver(nodes);
         }
     };
-    assert!(brings(&mut nodes, MessageType::MsgAppendResponse));
+    assert!(triggers_snapshot(&mut nodes, MessageType::MsgAppendResponse));
     pass(&mut nodes, 60);
     assert!(
-        !brings(&mut nodes, MessageType::MsgHeartbeatResponse),
+        !triggers_snapshot(&mut nodes, MessageType::MsgHeartbeatResponse),
         "the snapshot may still be installing"
     );
     pass(&mut nodes, 1);
-    assert!(brings(&mut nodes, MessageType::MsgHeartbeatResponse));
+    assert!(triggers_snapshot(&mut nodes, MessageType::MsgHeartbeatResponse));
 }
 
 #[test]
@@ -561,7 +573,7 @@ fn arbiter_role_is_not_transferred_to_stopping_voter() {
     let mut gossip = Gossip::with_answers(&ctx, &[2, 3]);
     let facts = Facts { raft_id: 3, name: "n3".into(), leaving: true, ..Facts::default() };
     gossip.receive(&ctx, &mut Outbox::default(), facts.into());
-    arbitrates(&mut nodes, &gossip, |tools| membership.hand_arbitration_over(&ctx, tools));
+    as_arbiter(&mut nodes, &gossip, |tools| membership.transfer_to_best_voter(&ctx, tools));
     deliver(&mut nodes);
     assert!(nodes[&2].role().is_arbiter);
 }

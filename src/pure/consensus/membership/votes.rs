@@ -10,7 +10,7 @@ use crate::consensus::peers::gossip::Gossip;
 use crate::consensus::raft::Raft;
 
 /// The number of entries by which a learner may lag and still be promoted.
-const CAUGHT_UP: u64 = 20;
+const PROMOTION_LAG_MAX: u64 = 20;
 
 /// Promotes a learner if the voter limit allows it. Returns true if a change was proposed.
 pub fn promote_learner(ctx: &Context, raft: &mut Raft, gossip: &Gossip) -> bool {
@@ -30,10 +30,10 @@ pub fn learner_that_can_vote(ctx: &Context, raft: &Raft, gossip: &Gossip) -> Opt
     group.learners().into_iter().find(|id| {
         let caught_up = group
             .progress(*id)
-            .is_some_and(|(at, recent)| recent && at > 0 && at + CAUGHT_UP >= last);
+            .is_some_and(|(at, recent)| recent && at > 0 && at + PROMOTION_LAG_MAX >= last);
         let stays = ctx.cluster.members.get(id).is_some_and(|m| !m.left);
-        let may = !ctx.cluster.is_without_vote(*id);
-        caught_up && stays && may && !gossip.is_leaving(*id) && gossip.is_reachable(ctx, *id)
+        let may_vote = !ctx.cluster.is_without_vote(*id);
+        caught_up && stays && may_vote && !gossip.is_leaving(*id) && gossip.is_reachable(ctx, *id)
     })
 }
 
@@ -41,11 +41,11 @@ pub fn learner_that_can_vote(ctx: &Context, raft: &Raft, gossip: &Gossip) -> Opt
 /// without it.
 pub fn superfluous(ctx: &Context, raft: &Raft, gossip: &Gossip) -> Option<RaftId> {
     let voters = raft.voters();
-    let ordered = voters.iter().copied().find(|id| ctx.cluster.is_without_vote(*id));
-    let id = ordered.or_else(|| beyond_the_limit(ctx, voters, gossip))?;
+    let excluded = voters.iter().copied().find(|id| ctx.cluster.is_without_vote(*id));
+    let id = excluded.or_else(|| excess_voter(ctx, voters, gossip))?;
     let others = || voters.iter().filter(|other| **other != id);
-    let answer = others().filter(|other| gossip.answers(ctx, **other)).count();
-    (answer * 2 > others().count()).then_some(id)
+    let responsive_count = others().filter(|other| gossip.is_responsive(ctx, **other)).count();
+    (responsive_count * 2 > others().count()).then_some(id)
 }
 
 /// Returns the voter to demote while there are too many. Unresponsive voters are demoted first. The
@@ -53,12 +53,12 @@ pub fn superfluous(ctx: &Context, raft: &Raft, gossip: &Gossip) -> Option<RaftId
 ///
 /// This also reduces the voters of a new cluster. All initial members vote at first, because the
 /// choice of the node that initializes the cluster must consider each of their data directories.
-fn beyond_the_limit(ctx: &Context, voters: &[RaftId], gossip: &Gossip) -> Option<RaftId> {
+fn excess_voter(ctx: &Context, voters: &[RaftId], gossip: &Gossip) -> Option<RaftId> {
     let max = ctx.voters_max().max(1);
     let holder = ctx.cluster.lease.as_ref().map(|lease| lease.holder);
     let rank = |id: &RaftId| {
         let is_witness = ctx.cluster.members.get(id).is_some_and(|member| member.witness);
-        (Some(*id) == holder, gossip.answers(ctx, *id), is_witness, Reverse(*id))
+        (Some(*id) == holder, gossip.is_responsive(ctx, *id), is_witness, Reverse(*id))
     };
     let candidates = voters.iter().copied().filter(|id| *id != ctx.own.id);
     candidates.filter(|_| voters.len() > max).min_by_key(rank)
@@ -71,42 +71,53 @@ mod tests {
     use crate::consensus::context::Example;
 
     /// Returns which of five voters is demoted when node 1 is the arbiter and node 5 is the leader.
-    fn loser(silent: &[RaftId], ordered: Option<RaftId>, voters_max: u64) -> Option<RaftId> {
+    fn demoted_voter(
+        silent: &[RaftId],
+        excluded: Option<RaftId>,
+        voters_max: u64,
+    ) -> Option<RaftId> {
         let member = |id: RaftId| (id, Member { witness: id == 4, ..Member::default() });
         let example = Example::of(ClusterState {
             members: (1..=5).map(member).collect(),
             lease: Some(Lease::new(5, 4, 6_000, Purpose::Lead)),
             config: Some(serde_json::json!({ "voters_max": voters_max })),
-            without_vote: ordered.into_iter().collect(),
+            without_vote: excluded.into_iter().collect(),
             ..ClusterState::default()
         });
-        let answering: Vec<RaftId> = (2..=5).filter(|id| !silent.contains(id)).collect();
+        let responsive: Vec<RaftId> = (2..=5).filter(|id| !silent.contains(id)).collect();
         let ctx = example.at(1_000);
-        superfluous(&ctx, &Raft::example(5), &Gossip::with_answers(&ctx, &answering))
+        superfluous(&ctx, &Raft::example(5), &Gossip::with_answers(&ctx, &responsive))
     }
 
     #[test]
     fn excess_voter_demotion_prefers_unresponsive_over_witness() {
-        assert_eq!((loser(&[], None, 5), loser(&[], None, 3)), (None, Some(3)));
-        assert_eq!((loser(&[2], None, 3), loser(&[2, 4], None, 3)), (Some(2), Some(2)));
-        assert_eq!(loser(&[4], None, 3), Some(4));
-        assert_eq!(loser(&[], Some(2), 5), Some(2), "the operator requested the demotion");
-        assert_eq!(loser(&[2, 3, 4], None, 3), None, "the remaining voters would have no quorum");
+        assert_eq!((demoted_voter(&[], None, 5), demoted_voter(&[], None, 3)), (None, Some(3)));
+        assert_eq!(
+            (demoted_voter(&[2], None, 3), demoted_voter(&[2, 4], None, 3)),
+            (Some(2), Some(2))
+        );
+        assert_eq!(demoted_voter(&[4], None, 3), Some(4));
+        assert_eq!(demoted_voter(&[], Some(2), 5), Some(2), "the operator requested the demotion");
+        assert_eq!(
+            demoted_voter(&[2, 3, 4], None, 3),
+            None,
+            "the remaining voters would have no quorum"
+        );
     }
 
     #[test]
     fn file_voter_limit_applies_unless_set_dynamically() {
-        let loser = |voters, in_file, dynamic| {
+        let demoted_voter = |voters, in_file, dynamic| {
             let lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));
             let mut example = Example::of(ClusterState { lease, ..ClusterState::default() });
             (example.own.voters_max, example.dynamic.voters_max) = (in_file, dynamic);
             let ctx = example.at(1_000);
             superfluous(&ctx, &Raft::example(voters), &Gossip::with_answers(&ctx, &[2, 3, 4, 5, 6]))
         };
-        assert_eq!([loser(6, 5, None), loser(5, 5, None)], [Some(6), None]);
-        assert_eq!(loser(6, 5, Some(7)), None);
+        assert_eq!([demoted_voter(6, 5, None), demoted_voter(5, 5, None)], [Some(6), None]);
+        assert_eq!(demoted_voter(6, 5, Some(7)), None);
         assert_eq!(
-            [loser(3, 1, None), loser(2, 1, None)],
+            [demoted_voter(3, 1, None), demoted_voter(2, 1, None)],
             [Some(3), Some(2)],
             "the holder is last"
         );

@@ -54,7 +54,7 @@ pub struct Greeting {
 
 impl Greeting {
     /// Returns true if the peer was dialed at `addr` and responded.
-    pub fn answers_at(&self, addr: &str) -> bool {
+    pub fn responds_at(&self, addr: &str) -> bool {
         self.addr == addr || self.aliases.iter().any(|alias| alias == addr)
     }
 }

@@ -5,8 +5,8 @@ use super::*;
 fn token_applies_only_to_node_that_authenticated() {
     let key = |number: u8| NodeKey([number; 32]);
     let token = |from| {
-        let asks = PeerMessage::join(7, Member::default()).by_token(7, Some(key(1)));
-        match asks.by_token(from, Some(key(2))) {
+        let request = PeerMessage::join(7, Member::default()).with_verified_token(7, Some(key(1)));
+        match request.with_verified_token(from, Some(key(2))) {
             PeerMessage::Join { token, .. } => token,
             other => panic!("{other:?}"),
         }
@@ -17,7 +17,7 @@ fn token_applies_only_to_node_that_authenticated() {
 #[test]
 fn book_entry_contains_address_and_key() {
     for key in [None, Some(NodeKey([7; 32]))] {
-        let named = Named::from(&Member { raft_addr: "a:1".into(), key, ..Member::default() });
-        assert_eq!((named.addr().as_str(), named.key()), ("a:1", key));
+        let entry = BookEntry::from(&Member { raft_addr: "a:1".into(), key, ..Member::default() });
+        assert_eq!((entry.addr().as_str(), entry.key()), ("a:1", key));
     }
 }

@@ -19,7 +19,7 @@ pub struct Targets {
     moved: BTreeMap<RaftId, [String; 2]>,
     /// The applied index and the refused node at the last computation, or `None` if the targets
     /// must be recomputed.
-    worked_out_at: Option<(u64, Option<String>)>,
+    computed_at: Option<(u64, Option<String>)>,
 }
 
 impl Targets {
@@ -34,30 +34,32 @@ impl Targets {
 
     /// Invalidates the targets because a member's address book changed.
     pub fn book_changed(&mut self) {
-        self.worked_out_at = None;
+        self.computed_at = None;
     }
 
     /// Records a member's new address as reported by the operator (CON-10). The member is also
     /// dialed there until its address in the Raft log changes. A handshake from the new address
     /// would not be sufficient, because a partitioned leader must not count a process with a stolen
     /// key toward its majority.
-    pub fn note_move(&mut self, cluster: &ClusterState, id: RaftId, addr: String) {
+    pub fn record_move(&mut self, cluster: &ClusterState, id: RaftId, addr: String) {
         let Some(known) = cluster.members.get(&id) else { return };
         self.moved.insert(id, [known.raft_addr.clone(), addr]);
-        self.worked_out_at = None;
+        self.computed_at = None;
     }
 
     /// Recomputes the targets if needed. The membership changes only when entries are applied.
     pub fn update(&mut self, ctx: &Context, gossip: &Gossip, out: &mut Outbox) {
-        let (applied, turned_away) = (ctx.cluster.applied, &gossip.turned_away);
-        if self.worked_out_at.as_ref().is_some_and(|(at, who)| *at == applied && who == turned_away)
-        {
+        let (applied, turned_away) = (ctx.cluster.applied, &gossip.last_rejected_addr);
+        if self.computed_at.as_ref().is_some_and(|(at, who)| *at == applied && who == turned_away) {
             return;
         }
-        self.worked_out_at = Some((applied, turned_away.clone()));
+        self.computed_at = Some((applied, turned_away.clone()));
         let mut keys = ctx.cluster.known_keys();
         for (id, named) in gossip.vouched(ctx) {
-            named.key().into_iter().for_each(|key| keys.add_named(*id, named.addr(), key));
+            named
+                .key()
+                .into_iter()
+                .for_each(|key| keys.add_reported_member(*id, named.addr(), key));
         }
         if keys != self.keys {
             self.keys = keys.clone();
@@ -66,7 +68,7 @@ impl Targets {
         let mut addrs: Vec<&String> = ctx.own.partners.iter().collect();
         addrs.extend(ctx.cluster.members.values().map(|m| &m.raft_addr));
         addrs.extend(gossip.vouched(ctx).map(|(_, named)| named.addr()));
-        addrs.extend(&gossip.turned_away);
+        addrs.extend(&gossip.last_rejected_addr);
         let members = &ctx.cluster.members;
         self.moved.retain(|id, [then, _]| members.get(id).is_some_and(|m| m.raft_addr == *then));
         addrs.extend(self.moved.values().map(|[_, now]| now));
@@ -98,17 +100,17 @@ mod tests {
         let mut example = Example::of(ClusterState { members, ..ClusterState::default() });
         (example.own.member, example.own.partners) = (member("a:1"), vec!["c:1".into()]);
         let (mut targets, mut gossip) = (Targets::default(), Gossip::new(1));
-        let mut dials = |gossip: &Gossip| {
+        let mut dialed = |gossip: &Gossip| {
             let mut out = Outbox::default();
             targets.update(&example.at(1), gossip, &mut out);
             let outputs =
                 out.take().persist(|_| Ok::<(), ()>(())).expect("no record needs to be persisted");
             (outputs.len(), targets.addrs().join(" "))
         };
-        assert_eq!(dials(&gossip), (2, "b:1 c:1".into()), "keys and addresses");
-        assert_eq!(dials(&gossip), (0, "b:1 c:1".into()));
-        gossip.turned_away = Some("d:1".into());
-        assert_eq!(dials(&gossip), (1, "b:1 c:1 d:1".into()));
+        assert_eq!(dialed(&gossip), (2, "b:1 c:1".into()), "keys and addresses");
+        assert_eq!(dialed(&gossip), (0, "b:1 c:1".into()));
+        gossip.last_rejected_addr = Some("d:1".into());
+        assert_eq!(dialed(&gossip), (1, "b:1 c:1 d:1".into()));
     }
 
     /// If the member's vote is needed for a majority, the new address cannot be committed before
@@ -121,18 +123,20 @@ mod tests {
         let mut example = Example::of(ClusterState { members, ..ClusterState::default() });
         example.own.member = member("a:1");
         let (mut targets, gossip) = (Targets::default(), Gossip::new(1));
-        let mut dials = |example: &Example, said: Option<RaftId>| {
-            said.into_iter().for_each(|id| targets.note_move(&example.cluster, id, "c:1".into()));
+        let mut dialed = |example: &Example, moved_member: Option<RaftId>| {
+            moved_member
+                .into_iter()
+                .for_each(|id| targets.record_move(&example.cluster, id, "c:1".into()));
             targets.update(&example.at(1), &gossip, &mut Outbox::default());
             targets.addrs().join(" ")
         };
-        assert_eq!(dials(&example, None), "b:1");
-        assert_eq!(dials(&example, Some(9)), "b:1", "node 9 is not a member");
-        assert_eq!(dials(&example, Some(2)), "b:1 c:1");
+        assert_eq!(dialed(&example, None), "b:1");
+        assert_eq!(dialed(&example, Some(9)), "b:1", "node 9 is not a member");
+        assert_eq!(dialed(&example, Some(2)), "b:1 c:1");
         example.cluster.applied = 7;
-        assert_eq!(dials(&example, None), "b:1 c:1");
+        assert_eq!(dialed(&example, None), "b:1 c:1");
         example.cluster.applied = 8;
         example.cluster.members.insert(2, member("d:1"));
-        assert_eq!(dials(&example, None), "d:1", "the member has moved again");
+        assert_eq!(dialed(&example, None), "d:1", "the member has moved again");
     }
 }

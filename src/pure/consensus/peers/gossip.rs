@@ -15,7 +15,7 @@ use crate::consensus::message::{Book, Greeting, PeerMessage};
 use crate::postgres::guc::sync_standby_names;
 use crate::postgres::wal::lsn::Lsn;
 use crate::shared::Shared;
-use crate::view::Heard;
+use crate::view::ReceivedFacts;
 
 /// Time after which facts of this node with a lower serial number are accepted, on the assumption
 /// that the serial numbers have restarted.
@@ -31,9 +31,9 @@ pub struct Gossip {
     answered: BTreeMap<RaftId, Millis>,
     /// For each disconnected peer, the time of its last Raft message, if any, and the time of the
     /// disconnection.
-    parted: BTreeMap<RaftId, (Option<Millis>, Millis)>,
+    disconnected: BTreeMap<RaftId, (Option<Millis>, Millis)>,
     /// The latest facts of every member that has sent any, including this node.
-    received: BTreeMap<RaftId, Heard>,
+    received: BTreeMap<RaftId, ReceivedFacts>,
     /// The time since which this daemon has been able to receive facts.
     pub(crate) started_at: Millis,
     /// The latest facts of this node, as sent to its peers.
@@ -47,7 +47,7 @@ pub struct Gossip {
     pub(crate) books: BTreeMap<RaftId, Book>,
     /// Raft address of the last node whose join request was rejected, which must be sent the
     /// reason.
-    pub(crate) turned_away: Option<String>,
+    pub(crate) last_rejected_addr: Option<String>,
 }
 
 impl Gossip {
@@ -55,19 +55,19 @@ impl Gossip {
         Gossip {
             greetings: BTreeMap::new(),
             answered: BTreeMap::new(),
-            parted: BTreeMap::new(),
+            disconnected: BTreeMap::new(),
             received: BTreeMap::new(),
             started_at: 0,
             own: Facts { raft_id: id, ..Facts::default() }.into(),
             down_since: None,
             asked_by: None,
             books: BTreeMap::new(),
-            turned_away: None,
+            last_rejected_addr: None,
         }
     }
 
     /// Returns the latest facts of every member that has sent any, including this node.
-    pub fn received(&self) -> &BTreeMap<RaftId, Heard> {
+    pub fn received(&self) -> &BTreeMap<RaftId, ReceivedFacts> {
         &self.received
     }
 
@@ -89,9 +89,10 @@ impl Gossip {
 
     /// Returns true if the node is connected and has recently sent a Raft message. A connection can
     /// stay open long after the remote host has failed.
-    pub fn answers(&self, ctx: &Context, id: RaftId) -> bool {
-        let lately = |at: &Millis| ctx.now <= at + ctx.answer_ms_max();
-        id == ctx.own.id || self.is_reachable(ctx, id) && self.answered.get(&id).is_some_and(lately)
+    pub fn is_responsive(&self, ctx: &Context, id: RaftId) -> bool {
+        let is_recent_response = |at: &Millis| ctx.now <= at + ctx.response_timeout_ms();
+        id == ctx.own.id
+            || self.is_reachable(ctx, id) && self.answered.get(&id).is_some_and(is_recent_response)
     }
 
     /// Returns true if the node's last Raft message arrived after `since`.
@@ -121,14 +122,14 @@ impl Gossip {
             }
             _ => 0,
         };
-        let answered = |h: &Heard| h.facts.sql.as_ref().map_or(0, |sql| sql.timeline);
-        let on = |h: &Heard| answered(h).max(of_files(&h.facts.data));
+        let answered = |h: &ReceivedFacts| h.facts.sql.as_ref().map_or(0, |sql| sql.timeline);
+        let on = |h: &ReceivedFacts| answered(h).max(of_files(&h.facts.data));
         self.received.values().map(on).max().unwrap_or(0)
     }
 
     pub fn addr_of(&self, ctx: &Context, id: RaftId) -> Option<String> {
-        let greeted = self.greetings.get(&id).map(|g| g.addr.clone());
-        greeted.or_else(|| ctx.cluster.members.get(&id).map(|m| m.raft_addr.clone()))
+        let on_handshake = self.greetings.get(&id).map(|g| g.addr.clone());
+        on_handshake.or_else(|| ctx.cluster.members.get(&id).map(|m| m.raft_addr.clone()))
     }
 
     /// Returns the evidence of an earlier cluster in the data of this node and its connected peers.
@@ -164,49 +165,49 @@ impl Gossip {
 
     /// Handles a peer that connected or changed its handshake, and therefore needs this node's
     /// facts and address book.
-    pub fn greeted(&mut self, ctx: &Context, out: &mut Outbox, greeting: Greeting) {
+    pub fn on_handshake(&mut self, ctx: &Context, out: &mut Outbox, greeting: Greeting) {
         if self.own.serial > 0 {
             out.send(&greeting.addr, PeerMessage::Facts(self.own.clone()));
         }
         if ctx.role.is_inside {
             out.send(&greeting.addr, PeerMessage::Book(Gossip::book(ctx)));
         }
-        self.parted.remove(&greeting.id);
+        self.disconnected.remove(&greeting.id);
         self.greetings.retain(|id, old| old.addr != greeting.addr || *id == greeting.id);
         self.greetings.insert(greeting.id, greeting);
         out.push(Output::Changed);
     }
 
-    pub fn gone(&mut self, now: Millis, id: RaftId) {
+    pub fn on_disconnect(&mut self, now: Millis, id: RaftId) {
         self.greetings.remove(&id);
         let answered = self.answered.remove(&id);
-        self.parted.entry(id).or_insert((answered, now));
+        self.disconnected.entry(id).or_insert((answered, now));
     }
 
     /// Returns the time of the node's last Raft message or facts.
-    pub fn last_sign(&self, id: RaftId) -> Option<Millis> {
-        let parted = self.parted.get(&id).and_then(|(answered, _)| *answered);
-        let facts = self.received.get(&id).map(|heard| heard.heard_at);
-        self.answered.get(&id).copied().max(parted).max(facts)
+    pub fn last_message_at(&self, id: RaftId) -> Option<Millis> {
+        let disconnected = self.disconnected.get(&id).and_then(|(answered, _)| *answered);
+        let facts = self.received.get(&id).map(|report| report.heard_at);
+        self.answered.get(&id).copied().max(disconnected).max(facts)
     }
 
     /// Returns the time at which a disconnected node's last connection closed.
-    pub fn parted_at(&self, id: RaftId) -> Option<Millis> {
-        self.parted.get(&id).map(|(_, at)| *at)
+    pub fn disconnected_at(&self, id: RaftId) -> Option<Millis> {
+        self.disconnected.get(&id).map(|(_, at)| *at)
     }
 
     /// Records that a Raft message from `from` has arrived.
-    pub fn note_answer(&mut self, now: Millis, from: RaftId) {
+    pub fn record_response(&mut self, now: Millis, from: RaftId) {
         self.answered.insert(from, now);
     }
 
     /// Returns true if the facts are not older than the known facts, or come from another node,
     /// which orders its facts itself.
-    pub fn is_news(&self, ctx: &Context, facts: &Facts) -> bool {
+    pub fn is_newer(&self, ctx: &Context, facts: &Facts) -> bool {
         let known = self.received.get(&facts.raft_id);
         let older = known.is_some_and(|k| k.facts.serial > facts.serial && facts.serial != 0);
-        let lived = known.is_some_and(|k| ctx.now < k.heard_at + OUTDATED_MS);
-        !(older && lived && facts.raft_id == ctx.own.id)
+        let is_recent = known.is_some_and(|k| ctx.now < k.heard_at + OUTDATED_MS);
+        !(older && is_recent && facts.raft_id == ctx.own.id)
     }
 
     pub fn receive(&mut self, ctx: &Context, out: &mut Outbox, facts: Shared<Facts>) {
@@ -215,14 +216,14 @@ impl Gossip {
         let (id, greetings) = (facts.raft_id, &self.greetings);
         let is_over = |other: &RaftId| *other != id && !greetings.contains_key(other);
         self.received.retain(|other, old| old.facts.name != facts.name || !is_over(other));
-        self.received.insert(facts.raft_id, Heard { facts, heard_at: ctx.now });
+        self.received.insert(facts.raft_id, ReceivedFacts { facts, heard_at: ctx.now });
         out.push(Output::Changed);
     }
 
     /// Stores the latest facts about this node, and returns them completed as they will be sent.
     pub fn describe(&mut self, ctx: &Context, mut own: Facts, leaving: bool) -> Shared<Facts> {
         let waits = self.waits(&own);
-        self.note_service(ctx.now, &own);
+        self.update_down_since(ctx.now, &own);
         (own.raft_id, own.leaving) = (ctx.own.id, leaving);
         if let (Some(sql), Some(waits)) = (&mut own.sql, waits) {
             (sql.waits_since, sql.waits_for) = waits;
@@ -233,10 +234,10 @@ impl Gossip {
 
     /// Tracks how long PostgreSQL has been down. A rewind or a requested restart does not count as
     /// downtime, however long it takes.
-    fn note_service(&mut self, now: Millis, own: &Facts) {
-        let rests = matches!(own.phase, Phase::Idle | Phase::LeadingStandby);
+    fn update_down_since(&mut self, now: Millis, own: &Facts) {
+        let is_idle = matches!(own.phase, Phase::Idle | Phase::LeadingStandby);
         let serves = own.sql.is_some() || own.sql_failure.is_some();
-        self.down_since = (rests && !serves).then(|| self.down_since.unwrap_or(now));
+        self.down_since = (is_idle && !serves).then(|| self.down_since.unwrap_or(now));
     }
 
     /// Returns true if the local PostgreSQL has been down for longer than `at_most` ms.
@@ -285,20 +286,20 @@ impl Gossip {
 
     /// Records that a member has asked to leave. It does not regain its vote until its next daemon
     /// run sends facts.
-    pub fn note_leaving(&mut self, id: RaftId) {
+    pub fn mark_leaving(&mut self, id: RaftId) {
         if let Some(received) = self.received.get_mut(&id) {
             received.facts.leaving = true;
         }
     }
 
     /// Handles the arbiter's request for current facts, which are then sent only to the arbiter.
-    pub fn asked(&mut self, out: &mut Outbox, from: Option<RaftId>, round: u64) {
+    pub fn on_facts_request(&mut self, out: &mut Outbox, from: Option<RaftId>, round: u64) {
         self.asked_by = from.map(|from| (from, round));
         out.push(Output::AskFresh { round });
     }
 
     pub fn forget(&mut self, id: RaftId) {
-        self.parted.remove(&id);
+        self.disconnected.remove(&id);
         self.received.remove(&id);
     }
 }

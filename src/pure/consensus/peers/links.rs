@@ -38,7 +38,7 @@ impl Consensus {
                 self.send(from, PeerMessage::Link(LinkMessage::Pong(probe)));
             }
             (LinkMessage::Pong(_), Some(arbiter)) => {
-                arbiter.membership.reach.note_response(ctx.now, from);
+                arbiter.membership.reach.record_response(ctx.now, from);
             }
             (LinkMessage::Pong(probe), None) if ctx.cluster.answers_probes(arbiter_id) => {
                 self.send(arbiter_id, PeerMessage::Link(LinkMessage::Reached(probe, from)));
@@ -46,7 +46,7 @@ impl Consensus {
             (LinkMessage::Reached(probe, member), Some(arbiter))
                 if probe.0 == arbiter.lease.term() =>
             {
-                arbiter.membership.reach.note_reached(&ctx, probe, from, member);
+                arbiter.membership.reach.record_reached(&ctx, probe, from, member);
             }
             (LinkMessage::ReportRequest(member), Some(_)) => self.relay_report(from, member),
             (LinkMessage::Report(facts), None) if from == arbiter_id => {
@@ -62,7 +62,7 @@ impl Consensus {
     fn relay_report(&mut self, to: RaftId, member: RaftId) {
         let ctx = context_of!(self);
         let is_alive =
-            self.gossip.answers(&ctx, member) && self.gossip.recent(&ctx, member).is_some();
+            self.gossip.is_responsive(&ctx, member) && self.gossip.recent(&ctx, member).is_some();
         if let Some(report) = self.gossip.received().get(&member).filter(|_| is_alive) {
             let message = LinkMessage::Report(report.facts.clone());
             self.send(to, PeerMessage::Link(message));

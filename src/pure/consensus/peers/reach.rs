@@ -53,13 +53,13 @@ impl Reach {
     }
 
     /// Records that a member responded to a message from the arbiter.
-    pub fn note_response(&mut self, now: Millis, member: RaftId) {
+    pub fn record_response(&mut self, now: Millis, member: RaftId) {
         self.responded.insert(member, now);
         self.suspected.remove(&member);
     }
 
     /// Records that `voter` reached `member` after the given probe of the current term.
-    pub fn note_reached(&mut self, ctx: &Context, probe: ProbeId, voter: RaftId, member: RaftId) {
+    pub fn record_reached(&mut self, ctx: &Context, probe: ProbeId, voter: RaftId, member: RaftId) {
         let (_, sent_at) = probe;
         if sent_at > ctx.now || !ctx.cluster.members.contains_key(&member) {
             return;
@@ -107,9 +107,9 @@ impl Reach {
             let count = ctx.cluster.members.keys().filter(|id| reaches(**id)).count();
             (holder(ctx).is_some_and(reaches), count)
         };
-        let theirs = |id: RaftId| self.voter_reaches(ctx, voter, id);
-        let has_majority = voters.iter().filter(|id| theirs(**id)).count() * 2 > voters.len();
-        has_majority && rank(&theirs) > rank(&|id| !self.is_silent(ctx, id))
+        let voter_reach = |id: RaftId| self.voter_reaches(ctx, voter, id);
+        let has_majority = voters.iter().filter(|id| voter_reach(**id)).count() * 2 > voters.len();
+        has_majority && rank(&voter_reach) > rank(&|id| !self.is_silent(ctx, id))
     }
 
     /// Returns true if `voter` reaches every member that the arbiter reaches.

@@ -9,7 +9,7 @@ use crate::cluster::facts::Facts;
 use crate::cluster::{Millis, RaftId};
 use crate::consensus::context::Context;
 use crate::shared::Shared;
-use crate::view::Heard;
+use crate::view::ReceivedFacts;
 
 /// The interval in ms between requests. It is shorter than the minimum ttl, after which a report is
 /// no longer shown.
@@ -18,7 +18,7 @@ const REQUEST_INTERVAL_MS: Millis = 1000;
 /// The reports that the arbiter has relayed to this node.
 #[derive(Default)]
 pub struct Relayed {
-    reports: BTreeMap<RaftId, Heard>,
+    reports: BTreeMap<RaftId, ReceivedFacts>,
     requested_at: Millis,
 }
 
@@ -26,8 +26,8 @@ impl Relayed {
     /// Returns the members whose reports should be requested from the arbiter now.
     pub fn due_requests(&mut self, ctx: &Context, gossip: &Gossip) -> Vec<RaftId> {
         let arbiter = ctx.role.arbiter;
-        let can_ask = !ctx.role.is_arbiter && ctx.cluster.answers_probes(arbiter);
-        if !can_ask || ctx.now < self.requested_at + REQUEST_INTERVAL_MS {
+        let can_request = !ctx.role.is_arbiter && ctx.cluster.answers_probes(arbiter);
+        if !can_request || ctx.now < self.requested_at + REQUEST_INTERVAL_MS {
             return Vec::new();
         }
         let others = ctx.cluster.members.keys().filter(|id| ![ctx.own.id, arbiter].contains(id));
@@ -48,19 +48,22 @@ impl Relayed {
             && is_overdue(ctx, gossip, id)
             && gossip.facts_of(id).is_none_or(|direct| direct.serial != facts.serial);
         if is_needed {
-            self.reports.insert(id, Heard { facts, heard_at: ctx.now });
+            self.reports.insert(id, ReceivedFacts { facts, heard_at: ctx.now });
         }
         is_needed
     }
 
     /// Returns the arrival time of a member's last relayed report.
-    pub fn heard_at(&self, id: RaftId) -> Option<Millis> {
+    pub fn received_at(&self, id: RaftId) -> Option<Millis> {
         self.reports.get(&id).map(|report| report.heard_at)
     }
 
     /// Returns the direct reports, with the contents of newer relayed ones. Each keeps the arrival
     /// time of the direct report, so it expires for all decisions as if nothing had been relayed.
-    pub fn merged_with(&self, direct: &BTreeMap<RaftId, Heard>) -> BTreeMap<RaftId, Heard> {
+    pub fn merged_with(
+        &self,
+        direct: &BTreeMap<RaftId, ReceivedFacts>,
+    ) -> BTreeMap<RaftId, ReceivedFacts> {
         let mut merged = direct.clone();
         for (id, relayed) in &self.reports {
             let report = merged.entry(*id).or_default();
@@ -73,6 +76,6 @@ impl Relayed {
 }
 
 fn is_overdue(ctx: &Context, gossip: &Gossip, id: RaftId) -> bool {
-    let limit = ctx.dynamic.loop_wait_ms + ctx.answer_ms_max() / 2;
+    let limit = ctx.dynamic.loop_wait_ms + ctx.response_timeout_ms() / 2;
     gossip.received().get(&id).is_none_or(|report| ctx.now > report.heard_at + limit)
 }

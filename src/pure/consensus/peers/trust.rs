@@ -12,18 +12,18 @@ use super::gossip::Gossip;
 use crate::cluster::RaftId;
 use crate::cluster::state::MEMBERS_MAX;
 use crate::consensus::context::Context;
-use crate::consensus::message::{Book, Named, PeerMessage};
+use crate::consensus::message::{Book, BookEntry, PeerMessage};
 use crate::problem::{Problem, problem};
 
 impl Gossip {
     /// Returns true if `id` is a member, or may be a member that this node has not learned of yet.
     pub fn is_known(&self, ctx: &Context, id: RaftId) -> bool {
-        self.is_named(ctx, id) || self.vouched(ctx).any(|(other, _)| *other == id)
+        self.is_directly_known(ctx, id) || self.vouched(ctx).any(|(other, _)| *other == id)
     }
 
     /// Returns true if `id` is in this node's member list, or at a configured address while such
     /// addresses are trusted.
-    fn is_named(&self, ctx: &Context, id: RaftId) -> bool {
+    fn is_directly_known(&self, ctx: &Context, id: RaftId) -> bool {
         ctx.cluster.members.contains_key(&id)
             || !ctx.dynamic.join_requires_token && self.is_partner(ctx, id)
     }
@@ -31,7 +31,7 @@ impl Gossip {
     fn is_partner(&self, ctx: &Context, id: RaftId) -> bool {
         let mut partners = ctx.own.partners.iter();
         let greeting = self.greetings.get(&id);
-        greeting.is_some_and(|greeting| partners.any(|addr| greeting.answers_at(addr)))
+        greeting.is_some_and(|greeting| partners.any(|addr| greeting.responds_at(addr)))
     }
 
     /// Returns a warning about an untrusted node at a partner's address while no arbiter is known.
@@ -51,8 +51,8 @@ impl Gossip {
     }
 
     /// Returns the members listed in the address books of directly trusted nodes.
-    pub fn vouched(&self, ctx: &Context) -> impl Iterator<Item = (&RaftId, &Named)> {
-        let books = self.books.iter().filter(|(id, _)| self.is_named(ctx, **id));
+    pub fn vouched(&self, ctx: &Context) -> impl Iterator<Item = (&RaftId, &BookEntry)> {
+        let books = self.books.iter().filter(|(id, _)| self.is_directly_known(ctx, **id));
         books.flat_map(|(_, book)| book)
     }
 
@@ -61,18 +61,18 @@ impl Gossip {
     /// may still be in flight and older address books still list it.
     pub fn may_send(&self, ctx: &Context, from: RaftId, message: &PeerMessage) -> bool {
         let is_member = || !ctx.cluster.removed.contains(&from) && self.is_known(ctx, from);
-        !ctx.role.is_inside || is_member() || message.is_of_strangers(from)
+        !ctx.role.is_inside || is_member() || message.is_allowed_from_non_member(from)
     }
 
     /// Returns this node's address book, which is sent to each peer that connects.
     pub fn book(ctx: &Context) -> Book {
         let members = ctx.cluster.members.iter();
-        members.map(|(id, member)| (*id, Named::from(member))).collect()
+        members.map(|(id, member)| (*id, BookEntry::from(member))).collect()
     }
 
     /// Stores a member's address book and returns true if it changed. A book with too many entries
     /// is ignored.
-    pub fn note_book(&mut self, from: RaftId, book: Book) -> bool {
+    pub fn store_book(&mut self, from: RaftId, book: Book) -> bool {
         let is_new = book.len() <= MEMBERS_MAX && self.books.get(&from) != Some(&book);
         if is_new {
             self.books.insert(from, book);

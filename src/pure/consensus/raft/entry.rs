@@ -34,8 +34,8 @@ pub struct LogWrite {
 /// must also be known, because a restarted daemon would otherwise stop a server that was promoted
 /// manually in the meantime.
 pub fn write_of(ready: &raft::Ready, known: &HardState) -> Option<LogWrite> {
-    let moves_votes = |entry: &Entry| entry.get_entry_type() != EntryType::EntryNormal;
-    let must_be_known = |entry: &Entry| moves_votes(entry) || may_pause(entry);
+    let changes_membership = |entry: &Entry| entry.get_entry_type() != EntryType::EntryNormal;
+    let must_be_known = |entry: &Entry| changes_membership(entry) || may_pause(entry);
     if !ready.must_sync() && !ready.committed_entries().iter().any(must_be_known) {
         return None;
     }
@@ -101,9 +101,9 @@ impl Admission {
     /// Returns an error if it has fields that this version does not know.
     pub fn read(bytes: &[u8]) -> Result<Admission, Problem> {
         let by_token = serde_json::from_slice(bytes);
-        let alone =
+        let without_token =
             |_| serde_json::from_slice(bytes).map(|member| Admission { member, token: None });
-        by_token.or_else(alone).map_err(|error: serde_json::Error| error.to_string().into())
+        by_token.or_else(without_token).map_err(|error: serde_json::Error| error.to_string().into())
     }
 }
 

@@ -80,8 +80,8 @@ impl Group {
             voters: Vec::new(),
             applied_term: 0,
         };
-        group.note_voters();
-        group.draw_election_timeout();
+        group.refresh_voters();
+        group.reset_election_timeout();
         group
     }
 
@@ -142,7 +142,7 @@ impl Group {
 
     /// Refreshes the cached voters. Called whenever an entry or a snapshot changes the raft-rs
     /// configuration.
-    fn note_voters(&mut self) {
+    fn refresh_voters(&mut self) {
         self.voters = self.conf_state().voters;
         self.voters.sort_unstable();
     }
@@ -172,12 +172,12 @@ impl Group {
 
     /// Returns true if this node is the leader and a majority of voters responded in the current
     /// check-quorum window.
-    pub fn hears_majority(&self) -> bool {
+    pub fn has_active_majority(&self) -> bool {
         let voters = &self.voters;
-        let heard = voters
+        let active = voters
             .iter()
             .filter(|v| **v == self.id() || self.progress(**v).is_some_and(|(_, recent)| recent));
-        self.is_leader() && heard.count() * 2 > voters.len()
+        self.is_leader() && active.count() * 2 > voters.len()
     }
 
     pub fn tick(&mut self, disk_is_stuck: bool) {
@@ -185,20 +185,21 @@ impl Group {
         // Between the arrival of a snapshot and its write, there is no log to campaign with, and a
         // sole voter would become the leader immediately.
         let installs = self.held.installs_snapshot();
-        let too_early = self.voters().len() == 1 && message_filter::is_unwritten(&self.raw.raft);
-        let may_stand = !(disk_is_stuck || installs || too_early);
-        if !self.is_leader() && may_stand && self.is_alone() {
+        let too_early =
+            self.voters().len() == 1 && message_filter::has_unpersisted_entries(&self.raw.raft);
+        let may_campaign = !(disk_is_stuck || installs || too_early);
+        if !self.is_leader() && may_campaign && self.is_sole_voter() {
             self.campaign();
-        } else if self.is_leader() || may_stand {
+        } else if self.is_leader() || may_campaign {
             self.raw.tick();
         }
         self.repeat_snapshots();
-        self.draw_election_timeout();
+        self.reset_election_timeout();
     }
 
     /// Returns true if this node is the only voter. It then need not wait for an election timeout,
     /// during which its lease would continue to run down.
-    fn is_alone(&self) -> bool {
+    fn is_sole_voter(&self) -> bool {
         self.voters() == [self.id()] && self.conf_state().voters_outgoing.is_empty()
     }
 
@@ -237,9 +238,9 @@ impl Group {
         // Errors here concern messages that are irrelevant to this node (unknown peer, no leader).
         let _ = self.raw.step(message);
         if is_snapshot {
-            self.note_voters();
+            self.refresh_voters();
         }
-        self.draw_election_timeout();
+        self.reset_election_timeout();
         Ok(())
     }
 
@@ -258,8 +259,10 @@ impl Group {
     /// it lost once an entry of a later term is committed, and proposes it again. A proposal from
     /// an older version carries no term.
     fn is_stale(&self, message: &Message) -> bool {
-        let is_meant = self.is_leader() && message.log_term == self.term();
-        message.get_msg_type() == MessageType::MsgPropose && message.log_term != 0 && !is_meant
+        let is_for_this_term = self.is_leader() && message.log_term == self.term();
+        message.get_msg_type() == MessageType::MsgPropose
+            && message.log_term != 0
+            && !is_for_this_term
     }
 
     pub fn propose_membership(
@@ -286,8 +289,8 @@ impl Group {
         let change = change_of(entry).ok()?;
         let conf = self.raw.apply_conf_change(&change).ok()?;
         self.raw.mut_store().conf_state = conf;
-        self.note_voters();
-        self.draw_election_timeout();
+        self.refresh_voters();
+        self.reset_election_timeout();
         let context = change.get_context().to_vec();
         Some((change, context))
     }
@@ -303,13 +306,13 @@ impl Group {
     /// Starts an election immediately instead of after a timeout.
     pub fn campaign(&mut self) {
         let _ = self.raw.campaign();
-        self.draw_election_timeout();
+        self.reset_election_timeout();
     }
 
     pub fn step_down(&mut self) {
         let term = self.term();
         self.raw.raft.become_follower(term, raft::INVALID_ID);
-        self.draw_election_timeout();
+        self.reset_election_timeout();
     }
 
     pub fn unreachable(&mut self, id: RaftId) {
@@ -319,7 +322,7 @@ impl Group {
 
     /// Sets a deterministic election timeout. raft-rs draws one from the thread's random number
     /// generator on every reset, so this must override it each time.
-    fn draw_election_timeout(&mut self) {
+    fn reset_election_timeout(&mut self) {
         let role = self.raw.raft.state as u64;
         let ticks = election_ticks(self.seed, self.term(), role, self.ticks);
         self.raw.raft.set_randomized_election_timeout(ticks);

@@ -97,7 +97,7 @@ impl MemoryLog {
         let index = snapshot.get_metadata().index;
         self.wanted.set(false);
         self.snapshot = snapshot;
-        let until = index.saturating_sub(self.kept_behind(index));
+        let until = index.saturating_sub(self.retained_count(index));
         if until > self.offset.0 {
             let count = (until - self.offset.0) as usize;
             self.offset = (until, self.entries[count - 1].term);
@@ -108,7 +108,7 @@ impl MemoryLog {
 
     /// Returns the number of entries up to `index` to retain for slow followers: the most recent
     /// ones, within the count and size limits.
-    fn kept_behind(&self, index: u64) -> u64 {
+    fn retained_count(&self, index: u64) -> u64 {
         let mut bytes = 0;
         let last = self.entries.iter().rev().skip_while(|entry| entry.index > index);
         let kept = last.take(KEEP_ENTRIES).take_while(|entry| {
@@ -173,9 +173,11 @@ impl Storage for MemoryLog {
     /// reject it, so a new one is requested in that case.
     fn snapshot(&self, request_index: u64, to: u64) -> Result<Snapshot> {
         let meta = self.snapshot.get_metadata();
-        let names = |conf: &ConfState| conf.voters.contains(&to) || conf.learners.contains(&to);
-        let strange = !names(meta.get_conf_state()) && names(&self.conf_state);
-        if meta.index < request_index || strange {
+        let contains_recipient =
+            |conf: &ConfState| conf.voters.contains(&to) || conf.learners.contains(&to);
+        let is_missing_member =
+            !contains_recipient(meta.get_conf_state()) && contains_recipient(&self.conf_state);
+        if meta.index < request_index || is_missing_member {
             self.wanted.set(true);
             return Err(Error::Store(StorageError::SnapshotTemporarilyUnavailable));
         }

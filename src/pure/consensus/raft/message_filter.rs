@@ -16,9 +16,9 @@ use crate::cluster::state::command::Command;
 
 /// An upper bound for indexes and terms, which raft-rs increments. Reaching it would take eight
 /// years at one million increments per second.
-pub const PLACE_MAX: u64 = 1 << 48;
+pub const INDEX_OR_TERM_MAX: u64 = 1 << 48;
 /// The maximum number of elections that a node may have missed: about two weeks at one per second.
-/// Terms never decrease, so a member that sent a term close to [`PLACE_MAX`] would disable the
+/// Terms never decrease, so a member that sent a term close to [`INDEX_OR_TERM_MAX`] would disable the
 /// group permanently.
 const TERMS_MISSED_MAX: u64 = 1 << 20;
 
@@ -26,8 +26,8 @@ const TERMS_MISSED_MAX: u64 = 1 << 20;
 pub fn rejection(raft: &Raft<MemoryLog>, message: &Message) -> Option<String> {
     let from = message.from;
     let what = implausible(message)
-        .or_else(|| leaves_terms_out(raft, message))
-        .or_else(|| misfit(raft, message));
+        .or_else(|| term_too_far_ahead(raft, message))
+        .or_else(|| invalid_for_type(raft, message));
     what.map(|what| format!("rejected a Raft message from {from:016x}: it {what}"))
 }
 
@@ -43,35 +43,35 @@ fn implausible(message: &Message) -> Option<String> {
     head.into_iter()
         .chain(entries)
         .map(|(index, term)| index.max(term).max(message.request_snapshot))
-        .filter(|place| *place >= PLACE_MAX)
-        .map(|place| format!("refers to index or term {place}, which is implausible"))
+        .filter(|value| *value >= INDEX_OR_TERM_MAX)
+        .map(|value| format!("refers to index or term {value}, which is implausible"))
         .next()
 }
 
 /// Rejects a term that is too far ahead. A node that has just joined has no term yet and is exempt.
-fn leaves_terms_out(raft: &Raft<MemoryLog>, message: &Message) -> Option<String> {
+fn term_too_far_ahead(raft: &Raft<MemoryLog>, message: &Message) -> Option<String> {
     let (known, term) = (raft.term, message.term);
     let is_far = known > 0 && term > known.saturating_add(TERMS_MISSED_MAX);
     is_far.then(|| format!("has term {term}, but the last term known to this node is {known}"))
 }
 
-fn misfit(raft: &Raft<MemoryLog>, message: &Message) -> Option<String> {
+fn invalid_for_type(raft: &Raft<MemoryLog>, message: &Message) -> Option<String> {
     match message.get_msg_type() {
-        MessageType::MsgHeartbeat => beyond(raft, message.commit),
+        MessageType::MsgHeartbeat => beyond_last_index(raft, message.commit),
         MessageType::MsgAppend => rewrites_history(raft, message),
-        MessageType::MsgSnapshot => unfit_snapshot(message),
+        MessageType::MsgSnapshot => invalid_snapshot(message),
         MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse => {
             let leads = raft.state == StateRole::Leader && message.term == raft.term;
-            leads.then(|| beyond(raft, message.index.max(message.commit))).flatten()
+            leads.then(|| beyond_last_index(raft, message.index.max(message.commit))).flatten()
         }
         MessageType::MsgReadIndexResp => is_empty(message),
         MessageType::MsgPropose => is_empty(message)
             .or_else(|| has_a_term(message))
             .or_else(|| is_too_large(message))
             .or_else(|| is_too_deep(message))
-            .or_else(|| not_its_own(message)),
+            .or_else(|| unauthorized_proposal(message)),
         MessageType::MsgReadIndex => is_empty(message).or_else(|| has_a_term(message)),
-        MessageType::MsgTransferLeader => asks_who_cannot(raft, message),
+        MessageType::MsgTransferLeader => transfer_to_non_leader(raft, message),
         MessageType::MsgTimeoutNow
         | MessageType::MsgRequestVoteResponse
         | MessageType::MsgRequestPreVoteResponse => makes_leader_too_early(raft),
@@ -103,22 +103,22 @@ fn is_too_deep(message: &Message) -> Option<String> {
 
 /// Rejects a proposal that is made in another member's name, changes the membership, or is reserved
 /// for the arbiter.
-fn not_its_own(message: &Message) -> Option<String> {
+fn unauthorized_proposal(message: &Message) -> Option<String> {
     let from = message.from;
     let wrong = |entry: &Entry| {
         let plain = entry.get_entry_type() == EntryType::EntryNormal;
         let proposal = payload(entry).and_then(|data| encoding::check(data).ok());
-        let decides = |command: &Command| {
+        let is_arbiter_only = |command: &Command| {
             use Command::{
                 DateEvents, Grant, KeepMember, LeaseOver, NobodyEligible, NoteDeadVoter,
             };
             // Otherwise a member that is being removed could cancel its removal.
-            let is_of_members =
+            let is_membership_command =
                 matches!(command, KeepMember { .. } | NoteDeadVoter { .. } | DateEvents { .. });
-            is_of_members
+            is_membership_command
                 || matches!(command, Grant { .. } | LeaseOver { .. } | NobodyEligible { .. })
         };
-        !plain || proposal.is_none_or(|p| p.origin != from || decides(&p.command))
+        !plain || proposal.is_none_or(|p| p.origin != from || is_arbiter_only(&p.command))
     };
     message
         .entries
@@ -129,7 +129,7 @@ fn not_its_own(message: &Message) -> Option<String> {
 
 /// Rejects a transfer request unless this node is the leader in the message's term. Any other node
 /// would forward the request.
-fn asks_who_cannot(raft: &Raft<MemoryLog>, message: &Message) -> Option<String> {
+fn transfer_to_non_leader(raft: &Raft<MemoryLog>, message: &Message) -> Option<String> {
     let leads = raft.state == StateRole::Leader && message.term <= raft.term;
     (!leads)
         .then(|| String::from("requests a leadership transfer from a node that is not the leader"))
@@ -139,17 +139,17 @@ fn asks_who_cannot(raft: &Raft<MemoryLog>, message: &Message) -> Option<String> 
 /// votes only when its log is on disk, so a correct response arrives after the write. A leader is
 /// exempt, because it receives the remaining responses while it writes its first entry.
 fn makes_leader_too_early(raft: &Raft<MemoryLog>) -> Option<String> {
-    let too_early = raft.state != StateRole::Leader && is_unwritten(raft);
+    let too_early = raft.state != StateRole::Leader && has_unpersisted_entries(raft);
     too_early.then(|| String::from("would make this node the leader before its log is persisted"))
 }
 
 /// Returns true if the log has entries that are not persisted. raft-rs panics if such a node
 /// becomes leader.
-pub fn is_unwritten(raft: &Raft<MemoryLog>) -> bool {
+pub fn has_unpersisted_entries(raft: &Raft<MemoryLog>) -> bool {
     raft.raft_log.last_index() != raft.raft_log.persisted
 }
 
-fn beyond(raft: &Raft<MemoryLog>, index: u64) -> Option<String> {
+fn beyond_last_index(raft: &Raft<MemoryLog>, index: u64) -> Option<String> {
     let last = raft.raft_log.last_index();
     (index > last).then(|| format!("refers to entry {index}, but the local log ends at {last}"))
 }
@@ -161,8 +161,8 @@ fn rewrites_history(raft: &Raft<MemoryLog>, message: &Message) -> Option<String>
     if message.index > 0 && message.log_term == 0 {
         return Some(format!("appends after entry {}, which has no term", message.index));
     }
-    let settled = message.entries.iter().filter(|entry| entry.index <= log.committed);
-    let other = settled
+    let committed = message.entries.iter().filter(|entry| entry.index <= log.committed);
+    let other = committed
         .filter(|entry| log.term(entry.index).is_ok_and(|term| term != 0 && term != entry.term))
         .map(|entry| entry.index)
         .next()?;
@@ -171,21 +171,21 @@ fn rewrites_history(raft: &Raft<MemoryLog>, message: &Message) -> Option<String>
 
 /// Returns true if the configuration has a voter, has no duplicate or zero ID, and is not a joint
 /// configuration.
-pub fn can_be(membership: &ConfState) -> bool {
+pub fn is_valid_conf_state(membership: &ConfState) -> bool {
     let all: Vec<u64> = membership.voters.iter().chain(&membership.learners).copied().collect();
-    let different: BTreeSet<u64> = all.iter().copied().collect();
+    let distinct: BTreeSet<u64> = all.iter().copied().collect();
     let joint = !membership.voters_outgoing.is_empty()
         || !membership.learners_next.is_empty()
         || membership.auto_leave;
-    let twice = different.len() < all.len();
-    !(membership.voters.is_empty() || twice || joint || different.contains(&0))
+    let has_duplicates = distinct.len() < all.len();
+    !(membership.voters.is_empty() || has_duplicates || joint || distinct.contains(&0))
 }
 
 /// Rejects a snapshot that is not a cluster state with a valid membership.
-fn unfit_snapshot(message: &Message) -> Option<String> {
+fn invalid_snapshot(message: &Message) -> Option<String> {
     let snapshot = message.get_snapshot();
     let meta = snapshot.get_metadata();
-    if !can_be(meta.get_conf_state()) || meta.index == 0 || meta.term == 0 {
+    if !is_valid_conf_state(meta.get_conf_state()) || meta.index == 0 || meta.term == 0 {
         return Some(format!(
             "has an invalid snapshot for voters {:?}",
             meta.get_conf_state().voters

@@ -3,7 +3,7 @@
 use raft::eraftpb::{Message, MessageType};
 use serde_json::Value;
 
-use super::message_filter::can_be;
+use super::message_filter::is_valid_conf_state;
 use crate::cluster::state::ClusterState;
 
 /// A committed entry or snapshot that this version cannot interpret.
@@ -21,7 +21,7 @@ impl Unknown {
     }
 
     /// Returns the error message with which the process exits.
-    pub fn sentence(&self) -> String {
+    pub fn message(&self) -> String {
         let version = env!("CARGO_PKG_VERSION");
         let Unknown { what, why } = self;
         format!(
@@ -40,13 +40,16 @@ impl Unknown {
             return None;
         }
         let snapshot = message.get_snapshot();
-        let fits = can_be(snapshot.get_metadata().get_conf_state());
+        let has_valid_membership = is_valid_conf_state(snapshot.get_metadata().get_conf_state());
         let value = || serde_json::from_slice::<Value>(&snapshot.data).ok();
-        let looks = || value().is_some_and(|v| v["applied"].is_u64() && v["members"].is_object());
+        let looks_like_state =
+            || value().is_some_and(|v| v["applied"].is_u64() && v["members"].is_object());
         let error = serde_json::from_slice::<ClusterState>(&snapshot.data).err();
         let index = snapshot.get_metadata().index;
         let what = format!("the cluster state snapshot at entry {index}");
-        error.filter(|_| fits && looks()).map(|error| Unknown::new(what, error))
+        error
+            .filter(|_| has_valid_membership && looks_like_state())
+            .map(|error| Unknown::new(what, error))
     }
 }
 
@@ -73,8 +76,8 @@ mod tests {
         later["quorum_rule"] = json!(3);
         assert!(is_later(&[1, 2], &later) && !is_later(&[1, 2], &known));
         assert!(!is_later(&[], &later), "the snapshot has no voters");
-        for odd in [json!({"applied": 9}), json!({"members": {}})] {
-            assert!(!is_later(&[1], &odd), "{odd}");
+        for malformed in [json!({"applied": 9}), json!({"members": {}})] {
+            assert!(!is_later(&[1], &malformed), "{malformed}");
         }
     }
 }

@@ -25,7 +25,7 @@ struct Pending {
 }
 
 /// The properties of a raft-rs `Ready` that determine when its messages may be sent.
-pub struct Made {
+pub struct ReadyBatch {
     /// The sequence number of the `Ready`.
     pub number: u64,
     /// Whether the `Ready` requires a disk write.
@@ -63,33 +63,37 @@ impl HeldBack {
     }
 
     /// Returns the messages that may be sent immediately, and true if no write is pending.
-    pub fn admit(&mut self, now: Millis, made: Made) -> (Vec<Message>, bool) {
+    pub fn admit(&mut self, now: Millis, batch: ReadyBatch) -> (Vec<Message>, bool) {
         // Fast path: usually no write is pending and all messages are of one kind, so they are
         // returned unchanged.
-        let is_durable = !made.wrote && self.pending.is_empty();
-        if is_durable && made.later.is_empty() {
-            return (made.at_once, true);
+        let is_durable = !batch.wrote && self.pending.is_empty();
+        if is_durable && batch.later.is_empty() {
+            return (batch.at_once, true);
         }
-        if is_durable && made.at_once.is_empty() && made.later.len() == 1 {
-            return (made.later, true);
+        if is_durable && batch.at_once.is_empty() && batch.later.len() == 1 {
+            return (batch.later, true);
         }
-        let vote_pending = made.vote || self.pending.iter().any(|p| p.vote);
-        let (mut leave, mut held) = (Vec::new(), Vec::new());
-        for message in made.at_once {
-            if vote_pending { held.push(message) } else { leave.push(message) }
+        let vote_pending = batch.vote || self.pending.iter().any(|p| p.vote);
+        let (mut sendable, mut held) = (Vec::new(), Vec::new());
+        for message in batch.at_once {
+            if vote_pending { held.push(message) } else { sendable.push(message) }
         }
-        for message in made.later {
-            let alive = message.get_msg_type() == MessageType::MsgHeartbeatResponse;
-            if alive && !vote_pending { leave.push(message) } else { held.push(message) }
+        for message in batch.later {
+            let is_heartbeat_response = message.get_msg_type() == MessageType::MsgHeartbeatResponse;
+            if is_heartbeat_response && !vote_pending {
+                sendable.push(message)
+            } else {
+                held.push(message)
+            }
         }
-        let Made { number, wrote, vote, snapshot, .. } = made;
+        let ReadyBatch { number, wrote, vote, snapshot, .. } = batch;
         if is_durable {
-            leave.extend(held);
+            sendable.extend(held);
         } else {
             let (since, messages) = (now, held);
             self.pending.push_back(Pending { number, since, wrote, vote, snapshot, messages });
         }
-        (leave, is_durable)
+        (sendable, is_durable)
     }
 
     /// Releases the messages that were waiting for write `number` or an earlier write.
@@ -114,28 +118,35 @@ mod tests {
 
     /// Returns a batch with one independent message, one heartbeat response and one append
     /// response.
-    fn made(number: u64, wrote: bool, vote: bool) -> Made {
+    fn batch(number: u64, wrote: bool, vote: bool) -> ReadyBatch {
         let message = |kind| {
             let mut message = Message::default();
             message.set_msg_type(kind);
             message
         };
         let at_once = vec![message(MessageType::MsgAppend)];
-        let answers = [MessageType::MsgHeartbeatResponse, MessageType::MsgAppendResponse];
-        Made { number, wrote, vote, snapshot: None, at_once, later: answers.map(message).into() }
+        let responses = [MessageType::MsgHeartbeatResponse, MessageType::MsgAppendResponse];
+        ReadyBatch {
+            number,
+            wrote,
+            vote,
+            snapshot: None,
+            at_once,
+            later: responses.map(message).into(),
+        }
     }
 
     #[test]
     fn only_independent_messages_are_sent_before_write() {
-        let leaves = |wrote, vote| {
+        let sent_counts = |wrote, vote| {
             let mut held = HeldBack::default();
-            let (leave, is_durable) = held.admit(5, made(1, wrote, vote));
-            (leave.len(), is_durable, held.release(1).messages.len())
+            let (sendable, is_durable) = held.admit(5, batch(1, wrote, vote));
+            (sendable.len(), is_durable, held.release(1).messages.len())
         };
-        assert_eq!(leaves(false, false), (3, true, 0));
-        assert_eq!(leaves(true, false), (2, false, 1));
+        assert_eq!(sent_counts(false, false), (3, true, 0));
+        assert_eq!(sent_counts(true, false), (2, false, 1));
         assert_eq!(
-            leaves(true, true),
+            sent_counts(true, true),
             (0, false, 3),
             "an unpersisted vote could be cast again for another node"
         );
@@ -143,33 +154,33 @@ mod tests {
 
     #[test]
     fn single_kind_messages_wait_only_for_a_write() {
-        let leaves = |wrote, is_later| {
-            let mut made = made(1, wrote, false);
+        let sent_counts = |wrote, is_later| {
+            let mut made = batch(1, wrote, false);
             made.later.remove(0);
             if is_later {
                 made.at_once.clear()
             } else {
                 made.later.clear()
             }
-            let (leave, is_durable) = HeldBack::default().admit(5, made);
-            (leave.len(), is_durable)
+            let (sendable, is_durable) = HeldBack::default().admit(5, made);
+            (sendable.len(), is_durable)
         };
-        assert_eq!([leaves(false, false), leaves(false, true)], [(1, true); 2]);
-        assert_eq!([leaves(true, false), leaves(true, true)], [(1, false), (0, false)]);
+        assert_eq!([sent_counts(false, false), sent_counts(false, true)], [(1, true); 2]);
+        assert_eq!([sent_counts(true, false), sent_counts(true, true)], [(1, false), (0, false)]);
     }
 
     #[test]
     fn later_batch_waits_for_pending_write() {
         let mut held = HeldBack::default();
         assert!(held.pending.is_empty() && held.stuck_since().is_none());
-        held.admit(5, made(1, true, true));
-        let (leave, is_durable) = held.admit(6, made(2, false, false));
-        assert_eq!((leave.len(), is_durable, held.stuck_since()), (0, false, Some(5)));
+        held.admit(5, batch(1, true, true));
+        let (sendable, is_durable) = held.admit(6, batch(2, false, false));
+        assert_eq!((sendable.len(), is_durable, held.stuck_since()), (0, false, Some(5)));
         assert_eq!(held.release(0).last, None);
         let released = held.release(1);
         assert_eq!((released.last, released.messages.len()), (Some(2), 6));
         assert!(held.pending.is_empty() && !held.installs_snapshot());
-        held.admit(7, Made { snapshot: Some(9), ..made(3, true, false) });
+        held.admit(7, ReadyBatch { snapshot: Some(9), ..batch(3, true, false) });
         assert!(held.installs_snapshot());
         assert_eq!(held.release(3).installed, Some(9));
     }

@@ -24,7 +24,7 @@ use crate::consensus::raft::log::MemoryLog;
 use crate::problem::{Problem, ResultExt};
 
 /// The separator between a cluster's original ID and the suffix added by a recovery.
-const RECOVERED_MARK: char = '+';
+const RECOVERY_SEPARATOR: char = '+';
 
 /// A summary of the old Raft log, and the log that replaces it.
 #[derive(Clone, Debug, PartialEq)]
@@ -52,18 +52,19 @@ pub struct Recovery {
 }
 
 /// Returns the cluster ID without any recovery suffix.
-pub fn first_id(cluster_id: &str) -> &str {
-    cluster_id.split(RECOVERED_MARK).next().unwrap_or(cluster_id)
+pub fn original_id(cluster_id: &str) -> &str {
+    cluster_id.split(RECOVERY_SEPARATOR).next().unwrap_or(cluster_id)
 }
 
 /// Returns the cluster ID after the node `id` has performed recovery number `epoch`.
-pub(crate) fn later_id(cluster_id: &str, epoch: u64, id: RaftId) -> String {
-    format!("{}{RECOVERED_MARK}{epoch}.{id:x}", first_id(cluster_id))
+pub(crate) fn recovered_id(cluster_id: &str, epoch: u64, id: RaftId) -> String {
+    format!("{}{RECOVERY_SEPARATOR}{epoch}.{id:x}", original_id(cluster_id))
 }
 
 /// Returns the number of recoveries encoded in a cluster ID, or 0 if there were none.
 pub(crate) fn epoch_of(cluster_id: &str) -> u64 {
-    let added = cluster_id.split_once(RECOVERED_MARK).and_then(|(_, added)| added.split_once('.'));
+    let added =
+        cluster_id.split_once(RECOVERY_SEPARATOR).and_then(|(_, added)| added.split_once('.'));
     added.and_then(|(epoch, _)| epoch.parse().ok()).unwrap_or(0)
 }
 
@@ -81,21 +82,21 @@ pub fn recover(
         "this node has never been part of a cluster, so there is nothing to recover; start it \
          normally",
     )?;
-    let mut told = Told::of(log)?;
-    let own = told.cluster.members.get(&id).cloned().ok_or(
+    let mut replay = Replay::of(log)?;
+    let own = replay.cluster.members.get(&id).cloned().ok_or(
         "this node was removed and is no longer a member of the cluster; run the recovery on \
          another node, or move this node's raft.data_dir aside and let it join as a new member",
     )?;
-    let voters_before = told.named(&told.voters);
-    let learners_before = told.named(&told.learners);
-    let not_synchronous = not_synchronous(&told.cluster, &own);
+    let voters_before = replay.with_names(&replay.voters);
+    let learners_before = replay.with_names(&replay.learners);
+    let not_synchronous = not_synchronous(&replay.cluster, &own);
     let (last_index, last_term) = log.last();
     let term = log.hard_state.term.max(last_term);
     let reason = format!(
         "`surus recover`: {} continues as the only member after the loss of the majority",
         own.name
     );
-    alone(&mut told.cluster, (id, own), reason, wall);
+    reduce_to_single_member(&mut replay.cluster, (id, own), reason, wall);
     let epoch = founding_record.cluster_epoch + 1;
     Ok(Recovery {
         term,
@@ -104,10 +105,10 @@ pub fn recover(
         voters_before,
         learners_before,
         not_synchronous,
-        snapshot: snapshot(id, last_index, last_term, &told.cluster),
+        snapshot: snapshot(id, last_index, last_term, &replay.cluster),
         hard_state: HardState { term: term + 1, commit: last_index, ..HardState::default() },
         founding_record: FoundingRecord {
-            cluster_id: Some(later_id(cluster_id, epoch, id)),
+            cluster_id: Some(recovered_id(cluster_id, epoch, id)),
             cluster_epoch: epoch,
             voted_for: None,
             genesis: None,
@@ -122,13 +123,13 @@ fn not_synchronous(cluster: &ClusterState, own: &Member) -> Option<Vec<String>> 
     let sync = cluster.sync.as_ref().filter(|sync| !sync.sync_standby.is_empty())?;
     // With quorum commit, no single standby is known to have all commits.
     let listed = sync.quorum == 0 && sync.sync_standby.contains(&own.name);
-    let named = sync.leader == own.name || listed;
-    (!named).then(|| [std::slice::from_ref(&sync.leader), &sync.sync_standby].concat())
+    let with_names = sync.leader == own.name || listed;
+    (!with_names).then(|| [std::slice::from_ref(&sync.leader), &sync.sync_standby].concat())
 }
 
 /// Reduces the cluster state to the single member `id`. The lease is kept, so the new arbiter waits
 /// until it has expired and the holder's guard has acted.
-pub(crate) fn alone(
+pub(crate) fn reduce_to_single_member(
     cluster: &mut ClusterState,
     (id, own): (RaftId, Member),
     reason: String,
@@ -139,7 +140,7 @@ pub(crate) fn alone(
     cluster.failover = None;
     cluster.failsafe = None;
     end_pause(cluster);
-    cluster.remember(Decision {
+    cluster.record_decision(Decision {
         epoch: cluster.epoch,
         winner: None,
         reason,
@@ -176,20 +177,20 @@ pub(crate) fn snapshot(id: RaftId, index: u64, term: u64, cluster: &ClusterState
 /// # Errors
 /// Returns an error if the snapshot or the log cannot be read.
 pub fn last_state(log: &MemoryLog) -> Result<ClusterState, Problem> {
-    Told::of(log).map(|told| told.cluster)
+    Replay::of(log).map(|replay| replay.cluster)
 }
 
 /// The cluster state and membership that result from replaying the log.
 #[derive(Default)]
-struct Told {
+struct Replay {
     cluster: ClusterState,
     applier: Applier,
     voters: BTreeSet<RaftId>,
     learners: BTreeSet<RaftId>,
 }
 
-impl Told {
-    fn of(log: &MemoryLog) -> Result<Told, Problem> {
+impl Replay {
+    fn of(log: &MemoryLog) -> Result<Replay, Problem> {
         let cluster: ClusterState = serde_json::from_slice(&log.snapshot.data)
             .or_else(|error| match log.snapshot.data.is_empty() {
                 true => Ok(ClusterState::default()),
@@ -197,7 +198,7 @@ impl Told {
             })
             .context("could not read the snapshot of the Raft log")?;
         let conf = &log.conf_state;
-        let mut told = Told {
+        let mut replay = Replay {
             cluster,
             applier: Applier::default(),
             voters: conf.voters.iter().copied().collect(),
@@ -207,11 +208,11 @@ impl Told {
         let entries = log
             .entries(log.first(), log.last().0 + 1, None, context)
             .context("could not read the Raft log")?;
-        entries.iter().try_for_each(|entry| told.hear(entry))?;
-        Ok(told)
+        entries.iter().try_for_each(|entry| replay.apply_entry(entry))?;
+        Ok(replay)
     }
 
-    fn hear(&mut self, entry: &Entry) -> Result<(), Problem> {
+    fn apply_entry(&mut self, entry: &Entry) -> Result<(), Problem> {
         let unknown = |error: &dyn std::fmt::Display| {
             format!(
                 "entry {} of the Raft log was written by another version and cannot be read by \
@@ -253,7 +254,7 @@ impl Told {
         }
     }
 
-    fn named(&self, ids: &BTreeSet<RaftId>) -> Vec<(RaftId, String)> {
+    fn with_names(&self, ids: &BTreeSet<RaftId>) -> Vec<(RaftId, String)> {
         let name = |id: &RaftId| self.cluster.name_of(*id).unwrap_or_default().to_string();
         ids.iter().map(|id| (*id, name(id))).collect()
     }
@@ -274,9 +275,9 @@ mod tests {
 
     #[test]
     fn cluster_id_encodes_recovery_count() {
-        assert_eq!((first_id("cafe+2.1"), first_id("cafe")), ("cafe", "cafe"));
+        assert_eq!((original_id("cafe+2.1"), original_id("cafe")), ("cafe", "cafe"));
         assert_eq!((epoch_of("cafe+2.1"), epoch_of("cafe")), (2, 0));
-        assert_eq!(later_id("cafe+2.1", 3, 0xab), "cafe+3.ab");
+        assert_eq!(recovered_id("cafe+2.1", 3, 0xab), "cafe+3.ab");
     }
 
     #[test]
@@ -306,21 +307,21 @@ mod tests {
             change.set_changes(vec![single].into());
             change.set_context(Admission { member, token }.bytes().into());
             let (voters, learners) = (BTreeSet::new(), BTreeSet::new());
-            let mut told = Told { voters, learners, ..Told::default() };
-            told.change_membership(&change);
-            assert_eq!(told.named(&told.learners), [(2, String::from("b"))], "{token:?}");
+            let mut replay = Replay { voters, learners, ..Replay::default() };
+            replay.change_membership(&change);
+            assert_eq!(replay.with_names(&replay.learners), [(2, String::from("b"))], "{token:?}");
         }
     }
 
     #[test]
     fn recovery_refuses_entry_too_deep_to_decode() {
         let cluster = ClusterState { config: Some(json!({})), ..ClusterState::default() };
-        let mut told = Told { cluster, ..Told::default() };
+        let mut replay = Replay { cluster, ..Replay::default() };
         let [command, ..] = commands(126);
         let data = serde_json::to_vec(&Proposal { origin: 1, ticket: 1, command });
         let entry = Entry { index: 5, data: data.expect("plain data").into(), ..Entry::default() };
-        assert_eq!(told.hear(&entry), Ok(()));
-        assert_eq!((told.cluster.applied, told.cluster.config), (5, Some(json!({}))));
+        assert_eq!(replay.apply_entry(&entry), Ok(()));
+        assert_eq!((replay.cluster.applied, replay.cluster.config), (5, Some(json!({}))));
     }
 
     /// The lease may belong to another node by now, or another leader may be relying on the promise
@@ -350,7 +351,7 @@ mod tests {
             ..ClusterState::default()
         };
         assert!(cluster.keeps_lease(4));
-        alone(&mut cluster, (1, Member::default()), String::new(), "");
+        reduce_to_single_member(&mut cluster, (1, Member::default()), String::new(), "");
         assert!(!cluster.keeps_lease(4) && cluster.may_grant());
         assert_eq!((cluster.lease, cluster.config), (lease, Some(json!({"ttl": 2}))));
     }

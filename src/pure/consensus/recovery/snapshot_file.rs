@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::quorum_loss::{alone, epoch_of, later_id, snapshot};
+use super::quorum_loss::{epoch_of, recovered_id, reduce_to_single_member, snapshot};
 use crate::cluster::RaftId;
 use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::{ClusterState, Initialize, Member};
@@ -19,7 +19,7 @@ use crate::problem::{Problem, problem};
 /// The version of the file format.
 const FORMAT: u64 = 1;
 /// The JSON key of the checksum, which covers all other fields.
-const SUM: &str = "sha256";
+const CHECKSUM_KEY: &str = "sha256";
 /// The amount added to the lease epoch and the cluster epoch on restore. The old cluster may have
 /// continued after the snapshot was saved, and a guard on this host may still be armed for one of
 /// its leases.
@@ -115,7 +115,7 @@ impl Saved {
     /// Returns the snapshot as JSON, including its checksum.
     pub fn sealed(&self) -> Value {
         let mut value = serde_json::to_value(self).expect("the cluster state is serializable");
-        value[SUM] = sum(&value).into();
+        value[CHECKSUM_KEY] = checksum(&value).into();
         value
     }
 
@@ -134,24 +134,24 @@ impl Saved {
             return Err("not a cluster snapshot".into());
         };
         let own = env!("CARGO_PKG_VERSION");
-        let by = value["surus"].as_str().unwrap_or("of a later version").to_owned();
-        let later = || {
+        let written_by = value["surus"].as_str().unwrap_or("of a later version").to_owned();
+        let version_error = || {
             problem!(
-                "the snapshot was written by surus {by}, but this is version {own}; use that \
+                "the snapshot was written by surus {written_by}, but this is version {own}; use that \
                  version or a later one"
             )
         };
         if format > FORMAT {
-            return Err(later());
+            return Err(version_error());
         }
-        let told = value.as_object_mut().and_then(|object| object.shift_remove(SUM));
-        if told != Some(sum(&value).into()) {
+        let reported = value.as_object_mut().and_then(|object| object.shift_remove(CHECKSUM_KEY));
+        if reported != Some(checksum(&value).into()) {
             return Err(
                 "checksum mismatch: the snapshot was modified or corrupted; use another copy"
                     .into(),
             );
         }
-        serde_json::from_value(value).map_err(|_| later())
+        serde_json::from_value(value).map_err(|_| version_error())
     }
 
     /// Makes the node `id` the only voter of a new cluster with this state.
@@ -161,7 +161,7 @@ impl Saved {
             "`surus snapshot restore`: {} starts a new cluster from the state saved at {}",
             own.name, self.at
         );
-        alone(&mut cluster, (id, own), reason, wall);
+        reduce_to_single_member(&mut cluster, (id, own), reason, wall);
         cluster.epoch += EPOCHS_AHEAD;
         cluster.timeline += TIMELINES_AHEAD;
         // These fields describe the old members and their leader's WAL position.
@@ -179,7 +179,7 @@ impl Saved {
             snapshot: snapshot(id, index, 1, &cluster),
             hard_state: HardState { term: 1, commit: index, ..HardState::default() },
             founding_record: FoundingRecord {
-                cluster_id: Some(later_id(&self.cluster_id, cluster_epoch, id)),
+                cluster_id: Some(recovered_id(&self.cluster_id, cluster_epoch, id)),
                 cluster_epoch,
                 ..FoundingRecord::default()
             },
@@ -189,7 +189,7 @@ impl Saved {
 }
 
 /// Returns the SHA-256 of the JSON without whitespace, so that the file may be reformatted.
-fn sum(value: &Value) -> String {
+fn checksum(value: &Value) -> String {
     let digest = Sha256::digest(value.to_string());
     digest.iter().map(|byte| format!("{byte:02x}")).collect()
 }
@@ -248,33 +248,33 @@ mod tests {
     #[test]
     fn each_snapshot_defect_has_specific_error() {
         let text = saved().sealed().to_string();
-        let told = |text: &str| Saved::read(text).expect_err("refused").to_string();
-        assert!(told(&text[..text.len() / 2]).starts_with("the snapshot is truncated"));
-        assert!(told("scope: batman").starts_with("not a cluster snapshot"));
-        assert!(told("{\"format\": 1}").starts_with("not a cluster snapshot"));
-        assert!(told(&text.replace("\"ttl\":7", "\"ttl\":8")).starts_with("checksum mismatch"));
+        let reported = |text: &str| Saved::read(text).expect_err("refused").to_string();
+        assert!(reported(&text[..text.len() / 2]).starts_with("the snapshot is truncated"));
+        assert!(reported("scope: batman").starts_with("not a cluster snapshot"));
+        assert!(reported("{\"format\": 1}").starts_with("not a cluster snapshot"));
+        assert!(reported(&text.replace("\"ttl\":7", "\"ttl\":8")).starts_with("checksum mismatch"));
         let mut newer = saved().sealed();
         newer["format"] = json!(2);
         newer["surus"] = json!("0.9.0");
         assert!(
-            told(&newer.to_string())
+            reported(&newer.to_string())
                 .starts_with("the snapshot was written by surus 0.9.0, but this is")
         );
         let mut newer = serde_json::to_value(saved()).expect("plain data");
         newer["state"]["unheard_of"] = json!(1);
-        newer[SUM] = sum(&newer).into();
-        assert!(told(&newer.to_string()).contains("was written by surus"));
+        newer[CHECKSUM_KEY] = checksum(&newer).into();
+        assert!(reported(&newer.to_string()).contains("was written by surus"));
     }
 
     /// Spec: CON-14.
     #[test]
     fn restored_cluster_has_later_epoch_and_no_old_leader() {
-        let made = saved().restore(0xa, member("c"), "now");
-        let meta = made.snapshot.get_metadata();
+        let restored = saved().restore(0xa, member("c"), "now");
+        let meta = restored.snapshot.get_metadata();
         assert_eq!((meta.index, meta.get_conf_state().voters.to_vec()), (812, vec![0xa]));
-        let FoundingRecord { cluster_id, cluster_epoch, .. } = made.founding_record;
+        let FoundingRecord { cluster_id, cluster_epoch, .. } = restored.founding_record;
         assert_eq!((cluster_id.as_deref(), cluster_epoch), (Some("cafe+1002.a"), 1002));
-        let state: ClusterState = serde_json::from_slice(&made.snapshot.data).expect("a state");
+        let state: ClusterState = serde_json::from_slice(&restored.snapshot.data).expect("a state");
         assert_eq!(state.members.values().map(|m| m.name.as_str()).collect::<Vec<_>>(), ["c"]);
         assert_eq!((state.epoch, &state.lease, &state.sync), (5 + EPOCHS_AHEAD, &None, &None));
         assert_eq!((&state.failsafe, &state.failover), (&None, &None), "both refer to old members");
@@ -288,8 +288,8 @@ mod tests {
     fn restore_clears_old_leader_position() {
         let mut saved = saved();
         saved.state.status = Status { optime: Lsn(900), timeline: 4 };
-        let made = saved.restore(0xa, member("c"), "now");
-        let state: ClusterState = serde_json::from_slice(&made.snapshot.data).expect("a state");
+        let restored = saved.restore(0xa, member("c"), "now");
+        let state: ClusterState = serde_json::from_slice(&restored.snapshot.data).expect("a state");
         assert_eq!(state.status, Status::default());
     }
 }

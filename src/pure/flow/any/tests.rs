@@ -5,17 +5,20 @@ use crate::machine::Delay;
 use crate::machine::any::JournalEntry;
 use crate::operation::WipePermission;
 
-struct Nowhere;
+struct NullJournal;
 
-impl AnyJournal for Nowhere {
+impl AnyJournal for NullJournal {
     fn append(&mut self, _: JournalEntry) -> io::Result<()> {
         Ok(())
     }
 }
 
 /// Returns the knowledge of a flow that has just started from `input`.
-fn begun(input: FlowInput, local: Local) -> Value {
-    start(input, local, &mut Nowhere).expect("the null journal accepts every record").0.knowledge()
+fn initial_knowledge(input: FlowInput, local: Local) -> Value {
+    start(input, local, &mut NullJournal)
+        .expect("the null journal accepts every record")
+        .0
+        .knowledge()
 }
 
 fn promotion(start_needed: bool) -> FlowInput {
@@ -28,11 +31,11 @@ fn read<F: Flow>(knowledge: Value) -> F {
 
 /// Returns the name and duration in seconds of each delay of `flow`.
 fn delays<F: Flow>(flow: &F) -> String {
-    let told = |(delay, name): &(Delay<F>, &str)| {
+    let describe = |(delay, name): &(Delay<F>, &str)| {
         let what = name.trim_end_matches("_timeout").trim_end_matches("_delay");
         format!("{what} {}", flow.delay(*delay) / 1_000)
     };
-    let mut all: Vec<String> = Delay::<F>::ALL.iter().map(told).collect();
+    let mut all: Vec<String> = Delay::<F>::ALL.iter().map(describe).collect();
     all.sort();
     all.join(" ")
 }
@@ -49,10 +52,10 @@ fn delays_have_expected_durations() {
         delays(&Restart::new(StartAs::Standby { source: None }, false, 7_000)),
         delays(&StandbyLeader::new(1, Default::default())),
         delays(&Rejoin::new(Default::default(), Default::default())),
-        delays(&read::<Promote>(begun(promotion(false), Local::default()))),
-        delays(&read::<ClusterInit>(begun(creation, Local::default()))),
+        delays(&read::<Promote>(initial_knowledge(promotion(false), Local::default()))),
+        delays(&read::<ClusterInit>(initial_knowledge(creation, Local::default()))),
     ];
-    let chosen = [
+    let expected = [
         "compare 30 detach 10 inspect 60 look_again 30 propose 10 retry 2 stand_by 10 start 300 \
          stop 120 vote 10",
         "create 31536000 recovery 31536000 script 31536000 start 600",
@@ -64,7 +67,7 @@ fn delays_have_expected_durations() {
         "guard 10 promote 90000 script 300 start 300",
         "create 63072000 guard 30 publish 60 start 600",
     ];
-    assert_eq!(found, chosen);
+    assert_eq!(found, expected);
 }
 
 /// The operation itself escalates a fast shutdown that takes too long.
@@ -87,7 +90,7 @@ fn data_intensive_steps_have_timeouts_of_hours_or_days() {
     let permission = WipePermission::OwnLeftovers;
     let build = ReplicaBuild::new("n1", permission, Vec::new(), Default::default());
     let rejoin = Rejoin::new(Default::default(), Default::default());
-    let promotion: Promote = read(begun(promotion(false), Local::default()));
+    let promotion: Promote = read(initial_knowledge(promotion(false), Local::default()));
     let delays = [
         build.delay(replica_build::Delay::CopyTimeout),
         build.delay(replica_build::Delay::StartTimeout),
@@ -104,7 +107,7 @@ fn stopped_server_is_started_before_promotion() {
         [(false, true, false), (false, false, true), (true, true, true)]
     {
         let local = Local { postgres_runs, ..Local::default() };
-        let flow: Promote = read(begun(promotion(start_needed), local));
+        let flow: Promote = read(initial_knowledge(promotion(start_needed), local));
         assert_eq!(flow.start_needed, starts);
     }
 }
@@ -150,11 +153,11 @@ fn initial_config_is_bootstrap_dcs_without_pause() {
 
 #[test]
 fn cause_is_described_by_chart_vocabulary() {
-    let told = |cause| cause_sentence("node", cause).map(|(name, _)| name);
-    assert_eq!(told("postgres_died"), Some("postgres_died"));
-    assert_eq!(told("after retry_delay"), Some("retry_delay"));
-    assert_eq!(told("failed inspect_node: no pg_control"), Some("inspect_node"));
-    assert_eq!((told("start"), cause_sentence("no_flow", "postgres_died")), (None, None));
+    let describe = |cause| cause_description("node", cause).map(|(name, _)| name);
+    assert_eq!(describe("postgres_died"), Some("postgres_died"));
+    assert_eq!(describe("after retry_delay"), Some("retry_delay"));
+    assert_eq!(describe("failed inspect_node: no pg_control"), Some("inspect_node"));
+    assert_eq!((describe("start"), cause_description("no_flow", "postgres_died")), (None, None));
 }
 
 /// Otherwise a shutdown with a lot to write would be aborted after one minute, and a switchover
@@ -169,6 +172,6 @@ fn flows_that_stop_postgres_receive_stop_timeout() {
         FlowInput::Restart { start_as, crashed: false },
     ] {
         let (flow, local) = (id_of(&input), Local { fast_stop_ms: 200_000, ..Local::default() });
-        assert_eq!(begun(input, local)["stop_ms"], json!(200_000), "{flow}");
+        assert_eq!(initial_knowledge(input, local)["stop_ms"], json!(200_000), "{flow}");
     }
 }

@@ -7,7 +7,7 @@ use crate::operation::{REINITIALIZE, Report, WipePermission};
 
 impl Node {
     /// Applies the actions that do not need a situation.
-    pub(super) fn note(&mut self, action: Action, input: &Input<Self>) {
+    pub(super) fn apply_input_action(&mut self, action: Action, input: &Input<Self>) {
         match action {
             Action::NoteInspection => {
                 if let Input::Done { report: Report::Inspected(inspection), .. } = input {
@@ -36,7 +36,7 @@ impl Node {
     }
 
     /// Applies the actions that read the situation.
-    pub(super) fn take(&mut self, action: Action, s: &Situation) {
+    pub(super) fn apply_situation_action(&mut self, action: Action, s: &Situation) {
         match action {
             Action::NoteInspection
             | Action::PermitWipe
@@ -123,8 +123,8 @@ mod tests {
         let requests = OperatorRequests { reinitialize: true, build, ..Default::default() };
         let hand_over = Some(HandOver { request, candidate });
         let situation = Situation { hand_over, requests, ..Situation::default() };
-        node.take(Action::TakeCandidate, &situation);
-        node.take(Action::TakeReinit, &situation);
+        node.apply_situation_action(Action::TakeCandidate, &situation);
+        node.apply_situation_action(Action::TakeReinit, &situation);
         assert_eq!(node.hand_over.and_then(|(_, candidate)| candidate).as_deref(), Some("c"));
         assert!(node.reinit.is_some_and(|reinit| reinit.from_leader));
     }

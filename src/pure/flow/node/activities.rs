@@ -39,7 +39,7 @@ pub fn operation(node: &Node, activity: Activity) -> Operation {
             Operation::CheckDivergence { source: node.upstream.clone().unwrap_or_default() }
         }
         Activity::RunPromoteFlow => Operation::Run(promotion(node)),
-        Activity::ReturnLease => Operation::Propose { command: returns_lease(epoch) },
+        Activity::ReturnLease => Operation::Propose { command: release_command(epoch) },
         Activity::ClearFailover => Operation::Propose {
             command: Command::ClearFailover {
                 expected: node.hand_over.as_ref().map(|(request, _)| request.clone()),
@@ -52,7 +52,7 @@ pub fn operation(node: &Node, activity: Activity) -> Operation {
         }),
         Activity::RunStepDownFlow => Operation::Run(FlowInput::StepDown { epoch }),
         // The node is already the primary, on the timeline that was reserved for it.
-        Activity::LeaveStandby => Operation::Propose { command: forgets_remote(epoch) },
+        Activity::LeaveStandby => Operation::Propose { command: leave_standby_command(epoch) },
         Activity::RunRecoveryFlow => Operation::Run(FlowInput::Restart {
             start_as: StartAs::Primary { epoch },
             crashed: true,
@@ -103,7 +103,7 @@ fn promotion(node: &Node) -> FlowInput {
 
 /// Returns the command that releases the lease without a shutdown position. The node is a standby,
 /// and its facts report its WAL position.
-fn returns_lease(epoch: u64) -> Command {
+fn release_command(epoch: u64) -> Command {
     Command::Release {
         epoch,
         reason: String::from("the holder may not be promoted under this lease"),
@@ -131,7 +131,7 @@ fn sync_operation(node: &Node) -> Operation {
 
 /// Returns the command that leaves standby cluster mode unconditionally. The server already accepts
 /// writes, whatever the current configuration is.
-fn forgets_remote(epoch: u64) -> Command {
+fn leave_standby_command(epoch: u64) -> Command {
     Command::LeaveStandby { epoch, timeline: Some(0), config_version: None }
 }
 
@@ -178,7 +178,7 @@ mod tests {
 
     #[test]
     fn only_leader_releases_lease_on_daemon_shutdown() {
-        let gives = |led_when_stopped| {
+        let releases = |led_when_stopped| {
             let node = Node { led_when_stopped, ..Node::default() };
             match operation(&node, Activity::RunShutdownFlow) {
                 Operation::Run(FlowInput::Demote { mode: StopMode::Fast, release, .. }) => {
@@ -187,6 +187,6 @@ mod tests {
                 other => panic!("{other:?}"),
             }
         };
-        assert!(gives(true) && !gives(false));
+        assert!(releases(true) && !releases(false));
     }
 }

@@ -4,7 +4,7 @@ use crate::node::assess::{Assessment, assess, may_be_rebuilt};
 use crate::node::situation::{LeaseStatus, Situation};
 
 /// Returns true if `guard` holds in the situation `s`.
-pub fn judge(node: &Node, guard: Guard, s: &Situation) -> bool {
+pub fn evaluate_guard(node: &Node, guard: Guard, s: &Situation) -> bool {
     if let Some(assessment) = assessed_by(guard) {
         return assess(&node.own(), s) == assessment;
     }
@@ -12,14 +12,19 @@ pub fn judge(node: &Node, guard: Guard, s: &Situation) -> bool {
     let leads = matches!(s.lease, LeaseStatus::Mine { creates: false, .. });
     let runs = s.local.postmaster_alive;
     let writable = runs && s.local.in_recovery == Some(false);
-    let led = matches!(&s.lease, LeaseStatus::Mine { epoch, .. } if *epoch == node.epoch);
+    let holds_recorded_lease =
+        matches!(&s.lease, LeaseStatus::Mine { epoch, .. } if *epoch == node.epoch);
     match guard {
         Guard::StopAsked => s.requests.stop,
         Guard::StopsInPause => s.requests.stop && s.policy.paused && !s.policy.pause_ends && runs,
         Guard::MustStartFirst => s.requests.stop && s.policy.paused && !s.policy.pause_ends,
         Guard::EndedInPause => (s.policy.paused || s.policy.is_returning) && !runs,
         Guard::GuardIsMissing => {
-            s.policy.paused && led && writable && s.local.armed.is_none() && node.remote.is_none()
+            s.policy.paused
+                && holds_recorded_lease
+                && writable
+                && s.local.armed.is_none()
+                && node.remote.is_none()
         }
         Guard::PauseHasBegun => !node.paused && s.policy.paused,
         Guard::PauseIsOver => node.paused && !s.policy.paused,
@@ -29,12 +34,16 @@ pub fn judge(node: &Node, guard: Guard, s: &Situation) -> bool {
         Guard::MustStepDown => leads && s.standby.remote.is_some() && writable && !s.policy.paused,
         Guard::HasNeverFollowed => leads && s.standby.never_followed,
         Guard::LeadsHere => leads && s.standby.is_primary_cluster(),
-        Guard::ReinitializeAsked => own.rebuild_asked(s),
-        Guard::ReplacementAsked => own.replacement_asked(s),
+        Guard::ReinitializeAsked => own.rebuild_requested(s),
+        Guard::ReplacementAsked => own.replacement_requested(s),
         Guard::ReinitializeForced => s.requests.reinitialize && may_be_rebuilt(s),
         Guard::LeaseIsLost => lease_is_lost(node, s),
         Guard::PrimaryLostItsLease => {
-            node.epoch != 0 && writable && !led && !s.local.guarded && !s.policy.paused
+            node.epoch != 0
+                && writable
+                && !holds_recorded_lease
+                && !s.local.guarded
+                && !s.policy.paused
         }
         Guard::LeaderChanged => s.upstream.is_some() && s.upstream != node.upstream,
         Guard::PostmasterIsGone => !runs,
@@ -81,9 +90,9 @@ fn lease_is_lost(node: &Node, s: &Situation) -> bool {
 
 fn is_timeline_behind(node: &Node, s: &Situation) -> bool {
     // A leader that was rewound may be on an older timeline than before.
-    let is_news = |now: Option<u32>, compared: u32| now.is_some_and(|now| now != compared);
-    let is_behind = is_news(s.timeline_behind_since, node.timeline_behind_since)
-        || is_news(s.timeline_diverged_from, node.timeline_diverged_from);
+    let has_changed = |now: Option<u32>, compared: u32| now.is_some_and(|now| now != compared);
+    let is_behind = has_changed(s.timeline_behind_since, node.timeline_behind_since)
+        || has_changed(s.timeline_diverged_from, node.timeline_diverged_from);
     is_behind && node.upstream.is_some()
 }
 

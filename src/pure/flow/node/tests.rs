@@ -48,11 +48,11 @@ fn situation_changed(leader: Option<&str>) -> Input<Node> {
 /// Spec: I-2.
 #[test]
 fn node_steps_down_when_data_directory_is_gone() {
-    for (place, left) in [("leading", State::ReleasingLease), ("following", State::Demoting)] {
+    for (state_name, left) in [("leading", State::ReleasingLease), ("following", State::Demoting)] {
         let (_, step) = Machine::start(Node::default());
-        let record = Record { to: place.to_owned(), ..step.record };
+        let record = Record { to: state_name.to_owned(), ..step.record };
         let (mut node, _) = Machine::resume(record);
-        let lease = match place {
+        let lease = match state_name {
             "leading" => LeaseStatus::Mine { epoch: 0, creates: false },
             _ => LeaseStatus::Theirs { leader: Some(String::from("b")) },
         };
@@ -60,12 +60,12 @@ fn node_steps_down_when_data_directory_is_gone() {
             Input::Event(Event::SituationChanged(Box::new(Situation {
                 lease: lease.clone(),
                 cluster: cluster(Some("771")),
-                local: LocalServer { data_is_gone, ..server(Some(place != "leading")) },
+                local: LocalServer { data_is_gone, ..server(Some(state_name != "leading")) },
                 ..Situation::default()
             })))
         };
         node.handle(situation_changed(false));
-        assert_eq!(node.state().to_string(), place);
+        assert_eq!(node.state().to_string(), state_name);
         node.handle(situation_changed(true));
         assert_eq!(node.state(), left);
     }
@@ -87,7 +87,7 @@ fn declined_pre_promote_releases_lease_and_keeps_standby() {
 /// Checks promise P1.
 #[test]
 fn every_leader_state_demotes_when_lease_is_lost() {
-    for place in [
+    for state_name in [
         "initialising",
         "promoting",
         "leading",
@@ -99,9 +99,9 @@ fn every_leader_state_demotes_when_lease_is_lost() {
         "switching_over",
     ] {
         let (_, step) = Machine::start(Node::default());
-        let (mut node, _) = Machine::resume(Record { to: place.into(), ..step.record });
+        let (mut node, _) = Machine::resume(Record { to: state_name.into(), ..step.record });
         node.handle(situation_changed(Some("b")));
-        assert_eq!(node.state(), State::Demoting, "{place}");
+        assert_eq!(node.state(), State::Demoting, "{state_name}");
     }
 }
 
@@ -110,8 +110,9 @@ fn every_leader_state_demotes_when_lease_is_lost() {
 #[test]
 fn guard_is_disarmed_after_declined_promotion() {
     let (_, step) = Machine::start(Node::default());
-    let (mut node, order) = Machine::resume(Record { to: "withdrawing".into(), ..step.record });
-    assert!(format!("{order:?}").contains("DisarmGuard"), "{order:?}");
+    let (mut node, first_step) =
+        Machine::resume(Record { to: "withdrawing".into(), ..step.record });
+    assert!(format!("{first_step:?}").contains("DisarmGuard"), "{first_step:?}");
     let visit = node.visit();
     node.handle(Input::Done { visit, report: Report::Done });
     assert_eq!(node.state(), State::ReturningLease);
@@ -202,11 +203,11 @@ fn replica_behind_leader_timeline_is_compared_again() {
 
 /// Returns the next state when the daemon is asked to stop while a server that it did not start is
 /// unresponsive.
-fn stops_beside_a_silent_server(place: &str, unmanaged: bool) -> State {
+fn stop_with_unresponsive_server(state_name: &str, unmanaged: bool) -> State {
     let inspection = Inspection { unmanaged, postmaster_alive: true, ..Inspection::default() };
     let (_, step) = Machine::start(Node { inspection, ..Node::default() });
-    let (mut node, _) = Machine::resume(Record { to: place.to_owned(), ..step.record });
-    let lease = match place {
+    let (mut node, _) = Machine::resume(Record { to: state_name.to_owned(), ..step.record });
+    let lease = match state_name {
         "leading" | "adjusting_sync" => LeaseStatus::Mine { epoch: 0, creates: false },
         _ => LeaseStatus::Theirs { leader: None },
     };
@@ -225,8 +226,12 @@ fn stops_beside_a_silent_server(place: &str, unmanaged: bool) -> State {
 /// running, the guard would kill it and the lease would have to expire.
 #[test]
 fn unresponsive_adopted_server_is_stopped_with_daemon() {
-    for place in ["leading", "following", "adjusting_sync"] {
-        assert_eq!(stops_beside_a_silent_server(place, true), State::ShuttingDown, "{place}");
+    for state_name in ["leading", "following", "adjusting_sync"] {
+        assert_eq!(
+            stop_with_unresponsive_server(state_name, true),
+            State::ShuttingDown,
+            "{state_name}"
+        );
     }
 }
 
@@ -234,14 +239,22 @@ fn unresponsive_adopted_server_is_stopped_with_daemon() {
 /// for the result.
 #[test]
 fn unadopted_server_keeps_running_when_daemon_stops() {
-    for place in ["waiting_to_retry", "deciding", "blocked", "disarming"] {
-        assert_eq!(stops_beside_a_silent_server(place, true), State::GivingUpVote, "{place}");
+    for state_name in ["waiting_to_retry", "deciding", "blocked", "disarming"] {
+        assert_eq!(
+            stop_with_unresponsive_server(state_name, true),
+            State::GivingUpVote,
+            "{state_name}"
+        );
     }
-    for place in ["waiting_to_retry", "blocked", "disarming"] {
-        assert_eq!(stops_beside_a_silent_server(place, false), State::ShuttingDown, "{place}");
+    for state_name in ["waiting_to_retry", "blocked", "disarming"] {
+        assert_eq!(
+            stop_with_unresponsive_server(state_name, false),
+            State::ShuttingDown,
+            "{state_name}"
+        );
     }
     for unmanaged in [true, false] {
-        assert_eq!(stops_beside_a_silent_server("inspecting", unmanaged), State::Inspecting);
+        assert_eq!(stop_with_unresponsive_server("inspecting", unmanaged), State::Inspecting);
     }
 }
 
@@ -250,7 +263,7 @@ fn unadopted_server_keeps_running_when_daemon_stops() {
 /// Spec: A-1.
 #[test]
 fn running_primary_is_left_alone_until_cluster_exists() {
-    let decides = |numbered, initialized: Option<&str>| {
+    let next_state = |numbered, initialized: Option<&str>| {
         let inspection = Inspection {
             unmanaged: true,
             numbered,
@@ -267,9 +280,9 @@ fn running_primary_is_left_alone_until_cluster_exists() {
         node.handle(Input::Event(Event::SituationChanged(Box::new(situation))));
         node.state()
     };
-    assert_eq!(decides(false, None), State::Deciding);
-    assert_eq!(decides(true, None), State::Demoting);
-    assert_eq!(decides(false, Some("771")), State::Demoting);
+    assert_eq!(next_state(false, None), State::Deciding);
+    assert_eq!(next_state(true, None), State::Demoting);
+    assert_eq!(next_state(false, Some("771")), State::Demoting);
 }
 
 /// A replica build chooses the upstream of the new server itself. The node's previous upstream does
@@ -294,7 +307,7 @@ fn sync_set_is_republished_before_shrinking() {
     let mut node = Node::default();
     node.take_sync_step(&situation);
     assert_eq!(node.sync_step, Some(SyncStep::Publish(Some(known.clone()))));
-    node.note(Action::NoteSyncSettled, &Input::Event(Event::PostgresDied));
+    node.apply_input_action(Action::NoteSyncSettled, &Input::Event(Event::PostgresDied));
     node.take_sync_step(&situation);
     assert_eq!(node.sync_step, Some(SyncStep::Apply(String::new())));
 
@@ -370,14 +383,18 @@ fn paused_leader_is_left_unchanged() {
         State::AdjustingSync,
         "otherwise commits would wait for a missing standby"
     );
-    let by_hand = |s: &mut Situation| (s.local.armed, s.local.guarded) = (None, false);
-    assert_eq!(leading(by_hand), State::Recovering, "recovery arms the guard");
-    let unheard = |s: &mut Situation| {
+    let manual = |s: &mut Situation| (s.local.armed, s.local.guarded) = (None, false);
+    assert_eq!(leading(manual), State::Recovering, "recovery arms the guard");
+    let just_restarted = |s: &mut Situation| {
         (s.lease, s.local.armed, s.local.guarded) = (LeaseStatus::Nobody, None, false);
     };
-    assert_eq!(leading(unheard), State::Leading, "the daemon and the guard have just restarted");
-    let cut_off = |s: &mut Situation| (s.lease, s.local.guarded) = (LeaseStatus::Nobody, false);
-    assert_eq!(leading(cut_off), State::Demoting, "the guard was never notified of the pause");
+    assert_eq!(
+        leading(just_restarted),
+        State::Leading,
+        "the daemon and the guard have just restarted"
+    );
+    let partitioned = |s: &mut Situation| (s.lease, s.local.guarded) = (LeaseStatus::Nobody, false);
+    assert_eq!(leading(partitioned), State::Demoting, "the guard was never notified of the pause");
     let replaced = |s: &mut Situation| s.lease = LeaseStatus::Theirs { leader: None };
     assert_eq!(leading(replaced), State::Demoting, "the operator chose another leader");
 }
@@ -385,15 +402,18 @@ fn paused_leader_is_left_unchanged() {
 /// Spec: PA-42.
 #[test]
 fn running_operations_continue_during_pause() {
-    for place in [State::Promoting, State::Recovering, State::SwitchingOver] {
-        assert_eq!(paused(place.text(), Node { epoch: 4, ..Node::default() }, |_| {}), place);
+    for state_name in [State::Promoting, State::Recovering, State::SwitchingOver] {
+        assert_eq!(
+            paused(state_name.text(), Node { epoch: 4, ..Node::default() }, |_| {}),
+            state_name
+        );
     }
     let follows = |s: &mut Situation| {
         s.lease = LeaseStatus::Theirs { leader: Some("n2".into()) };
         s.local = server(Some(true));
     };
-    for place in [State::Building, State::Rebuilding] {
-        assert_eq!(paused(place.text(), Node::default(), follows), place);
+    for state_name in [State::Building, State::Rebuilding] {
+        assert_eq!(paused(state_name.text(), Node::default(), follows), state_name);
     }
 }
 
@@ -438,17 +458,17 @@ fn diverged_replica_is_rewound_only_after_pause() {
 /// Spec: PA-46.
 #[test]
 fn comparing_standby_tracks_start_and_end_of_pause() {
-    for place in [State::Comparing, State::DivergenceUnknown] {
-        let by_hand = |is_paused| {
+    for state_name in [State::Comparing, State::DivergenceUnknown] {
+        let manual = |is_paused| {
             let known = Node { paused: true, ..Node::default() };
-            paused(place.text(), known, |s| {
+            paused(state_name.text(), known, |s| {
                 s.lease = LeaseStatus::Theirs { leader: Some("n2".into()) };
                 (s.local, s.policy.paused) = (server(Some(false)), is_paused);
             })
         };
-        assert_eq!((by_hand(true), by_hand(false)), (place, State::Demoting));
+        assert_eq!((manual(true), manual(false)), (state_name, State::Demoting));
         let (_, step) = Machine::start(Node::default());
-        let (mut node, _) = Machine::resume(Record { to: place.text().into(), ..step.record });
+        let (mut node, _) = Machine::resume(Record { to: state_name.text().into(), ..step.record });
         let visit = node.visit();
         let Input::Event(Event::SituationChanged(mut begins)) = situation_changed(None) else {
             panic!("expected a situation event")
@@ -529,17 +549,17 @@ fn actions_update_knowledge_for_later_operations() {
 /// A guard that is armed on this node was armed for this node's lease.
 #[test]
 fn lease_and_guard_determine_led_and_stopped_flags() {
-    let after = |action, epoch, bend: fn(&mut LocalServer)| {
+    let after = |action, epoch, modify: fn(&mut LocalServer)| {
         let mut node = Node { epoch: 4, ..Node::default() };
         let lease = LeaseStatus::Mine { epoch, creates: false };
         let mut situation = Situation { lease, ..Situation::default() };
-        bend(&mut situation.local);
+        modify(&mut situation.local);
         node.apply(action, &Input::Event(Event::SituationChanged(Box::new(situation))));
         (node.led_when_stopped, node.stopped_here)
     };
-    let led = |epoch, bend: fn(&mut LocalServer)| after(Action::TakeStanding, epoch, bend).0;
+    let led = |epoch, modify: fn(&mut LocalServer)| after(Action::TakeStanding, epoch, modify).0;
     assert!(led(4, |_| {}) && led(3, |local| local.guarded = true) && !led(3, |_| {}));
-    let stopped = |bend: fn(&mut LocalServer)| after(Action::NoteOwnStop, 4, bend).1;
+    let stopped = |modify: fn(&mut LocalServer)| after(Action::NoteOwnStop, 4, modify).1;
     assert!(stopped(|local| local.postmaster_alive = true) && !stopped(|_| {}));
     assert!(stopped(|local| local.armed = Some(4)), "the guard has stopped the server");
 }
@@ -565,13 +585,13 @@ fn node_records_timeline_on_which_it_led() {
 /// Otherwise a server that exits during a later pause would be restarted.
 #[test]
 fn stopped_here_is_cleared_when_leading_again() {
-    for place in ["recovering", "promoting"] {
+    for state_name in ["recovering", "promoting"] {
         let (_, step) = Machine::start(Node { stopped_here: true, ..Node::default() });
-        let (mut node, _) = Machine::resume(Record { to: place.into(), ..step.record });
+        let (mut node, _) = Machine::resume(Record { to: state_name.into(), ..step.record });
         let visit = node.visit();
         node.handle(Input::Done { visit, report: Report::Done });
         let found = (node.state(), node.knowledge().stopped_here);
-        assert_eq!(found, (State::Leading, false), "{place}");
+        assert_eq!(found, (State::Leading, false), "{state_name}");
     }
 }
 

@@ -11,9 +11,9 @@ impl ReplicaBuild {
 
     /// Returns the methods for a new round, given the currently `configured` ones. Methods that the
     /// operator requested explicitly are kept unchanged.
-    pub(super) fn in_force(&self, configured: &[Method]) -> Vec<Method> {
-        let is_ordered = self.reinit.method.is_some() || self.reinit.keep_data.is_some();
-        if configured.is_empty() || is_ordered {
+    pub(super) fn effective_methods(&self, configured: &[Method]) -> Vec<Method> {
+        let is_requested = self.reinit.method.is_some() || self.reinit.keep_data.is_some();
+        if configured.is_empty() || is_requested {
             return self.methods.clone();
         }
         chosen(configured.to_vec(), &self.reinit)
@@ -62,7 +62,7 @@ impl ReplicaBuild {
         let Input::Event(Event::TopologyChanged { offers, epoch, methods, .. }) = input else {
             return;
         };
-        (self.epoch, self.methods) = (*epoch, self.in_force(methods));
+        (self.epoch, self.methods) = (*epoch, self.effective_methods(methods));
         self.sources = self.acceptable(offers, leaderless);
         (self.source_at, self.leaderless) = (0, leaderless);
         self.method = usable(&self.methods, 0, &self.sources, leaderless).unwrap_or(0);
@@ -76,12 +76,12 @@ pub fn usable(
     sources: &[Source],
     leaderless: bool,
 ) -> Option<usize> {
-    let can = |method: &Method| match (leaderless, method.name == BASEBACKUP) {
+    let can_run = |method: &Method| match (leaderless, method.name == BASEBACKUP) {
         (false, _) => true,
         (true, true) => !sources.is_empty(),
         (true, false) => method.no_leader,
     };
-    (from..methods.len()).find(|at| can(&methods[*at]))
+    (from..methods.len()).find(|at| can_run(&methods[*at]))
 }
 
 /// Returns the effective methods: all configured methods, unless the operator requested a specific

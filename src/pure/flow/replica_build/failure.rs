@@ -27,14 +27,14 @@ pub struct Failure {
 }
 
 impl Failure {
-    pub fn sentence(&self) -> String {
+    pub fn message(&self) -> String {
         let from = if self.source.is_empty() { "" } else { " from " };
         format!("{}{from}{}: {}", self.method, self.source, self.problem)
     }
 }
 
 impl ReplicaBuild {
-    pub(super) fn note_failure(&mut self, input: &Input<Self>) {
+    pub(super) fn record_failure(&mut self, input: &Input<Self>) {
         let problem = match input {
             Input::Failed { problem, .. } => format!("{problem:.PROBLEM_CHARS_MAX$}"),
             Input::Elapsed { delay, .. } => format!("{} expired", delay.text()),
@@ -60,7 +60,7 @@ impl ReplicaBuild {
 
     /// Returns true if another member should try to create the cluster. A node with a keep_data
     /// method never gives up, because the data that the method kept would be moved aside.
-    pub(super) fn leaves_to_others(&self) -> bool {
+    pub(super) fn should_yield_creation(&self) -> bool {
         let keeps_data = self.methods.iter().any(|method| method.keep_data);
         self.creates && !keeps_data && self.attempt + 1 >= ROUNDS_TO_CREATE
     }

@@ -27,7 +27,7 @@ impl ReplicaBuild {
             attempt: self.attempt + 1,
             source: self.source().map(|source| source.member.clone()).unwrap_or_default(),
             phase: phase.to_string(),
-            problem: self.failures.last().map(Failure::sentence).unwrap_or_default(),
+            problem: self.failures.last().map(Failure::message).unwrap_or_default(),
             ..BuildProgress::default()
         })
     }

@@ -13,12 +13,12 @@ use crate::operation::{Report, StartFault};
 /// The number of PostgreSQL exits with an unclear cause after which a copy is replaced. With the
 /// backoff between them, this takes ten minutes, which is as long as recovery waits for missing
 /// WAL.
-const ENDS_MAX: u32 = 14;
+const UNCLEAR_EXITS_MAX: u32 = 14;
 /// The number of unusable copies that are replaced with the ordinary backoff.
-const CHEAP_COPIES: u32 = 3;
+const COPIES_WITHOUT_PENALTY: u32 = 3;
 /// The number of further unusable copies that each quadruple the backoff, from one minute up to
 /// four hours.
-const DEAR_COPIES_MAX: u32 = 4;
+const PENALIZED_COPIES_MAX: u32 = 4;
 
 /// The failed starts of PostgreSQL on the current copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,16 +33,16 @@ pub struct Trial {
 impl ReplicaBuild {
     /// Returns true if an examination showed that another start on this copy would be futile.
     pub(super) fn copy_is_useless(&self, input: &Input<Self>) -> bool {
-        match found(input) {
+        match start_fault(input) {
             Some(StartFault::Copy) => true,
-            Some(StartFault::Unclear) => self.trial.ends + 1 >= ENDS_MAX,
+            Some(StartFault::Unclear) => self.trial.ends + 1 >= UNCLEAR_EXITS_MAX,
             Some(StartFault::Elsewhere) | None => false,
         }
     }
 
     pub(super) fn count_start(&mut self, input: &Input<Self>) {
         self.trial.starts += 1;
-        self.trial.ends += u32::from(found(input) == Some(StartFault::Unclear));
+        self.trial.ends += u32::from(start_fault(input) == Some(StartFault::Unclear));
     }
 
     /// Returns the backoff before the next start on the same copy.
@@ -56,12 +56,12 @@ impl ReplicaBuild {
     /// backoff of hours.
     pub(super) fn round_delay_ms(&self) -> Millis {
         let copies = self.useless_copies.min(self.attempt.saturating_add(1));
-        let dear = copies.saturating_sub(CHEAP_COPIES).min(DEAR_COPIES_MAX);
-        self.retry_ms(self.attempt) << (2 * dear)
+        let penalized = copies.saturating_sub(COPIES_WITHOUT_PENALTY).min(PENALIZED_COPIES_MAX);
+        self.retry_ms(self.attempt) << (2 * penalized)
     }
 }
 
-fn found(input: &Input<ReplicaBuild>) -> Option<StartFault> {
+fn start_fault(input: &Input<ReplicaBuild>) -> Option<StartFault> {
     match input {
         Input::Done { report: Report::Examined(fault), .. } => Some(*fault),
         _ => None,
@@ -88,7 +88,7 @@ mod tests {
     }
 
     /// Simulates a failed start that is attributed to `fault`, and returns the next state.
-    fn fails(build: &mut Machine<ReplicaBuild>, fault: StartFault) -> State {
+    fn fail_start(build: &mut Machine<ReplicaBuild>, fault: StartFault) -> State {
         let (visit, problem) = (build.visit(), "its port is in use".into());
         build.handle(Input::Failed { visit, problem });
         assert_eq!(build.state(), State::Examining);
@@ -97,7 +97,7 @@ mod tests {
         build.state()
     }
 
-    fn waits(build: &mut Machine<ReplicaBuild>) {
+    fn wait_for_retry(build: &mut Machine<ReplicaBuild>) {
         let (visit, delay) = (build.visit(), Delay::StartDelay);
         build.handle(Input::Elapsed { visit, delay });
         assert_eq!(build.state(), State::Starting, "the start is retried on the same copy");
@@ -106,29 +106,29 @@ mod tests {
     /// Otherwise the copy would be discarded and rebuilt for as long as the port is in use.
     #[test]
     fn copy_is_kept_when_start_fails_for_other_reasons() {
-        let (mut build, mut pauses) = (starting(), Vec::new());
-        for _ in 0..3 * ENDS_MAX {
-            assert_eq!(fails(&mut build, StartFault::Elsewhere), State::WaitingToStart);
-            pauses.push(build.knowledge().delay(Delay::StartDelay));
-            waits(&mut build);
+        let (mut build, mut delays) = (starting(), Vec::new());
+        for _ in 0..3 * UNCLEAR_EXITS_MAX {
+            assert_eq!(fail_start(&mut build, StartFault::Elsewhere), State::WaitingToStart);
+            delays.push(build.knowledge().delay(Delay::StartDelay));
+            wait_for_retry(&mut build);
         }
-        assert!(pauses[0] < 7_000 && pauses[3] > 2 * pauses[1], "{pauses:?}");
-        assert!(pauses[10..].iter().all(|ms| (45_000..=75_000).contains(ms)), "{pauses:?}");
-        let told = &build.knowledge().failures;
-        assert!(told.len() == 1 && told[0].problem == "its port is in use", "{told:?}");
+        assert!(delays[0] < 7_000 && delays[3] > 2 * delays[1], "{delays:?}");
+        assert!(delays[10..].iter().all(|ms| (45_000..=75_000).contains(ms)), "{delays:?}");
+        let failures = &build.knowledge().failures;
+        assert!(failures.len() == 1 && failures[0].problem == "its port is in use", "{failures:?}");
     }
 
     #[test]
     fn copy_is_discarded_if_faulty_or_exiting_too_often() {
-        assert_eq!(fails(&mut starting(), StartFault::Copy), State::Stopping);
+        assert_eq!(fail_start(&mut starting(), StartFault::Copy), State::Stopping);
         let mut build = starting();
-        for _ in 1..ENDS_MAX {
-            assert_eq!(fails(&mut build, StartFault::Unclear), State::WaitingToStart);
-            waits(&mut build);
+        for _ in 1..UNCLEAR_EXITS_MAX {
+            assert_eq!(fail_start(&mut build, StartFault::Unclear), State::WaitingToStart);
+            wait_for_retry(&mut build);
         }
-        assert_eq!(fails(&mut build, StartFault::Elsewhere), State::WaitingToStart);
-        waits(&mut build);
-        assert_eq!(fails(&mut build, StartFault::Unclear), State::Stopping);
+        assert_eq!(fail_start(&mut build, StartFault::Elsewhere), State::WaitingToStart);
+        wait_for_retry(&mut build);
+        assert_eq!(fail_start(&mut build, StartFault::Unclear), State::Stopping);
         assert_eq!(build.knowledge().useless_copies, 1);
         let (visit, report) = (build.visit(), Report::Done);
         build.handle(Input::Done { visit, report });
@@ -146,7 +146,7 @@ mod tests {
     #[test]
     fn start_counters_reset_for_next_source_or_method() {
         for action in [Action::NextSource, Action::NextMethod] {
-            let trial = Trial { starts: 20, ends: ENDS_MAX - 1 };
+            let trial = Trial { starts: 20, ends: UNCLEAR_EXITS_MAX - 1 };
             let mut build = ReplicaBuild { trial, ..build() };
             build.apply(action, &Input::Event(Event::Cancel));
             assert_eq!(build.trial, Trial::default(), "{action:?}");
@@ -159,10 +159,10 @@ mod tests {
         let after = |attempt, useless_copies| {
             ReplicaBuild { useless_copies, attempt, ..build() }.delay(Delay::RetryDelay)
         };
-        let pause = |useless_copies| after(9, useless_copies);
-        assert!((45_000..=75_000).contains(&pause(CHEAP_COPIES)));
-        assert_eq!(pause(CHEAP_COPIES + 1), 4 * pause(0));
-        assert_eq!(pause(u32::MAX), 256 * pause(0), "the backoff is capped at a few hours");
+        let backoff = |useless_copies| after(9, useless_copies);
+        assert!((45_000..=75_000).contains(&backoff(COPIES_WITHOUT_PENALTY)));
+        assert_eq!(backoff(COPIES_WITHOUT_PENALTY + 1), 4 * backoff(0));
+        assert_eq!(backoff(u32::MAX), 256 * backoff(0), "the backoff is capped at a few hours");
         assert_eq!(after(1, 12), after(1, 0), "two rounds of six sources each");
     }
 }

@@ -22,9 +22,9 @@ impl AnyJournal for Memory {
 }
 
 /// A journal whose records are never replayed.
-struct Forgetful(Memory);
+struct WithoutInputs(Memory);
 
-impl AnyJournal for Forgetful {
+impl AnyJournal for WithoutInputs {
     fn append(&mut self, entry: JournalEntry) -> io::Result<()> {
         self.0.append(entry)
     }
@@ -159,18 +159,18 @@ fn stopping_node_flow_starts_over() {
     for state in ["shutting_down", "giving_up_vote", "stopped"] {
         let mut last = journal.last.clone().expect("a record");
         last["to"] = Value::String(String::from(state));
-        let begun = Frame::node(Some(last), String::from("b"), &mut journal).expect("written");
-        assert_eq!((begun.0.is_resumed(), begun.0.run.id.as_str()), (false, "b"), "{state}");
+        let started = Frame::node(Some(last), String::from("b"), &mut journal).expect("written");
+        assert_eq!((started.0.is_resumed(), started.0.run.id.as_str()), (false, "b"), "{state}");
     }
 }
 
 #[test]
 fn record_includes_input_only_if_journal_keeps_inputs() {
-    let (mut kept, mut forgetful) = (Memory::default(), Forgetful(Memory::default()));
+    let (mut kept, mut without_inputs) = (Memory::default(), WithoutInputs(Memory::default()));
     Frame::node(None, String::from("a"), &mut kept).expect("written");
-    Frame::node(None, String::from("a"), &mut forgetful).expect("written");
+    Frame::node(None, String::from("a"), &mut without_inputs).expect("written");
     let has_input = |memory: &Memory| memory.last.as_ref().is_some_and(|it| !it["input"].is_null());
-    assert!(has_input(&kept) && !has_input(&forgetful.0));
+    assert!(has_input(&kept) && !has_input(&without_inputs.0));
 }
 
 /// Checks what a driver and an operator can observe of any flow.
@@ -181,11 +181,11 @@ fn type_erased_machine_exposes_its_state() {
     let own = (String::from("fresh"), Local::default());
     let (mut frame, _) =
         Frame::child((input, child_of("a 1", false)), None, own, &mut journal).expect("written");
-    let shown = |frame: &Frame| {
+    let observe = |frame: &Frame| {
         let machine = frame.machine();
         (machine.flow(), machine.state(), machine.visit(), machine.is_working())
     };
-    assert_eq!(shown(&frame), ("bootstrap", "creating", 1, true));
+    assert_eq!(observe(&frame), ("bootstrap", "creating", 1, true));
     let machine = frame.machine();
     assert_eq!((machine.waiting_for().as_str(), machine.problem()), ("create_cluster", None));
     assert_eq!((machine.is_ended(), &machine.knowledge()["epoch"]), (false, &Value::from(3)));
@@ -204,7 +204,7 @@ fn incompatible_record_is_not_resumed() {
     for (key, value) in [("to", "doing_something"), ("knowledge", "of another form")] {
         let mut last = journal.last.clone().expect("a record");
         last[key] = Value::String(value.into());
-        let begun = Frame::node(Some(last), String::from("b"), &mut journal).expect("written");
-        assert!(!begun.0.is_resumed(), "{key}");
+        let started = Frame::node(Some(last), String::from("b"), &mut journal).expect("written");
+        assert!(!started.0.is_resumed(), "{key}");
     }
 }

@@ -141,7 +141,7 @@ fn primary_without_lease_is_never_left_running() {
 /// password. The server must not keep accepting writes alongside the current leader (P1).
 #[test]
 fn unqueryable_old_primary_is_stopped() {
-    let judged = |leads: bool, (unmanaged, accepts_connections), paused: bool| {
+    let assessment_of = |leads: bool, (unmanaged, accepts_connections), paused: bool| {
         let data = present(CLUSTER, true);
         let inspection =
             Inspection { data, unmanaged, running_as_primary: true, ..Inspection::default() };
@@ -169,16 +169,20 @@ fn unqueryable_old_primary_is_stopped() {
         assess(&own, &situation)
     };
     for old in [(true, true), (true, false), (false, true)] {
-        assert_eq!(judged(true, old, false), Assessment::WritableWithoutLease, "{old:?}");
+        assert_eq!(assessment_of(true, old, false), Assessment::WritableWithoutLease, "{old:?}");
         assert_eq!(
-            judged(true, old, true),
+            assessment_of(true, old, true),
             Assessment::Settled,
             "the server may have been started manually"
         );
     }
-    assert_eq!(judged(true, (false, false), false), Assessment::Settled, "the server is starting");
     assert_eq!(
-        judged(false, (true, true), false),
+        assessment_of(true, (false, false), false),
+        Assessment::Settled,
+        "the server is starting"
+    );
+    assert_eq!(
+        assessment_of(false, (true, true), false),
         Assessment::Unmanaged,
         "no other member is the leader"
     );
@@ -200,8 +204,11 @@ fn foreign_data_is_never_used() {
     ];
     each(|own, s, assessment| {
         let foreign = own.holds_foreign_data(s) || own.is_unmanaged(s);
-        let rests = s.policy.paused && assessment == Settled;
-        assert!(!foreign || rests || safe.contains(&assessment), "{assessment:?}: {own:?} {s:?}");
+        let is_left_alone = s.policy.paused && assessment == Settled;
+        assert!(
+            !foreign || is_left_alone || safe.contains(&assessment),
+            "{assessment:?}: {own:?} {s:?}"
+        );
     });
 }
 
@@ -253,13 +260,16 @@ fn pause_prevents_action_without_request() {
         RunningReplica,
     ];
     each(|own, s, assessment| {
-        let ordered = s.requests.restart || s.requests.reinitialize || s.requests.stop;
-        let begun = own.reinit_kept || own.stopped_here || s.epoch() != Some(own.epoch);
-        if !s.policy.paused || ordered || begun {
+        let is_requested = s.requests.restart || s.requests.reinitialize || s.requests.stop;
+        let is_in_progress = own.reinit_kept || own.stopped_here || s.epoch() != Some(own.epoch);
+        if !s.policy.paused || is_requested || is_in_progress {
             return;
         }
-        let leads_on = assessment == StandbyLeader && s.local.postmaster_alive;
-        assert!(leads_on || harmless.contains(&assessment), "{assessment:?}: {own:?} {s:?}");
+        let stays_standby_leader = assessment == StandbyLeader && s.local.postmaster_alive;
+        assert!(
+            stays_standby_leader || harmless.contains(&assessment),
+            "{assessment:?}: {own:?} {s:?}"
+        );
     });
 }
 
@@ -273,8 +283,8 @@ fn requests_are_executed_during_pause() {
             found.insert(assessment);
         }
     });
-    let orders = [LeaderToStart, ReplicaToStart, ReplicaToRebuild, Replaceable, LeaderToPromote];
-    assert!(orders.iter().all(|order| found.contains(order)), "{found:?}");
+    let requested = [LeaderToStart, ReplicaToStart, ReplicaToRebuild, Replaceable, LeaderToPromote];
+    assert!(requested.iter().all(|order| found.contains(order)), "{found:?}");
 }
 
 /// An operator may still be able to salvage some of the data (P4).

@@ -130,15 +130,15 @@ fn stopped_server_waits_until_pause_state_is_known() {
 
 /// Returns the assessment of a node with this data, after the closure has modified its inspection
 /// and situation.
-fn found(data: DataDirectory, bend: impl FnOnce(&mut Inspection, &mut Situation)) -> Assessment {
-    found_of(data, |_| {}, bend)
+fn found(data: DataDirectory, modify: impl FnOnce(&mut Inspection, &mut Situation)) -> Assessment {
+    found_of(data, |_| {}, modify)
 }
 
 /// Returns the same assessment for a node with additional local knowledge.
 fn found_of(
     data: DataDirectory,
-    past: impl FnOnce(&mut Own),
-    bend: impl FnOnce(&mut Inspection, &mut Situation),
+    modify_own: impl FnOnce(&mut Own),
+    modify: impl FnOnce(&mut Inspection, &mut Situation),
 ) -> Assessment {
     let mut inspection = Inspection { data, ..Inspection::default() };
     let mut situation = Situation {
@@ -147,9 +147,9 @@ fn found_of(
         upstream: Some(upstream("b")),
         ..Situation::default()
     };
-    bend(&mut inspection, &mut situation);
+    modify(&mut inspection, &mut situation);
     let mut own = own_of(&inspection);
-    past(&mut own);
+    modify_own(&mut own);
     assess(&own, &situation)
 }
 
@@ -218,10 +218,10 @@ fn member_without_lease_follows_waits_or_stops() {
 #[test]
 fn holder_is_promoted_started_or_left_running() {
     use Assessment::*;
-    let lead = |data: DataDirectory, bend: &dyn Fn(&mut Situation)| {
+    let lead = |data: DataDirectory, modify: &dyn Fn(&mut Situation)| {
         found(data, |_, s| {
             leads(s, false);
-            bend(s);
+            modify(s);
         })
     };
     let (standby, primary) = (|| present(CLUSTER, false), || present(CLUSTER, true));
@@ -308,11 +308,11 @@ fn foreign_data_and_servers_are_left_alone() {
 #[test]
 fn preexisting_server_is_adopted_or_left_alone() {
     use Assessment::*;
-    let ran = |in_recovery: bool, numbered, bend: &dyn Fn(&mut Situation)| {
+    let ran = |in_recovery: bool, numbered, modify: &dyn Fn(&mut Situation)| {
         found(present(CLUSTER, !in_recovery), |i, s| {
             (i.unmanaged, i.numbered) = (true, numbered);
             runs(s, Some(in_recovery));
-            bend(s);
+            modify(s);
         })
     };
     let unknown = |s: &mut Situation| s.cluster.system_identifier = None;
@@ -338,7 +338,7 @@ fn preexisting_server_is_adopted_or_left_alone() {
         s.requests.stop = true;
     };
     assert_eq!(found(present("other", true), stops), ForeignData, "Surus started the server");
-    let began_here = found_of(
+    let created_by_this_node = found_of(
         present("other", false),
         |own| own.created_here = true,
         |i, s| {
@@ -346,7 +346,7 @@ fn preexisting_server_is_adopted_or_left_alone() {
             runs(s, Some(true));
         },
     );
-    assert_eq!(began_here, ForeignData, "the server was started manually since");
+    assert_eq!(created_by_this_node, ForeignData, "the server was started manually since");
     let asked = |_: &mut Inspection, s: &mut Situation| s.requests.reinitialize = true;
     assert_eq!(found(DataDirectory::Empty, asked), ReplicaToRebuild, "nothing is replaced");
 }
@@ -356,10 +356,10 @@ fn preexisting_server_is_adopted_or_left_alone() {
 #[test]
 fn only_steps_started_by_this_node_continue_in_pause() {
     use Assessment::*;
-    let at = |stopped_here, data, bend: &dyn Fn(&mut Situation)| {
+    let at = |stopped_here, data, modify: &dyn Fn(&mut Situation)| {
         let in_pause = |_: &mut Inspection, s: &mut Situation| {
             s.policy.paused = true;
-            bend(s);
+            modify(s);
         };
         found_of(data, |own| (own.epoch, own.stopped_here) = (4, stopped_here), in_pause)
     };
@@ -418,10 +418,10 @@ fn second_primary_is_restarted_on_request_in_pause() {
             },
         )
     };
-    let (ordered, rests) = ((true, true), (true, false));
+    let (requested, not_requested) = ((true, true), (true, false));
     for (in_recovery, leads_here) in [(Some(false), false), (None, false), (Some(true), true)] {
-        assert_eq!(at(in_recovery, leads_here, rests), Settled, "{in_recovery:?}");
-        assert_eq!(at(in_recovery, leads_here, ordered), ReplicaToStart, "{in_recovery:?}");
+        assert_eq!(at(in_recovery, leads_here, not_requested), Settled, "{in_recovery:?}");
+        assert_eq!(at(in_recovery, leads_here, requested), ReplicaToStart, "{in_recovery:?}");
     }
     assert_eq!(
         at(Some(false), false, (false, true)),
@@ -429,7 +429,7 @@ fn second_primary_is_restarted_on_request_in_pause() {
         "the server is stopped"
     );
     assert_eq!(
-        at(Some(false), true, ordered),
+        at(Some(false), true, requested),
         LeaderUnguarded,
         "the leader is running as a primary"
     );
@@ -441,10 +441,10 @@ fn second_primary_is_restarted_on_request_in_pause() {
 #[test]
 fn restart_request_in_pause_never_demotes_leader() {
     use Assessment::*;
-    let ordered = |s: &mut Situation| (s.policy.paused, s.requests.restart) = (true, true);
+    let requested = |s: &mut Situation| (s.policy.paused, s.requests.restart) = (true, true);
     let without_lease = |is_up: bool, lease_is_awaited| {
         found(present(CLUSTER, true), |_, s| {
-            ordered(s);
+            requested(s);
             runs(s, is_up.then_some(false));
             s.local.postmaster_alive = is_up;
             (s.lease, s.upstream) = (LeaseStatus::Nobody, None);
@@ -457,7 +457,7 @@ fn restart_request_in_pause_never_demotes_leader() {
     }
     let silent = |was_seen| {
         let starts = |i: &mut Inspection, s: &mut Situation| {
-            ordered(s);
+            requested(s);
             runs(s, None);
             leads(s, false);
             i.postmaster_alive = was_seen;

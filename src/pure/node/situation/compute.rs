@@ -29,7 +29,7 @@ impl Situation {
         let own = s.heard.get(&s.own).copied();
         let standby = standby_status(&s, own);
         let upstream = upstream(&s, &lease, &standby.remote);
-        let leader_has_begun = standby.remote.is_some() || leader_has_begun(&s, &lease);
+        let leader_has_begun = standby.remote.is_some() || leader_is_writable(&s, &lease);
         let sync_step = sync_step(&s, &lease, own);
         Situation {
             hand_over: hand_over(&s, &lease),
@@ -85,7 +85,7 @@ fn pause_ends(s: &Sources) -> bool {
     let is_replaced = holder == Some(s.own) && s.cluster.replaces_leader();
     let mut gone = s.silent.iter().chain(&s.disconnected);
     let is_lost = gone.any(|id| *id != s.own && Some(*id) == holder);
-    let is_resumed = s.cluster.is_paused() && !s.cluster.pause_is_in_force();
+    let is_resumed = s.cluster.is_paused() && !s.cluster.pause_is_active();
     is_replaced || is_resumed && !is_lost
 }
 
@@ -116,7 +116,7 @@ fn local_server(s: &Sources, own: Option<&Facts>) -> LocalServer {
 
 /// Returns true if the holder has this node's name but another ID. The holder was then this node
 /// before its state directory was lost, and no node has that ID any more.
-fn was_us(s: &Sources, holder: RaftId) -> bool {
+fn is_own_former_id(s: &Sources, holder: RaftId) -> bool {
     let own = s.heard.get(&s.own).map(|facts| facts.name.as_str());
     holder != s.own && own.is_some() && s.cluster.name_of(holder) == own
 }
@@ -128,7 +128,7 @@ fn lease_status(s: &Sources) -> LeaseStatus {
     match &s.cluster.lease {
         _ if s.guarded().is_some_and(|epoch| epoch > s.cluster.epoch) => LeaseStatus::Nobody,
         None => LeaseStatus::Nobody,
-        Some(lease) if was_us(s, lease.holder) => LeaseStatus::Nobody,
+        Some(lease) if is_own_former_id(s, lease.holder) => LeaseStatus::Nobody,
         Some(lease) if lease.holder == s.own => match s.live_epoch {
             Some(epoch) if epoch == lease.epoch => {
                 LeaseStatus::Mine { epoch, creates: lease.purpose == Purpose::Initialise }
@@ -144,7 +144,7 @@ fn lease_status(s: &Sources) -> LeaseStatus {
 
 /// Returns true once a new leader reports that it accepts writes. Until then this node may have the
 /// best remaining data, so a reinitialization request waits.
-fn leader_has_begun(s: &Sources, lease: &LeaseStatus) -> bool {
+fn leader_is_writable(s: &Sources, lease: &LeaseStatus) -> bool {
     let LeaseStatus::Theirs { .. } = lease else { return true };
     let holder = s.cluster.lease.as_ref().and_then(|lease| s.heard.get(&lease.holder));
     holder.and_then(|facts| facts.sql.as_ref()).is_some_and(|sql| !sql.in_recovery)
@@ -176,13 +176,13 @@ fn hand_over(s: &Sources, lease: &LeaseStatus) -> Option<HandOver> {
     let LeaseStatus::Mine { creates: false, .. } = lease else { return None };
     let paused = s.cluster.is_paused();
     let Some(request) = s.cluster.failover.clone().filter(|it| is_due(it, s.wall_clock)) else {
-        return give_way(s).filter(|_| !paused);
+        return handover_for_missing_wal(s).filter(|_| !paused);
     };
     let own = s.cluster.name_of(s.own)?;
-    let is_meant = request.leader.as_deref().is_none_or(|leader| leader == own);
+    let is_addressed = request.leader.as_deref().is_none_or(|leader| leader == own);
     let at = time_of(&request);
     let stale = at.is_some_and(|at| is_stale(at, s.wall_clock, s.dynamic.loop_wait_ms));
-    if !is_meant || stale || paused && at.is_some() {
+    if !is_addressed || stale || paused && at.is_some() {
         return Some(HandOver { request, candidate: None });
     }
     let named = |candidate: &Candidate| {
@@ -211,18 +211,18 @@ fn sync_step(s: &Sources, lease: &LeaseStatus, own: Option<&Facts>) -> Option<Sy
 /// Returns a handover if this standby leader lacks WAL that its cluster acknowledged before the
 /// demotion. The candidate is a member that has that WAL, because the remote can get it only from
 /// such a member.
-fn give_way(s: &Sources) -> Option<HandOver> {
+fn handover_for_missing_wal(s: &Sources) -> Option<HandOver> {
     let holds = |facts: &Facts| {
         let sql = facts.sql.as_ref()?;
-        Some(s.cluster.holds_what_was_acknowledged(sql).is_ok())
+        Some(s.cluster.check_demotion_point_replayed(sql).is_ok())
     };
     let own = s.heard.get(&s.own)?;
     if !s.cluster.only_follows(s.dynamic) || holds(own)? {
         return None;
     }
     let request = FailoverRequest::default();
-    let has_it = |candidate: &Candidate| candidate.fresh.and_then(holds) == Some(true);
-    let candidate = successor(s, &request, has_it)?;
+    let has_wal = |candidate: &Candidate| candidate.fresh.and_then(holds) == Some(true);
+    let candidate = successor(s, &request, has_wal)?;
     Some(HandOver { request, candidate: Some(candidate) })
 }
 
@@ -242,8 +242,8 @@ fn successor(
     let last = s.fresh(s.own).map(|own| own.as_leader(0)).unwrap_or_default();
     let timelines = last.timelines(s.cluster);
     let election = Election::of_request((s.cluster, s.dynamic), (&last, &timelines), request);
-    let can_answer = |c: &&Candidate| c.id != s.own && !s.disconnected.contains(&c.id);
-    let others = all.iter().filter(can_answer);
+    let is_connected = |c: &&Candidate| c.id != s.own && !s.disconnected.contains(&c.id);
+    let others = all.iter().filter(is_connected);
     furthest(&election, &all, others.filter(|candidate| wanted(candidate))).map(str::to_owned)
 }
 

@@ -2,7 +2,7 @@
 use super::{Demotion, Sources, StandbyStatus};
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::RemoteFacts;
-use crate::cluster::standby::remote::{RemoteRelation, is_behind_remote, standing};
+use crate::cluster::standby::remote::{RemoteRelation, is_behind_remote, relation};
 use crate::config::StandbyCluster;
 use crate::operation::{Remote, Source};
 
@@ -19,11 +19,11 @@ pub(super) fn standby_status(s: &Sources, own: Option<&Facts>) -> StandbyStatus 
     let has_host = section.is_some_and(|section| section.host.is_some());
     StandbyStatus {
         remote: section.map(|section| remote(s, section)),
-        relation: section.map(|it| standing(it, facts, identifier)).unwrap_or_default(),
+        relation: section.map(|it| relation(it, facts, identifier)).unwrap_or_default(),
         behind_remote: section.is_some() && is_behind_remote(facts, sql),
         remote_writes: facts.is_some_and(|facts| facts.accepts_writes == Some(true)),
         remote_timeline: facts
-            .filter(|facts| facts.standing(identifier) == RemoteRelation::Same)
+            .filter(|facts| facts.relation(identifier) == RemoteRelation::Same)
             .map_or(0, |facts| facts.timeline),
         may_be_promoted: s.dynamic.leaves_standby && may_be_promoted(s, section),
         never_followed,
@@ -31,7 +31,7 @@ pub(super) fn standby_status(s: &Sources, own: Option<&Facts>) -> StandbyStatus 
             (false, _) => Demotion::Settled,
             (true, None) => Demotion::Unknown,
             (true, Some(facts)) if facts.accepts_writes == Some(true) => Demotion::Settled,
-            (true, Some(facts)) if is_given_up(s, section, facts) => Demotion::Owed,
+            (true, Some(facts)) if is_demotion_abandoned(s, section, facts) => Demotion::Owed,
             // An unresponsive remote may accept writes, so no member is promoted just to step down
             // cleanly.
             (true, Some(facts)) if facts.answered_by.is_none() && has_host => Demotion::Unknown,
@@ -42,8 +42,8 @@ pub(super) fn standby_status(s: &Sources, own: Option<&Facts>) -> StandbyStatus 
 
 fn remote(s: &Sources, section: &StandbyCluster) -> Remote {
     let port = section.port.unwrap_or(5432);
-    let seen = s.heard.get(&s.own).and_then(|facts| facts.remote.as_deref());
-    let taken = seen.is_some_and(RemoteFacts::slot_is_taken);
+    let polled = s.heard.get(&s.own).and_then(|facts| facts.remote.as_deref());
+    let taken = polled.is_some_and(RemoteFacts::slot_is_taken);
     let slot = section.primary_slot_name.clone().filter(|_| s.uses_slots() && !taken);
     let source = section.host.as_deref().map(|host| Source::remote(host, port, slot));
     Remote { source, methods: s.methods.clone() }
@@ -54,11 +54,15 @@ fn remote(s: &Sources, section: &StandbyCluster) -> Remote {
 /// did not find the remote accepting writes. If the request names a WAL position, the promotion
 /// conditions must be met instead, because a stopped server cannot show that it has reached that
 /// position.
-fn is_given_up(s: &Sources, section: Option<&StandbyCluster>, facts: &RemoteFacts) -> bool {
-    let order = s.cluster.standby.as_ref().and_then(|standby| standby.order.as_ref());
-    let names_position = order.is_some_and(|order| order.token.is_some());
-    let is_asked = facts.config_version == s.cluster.config_version && !s.cluster.is_paused();
-    s.dynamic.leaves_standby && (is_asked && !names_position || may_be_promoted(s, section))
+fn is_demotion_abandoned(
+    s: &Sources,
+    section: Option<&StandbyCluster>,
+    facts: &RemoteFacts,
+) -> bool {
+    let request = s.cluster.standby.as_ref().and_then(|standby| standby.order.as_ref());
+    let names_position = request.is_some_and(|request| request.token.is_some());
+    let is_polled = facts.config_version == s.cluster.config_version && !s.cluster.is_paused();
+    s.dynamic.leaves_standby && (is_polled && !names_position || may_be_promoted(s, section))
 }
 
 fn may_be_promoted(s: &Sources, section: Option<&StandbyCluster>) -> bool {

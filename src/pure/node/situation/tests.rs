@@ -106,8 +106,8 @@ fn only_standby_leader_follows_remote() {
     assert_eq!(upstream.slot.as_deref(), Some("my_slot"));
     assert_eq!(own.standby.relation, RemoteRelation::Unknown);
     let slot = |slot_busy_looks| {
-        let looked = RemoteFacts { slot_busy_looks, ..RemoteFacts::default() };
-        let own = seen_by_a(&cluster(section.clone(), Some(1)), json!({}), Some(looked));
+        let polled = RemoteFacts { slot_busy_looks, ..RemoteFacts::default() };
+        let own = seen_by_a(&cluster(section.clone(), Some(1)), json!({}), Some(polled));
         own.standby.remote.and_then(|remote| remote.source)?.slot
     };
     assert_eq!(
@@ -234,8 +234,8 @@ fn lease_of_own_former_id_is_treated_as_unheld() {
 /// Spec: SW-3, SW-10.
 #[test]
 fn switchover_candidate_must_be_acceptable_to_arbiter() {
-    type Bend<'a> = &'a dyn Fn(&mut Facts);
-    let handed_with = |mode: bool, named: bool, disconnected: &[RaftId], bend: Bend| {
+    type Modifier<'a> = &'a dyn Fn(&mut Facts);
+    let candidate_with = |mode: bool, named: bool, disconnected: &[RaftId], modify: Modifier| {
         let mut cluster = cluster(json!({"synchronous_mode": mode}), Some(1));
         let sync_standby = vec!["c".to_owned()];
         cluster.sync = Some(Sync { leader: "a".into(), sync_standby, ..Sync::default() });
@@ -247,7 +247,7 @@ fn switchover_candidate_must_be_acceptable_to_arbiter() {
         for known in [&mut own, &mut b] {
             known.sql.as_mut().expect("SQL facts").system_identifier = "771".into();
         }
-        bend(&mut b);
+        modify(&mut b);
         let heard = BTreeMap::from([(1, &own), (2, &b), (3, &c)]);
         let (dynamic, settings) = (cluster.dynamic(), PostgresSettings::default());
         let disconnected = disconnected.to_vec();
@@ -255,21 +255,25 @@ fn switchover_candidate_must_be_acceptable_to_arbiter() {
         let situation = Situation::compute(Sources { disconnected, ..sources });
         situation.hand_over.expect("the switchover is due").candidate
     };
-    let handed = |named: bool, disconnected: &[RaftId], bend: Bend| {
-        handed_with(false, named, disconnected, bend)
+    let candidate_for = |named: bool, disconnected: &[RaftId], modify: Modifier| {
+        candidate_with(false, named, disconnected, modify)
     };
     for named in [true, false] {
         assert_eq!(
-            handed_with(true, named, &[], &|_| {}),
+            candidate_with(true, named, &[], &|_| {}),
             None,
             "the candidate is not a synchronous standby"
         );
-        assert_eq!(handed(named, &[], &|_| {}).as_deref(), Some("b"));
-        assert_eq!(handed(named, &[2], &|_| {}), None, "the candidate's daemon has just died");
-        assert_eq!(handed(named, &[], &|b| b.watchdog_failed = true), None);
-        assert_eq!(handed(named, &[], &|b| b.phase = Phase::Rebuilding), None);
-        assert_eq!(handed(named, &[], &|b| b.leaving = true), None);
-        assert_eq!(handed(named, &[], &|b| b.sql = None), None);
+        assert_eq!(candidate_for(named, &[], &|_| {}).as_deref(), Some("b"));
+        assert_eq!(
+            candidate_for(named, &[2], &|_| {}),
+            None,
+            "the candidate's daemon has just died"
+        );
+        assert_eq!(candidate_for(named, &[], &|b| b.watchdog_failed = true), None);
+        assert_eq!(candidate_for(named, &[], &|b| b.phase = Phase::Rebuilding), None);
+        assert_eq!(candidate_for(named, &[], &|b| b.leaving = true), None);
+        assert_eq!(candidate_for(named, &[], &|b| b.sql = None), None);
     }
 }
 
@@ -288,13 +292,13 @@ fn hand_over_in(cluster: &ClusterState) -> Option<HandOver> {
 /// The request was made while c was the leader, and was committed after a had taken over.
 #[test]
 fn request_for_previous_leader_is_dropped() {
-    let handed = |leader: &str| {
+    let candidate_for = |leader: &str| {
         let mut cluster = cluster(json!({}), Some(1));
         let (leader, candidate) = (Some(leader.to_owned()), Some(String::from("b")));
         cluster.failover = Some(FailoverRequest { leader, candidate, scheduled_at: None });
         hand_over_in(&cluster).expect("the switchover is due").candidate
     };
-    assert_eq!((handed("a").as_deref(), handed("c")), (Some("b"), None));
+    assert_eq!((candidate_for("a").as_deref(), candidate_for("c")), (Some("b"), None));
 }
 
 /// Spec: PA-56, SD-4.
@@ -310,7 +314,7 @@ fn switchover_scheduled_in_pause_or_long_ago_is_dropped() {
         });
         hand_over_in(&cluster)
     };
-    let handed = |scheduled_at: Option<&str>, paused| {
+    let candidate_for = |scheduled_at: Option<&str>, paused| {
         found(scheduled_at, paused).expect("the switchover is due").candidate
     };
     assert_eq!(
@@ -319,12 +323,12 @@ fn switchover_scheduled_in_pause_or_long_ago_is_dropped() {
         "the scheduled time is in the future"
     );
     let due = Some("1970-01-01T00:00:00Z");
-    assert_eq!(handed(due, false).as_deref(), Some("b"));
-    assert_eq!(handed(due, true), None);
-    assert_eq!(handed(Some("1969-12-31T23:59:50Z"), false).as_deref(), Some("b"));
-    assert_eq!(handed(Some("1969-12-31T23:59:00Z"), false), None, "the cluster was down");
+    assert_eq!(candidate_for(due, false).as_deref(), Some("b"));
+    assert_eq!(candidate_for(due, true), None);
+    assert_eq!(candidate_for(Some("1969-12-31T23:59:50Z"), false).as_deref(), Some("b"));
+    assert_eq!(candidate_for(Some("1969-12-31T23:59:00Z"), false), None, "the cluster was down");
     assert_eq!(
-        handed(None, true).as_deref(),
+        candidate_for(None, true).as_deref(),
         Some("b"),
         "an unscheduled request is executed during a pause"
     );
@@ -398,7 +402,7 @@ fn server_refusing_login_accepts_connections() {
 /// This node may have the best remaining data.
 #[test]
 fn reinitialize_waits_until_leader_accepts_writes() {
-    let asked = |in_recovery| {
+    let is_requested = |in_recovery| {
         let led = cluster(json!({}), Some(2));
         let (dynamic, settings) = (led.dynamic(), PostgresSettings::default());
         let sql = Some(SqlFacts { in_recovery, ..SqlFacts::default() });
@@ -408,7 +412,7 @@ fn reinitialize_waits_until_leader_accepts_writes() {
         let sources = sources(&led, (&dynamic, &settings), &heard);
         Situation::compute(Sources { requests, ..sources }).requests.reinitialize
     };
-    assert!(asked(false) && !asked(true));
+    assert!(is_requested(false) && !is_requested(true));
 }
 
 #[test]
@@ -447,7 +451,7 @@ fn unconfirmed_lease_in_log_is_awaited() {
 /// The remote may accept writes. No member is promoted for a clean step-down before that is known.
 #[test]
 fn demotion_is_owed_until_remote_accepts_writes() {
-    let owes = |remote: Option<RemoteFacts>| {
+    let demotion_for = |remote: Option<RemoteFacts>| {
         let cluster = cluster(json!({"standby_cluster": {"host": "r"}}), Some(1));
         seen_by_a(&cluster, json!({}), remote).standby.demotion
     };
@@ -455,9 +459,12 @@ fn demotion_is_owed_until_remote_accepts_writes() {
         let answered_by = answered_by.map(str::to_owned);
         Some(RemoteFacts { answered_by, accepts_writes, ..RemoteFacts::default() })
     };
-    assert_eq!((owes(None), owes(remote(None, None))), (Demotion::Unknown, Demotion::Unknown));
-    assert_eq!(owes(remote(Some("r"), Some(true))), Demotion::Settled);
-    assert_eq!(owes(remote(Some("r"), Some(false))), Demotion::Owed);
+    assert_eq!(
+        (demotion_for(None), demotion_for(remote(None, None))),
+        (Demotion::Unknown, Demotion::Unknown)
+    );
+    assert_eq!(demotion_for(remote(Some("r"), Some(true))), Demotion::Settled);
+    assert_eq!(demotion_for(remote(Some("r"), Some(false))), Demotion::Owed);
 }
 
 /// The sites were swapping roles, the leader died before it stepped down, and the other site was
@@ -508,7 +515,7 @@ fn only_writable_leader_changes_synchronous_set() {
 /// A standby has the missing WAL, and the remote can get it only from that standby.
 #[test]
 fn standby_leader_lacking_acknowledged_wal_hands_over() {
-    let handed = |own_at, other_at, paused: bool| {
+    let candidate_for = |own_at, other_at, paused: bool| {
         let mut cluster = cluster(json!({"standby_cluster": {"host": "r"}}), Some(1));
         cluster.pause = paused.then(Pause::default);
         let shutdown = Status { optime: Lsn(100), timeline: 1 };
@@ -530,9 +537,9 @@ fn standby_leader_lacking_acknowledged_wal_hands_over() {
         let situation = Situation::compute(sources(&cluster, (&dynamic, &settings), &heard));
         situation.hand_over.and_then(|hand_over| hand_over.candidate)
     };
-    assert_eq!(handed(99, 100, false).as_deref(), Some("b"));
-    assert_eq!((handed(100, 100, false), handed(99, 99, false)), (None, None));
-    assert_eq!(handed(99, 100, true), None, "nothing happens automatically during a pause");
+    assert_eq!(candidate_for(99, 100, false).as_deref(), Some("b"));
+    assert_eq!((candidate_for(100, 100, false), candidate_for(99, 99, false)), (None, None));
+    assert_eq!(candidate_for(99, 100, true), None, "nothing happens automatically during a pause");
 }
 
 /// Without the operator's script, the previous leader might not be fenced (P1).

@@ -36,8 +36,9 @@ fn replicatefrom(s: &Sources) -> Option<String> {
 /// `replicatefrom` tags. Following it would create a replication cycle that receives no new WAL.
 fn streams_from_us(s: &Sources, member: &str, leader: &str) -> bool {
     let own = s.cluster.name_of(s.own);
-    let above = |name: &String| s.heard.values().find(|f| f.name == *name)?.tags.replicatefrom();
-    let upstreams = iter::successors(Some(member.to_owned()), above).take(s.heard.len());
+    let upstream_of =
+        |name: &String| s.heard.values().find(|f| f.name == *name)?.tags.replicatefrom();
+    let upstreams = iter::successors(Some(member.to_owned()), upstream_of).take(s.heard.len());
     upstreams.take_while(|name| name != leader).any(|name| own == Some(name.as_str()))
 }
 
@@ -109,7 +110,7 @@ pub(super) fn timeline_diverged_from(s: &Sources, lease: &LeaseStatus) -> Option
     let own = s.heard.get(&s.own)?.sql.as_ref()?;
     let timelines = leader(s, lease)?.as_leader(0).timelines(s.cluster);
     let at = (own.timeline, own.replay_lsn);
-    timelines.kept(at.0, at.1).is_some_and(|kept| kept != at).then_some(newest)
+    timelines.shared_position(at.0, at.1).is_some_and(|kept| kept != at).then_some(newest)
 }
 
 /// Returns the running members as base backup sources, best first: members tagged `clonefrom`, then
@@ -143,9 +144,9 @@ pub(super) fn clone_offers(
             let kind = if tagged { OfferKind::CloneFrom } else { OfferKind::Member };
             let lag = end.since(sql.replay_lsn) / LAG_STEP_BYTES;
             let source = Source { slot: slot.clone(), ..server_of(s, &f.name)? };
-            let place = if tagged { 0 } else { 2 };
+            let priority = if tagged { 0 } else { 2 };
             let timeline = std::cmp::Reverse(sql.timeline);
-            Some(((place, timeline, lag, load(s, f), f.name.as_str()), Offer { source, kind }))
+            Some(((priority, timeline, lag, load(s, f), f.name.as_str()), Offer { source, kind }))
         })
         .collect();
     // The leader is usually also the upstream.

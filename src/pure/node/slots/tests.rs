@@ -45,25 +45,25 @@ fn member_rejoining_with_new_id_keeps_slot() {
 
 /// Returns the slots of one of five members led by n1. n4 streams from n3, n5 reads an archive, and
 /// every member is at LSN 90.
-fn slots(own: RaftId, never_leads: bool, is_heard: bool, slots: &[Slot]) -> Option<Slots> {
-    slots_in(ClusterState::default(), own, never_leads, is_heard, slots)
+fn slots(own: RaftId, never_leads: bool, leader_reported: bool, slots: &[Slot]) -> Option<Slots> {
+    slots_in(ClusterState::default(), own, never_leads, leader_reported, slots)
 }
 
 fn slots_in(
     cluster: ClusterState,
     own: RaftId,
     never_leads: bool,
-    is_heard: bool,
+    leader_reported: bool,
     slots: &[Slot],
 ) -> Option<Slots> {
-    found(cluster, own, never_leads, is_heard, slots, &BTreeSet::new())
+    found(cluster, own, never_leads, leader_reported, slots, &BTreeSet::new())
 }
 
 fn found(
     mut cluster: ClusterState,
     own: RaftId,
     never_leads: bool,
-    is_heard: bool,
+    leader_reported: bool,
     slots: &[Slot],
     silent: &BTreeSet<RaftId>,
 ) -> Option<Slots> {
@@ -81,7 +81,7 @@ fn found(
         let sql = Some(sql(id != 1, &theirs));
         facts.insert(id, Facts { sql, ..Facts::default() });
     }
-    let heard = facts.iter().filter(|(id, _)| is_heard || **id != 1);
+    let heard = facts.iter().filter(|(id, _)| leader_reported || **id != 1);
     let heard = heard.map(|(id, facts)| (*id, facts)).collect();
     let permanent = json!({"slots": {"n1": 0, "tool": 0, "abroad": {"cluster_type": "standby"},
             "cdc": {"type": "logical", "database": "d", "plugin": "p"}}});
@@ -108,7 +108,7 @@ fn leader_keeps_slots_for_other_members_only() {
 /// A standby leader is the WAL source of its members, even though it is in recovery.
 #[test]
 fn only_lease_holder_manages_slots_as_leader() {
-    let made = |holds_lease, in_recovery, dynamic: serde_json::Value| {
+    let step_count = |holds_lease, in_recovery, dynamic: serde_json::Value| {
         let (cluster, heard) = (ClusterState::default(), BTreeMap::new());
         let (dynamic, sql) = (&Dynamic::from_value(Some(&dynamic)), &sql(in_recovery, &[]));
         let (cluster, heard, silent) = (&cluster, &heard, &BTreeSet::new());
@@ -117,11 +117,11 @@ fn only_lease_holder_manages_slots_as_leader() {
         node.slots().map(|slots| slots.steps.len())
     };
     let primary = || json!({"slots": {"tool": 0}});
-    assert_eq!(made(true, false, primary()), Some(1));
-    assert_eq!(made(false, false, primary()), None, "the server is about to be stopped");
-    assert_eq!(made(true, true, primary()), Some(0), "the server is not promoted yet");
+    assert_eq!(step_count(true, false, primary()), Some(1));
+    assert_eq!(step_count(false, false, primary()), None, "the server is about to be stopped");
+    assert_eq!(step_count(true, true, primary()), Some(0), "the server is not promoted yet");
     let standby = json!({"slots": {"tool": 0}, "standby_cluster": {"host": "r"}});
-    assert_eq!(made(true, true, standby), Some(1));
+    assert_eq!(step_count(true, true, standby), Some(1));
 }
 
 #[test]

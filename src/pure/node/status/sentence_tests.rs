@@ -5,42 +5,46 @@ use crate::postgres::wal::lsn::Lsn;
 
 static UNKNOWN: DataDirectory = DataDirectory::Unknown;
 
-fn seen(state: State, cluster: &ClusterState) -> Seen<'_> {
-    super::tests::seen(state, cluster, &UNKNOWN)
+fn status_facts(state: State, cluster: &ClusterState) -> StatusFacts<'_> {
+    super::tests::status_facts(state, cluster, &UNKNOWN)
 }
 
 /// Returns the status message of n1 while n2 is the leader, or while there is no leader if `is_led`
 /// is false.
-fn said(is_led: bool, state: State, bend: impl FnOnce(&mut Seen)) -> String {
+fn status_message(is_led: bool, state: State, modify: impl FnOnce(&mut StatusFacts)) -> String {
     let members = [(2, Member { name: "n2".into(), ..Member::default() })].into();
     let lease = is_led.then(|| Lease::new(2, 1, 2_000, Purpose::Lead));
     let initialize = Initialize::Done { system_identifier: String::from("7") };
     let cluster = ClusterState { members, lease, initialize, ..ClusterState::default() };
-    let mut seen = seen(state, &cluster);
-    bend(&mut seen);
-    seen.sentence()
+    let mut seen = status_facts(state, &cluster);
+    modify(&mut seen);
+    seen.message()
 }
 
 #[test]
 fn serving_node_reports_its_role() {
     let secondary = "no action. I am (n1), a secondary, and following a leader (n2)";
-    assert_eq!(said(true, State::Following, |_| {}), secondary);
+    assert_eq!(status_message(true, State::Following, |_| {}), secondary);
     let standby = "no action. I am (n1), the standby leader with the lock";
-    assert_eq!(said(true, State::StandbyLeading, |_| {}), standby);
-    let trouble = said(true, State::StandbyLeading, |seen| seen.remote_problem = Some("no slot"));
+    assert_eq!(status_message(true, State::StandbyLeading, |_| {}), standby);
+    let trouble = status_message(true, State::StandbyLeading, |status_facts| {
+        status_facts.remote_problem = Some("no slot")
+    });
     assert_eq!(trouble, format!("{standby}; no slot"));
-    let failsafe = said(true, State::Leading, |seen| seen.failsafe = true);
+    let failsafe =
+        status_message(true, State::Leading, |status_facts| status_facts.failsafe = true);
     assert!(failsafe.starts_with("continue to run as a leader because failsafe"));
-    let replica = said(true, State::Following, |seen| seen.failsafe = true);
+    let replica =
+        status_message(true, State::Following, |status_facts| status_facts.failsafe = true);
     assert_eq!(replica, secondary, "the replica has only made a promise");
 }
 
 #[test]
 fn non_serving_node_reports_what_it_waits_for() {
-    assert_eq!(said(true, State::Building, |_| {}), "building; the leader is (n2)");
-    assert_eq!(said(false, State::Building, |_| {}), "building; there is no leader");
-    let fresh = said(false, State::Building, |seen| {
-        (seen.has_quorum, seen.had_quorum) = (false, false);
+    assert_eq!(status_message(true, State::Building, |_| {}), "building; the leader is (n2)");
+    assert_eq!(status_message(false, State::Building, |_| {}), "building; there is no leader");
+    let fresh = status_message(false, State::Building, |status_facts| {
+        (status_facts.has_quorum, status_facts.had_quorum) = (false, false);
     });
     assert_eq!(fresh, "building; there is no leader", "there has never been a majority");
 }
@@ -54,27 +58,29 @@ fn cluster_creation_reports_progress_or_failure() {
         at: String::new(),
     };
     let cluster = ClusterState { initialize_failure: Some(failure), ..ClusterState::default() };
-    let failed = Seen { postmaster_alive: false, ..seen(State::WaitingToRetry, &cluster) };
+    let failed =
+        StatusFacts { postmaster_alive: false, ..status_facts(State::WaitingToRetry, &cluster) };
     let wanted = "waiting_to_retry; could not create the cluster on n2 (attempt 3): no room";
-    assert_eq!(failed.sentence(), wanted);
+    assert_eq!(failed.message(), wanted);
     let progress = RecoveryProgress { lsn: Lsn(16), ..RecoveryProgress::default() };
     let initialize = Initialize::Done { system_identifier: String::from("7") };
     let later = ClusterState { initialize, ..cluster.clone() };
-    let waits = Seen { cluster: &later, ..failed };
+    let waits = StatusFacts { cluster: &later, ..failed };
     assert_eq!(
-        waits.sentence(),
+        waits.message(),
         "waiting_to_retry; there is no leader",
         "another node has created the cluster"
     );
-    let recovers = Seen { state: None, recovery: Some(&progress), ..failed };
-    assert_eq!(recovers.sentence(), "starting; recovery, at 0/10");
+    let recovers = StatusFacts { state: None, recovery: Some(&progress), ..failed };
+    assert_eq!(recovers.message(), "starting; recovery, at 0/10");
 }
 
 #[test]
 fn overdue_start_reports_why_it_continues() {
-    let said = |state| said(true, state, |seen| seen.start_is_overdue = true);
+    let said =
+        |state| status_message(true, state, |status_facts| status_facts.start_is_overdue = true);
     assert!(said(State::Recovering).contains("failover is not possible"));
-    let in_time = self::said(true, State::Recovering, |_| {});
+    let in_time = self::status_message(true, State::Recovering, |_| {});
     assert_eq!(in_time, "recovering; the leader is (n2)");
     assert!(said(State::Restarting).contains("failover is not possible"));
     assert!(said(State::Leading).contains("the leader with the lock"));

@@ -1,12 +1,12 @@
 use super::*;
 use crate::cluster::state::{Initialize, Lease, Member, Pause, Purpose};
 
-pub(super) fn seen<'a>(
+pub(super) fn status_facts<'a>(
     state: State,
     cluster: &'a ClusterState,
     data: &'a DataDirectory,
-) -> Seen<'a> {
-    Seen {
+) -> StatusFacts<'a> {
+    StatusFacts {
         state: Some(state),
         own_name: "n1",
         never_leads: false,
@@ -35,8 +35,9 @@ fn nofailover_member_reports_tag_while_leaderless() {
     let (cluster, data) = (ClusterState::default(), DataDirectory::Unknown);
     let done = Initialize::Done { system_identifier: String::from("7") };
     let cluster = ClusterState { initialize: done, ..cluster };
-    let waits =
-        |never_leads| Seen { never_leads, ..seen(State::Following, &cluster, &data) }.sentence();
+    let waits = |never_leads| {
+        StatusFacts { never_leads, ..status_facts(State::Following, &cluster, &data) }.message()
+    };
     assert!(waits(true).ends_with("because I am not allowed to promote"));
     assert_eq!(waits(false), "following; there is no leader");
 }
@@ -47,20 +48,24 @@ fn nofailover_member_reports_tag_while_leaderless() {
 fn node_outside_cluster_reports_what_it_waits_for() {
     let (cluster, data) = (ClusterState::default(), DataDirectory::Unknown);
     let joining = Some("partners to respond: 10.0.0.2:2380");
-    let fresh = Seen { joining, postmaster_alive: false, ..seen(State::Deciding, &cluster, &data) };
+    let fresh = StatusFacts {
+        joining,
+        postmaster_alive: false,
+        ..status_facts(State::Deciding, &cluster, &data)
+    };
     let wanted = "deciding; not in a cluster yet, waiting for partners to respond: 10.0.0.2:2380";
-    assert_eq!(fresh.sentence(), wanted);
-    let adopted = Seen { postmaster_alive: true, ..fresh };
-    assert!(adopted.sentence().starts_with("the running PostgreSQL server is left unchanged"));
+    assert_eq!(fresh.message(), wanted);
+    let adopted = StatusFacts { postmaster_alive: true, ..fresh };
+    assert!(adopted.message().starts_with("the running PostgreSQL server is left unchanged"));
 }
 
 #[test]
 fn lost_quorum_takes_precedence_in_replica_status() {
     let (cluster, data) = (ClusterState::default(), DataDirectory::Unknown);
-    let lost = Seen { has_quorum: false, ..seen(State::Following, &cluster, &data) };
-    assert!(lost.sentence().starts_with("no quorum: a majority is unreachable. I am (n1)"));
-    let lost = Seen { has_quorum: false, ..seen(State::Building, &cluster, &data) };
-    assert_eq!(lost.sentence(), "building; no quorum: a majority is unreachable");
+    let lost = StatusFacts { has_quorum: false, ..status_facts(State::Following, &cluster, &data) };
+    assert!(lost.message().starts_with("no quorum: a majority is unreachable. I am (n1)"));
+    let lost = StatusFacts { has_quorum: false, ..status_facts(State::Building, &cluster, &data) };
+    assert_eq!(lost.message(), "building; no quorum: a majority is unreachable");
 }
 
 #[test]
@@ -70,8 +75,9 @@ fn failure_is_reported_until_node_serves() {
     led.members.insert(1, Member { name: "n1".into(), ..Member::default() });
     led.lease = Some(Lease::new(1, 1, 2_000, Purpose::Lead));
     let failure = "failed recover: could not write lock file: No space left on device";
-    let waits =
-        |cluster| Seen { failure, ..seen(State::WaitingToRetry, cluster, &data) }.sentence();
+    let waits = |cluster| {
+        StatusFacts { failure, ..status_facts(State::WaitingToRetry, cluster, &data) }.message()
+    };
     assert_eq!(waits(&leaderless), format!("waiting_to_retry; there is no leader; {failure}"));
     assert_eq!(waits(&led), format!("waiting_to_retry; the leader is (n1); {failure}"));
 }
@@ -81,9 +87,10 @@ fn failure_is_reported_until_node_serves() {
 fn pause_prefixes_every_status_message() {
     let pause = Some(Pause::default());
     let (cluster, data) = (ClusterState { pause, ..Default::default() }, DataDirectory::Unknown);
-    let rests = Seen { postmaster_alive: false, ..seen(State::Deciding, &cluster, &data) };
-    assert_eq!(rests.sentence(), "PAUSE: postgres is not running");
-    let leads = seen(State::Leading, &cluster, &data).sentence();
+    let when_stopped =
+        StatusFacts { postmaster_alive: false, ..status_facts(State::Deciding, &cluster, &data) };
+    assert_eq!(when_stopped.message(), "PAUSE: postgres is not running");
+    let leads = status_facts(State::Leading, &cluster, &data).message();
     assert_eq!(leads, "PAUSE: no action. I am (n1), the leader with the lock");
 }
 
@@ -101,24 +108,25 @@ fn paused_conditions_use_patroni_messages() {
         clean: false,
     };
     let (primary, standby, empty) = (data(true), data(false), DataDirectory::Empty);
-    let runs = |data: &DataDirectory| seen(State::Deciding, &cluster, data).sentence();
+    let runs = |data: &DataDirectory| status_facts(State::Deciding, &cluster, data).message();
     assert_eq!(runs(&primary), "PAUSE: continue to run as primary without lock");
     assert_eq!(runs(&standby), "PAUSE: deciding; there is no leader");
-    let rests = |data: &DataDirectory| {
-        let stopped = seen(State::Deciding, &cluster, data);
-        Seen { postmaster_alive: false, ..stopped }.sentence()
+    let when_stopped = |data: &DataDirectory| {
+        let stopped = status_facts(State::Deciding, &cluster, data);
+        StatusFacts { postmaster_alive: false, ..stopped }.message()
     };
-    assert_eq!(rests(&empty), "PAUSE: running with empty data directory");
-    assert_eq!(rests(&primary), "PAUSE: postgres is not running");
-    let alone = Seen { has_quorum: false, ..seen(State::Leading, &cluster, &primary) };
+    assert_eq!(when_stopped(&empty), "PAUSE: running with empty data directory");
+    assert_eq!(when_stopped(&primary), "PAUSE: postgres is not running");
+    let alone =
+        StatusFacts { has_quorum: false, ..status_facts(State::Leading, &cluster, &primary) };
     let wanted = "PAUSE: continue to run as primary after failing to update leader lock in DCS";
-    assert_eq!(alone.sentence(), wanted);
+    assert_eq!(alone.message(), wanted);
 }
 
 #[test]
 fn blocked_data_message_includes_remedy() {
     let data = DataDirectory::Broken { problem: "no control file".into() };
-    let sentence = seen(State::Blocked, &ClusterState::default(), &data).sentence();
+    let sentence = status_facts(State::Blocked, &ClusterState::default(), &data).message();
     assert!(sentence.contains("(no control file); fix it or move it away"), "{sentence}");
     let replaced = why_blocked(&data, Some("7"));
     assert!(replaced.ends_with("(surus ctl reinit)"), "{replaced}");
@@ -129,11 +137,11 @@ fn blocked_data_message_includes_remedy() {
         was_primary,
         clean: true,
     };
-    let said = |id| why_blocked(&own(true), id);
-    assert!(said(Some("8")).contains("the cluster has 8"));
+    let blocked_message = |id| why_blocked(&own(true), id);
+    assert!(blocked_message(Some("8")).contains("the cluster has 8"));
     assert!(
-        said(Some("7")).contains("no existing cluster")
-            && said(None).contains("no existing cluster")
+        blocked_message(Some("7")).contains("no existing cluster")
+            && blocked_message(None).contains("no existing cluster")
     );
     assert!(why_blocked(&own(false), None).contains("its primary's node first"));
 }

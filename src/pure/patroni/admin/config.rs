@@ -25,7 +25,7 @@ pub fn patched(current: &Value, patch: &Value) -> Value {
 
 /// Extends `patch` so that it also deletes stored parameters whose names differ only in case.
 /// PostgreSQL's parameter names are case-insensitive, so it would read both.
-pub fn in_one_spelling(current: &Value, mut patch: Value) -> Value {
+pub fn with_case_variants_deleted(current: &Value, mut patch: Value) -> Value {
     let sections = patch.get_mut("postgresql").and_then(Value::as_object_mut);
     for (key, given) in sections.into_iter().flatten().filter(|(key, _)| holds_parameters(key)) {
         let stored = current["postgresql"][key.as_str()].as_object();
@@ -60,7 +60,9 @@ pub fn warnings(before: Option<&Value>, after: &Value) -> Vec<String> {
 
 /// Rejects values that no node could use. Null is accepted because it deletes a key in a patch.
 pub fn check(change: &Map<String, Value>) -> Result<(), Answer> {
-    if let Some(key) = change.iter().find_map(|(key, value)| holds_hidden(value).then_some(key)) {
+    if let Some(key) =
+        change.iter().find_map(|(key, value)| contains_redacted(value).then_some(key))
+    {
         let text = format!(
             "{key} contains {HIDDEN} in place of a secret; read /config as an admin, using this \
              node's own name or address, and edit that version; nothing was changed"
@@ -91,11 +93,11 @@ pub fn check_slots(before: Option<&Value>, after: &Value) -> Result<(), Answer> 
 }
 
 /// Returns true if the value contains the redaction placeholder that non-admin readers see.
-fn holds_hidden(value: &Value) -> bool {
+fn contains_redacted(value: &Value) -> bool {
     match value {
         Value::String(text) => text.contains(HIDDEN),
-        Value::Array(items) => items.iter().any(holds_hidden),
-        Value::Object(map) => map.values().any(holds_hidden),
+        Value::Array(items) => items.iter().any(contains_redacted),
+        Value::Object(map) => map.values().any(contains_redacted),
         _ => false,
     }
 }
@@ -162,7 +164,7 @@ fn check_postgresql(key: &str, value: &Value) -> Result<(), Answer> {
             known.then_some(()).ok_or("kill or queue")
         }
         "pg_hba" => rules(value),
-        "pg_ident" => texts(value).map(|_| ()).ok_or("a list of strings"),
+        "pg_ident" => strings(value).map(|_| ()).ok_or("a list of strings"),
         "use_pg_rewind"
         | "use_slots"
         | "remove_data_directory_on_rewind_failure"
@@ -201,11 +203,11 @@ fn object(value: &Value) -> Result<(), &'static str> {
 /// that. An invalid `keep_unready` would be treated as false, and a promotion would then drop a
 /// slot that was meant to be kept.
 fn slots(value: &Value) -> Result<(), &'static str> {
-    let decides = |slot: &Value| match &slot["keep_unready"] {
+    let has_valid_keep_unready = |slot: &Value| match &slot["keep_unready"] {
         Value::Null => true,
         keeps => parse_bool(keeps).is_some(),
     };
-    if value.as_object().is_some_and(|slots| !slots.values().all(decides)) {
+    if value.as_object().is_some_and(|slots| !slots.values().all(has_valid_keep_unready)) {
         return Err("an object in which each `keep_unready` is true or false");
     }
     let fits = |(name, slot): (&String, &Value)| slot.is_null() || slot_name(name) == *name;
@@ -218,13 +220,13 @@ fn slots(value: &Value) -> Result<(), &'static str> {
 
 /// Returns the strings of a list, skipping null entries, which result from items that contained
 /// only a comment.
-fn texts(value: &Value) -> Option<Vec<String>> {
+fn strings(value: &Value) -> Option<Vec<String>> {
     let items = value.as_array()?.iter().filter(|item| !item.is_null());
     items.map(|item| item.as_str().map(str::to_owned)).collect()
 }
 
 fn rules(value: &Value) -> Result<(), &'static str> {
-    let readable = texts(value).is_some_and(|lines| unreadable(&lines).is_empty());
+    let readable = strings(value).is_some_and(|lines| unreadable(&lines).is_empty());
     readable
         .then_some(())
         .ok_or("a list of lines such as \"host all all 10.0.0.0/8 scram-sha-256\"")
@@ -233,7 +235,7 @@ fn rules(value: &Value) -> Result<(), &'static str> {
 /// Returns the first rule that PostgreSQL cannot parse, which would be hard to spot in a long list.
 /// Any other value is returned unchanged.
 fn first_bad_rule(value: &Value) -> Value {
-    let lines = texts(value).unwrap_or_default();
+    let lines = strings(value).unwrap_or_default();
     let first = unreadable(&lines).first().map(|line| Value::from(redacted_text(line)));
     first.unwrap_or_else(|| value.clone())
 }

@@ -2,11 +2,11 @@
 //! node.
 use serde_json::Value;
 
-use crate::config::hba_check::{ShutOut, shut_out_here, shut_out_others};
+use crate::config::hba_check::{Lockout, local_lockouts, peer_lockouts};
 use crate::config::{Dynamic, effective};
 use crate::patroni::Answer;
 use crate::patroni::snapshot::Snapshot;
-use crate::postgres::hba::login::Way;
+use crate::postgres::hba::login::Origin;
 
 /// Validates the next dynamic configuration in combination with this node's configuration file. An
 /// existing validation error does not cause a change to be rejected.
@@ -15,7 +15,7 @@ use crate::postgres::hba::login::Way;
 /// Returns an error if the new rules would lock Surus out of this node's server.
 pub fn may_write(snapshot: &Snapshot, next: &Value) -> Result<(), Answer> {
     let Some(own) = &snapshot.config.postgresql else { return Ok(()) };
-    let with = |dynamic: &Dynamic| shut_out_here(own, &effective(own, dynamic));
+    let with = |dynamic: &Dynamic| local_lockouts(own, &effective(own, dynamic));
     let (before, after) = (with(snapshot.dynamic), with(&Dynamic::from_value(Some(next))));
     match after.iter().find(|found| !before.contains(found)) {
         None => Ok(()),
@@ -28,25 +28,25 @@ pub fn may_write(snapshot: &Snapshot, next: &Value) -> Result<(), Answer> {
 
 /// Returns a warning for each login that `after` blocks and `before` allowed.
 pub fn warnings(snapshot: &Snapshot, before: Option<&Value>, after: &Value) -> Vec<String> {
-    let known = shut_out(snapshot, &Dynamic::from_value(before));
-    let now = shut_out(snapshot, &Dynamic::from_value(Some(after)));
+    let known = blocked_logins(snapshot, &Dynamic::from_value(before));
+    let now = blocked_logins(snapshot, &Dynamic::from_value(Some(after)));
     let new = now.iter().filter(|found| !known.contains(found));
     new.map(|found| format!("postgresql.{} {found}", found.key)).collect()
 }
 
 /// Returns the logins that this node's rules block: those of Surus itself, and those of the members
 /// that would replicate from this node, checked by their addresses.
-pub fn shut_out(snapshot: &Snapshot, dynamic: &Dynamic) -> Vec<ShutOut> {
+pub fn blocked_logins(snapshot: &Snapshot, dynamic: &Dynamic) -> Vec<Lockout> {
     let Some(own) = &snapshot.config.postgresql else { return Vec::new() };
     let settings = effective(own, dynamic);
-    let mut found = shut_out_here(own, &settings);
-    let others = shut_out_others(own, &settings, Way::Elsewhere);
+    let mut found = local_lockouts(own, &settings);
+    let others = peer_lockouts(own, &settings, Origin::Elsewhere);
     if !others.is_empty() {
         return found.into_iter().chain(others).collect();
     }
     for (id, member, _) in snapshot.members() {
         let at = member.host_port().filter(|_| id != snapshot.view.own_id);
-        let here = at.map(|at| shut_out_others(own, &settings, Way::from_host(&at.host)));
+        let here = at.map(|at| peer_lockouts(own, &settings, Origin::from_host(&at.host)));
         found.extend(here.unwrap_or_default());
     }
     found
@@ -67,7 +67,7 @@ mod tests {
         {username: boss, password: p}, replication: {username: rep, password: p}}}\n";
 
     /// Runs a check on n1 in a cluster with n2, with `stored` as the effective configuration.
-    fn look<T>(stored: &Value, judge: impl FnOnce(&Snapshot) -> T) -> T {
+    fn look<T>(stored: &Value, check: impl FnOnce(&Snapshot) -> T) -> T {
         let config = load("surus.yml".as_ref(), FILE, &Default::default())
             .expect("the configuration is valid");
         let (dynamic, local) = (Dynamic::from_value(Some(stored)), LocalView::default());
@@ -77,7 +77,7 @@ mod tests {
         };
         let mut view = View { own_id: 1, ..View::default() };
         view.cluster.members = [member(1), member(2)].into();
-        judge(&Snapshot { view: &view, local: &local, dynamic: &dynamic, config: &config, now: 1 })
+        check(&Snapshot { view: &view, local: &local, dynamic: &dynamic, config: &config, now: 1 })
     }
 
     fn rules(lines: &[&str]) -> Value {
@@ -108,14 +108,14 @@ mod tests {
     #[test]
     fn rules_blocking_standbys_produce_warnings() {
         let local = "host all all all md5";
-        let told = |line: &str| {
+        let warnings_for = |line: &str| {
             let after = rules(&[local, line]);
             look(&json!({}), |look| warnings(look, None, &after))
         };
-        assert_eq!(told("host replication rep 10.0.0.0/8 md5"), [""; 0]);
-        let one = told("host replication rep 10.0.0.1/32 md5");
+        assert_eq!(warnings_for("host replication rep 10.0.0.0/8 md5"), [""; 0]);
+        let one = warnings_for("host replication rep 10.0.0.1/32 md5");
         assert!(one.len() == 1 && one[0].contains("standbys out (rep from 10.0.0.2)"), "{one:?}");
-        let all = told("# no line for replication");
+        let all = warnings_for("# no line for replication");
         assert!(all.len() == 1 && all[0].contains("standbys out (rep)"), "{all:?}");
         let known = rules(&[local]);
         let again = look(&known, |look| warnings(look, Some(&known), &known));

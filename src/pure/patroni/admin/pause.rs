@@ -10,7 +10,7 @@ use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::state::ClusterState;
 use crate::config::Dynamic;
 use crate::patroni::Answer;
-use crate::patroni::snapshot::{Snapshot, answering};
+use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
 use crate::postgres::wal::lsn::Lsn;
 
 /// Returns the lease epoch of the leader that the operator declares down. `body` names it under
@@ -25,18 +25,18 @@ pub fn leader_that_is_down(snapshot: &Snapshot, body: &Map<String, Value>) -> Re
     if cluster.lease.is_none() && cluster.failsafe.is_some() {
         return last_leader_that_is_down(snapshot, named);
     }
-    let Some((waited, lease)) = cluster.resume_waits_for().zip(cluster.lease.as_ref()) else {
+    let Some((awaited, lease)) = cluster.resume_waits_for().zip(cluster.lease.as_ref()) else {
         let text =
             "no resume is waiting for the leader; resume the cluster first (patronictl resume)";
         return Err(Answer::new(409, text));
     };
-    if named != waited {
-        let text = format!("the resume is waiting for {waited}, not for \"{named}\"");
+    if named != awaited {
+        let text = format!("the resume is waiting for {awaited}, not for \"{named}\"");
         return Err(Answer::new(409, text));
     }
     if snapshot.is_connected(lease.holder) {
         let text = format!(
-            "{waited} is connected and will end the pause itself; if its daemon is hung, kill it \
+            "{awaited} is connected and will end the pause itself; if its daemon is hung, kill it \
              first (kill -9)"
         );
         return Err(Answer::new(409, text));
@@ -81,9 +81,9 @@ impl fmt::Display for SecondPrimary<'_> {
     }
 }
 
-/// Like [`beside_the_leader`], but considers only connected members.
+/// Like [`non_leader_primaries`], but considers only connected members.
 pub fn second_primaries<'a>(snapshot: &Snapshot<'a>) -> Vec<SecondPrimary<'a>> {
-    beside_the_leader(&snapshot.view.cluster, |id| {
+    non_leader_primaries(&snapshot.view.cluster, |id| {
         let heard = snapshot.heard(id).filter(|_| snapshot.is_connected(id));
         heard.map(|heard| &*heard.facts)
     })
@@ -93,7 +93,7 @@ pub fn second_primaries<'a>(snapshot: &Snapshot<'a>) -> Vec<SecondPrimary<'a>> {
 /// leader, or its PostgreSQL may have been stopped manually. The result is empty outside a pause,
 /// when such a server is stopped immediately. `facts` returns the latest facts of a reachable
 /// member.
-pub fn beside_the_leader<'a>(
+pub fn non_leader_primaries<'a>(
     cluster: &'a ClusterState,
     facts: impl Fn(RaftId) -> Option<&'a Facts>,
 ) -> Vec<SecondPrimary<'a>> {
@@ -106,7 +106,7 @@ pub fn beside_the_leader<'a>(
     let leader = cluster.leader();
     let others = cluster.members.iter().filter(|(_, member)| Some(member.name.as_str()) != leader);
     let primaries = others.filter_map(|(id, member)| {
-        let sql = facts(*id).and_then(answering).filter(ours)?;
+        let sql = facts(*id).and_then(valid_sql_facts).filter(ours)?;
         Some(SecondPrimary { name: &member.name, timeline: sql.timeline, at: sql.flush_lsn })
     });
     let mut primaries: Vec<_> = primaries.collect();
@@ -124,7 +124,7 @@ pub fn may_resume(snapshot: &Snapshot, next: &Value, demote: &[&str]) -> Result<
     let resumes = snapshot.dynamic.pause && !Dynamic::from_value(Some(next)).pause;
     let second = second_primaries(snapshot);
     if resumes {
-        can_be_told_apart(snapshot, &second)?;
+        check_distinct_timelines(snapshot, &second)?;
     }
     let Some(one) = second.iter().find(|one| resumes && !demote.contains(&one.name)) else {
         return Ok(());
@@ -166,14 +166,14 @@ pub fn may_resume(snapshot: &Snapshot, next: &Value, demote: &[&str]) -> Result<
 /// does not show that it was a primary. Such records and differing histories are not sufficient
 /// either. A running standby is pointed at the new leader before the two are compared, and
 /// PostgreSQL streams based on the timeline ID alone.
-fn can_be_told_apart(snapshot: &Snapshot, second: &[SecondPrimary]) -> Result<(), Answer> {
+fn check_distinct_timelines(snapshot: &Snapshot, second: &[SecondPrimary]) -> Result<(), Answer> {
     let cluster = &snapshot.view.cluster;
     let leads = cluster.lease.as_ref().is_some_and(|lease| snapshot.is_connected(lease.holder));
-    let twins = second.iter().enumerate().find_map(|(at, one)| {
+    let same_timeline = second.iter().enumerate().find_map(|(at, one)| {
         let other = second.iter().skip(at + 1).find(|other| other.timeline == one.timeline)?;
         Some((one, other))
     });
-    let Some((one, other)) = twins.filter(|_| !leads) else { return Ok(()) };
+    let Some((one, other)) = same_timeline.filter(|_| !leads) else { return Ok(()) };
     let down = cluster.leader().map(|leader| format!(" --leader-is-down {leader}"));
     Err(Answer::new(
         409,

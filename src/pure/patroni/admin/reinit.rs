@@ -41,7 +41,7 @@ pub fn check(snapshot: &Snapshot, body: &Map<String, Value>) -> Result<Reinit, A
         source: text(body.get("source"), "source")?,
         keep_data: flag(body.get("keep_data"), "keep_data")?,
     };
-    match fault(snapshot, &wanted) {
+    match validation_error(snapshot, &wanted) {
         Some(text) => Err(Answer::new(400, text)),
         None => Ok(wanted),
     }
@@ -49,7 +49,7 @@ pub fn check(snapshot: &Snapshot, body: &Map<String, Value>) -> Result<Reinit, A
 
 /// Returns the reason why the request cannot be executed, if any. The check runs before anything is
 /// stopped.
-fn fault(snapshot: &Snapshot, wanted: &Reinit) -> Option<String> {
+fn validation_error(snapshot: &Snapshot, wanted: &Reinit) -> Option<String> {
     let methods = snapshot.config.postgresql.as_ref().map(|p| p.create_replica_methods.as_slice());
     let methods = methods.unwrap_or_default();
     let known = |name: &str| methods.iter().any(|m| m.name == name) || name == "basebackup";

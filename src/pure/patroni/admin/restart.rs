@@ -113,7 +113,7 @@ pub fn scheduled(restart: &Restart) -> Option<Value> {
 }
 
 /// Returns a node's schedule as shown in `/patroni`, where Patroni omits the postmaster start time.
-pub fn shown(schedule: &Value) -> Value {
+pub fn without_start_time(schedule: &Value) -> Value {
     let mut shown = schedule.clone();
     if let Some(keys) = shown.as_object_mut() {
         keys.shift_remove(STARTED);

@@ -3,7 +3,9 @@ use serde_json::{Map, Value};
 
 use super::schedule;
 use crate::cluster::RaftId;
-use crate::cluster::failover::eligibility::{Candidate, Election, Ineligible, Kept, eligible};
+use crate::cluster::failover::eligibility::{
+    Candidate, EffectivePosition, Election, Ineligible, eligible,
+};
 use crate::cluster::state::FailoverRequest;
 use crate::config::SynchronousMode;
 use crate::config::value::scalar::parse_bool;
@@ -17,7 +19,7 @@ mod outcome;
 mod replacement;
 
 pub use candidates::has_permanent_obstacle;
-pub use outcome::{outcome, patience_s, unknown};
+pub use outcome::{outcome, unknown, wait_timeout_s};
 
 /// The endpoint that was called. A failover that names the leader is treated as a switchover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,14 +70,14 @@ pub fn check(
         return Err(Answer::new(503, text));
     }
     if let Some(down) = name(body, "leader_is_down")? {
-        return replacement::in_place_of(snapshot, &down, (action, body), now_epoch_s);
+        return replacement::check_leader_replacement(snapshot, &down, (action, body), now_epoch_s);
     }
     let leader = name(body, "leader")?;
     let candidate = name(body, "candidate")?.or(name(body, "member")?);
     let scheduled_at = name(body, "scheduled_at")?;
-    required(action, &leader, &candidate)?;
+    check_required_fields(action, &leader, &candidate)?;
     if snapshot.view.cluster.is_paused() {
-        in_pause(action, &candidate, &scheduled_at)?;
+        check_paused(action, &candidate, &scheduled_at)?;
     }
     if scheduled_at.is_some() && action == Action::Failover {
         return Err(Answer::new(400, "Failover can't be scheduled"));
@@ -90,16 +92,16 @@ pub fn check(
     }
     let request = FailoverRequest { leader, candidate, scheduled_at };
     let refusal = match request.scheduled_at {
-        None => possible(snapshot, action, &request),
-        Some(_) => conceivable(snapshot, &request),
+        None => check_possible(snapshot, action, &request),
+        Some(_) => check_schedulable(snapshot, &request),
     };
     refusal.map_err(|text| Answer::new(412, text))?;
     let is_planned = action == Action::Switchover && request.scheduled_at.is_none();
     if is_planned && body.get("force").and_then(parse_bool) != Some(true) {
-        consumers::go_on(snapshot, &request)?;
+        consumers::check_slots_ready(snapshot, &request)?;
     }
     if request.scheduled_at.is_some() && body.get("replace").and_then(parse_bool) != Some(true) {
-        none_stands(snapshot, &request)?;
+        check_none_scheduled(snapshot, &request)?;
     }
     Ok(Accepted { action, request, replaces: None })
 }
@@ -117,7 +119,7 @@ fn name(body: &Map<String, Value>, key: &str) -> Result<Option<String>, Answer> 
 
 /// Rejects scheduled switchovers and requests without a candidate. A paused cluster neither chooses
 /// a leader nor runs scheduled actions.
-fn in_pause(
+fn check_paused(
     action: Action,
     candidate: &Option<String>,
     scheduled_at: &Option<String>,
@@ -133,7 +135,7 @@ fn in_pause(
     Ok(())
 }
 
-fn required(
+fn check_required_fields(
     action: Action,
     leader: &Option<String>,
     candidate: &Option<String>,
@@ -151,7 +153,7 @@ fn required(
 }
 
 /// Returns an error if the named candidate is not a member or is a witness.
-fn exists(snapshot: &Snapshot, candidate: Option<&str>) -> Result<(), Problem> {
+fn check_candidate_exists(snapshot: &Snapshot, candidate: Option<&str>) -> Result<(), Problem> {
     let member = candidate.map(|name| snapshot.view.cluster.member_named(name));
     match member {
         Some(found) if found.is_none_or(|(_, member)| member.witness) => {
@@ -163,15 +165,15 @@ fn exists(snapshot: &Snapshot, candidate: Option<&str>) -> Result<(), Problem> {
 
 /// Rejects a scheduled switchover that no change of the facts could make possible. The remaining
 /// checks run when the switchover is due.
-fn conceivable(snapshot: &Snapshot, request: &FailoverRequest) -> Result<(), Problem> {
+fn check_schedulable(snapshot: &Snapshot, request: &FailoverRequest) -> Result<(), Problem> {
     let cluster = &snapshot.view.cluster;
     if request.leader.as_deref().is_some_and(|name| cluster.member_named(name).is_none()) {
         return Err("leader does not exist".into());
     }
     let Some(candidate) = request.candidate.as_deref() else { return Ok(()) };
-    exists(snapshot, Some(candidate))?;
+    check_candidate_exists(snapshot, Some(candidate))?;
     let id = cluster.member_named(candidate).map(|(id, _)| id).unwrap_or_default();
-    match snapshot.heard(id).is_some_and(|heard| heard.facts.nofailover()) {
+    match snapshot.heard(id).is_some_and(|report| report.facts.nofailover()) {
         true => Err(problem!("{candidate} is tagged as nofailover")),
         false => Ok(()),
     }
@@ -179,17 +181,18 @@ fn conceivable(snapshot: &Snapshot, request: &FailoverRequest) -> Result<(), Pro
 
 /// Returns an error if a different switchover is already scheduled, because the new request would
 /// silently replace it.
-fn none_stands(snapshot: &Snapshot, request: &FailoverRequest) -> Result<(), Answer> {
-    let standing = snapshot.view.cluster.failover.as_ref().filter(|standing| *standing != request);
-    let Some((standing, at)) =
-        standing.and_then(|one| one.scheduled_at.as_ref().map(|at| (one, at)))
+fn check_none_scheduled(snapshot: &Snapshot, request: &FailoverRequest) -> Result<(), Answer> {
+    let scheduled =
+        snapshot.view.cluster.failover.as_ref().filter(|scheduled| *scheduled != request);
+    let Some((scheduled, at)) =
+        scheduled.and_then(|one| one.scheduled_at.as_ref().map(|at| (one, at)))
     else {
         return Ok(());
     };
-    let place = |word: &str, name: &Option<String>| {
+    let clause = |word: &str, name: &Option<String>| {
         name.as_ref().map(|name| format!(" {word} {name}")).unwrap_or_default()
     };
-    let (from, to) = (place("from", &standing.leader), place("to", &standing.candidate));
+    let (from, to) = (clause("from", &scheduled.leader), clause("to", &scheduled.candidate));
     let text = format!(
         "a switchover{from}{to} is already scheduled at {at}; delete it or send \"replace\": true"
     );
@@ -197,7 +200,11 @@ fn none_stands(snapshot: &Snapshot, request: &FailoverRequest) -> Result<(), Ans
 }
 
 /// Checks that the request can be carried out now. Errors use Patroni's wording.
-fn possible(snapshot: &Snapshot, action: Action, request: &FailoverRequest) -> Result<(), Problem> {
+fn check_possible(
+    snapshot: &Snapshot,
+    action: Action,
+    request: &FailoverRequest,
+) -> Result<(), Problem> {
     let (leader, candidate) = (request.leader.as_deref(), request.candidate.as_deref());
     let cluster = &snapshot.view.cluster;
     if leader.is_some() && leader != cluster.leader() {
@@ -213,7 +220,7 @@ fn possible(snapshot: &Snapshot, action: Action, request: &FailoverRequest) -> R
         if synchronous && !listed {
             return Err("candidate name does not match with sync_standby".into());
         }
-        exists(snapshot, Some(candidate))?;
+        check_candidate_exists(snapshot, Some(candidate))?;
     } else if synchronous && standbys.is_empty() {
         return Err(refused(action, "can not find sync_standby"));
     }
@@ -226,7 +233,7 @@ fn possible(snapshot: &Snapshot, action: Action, request: &FailoverRequest) -> R
     }
     let named = |name: &&str| candidate.is_none_or(|wanted| wanted == *name);
     let named: Vec<&str> = others.into_iter().filter(named).collect();
-    match why_none_may_lead(snapshot, request, &named) {
+    match ineligibility_reason(snapshot, request, &named) {
         None => {
             candidates::refusal(snapshot, request).map_or(Ok(()), |why| Err(refused(action, &why)))
         }
@@ -244,11 +251,11 @@ fn holder_can_hand_over(snapshot: &Snapshot) -> Result<(), Problem> {
     let cluster = &snapshot.view.cluster;
     let Some(lease) = cluster.lease.as_ref().filter(|_| cluster.is_paused()) else { return Ok(()) };
     let name = cluster.name_of(lease.holder).unwrap_or("the leader");
-    let heard = snapshot.heard(lease.holder).filter(|_| snapshot.is_connected(lease.holder));
-    if heard.is_some_and(|heard| heard.facts.postmaster_alive) {
+    let report = snapshot.heard(lease.holder).filter(|_| snapshot.is_connected(lease.holder));
+    if report.is_some_and(|report| report.facts.postmaster_alive) {
         return Ok(());
     }
-    if heard.is_some() {
+    if report.is_some() {
         return Err(problem!(
             "{name} is the leader, but its PostgreSQL was stopped during the pause; restart \
              PostgreSQL, or stop the daemon to release the lease, and then repeat the request"
@@ -273,7 +280,7 @@ fn other_members<'a>(snapshot: &Snapshot<'a>) -> Vec<&'a str> {
 
 /// Returns the reason why the arbiter would choose none of `names` if the leader stopped now, or
 /// `None` if one of them is eligible.
-fn why_none_may_lead(
+fn ineligibility_reason(
     snapshot: &Snapshot,
     request: &FailoverRequest,
     names: &[&str],
@@ -294,21 +301,21 @@ fn why_none_may_lead(
 pub fn verdicts<'a>(
     snapshot: &Snapshot<'a>,
     request: &FailoverRequest,
-) -> Vec<(&'a str, Result<Kept, Ineligible>)> {
+) -> Vec<(&'a str, Result<EffectivePosition, Ineligible>)> {
     let cluster = &snapshot.view.cluster;
-    let heard = |id: &RaftId| snapshot.heard(*id).map(|heard| &*heard.facts);
+    let report = |id: &RaftId| snapshot.heard(*id).map(|report| &*report.facts);
     let members = cluster.members.iter();
     let all: Vec<Candidate> =
-        members.map(|(id, member)| Candidate { id: *id, member, fresh: heard(id) }).collect();
-    let leader = cluster.lease.as_ref().and_then(|lease| heard(&lease.holder));
+        members.map(|(id, member)| Candidate { id: *id, member, fresh: report(id) }).collect();
+    let leader = cluster.lease.as_ref().and_then(|lease| report(&lease.holder));
     let last = leader.map(|facts| facts.as_leader(0)).unwrap_or_default();
     let timelines = last.timelines(cluster);
     let election = Election::of_request((cluster, snapshot.dynamic), (&last, &timelines), request);
     let others = other_members(snapshot);
-    let judged = all.iter().filter(|one| others.contains(&one.member.name.as_str()));
+    let evaluated = all.iter().filter(|one| others.contains(&one.member.name.as_str()));
     let verdict = |candidate: &Candidate<'a>| match snapshot.is_connected(candidate.id) {
         true => eligible(&election, &all, candidate),
         false => Err(Ineligible::NotHeard),
     };
-    judged.map(|candidate| (candidate.member.name.as_str(), verdict(candidate))).collect()
+    evaluated.map(|candidate| (candidate.member.name.as_str(), verdict(candidate))).collect()
 }

@@ -12,7 +12,7 @@ pub const FINAL: &str = "the upgrade is final: no member can go back to an earli
 /// Returns the version information in `/members`.
 pub fn body(snapshot: &Snapshot) -> Value {
     let cluster = &snapshot.view.cluster;
-    let why = cluster.check_takes_keys().err();
+    let why = cluster.check_keys_supported().err();
     json!({
         "feature_level": cluster.feature_level(),
         "final": cluster.has_keys(),
@@ -31,7 +31,7 @@ pub fn body(snapshot: &Snapshot) -> Value {
 ///
 /// # Errors
 /// Returns a response with the reason, or with status 200 if the upgrade is already final.
-pub fn may_end(snapshot: &Snapshot) -> Result<(), Answer> {
+pub fn check_can_finalize(snapshot: &Snapshot) -> Result<(), Answer> {
     let cluster = &snapshot.view.cluster;
     if cluster.has_keys() {
         return Err(Answer::new(200, FINAL));
@@ -39,7 +39,7 @@ pub fn may_end(snapshot: &Snapshot) -> Result<(), Answer> {
     if !snapshot.fresh() {
         return Err(Answer::new(503, "no quorum: a majority of the voters is unreachable"));
     }
-    cluster.check_takes_keys().map_err(|why| Answer::new(409, why))
+    cluster.check_keys_supported().map_err(|why| Answer::new(409, why))
 }
 
 #[cfg(test)]
@@ -52,7 +52,7 @@ mod tests {
 
     /// Returns the status text and the response code of a finalize request for members that run
     /// `versions`.
-    fn told(versions: [&str; 2], key: Option<NodeKey>) -> (String, u16) {
+    fn status_and_code(versions: [&str; 2], key: Option<NodeKey>) -> (String, u16) {
         let mut view = View { now: 9_000, own_id: 1, ..View::default() };
         view.raft.quorum_at = 9_000;
         for (id, version) in (1..).zip(versions) {
@@ -67,21 +67,24 @@ mod tests {
         let (view, local, dynamic, config) = (&view, &local, &dynamic, &config);
         let snapshot = Snapshot { view, local, dynamic, config, now: 9_000 };
         let body = body(&snapshot);
-        let code = may_end(&snapshot).map_or_else(|answer| answer.code, |()| 0);
+        let code = check_can_finalize(&snapshot).map_or_else(|answer| answer.code, |()| 0);
         (format!("{} {}", body["feature_level"], body["sentence"]), code)
     }
 
     /// Spec: CON-22.
     #[test]
     fn upgrade_can_be_finalized_once_all_members_are_upgraded() {
-        let (said, code) = told(["0.2.0", "0.1.0"], None);
-        assert!(said.starts_with("\"0.1.0\"") && said.contains("n2 runs surus 0.1.0"), "{said}");
+        let (message, code) = status_and_code(["0.2.0", "0.1.0"], None);
+        assert!(
+            message.starts_with("\"0.1.0\"") && message.contains("n2 runs surus 0.1.0"),
+            "{message}"
+        );
         assert_eq!(code, 409);
-        let (said, code) = told(["0.2.0", "0.2.0"], None);
-        assert!(said.contains("`surus ctl upgrade finalize`"), "{said}");
+        let (message, code) = status_and_code(["0.2.0", "0.2.0"], None);
+        assert!(message.contains("`surus ctl upgrade finalize`"), "{message}");
         assert_eq!(code, 0);
-        let (said, code) = told(["0.2.0", "0.2.0"], Some(NodeKey([7; 32])));
-        assert!(said.starts_with("\"0.2.0\"") && said.contains("final"), "{said}");
+        let (message, code) = status_and_code(["0.2.0", "0.2.0"], Some(NodeKey([7; 32])));
+        assert!(message.starts_with("\"0.2.0\"") && message.contains("final"), "{message}");
         assert_eq!(code, 200);
     }
 }

@@ -41,7 +41,7 @@ pub fn check(received: Option<&[u8]>, credentials: &Credentials) -> Result<(), R
 ///
 /// # Errors
 /// Returns an error if the header is missing or matches no login.
-pub fn who<'a>(
+pub fn authenticate<'a>(
     received: Option<&[u8]>,
     logins: impl Iterator<Item = (&'a Credentials, RestRole)>,
 ) -> Result<(&'a Credentials, RestRole), Refusal> {
@@ -85,9 +85,12 @@ mod tests {
         let (a, b) = (user("a", "p"), user("b", "p"));
         let logins = || [(&a, RestRole::Admin), (&b, RestRole::Viewer)].into_iter();
         for login in logins() {
-            assert_eq!(who(Some(header(login.0).as_bytes()), logins()), Ok(login));
+            assert_eq!(authenticate(Some(header(login.0).as_bytes()), logins()), Ok(login));
         }
-        assert_eq!(who(Some(header(&user("c", "p")).as_bytes()), logins()), Err(Refusal::Wrong));
-        assert_eq!(who(None, logins()), Err(Refusal::Missing));
+        assert_eq!(
+            authenticate(Some(header(&user("c", "p")).as_bytes()), logins()),
+            Err(Refusal::Wrong)
+        );
+        assert_eq!(authenticate(None, logins()), Err(Refusal::Missing));
     }
 }

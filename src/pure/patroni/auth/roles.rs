@@ -15,7 +15,7 @@ pub fn depends_on_login(method: &str, segment: &str) -> bool {
 
 /// Returns the role required for a change, identified by its method and first path segment. Returns
 /// `None` if there is no such change.
-pub fn needed(method: &str, segment: &str) -> Option<RestRole> {
+pub fn required_role(method: &str, segment: &str) -> Option<RestRole> {
     Some(match (method, segment) {
         ("PUT", "config") | ("POST", "check-config") | ("DELETE", "members") => RestRole::Admin,
         ("POST" | "DELETE", "tokens") | ("PATCH", "members") => RestRole::Admin,
@@ -33,14 +33,14 @@ pub fn needed(method: &str, segment: &str) -> Option<RestRole> {
 
 /// Returns an error if the change requires a higher role than the user has.
 pub fn may(role: RestRole, method: &str, segment: &str) -> Result<(), Answer> {
-    let needed = needed(method, segment).unwrap_or(RestRole::Admin);
+    let needed = required_role(method, segment).unwrap_or(RestRole::Admin);
     if role >= needed {
         return Ok(());
     }
     let text = format!(
         "{method} /{segment} requires the role {}, but your role is {}",
-        word(needed),
-        word(role)
+        role_name(needed),
+        role_name(role)
     );
     Err(Answer::new(403, text))
 }
@@ -51,7 +51,7 @@ pub fn may_patch(role: RestRole, patch: &Map<String, Value>) -> Result<(), Answe
         Some(key) if role < RestRole::Admin => {
             let text = format!(
                 "changing `{key}` requires the role admin, but your role is {}",
-                word(role)
+                role_name(role)
             );
             Err(Answer::new(403, text))
         }
@@ -59,7 +59,7 @@ pub fn may_patch(role: RestRole, patch: &Map<String, Value>) -> Result<(), Answe
     }
 }
 
-fn word(role: RestRole) -> &'static str {
+fn role_name(role: RestRole) -> &'static str {
     match role {
         RestRole::Viewer => "viewer",
         RestRole::Operator => "operator",
@@ -84,14 +84,14 @@ mod tests {
         for (least, changes) in [(RestRole::Operator, of_operators), (RestRole::Admin, of_admins)] {
             for change in changes.split(", ") {
                 let (method, path) = change.split_once(' ').expect("two words");
-                assert_eq!(needed(method, path), Some(least), "{change}");
+                assert_eq!(required_role(method, path), Some(least), "{change}");
                 for role in [RestRole::Viewer, RestRole::Operator, RestRole::Admin] {
                     assert_eq!(may(role, method, path).is_ok(), role >= least, "{role:?} {change}");
                 }
             }
         }
-        let told = may(RestRole::Viewer, "POST", "restart").expect_err("a viewer").text;
-        assert_eq!(told, "POST /restart requires the role operator, but your role is viewer");
+        let message = may(RestRole::Viewer, "POST", "restart").expect_err("a viewer").text;
+        assert_eq!(message, "POST /restart requires the role operator, but your role is viewer");
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::patroni::snapshot::Snapshot;
 /// A request for a new token.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Wanted {
+struct TokenRequest {
     key: NodeKey,
     #[serde(default)]
     role: TokenRole,
@@ -38,22 +38,23 @@ pub struct Issuers {
 ///
 /// # Errors
 /// Returns an error if the request is malformed or the members have no keys yet.
-pub fn wanted(
+pub fn prepare_token(
     snapshot: &Snapshot,
     request: Map<String, Value>,
     now_s: u64,
 ) -> Result<(IssuedToken, Issuers), Answer> {
     let refused = |why: serde_json::Error| Answer::new(400, format!("Bad Request: {why}"));
-    let Wanted { key, role, ttl_s, uses } =
+    let TokenRequest { key, role, ttl_s, uses } =
         serde_json::from_value(request.into()).map_err(refused)?;
     let until_s = now_s.saturating_add(ttl_s);
     let token = IssuedToken { key, role, until_s, uses, revoked: false };
     let view = snapshot.view;
-    let votes = |(id, member): (_, &Member)| {
+    let voter_identity = |(id, member): (_, &Member)| {
         let key = member.key.filter(|_| view.raft.voters.contains(id))?;
         Some((key, member.raft_addr.clone()))
     };
-    let (keys, addresses): (Vec<_>, Vec<_>) = view.cluster.members.iter().filter_map(votes).unzip();
+    let (keys, addresses): (Vec<_>, Vec<_>) =
+        view.cluster.members.iter().filter_map(voter_identity).unzip();
     if keys.is_empty() {
         let text = "the Raft log has no member keys yet, so a joining node could not authenticate the \
              members; the keys are recorded ten minutes after every member has been upgraded to \

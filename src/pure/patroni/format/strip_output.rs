@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 /// The phrases that precede the output of a failed command.
-pub const MARKS: [&str; 3] =
+pub const OUTPUT_MARKERS: [&str; 3] =
     ["ended with exit code ", "was killed by signal ", "did not end within "];
 /// The JSON key that holds the last output lines of a command.
 const LINES: &str = "last_lines";
@@ -12,7 +12,7 @@ const LINES: &str = "last_lines";
 /// output lines.
 pub fn remove(value: &mut Value) {
     match value {
-        Value::String(text) => text.truncate(told(text).len()),
+        Value::String(text) => text.truncate(without_output(text).len()),
         Value::Array(items) => items.iter_mut().for_each(remove),
         Value::Object(map) => map.iter_mut().for_each(|(key, value)| match value {
             Value::Array(lines) if key == LINES => lines.clear(),
@@ -24,9 +24,10 @@ pub fn remove(value: &mut Value) {
 
 /// Returns the part of `text` that names the failed step and how it ended, without the command's
 /// output.
-fn told(text: &str) -> &str {
-    let said = MARKS.iter().filter_map(|mark| Some(text.find(mark)? + mark.len())).min();
-    let end = said.and_then(|at| Some(at + text[at..].find(": ")?));
+fn without_output(text: &str) -> &str {
+    let marker_end =
+        OUTPUT_MARKERS.iter().filter_map(|mark| Some(text.find(mark)? + mark.len())).min();
+    let end = marker_end.and_then(|at| Some(at + text[at..].find(": ")?));
     &text[..end.unwrap_or(text.len())]
 }
 
@@ -39,17 +40,20 @@ mod tests {
     #[test]
     fn command_output_is_removed_from_failure() {
         let whole = "post_bootstrap: post.sh ended with exit code 3: ERROR:  near \"x\" | more: y";
-        assert_eq!(told(whole), "post_bootstrap: post.sh ended with exit code 3");
+        assert_eq!(without_output(whole), "post_bootstrap: post.sh ended with exit code 3");
         let inner = "post.sh ended with exit code 3: psql did not end within 5 s: token x";
         assert_eq!(
-            told(inner),
+            without_output(inner),
             "post.sh ended with exit code 3",
             "the output itself contains a failure message"
         );
-        assert_eq!(told("initdb: is missing: install it"), "initdb: is missing: install it");
+        assert_eq!(
+            without_output("initdb: is missing: install it"),
+            "initdb: is missing: install it"
+        );
         let mut build = json!({"build": {"last_lines": ["token x"], "problem": whole, "eta_s": 1}});
         remove(&mut build);
-        let problem = told(whole);
+        let problem = without_output(whole);
         let expected = json!({"build": {"last_lines": [], "problem": problem, "eta_s": 1}});
         assert_eq!(build, expected);
     }

@@ -8,16 +8,16 @@ use crate::postgres::state::Role;
 /// Returns true if the daemon is making progress. Always returns true during a pause, because a
 /// container platform would kill PostgreSQL together with a hung daemon.
 pub fn liveness(snapshot: &Snapshot) -> bool {
-    snapshot.view.cluster.pause_is_in_force() || turns(snapshot)
+    snapshot.view.cluster.pause_is_active() || is_making_progress(snapshot)
 }
 
 /// Returns true if this node's view was updated recently enough. The check involves neither SQL nor
 /// Raft.
-pub fn turns(snapshot: &Snapshot) -> bool {
+pub fn is_making_progress(snapshot: &Snapshot) -> bool {
     let primary = snapshot.facts().is_some_and(|f| f.role == Role::Primary && f.postmaster_alive);
-    let patience_ms = snapshot.dynamic.ttl_ms * if primary { 1 } else { 2 };
+    let grace_ms = snapshot.dynamic.ttl_ms * if primary { 1 } else { 2 };
     let next_loop = snapshot.view.now.saturating_add(snapshot.dynamic.loop_wait_ms);
-    next_loop.saturating_add(patience_ms) > snapshot.now
+    next_loop.saturating_add(grace_ms) > snapshot.now
 }
 
 /// Returns true if this node is ready for clients. A replica is ready if it is streaming and its
@@ -25,7 +25,7 @@ pub fn turns(snapshot: &Snapshot) -> bool {
 /// a foreign cluster. Its data then becomes stale, which only this probe reveals.
 pub fn readiness(snapshot: &Snapshot, query: &Query) -> bool {
     if snapshot.lease() {
-        return !standby::follows_a_stranger(snapshot);
+        return !standby::follows_foreign_cluster(snapshot);
     }
     let Some(sql) = snapshot.sql() else {
         return false;

@@ -20,7 +20,7 @@ impl Removal {
     /// # Errors
     /// Returns an error for an unknown parameter or a value that is not a boolean. If either were
     /// given a default, a typo could remove a running member.
-    pub fn asked(query: &str) -> Result<Removal, Answer> {
+    pub fn from_query(query: &str) -> Result<Removal, Answer> {
         let mut removal = Removal::default();
         for part in query.split('&').filter(|part| !part.is_empty()) {
             let (name, value) = part.split_once('=').unwrap_or((part, "true"));
@@ -48,23 +48,23 @@ mod tests {
     /// into a removal.
     #[test]
     fn removal_query_rejects_typos() {
-        let asked = |query: &str| {
-            let read = Removal::asked(query).map(|it| (it.even_if_alive, it.dry_run));
+        let from_query = |query: &str| {
+            let read = Removal::from_query(query).map(|it| (it.even_if_alive, it.dry_run));
             read.map_err(|answer| (answer.code, answer.text))
         };
         for yes in ["even_if_alive", "even_if_alive=true", "even_if_alive=1", "even_if_alive=ON"] {
-            assert_eq!(asked(yes), Ok((true, false)), "{yes}");
+            assert_eq!(from_query(yes), Ok((true, false)), "{yes}");
         }
-        assert_eq!(asked("even_if_alive=no&dry_run=yes"), Ok((false, true)));
-        assert_eq!(asked("dry_run&even_if_alive"), Ok((true, true)));
-        assert_eq!(asked(""), Ok((false, false)));
-        for (slip, told) in [
+        assert_eq!(from_query("even_if_alive=no&dry_run=yes"), Ok((false, true)));
+        assert_eq!(from_query("dry_run&even_if_alive"), Ok((true, true)));
+        assert_eq!(from_query(""), Ok((false, false)));
+        for (typo, expected) in [
             ("even_if_alive=flase", "even_if_alive must be true or false, not \"flase\""),
             ("even_if_alive=", "even_if_alive must be true or false, not \"\""),
             ("dry_run=ture", "dry_run must be true or false, not \"ture\""),
             ("dryrun", "unknown parameter dryrun; valid parameters are even_if_alive, dry_run"),
         ] {
-            assert_eq!(asked(slip), Err((400, told.to_owned())), "{slip}");
+            assert_eq!(from_query(typo), Err((400, expected.to_owned())), "{typo}");
         }
     }
 }

@@ -3,7 +3,7 @@ use crate::cluster::facts::Facts;
 use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::{Lease, Purpose};
 use crate::config::{Dynamic, load};
-use crate::view::{Heard, LocalView, PeerView};
+use crate::view::{LocalView, PeerView, ReceivedFacts};
 
 /// Returns a view of four voters, the last of which has been silent for `silent_ms`.
 fn view(silent_ms: u64, connected: bool) -> View {
@@ -13,7 +13,7 @@ fn view(silent_ms: u64, connected: bool) -> View {
         let member = Member { name: format!("n{id}"), key, ..Member::default() };
         view.cluster.members.insert(id, member);
         let heard_at = if id == 4 { 100_000 - silent_ms } else { 100_000 };
-        view.facts.insert(id, Heard { facts: Facts::default().into(), heard_at });
+        view.facts.insert(id, ReceivedFacts { facts: Facts::default().into(), heard_at });
         let connected = id != 4 || connected;
         let peer = PeerView { id, connected, ..PeerView::default() };
         view.raft.peers.extend((id != 1).then_some(peer));
@@ -46,28 +46,33 @@ fn member_relayed_by_arbiter_is_not_reported_dead() {
 /// Spec: CON-1, CON-5.
 #[test]
 fn summary_names_dead_voters_and_fault_tolerance() {
-    let said = |view: &View| with(view, votes)["sentence"].as_str().unwrap_or_default().to_owned();
-    assert_eq!(said(&view(0, true)), "4 voters, majority 3: you can lose 1 more");
+    let message =
+        |view: &View| with(view, votes)["sentence"].as_str().unwrap_or_default().to_owned();
+    assert_eq!(message(&view(0, true)), "4 voters, majority 3: you can lose 1 more");
     let wanted = "4 voters, majority 3: you cannot lose another voter; n4 is dead but still a voter: start \
          it, or remove it with `surus ctl members remove n4`; a dead voter loses its vote after \
          120 s";
-    assert_eq!(said(&view(90_000, false)), wanted);
-    assert_eq!(said(&view(90_000, true)), wanted, "a connection can outlive its peer");
+    assert_eq!(message(&view(90_000, false)), wanted);
+    assert_eq!(message(&view(90_000, true)), wanted, "a connection can outlive its peer");
     let mut alone = view(90_000, false);
     alone.raft.peers.clear();
-    assert!(said(&alone).contains("only 1 of them reachable from this node"), "{}", said(&alone));
     assert!(
-        said(&alone).ends_with("; n2, n3, n4 are dead"),
+        message(&alone).contains("only 1 of them reachable from this node"),
+        "{}",
+        message(&alone)
+    );
+    assert!(
+        message(&alone).ends_with("; n2, n3, n4 are dead"),
         "removal is not suggested without a majority: {}",
-        said(&alone)
+        message(&alone)
     );
     alone.raft.voters = vec![1];
-    assert!(said(&alone).starts_with("1 voter, majority 1: there is no other"));
+    assert!(message(&alone).starts_with("1 voter, majority 1: there is no other"));
     let mut witnesses = view(0, true);
     for id in 2..=4 {
         witnesses.cluster.members.get_mut(&id).expect("the member exists").witness = true;
     }
-    assert!(said(&witnesses).ends_with("only n1 holds data"), "{}", said(&witnesses));
+    assert!(message(&witnesses).ends_with("only n1 holds data"), "{}", message(&witnesses));
 }
 
 /// A slow disk can cause the lease to be lost, and only the member itself can measure its write
@@ -87,21 +92,24 @@ fn slowest_raft_write_is_shown_per_member() {
 /// Spec: CON-6.
 #[test]
 fn removal_is_refused_for_live_member_or_without_quorum() {
-    let asked = |view: &View, name: &str| {
+    let request = |view: &View, name: &str| {
         with(view, |snapshot| may_be_removed(snapshot, name, false))
             .map_err(|answer| (answer.code, answer.text))
     };
-    assert_eq!(asked(&view(90_000, false), "n4"), Ok(4));
-    let (code, said) = asked(&view(0, true), "n4").expect_err("the member is responding");
-    assert!(code == 409 && said.starts_with("n4 is still responding: stop its daemon"), "{said}");
-    let insists = with(&view(0, true), |snapshot| may_be_removed(snapshot, "n4", true));
-    assert_eq!(insists, Ok(4), "a forced removal is allowed");
-    assert_eq!(asked(&view(0, true), "n9").map_err(|(code, _)| code), Err(404));
-    assert_eq!(asked(&view(0, true), "n1").map_err(|(code, _)| code), Err(409));
+    assert_eq!(request(&view(90_000, false), "n4"), Ok(4));
+    let (code, message) = request(&view(0, true), "n4").expect_err("the member is responding");
+    assert!(
+        code == 409 && message.starts_with("n4 is still responding: stop its daemon"),
+        "{message}"
+    );
+    let forced = with(&view(0, true), |snapshot| may_be_removed(snapshot, "n4", true));
+    assert_eq!(forced, Ok(4), "a forced removal is allowed");
+    assert_eq!(request(&view(0, true), "n9").map_err(|(code, _)| code), Err(404));
+    assert_eq!(request(&view(0, true), "n1").map_err(|(code, _)| code), Err(409));
     let mut alone = view(90_000, false);
     alone.raft.quorum_at = 1;
-    let (code, said) = asked(&alone, "n4").expect_err("no quorum");
-    assert!(code == 503 && said.starts_with("no quorum"), "{said}");
+    let (code, message) = request(&alone, "n4").expect_err("no quorum");
+    assert!(code == 503 && message.starts_with("no quorum"), "{message}");
 }
 
 /// `surus ctl` uses this field to predict the result of a forced removal.
@@ -122,17 +130,17 @@ fn member_row_shows_why_it_is_not_removable() {
 /// Spec: CON-11.
 #[test]
 fn vote_needed_for_majority_cannot_be_revoked() {
-    let asked = |view: &View, name: &str, vote| {
+    let request = |view: &View, name: &str, vote| {
         with(view, |snapshot| to_vote(snapshot, name, vote)).map_err(|answer| answer.code)
     };
-    assert_eq!(asked(&view(0, true), "n4", false), Ok(4));
-    assert_eq!(asked(&view(0, true), "n9", false), Err(404));
+    assert_eq!(request(&view(0, true), "n4", false), Ok(4));
+    assert_eq!(request(&view(0, true), "n9", false), Err(404));
     let mut two = view(90_000, false);
     two.raft.voters = vec![1, 2, 4];
-    assert_eq!(asked(&two, "n2", false), Err(409), "n4 is dead");
-    assert_eq!((asked(&two, "n4", false), asked(&two, "n2", true)), (Ok(4), Ok(2)));
+    assert_eq!(request(&two, "n2", false), Err(409), "n4 is dead");
+    assert_eq!((request(&two, "n4", false), request(&two, "n2", true)), (Ok(4), Ok(2)));
     two.raft.voters = vec![1];
-    assert_eq!(asked(&two, "n1", false), Err(409), "n1 is the last voter");
+    assert_eq!(request(&two, "n1", false), Err(409), "n1 is the last voter");
 }
 
 /// The Raft log contains both members until the former one is removed.
@@ -183,12 +191,13 @@ fn removal_of_duplicate_name_selects_dead_member() {
 
 #[test]
 fn removal_outcome_comes_from_replicated_state() {
-    use crate::cluster::state::Kept;
+    use crate::cluster::state::RejectedRemoval;
     let mut view = view(90_000, false);
     assert_eq!(outcome(&view, 4, "n4", 7), None);
-    view.cluster.kept = Some(Kept { id: 4, index: 7, reason: "an earlier order".into() });
+    view.cluster.kept =
+        Some(RejectedRemoval { id: 4, index: 7, reason: "an earlier order".into() });
     assert_eq!(outcome(&view, 4, "n4", 7), None);
-    view.cluster.kept = Some(Kept { id: 4, index: 8, reason: "n4 answers".into() });
+    view.cluster.kept = Some(RejectedRemoval { id: 4, index: 8, reason: "n4 answers".into() });
     assert_eq!(outcome(&view, 4, "n4", 7), Some(Answer::new(409, "n4 answers")));
     view.cluster.members.remove(&4);
     assert_eq!(outcome(&view, 4, "n4", 7).map(|answer| answer.code), Some(200));

@@ -4,7 +4,7 @@ use super::{Page, Snapshot};
 
 /// Returns, for each certificate, its configuration key or file in `raft.data_dir`, and its last
 /// valid second since the Unix epoch.
-pub fn shown(snapshot: &Snapshot) -> Vec<(&'static str, i64)> {
+pub fn expiry_times(snapshot: &Snapshot) -> Vec<(&'static str, i64)> {
     let is_named = snapshot.config.restapi.tls.is_some();
     let rest = if is_named { "restapi.certfile" } else { "rest.pem" };
     let ends = [
@@ -19,6 +19,6 @@ pub(super) fn ends(page: &mut Page, snapshot: &Snapshot) {
         "surus_certificate_not_after",
         "Expiry time of a certificate of this node, in seconds since the Unix epoch.",
         "file",
-        shown(snapshot).into_iter().map(|(file, end)| (file, end.to_string())),
+        expiry_times(snapshot).into_iter().map(|(file, end)| (file, end.to_string())),
     );
 }

@@ -43,10 +43,10 @@ pub fn parse(bytes: &[u8]) -> Result<SlotState, Problem> {
         Some(u32::from_ne_bytes(field.try_into().ok()?))
     };
     let length = number(LENGTH_AT).and_then(|length| usize::try_from(length).ok());
-    let whole = length.is_some_and(|length| bytes.len() == HEADER_BYTES + length);
+    let is_complete = length.is_some_and(|length| bytes.len() == HEADER_BYTES + length);
     let lsn = bytes.get(RESTART_LSN_AT..RESTART_LSN_AT + 8).and_then(|field| field.try_into().ok());
     match (number(0), number(DATABASE_AT), lsn) {
-        (Some(MAGIC), Some(database), Some(lsn)) if whole => {
+        (Some(MAGIC), Some(database), Some(lsn)) if is_complete => {
             let restart_lsn = Lsn(u64::from_ne_bytes(lsn));
             Ok(SlotState { logical: database != 0, restart_lsn })
         }

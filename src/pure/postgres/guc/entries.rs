@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 
 use super::managed::{is_on_command_line, owned_values};
 use super::recovery::{Upstream, standby_parameters};
-use super::settings::{Parameters, parameter_text, to_vet};
+use super::settings::{Parameters, parameter_text, to_validate};
 use crate::config::section::by_role::without_role;
 use crate::config::{PostgresSettings, StandbyCluster};
 use crate::postgres::hba::{fields, named_files};
@@ -154,7 +154,7 @@ pub fn as_configured(
     standby_cluster: Option<&StandbyCluster>,
 ) -> Vec<Entry> {
     let in_role = settings.clone().in_role(role);
-    let mut parameters = to_vet(&in_role.parameters, None);
+    let mut parameters = to_validate(&in_role.parameters, None);
     for (name, default) in owned_values(|_| None, version, &mut Vec::new()) {
         let given = in_role.parameter(name).and_then(|value| parameter_text(name, value));
         parameters.retain(|other, _| !other.eq_ignore_ascii_case(name));

@@ -64,7 +64,7 @@ pub fn owned_values<'a>(
     let mut values = Vec::new();
     for (name, default, accepts) in OWNED {
         let value = given(name).filter(|value| !value.is_null());
-        let fitting = value.map(|value| fitting(value, accepts));
+        let fitting = value.map(|value| validated(value, accepts));
         if fitting == Some(None) {
             warnings.push(format!(
                 "postgresql.parameters.{name}: invalid value; using {default} instead"
@@ -76,7 +76,7 @@ pub fn owned_values<'a>(
     values
 }
 
-fn fitting(value: &Value, accepts: Accepts) -> Option<String> {
+fn validated(value: &Value, accepts: Accepts) -> Option<String> {
     let on_off = |flag: bool| if flag { "on" } else { "off" }.to_string();
     match accepts {
         Accepts::AtLeast(min) => {
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn wal_level_must_support_replication() {
-        let level = |text: &str| fitting(&Value::from(text), Accepts::WalLevel);
+        let level = |text: &str| validated(&Value::from(text), Accepts::WalLevel);
         assert_eq!(level("Logical").as_deref(), Some("logical"));
         assert_eq!(level("hot_standby").as_deref(), Some("replica"));
         assert_eq!(level("minimal"), None);

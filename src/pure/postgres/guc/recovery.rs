@@ -96,9 +96,9 @@ pub fn standby_parameters(recovery_conf: &Map<String, Value>, upstream: Upstream
             ("archive_cleanup_command", &cluster.archive_cleanup_command),
             ("recovery_min_apply_delay", &cluster.recovery_min_apply_delay),
         ];
-        let shown = if upstream.leads_standby_cluster { 3 } else { 2 };
+        let count = if upstream.leads_standby_cluster { 3 } else { 2 };
         let own =
-            own.into_iter().take(shown).filter_map(|(name, text)| Some((name, text.clone()?)));
+            own.into_iter().take(count).filter_map(|(name, text)| Some((name, text.clone()?)));
         parameters.extend(own.map(|(name, text)| (name.to_string(), text)));
     }
     parameters.extend(TARGETS.map(|name| (name.to_string(), String::new())));
@@ -136,8 +136,9 @@ const NO_TARGET: &str = "has no effect, because a standby has no recovery target
 /// Returns true if `name` is still a parameter in the supported versions, unlike the switches and
 /// trigger files of recovery.conf.
 fn is_parameter(name: &str) -> bool {
-    let gone = ["standby_mode", "trigger_file", "promote_trigger_file", "pause_at_recovery_target"];
-    is_recovery(name) && !gone.contains(&name)
+    let removed =
+        ["standby_mode", "trigger_file", "promote_trigger_file", "pause_at_recovery_target"];
+    is_recovery(name) && !removed.contains(&name)
 }
 
 /// Returns the recovery settings of a restored cluster (`bootstrap.<method>.recovery_conf`) and its
@@ -195,30 +196,30 @@ pub struct Restored {
 /// can be inspected.
 pub fn restored(method: &CustomMethod, auto_conf: &str) -> Restored {
     let keeps = method.keep_existing_recovery_conf;
-    let mut how = Restored {
+    let mut recovery = Restored {
         keeps_signals: keeps,
         keeps_auto_conf: keeps,
         recovers: keeps,
         ..Restored::default()
     };
     if keeps {
-        how.action = setting_in(auto_conf, ACTION).map(|action| action.to_lowercase());
+        recovery.action = setting_in(auto_conf, ACTION).map(|action| action.to_lowercase());
     }
     if let Some(conf) = &method.recovery_conf {
         let (parameters, signal) = target_parameters(conf);
-        how.follows = signal == Signal::Standby;
-        (how.recovers, how.keeps_signals) = (true, false);
-        how.action = parameters.get(ACTION).cloned().or(how.action);
-        how.parameters = parameters;
+        recovery.follows = signal == Signal::Standby;
+        (recovery.recovers, recovery.keeps_signals) = (true, false);
+        recovery.action = parameters.get(ACTION).cloned().or(recovery.action);
+        recovery.parameters = parameters;
     }
-    let pauses = how.action.as_deref() == Some("pause");
-    if how.recovers && !pauses {
-        how.arguments.push("--recovery_target_action=promote".into());
+    let pauses = recovery.action.as_deref() == Some("pause");
+    if recovery.recovers && !pauses {
+        recovery.arguments.push("--recovery_target_action=promote".into());
     }
-    if how.recovers && !pauses && !how.follows {
-        how.arguments.push("--hot_standby=off".into());
+    if recovery.recovers && !pauses && !recovery.follows {
+        recovery.arguments.push("--hot_standby=off".into());
     }
-    how
+    recovery
 }
 
 /// Returns true if the method's command set a recovery target in postgresql.auto.conf and the

@@ -32,9 +32,9 @@ pub struct RecoveryEnd {
 
 impl RecoveryEnd {
     /// Returns an error if recovery did not stop at the configured target.
-    pub fn judge(&self) -> Result<(), Problem> {
+    pub fn check_target_reached(&self) -> Result<(), Problem> {
         let Some((name, value)) = self.asked.split_once(" = ") else { return Ok(()) };
-        if meets(name, value, &self.reached) {
+        if matches_target(name, value, &self.reached) {
             return Ok(());
         }
         let reached = if self.reached.is_empty() { "no target" } else { self.reached.as_str() };
@@ -50,7 +50,7 @@ impl RecoveryEnd {
 
 /// Returns true if the recorded reason matches the kind of target. PostgreSQL writes the reason, so
 /// it shows which target ended recovery.
-fn meets(name: &str, value: &str, reason: &str) -> bool {
+fn matches_target(name: &str, value: &str, reason: &str) -> bool {
     let side = reason.strip_prefix("before ").or(reason.strip_prefix("after "));
     let value = value.trim();
     match name {
@@ -149,17 +149,27 @@ mod tests {
         for (asked, _) in reasons {
             for (other, reached) in reasons {
                 assert_eq!(
-                    end(asked, reached).judge().is_ok(),
+                    end(asked, reached).check_target_reached().is_ok(),
                     asked == other,
                     "{asked}: {reached}"
                 );
             }
-            let missed = end(asked, "no recovery target specified").judge().expect_err("missed");
+            let missed = end(asked, "no recovery target specified")
+                .check_target_reached()
+                .expect_err("missed");
             assert!(missed.says("not at the requested"), "{missed}");
         }
-        assert_eq!(end("", "no recovery target specified").judge(), Ok(()));
-        assert!(end("recovery_target_name = here", "at restore point \"there\"").judge().is_err());
-        assert!(end("recovery_target_xid = 733", "after transaction 7331").judge().is_err());
+        assert_eq!(end("", "no recovery target specified").check_target_reached(), Ok(()));
+        assert!(
+            end("recovery_target_name = here", "at restore point \"there\"")
+                .check_target_reached()
+                .is_err()
+        );
+        assert!(
+            end("recovery_target_xid = 733", "after transaction 7331")
+                .check_target_reached()
+                .is_err()
+        );
     }
 
     #[test]

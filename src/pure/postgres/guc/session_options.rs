@@ -71,7 +71,7 @@ pub const STATEMENT_MS: u32 = 2000;
 /// Returns the timeout in ms for the status query, on which PostgreSQL's role and the health checks
 /// depend. As in Patroni, it is half of `retry_timeout` if that exceeds the regular statement
 /// timeout.
-pub fn question_ms(retry_timeout_ms: u64) -> u32 {
+pub fn status_query_timeout_ms(retry_timeout_ms: u64) -> u32 {
     u32::try_from(retry_timeout_ms / 2).unwrap_or(u32::MAX).max(STATEMENT_MS)
 }
 
@@ -127,8 +127,8 @@ mod tests {
     /// Spec: PR-10.
     #[test]
     fn status_query_timeout_is_half_of_retry_timeout() {
-        let asks = [1_000, 2_000, 10_000, u64::MAX].map(question_ms);
-        assert_eq!(asks, [STATEMENT_MS, STATEMENT_MS, 5_000, u32::MAX]);
+        let timeouts = [1_000, 2_000, 10_000, u64::MAX].map(status_query_timeout_ms);
+        assert_eq!(timeouts, [STATEMENT_MS, STATEMENT_MS, 5_000, u32::MAX]);
     }
 
     /// The replication and rewind roles are not superusers, so their options must not include

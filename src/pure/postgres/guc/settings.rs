@@ -43,7 +43,7 @@ pub struct Server<'a> {
 }
 
 /// Parameters that would start a different cluster from the managed one.
-const NEVER: [&str; 2] = ["data_directory", "config_file"];
+const FORBIDDEN: [&str; 2] = ["data_directory", "config_file"];
 
 /// The computed parameters and the adjustments that were made to them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -71,12 +71,12 @@ pub fn parameters(server: &Server) -> Rendered {
     let mut rendered = Rendered::default();
     let given = &server.settings.parameters;
     for (name, value) in given.iter().filter(|(name, _)| !is_owned(name)) {
-        users_own(server, name, value, &mut rendered);
+        add_user_parameter(server, name, value, &mut rendered);
     }
-    let look = |wanted: &str| {
+    let lookup = |wanted: &str| {
         given.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted)).map(|(_, value)| value)
     };
-    for (name, value) in owned_values(look, server.version, &mut rendered.warnings) {
+    for (name, value) in owned_values(lookup, server.version, &mut rendered.warnings) {
         rendered.parameters.insert(name.to_string(), value);
     }
     force(server, &mut rendered.parameters);
@@ -87,7 +87,7 @@ pub fn parameters(server: &Server) -> Rendered {
 }
 
 /// Adds a user-defined parameter, or a warning if it cannot be passed to PostgreSQL.
-fn users_own(server: &Server, name: &str, value: &Value, rendered: &mut Rendered) {
+fn add_user_parameter(server: &Server, name: &str, value: &Value, rendered: &mut Rendered) {
     let Some(text) = parameter_text(name, value) else {
         if !value.is_null() {
             let message = "must be a single value and is ignored";
@@ -96,7 +96,7 @@ fn users_own(server: &Server, name: &str, value: &Value, rendered: &mut Rendered
         return;
     };
     let known = name.contains('.') || server.known.is_none_or(|known| has(known, name));
-    if NEVER.iter().any(|never| never.eq_ignore_ascii_case(name)) {
+    if FORBIDDEN.iter().any(|never| never.eq_ignore_ascii_case(name)) {
         let message = "would point PostgreSQL away from postgresql.data_dir and is ignored";
         rendered.warnings.push(format!("postgresql.parameters.{name}: {message}"));
         return;
@@ -143,10 +143,11 @@ const TRANSLATED: [&str; 3] = ["wal_keep_segments", "wal_keep_size", "wal_level"
 
 /// Returns the parameters of a change that PostgreSQL has to validate. These are the parameters
 /// that differ from `before` and are passed to PostgreSQL untranslated.
-pub fn to_vet(given: &Map<String, Value>, before: Option<&Value>) -> Parameters {
+pub fn to_validate(given: &Map<String, Value>, before: Option<&Value>) -> Parameters {
     let was = |name: &str| before.and_then(|all| parameter_text(name, all.get(name)?));
-    let ours =
-        |name: &str| TRANSLATED.iter().chain(&NEVER).any(|other| other.eq_ignore_ascii_case(name));
+    let ours = |name: &str| {
+        TRANSLATED.iter().chain(&FORBIDDEN).any(|other| other.eq_ignore_ascii_case(name))
+    };
     let read = given.iter().filter(|(name, _)| !ours(name));
     let texts = read.filter_map(|(name, value)| Some((name.clone(), parameter_text(name, value)?)));
     texts.filter(|(name, text)| was(name).as_ref() != Some(text)).collect()

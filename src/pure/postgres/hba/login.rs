@@ -7,13 +7,13 @@
 use core::net::IpAddr;
 
 use super::rule::{covers, method_and_options};
-use super::{Word, fields, lists, quoted, unreadable};
+use super::{Token, fields, lists, quoted, unreadable};
 
 /// A login as the server sees it.
 #[derive(Clone, Copy, Debug)]
 pub struct Login<'a> {
     /// The origin of the connection.
-    pub way: Way,
+    pub way: Origin,
     /// The database name, or `None` for physical replication, which has no database.
     pub database: Option<&'a str>,
     /// The role name.
@@ -22,7 +22,7 @@ pub struct Login<'a> {
 
 /// The origin of a connection to the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
+pub enum Origin {
     /// The server's Unix socket.
     Socket,
     /// TCP from this address.
@@ -31,14 +31,14 @@ pub enum Way {
     Elsewhere,
 }
 
-impl Way {
+impl Origin {
     /// Returns the origin of a TCP connection from `host`. A host name yields an unknown address.
-    pub fn from_host(host: &str) -> Way {
+    pub fn from_host(host: &str) -> Origin {
         match host.parse::<IpAddr>() {
             // The kernel uses 127.0.0.1 as the source address for all of 127.0.0.0/8.
-            Ok(IpAddr::V4(ip)) if ip.is_loopback() => Way::Address(IpAddr::from([127, 0, 0, 1])),
-            Ok(ip) => Way::Address(ip),
-            Err(_) => Way::Elsewhere,
+            Ok(IpAddr::V4(ip)) if ip.is_loopback() => Origin::Address(IpAddr::from([127, 0, 0, 1])),
+            Ok(ip) => Origin::Address(ip),
+            Err(_) => Origin::Elsewhere,
         }
     }
 }
@@ -49,12 +49,12 @@ impl Login<'_> {
         let database = if self.database.is_some() { "all" } else { "replication" };
         let user = quoted(self.user);
         match self.way {
-            Way::Socket => format!("local {database} {user} {method}"),
-            Way::Address(ip) => {
+            Origin::Socket => format!("local {database} {user} {method}"),
+            Origin::Address(ip) => {
                 let bits = if ip.is_ipv4() { 32 } else { 128 };
                 format!("host {database} {user} {ip}/{bits} {method}")
             }
-            Way::Elsewhere => format!("host {database} {user} samenet {method}"),
+            Origin::Elsewhere => format!("host {database} {user} samenet {method}"),
         }
     }
 }
@@ -62,7 +62,7 @@ impl Login<'_> {
 /// Whether a rule matches, ordered from worst to best. A rule matches as well as its worst field,
 /// and a list as well as its best item.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Fit {
+enum Match {
     No,
     Maybe,
     Yes,
@@ -82,88 +82,88 @@ pub fn refusal(rules: &[String], login: &Login) -> Option<String> {
             return None;
         }
         let (method, _) = method_and_options(&fields)?;
-        match (fit(kind, &lists(line), login), method == "reject") {
-            (Fit::No, _) | (Fit::Maybe, true) => {}
-            (Fit::Yes, true) => {
+        match (match_rule(kind, &lists(line), login), method == "reject") {
+            (Match::No, _) | (Match::Maybe, true) => {}
+            (Match::Yes, true) => {
                 return Some(format!("the rule `{}` rejects the connection", line.trim()));
             }
-            (Fit::Maybe | Fit::Yes, false) => return None,
+            (Match::Maybe | Match::Yes, false) => return None,
         }
     }
     Some(String::from("no rule matches"))
 }
 
-fn fit(kind: &str, rule: &[Vec<Word>], login: &Login) -> Fit {
-    let [_, databases, users, address @ ..] = rule else { return Fit::No };
+fn match_rule(kind: &str, rule: &[Vec<Token>], login: &Login) -> Match {
+    let [_, databases, users, address @ ..] = rule else { return Match::No };
     let database = databases.iter().map(|word| database(word, login)).max();
     let user = users.iter().map(|word| user(word, login)).max();
     let parts = [Some(connection(kind, address, login.way)), database, user];
-    parts.into_iter().flatten().min().unwrap_or(Fit::No)
+    parts.into_iter().flatten().min().unwrap_or(Match::No)
 }
 
-fn connection(kind: &str, address: &[Vec<Word>], way: Way) -> Fit {
+fn connection(kind: &str, address: &[Vec<Token>], way: Origin) -> Match {
     match (kind, way) {
-        ("local", Way::Socket) => Fit::Yes,
-        ("local", _) | (_, Way::Socket) => Fit::No,
+        ("local", Origin::Socket) => Match::Yes,
+        ("local", _) | (_, Origin::Socket) => Match::No,
         ("host", way) => network(address, way),
         // The other connection types match only with, or only without, TLS or GSS encryption.
-        (_, way) => network(address, way).min(Fit::Maybe),
+        (_, way) => network(address, way).min(Match::Maybe),
     }
 }
 
-fn network(address: &[Vec<Word>], way: Way) -> Fit {
+fn network(address: &[Vec<Token>], way: Origin) -> Match {
     let word = |at: usize| address.get(at).and_then(|list| list.first());
     let mask = word(1).map_or("", |mask| mask.text.as_str());
     match (word(0), way) {
-        (Some(first), _) if keyword(first) == "all" => Fit::Yes,
-        (Some(first), Way::Address(client)) => {
-            covers(&first.text, mask, client).map_or(Fit::Maybe, certain)
+        (Some(first), _) if keyword(first) == "all" => Match::Yes,
+        (Some(first), Origin::Address(client)) => {
+            covers(&first.text, mask, client).map_or(Match::Maybe, certain)
         }
-        _ => Fit::Maybe,
+        _ => Match::Maybe,
     }
 }
 
-fn database(word: &Word, login: &Login) -> Fit {
+fn database(word: &Token, login: &Login) -> Match {
     match (keyword(word), login.database) {
-        _ if is_open(word) => Fit::Maybe,
+        _ if is_indirect(word) => Match::Maybe,
         ("replication", database) => certain(database.is_none()),
         // `all` does not match replication connections.
-        (_, None) => Fit::No,
-        ("all", _) => Fit::Yes,
+        (_, None) => Match::No,
+        ("all", _) => Match::Yes,
         ("sameuser", Some(database)) => certain(database == login.user),
-        ("samegroup" | "samerole", _) => Fit::Maybe,
+        ("samegroup" | "samerole", _) => Match::Maybe,
         (_, Some(database)) => certain(word.text == database),
     }
 }
 
-fn user(word: &Word, login: &Login) -> Fit {
+fn user(word: &Token, login: &Login) -> Match {
     match keyword(word) {
-        _ if is_open(word) => Fit::Maybe,
-        "all" => Fit::Yes,
+        _ if is_indirect(word) => Match::Maybe,
+        "all" => Match::Yes,
         _ => certain(word.text == login.user),
     }
 }
 
 /// Returns the token if it is unquoted and can therefore be a keyword, or else an empty string.
-fn keyword(word: &Word) -> &str {
+fn keyword(word: &Token) -> &str {
     if word.is_quoted { "" } else { &word.text }
 }
 
 /// Returns true for a pattern, a file of names or a group, which cannot be evaluated from the rule
 /// alone.
-fn is_open(word: &Word) -> bool {
+fn is_indirect(word: &Token) -> bool {
     word.text.starts_with('/') || keyword(word).starts_with(['@', '+'])
 }
 
-fn certain(fits: bool) -> Fit {
-    if fits { Fit::Yes } else { Fit::No }
+fn certain(is_match: bool) -> Match {
+    if is_match { Match::Yes } else { Match::No }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn refused(rules: &str, way: Way, database: Option<&str>) -> bool {
+    fn refused(rules: &str, way: Origin, database: Option<&str>) -> bool {
         let rules: Vec<String> = rules.split('|').map(str::to_owned).collect();
         refusal(&rules, &Login { way, database, user: "boss" }).is_some()
     }
@@ -171,7 +171,7 @@ mod tests {
     /// The rules come from Patroni's examples, Debian and Spilo.
     #[test]
     fn common_rule_sets_admit_surus() {
-        let local = Way::from_host("127.0.0.2");
+        let local = Origin::from_host("127.0.0.2");
         for rules in [
             "host replication boss 127.0.0.1/32 md5|host all all 0.0.0.0/0 md5",
             "local all all peer|host all all 127.0.0.1/32 scram-sha-256|host all all ::1/128 md5|\
@@ -180,7 +180,7 @@ mod tests {
              hostssl replication boss all md5|hostnossl all all all reject|hostssl all all all md5",
             "local all all trust|host all,replication all samenet md5|host all all localhost md5",
         ] {
-            for way in [local, Way::Elsewhere] {
+            for way in [local, Origin::Elsewhere] {
                 assert!(!refused(rules, way, Some("postgres")), "{way:?}: {rules}");
                 assert!(!refused(rules, way, None), "replication, {way:?}: {rules}");
             }
@@ -189,7 +189,7 @@ mod tests {
 
     #[test]
     fn first_matching_rule_decides() {
-        let at = Way::from_host;
+        let at = Origin::from_host;
         for (rules, way, is_refused) in [
             ("host all all 10.0.0.0/8 md5", at("10.9.9.9"), false),
             ("host all all 10.0.0.0/8 md5", at("11.0.0.1"), true),
@@ -204,13 +204,13 @@ mod tests {
             ("host all all db1 reject", at("10.0.0.1"), true),
             ("hostssl all all all reject|host all all all md5", at("10.0.0.1"), false),
             ("local all all trust", at("127.0.0.1"), true),
-            ("host all all all trust", Way::Socket, true),
-            ("local all all peer", Way::Socket, false),
-            ("local all all reject|local all all trust", Way::Socket, true),
-            ("include more.conf|local all all reject", Way::Socket, false),
-            ("hots all all all md5", Way::Socket, false),
-            ("# nothing|", Way::Socket, true),
-            ("local all \\|all reject|local all all trust", Way::Socket, true),
+            ("host all all all trust", Origin::Socket, true),
+            ("local all all peer", Origin::Socket, false),
+            ("local all all reject|local all all trust", Origin::Socket, true),
+            ("include more.conf|local all all reject", Origin::Socket, false),
+            ("hots all all all md5", Origin::Socket, false),
+            ("# nothing|", Origin::Socket, true),
+            ("local all \\|all reject|local all all trust", Origin::Socket, true),
         ] {
             let rules = &rules.replace("\\|", "\\\n");
             assert_eq!(refused(rules, way, Some("postgres")), is_refused, "{way:?}: {rules}");
@@ -236,16 +236,16 @@ mod tests {
             ("all,replication +admins", false, false),
         ] {
             let rule = format!("host {names} all md5");
-            assert_eq!(refused(&rule, Way::Elsewhere, Some("postgres")), login, "{rule}");
-            assert_eq!(refused(&rule, Way::Elsewhere, None), replication, "{rule}");
+            assert_eq!(refused(&rule, Origin::Elsewhere, Some("postgres")), login, "{rule}");
+            assert_eq!(refused(&rule, Origin::Elsewhere, None), replication, "{rule}");
         }
     }
 
     /// The rule that is suggested to the operator must admit the login.
     #[test]
     fn suggested_rule_admits_login() {
-        let ways = ["10.0.0.1", "fd00::1", "db1"].map(Way::from_host);
-        for way in ways.into_iter().chain([Way::Socket]) {
+        let ways = ["10.0.0.1", "fd00::1", "db1"].map(Origin::from_host);
+        for way in ways.into_iter().chain([Origin::Socket]) {
             for database in [None, Some("postgres")] {
                 let login = Login { way, database, user: "a \"b\"" };
                 let closed =

@@ -7,10 +7,10 @@
 
 /// Returns true if PostgreSQL accepts this combination of options. Every option must already be
 /// known to belong to `method`.
-pub fn fit_together(method: &str, options: &[(&str, &str)]) -> bool {
+pub fn are_compatible(method: &str, options: &[(&str, &str)]) -> bool {
     match method {
-        "ldap" => finds_a_user(options).unwrap_or(false),
-        "radius" => names_servers(options).unwrap_or(false),
+        "ldap" => is_valid_ldap(options).unwrap_or(false),
+        "radius" => is_valid_radius(options).unwrap_or(false),
         "oauth" => ["issuer", "scope"].into_iter().all(|name| value(options, name).is_some()),
         _ => true,
     }
@@ -23,24 +23,25 @@ fn value<'a>(options: &[(&str, &'a str)], name: &str) -> Option<&'a str> {
 /// Checks that the LDAP options select either simple bind (a prefix or suffix) or search+bind,
 /// whose parameters may come from a URL. The server may be omitted, because PostgreSQL then looks
 /// it up in DNS.
-fn finds_a_user(options: &[(&str, &str)]) -> Option<bool> {
+fn is_valid_ldap(options: &[(&str, &str)]) -> Option<bool> {
     let has = |names: &[&str]| names.iter().any(|name| value(options, name).is_some());
-    let [base, attribute, filter] = value(options, "ldapurl").map_or(Some([false; 3]), in_url)?;
+    let [base, attribute, filter] =
+        value(options, "ldapurl").map_or(Some([false; 3]), ldap_url_parts)?;
     let base = base || has(&["ldapbasedn"]);
     let attribute = attribute || has(&["ldapsearchattribute"]);
     let filter = filter || has(&["ldapsearchfilter"]);
     let searches = base || attribute || filter || has(&["ldapbinddn", "ldapbindpasswd"]);
     let has_port = value(options, "ldapport").is_none_or(is_port);
-    let is_whole = match has(&["ldapprefix", "ldapsuffix"]) {
+    let is_complete = match has(&["ldapprefix", "ldapsuffix"]) {
         true => !searches,
         false => base && !(attribute && filter),
     };
-    Some(has_port && is_whole)
+    Some(has_port && is_complete)
 }
 
 /// Returns whether an LDAP URL contains a base DN, a search attribute and a filter, or `None` if
 /// PostgreSQL cannot parse it.
-fn in_url(url: &str) -> Option<[bool; 3]> {
+fn ldap_url_parts(url: &str) -> Option<[bool; 3]> {
     let (scheme, rest) = url.split_once("://")?;
     let scheme = scheme.to_lowercase();
     let path = rest.split_once('/').map(|(_, path)| path);
@@ -52,15 +53,15 @@ fn in_url(url: &str) -> Option<[bool; 3]> {
 
 /// Checks the RADIUS options. Each list must have either one value per server or a single value for
 /// all servers.
-fn names_servers(options: &[(&str, &str)]) -> Option<bool> {
+fn is_valid_radius(options: &[(&str, &str)]) -> Option<bool> {
     let list = |name: &str| entries(value(options, name).unwrap_or_default());
     let servers = list("radiusservers")?.len();
     let fits = |count: usize| count == 1 || count == servers;
     let (secrets, ports) = (list("radiussecrets")?, list("radiusports")?);
     let others = [ports.len(), list("radiusidentifiers")?.len()];
-    let is_whole = servers > 0 && !secrets.is_empty() && fits(secrets.len());
+    let is_complete = servers > 0 && !secrets.is_empty() && fits(secrets.len());
     let are_ports = ports.into_iter().all(|port| is_port(port.trim_matches('"')));
-    Some(is_whole && are_ports && others.into_iter().all(|count| count == 0 || fits(count)))
+    Some(is_complete && are_ports && others.into_iter().all(|count| count == 0 || fits(count)))
 }
 
 /// Splits a list whose entries may be double-quoted. Returns `None` if PostgreSQL cannot parse it.
@@ -92,7 +93,7 @@ mod tests {
 
     fn fit(method: &str, text: &str) -> bool {
         let options: Vec<_> = text.split(' ').filter_map(|option| option.split_once('=')).collect();
-        fit_together(method, &options)
+        are_compatible(method, &options)
     }
 
     /// With an invalid rule, a server keeps its last valid rules until the next start, which then

@@ -5,7 +5,7 @@
 //! unknown, a rule is rejected only if every version rejects it.
 use core::net::{IpAddr, Ipv4Addr};
 
-use super::options::fit_together;
+use super::options::are_compatible;
 use crate::postgres::version::{Feature, Version};
 
 /// Options that are valid only for certain methods, with those methods. Any other combination
@@ -38,7 +38,7 @@ const OPTIONS: [(&[&str], &[&str]); 6] = [
 /// Returns true if `fields` form a rule that this PostgreSQL version can parse. If `version` is
 /// `None`, any version suffices.
 pub fn is_readable(fields: &[String], version: Option<Version>) -> bool {
-    judged(fields, version).unwrap_or(false)
+    validate(fields, version).unwrap_or(false)
 }
 
 /// Returns the method and its options, or `None` if the preceding fields are invalid.
@@ -52,17 +52,17 @@ pub fn method_and_options(fields: &[String]) -> Option<(&String, &[String])> {
     rest.split_first()
 }
 
-fn judged(fields: &[String], version: Option<Version>) -> Option<bool> {
+fn validate(fields: &[String], version: Option<Version>) -> Option<bool> {
     let (kind, (method, options)) = (fields.first()?, method_and_options(fields)?);
     let options: Option<Vec<_>> = options.iter().map(|option| option.split_once('=')).collect();
     let options = options?;
     let fits = options.iter().all(|(name, value)| match *name {
         "clientcert" | "clientname" => {
-            kind == "hostssl" && is_certified(method, name, value, version)
+            kind == "hostssl" && is_valid_certificate_option(method, name, value, version)
         }
-        _ => takes(method, name),
+        _ => accepts_option(method, name),
     });
-    Some(can_use(kind, method, version) && fits && fit_together(method, &options))
+    Some(can_use(kind, method, version) && fits && are_compatible(method, &options))
 }
 
 /// Returns the fields after the address, and after its mask if the mask is a separate field.
@@ -119,8 +119,8 @@ fn short_ipv4(text: &str) -> Option<Ipv4Addr> {
     };
     let parts: Option<Vec<u32>> = text.split('.').map(part).collect();
     let (last, first) = parts.as_deref()?.split_last()?;
-    let room = 32 - 8 * u32::try_from(first.len()).ok().filter(|parts| *parts < 4)?;
-    let fits = first.iter().all(|part| *part < 256) && u64::from(*last) < 1 << room;
+    let remaining_bits = 32 - 8 * u32::try_from(first.len()).ok().filter(|parts| *parts < 4)?;
+    let fits = first.iter().all(|part| *part < 256) && u64::from(*last) < 1 << remaining_bits;
     let upper = || first.iter().enumerate().map(|(at, part)| part << (24 - 8 * at)).sum::<u32>();
     fits.then(|| Ipv4Addr::from(upper() + last))
 }
@@ -138,12 +138,17 @@ fn can_use(kind: &str, method: &str, version: Option<Version>) -> bool {
     }
 }
 
-fn takes(method: &str, option: &str) -> bool {
+fn accepts_option(method: &str, option: &str) -> bool {
     OPTIONS.iter().any(|(names, methods)| names.contains(&option) && methods.contains(&method))
 }
 
 /// Returns true if `value` is valid for a client certificate option.
-fn is_certified(method: &str, option: &str, value: &str, version: Option<Version>) -> bool {
+fn is_valid_certificate_option(
+    method: &str,
+    option: &str,
+    value: &str,
+    version: Option<Version>,
+) -> bool {
     let is_new = version.is_none_or(|version| version.has(Feature::HBA_CLIENTNAME));
     let is_old = version.is_none_or(|version| !version.has(Feature::HBA_CLIENTNAME));
     match (option, value) {

@@ -46,11 +46,12 @@ pub fn parse(text: &str) -> Result<Vec<Switch>, Problem> {
 }
 
 /// Content of the placeholder history file for a skipped timeline. It lists no parent timelines.
-pub const NO_WAY: &str = "# set aside by Surus: an earlier leader may have begun this timeline\n";
+pub const PLACEHOLDER_HISTORY: &str =
+    "# set aside by Surus: an earlier leader may have begun this timeline\n";
 
 /// Returns true for a placeholder history, which has no entries. PostgreSQL never creates a
 /// timeline without a parent.
-pub fn is_no_way(text: &str) -> bool {
+pub fn is_placeholder(text: &str) -> bool {
     parse(text).is_ok_and(|switches| switches.is_empty())
 }
 
@@ -71,7 +72,7 @@ pub fn file_number(name: &str) -> Option<u32> {
 
 /// How the local server's last run ended, as far as it affects divergence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Left {
+pub enum LastRun {
     /// A primary that wrote its shutdown checkpoint record at this LSN.
     CleanPrimary { checkpoint: Lsn },
     /// A primary that crashed, so the end of its WAL is unknown.
@@ -92,7 +93,11 @@ pub struct Divergence {
 /// Detects a timeline ID collision and describes how the two histories of `timeline` differ. Two
 /// nodes that are out of contact can create timelines with the same ID. Returns `None` if the
 /// histories match, or if the local history file is missing and they cannot be compared.
-pub fn namesake(timeline: u32, ours: Option<&[Switch]>, leader: &Lineage) -> Option<String> {
+pub fn timeline_collision(
+    timeline: u32,
+    ours: Option<&[Switch]>,
+    leader: &Lineage,
+) -> Option<String> {
     let before = |switch: &&Switch| switch.timeline < timeline;
     let theirs: Vec<Switch> = leader.history.iter().filter(before).copied().collect();
     let ours: Vec<Switch> = ours?.iter().filter(before).copied().collect();
@@ -101,7 +106,7 @@ pub fn namesake(timeline: u32, ours: Option<&[Switch]>, leader: &Lineage) -> Opt
     }
     // Show only the point where the histories diverge, because there may be hundreds of timelines.
     let common = ours.iter().zip(&theirs).take_while(|(own, their)| own == their).count();
-    let way = |switches: &[Switch]| {
+    let branch = |switches: &[Switch]| {
         let step = |s: &Switch| format!("{} at {}", s.timeline, s.at);
         let parts = switches.iter().skip(common.saturating_sub(1)).take(2);
         parts.map(step).collect::<Vec<_>>().join(", ")
@@ -109,8 +114,8 @@ pub fn namesake(timeline: u32, ours: Option<&[Switch]>, leader: &Lineage) -> Opt
     Some(format!(
         "timeline ID {timeline} is in use twice: the leader's history has {}, but the local \
          history has {}",
-        way(&theirs),
-        way(&ours)
+        branch(&theirs),
+        branch(&ours)
     ))
 }
 
@@ -119,8 +124,13 @@ pub fn namesake(timeline: u32, ours: Option<&[Switch]>, leader: &Lineage) -> Opt
 /// by promoting it at the LSN where the other timeline started or without a promotion. A timeline
 /// that was written `by_hand`, never under a lease, is not part of the leader's history either.
 /// Returns `None` if the local history is the leader's.
-pub fn wrote_beside(timeline: u32, left: Left, by_hand: bool, leader: &Lineage) -> Option<String> {
-    let was_primary = !matches!(left, Left::Standby { .. });
+pub fn concurrent_writes(
+    timeline: u32,
+    left: LastRun,
+    by_hand: bool,
+    leader: &Lineage,
+) -> Option<String> {
+    let was_primary = !matches!(left, LastRun::Standby { .. });
     let has_left = leader.history.iter().any(|switch| switch.timeline == timeline);
     (was_primary && timeline == leader.timeline || by_hand && has_left).then(|| {
         format!(
@@ -138,11 +148,11 @@ pub fn wrote_beside(timeline: u32, left: Left, by_hand: bool, leader: &Lineage) 
 pub fn divergence(
     timeline: u32,
     ours: Option<&[Switch]>,
-    left: Left,
+    left: LastRun,
     leader: &Lineage,
 ) -> Divergence {
     let answer = |yes, because| Divergence { yes, because };
-    if let Some(because) = namesake(timeline, ours, leader) {
+    if let Some(because) = timeline_collision(timeline, ours, leader) {
         return answer(true, because);
     }
     if timeline > leader.timeline {
@@ -165,31 +175,31 @@ pub fn divergence(
     };
     let at = switch.at;
     match left {
-        Left::CrashedPrimary => answer(
+        LastRun::CrashedPrimary => answer(
             true,
             format!(
                 "a crashed primary may have written past the end of timeline {timeline} at {at}"
             ),
         ),
-        Left::CleanPrimary { checkpoint } if at > checkpoint => answer(
+        LastRun::CleanPrimary { checkpoint } if at > checkpoint => answer(
             false,
             format!(
                 "the local shutdown checkpoint {checkpoint} precedes the leader's timeline switch \
                  at {at}"
             ),
         ),
-        Left::CleanPrimary { checkpoint } => answer(
+        LastRun::CleanPrimary { checkpoint } => answer(
             true,
             format!(
                 "the leader left timeline {timeline} at {at}, before the local WAL ends with the \
                  shutdown checkpoint at {checkpoint}"
             ),
         ),
-        Left::Standby { end } if end <= at => answer(
+        LastRun::Standby { end } if end <= at => answer(
             false,
             format!("the local WAL ends at {end}, not past the leader's timeline switch at {at}"),
         ),
-        Left::Standby { end } => answer(
+        LastRun::Standby { end } => answer(
             true,
             format!(
                 "the leader left timeline {timeline} at {at}, but the local WAL extends to {end}"
@@ -222,7 +232,7 @@ mod tests {
 
     #[test]
     fn clean_primary_follows_if_its_checkpoint_was_replayed() {
-        let primary = |at| Left::CleanPrimary { checkpoint: Lsn(at) };
+        let primary = |at| LastRun::CleanPrimary { checkpoint: Lsn(at) };
         let leader = leader(2, &[(1, 100)]);
         assert!(!divergence(1, None, primary(28), &leader).yes);
         assert!(divergence(1, None, primary(100), &leader).yes);
@@ -232,7 +242,7 @@ mod tests {
 
     #[test]
     fn standby_follows_if_not_past_switch_point() {
-        let standby = |at| Left::Standby { end: Lsn(at) };
+        let standby = |at| LastRun::Standby { end: Lsn(at) };
         let leader = leader(3, &[(1, 100), (2, 200)]);
         assert!(!divergence(1, None, standby(100), &leader).yes);
         assert!(divergence(1, None, standby(101), &leader).yes);
@@ -243,7 +253,7 @@ mod tests {
     #[test]
     fn timeline_id_collision_is_divergence() {
         let theirs = leader(4, &[(1, 100), (2, 200), (3, 900)]);
-        let standby = Left::Standby { end: Lsn(250) };
+        let standby = LastRun::Standby { end: Lsn(250) };
         let switch = |timeline, at| Switch { timeline, at: Lsn(at) };
         let ours = [switch(1, 100), switch(2, 180)];
         assert!(!divergence(3, None, standby, &theirs).yes);
@@ -252,34 +262,38 @@ mod tests {
         assert!(answer.yes && answer.because.contains("is in use twice"), "{answer:?}");
         let same_number = leader(3, &[(1, 100), (2, 200)]);
         assert!(divergence(3, Some(&ours), standby, &same_number).yes);
-        assert!(divergence(3, Some(&ours), Left::CrashedPrimary, &same_number).yes);
-        assert!(!divergence(1, Some(&[]), Left::Standby { end: Lsn(50) }, &same_number).yes);
+        assert!(divergence(3, Some(&ours), LastRun::CrashedPrimary, &same_number).yes);
+        assert!(!divergence(1, Some(&[]), LastRun::Standby { end: Lsn(50) }, &same_number).yes);
     }
 
     /// `standby.signal` was removed in a pause, or two standbys were promoted at the same position.
     #[test]
     fn second_primary_on_leader_timeline_has_diverged() {
         let (leader, checkpoint) = (leader(2, &[(1, 100)]), Lsn(90));
-        let beside = |timeline, left| wrote_beside(timeline, left, false, &leader).is_some();
-        assert!(beside(2, Left::CrashedPrimary) && beside(2, Left::CleanPrimary { checkpoint }));
-        assert!(!beside(2, Left::Standby { end: Lsn(90) }), "a standby only streamed");
+        let is_concurrent =
+            |timeline, left| concurrent_writes(timeline, left, false, &leader).is_some();
         assert!(
-            !beside(1, Left::CrashedPrimary),
+            is_concurrent(2, LastRun::CrashedPrimary)
+                && is_concurrent(2, LastRun::CleanPrimary { checkpoint })
+        );
+        assert!(!is_concurrent(2, LastRun::Standby { end: Lsn(90) }), "a standby only streamed");
+        assert!(
+            !is_concurrent(1, LastRun::CrashedPrimary),
             "a former leader is evaluated by its switch point"
         );
         assert!(
-            wrote_beside(1, Left::CrashedPrimary, true, &leader).is_some(),
+            concurrent_writes(1, LastRun::CrashedPrimary, true, &leader).is_some(),
             "the server never held the lease"
         );
     }
 
     #[test]
     fn collision_message_shows_only_diverging_switches() {
-        let way = |last: u64| -> Vec<(u32, u64)> {
+        let branch = |last: u64| -> Vec<(u32, u64)> {
             (1..=255_u32).map(|n| (n, u64::from(n) << 8)).chain([(256, last)]).collect()
         };
-        let ours = leader(257, &way(0x1_0001)).history;
-        let because = namesake(257, Some(&ours), &leader(258, &way(0x1_0002)));
+        let ours = leader(257, &branch(0x1_0001)).history;
+        let because = timeline_collision(257, Some(&ours), &leader(258, &branch(0x1_0002)));
         let parts = "the leader's history has 255 at 0/FF00, 256 at 0/10002, but the local history has \
              255 at 0/FF00, 256 at 0/10001";
         assert_eq!(because, Some(format!("timeline ID 257 is in use twice: {parts}")));
@@ -288,10 +302,10 @@ mod tests {
     #[test]
     fn uncertain_cases_are_divergence() {
         let leader = leader(3, &[(1, 100)]);
-        assert!(divergence(1, None, Left::CrashedPrimary, &leader).yes);
-        assert!(!divergence(3, None, Left::CrashedPrimary, &leader).yes);
-        assert!(divergence(2, None, Left::Standby { end: Lsn(0) }, &leader).yes);
-        assert!(divergence(4, None, Left::Standby { end: Lsn(0) }, &leader).yes);
+        assert!(divergence(1, None, LastRun::CrashedPrimary, &leader).yes);
+        assert!(!divergence(3, None, LastRun::CrashedPrimary, &leader).yes);
+        assert!(divergence(2, None, LastRun::Standby { end: Lsn(0) }, &leader).yes);
+        assert!(divergence(4, None, LastRun::Standby { end: Lsn(0) }, &leader).yes);
     }
 
     proptest! {
@@ -301,9 +315,9 @@ mod tests {
         ) {
             let leader = leader(3, &[(1, one), (2, two)]);
             let kept = match timeline { 1 => one, 2 => two, 3 => u64::MAX, _ => 0 };
-            let standby = divergence(timeline, None, Left::Standby { end: Lsn(end) }, &leader);
+            let standby = divergence(timeline, None, LastRun::Standby { end: Lsn(end) }, &leader);
             prop_assert!(standby.yes || end <= kept);
-            let primary = Left::CleanPrimary { checkpoint: Lsn(end) };
+            let primary = LastRun::CleanPrimary { checkpoint: Lsn(end) };
             prop_assert!(divergence(timeline, None, primary, &leader).yes || end < kept);
         }
 
@@ -325,7 +339,11 @@ mod tests {
 
     #[test]
     fn skipped_timeline_has_no_parents() {
-        assert!(is_no_way(NO_WAY) && !is_no_way("1\t0/1\tone\n") && !is_no_way("x"));
+        assert!(
+            is_placeholder(PLACEHOLDER_HISTORY)
+                && !is_placeholder("1\t0/1\tone\n")
+                && !is_placeholder("x")
+        );
         assert_eq!((file_number("0000000A.history"), file_number("A.history")), (Some(10), None));
         assert_eq!(file_number("00000001000000000000000A"), None);
     }

@@ -14,7 +14,7 @@ pub struct Backup {
 
 /// The reason why no backup can be chosen.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fault {
+pub enum ListingError {
     /// The listing is incomplete, possibly only temporarily.
     Unreadable(String),
     /// The listing has no latest backup, or more than one.
@@ -41,25 +41,26 @@ impl Limits {
 }
 
 /// Parses the listing, which consists of a header and one row, both tab-separated.
-pub fn parse(text: &str) -> Result<Backup, Fault> {
+pub fn parse(text: &str) -> Result<Backup, ListingError> {
     let mut lines = text.lines().filter(|line| !line.trim().is_empty());
     let header: Vec<&str> = lines.next().unwrap_or_default().split('\t').map(str::trim).collect();
     let rows: Vec<&str> = lines.collect();
     let column = |name: &str| {
-        let place = header.iter().position(|column| *column == name);
-        place.ok_or_else(|| Fault::Unreadable(format!("wal-e output has no column `{name}`")))
+        let index = header.iter().position(|column| *column == name);
+        index
+            .ok_or_else(|| ListingError::Unreadable(format!("wal-e output has no column `{name}`")))
     };
     let bytes = column("expanded_size_bytes")?;
     let segment = column("wal_segment_backup_start")?;
     let offset = column("wal_segment_offset_backup_start")?;
-    let [row] = rows[..] else { return Err(Fault::NotOne(rows.len())) };
+    let [row] = rows[..] else { return Err(ListingError::NotOne(rows.len())) };
     let fields: Vec<&str> = row.split('\t').map(str::trim).collect();
-    let field = |place: usize| fields.get(place).copied().unwrap_or_default();
-    let wrong = |place: usize| {
-        Fault::Unreadable(format!(
+    let field = |index: usize| fields.get(index).copied().unwrap_or_default();
+    let wrong = |index: usize| {
+        ListingError::Unreadable(format!(
             "wal-e output has the invalid value `{}` for {}",
-            field(place),
-            header[place]
+            field(index),
+            header[index]
         ))
     };
     let size = Some(field(bytes)).filter(|text| !text.is_empty());
@@ -72,8 +73,8 @@ pub fn parse(text: &str) -> Result<Backup, Fault> {
 /// Converts the name of a 16 MiB segment and an offset within it, both hexadecimal, to an LSN.
 fn position(segment: &str, offset: &str) -> Option<Lsn> {
     let hex = |text: &str| u64::from_str_radix(text, 16).ok();
-    let whole = segment.len() == 24 && segment.is_ascii();
-    let (log, number) = whole.then(|| (&segment[8..16], &segment[16..24]))?;
+    let is_segment_name = segment.len() == 24 && segment.is_ascii();
+    let (log, number) = is_segment_name.then(|| (&segment[8..16], &segment[16..24]))?;
     let number = hex(number).filter(|number| *number < 1 << 8)?;
     let offset = hex(offset).filter(|offset| *offset < 1 << 24)?;
     Some(Lsn((hex(log)? << 32) + (number << 24) + offset))
@@ -100,11 +101,11 @@ mod tests {
     #[test]
     fn wrong_backup_count_is_distinguished_from_bad_listing() {
         let header = LISTING.lines().next().expect("a header");
-        assert_eq!(parse(header), Err(Fault::NotOne(0)));
+        assert_eq!(parse(header), Err(ListingError::NotOne(0)));
         let twice = format!("{LISTING}{}\n", LISTING.lines().nth(1).expect("a row"));
-        assert_eq!(parse(&twice), Err(Fault::NotOne(2)));
+        assert_eq!(parse(&twice), Err(ListingError::NotOne(2)));
         for half in ["", "name\tlast_modified\nx\ty\n"] {
-            assert!(matches!(parse(half), Err(Fault::Unreadable(_))), "{half}");
+            assert!(matches!(parse(half), Err(ListingError::Unreadable(_))), "{half}");
         }
         let segment = "000000010000000A000000C2";
         for (good, odd) in [
@@ -115,7 +116,7 @@ mod tests {
             (segment, "C2"),
         ] {
             let listing = LISTING.replace(good, odd);
-            assert!(matches!(parse(&listing), Err(Fault::Unreadable(_))), "{odd}");
+            assert!(matches!(parse(&listing), Err(ListingError::Unreadable(_))), "{odd}");
         }
     }
 

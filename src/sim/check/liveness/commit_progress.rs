@@ -17,7 +17,7 @@ const SETTLED_MS_MAX: Millis = 10_000;
 const DISTURBED_MS_MAX: Millis = 60_000;
 
 /// Reports a violation if the oldest waiting commit has waited too long.
-pub fn waits_in_vain(world: &mut World) -> Option<String> {
+pub fn stuck_commit(world: &mut World) -> Option<String> {
     let (now, first) = (world.ctx.now, first_waiting(world));
     let before = world.checks.first_waiting.filter(|(id, _)| Some(*id) == first);
     world.checks.first_waiting = first.map(|id| before.unwrap_or((id, now)));
@@ -31,12 +31,12 @@ pub fn waits_in_vain(world: &mut World) -> Option<String> {
 fn first_waiting(world: &World) -> Option<u64> {
     let host = &world.hosts[world.leader()?];
     let (index, id) = *host.postgres.server.as_ref()?.waiting.front()?;
-    (can_help(world, host) && !is_on_its_way(world, host, index)).then_some(id)
+    (can_release(world, host) && !is_in_transit(world, host, index)).then_some(id)
 }
 
 /// Returns true if all synchronous standbys that lack this record are receiving WAL. A simulated
 /// stream transfers a few records at a time and needs minutes to clear the backlog of a long stall.
-fn is_on_its_way(world: &World, leader: &Host, index: usize) -> bool {
+fn is_in_transit(world: &World, leader: &Host, index: usize) -> bool {
     let setting = leader.postgres.cluster().map(|cluster| &*cluster.synchronous_standby_names);
     let Some((_, names)) = setting.and_then(sync_standby_names::read) else { return false };
     let lacks_it = |host: &&Host| {
@@ -50,19 +50,19 @@ fn is_on_its_way(world: &World, leader: &Host, index: usize) -> bool {
 /// Returns true if the leader could release a waiting commit. It cannot do so without a majority,
 /// or in strict mode unless streaming standbys exist. It also cannot choose other standbys while it
 /// is busy or its disk hangs, and it then steps down only after at least twice the `ttl`.
-fn can_help(world: &World, leader: &Host) -> bool {
+fn can_release(world: &World, leader: &Host) -> bool {
     let (now, Some(daemon)) = (world.ctx.now, &leader.daemon) else { return false };
     let is_strict = daemon.core.dynamic().synchronous_mode_strict;
-    let has_help = has_standbys(world) && world.checks.calm.is_settled(now);
-    let waits_rightly = leader.disk.stuck || is_strict && !has_help;
+    let has_streaming_standbys = has_standbys(world) && world.checks.calm.is_settled(now);
+    let may_wait = leader.disk.stuck || is_strict && !has_streaming_standbys;
     let is_free = matches!(leader.state(), Some(State::Leading | State::AdjustingSync));
     let leads = is_free && daemon.core.live_lease(leader.local(&world.ctx)).is_some();
-    let mut works = daemon.flows.iter().filter_map(|flow| flow.work.as_ref());
-    if waits_rightly || !leads || world.ctx.plan.standby || works.any(|it| now < it.hangs_until) {
+    let mut operations = daemon.flows.iter().filter_map(|flow| flow.work.as_ref());
+    if may_wait || !leads || world.ctx.plan.standby || operations.any(|it| now < it.hangs_until) {
         return false;
     }
-    let (company, group) = (connected_peers::of(world, leader), daemon.core.group());
-    group.is_some_and(|group| connected_peers::can_decide(&company, group.voters()))
+    let (reachable, group) = (connected_peers::of(world, leader), daemon.core.group());
+    group.is_some_and(|group| connected_peers::can_commit(&reachable, group.voters()))
 }
 
 /// Returns false if all other nodes are witnesses. Such a cluster is healthy without standbys.
@@ -73,7 +73,7 @@ fn has_standbys(world: &World) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::steady_state::Calm;
+    use crate::check::steady_state::SteadyState;
     use crate::testing::{quiet_cluster, quiet_strict_server};
 
     #[test]
@@ -81,21 +81,21 @@ mod tests {
         let (mut world, leader) = quiet_cluster();
         let server = world.hosts[leader].postgres.server.as_mut().expect("the server is running");
         server.waiting = [(1, 77)].into();
-        assert_eq!(waits_in_vain(&mut world), None, "the commit has only just started waiting");
+        assert_eq!(stuck_commit(&mut world), None, "the commit has only just started waiting");
         assert_eq!(world.checks.first_waiting, Some((77, world.ctx.now)));
         world.checks.first_waiting = Some((77, 0));
-        assert_eq!(waits_in_vain(&mut world), None, "a standby may be gone");
-        world.checks.calm = Calm { disturbed_at: 0, well_since: Some(0) };
-        assert!(waits_in_vain(&mut world).is_some());
+        assert_eq!(stuck_commit(&mut world), None, "a standby may be gone");
+        world.checks.calm = SteadyState { disturbed_at: 0, well_since: Some(0) };
+        assert!(stuck_commit(&mut world).is_some());
         world.hosts[leader].disk.stuck = true;
-        assert_eq!(waits_in_vain(&mut world), None, "the leader cannot persist a change");
+        assert_eq!(stuck_commit(&mut world), None, "the leader cannot persist a change");
     }
 
     /// No standby will ever connect, and the operator has chosen strict mode.
     #[test]
     fn strict_mode_single_server_with_witnesses_may_wait() {
         let (mut world, _) = quiet_strict_server();
-        world.checks.calm = Calm { disturbed_at: 0, well_since: Some(0) };
+        world.checks.calm = SteadyState { disturbed_at: 0, well_since: Some(0) };
         assert_eq!(first_waiting(&world), None);
         world.hosts[1].member.witness = false;
         assert!(first_waiting(&world).is_some(), "a streaming standby could release the commit");
@@ -110,14 +110,14 @@ mod tests {
         postgres.cluster_mut().expect("the host has a data directory").synchronous_standby_names =
             name;
         postgres.server.as_mut().expect("the server is running").waiting = [(1_000_000, 77)].into();
-        world.checks.calm = Calm { disturbed_at: 0, well_since: Some(0) };
-        let is_told = |streamed_at: Millis| {
+        world.checks.calm = SteadyState { disturbed_at: 0, well_since: Some(0) };
+        let is_reported = |streamed_at: Millis| {
             let server =
                 world.hosts[standby].postgres.server.as_mut().expect("the server is running");
             server.streamed_at = Some(streamed_at);
             world.checks.first_waiting = Some((77, 0));
-            waits_in_vain(&mut world).is_some()
+            stuck_commit(&mut world).is_some()
         };
-        assert_eq!([now, now - 5_000].map(is_told), [false, true]);
+        assert_eq!([now, now - 5_000].map(is_reported), [false, true]);
     }
 }

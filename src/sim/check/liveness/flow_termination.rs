@@ -3,19 +3,24 @@ use crate::check::Checks;
 use crate::model::host::Host;
 
 /// Checks that a result that caused a transition belongs to the flow's current visit.
-pub fn answer_is_current(checks: &mut Checks, host: &Host, flow: &str, (asked, now): (u64, u64)) {
+pub fn check_result_is_current(
+    checks: &mut Checks,
+    host: &Host,
+    flow: &str,
+    (asked, now): (u64, u64),
+) {
     if asked != now {
         let name = &host.name;
         let what = format!(
             "{flow} on {name} took a transition in visit {now} on a result for visit {asked}"
         );
-        checks.broken("P5", what);
+        checks.violate("P5", what);
     }
 }
 
 /// Checks that every working state has an operation or a child flow, and that no finished flow
 /// remains.
-pub fn something_works(hosts: &[Host]) -> Option<String> {
+pub fn stalled_flow(hosts: &[Host]) -> Option<String> {
     let mut found = None;
     for host in hosts {
         let Some(daemon) = &host.daemon else { continue };

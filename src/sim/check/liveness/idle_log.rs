@@ -26,12 +26,12 @@ mod tests {
     fn entry_in_settled_cluster_is_reported() {
         let mut world = World::new(Plan::quiet(1, 3));
         world.ctx.now = 100_000;
-        let mut is_told = |well_since: Option<Millis>, applied: u64| {
+        let mut is_reported = |well_since: Option<Millis>, applied: u64| {
             (world.checks.calm.well_since, world.checks.applied) = (well_since, applied);
             written(&mut world).is_some()
         };
-        let looks = [(Some(0), 7), (Some(0), 7), (Some(0), 8), (None, 9), (Some(0), 10)];
-        let told = looks.map(|(well_since, applied)| is_told(well_since, applied));
-        assert_eq!(told, [false, false, true, false, false]);
+        let samples = [(Some(0), 7), (Some(0), 7), (Some(0), 8), (None, 9), (Some(0), 10)];
+        let reported = samples.map(|(well_since, applied)| is_reported(well_since, applied));
+        assert_eq!(reported, [false, false, true, false, false]);
     }
 }

@@ -12,34 +12,34 @@ use surus_pure::cluster::state::ClusterState;
 
 /// The longest time in ms that an arbiter may take to find an available leader. If a member does
 /// not respond, the arbiter retries several times with increasing delays.
-const LOOKS_MS_MAX: Millis = 30_000;
+const GRANT_MS_MAX: Millis = 30_000;
 
 /// Reports a violation if the lease has been free for too long while a member was eligible
 /// throughout.
-pub fn is_kept_back(world: &mut World) -> Option<String> {
+pub fn grant_is_overdue(world: &mut World) -> Option<String> {
     let (now, next) = (world.ctx.now, next_leader(world));
-    let lasts = world.checks.lasted("free lease", next.is_some(), now);
-    let name = next.filter(|_| lasts > LOOKS_MS_MAX)?;
+    let duration = world.checks.duration_of("free lease", next.is_some(), now);
+    let name = next.filter(|_| duration > GRANT_MS_MAX)?;
     Some(format!(
-        "{name} is eligible but has not been granted the lease, which has been free for {lasts} ms"
+        "{name} is eligible but has not been granted the lease, which has been free for {duration} ms"
     ))
 }
 
 /// Returns the name of the member that the arbiter would choose from the current facts of all
 /// reachable members.
 fn next_leader(world: &World) -> Option<String> {
-    let state = world.checks.state.as_ref().filter(|state| is_judged(world, state))?;
+    let state = world.checks.state.as_ref().filter(|state| is_checked(world, state))?;
     let arbiters = world.hosts.iter().filter(|host| term(host).is_some());
     let arbiter = arbiters.max_by_key(|host| term(host))?;
     let core = &arbiter.daemon.as_ref()?.core;
-    let company = connected_peers::of(world, arbiter);
-    let decides = connected_peers::can_decide(&company, core.group()?.voters());
-    if !decides || core.cluster().applied < state.applied {
+    let reachable = connected_peers::of(world, arbiter);
+    let has_quorum = connected_peers::can_commit(&reachable, core.group()?.voters());
+    if !has_quorum || core.cluster().applied < state.applied {
         return None;
     }
     let facts_of =
         |host: &&Host| facts::of(host, facts::sql(host, &world.ctx), &world.remote, &world.ctx);
-    let facts: Vec<Facts> = company.iter().map(facts_of).collect();
+    let facts: Vec<Facts> = reachable.iter().map(facts_of).collect();
     let id = core.next_leader(|id| facts.iter().find(|facts| facts.raft_id == id))?;
     core.cluster().name_of(id).map(str::to_owned)
 }
@@ -52,7 +52,7 @@ fn term(host: &Host) -> Option<u64> {
 
 /// Returns false if the lease waits for an operator request or another site, or if the network
 /// drops messages.
-fn is_judged(world: &World, state: &ClusterState) -> bool {
+fn is_checked(world: &World, state: &ClusterState) -> bool {
     let is_free = state.lease.is_none() && state.system_identifier().is_some();
     let is_lossy = !world.ctx.healed && world.ctx.plan.link_profile.lost > 0;
     is_free && !is_lossy && !state.is_paused() && !world.ctx.plan.standby
@@ -68,8 +68,8 @@ mod tests {
         let (mut world, _) = quiet_cluster();
         assert_eq!(next_leader(&world), None, "the lease is not free");
         world.checks.state.iter_mut().for_each(|state| state.lease = None);
-        assert_eq!(is_kept_back(&mut world), None, "the lease has only just become free");
-        world.ctx.now += LOOKS_MS_MAX + 1;
-        assert!(is_kept_back(&mut world).is_some());
+        assert_eq!(grant_is_overdue(&mut world), None, "the lease has only just become free");
+        world.ctx.now += GRANT_MS_MAX + 1;
+        assert!(grant_is_overdue(&mut world).is_some());
     }
 }

@@ -17,13 +17,13 @@ pub fn applied(world: &mut World, event: &ConsensusEvent) {
     let (now, checks) = (world.ctx.now, &world.checks);
     let state = checks.state.as_ref().filter(|state| state.system_identifier().is_some());
     let Some(lease) = state.and_then(|state| state.lease.as_ref()) else { return };
-    let is_news = *index > checks.applied && world.ctx.plan.flush_ms_max <= FLUSH_MS_MAX;
+    let is_new = *index > checks.applied && world.ctx.plan.flush_ms_max <= FLUSH_MS_MAX;
     // The lease of a lost holder is honored for one `ttl`, and by the next arbiter for another
     // `ttl`.
-    if is_news && checks.calm.has_lasted(2 * lease.ttl_ms + SETTLES_MS, now) {
+    if is_new && checks.calm.has_lasted(2 * lease.ttl_ms + SETTLES_MS, now) {
         let what =
             format!("the lease of epoch {epoch} expired although the cluster was undisturbed");
-        world.checks.broken("P7", what);
+        world.checks.violate("P7", what);
     }
 }
 
@@ -39,11 +39,11 @@ mod tests {
         let over = Command::LeaseOver { epoch, reason, last: None, judged_at: None };
         let index = world.checks.applied + 1;
         let event = ConsensusEvent::Applied { index, command: Box::new(over) };
-        let mut breaks = |disturbed_at: Millis| {
+        let mut is_violation = |disturbed_at: Millis| {
             world.checks.calm.disturbed_at = disturbed_at;
             applied(&mut world, &event);
             world.checks.end_event().is_err()
         };
-        assert!(breaks(0) && !breaks(10_000));
+        assert!(is_violation(0) && !is_violation(10_000));
     }
 }

@@ -7,21 +7,21 @@ use surus_pure::cluster::RaftId;
 use surus_pure::flow::node::State;
 
 /// Reports the first node of a settled cluster that is not idle.
-pub fn first_at_work(world: &World) -> Option<String> {
+pub fn first_busy_node(world: &World) -> Option<String> {
     let checks = &world.checks;
     let state = checks.state.as_ref().filter(|_| checks.calm.is_settled(world.ctx.now))?;
     let holder = state.lease.as_ref()?.holder;
     let mut hosts = world.hosts.iter().filter(|host| !host.member.witness);
-    hosts.find_map(|host| at_work(host, holder))
+    hosts.find_map(|host| busy_reason(host, holder))
 }
 
-fn at_work(host: &Host, holder: RaftId) -> Option<String> {
+fn busy_reason(host: &Host, holder: RaftId) -> Option<String> {
     let (name, leads) = (&host.name, host.raft_id == holder);
-    let rests_in = if leads { State::Leading } else { State::Following };
-    let is_in = host.state().map_or("no state", State::name);
-    if host.state() != Some(rests_in) {
+    let expected = if leads { State::Leading } else { State::Following };
+    let actual = host.state().map_or("no state", State::name);
+    if host.state() != Some(expected) {
         return Some(format!(
-            "{name} is in {is_in} instead of {rests_in} although the cluster has settled"
+            "{name} is in {actual} instead of {expected} although the cluster has settled"
         ));
     }
     let is_left_over = host.guard.process.is_some() && !leads;
@@ -31,7 +31,7 @@ fn at_work(host: &Host, holder: RaftId) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::steady_state::Calm;
+    use crate::check::steady_state::SteadyState;
     use crate::model::guard::GuardProcess;
     use crate::testing::quiet_cluster;
 
@@ -39,12 +39,12 @@ mod tests {
     fn leftover_guard_and_wrong_state_are_reported() {
         let (mut world, leader) = quiet_cluster();
         let next = (leader + 1) % 3;
-        world.checks.calm = Calm { disturbed_at: 0, well_since: Some(0) };
-        assert_eq!(first_at_work(&world), None);
+        world.checks.calm = SteadyState { disturbed_at: 0, well_since: Some(0) };
+        assert_eq!(first_busy_node(&world), None);
         world.hosts[next].guard.process = Some(GuardProcess::new(1, 1, 1));
-        assert!(first_at_work(&world).is_some());
+        assert!(first_busy_node(&world).is_some());
         world.hosts[next].guard.process = None;
         let holder = world.hosts[next].raft_id;
-        assert!(at_work(&world.hosts[leader], holder).is_some());
+        assert!(busy_reason(&world.hosts[leader], holder).is_some());
     }
 }

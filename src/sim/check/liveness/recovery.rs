@@ -33,13 +33,13 @@ impl fmt::Display for Missing<'_> {
 
 /// Returns the first reason why the cluster is not healthy, or `None` if it is healthy.
 pub fn missing(hosts: &[Host], now: Millis) -> Option<Missing<'_>> {
-    let Some(leader) = hosts.iter().find(|host| host.postgres.takes_writes()) else {
+    let Some(leader) = hosts.iter().find(|host| host.postgres.accepts_writes()) else {
         return Some(Missing::Leader);
     };
     let theirs = leader.postgres.cluster()?;
     for host in hosts.iter().filter(|host| host.at != leader.at && !host.member.witness) {
-        let near = host.postgres.cluster().is_some_and(|c| c.wal.is_prefix_of(&theirs.wal));
-        if !streams(host, now) || !near {
+        let is_prefix = host.postgres.cluster().is_some_and(|c| c.wal.is_prefix_of(&theirs.wal));
+        if !streams(host, now) || !is_prefix {
             return Some(Missing::Stream(host, leader));
         }
     }
@@ -60,15 +60,15 @@ pub fn another_can_lead(checks: &mut Checks, host: &Host, now: Millis) {
     if leads.is_some_and(|core| !core.another_can_lead()) {
         let name = &host.name;
         let what = format!("leader {name} abandoned its start although no other member can lead");
-        checks.broken("P7", what);
+        checks.violate("P7", what);
     }
 }
 
 /// Checks that a daemon exits cleanly only on request, because the service manager does not restart
 /// it after a clean exit.
-pub fn was_told_to_stop(checks: &mut Checks, host: &Host) {
+pub fn check_stop_was_requested(checks: &mut Checks, host: &Host) {
     if host.daemon.as_ref().is_some_and(|daemon| !daemon.requests.stop) {
-        checks.broken("P7", format!("the daemon of {} exited without a stop request", host.name));
+        checks.violate("P7", format!("the daemon of {} exited without a stop request", host.name));
     }
 }
 
@@ -82,7 +82,7 @@ pub fn upstream_is_forgotten(checks: &mut Checks, host: &Host, (from, to): (Stat
     let upstream = record.as_ref().map(|record| &record["knowledge"]["upstream"]);
     if let Some(upstream) = upstream.filter(|upstream| !upstream.is_null()) {
         let name = &host.name;
-        checks.broken(
+        checks.violate(
             "P7",
             format!("{name} left a build but still records {upstream} as its upstream server"),
         );
@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn upstream_is_remembered_only_if_build_continues() {
-        let breaks = |upstream: Value, to: State| {
+        let is_violation = |upstream: Value, to: State| {
             let mut host = Host::new(0, &Plan::quiet(1, 1), &mut Rng::new(1));
             let entry = JournalEntry {
                 flow: NodeFlow::ID,
@@ -117,8 +117,11 @@ mod tests {
             checks.end_event().is_err()
         };
         let upstream = || json!({"member": "n1"});
-        assert!(breaks(upstream(), State::Inspecting) && breaks(upstream(), State::WaitingToRetry));
-        assert!(!breaks(upstream(), State::Rebuilding), "the next build uses the upstream");
-        assert!(!breaks(Value::Null, State::Inspecting));
+        assert!(
+            is_violation(upstream(), State::Inspecting)
+                && is_violation(upstream(), State::WaitingToRetry)
+        );
+        assert!(!is_violation(upstream(), State::Rebuilding), "the next build uses the upstream");
+        assert!(!is_violation(Value::Null, State::Inspecting));
     }
 }

@@ -11,7 +11,7 @@ const REACTION_MS: Millis = 2_000;
 /// Reports a standby that stays in `synchronous_standby_names` although its report has expired.
 pub(crate) fn stays_synchronous(world: &mut World) -> Option<String> {
     let (now, name) = (world.ctx.now, silent_standby(world));
-    let lasted = world.checks.lasted("a silent standby is synchronous", name.is_some(), now);
+    let lasted = world.checks.duration_of("a silent standby is synchronous", name.is_some(), now);
     let name = name.filter(|_| lasted > REACTION_MS)?;
     Some(format!("{name} is still a synchronous standby {lasted} ms after its report expired"))
 }
@@ -24,14 +24,14 @@ fn silent_standby(world: &World) -> Option<String> {
     let applies = dynamic.synchronous_mode != SynchronousMode::Off
         && !dynamic.synchronous_mode_strict
         && !core.cluster().is_paused();
-    let runs = !host.frozen && !host.disk.stuck && !world.network.is_asleep(host.at);
+    let runs = !host.frozen && !host.disk.stuck && !world.network.is_suspended(host.at);
     let is_idle = host.state() == Some(State::Leading) && host.operations_to_fail == 0;
     if !applies || !runs || !is_idle || core.live_lease(now).is_none() {
         return None;
     }
     let (_, names) = sync_standby_names::read(&host.postgres.cluster()?.synchronous_standby_names)?;
     names.into_iter().find(|name| {
-        let report = core.heard().values().find(|heard| heard.facts.name == *name);
+        let report = core.received_facts().values().find(|heard| heard.facts.name == *name);
         let last = report.map_or(core.started_at(), |heard| heard.heard_at);
         core.cluster().member_named(name).is_some() && now > last + dynamic.ttl_ms
     })

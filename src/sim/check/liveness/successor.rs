@@ -30,7 +30,7 @@ pub fn is_missing(world: &World) -> Option<String> {
     let fresh = |id: RaftId| facts.iter().find(|facts| facts.raft_id == id);
     let arbiter = others.iter().find(|host| {
         let core = host.daemon.as_ref().map(|daemon| &daemon.core);
-        core.is_some_and(|core| is_judged(core.dynamic()) && core.next_leader(fresh).is_none())
+        core.is_some_and(|core| is_checked(core.dynamic()) && core.next_leader(fresh).is_none())
     })?;
     Some(format!(
         "{} would find no eligible successor if the current leader were lost",
@@ -42,7 +42,7 @@ fn facts_of(world: &World, host: &Host) -> Facts {
     facts::of(host, facts::sql(host, &world.ctx), &world.remote, &world.ctx)
 }
 
-fn is_judged(dynamic: &Dynamic) -> bool {
+fn is_checked(dynamic: &Dynamic) -> bool {
     dynamic.maximum_lag_on_failover >= LAG_BYTES_MIN && dynamic.maximum_lag_on_syncnode <= 0
 }
 
@@ -51,7 +51,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::check::steady_state::Calm;
+    use crate::check::steady_state::SteadyState;
     use crate::testing::quiet_cluster;
     use surus_pure::config::Tags;
 
@@ -59,7 +59,7 @@ mod tests {
     fn missing_eligible_successor_is_reported() {
         let (mut world, leader) = quiet_cluster();
         world.ctx.now = 31_000;
-        world.checks.calm = Calm { disturbed_at: 0, well_since: Some(0) };
+        world.checks.calm = SteadyState { disturbed_at: 0, well_since: Some(0) };
         assert_eq!(is_missing(&world), None);
         for at in [1, 2].map(|next| (leader + next) % 3) {
             assert_eq!(is_missing(&world), None, "one replica is still eligible");

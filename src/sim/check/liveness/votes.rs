@@ -8,8 +8,8 @@ pub fn wrong_vote(world: &World) -> Option<String> {
     let is_settled = world.checks.calm.is_settled(world.ctx.now);
     let core = newest(&world.hosts).filter(|_| is_settled)?;
     let voters = core.group()?.voters();
-    let is_there = |id: u64| world.hosts.iter().any(|host| host.raft_id == id);
-    if let Some(id) = voters.iter().find(|id| !is_there(**id)) {
+    let exists = |id: u64| world.hosts.iter().any(|host| host.raft_id == id);
+    if let Some(id) = voters.iter().find(|id| !exists(**id)) {
         return Some(format!("member {id} no longer exists but is still a voter"));
     }
     let most = core.dynamic().voters_max.unwrap_or(world.ctx.plan.voters_max);
@@ -28,7 +28,7 @@ pub fn wrong_vote(world: &World) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::steady_state::Calm;
+    use crate::check::steady_state::SteadyState;
     use crate::engine::rng::Rng;
     use crate::plan::Plan;
     use crate::testing::quiet_cluster;
@@ -36,7 +36,7 @@ mod tests {
     #[test]
     fn missing_voter_and_nonexistent_voter_are_reported() {
         let (mut world, _) = quiet_cluster();
-        world.checks.calm = Calm { disturbed_at: 0, well_since: Some(0) };
+        world.checks.calm = SteadyState { disturbed_at: 0, well_since: Some(0) };
         assert_eq!(wrong_vote(&world), None);
         let id = std::mem::replace(&mut world.hosts[0].raft_id, 9_000);
         assert!(wrong_vote(&world).is_some());

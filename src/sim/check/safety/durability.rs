@@ -29,7 +29,7 @@ pub fn synchronous_quorum(world: &mut World, names: Vec<(String, Option<u64>)>, 
         let held = held(commit);
         let what =
             format!("only {held} of {names:?} have {commit:?}, but at most {quorum} may lack it");
-        world.checks.broken("P2", what);
+        world.checks.violate("P2", what);
     }
 }
 
@@ -52,7 +52,7 @@ pub fn synchronous_set(world: &mut World, names: Vec<(String, Option<u64>)>) {
                 wal.len(),
                 lacks.len()
             );
-            return world.checks.broken("P2", what);
+            return world.checks.violate("P2", what);
         }
     }
 }
@@ -87,7 +87,7 @@ pub fn lag(world: &World, lease: &Lease) -> Option<String> {
 }
 
 /// A writable leader's report, as received by a node.
-pub struct LeaderHeard {
+pub struct LeaderReport {
     /// The leader's Raft ID.
     pub id: u64,
     /// The serial number of the facts that contained the report.
@@ -101,13 +101,15 @@ pub struct LeaderHeard {
 /// Checks that a node remembers the leader's reported position, because it may become the next
 /// arbiter. This applies even if its Raft log does not yet record that this leader accepts writes.
 /// Facts that were discarded, or made obsolete by a later entry, are ignored.
-pub fn forgotten(core: &Consensus, heard: &LeaderHeard) -> Option<String> {
+pub fn forgotten(core: &Consensus, heard: &LeaderReport) -> Option<String> {
     let (cluster, known, leader) = (core.cluster(), core.last_leader(), heard.leader);
-    let is_taken = core.heard().get(&heard.id).is_some_and(|now| now.facts.serial == heard.serial);
-    let counts = is_taken && cluster.applied == heard.applied && leader.on >= cluster.binds_from;
+    let is_accepted =
+        core.received_facts().get(&heard.id).is_some_and(|now| now.facts.serial == heard.serial);
+    let applies =
+        is_accepted && cluster.applied == heard.applied && leader.on >= cluster.binds_from;
     let is_same = (known.epoch, known.on) == (leader.epoch, leader.on);
     let lacks = known.epoch < leader.epoch || is_same && known.at < leader.at;
-    (counts && lacks).then(|| format!("{leader:?} was reported, but the node remembers {known:?}"))
+    (applies && lacks).then(|| format!("{leader:?} was reported, but the node remembers {known:?}"))
 }
 
 /// Checks that no other node is already the leader without a protected commit that this node has
@@ -127,7 +129,7 @@ pub fn acknowledged(world: &World, at: usize) -> Option<String> {
 /// server that was promoted manually is checked later, when Surus makes it the leader.
 pub fn promoted(world: &mut World, at: usize) {
     let host = &world.hosts[at];
-    if host.postgres.is_made_by_hand() {
+    if host.postgres.is_manually_promoted() {
         return;
     }
     let Some(wal) = host.postgres.cluster().map(|cluster| &cluster.wal) else { return };
@@ -148,7 +150,7 @@ pub fn promoted(world: &mut World, at: usize) {
             "{name} is the leader but lacks commit {}, which {old} acknowledged at {} in epoch {}",
             lost.id, lost.at, lost.epoch
         );
-        world.checks.broken("P2", what);
+        world.checks.violate("P2", what);
     }
 }
 

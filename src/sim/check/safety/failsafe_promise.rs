@@ -12,16 +12,16 @@ use surus_pure::consensus::message::PeerMessage;
 
 /// Checks a message that is sent at `local` on the host's clock. A promise takes effect when it is
 /// sent.
-pub fn message_leaves(checks: &mut Checks, host: &Host, message: &PeerMessage, local: Millis) {
+pub fn message_sent(checks: &mut Checks, host: &Host, message: &PeerMessage, local: Millis) {
     let PeerMessage::Promised { epoch, ttl_ms, .. } = *message else { return };
     let until = local + ttl_ms;
     checks.promises.insert(host.raft_id, (Promise { epoch, ttl_ms }, until));
-    record_lies_there(checks, host, &host.disk.founding_record, local);
+    record_persisted(checks, host, &host.disk.founding_record, local);
 }
 
 /// Checks that the record now on the host's disk covers its outstanding promise. A promise to a
 /// later leader supersedes earlier promises.
-pub fn record_lies_there(checks: &mut Checks, host: &Host, record: &FoundingRecord, local: Millis) {
+pub fn record_persisted(checks: &mut Checks, host: &Host, record: &FoundingRecord, local: Millis) {
     let Some((given, until)) = checks.promises.get(&host.raft_id).copied() else { return };
     let covers = |kept: &Promise| {
         kept.epoch > given.epoch || kept.epoch == given.epoch && kept.ttl_ms >= given.ttl_ms
@@ -32,7 +32,7 @@ pub fn record_lies_there(checks: &mut Checks, host: &Host, record: &FoundingReco
             "the leader of epoch {epoch} relies on the promise of {name} for {more} ms, but a \
              restart would lose it"
         );
-        checks.broken("I-FS", what);
+        checks.violate("I-FS", what);
     }
 }
 
@@ -52,18 +52,21 @@ mod tests {
         let mut host = Host::new(0, &Plan::quiet(1, 1), &mut Rng::new(1));
         let mut checks = Checks::default();
         let message = PeerMessage::Promised { epoch: 4, serial: 1, nonce: [1, 2], ttl_ms: 2_000 };
-        message_leaves(&mut checks, &host, &message, 1_000);
+        message_sent(&mut checks, &host, &message, 1_000);
         assert!(checks.end_event().is_err(), "no promise is on disk");
         host.disk.founding_record = kept(4, 2_000);
-        message_leaves(&mut checks, &host, &message, 1_000);
+        message_sent(&mut checks, &host, &message, 1_000);
         assert_eq!(checks.end_event(), Ok(()));
-        let mut breaks = |record: &FoundingRecord, local| {
-            record_lies_there(&mut checks, &host, record, local);
+        let mut is_violation = |record: &FoundingRecord, local| {
+            record_persisted(&mut checks, &host, record, local);
             checks.end_event().is_err()
         };
         let nothing = FoundingRecord::default();
-        assert!(breaks(&nothing, 2_999) && !breaks(&nothing, 3_000), "the promise has expired");
-        assert!(breaks(&kept(4, 1_000), 1_500) && breaks(&kept(3, 2_000), 1_500));
-        assert!(!breaks(&kept(5, 1_000), 1_500), "a later leader supersedes the promise");
+        assert!(
+            is_violation(&nothing, 2_999) && !is_violation(&nothing, 3_000),
+            "the promise has expired"
+        );
+        assert!(is_violation(&kept(4, 1_000), 1_500) && is_violation(&kept(3, 2_000), 1_500));
+        assert!(!is_violation(&kept(5, 1_000), 1_500), "a later leader supersedes the promise");
     }
 }

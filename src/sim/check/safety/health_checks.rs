@@ -13,22 +13,23 @@ const OUTDATED_MS: Millis = 1_500;
 /// Reports a violation if more than one node advertises itself as the primary.
 pub fn two_primaries(world: &mut World) -> Option<String> {
     let now = world.ctx.now;
-    let leads = |host: &&Host| leads_by_its_facts(world, host);
+    let leads = |host: &&Host| considers_itself_primary(world, host);
     let leaders: Vec<&Host> = world.hosts.iter().filter(leads).collect();
-    let says_so = |host: &&&Host| status(host, "/primary", host.local(&world.ctx)) == Some(200);
-    let are_two = leaders.len() > 1 && leaders.iter().filter(says_so).count() > 1;
+    let advertises_primary =
+        |host: &&&Host| status(host, "/primary", host.local(&world.ctx)) == Some(200);
+    let are_two = leaders.len() > 1 && leaders.iter().filter(advertises_primary).count() > 1;
     let names: Vec<String> = leaders.iter().map(|host| host.name.clone()).collect();
     let at_most = OUTDATED_MS + 2 * world.ctx.plan.look_ms_max;
-    let lasts = world.checks.lasted("two primaries", are_two, now);
-    (lasts > at_most)
+    let duration = world.checks.duration_of("two primaries", are_two, now);
+    (duration > at_most)
         .then(|| format!("{names:?} respond to GET /primary with 200 at the same time"))
 }
 
 /// Returns true if the node is the primary according to its Raft log and last poll. This check is
 /// cheap.
-fn leads_by_its_facts(world: &World, host: &Host) -> bool {
-    let answers = !host.frozen && !world.network.is_asleep(host.at);
-    host.daemon.as_ref().filter(|_| answers).is_some_and(|daemon| {
+fn considers_itself_primary(world: &World, host: &Host) -> bool {
+    let responds = !host.frozen && !world.network.is_suspended(host.at);
+    host.daemon.as_ref().filter(|_| responds).is_some_and(|daemon| {
         let lease = daemon.core.cluster().lease.as_ref();
         let writes = daemon.published.as_deref().is_some_and(Facts::is_writable);
         writes && lease.is_some_and(|lease| lease.holder == host.raft_id)
@@ -36,7 +37,7 @@ fn leads_by_its_facts(world: &World, host: &Host) -> bool {
 }
 
 /// Reports a node that fails its health check in a settled cluster.
-pub fn sends_clients_away(world: &World) -> Option<String> {
+pub fn fails_health_check(world: &World) -> Option<String> {
     let now = world.ctx.now;
     let is_due = is_next_second(now) && world.checks.calm.is_settled(now);
     let state = world.checks.state.as_ref().filter(|_| is_due)?;
@@ -55,8 +56,8 @@ pub fn sends_clients_away(world: &World) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::steady_state::Calm;
-    use crate::driver::monitor::poll_at_once;
+    use crate::check::steady_state::SteadyState;
+    use crate::driver::monitor::poll_immediately;
     use crate::testing::quiet_cluster;
 
     /// The leader of another cluster plays the second primary.
@@ -74,11 +75,11 @@ mod tests {
     #[test]
     fn leader_failing_health_check_is_reported() {
         let (mut world, leader) = quiet_cluster();
-        world.checks.calm = Calm { disturbed_at: 0, well_since: Some(0) };
+        world.checks.calm = SteadyState { disturbed_at: 0, well_since: Some(0) };
         world.ctx.now = 30_050;
-        assert_eq!(sends_clients_away(&world), None);
-        world.hosts[leader].postgres.end(true);
-        poll_at_once(&mut world, leader, 0);
-        assert!(sends_clients_away(&world).is_some());
+        assert_eq!(fails_health_check(&world), None);
+        world.hosts[leader].postgres.terminate(true);
+        poll_immediately(&mut world, leader, 0);
+        assert!(fails_health_check(&world).is_some());
     }
 }

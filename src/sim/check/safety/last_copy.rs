@@ -10,8 +10,8 @@ pub fn removal(world: &World, at: usize, permission: &WipePermission) -> Option<
     let ours = world.hosts[at].postgres.cluster()?;
     if let WipePermission::Operator { what } = permission {
         // The simulated configuration has no key that permits removal.
-        let asked = what == REINITIALIZE && world.checks.reinitialized.contains(&at);
-        return (!asked).then(|| {
+        let is_requested = what == REINITIALIZE && world.checks.reinitialized.contains(&at);
+        return (!is_requested).then(|| {
             format!("{name} removes its data because of `{what}`, which was not requested")
         });
     }

@@ -60,21 +60,21 @@ fn may_have(world: &World, sync: &Sync, name: &str, commit: &Commit) -> bool {
 fn lacks_a_commit(world: &World) -> Option<String> {
     let core =
         newest(&world.hosts).filter(|core| core.cluster().applied >= world.checks.applied)?;
-    if !is_judged(world, core.cluster()) {
+    if !is_checked(world, core.cluster()) {
         return None;
     }
     let members = members(world);
     if members.len() > MEMBERS_MAX || members.iter().all(|member| member.lacks.is_none()) {
         return None;
     }
-    let place = |id: RaftId| members.iter().position(|member| member.id == id);
+    let index_of = |id: RaftId| members.iter().position(|member| member.id == id);
     // Each bit indicates whether one member responds.
     (1..1_u32 << members.len()).find_map(|answers| {
-        let has_answered = |at: &usize| answers >> at & 1 == 1;
-        let fresh = |id: RaftId| Some(&members[place(id).filter(has_answered)?].facts);
-        let chosen = &members[place(core.next_leader(fresh)?)?];
+        let has_responded = |at: &usize| answers >> at & 1 == 1;
+        let fresh = |id: RaftId| Some(&members[index_of(id).filter(has_responded)?].facts);
+        let chosen = &members[index_of(core.next_leader(fresh)?)?];
         let (name, commit) = (&chosen.facts.name, chosen.lacks?.id);
-        let others = (0..members.len()).filter(has_answered).map(|at| &members[at].facts.name);
+        let others = (0..members.len()).filter(has_responded).map(|at| &members[at].facts.name);
         let others: Vec<&String> = others.collect();
         Some(format!(
             "{name} lacks commit {commit} but would become the leader if {others:?} responded"
@@ -85,19 +85,22 @@ fn lacks_a_commit(world: &World) -> Option<String> {
 /// Returns false if the check does not apply. An operator's failover or a lost disk may lose
 /// commits, and a standby cluster's commits belong to the other site. During a pause, in failsafe
 /// mode and on a host that has just resumed, a server may write concurrently with the leader.
-fn is_judged(world: &World, cluster: &ClusterState) -> bool {
-    let writes_beside =
-        |host: &Host| host.postgres.is_made_by_hand() || world.ctx.now < host.guard.waking_until;
-    let is_given_up = cluster.failover.is_some() || world.checks.disks_lost > 0;
+fn is_checked(world: &World, cluster: &ClusterState) -> bool {
+    let writes_concurrently = |host: &Host| {
+        host.postgres.is_manually_promoted() || world.ctx.now < host.guard.waking_until
+    };
+    let may_lose_commits = cluster.failover.is_some() || world.checks.disks_lost > 0;
     let follows = world.ctx.plan.standby || cluster.standby.is_some();
-    let is_kept = cluster.is_paused() || cluster.failsafe.is_some();
-    let is_exempt = is_given_up || follows || is_kept || world.hosts.iter().any(writes_beside);
+    let keeps_lease = cluster.is_paused() || cluster.failsafe.is_some();
+    let is_exempt =
+        may_lose_commits || follows || keeps_lease || world.hosts.iter().any(writes_concurrently);
     cluster.sync.is_some() && !is_exempt
 }
 
 fn members(world: &World) -> Vec<Member<'_>> {
-    let answers =
-        |host: &&Host| host.daemon.is_some() && !host.frozen && !world.network.is_asleep(host.at);
+    let answers = |host: &&Host| {
+        host.daemon.is_some() && !host.frozen && !world.network.is_suspended(host.at)
+    };
     let member = |host: &Host| {
         let sql = facts::sql(host, &world.ctx);
         let lacks = sql.as_ref().and_then(|_| lacks(world, host));

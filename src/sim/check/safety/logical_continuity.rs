@@ -17,7 +17,11 @@ pub fn skipped(consumer: &Consumer, name: &str, slot: &LogicalSlot, wal: &Wal) -
 
 /// Reports a slot that is missing on the leader of this epoch, although no other member has held
 /// the lease since the consumer last read from this host.
-pub fn given_up(consumer: &Consumer, name: &str, (host, epoch): (&Host, u64)) -> Option<String> {
+pub fn dropped_slot(
+    consumer: &Consumer,
+    name: &str,
+    (host, epoch): (&Host, u64),
+) -> Option<String> {
     let (from, then) = consumer.served_by?;
     (from == host.at && epoch <= then + 1)
         .then(|| format!("{} is the leader again but has dropped its slot {name}", host.name))
@@ -25,10 +29,11 @@ pub fn given_up(consumer: &Consumer, name: &str, (host, epoch): (&Host, u64)) ->
 
 /// Reports a slot copy that a maintenance round left behind the leader's slot, although the replica
 /// has replayed the WAL up to that position.
-pub fn stands_still(host: &Host, replayed: Lsn) -> Option<String> {
+pub fn stale_copy(host: &Host, replayed: Lsn) -> Option<String> {
     let core = &host.daemon.as_ref()?.core;
     let leader = core.cluster().lease.as_ref()?.holder;
-    let theirs = core.heard().get(&leader)?.facts.sql.as_ref().filter(|sql| !sql.in_recovery)?;
+    let theirs =
+        core.received_facts().get(&leader)?.facts.sql.as_ref().filter(|sql| !sql.in_recovery)?;
     let copies = &host.postgres.cluster()?.slots.logical;
     copies.iter().find_map(|(name, copy)| {
         let slot = theirs.slots.iter().find(|slot| slot.name == *name)?;

@@ -12,10 +12,10 @@ use surus_pure::node::situation::{LeaseStatus, Situation};
 use surus_pure::operation::Operation;
 
 /// The node states that carry out an operator request that stops the server.
-const ORDERED: [State; 3] = [State::Restarting, State::Rebuilding, State::Building];
+const REQUESTED_STATES: [State; 3] = [State::Restarting, State::Rebuilding, State::Building];
 
 /// The states in which a node is idle.
-const RESTS: [State; 4] =
+const IDLE_STATES: [State; 4] =
     [State::Deciding, State::Following, State::DivergenceUnknown, State::Leading];
 
 /// Returns true if, in this cluster state, the pause has ended or another member has since been
@@ -34,19 +34,19 @@ fn is_past_in_the_log(checks: &Checks, pause: (u64, u64)) -> bool {
 /// Checks an operation that is starting. During its pause, a manually promoted server may be
 /// stopped only on request. This also applies to a daemon that has just restarted.
 pub fn operation_begins(checks: &mut Checks, host: &Host, operation: &Operation) {
-    nothing_is_ordered(checks, host, operation);
-    let made = host.postgres.server.as_ref().and_then(|server| server.by_hand);
-    let (Some(made), Some(daemon)) = (made, &host.daemon) else { return };
-    let pause = (made.pause, made.epoch);
+    check_no_unrequested_change(checks, host, operation);
+    let promotion = host.postgres.server.as_ref().and_then(|server| server.by_hand);
+    let (Some(promotion), Some(daemon)) = (promotion, &host.daemon) else { return };
+    let pause = (promotion.pause, promotion.epoch);
     let is_over = is_past(daemon.core.cluster(), pause) || is_past_in_the_log(checks, pause);
     // A node that has lost its state directory does not know about the pause.
-    let is_known = made.node == host.raft_id;
-    let is_ordered = host.state().is_some_and(|state| ORDERED.contains(&state));
+    let is_known = promotion.node == host.raft_id;
+    let is_requested = host.state().is_some_and(|state| REQUESTED_STATES.contains(&state));
     let stops = matches!(operation, Operation::StopPostgres { .. });
-    if stops && is_known && !is_over && !is_ordered {
+    if stops && is_known && !is_over && !is_requested {
         let name = &host.name;
         let what = format!("{name} stops a server that was promoted manually during this pause");
-        checks.broken("I-PA", what);
+        checks.violate("I-PA", what);
     }
 }
 
@@ -58,20 +58,21 @@ fn paused(host: &Host) -> Option<(u64, u64)> {
     let cluster = core.cluster();
     let follows = cluster.standby.is_some() || core.dynamic().standby_cluster.is_some();
     let lease = cluster.lease.as_ref().filter(|lease| lease.holder == host.raft_id);
-    let stood_down = host.guard.process.as_ref().map_or(lease.is_none(), |guard| {
+    let guard_is_suspended = host.guard.process.as_ref().map_or(lease.is_none(), |guard| {
         guard.deadline() == NEVER && lease.is_none_or(|lease| lease.epoch == guard.epoch)
     });
-    let counts = cluster.pause_is_in_force() && stood_down && !follows;
-    counts.then_some((cluster.last_pause, cluster.epoch))
+    let applies = cluster.pause_is_active() && guard_is_suspended && !follows;
+    applies.then_some((cluster.last_pause, cluster.epoch))
 }
 
 /// Checks that a node that became idle during a pause does not start, stop, promote or replace its
 /// server. Work that an operator request has started since then may finish. So may the work of a
 /// leader whose lease expired before its guard was suspended.
-fn nothing_is_ordered(checks: &mut Checks, host: &Host, operation: &Operation) {
-    let Some(rested_in) = checks.rested.get(&host.raft_id).copied() else { return };
-    let carries_out = |state: State| ORDERED.contains(&state) || state == State::SwitchingOver;
-    let is_over = paused(host) != Some(rested_in) || is_past_in_the_log(checks, rested_in);
+fn check_no_unrequested_change(checks: &mut Checks, host: &Host, operation: &Operation) {
+    let Some(idle_in) = checks.rested.get(&host.raft_id).copied() else { return };
+    let carries_out =
+        |state: State| REQUESTED_STATES.contains(&state) || state == State::SwitchingOver;
+    let is_over = paused(host) != Some(idle_in) || is_past_in_the_log(checks, idle_in);
     if is_over || host.state().is_some_and(carries_out) {
         checks.rested.remove(&host.raft_id);
         return;
@@ -87,7 +88,7 @@ fn nothing_is_ordered(checks: &mut Checks, host: &Host, operation: &Operation) {
         let name = &host.name;
         let what =
             format!("{name} starts {operation:?} during a pause without an operator request");
-        checks.broken("I-PA", what);
+        checks.violate("I-PA", what);
     }
 }
 
@@ -102,21 +103,22 @@ pub fn deadline_moves(
 ) {
     let (Some(guard), Some(daemon)) = (&host.guard.process, &host.daemon) else { return };
     let had_none = guard.epoch == epoch && guard.deadline() == NEVER;
-    let knows = daemon.core.live_lease(now).is_some() && daemon.core.cluster().no_lease_ends();
-    let lasts = checks.state.as_ref().is_some_and(ClusterState::no_lease_ends);
+    let knows =
+        daemon.core.live_lease(now).is_some() && daemon.core.cluster().lease_expiry_is_suspended();
+    let lasts = checks.state.as_ref().is_some_and(ClusterState::lease_expiry_is_suspended);
     if had_none && deadline != NEVER && knows && lasts {
         let name = &host.name;
-        checks.broken("I-PA", format!("{name} gives its guard a deadline during a pause"));
+        checks.violate("I-PA", format!("{name} gives its guard a deadline during a pause"));
     }
 }
 
 /// Records that a node is idle during a pause. The lease holder is recorded only if it is already
 /// leading, because its promotion may have been requested earlier.
-fn note_rest(checks: &mut Checks, host: &Host) {
+fn record_idle(checks: &mut Checks, host: &Host) {
     let Some(daemon) = &host.daemon else { return };
     let cluster = daemon.core.cluster();
     let holds = cluster.lease.as_ref().is_some_and(|lease| lease.holder == host.raft_id);
-    let state = host.state().filter(|state| RESTS.contains(state));
+    let state = host.state().filter(|state| IDLE_STATES.contains(state));
     let is_idle = daemon.flows.len() == 1 && daemon.flows[0].work.is_none();
     if is_idle && state.is_some_and(|state| !holds || state == State::Leading) {
         checks.rested.insert(host.raft_id, (cluster.last_pause, cluster.epoch));
@@ -126,13 +128,13 @@ fn note_rest(checks: &mut Checks, host: &Host) {
 /// Checks that the lease holder continues to lead with a writable server that runs under its guard,
 /// even if the server was started manually during the pause. Otherwise requests for the leader
 /// would wait.
-fn leads_on(checks: &mut Checks, host: &Host, s: &Situation) {
+fn check_keeps_leading(checks: &mut Checks, host: &Host, s: &Situation) {
     let LeaseStatus::Mine { epoch, creates: false } = s.lease else { return };
     let writes = s.local.postmaster_alive && s.local.in_recovery == Some(false);
     let is_its_own = s.local.armed == Some(epoch) && s.standby.remote.is_none();
     if writes && is_its_own && host.state() == Some(State::Deciding) {
         let name = &host.name;
-        checks.broken(
+        checks.violate(
             "I-PA",
             format!("{name} holds the lease but does not continue to lead with its running server"),
         );
@@ -141,25 +143,25 @@ fn leads_on(checks: &mut Checks, host: &Host, s: &Situation) {
 
 /// Checks a situation that caused no transition. Once the node knows that the pause has ended, it
 /// must be stopping any manually promoted server.
-pub fn rests(checks: &mut Checks, host: &Host, s: &Situation) {
-    leads_on(checks, host, s);
+pub fn check_idle(checks: &mut Checks, host: &Host, s: &Situation) {
+    check_keeps_leading(checks, host, s);
     if s.policy.paused && s.cluster.system_identifier.is_some() {
-        note_rest(checks, host);
+        record_idle(checks, host);
     }
-    let Some(daemon) = host.daemon.as_ref().filter(|_| host.postgres.is_made_by_hand()) else {
+    let Some(daemon) = host.daemon.as_ref().filter(|_| host.postgres.is_manually_promoted()) else {
         return;
     };
     let writes = s.local.postmaster_alive && s.local.in_recovery == Some(false);
     let may_write =
         s.policy.paused || s.local.guarded || matches!(s.lease, LeaseStatus::Mine { .. });
     let is_busy = daemon.flows.last().is_some_and(|flow| flow.work.is_some());
-    let looks_again = host.state() == Some(State::WaitingToRetry);
-    if writes && !may_write && !is_busy && !looks_again && s.cluster.system_identifier.is_some() {
+    let will_retry = host.state() == Some(State::WaitingToRetry);
+    if writes && !may_write && !is_busy && !will_retry && s.cluster.system_identifier.is_some() {
         let name = &host.name;
         let what = format!(
             "{name} is idle although a server that was promoted manually during a pause is still \
              running"
         );
-        checks.broken("I-PA", what);
+        checks.violate("I-PA", what);
     }
 }

@@ -9,13 +9,13 @@ use surus_pure::consensus::membership::founding::FoundingRecord;
 /// cluster. A scope also has only one Raft cluster.
 pub fn founding_record(world: &mut World, at: usize, record: &FoundingRecord) {
     if let Some(what) = moved_vote(&world.hosts, at, record) {
-        world.checks.broken("P3", what);
+        world.checks.violate("P3", what);
     }
     let Some(id) = &record.cluster_id else { return };
     let known = world.checks.cluster_id.get_or_insert_with(|| id.clone()).clone();
     if known != *id {
         let what = format!("n{at} belongs to cluster {id}, but other nodes belong to {known}");
-        world.checks.broken("P3", what);
+        world.checks.violate("P3", what);
     }
 }
 
@@ -23,9 +23,9 @@ fn moved_vote(hosts: &[Host], at: usize, record: &FoundingRecord) -> Option<Stri
     let before = hosts[at].disk.founding_record.voted_for?;
     let now = record.voted_for.filter(|now| *now != before)?;
     let founder = hosts.iter().find(|host| host.raft_id == before)?;
-    let stands_for_itself =
+    let votes_for_itself =
         founder.at != at && founder.disk.founding_record.voted_for == Some(before);
-    stands_for_itself
+    votes_for_itself
         .then(|| format!("n{at} voted for {before} to form the cluster and now votes for {now}"))
 }
 
@@ -46,10 +46,10 @@ pub fn copies_of_remote(world: &World) -> Option<String> {
 /// created.
 pub fn published(checks: &mut Checks, host: &Host) {
     let cluster = host.postgres.cluster();
-    let whole = cluster.is_some_and(|c| c.sealed && c.scripted && !c.recovers);
-    if !whole {
+    let is_complete = cluster.is_some_and(|c| c.sealed && c.scripted && !c.recovers);
+    if !is_complete {
         let what = format!("{} publishes the incomplete cluster {cluster:?}", host.name);
-        checks.broken("P3", what);
+        checks.violate("P3", what);
     }
 }
 
@@ -60,7 +60,7 @@ pub fn identity(checks: &mut Checks, identity: Option<&str>) {
         (None, new) => checks.identity = new,
         (Some(old), new) if new != Some(old) => {
             let what = format!("the system identifier changed from {old} to {new:?}");
-            checks.broken("P3", what);
+            checks.violate("P3", what);
         }
         (Some(_), _) => {}
     }

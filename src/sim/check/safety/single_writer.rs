@@ -14,7 +14,7 @@ use surus_pure::consensus::event::ConsensusEvent;
 const ROUNDING_MS: u64 = 2;
 
 /// Checks that at most one PostgreSQL can commit and that its guard is armed.
-pub fn one_commits(world: &World) -> Option<String> {
+pub fn single_writer(world: &World) -> Option<String> {
     let mut writers = world.hosts.iter().filter(|host| world.may_commit(host));
     let one = writers.next()?;
     if let Some(other) = writers.next() {
@@ -26,9 +26,9 @@ pub fn one_commits(world: &World) -> Option<String> {
 
 /// Checks that no local PostgreSQL can commit while the other site accepts writes, provided that
 /// the other site can be queried.
-pub fn one_site_commits(world: &World) -> Option<String> {
+pub fn single_writing_site(world: &World) -> Option<String> {
     let remote = &world.remote;
-    let writes = remote.is_itself() && remote.writable && !remote.by_mistake;
+    let writes = remote.is_available() && remote.writable && !remote.by_mistake;
     if !world.ctx.plan.standby || !writes {
         return None;
     }
@@ -69,20 +69,20 @@ pub fn lease_outlives_guard(world: &World) -> Option<String> {
 /// Checks that no node still relies on a lease that an applied entry ends.
 pub fn applied(world: &mut World, event: &ConsensusEvent) {
     let ConsensusEvent::Applied { command, .. } = event else { return };
-    let goes_on = newest(&world.hosts).is_some_and(|core| core.cluster().failsafe.is_some());
+    let in_failsafe = newest(&world.hosts).is_some_and(|core| core.cluster().failsafe.is_some());
     match &**command {
-        Command::LeaseOver { epoch, .. } if !goes_on => {
+        Command::LeaseOver { epoch, .. } if !in_failsafe => {
             let finding = lease_over(world, *epoch);
-            world.checks.note("P1", finding);
+            world.checks.record("P1", finding);
         }
-        Command::InitialiseFailed { node, .. } => forget_creators_right(world, node),
+        Command::InitialiseFailed { node, .. } => clear_bootstrap_write_allowance(world, node),
         _ => {}
     }
 }
 
 /// Clears the guard's write allowance when the holder reports a failed bootstrap and its PostgreSQL
 /// is not running. The extra time that a slower guard might have allowed no longer applies.
-fn forget_creators_right(world: &mut World, name: &str) {
+fn clear_bootstrap_write_allowance(world: &mut World, name: &str) {
     let stopped = world.hosts.iter_mut().filter(|host| !host.postgres.runs());
     stopped.filter(|host| host.name == name).for_each(|host| host.guard.right_until = None);
 }

@@ -13,7 +13,7 @@ use crate::postgres::slots::Slots;
 use crate::postgres::wal::lsn_of;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::sql::Slot;
-use surus_pure::cluster::slots::holds;
+use surus_pure::cluster::slots::flushed_position;
 use surus_pure::cluster::state::CopyId;
 use surus_pure::node::slots::Node;
 use surus_pure::postgres::slot::slot_name;
@@ -54,14 +54,14 @@ pub fn needs(world: &World, at: usize) -> BTreeMap<String, Lsn> {
     let mut needs = BTreeMap::new();
     let host = &world.hosts[at];
     let (Some(daemon), Some(ours)) = (&host.daemon, host.postgres.cluster()) else { return needs };
-    let heard = daemon.core.heard();
-    let is_heard_of = |other: &Host, copy: CopyId| {
+    let heard = daemon.core.received_facts();
+    let has_reported = |other: &Host, copy: CopyId| {
         heard.values().any(|heard| heard.facts.name == other.name && heard.facts.copy == copy)
     };
     for other in world.hosts.iter().filter(|other| other.at != at) {
         let Some(theirs) = other.postgres.cluster() else { continue };
         let same = theirs.system_identifier == ours.system_identifier;
-        if same && theirs.wal.agrees(&ours.wal) && is_heard_of(other, theirs.copy) {
+        if same && theirs.wal.agrees(&ours.wal) && has_reported(other, theirs.copy) {
             let both = theirs.wal.len().min(ours.wal.len());
             needs.insert(slot_name(&other.name), lsn_of(both));
         }
@@ -85,8 +85,8 @@ pub fn rules(round: &Round<'_>, unclaimed: &mut BTreeMap<String, Millis>) -> Vec
     let mut rules = Vec::new();
     for name in names {
         let ttl_ms = round.node.dynamic.member_slots_ttl_ms;
-        let is_over = unclaimed.get(name).is_some_and(|since| round.now >= since + ttl_ms);
-        let of = match is_over {
+        let is_expired = unclaimed.get(name).is_some_and(|since| round.now >= since + ttl_ms);
+        let of = match is_expired {
             true => vec![Rule::Goes],
             false => round.rules_of(name, clients.get(name).copied()),
         };
@@ -120,7 +120,7 @@ impl Round<'_> {
 
     /// Returns the rules for a slot that has not expired, given the value that [`clients`] returns
     /// for its client.
-    fn rules_of(&self, name: &str, is_heard: Option<bool>) -> Vec<Rule> {
+    fn rules_of(&self, name: &str, is_reachable: Option<bool>) -> Vec<Rule> {
         let (node, slot) = (&self.node, self.slots.all.get(name));
         let shown = named(&node.sql.slots, name);
         // A replica follows the leader's slot and does nothing without a leader.
@@ -129,9 +129,10 @@ impl Round<'_> {
             false => self.leaders_slots().map(|slots| named(slots, name)),
         };
         let mut rules = Vec::new();
-        let is_due = is_heard == Some(true) && shown.is_none() && leaders.is_some();
-        let may_go = is_heard == Some(false) && leaders == Some(None) && !node.cluster.is_paused();
-        if is_due || slot.is_some() && !may_go {
+        let is_due = is_reachable == Some(true) && shown.is_none() && leaders.is_some();
+        let may_drop =
+            is_reachable == Some(false) && leaders == Some(None) && !node.cluster.is_paused();
+        if is_due || slot.is_some() && !may_drop {
             rules.push(Rule::Stays);
         }
         if let (Some(need), Some(slot)) = (self.needs.get(name), slot) {
@@ -148,7 +149,7 @@ impl Round<'_> {
             true => self.received(name),
             false => leaders.flatten().map(|slot| slot.restart_lsn.min(node.sql.replay_lsn)),
         };
-        let held = shown.filter(|slot| is_heard.is_some() && !slot.active);
+        let held = shown.filter(|slot| is_reachable.is_some() && !slot.active);
         if let (Some(free), Some(held)) = (free, held)
             && free > held.restart_lsn
         {
@@ -167,7 +168,7 @@ impl Round<'_> {
     fn received(&self, name: &str) -> Option<Lsn> {
         let mut members = self.node.cluster.members.iter();
         let (id, _) = members.find(|(_, member)| slot_name(&member.name) == name)?;
-        holds(self.node.heard.get(id)?.sql.as_ref(), self.node.sql)
+        flushed_position(self.node.heard.get(id)?.sql.as_ref(), self.node.sql)
     }
 }
 
@@ -201,7 +202,7 @@ fn count_unclaimed(
     }
     let waits = !round.leads() && !node.never_leads;
     let is_claimed =
-        |slot: &Slot| clients.get(&slot.name).is_some_and(|is_heard| *is_heard || waits);
+        |slot: &Slot| clients.get(&slot.name).is_some_and(|is_reachable| *is_reachable || waits);
     let idle = node.sql.slots.iter().filter(|slot| !slot.active && !is_claimed(slot));
     let idle = idle.filter(|slot| !slot.is_ignored(&node.dynamic.ignored_slots));
     let names: BTreeSet<&String> = idle.map(|slot| &slot.name).collect();
@@ -223,16 +224,21 @@ mod tests {
     #[test]
     fn slot_rule_violations_are_reported() {
         let mut slots = Slots::none(10);
-        let breaks = |slots: &Slots, rule| broken(&[(String::from("n1"), rule)], slots).is_some();
+        let is_violation =
+            |slots: &Slots, rule| broken(&[(String::from("n1"), rule)], slots).is_some();
         let at = lsn_of;
-        assert!(breaks(&slots, Rule::Stays) && !breaks(&slots, Rule::Goes));
-        slots.take("n1", Step::Make, at(50));
-        assert!(!breaks(&slots, Rule::Stays) && breaks(&slots, Rule::Goes));
-        assert!(breaks(&slots, Rule::Holds(at(9))) && !breaks(&slots, Rule::Holds(at(10))));
-        assert!(breaks(&slots, Rule::Frees(at(11))) && !breaks(&slots, Rule::Frees(at(10))));
+        assert!(is_violation(&slots, Rule::Stays) && !is_violation(&slots, Rule::Goes));
+        slots.apply("n1", Step::Make, at(50));
+        assert!(!is_violation(&slots, Rule::Stays) && is_violation(&slots, Rule::Goes));
+        assert!(
+            is_violation(&slots, Rule::Holds(at(9))) && !is_violation(&slots, Rule::Holds(at(10)))
+        );
+        assert!(
+            is_violation(&slots, Rule::Frees(at(11))) && !is_violation(&slots, Rule::Frees(at(10)))
+        );
         slots.confirm("n1", at(10));
         assert!(
-            !breaks(&slots, Rule::Frees(at(11))) && !breaks(&slots, Rule::Goes),
+            !is_violation(&slots, Rule::Frees(at(11))) && !is_violation(&slots, Rule::Goes),
             "the slot is active"
         );
     }

@@ -20,7 +20,7 @@ pub fn acknowledged(world: &mut World, at: usize, is_held: bool) {
     } else if !is_held && checks.strict == now {
         let name = &host.name;
         let what = format!("{name} is in strict mode but acknowledges commits that no standby has");
-        checks.broken("I-QC", what);
+        checks.violate("I-QC", what);
     }
 }
 
@@ -31,6 +31,6 @@ fn leads_strictly(host: &Host, config_version: u64) -> bool {
     let dynamic = core.dynamic();
     let is_strict =
         dynamic.synchronous_mode_strict && dynamic.synchronous_mode != SynchronousMode::Off;
-    let rests = host.state() == Some(State::Leading);
-    rests && is_strict && core.cluster().config_version == config_version
+    let is_idle = host.state() == Some(State::Leading);
+    is_idle && is_strict && core.cluster().config_version == config_version
 }

@@ -28,9 +28,9 @@ pub fn proposed(world: &World, at: usize, command: &Command) -> Option<String> {
     }
     let ours = &world.hosts[at].postgres.cluster()?.wal;
     let has_all = |host: &Host| {
-        let is_meant = hand_over_to.as_ref().is_none_or(|name| *name == host.name);
+        let is_candidate = hand_over_to.as_ref().is_none_or(|name| *name == host.name);
         let theirs = host.postgres.cluster().map(|cluster| &cluster.wal);
-        host.at != at && is_meant && theirs.is_some_and(|theirs| ours.is_prefix_of(theirs))
+        host.at != at && is_candidate && theirs.is_some_and(|theirs| ours.is_prefix_of(theirs))
     };
     let name = &world.hosts[at].name;
     (!world.hosts.iter().any(has_all))
@@ -50,15 +50,17 @@ fn is_exempt(world: &World, epoch: u64) -> bool {
 /// writers wait during and after the shutdown of PostgreSQL.
 pub fn polled(world: &World, at: usize, (operation, polls): (&Operation, u32)) -> Option<String> {
     match operation {
-        Operation::StopPostgres { mode: StopMode::Fast } if polls == 1 => stops(world, at),
-        Operation::AwaitReceived { .. } if polls > POLLS_MAX => waits(&world.hosts[at]),
+        Operation::StopPostgres { mode: StopMode::Fast } if polls == 1 => {
+            stops_too_early(world, at)
+        }
+        Operation::AwaitReceived { .. } if polls > POLLS_MAX => waits_too_long(&world.hosts[at]),
         _ => None,
     }
 }
 
 /// Checks that the candidate has all WAL up to the preceding checkpoint when the leader starts to
 /// stop, so that little remains to be sent.
-fn stops(world: &World, at: usize) -> Option<String> {
+fn stops_too_early(world: &World, at: usize) -> Option<String> {
     let host = &world.hosts[at];
     let exchange = switchover(host).filter(|exchange| !is_exempt(world, exchange.epoch))?;
     let (candidate, wanted) = (exchange.candidate.as_ref()?, exchange.checkpoint.as_ref()?.optime);
@@ -70,7 +72,7 @@ fn stops(world: &World, at: usize) -> Option<String> {
 }
 
 /// Reports a leader that has stopped and is still waiting for another member to have all WAL.
-fn waits(host: &Host) -> Option<String> {
+fn waits_too_long(host: &Host) -> Option<String> {
     let name = &host.name;
     let has_stopped = switchover(host)?.shutdown.is_some();
     has_stopped

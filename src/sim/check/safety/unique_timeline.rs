@@ -6,12 +6,12 @@ use crate::engine::world::World;
 /// another site are exempt.
 pub fn begins(world: &mut World, at: usize, timeline: u32) {
     let host = &world.hosts[at];
-    let is_judged = !world.ctx.plan.standby && !host.postgres.is_made_by_hand();
-    let Some(cluster) = host.postgres.cluster().filter(|_| is_judged) else { return };
+    let is_checked = !world.ctx.plan.standby && !host.postgres.is_manually_promoted();
+    let Some(cluster) = host.postgres.cluster().filter(|_| is_checked) else { return };
     let is_first = world.checks.timelines.insert((cluster.system_identifier, timeline));
     if !is_first {
         let what = format!("{} creates timeline {timeline}, which already exists", host.name);
-        world.checks.broken("P2", what);
+        world.checks.violate("P2", what);
     }
 }
 
@@ -23,10 +23,10 @@ mod tests {
     #[test]
     fn duplicate_timeline_is_reported() {
         let (mut world, _) = quiet_cluster();
-        let mut breaks = |at: usize, timeline: u32| {
+        let mut is_violation = |at: usize, timeline: u32| {
             begins(&mut world, at, timeline);
             world.checks.end_event().is_err()
         };
-        assert!(!breaks(0, 7) && !breaks(1, 8) && breaks(2, 7));
+        assert!(!is_violation(0, 7) && !is_violation(1, 8) && is_violation(2, 7));
     }
 }

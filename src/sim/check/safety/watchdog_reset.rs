@@ -23,8 +23,9 @@ pub fn reset(host: &Host, ctx: &Context) -> Option<String> {
 pub fn granted(world: &World, lease: &Lease) -> Option<String> {
     let host = world.hosts.iter().find(|host| {
         let device = host.guard.watchdog.as_ref();
-        let stands = world.network.is_asleep(host.at) || world.ctx.now < host.guard.waking_until;
-        let writes = stands && host.raft_id != lease.holder && host.postgres.runs_as_primary();
+        let is_stalled =
+            world.network.is_suspended(host.at) || world.ctx.now < host.guard.waking_until;
+        let writes = is_stalled && host.raft_id != lease.holder && host.postgres.runs_as_primary();
         writes && device.is_some_and(|device| device.countdown.fits(lease.ttl_ms))
     })?;
     let (name, epoch) = (&host.name, lease.epoch);

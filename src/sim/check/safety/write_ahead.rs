@@ -18,17 +18,18 @@ pub fn operation_is_recorded(
     let flow = daemon.and_then(|daemon| daemon.flows.get(daemon.level(serial)?));
     let Some(machine) = flow.map(|flow| flow.frame.machine()) else { return };
     let (flow, state) = (machine.flow(), machine.state());
-    let Some(kept) = host.disk.journal.get(flow) else {
+    let Some(durable) = host.disk.journal.get(flow) else {
         return checks
-            .broken("P6", format!("{flow} runs an operation although its journal is empty"));
+            .violate("P6", format!("{flow} runs an operation although its journal is empty"));
     };
-    let ordered = kept.to == state && (kept.visit == visit || (resumed && kept.visit < visit));
-    if !ordered {
+    let is_recorded =
+        durable.to == state && (durable.visit == visit || (resumed && durable.visit < visit));
+    if !is_recorded {
         let what = format!(
             "{flow} runs an operation in {state}, visit {visit}, but the journal is at {}",
-            kept.to
+            durable.to
         );
-        checks.broken("P6", what);
+        checks.violate("P6", what);
     }
 }
 
@@ -42,7 +43,7 @@ pub fn message_is_durable(checks: &mut Checks, host: &Host, message: &Message) {
     }
     let log = &host.disk.log;
     let hard_state = log.hard_state.clone().unwrap_or_default();
-    let kept = match message.get_msg_type() {
+    let durable = match message.get_msg_type() {
         MessageType::MsgRequestVoteResponse => {
             hard_state.term > message.term
                 || (hard_state.term == message.term && hard_state.vote == message.to)
@@ -50,7 +51,7 @@ pub fn message_is_durable(checks: &mut Checks, host: &Host, message: &Message) {
         MessageType::MsgAppendResponse => log.last().max(1) >= message.index,
         _ => true,
     };
-    if !kept {
+    if !durable {
         let what = format!(
             "n{} sends {:?} of term {} index {} before it is durable",
             host.at,
@@ -58,7 +59,7 @@ pub fn message_is_durable(checks: &mut Checks, host: &Host, message: &Message) {
             message.term,
             message.index
         );
-        checks.broken("P6", what);
+        checks.violate("P6", what);
     }
 }
 
@@ -69,6 +70,6 @@ fn votes_once(checks: &mut Checks, host: &Host, message: &Message) {
     if given != message.to {
         let (at, to, term) = (host.at, message.to, message.term);
         let what = format!("n{at} votes for {to} in term {term} after voting for {given}");
-        checks.broken("P6", what);
+        checks.violate("P6", what);
     }
 }

@@ -12,7 +12,7 @@ impl Host {
         if !self.postgres.runs() {
             return;
         }
-        self.postgres.end(clean);
+        self.postgres.terminate(clean);
         self.guard.right_until = None;
         let wait = ctx.rng.between(1, 20);
         ctx.for_daemon(self.at, wait, DaemonEvent::PostgresDied);
@@ -42,7 +42,7 @@ impl Host {
     pub fn follow_deadline(&mut self, epoch: u64, deadline: Millis, ctx: &mut Context) {
         let local = self.local(ctx);
         let Some(daemon) = &mut self.daemon else { return };
-        let (device, ttl_ms) = (&mut self.guard.watchdog, daemon.core.counted_ms());
+        let (device, ttl_ms) = (&mut self.guard.watchdog, daemon.core.renewal_ttl_ms());
         let next = step(Some(deadline));
         device.take_if(|device| next == Step::Close || !device.follow_ttl(ttl_ms));
         let reserve_ms = device.as_ref().map_or(0, |device| device.countdown.reserve_ms());
@@ -57,13 +57,13 @@ impl Host {
     pub fn open_watchdog(&mut self, ctx: &mut Context) {
         let Some(daemon) = self.daemon.as_ref().filter(|_| ctx.plan.watchdog) else { return };
         let is_wanted = self.guard.process.is_some() && self.guard.watchdog.is_none();
-        if !is_wanted || daemon.core.cluster().no_lease_ends() {
+        if !is_wanted || daemon.core.cluster().lease_expiry_is_suspended() {
             return;
         }
-        let in_force = daemon.core.write_deadline(self.local(ctx));
+        let current_deadline = daemon.core.write_deadline(self.local(ctx));
         self.guard.watchdog = Watchdog::open(self.at, daemon.core.ttl_ms(), ctx);
         if self.guard.watchdog.is_some()
-            && let Some((epoch, deadline)) = in_force
+            && let Some((epoch, deadline)) = current_deadline
         {
             self.follow_deadline(epoch, deadline, ctx);
         }
@@ -73,9 +73,9 @@ impl Host {
     pub fn guard_kills(&mut self, guard: u64, ctx: &mut Context) {
         if self.guard.has_killed(guard) {
             ctx.log(self.at, "the guard has stopped PostgreSQL");
-            let right = self.guard.right_until;
+            let allowance = self.guard.right_until;
             self.end_postgres(false, ctx);
-            self.guard.right_until = right; // the checks assume the slowest kill
+            self.guard.right_until = allowance; // the checks assume the slowest kill
         }
     }
 }

@@ -14,7 +14,7 @@ impl Plan {
         (self.pre_promote, self.has_tool) = (rng.in_thousand(200), rng.in_thousand(300));
         for _ in 0..rng.below(4) {
             let at = rng.between(4_000, self.heal_at.max(4_001));
-            let target = Target::draw(&mut rng, self.nodes);
+            let target = Target::random(&mut rng, self.nodes);
             match rng.below(6) {
                 0 => self.faults.push((at, Fault::Restart { target })),
                 1 => {
@@ -34,7 +34,7 @@ impl Plan {
     /// For one seed in three, adds immediate and scheduled switchovers and failovers to a named
     /// member. In half of them the standbys fall behind and the leader fails before the request is
     /// due.
-    pub(super) fn order_leaders(&mut self) {
+    pub(super) fn request_leader_changes(&mut self) {
         let mut rng = Rng::new(self.seed ^ 0x00DE_12ED);
         if self.standby || rng.below(3) != 0 {
             return;
@@ -61,12 +61,12 @@ impl Plan {
             let ms = rng.between(500, 6 * self.ttl_ms);
             self.faults.push((at, Fault::Pause { ms }));
             if rng.in_thousand(400) {
-                let target = Target::draw(&mut rng, self.nodes);
+                let target = Target::random(&mut rng, self.nodes);
                 let at = at + rng.between(200, ms);
                 self.faults.push((at, Fault::PromoteByHand { target }));
             }
             if rng.in_thousand(200) {
-                let target = Target::draw(&mut rng, self.nodes);
+                let target = Target::random(&mut rng, self.nodes);
                 let at = at + rng.between(200, ms);
                 self.faults.push((at, Fault::KillPostgres { target }));
                 self.faults.push((at + rng.between(500, 4_000), Fault::StartByHand { target }));
@@ -131,10 +131,10 @@ impl Plan {
         let mut rng = Rng::new(self.seed ^ 0x3E3B_E250);
         for _ in 0..rng.between(1, 3) {
             let at = rng.between(6_000, self.heal_at.max(6_001));
-            let target = Target::draw(&mut rng, self.nodes);
+            let target = Target::random(&mut rng, self.nodes);
             let ms = rng.between(500, 20_000);
             self.faults.push((at, Fault::RemoveAlive { target, ms }));
-            let (at, target) = (at + ms, Target::draw(&mut rng, self.nodes));
+            let (at, target) = (at + ms, Target::random(&mut rng, self.nodes));
             self.faults.push((at, Fault::MoveNode { target }));
         }
     }
@@ -143,16 +143,16 @@ impl Plan {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::Wanted;
+    use crate::plan::PlanConstraints;
 
     #[test]
     fn membership_faults_are_generated_only_on_request() {
         let kinds = ["remove_alive", "move_node"].map(String::from).to_vec();
-        let wanted = Wanted { kinds, ..Wanted::default() };
+        let wanted = PlanConstraints { kinds, ..PlanConstraints::default() };
         let changes = |plan: Plan| plan.faults.iter().any(|(_, it)| it.is_one_of(&wanted.kinds));
         for seed in 0..100 {
-            assert!(!changes(Plan::drawn(seed)), "seed {seed}");
-            assert!(changes(Plan::drawn_as(seed, &wanted)), "seed {seed}");
+            assert!(!changes(Plan::generate(seed)), "seed {seed}");
+            assert!(changes(Plan::generate_with(seed, &wanted)), "seed {seed}");
         }
     }
 }

@@ -19,8 +19,8 @@ async fn matching_password_admits_peer() {
 async fn previous_password_is_offered_and_accepted() {
     let both = &["robin", "batman"][..];
     for other in [&["batman"][..], &["robin"], both] {
-        for (dialler, acceptor) in [(both, other), (other, both)] {
-            let mut a = node_with_all(hello(1), dialler, 0).await;
+        for (dialer, acceptor) in [(both, other), (other, both)] {
+            let mut a = node_with_all(hello(1), dialer, 0).await;
             let b = node_with_all(hello(2), acceptor, 0).await;
             a.peers.set_targets(vec![b.addr.clone()]);
             a.expect_up().await;
@@ -37,16 +37,16 @@ async fn previous_password_is_offered_and_accepted() {
 #[tokio::test]
 async fn password_change_closes_connections_using_old_password() {
     let old = &["batman"][..];
-    for (is_changed_at_dialler, before) in
+    for (is_changed_at_dialer, before) in
         [(false, old), (true, old), (false, &["robin", "batman"]), (true, &["robin", "batman"])]
     {
-        let (dialler, acceptor) = if is_changed_at_dialler { (before, old) } else { (old, before) };
-        let mut a = node_with_all(hello(1), dialler, 0).await;
+        let (dialer, acceptor) = if is_changed_at_dialer { (before, old) } else { (old, before) };
+        let mut a = node_with_all(hello(1), dialer, 0).await;
         let b = node_with_all(hello(2), acceptor, 0).await;
         a.peers.set_targets(vec![b.addr.clone()]);
         a.expect_up().await;
         let key = Key::stretch("robin", "service/batman").expect("key derivation succeeds");
-        let changed = if is_changed_at_dialler { &a } else { &b };
+        let changed = if is_changed_at_dialer { &a } else { &b };
         changed.peers.set_access(Access::Key(key.into()));
         a.expect(|e| matches!(e, PeerEvent::Down { .. }).then_some(())).await;
         assert!(a.expect_refused().await.contains("passwords"));
@@ -75,12 +75,12 @@ async fn acceptor_authenticates_only_after_valid_proof() {
     let answers = |proof: Option<Vec<u8>>| {
         tokio::task::spawn_blocking(move || {
             let mut socket = std::net::TcpStream::connect(addr).expect("the node is listening");
-            let mut greeting =
+            let mut handshake =
                 serde_json::to_value(hello(1)).expect("the handshake is serializable");
-            greeting["nonce"] = serde_json::json!(vec![7; 32]);
-            greeting["password"] = true.into();
+            handshake["nonce"] = serde_json::json!(vec![7; 32]);
+            handshake["password"] = true.into();
             socket
-                .write_all(&wire(1, greeting.to_string().as_bytes()))
+                .write_all(&wire(1, handshake.to_string().as_bytes()))
                 .expect("the write succeeds");
             if let Some(proof) = proof {
                 socket.write_all(&wire(2, &proof)).expect("the write succeeds");
@@ -115,11 +115,11 @@ async fn only_peer_at_dialed_address_is_confirmed() {
     assert!(forger.peers.send(&holder.addr, Frame::Peer(b"forged".to_vec())));
     assert!(arbiter.peers.send(&holder.addr, Frame::Peer(b"real".to_vec())));
     for _ in 0..2 {
-        let said = holder.expect(|e| match e {
+        let received = holder.expect(|e| match e {
             PeerEvent::Frame { from, confirmed, frame, .. } => Some((from, confirmed, frame)),
             _ => None,
         });
-        let (from, confirmed, frame) = said.await;
+        let (from, confirmed, frame) = received.await;
         assert_eq!((from, confirmed), (2, frame == Frame::Peer(b"real".to_vec())), "{frame:?}");
     }
 }

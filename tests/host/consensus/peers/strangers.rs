@@ -2,12 +2,12 @@
 use std::io::{Read, Write};
 use std::net::SocketAddr;
 
-use surus::host::peer::STRANGERS_MAX;
+use surus::host::peer::UNKNOWN_CLIENTS_MAX;
 
 use super::*;
 
 /// Sends raw bytes over a plain socket and returns the time until the node closes the connection.
-fn knock(addr: SocketAddr, bytes: Vec<u8>) -> tokio::task::JoinHandle<Duration> {
+fn send_raw(addr: SocketAddr, bytes: Vec<u8>) -> tokio::task::JoinHandle<Duration> {
     tokio::task::spawn_blocking(move || {
         let mut socket = std::net::TcpStream::connect(addr).expect("the node is listening");
         socket.set_read_timeout(Some(Duration::from_secs(30))).expect("a timeout can be set");
@@ -24,21 +24,21 @@ async fn garbage_and_idle_connections_close_without_harm() {
     let (mut a, mut b) = (node(1).await, node(2).await);
     let addr = b.peers.local_addr();
     let oversized = [&[0x7f, 0xff, 0xff, 0xff][..], &[1; 100]].concat();
-    let strangers = [
-        knock(addr, vec![]),
-        knock(addr, b"GET / HTTP/1.1\r\nHost: surus\r\n\r\n".to_vec()),
-        knock(addr, oversized),
-        knock(addr, vec![0, 0, 0, 0]),
-        knock(addr, vec![0, 0, 0, 2, 1, b'{']),
-        knock(addr, vec![0, 0, 0, 2, 5, 0]),
-        knock(addr, vec![0, 0, 0, 1, 99]),
+    let clients = [
+        send_raw(addr, vec![]),
+        send_raw(addr, b"GET / HTTP/1.1\r\nHost: surus\r\n\r\n".to_vec()),
+        send_raw(addr, oversized),
+        send_raw(addr, vec![0, 0, 0, 0]),
+        send_raw(addr, vec![0, 0, 0, 2, 1, b'{']),
+        send_raw(addr, vec![0, 0, 0, 2, 5, 0]),
+        send_raw(addr, vec![0, 0, 0, 1, 99]),
     ];
     a.peers.set_targets(vec![b.addr.clone()]);
     a.expect_up().await;
     assert!(a.peers.send(&b.addr, Frame::Raft(vec![1])));
     assert_eq!(b.expect_frame().await, (1, Frame::Raft(vec![1])));
-    for (number, stranger) in strangers.into_iter().enumerate() {
-        let took = stranger.await.expect("the client task finishes");
+    for (number, client) in clients.into_iter().enumerate() {
+        let took = client.await.expect("the client task finishes");
         // The same timeout applies to outgoing connections, where a hung daemon would delay the
         // next attempt.
         let limit = Duration::from_secs(if number == 0 { 3 } else { 0 });
@@ -50,9 +50,9 @@ async fn garbage_and_idle_connections_close_without_harm() {
 #[tokio::test]
 async fn idle_connection_flood_does_not_block_peer() {
     let (mut a, b) = (node(1).await, node(2).await);
-    let mut crowd = Vec::new();
+    let mut idle_sockets = Vec::new();
     for _ in 0..200 {
-        crowd.push(
+        idle_sockets.push(
             tokio::net::TcpStream::connect(b.peers.local_addr())
                 .await
                 .expect("the node is listening"),
@@ -70,12 +70,12 @@ async fn idle_connection_flood_does_not_block_peer() {
 async fn unknown_nodes_share_limited_slots() {
     let mut b = node(1).await;
     let mut others = Vec::new();
-    for id in 2..3 + STRANGERS_MAX as u64 {
+    for id in 2..3 + UNKNOWN_CLIENTS_MAX as u64 {
         let other = node(id).await;
         other.peers.set_targets(vec![b.addr.clone()]);
         others.push(other);
     }
-    let full = format!("{STRANGERS_MAX} strangers");
+    let full = format!("{UNKNOWN_CLIENTS_MAX} strangers");
     while !b.expect_refused().await.contains(&full) {}
 }
 
@@ -84,7 +84,7 @@ async fn unknown_nodes_share_limited_slots() {
 async fn nodes_on_dialed_host_are_exempt_from_slot_limit() {
     let mut b = node(1).await;
     let mut others = Vec::new();
-    for id in 2..5 + STRANGERS_MAX as u64 {
+    for id in 2..5 + UNKNOWN_CLIENTS_MAX as u64 {
         others.push(node(id).await);
     }
     b.peers.set_targets(vec![others[0].addr.clone()]);

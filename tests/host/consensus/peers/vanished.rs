@@ -12,17 +12,17 @@ fn port_of(address: Option<SocketAddrAny>) -> Option<u16> {
 }
 
 /// Returns this process's sockets for the connections to the listener on this port.
-fn ends(port: u16) -> Vec<BorrowedFd<'static>> {
+fn sockets(port: u16) -> Vec<BorrowedFd<'static>> {
     let open = std::fs::read_dir("/proc/self/fd").expect("/proc is mounted").flatten();
     let numbers = open.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     // SAFETY: the descriptor is only queried. If it has been closed in the meantime, the query
     // returns an error.
     let all = numbers.map(|number| unsafe { BorrowedFd::borrow_raw(number) });
-    let is_end = |end: &BorrowedFd| {
-        let peer = port_of(getpeername(end).ok().flatten());
-        peer.is_some() && [peer, port_of(getsockname(end).ok())].contains(&Some(port))
+    let is_connection = |socket: &BorrowedFd| {
+        let peer = port_of(getpeername(socket).ok().flatten());
+        peer.is_some() && [peer, port_of(getsockname(socket).ok())].contains(&Some(port))
     };
-    all.filter(is_end).collect()
+    all.filter(is_connection).collect()
 }
 
 /// Otherwise the kernel retransmits data sent before a partition with a backoff of up to two
@@ -32,6 +32,7 @@ async fn both_sockets_set_tcp_user_timeout() {
     let (mut a, b) = (node(1).await, node(2).await);
     a.peers.set_targets(vec![b.addr.clone()]);
     a.expect_up().await;
-    let limits: Vec<_> = ends(b.addr.port).iter().map(|end| tcp_user_timeout(end).ok()).collect();
+    let limits: Vec<_> =
+        sockets(b.addr.port).iter().map(|socket| tcp_user_timeout(socket).ok()).collect();
     assert_eq!(limits, [Some(10_000); 2], "in milliseconds");
 }

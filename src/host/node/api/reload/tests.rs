@@ -11,12 +11,12 @@ use super::*;
 use crate::config::bin_dir::PROGRAMS;
 use crate::guard::GuardHandle;
 use crate::guard::deadline::lock;
-use crate::node::testing::MadeUp;
+use crate::node::testing::FakeNode;
 use crate::tls::libpq::{self, SslMode};
 use surus_pure::config::JoinToken;
 
 /// Replaces `old` with `new` in the node's configuration file.
-fn edit(node: &MadeUp, old: &str, new: &str) {
+fn edit(node: &FakeNode, old: &str, new: &str) {
     let file = node.dir.path().join("surus.yml");
     let text = std::fs::read_to_string(&file).expect("the file exists");
     std::fs::write(&file, text.replace(old, new)).expect("written");
@@ -24,7 +24,7 @@ fn edit(node: &MadeUp, old: &str, new: &str) {
 
 #[actix::test]
 async fn reload_applies_changed_file() {
-    let node = MadeUp::new("  pg_ctl_timeout: 7\n");
+    let node = FakeNode::new("  pg_ctl_timeout: 7\n");
     edit(&node, "timeout: 7", "timeout: 8");
     reload(&node.context).await.expect("the file is valid");
     assert_eq!(node.context.settings().pg_ctl_timeout, Some(8));
@@ -33,7 +33,7 @@ async fn reload_applies_changed_file() {
 /// The running server listens on the old port until it restarts.
 #[actix::test]
 async fn reload_applies_new_user_but_not_new_port() {
-    let node = MadeUp::new("  bin_dir: DIR/bin\n");
+    let node = FakeNode::new("  bin_dir: DIR/bin\n");
     // When the test runs as root, the files are accessed as PostgreSQL's OS user.
     let open = PermissionsExt::from_mode(0o755);
     std::fs::set_permissions(node.dir.path(), open).expect("chmod");
@@ -57,7 +57,7 @@ async fn reload_applies_new_user_but_not_new_port() {
 /// restart.
 #[actix::test]
 async fn new_address_is_published_only_after_restart() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let moved = "listen: 127.0.0.1,10.0.0.9:5432\n  connect_address: 10.0.0.9:5432";
     edit(&node, "listen: 127.0.0.1:5432", moved);
     node.context.listening_as_configured().expect("the node has a server");
@@ -82,25 +82,25 @@ async fn new_address_is_published_only_after_restart() {
 /// External commands may echo passwords in their output.
 #[actix::test]
 async fn password_added_by_reload_is_redacted() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     edit(&node, "username: boss", "username: boss, password: brought-by-reload");
-    let shown =
-        || redact::shown("it said brought-by-reload").expect("the text is not an SQL statement");
-    assert_eq!(shown(), "it said brought-by-reload");
+    let presented =
+        || redact::redact("it said brought-by-reload").expect("the text is not an SQL statement");
+    assert_eq!(presented(), "it said brought-by-reload");
     reload(&node.context).await.expect("the file is valid");
-    assert_eq!(shown(), "it said <secret>");
+    assert_eq!(presented(), "it said <secret>");
 }
 
 /// Other members still reach the node at its old address, and the next reload retries.
 #[actix::test]
 async fn reload_rejects_listen_address_in_use() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let port = taken.local_addr().expect("the listener is bound").port();
     edit(&node, ":8008", &format!(":{port}"));
     for _ in 0..2 {
-        let told = reload(&node.context).await.expect("the file is valid").join("; ");
-        assert!(told.contains("refused: restapi.listen: "), "{told}");
+        let messages = reload(&node.context).await.expect("the file is valid").join("; ");
+        assert!(messages.contains("refused: restapi.listen: "), "{messages}");
         let restapi = node.context.config().restapi.clone();
         assert_eq!((restapi.listen.port, restapi.connect_address.port), (8008, 8008));
     }
@@ -132,7 +132,7 @@ fn connect(port: u16) -> Link {
 /// Sends a request and keeps the connection open. Returns the connection and the certificate that
 /// the server presented.
 async fn ask(mut link: Link) -> (Link, Vec<u8>) {
-    let asked = tokio::task::spawn_blocking(move || {
+    let request_task = tokio::task::spawn_blocking(move || {
         let request = b"HEAD /liveness HTTP/1.1\r\nHost: localhost\r\n\r\n";
         link.write_all(request).expect("the connection is open");
         let mut head = Vec::new();
@@ -141,30 +141,30 @@ async fn ask(mut link: Link) -> (Link, Vec<u8>) {
             link.read_exact(&mut byte).expect("an answer");
             head.push(byte[0]);
         }
-        let shown = link.conn.peer_certificates().expect("a certificate")[0].to_vec();
-        (link, shown)
+        let presented = link.conn.peer_certificates().expect("a certificate")[0].to_vec();
+        (link, presented)
     });
-    asked.await.expect("the request finishes")
+    request_task.await.expect("the request finishes")
 }
 
 /// Spec: SEC-29.
 #[actix::test]
 async fn reload_applies_only_usable_rest_certificate() {
-    let node = MadeUp::new("");
-    let place = node.dir.path();
+    let node = FakeNode::new("");
+    let dir = node.dir.path();
     // Keep the socket bound so that no other process takes the port before the REST API listens on
     // it.
     let free = tokio::net::TcpSocket::new_v4().expect("a socket");
     free.set_reuseaddr(true).expect("an option");
     free.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
     let port = free.local_addr().expect("the socket is bound").port();
-    let text = std::fs::read_to_string(place.join("surus.yml")).expect("the file exists");
+    let text = std::fs::read_to_string(dir.join("surus.yml")).expect("the file exists");
     let name = |certfile: &Path| {
         let restapi = format!("'127.0.0.1:{port}', certfile: {}", certfile.display());
         let text = text.replace("'127.0.0.1:8008'", &restapi);
-        std::fs::write(place.join("surus.yml"), text).expect("written");
+        std::fs::write(dir.join("surus.yml"), text).expect("written");
     };
-    let (one, other) = (certificate(place.join("one")), certificate(place.join("other")));
+    let (one, other) = (certificate(dir.join("one")), certificate(dir.join("other")));
     name(&one);
     reload(&node.context).await.expect("from plain HTTP to TLS");
     let (link, first) = ask(connect(port)).await;
@@ -175,21 +175,22 @@ async fn reload_applies_only_usable_rest_certificate() {
     ask(link).await;
 
     std::fs::write(&other, "").expect("written");
-    let told = reload(&node.context).await.expect("the configuration file is unchanged").join("; ");
-    assert!(told.contains("refused: restapi (TLS): restapi.certfile: "), "{told}");
+    let messages =
+        reload(&node.context).await.expect("the configuration file is unchanged").join("; ");
+    assert!(messages.contains("refused: restapi (TLS): restapi.certfile: "), "{messages}");
     assert_eq!(ask(connect(port)).await.1, second, "the previous certificate stays in use");
 }
 
 /// Other members derive from this setting how to connect to this node.
 #[actix::test]
 async fn unusable_rest_certificate_is_not_applied() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let empty = node.dir.path().join("empty");
     std::fs::write(&empty, "").expect("written");
     edit(&node, "'127.0.0.1:8008'", &format!("'127.0.0.1:8008', certfile: {}", empty.display()));
     let before = node.context.config().restapi.tls.clone();
-    let told = reload(&node.context).await.expect("the file is valid").join("; ");
-    assert!(told.contains("refused: restapi (TLS): "), "{told}");
+    let messages = reload(&node.context).await.expect("the file is valid").join("; ");
+    assert!(messages.contains("refused: restapi (TLS): "), "{messages}");
     assert_eq!(node.context.config().restapi.tls, before);
 }
 
@@ -201,25 +202,25 @@ async fn changed_token_applies_until_node_is_member() {
         &[[1; 32]],
         vec!["10.0.0.2:2380".parse().expect("a valid address")],
     );
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     std::fs::write(node.dir.path().join("token"), token.text()).expect("written");
     let mut config = (*node.context.config()).clone();
     config.raft.token_file = Some(node.dir.path().join("token"));
-    put(&node.context, config);
+    store_config(&node.context, config);
     assert_eq!(new_access(&node.context).await, Ok(Access::Members(None)));
-    node.see(|view| view.cluster.members.clear());
+    node.update_view(|view| view.cluster.members.clear());
     assert_eq!(new_access(&node.context).await, Ok(Access::Members(Some(token))));
 }
 
 /// The response reports the token, and the next reload retries.
 #[actix::test]
 async fn unreadable_token_is_not_applied() {
-    let node = MadeUp::new("");
-    node.see(|view| view.cluster.members.clear());
+    let node = FakeNode::new("");
+    node.update_view(|view| view.cluster.members.clear());
     edit(&node, "self_addr:", "token_file: /absent, self_addr:");
     for _ in 0..2 {
-        let told = reload(&node.context).await.expect("the file is valid").join("; ");
-        assert!(told.contains("refused: raft.token_file: "), "{told}");
+        let messages = reload(&node.context).await.expect("the file is valid").join("; ");
+        assert!(messages.contains("refused: raft.token_file: "), "{messages}");
         assert_eq!(node.context.config().raft.token_file, None);
     }
 }
@@ -227,25 +228,25 @@ async fn unreadable_token_is_not_applied() {
 /// The node keeps presenting the previous certificate, and the next reload retries.
 #[actix::test]
 async fn unreadable_raft_certificate_is_not_applied() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     edit(&node, "self_addr:", "tls: {certfile: /absent}, self_addr:");
-    let told = reload(&node.context).await.expect("the file is valid").join("; ");
-    assert!(told.contains("refused: raft.tls: "), "{told}");
+    let messages = reload(&node.context).await.expect("the file is valid").join("; ");
+    assert!(messages.contains("refused: raft.tls: "), "{messages}");
     assert_eq!(node.context.config().raft.tls, None);
 }
 
 /// Otherwise a leader that was protected by the kernel watchdog would continue without it.
 #[actix::test]
 async fn unopenable_watchdog_keeps_previous_device() {
-    let node = MadeUp::with_watchdog();
+    let node = FakeNode::with_watchdog();
     let _held = node.read_watchdog();
     node.lease(1);
-    lock(&node.context.guarding.deadline).guard = Some(GuardHandle::unread());
+    lock(&node.context.guarding.deadline).guard = Some(GuardHandle::without_process());
     let before = node.context.config().watchdog.clone();
     edit(&node, "automatic", "required");
     edit(&node, "/pipe", "/absent");
-    let told = reload(&node.context).await.expect("the file is valid").join("; ");
-    assert!(told.contains("refused: watchdog.device: "), "{told}");
+    let messages = reload(&node.context).await.expect("the file is valid").join("; ");
+    assert!(messages.contains("refused: watchdog.device: "), "{messages}");
     assert_eq!(node.context.config().watchdog, before);
     assert!(
         lock(&node.context.guarding.deadline).watchdog.is_some(),

@@ -1,7 +1,7 @@
 use super::*;
-use crate::node::testing::MadeUp;
+use crate::node::testing::FakeNode;
 use crate::operations::execute;
-use crate::postgres::testing::{Process, answering, control_data, write_segment};
+use crate::postgres::testing::{Process, control_data, server_with_row, write_segment};
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::operation::{Operation, Source, StartAs, WipePermission};
 
@@ -13,20 +13,20 @@ fn archive_mode_is_parsed_like_postgres() {
 
 #[actix::test]
 async fn retained_wal_is_retried_after_interval() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let offer_at = || node.context.seen.borrow().upkeep.offer_at;
     let later = clock::now() + 60_000;
     node.context.seen.borrow_mut().upkeep.offer_at = later;
-    keep_offering(&node.context);
+    retry_retained(&node.context);
     assert_eq!(offer_at(), later, "the next attempt is not due yet");
     node.context.seen.borrow_mut().upkeep.offer_at = 0;
-    let begun = clock::now();
-    keep_offering(&node.context);
+    let started = clock::now();
+    retry_retained(&node.context);
     assert_eq!(offer_at(), Millis::MAX, "an attempt is running");
     while offer_at() == Millis::MAX {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    let next = begun + OFFER_PAUSE_MS..=clock::now() + OFFER_PAUSE_MS;
+    let next = started + RETRY_INTERVAL_MS..=clock::now() + RETRY_INTERVAL_MS;
     assert!(next.contains(&offer_at()));
 }
 
@@ -41,20 +41,21 @@ fn segment(server: &Server) -> &'static str {
 #[actix::test]
 async fn retained_wal_is_removed_once_archived() {
     let archive = "archive_mode: 'on', archive_command: 'test -e DIR/mended'";
-    let node = MadeUp::new(&format!("  parameters: {{{archive}}}\n"));
+    let node = FakeNode::new(&format!("  parameters: {{{archive}}}\n"));
     let server = node.context.server().expect("the node has a server");
-    let (name, begun) = (segment(&server), clock::now());
-    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("the WAL is retained");
-    let next = begun + OFFER_PAUSE_MS..=clock::now() + OFFER_PAUSE_MS;
+    let (name, started) = (segment(&server), clock::now());
+    archive_pending(&node.context, &server, ARCHIVE_TIMEOUT).await.expect("the WAL is retained");
+    let next = started + RETRY_INTERVAL_MS..=clock::now() + RETRY_INTERVAL_MS;
     assert!(next.contains(&node.context.seen.borrow().upkeep.offer_at));
-    let refused = offer(&node.context, &server).await.expect_err("the archive is still failing");
+    let refused =
+        archive_retained(&node.context, &server).await.expect_err("the archive is still failing");
     assert!(refused.says("1 files in"), "{refused}");
-    assert_eq!(server.kept_for_archive(), Ok(vec![name.to_owned()]));
+    assert_eq!(server.preserved_files(), Ok(vec![name.to_owned()]));
     std::fs::write(node.dir.path().join("mended"), "").expect("written");
-    assert_eq!(offer(&node.context, &server).await, Ok(()));
+    assert_eq!(archive_retained(&node.context, &server).await, Ok(()));
     segment(&server);
-    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("the WAL is archived");
-    let left = (server.kept_for_archive(), server.waiting_for_archive());
+    archive_pending(&node.context, &server, ARCHIVE_TIMEOUT).await.expect("the WAL is archived");
+    let left = (server.preserved_files(), server.waiting_for_archive());
     assert_eq!(left, (Ok(Vec::new()), Ok(Vec::new())));
 }
 
@@ -62,9 +63,9 @@ async fn retained_wal_is_removed_once_archived() {
 /// permanent gap in the archive.
 #[actix::test]
 async fn former_primary_archives_wal_without_status_file() {
-    for (state, is_taken) in [("in production", true), ("in archive recovery", false)] {
+    for (state, is_archived) in [("in production", true), ("in archive recovery", false)] {
         let archive = "archive_mode: 'on', archive_command: 'touch DIR/%f'";
-        let node = MadeUp::new(&format!("  parameters: {{{archive}}}\n"));
+        let node = FakeNode::new(&format!("  parameters: {{{archive}}}\n"));
         node.install_programs();
         node.install("pg_controldata", &control_data(state));
         let server = node.context.server().expect("the node has a server");
@@ -72,9 +73,15 @@ async fn former_primary_archives_wal_without_status_file() {
         let names = [1, 2, 3].map(|number| write_segment(&server, number));
         let first = format!("pg_wal/archive_status/{}.done", names[0]);
         std::fs::write(server.data_dir.join(first), "").expect("written");
-        hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("the WAL is archived");
-        let taken = names.map(|name| node.dir.path().join(name).exists());
-        assert_eq!(taken, [false, is_taken, false], "{state}: the last segment is incomplete");
+        archive_pending(&node.context, &server, ARCHIVE_TIMEOUT)
+            .await
+            .expect("the WAL is archived");
+        let archived = names.map(|name| node.dir.path().join(name).exists());
+        assert_eq!(
+            archived,
+            [false, is_archived, false],
+            "{state}: the last segment is incomplete"
+        );
     }
 }
 
@@ -82,11 +89,11 @@ async fn former_primary_archives_wal_without_status_file() {
 #[actix::test]
 async fn retaining_wal_during_attempt_starts_no_second_attempt() {
     let archive = "archive_mode: 'on', archive_command: 'false'";
-    let node = MadeUp::new(&format!("  parameters: {{{archive}}}\n"));
+    let node = FakeNode::new(&format!("  parameters: {{{archive}}}\n"));
     let server = node.context.server().expect("the node has a server");
     segment(&server);
     node.context.seen.borrow_mut().upkeep.offer_at = Millis::MAX;
-    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("the WAL is retained");
+    archive_pending(&node.context, &server, ARCHIVE_TIMEOUT).await.expect("the WAL is retained");
     assert_eq!(node.context.seen.borrow().upkeep.offer_at, Millis::MAX);
 }
 
@@ -95,13 +102,13 @@ async fn retaining_wal_during_attempt_starts_no_second_attempt() {
 async fn wal_for_archive_library_is_retained() {
     for (library, kept) in [("basic_archive", 1), ("", 0)] {
         let archive = "archive_mode: 'on', archive_command: 'true', archive_library";
-        let node = MadeUp::new(&format!("  parameters: {{{archive}: '{library}'}}\n"));
+        let node = FakeNode::new(&format!("  parameters: {{{archive}: '{library}'}}\n"));
         let server = node.context.server().expect("the node has a server");
         segment(&server);
-        hand_over(&node.context, &server, HAND_OVER_MAX)
+        archive_pending(&node.context, &server, ARCHIVE_TIMEOUT)
             .await
             .expect("the WAL is archived or retained");
-        assert_eq!(server.kept_for_archive().map(|kept| kept.len()), Ok(kept), "{library}");
+        assert_eq!(server.preserved_files().map(|kept| kept.len()), Ok(kept), "{library}");
     }
 }
 
@@ -109,46 +116,47 @@ async fn wal_for_archive_library_is_retained() {
 #[actix::test]
 async fn wal_retained_for_library_is_archived_once_member_leads() {
     let archive = "archive_mode: 'on', archive_library: 'basic_archive'";
-    let node = MadeUp::new(&format!("  parameters: {{{archive}}}\n"));
-    node.runs_at(answering(|_| vec!["000000020000000000000005".into()]).await);
+    let node = FakeNode::new(&format!("  parameters: {{{archive}}}\n"));
+    node.runs_at(server_with_row(|_| vec!["000000020000000000000005".into()]).await);
     let server = node.context.server().expect("the node has a server");
     let name = segment(&server);
-    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("the WAL is retained");
+    archive_pending(&node.context, &server, ARCHIVE_TIMEOUT).await.expect("the WAL is retained");
     let wal = server.data_dir.join("pg_wal").join(name);
     std::fs::remove_file(&wal).expect("the segment exists"); // as a checkpoint would
     let takes =
         format!("cd pg_wal/archive_status; test -e ../{name} && mv {name}.ready {name}.done");
     let script = format!("trap '({takes})' HUP\nwhile :; do sleep 0.01; done");
     let _running = Process::start(&server, "postgres", &script);
-    assert!(offer(&node.context, &server).await.is_err(), "a standby archives nothing");
+    assert!(archive_retained(&node.context, &server).await.is_err(), "a standby archives nothing");
     node.lease(1);
-    node.answer(SqlFacts::default());
-    assert_eq!(offer(&node.context, &server).await, Ok(()));
-    assert_eq!((server.kept_for_archive(), wal.exists()), (Ok(Vec::new()), true));
+    node.set_sql_facts(SqlFacts::default());
+    assert_eq!(archive_retained(&node.context, &server).await, Ok(()));
+    assert_eq!((server.preserved_files(), wal.exists()), (Ok(Vec::new()), true));
 }
 
 /// PostgreSQL retries the file repeatedly and archives nothing else in the meantime.
 #[actix::test]
 async fn library_rejection_causes_backoff() {
     let archive = "archive_mode: 'on', archive_library: 'basic_archive'";
-    let node = MadeUp::new(&format!("  parameters: {{{archive}}}\n"));
-    node.runs_at(answering(|_| vec!["000000010000000000000001".into()]).await);
+    let node = FakeNode::new(&format!("  parameters: {{{archive}}}\n"));
+    node.runs_at(server_with_row(|_| vec!["000000010000000000000001".into()]).await);
     let server = node.context.server().expect("the node has a server");
     let name = segment(&server);
-    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("the WAL is retained");
+    archive_pending(&node.context, &server, ARCHIVE_TIMEOUT).await.expect("the WAL is retained");
     node.lease(1);
-    node.answer(SqlFacts::default());
-    let refused =
-        offer(&node.context, &server).await.expect_err("the segment is still being written");
+    node.set_sql_facts(SqlFacts::default());
+    let refused = archive_retained(&node.context, &server)
+        .await
+        .expect_err("the segment is still being written");
     assert!(refused.says("not part of the WAL"), "{refused}");
     let last = node.context.seen.borrow().upkeep.refused_last.clone();
     assert_eq!(last, name, "the next attempt starts with other files");
     assert_eq!(
-        offer(&node.context, &server).await,
+        archive_retained(&node.context, &server).await,
         Ok(()),
         "the library is not called during the backoff"
     );
-    assert_eq!(server.kept_for_archive().map(|kept| kept.len()), Ok(1));
+    assert_eq!(server.preserved_files().map(|kept| kept.len()), Ok(1));
 }
 
 /// The WAL must not be passed to a command that archives nothing and then removed, nor be retained
@@ -157,33 +165,33 @@ async fn library_rejection_causes_backoff() {
 async fn wal_is_archived_with_primary_archive_command() {
     let asked = "touch DIR/asked";
     let (role, system) = (format!("archive_command: '{asked}'"), "archive_command = 'false'\n");
-    for (more, auto_conf, takes_it) in
+    for (more, auto_conf, is_archived) in
         [(role.as_str(), "", true), (role.as_str(), system, false), ("", system, false)]
     {
         let all = "  parameters: {archive_mode: 'on', archive_command: 'true'}\n";
-        let node = MadeUp::new(&format!("{all}  parameters_primary: {{{more}}}\n"));
+        let node = FakeNode::new(&format!("{all}  parameters_primary: {{{more}}}\n"));
         let server = node.context.server().expect("the node has a server");
         let name = segment(&server);
         let file = server.data_dir.join("postgresql.auto.conf");
         std::fs::write(file, auto_conf).expect("written");
-        hand_over(&node.context, &server, HAND_OVER_MAX)
+        archive_pending(&node.context, &server, ARCHIVE_TIMEOUT)
             .await
             .expect("the WAL is archived or retained");
-        let kept = if takes_it { Vec::new() } else { vec![name.to_owned()] };
-        assert_eq!(server.kept_for_archive(), Ok(kept), "{more} {auto_conf}");
-        assert_eq!(node.dir.path().join("asked").exists(), takes_it);
+        let kept = if is_archived { Vec::new() } else { vec![name.to_owned()] };
+        assert_eq!(server.preserved_files(), Ok(kept), "{more} {auto_conf}");
+        assert_eq!(node.dir.path().join("asked").exists(), is_archived);
     }
 }
 
 /// Only one attempt runs at a time, even with a slow archive.
 #[actix::test]
 async fn wal_is_retained_during_attempt_with_mixed_case_settings() {
-    let node = MadeUp::new("  parameters: {Archive_Mode: 'on', ARCHIVE_COMMAND: 'false'}\n");
+    let node = FakeNode::new("  parameters: {Archive_Mode: 'on', ARCHIVE_COMMAND: 'false'}\n");
     let server = node.context.server().expect("the node has a server");
     let name = segment(&server);
     node.context.seen.borrow_mut().upkeep.offer_at = Millis::MAX;
-    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("the WAL is retained");
-    assert_eq!(server.kept_for_archive(), Ok(vec![name.to_owned()]));
+    archive_pending(&node.context, &server, ARCHIVE_TIMEOUT).await.expect("the WAL is retained");
+    assert_eq!(server.preserved_files(), Ok(vec![name.to_owned()]));
     assert_eq!(
         node.context.seen.borrow().upkeep.offer_at,
         Millis::MAX,
@@ -194,26 +202,26 @@ async fn wal_is_retained_during_attempt_with_mixed_case_settings() {
 /// A running PostgreSQL archives its own WAL and may be writing to that same file.
 #[actix::test]
 async fn wal_of_running_server_is_left_to_its_archiver() {
-    let node = MadeUp::new("  parameters: {archive_mode: 'on', archive_command: 'true'}\n");
+    let node = FakeNode::new("  parameters: {archive_mode: 'on', archive_command: 'true'}\n");
     let server = node.context.server().expect("the node has a server");
     let waiting = Ok(vec![segment(&server).to_owned()]);
     let running = Process::start(&server, "postgres", "");
-    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("nothing is done");
+    archive_pending(&node.context, &server, ARCHIVE_TIMEOUT).await.expect("nothing is done");
     assert_eq!(server.waiting_for_archive(), waiting);
     drop(running);
-    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("the WAL is archived");
+    archive_pending(&node.context, &server, ARCHIVE_TIMEOUT).await.expect("the WAL is archived");
     assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
 }
 
 /// The server may have an archive, and no other node has this WAL.
 #[actix::test]
 async fn wal_is_retained_if_settings_are_unreadable() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     node.install("postgres", "exit 1");
     let server = node.context.server().expect("the node has a server");
     let name = segment(&server);
-    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("the WAL is retained");
-    assert_eq!(server.kept_for_archive(), Ok(vec![name.to_owned()]));
+    archive_pending(&node.context, &server, ARCHIVE_TIMEOUT).await.expect("the WAL is retained");
+    assert_eq!(server.preserved_files(), Ok(vec![name.to_owned()]));
 }
 
 /// That WAL exists nowhere else, so recovery from every earlier backup would end there (P4).
@@ -223,13 +231,13 @@ async fn data_is_kept_if_wal_cannot_be_archived_or_retained() {
         create_replica_methods: [delta]\n  delta: {command: DIR/bin/delta, keep_data: true}\n";
     let source = Source { member: "n2".into(), host: "127.0.0.1".into(), port: 1, slot: None };
     let start_as = StartAs::Standby { source: Some(source.clone()) };
-    for order in [
+    for operation in [
         Operation::StartPostgres { start_as },
         Operation::Rewind { source },
         Operation::CopyCluster { method: "delta".into(), source: None, keep_data: true },
         Operation::ClearDataDirectory { permission: WipePermission::OwnLeftovers },
     ] {
-        let node = MadeUp::new(more);
+        let node = FakeNode::new(more);
         node.install_programs();
         node.install("psql", "echo '7000000000000000007|1|0/3000060|'");
         node.install("delta", "echo > $0.ran");
@@ -238,8 +246,8 @@ async fn data_is_kept_if_wal_cannot_be_archived_or_retained() {
         std::fs::write(server.data_dir.join("PG_VERSION"), "16").expect("written");
         server.mark_unfinished("basebackup").expect("marked");
         std::fs::write(server.unarchived_dir(), "in the way").expect("written");
-        let shown = format!("{order:?}");
-        execute(node.context.clone(), order).await.ok();
+        let shown = format!("{operation:?}");
+        execute(node.context.clone(), operation).await.ok();
         let is_there = |path: &str| node.dir.path().join(path).exists();
         let seen = ["asked", "data/PG_VERSION", "data/postgresql.conf", "bin/delta.ran"];
         assert_eq!(seen.map(is_there), [true, true, false, false], "{shown}");

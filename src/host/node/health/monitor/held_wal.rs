@@ -19,24 +19,29 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Adds the standby's unreplayed WAL to `sql`. The search runs once after each start of recovery
 /// and is retried at the next poll if it fails.
-pub(super) async fn count(context: &Rc<NodeContext>, sql: &mut SqlFacts) {
-    count_within(context, sql, WAIT_MAX).await;
+pub(super) async fn add_unreplayed_wal(context: &Rc<NodeContext>, sql: &mut SqlFacts) {
+    add_unreplayed_wal_within(context, sql, WAIT_MAX).await;
 }
 
-async fn count_within(context: &Rc<NodeContext>, sql: &mut SqlFacts, at_most: Duration) {
+async fn add_unreplayed_wal_within(
+    context: &Rc<NodeContext>,
+    sql: &mut SqlFacts,
+    at_most: Duration,
+) {
     if !sql.may_hold_more() {
         return;
     }
     let (started, recovery_pid) = (sql.postmaster_start_time.clone(), sql.recovery_pid);
     let wanted = HeldWal { started, recovery_pid, end: None };
-    let known = || context.seen.borrow().server.held_wal.clone().filter(|it| it.is_of(&wanted));
+    let known =
+        || context.seen.borrow().server.held_wal.clone().filter(|it| it.is_same_recovery(&wanted));
     if known().is_none() {
         context.seen.borrow_mut().server.held_wal = Some(wanted.clone());
         let search = actix::spawn(search(context.clone(), wanted.clone(), sql.replay_lsn));
         tokio::time::timeout(at_most, search).await.ok();
     }
     match known().and_then(|held| held.end) {
-        Some(end) => sql.count_held(end),
+        Some(end) => sql.account_for_local_wal(end),
         None => sql.end_is_unknown = true,
     }
 }
@@ -50,27 +55,27 @@ async fn search(context: Rc<NodeContext>, wanted: HeldWal, replayed: Lsn) {
     }
     let mut seen = context.seen.borrow_mut();
     // Another recovery may have started in the meantime.
-    if seen.server.held_wal.as_ref().is_some_and(|held| held.is_of(&wanted)) {
+    if seen.server.held_wal.as_ref().is_some_and(|held| held.is_same_recovery(&wanted)) {
         seen.server.held_wal = found.ok().map(|end| HeldWal { end: Some(end), ..wanted });
     }
 }
 
 async fn find(context: &NodeContext, replayed: Lsn) -> Result<Lsn, Problem> {
-    context.server()?.held_wal(replayed).await
+    context.server()?.end_of_received_wal(replayed).await
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
 
     const COMMIT: &str = "rmgr: Transaction len (rec/tot):     34/    34, tx:        727, \
         lsn: 0/03000060, prev 0/03000028, desc: COMMIT";
     const LAST: &str = "error in WAL record at 0/3000060: invalid record length";
 
     /// Returns a node whose last WAL segment starts at 0/3000000.
-    fn node() -> MadeUp {
-        let (node, mut head) = (MadeUp::new(""), [0; 40]);
+    fn node() -> FakeNode {
+        let (node, mut head) = (FakeNode::new(""), [0; 40]);
         head[32..36].copy_from_slice(&(16_u32 << 20).to_ne_bytes());
         for (number, begin) in [(2, 0x200_0000_u64), (3, 0x300_0000), (4, 0x300_0000)] {
             head[8..16].copy_from_slice(&begin.to_ne_bytes());
@@ -82,19 +87,19 @@ mod tests {
 
     /// Returns the receive LSN of a standby that has replayed up to 0/3000060, and whether the end
     /// of its WAL is unknown.
-    async fn shown(node: &MadeUp, started: &str, recovery_pid: u32) -> (u64, bool) {
-        shown_within(node, (started, recovery_pid), Duration::from_secs(60)).await
+    async fn reported(node: &FakeNode, started: &str, recovery_pid: u32) -> (u64, bool) {
+        reported_within(node, (started, recovery_pid), Duration::from_secs(60)).await
     }
 
-    async fn shown_within(
-        node: &MadeUp,
+    async fn reported_within(
+        node: &FakeNode,
         (started, recovery_pid): (&str, u32),
         at_most: Duration,
     ) -> (u64, bool) {
         let (replay_lsn, postmaster_start_time) = (Lsn(0x300_0060), started.to_owned());
         let sql = SqlFacts { in_recovery: true, replay_lsn, recovery_pid, ..SqlFacts::default() };
         let mut sql = SqlFacts { postmaster_start_time, ..sql };
-        count_within(&node.context, &mut sql, at_most).await;
+        add_unreplayed_wal_within(&node.context, &mut sql, at_most).await;
         (sql.receive_lsn.0, sql.end_is_unknown)
     }
 
@@ -103,18 +108,18 @@ mod tests {
     #[actix::test]
     async fn unreplayed_wal_is_searched_once_per_recovery() {
         let node = node();
-        let asked = node.dir.path().join("asked");
-        let looks = format!("echo $* >> {}; echo '{LAST}' >&2; exit 1", asked.display());
-        let script = format!("case \"$*\" in *--quiet*) {looks};; esac; echo '{COMMIT}'");
+        let calls = node.dir.path().join("asked");
+        let scan = format!("echo $* >> {}; echo '{LAST}' >&2; exit 1", calls.display());
+        let script = format!("case \"$*\" in *--quiet*) {scan};; esac; echo '{COMMIT}'");
         node.install("pg_waldump", &script);
         for (started, recovery_pid) in [("1", 7), ("1", 7), ("1", 8), ("2", 8)] {
-            assert_eq!(shown(&node, started, recovery_pid).await, (0x300_0088, false));
+            assert_eq!(reported(&node, started, recovery_pid).await, (0x300_0088, false));
         }
-        let asked = std::fs::read_to_string(asked).expect("pg_waldump was run");
+        let calls = std::fs::read_to_string(calls).expect("pg_waldump was run");
         // Otherwise a stale record in a recycled file would be accepted without the preceding
         // record that it refers to.
         let range = "--start=0/2F00000 --quiet 000000010000000000000002 000000010000000000000003";
-        assert_eq!((asked.matches(range).count(), asked.lines().count()), (3, 3), "{asked}");
+        assert_eq!((calls.matches(range).count(), calls.lines().count()), (3, 3), "{calls}");
     }
 
     /// A WAL switch record is followed by padding of up to a whole segment.
@@ -124,30 +129,30 @@ mod tests {
         let nothing = "echo 'could not find a valid record after 0/2F00000' >&2; exit 1";
         let cases = format!("*2F00000*) {nothing};; *--quiet*) echo '{LAST}' >&2; exit 1;;");
         node.install("pg_waldump", &format!("case \"$*\" in {cases} esac; echo '{COMMIT}'"));
-        assert_eq!(shown(&node, "1", 7).await, (0x300_0088, false));
+        assert_eq!(reported(&node, "1", 7).await, (0x300_0088, false));
     }
 
     /// Otherwise, with 1 GB segments, a standby would miss every election until it streams.
     #[actix::test]
     async fn poll_does_not_wait_for_long_search() {
         let node = node();
-        let [asked, go_on] = ["asked", "go_on"].map(|name| node.dir.path().join(name));
-        let (note, until) = (asked.display(), go_on.display());
-        let waits = format!("echo $* >> {note}; until test -e {until}; do sleep 0.01; done");
+        let [calls, resume_file] = ["asked", "go_on"].map(|name| node.dir.path().join(name));
+        let (calls_path, until) = (calls.display(), resume_file.display());
+        let waits = format!("echo $* >> {calls_path}; until test -e {until}; do sleep 0.01; done");
         node.install("pg_waldump", &format!("{waits}; exit 0"));
-        let looks = async || shown_within(&node, ("1", 7), Duration::from_millis(20)).await;
-        assert_eq!((looks().await, looks().await), ((0, true), (0, true)));
-        std::fs::write(go_on, "").expect("written");
+        let scan = async || reported_within(&node, ("1", 7), Duration::from_millis(20)).await;
+        assert_eq!((scan().await, scan().await), ((0, true), (0, true)));
+        std::fs::write(resume_file, "").expect("written");
         let is_found = async {
-            while looks().await != (0x400_0000, false) {
+            while scan().await != (0x400_0000, false) {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
         tokio::time::timeout(Duration::from_secs(30), is_found)
             .await
             .expect("the search continues in the background");
-        let asked = std::fs::read_to_string(asked).expect("pg_waldump was run");
-        assert_eq!(asked.lines().count(), 1, "only one search runs");
+        let calls = std::fs::read_to_string(calls).expect("pg_waldump was run");
+        assert_eq!(calls.lines().count(), 1, "only one search runs");
     }
 
     /// Otherwise a leader that crashed right after a segment switch would rejoin as a standby five
@@ -170,9 +175,9 @@ mod tests {
     async fn wal_end_is_reported_unknown_until_found() {
         let node = node();
         node.install("pg_waldump", "exit 1");
-        assert_eq!(shown(&node, "1", 7).await, (0, true));
+        assert_eq!(reported(&node, "1", 7).await, (0, true));
         let nothing = "echo 'could not find a valid record after 0/3000060' >&2; exit 1";
         node.install("pg_waldump", nothing);
-        assert_eq!(shown(&node, "1", 7).await, (0, false), "all WAL is replayed");
+        assert_eq!(reported(&node, "1", 7).await, (0, false), "all WAL is replayed");
     }
 }

@@ -26,7 +26,7 @@ const CHANGED_IN_FILES: &str = "SELECT coalesce(json_object_agg(s.name, json_bui
             AND coalesce(s.setting, '') <> coalesce(s.boot_val, ''))";
 
 /// Queries the path of a running server's configuration file.
-const READS: &str = "SELECT pg_catalog.current_setting('config_file')";
+const CONFIG_FILE_QUERY: &str = "SELECT pg_catalog.current_setting('config_file')";
 
 /// Determines the pending-restart settings after `files` have been written.
 pub async fn pending_restart(context: &Rc<NodeContext>, server: &Server, files: &ConfFiles) {
@@ -36,7 +36,7 @@ pub async fn pending_restart(context: &Rc<NodeContext>, server: &Server, files: 
 
 /// Determines the pending-restart settings again after PostgreSQL has reloaded its files, or after
 /// a failed query. An operator may have used ALTER SYSTEM, or restarted the server during a pause.
-pub async fn keep_pending_restart(context: &Rc<NodeContext>) {
+pub async fn refresh_pending_restart(context: &Rc<NodeContext>) {
     let Ok(server) = context.server() else { return };
     let is_known = {
         let seen = context.seen.borrow();
@@ -63,7 +63,7 @@ async fn find_pending(context: &Rc<NodeContext>, server: &Server) {
             let own = context.postgresql();
             let wanted = own.map(|own| format!("--listen_addresses={}", own.listen_addresses));
             let is_current = wanted.is_ok_and(|wanted| arguments.contains(&wanted));
-            if note_pending(context, (pending, loaded), is_current) {
+            if record_pending(context, (pending, loaded), is_current) {
                 context.consensus.do_send(SetMember(context.member(), None));
             }
             context.wake.poll.notify_one();
@@ -83,7 +83,7 @@ async fn find_pending(context: &Rc<NodeContext>, server: &Server) {
 /// Stores the pending settings and returns true if PostgreSQL now listens on the new addresses,
 /// because it was restarted manually or the file has the previous addresses again. Only a query for
 /// the current addresses (`is_current`) can establish that.
-fn note_pending(
+fn record_pending(
     context: &NodeContext,
     (mut pending, loaded): (Map<String, Value>, Option<String>),
     is_current: bool,
@@ -94,32 +94,32 @@ fn note_pending(
         pending.insert(name.clone(), json!({"old_value": raised, "new_value": wanted}));
     }
     let is_moved = settings.listens_elsewhere && !pending.contains_key("listen_addresses");
-    let is_there = is_moved && is_current;
-    settings.listens_elsewhere &= !is_there;
+    let has_moved = is_moved && is_current;
+    settings.listens_elsewhere &= !has_moved;
     settings.pending_restart = pending;
     settings.loaded = loaded.unwrap_or_default();
-    is_there
+    has_moved
 }
 
 /// Queries PostgreSQL for the pending-restart settings. Command-line settings are compared here,
 /// because PostgreSQL ignores their values in the files.
 async fn pending_on(server: &Server, arguments: &[String]) -> Result<Map<String, Value>, Problem> {
     let session = server.session("Surus settings").await?;
-    let told = session.value(CHANGED_IN_FILES).await?.unwrap_or_default();
-    let mut pending: Map<String, Value> =
-        serde_json::from_str(&told).context("could not parse the list of pending settings")?;
-    let reads = session.value(READS).await?.unwrap_or_default();
-    let (own, running) = (server.clone(), reads.clone());
+    let changed_in_files = session.value(CHANGED_IN_FILES).await?.unwrap_or_default();
+    let mut pending: Map<String, Value> = serde_json::from_str(&changed_in_files)
+        .context("could not parse the list of pending settings")?;
+    let config_file = session.value(CONFIG_FILE_QUERY).await?.unwrap_or_default();
+    let (own, running) = (server.clone(), config_file.clone());
     if blocking(move || own.is_read_elsewhere(&running)).await? {
         let file = server.conf_file().display().to_string();
-        pending.insert("config_file".into(), json!({"old_value": reads, "new_value": file}));
+        pending.insert("config_file".into(), json!({"old_value": config_file, "new_value": file}));
     }
     for argument in arguments {
         let Some((name, value)) = argument.trim_start_matches("--").split_once('=') else {
             continue;
         };
-        let question = format!("SELECT setting FROM pg_catalog.pg_settings WHERE name = '{name}'");
-        if let Some(running) = session.value(&question).await?
+        let query = format!("SELECT setting FROM pg_catalog.pg_settings WHERE name = '{name}'");
+        if let Some(running) = session.value(&query).await?
             && running != value
             && name != "cluster_name"
         {

@@ -7,10 +7,10 @@ use actix::{Message, Recipient};
 use tokio::sync::Mutex;
 
 use crate::node::NodeContext;
-use crate::os::procfs::blocking_in_turn;
+use crate::os::procfs::blocking_serialized;
 
 /// Retry interval after a failed search for the postmaster.
-const POLL_AGAIN: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout for the data directory check.
 const DATA_POLL_MAX: Duration = Duration::from_secs(2);
 /// Lock held by the thread that checks the data directory, even after the timeout.
@@ -25,31 +25,33 @@ pub struct PostgresDied;
 pub async fn watch_postmaster(context: Rc<NodeContext>, node: Recipient<PostgresDied>) {
     loop {
         let Ok(server) = context.server() else { return };
-        let looked = server.hold_postmaster().await;
+        let found = server.postmaster_handle().await;
         // The process that was taken for a running server may have been a child of a postmaster
         // that had just died.
-        let missing = matches!(looked, Ok(None)) && context.seen.borrow().server.postmaster_alive;
-        match looked {
+        let missing = matches!(found, Ok(None)) && context.seen.borrow().server.postmaster_alive;
+        match found {
             Ok(None) if missing => died(&context, &node),
             Ok(None) => {
-                let nap = tokio::time::sleep(Duration::from_secs(5));
+                let timer = tokio::time::sleep(Duration::from_secs(5));
                 tokio::select! {
                     () = context.wake.postmaster.notified() => {}
                     () = server.held.changed() => {}
-                    () = nap => {}
+                    () = timer => {}
                 }
             }
             Ok(Some(held)) => {
                 context.seen.borrow_mut().server.postmaster_alive = true;
-                while !name_to_guard(&context, held.pid) && !held.ended_within(POLL_AGAIN).await {}
-                held.ended().await;
+                while !pass_pid_to_guard(&context, held.pid)
+                    && !held.exited_within(RETRY_INTERVAL).await
+                {}
+                held.exited().await;
                 died(&context, &node);
             }
             Err(problem) => {
                 context.warn_once(&format!(
                     "could not determine whether PostgreSQL is running: {problem}"
                 ));
-                tokio::time::sleep(POLL_AGAIN).await;
+                tokio::time::sleep(RETRY_INTERVAL).await;
             }
         }
     }
@@ -57,7 +59,7 @@ pub async fn watch_postmaster(context: Rc<NodeContext>, node: Recipient<Postgres
 
 /// Passes the postmaster's PID to the guard. Returns false if this must be retried; without the PID
 /// the guard can only rely on its own process scan.
-fn name_to_guard(context: &NodeContext, pid: i32) -> bool {
+fn pass_pid_to_guard(context: &NodeContext, pid: i32) -> bool {
     let guard = context.guarding.process.borrow().clone();
     match guard.map_or(Ok(()), |guard| guard.watch(pid)) {
         Ok(()) => true,
@@ -72,7 +74,7 @@ fn died(context: &Rc<NodeContext>, node: &Recipient<PostgresDied>) {
     let expected = {
         let mut seen = context.seen.borrow_mut();
         let number = seen.server.looks.begin();
-        seen.server.looks.is_news(number); // discard in-flight polls of the dead server
+        seen.server.looks.is_newest(number); // discard in-flight polls of the dead server
         (seen.server.postmaster_alive, seen.server.sql, seen.server.data_is_gone) =
             (false, None, false);
         seen.server.sql_failure = None;
@@ -92,15 +94,15 @@ fn died(context: &Rc<NodeContext>, node: &Recipient<PostgresDied>) {
 /// while after its directory is removed or replaced, and commits that it acknowledges in that time
 /// are lost. A disk that does not respond in time is inconclusive.
 pub async fn watch_data(context: &Rc<NodeContext>) {
-    look_at_data(context, DATA_POLL_MAX).await;
+    check_data_dir(context, DATA_POLL_MAX).await;
 }
 
-async fn look_at_data(context: &Rc<NodeContext>, at_most: Duration) {
+async fn check_data_dir(context: &Rc<NodeContext>, at_most: Duration) {
     let Ok(server) = context.server() else { return };
     let dir = server.data_dir.clone();
-    let looked = blocking_in_turn(&DATA_POLL, move || server.data_is_in_place());
-    let looked = tokio::time::timeout(at_most, looked).await;
-    let gone = match looked.map(|told| told.and_then(|told| told)) {
+    let found = blocking_serialized(&DATA_POLL, move || server.data_is_in_place());
+    let found = tokio::time::timeout(at_most, found).await;
+    let gone = match found.map(|result| result.and_then(|result| result)) {
         Err(_) => return,
         Ok(Ok(in_place)) => !in_place && context.seen.borrow().server.postmaster_alive,
         Ok(Err(problem)) => {
@@ -123,7 +125,7 @@ mod tests {
 
     use super::*;
     use crate::guard::Guard;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
     use crate::os::clock;
     use crate::postgres::testing::Process;
     use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
@@ -147,15 +149,17 @@ mod tests {
     /// Otherwise a dead standby would be shown as following until some other event occurs.
     #[actix::test]
     async fn node_flow_is_notified_of_postmaster_exit() {
-        let node = MadeUp::new("");
-        let told = Rc::<Cell<bool>>::default();
-        died(&node.context, &Flow(told.clone()).start().recipient());
-        let is_told = async {
-            while !told.get() {
+        let node = FakeNode::new("");
+        let result = Rc::<Cell<bool>>::default();
+        died(&node.context, &Flow(result.clone()).start().recipient());
+        let is_notified = async {
+            while !result.get() {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(30), is_told).await.expect("the flow is notified");
+        tokio::time::timeout(Duration::from_secs(30), is_notified)
+            .await
+            .expect("the flow is notified");
         let others = tokio::time::timeout(Duration::ZERO, node.context.wake.poll.notified());
         assert!(others.await.is_ok(), "the other members are notified too");
     }
@@ -164,14 +168,14 @@ mod tests {
     /// guard must learn its PID.
     #[actix::test]
     async fn discovered_server_is_marked_running() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let server = node.context.server().expect("the node has a server");
         let running = Process::start(&server, "postgres", "");
-        let guard = Rc::new(Guard::unread(3, clock::now() + 60_000));
+        let guard = Rc::new(Guard::without_process(3, clock::now() + 60_000));
         *node.context.guarding.process.borrow_mut() = Some(guard.clone());
         let watching = watch_postmaster(node.context.clone(), Flow::default().start().recipient());
         let is_seen = async {
-            while !node.context.seen.borrow().server.postmaster_alive || guard.named() == 0 {
+            while !node.context.seen.borrow().server.postmaster_alive || guard.watched_pid() == 0 {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
@@ -180,13 +184,13 @@ mod tests {
             () = watching => panic!("the watcher must not return"),
             seen = is_seen => seen.expect("the server is detected and its PID is passed to the guard"),
         }
-        assert_eq!(guard.named(), running.pid().unsigned_abs());
+        assert_eq!(guard.watched_pid(), running.pid().unsigned_abs());
     }
 
     /// The tracked process may have been a child that exited together with its postmaster.
     #[actix::test]
     async fn vanished_server_is_treated_as_dead() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.context.seen.borrow_mut().server.postmaster_alive = true;
         let watching = watch_postmaster(node.context.clone(), Flow::default().start().recipient());
         let woken = node.context.wake.cycle.notified();
@@ -199,9 +203,9 @@ mod tests {
     /// An operation that stops the server handles its exit.
     #[actix::test]
     async fn exit_during_operation_is_expected() {
-        let node = MadeUp::new("");
-        let _doing = node.context.doing(PgState::Stopping);
-        node.answer(SqlFacts::default());
+        let node = FakeNode::new("");
+        let _doing = node.context.override_state(PgState::Stopping);
+        node.set_sql_facts(SqlFacts::default());
         died(&node.context, &Flow::default().start().recipient());
         let seen = node.context.seen.borrow();
         assert!(seen.server.died_at.is_none() && seen.server.sql.is_none());
@@ -210,7 +214,7 @@ mod tests {
     /// Otherwise the next server would be shown as running while it is still starting.
     #[actix::test]
     async fn login_failure_is_cleared_when_server_exits() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.context.seen.borrow_mut().server.sql_failure = Some(SqlFailure::default());
         died(&node.context, &Flow::default().start().recipient());
         node.context.seen.borrow_mut().server.postmaster_alive = true;
@@ -221,7 +225,7 @@ mod tests {
     /// inconclusive.
     #[actix::test]
     async fn data_loss_under_running_server_is_detected() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let control = node.dir.path().join("data/global/pg_control");
         let gone = async |runs: bool| {
             node.context.seen.borrow_mut().server.postmaster_alive = runs;
@@ -241,10 +245,10 @@ mod tests {
     /// work.
     #[actix::test]
     async fn data_check_waits_for_previous_check() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         node.context.seen.borrow_mut().server.postmaster_alive = true;
         let hangs = DATA_POLL.lock().await;
-        look_at_data(&node.context, Duration::from_millis(50)).await;
+        check_data_dir(&node.context, Duration::from_millis(50)).await;
         assert!(!node.context.seen.borrow().server.data_is_gone, "a timeout is inconclusive");
         drop(hangs);
         watch_data(&node.context).await;
@@ -254,9 +258,9 @@ mod tests {
     /// Otherwise the next server would be confused with the previous one.
     #[actix::test]
     async fn poll_result_of_dead_server_is_discarded() {
-        let node = MadeUp::new("");
-        let asked = node.context.seen.borrow_mut().server.looks.begin();
+        let node = FakeNode::new("");
+        let poll_number = node.context.seen.borrow_mut().server.looks.begin();
         died(&node.context, &Flow::default().start().recipient());
-        assert!(!node.context.seen.borrow_mut().server.looks.is_news(asked));
+        assert!(!node.context.seen.borrow_mut().server.looks.is_newest(poll_number));
     }
 }

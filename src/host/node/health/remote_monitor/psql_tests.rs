@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::node::testing::{MadeUp, within};
+use crate::node::testing::{FakeNode, within};
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::state::Initialize;
 
@@ -26,17 +26,17 @@ fn section(hosts: &str) -> Value {
     json!({"standby_cluster": {"host": hosts, "port": 5432, "primary_slot_name": "site"}})
 }
 
-fn node(hosts: &str) -> MadeUp {
-    let node = MadeUp::new("");
+fn node(hosts: &str) -> FakeNode {
+    let node = FakeNode::new("");
     node.install_programs();
     node.install("psql", &PSQL.replace("DIR", &node.dir.path().display().to_string()));
     node.configure(&section(hosts));
     node
 }
 
-fn asked(node: &MadeUp, question: &str) -> usize {
+fn query_count(node: &FakeNode, query: &str) -> usize {
     let all = fs::read_to_string(node.dir.path().join("asked")).unwrap_or_default();
-    all.matches(question).count()
+    all.matches(query).count()
 }
 
 const CREATE: &str = "CREATE_REPLICATION_SLOT";
@@ -44,13 +44,13 @@ const CREATE: &str = "CREATE_REPLICATION_SLOT";
 #[actix::test]
 async fn writable_remote_host_is_followed_with_slot() {
     let three = node("10.1.0.1,10.1.0.2,10.1.0.3");
-    three.see(|view| view.cluster.config_version = 7);
+    three.update_view(|view| view.cluster.config_version = 7);
     let facts =
         must_be_same_cluster(&three.context).await.expect("the remote may be the same cluster");
     assert_eq!(facts.answered_by.as_deref(), Some("10.1.0.3:5432"));
     assert_eq!((facts.timeline, facts.accepts_writes), (3, Some(true)));
     assert_eq!(facts.config_version, 7, "the section may name another remote soon");
-    assert_eq!((facts.problems.len(), asked(&three, CREATE)), (0, 1), "{facts:?}");
+    assert_eq!((facts.problems.len(), query_count(&three, CREATE)), (0, 1), "{facts:?}");
 
     for (hosts, problems) in [("10.1.0.1,10.1.0.2", 1), ("10.1.0.2", 0)] {
         let facts = must_be_same_cluster(&node(hosts).context)
@@ -70,20 +70,24 @@ async fn busy_remote_slot_is_reported_until_free() {
     let node = node("10.1.0.3");
     let taken = node.dir.path().join("taken");
     fs::write(&taken, "").expect("written");
-    let look = async || {
-        let before = asked(&node, CREATE);
+    let inspect = async || {
+        let before = query_count(&node, CREATE);
         let facts =
             must_be_same_cluster(&node.context).await.expect("the remote may be the same cluster");
-        (facts.slot_busy_looks, facts.problems.len(), asked(&node, CREATE) - before)
+        (facts.slot_busy_looks, facts.problems.len(), query_count(&node, CREATE) - before)
     };
-    assert_eq!(look().await, (1, 0, 1), "the previous standby leader may still be using the slot");
-    assert_eq!(look().await, (2, 1, 1));
-    assert_eq!(look().await, (2, 1, 1), "the count saturates");
+    assert_eq!(
+        inspect().await,
+        (1, 0, 1),
+        "the previous standby leader may still be using the slot"
+    );
+    assert_eq!(inspect().await, (2, 1, 1));
+    assert_eq!(inspect().await, (2, 1, 1), "the count saturates");
     fs::remove_file(&taken).expect("the file exists");
     let replication_state = Some(String::from("streaming"));
-    node.answer(SqlFacts { in_recovery: true, replication_state, ..SqlFacts::default() });
-    assert_eq!(look().await, (0, 0, 1), "the node streams without the slot");
-    assert_eq!(look().await, (0, 0, 0), "the node streams through the slot");
+    node.set_sql_facts(SqlFacts { in_recovery: true, replication_state, ..SqlFacts::default() });
+    assert_eq!(inspect().await, (0, 0, 1), "the node streams without the slot");
+    assert_eq!(inspect().await, (0, 0, 0), "the node streams through the slot");
 }
 
 /// No standby would use the slot, and it would retain the other site's WAL until the disk is full.
@@ -94,7 +98,7 @@ async fn remote_slot_is_not_created_without_use_slots() {
     config["postgresql"] = json!({"use_slots": false});
     node.configure(&config);
     must_be_same_cluster(&node.context).await.expect("the remote may be the same cluster");
-    assert_eq!(asked(&node, CREATE), 0);
+    assert_eq!(query_count(&node, CREATE), 0);
 }
 
 /// Otherwise a standby's data would be replaced with that of a different cluster.
@@ -110,7 +114,7 @@ async fn different_cluster_is_never_followed() {
     let refused =
         must_be_same_cluster(&node.context).await.expect_err("the remote is a different cluster");
     assert!(refused.says("it is a different cluster and is not followed"), "{refused}");
-    assert_eq!(asked(&node, CREATE), 0);
+    assert_eq!(query_count(&node, CREATE), 0);
 }
 
 #[actix::test]
@@ -118,25 +122,26 @@ async fn standby_leader_inspects_remote_at_intervals() {
     let node = node("10.1.0.3");
     node.lease(1);
     let system_identifier = IDENTITY.to_owned();
-    node.see(|view| view.cluster.initialize = Initialize::Done { system_identifier });
+    node.update_view(|view| view.cluster.initialize = Initialize::Done { system_identifier });
     let replication_state = Some(String::from("in archive recovery"));
-    node.answer(SqlFacts { in_recovery: true, replication_state, ..SqlFacts::default() });
-    actix::spawn(keep_watch(node.context.clone()));
+    node.set_sql_facts(SqlFacts { in_recovery: true, replication_state, ..SqlFacts::default() });
+    actix::spawn(watch_remote(node.context.clone()));
     let seen = &node.context.seen;
-    let becomes = |known: bool| within(CALM / 2, move || seen.borrow().remote.is_some() == known);
+    let becomes =
+        |known: bool| within(HEALTHY_INTERVAL / 2, move || seen.borrow().remote.is_some() == known);
     assert!(becomes(true).await);
     tokio::time::sleep(Duration::from_millis(500)).await;
-    assert_eq!(asked(&node, "IDENTIFY_SYSTEM"), 1);
+    assert_eq!(query_count(&node, "IDENTIFY_SYSTEM"), 1);
     node.lease(2);
     assert!(becomes(false).await, "another member is the leader");
 }
 
 #[actix::test]
 async fn changed_remote_facts_are_published_immediately() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let facts = || Some(RemoteFacts { timeline: 3, ..RemoteFacts::default() });
-    note(&node.context, facts());
+    record_remote_facts(&node.context, facts());
     assert!(node.is_woken().await);
-    note(&node.context, facts());
+    record_remote_facts(&node.context, facts());
     assert!(!node.is_woken().await);
 }

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use serde_json::Value;
 
-use super::ask;
+use super::probe_hosts;
 use crate::node::NodeContext;
 use surus_pure::cluster::standby::remote::RemoteRelation;
 use surus_pure::cluster::state::ClusterState;
@@ -35,9 +35,9 @@ pub async fn check_section(context: &Rc<NodeContext>, change: &Value) -> Result<
              changed"
         ));
     }
-    let facts = ask(context, &context.server()?, &section).await;
+    let facts = probe_hosts(context, &context.server()?, &section).await;
     let identity = view.cluster.system_identifier();
-    if facts.standing(identity) == RemoteRelation::Foreign {
+    if facts.relation(identity) == RemoteRelation::Foreign {
         return Err(problem!(
             "standby_cluster: {} has system identifier {}, but this cluster has {}, so it cannot \
              be followed; nothing was changed",
@@ -62,7 +62,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
     use surus_pure::cluster::state::Member;
 
     #[test]
@@ -84,12 +84,12 @@ mod tests {
 
     #[actix::test]
     async fn section_naming_member_is_rejected_unless_already_stored() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let section = json!({"standby_cluster": {"host": "10.0.0.2", "port": 5432}});
         let refused =
             check_section(&node.context, &section).await.expect_err("the remote is the member n2");
         assert!(refused.says("which is a member of this cluster"), "{refused}");
-        node.see(|view| view.cluster.config = Some(section.clone()));
+        node.update_view(|view| view.cluster.config = Some(section.clone()));
         assert_eq!(
             check_section(&node.context, &section).await,
             Ok(()),

@@ -1,28 +1,28 @@
 use serde_json::json;
 
 use super::*;
-use crate::node::testing::MadeUp;
+use crate::node::testing::FakeNode;
 use surus_pure::cluster::facts::sql::SqlFacts;
 
 /// Otherwise a base backup would start without a source, or from a different cluster.
 #[actix::test]
 async fn unreachable_remote_is_not_accepted_as_same_cluster() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let none = must_be_same_cluster(&node.context).await.expect_err("no remote is configured");
     assert!(none.says("no longer a standby cluster"), "{none}");
     node.configure(&json!({"standby_cluster": {"host": "127.0.0.1", "port": 1}}));
-    let silent = must_be_same_cluster(&node.context).await.expect_err("nothing listens");
-    assert!(silent.says("127.0.0.1:1 does not respond"), "{silent}");
+    let unreachable = must_be_same_cluster(&node.context).await.expect_err("nothing listens");
+    assert!(unreachable.says("127.0.0.1:1 does not respond"), "{unreachable}");
 }
 
 #[actix::test]
 async fn busy_slot_count_is_per_configuration_version() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let busy = RemoteFacts { config_version: 3, slot_busy_looks: 2, ..RemoteFacts::default() };
-    note(&node.context, Some(busy));
-    assert_eq!([3, 4].map(|version| slot_busy_looks(&node.context, version)), [2, 0]);
-    note(&node.context, None);
-    assert_eq!(slot_busy_looks(&node.context, 3), 0);
+    record_remote_facts(&node.context, Some(busy));
+    assert_eq!([3, 4].map(|version| slot_busy_count(&node.context, version)), [2, 0]);
+    record_remote_facts(&node.context, None);
+    assert_eq!(slot_busy_count(&node.context, 3), 0);
 }
 
 /// Spec: SL-13.
@@ -33,7 +33,7 @@ fn slot_is_created_on_responding_host() {
     let at = |answered: Option<&str>| {
         let answered_by = answered.map(str::to_owned);
         let facts = RemoteFacts { answered_by, ..RemoteFacts::default() };
-        answering_host(&section, &facts).map(|at| (at.host, at.port))
+        responding_host(&section, &facts).map(|at| (at.host, at.port))
     };
     assert_eq!(at(Some("b:5433")), Some((String::from("b"), 5433)));
     assert_eq!((at(Some("c:5433")), at(None)), (None, None));
@@ -41,21 +41,21 @@ fn slot_is_created_on_responding_host() {
 
 #[actix::test]
 async fn remote_is_healthy_only_while_leader_receives_wal() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let standby = json!({"standby_cluster": {"host": "10.1.0.1", "port": 5432}});
     node.configure(&standby);
-    assert_eq!(duty(&node.context), None, "there is no leader");
+    assert_eq!(inspection_target(&node.context), None, "there is no leader");
     node.lease(1);
-    assert!(duty(&node.context).is_some());
-    let well = RemoteFacts::default();
-    let fed = |state: Option<&str>| {
+    assert!(inspection_target(&node.context).is_some());
+    let healthy = RemoteFacts::default();
+    let status_with = |state: Option<&str>| {
         let replication_state = state.map(str::to_owned);
-        node.answer(SqlFacts { replication_state, ..SqlFacts::default() });
-        (is_calm(&node.context, &well), streams(&node.context))
+        node.set_sql_facts(SqlFacts { replication_state, ..SqlFacts::default() });
+        (is_healthy(&node.context, &healthy), streams(&node.context))
     };
-    assert_eq!(fed(None), (false, false));
-    assert_eq!(fed(Some("in archive recovery")), (true, false));
-    assert_eq!(fed(Some("streaming")), (true, true));
-    let ill = RemoteFacts { problems: vec!["it is away".into()], ..RemoteFacts::default() };
-    assert!(!is_calm(&node.context, &ill));
+    assert_eq!(status_with(None), (false, false));
+    assert_eq!(status_with(Some("in archive recovery")), (true, false));
+    assert_eq!(status_with(Some("streaming")), (true, true));
+    let unhealthy = RemoteFacts { problems: vec!["it is away".into()], ..RemoteFacts::default() };
+    assert!(!is_healthy(&node.context, &unhealthy));
 }

@@ -3,55 +3,59 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::{known, remember, wanted};
+use super::{known, store_slot_state, wanted};
 use crate::node::NodeContext;
 use crate::node::health::monitor;
 use crate::os::clock;
 use crate::postgres::Server;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::sql::SqlFacts;
-use surus_pure::cluster::slots::logical::Known;
+use surus_pure::cluster::slots::logical::LogicalSlotTracker;
 use surus_pure::config::Decoding;
 use surus_pure::postgres::wal::timeline_history::Switch;
 use surus_pure::problem::Problem;
 
 /// Maximum time in ms to wait for a new leader to report its slots. After that, clients are routed
 /// to it regardless.
-const ANSWER_MS_MAX: Millis = 5_000;
+const FACTS_TIMEOUT_MS: Millis = 5_000;
 /// Interval between polls for the new leader's slots.
-const ANSWER_PAUSE: Duration = Duration::from_millis(50);
+const FACTS_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Timeout for [`drop_unready`], which delays the promotion.
-const DROP_MAX: Duration = Duration::from_secs(1);
+const DROP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Before a promotion to `timeline`, drops the slot copies that [`evaluate_slots`] would drop
 /// afterwards, because a consumer that searches for the writable server connects immediately.
 /// Failures are left to [`check_slots_after_promotion`].
 pub async fn drop_unready(context: &NodeContext, server: &Server, timeline: u32) {
-    let Some(useless) = unready(context, timeline) else { return };
+    let Some(unusable) = unready(context, timeline) else { return };
     let dropping = async {
-        for name in &useless {
-            if let Err(problem) = drop_ahead(context, server, name).await {
+        for name in &unusable {
+            if let Err(problem) = drop_before_promotion(context, server, name).await {
                 tracing::warn!(name, %problem, "could not drop a logical slot that is not ready");
             }
         }
     };
-    tokio::time::timeout(DROP_MAX, dropping).await.ok();
+    tokio::time::timeout(DROP_TIMEOUT, dropping).await.ok();
 }
 
 /// Drops a slot copy and records the drop. A slot of the same name that exists after the promotion
 /// was therefore created by its consumer.
-async fn drop_ahead(context: &NodeContext, server: &Server, name: &str) -> Result<(), Problem> {
+async fn drop_before_promotion(
+    context: &NodeContext,
+    server: &Server,
+    name: &str,
+) -> Result<(), Problem> {
     if !server.drop_slot(name).await? {
         return Err("the slot is in use by a client".into());
     }
-    tell_lost(name);
+    log_lost_slot(name);
     let mut known = known(context)?;
-    known.lose(name);
-    remember(context, server, known).await
+    known.mark_lost(name);
+    store_slot_state(context, server, known).await
 }
 
-fn tell_lost(name: &str) {
+fn log_lost_slot(name: &str) {
     tracing::error!(
         name,
         "this logical slot was lost in the leader change, so its consumer must resynchronize; \
@@ -67,28 +71,29 @@ fn unready(context: &NodeContext, timeline: u32) -> Option<Vec<String>> {
     let leads = SqlFacts { in_recovery: false, timeline, left, ..sql };
     let wanted = wanted(&context.dynamic());
     let names: Vec<&str> = wanted.iter().map(|(name, _)| name.as_str()).collect();
-    let useless = known(context).ok()?.judge(&names, &leads, &context.view().cluster.timelines);
-    Some(useless.into_iter().filter(|name| !is_kept(context, name)).collect())
+    let unusable =
+        known(context).ok()?.validate_on_leader(&names, &leads, &context.view().cluster.timelines);
+    Some(unusable.into_iter().filter(|name| !has_keep_unready(context, name)).collect())
 }
 
 /// Returns true if the operator has set `keep_unready` for this slot.
-fn is_kept(context: &NodeContext, name: &str) -> bool {
+fn has_keep_unready(context: &NodeContext, name: &str) -> bool {
     let dynamic = context.dynamic();
     dynamic.permanent_slots.iter().any(|slot| slot.keep_unready && slot.name == name)
 }
 
 /// Runs [`evaluate_slots`] on the current slots after a promotion, before clients are routed to
 /// this node. After a failure, housekeeping is triggered immediately and retries.
-pub async fn lead_on(context: &Rc<NodeContext>, server: &Server) {
+pub async fn check_slots_after_promotion(context: &Rc<NodeContext>, server: &Server) {
     let wanted = wanted(&context.dynamic());
-    if wanted.is_empty() && known(context) == Ok(Known::default()) {
+    if wanted.is_empty() && known(context) == Ok(LogicalSlotTracker::default()) {
         return;
     }
-    let judged = match as_leader(context).await {
-        Ok(sql) => judge(context, server, &wanted, &sql).await,
+    let evaluated = match facts_after_promotion(context).await {
+        Ok(sql) => evaluate_slots(context, server, &wanted, &sql).await,
         Err(problem) => Err(problem),
     };
-    if let Err(problem) = judged {
+    if let Err(problem) = evaluated {
         tracing::error!(%problem, "could not check the logical slots after the promotion; a slot that must not be used \
              may still exist");
         context.wake.housekeeping.set(true);
@@ -98,16 +103,16 @@ pub async fn lead_on(context: &Rc<NodeContext>, server: &Server) {
 
 /// Returns the facts of the newly promoted server. Polls repeatedly, because the server may be too
 /// busy to answer the first poll.
-async fn as_leader(context: &Rc<NodeContext>) -> Result<SqlFacts, Problem> {
-    let begun = clock::now();
+async fn facts_after_promotion(context: &Rc<NodeContext>) -> Result<SqlFacts, Problem> {
+    let started = clock::now();
     loop {
         let sql = context.seen.borrow().server.sql.clone();
         match sql.filter(|sql| !sql.in_recovery) {
             Some(sql) => return Ok(sql),
-            None if clock::now() > begun + ANSWER_MS_MAX => {
+            None if clock::now() > started + FACTS_TIMEOUT_MS => {
                 return Err("timed out waiting for PostgreSQL to report its slots".into());
             }
-            None => tokio::time::sleep(ANSWER_PAUSE).await,
+            None => tokio::time::sleep(FACTS_POLL_INTERVAL).await,
         }
         monitor::poll(context, 0).await;
     }
@@ -116,18 +121,18 @@ async fn as_leader(context: &Rc<NodeContext>) -> Result<SqlFacts, Problem> {
 /// Drops the slot copies that are not ready at a promotion, and logs the slots whose consumers must
 /// resynchronize. These slots are not recreated automatically, because a consumer would silently
 /// miss changes.
-pub(super) async fn judge(
+pub(super) async fn evaluate_slots(
     context: &NodeContext,
     server: &Server,
     wanted: &[(String, Decoding)],
     sql: &SqlFacts,
-) -> Result<Known, Problem> {
+) -> Result<LogicalSlotTracker, Problem> {
     let names: Vec<&str> = wanted.iter().map(|(name, _)| name.as_str()).collect();
     let before = known(context)?;
     let mut now = before.clone();
-    let useless = now.judge(&names, sql, &context.view().cluster.timelines);
-    let (kept, useless): (Vec<String>, Vec<String>) =
-        useless.into_iter().partition(|name| is_kept(context, name));
+    let unusable = now.validate_on_leader(&names, sql, &context.view().cluster.timelines);
+    let (kept, unusable): (Vec<String>, Vec<String>) =
+        unusable.into_iter().partition(|name| has_keep_unready(context, name));
     for name in &kept {
         now.keep(name);
         tracing::error!(
@@ -137,13 +142,13 @@ pub(super) async fn judge(
         );
     }
     for name in names.iter().filter(|name| now.is_lost(name) && !before.is_lost(name)) {
-        tell_lost(name);
+        log_lost_slot(name);
     }
-    remember(context, server, now.clone()).await?;
-    for name in useless {
+    store_slot_state(context, server, now.clone()).await?;
+    for name in unusable {
         if server.drop_slot(&name).await? {
-            now.note_dropped(&name);
-            remember(context, server, now.clone()).await?;
+            now.record_dropped(&name);
+            store_slot_state(context, server, now.clone()).await?;
         }
     }
     Ok(now)
@@ -155,32 +160,32 @@ mod tests {
 
     use super::*;
     use crate::node::slots::logical::tests::slot;
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
     use crate::operations::promote::promote;
-    use crate::postgres::testing::answering;
+    use crate::postgres::testing::server_with_row;
 
     /// Gives the replica a copy of its leader's slot from which no consumer could resume.
-    async fn copy_unready(node: &MadeUp, server: &Server) {
+    async fn copy_unready(node: &FakeNode, server: &Server) {
         let logical = json!({"type": "logical", "database": "db", "plugin": "pgoutput"});
         node.configure(&json!({"slots": {"cdc": logical}}));
-        let mut copied = Known::default();
-        copied.look(&["cdc"], &[slot("cdc")], &[slot("cdc")], 0);
-        remember(&node.context, server, copied).await.expect("the slot state is stored");
+        let mut copied = LogicalSlotTracker::default();
+        copied.observe(&["cdc"], &[slot("cdc")], &[slot("cdc")], 0);
+        store_slot_state(&node.context, server, copied).await.expect("the slot state is stored");
     }
 
     /// PostgreSQL may be too busy for the first poll after a promotion, and a consumer connects
     /// immediately.
     #[actix::test]
     async fn slot_copies_are_evaluated_once_new_leader_responds() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let context = &node.context;
         let server = context.server().expect("the node has a server");
         copy_unready(&node, &server).await;
         let answers = async {
-            tokio::time::sleep(ANSWER_PAUSE).await;
-            node.answer(SqlFacts { slots: vec![slot("cdc")], ..SqlFacts::default() });
+            tokio::time::sleep(FACTS_POLL_INTERVAL).await;
+            node.set_sql_facts(SqlFacts { slots: vec![slot("cdc")], ..SqlFacts::default() });
         };
-        tokio::join!(lead_on(context, &server), answers);
+        tokio::join!(check_slots_after_promotion(context, &server), answers);
         assert!(
             known(context).expect("the slot state is readable").is_lost("cdc"),
             "the copy was not ready"
@@ -192,11 +197,11 @@ mod tests {
     /// Spec: SL-48.
     #[actix::test]
     async fn unready_slot_copy_is_dropped_before_promotion() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let context = &node.context;
-        let (asks, asked) = std::sync::mpsc::channel();
-        let login = answering(move |question| {
-            asks.send(question.to_owned()).ok();
+        let (query_sender, queries) = std::sync::mpsc::channel();
+        let login = server_with_row(move |query| {
+            query_sender.send(query.to_owned()).ok();
             vec![String::new()]
         });
         node.runs_at(login.await);
@@ -204,19 +209,23 @@ mod tests {
         copy_unready(&node, &server).await;
         let dropped = async |in_recovery| {
             let slots = vec![slot("cdc")];
-            node.answer(SqlFacts { in_recovery, timeline: 1, slots, ..SqlFacts::default() });
+            node.set_sql_facts(SqlFacts { in_recovery, timeline: 1, slots, ..SqlFacts::default() });
             drop_unready(context, &server, 2).await;
-            asked.try_iter().filter(|asked| asked.contains("pg_drop_replication_slot")).count()
+            queries
+                .try_iter()
+                .filter(|queries| queries.contains("pg_drop_replication_slot"))
+                .count()
         };
         assert_eq!((dropped(false).await, dropped(true).await), (0, 1));
         assert!(
             known(context).expect("the slot state is readable").is_lost("cdc"),
             "the slot is not recreated"
         );
-        let anew = SqlFacts { timeline: 2, slots: vec![slot("cdc")], ..SqlFacts::default() };
-        let judged = judge(context, &server, &wanted(&context.dynamic()), &anew).await;
+        let recreated = SqlFacts { timeline: 2, slots: vec![slot("cdc")], ..SqlFacts::default() };
+        let evaluated =
+            evaluate_slots(context, &server, &wanted(&context.dynamic()), &recreated).await;
         assert!(
-            !judged.expect("the slot state is stored").is_lost("cdc"),
+            !evaluated.expect("the slot state is stored").is_lost("cdc"),
             "the consumer has created a new slot"
         );
     }
@@ -224,11 +233,16 @@ mod tests {
     /// Spec: SL-48.
     #[actix::test]
     async fn promotion_first_drops_unready_slot_copies() {
-        let node = MadeUp::armed("");
-        node.runs_at(answering(|_| vec![String::new()]).await);
+        let node = FakeNode::armed("");
+        node.runs_at(server_with_row(|_| vec![String::new()]).await);
         copy_unready(&node, &node.context.server().expect("the node has a server")).await;
         let slots = vec![slot("cdc")];
-        node.answer(SqlFacts { in_recovery: true, timeline: 1, slots, ..SqlFacts::default() });
+        node.set_sql_facts(SqlFacts {
+            in_recovery: true,
+            timeline: 1,
+            slots,
+            ..SqlFacts::default()
+        });
         promote(&node.context, 2).await.expect_err("no PostgreSQL is running");
         assert!(known(&node.context).expect("the slot state is readable").is_lost("cdc"));
     }
@@ -237,19 +251,20 @@ mod tests {
     /// Spec: SL-48.
     #[actix::test]
     async fn active_slot_copy_is_dropped_once_released() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let context = &node.context;
-        node.runs_at(answering(|_| vec![String::from("cdc")]).await);
+        node.runs_at(server_with_row(|_| vec![String::from("cdc")]).await);
         let server = context.server().expect("the node has a server");
         copy_unready(&node, &server).await;
         let sql = SqlFacts { slots: vec![slot("cdc")], ..SqlFacts::default() };
         // Before the promotion, the active copy is left unchanged.
-        node.answer(SqlFacts { in_recovery: true, timeline: 1, ..sql.clone() });
+        node.set_sql_facts(SqlFacts { in_recovery: true, timeline: 1, ..sql.clone() });
         drop_unready(context, &server, 2).await;
         for _ in 0..2 {
-            let judged = judge(context, &server, &wanted(&context.dynamic()), &sql).await;
+            let evaluated =
+                evaluate_slots(context, &server, &wanted(&context.dynamic()), &sql).await;
             assert!(
-                judged.expect("the slot state is stored").is_lost("cdc"),
+                evaluated.expect("the slot state is stored").is_lost("cdc"),
                 "no consumer may resume from the copy"
             );
         }
@@ -259,20 +274,20 @@ mod tests {
     /// Spec: SL-48.
     #[actix::test]
     async fn keep_unready_retains_unready_slot_copy() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let context = &node.context;
         let server = context.server().expect("the node has a server");
         let logical = json!({"type": "logical", "database": "db", "plugin": "pgoutput"});
         let mut kept = logical.clone();
         kept["keep_unready"] = true.into();
         node.configure(&json!({"slots": {"cdc": logical, "kept": kept}}));
-        let mut copied = Known::default();
+        let mut copied = LogicalSlotTracker::default();
         let slots = ["cdc", "kept"].map(slot);
-        copied.look(&["cdc", "kept"], &slots, &slots, 0);
-        remember(context, &server, copied).await.expect("the slot state is stored");
+        copied.observe(&["cdc", "kept"], &slots, &slots, 0);
+        store_slot_state(context, &server, copied).await.expect("the slot state is stored");
         let sql = SqlFacts { slots: slots.to_vec(), ..SqlFacts::default() };
-        let judged = judge(context, &server, &wanted(&context.dynamic()), &sql).await;
-        assert!(judged.is_err(), "no PostgreSQL is running to drop the other slot");
+        let evaluated = evaluate_slots(context, &server, &wanted(&context.dynamic()), &sql).await;
+        assert!(evaluated.is_err(), "no PostgreSQL is running to drop the other slot");
         let known = known(context).expect("the slot state is readable");
         assert!(known.is_lost("cdc") && known.is_ready("kept"));
     }
@@ -280,11 +295,13 @@ mod tests {
     /// Facts that the server reported as a standby do not describe its current slots.
     #[actix::test]
     async fn new_leader_is_evaluated_on_post_promotion_facts() {
-        let node = MadeUp::new("");
-        node.answer(SqlFacts { in_recovery: true, ..SqlFacts::default() });
-        let early = tokio::time::timeout(2 * ANSWER_PAUSE, as_leader(&node.context)).await;
+        let node = FakeNode::new("");
+        node.set_sql_facts(SqlFacts { in_recovery: true, ..SqlFacts::default() });
+        let early =
+            tokio::time::timeout(2 * FACTS_POLL_INTERVAL, facts_after_promotion(&node.context))
+                .await;
         assert!(early.is_err(), "{early:?}");
-        node.answer(SqlFacts::default());
-        assert!(as_leader(&node.context).await.is_ok());
+        node.set_sql_facts(SqlFacts::default());
+        assert!(facts_after_promotion(&node.context).await.is_ok());
     }
 }

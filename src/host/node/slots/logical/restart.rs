@@ -12,17 +12,17 @@ use surus_pure::problem::Problem;
 pub(super) async fn restart_for_slots(
     context: &Rc<NodeContext>,
     server: &Server,
-    waits: &[&str],
+    staged: &[&str],
 ) -> Result<(), Problem> {
     let (now, view) = (clock::now(), context.view());
     // An unreachable member does not block the restart, whatever it last reported.
     let others = context.reports(&view).others();
     // Without a majority, the leader cannot select another synchronous standby for the commits that
     // would wait for this replica.
-    let (own, rests) = (context.id, view.cluster.is_paused() || view.lease.failsafe);
+    let (own, is_suspended) = (context.id, view.cluster.is_paused() || view.lease.failsafe);
     let is_due = {
         let restarts = &mut context.seen.borrow_mut().upkeep.logical.restarts;
-        restarts.is_due(waits, own, &others, rests, now)
+        restarts.is_due(staged, own, &others, is_suspended, now)
     };
     if !is_due {
         return Ok(());
@@ -41,13 +41,13 @@ pub(super) async fn restart_for_slots(
         return Ok(());
     }
     tracing::info!("restarting this replica so that the copied logical slots take effect");
-    order(context, waits, now);
+    request_slot_restart(context, staged, now);
     Ok(())
 }
 
 /// Requests the restart and records it, so that another restart for the same slots is delayed.
-fn order(context: &NodeContext, waits: &[&str], now: Millis) {
-    context.seen.borrow_mut().upkeep.logical.restarts.note(waits, now);
+fn request_slot_restart(context: &NodeContext, staged: &[&str], now: Millis) {
+    context.seen.borrow_mut().upkeep.logical.restarts.record_restart(staged, now);
     context.asked.requests.borrow_mut().restart = true;
     context.wake.cycle.notify_one();
 }
@@ -56,7 +56,7 @@ fn order(context: &NodeContext, waits: &[&str], now: Millis) {
 mod tests {
     use super::*;
     use crate::node::slots::logical::tests::{slot, standby};
-    use crate::node::testing::MadeUp;
+    use crate::node::testing::FakeNode;
     use surus_pure::cluster::facts::sql::Slot;
     use surus_pure::cluster::facts::{Facts, Phase};
     use surus_pure::cluster::state::Pause;
@@ -65,30 +65,35 @@ mod tests {
     /// queried for active clients, which fails in this test.
     #[actix::test]
     async fn replicas_restart_for_slots_one_at_a_time() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let server = node.context.server().expect("the node has a server");
-        let turn = async |raft_id: u64, phase: Phase, slots: Vec<Slot>| {
-            node.hear(Facts { raft_id, phase, sql: Some(standby(slots)), ..Facts::default() });
+        let is_next = async |raft_id: u64, phase: Phase, slots: Vec<Slot>| {
+            node.receive_facts(Facts {
+                raft_id,
+                phase,
+                sql: Some(standby(slots)),
+                ..Facts::default()
+            });
             restart_for_slots(&node.context, &server, &["cdc"]).await.is_err()
         };
-        assert!(turn(2, Phase::Following, vec![]).await);
-        assert!(!turn(0, Phase::Following, vec![]).await, "the other replica is first");
+        assert!(is_next(2, Phase::Following, vec![]).await);
+        assert!(!is_next(0, Phase::Following, vec![]).await, "the other replica is first");
         assert!(
-            turn(0, Phase::Following, vec![slot("cdc")]).await,
+            is_next(0, Phase::Following, vec![slot("cdc")]).await,
             "the other replica already has the slot"
         );
-        assert!(!turn(2, Phase::Restarting, vec![]).await, "another replica is restarting");
-        assert!(!turn(2, Phase::Promoting, vec![]).await);
-        node.see(|view| view.facts.values_mut().for_each(|heard| heard.heard_at = 0));
-        let waits = restart_for_slots(&node.context, &server, &["cdc"]).await;
-        assert!(waits.is_err(), "the other replica has become unreachable");
-        node.see(|view| view.cluster.pause = Some(Pause::default()));
-        assert!(!turn(2, Phase::Following, vec![]).await, "the cluster is paused");
-        node.see(|view| view.cluster.pause = None);
-        order(&node.context, &["cdc"], clock::now());
+        assert!(!is_next(2, Phase::Restarting, vec![]).await, "another replica is restarting");
+        assert!(!is_next(2, Phase::Promoting, vec![]).await);
+        node.update_view(|view| view.facts.values_mut().for_each(|heard| heard.heard_at = 0));
+        let staged = restart_for_slots(&node.context, &server, &["cdc"]).await;
+        assert!(staged.is_err(), "the other replica has become unreachable");
+        node.update_view(|view| view.cluster.pause = Some(Pause::default()));
+        assert!(!is_next(2, Phase::Following, vec![]).await, "the cluster is paused");
+        node.update_view(|view| view.cluster.pause = None);
+        request_slot_restart(&node.context, &["cdc"], clock::now());
         assert!(node.context.asked.requests.borrow().restart);
         assert!(
-            !turn(2, Phase::Following, vec![]).await,
+            !is_next(2, Phase::Following, vec![]).await,
             "the replica has just restarted for this slot"
         );
         assert_eq!(
@@ -102,11 +107,11 @@ mod tests {
     /// Spec: FS-6.
     #[actix::test]
     async fn replica_does_not_restart_for_slots_without_majority() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let server = node.context.server().expect("the node has a server");
         // A restart is preceded by a query for active clients, which fails in this test.
         let restarts = async |failsafe: bool| {
-            node.see(|view| view.lease.failsafe = failsafe);
+            node.update_view(|view| view.lease.failsafe = failsafe);
             restart_for_slots(&node.context, &server, &["cdc"]).await.is_err()
         };
         assert!(restarts(false).await && !restarts(true).await);
@@ -117,7 +122,7 @@ mod tests {
     /// Spec: SL-46.
     #[actix::test]
     async fn slots_copy_wait_defers_to_operator_restart() {
-        let node = MadeUp::new("");
+        let node = FakeNode::new("");
         let server = node.context.server().expect("the node has a server");
         // A restart is preceded by a query for active clients, which fails in this test.
         let restarts = async |slots_copy: &str| {

@@ -51,7 +51,7 @@ pub(super) fn superseded(context: &NodeContext) -> Vec<String> {
     let (dynamic, seen) = (context.dynamic(), context.seen.borrow());
     let sql = seen.server.sql.as_ref().filter(|sql| sql.in_recovery && !view.cluster.is_paused());
     let heard = |id: &RaftId| view.facts.get(id).map(|heard| &*heard.facts);
-    let replica = sql.and_then(|sql| Replica::beside_leader(own, &view.cluster, sql, heard));
+    let replica = sql.and_then(|sql| Replica::of_leader(own, &view.cluster, sql, heard));
     replica.map(|replica| replica.superseded(&dynamic)).unwrap_or_default()
 }
 

@@ -2,7 +2,7 @@
 use serde_json::json;
 
 use super::*;
-use crate::node::testing::MadeUp;
+use crate::node::testing::FakeNode;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::facts::sql::Slot;
 use surus_pure::cluster::state::Pause;
@@ -21,7 +21,7 @@ pub(super) fn standby(slots: Vec<Slot>) -> SqlFacts {
 /// becomes leader.
 #[actix::test]
 async fn slot_lost_in_failover_is_not_recreated() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let context = &node.context;
     let server = context.server().expect("the node has a server");
     let logical = json!({"type": "logical", "database": "db", "plugin": "pgoutput"});
@@ -32,15 +32,16 @@ async fn slot_lost_in_failover_is_not_recreated() {
     let ours = Slot { physical: true, active: true, ..slot("n1") };
     let leaders = vec![slot("copied"), Slot { failover: true, ..slot("lost") }, ours];
     let sql = Some(SqlFacts { slots: leaders, ..SqlFacts::default() });
-    node.hear(Facts { raft_id: 2, sql, ..Facts::default() });
+    node.receive_facts(Facts { raft_id: 2, sql, ..Facts::default() });
     let own = standby(vec![slot("copied")]);
     follow(context, &server, &wanted, &own).await.expect("the replica's slots are maintained");
-    context.seen.borrow_mut().upkeep.logical = Upkeep::default();
+    context.seen.borrow_mut().upkeep.logical = SlotMaintenance::default();
     let noted = known(context).expect("the slot state is readable");
     assert!(noted.is_ready("copied") && !noted.is_ready("lost"));
     assert_eq!(count_ready(context), 1);
 
-    let now = judge(context, &server, &wanted, &own).await.expect("no slot needs to be dropped");
+    let now =
+        evaluate_slots(context, &server, &wanted, &own).await.expect("no slot needs to be dropped");
     assert!(now.is_ready("copied") && now.is_lost("lost") && !now.is_lost("copied"));
     assert_eq!(known(context), Ok(now.clone()));
     let missing = ["copied", "lost", "new"].map(|name| now.is_missing(name, &own.slots));
@@ -62,8 +63,8 @@ async fn dropped_slot_copy_is_not_ready() {
 }
 
 /// Returns a replica of n2 whose slot copy is at the same LSN as n2's slot.
-async fn with_ready_copy() -> (MadeUp, Server) {
-    let node = MadeUp::new("");
+async fn with_ready_copy() -> (FakeNode, Server) {
+    let node = FakeNode::new("");
     let context = &node.context;
     let server = context.server().expect("the node has a server");
     n2_leads(&node);
@@ -81,24 +82,24 @@ fn at(position: u64) -> Slot {
 }
 
 /// Makes n2 the leader and the replica's upstream. Nothing listens at its address.
-fn n2_leads(node: &MadeUp) {
+fn n2_leads(node: &FakeNode) {
     let logical = json!({"type": "logical", "database": "db", "plugin": "pgoutput"});
     node.configure(&json!({"slots": {"cdc": logical}}));
     node.lease(2);
-    node.see(|view| {
+    node.update_view(|view| {
         let n2 = view.cluster.members.get_mut(&2).expect("a member");
         n2.conn_url = "postgres://127.0.0.1:1/postgres".into();
     });
     let ours = Slot { physical: true, active: true, ..slot("n1") };
     let sql = Some(SqlFacts { slots: vec![at(50), ours], ..SqlFacts::default() });
-    node.hear(Facts { raft_id: 2, sql, ..Facts::default() });
+    node.receive_facts(Facts { raft_id: 2, sql, ..Facts::default() });
 }
 
 /// Gives the leader's slot `cdc` the `failover` property.
-fn enable_failover(node: &MadeUp) {
+fn enable_failover(node: &FakeNode) {
     let mut facts = Facts::clone(&node.context.view().facts[&2].facts);
     facts.sql.as_mut().expect("n2 has SQL facts").slots[0].failover = true;
-    node.hear(facts);
+    node.receive_facts(facts);
 }
 
 fn before_17(slots: Vec<Slot>) -> SqlFacts {
@@ -109,11 +110,11 @@ fn before_17(slots: Vec<Slot>) -> SqlFacts {
 /// this test, so every attempt fails.
 #[actix::test]
 async fn slots_are_copied_and_advanced_unless_postgres_syncs_them() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let context = &node.context;
     let server = context.server().expect("the node has a server");
     n2_leads(&node);
-    node.see(|view| view.cluster.pause = Some(Pause::default()));
+    node.update_view(|view| view.cluster.pause = Some(Pause::default()));
     let wanted = wanted(&context.dynamic());
     let fails = async |own: SqlFacts| follow(context, &server, &wanted, &own).await.is_err();
     assert!(fails(before_17(vec![])).await && fails(standby(vec![])).await);
@@ -122,62 +123,64 @@ async fn slots_are_copied_and_advanced_unless_postgres_syncs_them() {
     assert_eq!(count_ready(context), 1, "a failed advance does not drop the copy");
     enable_failover(&node);
     assert!(!fails(standby(vec![])).await, "PostgreSQL copies the slot");
-    assert!(is_useless("ERROR: requested WAL segment has already been removed (SQLSTATE 58P01)"));
-    assert!(!is_useless("ERROR: replication slot \"cdc_55000\" is active (SQLSTATE 55006)"));
+    assert!(is_unusable_error(
+        "ERROR: requested WAL segment has already been removed (SQLSTATE 58P01)"
+    ));
+    assert!(!is_unusable_error("ERROR: replication slot \"cdc_55000\" is active (SQLSTATE 55006)"));
 }
 
 /// Returns true if slot maintenance has work to do, which fails because no PostgreSQL is running.
-async fn is_due(node: &MadeUp, sql: SqlFacts) -> bool {
-    node.answer(sql);
-    see_to_slots(&node.context).await.is_err()
+async fn has_work(node: &FakeNode, sql: SqlFacts) -> bool {
+    node.set_sql_facts(sql);
+    reconcile_slots(&node.context).await.is_err()
 }
 
 #[actix::test]
 async fn leader_creates_slots_and_eligible_replica_copies_them() {
-    let [replica, leader] = [(); 2].map(|()| MadeUp::new(""));
+    let [replica, leader] = [(); 2].map(|()| FakeNode::new(""));
     n2_leads(&replica);
-    assert!(is_due(&replica, before_17(vec![])).await);
-    assert!(!is_due(&replica, SqlFacts::default()).await, "the node is not the leader");
-    let never_leads = MadeUp::new("tags: {nofailover: true}\n");
+    assert!(has_work(&replica, before_17(vec![])).await);
+    assert!(!has_work(&replica, SqlFacts::default()).await, "the node is not the leader");
+    let never_leads = FakeNode::new("tags: {nofailover: true}\n");
     n2_leads(&never_leads);
     assert!(
-        !is_due(&never_leads, before_17(vec![])).await,
+        !has_work(&never_leads, before_17(vec![])).await,
         "no consumer will resume on a nofailover node"
     );
     n2_leads(&leader);
     leader.lease(1);
-    assert!(is_due(&leader, SqlFacts::default()).await);
-    assert!(!is_due(&leader, SqlFacts { slots: vec![slot("cdc")], ..SqlFacts::default() }).await);
+    assert!(has_work(&leader, SqlFacts::default()).await);
+    assert!(!has_work(&leader, SqlFacts { slots: vec![slot("cdc")], ..SqlFacts::default() }).await);
 }
 
 /// The slot retains WAL, and no consumer can resume from it.
 #[actix::test]
 async fn former_leader_slot_is_dropped_unless_paused() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let is_busy = || node.context.seen.borrow().upkeep.logical.is_busy;
-    keep_logical_slots(&node.context);
+    maintain_logical_slots(&node.context);
     assert!(!is_busy(), "there is nothing to do");
-    assert!(!is_due(&node, before_17(vec![])).await);
-    assert!(is_due(&node, before_17(vec![slot("left")])).await);
-    keep_logical_slots(&node.context);
+    assert!(!has_work(&node, before_17(vec![])).await);
+    assert!(has_work(&node, before_17(vec![slot("left")])).await);
+    maintain_logical_slots(&node.context);
     assert!(is_busy());
     while is_busy() {
         tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     }
     let warned = node.context.seen.borrow().warned.clone();
     assert!(warned.starts_with("could not maintain the logical slots"), "{warned}");
-    node.see(|view| view.cluster.pause = Some(Pause::default()));
-    assert!(!is_due(&node, before_17(vec![slot("left")])).await);
-    node.answer(SqlFacts::default());
+    node.update_view(|view| view.cluster.pause = Some(Pause::default()));
+    assert!(!has_work(&node, before_17(vec![slot("left")])).await);
+    node.set_sql_facts(SqlFacts::default());
     n2_leads(&node);
-    keep_logical_slots(&node.context);
+    maintain_logical_slots(&node.context);
     assert!(is_busy(), "a slot is configured");
 }
 
 /// Otherwise the consumer would silently miss changes.
 #[actix::test]
 async fn new_leader_marks_uncopied_slots_as_lost() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let context = &node.context;
     let server = context.server().expect("the node has a server");
     n2_leads(&node);
@@ -187,15 +190,15 @@ async fn new_leader_marks_uncopied_slots_as_lost() {
         .expect("the replica's slots are maintained");
     let is_lost = || known(context).expect("the slot state is readable").is_lost("cdc");
     assert!(!is_lost(), "the leader has the slot");
-    node.answer(SqlFacts::default());
-    lead_on(context, &server).await;
+    node.set_sql_facts(SqlFacts::default());
+    check_slots_after_promotion(context, &server).await;
     assert!(is_lost());
 }
 
 /// Staged slots were fetched for this start and would be stale at the next one.
 #[actix::test]
 async fn staged_slots_are_consumed_by_start() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let server = node.context.server().expect("the node has a server");
     let staged = server.state_dir.join("slot.cdc");
     std::fs::write(&staged, "").expect("written");
@@ -207,10 +210,10 @@ async fn staged_slots_are_consumed_by_start() {
 #[actix::test]
 async fn slot_state_applies_even_if_it_cannot_be_stored() {
     let (node, server) = with_ready_copy().await;
-    let note = server.state_dir.join(NOTE);
-    std::fs::remove_file(&note)
-        .and_then(|()| std::fs::create_dir(&note))
+    let state_file = server.state_dir.join(STATE_FILE);
+    std::fs::remove_file(&state_file)
+        .and_then(|()| std::fs::create_dir(&state_file))
         .expect("a directory blocks the state file");
-    follow_on(&node.context, &server).await;
+    mark_slots_unready(&node.context, &server).await;
     assert_eq!(count_ready(&node.context), 0);
 }

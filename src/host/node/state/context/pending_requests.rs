@@ -13,7 +13,7 @@ pub type RestartReply = oneshot::Sender<Result<(), Problem>>;
 
 /// Pending operator requests.
 #[derive(Default)]
-pub struct Asked {
+pub struct PendingRequests {
     /// Requests that the `node` flow has not picked up yet.
     pub requests: RefCell<OperatorRequests>,
     /// Channel for the outcome of the requested restart; `None` if no client is waiting.
@@ -24,18 +24,18 @@ pub struct Asked {
     pub reloading: tokio::sync::Mutex<()>,
 }
 
-impl Asked {
+impl PendingRequests {
     /// Requests a restart of PostgreSQL.
     ///
     /// # Errors
     /// Returns the channel and Patroni's error message if another client is already waiting for a
     /// restart.
-    pub fn order_restart(&self, reply: RestartReply) -> Result<(), (RestartReply, Problem)> {
-        let mut kept = self.restart_reply.borrow_mut();
-        if kept.as_ref().is_some_and(|first| !first.is_closed()) {
+    pub fn request_restart(&self, reply: RestartReply) -> Result<(), (RestartReply, Problem)> {
+        let mut pending_reply = self.restart_reply.borrow_mut();
+        if pending_reply.as_ref().is_some_and(|first| !first.is_closed()) {
             return Err((reply, "restart already in progress".into()));
         }
-        *kept = Some(reply);
+        *pending_reply = Some(reply);
         self.requests.borrow_mut().restart = true;
         Ok(())
     }
@@ -45,7 +45,7 @@ impl Asked {
     ///
     /// # Errors
     /// Returns Patroni's error message if another request is pending.
-    pub fn order_copy(&self, force: bool, build: ReinitOptions) -> Result<(), Problem> {
+    pub fn request_reinitialize(&self, force: bool, build: ReinitOptions) -> Result<(), Problem> {
         let mut requests = self.requests.borrow_mut();
         if requests.reinitialize && !force {
             return Err("reinitialize already in progress".into());

@@ -19,10 +19,10 @@ fn missing_pg_hba_is_created_and_existing_is_kept() {
     server.fill_missing(&[]).expect("nothing to do");
     assert_eq!(written(), None);
 
-    let at_hand = server.hba_at_hand(&lines).expect("the sources are readable");
+    let fallback = server.fallback_hba(&lines).expect("the sources are readable");
     server.fill_missing(&lines).expect("written");
     assert_eq!(written().as_deref(), Some("\nhost all all all scram-sha-256\n"));
-    assert_eq!(written(), at_hand);
+    assert_eq!(written(), fallback);
 
     fs::write(&hba, "the user's").expect("write");
     server.fill_missing(&lines).expect("left");
@@ -64,9 +64,9 @@ fn base_conf_is_preserved_only_once() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let spare = dir.path().join("spare");
     fs::write(dir.path().join("postgresql.conf"), "first").expect("write");
-    keep_base((dir.path(), "postgresql"), &spare, Files::of(None)).expect("kept");
+    preserve_base_conf((dir.path(), "postgresql"), &spare, Files::of(None)).expect("kept");
     fs::write(dir.path().join("postgresql.conf"), "second").expect("write");
-    keep_base((dir.path(), "postgresql"), &spare, Files::of(None)).expect("kept");
+    preserve_base_conf((dir.path(), "postgresql"), &spare, Files::of(None)).expect("kept");
     let base = fs::read_to_string(dir.path().join("postgresql.base.conf")).expect("there");
     assert_eq!(base, "first");
 }
@@ -218,15 +218,15 @@ fn rewritten_files_keep_their_permissions() {
     let server = server_in(dir.path());
     let open = Permissions::from_mode(0o755);
     fs::set_permissions(server.config_dir(), open).expect("chmod");
-    let place = |name: &str| server.config_dir().join(name);
+    let path_of = |name: &str| server.config_dir().join(name);
     for (name, mode) in [("postgresql.conf", 0o644), ("pg_hba.conf", 0o640)] {
-        fs::write(place(name), "the distribution's").expect("write");
-        fs::set_permissions(place(name), Permissions::from_mode(mode)).expect("chmod");
+        fs::write(path_of(name), "the distribution's").expect("write");
+        fs::set_permissions(path_of(name), Permissions::from_mode(mode)).expect("chmod");
     }
     let text = || Some(String::from("# ours\n"));
     let files = ConfFiles { postgresql_conf: text(), pg_hba: text(), ..ConfFiles::default() };
     assert_eq!(server.write_conf_files(&files), Ok(true));
-    let mode = |name| fs::metadata(place(name)).expect("there").permissions().mode() & 0o777;
+    let mode = |name| fs::metadata(path_of(name)).expect("there").permissions().mode() & 0o777;
     assert_eq!(mode("postgresql.conf"), 0o644);
     assert_eq!(mode("postgresql.base.conf"), 0o644);
     assert_eq!(mode("pg_hba.conf"), 0o640);
@@ -277,8 +277,8 @@ fn auto_conf_recovery_settings_are_removed_unless_kept() {
 fn older_generation_is_obsolete_once_newer_is_written() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let server = server_in(dir.path());
-    let [earlier, later] = [server.held.begin_files(), server.held.begin_files()];
-    assert!(!server.held.has_newer_files(earlier), "no files have been written yet");
+    let [earlier, later] = [server.held.next_conf_generation(), server.held.next_conf_generation()];
+    assert!(!server.held.has_newer_conf(earlier), "no files have been written yet");
     server.write_conf_files(&ConfFiles { number: later, ..ConfFiles::default() }).expect("written");
-    assert!(server.held.has_newer_files(earlier) && !server.held.has_newer_files(later));
+    assert!(server.held.has_newer_conf(earlier) && !server.held.has_newer_conf(later));
 }

@@ -6,7 +6,7 @@ use super::Refusal;
 use crate::postgres::Server;
 use surus_pure::postgres::guc::entries::{Entry, Kind};
 use surus_pure::postgres::guc::settings::is_valid_name;
-use surus_pure::postgres::guc::startup_checks::unfit_for_a_start;
+use surus_pure::postgres::guc::startup_checks::startup_errors;
 use surus_pure::postgres::hba::{named_files, unreadable_to};
 use surus_pure::postgres::version::Version;
 
@@ -25,7 +25,7 @@ pub(super) fn refusals(
 ) -> Vec<Refusal> {
     let parameters = entries.iter().filter(|entry| entry.kind == Kind::Parameter);
     let parameters = parameters.map(|entry| (entry.name.clone(), entry.text.clone())).collect();
-    let unfit = unfit_for_a_start(&parameters, segment_bytes);
+    let unfit = startup_errors(&parameters, segment_bytes);
     let has_hba_rule = entries.iter().any(|entry| entry.kind == Kind::Hba && !entry.is_blank());
     let reason = |entry: &Entry| match entry.kind {
         Kind::Hba if !has_hba_rule => Some("PostgreSQL needs at least one rule".to_owned()),
@@ -43,14 +43,15 @@ pub(super) fn refusals(
 
 fn missing_file(server: &Server, rule: &Entry) -> Option<String> {
     let mut paths = named_files(&rule.text).into_iter().map(|name| server.config_dir().join(name));
-    let missing = paths.find(|path| server.files().is_there(path) == Ok(false))?;
+    let missing = paths.find(|path| server.files().exists(path) == Ok(false))?;
     Some(format!("{} does not exist", missing.display()))
 }
 
 /// Returns true if the entry includes postgresql.conf or its directory. A trial cannot detect this,
 /// because the recursion only occurs once the directive is in the real file.
 fn includes_itself(server: &Server, entry: &Entry) -> bool {
-    let real = |path: &std::path::Path| server.files().by_account(|| fs::canonicalize(path)).ok();
+    let real =
+        |path: &std::path::Path| server.files().as_postgres_user(|| fs::canonicalize(path)).ok();
     is_include(entry)
         && real(&server.config_dir().join(&entry.text)).is_some_and(|included| {
             [real(&server.conf_file()), real(server.config_dir())].contains(&Some(included))

@@ -16,15 +16,15 @@ use super::{Scope, reason};
 use crate::os::fs::is_absent;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
-use crate::postgres::conf::prerequisites::is_too_much;
+use crate::postgres::conf::prerequisites::exceeds_memory;
 use surus_pure::postgres::guc::entries::{Entry, Kind};
 use surus_pure::postgres::guc::settings::{Parameters, command_line, conf_settings, quoted};
 use surus_pure::postgres::version::Feature;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Serializes trials, because they all use the same directory.
-static TURNS: Mutex<()> = Mutex::const_new(());
-const LIMIT: Duration = Duration::from_secs(10);
+static TRIAL_LOCK: Mutex<()> = Mutex::const_new(());
+const TRIAL_TIMEOUT: Duration = Duration::from_secs(10);
 const CONTROL_FILE: &str = "global/pg_control";
 /// The directories that a postmaster opens before it launches the startup process.
 const DIRECTORIES: [&str; 5] = ["base", "global", "pg_dynshmem", "pg_notify", "pg_tblspc"];
@@ -44,7 +44,7 @@ const ISOLATION: [&str; 12] = [
     "--lc_messages=C",
 ];
 /// Options that keep a trial start from competing with the real server for memory.
-const SMALL: [&str; 6] = [
+const LOW_MEMORY_OPTIONS: [&str; 6] = [
     "--shared_buffers=1MB",
     "--wal_buffers=64kB",
     "--huge_pages=off",
@@ -86,12 +86,12 @@ pub(super) struct Trial<'a> {
     auto_conf: String,
     /// The real server's TLS files as absolute paths; `None` if a start is tried without TLS.
     tls_paths: Option<Parameters>,
-    _turn: MutexGuard<'static, ()>,
+    _lock: MutexGuard<'static, ()>,
 }
 
 impl<'a> Trial<'a> {
     pub async fn begin(server: &'a Server, scope: Scope) -> Result<Trial<'a>, Problem> {
-        let turn = TURNS.lock().await;
+        let lock = TRIAL_LOCK.lock().await;
         let dir = server.state_dir.join("settings");
         let base = server.config_dir().join(server.base_conf());
         let trial = Trial {
@@ -101,7 +101,7 @@ impl<'a> Trial<'a> {
             base,
             auto_conf: String::new(),
             tls_paths: None,
-            _turn: turn,
+            _lock: lock,
         };
         let (files, dir) = (server.files(), &trial.dir);
         trial.remove().and_then(|()| files.make_dir(dir)).context(dir.display())?;
@@ -148,7 +148,7 @@ impl<'a> Trial<'a> {
         self.make_dir("pg_wal/archive_status")?;
         self.make_dir("pg_wal/summaries")?;
         let reset = self.server.tool("pg_resetwal").args(["-f", "--wal-segsize=1", "-D"]);
-        reset.arg(&self.dir).timeout(LIMIT).run().await?;
+        reset.arg(&self.dir).timeout(TRIAL_TIMEOUT).run().await?;
         let wal = self.dir.join("pg_wal");
         self.server.files().at(&wal, || fs::remove_dir_all(&wal)).context(wal.display())
     }
@@ -197,7 +197,7 @@ impl<'a> Trial<'a> {
         if let Some(reason) = self.lacks_memory(step, &options).await? {
             return Ok(Some(reason));
         }
-        options.extend(SMALL.map(String::from));
+        options.extend(LOW_MEMORY_OPTIONS.map(String::from));
         let (code, lines) = self.postgres(&[], &options).await?;
         let errors = errors(&lines);
         let has_started = code == 0 || reached_startup(&lines);
@@ -222,7 +222,7 @@ impl<'a> Trial<'a> {
         }
         let meminfo = fs::read_to_string("/proc/meminfo").unwrap_or_default();
         let megabytes = lines.iter().find_map(|line| line.parse::<u64>().ok());
-        let excessive = megabytes.filter(|size| is_too_much(&format!("{size}MB"), &meminfo));
+        let excessive = megabytes.filter(|size| exceeds_memory(&format!("{size}MB"), &meminfo));
         Ok(excessive.map(|size| {
             format!("PostgreSQL would need {size} MB of shared memory, more than this host has")
         }))
@@ -287,7 +287,7 @@ impl<'a> Trial<'a> {
             lines.push(line.to_owned());
             true
         };
-        let code = program.args(options).timeout(LIMIT).run_any(&mut collect).await?.code;
+        let code = program.args(options).timeout(TRIAL_TIMEOUT).run_any(&mut collect).await?.code;
         match code == -libc::SIGKILL {
             true => Err(problem!("postgres was killed while checking the configuration")),
             false => Ok((code, lines)),

@@ -1,5 +1,5 @@
 use super::*;
-use crate::postgres::testing::{answering, comes_early, with_programs};
+use crate::postgres::testing::{appears_before_lock_release, server_with_row, with_programs};
 
 #[test]
 fn marker_records_method_and_phase() {
@@ -7,11 +7,13 @@ fn marker_records_method_and_phase() {
     let bootstrap_marker = BootstrapMarker::of_method(&method).at(Phase::Recovering);
     let read = BootstrapMarker::parse(&bootstrap_marker.text()).expect("the marker parses");
     assert_eq!(read, bootstrap_marker);
-    assert!(read.is_worth_keeping() && read.is_of(&BootstrapMarker::of_method(&method)));
+    assert!(
+        read.is_worth_keeping() && read.is_same_bootstrap(&BootstrapMarker::of_method(&method))
+    );
     assert!(!BootstrapMarker::of_method(&method).is_worth_keeping(), "the restore was interrupted");
     let other = CustomMethod { command: "x".into(), ..method };
     assert!(
-        !read.is_of(&BootstrapMarker::of_method(&other)),
+        !read.is_same_bootstrap(&BootstrapMarker::of_method(&other)),
         "a different command is a different restore"
     );
     assert!(!BootstrapMarker::of_initdb().at(Phase::Scripted).is_worth_keeping());
@@ -23,14 +25,14 @@ fn marker_records_method_and_phase() {
 async fn server_log_is_rotated_if_present() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    assert_eq!(server.put_log_away().await, Ok(()), "there is no log to rotate");
+    assert_eq!(server.rotate_server_log().await, Ok(()), "there is no log to rotate");
     fs::write(server.log_path(), "of before").expect("written");
-    assert_eq!(server.put_log_away().await, Ok(()));
+    assert_eq!(server.rotate_server_log().await, Ok(()));
     assert!(!server.log_path().exists());
     let older = dir.path().join("postgresql.log.1");
     fs::remove_file(&older).and_then(|()| fs::create_dir(&older)).expect("the rotated log exists");
     fs::write(server.log_path(), "of before").expect("written");
-    assert!(server.put_log_away().await.is_err(), "a directory is in the way");
+    assert!(server.rotate_server_log().await.is_err(), "a directory is in the way");
 }
 
 #[tokio::test]
@@ -61,10 +63,10 @@ async fn restore_files_are_written_under_the_data_lock() {
     let server = Server::example(dir.path());
     let (ident, hba) = (server.data_dir.join("pg_ident.conf"), trusting_hba(&server.data_dir));
     let completes = server.complete_restored(Vec::new());
-    assert_eq!(comes_early(&server, &ident, completes).await, (false, Ok(())));
+    assert_eq!(appears_before_lock_release(&server, &ident, completes).await, (false, Ok(())));
     let writes = server.write_trusting_hba("rules".into());
     let written = Ok(hba.display().to_string());
-    assert_eq!(comes_early(&server, &hba, writes).await, (false, written));
+    assert_eq!(appears_before_lock_release(&server, &hba, writes).await, (false, written));
     assert!(ident.exists() && hba.exists());
 }
 
@@ -96,7 +98,7 @@ async fn bootstrap_phase_only_advances_until_sealed() {
 async fn session_under_trust_rules_drops_channel_binding_and_password() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut server = with_programs(dir.path(), &[]);
-    server.connection = answering(|_| vec![String::new()]).await;
+    server.connection = server_with_row(|_| vec![String::new()]).await;
     server.connection.options.push(("channel_binding".into(), "require".into()));
     server.connection.password = Some(surus_pure::config::Secret("secret".into()));
     assert!(server.session("test").await.is_err());

@@ -4,8 +4,8 @@ use std::process::Command;
 
 use super::*;
 use crate::os::account::Account;
-use crate::os::procfs::beside;
-use crate::postgres::datadir::external_dirs::outside;
+use crate::os::procfs::with_suffix;
+use crate::postgres::datadir::external_dirs::external_dirs;
 use crate::postgres::datadir::inspect::COPIED;
 use crate::postgres::testing::Process;
 
@@ -17,7 +17,7 @@ fn put(server: &Server, name: &str) {
 }
 
 /// Returns the server as a restarted daemon sees it.
-fn next_life(server: &Server) -> Server {
+fn after_restart(server: &Server) -> Server {
     Server { held: Default::default(), ..server.clone() }
 }
 
@@ -26,30 +26,31 @@ fn next_life(server: &Server) -> Server {
 fn foreign_data_under_unfinished_marker_is_detected() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    let is_other = || next_life(&server).holds_other_data().expect("the directory is readable");
+    let is_foreign =
+        || after_restart(&server).has_foreign_data().expect("the directory is readable");
     server.mark_unfinished("basebackup").expect("marked");
     put(&server, "backup_label");
-    assert!(!is_other(), "a partial base backup has no control file");
+    assert!(!is_foreign(), "a partial base backup has no control file");
     put(&server, "global/pg_control");
-    assert!(is_other(), "a backup was restored");
+    assert!(is_foreign(), "a backup was restored");
     assert_eq!(
-        server.holds_other_data(),
+        server.has_foreign_data(),
         Ok(false),
         "this run of the daemon started the base backup"
     );
     put(&server, "backup_manifest.tmp");
-    assert!(!is_other(), "pg_basebackup exited with the daemon, and some WAL is missing");
+    assert!(!is_foreign(), "pg_basebackup exited with the daemon, and some WAL is missing");
     fs::remove_file(server.data_dir.join("backup_manifest.tmp")).expect("the file exists");
     put(&server, "backup_manifest");
-    assert!(!is_other(), "pg_basebackup outlived the daemon");
+    assert!(!is_foreign(), "pg_basebackup outlived the daemon");
     put(&server, "postmaster.opts");
-    assert!(is_other(), "a server has run here");
+    assert!(is_foreign(), "a server has run here");
     server.mark_unfinished(COPIED).expect("marked");
-    assert!(!is_other(), "the marker refers to this copy");
+    assert!(!is_foreign(), "the marker refers to this copy");
     put(&server, "global/new");
     let [new, control] = ["global/new", "global/pg_control"].map(|name| server.data_dir.join(name));
     fs::rename(new, control).expect("replaced");
-    assert!(is_other());
+    assert!(is_foreign());
 }
 
 /// If the marker of a move cannot be written, for example for lack of file descriptors, the next
@@ -62,12 +63,12 @@ fn failed_marker_write_does_not_claim_foreign_data() {
     let server = Server { data_dir, ..Server::example(dir.path()) };
     put(&server, "global/pg_control");
     put(&server, "postmaster.opts");
-    fs::write(beside(&server.data_dir, ".surus-incomplete"), "basebackup\n").expect("written");
-    assert_eq!(server.holds_other_data(), Ok(true));
+    fs::write(with_suffix(&server.data_dir, ".surus-incomplete"), "basebackup\n").expect("written");
+    assert_eq!(server.has_foreign_data(), Ok(true));
     server
         .mark_unfinished("move-aside unknown /data")
         .expect_err("the temporary file name is too long");
-    assert_eq!(server.holds_other_data(), Ok(true));
+    assert_eq!(server.has_foreign_data(), Ok(true));
 }
 
 /// Otherwise the data would be removed as the remains of an interrupted base backup. Promise P4.
@@ -79,23 +80,23 @@ fn inaccessible_data_is_not_treated_as_unfinished() {
     put(&server, "global/1262");
     let control = server.data_dir.join("global/pg_control");
     symlink(&control, &control).expect("a symlink loop");
-    assert!(next_life(&server).holds_other_data().is_err());
+    assert!(after_restart(&server).has_foreign_data().is_err());
     assert!(server.mark_unfinished("copy").is_err(), "the marker would not identify the data");
 }
 
 /// Otherwise an empty cluster would be created in place of the data. Promise P4.
 #[test]
 fn interrupted_initdb_does_not_claim_foreign_data() {
-    for (file, is_void) in [("postgresql.conf", false), ("backup_label", true)] {
+    for (file, is_obsolete) in [("postgresql.conf", false), ("backup_label", true)] {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         server.mark_unfinished(&BootstrapMarker::of_initdb().text()).expect("marked");
         put(&server, "global/pg_control");
         put(&server, file);
-        assert_eq!(next_life(&server).forget_initdb(), Ok(is_void), "{file}");
+        assert_eq!(after_restart(&server).forget_initdb(), Ok(is_obsolete), "{file}");
         assert_eq!(
             server.unfinished().expect("the marker is readable").is_none(),
-            is_void,
+            is_obsolete,
             "{file}"
         );
     }
@@ -105,11 +106,11 @@ fn interrupted_initdb_does_not_claim_foreign_data() {
 /// Promise P4.
 #[tokio::test]
 async fn nested_cluster_is_not_moved_or_removed() {
-    for place in ["second", "15/main"] {
+    for subdirectory in ["second", "15/main"] {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         put(&server, "PG_VERSION");
-        put(&server, &format!("{place}/global/pg_control"));
+        put(&server, &format!("{subdirectory}/global/pg_control"));
         let moved = server.move_aside("failed").await.map(drop);
         for done in [moved, server.clear_data_directory().await] {
             let refused = done.expect_err("there is a nested cluster");
@@ -122,17 +123,18 @@ async fn nested_cluster_is_not_moved_or_removed() {
 fn mount_inside_data_directory_is_not_emptied() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    for (name, is_others) in [("log", false), ("backups", true)] {
+    for (name, is_foreign) in [("log", false), ("backups", true)] {
         put(&server, &format!("{name}/of/people"));
-        assert_eq!(server.refuse_others_inside(), Ok(()));
-        let place = server.data_dir.join(name);
-        let mounted = Command::new("mount").args(["-t", "tmpfs", "none"]).arg(&place).output();
+        assert_eq!(server.refuse_foreign_data_inside(), Ok(()));
+        let subdirectory = server.data_dir.join(name);
+        let mounted =
+            Command::new("mount").args(["-t", "tmpfs", "none"]).arg(&subdirectory).output();
         if !mounted.is_ok_and(|output| output.status.success()) {
             return eprintln!("SKIPPED: no permission to mount");
         }
-        let refused = server.refuse_others_inside();
-        Command::new("umount").arg("-l").arg(&place).status().expect("umount runs");
-        assert_eq!(refused.is_err(), is_others, "{name}");
+        let refused = server.refuse_foreign_data_inside();
+        Command::new("umount").arg("-l").arg(&subdirectory).status().expect("umount runs");
+        assert_eq!(refused.is_err(), is_foreign, "{name}");
     }
 }
 
@@ -177,7 +179,8 @@ fn unlistable_parent_directory_is_not_an_error() {
     symlink(&wal, &link).expect("a link");
     let change = |mode| fs::set_permissions(dir.path(), Permissions::from_mode(mode));
     change(0o311).expect("chmod");
-    let links = outside(server.files(), &server.data_dir, None).expect("the symlinks are readable");
+    let links =
+        external_dirs(server.files(), &server.data_dir, None).expect("the symlinks are readable");
     let refused = server.refuse_shared(&links);
     change(0o700).expect("chmod");
     assert_eq!((links.len(), refused), (1, Ok(())));
@@ -197,7 +200,8 @@ fn clusters_of_different_versions_may_share_tablespace() {
         fs::write(server.data_dir.join("PG_VERSION"), format!("{major}\n")).expect("written");
         fs::create_dir_all(space.join(format!("PG_{major}_202209061"))).expect("mkdir");
     }
-    let links = outside(server.files(), &server.data_dir, None).expect("the symlinks are readable");
+    let links =
+        external_dirs(server.files(), &server.data_dir, None).expect("the symlinks are readable");
     assert_eq!(server.refuse_shared(&links), Ok(()));
     fs::write(old.data_dir.join("PG_VERSION"), "16\n").expect("written");
     assert!(

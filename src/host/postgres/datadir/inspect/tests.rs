@@ -32,7 +32,7 @@ fn directory_with_only_control_file_is_not_empty() {
 /// A backup that was never recovered is not a crashed primary.
 #[test]
 fn primary_is_distinguished_from_standby_and_backup() {
-    let judged = |state: &str, found: Inspected| {
+    let classify = |state: &str, found: Inspected| {
         let control = Control { state: state.into(), ..Control::default() };
         match present(&control, &found) {
             DataDirectory::Present { was_primary, clean, .. } => (was_primary, clean),
@@ -40,25 +40,29 @@ fn primary_is_distinguished_from_standby_and_backup() {
         }
     };
     let none = Inspected::default;
-    assert_eq!(judged("shut down", none()), (true, true));
-    assert_eq!(judged("in production", none()), (true, false));
-    assert_eq!(judged("shut down in recovery", none()), (false, true));
+    assert_eq!(classify("shut down", none()), (true, true));
+    assert_eq!(classify("in production", none()), (true, false));
+    assert_eq!(classify("shut down in recovery", none()), (false, true));
     let standby = Inspected { standby_signal: true, ..none() };
     let recovers = Inspected { recovery_signal: true, ..none() };
-    assert_eq!(judged("shut down", standby), (false, true));
-    assert_eq!(judged("shut down", recovers), (false, true));
+    assert_eq!(classify("shut down", standby), (false, true));
+    assert_eq!(classify("shut down", recovers), (false, true));
     let backup = Inspected { backup_label: Some(BackupLabel::default()), ..none() };
-    assert_eq!(judged("shut down", backup), (false, false));
+    assert_eq!(classify("shut down", backup), (false, false));
 }
 
 #[test]
 fn base_backup_is_complete_once_a_server_has_run() {
-    let whole = |mark: Option<&str>, postmaster: Option<i32>| {
+    let is_complete = |mark: Option<&str>, postmaster: Option<i32>| {
         let unfinished = mark.map(str::to_owned);
-        Inspected { unfinished, postmaster, ..Inspected::default() }.is_whole()
+        Inspected { unfinished, postmaster, ..Inspected::default() }.is_complete()
     };
-    assert!(whole(None, None) && whole(Some(STARTED), None) && whole(Some(COPIED), Some(7)));
-    assert!(!whole(Some(COPIED), None) && !whole(Some("rewind"), Some(7)));
+    assert!(
+        is_complete(None, None)
+            && is_complete(Some(STARTED), None)
+            && is_complete(Some(COPIED), Some(7))
+    );
+    assert!(!is_complete(Some(COPIED), None) && !is_complete(Some("rewind"), Some(7)));
 }
 
 #[test]
@@ -78,18 +82,18 @@ fn lock_file_pid_is_used_only_if_it_runs_in_data_dir() {
     let server = Server::example(dir.path());
     let backend = Process::start(&server, "postgres: demo: checkpointer", "");
     let [one, other] = ["one", "other"].map(|_| Process::start(&server, "postgres", ""));
-    let seen = |named: i32| {
+    let observed = |named: i32| {
         fs::write(server.data_dir.join("postmaster.pid"), format!("{named}\n")).expect("written");
-        let found = server.look().expect("the inspection succeeds");
+        let found = server.inspect_files().expect("the inspection succeeds");
         (found.postmaster, found.pid_file.map(|file| file.pid))
     };
     for (named, left) in [(&one, &other), (&other, &one)] {
-        assert_eq!(seen(named.pid()), (Some(named.pid()), Some(named.pid())));
+        assert_eq!(observed(named.pid()), (Some(named.pid()), Some(named.pid())));
         let others = server.presence().expect("the inspection succeeds").others;
         assert!(others.len() == 2 && others.contains(&backend.pid()), "{others:?}");
         assert!(others.contains(&left.pid()), "{others:?}");
     }
-    let (postmaster, pid_file) = seen(1);
+    let (postmaster, pid_file) = observed(1);
     assert!(postmaster.is_some_and(|pid| pid != backend.pid()) && pid_file.is_none());
 }
 
@@ -146,9 +150,9 @@ async fn interrupted_pg_controldata_does_not_mark_data_broken() {
     for (script, is_broken) in [("kill -9 $$", false), ("exit 1", true)] {
         let server = with_programs(dir.path(), &[("pg_controldata", script)]);
         fs::write(server.data_dir.join("PG_VERSION"), "15").expect("written");
-        let seen = server.inspect().await.map(|found| found.data);
-        assert_eq!(seen.is_err(), !is_broken, "{seen:?}");
-        assert_eq!(matches!(seen, Ok(DataDirectory::Broken { .. })), is_broken);
+        let observed = server.inspect().await.map(|found| found.data);
+        assert_eq!(observed.is_err(), !is_broken, "{observed:?}");
+        assert_eq!(matches!(observed, Ok(DataDirectory::Broken { .. })), is_broken);
     }
     // pg_controldata fails like this during a package upgrade or without free file descriptors. It
     // would still print a corrupt control file.

@@ -14,31 +14,31 @@ async fn unmounted_data_directory_is_not_treated_as_empty() {
     fs::remove_dir_all(&server.data_dir).expect("the directory exists");
     fs::create_dir(&server.data_dir).expect("mkdir");
     let found = async || server.inspect().await.expect("the inspection succeeds").data;
-    server.note_locations();
+    server.record_locations();
     assert_eq!(found().await, DataDirectory::Empty, "the file system is mounted");
     let wal = dir.path().join("wal");
     fs::create_dir(&wal).expect("mkdir");
     fs::write(wal.join("000000010000000000000001"), "").expect("written");
     // The data directory itself is not a mount point.
-    let note_at = |data: &Path, mount: &Path| {
+    let record_at = |data: &Path, mount: &Path| {
         let (data, mount, wal) = (data.display(), mount.display(), wal.display());
         let text = format!("data {data}\nmount {mount}\nwal {wal}\n");
-        fs::write(server.locations_note(), text).expect("written");
+        fs::write(server.locations_file(), text).expect("written");
     };
-    let note = |data: &Path| note_at(data, &server.data_dir);
-    note_at(&server.data_dir, dir.path());
+    let record = |data: &Path| record_at(data, &server.data_dir);
+    record_at(&server.data_dir, dir.path());
     assert_eq!(found().await, DataDirectory::Empty, "the state file was on the same file system");
-    note_at(&server.data_dir, Path::new("/proc"));
+    record_at(&server.data_dir, Path::new("/proc"));
     assert_eq!(found().await, DataDirectory::Empty, "something is mounted there");
-    note(&server.data_dir);
-    let away = found().await.to_string();
-    assert!(away.contains("nothing is mounted at"), "{away}");
+    record(&server.data_dir);
+    let message = found().await.to_string();
+    assert!(message.contains("nothing is mounted at"), "{message}");
     assert_eq!(server.left_behind(), Ok(Vec::new()), "the unmounted cluster needs its WAL");
-    note(Path::new("/other"));
+    record(Path::new("/other"));
     assert_eq!(found().await, DataDirectory::Empty, "postgresql.data_dir has changed");
-    note(&server.data_dir);
-    for begun in [server.begin_fill("copy").await, server.begin_restore("delta").await] {
-        let refused = begun.err().expect("the operation resumes after a reboot");
+    record(&server.data_dir);
+    for result in [server.begin_populate("copy").await, server.begin_restore("delta").await] {
+        let refused = result.err().expect("the operation resumes after a reboot");
         assert!(refused.says("nothing is mounted at"), "{refused}");
     }
     server.clear_data_directory().await.expect("the operator requests a new copy");
@@ -46,7 +46,7 @@ async fn unmounted_data_directory_is_not_treated_as_empty() {
     fs::write(server.data_dir.join("PG_VERSION"), "15").expect("written");
     server.clear_data_directory().await.expect("the cluster is removed for a new copy");
     assert_eq!(
-        server.noted(MOUNT).map(|found| found.len()),
+        server.recorded(MOUNT).map(|found| found.len()),
         Ok(1),
         "the mount point stays recorded"
     );
@@ -68,14 +68,14 @@ async fn external_files_of_emptied_cluster_are_moved_aside() {
     fs::write(server.data_dir.join("PG_VERSION"), "15\n").expect("written");
     symlink(&wal, server.data_dir.join("pg_wal")).expect("a link");
     symlink(&space, server.data_dir.join("pg_tblspc/16384")).expect("a link");
-    server.name_copy().await.expect("an ID is assigned");
+    server.assign_copy_id().await.expect("an ID is assigned");
     assert_eq!(server.left_behind(), Ok(Vec::new()), "the cluster is in place");
     let kept = dir.path().join("kept");
     fs::rename(&server.data_dir, &kept).expect("moved");
     assert_eq!(server.left_behind(), Ok(Vec::new()), "the moved cluster still needs the files");
     fs::remove_dir_all(&kept).expect("removed");
     server.clear_data_directory().await.expect("a new copy is requested, regardless of the mount");
-    server.begin_fill("basebackup").await.expect("the next base backup starts");
+    server.begin_populate("basebackup").await.expect("the next base backup starts");
     let is_free = |dir: &Path| fs::read_dir(dir).expect("the directory remains").next().is_none();
     assert!(is_free(&wal) && is_free(&space));
     assert!(dir.path().join("wal.left").join(segment).exists());
@@ -100,9 +100,9 @@ async fn failure_to_move_leftovers_does_not_block_base_backup() {
     let server = Server::example(dir.path());
     // The name is so long that a sibling with a suffix exceeds the file name limit.
     let segment = move_wal(&server, &dir.path().join("w".repeat(252)));
-    server.note_locations();
+    server.record_locations();
     fs::remove_dir_all(&server.data_dir).expect("removed");
-    server.begin_fill("basebackup").await.expect("the WAL can be stored elsewhere");
+    server.begin_populate("basebackup").await.expect("the WAL can be stored elsewhere");
     assert!(segment.exists());
 }
 
@@ -112,7 +112,7 @@ async fn wal_is_kept_if_sibling_directory_is_unreadable() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let segment = move_wal(&server, &dir.path().join("wal"));
-    server.note_locations();
+    server.record_locations();
     let kept = dir.path().join("kept");
     fs::rename(&server.data_dir, &kept).expect("moved");
     let endless = kept.join("pg_tblspc/7");
@@ -120,7 +120,7 @@ async fn wal_is_kept_if_sibling_directory_is_unreadable() {
     symlink(&endless, &endless).expect("a link");
     let unknown = server.left_behind().expect_err("the symlink cannot be resolved");
     assert!(unknown.says("could not resolve symlink"), "{unknown}");
-    server.begin_fill("basebackup").await.expect("the WAL can be stored elsewhere");
+    server.begin_populate("basebackup").await.expect("the WAL can be stored elsewhere");
     assert!(segment.exists());
 }
 
@@ -136,7 +136,7 @@ fn wal_is_kept_if_parent_directory_cannot_be_listed() {
     run_as.iter().for_each(|account| account.own(dir.path()).expect("chown"));
     let server = Server { run_as, ..Server::example(dir.path()) };
     move_wal(&server, &dir.path().join("wal"));
-    server.note_locations();
+    server.record_locations();
     fs::rename(&server.data_dir, dir.path().join("kept")).expect("moved");
     let change = |mode| fs::set_permissions(dir.path(), Permissions::from_mode(mode));
     change(0o311).expect("chmod");
@@ -155,7 +155,7 @@ fn cluster_moved_next_to_symlink_target_keeps_its_wal() {
     fs::create_dir(dir.path().join("links")).expect("mkdir");
     symlink(&server.data_dir, &link).expect("a link");
     let linked = Server { data_dir: link, ..server.clone() };
-    linked.note_locations();
+    linked.record_locations();
     fs::rename(&server.data_dir, dir.path().join("kept")).expect("moved");
     fs::create_dir(&server.data_dir).expect("mkdir");
     assert_eq!(linked.left_behind(), Ok(Vec::new()));
@@ -168,7 +168,7 @@ fn wal_of_moved_server_is_kept_while_it_runs() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     move_wal(&server, &dir.path().join("wal"));
-    server.note_locations();
+    server.record_locations();
     let moved = Server::example(&dir.path().join("other/disk"));
     fs::remove_dir_all(&moved.data_dir).expect("the directory exists");
     fs::rename(&server.data_dir, &moved.data_dir).expect("moved");

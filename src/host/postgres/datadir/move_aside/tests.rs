@@ -4,16 +4,20 @@ use super::*;
 fn earlier_moved_aside_directory_is_never_overwritten() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let places = [dir.path().join("data"), dir.path().join("wal")];
-    let tail = || free_tail(Files::of(None), &places, "failed").expect("the paths can be checked");
+    let tail =
+        || unused_suffix(Files::of(None), &places, "failed").expect("the paths can be checked");
     assert_eq!(tail(), "failed");
     fs::create_dir(dir.path().join("data.failed")).expect("mkdir");
     fs::create_dir(dir.path().join("wal.failed.2")).expect("mkdir");
     assert_eq!(tail(), "failed.3");
     let named = [dir.path().join("old.failed")];
-    assert_eq!(free_tail(Files::of(None), &named, "failed"), Ok("failed.2".into()));
+    assert_eq!(unused_suffix(Files::of(None), &named, "failed"), Ok("failed.2".into()));
     fs::write(dir.path().join("file"), "").expect("written");
-    let unseen = [dir.path().join("file/data")];
-    assert!(free_tail(Files::of(None), &unseen, "failed").is_err(), "the destination might exist");
+    let inaccessible = [dir.path().join("file/data")];
+    assert!(
+        unused_suffix(Files::of(None), &inaccessible, "failed").is_err(),
+        "the destination might exist"
+    );
 }
 
 #[test]
@@ -26,7 +30,7 @@ fn retargeted_symlink_keeps_its_owner() {
     }
     let owner = || fs::symlink_metadata(&link).expect("a link").uid();
     let before = owner();
-    point(Files::of(None), &link, dir.path()).expect("pointed");
+    retarget_symlink(Files::of(None), &link, dir.path()).expect("pointed");
     assert_eq!((fs::read_link(&link).expect("a link"), owner()), (dir.path().into(), before));
 }
 
@@ -65,7 +69,7 @@ fn moved_or_unused_tablespace_is_left_in_place() {
         fs::create_dir(&target).expect("mkdir");
         let ours: Vec<PathBuf> = ours.iter().map(|name| target.join(name)).collect();
         ours.iter().for_each(|path| fs::write(path, "").expect("written"));
-        let outside = Outside { link: link.clone(), target: target.clone(), ours, wal: false };
+        let outside = ExternalDir { link: link.clone(), target: target.clone(), ours, wal: false };
         std::os::unix::fs::symlink(&target, &link).expect("symlink");
         move_outside(Files::of(None), &outside, "failed").expect("moved");
         let stays = fs::read_link(&link).expect("a link") == target;
@@ -87,15 +91,15 @@ fn directory_gets_owner_and_mode_even_if_it_exists() {
         std::os::unix::fs::chown(&model, Some(4321), Some(4322)).expect("chown");
     }
     fs::set_permissions(&model, Permissions::from_mode(0o2750)).expect("chmod");
-    let seen = |path: &Path| {
+    let owner_and_mode = |path: &Path| {
         let meta = fs::metadata(path).expect("there");
         (meta.uid(), meta.gid(), meta.mode())
     };
     for _ in 0..2 {
-        make_like(Files::of(None), &model, &new).expect("made");
-        assert_eq!(seen(&new), seen(&model));
+        create_dir_like(Files::of(None), &model, &new).expect("made");
+        assert_eq!(owner_and_mode(&new), owner_and_mode(&model));
     }
-    assert!(make_like(Files::of(None), &model, &dir.path().join("absent/new")).is_err());
+    assert!(create_dir_like(Files::of(None), &model, &dir.path().join("absent/new")).is_err());
 }
 
 /// Covers a move next to the data directory, a move inside it, and an interruption between the
@@ -112,11 +116,11 @@ async fn interrupted_move_resumes_at_same_destination() {
     };
     fs::write(data.join("PG_VERSION"), "15").expect("written");
     let beside = home.join("data.failed");
-    let note = format!("data {}\nwal /elsewhere\n", data.display());
-    fs::write(home.join("locations"), note).expect("written");
+    let record = format!("data {}\nwal /elsewhere\n", data.display());
+    fs::write(home.join("locations"), record).expect("written");
     assert_eq!(server.move_aside("failed").await, Ok(beside.clone()));
     assert_eq!(
-        server.noted_waldir(),
+        server.recorded_waldir(),
         Ok(None),
         "the cluster's directories are now free for other use"
     );
@@ -124,7 +128,10 @@ async fn interrupted_move_resumes_at_same_destination() {
     for name in ["data.failed.2", "data.failed_bootstrap"] {
         fs::create_dir(home.join(name)).expect("mkdir");
     }
-    assert_eq!((server.kept_aside("failed"), server.keeps_nothing_inside()), (2, Ok(())));
+    assert_eq!(
+        (server.moved_aside_count("failed"), server.check_no_moved_aside_inside()),
+        (2, Ok(()))
+    );
 
     let inside = data.join(".surus-aside/pgsql_tmp.data.half");
     fs::create_dir_all(inside.join("base")).expect("mkdir");
@@ -132,7 +139,7 @@ async fn interrupted_move_resumes_at_same_destination() {
     begun("half");
     assert_eq!(server.move_aside("other").await, Ok(inside.clone()));
     assert!(inside.join("PG_VERSION").exists() && server.unfinished() == Ok(None));
-    let refused = server.keeps_nothing_inside().expect_err("pg_rewind would remove it");
+    let refused = server.check_no_moved_aside_inside().expect_err("pg_rewind would remove it");
     assert!(refused.says("pgsql_tmp.data.half was moved aside"), "{refused}");
 
     let renamed = home.join("data.last");
@@ -150,10 +157,10 @@ fn rewind_is_refused_for_moved_aside_data_behind_symlink() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let server = Server::example(dir.path());
     for place in ["pg_wal", "pg_tblspc/16384"] {
-        assert_eq!(server.keeps_nothing_inside(), Ok(()));
+        assert_eq!(server.check_no_moved_aside_inside(), Ok(()));
         let kept = server.data_dir.join(place).join(".surus-aside");
         fs::create_dir_all(kept.join("pgsql_tmp.data.failed")).expect("mkdir");
-        let refused = server.keeps_nothing_inside().expect_err(place);
+        let refused = server.check_no_moved_aside_inside().expect_err(place);
         assert!(refused.says("was moved aside"), "{refused}");
         fs::remove_dir_all(kept).expect("the directory existed");
     }

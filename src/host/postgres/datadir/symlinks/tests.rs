@@ -22,7 +22,7 @@ async fn symlinks_are_removed_for_rewind_and_restored() {
         let names = ["log", "pg_wal", "base", "postgresql.auto.conf"];
         names.map(|name| at(name).is_symlink())
     };
-    server.keep_links().await;
+    server.save_links().await;
     server.make_writable().expect("the directory is prepared for pg_rewind");
     assert_eq!(links(), [false, true, true, false]);
     assert_eq!(fs::read_to_string(at("postgresql.auto.conf")).expect("a file"), "");
@@ -31,9 +31,9 @@ async fn symlinks_are_removed_for_rewind_and_restored() {
         .open(at("server.key"))
         .expect("the key is writable for pg_rewind");
     fs::create_dir(at("log")).expect("the source has a log directory");
-    server.keep_links().await;
-    server.return_links();
-    assert_eq!((links(), server.links_note().exists()), ([true; 4], false));
+    server.save_links().await;
+    server.restore_links();
+    assert_eq!((links(), server.links_file().exists()), ([true; 4], false));
     assert_eq!(fs::read_link(at("log")).expect("a link"), targets[0]);
 }
 
@@ -51,7 +51,7 @@ async fn preparing_for_rewind_does_not_damage_linked_files() {
     for (target, link) in [(&wal, "pg_wal"), (&keytab, "krb5.keytab")] {
         symlink(target, at(link)).expect("a link");
     }
-    server.keep_links().await;
+    server.save_links().await;
     fs::remove_dir(&wal).expect("the directory is empty");
     server.make_writable().expect("the directory is prepared for pg_rewind");
     assert!(at("pg_wal").is_symlink() && !at("krb5.keytab").is_symlink());
@@ -69,7 +69,7 @@ async fn restored_symlink_does_not_replace_files_in_use() {
     for (is_gone, has_run) in [(true, false), (false, true), (false, false)] {
         fs::create_dir_all(&logs).expect("mkdir");
         symlink(&logs, at("log")).expect("a link");
-        server.keep_links().await;
+        server.save_links().await;
         server.make_writable().expect("the directory is prepared for pg_rewind");
         fs::create_dir(at("log")).expect("the source has a log directory");
         if is_gone {
@@ -80,16 +80,16 @@ async fn restored_symlink_does_not_replace_files_in_use() {
             opts.set_modified(SystemTime::now() + Duration::from_secs(9))
                 .expect("the modification time is set");
         }
-        server.return_links();
+        server.restore_links();
         assert_eq!(at("log").is_symlink(), !is_gone && !has_run, "{is_gone} {has_run}");
         for left in ["log", "postmaster.opts"] {
             remove(server.files(), &at(left)).expect("removed");
         }
     }
     fs::create_dir(at("base")).expect("mkdir");
-    let note = format!("base {}\n", logs.display());
-    server.files().write_note(&server.links_note(), &note).expect("written");
-    server.return_links();
+    let record = format!("base {}\n", logs.display());
+    server.files().write_state_file(&server.links_file(), &record).expect("written");
+    server.restore_links();
     assert!(!at("base").is_symlink(), "a corrupt state file must not remove data");
 }
 
@@ -103,21 +103,22 @@ async fn new_base_backup_reuses_wal_directory() {
     symlink(&wal, server.data_dir.join("pg_wal")).expect("a link");
     let options = async |given: Option<&str>| {
         let given = given.into_iter().map(str::to_owned).collect();
-        server.with_own_waldir(given).await.expect("the state file is readable")
+        server.with_previous_waldir(given).await.expect("the state file is readable")
     };
     assert!(options(None).await.is_empty());
-    server.keep_links().await;
+    server.save_links().await;
     let wal = fs::canonicalize(wal).expect("the directory exists");
     assert_eq!(options(None).await, [format!("--waldir={}", wal.display())]);
     assert_eq!(options(Some("--waldir=/x")).await, ["--waldir=/x"]);
-    let close = |mode: u32| fs::set_permissions(&wal, Permissions::from_mode(mode));
-    close(0o555).expect("chmod");
+    let set_mode = |mode: u32| fs::set_permissions(&wal, Permissions::from_mode(mode));
+    set_mode(0o555).expect("chmod");
     let is_root = rustix::process::geteuid().is_root();
     assert_eq!(options(None).await.is_empty(), !is_root, "the WAL disk is not mounted");
-    close(0o755).expect("chmod");
+    set_mode(0o755).expect("chmod");
     if let (true, Ok(nobody)) = (is_root, Account::by_name("nobody")) {
         let server = Server { run_as: Some(nobody), ..server.clone() };
-        let found = server.with_own_waldir(Vec::new()).await.expect("the state file is readable");
+        let found =
+            server.with_previous_waldir(Vec::new()).await.expect("the state file is readable");
         assert!(found.is_empty(), "root can write to the directory, but PostgreSQL cannot");
     }
     fs::create_dir(wal.join("lost+found")).expect("mkdir");
@@ -134,8 +135,8 @@ async fn relative_symlink_is_restored() {
     let log = server.data_dir.join("log");
     fs::create_dir(dir.path().join("logs")).expect("mkdir");
     symlink("../logs", &log).expect("a link");
-    server.keep_links().await;
+    server.save_links().await;
     fs::remove_file(&log).expect("a new base backup has no symlink");
-    server.return_links();
+    server.restore_links();
     assert_eq!(fs::read_link(&log).expect("a link"), Path::new("../logs"));
 }

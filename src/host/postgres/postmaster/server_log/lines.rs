@@ -14,10 +14,11 @@ const FATAL: &str = "FATAL PANIC PANIK FATALE PANICO FATALT ВАЖНО ПАНИ�
     比致命错误还过分的错误 치명적오류 손상 ფატალური პანიკა";
 /// Labels of the server's other messages, details and hints. Such messages are not shown for
 /// languages that are missing here.
-const OTHERS: &str = "LOG WARNING ERROR DETAIL HINT LOGG СООБЩЕНИЕ ЗАПИСУВАННЯ 日志 로그 ჟურნალი";
+const OTHER_LABELS: &str =
+    "LOG WARNING ERROR DETAIL HINT LOGG СООБЩЕНИЕ ЗАПИСУВАННЯ 日志 로그 ჟურნალი";
 /// Fatal messages that do not terminate the server: the response to each of Surus's connections
 /// while the server is not ready, and the termination of the WAL receiver in every promotion.
-const USUAL: [&str; 2] =
+const ROUTINE_FATAL_MESSAGES: [&str; 2] =
     ["FATAL:  the database system is ", "FATAL:  terminating walreceiver process "];
 /// Keywords that can start a statement.
 const STATEMENTS: &str = "ABORT ALTER ANALYSE ANALYZE BEGIN CALL CHECKPOINT CLOSE CLUSTER COMMENT \
@@ -27,8 +28,8 @@ const STATEMENTS: &str = "ABORT ALTER ANALYSE ANALYZE BEGIN CALL CHECKPOINT CLOS
     VACUUM VALUES WAIT WITH";
 
 /// Returns the lines that are safe to publish, with secrets redacted.
-pub fn told(log: &str) -> Vec<String> {
-    log.lines().filter(|line| is_told(line)).filter_map(redact::shown).collect()
+pub fn public_lines(log: &str) -> Vec<String> {
+    log.lines().filter(|line| is_public(line)).filter_map(redact::redact).collect()
 }
 
 /// Returns true for a message that terminates the server or a session.
@@ -36,15 +37,15 @@ pub fn is_fatal(line: &str) -> bool {
     line.split_once(LABEL_END).is_some_and(|(before, _)| is_label(before, FATAL))
 }
 
-fn is_told(line: &str) -> bool {
-    let is_answer = USUAL.iter().any(|answer| line.contains(answer));
+fn is_public(line: &str) -> bool {
+    let is_routine = ROUTINE_FATAL_MESSAGES.iter().any(|routine| line.contains(routine));
     // Continuation lines of a statement start with a tab.
-    if is_answer || line.starts_with('\t') {
+    if is_routine || line.starts_with('\t') {
         return false;
     }
     match line.split_once(LABEL_END) {
         Some((before, text)) => {
-            (is_label(before, FATAL) || is_label(before, OTHERS)) && !has_statement(text)
+            (is_label(before, FATAL) || is_label(before, OTHER_LABELS)) && !has_statement(text)
         }
         // Output of a command that PostgreSQL runs, such as `restore_command`.
         None => !has_statement(line),
@@ -58,14 +59,14 @@ fn is_label(before: &str, labels: &str) -> bool {
 
 /// Returns true if a statement or its parameters follow a colon.
 fn has_statement(text: &str) -> bool {
-    let begins = |after: &str| {
+    let starts_statement = |after: &str| {
         let after = after.trim_start();
         let word: String = after.chars().take_while(char::is_ascii_alphabetic).collect();
         ["(", ";", "--", "/*", "$"].iter().any(|mark| after.starts_with(mark))
             || STATEMENTS.split_whitespace().any(|known| known.eq_ignore_ascii_case(&word))
     };
     // pgaudit puts the statement after commas.
-    text.starts_with("AUDIT: ") || text.split([':', '：']).skip(1).any(begins)
+    text.starts_with("AUDIT: ") || text.split([':', '：']).skip(1).any(starts_statement)
 }
 
 #[cfg(test)]
@@ -89,7 +90,7 @@ mod tests {
             "LOG:  AUDIT: SESSION,1,1,READ,SELECT,,,select 'x1',<none>",
         ];
         for line in hidden {
-            assert!(told(line).is_empty(), "{line}");
+            assert!(public_lines(line).is_empty(), "{line}");
         }
         let shown = [
             "2026-12-01 10:00:00 UTC [7] LOG:  Port »5432« nicht frei: Adresse wird verwendet",
@@ -97,7 +98,7 @@ mod tests {
             "DETAIL:  max_connections = 50 is a lower setting than on the primary server",
             "cp: cannot stat x: No such file or directory",
         ];
-        assert_eq!(told(&shown.join("\n")), shown);
+        assert_eq!(public_lines(&shown.join("\n")), shown);
         assert!(is_fatal(shown[1]) && !is_fatal(shown[0]));
     }
 }

@@ -12,13 +12,13 @@ const COLUMNS: [usize; 4] = [11, 13, 14, 15];
 const KEYS: [&str; 4] = ["error_severity", "message", "detail", "hint"];
 
 /// Converts a CSV log that starts at a record boundary. Statements are omitted.
-pub fn of_table(log: &str) -> String {
+pub fn from_csv(log: &str) -> String {
     let field = |record: &[String], at: usize| record.get(at).cloned().unwrap_or_default();
     records(log).iter().map(|record| lines(COLUMNS.map(|at| field(record, at)))).collect()
 }
 
 /// Converts a log with one JSON record per line. Statements are omitted.
-pub fn of_json(log: &str) -> String {
+pub fn from_json(log: &str) -> String {
     let field = |record: &Value, key: &str| record[key].as_str().unwrap_or_default().to_owned();
     let records = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     records.map(|record| lines(KEYS.map(|key| field(&record, key)))).collect()
@@ -26,16 +26,16 @@ pub fn of_json(log: &str) -> String {
 
 fn lines([severity, message, detail, hint]: [String; 4]) -> String {
     let labelled = [(severity.as_str(), message), ("DETAIL", detail), ("HINT", hint)];
-    let said = labelled.into_iter().filter(|(_, text)| !text.is_empty());
+    let present = labelled.into_iter().filter(|(_, text)| !text.is_empty());
     // In the plain text format, continuation lines start with a tab.
-    said.map(|(label, text)| format!("{label}:  {}\n", text.replace('\n', "\n\t"))).collect()
+    present.map(|(label, text)| format!("{label}:  {}\n", text.replace('\n', "\n\t"))).collect()
 }
 
 /// Parses CSV records. An incomplete last record is dropped.
-fn records(table: &str) -> Vec<Vec<String>> {
+fn records(csv: &str) -> Vec<Vec<String>> {
     let (mut records, mut record, mut field) = (Vec::new(), Vec::new(), String::new());
     let (mut in_quote, mut was_quote) = (false, false);
-    for c in table.chars() {
+    for c in csv.chars() {
         match c {
             '"' => {
                 // Inside quotes, a doubled quote is a literal quote.
@@ -60,17 +60,17 @@ mod tests {
 
     #[test]
     fn csv_and_json_convert_to_same_plain_text() {
-        let table = "then,\"joe\",\"db\",7,\"[local]\",69.7,1,\"SELECT\",then,1/2,0,ERROR,42601,\
+        let csv = "then,\"joe\",\"db\",7,\"[local]\",69.7,1,\"SELECT\",then,1/2,0,ERROR,42601,\
             \"error at or near \"\"x\"\"\",,,,,,\"select 'one,\n\"\"two\"\"' x\",8,,\"psql\",,,0\n\
             then,,,5,,69.5,2,,then,,0,FATAL,XX000,\"no room\",\"first\nsecond\",\"make some\",\
             ,,,,,,\"\",\"postmaster\",,0\nthen,,,5,,69.5,3,,then,,0,LOG,00000,\"half";
         let expected = "ERROR:  error at or near \"x\"\n\
             FATAL:  no room\nDETAIL:  first\n\tsecond\nHINT:  make some\n";
-        assert_eq!(of_table(table), expected);
+        assert_eq!(from_csv(csv), expected);
         let json = "{\"error_severity\":\"ERROR\",\"message\":\"error at or near \\\"x\\\"\",\
             \"statement\":\"select 'one' x\"}\n\
             {\"error_severity\":\"FATAL\",\"message\":\"no room\",\
             \"detail\":\"first\\nsecond\",\"hint\":\"make some\"}\n{\"error_sev";
-        assert_eq!(of_json(json), expected);
+        assert_eq!(from_json(json), expected);
     }
 }

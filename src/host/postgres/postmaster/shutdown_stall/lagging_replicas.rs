@@ -7,38 +7,38 @@
 use std::time::Duration;
 
 use crate::os::procfs::read;
-use crate::postgres::process::pidfd::Hold;
+use crate::postgres::process::pidfd::ProcessHandle;
 
 /// Maximum time for which a replica may make no progress.
-pub const REPLICA_MAX: Duration = Duration::from_secs(10);
+pub const REPLICA_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Queries the walsenders of replicas that have unsent WAL, with the LSN that each has sent.
-pub const BEHIND: &str = "SELECT pid, sent_lsn FROM pg_catalog.pg_stat_replication \
+pub const LAGGING_QUERY: &str = "SELECT pid, sent_lsn FROM pg_catalog.pg_stat_replication \
     WHERE replay_lsn IS NOT NULL AND sent_lsn OPERATOR(pg_catalog.<) \
     (CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_last_wal_replay_lsn() \
     ELSE pg_catalog.pg_current_wal_flush_lsn() END)";
 
 /// A walsender that had unsent WAL.
-pub struct Behind {
+pub struct LaggingWalsender {
     /// The walsender.
-    pub held: Hold,
+    pub held: ProcessHandle,
     /// The suffix that its process title keeps as long as it sends nothing.
     title: String,
 }
 
-impl Behind {
+impl LaggingWalsender {
     /// Creates an entry for a walsender that has sent WAL up to `sent`.
-    pub fn new(held: Hold, sent: &str) -> Behind {
-        Behind { held, title: format!(" streaming {sent}") }
+    pub fn new(held: ProcessHandle, sent: &str) -> LaggingWalsender {
+        LaggingWalsender { held, title: format!(" streaming {sent}") }
     }
 
     /// Returns true if the walsender has sent nothing and the shutdown started at least
-    /// [`REPLICA_MAX`] ago. `since` is the time since the start of the shutdown.
-    pub fn is_given_up(&self, since: Duration) -> bool {
+    /// [`REPLICA_TIMEOUT`] ago. `since` is the time since the start of the shutdown.
+    pub fn is_stalled(&self, since: Duration) -> bool {
         let title = read(self.held.pid, "cmdline").ok().flatten().unwrap_or_default();
         let title = String::from_utf8_lossy(&title);
-        let stands_still = title.trim_end_matches('\0').ends_with(&self.title);
-        since >= REPLICA_MAX && stands_still && !self.held.is_ended()
+        let is_unchanged = title.trim_end_matches('\0').ends_with(&self.title);
+        since >= REPLICA_TIMEOUT && is_unchanged && !self.held.has_exited()
     }
 }
 
@@ -55,16 +55,16 @@ mod tests {
         let title = "postgres: demo: walsender boss 127.0.0.1(1) streaming 1/2";
         let walsender = Process::start(&server, title, "");
         let behind = |sent| {
-            let held = Hold::open(walsender.pid())
+            let held = ProcessHandle::open(walsender.pid())
                 .expect("a pidfd can be opened")
                 .expect("the process is running");
-            Behind::new(held, sent)
+            LaggingWalsender::new(held, sent)
         };
-        assert!(behind("1/2").is_given_up(REPLICA_MAX));
-        assert!(!behind("1/2").is_given_up(REPLICA_MAX / 2), "the replica may just be slow");
-        assert!(!behind("1/1").is_given_up(REPLICA_MAX), "the walsender has made progress");
-        let ended = behind("1/2");
+        assert!(behind("1/2").is_stalled(REPLICA_TIMEOUT));
+        assert!(!behind("1/2").is_stalled(REPLICA_TIMEOUT / 2), "the replica may just be slow");
+        assert!(!behind("1/1").is_stalled(REPLICA_TIMEOUT), "the walsender has made progress");
+        let exited = behind("1/2");
         drop(walsender);
-        assert!(!ended.is_given_up(REPLICA_MAX));
+        assert!(!exited.is_stalled(REPLICA_TIMEOUT));
     }
 }

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal};
 
-use super::STEP;
+use super::POLL_INTERVAL;
 use crate::os::procfs;
 use crate::postgres::Server;
 use crate::postgres::datadir::inspect::Presence;
@@ -12,13 +12,13 @@ use surus_pure::postgres::format::postmaster_pid;
 use surus_pure::problem::Problem;
 
 /// Time for the orphans of a killed postmaster to exit after SIGQUIT.
-const ORPHANS_QUIT: Duration = Duration::from_secs(1);
-const ORPHANS_KILL: Duration = Duration::from_secs(10);
+const ORPHAN_QUIT_TIMEOUT: Duration = Duration::from_secs(1);
+const ORPHAN_KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Server {
     /// Terminates the backends whose postmaster has exited, and returns their number. Blocks until
     /// all have exited.
-    pub fn end_orphans(&self) -> Result<usize, Problem> {
+    pub fn kill_orphans(&self) -> Result<usize, Problem> {
         let find = || {
             let presence = self.presence()?;
             Ok(if presence.postmaster.is_some() { Vec::new() } else { presence.others })
@@ -30,13 +30,13 @@ impl Server {
             }
         }
         let orphans = found.as_ref().map_or(0, Vec::len);
-        let deadline = Instant::now() + ORPHANS_QUIT;
+        let deadline = Instant::now() + ORPHAN_QUIT_TIMEOUT;
         while !found.is_ok_and(|left| left.is_empty()) && Instant::now() < deadline {
-            std::thread::sleep(STEP);
+            std::thread::sleep(POLL_INTERVAL);
             found = find();
         }
-        procfs::kill_all(find, false, ORPHANS_KILL)?;
-        self.held.forget_ended();
+        procfs::kill_all(find, false, ORPHAN_KILL_TIMEOUT)?;
+        self.held.forget_exited();
         Ok(orphans)
     }
 
@@ -52,7 +52,7 @@ impl Server {
         let Ok(file) = postmaster_pid::parse(&text) else { return Ok(()) };
         let alive = Pid::from_raw(file.pid)
             .is_some_and(|pid| rustix::process::test_kill_process(pid).is_ok());
-        if alive && !self.place(None)?.holds(file.pid)? {
+        if alive && !self.place(None)?.matches(file.pid)? {
             return self.files().remove(&lock);
         }
         Ok(())

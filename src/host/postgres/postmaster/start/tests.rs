@@ -2,8 +2,8 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 
 use super::*;
-use crate::postgres::testing::{Process, refusing, with_programs};
-use surus_pure::postgres::wal::timeline_history::NO_WAY;
+use crate::postgres::testing::{Process, refusing_server, with_programs};
+use surus_pure::postgres::wal::timeline_history::PLACEHOLDER_HISTORY;
 
 /// Creating them only at daemon startup is not enough, because `edit-config` can add directories
 /// before a restart.
@@ -37,10 +37,10 @@ async fn built_in_socket_directory_is_created_if_used() {
     let server = with_programs(dir.path(), &[("postgres", script.as_str())]);
     let named = Some(String::from("unix_socket_directories = '/tmp'\n"));
     let named = ConfFiles { postgresql_conf: named, ..ConfFiles::default() };
-    server.make_built_in_dir(&named, &used).await;
+    server.create_built_in_socket_dir(&named, &used).await;
     assert!(!used.exists(), "the operator has configured other directories");
     for built_in in [&used, &other] {
-        server.make_built_in_dir(&ConfFiles::default(), built_in).await;
+        server.create_built_in_socket_dir(&ConfFiles::default(), built_in).await;
     }
     assert!(used.is_dir() && !other.exists());
 }
@@ -60,7 +60,7 @@ fn start_records_cluster_locations() {
 fn start_forgets_tablespaces_of_interrupted_backup() {
     let dir = tempfile::tempdir().expect("a directory");
     let (server, space) = (Server::example(dir.path()), dir.path().join("space"));
-    server.note_tablespaces(std::slice::from_ref(&space), &[], 15).expect("noted");
+    server.record_tablespaces(std::slice::from_ref(&space), &[], 15).expect("noted");
     server.prepare_start(&ConfFiles::default()).expect("the start is prepared");
     fs::create_dir_all(space.join("PG_15_1")).expect("mkdir");
     server.clear_tablespaces().expect("nothing is recorded");
@@ -84,10 +84,10 @@ fn start_restricts_data_directory_permissions() {
 fn start_removes_placeholder_history_files() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    let set_aside = server.data_dir.join("pg_wal/00000002.history");
-    fs::write(&set_aside, NO_WAY).expect("written");
+    let placeholder = server.data_dir.join("pg_wal/00000002.history");
+    fs::write(&placeholder, PLACEHOLDER_HISTORY).expect("written");
     server.prepare_start(&ConfFiles::default()).expect("the start is prepared");
-    assert!(!set_aside.exists());
+    assert!(!placeholder.exists());
 }
 
 /// PostgreSQL archives no WAL before such a file, which its archive library has already rejected.
@@ -96,9 +96,9 @@ fn start_withdraws_stale_archive_requests() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let names = ["00000002.history", "00000003.history", "000000010000000000000001"];
-    for (name, note) in names.iter().zip(["", "surus\n", "surus\n"]) {
+    for (name, content) in names.iter().zip(["", "surus\n", "surus\n"]) {
         let waits = server.data_dir.join(format!("pg_wal/archive_status/{name}.ready"));
-        fs::write(waits, note).expect("written");
+        fs::write(waits, content).expect("written");
     }
     server.prepare_start(&ConfFiles::default()).expect("the start is prepared");
     assert_eq!(
@@ -120,7 +120,7 @@ async fn start_restores_certificate_and_symlinks() {
     let logs = dir.path().join("logs");
     fs::write(&certificate, "its own").expect("written");
     fs::create_dir(&logs).and_then(|()| symlink(&logs, &log)).expect("a link");
-    server.keep_own().await;
+    server.save_local_files().await;
     fs::write(&certificate, "the source's").expect("written");
     fs::remove_file(&log).expect("the symlink exists");
     server.prepare_start(&ConfFiles::default()).expect("the start is prepared");
@@ -135,7 +135,7 @@ fn start_kills_orphaned_backends() {
     let server = Server::example(dir.path());
     let mut session = Process::start(&server, "postgres: demo: boss", "");
     server.prepare_start(&ConfFiles::default()).expect("the start is prepared");
-    assert!(!session.runs());
+    assert!(!session.is_running());
 }
 
 /// PostgreSQL refuses to start while an empty lock file exists.
@@ -193,12 +193,13 @@ async fn waiting_for_read_write_fails_on_standby() {
     let server = Server::example(dir.path());
     fs::write(server.data_dir.join("standby.signal"), "").expect("written");
     let running = Process::start(&server, "postgres", "");
-    let held =
-        Hold::open(running.pid()).expect("a pidfd can be opened").expect("the process is running");
+    let held = ProcessHandle::open(running.pid())
+        .expect("a pidfd can be opened")
+        .expect("the process is running");
     let waits = server.await_ready(&held, Ready::ReadWrite);
-    let ended =
+    let result =
         tokio::time::timeout(Duration::from_secs(30), waits).await.expect("the wait finishes");
-    let refused = ended.expect_err("the server is a standby");
+    let refused = result.expect_err("the server is a standby");
     assert!(refused.says("as a standby"), "{refused}");
 }
 
@@ -237,13 +238,13 @@ fn only_orphans_are_terminated_and_get_sigquit_first() {
     let is_ready = |number| at(format!("ready{number}")).exists();
     // Between fork and exec of `sleep`, there are briefly two processes with the shell's name.
     while !(is_ready(1) && is_ready(2) && server.presence().is_ok_and(|it| it.others.len() == 2)) {
-        std::thread::sleep(STEP);
+        std::thread::sleep(POLL_INTERVAL);
     }
-    assert_eq!(server.end_orphans(), Ok(0));
-    assert!(children.iter_mut().all(Process::runs));
+    assert_eq!(server.kill_orphans(), Ok(0));
+    assert!(children.iter_mut().all(Process::is_running));
     drop(postmaster);
-    assert_eq!(server.end_orphans(), Ok(2));
-    assert!(children.iter_mut().all(Process::ends_well), "a child was killed by a signal");
+    assert_eq!(server.kill_orphans(), Ok(2));
+    assert!(children.iter_mut().all(Process::exits_successfully), "a child was killed by a signal");
 }
 
 #[test]
@@ -251,29 +252,36 @@ fn only_last_started_postmaster_is_recognized() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let [one, other] = ["one", "other"].map(|_| Process::start(&server, "postgres", ""));
-    assert_eq!([one.pid(), i32::MAX].map(|pid| server.is_our_own(pid)), [Ok(false), Ok(false)]);
-    server.note_own(one.pid()).expect("noted");
-    assert_eq!([&one, &other].map(|it| server.is_our_own(it.pid())), [Ok(true), Ok(false)]);
+    assert_eq!(
+        [one.pid(), i32::MAX].map(|pid| server.was_started_by_surus(pid)),
+        [Ok(false), Ok(false)]
+    );
+    server.record_started(one.pid()).expect("noted");
+    assert_eq!(
+        [&one, &other].map(|it| server.was_started_by_surus(it.pid())),
+        [Ok(true), Ok(false)]
+    );
 }
 
 /// A server that refuses the login is up but may be a standby, which only its control file shows.
 #[tokio::test]
 async fn readiness_depends_on_lock_file_and_login() {
     let dir = tempfile::tempdir().expect("a directory");
-    let server = Server { connection: refusing("28000").await, ..Server::example(dir.path()) };
+    let server =
+        Server { connection: refusing_server("28000").await, ..Server::example(dir.path()) };
     let lock = server.data_dir.join("postmaster.pid");
-    let looks = async |status: &str, pid: i32| {
+    let readiness = async |status: &str, pid: i32| {
         fs::write(&lock, format!("7\n/data\n1\n5432\n\n\n\n{status}\n")).expect("written");
-        let mut seen = Vec::new();
+        let mut results = Vec::new();
         for ready in [Ready::Accepting, Ready::ReadWrite, Ready::LeaseStatus] {
-            seen.push(server.is_ready(pid, ready).await.expect("the check succeeds"));
+            results.push(server.is_ready(pid, ready).await.expect("the check succeeds"));
         }
-        seen
+        results
     };
-    assert_eq!(looks("standby", 7).await, [true, false, true]);
-    assert_eq!(looks("ready", 7).await, [true, false, true]);
-    assert_eq!(looks("starting", 7).await, [false, false, true]);
-    assert_eq!(looks("ready", 8).await, [false; 3], "the lock file belongs to another process");
+    assert_eq!(readiness("standby", 7).await, [true, false, true]);
+    assert_eq!(readiness("ready", 7).await, [true, false, true]);
+    assert_eq!(readiness("starting", 7).await, [false, false, true]);
+    assert_eq!(readiness("ready", 8).await, [false; 3], "the lock file belongs to another process");
 }
 
 /// Otherwise the cause of an earlier failure would be reported for this start, and an oversized log
@@ -282,7 +290,7 @@ async fn readiness_depends_on_lock_file_and_login() {
 fn start_discards_logs_of_earlier_starts() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    let collected = server.data_dir.join(COLLECTED);
+    let collected = server.data_dir.join(CURRENT_LOGFILES);
     fs::write(&collected, "stderr log/of-before\n").expect("written");
     let log = fs::File::create(server.log_path()).expect("created");
     log.set_len(17 << 20).expect("a sparse file");
@@ -297,10 +305,10 @@ async fn directory_of_exited_server_is_forgotten() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let running = Process::start(&server, "postgres", "");
-    assert!(server.hold_postmaster().await.is_ok_and(|held| held.is_some()));
+    assert!(server.postmaster_handle().await.is_ok_and(|held| held.is_some()));
     drop(running);
     assert!(server.held.dir().is_some(), "its children may still use the directory");
-    assert_eq!(server.end_orphans(), Ok(0));
+    assert_eq!(server.kill_orphans(), Ok(0));
     assert!(server.held.dir().is_none());
 }
 

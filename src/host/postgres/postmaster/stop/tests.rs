@@ -2,7 +2,7 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use super::*;
-use crate::postgres::process::backends::is_working;
+use crate::postgres::process::backends::is_alive;
 use crate::postgres::testing::Process;
 
 /// A server is stopped even if the process scan fails briefly.
@@ -12,23 +12,23 @@ async fn failed_postmaster_scan_is_retried() {
     let link = dir.path().join("link");
     std::os::unix::fs::symlink(&link, &link).expect("a symlink loop");
     let server = Server { data_dir: link.clone(), ..Server::example(dir.path()) };
-    assert!(server.hold_postmaster().await.is_err());
-    let mends = async {
-        tokio::time::sleep(3 * LOOK_PAUSE).await;
+    assert!(server.postmaster_handle().await.is_err());
+    let fix_link = async {
+        tokio::time::sleep(3 * SCAN_RETRY_INTERVAL).await;
         std::fs::remove_file(&link).and_then(|()| std::fs::create_dir(&link)).expect("mended");
     };
-    let (seen, ()) = tokio::join!(server.look_until_seen(), mends);
-    assert!(seen.is_ok_and(|found| found.is_none()));
+    let (found_postmaster, ()) = tokio::join!(server.find_postmaster_with_retry(), fix_link);
+    assert!(found_postmaster.is_ok_and(|found| found.is_none()));
 }
 
 #[tokio::test]
 async fn signaling_exited_server_succeeds() {
-    let mut ended = Command::new("sleep").arg("60").spawn().expect("sleep starts");
-    let hold = Hold::open(ended.id().cast_signed())
+    let mut exited = Command::new("sleep").arg("60").spawn().expect("sleep starts");
+    let handle = ProcessHandle::open(exited.id().cast_signed())
         .expect("a pidfd can be opened")
         .expect("the process is running");
-    ended.kill().and_then(|()| ended.wait()).expect("sleep exits");
-    assert_eq!(signal(&hold, Signal::INT), Ok(()));
+    exited.kill().and_then(|()| exited.wait()).expect("sleep exits");
+    assert_eq!(signal(&handle, Signal::INT), Ok(()));
 }
 
 /// A service manager may restart the server.
@@ -55,15 +55,15 @@ async fn commands_of_earlier_run_are_killed_and_counted() {
     let server = Server::example(dir.path());
     let mut left = ["one", "other"].map(|_| {
         let mut program = Command::new("sleep");
-        program.arg("60").env(procfs::MARK, dir.path()).env(procfs::LIFE, "1-1");
+        program.arg("60").env(procfs::OPERATION_VARIABLE, dir.path()).env(procfs::RUN_ID, "1-1");
         program.process_group(0).spawn().expect("sleep starts")
     });
-    let mark = format!("{}={}", procfs::MARK, dir.path().display());
+    let mark = format!("{}={}", procfs::OPERATION_VARIABLE, dir.path().display());
     // The kernel reports no environment for a process during exec.
-    while !procfs::carriers(&mark).is_ok_and(|both| both.len() == 2) {
+    while !procfs::processes_with_env(&mark).is_ok_and(|both| both.len() == 2) {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    assert_eq!(server.kill_leftovers().await, Ok(2));
+    assert_eq!(server.kill_orphaned_commands().await, Ok(2));
     assert!(left.iter_mut().all(|one| one.wait().is_ok_and(|status| !status.success())));
 }
 
@@ -93,11 +93,11 @@ async fn fast_stop_does_not_wait_for_clients() {
 async fn unresponsive_server_is_killed_within_timeout() {
     let dir = tempfile::tempdir().expect("a directory");
     let (server, _postmaster) = running(dir.path(), "trap '' QUIT").await;
-    let begun = Instant::now();
+    let started = Instant::now();
     let short = Some(Duration::from_millis(100));
     let stopped = server.stop(StopMode::Immediate, short).await.expect("the server is killed");
     assert_eq!(stopped.by, StoppedBy::Kill);
-    assert!(begun.elapsed() < IMMEDIATE_MAX);
+    assert!(started.elapsed() < IMMEDIATE_TIMEOUT);
 }
 
 /// An archive_command that ignores SIGQUIT would delay a switchover by four more seconds. Source:
@@ -107,9 +107,9 @@ fn remaining_processes_after_shutdown_get_short_timeout() {
     let long = Duration::from_secs(30);
     let time = |state: &str| {
         let control = Control { state: state.into(), ..Control::default() };
-        time_to_end(&control, long)
+        immediate_timeout(&control, long)
     };
-    assert_eq!([time("shut down"), time("shutting down")], [LEFT_MAX, long]);
+    assert_eq!([time("shut down"), time("shutting down")], [REMAINING_TIMEOUT, long]);
 }
 
 /// Otherwise the command would archive the file later, when its contents have changed.
@@ -120,11 +120,11 @@ async fn command_ignoring_signals_is_killed_with_server() {
     let (server, _postmaster) = running(dir.path(), traps).await;
     let text =
         std::fs::read_to_string(server.data_dir.join("command")).expect("the command has started");
-    let command =
-        Hold::open(text.trim().parse().expect("a process")).expect("a pidfd can be opened");
+    let command = ProcessHandle::open(text.trim().parse().expect("a process"))
+        .expect("a pidfd can be opened");
     let short = Some(Duration::from_millis(100));
     server.stop(StopMode::Immediate, short).await.expect("the server is killed");
-    assert!(command.expect("the command is running").ended_within(Duration::from_secs(30)).await);
+    assert!(command.expect("the command is running").exited_within(Duration::from_secs(30)).await);
 }
 
 /// The command did not exist yet when the stop started.
@@ -136,10 +136,10 @@ async fn command_started_during_stop_is_killed_with_server() {
     server.stop(StopMode::Immediate, None).await.expect("the server is killed");
     let text =
         std::fs::read_to_string(server.data_dir.join("command")).expect("the command has started");
-    let command =
-        Hold::open(text.trim().parse().expect("a process")).expect("the process can be looked up");
+    let command = ProcessHandle::open(text.trim().parse().expect("a process"))
+        .expect("the process can be looked up");
     if let Some(command) = command {
-        assert!(command.ended_within(Duration::from_secs(20)).await);
+        assert!(command.exited_within(Duration::from_secs(20)).await);
     }
 }
 
@@ -149,8 +149,8 @@ async fn command_started_during_stop_is_killed_with_server() {
 async fn command_in_other_group_is_killed_on_immediate_stop() {
     let dir = tempfile::tempdir().expect("a directory");
     let shell = "sh -c 'setsid sleep 60 & echo $! > command; wait' &";
-    let obeys = "trap 'kill -9 $!; exit' QUIT; echo > ready; wait";
-    let (server, _postmaster) = running(dir.path(), &format!("{shell}\n{obeys}")).await;
+    let exit_on_quit = "trap 'kill -9 $!; exit' QUIT; echo > ready; wait";
+    let (server, _postmaster) = running(dir.path(), &format!("{shell}\n{exit_on_quit}")).await;
     let command = loop {
         let text = std::fs::read_to_string(server.data_dir.join("command")).unwrap_or_default();
         if text.ends_with('\n') {
@@ -161,7 +161,7 @@ async fn command_in_other_group_is_killed_on_immediate_stop() {
     let stopped =
         server.stop(StopMode::Immediate, None).await.expect("the server exits on SIGQUIT");
     assert_eq!(stopped.by, StoppedBy::Immediate);
-    while is_working(command) != Ok(false) {
+    while is_alive(command) != Ok(false) {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -172,7 +172,7 @@ async fn found_server_stays_tracked_after_directory_move() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let running = Process::start(&server, "postgres", "");
-    assert!(server.hold_postmaster().await.is_ok_and(|found| found.is_some()));
+    assert!(server.postmaster_handle().await.is_ok_and(|found| found.is_some()));
     std::fs::rename(&server.data_dir, dir.path().join("moved")).expect("moved");
     assert_eq!(server.presence().map(|found| found.postmaster), Ok(Some(running.pid())));
 }
@@ -185,7 +185,7 @@ async fn untagged_process_is_killed_with_its_group() {
     let server = Server::example(dir.path());
     let mut program = Command::new("sh");
     program.args(["-c", "env -i sleep 60 & echo $! > child; wait"]).current_dir(dir.path());
-    program.env(procfs::MARK, dir.path()).env(procfs::LIFE, "1-1").process_group(0);
+    program.env(procfs::OPERATION_VARIABLE, dir.path()).env(procfs::RUN_ID, "1-1").process_group(0);
     let mut program = program.spawn().expect("the shell starts");
     let child = loop {
         let text = std::fs::read_to_string(dir.path().join("child")).unwrap_or_default();
@@ -195,8 +195,9 @@ async fn untagged_process_is_killed_with_its_group() {
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     };
-    let child = Hold::open(child).expect("a pidfd can be opened").expect("the process is running");
-    assert!(server.kill_leftovers().await.is_ok());
+    let child =
+        ProcessHandle::open(child).expect("a pidfd can be opened").expect("the process is running");
+    assert!(server.kill_orphaned_commands().await.is_ok());
     program.wait().expect("the process is our child");
-    assert!(child.ended_within(Duration::from_secs(30)).await);
+    assert!(child.exited_within(Duration::from_secs(30)).await);
 }

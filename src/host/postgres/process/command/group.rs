@@ -8,23 +8,23 @@ use tokio::process::Child;
 use tokio::time::{Instant, sleep_until};
 
 use super::output::{Lines, OnLine, Output, Stream};
-use crate::postgres::process::pidfd::Hold;
+use crate::postgres::process::pidfd::ProcessHandle;
 
 /// Time for which descendants outside the process group may keep the output pipes open. Everything
 /// written by then is read, however long that takes.
-const PIPES_AFTER_END: Duration = Duration::from_millis(500);
+const PIPE_GRACE_PERIOD: Duration = Duration::from_millis(500);
 
 /// A process group that is killed when this value is dropped.
 pub(super) struct Group {
     leader: Option<Pid>,
     /// Whether the remaining processes keep running after the leader exits.
-    lives_on: bool,
+    outlives_leader: bool,
 }
 
 impl Group {
-    pub(super) fn of(child: &Child, lives_on: bool) -> Group {
+    pub(super) fn of(child: &Child, outlives_leader: bool) -> Group {
         let leader = child.id().and_then(|pid| Pid::from_raw(pid as i32));
-        Group { leader, lives_on }
+        Group { leader, outlives_leader }
     }
 
     fn kill(&mut self) {
@@ -35,8 +35,8 @@ impl Group {
 
     /// Handles the leader's exit. Call it before the leader is reaped, while the group ID cannot be
     /// reused.
-    fn leader_ended(&mut self) {
-        match self.lives_on {
+    fn on_leader_exit(&mut self) {
+        match self.outlives_leader {
             true => self.leader = None,
             false => self.kill(),
         }
@@ -58,7 +58,7 @@ pub(super) async fn watch(
 ) -> std::io::Result<ExitStatus> {
     let mut stdout = Lines::new(child.stdout.take());
     let mut stderr = Lines::new(child.stderr.take());
-    let hold = child.id().and_then(|pid| Hold::open(pid as i32).ok().flatten());
+    let handle = child.id().and_then(|pid| ProcessHandle::open(pid as i32).ok().flatten());
     // Set when the command exits. Further output from its descendants does not extend this
     // deadline.
     let mut closes_at = None;
@@ -67,14 +67,14 @@ pub(super) async fn watch(
         let (stream, line) = tokio::select! {
             line = stdout.next(), if !stdout.done => (Stream::Stdout, line?),
             line = stderr.next(), if !stderr.done => (Stream::Stderr, line?),
-            () = gone(hold.as_ref()), if closes_at.is_none() => {
-                group.leader_ended();
-                closes_at = Some(Instant::now() + PIPES_AFTER_END);
+            () = wait_for_exit(handle.as_ref()), if closes_at.is_none() => {
+                group.on_leader_exit();
+                closes_at = Some(Instant::now() + PIPE_GRACE_PERIOD);
                 continue;
             }
             () = sleep_until(closes_at.unwrap_or_else(Instant::now)), if closes_at.is_some() && !is_closed => {
-                stdout.end_after_present()?;
-                stderr.end_after_present()?;
+                stdout.stop_after_pending()?;
+                stderr.stop_after_pending()?;
                 is_closed = true;
                 continue;
             }
@@ -86,13 +86,13 @@ pub(super) async fn watch(
         // other tasks between lines.
         tokio::task::coop::consume_budget().await;
     }
-    if closes_at.is_none() && hold.is_some() {
-        gone(hold.as_ref()).await;
-        group.leader_ended();
+    if closes_at.is_none() && handle.is_some() {
+        wait_for_exit(handle.as_ref()).await;
+        group.on_leader_exit();
     }
     let status = child.wait().await;
-    group.leader_ended();
-    if group.lives_on {
+    group.on_leader_exit();
+    if group.outlives_leader {
         // Keep draining the pipes, or the next write would kill a background process with SIGPIPE.
         tokio::spawn(async move { tokio::join!(stdout.drain(), stderr.drain()) });
     }
@@ -101,9 +101,9 @@ pub(super) async fn watch(
 
 /// Waits until the process exits. Without a handle this never resolves, and the end of the output
 /// is used instead.
-async fn gone(hold: Option<&Hold>) {
-    match hold {
-        Some(hold) => hold.ended().await,
+async fn wait_for_exit(handle: Option<&ProcessHandle>) {
+    match handle {
+        Some(handle) => handle.exited().await,
         None => std::future::pending().await,
     }
 }

@@ -42,7 +42,7 @@ impl Output {
     pub fn successful(self, name: &str) -> Result<Output, Problem> {
         match self.code {
             0 => Ok(self),
-            code => Err(problem!("{name} {}{}", ending(code), quoted(&self.tail))),
+            code => Err(problem!("{name} {}{}", describe_exit(code), quoted(&self.tail))),
         }
     }
 
@@ -53,7 +53,7 @@ impl Output {
         }
         // Redact secrets, because both the line and the tail are logged or exposed through the REST
         // API.
-        let Some(line) = redact::shown(line) else { return };
+        let Some(line) = redact::redact(line) else { return };
         if !on_line(stream, &line) || line.trim().is_empty() {
             return;
         }
@@ -87,7 +87,7 @@ impl<R: AsyncRead + AsFd + Unpin> Lines<R> {
     ///
     /// # Errors
     /// Returns an error if the number of pending bytes cannot be determined.
-    pub(super) fn end_after_present(&mut self) -> io::Result<()> {
+    pub(super) fn stop_after_pending(&mut self) -> io::Result<()> {
         let Some(reader) = &self.reader else { return Ok(()) };
         let in_pipe = rustix::io::ioctl_fionread(reader.get_ref())?;
         self.bytes_left = Some(reader.buffer().len() + in_pipe as usize);
@@ -145,7 +145,7 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-fn ending(code: i32) -> String {
+fn describe_exit(code: i32) -> String {
     if code < 0 {
         format!("was killed by signal {}", -code)
     } else {
@@ -185,21 +185,21 @@ mod tests {
     async fn read_error_is_not_end_of_output() {
         let directory = tokio::fs::File::open("/").await.expect("the directory opens");
         let mut lines = Lines::new(Some(directory));
-        assert!(lines.end_after_present().is_err());
+        assert!(lines.stop_after_pending().is_err());
         assert!(lines.next().await.is_err() && !lines.done);
     }
 
     /// Lines are logged, and the tail is exposed through the REST API.
     #[test]
     fn secrets_in_output_are_redacted() {
-        let (mut output, mut told) = (Output::default(), Vec::new());
+        let (mut output, mut reported) = (Output::default(), Vec::new());
         for line in ["STATEMENT:  ALTER ROLE app PASSWORD 'one'", "host=h password=two"] {
             output.take(Stream::Stderr, line, &mut |_, line| {
-                told.push(line.to_owned());
+                reported.push(line.to_owned());
                 true
             });
         }
-        assert_eq!(told, ["host=h password=<secret>"]);
-        assert_eq!(output.tail, told);
+        assert_eq!(reported, ["host=h password=<secret>"]);
+        assert_eq!(output.tail, reported);
     }
 }

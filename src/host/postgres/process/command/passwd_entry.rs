@@ -8,7 +8,7 @@ use rustix::fs::{Mode, OFlags, open};
 use crate::os::account::Account;
 
 /// OS users that exist on most systems, in order of preference.
-const KNOWN: [&str; 2] = ["postgres", "nobody"];
+const COMMON_USERS: [&str; 2] = ["postgres", "nobody"];
 
 /// Returns the `uid_map` line that maps this process's uid to a named user. Returns `None` if the
 /// uid already has a name or no such user exists.
@@ -17,7 +17,7 @@ pub fn uid_map() -> Option<String> {
     if Account::by_uid(own).is_ok() {
         return None;
     }
-    let known = KNOWN.into_iter().find_map(|name| Account::by_name(name).ok())?;
+    let known = COMMON_USERS.into_iter().find_map(|name| Account::by_name(name).ok())?;
     Some(format!("{} {own} 1", known.uid))
 }
 

@@ -15,8 +15,8 @@ fn missing_or_non_executable_program_is_detected() {
 #[test]
 fn invalid_command_is_reported_without_secrets() {
     let command = "restore.sh --token 'geheim";
-    let refused =
-        Program::from_words(command, Path::new("/"), None).expect_err("an unterminated quote");
+    let refused = Program::from_command_line(command, Path::new("/"), None)
+        .expect_err("an unterminated quote");
     assert!(refused.says("restore.sh") && !refused.says("geheim"), "{refused}");
 }
 
@@ -25,7 +25,7 @@ fn invalid_command_is_reported_without_secrets() {
 #[tokio::test]
 async fn command_sees_mapped_uid() {
     let mapped = std::process::Command::new("unshare").args(["--map-root-user", "true"]).status();
-    if !mapped.is_ok_and(|ended| ended.success()) {
+    if !mapped.is_ok_and(|status| status.success()) {
         return; // user namespaces are not available
     }
     let dir = tempfile::tempdir().expect("a directory");
@@ -45,8 +45,8 @@ fn named_user_is_not_remapped() {
 /// timeouts and the polling of PostgreSQL.
 #[tokio::test]
 async fn output_flood_yields_to_other_tasks() {
-    let in_a_row = Arc::new(AtomicUsize::new(0));
-    let (other, mut longest) = (in_a_row.clone(), 0);
+    let consecutive = Arc::new(AtomicUsize::new(0));
+    let (other, mut longest) = (consecutive.clone(), 0);
     tokio::spawn(async move {
         loop {
             other.store(0, SeqCst);
@@ -54,7 +54,7 @@ async fn output_flood_yields_to_other_tasks() {
         }
     });
     let mut count = |_, _: &str| {
-        longest = longest.max(in_a_row.fetch_add(1, SeqCst) + 1);
+        longest = longest.max(consecutive.fetch_add(1, SeqCst) + 1);
         false
     };
     shell("yes | head -n 5000").run_with(&mut count).await.expect("the script runs");
@@ -76,7 +76,7 @@ async fn all_output_of_exited_command_is_read() {
 /// The descendant's pipe is never empty and never closed.
 #[tokio::test]
 async fn flooding_descendant_does_not_delay_completion() {
-    let program = shell("timeout 60 yes & echo started >&2").leaves_background();
+    let program = shell("timeout 60 yes & echo started >&2").allow_background_processes();
     let output = program.timeout(Duration::from_secs(50)).run().await.expect("the script finishes");
     assert_eq!(output.tail.last().map(String::as_str), Some("started"));
 }

@@ -34,8 +34,8 @@ async fn only_fresh_copy_of_running_server_needs_backup_label() {
 #[tokio::test]
 async fn verification_is_retried_after_transient_failure() {
     let dir = tempfile::tempdir().expect("a directory");
-    let seen = dir.path().join("seen");
-    let once = format!("test -e {0} || {{ touch {0}; kill -9 $$; }}", seen.display());
+    let marker = dir.path().join("seen");
+    let once = format!("test -e {0} || {{ touch {0}; kill -9 $$; }}", marker.display());
     let control = format!("{once}\n{}", control_data("shut down"));
     let version = "echo 'postgres (PostgreSQL) 16.1'";
     let programs = [("postgres", version), ("pg_controldata", control.as_str())];
@@ -44,7 +44,7 @@ async fn verification_is_retried_after_transient_failure() {
     assert_eq!(server.verify_copy(None).await, Ok("7000000000000000007".into()));
     let refused =
         server.verify_copy(Some("7")).await.expect_err("the copy belongs to another cluster");
-    assert!(seen.exists() && refused.says("this cluster has 7"), "{refused}");
+    assert!(marker.exists() && refused.says("this cluster has 7"), "{refused}");
 }
 
 #[test]
@@ -53,16 +53,16 @@ fn waldir_with_wal_of_replaced_cluster_is_accepted() {
     let home = dir.path().canonicalize().expect("the directory exists");
     let (server, segment) = (Server::example(&home), "000000010000000000000001");
     let [ours, theirs] = ["ours", "theirs"].map(|name| home.join(name));
-    for place in [&ours, &theirs] {
-        fs::create_dir(place).expect("mkdir");
-        fs::write(place.join(segment), "").expect("written");
+    for waldir in [&ours, &theirs] {
+        fs::create_dir(waldir).expect("mkdir");
+        fs::write(waldir.join(segment), "").expect("written");
     }
     let link = server.data_dir.join("pg_wal");
     fs::remove_dir_all(&link).and_then(|()| symlink(&ours, &link)).expect("a link");
     assert_eq!(server.waldir_is_free(&ours), Ok(()));
     let refused = server.waldir_is_free(&theirs).expect_err("the WAL belongs to another cluster");
     assert!(refused.says(segment), "{refused}");
-    server.note_locations();
+    server.record_locations();
     fs::remove_dir_all(&server.data_dir).expect("the directory exists");
     assert_eq!(server.waldir_is_free(&ours), Ok(()), "the operator has emptied the data directory");
 }
@@ -79,8 +79,8 @@ async fn data_directory_is_created_for_keep_data_method() {
             fs::remove_dir_all(&server.data_dir).expect("the directory exists");
         }
         let call = Call { name: "delta", command: &command, arguments: Vec::new(), keep_data };
-        let ended = server.run_method(&call, &Remote::default(), &mut |_| {}).await;
-        assert_eq!(ended.is_ok(), finds_it, "keep_data: {keep_data}");
+        let result = server.run_method(&call, &Remote::default(), &mut |_| {}).await;
+        assert_eq!(result.is_ok(), finds_it, "keep_data: {keep_data}");
     }
 }
 
@@ -90,8 +90,8 @@ async fn method_does_not_restore_over_existing_cluster() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let call = Call { name: "tool", command: "true", arguments: vec![], keep_data: false };
-    let ended = server.run_method(&call, &Remote::default(), &mut |_| {}).await;
-    let refused = ended.expect_err("pg_wal exists");
+    let result = server.run_method(&call, &Remote::default(), &mut |_| {}).await;
+    let refused = result.expect_err("pg_wal exists");
     assert!(refused.says("is not empty"), "{refused}");
     assert_eq!(server.unfinished(), Ok(None));
 }
@@ -105,12 +105,13 @@ async fn options_that_produce_no_data_directory_are_ignored() {
         let version = format!("echo 'postgres (PostgreSQL) {major}.1'");
         let programs = [("pg_basebackup", help), ("postgres", version.as_str())];
         let server = with_programs(dir.path(), &programs);
-        let packed = "--compress=server-gzip";
-        let given = ["--format=t", "--compress=9", packed, "--max-rate=1M"].map(String::from);
+        let server_compression = "--compress=server-gzip";
+        let given =
+            ["--format=t", "--compress=9", server_compression, "--max-rate=1M"].map(String::from);
         let options = server.basebackup_options(&given).await.expect("the options are supported");
         let mut wanted = vec!["--max-rate=1M", "--checkpoint=fast"];
         if unpacks {
-            wanted.insert(0, packed);
+            wanted.insert(0, server_compression);
         }
         assert_eq!(options, wanted);
         let spread = vec![String::from("--checkpoint=spread")];
@@ -129,13 +130,13 @@ async fn method_sees_no_stale_lock_and_may_not_create_symlink() {
         let call = Call { name: "tool", command: &command, arguments: vec![], keep_data };
         server.run_method(&call, &Remote::default(), &mut |_| {}).await.map(drop)
     };
-    let looks = format!("test ! -e {}", lock.display());
+    let check_no_lock = format!("test ! -e {}", lock.display());
     fs::write(&lock, "7").expect("written");
     let orphan = Process::start(&server, "postgres: demo: checkpointer", "");
-    let refused = run(looks.clone(), true).await.expect_err("a process uses the directory");
+    let refused = run(check_no_lock.clone(), true).await.expect_err("a process uses the directory");
     assert!(refused.says("PostgreSQL is running on") && lock.exists(), "{refused}");
     drop(orphan);
-    assert_eq!(run(looks, true).await, Ok(()));
+    assert_eq!(run(check_no_lock, true).await, Ok(()));
 
     fs::remove_dir_all(&data).and_then(|()| fs::create_dir(&real)).expect("the directory is reset");
     let link = format!("ln -s {} {}", real.display(), data.display());
@@ -154,12 +155,12 @@ async fn tablespace_that_was_in_use_is_not_removed() {
         let programs = [("pg_basebackup", copies.as_str()), ("postgres", version)];
         let server = with_programs(dir.path(), &programs);
         fs::remove_dir_all(&server.data_dir).expect("the directory exists");
-        let place = dir.path().join("tablespace");
-        let from = Remote { tablespaces: vec![place.clone()], ..Remote::default() };
+        let waldir = dir.path().join("tablespace");
+        let from = Remote { tablespaces: vec![waldir.clone()], ..Remote::default() };
         server.basebackup(&from, &[], &mut |_| {}).await.expect_err("pg_basebackup fails");
-        fs::create_dir_all(place.join("PG_15_1")).expect("mkdir");
+        fs::create_dir_all(waldir.join("PG_15_1")).expect("mkdir");
         server.clear_tablespaces().expect("cleared");
-        assert_eq!(place.join("PG_15_1").exists(), stays, "{reason}");
+        assert_eq!(waldir.join("PG_15_1").exists(), stays, "{reason}");
     }
 }
 
@@ -172,8 +173,8 @@ async fn copy_is_unfinished_if_sync_fails() {
     let spaces = server.data_dir.join("pg_tblspc");
     let command = format!("sh -c 'mkdir {0} && ln -s 7 {0}/7'", spaces.display());
     let call = Call { name: "tool", command: &command, arguments: vec![], keep_data: true };
-    let ended = server.run_method(&call, &Remote::default(), &mut |_| {}).await;
-    let refused = ended.expect_err("the symlink cannot be resolved");
+    let result = server.run_method(&call, &Remote::default(), &mut |_| {}).await;
+    let refused = result.expect_err("the symlink cannot be resolved");
     assert!(refused.says("could not resolve symlink"), "{refused}");
     assert_eq!(server.unfinished(), Ok(Some("tool".into())));
 }

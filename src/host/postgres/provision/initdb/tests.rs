@@ -51,7 +51,7 @@ async fn script_gets_host_name_from_certificate() {
         let public_host = Some(public_host.to_owned());
         let host = String::from("127.0.0.1");
         let to = Connection { host, port: 5432, options, public_host, ..Connection::default() };
-        server.certified(to, |_| String::new()).await.host
+        server.with_verified_host(to, |_| String::new()).await.host
     };
     assert_eq!(host("verify-full", "db.example.com").await, "db.example.com");
     assert_eq!(host("verify-full", "other").await, "127.0.0.1", "the script reports the error");
@@ -63,17 +63,17 @@ async fn script_gets_host_name_from_certificate() {
 async fn processes_left_by_method_are_killed() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    let (script, note) = (dir.path().join("method.sh"), dir.path().join("note"));
+    let (script, pid_file) = (dir.path().join("method.sh"), dir.path().join("note"));
     let text = "setsid sh -c 'echo $$ > NOTE; while :; do sleep 1; done' > /dev/null 2>&1 &\n\
         while ! test -s NOTE; do sleep 0.01; done\n";
-    let text = text.replace("NOTE", &note.display().to_string());
+    let text = text.replace("NOTE", &pid_file.display().to_string());
     std::fs::write(&script, text).expect("written");
     let command = format!("sh {}", script.display());
     let method = CustomMethod { command, ..CustomMethod::default() };
     server.custom_bootstrap(&method, "demo").await.expect("the method succeeds");
-    let pid = std::fs::read_to_string(note).expect("the process has started");
-    let left = std::fs::read(format!("/proc/{}/cmdline", pid.trim())).unwrap_or_default();
-    assert!(left.is_empty(), "process {pid} is still running");
+    let pid = std::fs::read_to_string(pid_file).expect("the process has started");
+    let cmdline = std::fs::read(format!("/proc/{}/cmdline", pid.trim())).unwrap_or_default();
+    assert!(cmdline.is_empty(), "process {pid} is still running");
 }
 
 /// Otherwise a power failure could leave empty files under a marker that declares the restore

@@ -5,7 +5,7 @@ use tokio::io::AsyncReadExt;
 use super::*;
 use crate::postgres::Connection;
 use crate::postgres::conf::files::{self, ConfFiles};
-use crate::postgres::testing::{answering, listening};
+use crate::postgres::testing::{listening, server_with_row};
 
 /// A checkpoint on a busy server takes minutes.
 #[tokio::test]
@@ -31,27 +31,27 @@ async fn checkpoint_has_no_statement_timeout() {
 #[tokio::test]
 async fn checkpoint_is_skipped_if_timeline_has_one() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (asks, asked) = std::sync::mpsc::channel();
-    let connection = answering(move |question| {
-        asks.send(question.contains("CHECKPOINT")).ok();
+    let (sender, receiver) = std::sync::mpsc::channel();
+    let connection = server_with_row(move |query| {
+        sender.send(query.contains("CHECKPOINT")).ok();
         vec![String::from("2")]
     });
     let server = Server { connection: connection.await, ..Server::example(dir.path()) };
-    let is_ordered = async |timeline| {
+    let is_requested = async |timeline| {
         server.checkpoint_on(timeline).await.expect("the server responds");
-        asked.try_iter().any(|is_order| is_order)
+        receiver.try_iter().any(|is_checkpoint| is_checkpoint)
     };
-    assert!(!is_ordered(2).await && is_ordered(3).await);
+    assert!(!is_requested(2).await && is_requested(3).await);
 }
 
 /// Returns a server that responds to no query and whose process is terminated by the promotion
 /// signal.
-fn that_ends_when_promoted(dir: &Path) -> (Server, std::process::Child) {
+fn server_that_exits_on_promotion(dir: &Path) -> (Server, std::process::Child) {
     let connection = Connection { host: "127.0.0.1".into(), port: 1, ..Connection::default() };
     let server = Server { connection, ..Server::example(dir) };
     let running = std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
-    let hold = Hold::open(running.id().cast_signed()).expect("a pidfd can be opened");
-    server.held.set(Arc::new(hold.expect("the process is running")));
+    let handle = ProcessHandle::open(running.id().cast_signed()).expect("a pidfd can be opened");
+    server.held.set(Arc::new(handle.expect("the process is running")));
     (server, running)
 }
 
@@ -60,16 +60,16 @@ fn that_ends_when_promoted(dir: &Path) -> (Server, std::process::Child) {
 #[tokio::test]
 async fn promote_file_is_written_under_the_data_lock() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (server, mut running) = that_ends_when_promoted(dir.path());
+    let (server, mut running) = server_that_exits_on_promotion(dir.path());
     let file = server.data_dir.join("promote");
-    let order = file.clone();
+    let promote_file = file.clone();
     let earlier = server.held.changing(move || {
         std::thread::sleep(Duration::from_millis(300));
-        order.exists()
+        promote_file.exists()
     });
-    let (is_there, promoted) = tokio::join!(earlier, server.promote(Duration::from_secs(30)));
+    let (exists, promoted) = tokio::join!(earlier, server.promote(Duration::from_secs(30)));
     running.wait().expect("the signal has terminated the process");
-    assert_eq!((is_there, file.exists()), (Ok(false), true));
+    assert_eq!((exists, file.exists()), (Ok(false), true));
     assert!(promoted.is_err_and(|why| why.says("exited during promotion")));
 }
 
@@ -77,7 +77,7 @@ async fn promote_file_is_written_under_the_data_lock() {
 #[tokio::test]
 async fn crash_during_promotion_reports_the_cause() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (server, mut running) = that_ends_when_promoted(dir.path());
+    let (server, mut running) = server_that_exits_on_promotion(dir.path());
     let (log, before) = (server.log_path(), "FATAL:  of before\n");
     std::fs::write(&log, before).expect("written");
     // Every promotion of a streaming standby logs this first.
@@ -89,8 +89,8 @@ async fn crash_during_promotion_reports_the_cause() {
     let (written, promoted) = tokio::join!(dies, server.promote(Duration::from_secs(30)));
     running.wait().expect("the signal has terminated the process");
     written.expect("the thread finishes").expect("written");
-    let said = promoted.expect_err("the server exited").to_string();
-    assert_eq!(said, "PostgreSQL exited during promotion: PANIC:  no room");
+    let message = promoted.expect_err("the server exited").to_string();
+    assert_eq!(message, "PostgreSQL exited during promotion: PANIC:  no room");
 }
 
 /// Periodic maintenance may reload a server just as it starts, which would make the start fail.
@@ -98,16 +98,16 @@ async fn crash_during_promotion_reports_the_cause() {
 async fn reload_does_not_kill_starting_server() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    let mut young = std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
-    let held = Hold::open(young.id().cast_signed()).expect("a pidfd can be opened");
+    let mut starting = std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
+    let held = ProcessHandle::open(starting.id().cast_signed()).expect("a pidfd can be opened");
     let held = Arc::new(held.expect("the process is running"));
     server.held.set(held.clone());
     let reloading = tokio::time::timeout(Duration::from_millis(200), server.reload()).await;
-    let given_up = await_handler(&held, STEP).await.expect_err("the wait times out");
+    let given_up = await_handler(&held, POLL_INTERVAL).await.expect_err("the wait times out");
     assert!(given_up.says("is still starting"), "{given_up}");
-    let lives = young.try_wait().is_ok_and(|ended| ended.is_none());
-    young.kill().and_then(|()| young.wait()).expect("sleep exits");
-    assert!(lives && reloading.is_err(), "{reloading:?}");
+    let is_running = starting.try_wait().is_ok_and(|ended| ended.is_none());
+    starting.kill().and_then(|()| starting.wait()).expect("sleep exits");
+    assert!(is_running && reloading.is_err(), "{reloading:?}");
 }
 
 /// A history file may belong to a timeline that was only reserved.
@@ -132,6 +132,6 @@ async fn reload_leaves_signal_files_unchanged() {
     let (pg_hba, signal) = (Some(String::from("rules")), files::Signal::Standby);
     let files = ConfFiles { pg_hba, signal, ..ConfFiles::default() };
     server.reload_with(&files).await.expect_err("no server is running");
-    let is_there = |name: &str| server.data_dir.join(name).exists();
-    assert_eq!(["pg_hba.conf", "standby.signal"].map(is_there), [true, false]);
+    let exists = |name: &str| server.data_dir.join(name).exists();
+    assert_eq!(["pg_hba.conf", "standby.signal"].map(exists), [true, false]);
 }

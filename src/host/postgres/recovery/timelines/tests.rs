@@ -1,5 +1,5 @@
 use super::*;
-use crate::postgres::testing::comes_early;
+use crate::postgres::testing::appears_before_lock_release;
 
 fn by(command: &str) -> Archiving {
     Archiving::Command(command.to_owned())
@@ -13,10 +13,12 @@ fn timeline_ids_of_earlier_leaders_are_skipped() {
     skip(dir.path(), 2, 6, Files::of(None)).expect("6 is ahead");
     assert_eq!(std::fs::read_to_string(file(3)).expect("read"), "2\t0/5000000\tours\n");
     assert!(file(4).exists() && file(5).exists() && !file(6).exists());
-    let set_aside = std::fs::read_to_string(file(4)).expect("read");
-    assert_eq!(timeline_history::parse(&set_aside), Ok(Vec::new()));
+    let placeholder = std::fs::read_to_string(file(4)).expect("read");
+    assert_eq!(timeline_history::parse(&placeholder), Ok(Vec::new()));
     skip(dir.path(), 2, 6, Files::of(None)).expect("again");
-    assert!(skip(dir.path(), 6, 6, Files::of(None)).is_err_and(|why| why.says("timeline 6")));
+    assert!(
+        skip(dir.path(), 6, 6, Files::of(None)).is_err_and(|problem| problem.says("timeline 6"))
+    );
     skip(dir.path(), 6, 7, Files::of(None)).expect("the next ID is unused");
     assert!(!file(7).exists());
 }
@@ -54,23 +56,23 @@ async fn skipped_ids_get_history_in_archive_and_placeholder_in_pg_wal() {
     std::fs::write(file(&wal, 5), own).expect("write");
     let ready = wal.join("archive_status/00000005.history.ready");
     std::fs::write(&ready, "").expect("write");
-    let passage = server.archive_way_to(5, &by(&command)).await;
-    assert_eq!(passage, Ok(Passage::NotYet), "the leader's history is archived first");
+    let outcome = server.archive_histories_up_to(5, &by(&command)).await;
+    assert_eq!(outcome, Ok(HistoryArchiving::NotYet), "the leader's history is archived first");
     std::fs::remove_file(&ready).expect("remove");
-    let passage = server.archive_way_to(5, &by(&command)).await;
-    assert_eq!(passage, Ok(Passage::Whole));
+    let outcome = server.archive_histories_up_to(5, &by(&command)).await;
+    assert_eq!(outcome, Ok(HistoryArchiving::Whole));
     let archived = |number| {
         timeline_history::parse(&std::fs::read_to_string(file(&archive, number)).expect("archived"))
     };
     assert_eq!(archived(3), timeline_history::parse(own));
     assert_eq!(archived(4), timeline_history::parse(own));
     assert_eq!(archived(2), timeline_history::parse("1\t0/3000000\tled\n"));
-    assert!(is_no_way(&std::fs::read_to_string(file(&wal, 4)).expect("there")));
-    let passage = server.archive_way_to(5, &by("false")).await;
-    assert!(matches!(passage, Ok(Passage::Lacks(numbers, _)) if numbers == [4, 3]));
-    let passage = server.archive_way_to(5, &Archiving::Library).await;
+    assert!(is_placeholder(&std::fs::read_to_string(file(&wal, 4)).expect("there")));
+    let outcome = server.archive_histories_up_to(5, &by("false")).await;
+    assert!(matches!(outcome, Ok(HistoryArchiving::Lacks(numbers, _)) if numbers == [4, 3]));
+    let outcome = server.archive_histories_up_to(5, &Archiving::Library).await;
     assert!(
-        matches!(passage, Ok(Passage::Lacks(numbers, _)) if numbers == [4, 3]),
+        matches!(outcome, Ok(HistoryArchiving::Lacks(numbers, _)) if numbers == [4, 3]),
         "no server is running"
     );
 }
@@ -84,20 +86,34 @@ async fn next_leader_archives_histories_that_predecessor_missed() {
     let server = Server::example(dir.path());
     let (wal, archive) = (server.wal_dir(), dir.path().join("archive"));
     std::fs::create_dir(&archive).expect("mkdir");
-    let ways = ["1\t0/3\ta\n", "1\t0/3\ta\n2\t0/5\tb\n", "1\t0/3\ta\n2\t0/5\tb\n5\t0/7\tc\n"];
-    for (number, way) in [(2, ways[0]), (3, NO_WAY), (4, ways[1]), (5, ways[1]), (6, ways[2])] {
-        std::fs::write(file(&wal, number), way).expect("write");
+    let histories = ["1\t0/3\ta\n", "1\t0/3\ta\n2\t0/5\tb\n", "1\t0/3\ta\n2\t0/5\tb\n5\t0/7\tc\n"];
+    for (number, history_text) in [
+        (2, histories[0]),
+        (3, PLACEHOLDER_HISTORY),
+        (4, histories[1]),
+        (5, histories[1]),
+        (6, histories[2]),
+    ] {
+        std::fs::write(file(&wal, number), history_text).expect("write");
     }
-    std::fs::write(file(&archive, 5), ways[1]).expect("write");
+    std::fs::write(file(&archive, 5), histories[1]).expect("write");
     let command = format!("test ! -f {0}/%f && cp %p {0}/%f", archive.display());
-    assert_eq!(server.archive_way_to(6, &by(&command)).await, Ok(Passage::Whole));
+    assert_eq!(server.archive_histories_up_to(6, &by(&command)).await, Ok(HistoryArchiving::Whole));
     let text = |dir: &Path, number| std::fs::read_to_string(file(dir, number)).ok();
     let archived = [2, 3, 4].map(|number| text(&archive, number));
-    assert_eq!(archived, [ways[0], ways[1], ways[1]].map(|way| Some(way.to_owned())));
-    let no_way = Some(NO_WAY.to_owned());
-    assert_eq!([text(&wal, 3), text(&wal, 4)], [no_way.clone(), no_way]);
-    let again = server.archive_way_to(6, &by(&command)).await;
-    assert_eq!(again, Ok(Passage::Whole), "the archive is complete, so there is no warning");
+    assert_eq!(
+        archived,
+        [histories[0], histories[1], histories[1]]
+            .map(|history_text| Some(history_text.to_owned()))
+    );
+    let placeholder = Some(PLACEHOLDER_HISTORY.to_owned());
+    assert_eq!([text(&wal, 3), text(&wal, 4)], [placeholder.clone(), placeholder]);
+    let again = server.archive_histories_up_to(6, &by(&command)).await;
+    assert_eq!(
+        again,
+        Ok(HistoryArchiving::Whole),
+        "the archive is complete, so there is no warning"
+    );
 }
 
 /// PostgreSQL archives a history only at promotion, so a restore to that timeline would fail.
@@ -109,10 +125,13 @@ async fn history_created_without_archiving_is_archived_later() {
     let (own, archived) = (file(&server.wal_dir(), 2), dir.path().join("00000002.history"));
     std::fs::write(own, "1\t0/3\ta\n").expect("write");
     let command = format!("test ! -f {0}/%f && cp %p {0}/%f", dir.path().display());
-    let refused = server.archive_way_to(2, &by("false")).await;
-    assert!(matches!(refused, Ok(Passage::Lacks(numbers, _)) if numbers == [2]));
+    let refused = server.archive_histories_up_to(2, &by("false")).await;
+    assert!(matches!(refused, Ok(HistoryArchiving::Lacks(numbers, _)) if numbers == [2]));
     for _ in 0..2 {
-        assert_eq!(server.archive_way_to(2, &by(&command)).await, Ok(Passage::Whole));
+        assert_eq!(
+            server.archive_histories_up_to(2, &by(&command)).await,
+            Ok(HistoryArchiving::Whole)
+        );
     }
     assert!(archived.exists());
 }
@@ -125,9 +144,10 @@ async fn archive_request_of_dead_daemon_is_withdrawn() {
     let server = Server::example(dir.path());
     std::fs::write(file(&server.wal_dir(), 2), "1\t0/3\ta\n").expect("write");
     let waits = server.status_dir().join("00000002.history.ready");
-    for (note, passage) in [("", Passage::NotYet), ("surus\n", Passage::Whole)] {
-        std::fs::write(&waits, note).expect("write");
-        assert_eq!(server.archive_way_to(2, &by("true")).await, Ok(passage));
+    for (content, outcome) in [("", HistoryArchiving::NotYet), ("surus\n", HistoryArchiving::Whole)]
+    {
+        std::fs::write(&waits, content).expect("write");
+        assert_eq!(server.archive_histories_up_to(2, &by("true")).await, Ok(outcome));
     }
     assert!(!waits.exists());
 }
@@ -139,8 +159,8 @@ async fn skipped_ids_are_archived_only_after_leaders_history() {
     let server = Server::example(dir.path());
     std::fs::write(file(&server.wal_dir(), 4), "1\t0/3\ta\n2\t0/5\tb\n").expect("write");
     let command = format!("test %f != 00000004.history && cp %p {}/%f", dir.path().display());
-    let refused = server.archive_way_to(4, &by(&command)).await;
-    assert!(matches!(refused, Ok(Passage::Lacks(numbers, _)) if numbers == [4, 3]));
+    let refused = server.archive_histories_up_to(4, &by(&command)).await;
+    assert!(matches!(refused, Ok(HistoryArchiving::Lacks(numbers, _)) if numbers == [4, 3]));
     assert!(!file(dir.path(), 2).exists() && !file(dir.path(), 3).exists());
 }
 
@@ -150,8 +170,14 @@ async fn missing_history_of_leader_is_detected() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     std::fs::write(file(&server.wal_dir(), 3), "1\t0/3\ta\n").expect("write");
-    assert_eq!(server.archive_way_to(4, &Archiving::Off).await, Ok(Passage::Lost));
-    assert_eq!(server.archive_way_to(3, &Archiving::Off).await, Ok(Passage::Whole));
+    assert_eq!(
+        server.archive_histories_up_to(4, &Archiving::Off).await,
+        Ok(HistoryArchiving::Lost)
+    );
+    assert_eq!(
+        server.archive_histories_up_to(3, &Archiving::Off).await,
+        Ok(HistoryArchiving::Whole)
+    );
 }
 
 /// PostgreSQL rejects such a copy at every start ("requested timeline … is not a child of this
@@ -160,21 +186,23 @@ async fn missing_history_of_leader_is_detected() {
 fn copy_outside_newest_timeline_history_is_detected() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    let is_off = |checkpoint, end, label: Option<u64>| {
+    let diverges = |checkpoint, end, label: Option<u64>| {
         let (checkpoint, min_recovery_end) = (Lsn(checkpoint), Lsn(end));
         let known = Control { timeline: 2, checkpoint, min_recovery_end, ..Control::default() };
         let control = Control { min_recovery_timeline: if end > 0 { 2 } else { 0 }, ..known };
         let label = label.map(|at| BackupLabel { checkpoint: Lsn(at), ..BackupLabel::default() });
-        server.is_off_the_newest_way(&control, label.as_ref()).expect("the histories are readable")
+        server
+            .diverges_from_newest_timeline(&control, label.as_ref())
+            .expect("the histories are readable")
     };
     std::fs::write(file(&server.wal_dir(), 2), "1\t0/100\ta\n").expect("write");
-    assert!(!is_off(0x900, 0x900, None), "no newer timeline is known");
+    assert!(!diverges(0x900, 0x900, None), "no newer timeline is known");
     std::fs::write(file(&server.wal_dir(), 4), "1\t0/100\ta\n2\t0/500\tb\n").expect("write");
-    std::fs::write(file(&server.wal_dir(), 5), NO_WAY).expect("write");
-    assert!(!is_off(0x4ff, 0, None) && is_off(0x500, 0, None));
-    assert!(!is_off(0x4ff, 0x500, None) && is_off(0x4ff, 0x501, None));
-    assert!(!is_off(0x900, 0, Some(0x4ff)), "recovery starts at the checkpoint in backup_label");
-    assert!(is_off(0x900, 0, Some(0x500)));
+    std::fs::write(file(&server.wal_dir(), 5), PLACEHOLDER_HISTORY).expect("write");
+    assert!(!diverges(0x4ff, 0, None) && diverges(0x500, 0, None));
+    assert!(!diverges(0x4ff, 0x500, None) && diverges(0x4ff, 0x501, None));
+    assert!(!diverges(0x900, 0, Some(0x4ff)), "recovery starts at the checkpoint in backup_label");
+    assert!(diverges(0x900, 0, Some(0x500)));
 }
 
 /// A member that was created recently lacks the older histories, but its replicas request all of
@@ -184,9 +212,12 @@ async fn missing_histories_are_written_to_pg_wal() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     std::fs::write(file(&server.wal_dir(), 4), "1\t0/3\ta\n2\t0/5\tb\n").expect("write");
-    assert_eq!(server.archive_way_to(4, &Archiving::Off).await, Ok(Passage::Whole));
+    assert_eq!(
+        server.archive_histories_up_to(4, &Archiving::Off).await,
+        Ok(HistoryArchiving::Whole)
+    );
     assert_eq!(server.history_text(2).expect("read").as_deref(), Some("1\t0/3\ta\n"));
-    assert_eq!(server.history_text(3).expect("read").as_deref(), Some(NO_WAY));
+    assert_eq!(server.history_text(3).expect("read").as_deref(), Some(PLACEHOLDER_HISTORY));
 }
 
 /// A recent copy of an old cluster lacks hundreds of histories, and each is written durably.
@@ -196,10 +227,10 @@ async fn writing_many_histories_does_not_block_other_changes() {
     let (server, off) = (Server::example(dir.path()), Archiving::Off);
     let (wal, last) = (server.wal_dir(), server.wal_dir().join("00000027.history"));
     std::fs::write(wal.join("00000028.history"), "39\t0/3\ta\n").expect("write");
-    let seen = last.clone();
-    let other = server.held.changing(move || seen.exists());
-    let (filled, waited) = tokio::join!(server.archive_way_to(40, &off), other);
-    assert_eq!((filled, waited), (Ok(Passage::Whole), Ok(false)));
+    let path = last.clone();
+    let other = server.held.changing(move || path.exists());
+    let (filled, waited) = tokio::join!(server.archive_histories_up_to(40, &off), other);
+    assert_eq!((filled, waited), (Ok(HistoryArchiving::Whole), Ok(false)));
     assert!(last.exists());
 }
 
@@ -209,13 +240,16 @@ async fn histories_are_written_under_the_data_lock() {
     let server = Server::example(dir.path());
     let (wal, own, off) = (server.wal_dir(), "1\t0/3\ta\n2\t0/5\tb\n", Archiving::Off);
     std::fs::write(file(&wal, 4), own).expect("write");
-    let fills = server.archive_way_to(4, &off);
-    assert_eq!(comes_early(&server, &file(&wal, 3), fills).await, (false, Ok(Passage::Whole)));
-    let asked = dir.path().join("asked");
-    let command = by(&format!("touch {}", asked.display()));
+    let fills = server.archive_histories_up_to(4, &off);
+    assert_eq!(
+        appears_before_lock_release(&server, &file(&wal, 3), fills).await,
+        (false, Ok(HistoryArchiving::Whole))
+    );
+    let marker = dir.path().join("asked");
+    let command = by(&format!("touch {}", marker.display()));
     let archives = server.archive_history(&command, (3, false), own);
-    assert_eq!(comes_early(&server, &asked, archives).await, (false, Ok(())));
-    assert!(asked.exists() && file(&wal, 3).exists());
+    assert_eq!(appears_before_lock_release(&server, &marker, archives).await, (false, Ok(())));
+    assert!(marker.exists() && file(&wal, 3).exists());
 }
 
 /// Between two batches, the data may have been rewound and have reached that timeline through a
@@ -225,6 +259,6 @@ fn histories_of_abandoned_lineage_are_not_written() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     std::fs::write(file(&server.wal_dir(), 4), "1\t0/3\ta\n").expect("write");
-    server.fill(2..4, (4, "1\t0/9\tb\n")).expect("there is nothing to do");
+    server.write_missing_histories(2..4, (4, "1\t0/9\tb\n")).expect("there is nothing to do");
     assert!(!file(&server.wal_dir(), 2).exists());
 }

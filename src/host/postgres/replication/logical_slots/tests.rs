@@ -1,29 +1,29 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::*;
-use crate::postgres::testing::{answering, control_data, with_programs};
+use crate::postgres::testing::{control_data, server_with_row, with_programs};
 
 /// PostgreSQL wraps Base64 output after 76 characters.
 #[test]
 fn slot_state_is_decoded_across_lines() {
-    assert_eq!(bytes_of("c2xv\ndA==\n"), Ok(b"slot".to_vec()));
-    assert!(bytes_of("c2xv*").is_err());
+    assert_eq!(decode_base64("c2xv\ndA==\n"), Ok(b"slot".to_vec()));
+    assert!(decode_base64("c2xv*").is_err());
 }
 
 #[test]
 fn wanted_slots_are_installed_up_to_limit() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    let place = server.data_dir.join("pg_replslot");
-    fs::create_dir_all(place.join("at_work")).expect("mkdir");
+    let slot_dir = server.data_dir.join("pg_replslot");
+    fs::create_dir_all(slot_dir.join("at_work")).expect("mkdir");
     let state = slot_state::example();
     for name in ["a", "at_work", "b", "c"] {
         fs::write(server.staged(name), BASE64_STANDARD.encode(&state)).expect("staged");
     }
     let wanted = ["at_work", "b", "c"].map(String::from);
     assert_eq!(server.install_slots(&wanted, 2), Ok(vec!["b".into()]));
-    assert_eq!(fs::read(place.join("b/state")).expect("the slot is installed"), state);
-    assert!(!place.join("a").exists() && !place.join("c").exists());
+    assert_eq!(fs::read(slot_dir.join("b/state")).expect("the slot is installed"), state);
+    assert!(!slot_dir.join("a").exists() && !slot_dir.join("c").exists());
     assert_eq!(server.has_logical_slots(), Ok(true));
     assert_eq!(server.install_slots(&wanted, 9), Ok(vec![]), "each slot is tried only once");
 }
@@ -39,18 +39,18 @@ async fn slot_that_advances_during_read_is_not_staged() {
         let number = if has_wal { 3 } else { 4 };
         let segment = server.data_dir.join(format!("pg_wal/00000001000000000000000{number}"));
         fs::write(segment, "").expect("written");
-        let looks = AtomicU32::new(0);
-        let source = answering(move |question| {
-            if !question.contains("/state") {
+        let reads = AtomicU32::new(0);
+        let source = server_with_row(move |query| {
+            if !query.contains("/state") {
                 return vec![String::new()];
             }
-            let has_moved = looks.fetch_add(1, Ordering::SeqCst) > 0 && moves;
+            let has_moved = reads.fetch_add(1, Ordering::SeqCst) > 0 && moves;
             let state = if has_moved { Vec::new() } else { slot_state::example() };
             vec![BASE64_STANDARD.encode(state)]
         });
-        let is_taken = has_wal && !moves;
-        assert_eq!(server.stage_slot(&source.await, "a").await, Ok(is_taken));
-        assert_eq!(server.staged("a").exists(), is_taken);
+        let is_staged = has_wal && !moves;
+        assert_eq!(server.stage_slot(&source.await, "a").await, Ok(is_staged));
+        assert_eq!(server.staged("a").exists(), is_staged);
     }
 }
 
@@ -89,10 +89,10 @@ fn snapshot_is_installed_with_slot() {
 fn partial_slot_from_earlier_attempt_is_replaced() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    let place = server.data_dir.join("pg_replslot");
-    fs::create_dir_all(place.join("a.tmp/half")).expect("mkdir");
+    let slot_dir = server.data_dir.join("pg_replslot");
+    fs::create_dir_all(slot_dir.join("a.tmp/half")).expect("mkdir");
     let state = BASE64_STANDARD.encode(slot_state::example());
     fs::write(server.staged("a"), state).expect("staged");
     assert_eq!(server.install_slots(&["a".into()], 9), Ok(vec!["a".into()]));
-    assert_eq!(fs::read_dir(place.join("a")).expect("the slot is installed").count(), 1);
+    assert_eq!(fs::read_dir(slot_dir.join("a")).expect("the slot is installed").count(), 1);
 }

@@ -1,11 +1,11 @@
 use super::*;
-use crate::postgres::testing::comes_early;
+use crate::postgres::testing::appears_before_lock_release;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// Tries to archive all preserved files, regardless of how many fail.
-async fn offer(server: &Server, command: &str) -> Handed {
-    server.offer_kept(&by(command), MINUTE, &mut String::new()).await.expect("offered")
+async fn offer(server: &Server, command: &str) -> ArchiveOutcome {
+    server.archive_preserved(&by(command), MINUTE, &mut String::new()).await.expect("offered")
 }
 
 fn by(command: &str) -> Archiving {
@@ -42,21 +42,22 @@ async fn rejected_wal_is_preserved_and_archived_later() {
     let archive = dir.path().join("archive");
     fs::create_dir(&archive).expect("mkdir");
     let to = archive.display();
-    let mended = format!("cp %p {to}/%f");
-    let refuses = format!("case %f in *1) cp %p {to}/%f;; *) false;; esac");
+    let working_command = format!("cp %p {to}/%f");
+    let failing_command = format!("case %f in *1) cp %p {to}/%f;; *) false;; esac");
     let waiting = server.waiting_for_archive().expect("read");
     assert_eq!(waiting, names);
-    let handed = server.hand_to_archive(&refuses, waiting, MINUTE).await.expect("handed");
-    assert_eq!((&handed.archived[..], &handed.left[..]), (&names[..1], &names[1..]));
-    let place = server.keep_unarchived(&handed.left, Originals::Stay).await.expect("kept");
+    let outcome = server.archive_waiting(&failing_command, waiting, MINUTE).await.expect("handed");
+    assert_eq!((&outcome.archived[..], &outcome.left[..]), (&names[..1], &names[1..]));
+    let preserved_dir =
+        server.preserve_unarchived(&outcome.left, Originals::Stay).await.expect("kept");
     assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
     fs::write(server.data_dir.join("pg_wal").join(&names[1]), "recycled").expect("write");
-    assert_eq!(server.kept_for_archive().expect("read"), names[1..]);
+    assert_eq!(server.preserved_files().expect("read"), names[1..]);
     assert_eq!(offer(&server, "false").await.left, names[1..]);
-    let offered = offer(&server, &mended).await;
+    let offered = offer(&server, &working_command).await;
     assert_eq!(offered.archived, names[1..]);
     assert_eq!(fs::read_to_string(archive.join(&names[1])).expect("archived"), "2");
-    assert!(!place.exists());
+    assert!(!preserved_dir.exists());
 }
 
 /// Otherwise the former leader would follow the new leader a minute later. Source:
@@ -65,10 +66,10 @@ async fn rejected_wal_is_preserved_and_archived_later() {
 async fn hung_archive_command_is_tried_only_once() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    let (names, begun) = (vec![segment(&server, 1), segment(&server, 2)], Instant::now());
-    let handed = server.hand_to_archive("exec sleep 60", names.clone(), MINUTE / 4).await;
-    assert_eq!(handed.expect("handed").left, names);
-    assert!(begun.elapsed() < MINUTE / 6, "took {:?}", begun.elapsed());
+    let (names, started) = (vec![segment(&server, 1), segment(&server, 2)], Instant::now());
+    let outcome = server.archive_waiting("exec sleep 60", names.clone(), MINUTE / 4).await;
+    assert_eq!(outcome.expect("handed").left, names);
+    assert!(started.elapsed() < MINUTE / 6, "took {:?}", started.elapsed());
 }
 
 /// The command is the example from the PostgreSQL manual.
@@ -77,7 +78,7 @@ async fn already_archived_file_does_not_block_later_files() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let names: Vec<String> = (1..=3).map(|number| segment(&server, number)).collect();
-    server.keep_unarchived(&names, Originals::Stay).await.expect("kept");
+    server.preserve_unarchived(&names, Originals::Stay).await.expect("kept");
     let archive = dir.path().join("archive");
     fs::create_dir(&archive).expect("mkdir");
     fs::write(archive.join(&names[0]), "1").expect("written");
@@ -92,14 +93,14 @@ async fn next_attempt_resumes_where_time_ran_out() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let names: Vec<String> = (1..=3).map(|number| segment(&server, number)).collect();
-    server.keep_unarchived(&names, Originals::Stay).await.expect("kept");
+    server.preserve_unarchived(&names, Originals::Stay).await.expect("kept");
     let (command, mut last) = (by("case %f in *3) true;; *) false;; esac"), String::new());
     for (archived, refused) in [(0, 0), (0, 1), (1, 0)] {
-        let offered = server.offer_kept(&command, Duration::ZERO, &mut last).await;
+        let offered = server.archive_preserved(&command, Duration::ZERO, &mut last).await;
         let offered = offered.expect("offered");
         assert_eq!((offered.archived.len(), &last), (archived, &names[refused]));
     }
-    assert_eq!(server.kept_for_archive().expect("read"), names[..2]);
+    assert_eq!(server.preserved_files().expect("read"), names[..2]);
 }
 
 #[tokio::test]
@@ -110,7 +111,7 @@ async fn preserved_wal_is_archived_from_path_with_special_characters() {
     fs::create_dir(&archive).expect("mkdir");
     for (number, path) in [(1, "%p"), (2, "\"%p\"")] {
         let names = [segment(&server, number)];
-        server.keep_unarchived(&names, Originals::Stay).await.expect("kept");
+        server.preserve_unarchived(&names, Originals::Stay).await.expect("kept");
         let command = format!("cp {path} {}/%f", archive.display());
         assert_eq!(offer(&server, &command).await.archived, names);
         assert!(archive.join(&names[0]).exists());
@@ -127,11 +128,11 @@ async fn preserved_file_gets_relative_path_and_status_file() {
     fs::create_dir(&archive).expect("mkdir");
     let to = archive.display();
     let names = [segment(&server, 1), segment(&server, 2)];
-    let place = server.keep_unarchived(&names, Originals::Stay).await.expect("kept");
+    let preserved_dir = server.preserve_unarchived(&names, Originals::Stay).await.expect("kept");
     let waits = "test -e $(dirname %p)/archive_status/%f.ready";
     let command = format!("{waits} && cp {}/%p {to}/%f", data.display());
     assert_eq!(offer(&server, &command).await.archived, names);
-    assert!(archive.join(&names[1]).exists() && !place.exists());
+    assert!(archive.join(&names[1]).exists() && !preserved_dir.exists());
 
     // If the data directory is a symlink, its real parent differs from the parent of the symlink.
     let other = dir.path().join("other");
@@ -139,7 +140,7 @@ async fn preserved_file_gets_relative_path_and_status_file() {
     fs::rename(&data, other.join("disk")).expect("moved");
     std::os::unix::fs::symlink(other.join("disk"), &data).expect("a link");
     let names = [segment(&server, 3)];
-    server.keep_unarchived(&names, Originals::Stay).await.expect("kept");
+    server.preserve_unarchived(&names, Originals::Stay).await.expect("kept");
     assert_eq!(offer(&server, &format!("cp %p {to}/%f")).await.archived, names);
 }
 
@@ -149,11 +150,12 @@ async fn status_file_is_removed_before_preserved_file() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let names = [segment(&server, 1)];
-    let place = server.keep_unarchived(&names, Originals::Stay).await.expect("kept");
-    let in_the_way = place.join(format!("archive_status/{}.ready", names[0]));
+    let preserved_dir = server.preserve_unarchived(&names, Originals::Stay).await.expect("kept");
+    let in_the_way = preserved_dir.join(format!("archive_status/{}.ready", names[0]));
     fs::create_dir_all(in_the_way).expect("mkdir");
-    let offered = server.offer_kept(&by("true"), ONE_MAX, &mut String::new()).await;
-    assert!(offered.is_err() && place.join(&names[0]).exists());
+    let offered =
+        server.archive_preserved(&by("true"), COMMAND_TIMEOUT_MAX, &mut String::new()).await;
+    assert!(offered.is_err() && preserved_dir.join(&names[0]).exists());
 }
 
 /// A second cluster in the same location starts with the same segment names.
@@ -162,7 +164,8 @@ async fn preserved_wal_of_earlier_cluster_is_not_overwritten() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let name = segment(&server, 1);
-    let (wal, place) = (server.data_dir.join("pg_wal").join(&name), server.unarchived_dir());
+    let (wal, preserved_dir) =
+        (server.data_dir.join("pg_wal").join(&name), server.unarchived_dir());
     let names = [name.clone()];
     for (content, originals) in [
         ("first", Originals::Stay),
@@ -171,13 +174,13 @@ async fn preserved_wal_of_earlier_cluster_is_not_overwritten() {
         ("third", Originals::Go),
     ] {
         fs::write(&wal, content).expect("written");
-        server.keep_unarchived(&names, originals).await.expect("kept");
+        server.preserve_unarchived(&names, originals).await.expect("kept");
     }
-    let text = |end: &str| fs::read_to_string(place.join(format!("{name}{end}")));
+    let text = |end: &str| fs::read_to_string(preserved_dir.join(format!("{name}{end}")));
     let texts = ["", ".1", ".2"].map(|end| text(end).expect("there"));
     assert_eq!(texts, ["third", "first", "second"]);
     assert!(text(".3").is_err());
-    assert_eq!(server.kept_for_archive().expect("read"), names);
+    assert_eq!(server.preserved_files().expect("read"), names);
 }
 
 /// Otherwise the next attempt would remove data that was meant to be preserved.
@@ -188,9 +191,9 @@ async fn marker_of_interrupted_move_is_kept() {
     let waiting = [segment(&server, 1)];
     let mark = format!("move-aside failed {}", server.data_dir.display());
     server.mark_unfinished(&mark).expect("noted");
-    server.keep_unarchived(&waiting, Originals::Go).await.expect("kept");
+    server.preserve_unarchived(&waiting, Originals::Go).await.expect("kept");
     assert_eq!(server.unfinished(), Ok(Some(mark)));
-    assert_eq!(server.kept_for_archive().expect("read"), waiting);
+    assert_eq!(server.preserved_files().expect("read"), waiting);
 }
 
 /// The thread of a canceled removal keeps running briefly, and its marker would get the next copy
@@ -199,14 +202,15 @@ async fn marker_of_interrupted_move_is_kept() {
 async fn removal_marker_is_written_under_the_data_lock() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    let (waiting, looks) = ([segment(&server, 1)], server.clone());
+    let (waiting, observer) = ([segment(&server, 1)], server.clone());
     let earlier = server.held.changing(move || {
         std::thread::sleep(Duration::from_millis(300));
-        looks.unfinished()
+        observer.unfinished()
     });
-    let (seen, kept) = tokio::join!(earlier, server.keep_unarchived(&waiting, Originals::Go));
+    let (earlier_marker, kept) =
+        tokio::join!(earlier, server.preserve_unarchived(&waiting, Originals::Go));
     kept.expect("kept");
-    assert_eq!((seen, server.unfinished()), (Ok(Ok(None)), Ok(Some(CLEARING.into()))));
+    assert_eq!((earlier_marker, server.unfinished()), (Ok(Ok(None)), Ok(Some(CLEARING.into()))));
 }
 
 #[tokio::test]
@@ -216,10 +220,10 @@ async fn wal_is_moved_under_the_data_lock() {
     let name = segment(&server, 1);
     let (from, to) = (server.data_dir.join("pg_wal").join(&name), dir.path().join(&name));
     let moves = server.move_wal(&from, to.clone());
-    assert_eq!(comes_early(&server, &to, moves).await, (false, Ok(())));
+    assert_eq!(appears_before_lock_release(&server, &to, moves).await, (false, Ok(())));
     let done = server.status_dir().join(format!("{name}.done"));
     let marks = server.mark_archived(&name);
-    assert_eq!(comes_early(&server, &done, marks).await, (false, Ok(())));
+    assert_eq!(appears_before_lock_release(&server, &done, marks).await, (false, Ok(())));
     assert!(to.exists() && done.exists() && !from.exists());
 }
 
@@ -228,12 +232,12 @@ async fn archiving_stops_after_two_consecutive_failures() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let names: Vec<String> = (1..=5).map(|number| segment(&server, number)).collect();
-    let note = dir.path().join("asked");
-    let refuses = format!("echo %f >> {}; false", note.display());
+    let attempt_log = dir.path().join("asked");
+    let failing_command = format!("echo %f >> {}; false", attempt_log.display());
     let waiting = server.waiting_for_archive().expect("read");
-    let handed = server.hand_to_archive(&refuses, waiting, MINUTE).await;
-    assert_eq!(handed.expect("offered").left, names);
-    assert_eq!(fs::read_to_string(note).expect("asked").lines().count(), 2);
+    let outcome = server.archive_waiting(&failing_command, waiting, MINUTE).await;
+    assert_eq!(outcome.expect("offered").left, names);
+    assert_eq!(fs::read_to_string(attempt_log).expect("asked").lines().count(), 2);
 }
 
 #[tokio::test]
@@ -254,8 +258,8 @@ async fn isolated_failures_do_not_stop_archiving() {
     let server = Server::example(dir.path());
     let names: Vec<String> = (1..=5).map(|number| segment(&server, number)).collect();
     let command = "case %f in *[135]) echo no %f >&2; false;; esac";
-    let handed = server.hand_to_archive(command, names.clone(), MINUTE).await.expect("handed");
-    assert_eq!(handed.archived, [names[1].clone(), names[3].clone()]);
-    assert_eq!(handed.left, [names[0].clone(), names[2].clone(), names[4].clone()]);
-    assert!(handed.problem.contains(&names[0]), "{}", handed.problem);
+    let outcome = server.archive_waiting(command, names.clone(), MINUTE).await.expect("handed");
+    assert_eq!(outcome.archived, [names[1].clone(), names[3].clone()]);
+    assert_eq!(outcome.left, [names[0].clone(), names[2].clone(), names[4].clone()]);
+    assert!(outcome.problem.contains(&names[0]), "{}", outcome.problem);
 }

@@ -4,7 +4,7 @@ use actix_web::test::TestRequest;
 use tokio::runtime::Builder;
 
 use super::*;
-use crate::rest::read_by_login;
+use crate::rest::read_authenticated;
 
 /// Returns a fake node with these lines in its `restapi` section.
 fn handle(rules: &str) -> Handle {
@@ -12,21 +12,21 @@ fn handle(rules: &str) -> Handle {
         "scope: s\nname: n\nraft: {{data_dir: /r, self_addr: 127.0.0.1:2380}}\n\
          restapi:\n  listen: 127.0.0.1\n  {rules}\n"
     );
-    Handle::made_up(&text)
+    Handle::fake(&text)
 }
 
 /// No password is requested or accepted on a connection where it could be read in transit.
 /// Spec: SEC-22, SEC-33.
 #[tokio::test]
 async fn plain_reads_refuses_remote_login_over_http() {
-    for (plain, from_afar) in [("all", 401), ("reads", 426)] {
+    for (plain, remote_code) in [("all", 401), ("reads", 426)] {
         let login = "authentication: {username: admin, password: secret}";
         let handle = handle(&format!("plain: {plain}\n  {login}"));
-        for (client, wanted) in [("127.0.0.1:5", 401), ("10.0.0.3:5", from_afar)] {
+        for (client, wanted) in [("127.0.0.1:5", 401), ("10.0.0.3:5", remote_code)] {
             let from: SocketAddr = client.parse().expect("an address");
             let request = TestRequest::default().peer_addr(from).to_http_request();
             let change = check(&request, &handle).await.err().map(|reply| reply.code);
-            let read = prove_reader(&request, &handle).await.err().map(|reply| reply.code);
+            let read = authenticate_reader(&request, &handle).await.err().map(|reply| reply.code);
             assert_eq!((change, read), (Some(wanted), Some(wanted)), "{plain}: {client}");
         }
     }
@@ -38,7 +38,7 @@ async fn address_is_blocked_after_ten_wrong_passwords() {
     let handle = handle("authentication: {username: admin, password: secret}");
     let guesses = Guesses::default();
     for _ in 0..10 {
-        guesses.note([127, 0, 0, 1].into(), Instant::now());
+        guesses.record_failure([127, 0, 0, 1].into(), Instant::now());
     }
     let from: SocketAddr = "127.0.0.1:5".parse().expect("an address");
     let request = TestRequest::default().peer_addr(from).app_data(web::Data::new(guesses));
@@ -54,7 +54,7 @@ async fn allowlisted_address_is_exempt_from_network_block() {
     let handle = handle(&format!("allowlist: ['fd00::7']\n  {login}"));
     let guesses = Guesses::default();
     for host in 100..200_u16 {
-        guesses.note(IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 0, host]), Instant::now());
+        guesses.record_failure(IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 0, host]), Instant::now());
     }
     let from: SocketAddr = "[fd00::7]:5".parse().expect("an address");
     let request = TestRequest::default().peer_addr(from).app_data(web::Data::new(guesses));
@@ -90,9 +90,10 @@ fn read_times_out_on_hung_dns_lookup() {
         let handle = handle("allowlist: [backup.example]\n  plain: all");
         let from: SocketAddr = "10.0.0.3:5".parse().expect("an address");
         let request = TestRequest::default().peer_addr(from).to_http_request();
-        let saved = timeout(LOOKUP_MAX * 10, read_by_login(&request, &handle, "snapshot")).await;
+        let saved =
+            timeout(LOOKUP_TIMEOUT * 10, read_authenticated(&request, &handle, "snapshot")).await;
         assert_eq!(saved.expect("the read does not block").code, 503);
-        let is_admin = timeout(LOOKUP_MAX * 10, is_admin(&request, &handle)).await;
+        let is_admin = timeout(LOOKUP_TIMEOUT * 10, is_admin(&request, &handle)).await;
         assert!(!is_admin.expect("the read does not block"));
     });
     runtime.shutdown_background();
@@ -123,12 +124,12 @@ async fn remote_change_is_refused_by_default() {
 #[tokio::test]
 async fn forwarded_request_is_not_treated_as_local() {
     let handle = handle("plain: all");
-    for header in OF_PROXIES {
+    for header in PROXY_HEADERS {
         let from: SocketAddr = "127.0.0.1:5".parse().expect("an address");
         let request = TestRequest::default().peer_addr(from).insert_header((header, "x"));
         let refused = check(&request.to_http_request(), &handle).await.err().expect(header);
         assert!(
-            refused.code == 403 && refused.sentence().contains("not through a proxy"),
+            refused.code == 403 && refused.message().contains("not through a proxy"),
             "{refused:?}"
         );
     }
@@ -138,7 +139,7 @@ async fn forwarded_request_is_not_treated_as_local() {
 #[tokio::test]
 async fn only_localhost_and_members_may_change_by_default() {
     let members = [String::from("10.0.0.2")];
-    for (client, is_one) in [
+    for (client, expected) in [
         ("127.0.0.1", true),
         ("::1", true),
         ("::ffff:127.0.0.1", true),
@@ -146,7 +147,7 @@ async fn only_localhost_and_members_may_change_by_default() {
         ("10.0.0.3", false),
     ] {
         let client = client.parse().expect("an address");
-        assert_eq!(is_near(Some(client), &members).await, is_one, "{client}");
+        assert_eq!(is_local_or_member(Some(client), &members).await, expected, "{client}");
     }
-    assert!(!is_near(None, &members).await);
+    assert!(!is_local_or_member(None, &members).await);
 }

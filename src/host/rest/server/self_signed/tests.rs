@@ -5,7 +5,7 @@ use surus_pure::config::load;
 
 const NOW_S: u64 = 1_790_000_000;
 
-fn named(names: &[&'static str]) -> Vec<ServerName<'static>> {
+fn server_names(names: &[&'static str]) -> Vec<ServerName<'static>> {
     names.iter().map(|name| ServerName::try_from(*name).expect("a name")).collect()
 }
 
@@ -13,21 +13,23 @@ fn named(names: &[&'static str]) -> Vec<ServerName<'static>> {
 /// Spec: SEC-21.
 #[test]
 fn certificate_is_kept_until_last_year_or_new_name() {
-    let place = tempfile::tempdir().expect("a directory");
-    let path = place.path().join(NAME);
-    let names = named(&["pg1", "10.0.0.11", "::1"]);
-    let shown = |names: &[ServerName<'static>], now_s| {
-        kept_or_new(&path, names, now_s).expect("a certificate is available").cert.clone()
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join(NAME);
+    let names = server_names(&["pg1", "10.0.0.11", "::1"]);
+    let certificate_for = |names: &[ServerName<'static>], now_s| {
+        load_or_generate(&path, names, now_s).expect("a certificate is available").cert.clone()
     };
-    let first = shown(&names, NOW_S);
-    assert_eq!(shown(&names, NOW_S + 8 * 365 * DAY_S), first);
-    assert_eq!(shown(&names[..1], NOW_S), first, "removing a name keeps the certificate");
+    let first = certificate_for(&names, NOW_S);
+    assert_eq!(certificate_for(&names, NOW_S + 8 * 365 * DAY_S), first);
+    assert_eq!(certificate_for(&names[..1], NOW_S), first, "removing a name keeps the certificate");
     let mode = std::fs::metadata(&path).expect("the file exists").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
 
-    let held = Mutex::new(kept_or_new(&path, &names, NOW_S).expect("the first certificate loads"));
+    let held =
+        Mutex::new(load_or_generate(&path, &names, NOW_S).expect("the first certificate loads"));
     let renewal = Mutex::default();
-    let running = OwnCertificate { path: path.clone(), names: names.clone(), held, renewal };
+    let running =
+        OwnCertificate { path: path.clone(), names: names.clone(), cached: held, renewal };
     assert_eq!(running.current(NOW_S).cert, first);
     let second = std::thread::scope(|scope| {
         let current = || running.current(NOW_S + 3600 * DAY_S).cert.clone();
@@ -40,8 +42,8 @@ fn certificate_is_kept_until_last_year_or_new_name() {
         second
     });
     assert_ne!(second, first, "the certificate is renewed without a restart");
-    assert_eq!(shown(&names, NOW_S + 3600 * DAY_S), second);
-    assert_ne!(shown(&named(&["pg2"]), NOW_S + 3600 * DAY_S), second);
+    assert_eq!(certificate_for(&names, NOW_S + 3600 * DAY_S), second);
+    assert_ne!(certificate_for(&server_names(&["pg2"]), NOW_S + 3600 * DAY_S), second);
 }
 
 /// Monitoring systems and load balancers verify the certificate against the address that they
@@ -49,40 +51,41 @@ fn certificate_is_kept_until_last_year_or_new_name() {
 /// Spec: SEC-21.
 #[test]
 fn certificate_covers_all_node_addresses() {
-    let place = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("a directory");
     let text = "scope: s\nname: n1\nraft: {data_dir: /r, self_addr: 127.0.0.1:2380}\n\
                 restapi: {listen: '10.0.0.11:8008', connect_address: 'pg1.example.:8008'}\n";
     let mut config =
         load("surus.yml".as_ref(), text, &Default::default()).expect("the configuration is valid");
-    config.raft.data_dir = place.path().to_owned();
+    config.raft.data_dir = dir.path().to_owned();
     let own = OwnCertificate::of(&config)
         .expect("a certificate is generated")
         .expect("the directory exists");
     for name in ["pg1.example", "10.0.0.11", "localhost", "127.0.0.1", "::1"] {
-        assert!(has_names(&own.held(), &named(&[name])), "{name}");
+        assert!(has_names(&own.cached(), &server_names(&[name])), "{name}");
     }
 }
 
 /// No file system accepts a name of this length, so opening it fails even for root.
 #[test]
 fn unreadable_certificate_is_not_replaced() {
-    let place = tempfile::tempdir().expect("a directory");
-    let names = named(&["pg1"]);
-    assert!(kept_or_new(&place.path().join("x".repeat(300)), &names, NOW_S).is_err());
-    assert!(kept_or_new(&place.path().join("absent"), &names, NOW_S).is_ok());
+    let dir = tempfile::tempdir().expect("a directory");
+    let names = server_names(&["pg1"]);
+    assert!(load_or_generate(&dir.path().join("x".repeat(300)), &names, NOW_S).is_err());
+    assert!(load_or_generate(&dir.path().join("absent"), &names, NOW_S).is_ok());
 }
 
 /// Spec: SEC-21.
 #[test]
 fn openssl_parses_generated_certificate() {
-    let place = tempfile::tempdir().expect("a directory");
-    let path = place.path().join(NAME);
-    draw(&path, &named(&["pg1", "10.0.0.11"]), NOW_S).expect("a certificate is generated");
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join(NAME);
+    generate(&path, &server_names(&["pg1", "10.0.0.11"]), NOW_S)
+        .expect("a certificate is generated");
     let mut openssl = std::process::Command::new("openssl");
     openssl.args(["x509", "-noout", "-ext", "subjectAltName", "-dates", "-in"]).arg(&path);
-    let said = openssl.output().expect("openssl");
-    let said = String::from_utf8_lossy(&said.stdout).into_owned();
+    let output = openssl.output().expect("openssl");
+    let output = String::from_utf8_lossy(&output.stdout).into_owned();
     for part in ["DNS:pg1, IP Address:10.0.0.11", "notBefore=Sep 20 ", "notAfter=Sep 18 "] {
-        assert!(said.contains(part), "{part}: {said}");
+        assert!(output.contains(part), "{part}: {output}");
     }
 }

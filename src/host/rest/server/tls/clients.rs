@@ -7,33 +7,33 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
 
-use crate::tls::libpq::in_time;
+use crate::tls::libpq::check_validity;
 use surus_pure::problem::{Problem, ResultExt};
 
 /// A verifier that also accepts a certificate that is itself in the trusted set, even if it is
 /// marked as a CA. This supports setups that use one self-signed certificate for everything.
 #[derive(Debug)]
-pub(super) struct Clients {
+pub(super) struct ClientVerifier {
     known: Vec<CertificateDer<'static>>,
     chains: Arc<dyn ClientCertVerifier>,
 }
 
-impl Clients {
+impl ClientVerifier {
     pub(super) fn new(
         known: Vec<CertificateDer<'static>>,
         is_optional: bool,
         provider: Arc<CryptoProvider>,
-    ) -> Result<Clients, Problem> {
+    ) -> Result<ClientVerifier, Problem> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(known.iter().cloned());
         let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
         let builder = if is_optional { builder.allow_unauthenticated() } else { builder };
         let chains = builder.build().context("restapi.cafile")?;
-        Ok(Clients { known, chains })
+        Ok(ClientVerifier { known, chains })
     }
 }
 
-impl ClientCertVerifier for Clients {
+impl ClientCertVerifier for ClientVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         self.chains.root_hint_subjects()
     }
@@ -45,13 +45,13 @@ impl ClientCertVerifier for Clients {
     fn verify_client_cert(
         &self,
         own: &CertificateDer<'_>,
-        others: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         if self.known.iter().any(|known| known.as_ref() == own.as_ref()) {
-            return in_time(own, now).map(|()| ClientCertVerified::assertion());
+            return check_validity(own, now).map(|()| ClientCertVerified::assertion());
         }
-        self.chains.verify_client_cert(own, others, now)
+        self.chains.verify_client_cert(own, intermediates, now)
     }
 
     fn verify_tls12_signature(

@@ -15,18 +15,18 @@ use crate::tls::libpq::{SslMode, client};
 use surus_pure::config::load;
 
 fn pair(at: &Path, name: &str) -> ServerTls {
-    lasting(at, name, "30")
+    pair_valid_for(at, name, "30")
 }
 
-fn lasting(at: &Path, name: &str, days: &str) -> ServerTls {
+fn pair_valid_for(at: &Path, name: &str, days: &str) -> ServerTls {
     let (certfile, keyfile) = (at.join(name), at.join(format!("{name}.key")));
-    let made = Command::new("openssl")
+    let output = Command::new("openssl")
         .args(["req", "-new", "-x509", "-nodes", "-subj", "/CN=rest", "-days", days, "-out"])
         .arg(&certfile)
         .arg("-keyout")
         .arg(&keyfile)
         .output();
-    assert!(made.expect("openssl").status.success());
+    assert!(output.expect("openssl").status.success());
     ServerTls { certfile, keyfile, ..ServerTls::default() }
 }
 
@@ -49,7 +49,7 @@ fn replaced_certificate_takes_effect_with_its_key() {
 #[test]
 fn reported_expiry_follows_certificate_in_use() {
     let at = tempfile::tempdir().expect("a directory");
-    let (used, next) = (pair(at.path(), "used"), lasting(at.path(), "next", "90"));
+    let (used, next) = (pair(at.path(), "used"), pair_valid_for(at.path(), "next", "90"));
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let served = Certificate::of(&used, &provider).expect("a pair");
     let before = served.ends_at().expect("the certificate has an expiry time");
@@ -76,13 +76,13 @@ fn clients_get_complete_pair_during_rotation() {
         (read(&pair.certfile), read(&pair.keyfile), chain.expect("a certificate"))
     });
     let served = Certificate::of(&used, &provider).expect("a pair");
-    let over = AtomicBool::new(false);
+    let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
         for _ in 0..4 {
             scope.spawn(|| {
-                while !over.load(SeqCst) {
-                    let shown = served.current().cert.clone();
-                    assert!(texts.iter().any(|(.., chain)| *chain == shown));
+                while !stop.load(SeqCst) {
+                    let presented = served.current().cert.clone();
+                    assert!(texts.iter().any(|(.., chain)| *chain == presented));
                     std::thread::sleep(Duration::from_micros(200));
                 }
             });
@@ -93,13 +93,13 @@ fn clients_get_complete_pair_during_rotation() {
             fs::write(&used.keyfile, key).expect("written");
             served.current();
             fs::write(&used.certfile, cert).expect("written");
-            let shown = served.current().cert.clone();
-            if shown != *chain {
-                over.store(true, SeqCst);
+            let presented = served.current().cert.clone();
+            if presented != *chain {
+                stop.store(true, SeqCst);
                 panic!("change {round} went unnoticed");
             }
         }
-        over.store(true, SeqCst);
+        stop.store(true, SeqCst);
     });
 }
 
@@ -109,12 +109,13 @@ fn directly_trusted_client_certificate_still_expires() {
     let own = pair(at.path(), "client").certfile;
     let own = certificates("cafile", &own.display().to_string()).expect("a certificate");
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let clients = Clients::new(own.clone(), false, provider).expect("the verifier is created");
-    let counts = |at| clients.verify_client_cert(&own[0], &[], at).is_ok();
+    let clients =
+        ClientVerifier::new(own.clone(), false, provider).expect("the verifier is created");
+    let is_accepted = |at| clients.verify_client_cert(&own[0], &[], at).is_ok();
     let now = UnixTime::now();
-    assert!(counts(now));
+    assert!(is_accepted(now));
     let next_year = std::time::Duration::from_secs(now.as_secs() + 365 * 24 * 3600);
-    assert!(!counts(UnixTime::since_unix_epoch(next_year)));
+    assert!(!is_accepted(UnixTime::since_unix_epoch(next_year)));
 }
 
 /// Certificates are public and can be created by any party, so only the key and the issuer identify
@@ -128,29 +129,30 @@ async fn client_needs_private_key_and_trusted_issuer() {
     let chain = |of: &ServerTls| {
         certificates("certfile", &of.certfile.display().to_string()).expect("a certificate")
     };
-    let shown = |of: &ServerTls, with: &ServerTls| {
+    let presented = |of: &ServerTls, with: &ServerTls| {
         let key = PrivateKeyDer::from_pem_file(&with.keyfile).expect("a key");
         let key = provider.key_provider.load_private_key(key).expect("the key is a signing key");
         Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain(of), key)))
     };
     let cases = [(&known, &known, true), (&known, &other, false), (&other, &other, false)];
     for version in [&TLS12, &TLS13] {
-        for (of, with, counts) in cases {
-            let clients = Clients::new(chain(&known), false, provider.clone())
+        for (of, with, is_accepted) in cases {
+            let clients = ClientVerifier::new(chain(&known), false, provider.clone())
                 .expect("the verifier is created");
             let ours = ServerConfig::builder_with_provider(provider.clone())
                 .with_protocol_versions(&[version])
                 .expect("the TLS version is supported")
                 .with_client_cert_verifier(Arc::new(clients))
-                .with_cert_resolver(shown(&known, &known));
+                .with_cert_resolver(presented(&known, &known));
             let ours = TlsAcceptor::from(Arc::new(ours));
             let mut theirs = client(&[], SslMode::Prefer, None).expect("any server is trusted");
-            theirs.client_auth_cert_resolver = shown(of, with);
+            theirs.client_auth_cert_resolver = presented(of, with);
             let theirs = TlsConnector::from(Arc::new(theirs));
-            let (near, far) = tokio::io::duplex(1 << 16);
+            let (client_stream, server_stream) = tokio::io::duplex(1 << 16);
             let name = ServerName::try_from("node").expect("a name");
-            let (opened, _) = tokio::join!(ours.accept(far), theirs.connect(name, near));
-            assert_eq!(opened.is_ok(), counts, "{version:?}");
+            let (opened, _) =
+                tokio::join!(ours.accept(server_stream), theirs.connect(name, client_stream));
+            assert_eq!(opened.is_ok(), is_accepted, "{version:?}");
         }
     }
 }
@@ -165,13 +167,13 @@ fn failed_reload_keeps_previous_tls_settings() {
     let mut config =
         load("surus.yml".as_ref(), text, &Default::default()).expect("the configuration is valid");
     config.raft.data_dir = at.path().to_owned();
-    let mut spoiled = config.clone();
+    let mut broken = config.clone();
     // No file system accepts a name of this length, so stat fails even for root.
-    spoiled.raft.data_dir = at.path().join("x".repeat(300));
+    broken.raft.data_dir = at.path().join("x".repeat(300));
     let offers_tls = |tls: &Tls| tls.0.read().expect("the lock is not poisoned").acceptor.is_some();
     let tls = Tls::of(&config).expect("a certificate is generated");
-    assert!(tls.replace(&spoiled).is_err_and(|why| why.says("raft.data_dir")));
+    assert!(tls.replace(&broken).is_err_and(|why| why.says("raft.data_dir")));
     assert!(offers_tls(&tls));
-    let started = Tls::of(&spoiled).expect("a node starts without TLS");
+    let started = Tls::of(&broken).expect("a node starts without TLS");
     assert!(!offers_tls(&started));
 }

@@ -20,7 +20,7 @@ fn wal_present_at_startup_counts_until_streaming() {
     let counted = |in_recovery, received, replayed| {
         let (receive_lsn, replay_lsn) = (Lsn(received), Lsn(replayed));
         let mut sql = SqlFacts { in_recovery, receive_lsn, replay_lsn, ..SqlFacts::default() };
-        sql.count_held(Lsn(90));
+        sql.account_for_local_wal(Lsn(90));
         (sql.receive_lsn.0, sql.position().0)
     };
     assert_eq!(counted(true, 0, 50), (90, 90));
@@ -58,7 +58,7 @@ fn waits_carry_over_only_for_same_server_and_setting() {
         ..sql("b", "1", false)
     };
     let remembers = |mut now: SqlFacts, kept: &SqlFacts| {
-        now.remember_waits(kept);
+        now.carry_over_waits(kept);
         (now.waits_since, now.waits_for.len()) == (Lsn(7), 1)
     };
     assert!(remembers(sql("b", "1", false), &kept));

@@ -1,5 +1,5 @@
 //! Determines a member's effective WAL position and whether it is sufficient to become the leader.
-use super::{Election, Ineligible, Kept};
+use super::{EffectivePosition, Election, Ineligible};
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{DataDirectory, Facts};
 use crate::cluster::state::Member;
@@ -9,11 +9,11 @@ use crate::postgres::wal::lsn::Lsn;
 /// Returns the position of a PostgreSQL that is running and responding, since only such a server
 /// can be promoted. A new replica that is still catching up is accepted, because it could never
 /// finish without a leader.
-pub(super) fn answers(
+pub(super) fn reported_position(
     election: &Election,
     member: &Member,
     facts: &Facts,
-) -> Result<Kept, Ineligible> {
+) -> Result<EffectivePosition, Ineligible> {
     match (&facts.sql, &facts.data) {
         (Some(sql), _) if facts.state == PgState::Running => {
             if !sql.in_recovery && election.leader_runs {
@@ -21,7 +21,7 @@ pub(super) fn answers(
             }
             let (timeline, position) = (sql.timeline, sql.position());
             let unknown = Ineligible::UnknownTimeline { timeline, position };
-            led(election, member, sql).ok_or(unknown)
+            position_on_leader_history(election, member, sql).ok_or(unknown)
         }
         (_, DataDirectory::Empty | DataDirectory::Incomplete) => {
             Err(Ineligible::NoCompleteCopy { state: facts.state })
@@ -37,11 +37,16 @@ pub(super) fn answers(
 /// point where it diverged is unknown. WAL written after a manual promotion is not progress: other
 /// members lack it, and this server lacks what the leader wrote since. After the pause the server
 /// is a standby again, and may not have replayed up to that point yet.
-pub(super) fn led(election: &Election, member: &Member, sql: &SqlFacts) -> Option<Kept> {
-    let Some(on) = election.led_on.filter(|on| sql.timeline > *on || sql.is_beside()) else {
+pub(super) fn position_on_leader_history(
+    election: &Election,
+    member: &Member,
+    sql: &SqlFacts,
+) -> Option<EffectivePosition> {
+    let Some(on) = election.led_on.filter(|on| sql.timeline > *on || sql.wrote_without_lease())
+    else {
         return Some((sql.timeline, sql.position()));
     };
-    if election.is_ordered(member) || election.only_follows() {
+    if election.is_chosen_by_operator(member) || election.is_standby_cluster() {
         return Some((sql.timeline, sql.position()));
     }
     let left = sql.left.filter(|left| left.timeline <= on)?;
@@ -50,42 +55,44 @@ pub(super) fn led(election: &Election, member: &Member, sql: &SqlFacts) -> Optio
 
 /// Returns the effective part of a member's position. WAL that a later leader did not inherit is an
 /// old leader's tail and is not progress. A member that the operator names is accepted as it is.
-pub(super) fn kept(
+pub(super) fn effective_position(
     election: &Election,
     member: &Member,
     timeline: u32,
     position: Lsn,
-) -> Result<Kept, Ineligible> {
-    let raw = election.wants(member) || election.only_follows() || timeline >= election.timeline;
-    let known = election.timelines.kept(timeline, position);
+) -> Result<EffectivePosition, Ineligible> {
+    let raw =
+        election.wants(member) || election.is_standby_cluster() || timeline >= election.timeline;
+    let known = election.timelines.shared_position(timeline, position);
     known
         .or(raw.then_some((timeline, position)))
         .ok_or(Ineligible::UnknownTimeline { timeline, position })
 }
 
-pub(super) fn lags(
+pub(super) fn check_lag(
     election: &Election,
     member: &Member,
     facts: &Facts,
-    (timeline, position): Kept,
+    (timeline, position): EffectivePosition,
 ) -> Result<(), Ineligible> {
     let lag_bytes = election.optime.since(position);
     let state = facts.sql.as_ref().and_then(|sql| sql.replication_state.as_deref());
     let catches_up = election.leader_runs && state == Some("streaming");
-    let may_lag = election.is_ordered(member) || election.only_follows() || catches_up;
+    let may_lag =
+        election.is_chosen_by_operator(member) || election.is_standby_cluster() || catches_up;
     if !may_lag && lag_bytes > election.dynamic.maximum_lag_on_failover {
         return Err(Ineligible::Lags { timeline, position, lag_bytes });
     }
     Ok(())
 }
 
-pub(super) fn older(
+pub(super) fn check_timeline(
     election: &Election,
     member: &Member,
-    (timeline, position): Kept,
+    (timeline, position): EffectivePosition,
 ) -> Result<(), Ineligible> {
     let is_older = election.dynamic.check_timeline && timeline < election.timeline;
-    if is_older && !election.is_ordered(member) && !election.only_follows() {
+    if is_older && !election.is_chosen_by_operator(member) && !election.is_standby_cluster() {
         let lag_bytes = election.optime.since(position);
         return Err(Ineligible::OlderTimeline { timeline, position, lag_bytes });
     }

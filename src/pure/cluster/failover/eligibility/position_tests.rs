@@ -1,5 +1,5 @@
 //! Tests which part of a member's WAL is effective, and how much is sufficient.
-use super::tests::{Case, LIMIT, may, sound, why};
+use super::tests::{Case, LIMIT, assert_eligible, healthy, ineligible_reason};
 use super::*;
 use crate::cluster::state::{Decision, Pause};
 use crate::config::StandbyCluster;
@@ -9,44 +9,44 @@ use crate::postgres::wal::timeline_history::Switch;
 fn unknown_timeline_is_eligible_only_if_named() {
     let old = |c: &mut Case| {
         c.sql().timeline = 2;
-        c.cluster.timelines.note(3, &[Switch { timeline: 1, at: Lsn(9) }]);
+        c.cluster.timelines.record(3, &[Switch { timeline: 1, at: Lsn(9) }]);
     };
     let (timeline, position) = (2, Lsn(5_000_000));
-    assert_eq!(why(old), Ineligible::UnknownTimeline { timeline, position });
-    may(|c| {
+    assert_eq!(ineligible_reason(old), Ineligible::UnknownTimeline { timeline, position });
+    assert_eligible(|c| {
         old(c);
         c.wanted = true;
     });
-    may(|c| c.cluster.timelines.note(6, &[Switch { timeline: 1, at: Lsn(9) }]));
+    assert_eligible(|c| c.cluster.timelines.record(6, &[Switch { timeline: 1, at: Lsn(9) }]));
 }
 
 /// No leader started timeline 4, so writes after the manual promotion would otherwise outrank
 /// acknowledged commits.
 #[test]
 fn wal_after_manual_promotion_is_ignored() {
-    let by_hand = |c: &mut Case, left: Option<(u32, u64)>| {
+    let promote_manually = |c: &mut Case, left: Option<(u32, u64)>| {
         let left = left.map(|(timeline, at)| Switch { timeline, at: Lsn(at) });
         let sql = c.sql();
         (sql.in_recovery, sql.timeline, sql.left) = (false, 4, left);
         sql.flush_lsn = Lsn(9_000_000);
     };
-    let judged = |left| {
-        let mut case = sound();
-        by_hand(&mut case, left);
-        case.judged()
+    let evaluate = |left| {
+        let mut case = healthy();
+        promote_manually(&mut case, left);
+        case.evaluate()
     };
     assert_eq!(
-        judged(Some((3, 4_999_000))),
+        evaluate(Some((3, 4_999_000))),
         Ok((3, Lsn(4_999_000))),
         "effective up to the switch point"
     );
     let (timeline, position, lag_bytes) = (3, Lsn(9), 5_000_000 - 9);
-    assert_eq!(judged(Some((3, 9))), Err(Ineligible::Lags { timeline, position, lag_bytes }));
+    assert_eq!(evaluate(Some((3, 9))), Err(Ineligible::Lags { timeline, position, lag_bytes }));
     let (timeline, position) = (4, Lsn(9_000_000));
     let unknown = Err(Ineligible::UnknownTimeline { timeline, position });
-    assert_eq!((judged(None), judged(Some((4, 9)))), (unknown.clone(), unknown));
-    may(|c| {
-        by_hand(c, None);
+    assert_eq!((evaluate(None), evaluate(Some((4, 9)))), (unknown.clone(), unknown));
+    assert_eligible(|c| {
+        promote_manually(c, None);
         c.wanted = true;
     });
 }
@@ -55,8 +55,8 @@ fn wal_after_manual_promotion_is_ignored() {
 /// WAL would be mistaken for the leader's.
 #[test]
 fn primary_sharing_leader_timeline_is_ineligible() {
-    let judged = |winner: &str, timeline, is_paused: bool| {
-        let mut case = sound();
+    let evaluate = |winner: &str, timeline, is_paused: bool| {
+        let mut case = healthy();
         let won_by = |winner: &str| {
             let (reason, verdicts, at) = (String::new(), Vec::new(), String::new());
             Decision { epoch: 1, winner: Some(winner.into()), reason, verdicts, at }
@@ -66,31 +66,31 @@ fn primary_sharing_leader_timeline_is_ineligible() {
         case.wanted = true;
         let sql = case.sql();
         (sql.in_recovery, sql.timeline, sql.flush_lsn) = (false, timeline, Lsn(5_000_000));
-        case.judged().err()
+        case.evaluate().err()
     };
-    assert_eq!(judged("a", 3, true), Some(Ineligible::SharesTimeline));
+    assert_eq!(evaluate("a", 3, true), Some(Ineligible::SharesTimeline));
     assert_eq!(
-        (judged("b", 3, true), judged("a", 4, true)),
+        (evaluate("b", 3, true), evaluate("a", 4, true)),
         (None, None),
         "the timeline is not shared"
     );
-    assert_eq!(judged("a", 3, false), None, "this can happen only during a pause");
+    assert_eq!(evaluate("a", 3, false), None, "this can happen only during a pause");
 }
 
 /// The server was stopped when the pause ended, and the leader was lost before the server could
 /// follow it. It may be the only member left.
 #[test]
 fn manually_promoted_standby_is_eligible() {
-    let judged = |replayed: u64| {
-        let mut case = sound();
+    let evaluate = |replayed: u64| {
+        let mut case = healthy();
         let sql = case.sql();
         (sql.timeline, sql.receive_lsn, sql.replay_lsn) = (4, Lsn(0), Lsn(replayed));
         sql.left = Some(Switch { timeline: 3, at: Lsn(4_999_000) });
-        case.judged()
+        case.evaluate()
     };
-    assert_eq!(judged(9_000_000), Ok((3, Lsn(4_999_000))), "effective up to the switch point");
+    assert_eq!(evaluate(9_000_000), Ok((3, Lsn(4_999_000))), "effective up to the switch point");
     assert_eq!(
-        judged(4_998_000),
+        evaluate(4_998_000),
         Ok((3, Lsn(4_998_000))),
         "the remaining WAL has not been replayed yet"
     );
@@ -104,21 +104,21 @@ fn lag_limit_applies_unless_named_or_streaming() {
     let lags = |c: &mut Case| c.sql().receive_lsn = Lsn(5_000_000 - LIMIT - 1);
     let (timeline, position, lag_bytes) = (3, Lsn(5_000_000 - LIMIT - 1), LIMIT + 1);
     let reason = Ineligible::Lags { timeline, position, lag_bytes };
-    assert_eq!(why(lags), reason);
-    may(|c| c.sql().receive_lsn = Lsn(5_000_000 - LIMIT));
+    assert_eq!(ineligible_reason(lags), reason);
+    assert_eligible(|c| c.sql().receive_lsn = Lsn(5_000_000 - LIMIT));
     let planned = |c: &mut Case, state: &str| {
         lags(c);
         c.leader_runs = true;
         c.sql().replication_state = Some(state.into());
     };
-    assert_eq!(why(|c| planned(c, "in archive recovery")), reason);
-    may(|c| planned(c, "streaming"));
+    assert_eq!(ineligible_reason(|c| planned(c, "in archive recovery")), reason);
+    assert_eligible(|c| planned(c, "streaming"));
     let named = |c: &mut Case| {
         planned(c, "in archive recovery");
         c.wanted = true;
     };
-    assert_eq!(why(named), reason, "the leader could not send the remaining WAL");
-    may(|c| {
+    assert_eq!(ineligible_reason(named), reason, "the leader could not send the remaining WAL");
+    assert_eligible(|c| {
         named(c);
         c.leader_runs = false;
     });
@@ -126,7 +126,7 @@ fn lag_limit_applies_unless_named_or_streaming() {
         planned(c, "streaming");
         c.leader_runs = false;
     };
-    assert_eq!(why(streamed), reason, "the member no longer receives WAL");
+    assert_eq!(ineligible_reason(streamed), reason, "the member no longer receives WAL");
 }
 
 /// As in Patroni, a member that the operator names becomes the leader with the WAL that it has.
@@ -139,14 +139,14 @@ fn check_timeline_rejects_older_timeline() {
     };
     let (timeline, position, lag_bytes) = (2, Lsn(5_000_000), 0);
     let reason = Ineligible::OlderTimeline { timeline, position, lag_bytes };
-    assert_eq!(why(old), reason);
+    assert_eq!(ineligible_reason(old), reason);
     let named = |c: &mut Case, leader_runs| {
         old(c);
         (c.wanted, c.leader_runs) = (true, leader_runs);
     };
-    may(|c| named(c, false));
-    assert_eq!(why(|c| named(c, true)), reason);
-    may(|c| {
+    assert_eligible(|c| named(c, false));
+    assert_eq!(ineligible_reason(|c| named(c, true)), reason);
+    assert_eligible(|c| {
         old(c);
         c.dynamic.check_timeline = false;
     });
@@ -164,17 +164,17 @@ fn standby_cluster_ignores_lag_timeline_and_sync_mode() {
         c.cluster.sync = Some(Sync { leader: "a".into(), sync_standby, ..Sync::default() });
         (c.sql().timeline, c.sql().receive_lsn) = (2, Lsn(1));
         // The start of timeline 2 is not known.
-        c.cluster.timelines.note(3, &[Switch { timeline: 1, at: Lsn(9) }]);
+        c.cluster.timelines.record(3, &[Switch { timeline: 1, at: Lsn(9) }]);
     };
-    may(follows);
+    assert_eligible(follows);
     let leaves = |c: &mut Case| {
         follows(c);
         c.dynamic.standby_cluster = None;
     };
-    assert!(matches!(why(leaves), Ineligible::UnknownTimeline { .. }));
+    assert!(matches!(ineligible_reason(leaves), Ineligible::UnknownTimeline { .. }));
 }
 
 #[test]
 fn check_timeline_accepts_newest_timeline() {
-    may(|c| c.dynamic.check_timeline = true);
+    assert_eligible(|c| c.dynamic.check_timeline = true);
 }

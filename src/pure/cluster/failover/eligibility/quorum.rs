@@ -1,7 +1,7 @@
 //! Eligibility under quorum commit, where the Raft log guarantees that all but `quorum` members of
 //! the synchronous set hold every acknowledged commit.
-use super::position::{kept, led};
-use super::{Candidate, Election, Ineligible, Kept};
+use super::position::{effective_position, position_on_leader_history};
+use super::{Candidate, EffectivePosition, Election, Ineligible};
 use crate::cluster::facts::Facts;
 use crate::cluster::state::Sync;
 use crate::postgres::state::PgState;
@@ -19,35 +19,36 @@ pub(super) fn holds_everything(
     election: &Election,
     all: &[Candidate],
     sync: &Sync,
-    (judged, own): (&str, Kept),
+    (evaluated, own): (&str, EffectivePosition),
 ) -> Result<(), Ineligible> {
-    let heard = |name: &String| {
+    let reported = |name: &String| {
         let member = all.iter().find(|candidate| candidate.member.name == *name)?;
         Some((member, member.fresh?))
     };
     let position = |name: &String| {
-        let (member, facts) = heard(name).filter(|(_, facts)| has_left(sync, facts))?;
+        let (member, facts) = reported(name).filter(|(_, facts)| has_detached(sync, facts))?;
         position(election, sync, member, facts)
     };
-    let answers: Vec<(&String, Kept)> =
+    let positions: Vec<(&String, EffectivePosition)> =
         sync.sync_standby.iter().filter_map(|name| Some((name, position(name)?))).collect();
-    let (answered, needed) = (answers.len(), sync.quorum as usize + 1);
+    let (answered, needed) = (positions.len(), sync.quorum as usize + 1);
     // A running leader sends its remaining WAL before its shutdown completes.
     let leader = position(&sync.leader).filter(|_| !election.leader_runs);
     if leader.is_none() && answered < needed {
         let streams = |name: &&String| {
-            heard(name).is_some_and(|(_, facts)| facts.sql.is_some() && !has_left(sync, facts))
+            reported(name)
+                .is_some_and(|(_, facts)| facts.sql.is_some() && !has_detached(sync, facts))
         };
         // Report the candidate itself first if it is still streaming.
-        let first = sync.sync_standby.iter().filter(streams).min_by_key(|name| *name != judged);
+        let first = sync.sync_standby.iter().filter(streams).min_by_key(|name| *name != evaluated);
         return Err(match first {
-            Some(name) if name == judged => Ineligible::Streams,
+            Some(name) if name == evaluated => Ineligible::Streams,
             Some(name) => Ineligible::StillStreams { name: name.clone() },
             None => Ineligible::NoQuorum { answered, needed },
         });
     }
-    let further = answers.into_iter().chain(leader.map(|at| (&sync.leader, at)));
-    match further.filter(|_| !election.leader_runs).find(|(_, at)| *at > own) {
+    let all_positions = positions.into_iter().chain(leader.map(|at| (&sync.leader, at)));
+    match all_positions.filter(|_| !election.leader_runs).find(|(_, at)| *at > own) {
         Some((name, (_, at))) => {
             Err(Ineligible::BehindAnother { name: name.clone(), position: at })
         }
@@ -57,7 +58,7 @@ pub(super) fn holds_everything(
 
 /// Returns true once the member confirms nothing further to the leader of this set, so that its
 /// position is final. For that leader itself, this is the case once it is a standby.
-fn has_left(sync: &Sync, facts: &Facts) -> bool {
+fn has_detached(sync: &Sync, facts: &Facts) -> bool {
     if facts.name == sync.leader && sync.ended_at > 0 {
         return facts.sql.as_ref().is_some_and(|sql| sql.in_recovery);
     }
@@ -71,12 +72,12 @@ fn position(
     sync: &Sync,
     candidate: &Candidate,
     facts: &Facts,
-) -> Option<Kept> {
+) -> Option<EffectivePosition> {
     let sql = facts.sql.as_ref().filter(|_| facts.state == PgState::Running)?;
-    let is_it = sync.copies.get(&facts.name).is_none_or(|copy| *copy == facts.copy);
-    let (timeline, position) = led(election, candidate.member, sql)?;
-    let at = kept(election, candidate.member, timeline, position);
-    at.ok().filter(|_| is_it && !sql.end_is_unknown)
+    let is_same_copy = sync.copies.get(&facts.name).is_none_or(|copy| *copy == facts.copy);
+    let (timeline, position) = position_on_leader_history(election, candidate.member, sql)?;
+    let at = effective_position(election, candidate.member, timeline, position);
+    at.ok().filter(|_| is_same_copy && !sql.end_is_unknown)
 }
 
 #[cfg(test)]
@@ -95,9 +96,9 @@ mod tests {
 
     /// Evaluates member b, which is at LSN 50, given the facts of a, b and c. The synchronous set
     /// has leader a and standbys b and c.
-    fn judge(
+    fn evaluate(
         ended_at: u64,
-        heard: [Option<Facts>; 3],
+        reported: [Option<Facts>; 3],
         leader_runs: bool,
     ) -> Result<(), Ineligible> {
         let (cluster, dynamic) = (ClusterState::default(), Dynamic::default());
@@ -105,7 +106,7 @@ mod tests {
         let sync = Sync { leader, sync_standby, quorum: 1, ended_at, ..Sync::default() };
         let members = ["a", "b", "c"].map(|name| Member { name: name.into(), ..Member::default() });
         let all = [0, 1, 2].map(|at: usize| {
-            let fresh = heard[at].as_ref();
+            let fresh = reported[at].as_ref();
             Candidate { id: at as u64, member: &members[at], fresh }
         });
         let election = Election {
@@ -126,17 +127,20 @@ mod tests {
     /// Spec: QC-36, QC-38.
     #[test]
     fn stopped_last_leader_replaces_quorum() {
-        let judged = |leader: Option<u64>, other: Option<u64>, leader_runs| {
-            judge(0, [leader.map(at), Some(at(50)), other.map(at)], leader_runs)
+        let evaluated = |leader: Option<u64>, other: Option<u64>, leader_runs| {
+            evaluate(0, [leader.map(at), Some(at(50)), other.map(at)], leader_runs)
         };
         let few = Ineligible::NoQuorum { answered: 1, needed: 2 };
-        assert_eq!(judged(Some(50), None, false), Ok(()));
-        assert_eq!(judged(None, None, false), Err(few.clone()));
-        assert_eq!(judged(Some(50), None, true), Err(few));
-        assert_eq!((judged(None, Some(50), false), judged(None, Some(60), true)), (Ok(()), Ok(())));
+        assert_eq!(evaluated(Some(50), None, false), Ok(()));
+        assert_eq!(evaluated(None, None, false), Err(few.clone()));
+        assert_eq!(evaluated(Some(50), None, true), Err(few));
+        assert_eq!(
+            (evaluated(None, Some(50), false), evaluated(None, Some(60), true)),
+            (Ok(()), Ok(()))
+        );
         let (name, position) = (String::from("a"), Lsn(60));
         let behind = Ineligible::BehindAnother { name, position };
-        assert_eq!(judged(Some(60), None, false), Err(behind));
+        assert_eq!(evaluated(Some(60), None, false), Err(behind));
     }
 
     /// The last leader may only be suspended. With a standby that still streams, it could
@@ -146,18 +150,18 @@ mod tests {
         let (few, end) = (Ineligible::NoQuorum { answered: 1, needed: 2 }, 30);
         let named =
             |name: &str, detached_at| Some(Facts { name: name.into(), detached_at, ..at(50) });
-        let judged = |b, c| judge(end, [None, named("b", b), named("c", c)], false);
+        let evaluated = |b, c| evaluate(end, [None, named("b", b), named("c", c)], false);
         let other = Err(Ineligible::StillStreams { name: "c".into() });
-        assert_eq!(judged(30, 31), Ok(()));
-        assert_eq!((judged(30, 29), judged(0, 30)), (other, Err(Ineligible::Streams)));
-        assert_eq!(judged(0, 29), Err(Ineligible::Streams), "both are still streaming");
+        assert_eq!(evaluated(30, 31), Ok(()));
+        assert_eq!((evaluated(30, 29), evaluated(0, 30)), (other, Err(Ineligible::Streams)));
+        assert_eq!(evaluated(0, 29), Err(Ineligible::Streams), "both are still streaming");
         // The last leader has resumed, and is either still writing or has become a standby.
-        let beside = |in_recovery| {
+        let with_resumed_leader = |in_recovery| {
             let sql = SqlFacts { in_recovery, timeline: 3, ..SqlFacts::default() };
             let leader = named("a", 0).map(|facts| Facts { sql: Some(sql), ..facts });
-            judge(end, [leader, named("b", 30), None], false)
+            evaluate(end, [leader, named("b", 30), None], false)
         };
-        assert_eq!((beside(true), beside(false)), (Ok(()), Err(few)));
+        assert_eq!((with_resumed_leader(true), with_resumed_leader(false)), (Ok(()), Err(few)));
     }
 
     #[test]

@@ -1,5 +1,5 @@
 //! Tests of eligibility in synchronous mode.
-use super::tests::{Case, may, sound, why};
+use super::tests::{Case, assert_eligible, healthy, ineligible_reason};
 use super::*;
 use crate::cluster::facts::sql::{ANY_TIMELINE, SqlFacts};
 use crate::postgres::wal::timeline_history::Switch;
@@ -12,13 +12,16 @@ fn non_synchronous_member_needs_explicit_failover() {
         c.cluster.sync = Some(Sync { leader: "a".into(), sync_standby, ..Sync::default() });
     };
     let sync_standby = vec![String::from("c")];
-    assert_eq!(why(outside), Ineligible::NotSynchronous { sync_standby: sync_standby.clone() });
+    assert_eq!(
+        ineligible_reason(outside),
+        Ineligible::NotSynchronous { sync_standby: sync_standby.clone() }
+    );
     let switchover = |c: &mut Case| {
         outside(c);
         c.wanted = true;
     };
-    assert_eq!(why(switchover), Ineligible::NotSynchronous { sync_standby });
-    may(|c| {
+    assert_eq!(ineligible_reason(switchover), Ineligible::NotSynchronous { sync_standby });
+    assert_eligible(|c| {
         switchover(c);
         c.forced = true;
     });
@@ -28,7 +31,7 @@ fn non_synchronous_member_needs_explicit_failover() {
         sync.sync_standby = vec![String::from("b")];
         sync.copies = [(String::from("b"), 8)].into();
     };
-    assert_eq!(why(copied), Ineligible::OtherCopy { copy: 7, synchronous: 8 });
+    assert_eq!(ineligible_reason(copied), Ineligible::OtherCopy { copy: 7, synchronous: 8 });
 }
 
 /// The last leader's unacknowledged WAL must not keep its only synchronous standby from ever
@@ -41,17 +44,17 @@ fn synchronous_standby_may_lack_unacknowledged_wal() {
         c.cluster.sync = Some(Sync { leader: "a".into(), sync_standby, ..Sync::default() });
         c.sql().receive_lsn = Lsn(1);
     };
-    may(behind);
+    assert_eligible(behind);
     let leader_runs = |c: &mut Case| {
         behind(c);
         c.leader_runs = true;
     };
-    assert!(matches!(why(leader_runs), Ineligible::Lags { .. }));
+    assert!(matches!(ineligible_reason(leader_runs), Ineligible::Lags { .. }));
     let without_a_set = |c: &mut Case| {
         behind(c);
         c.cluster.sync = None;
     };
-    assert!(matches!(why(without_a_set), Ineligible::Lags { .. }));
+    assert!(matches!(ineligible_reason(without_a_set), Ineligible::Lags { .. }));
 }
 
 /// The lease was granted to member a, with timeline 5 reserved. Until that timeline starts, a has
@@ -67,7 +70,7 @@ fn unused_grant_keeps_previous_synchronous_set() {
         let sql = Some(sql).filter(|_| timeline > 0);
         let facts = Facts { copy, data, sql, ..Facts::default() };
         let leader = Candidate { id: 1, member: &member, fresh: Some(&facts) };
-        in_force(&granted, &[leader]) == &before
+        effective_set(&granted, &[leader]) == &before
     };
     assert!(holds(7, DataDirectory::Unknown, 4), "the member is still on the previous timeline");
     assert!(!holds(7, DataDirectory::Unknown, 5), "the member has started its timeline");
@@ -89,7 +92,7 @@ fn unused_grant_keeps_previous_synchronous_set() {
         let facts = Facts { copy: 7, sql, ..Facts::default() };
         let leader = Candidate { id: 1, member: &member, fresh: Some(&facts) };
         assert_eq!(
-            in_force(&granted, &[leader]),
+            effective_set(&granted, &[leader]),
             &granted,
             "the member is writable or reports no timeline"
         );
@@ -103,22 +106,26 @@ fn second_primary_with_timeline_collision_is_ineligible() {
     let left = |at| Switch { timeline: 2, at: Lsn(at) };
     let wrote = |c: &mut Case, leader: u64| {
         (c.sql().beside_on, c.sql().left) = (3, Some(left(4_990_000)));
-        c.cluster.timelines.note(3, &[left(leader)]);
+        c.cluster.timelines.record(3, &[left(leader)]);
     };
-    assert_eq!(why(|c| wrote(c, 4_990_000)), Ineligible::WroteBeside);
+    assert_eq!(ineligible_reason(|c| wrote(c, 4_990_000)), Ineligible::WroteBeside);
     let unread = |c: &mut Case| {
         wrote(c, 4_990_000);
         c.sql().beside_on = ANY_TIMELINE;
     };
-    assert_eq!(why(unread), Ineligible::WroteBeside, "the member may have been a second primary");
-    may(|c| {
+    assert_eq!(
+        ineligible_reason(unread),
+        Ineligible::WroteBeside,
+        "the member may have been a second primary"
+    );
+    assert_eligible(|c| {
         wrote(c, 4_990_000);
         c.wanted = true; // the operator chooses it explicitly
     });
-    let mut apart = sound();
+    let mut apart = healthy();
     wrote(&mut apart, 4_995_000);
     assert_eq!(
-        apart.judged(),
+        apart.evaluate(),
         Ok((2, Lsn(4_990_000))),
         "different switch points distinguish the timelines"
     );
@@ -126,9 +133,9 @@ fn second_primary_with_timeline_collision_is_ineligible() {
 
 #[test]
 fn without_quorum_any_synchronous_standby_is_eligible() {
-    let c = sound();
-    let judged = |quorum| {
-        let mut case = sound();
+    let c = healthy();
+    let evaluate = |quorum| {
+        let mut case = healthy();
         let sync_standby = vec![String::from("b"), String::from("c")];
         let sync = Sync { leader: "a".into(), sync_standby, quorum, ..Sync::default() };
         case.cluster.sync = Some(sync);
@@ -152,7 +159,7 @@ fn without_quorum_any_synchronous_standby_is_eligible() {
         };
         eligible(&election, &all, &all[0])
     };
-    assert_eq!(judged(0), Ok((3, Lsn(4_999_999))), "each standby holds every commit");
+    assert_eq!(evaluate(0), Ok((3, Lsn(4_999_999))), "each standby holds every commit");
     let (name, position) = (String::from("c"), Lsn(5_000_000));
-    assert_eq!(judged(1), Err(Ineligible::BehindAnother { name, position }));
+    assert_eq!(evaluate(1), Err(Ineligible::BehindAnother { name, position }));
 }

@@ -19,7 +19,7 @@ pub(super) struct Case {
     pub(super) leader_runs: bool,
 }
 
-pub(super) fn sound() -> Case {
+pub(super) fn healthy() -> Case {
     let sql = SqlFacts {
         in_recovery: true,
         system_identifier: "771".into(),
@@ -57,7 +57,7 @@ impl Case {
         self.facts().sql.as_mut().expect("SQL facts")
     }
 
-    pub(super) fn judged(&self) -> Result<Kept, Ineligible> {
+    pub(super) fn evaluate(&self) -> Result<EffectivePosition, Ineligible> {
         let candidate = Candidate { id: 2, member: &self.member, fresh: self.facts.as_ref() };
         let election = Election {
             cluster: &self.cluster,
@@ -74,55 +74,61 @@ impl Case {
     }
 }
 
-pub(super) fn why(bend: impl FnOnce(&mut Case)) -> Ineligible {
-    let mut case = sound();
-    bend(&mut case);
-    case.judged().expect_err("the member is ineligible")
+pub(super) fn ineligible_reason(modify: impl FnOnce(&mut Case)) -> Ineligible {
+    let mut case = healthy();
+    modify(&mut case);
+    case.evaluate().expect_err("the member is ineligible")
 }
 
-pub(super) fn may(bend: impl FnOnce(&mut Case)) {
-    let mut case = sound();
-    bend(&mut case);
-    assert!(case.judged().is_ok(), "{:?}", case.judged());
+pub(super) fn assert_eligible(modify: impl FnOnce(&mut Case)) {
+    let mut case = healthy();
+    modify(&mut case);
+    assert!(case.evaluate().is_ok(), "{:?}", case.evaluate());
 }
 
 #[test]
 fn healthy_member_is_eligible_at_its_position() {
-    assert_eq!(sound().judged(), Ok((3, Lsn(5_000_000))));
+    assert_eq!(healthy().evaluate(), Ok((3, Lsn(5_000_000))));
 }
 
 /// Spec: HK-3.
 #[test]
 fn failed_pre_promote_makes_member_ineligible() {
-    let declined = why(|c| c.facts().pre_promote_failed = Some("10:00".into()));
+    let declined = ineligible_reason(|c| c.facts().pre_promote_failed = Some("10:00".into()));
     assert_eq!(declined.to_string(), "failed its pre_promote at 10:00");
 }
 
 /// Spec: TG-4, WD-5.
 #[test]
 fn member_and_host_conditions_are_checked_first() {
-    assert_eq!(why(|c| c.member.witness = true), Ineligible::Witness);
-    assert_eq!(why(|c| c.facts().has_postgres = false), Ineligible::Witness);
-    assert_eq!(why(|c| c.facts = None), Ineligible::NotHeard);
-    assert_eq!(why(|c| c.facts().leaving = true), Ineligible::Leaving);
+    assert_eq!(ineligible_reason(|c| c.member.witness = true), Ineligible::Witness);
+    assert_eq!(ineligible_reason(|c| c.facts().has_postgres = false), Ineligible::Witness);
+    assert_eq!(ineligible_reason(|c| c.facts = None), Ineligible::NotHeard);
+    assert_eq!(ineligible_reason(|c| c.facts().leaving = true), Ineligible::Leaving);
     let tag = |c: &mut Case| c.facts().tags.insert("nofailover".into(), json!(true));
-    assert_eq!(why(tag), Ineligible::Nofailover);
-    assert_eq!(why(|c| c.facts().watchdog_failed = true), Ineligible::WatchdogUnusable);
-    assert_eq!(why(|c| c.facts().disk_hangs = true), Ineligible::DiskHangs);
-    assert_eq!(why(|c| c.facts().postmaster_hangs = true), Ineligible::PostmasterHangs);
-    assert_eq!(why(|c| c.facts().phase = Phase::Rebuilding), Ineligible::Rebuilding);
+    assert_eq!(ineligible_reason(tag), Ineligible::Nofailover);
+    assert_eq!(
+        ineligible_reason(|c| c.facts().watchdog_failed = true),
+        Ineligible::WatchdogUnusable
+    );
+    assert_eq!(ineligible_reason(|c| c.facts().disk_hangs = true), Ineligible::DiskHangs);
+    assert_eq!(
+        ineligible_reason(|c| c.facts().postmaster_hangs = true),
+        Ineligible::PostmasterHangs
+    );
+    assert_eq!(ineligible_reason(|c| c.facts().phase = Phase::Rebuilding), Ineligible::Rebuilding);
     // An operator's request does not override these conditions.
     let ordered = |c: &mut Case| {
         (c.wanted, c.forced) = (true, true);
         c.facts().watchdog_failed = true;
     };
-    assert_eq!(why(ordered), Ineligible::WatchdogUnusable);
+    assert_eq!(ineligible_reason(ordered), Ineligible::WatchdogUnusable);
     let tagged = |c: &mut Case| {
         ordered(c);
         tag(c);
     };
-    assert_eq!(why(tagged), Ineligible::Nofailover);
-    let mut broken = sound();
+    assert_eq!(ineligible_reason(tagged), Ineligible::Nofailover);
+    let mut broken = healthy();
     broken.facts().watchdog_failed = true;
     let creates = |case: &Case| may_create(&case.member, case.facts.as_ref()).err();
     assert_eq!(creates(&broken), None, "the bootstrap attempt reports the device");
@@ -136,14 +142,14 @@ fn failsafe_mode_allows_only_named_members() {
     let named = |c: &mut Case, id| {
         c.cluster.failsafe = Some(Failsafe { members: [id].into(), ..Failsafe::default() });
     };
-    may(|c| named(c, 2));
-    assert_eq!(why(|c| named(c, 1)), Ineligible::OutsideFailsafe { released: false });
+    assert_eligible(|c| named(c, 2));
+    assert_eq!(ineligible_reason(|c| named(c, 1)), Ineligible::OutsideFailsafe { released: false });
     let ordered = |c: &mut Case| {
         c.cluster.members.insert(2, c.member.clone());
         c.wanted = true;
         named(c, 1);
     };
-    assert_eq!(why(ordered), Ineligible::OutsideFailsafe { released: false });
+    assert_eq!(ineligible_reason(ordered), Ineligible::OutsideFailsafe { released: false });
 }
 
 /// No member is writing, and only the operator can know whether the new member's data is current.
@@ -154,8 +160,8 @@ fn late_joiner_needs_explicit_failover_after_release() {
         c.cluster.members.insert(2, c.member.clone());
         c.cluster.failsafe = Some(Failsafe { released: true, ..Failsafe::default() });
     };
-    assert_eq!(why(released), Ineligible::OutsideFailsafe { released: true });
-    may(|c| {
+    assert_eq!(ineligible_reason(released), Ineligible::OutsideFailsafe { released: true });
+    assert_eligible(|c| {
         released(c);
         c.wanted = true;
     });
@@ -166,26 +172,26 @@ fn late_joiner_needs_explicit_failover_after_release() {
 #[test]
 fn member_being_removed_is_ineligible() {
     let removes = |c: &mut Case, id| drop(c.cluster.removing.insert(id, String::from("b")));
-    assert_eq!(why(|c| removes(c, 2)), Ineligible::IsRemoved);
-    may(|c| removes(c, 1));
+    assert_eq!(ineligible_reason(|c| removes(c, 2)), Ineligible::IsRemoved);
+    assert_eligible(|c| removes(c, 1));
 }
 
 #[test]
 fn unresponsive_postgres_is_ineligible() {
     let state = PgState::Stopped;
     let down = |c: &mut Case| c.facts().state = PgState::Stopped;
-    assert_eq!(why(down), Ineligible::NotAnswering { state });
+    assert_eq!(ineligible_reason(down), Ineligible::NotAnswering { state });
     let empty = |c: &mut Case| {
         (c.facts().state, c.facts().sql) = (PgState::Stopped, None);
         c.facts().data = DataDirectory::Incomplete;
     };
-    assert_eq!(why(empty), Ineligible::NoCompleteCopy { state });
-    may(|c| c.facts().data = DataDirectory::Incomplete);
+    assert_eq!(ineligible_reason(empty), Ineligible::NoCompleteCopy { state });
+    assert_eligible(|c| c.facts().data = DataDirectory::Incomplete);
     let denied = |c: &mut Case| {
         c.facts().sql = None;
         c.facts().sql_failure = Some(SqlFailure { text: "no".into(), denied: true });
     };
-    assert_eq!(why(denied), Ineligible::Denied { failure: "no".into() });
+    assert_eq!(ineligible_reason(denied), Ineligible::Denied { failure: "no".into() });
 }
 
 /// The old leader may be granted the lease again. While a leader is running, a member that accepts
@@ -196,15 +202,15 @@ fn only_standby_is_eligible_while_leader_runs() {
         (c.sql().in_recovery, c.sql().flush_lsn) = (false, Lsn(5_000_000));
         c.leader_runs = leader_runs;
     };
-    may(|c| writes(c, false));
-    assert_eq!(why(|c| writes(c, true)), Ineligible::NotStandby);
+    assert_eligible(|c| writes(c, false));
+    assert_eq!(ineligible_reason(|c| writes(c, true)), Ineligible::NotStandby);
 }
 
 #[test]
 fn foreign_system_identifier_is_ineligible() {
     let system_identifier = String::from("9");
     let foreign = |c: &mut Case| c.sql().system_identifier = "9".into();
-    assert_eq!(why(foreign), Ineligible::ForeignCluster { system_identifier });
+    assert_eq!(ineligible_reason(foreign), Ineligible::ForeignCluster { system_identifier });
 }
 
 /// Choosing another member would discard manual writes on the named member, which may only be
@@ -212,16 +218,16 @@ fn foreign_system_identifier_is_ineligible() {
 /// Spec: PA-30.
 #[test]
 fn pause_allows_no_substitute_for_named_candidate() {
-    let judged = |handing_over, member: &str, wanted| {
-        let mut case = sound();
+    let evaluate = |handing_over, member: &str, wanted| {
+        let mut case = healthy();
         case.cluster.pause = Some(Pause { handing_over, ..Pause::default() });
         (case.member.name, case.wanted) = (member.into(), wanted);
-        case.judged().err()
+        case.evaluate().err()
     };
-    assert_eq!(judged(false, "c", true), Some(Ineligible::NotNamed));
-    assert_eq!(judged(false, "b", true), None);
-    assert_eq!(judged(true, "c", true), None, "a leader has already stopped for the handover");
-    assert_eq!(judged(false, "c", false), None, "no candidate was named");
+    assert_eq!(evaluate(false, "c", true), Some(Ineligible::NotNamed));
+    assert_eq!(evaluate(false, "b", true), None);
+    assert_eq!(evaluate(true, "c", true), None, "a leader has already stopped for the handover");
+    assert_eq!(evaluate(false, "c", false), None, "no candidate was named");
 }
 
 /// The arbiter evaluates the same inputs once the leader has stopped.
@@ -264,7 +270,7 @@ fn reason_has_message_and_inputs() {
 fn each_reason_formats_its_inputs() {
     let (timeline, position, state) = (3, Lsn(16), PgState::Stopped);
     let names = |names: [&str; 2]| names.map(str::to_owned).to_vec();
-    for (reason, figures) in [
+    for (reason, inputs) in [
         (Ineligible::NoCompleteCopy { state }, "stopped"),
         (Ineligible::NotAnswering { state }, "stopped"),
         (Ineligible::Denied { failure: "no".into() }, "no"),
@@ -282,6 +288,6 @@ fn each_reason_formats_its_inputs() {
             "copy=0000000000000007 synchronous=0000000000000008",
         ),
     ] {
-        assert_eq!(reason.inputs(), figures, "{reason}");
+        assert_eq!(reason.inputs(), inputs, "{reason}");
     }
 }

@@ -8,7 +8,7 @@ use crate::cluster::state::{
 };
 use crate::postgres::wal::lsn::Lsn;
 
-fn led() -> ClusterState {
+fn cluster_with_leader() -> ClusterState {
     let member = |name: &str| Member { name: name.into(), ..Member::default() };
     ClusterState {
         members: [(1, member("n1")), (2, member("n2"))].into(),
@@ -26,7 +26,7 @@ fn patch(state: &mut ClusterState, index: u64, pause: serde_json::Value) {
     assert_eq!(state.apply(index, Command::PatchConfig { patch }), Outcome::Done);
 }
 
-fn over(judged_at: Option<u64>) -> Command {
+fn lease_over(judged_at: Option<u64>) -> Command {
     Command::LeaseOver { epoch: 4, reason: String::new(), last: None, judged_at }
 }
 
@@ -70,14 +70,14 @@ fn release(hand_over_to: Option<&str>) -> Command {
 /// Spec: PA-30, PA-51, PA-53.
 #[test]
 fn lease_does_not_expire_until_guard_has_deadline() {
-    let mut state = led();
-    assert!(!is_refused(&state, over(None)), "the cluster was never paused");
+    let mut state = cluster_with_leader();
+    assert!(!is_refused(&state, lease_over(None)), "the cluster was never paused");
     patch(&mut state, 10, json!("on"));
-    assert!(state.pause_is_in_force() && is_refused(&state, over(Some(10))));
+    assert!(state.pause_is_active() && is_refused(&state, lease_over(Some(10))));
     patch(&mut state, 12, json!(null));
-    assert_eq!((state.is_paused(), state.pause_is_in_force()), (true, false));
+    assert_eq!((state.is_paused(), state.pause_is_active()), (true, false));
     assert_eq!(state.resume_waits_for(), Some("n1"));
-    assert!(is_refused(&state, over(Some(12))), "the guard has no deadline yet");
+    assert!(is_refused(&state, lease_over(Some(12))), "the guard has no deadline yet");
     assert!(
         is_refused(&state, Command::EndPause { epoch: 4, resumed: 11 }),
         "the command is for another pause"
@@ -89,25 +89,25 @@ fn lease_does_not_expire_until_guard_has_deadline() {
     assert_eq!(state.apply(13, Command::EndPause { epoch: 4, resumed: 12 }), Outcome::Done);
     assert!(!state.is_paused());
     assert!(
-        is_refused(&state, over(None)) && is_refused(&state, over(Some(9))),
+        is_refused(&state, lease_over(None)) && is_refused(&state, lease_over(Some(9))),
         "the expiry was decided before the pause"
     );
-    assert!(!is_refused(&state, over(Some(13))));
+    assert!(!is_refused(&state, lease_over(Some(13))));
     assert!(
-        !is_refused(&state, over(Some(10))),
+        !is_refused(&state, lease_over(Some(10))),
         "the expiry was decided with knowledge of the pause"
     );
 }
 
 #[test]
 fn pause_after_resume_is_a_new_pause() {
-    let mut state = led();
+    let mut state = cluster_with_leader();
     patch(&mut state, 10, json!(true));
     patch(&mut state, 11, json!(true));
     assert_eq!(state.last_pause, 10, "the same pause continues");
     patch(&mut state, 12, json!(false));
     patch(&mut state, 14, json!(true));
-    assert!(state.pause_is_in_force() && state.last_pause == 14);
+    assert!(state.pause_is_active() && state.last_pause == 14);
     assert!(
         is_refused(&state, Command::EndPause { epoch: 4, resumed: 12 }),
         "the command arrived too late"
@@ -117,11 +117,11 @@ fn pause_after_resume_is_a_new_pause() {
 /// `edit-config` replaces the whole configuration.
 #[test]
 fn replacing_configuration_pauses_and_resumes() {
-    let mut state = led();
+    let mut state = cluster_with_leader();
     let mut put = |index, value| {
         let command = Command::SetConfig { value, expected: None };
         assert_eq!(state.apply(index, command), Outcome::Done);
-        state.pause_is_in_force()
+        state.pause_is_active()
     };
     assert!(put(10, json!({"ttl": 6, "pause": true})) && !put(11, json!({"ttl": 6})));
     assert_eq!(state.resume_waits_for(), Some("n1"));
@@ -130,7 +130,7 @@ fn replacing_configuration_pauses_and_resumes() {
 /// The request is complete once the new leader has started its timeline.
 #[test]
 fn one_request_during_pause_allows_one_promotion() {
-    let mut state = led();
+    let mut state = cluster_with_leader();
     patch(&mut state, 10, json!(true));
     assert_eq!(state.apply(11, release(Some("n2"))), Outcome::Done);
     let next = grant(&state, 2);
@@ -157,7 +157,7 @@ fn one_request_during_pause_allows_one_promotion() {
 /// no leader until that pause ends.
 #[test]
 fn handover_request_survives_end_of_pause() {
-    let mut state = led();
+    let mut state = cluster_with_leader();
     patch(&mut state, 10, json!(true));
     assert_eq!(state.apply(11, release(Some("n2"))), Outcome::Done);
     let next = grant(&state, 2);
@@ -175,7 +175,7 @@ fn handover_request_survives_end_of_pause() {
 /// Spec: PA-30, PA-39, PA-40, PA-52.
 #[test]
 fn grant_during_pause_requires_operator_request() {
-    let mut state = led();
+    let mut state = cluster_with_leader();
     patch(&mut state, 10, json!(true));
     let mut gone = state.clone();
     assert_eq!(gone.apply(11, release(None)), Outcome::Done);
@@ -197,14 +197,14 @@ fn grant_during_pause_requires_operator_request() {
 /// Spec: PA-53.
 #[test]
 fn operator_can_declare_unreachable_leader_down() {
-    let mut state = led();
+    let mut state = cluster_with_leader();
     let down = Command::LeaderIsDown { epoch: 4 };
     assert!(is_refused(&state, down.clone()), "no resume is waiting for the leader");
     patch(&mut state, 10, json!(true));
     assert!(is_refused(&state, down.clone()), "the pause is active");
     patch(&mut state, 11, json!(null));
     assert_eq!(state.apply(12, down), Outcome::Done);
-    assert!(!is_refused(&state, over(Some(12))), "the lease can expire again");
+    assert!(!is_refused(&state, lease_over(Some(12))), "the lease can expire again");
 }
 
 /// The leader's lease has ended, but the leader may still be writing under `failsafe_mode`. No
@@ -212,7 +212,7 @@ fn operator_can_declare_unreachable_leader_down() {
 #[test]
 fn operator_can_declare_failsafe_leader_down() {
     let failsafe = Some(Failsafe { members: [1].into(), ..Failsafe::default() });
-    let mut state = ClusterState { failsafe, ..led() };
+    let mut state = ClusterState { failsafe, ..cluster_with_leader() };
     let down = |epoch| Command::LeaderIsDown { epoch };
     assert!(is_refused(&state, down(4)), "the leader holds the lease");
     state.lease = None;
@@ -234,79 +234,88 @@ fn operator_can_declare_failsafe_leader_down() {
 #[test]
 fn named_candidate_replaces_down_leader_during_pause() {
     let replaces = |epoch, name: &str| Command::ReplaceLeader { epoch, candidate: name.to_owned() };
-    let mut state = led();
+    let mut state = cluster_with_leader();
     assert!(is_refused(&state, replaces(4, "n2")), "the cluster is not paused");
     patch(&mut state, 10, json!(true));
     assert!(is_refused(&state, replaces(3, "n2")), "the command is for another lease");
     assert_eq!(state.apply(11, replaces(4, "n2")), Outcome::Done);
-    assert!(state.order_in_force().is_none() && is_refused(&state, grant(&state, 2)));
-    assert!(state.replaces_leader() && !state.no_lease_ends());
-    assert!(is_refused(&state, over(Some(9))), "the expiry was decided before the pause");
+    assert!(state.active_request().is_none() && is_refused(&state, grant(&state, 2)));
+    assert!(state.replaces_leader() && !state.lease_expiry_is_suspended());
+    assert!(is_refused(&state, lease_over(Some(9))), "the expiry was decided before the pause");
     let ordered = state.clone();
-    assert_eq!(state.apply(12, over(Some(11))), Outcome::Done);
-    let named = state.order_in_force().and_then(|request| request.candidate.as_deref());
+    assert_eq!(state.apply(12, lease_over(Some(11))), Outcome::Done);
+    let named = state.active_request().and_then(|request| request.candidate.as_deref());
     assert_eq!(named, Some("n2"));
     assert_eq!(state.apply(13, grant(&state, 2)), Outcome::Done);
-    assert!(state.no_lease_ends() && state.keeps_lease(5), "the next lease does not expire");
+    assert!(
+        state.lease_expiry_is_suspended() && state.keeps_lease(5),
+        "the next lease does not expire"
+    );
 
     let mut back = ordered.clone();
     assert_eq!(back.apply(12, release(None)), Outcome::Done);
     assert!(
-        back.order_in_force().is_some(),
+        back.active_request().is_some(),
         "the leader's daemon returned and found PostgreSQL stopped"
     );
 
     let mut other = ordered.clone();
     let request = FailoverRequest { candidate: Some("n2".into()), ..FailoverRequest::default() };
     assert_eq!(other.apply(12, Command::SetFailover { request }), Outcome::Done);
-    assert!(is_refused(&other, over(Some(12))), "the new request does not declare the leader down");
+    assert!(
+        is_refused(&other, lease_over(Some(12))),
+        "the new request does not declare the leader down"
+    );
     let mut dropped = ordered.clone();
     let expected = None;
     assert_eq!(dropped.apply(12, Command::ClearFailover { expected }), Outcome::Done);
-    assert!(is_refused(&dropped, over(Some(12))));
+    assert!(is_refused(&dropped, lease_over(Some(12))));
     assert_eq!(dropped.apply(13, replaces(4, "n2")), Outcome::Done);
-    assert!(is_refused(&dropped, over(Some(11))), "the leader may have renewed its lease since");
-    assert!(!is_refused(&dropped, over(Some(13))));
+    assert!(
+        is_refused(&dropped, lease_over(Some(11))),
+        "the leader may have renewed its lease since"
+    );
+    assert!(!is_refused(&dropped, lease_over(Some(13))));
 
     let mut resumed = ordered;
     patch(&mut resumed, 12, json!(null));
-    assert_eq!(resumed.apply(13, over(Some(12))), Outcome::Done);
-    assert!(!resumed.is_paused() && resumed.order_in_force().is_some());
+    assert_eq!(resumed.apply(13, lease_over(Some(12))), Outcome::Done);
+    assert!(!resumed.is_paused() && resumed.active_request().is_some());
 }
 
 /// A pause may end, possibly without a leader, before a poll detects a manual promotion. If that
 /// server became a standby again, it would follow the leader while having commits of its own.
 #[test]
 fn writes_without_lease_are_detected_after_pause() {
-    let mut state = led();
-    let beside = |state: &ClusterState, member: u64, guarded: bool, timeline: u32| {
+    let mut state = cluster_with_leader();
+    let written_timeline = |state: &ClusterState, member: u64, guarded: bool, timeline: u32| {
         let sql = SqlFacts { timeline, ..SqlFacts::default() };
-        state.written_beside(member, guarded, Some(&sql))
+        state.timeline_written_without_lease(member, guarded, Some(&sql))
     };
-    assert_eq!(beside(&state, 2, false, 3), Some(3));
-    assert_eq!(beside(&state, 1, false, 3), None, "the member is the leader");
-    assert_eq!(beside(&state, 2, true, 3), None, "the member has just lost its lease");
-    assert_eq!(beside(&state, 2, false, 1), None, "a former leader");
+    assert_eq!(written_timeline(&state, 2, false, 3), Some(3));
+    assert_eq!(written_timeline(&state, 1, false, 3), None, "the member is the leader");
+    assert_eq!(written_timeline(&state, 2, true, 3), None, "the member has just lost its lease");
+    assert_eq!(written_timeline(&state, 2, false, 1), None, "a former leader");
     assert_eq!(
-        beside(&ClusterState::default(), 2, false, 3),
+        written_timeline(&ClusterState::default(), 2, false, 3),
         None,
         "the cluster is not adopted yet"
     );
     patch(&mut state, 10, json!(true));
     assert_eq!(
-        beside(&state, 2, false, 1),
+        written_timeline(&state, 2, false, 1),
         Some(1),
         "the server was started without standby.signal"
     );
     state.lease = None;
-    assert_eq!(beside(&state, 2, false, 3), Some(3), "there is no leader");
+    assert_eq!(written_timeline(&state, 2, false, 3), Some(3), "there is no leader");
 }
 
 /// Otherwise a member that was promoted manually and has led since would be rebuilt instead of
 /// rewound.
 #[test]
 fn member_has_led_on_timelines_it_started() {
-    let mut state = led();
+    let mut state = cluster_with_leader();
     let at = |timeline, lsn| Switch { timeline, at: Lsn(lsn) };
     state.history.push(HistoryRow {
         timeline: 2,
@@ -315,21 +324,27 @@ fn member_has_led_on_timelines_it_started() {
         timestamp: String::new(),
         new_leader: String::from("n2"),
     });
-    let way = [at(1, 100), at(2, 200)];
-    let has_led = |member: &str, way: &[Switch]| state.has_led(member, way, false);
-    assert!(has_led("n2", &way) && !has_led("n1", &way));
+    let switch_points = [at(1, 100), at(2, 200)];
+    let has_led =
+        |member: &str, switch_points: &[Switch]| state.has_led(member, switch_points, false);
+    assert!(has_led("n2", &switch_points) && !has_led("n1", &switch_points));
     assert!(!has_led("n2", &[at(1, 100), at(2, 190)]), "a different timeline with the same ID");
-    assert!(!has_led("n2", &way[..1]) && !has_led("n2", &[]));
-    assert!(!state.has_led("n1", &way, true), "another member has led on that timeline since");
-    let is_other =
-        |member: &str, beside_on| state.other_timeline(member, beside_on, (3, &way)).is_some();
+    assert!(!has_led("n2", &switch_points[..1]) && !has_led("n2", &[]));
+    assert!(
+        !state.has_led("n1", &switch_points, true),
+        "another member has led on that timeline since"
+    );
+    let is_other = |member: &str, beside_on| {
+        state.timeline_collision(member, beside_on, (3, &switch_points)).is_some()
+    };
     assert!(is_other("n1", 3) && !is_other("n1", 2) && !is_other("n2", 3));
     assert_eq!(
-        state.other_timeline("n1", 2, (2, &way[..1])),
+        state.timeline_collision("n1", 2, (2, &switch_points[..1])),
         None,
         "no leader started that timeline"
     );
-    let is_remembered = state.has_led("n1", &way[..1], true) && state.has_led("n1", &[], true);
+    let is_remembered =
+        state.has_led("n1", &switch_points[..1], true) && state.has_led("n1", &[], true);
     assert!(is_remembered, "the cluster was created or adopted on that timeline");
 }
 
@@ -337,7 +352,7 @@ fn member_has_led_on_timelines_it_started() {
 /// operator asked for it.
 #[test]
 fn canceled_request_during_pause_allows_no_grant() {
-    let mut state = led();
+    let mut state = cluster_with_leader();
     patch(&mut state, 10, json!(true));
     assert_eq!(state.apply(11, release(None)), Outcome::Done);
     let request = FailoverRequest { candidate: Some("n2".into()), ..FailoverRequest::default() };

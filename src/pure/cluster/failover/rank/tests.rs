@@ -212,7 +212,7 @@ fn previous_sync_set_applies_after_unused_grant() {
 fn ranking_uses_switch_point_reported_by_last_leader() {
     let (cluster, dynamic) = (ClusterState::default(), Dynamic::from_value(None));
     let mut timelines = Timelines::default();
-    timelines.note(4, &[Switch { timeline: 3, at: Lsn(500_000) }]);
+    timelines.record(4, &[Switch { timeline: 3, at: Lsn(500_000) }]);
     let (old, member) = (facts(3, 2_000_000), Member::default());
     let candidate = || Candidate { id: 1, member: &member, fresh: Some(&old) };
     let election = election(&cluster, &dynamic);
@@ -241,7 +241,7 @@ fn scheduled_request_does_not_waive_lag_limit() {
     let member = |name: &str| Member { name: name.to_owned(), ..Member::default() };
     let (b, c) = (member("b"), member("c"));
     let decide = |cluster: &ClusterState| {
-        let wanted = cluster.order_in_force().and_then(|f| f.candidate.as_deref());
+        let wanted = cluster.active_request().and_then(|f| f.candidate.as_deref());
         let election = Election { wanted, ..election(cluster, &dynamic) };
         let far = Candidate { id: 1, member: &b, fresh: Some(&far) };
         rank(&election, &[far, Candidate { id: 2, member: &c, fresh: Some(&near) }])
@@ -265,7 +265,7 @@ fn scheduled_request_does_not_waive_lag_limit() {
 #[test]
 fn wal_beyond_switch_point_is_not_counted() {
     let mut cluster = ClusterState::default();
-    cluster.timelines.note(3, &[Switch { timeline: 2, at: Lsn(500_000) }]);
+    cluster.timelines.record(3, &[Switch { timeline: 2, at: Lsn(500_000) }]);
     let dynamic = Dynamic::from_value(None);
     let (old, member) = (facts(2, 1_900_000), Member::default());
     let candidate = Candidate { id: 1, member: &member, fresh: Some(&old) };
@@ -275,7 +275,7 @@ fn wal_beyond_switch_point_is_not_counted() {
     // Timeline 3 was reserved for a leader that failed, so timeline 4 branches directly off
     // timeline 2.
     let mut skipped = ClusterState::default();
-    skipped.timelines.note(4, &[Switch { timeline: 2, at: Lsn(500_000) }]);
+    skipped.timelines.record(4, &[Switch { timeline: 2, at: Lsn(500_000) }]);
     let candidate = Candidate { id: 1, member: &member, fresh: Some(&old) };
     assert_eq!(rank(&election(&skipped, &dynamic), &[candidate]).0, None);
     let unknown = ClusterState::default();

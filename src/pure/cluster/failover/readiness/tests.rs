@@ -59,8 +59,8 @@ impl Fixture {
     }
 
     fn check(&mut self, now: Millis) -> Readiness {
-        let heard = |id: &RaftId| self.facts.get(id);
-        self.wait.check(now, &self.cluster, heard, Some("b"), self.checkpoint)
+        let facts_of = |id: &RaftId| self.facts.get(id);
+        self.wait.check(now, &self.cluster, facts_of, Some("b"), self.checkpoint)
     }
 }
 

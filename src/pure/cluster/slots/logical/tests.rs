@@ -38,20 +38,20 @@ fn copy_tracks_leader_slot_up_to_replay_position() {
 /// Spec: SL-24.
 #[test]
 fn copy_is_ready_once_past_required_catalog_xmin() {
-    let mut known = Known::default();
-    let mut look = |own: &[Slot], xmin: u32, kept: u32| {
-        known.look(&["cdc"], own, &[slot(50, xmin)], kept);
+    let mut known = LogicalSlotTracker::default();
+    let mut observe = |own: &[Slot], xmin: u32, kept: u32| {
+        known.observe(&["cdc"], own, &[slot(50, xmin)], kept);
         known.slots["cdc"].ready
     };
-    assert!(!look(&[], 700, 0));
-    assert!(!look(&[slot(50, 690)], 700, 0), "the leader retains no rows for this replica yet");
-    assert!(!look(&[slot(50, 690)], 700, 690));
-    assert!(!look(&[slot(50, 699)], 750, 690));
-    assert!(look(&[slot(50, 700)], 750, 690));
-    assert!(look(&[slot(50, 700)], 800, 690), "the copy stays ready");
-    assert!(!look(&[], 800, 690), "the slot is being copied again");
+    assert!(!observe(&[], 700, 0));
+    assert!(!observe(&[slot(50, 690)], 700, 0), "the leader retains no rows for this replica yet");
+    assert!(!observe(&[slot(50, 690)], 700, 690));
+    assert!(!observe(&[slot(50, 699)], 750, 690));
+    assert!(observe(&[slot(50, 700)], 750, 690));
+    assert!(observe(&[slot(50, 700)], 800, 690), "the copy stays ready");
+    assert!(!observe(&[], 800, 690), "the slot is being copied again");
     assert!(
-        look(&[Slot { synced: true, ..slot(50, 1) }], 800, 0),
+        observe(&[Slot { synced: true, ..slot(50, 1) }], 800, 0),
         "PostgreSQL reports the slot as synced"
     );
     assert!(precedes(u32::MAX, 3) && !precedes(3, u32::MAX));
@@ -61,8 +61,8 @@ fn copy_is_ready_once_past_required_catalog_xmin() {
 #[test]
 fn unready_copy_is_dropped_and_lost_after_promotion() {
     let (all, none) = (["cdc"], Vec::<String>::new());
-    let mut known = Known::default();
-    known.look(&all, &[slot(50, 690)], &[slot(50, 700)], 690);
+    let mut known = LogicalSlotTracker::default();
+    known.observe(&all, &[slot(50, 690)], &[slot(50, 700)], 690);
     let mut missing = known.clone();
     assert_eq!((missing.lead(&all, &[]), missing.is_lost("cdc")), (none.clone(), true));
     assert_eq!(known.lead(&all, &[slot(50, 690)]), ["cdc"]);
@@ -80,23 +80,23 @@ fn unready_copy_is_dropped_and_lost_after_promotion() {
     assert!(!known.is_ready("cdc"), "another member is now the leader");
     assert_eq!(known.lead(&all, &[slot(60, 710)]), ["cdc"]);
     known.lead(&[], &[slot(60, 710)]);
-    assert!(known.knows("cdc"), "the slot is tracked until it is dropped");
+    assert!(known.is_managed("cdc"), "the slot is tracked until it is dropped");
     known.lead(&[], &[]);
-    assert!(!known.knows("cdc"));
+    assert!(!known.is_managed("cdc"));
 }
 
 /// Many consumers recreate their slot as soon as it is dropped. The new slot must not be dropped
 /// again while they are disconnected.
 #[test]
 fn slot_recreated_right_after_drop_is_kept() {
-    let mut known = Known::default();
-    known.look(&["cdc"], &[slot(50, 690)], &[slot(50, 700)], 690);
+    let mut known = LogicalSlotTracker::default();
+    known.observe(&["cdc"], &[slot(50, 690)], &[slot(50, 700)], 690);
     assert_eq!(known.lead(&["cdc"], &[slot(50, 690)]), ["cdc"]);
-    known.note_dropped("cdc");
+    known.record_dropped("cdc");
     assert_eq!(known.lead(&["cdc"], &[slot(60, 710)]), Vec::<String>::new());
     assert!(known.is_ready("cdc"));
-    known.look(&["cdc"], &[slot(50, 690)], &[slot(50, 700)], 690);
-    known.lose("cdc");
+    known.observe(&["cdc"], &[slot(50, 690)], &[slot(50, 700)], 690);
+    known.mark_lost("cdc");
     let mut without = known.clone();
     assert_eq!(
         known.lead(&["cdc"], &[slot(60, 710)]),
@@ -115,33 +115,33 @@ fn reelected_leader_keeps_its_slots() {
         let left = Some(Switch { timeline: from, at: Lsn(40) });
         SqlFacts { timeline, left, slots: vec![slot(50, 700)], ..SqlFacts::default() }
     };
-    let (mut known, mut begun) = (Known::default(), Timelines::default());
-    begun.note(3, &[Switch { timeline: 2, at: Lsn(30) }]);
-    assert_eq!(known.judge(&["cdc"], &leads(3, 2), &begun), Vec::<String>::new());
+    let (mut known, mut begun) = (LogicalSlotTracker::default(), Timelines::default());
+    begun.record(3, &[Switch { timeline: 2, at: Lsn(30) }]);
+    assert_eq!(known.validate_on_leader(&["cdc"], &leads(3, 2), &begun), Vec::<String>::new());
     known.follow();
     assert!(!known.is_ready("cdc"), "another member may become the leader");
     let [mut follows, mut away] = [(); 2].map(|()| known.clone());
-    assert_eq!(known.judge(&["cdc"], &leads(4, 3), &begun), Vec::<String>::new());
+    assert_eq!(known.validate_on_leader(&["cdc"], &leads(4, 3), &begun), Vec::<String>::new());
     assert!(known.is_ready("cdc"));
-    let useless = follows.judge(&["cdc"], &leads(5, 4), &begun);
-    assert_eq!(useless, ["cdc"], "this node followed another leader on timeline 4");
+    let to_drop = follows.validate_on_leader(&["cdc"], &leads(5, 4), &begun);
+    assert_eq!(to_drop, ["cdc"], "this node followed another leader on timeline 4");
     known.follow();
-    let mut beside = known.clone();
-    beside.look(&["cdc"], &[slot(50, 700)], &[slot(60, 710)], 0);
-    let useless = beside.judge(&["cdc"], &leads(5, 4), &begun);
-    assert_eq!(useless, ["cdc"], "another member led and then failed");
+    let mut observed = known.clone();
+    observed.observe(&["cdc"], &[slot(50, 700)], &[slot(60, 710)], 0);
+    let to_drop = observed.validate_on_leader(&["cdc"], &leads(5, 4), &begun);
+    assert_eq!(to_drop, ["cdc"], "another member led and then failed");
     let gone = SqlFacts { slots: vec![], ..leads(5, 4) };
-    known.judge(&["cdc"], &gone, &begun);
+    known.validate_on_leader(&["cdc"], &gone, &begun);
     assert!(known.is_lost("cdc"), "the node was rebuilt from a base backup");
-    begun.note(4, &[Switch { timeline: 3, at: Lsn(40) }]);
-    let useless = away.judge(&["cdc"], &leads(5, 3), &begun);
-    assert_eq!(useless, ["cdc"], "another member led and failed while this node was down");
+    begun.record(4, &[Switch { timeline: 3, at: Lsn(40) }]);
+    let to_drop = away.validate_on_leader(&["cdc"], &leads(5, 3), &begun);
+    assert_eq!(to_drop, ["cdc"], "another member led and failed while this node was down");
 }
 
 /// Spec: SL-20.
 #[test]
 fn slot_unknown_to_previous_leader_is_created() {
-    let mut known = Known::default();
+    let mut known = LogicalSlotTracker::default();
     known.follow();
     assert_eq!(known.lead(&["cdc"], &[]), Vec::<String>::new());
     assert!(known.is_missing("cdc", &[]) && !known.is_missing("cdc", &[slot(50, 700)]));
@@ -154,13 +154,13 @@ fn slot_is_matched_by_name_and_type() {
     let other = Slot { name: "tool".into(), ..slot(50, 900) };
     let physical = Slot { physical: true, ..slot(50, 900) };
     let others = [other, physical];
-    let mut known = Known::default();
-    known.look(&["cdc"], &others, &[others[0].clone(), slot(50, 700)], 690);
+    let mut known = LogicalSlotTracker::default();
+    known.observe(&["cdc"], &others, &[others[0].clone(), slot(50, 700)], 690);
     assert!(!known.is_ready("cdc"), "there is no local copy");
-    known.look(&["cdc"], &[slot(50, 700)], &others, 690);
+    known.observe(&["cdc"], &[slot(50, 700)], &others, 690);
     assert!(!known.is_ready("cdc"), "the leader has no such slot");
-    known.look(&["cdc"], &[slot(50, 700)], &[slot(50, 700)], 690);
-    assert!(known.is_ready("cdc") && !known.knows("tool"));
+    known.observe(&["cdc"], &[slot(50, 700)], &[slot(50, 700)], 690);
+    assert!(known.is_ready("cdc") && !known.is_managed("tool"));
     let of = Decoding { database: "db".into(), plugin: "pgoutput".into() };
     let wanted = ["cdc", "tool"].map(|name| (String::from(name), of.clone()));
     assert_eq!(known.count_ready(&wanted), 1);
@@ -171,8 +171,8 @@ fn slot_is_matched_by_name_and_type() {
 #[test]
 fn ready_copy_survives_promotion() {
     let none = Vec::<String>::new();
-    let mut known = Known::default();
-    known.look(&["cdc"], &[slot(50, 700)], &[slot(50, 700)], 690);
+    let mut known = LogicalSlotTracker::default();
+    known.observe(&["cdc"], &[slot(50, 700)], &[slot(50, 700)], 690);
     let mut dropped = known.clone();
     dropped.drop_copy("cdc");
     assert!(known.is_ready("cdc") && !dropped.is_ready("cdc"));

@@ -28,7 +28,7 @@ impl ClusterState {
         if self.removing.contains_key(&lease.holder) {
             return Outcome::refused(format!("{} is being removed", lease.holder));
         }
-        let wanted = self.order_in_force().and_then(|order| order.candidate.as_deref());
+        let wanted = self.active_request().and_then(|order| order.candidate.as_deref());
         if self.is_outside_failsafe(lease.holder, wanted) {
             return Outcome::refused(
                 "the last leader may still be writing and does not know this member",
@@ -46,13 +46,13 @@ impl ClusterState {
         self.epoch = lease.epoch;
         self.lease = Some(lease);
         self.failsafe.iter_mut().for_each(|failsafe| failsafe.released = false);
-        self.note_ttl();
+        self.record_lowest_ttl();
         if !creates {
             self.end_failover();
             self.name_synchronous_leader(copy, timeline);
             self.sync_version = index;
         }
-        self.remember(decision);
+        self.record_decision(decision);
         Outcome::Done
     }
 
@@ -67,14 +67,15 @@ impl ClusterState {
         // A manually promoted server stays on its timeline, which may be lower than one that has
         // been reserved since. A version without node keys uses the newest timeline here, and all
         // members must have the same state.
-        let is_told = timeline > 0 && self.has_keys();
-        let timeline = if is_told { timeline } else { self.timeline };
+        let has_timeline = timeline > 0 && self.has_keys();
+        let timeline = if has_timeline { timeline } else { self.timeline };
         // A leader that is granted the lease again was a standby in between, and initially waits
         // for no standby.
-        let old = self.sync.take_if(|sync| sync.leader != leader || is_told && sync.timeline == 0);
+        let old =
+            self.sync.take_if(|sync| sync.leader != leader || has_timeline && sync.timeline == 0);
         if let Some(sync) = old {
             self.sync = Some(sync.granted(leader, copy, timeline));
-        } else if is_told {
+        } else if has_timeline {
             // The timeline that an earlier grant reserved for this leader may be newer and may
             // never have started.
             self.sync.iter_mut().for_each(|sync| sync.timeline = sync.timeline.min(timeline));
@@ -84,7 +85,7 @@ impl ClusterState {
     pub(super) fn end_lease(&mut self, epoch: u64, last: Option<LastLeader>) -> Outcome {
         self.with_lease(epoch, |s| {
             s.lease = None;
-            s.note_end_by_time();
+            s.record_lease_expiry();
             s.failover_in_force |= s.is_replaced(epoch);
             s.end_pause_without_leader();
             if let Some(last) = last {
@@ -133,18 +134,18 @@ impl ClusterState {
                 (lease.ttl_ms, lease.lowest_ms) = (ttl_ms, None);
                 lease.retimes += 1;
             }
-            s.note_ttl();
+            s.record_lowest_ttl();
         })
     }
 
     /// Records the lowest ttl that the configuration has specified during this lease.
-    pub(super) fn note_ttl(&mut self) {
+    pub(super) fn record_lowest_ttl(&mut self) {
         if self.lease.is_none() || self.config.is_none() {
             return;
         }
         let wanted = self.dynamic().ttl_ms;
         let Some(lease) = &mut self.lease else { return };
-        if wanted < lease.counted_ms() {
+        if wanted < lease.renewal_ttl_ms() {
             lease.lowest_ms = Some(wanted);
         }
     }
@@ -152,8 +153,8 @@ impl ClusterState {
     /// Stores a switchover or failover request. Without a leader it takes effect immediately,
     /// because no member has to hand over first.
     pub(super) fn set_failover(&mut self, request: FailoverRequest) -> Outcome {
-        let at_once = request.leader.is_none() && request.scheduled_at.is_none();
-        self.failover_in_force = at_once && self.lease.is_none();
+        let is_immediate = request.leader.is_none() && request.scheduled_at.is_none();
+        self.failover_in_force = is_immediate && self.lease.is_none();
         self.failover = Some(request);
         self.keep_lease();
         Outcome::Done

@@ -1,5 +1,5 @@
 //! Tests which grants are accepted, and how a lease changes the state from its grant to its end.
-use super::tests::{free, granted};
+use super::tests::{granted, leaderless};
 use super::*;
 use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::membership::node_key::NodeKey;
@@ -46,7 +46,7 @@ fn lease_expiry_records_holder_wal_position() {
     assert_eq!(state.apply(9, over), Outcome::Done);
     assert_eq!(state.status, Status { optime: Lsn(900), timeline: 2 });
     assert_eq!(
-        state.timelines.kept(1, Lsn(500)),
+        state.timelines.shared_position(1, Lsn(500)),
         Some((1, Lsn(100))),
         "the holder's timeline is recorded"
     );
@@ -138,22 +138,23 @@ fn grant_clears_request_unless_scheduled_for_new_leader() {
 fn lease_ttl_follows_config_and_retime() {
     let lease = Some(Lease::new(1, 4, 6000, Purpose::Lead));
     let config = Some(serde_json::json!({"ttl": 6}));
-    let mut state = ClusterState { lease, config, ..free() };
+    let mut state = ClusterState { lease, config, ..leaderless() };
     let known = |state: &ClusterState| {
         let lease = state.lease.as_ref().expect("the lease is held");
         (lease.ttl_ms, lease.lowest_ms, lease.retimes)
     };
-    let asks = |ttl: u64| Command::PatchConfig { patch: serde_json::json!({ "ttl": ttl }) };
+    let patch_ttl = |ttl: u64| Command::PatchConfig { patch: serde_json::json!({ "ttl": ttl }) };
     let retimes = |ttl_ms, expected| Command::Retime { epoch: 4, ttl_ms, expected };
-    let anew = Command::SetConfig { value: serde_json::json!({"ttl": 3}), expected: None };
+    let replace_config =
+        Command::SetConfig { value: serde_json::json!({"ttl": 3}), expected: None };
     for (command, wanted) in [
-        (asks(6), (6000, None, 0)),
-        (asks(9), (6000, None, 0)),
-        (asks(3), (6000, Some(3000), 0)),
-        (asks(4), (6000, Some(3000), 0)),
+        (patch_ttl(6), (6000, None, 0)),
+        (patch_ttl(9), (6000, None, 0)),
+        (patch_ttl(3), (6000, Some(3000), 0)),
+        (patch_ttl(4), (6000, Some(3000), 0)),
         (retimes(4000, 0), (4000, None, 1)),
         (retimes(9000, 1), (9000, Some(4000), 2)),
-        (anew, (9000, Some(3000), 2)),
+        (replace_config, (9000, Some(3000), 2)),
     ] {
         assert_eq!(state.apply(1, command.clone()), Outcome::Done, "{command:?}");
         assert_eq!(known(&state), wanted, "{command:?}");
@@ -164,20 +165,20 @@ fn lease_ttl_follows_config_and_retime() {
 
 #[test]
 fn grant_requires_free_lease_next_epoch_and_member() {
-    assert!(granted(&free(), 5, 1, 0).is_some(), "a valid grant is accepted");
-    assert!(granted(&free(), 4, 1, 0).is_none() && granted(&free(), 6, 1, 0).is_none());
-    assert!(granted(&free(), 5, 3, 0).is_none());
+    assert!(granted(&leaderless(), 5, 1, 0).is_some(), "a valid grant is accepted");
+    assert!(granted(&leaderless(), 4, 1, 0).is_none() && granted(&leaderless(), 6, 1, 0).is_none());
+    assert!(granted(&leaderless(), 5, 3, 0).is_none());
     let lease = Some(Lease::new(1, 4, 6000, Purpose::Lead));
-    assert!(granted(&ClusterState { lease, ..free() }, 5, 1, 0).is_none());
+    assert!(granted(&ClusterState { lease, ..leaderless() }, 5, 1, 0).is_none());
     let initialize = Initialize::Absent;
-    assert!(granted(&ClusterState { initialize, ..free() }, 5, 1, 0).is_none());
+    assert!(granted(&ClusterState { initialize, ..leaderless() }, 5, 1, 0).is_none());
 }
 
 /// The arbiter is about to remove the member, so its lease or its entry in the synchronous set
 /// would belong to a non-member.
 #[test]
 fn member_being_removed_cannot_lead_or_be_synchronous() {
-    let state = ClusterState { removing: [(1, "a".to_owned())].into(), ..free() };
+    let state = ClusterState { removing: [(1, "a".to_owned())].into(), ..leaderless() };
     assert!(granted(&state, 5, 1, 0).is_none() && granted(&state, 5, 2, 0).is_some());
     let led = ClusterState { lease: Some(Lease::new(2, 4, 6000, Purpose::Lead)), ..state };
     let named = |name: &str| {
@@ -191,7 +192,7 @@ fn member_being_removed_cannot_lead_or_be_synchronous() {
 #[test]
 fn grant_makes_new_leader_only_synchronous_member() {
     let sync = Sync { leader: "a".into(), sync_standby: vec!["b".into()], ..Sync::default() };
-    let state = ClusterState { sync: Some(sync.clone()), ..free() };
+    let state = ClusterState { sync: Some(sync.clone()), ..leaderless() };
     let named = |holder, copy| {
         let state = granted(&state, 5, holder, copy).expect("the grant is accepted");
         assert_eq!((state.timeline, state.sync_version), (5, 9));
@@ -213,7 +214,7 @@ fn grant_makes_new_leader_only_synchronous_member() {
 fn manually_promoted_leader_keeps_its_timeline() {
     let sync = Some(Sync { leader: "b".into(), ..Sync::default() });
     let named = |key: Option<NodeKey>| {
-        let mut state = ClusterState { timeline: 7, sync: sync.clone(), ..free() };
+        let mut state = ClusterState { timeline: 7, sync: sync.clone(), ..leaderless() };
         state.members.insert(2, Member { name: "b".into(), key, ..Member::default() });
         let state = granted(&state, 5, 1, 3).expect("the grant is accepted");
         (state.timeline, state.sync.expect("a synchronous set exists").timeline)
@@ -227,22 +228,30 @@ fn manually_promoted_leader_keeps_its_timeline() {
 #[test]
 fn reelected_leader_starts_without_standbys() {
     let named = |sync: &Sync| {
-        let mut state = ClusterState { timeline: 7, sync: Some(sync.clone()), ..free() };
+        let mut state = ClusterState { timeline: 7, sync: Some(sync.clone()), ..leaderless() };
         let key = Some(NodeKey([7; 32]));
         state.members.insert(2, Member { name: "b".into(), key, ..Member::default() });
         granted(&state, 5, 1, 3).and_then(|state| state.sync).expect("a synchronous set exists")
     };
     let old = Sync { leader: "a".into(), sync_standby: vec!["b".into()], ..Sync::default() };
-    let alone = |timeline| old.clone().granted("a".into(), Some(3), timeline);
-    assert_eq!(named(&old), alone(5));
-    assert_eq!(named(&alone(4)), alone(4), "the first reserved timeline may have started");
-    assert_eq!(named(&alone(7)), alone(5), "timeline 7 never started: the promotion was manual");
+    let leader_only = |timeline| old.clone().granted("a".into(), Some(3), timeline);
+    assert_eq!(named(&old), leader_only(5));
+    assert_eq!(
+        named(&leader_only(4)),
+        leader_only(4),
+        "the first reserved timeline may have started"
+    );
+    assert_eq!(
+        named(&leader_only(7)),
+        leader_only(5),
+        "timeline 7 never started: the promotion was manual"
+    );
 }
 
 #[test]
 fn set_sync_requires_expected_version() {
     let lease = Some(Lease::new(1, 4, 6000, Purpose::Lead));
-    let state = ClusterState { lease, sync_version: 7, ..free() };
+    let state = ClusterState { lease, sync_version: 7, ..leaderless() };
     let set = |expected| {
         let mut state = state.clone();
         let sync = Some(Sync { leader: "a".into(), ..Sync::default() });
@@ -256,16 +265,16 @@ fn set_sync_requires_expected_version() {
 
 #[test]
 fn request_is_immediately_effective_only_without_leader() {
-    let counts = |leader: Option<&str>, scheduled_at: Option<&str>, is_led: bool| {
+    let is_effective = |leader: Option<&str>, scheduled_at: Option<&str>, is_led: bool| {
         let lease = is_led.then(|| Lease::new(1, 4, 6000, Purpose::Lead));
-        let mut state = ClusterState { lease, ..free() };
+        let mut state = ClusterState { lease, ..leaderless() };
         let [leader, scheduled_at] = [leader, scheduled_at].map(|text| text.map(str::to_owned));
         let request = FailoverRequest { leader, candidate: Some("b".into()), scheduled_at };
         assert_eq!(state.apply(9, Command::SetFailover { request }), Outcome::Done);
         state.failover_in_force
     };
-    assert!(counts(None, None, false) && !counts(None, None, true));
-    assert!(!counts(Some("a"), None, false) && !counts(None, Some("later"), false));
+    assert!(is_effective(None, None, false) && !is_effective(None, None, true));
+    assert!(!is_effective(Some("a"), None, false) && !is_effective(None, Some("later"), false));
 }
 
 /// The configuration file may have been edited since the lease was granted. A shorter ttl does not
@@ -273,7 +282,7 @@ fn request_is_immediately_effective_only_without_leader() {
 #[test]
 fn new_cluster_records_ttl_of_first_config() {
     let lease = Some(Lease::new(1, 4, 6000, Purpose::Initialise));
-    let mut state = ClusterState { lease, initialize: Initialize::Absent, ..free() };
+    let mut state = ClusterState { lease, initialize: Initialize::Absent, ..leaderless() };
     let (system_identifier, config) = (String::from("7"), serde_json::json!({"ttl": 3}));
     let created = Command::Initialised { epoch: 4, system_identifier, config };
     assert_eq!(state.apply(9, created), Outcome::Done);
@@ -287,7 +296,7 @@ fn release_records_end_of_wal() {
     let known = |shutdown: Option<Status>| {
         let lease = Some(Lease::new(1, 4, 6000, Purpose::Lead));
         let status = Status { optime: Lsn(100), timeline: 2 };
-        let mut state = ClusterState { lease, status, ..free() };
+        let mut state = ClusterState { lease, status, ..leaderless() };
         let release = Command::Release {
             epoch: 4,
             reason: String::new(),

@@ -22,7 +22,7 @@ fn failed_bootstrap_leaves_no_timeline() {
         state.apply(10, Command::Initialised { epoch: 2, system_identifier, config }),
         Outcome::Done
     );
-    assert_eq!(state.timelines.kept(1, Lsn(500)), Some((1, Lsn(500))));
+    assert_eq!(state.timelines.shared_position(1, Lsn(500)), Some((1, Lsn(500))));
     assert_eq!(state.status, Status::default());
 }
 
@@ -31,7 +31,7 @@ fn failed_bootstrap_leaves_no_timeline() {
 #[test]
 fn abandoned_timeline_is_removed_from_history() {
     let mut state = ClusterState::default();
-    let mut begins = |index, timeline, way: &[(u32, u64)]| {
+    let mut add_timeline = |index, timeline, way: &[(u32, u64)]| {
         let way: Vec<Switch> =
             way.iter().map(|(timeline, at)| Switch { timeline: *timeline, at: Lsn(*at) }).collect();
         let left = way.last().expect("the history has a switch point");
@@ -45,16 +45,16 @@ fn abandoned_timeline_is_removed_from_history() {
         assert_eq!(state.apply(index, Command::AddHistory { row, timeline, way }), Outcome::Done);
         state.history.iter().map(|row| (row.timeline, row.lsn.0)).collect::<Vec<_>>()
     };
-    assert_eq!(begins(1, 2, &[(1, 100)]), [(1, 100)]);
-    assert_eq!(begins(2, 3, &[(1, 100), (2, 200)]), [(1, 100), (2, 200)]);
-    assert_eq!(begins(3, 4, &[(1, 90)]), [(1, 90)]);
-    assert_eq!(begins(4, 6, &[(1, 90), (4, 300)]), [(1, 90), (4, 300)]);
+    assert_eq!(add_timeline(1, 2, &[(1, 100)]), [(1, 100)]);
+    assert_eq!(add_timeline(2, 3, &[(1, 100), (2, 200)]), [(1, 100), (2, 200)]);
+    assert_eq!(add_timeline(3, 4, &[(1, 90)]), [(1, 90)]);
+    assert_eq!(add_timeline(4, 6, &[(1, 90), (4, 300)]), [(1, 90), (4, 300)]);
     assert_eq!(
-        begins(5, 5, &[(1, 90), (4, 200)]),
+        add_timeline(5, 5, &[(1, 90), (4, 200)]),
         [(1, 90), (4, 300)],
         "a late report does not change the history"
     );
-    let kept = state.timelines.kept(5, Lsn(900));
+    let kept = state.timelines.shared_position(5, Lsn(900));
     assert_eq!(kept, Some((4, Lsn(200))), "a member on that timeline remains eligible");
 }
 
@@ -172,12 +172,12 @@ fn member_name_is_unique_except_at_same_address() {
     };
     let members = [(1, member("a", "one")), (2, member("b", "two"))].into();
     let known = ClusterState { members, ..ClusterState::default() };
-    let says =
+    let set_member =
         |id, name, at| known.clone().apply(9, Command::SetMember { id, member: member(name, at) });
-    assert_eq!(says(1, "a", "elsewhere"), Outcome::Done, "the address may change");
-    assert_eq!(says(1, "b", "two"), Outcome::Done, "b is back");
-    assert!(matches!(says(1, "b", "one"), Outcome::Refused(_)));
-    assert!(matches!(says(3, "c", "three"), Outcome::Refused(_)), "not a member");
+    assert_eq!(set_member(1, "a", "elsewhere"), Outcome::Done, "the address may change");
+    assert_eq!(set_member(1, "b", "two"), Outcome::Done, "b is back");
+    assert!(matches!(set_member(1, "b", "one"), Outcome::Refused(_)));
+    assert!(matches!(set_member(3, "c", "three"), Outcome::Refused(_)), "not a member");
 }
 
 /// This holds even at the other member's address. While that member is down, the arbiter would
@@ -192,13 +192,13 @@ fn member_cannot_take_name_of_another() {
     let back = (3, member("b", "two", 3));
     let members = [(1, member("a", "one", 1)), (2, member("b", "two", 2)), back].into();
     let known = ClusterState { members, ..ClusterState::default() };
-    let says = |id: RaftId, name: &str, at: &str| {
+    let set_member = |id: RaftId, name: &str, at: &str| {
         let command = Command::SetMember { id, member: member(name, at, id as u8) };
         known.clone().apply_of(id, 9, command) == Outcome::Done
     };
-    assert!(!says(1, "b", "two") && !says(1, "B", "two"));
-    assert!(says(3, "b", "two"), "a returning member was admitted under that name");
-    assert!(says(1, "c", "one") && says(1, "a", "two"));
+    assert!(!set_member(1, "b", "two") && !set_member(1, "B", "two"));
+    assert!(set_member(3, "b", "two"), "a returning member was admitted under that name");
+    assert!(set_member(1, "c", "one") && set_member(1, "a", "two"));
 }
 
 /// Without a key, any node could claim the member's identity.
@@ -208,12 +208,12 @@ fn member_key_is_replaced_but_never_removed() {
     let member = |key| Member { name: String::from("a"), key, ..Member::default() };
     let members = [(1, member(key(1)))].into();
     let mut state = ClusterState { members, ..ClusterState::default() };
-    let mut tells = |told| {
-        let command = Command::SetMember { id: 1, member: member(told) };
+    let mut publish_key = |new_key| {
+        let command = Command::SetMember { id: 1, member: member(new_key) };
         assert_eq!(state.apply(9, command), Outcome::Done);
         state.members[&1].key
     };
-    assert_eq!((tells(None), tells(key(2))), (key(1), key(2)));
+    assert_eq!((publish_key(None), publish_key(key(2))), (key(1), key(2)));
 }
 
 #[test]
@@ -251,7 +251,7 @@ pub(super) fn granted(
 }
 
 /// Returns a cluster with members a and b and no leader.
-pub(super) fn free() -> ClusterState {
+pub(super) fn leaderless() -> ClusterState {
     let members = [(1, "a"), (2, "b")]
         .map(|(id, name)| (id, Member { name: name.into(), ..Member::default() }));
     ClusterState {
@@ -267,7 +267,7 @@ fn handover_during_pause_is_remembered() {
     let hands_over = |handing_over, hand_over_to: Option<&str>| {
         let lease = Some(Lease::new(1, 4, 6000, Purpose::Lead));
         let pause = Some(Pause { handing_over, ..Pause::default() });
-        let mut state = ClusterState { lease, pause, ..free() };
+        let mut state = ClusterState { lease, pause, ..leaderless() };
         let release = Command::Release {
             epoch: 4,
             reason: String::new(),
@@ -301,7 +301,7 @@ fn failed_bootstrap_is_counted_and_frees_lease() {
 #[test]
 fn cluster_is_initialized_only_once() {
     let lease = Some(Lease::new(1, 4, 6000, Purpose::Initialise));
-    let mut state = ClusterState { lease, ..free() };
+    let mut state = ClusterState { lease, ..leaderless() };
     let mut created = |epoch, system_identifier: &str| {
         let (system_identifier, config) = (system_identifier.to_owned(), Value::Null);
         state.apply(9, Command::Initialised { epoch, system_identifier, config }) == Outcome::Done
@@ -313,7 +313,7 @@ fn cluster_is_initialized_only_once() {
 /// If two operators edit the configuration concurrently, the second one gets an error.
 #[test]
 fn set_config_requires_expected_version() {
-    let state = ClusterState { config: Some(Value::Null), config_version: 7, ..free() };
+    let state = ClusterState { config: Some(Value::Null), config_version: 7, ..leaderless() };
     let sets = |expected| {
         let command = Command::SetConfig { value: serde_json::json!({ "ttl": 9 }), expected };
         state.clone().apply(9, command) == Outcome::Done
@@ -326,7 +326,7 @@ fn set_config_requires_expected_version() {
 #[test]
 fn reserved_timeline_never_decreases() {
     let reserved = |timeline| {
-        let state = ClusterState { timeline, ..free() };
+        let state = ClusterState { timeline, ..leaderless() };
         granted(&state, 5, 1, 0).map(|state| state.timeline)
     };
     assert_eq!((reserved(8), reserved(4)), (Some(8), Some(5)));

@@ -38,22 +38,22 @@ fn strings_resembling_other_types_stay_strings() {
 /// patroni/patroni#2253.
 #[test]
 fn string_misparsed_by_yaml_is_reported() {
-    let said = |text: &str| {
+    let reported = |text: &str| {
         let report = Report::default();
         parse(&Arc::from("f"), text, &report).expect("YAML");
         let (faults, warnings) = report.finish();
         [faults, warnings].map(|all| all.iter().map(|it| it.key.clone()).collect::<Vec<_>>())
     };
     let (none, named) = (Vec::<String>::new, || vec![String::from("a.password")]);
-    assert_eq!(said("a:\n  password: !qwe123\n"), [named(), none()]);
-    assert_eq!(said("a: {user: b, password: !qwe x}\n"), [named(), none()]);
-    assert_eq!(said("a: {password: '!qwe123', b: !!str 1, c: x!, d: [1]}\n"), [none(), none()]);
-    assert_eq!(said("a: {password: gr\u{fffd}n}\n"), [none(), named()]);
+    assert_eq!(reported("a:\n  password: !qwe123\n"), [named(), none()]);
+    assert_eq!(reported("a: {user: b, password: !qwe x}\n"), [named(), none()]);
+    assert_eq!(reported("a: {password: '!qwe123', b: !!str 1, c: x!, d: [1]}\n"), [none(), none()]);
+    assert_eq!(reported("a: {password: gr\u{fffd}n}\n"), [none(), named()]);
     for altered in ["1.10", "123_456", "0x1F"] {
         let text = format!("a: {{password: {altered}}}\n");
-        assert_eq!(said(&text), [none(), named()], "{altered}");
+        assert_eq!(reported(&text), [none(), named()], "{altered}");
     }
-    assert_eq!(said("a: {password: 110, name: '1.10', ratio: 0.90}\n"), [none(), none()]);
+    assert_eq!(reported("a: {password: 110, name: '1.10', ratio: 0.90}\n"), [none(), none()]);
 }
 
 /// A hexadecimal password occasionally looks like such a number. Rejecting the file would reveal
@@ -71,9 +71,9 @@ fn overflowing_number_stays_a_string() {
 fn password_parsed_as_comment_is_reported() {
     for cut in ["#qwe123", "&qwe123", "two words #3"] {
         let (_, warnings) = read(&format!("a:\n  password: {cut}\n  b: 1\n"));
-        let said = warnings.first().expect(cut).to_string();
-        assert!(said.starts_with("f.yml:2: a.password: is truncated or empty"), "{said}");
-        assert!(!said.contains("qwe"), "{said}");
+        let reported = warnings.first().expect(cut).to_string();
+        assert!(reported.starts_with("f.yml:2: a.password: is truncated or empty"), "{reported}");
+        assert!(!reported.contains("qwe"), "{reported}");
     }
     for whole in ["x # it is", "'#qwe123'", "a#b", "", "'x' #it", "&p 12"] {
         let others = "password_file: #/run/x\npassword_encryption: md5 #old\nport: #5\n";

@@ -21,7 +21,7 @@ fn new_arbiter_waits_for_data_directory_reports() {
     assert!(waits(5_000) && waits(7_999) && !waits(8_000));
     let example = Example::of(cluster.clone());
     let (ctx, mut gossip, mut out) = (example.at(5_000), Gossip::new(1), Outbox::default());
-    gossip.greeted(&ctx, &mut out, Greeting { id: 2, ..Greeting::default() });
+    gossip.on_handshake(&ctx, &mut out, Greeting { id: 2, ..Greeting::default() });
     for id in [1, 2] {
         gossip.receive(&ctx, &mut out, holds(id, DataDirectory::Empty).into());
     }
@@ -58,7 +58,7 @@ fn chosen(all: &[Facts], failures: u32, waited: Millis) -> Option<(RaftId, bool)
     let (mut gossip, mut out) = (Gossip::new(1), Outbox::default());
     for facts in all {
         let (id, addr) = (facts.raft_id, facts.name.clone());
-        gossip.greeted(&ctx, &mut out, Greeting { id, addr, ..Greeting::default() });
+        gossip.on_handshake(&ctx, &mut out, Greeting { id, addr, ..Greeting::default() });
         gossip.receive(&ctx, &mut out, facts.clone().into());
     }
     match (Creation { failed_at: Some(9_000) }).choose(&ctx, &gossip, 0) {
@@ -70,15 +70,15 @@ fn chosen(all: &[Facts], failures: u32, waited: Millis) -> Option<(RaftId, bool)
 #[test]
 fn cluster_starts_from_primary_data_or_from_scratch() {
     use DataDirectory::Empty;
-    let beside = |data: DataDirectory| chosen(&[holds(1, Empty), holds(2, data)], 0, 0);
-    assert_eq!(beside(Empty), Some((1, false)), "the arbiter's node is preferred");
-    assert_eq!(beside(present(true, 5)), Some((2, true)));
-    assert_eq!(beside(present(false, 5)), None, "the standby's primary exists elsewhere");
+    let choice_with = |data: DataDirectory| chosen(&[holds(1, Empty), holds(2, data)], 0, 0);
+    assert_eq!(choice_with(Empty), Some((1, false)), "the arbiter's node is preferred");
+    assert_eq!(choice_with(present(true, 5)), Some((2, true)));
+    assert_eq!(choice_with(present(false, 5)), None, "the standby's primary exists elsewhere");
     let both = [holds(1, present(true, 5)), holds(2, present(true, 9))];
     assert_eq!(chosen(&both, 0, 0), Some((2, true)), "the member furthest ahead is chosen");
-    let alone = |facts: Facts| chosen(&[facts], 0, 0).is_some();
+    let is_chosen_alone = |facts: Facts| chosen(&[facts], 0, 0).is_some();
     assert!(
-        !alone(Facts { bootstrap_ttl_ms: None, ..holds(1, Empty) }),
+        !is_chosen_alone(Facts { bootstrap_ttl_ms: None, ..holds(1, Empty) }),
         "there is no bootstrap section"
     );
     let restored = Facts { restored: true, ..holds(2, Empty) };
@@ -93,23 +93,27 @@ fn cluster_starts_from_primary_data_or_from_scratch() {
 /// must not be created next to the primary that should have been adopted. Promise P3.
 #[test]
 fn no_cluster_is_created_while_member_inspects_its_data() {
-    let beside = |other: Facts| chosen(&[holds(1, DataDirectory::Empty), other], 0, 0);
-    let looks = holds(2, DataDirectory::Unknown);
-    assert_eq!(beside(looks.clone()), None);
-    assert_eq!(beside(Facts { has_postgres: false, ..looks }), Some((1, false)), "a witness");
+    let choice_with = |other: Facts| chosen(&[holds(1, DataDirectory::Empty), other], 0, 0);
+    let inspecting = holds(2, DataDirectory::Unknown);
+    assert_eq!(choice_with(inspecting.clone()), None);
+    assert_eq!(
+        choice_with(Facts { has_postgres: false, ..inspecting }),
+        Some((1, false)),
+        "a witness"
+    );
 }
 
 #[test]
 fn standby_data_can_start_only_standby_cluster() {
-    let alone = |facts: Facts| chosen(&[facts], 0, 0).is_some();
+    let is_chosen_alone = |facts: Facts| chosen(&[facts], 0, 0).is_some();
     let standby = Facts { begins_as_standby: true, ..holds(1, present(false, 5)) };
-    assert!(alone(standby.clone()));
+    assert!(is_chosen_alone(standby.clone()));
     let runs = |facts: Facts| Facts { postmaster_alive: true, ..facts };
     let answers = |facts: Facts| Facts { sql: Some(SqlFacts::default()), ..runs(facts) };
-    assert!(!alone(answers(standby)), "the running standby follows another server");
+    assert!(!is_chosen_alone(answers(standby)), "the running standby follows another server");
     let primary = holds(1, present(true, 5));
     assert!(
-        alone(answers(primary.clone())) && !alone(runs(primary)),
+        is_chosen_alone(answers(primary.clone())) && !is_chosen_alone(runs(primary)),
         "the role of the running server is unknown"
     );
 }

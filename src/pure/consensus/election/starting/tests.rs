@@ -53,7 +53,7 @@ impl Case {
     fn remembering(mut self, facts: &Facts) -> Case {
         let lease = Some(Lease::new(facts.raft_id, 4, 6_000, Purpose::Lead));
         let before = Example::of(ClusterState { lease, ..self.example.cluster.clone() });
-        self.seen.note(&before.at(0), facts);
+        self.seen.observe(&before.at(0), facts);
         self
     }
 
@@ -64,7 +64,7 @@ impl Case {
 
     fn decide(&mut self, now: Millis) -> (Option<RaftId>, Decision) {
         let (ctx, mut gossip, mut out) = (self.example.at(now), Gossip::new(1), Outbox::default());
-        gossip.greeted(&ctx, &mut out, Greeting { id: 2, ..Greeting::default() });
+        gossip.on_handshake(&ctx, &mut out, Greeting { id: 2, ..Greeting::default() });
         self.election.round = 0;
         self.election.ask(&ctx, &mut gossip, &mut out, [1, 2].into());
         let (in_recovery, receive_lsn) = (true, Lsn(500));
@@ -132,7 +132,7 @@ fn member_that_cannot_win_is_not_awaited() {
     tagged.n2.tags = (&json!({"nofailover": true})).into();
     assert_eq!(tagged.wait_s(), Some(0));
     let mut diverged = Case::new("n3", 900, true);
-    diverged.example.cluster.timelines.note(4, &[Switch { timeline: 3, at: Lsn(500) }]);
+    diverged.example.cluster.timelines.record(4, &[Switch { timeline: 3, at: Lsn(500) }]);
     assert_eq!(diverged.wait_s(), Some(0));
 }
 

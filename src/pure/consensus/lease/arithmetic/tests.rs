@@ -4,26 +4,29 @@ use super::*;
 /// Spec: SEC-9.
 #[test]
 fn ack_must_echo_renewal_nonce() {
-    let mut holder = Held::new(4, 7);
+    let mut holder = HeldLease::new(4, 7);
     let (serial, nonce) = holder.renewal(1000, 6000);
     let (_, other) = holder.renewal(1000, 6000);
     assert_ne!(nonce, other);
-    assert!(!holder.answered(4, serial, [0, 0], 6000) && !holder.answered(4, serial, other, 6000));
-    assert!(holder.deadline().is_none() && holder.answered(4, serial, nonce, 6000));
+    assert!(
+        !holder.acknowledged(4, serial, [0, 0], 6000)
+            && !holder.acknowledged(4, serial, other, 6000)
+    );
+    assert!(holder.deadline().is_none() && holder.acknowledged(4, serial, nonce, 6000));
     assert_eq!(holder.deadline(), Some(7000 - MARGIN_MS));
-    let elsewhere = Held::new(4, 8).renewal(1000, 6000).1;
-    assert_ne!(nonce, elsewhere);
+    let other_seed_nonce = HeldLease::new(4, 8).renewal(1000, 6000).1;
+    assert_ne!(nonce, other_seed_nonce);
 }
 
 /// The guard needs to be notified only when the deadline moves later.
 #[test]
 fn failsafe_promises_only_extend_deadline() {
-    let mut holder = Held::new(4, 7);
-    assert!(!holder.goes_on(1_000, 6_000), "the lease was never confirmed");
+    let mut holder = HeldLease::new(4, 7);
+    assert!(!holder.extend_by_promises(1_000, 6_000), "the lease was never confirmed");
     let (serial, nonce) = holder.renewal(1_000, 6_000);
-    assert!(holder.answered(4, serial, nonce, 6_000));
-    assert!(!holder.goes_on(1_000, 6_000) && !holder.goes_on(900, 6_000));
-    assert!(holder.goes_on(2_000, 6_000));
+    assert!(holder.acknowledged(4, serial, nonce, 6_000));
+    assert!(!holder.extend_by_promises(1_000, 6_000) && !holder.extend_by_promises(900, 6_000));
+    assert!(holder.extend_by_promises(2_000, 6_000));
     assert_eq!(holder.deadline(), Some(8_000 - MARGIN_MS));
 }
 
@@ -32,9 +35,9 @@ fn failsafe_promises_only_extend_deadline() {
 /// this deadline.
 #[test]
 fn shorter_ttl_applies_from_first_ack_and_waits_for_guard() {
-    let mut holder = Held::new(4, 7);
+    let mut holder = HeldLease::new(4, 7);
     let (one, nonce) = holder.renewal(1_000, 30_000);
-    assert!(holder.answered(4, one, nonce, 30_000));
+    assert!(holder.acknowledged(4, one, nonce, 30_000));
     holder.guard_is_bound(30_300);
     assert!(
         !holder.is_due(2_900, 30_000) && holder.is_due(2_900, 2_000),
@@ -45,7 +48,7 @@ fn shorter_ttl_applies_from_first_ack_and_waits_for_guard() {
         !holder.is_bound_to(2_000) && holder.is_live(20_000),
         "the renewal is not acknowledged yet"
     );
-    assert!(holder.answered(4, two, nonce, 2_000));
+    assert!(holder.acknowledged(4, two, nonce, 2_000));
     assert_eq!(holder.deadline(), Some(4_900 - MARGIN_MS));
     assert!(!holder.is_bound_to(2_000), "the guard does not enforce the new deadline yet");
     holder.guard_is_bound(4_900 - MARGIN_MS);
@@ -55,7 +58,7 @@ fn shorter_ttl_applies_from_first_ack_and_waits_for_guard() {
 /// Spec: WD-10.
 #[test]
 fn holder_with_watchdog_renews_more_often() {
-    let mut holder = Held::new(4, 7);
+    let mut holder = HeldLease::new(4, 7);
     holder.renewal(1_000, 6_000);
     assert!(!holder.is_due(1_750, 6_000));
     holder.reserve_ms = 1_500;
@@ -66,9 +69,9 @@ fn holder_with_watchdog_renews_more_often() {
 /// more renewals are acknowledged.
 #[test]
 fn reserve_applies_to_current_deadline() {
-    let mut holder = Held::new(4, 7);
+    let mut holder = HeldLease::new(4, 7);
     let (serial, nonce) = holder.renewal(1_000, 6_000);
-    assert!(holder.answered(4, serial, nonce, 6_000));
+    assert!(holder.acknowledged(4, serial, nonce, 6_000));
     let deadlines = [1_500, 9_000, 0].map(|reserve_ms| {
         holder.reserve_ms = reserve_ms;
         holder.deadline()
@@ -81,9 +84,9 @@ fn reserve_applies_to_current_deadline() {
 
 #[test]
 fn longer_ttl_keeps_short_interval_until_acknowledged() {
-    let mut holder = Held::new(4, 7);
+    let mut holder = HeldLease::new(4, 7);
     let (one, nonce) = holder.renewal(1_000, 2_000);
-    assert!(holder.answered(4, one, nonce, 2_000));
+    assert!(holder.acknowledged(4, one, nonce, 2_000));
     assert!(
         !holder.is_due(1_100, 2_000) && holder.is_due(1_100, 30_000),
         "a renewal is due immediately"
@@ -94,25 +97,30 @@ fn longer_ttl_keeps_short_interval_until_acknowledged() {
         !holder.is_due(1_400, 30_000) && holder.is_due(1_500, 30_000),
         "the renewal may have been lost"
     );
-    assert!(holder.answered(4, two, nonce, 2_000), "the arbiter still uses a ttl of two seconds");
+    assert!(
+        holder.acknowledged(4, two, nonce, 2_000),
+        "the arbiter still uses a ttl of two seconds"
+    );
     assert_eq!(holder.deadline(), Some(3_100 - MARGIN_MS));
 }
 
 #[test]
 fn oldest_pending_renewal_is_dropped_at_limit() {
-    let mut holder = Held::new(4, 7);
+    let mut holder = HeldLease::new(4, 7);
     let sent: Vec<(u64, Nonce)> = (0..=SENT_MAX).map(|_| holder.renewal(1_000, 6_000)).collect();
-    let mut counts = |at: usize| holder.answered(4, sent[at].0, sent[at].1, 6_000);
-    assert!(!counts(0) && counts(1));
+    let mut is_accepted = |at: usize| holder.acknowledged(4, sent[at].0, sent[at].1, 6_000);
+    assert!(!is_accepted(0) && is_accepted(1));
 }
 
 /// A stale acknowledgment would move the deadline earlier, and the guard would stop PostgreSQL
 /// unnecessarily.
 #[test]
 fn out_of_order_ack_is_ignored() {
-    let mut holder = Held::new(4, 7);
+    let mut holder = HeldLease::new(4, 7);
     let [(one, first), (two, second)] = [1_000, 2_000].map(|now| holder.renewal(now, 6_000));
-    assert!(holder.answered(4, two, second, 6_000) && !holder.answered(4, one, first, 6_000));
+    assert!(
+        holder.acknowledged(4, two, second, 6_000) && !holder.acknowledged(4, one, first, 6_000)
+    );
     assert_eq!(holder.deadline(), Some(8_000 - MARGIN_MS));
 }
 
@@ -120,10 +128,10 @@ fn out_of_order_ack_is_ignored() {
 /// ttl must not be committed (P1).
 #[test]
 fn guard_report_does_not_cover_later_ttl_changes() {
-    let mut holder = Held::new(4, 7);
-    let renew = |holder: &mut Held, now, ttl_ms| {
+    let mut holder = HeldLease::new(4, 7);
+    let renew = |holder: &mut HeldLease, now, ttl_ms| {
         let (serial, nonce) = holder.renewal(now, ttl_ms);
-        assert!(holder.answered(4, serial, nonce, ttl_ms));
+        assert!(holder.acknowledged(4, serial, nonce, ttl_ms));
     };
     renew(&mut holder, 1_000, 2_000);
     holder.guard_is_bound(3_000 - MARGIN_MS);

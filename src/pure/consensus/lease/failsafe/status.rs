@@ -8,24 +8,24 @@ impl Failsafe {
     /// Returns the promises received so far, or `None` if an arbiter is responding or the mode is
     /// off. `deadline` is the lease deadline. If the lease depends on promises, every member has
     /// promised until at least that time.
-    pub fn shown(&self, ctx: &Context, deadline: Option<Millis>) -> Option<Promises> {
+    pub fn summary(&self, ctx: &Context, deadline: Option<Millis>) -> Option<Promises> {
         if self.rounds.is_empty() && !self.is_active() {
             return None;
         }
-        let mut shown = Promises { since: self.since, ..Promises::default() };
+        let mut summary = Promises { since: self.since, ..Promises::default() };
         // A response is late if it has not arrived when the next renewal is sent.
         let is_late = self.rounds.len() > 1;
         for id in self.others(ctx)? {
             let mut newest = self.rounds.values().rev();
-            let answered = newest.find(|round| round.promised.contains(&id));
-            let until = answered.map(|round| round.sent + round.ttl_ms);
+            let promised_round = newest.find(|round| round.promised.contains(&id));
+            let until = promised_round.map(|round| round.sent + round.ttl_ms);
             if let Some(until) = until.or(deadline.filter(|_| self.is_active() && !is_late)) {
-                shown.until.insert(id, until);
+                summary.until.insert(id, until);
             } else if is_late {
-                shown.missing.insert(id);
+                summary.missing.insert(id);
             }
         }
-        Some(shown)
+        Some(summary)
     }
 }
 
@@ -51,25 +51,25 @@ mod tests {
         });
         let mut failsafe = Failsafe::default();
         assert_eq!(
-            failsafe.shown(&example.at(3_000), Some(9_000)),
+            failsafe.summary(&example.at(3_000), Some(9_000)),
             None,
             "an arbiter is responding"
         );
         let renewal = |serial| Renewal { epoch: 4, serial, nonce: [serial, 0] };
-        let mut ask = |serial, now, answers: &[u64]| {
+        let mut ask = |serial, now, responders: &[u64]| {
             let ctx = example.at(now);
-            failsafe.ask(&ctx, renewal(serial), 6_000);
-            for id in answers {
+            failsafe.start_round(&ctx, renewal(serial), 6_000);
+            for id in responders {
                 failsafe.promised(&ctx, *id, renewal(serial), 6_000);
             }
-            failsafe.shown(&ctx, Some(9_300)).expect("no arbiter is responding")
+            failsafe.summary(&ctx, Some(9_300)).expect("no arbiter is responding")
         };
         let all = ask(1, 4_000, &[2, 3]);
         assert_eq!((all.since, all.until), (Some(4_000), [(2, 9_300), (3, 9_300)].into()));
         ask(2, 5_000, &[2]);
-        let told = ask(3, 6_000, &[2]);
-        assert_eq!((told.until, told.missing), ([(2, 12_000)].into(), BTreeSet::from([3])));
-        failsafe.arbiter_answered(7_000);
-        assert_eq!(failsafe.shown(&example.at(7_000), Some(9_300)), None);
+        let partial = ask(3, 6_000, &[2]);
+        assert_eq!((partial.until, partial.missing), ([(2, 12_000)].into(), BTreeSet::from([3])));
+        failsafe.arbiter_acked(7_000);
+        assert_eq!(failsafe.summary(&example.at(7_000), Some(9_300)), None);
     }
 }

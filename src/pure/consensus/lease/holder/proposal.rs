@@ -47,20 +47,20 @@ impl Holder {
 
     /// Repeats a lease release that was lost. This is needed only during a pause, when leases do
     /// not expire.
-    pub fn give_back_again(&mut self, ctx: &Context) -> Option<Command> {
-        let counts_no_more = |lease: &&Lease| {
+    pub fn retry_release(&mut self, ctx: &Context) -> Option<Command> {
+        let is_relinquished = |lease: &&Lease| {
             lease.holder == ctx.own.id && Some(lease.epoch) <= self.relinquished_epoch
         };
-        let lease = ctx.cluster.lease.as_ref().filter(counts_no_more);
+        let lease = ctx.cluster.lease.as_ref().filter(is_relinquished);
         let Some(epoch) = lease.filter(|_| ctx.cluster.is_paused()).map(|lease| lease.epoch) else {
-            self.give_back_at = None;
+            self.retry_release_at = None;
             return None;
         };
         let next = ctx.now + RELEASE_MS_MAX;
-        if ctx.now < *self.give_back_at.get_or_insert(next) {
+        if ctx.now < *self.retry_release_at.get_or_insert(next) {
             return None;
         }
-        self.give_back_at = Some(next);
+        self.retry_release_at = Some(next);
         let hand_over_to =
             ctx.cluster.failover.as_ref().and_then(|request| request.candidate.clone());
         let reason = String::from("the lease had already been released");
@@ -70,19 +70,21 @@ impl Holder {
     /// Returns a proposal that updates the failsafe members, if one is due. Nothing is proposed
     /// while the lease depends on promises, because a newly added member has not promised anything
     /// and an arbiter may let the lease expire sooner.
-    pub fn name_members(&mut self, ctx: &Context) -> Option<Command> {
+    pub fn propose_failsafe_members(&mut self, ctx: &Context) -> Option<Command> {
         let held = self.held.as_ref().filter(|held| held.is_live(ctx.now))?;
-        let counts = !self.promised.bars(held.epoch, ctx.now) && !self.failsafe.is_active();
-        counts.then(|| self.failsafe.propose(ctx))?
+        let may_propose = !self.promised.blocks(held.epoch, ctx.now) && !self.failsafe.is_active();
+        may_propose.then(|| self.failsafe.propose(ctx))?
     }
 }
 
 /// Returns true if `proposal` was not made within the last [`REPEAT_MS`], and in that case records
 /// it as made.
-fn is_due<P: PartialEq>(made: &mut Option<(P, Millis)>, proposal: P, now: Millis) -> bool {
-    let rests = made.as_ref().is_some_and(|(known, at)| *known == proposal && now < at + REPEAT_MS);
-    if !rests {
-        *made = Some((proposal, now));
+fn is_due<P: PartialEq>(last_proposal: &mut Option<(P, Millis)>, proposal: P, now: Millis) -> bool {
+    let is_recent = last_proposal
+        .as_ref()
+        .is_some_and(|(known, at)| *known == proposal && now < at + REPEAT_MS);
+    if !is_recent {
+        *last_proposal = Some((proposal, now));
     }
-    !rests
+    !is_recent
 }

@@ -7,7 +7,7 @@ use crate::cluster::state::{ClusterState, Failsafe as Known, Member, Pause, Purp
 use crate::consensus::context::{Example, Role};
 
 /// Returns a cluster in which node 1 holds a 6 s lease of epoch 4 and node 3 is the arbiter.
-fn led(config: Value) -> Example {
+fn cluster_with_leader(config: Value) -> Example {
     let mut example = Example::of(ClusterState {
         lease: Some(Lease::new(1, 4, 6_000, Purpose::Lead)),
         epoch: 4,
@@ -20,17 +20,17 @@ fn led(config: Value) -> Example {
 
 /// Returns a holder whose first renewal, sent at `sent`, was acknowledged. Its guard does not
 /// enforce the deadline yet.
-fn answered(example: &Example, sent: Millis) -> Holder {
+fn acked_holder(example: &Example, sent: Millis) -> Holder {
     let (mut holder, mut out) = (Holder::default(), Outbox::default());
     let ctx = example.at(sent);
     let renewal = holder.follow(&ctx, &mut out).expect("a renewal is due");
-    assert!(holder.answered(&ctx, &mut out, &Ack { renewal, applied: 0, ttl_ms: None }));
+    assert!(holder.acknowledged(&ctx, &mut out, &Ack { renewal, applied: 0, ttl_ms: None }));
     holder
 }
 
 /// Returns a holder with an acknowledged renewal whose deadline the guard enforces.
-fn holding(example: &Example, sent: Millis) -> Holder {
-    let mut holder = answered(example, sent);
+fn guarded_holder(example: &Example, sent: Millis) -> Holder {
+    let mut holder = acked_holder(example, sent);
     let deadline = holder.deadline().expect("the lease is live");
     holder.guard_is_bound(4, deadline);
     holder
@@ -38,49 +38,57 @@ fn holding(example: &Example, sent: Millis) -> Holder {
 
 #[test]
 fn ttl_change_is_proposed_once_guard_enforces_it() {
-    let wants = |ttl_ms| Some(Command::Retime { epoch: 4, ttl_ms, expected: 0 });
-    let same = led(json!({"ttl": 6}));
-    assert_eq!(holding(&same, 1_000).retime(&same.at(1_100)), None);
+    let retime_to = |ttl_ms| Some(Command::Retime { epoch: 4, ttl_ms, expected: 0 });
+    let same = cluster_with_leader(json!({"ttl": 6}));
+    assert_eq!(guarded_holder(&same, 1_000).retime(&same.at(1_100)), None);
 
-    let longer = led(json!({"ttl": 9}));
-    let mut holder = holding(&longer, 1_000);
-    assert_eq!(holder.retime(&longer.at(1_100)), wants(9_000));
+    let longer = cluster_with_leader(json!({"ttl": 9}));
+    let mut holder = guarded_holder(&longer, 1_000);
+    assert_eq!(holder.retime(&longer.at(1_100)), retime_to(9_000));
     assert_eq!(holder.retime(&longer.at(2_099)), None, "the proposal is in flight");
-    assert_eq!(holder.retime(&longer.at(2_100)), wants(9_000), "the proposal may have been lost");
-
-    let mut shorter = led(json!({"ttl": 3}));
-    let counts_on_more = holding(&shorter, 1_000).retime(&shorter.at(1_100));
-    assert_eq!(counts_on_more, None);
-    shorter.cluster.lease.iter_mut().for_each(|lease| lease.lowest_ms = Some(3_000));
-    let mut holder = holding(&shorter, 1_000);
-    assert_eq!(holder.retime(&shorter.at(3_300)), None, "the deadline has passed");
-    assert_eq!(holder.retime(&shorter.at(3_299)), wants(3_000));
-
-    let mut back = led(json!({"ttl": 6}));
-    back.cluster.lease.iter_mut().for_each(|lease| lease.lowest_ms = Some(3_000));
-    assert_eq!(holding(&back, 1_000).retime(&back.at(1_100)), wants(6_000));
     assert_eq!(
-        answered(&back, 1_000).retime(&back.at(1_100)),
-        wants(6_000),
+        holder.retime(&longer.at(2_100)),
+        retime_to(9_000),
+        "the proposal may have been lost"
+    );
+
+    let mut shorter = cluster_with_leader(json!({"ttl": 3}));
+    let with_longer_ttl = guarded_holder(&shorter, 1_000).retime(&shorter.at(1_100));
+    assert_eq!(with_longer_ttl, None);
+    shorter.cluster.lease.iter_mut().for_each(|lease| lease.lowest_ms = Some(3_000));
+    let mut holder = guarded_holder(&shorter, 1_000);
+    assert_eq!(holder.retime(&shorter.at(3_300)), None, "the deadline has passed");
+    assert_eq!(holder.retime(&shorter.at(3_299)), retime_to(3_000));
+
+    let mut back = cluster_with_leader(json!({"ttl": 6}));
+    back.cluster.lease.iter_mut().for_each(|lease| lease.lowest_ms = Some(3_000));
+    assert_eq!(guarded_holder(&back, 1_000).retime(&back.at(1_100)), retime_to(6_000));
+    assert_eq!(
+        acked_holder(&back, 1_000).retime(&back.at(1_100)),
+        retime_to(6_000),
         "the ttl is not shorter"
     );
 }
 
 #[test]
 fn end_of_pause_is_proposed_once_guard_has_deadline() {
-    let mut example = led(json!({}));
+    let mut example = cluster_with_leader(json!({}));
     example.cluster.pause = Some(Pause { resumed: Some(12), ..Pause::default() });
-    let over = || Some(Command::EndPause { epoch: 4, resumed: 12 });
-    let mut holder = holding(&example, 1_000);
+    let end_pause = || Some(Command::EndPause { epoch: 4, resumed: 12 });
+    let mut holder = guarded_holder(&example, 1_000);
     assert_eq!(holder.end_pause(&example.at(6_300)), None, "the deadline has passed");
     assert_eq!(
-        answered(&example, 1_000).end_pause(&example.at(1_100)),
+        acked_holder(&example, 1_000).end_pause(&example.at(1_100)),
         None,
         "the guard has no deadline yet"
     );
-    assert_eq!(holder.end_pause(&example.at(1_100)), over());
+    assert_eq!(holder.end_pause(&example.at(1_100)), end_pause());
     assert_eq!(holder.end_pause(&example.at(2_099)), None, "the proposal is in flight");
-    assert_eq!(holder.end_pause(&example.at(2_100)), over(), "the proposal may have been lost");
+    assert_eq!(
+        holder.end_pause(&example.at(2_100)),
+        end_pause(),
+        "the proposal may have been lost"
+    );
     example.cluster.pause = Some(Pause::default());
     assert_eq!(holder.end_pause(&example.at(3_100)), None, "the cluster has not been resumed");
 }
@@ -90,14 +98,14 @@ fn end_of_pause_is_proposed_once_guard_has_deadline() {
 /// Spec: PA-31.
 #[test]
 fn pause_entry_alone_does_not_remove_deadline() {
-    let mut example = led(json!({}));
-    let (mut holder, mut out) = (answered(&example, 1_000), Outbox::default());
+    let mut example = cluster_with_leader(json!({}));
+    let (mut holder, mut out) = (acked_holder(&example, 1_000), Outbox::default());
     example.cluster.pause = Some(Pause::default());
     (example.cluster.last_pause, example.cluster.applied) = (12, 12);
     let ctx = example.at(9_000);
     let renewal = holder.follow(&ctx, &mut out).expect("a renewal is due");
     assert_eq!(holder.write_deadline(9_000), None, "the lease may have expired");
-    assert!(holder.answered(&ctx, &mut out, &Ack { renewal, applied: 12, ttl_ms: None }));
+    assert!(holder.acknowledged(&ctx, &mut out, &Ack { renewal, applied: 12, ttl_ms: None }));
     assert_eq!(holder.write_deadline(9_000), Some((4, NEVER)));
 }
 
@@ -105,8 +113,8 @@ fn pause_entry_alone_does_not_remove_deadline() {
 /// leader.
 #[test]
 fn lost_release_is_retried_during_pause() {
-    let mut example = led(json!({}));
-    let mut holder = holding(&example, 1_000);
+    let mut example = cluster_with_leader(json!({}));
+    let mut holder = guarded_holder(&example, 1_000);
     let release = Command::Release {
         epoch: 4,
         reason: String::new(),
@@ -118,8 +126,8 @@ fn lost_release_is_retried_during_pause() {
     assert_eq!(holder.relinquish(&Command::LeaderIsDown { epoch: 9 }), None);
     assert!(holder.follow(&example.at(1_100), &mut Outbox::default()).is_none());
     assert_eq!(holder.deadline(), None, "the holder no longer relies on the lease");
-    let mut again = |example: &Example, now| holder.give_back_again(&example.at(now)).is_some();
-    let mut good = holding(&example, 1_000);
+    let mut again = |example: &Example, now| holder.retry_release(&example.at(now)).is_some();
+    let mut active_holder = guarded_holder(&example, 1_000);
     assert!(
         !again(&example, 2_000) && !again(&example, 20_000),
         "without a pause the lease simply expires"
@@ -127,36 +135,39 @@ fn lost_release_is_retried_during_pause() {
     example.cluster.pause = Some(Pause::default());
     assert!(!again(&example, 30_000) && !again(&example, 41_999) && again(&example, 42_000));
     assert!(!again(&example, 53_999) && again(&example, 54_000));
-    let mut given_back = |now| good.give_back_again(&example.at(now)).is_some();
-    assert!(!given_back(30_000) && !given_back(54_000), "this holder has not released its lease");
+    let mut is_released = |now| active_holder.retry_release(&example.at(now)).is_some();
+    assert!(!is_released(30_000) && !is_released(54_000), "this holder has not released its lease");
 }
 
 /// A new member has promised nothing, and may become leader as soon as the lease expires on the
 /// arbiter's clock.
 #[test]
 fn leader_relying_on_promises_adds_no_failsafe_member() {
-    let mut example = led(json!({"failsafe_mode": true}));
+    let mut example = cluster_with_leader(json!({"failsafe_mode": true}));
     example.cluster.members = [(1, Member::default())].into();
     example.cluster.failsafe = Some(Known { members: [1].into(), named_by: 7, ..Known::default() });
-    let (mut holder, mut out) = (holding(&example, 1_000), Outbox::default());
+    let (mut holder, mut out) = (guarded_holder(&example, 1_000), Outbox::default());
     assert_eq!(
-        holder.name_members(&example.at(1_100)),
+        holder.propose_failsafe_members(&example.at(1_100)),
         None,
         "the member set is already committed"
     );
     let renewal = holder.follow(&example.at(4_000), &mut out).expect("a renewal is due");
-    holder.ask_members(&example.at(4_000), &mut out, renewal);
+    holder.request_promises(&example.at(4_000), &mut out, renewal);
     example.cluster.members.insert(2, Member::default());
-    assert_eq!(holder.name_members(&example.at(4_100)), None);
+    assert_eq!(holder.propose_failsafe_members(&example.at(4_100)), None);
     let ack = Ack { renewal, applied: 0, ttl_ms: None };
-    assert!(holder.answered(&example.at(4_200), &mut out, &ack));
-    assert!(holder.name_members(&example.at(4_300)).is_some(), "an arbiter has responded");
+    assert!(holder.acknowledged(&example.at(4_200), &mut out, &ack));
+    assert!(
+        holder.propose_failsafe_members(&example.at(4_300)).is_some(),
+        "an arbiter has responded"
+    );
 }
 
 #[test]
 fn renewal_is_due_periodically_and_after_changes() {
-    let mut example = led(json!({}));
-    let mut holder = holding(&example, 1_000);
+    let mut example = cluster_with_leader(json!({}));
+    let mut holder = guarded_holder(&example, 1_000);
     let is_due = |holder: &mut Holder, example: &Example, now| {
         holder.follow(&example.at(now), &mut Outbox::default()).is_some()
     };
@@ -173,13 +184,13 @@ fn renewal_is_due_periodically_and_after_changes() {
 /// expires.
 #[test]
 fn deadline_respects_arbiter_ttl_and_watchdog_reserve() {
-    let example = led(json!({}));
+    let example = cluster_with_leader(json!({}));
     let ctx = example.at(1_000);
     let deadline = |ttl_ms, reserve_ms| {
         let (mut holder, mut out) = (Holder::default(), Outbox::default());
         holder.reserve(reserve_ms);
         let renewal = holder.follow(&ctx, &mut out).expect("a renewal is due");
-        assert!(holder.answered(&ctx, &mut out, &Ack { renewal, applied: 0, ttl_ms }));
+        assert!(holder.acknowledged(&ctx, &mut out, &Ack { renewal, applied: 0, ttl_ms }));
         holder.deadline()
     };
     assert_eq!((deadline(None, 0), deadline(Some(9_000), 0)), (Some(6_300), Some(6_300)));
@@ -188,14 +199,14 @@ fn deadline_respects_arbiter_ttl_and_watchdog_reserve() {
 
 #[test]
 fn promise_is_given_for_unknown_later_epoch() {
-    let example = led(json!({}));
+    let example = cluster_with_leader(json!({}));
     let mut holder = Holder::default();
     let mut promises =
         |from, epoch| holder.promise(&example.at(1_000), from, Promise { epoch, ttl_ms: 6_000 });
     assert_eq!(promises(2, 4), None, "another node holds that lease");
     assert_eq!(promises(2, 5), Some(Some(Promise { epoch: 5, ttl_ms: 6_000 })));
     assert_eq!(promises(2, 5), Some(None), "the promise is already persisted");
-    assert!(!holder.promise_ends(7_059) && holder.promise_ends(7_060));
+    assert!(!holder.expire_promise(7_059) && holder.expire_promise(7_060));
 }
 
 /// Another member may be the leader by now, or another leader may be relying on the promise.
@@ -204,24 +215,26 @@ fn restarted_node_honors_release_and_promise() {
     let promise = Some(Promise { epoch: 3, ttl_ms: 2_000 });
     let (relinquished_epoch, nothing) = (Some(4), FoundingRecord::default());
     let record = FoundingRecord { relinquished_epoch, promise, ..nothing.clone() };
-    let begins = |record: &FoundingRecord| {
+    let restart = |record: &FoundingRecord| {
         let mut holder = Holder::new(record, 1_000);
-        let follows = holder.follow(&led(json!({})).at(1_000), &mut Outbox::default()).is_some();
+        let follows = holder
+            .follow(&cluster_with_leader(json!({})).at(1_000), &mut Outbox::default())
+            .is_some();
         (follows, [3_019, 3_020].map(|now| holder.is_failsafe(now)))
     };
-    assert_eq!(begins(&record), (false, [true, false]));
-    assert_eq!(begins(&nothing), (true, [false; 2]));
+    assert_eq!(restart(&record), (false, [true, false]));
+    assert_eq!(restart(&nothing), (true, [false; 2]));
 }
 
 /// By the first acknowledgment's index, the holder knows what it proposed before a restart. Later
 /// acknowledgments do not raise the requirement.
 #[test]
 fn first_ack_sets_required_applied_index() {
-    let example = led(json!({}));
-    let (mut holder, mut out) = (answered(&example, 1_000), Outbox::default());
+    let example = cluster_with_leader(json!({}));
+    let (mut holder, mut out) = (acked_holder(&example, 1_000), Outbox::default());
     let renewal = holder.follow(&example.at(2_000), &mut out).expect("a renewal is due");
     let ack = Ack { renewal, applied: 9, ttl_ms: None };
-    assert!(holder.answered(&example.at(2_000), &mut out, &ack));
+    assert!(holder.acknowledged(&example.at(2_000), &mut out, &ack));
     assert!(holder.live_lease(2_100, 0).is_some(), "an entry in flight must not stop the leader");
 }
 
@@ -229,50 +242,50 @@ fn first_ack_sets_required_applied_index() {
 /// writes (P1).
 #[test]
 fn holder_outside_failsafe_set_waits_before_using_lease() {
-    let counts = |named: RaftId, now| {
-        let mut example = led(json!({"failsafe_mode": true}));
+    let has_deadline = |named: RaftId, now| {
+        let mut example = cluster_with_leader(json!({"failsafe_mode": true}));
         example.cluster.failsafe = Some(Known { members: [named].into(), ..Known::default() });
         let (ctx, mut out) = (example.at(now), Outbox::default());
         let mut holder = Holder::new(&FoundingRecord::default(), 1_000);
         let renewal = holder.follow(&ctx, &mut out).expect("a renewal is due");
-        assert!(holder.answered(&ctx, &mut out, &Ack { renewal, applied: 0, ttl_ms: None }));
+        assert!(holder.acknowledged(&ctx, &mut out, &Ack { renewal, applied: 0, ttl_ms: None }));
         let outputs = out
             .take()
             .persist(|_| Err("unexpected write"))
             .expect("no record needs to be persisted");
         outputs.iter().any(|output| matches!(output, Output::Deadline { .. }))
     };
-    assert!(counts(1, 1_000) && !counts(2, 7_059) && counts(2, 7_060));
+    assert!(has_deadline(1, 1_000) && !has_deadline(2, 7_059) && has_deadline(2, 7_060));
 }
 
 /// The arbiter that granted the lease must respond first, because the members may have made other
 /// promises since.
 #[test]
 fn new_lease_does_not_inherit_failsafe_state() {
-    let mut example = led(json!({"failsafe_mode": true}));
+    let mut example = cluster_with_leader(json!({"failsafe_mode": true}));
     example.cluster.members = [(1, Member::default()), (2, Member::default())].into();
     let known = Known { members: [1, 2].into(), named_by: 7, ..Known::default() };
     example.cluster.failsafe = Some(known);
-    let (mut holder, mut out) = (holding(&example, 1_000), Outbox::default());
-    let mut asks = |example: &Example, now| {
+    let (mut holder, mut out) = (guarded_holder(&example, 1_000), Outbox::default());
+    let mut requests_promises = |example: &Example, now| {
         let renewal = holder.follow(&example.at(now), &mut out).expect("a renewal is due");
-        !holder.ask_members(&example.at(now), &mut out, renewal).0.is_empty()
+        !holder.request_promises(&example.at(now), &mut out, renewal).0.is_empty()
     };
-    assert!(asks(&example, 9_000), "no arbiter has responded for a long time");
+    assert!(requests_promises(&example, 9_000), "no arbiter has responded for a long time");
     example.cluster.lease = Some(Lease::new(1, 5, 6_000, Purpose::Lead));
-    assert!(!asks(&example, 18_000));
+    assert!(!requests_promises(&example, 18_000));
 }
 
 /// Otherwise the guard would stay armed with the deadline of a lease that another member may hold
 /// by now (P1).
 #[test]
 fn end_of_lease_is_reported_to_host() {
-    let mut example = led(json!({}));
-    let (mut holder, mut out) = (holding(&example, 1_000), Outbox::default());
+    let mut example = cluster_with_leader(json!({}));
+    let (mut holder, mut out) = (guarded_holder(&example, 1_000), Outbox::default());
     example.cluster.lease = None;
     assert!(holder.follow(&example.at(1_100), &mut out).is_none());
     let outputs =
         out.take().persist(|_| Err("unexpected write")).expect("no record needs to be persisted");
-    let is_end = |told: &Output| matches!(told, Output::Deadline { epoch: 4, deadline: None });
+    let is_end = |output: &Output| matches!(output, Output::Deadline { epoch: 4, deadline: None });
     assert!(outputs.iter().any(is_end));
 }

@@ -8,9 +8,9 @@ use crate::consensus::context::{Example, Role, Settings};
 /// standbys.
 #[test]
 fn restarted_holder_waits_for_arbiter_applied_index() {
-    let mut held = Held::new(4, 7);
+    let mut held = HeldLease::new(4, 7);
     let (serial, nonce) = held.renewal(1_000, 6_000);
-    assert!(held.answered(4, serial, nonce, 6_000));
+    assert!(held.acknowledged(4, serial, nonce, 6_000));
     held.caught_up_at = Some(12);
     let holder = Holder { held: Some(held), ..Holder::default() };
     assert_eq!(holder.live_lease(2_000, 11), None);
@@ -26,25 +26,26 @@ fn restarted_holder_waits_for_arbiter_applied_index() {
 #[test]
 fn caught_up_holder_has_no_deadline_during_pause() {
     let (own, mut holder) = (Settings::example(1), Holder::default());
-    let mut deadline = |now, ours, answered: Option<u64>| {
+    let mut deadline = |now, own_applied, ack_index: Option<u64>| {
         let lease = Some(Lease::new(1, 4, 6_000, Purpose::Lead));
         let pause = Some(Pause::default());
-        let cluster = ClusterState { lease, pause, applied: ours, ..ClusterState::default() };
+        let cluster =
+            ClusterState { lease, pause, applied: own_applied, ..ClusterState::default() };
         let dynamic = cluster.dynamic();
         let role = Role { is_inside: true, arbiter: 3, ..Role::default() };
         let ctx = Context { now, wall: "", own: &own, cluster: &cluster, dynamic: &dynamic, role };
         let mut out = Outbox::default();
         let renewal = holder.follow(&ctx, &mut out);
-        if let Some(applied) = answered {
+        if let Some(applied) = ack_index {
             let renewal = renewal.expect("a renewal is due");
-            assert!(holder.answered(&ctx, &mut out, &Ack { renewal, applied, ttl_ms: None }));
+            assert!(holder.acknowledged(&ctx, &mut out, &Ack { renewal, applied, ttl_ms: None }));
         }
-        let told = |output: &Output| match output {
+        let deadline_of = |output: &Output| match output {
             Output::Deadline { epoch: 4, deadline } => *deadline,
             _ => None,
         };
         let Ok(outputs) = out.take().persist(|_| Ok::<(), Infallible>(()));
-        outputs.iter().rev().find_map(told)
+        outputs.iter().rev().find_map(deadline_of)
     };
     assert!(deadline(1_000, 12, Some(13)).is_some_and(|at| at < 10_000));
     assert_eq!(deadline(1_001, 13, None), Some(NEVER), "no further renewal is needed");
@@ -64,7 +65,7 @@ fn late_ack_does_not_end_pause() {
     let mut deadline = |example: &Example, (sent, at): (Millis, Millis)| {
         let renewal = holder.follow(&example.at(sent), &mut out).expect("a renewal is due");
         let ack = Ack { renewal, applied: 0, ttl_ms: None };
-        assert!(holder.answered(&example.at(at), &mut out, &ack));
+        assert!(holder.acknowledged(&example.at(at), &mut out, &ack));
         holder.deadline()
     };
     assert_eq!(deadline(&example, (2_000, 9_000)), Some(NEVER));
@@ -87,7 +88,7 @@ fn leader_declared_down_keeps_deadline_during_pause() {
             Context { now: 1_000, wall: "", own: &own, cluster: &cluster, dynamic: &dynamic, role };
         let (mut holder, mut out) = (Holder::default(), Outbox::default());
         let renewal = holder.follow(&ctx, &mut out).expect("a renewal is due");
-        assert!(holder.answered(&ctx, &mut out, &Ack { renewal, applied: 12, ttl_ms: None }));
+        assert!(holder.acknowledged(&ctx, &mut out, &Ack { renewal, applied: 12, ttl_ms: None }));
         holder.deadline().expect("the lease is live")
     };
     assert!(deadline(None) == NEVER && deadline(Some(4)) < 10_000);
@@ -103,15 +104,15 @@ fn promise_is_given_only_to_holder_and_not_by_leader() {
     let role = Role { is_inside: true, arbiter: 3, ..Role::default() };
     let ctx =
         Context { now: 1_000, wall: "", own: &own, cluster: &cluster, dynamic: &dynamic, role };
-    let gives = |mut holder: Holder, from, epoch| {
+    let promises = |mut holder: Holder, from, epoch| {
         let given = holder.promise(&ctx, from, Promise { epoch, ttl_ms: 6_000 }).is_some();
         assert_eq!(holder.is_failsafe(1_000), given);
         given
     };
-    assert!(gives(Holder::default(), 1, 4));
-    assert!(!gives(Holder::default(), 3, 4) && !gives(Holder::default(), 1, 3));
-    let mut held = Held::new(3, 7);
+    assert!(promises(Holder::default(), 1, 4));
+    assert!(!promises(Holder::default(), 3, 4) && !promises(Holder::default(), 1, 3));
+    let mut held = HeldLease::new(3, 7);
     let (serial, nonce) = held.renewal(900, 6_000);
-    assert!(held.answered(3, serial, nonce, 6_000));
-    assert!(!gives(Holder { held: Some(held), ..Holder::default() }, 1, 4));
+    assert!(held.acknowledged(3, serial, nonce, 6_000));
+    assert!(!promises(Holder { held: Some(held), ..Holder::default() }, 1, 4));
 }

@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 
 use super::{Founding, Greeting, Traces};
-use crate::postgres::slot::share_a_name;
+use crate::postgres::slot::names_collide;
 use crate::problem::Problem;
 
 impl Founding {
     /// Returns true if a node responds at every configured address.
     pub(super) fn all_visible(&self) -> bool {
-        self.configured.iter().all(|addr| self.is_seen(addr))
+        self.configured.iter().all(|addr| self.is_reachable(addr))
     }
 
-    fn is_seen(&self, addr: &str) -> bool {
-        addr == self.own_addr() || self.peers.values().any(|peer| peer.answers_at(addr))
+    fn is_reachable(&self, addr: &str) -> bool {
+        addr == self.own_addr() || self.peers.values().any(|peer| peer.responds_at(addr))
     }
 
     /// Returns true if `addr` is the configured address of another node.
@@ -22,7 +22,8 @@ impl Founding {
     }
 
     pub(super) fn missing(&self) -> String {
-        let missing = self.configured.iter().map(String::as_str).filter(|addr| !self.is_seen(addr));
+        let missing =
+            self.configured.iter().map(String::as_str).filter(|addr| !self.is_reachable(addr));
         missing.collect::<Vec<_>>().join(", ")
     }
 
@@ -55,17 +56,17 @@ impl Founding {
     /// Returns an obstacle if there is evidence of an existing cluster. If all configured nodes are
     /// reachable and none belongs to a cluster, no node is left that could.
     fn cluster_elsewhere(&self) -> Option<String> {
-        let told = self.peers.values().find_map(|peer| peer.standing.heard_of.as_ref());
-        if let Some(heard) = self.founding_record.heard_of.as_ref().or(told) {
-            let is_reborn =
-                |p: &Greeting| p.raft_addr == heard.addr && p.standing.cluster_id.is_none();
-            let reborn = self.peers.values().any(is_reborn);
-            return (!(reborn && self.all_visible())).then(|| {
+        let reported = self.peers.values().find_map(|peer| peer.standing.heard_of.as_ref());
+        if let Some(known_member) = self.founding_record.heard_of.as_ref().or(reported) {
+            let has_lost_state =
+                |p: &Greeting| p.raft_addr == known_member.addr && p.standing.cluster_id.is_none();
+            let member_lost_state = self.peers.values().any(has_lost_state);
+            return (!(member_lost_state && self.all_visible())).then(|| {
                 format!(
                     "{} at {}, a member of the existing cluster {}: start it and all nodes that \
                      still have their raft.data_dir; if their majority is permanently lost, run \
                      `surus recover` on one of them",
-                    heard.name, heard.addr, heard.cluster_id
+                    known_member.name, known_member.addr, known_member.cluster_id
                 )
             });
         }
@@ -94,7 +95,7 @@ impl Founding {
         }
         let mut known = BTreeMap::from([(self.own_addr(), &self.member.name)]);
         let (one, peer) = self
-            .fresh_configured()
+            .configured_peers()
             .find_map(|peer| Some((known.insert(&peer.raft_addr, &peer.name)?, peer)))?;
         Some(format!(
             "a corrected raft.self_addr: {one} and {} both have {}; set it in each node's \
@@ -104,15 +105,15 @@ impl Founding {
     }
 
     /// Returns an obstacle if two configured nodes have names that PostgreSQL cannot distinguish.
-    pub(super) fn namesake(&self) -> Option<String> {
+    pub(super) fn name_collision(&self) -> Option<String> {
         let own = (&self.member.name, &self.member.raft_addr);
-        let peers = self.fresh_configured().map(|peer| (&peer.name, &peer.raft_addr));
+        let peers = self.configured_peers().map(|peer| (&peer.name, &peer.raft_addr));
         let all: Vec<_> = std::iter::once(own).chain(peers).collect();
         let pairs = all
             .iter()
             .enumerate()
             .flat_map(|(at, one)| all[at + 1..].iter().map(move |o| (one, o)));
-        let mut same = pairs.filter(|((one, _), (other, _))| share_a_name(one, other));
+        let mut same = pairs.filter(|((one, _), (other, _))| names_collide(one, other));
         same.next().map(|((one, at), (other, there))| {
             format!(
                 "distinct node names: PostgreSQL cannot distinguish {one} at {at} from {other} at \

@@ -32,7 +32,7 @@ fn found(own: &[&str], files: &[Partners]) -> (Vec<usize>, Vec<String>) {
     for (number, partners) in files.iter().enumerate() {
         for (addr, there) in partners.iter().filter(|(_, there)| *there != number) {
             let all = partners.iter().filter(|(_, other)| other == there);
-            nodes[number].greeted(Greeting {
+            nodes[number].on_handshake(Greeting {
                 id: *there as RaftId,
                 name: format!("n{there}"),
                 addr: addr.to_string(),
@@ -126,15 +126,15 @@ const PARTNERS: Partners<'static> = &[("b:1", 1), ("c:1", 2)];
 /// Returns node 0, which has the lowest of three addresses and has just connected to both partners.
 fn lowest() -> Founding {
     let mut node = node(0, "a:1", PARTNERS);
-    PARTNERS.iter().for_each(|(addr, number)| node.greeted(greeting(*number, addr)));
+    PARTNERS.iter().for_each(|(addr, number)| node.on_handshake(greeting(*number, addr)));
     node
 }
 
 /// Returns node 1, whose address is between the other two.
 fn middle() -> Founding {
     let mut node = node(1, "b:1", &[("a:1", 0), ("c:1", 2)]);
-    node.greeted(greeting(0, "a:1"));
-    node.greeted(greeting(2, "c:1"));
+    node.on_handshake(greeting(0, "a:1"));
+    node.on_handshake(greeting(2, "c:1"));
     node
 }
 
@@ -147,8 +147,8 @@ fn lone_node_forms_no_cluster_and_lists_missing_partners() {
     for partners in [&PARTNERS[..1], PARTNERS] {
         let mut node = node(0, "a:1", partners);
         for (addr, number) in partners {
-            node.greeted(greeting(*number, addr));
-            node.gone(*number as RaftId);
+            node.on_handshake(greeting(*number, addr));
+            node.on_disconnect(*number as RaftId);
         }
         assert!(node.advance(20_000, Traces::None).is_empty());
         let missing = partners.iter().map(|(addr, _)| *addr).collect::<Vec<_>>().join(", ");
@@ -161,7 +161,7 @@ fn lone_node_forms_no_cluster_and_lists_missing_partners() {
 #[test]
 fn founder_waits_three_seconds_for_partners_and_votes() {
     let mut two = node(0, "a:1", PARTNERS);
-    two.greeted(greeting(1, "b:1"));
+    two.on_handshake(greeting(1, "b:1"));
     assert!(
         two.advance(2_999, Traces::None).is_empty() && !two.advance(3_000, Traces::None).is_empty()
     );
@@ -189,7 +189,7 @@ fn founder_waits_three_seconds_for_partners_and_votes() {
 fn founder_waits_until_data_directories_are_known() {
     let unknown = || Traces::Unknown("n1".into());
     let mut two = node(0, "a:1", PARTNERS);
-    two.greeted(greeting(1, "b:1"));
+    two.on_handshake(greeting(1, "b:1"));
     assert!(two.advance(3_000, unknown()).is_empty());
     assert_eq!(two.waits_for(), "n1 to report the contents of its data directory");
     assert!(
@@ -203,7 +203,7 @@ fn founder_waits_until_data_directories_are_known() {
 #[test]
 fn keys_are_omitted_if_initial_member_cannot_read_them() {
     let key = Some(NodeKey([7; 32]));
-    let told = |version: &str| {
+    let recorded_key = |version: &str| {
         let mut node = lowest();
         node.member.version = "0.2.0".into();
         assert!(!begins(&node.advance(100, Traces::None)));
@@ -218,7 +218,7 @@ fn keys_are_omitted_if_initial_member_cannot_read_them() {
         let genesis = node.advance(101, Traces::None).into_iter().find_map(founds);
         genesis.expect("all nodes have voted").voters[1].1.key
     };
-    assert_eq!((told("0.2.0"), told("0.1.0")), (key, None));
+    assert_eq!((recorded_key("0.2.0"), recorded_key("0.1.0")), (key, None));
 }
 
 /// A vote counted by two founders could form two clusters, and a lost vote could prevent any.
@@ -226,7 +226,7 @@ fn keys_are_omitted_if_initial_member_cannot_read_them() {
 #[test]
 fn vote_moves_only_from_founder_that_cannot_succeed() {
     let asks = |founder| PeerMessage::FoundingVoteRequest { founder, at: None };
-    let goes_to = |outputs: Vec<FoundingOutput>| match outputs.last() {
+    let vote_recipient = |outputs: Vec<FoundingOutput>| match outputs.last() {
         Some(FoundingOutput::Say {
             message: PeerMessage::FoundingVote { founder, .. }, ..
         }) => *founder,
@@ -237,41 +237,41 @@ fn vote_moves_only_from_founder_that_cannot_succeed() {
         other => panic!("{other:?}"),
     };
     // Node 0 has the vote, and then node 2 requests it.
-    let second = |bend: &dyn Fn(&mut Founding)| {
+    let second = |modify: &dyn Fn(&mut Founding)| {
         let mut node = middle();
-        assert_eq!(goes_to(node.received(0, "a:1", asks(0))), 0);
-        bend(&mut node);
-        goes_to(node.received(2, "c:1", asks(2)))
+        assert_eq!(vote_recipient(node.received(0, "a:1", asks(0))), 0);
+        modify(&mut node);
+        vote_recipient(node.received(2, "c:1", asks(2)))
     };
     let votes_for = |founder| {
         let standing = FoundingStatus { voted_for: Some(founder), ..FoundingStatus::default() };
         Greeting { standing, ..greeting(0, "a:1") }
     };
-    assert_eq!((second(&|_| ()), second(&|node| node.greeted(votes_for(0)))), (0, 0));
+    assert_eq!((second(&|_| ()), second(&|node| node.on_handshake(votes_for(0)))), (0, 0));
     assert_eq!(
-        second(&|node| node.greeted(votes_for(2))),
+        second(&|node| node.on_handshake(votes_for(2))),
         2,
         "the founder has voted for another node"
     );
-    assert_eq!(second(&|node| node.gone(0)), 0, "the founder may return");
-    let reborn = |node: &mut Founding| {
-        node.gone(0);
-        node.greeted(greeting(9, "a:1"));
+    assert_eq!(second(&|node| node.on_disconnect(0)), 0, "the founder may return");
+    let lose_state = |node: &mut Founding| {
+        node.on_disconnect(0);
+        node.on_handshake(greeting(9, "a:1"));
     };
-    assert_eq!(second(&reborn), 2, "the founder has lost its state directory");
+    assert_eq!(second(&lose_state), 2, "the founder has lost its state directory");
     let mut asked = middle();
     assert!(
         asked.received(2, "c:1", asks(0)).is_empty(),
         "the request is on behalf of another node"
     );
-    assert_eq!([2, 0].map(|id| goes_to(asked.received(id, "", asks(id)))), [2, 2]);
+    assert_eq!([2, 0].map(|id| vote_recipient(asked.received(id, "", asks(id)))), [2, 2]);
     // A node's vote for itself moves only to a lower address.
     let own = |founder| {
         let mut node = node(1, "b:1", &[("a:1", 0), ("c:1", 2)]);
-        node.greeted(greeting(2, "c:1"));
+        node.on_handshake(greeting(2, "c:1"));
         assert!(!node.advance(3_000, Traces::None).is_empty(), "the node votes for itself");
-        node.greeted(greeting(0, "a:1"));
-        goes_to(node.received(founder, "", asks(founder)))
+        node.on_handshake(greeting(0, "a:1"));
+        vote_recipient(node.received(founder, "", asks(founder)))
     };
     assert_eq!((own(0), own(2)), (0, 1));
 }
@@ -292,7 +292,7 @@ fn other_nodes_wait_for_lowest_address_and_its_genesis() {
     assert!(begins(&node.received(0, "a:1", genesis(1))));
     assert!(node.received(0, "a:1", genesis(1)).is_empty(), "the genesis is already known");
     let standing = FoundingStatus { cluster_id: Some("c".into()), ..FoundingStatus::default() };
-    node.greeted(Greeting { standing, ..greeting(0, "a:1") });
+    node.on_handshake(Greeting { standing, ..greeting(0, "a:1") });
     assert_eq!(
         node.advance(5_100, Traces::None).len(),
         1,
@@ -305,7 +305,7 @@ fn other_nodes_wait_for_lowest_address_and_its_genesis() {
 fn node_joins_existing_cluster_instead_of_forming_one() {
     let mut node = lowest();
     let standing = FoundingStatus { cluster_id: Some("c".into()), ..FoundingStatus::default() };
-    node.greeted(Greeting { standing, ..greeting(1, "b:1") });
+    node.on_handshake(Greeting { standing, ..greeting(1, "b:1") });
     let is_join = |output: &FoundingOutput| matches!(output, FoundingOutput::JoinAt { .. });
     let asks = [100, 599, 600]
         .map(|now| node.advance(now, Traces::None).iter().filter(|o| is_join(o)).count());
@@ -315,7 +315,7 @@ fn node_joins_existing_cluster_instead_of_forming_one() {
         let heard_of = Some(HeardOf { addr: addr.into(), ..HeardOf::default() });
         let standing = FoundingStatus { heard_of, ..FoundingStatus::default() };
         let mut node = lowest();
-        node.greeted(Greeting { standing, ..greeting(2, "c:1") });
+        node.on_handshake(Greeting { standing, ..greeting(2, "c:1") });
         !node.advance(100, Traces::None).is_empty()
     };
     assert!(founds("b:1") && !founds("z:1"), "the node at b:1 belongs to no cluster");
@@ -330,7 +330,7 @@ fn new_node_joins_recovered_cluster() {
             let mut member = greeting(*number, addr);
             member.standing.cluster_id = Some(String::from("c"));
             member.standing.cluster_epoch = epoch;
-            node.greeted(member);
+            node.on_handshake(member);
         }
         let at = |output: FoundingOutput| match output {
             FoundingOutput::JoinAt { addr, .. } => Some(addr),
@@ -348,7 +348,7 @@ fn partitioned_member_does_not_block_joining() {
     for (addr, number) in PARTNERS {
         let cluster_id = Some(String::from("c"));
         let standing = FoundingStatus { cluster_id, ..FoundingStatus::default() };
-        node.greeted(Greeting { standing, ..greeting(*number, addr) });
+        node.on_handshake(Greeting { standing, ..greeting(*number, addr) });
     }
     let mut asked = Vec::new();
     for turn in 0..50 {
@@ -374,11 +374,11 @@ fn each_partner_is_asked_once_under_its_self_addr() {
         node.advance(100, Traces::None).iter().filter_map(at).collect::<Vec<_>>()
     };
     let mut returned = lowest();
-    returned.greeted(greeting(9, "b:1"));
+    returned.on_handshake(greeting(9, "b:1"));
     assert_eq!(asked(&mut returned), ["c:1", "b:1"], "the node's previous ID is forgotten");
     let mut node = node(0, "a:1", &[("b:1", 1), ("10.0.0.1:1", 1)]);
     let aliases = vec![String::from("10.0.0.1:1")];
-    node.greeted(Greeting { aliases, ..greeting(1, "b:1") });
+    node.on_handshake(Greeting { aliases, ..greeting(1, "b:1") });
     assert_eq!(asked(&mut node), ["b:1"]);
 }
 
@@ -387,19 +387,19 @@ fn each_partner_is_asked_once_under_its_self_addr() {
 #[test]
 fn founder_that_yielded_discards_earlier_votes() {
     let mut node = node(1, "b:1", &[("a:1", 0), ("c:1", 2)]);
-    node.greeted(greeting(2, "c:1"));
+    node.on_handshake(greeting(2, "c:1"));
     assert!(!begins(&node.advance(3_000, Traces::None)), "the node requests votes");
     let vote = PeerMessage::founding_vote(1, 2, Member::default());
     assert!(node.received(2, "c:1", vote).is_empty());
-    node.greeted(greeting(0, "a:1"));
+    node.on_handshake(greeting(0, "a:1"));
     let asks = PeerMessage::FoundingVoteRequest { founder: 0, at: None };
     assert_eq!(node.received(0, "a:1", asks).len(), 2, "the node votes for the lower address");
     let standing = FoundingStatus { voted_for: Some(2), ..FoundingStatus::default() };
-    node.greeted(Greeting { standing, ..greeting(0, "a:1") });
+    node.on_handshake(Greeting { standing, ..greeting(0, "a:1") });
     assert!(
         node.advance(4_000, Traces::None).is_empty(),
         "that founder will never form the cluster"
     );
-    node.gone(0);
+    node.on_disconnect(0);
     assert!(!begins(&node.advance(5_000, Traces::None)), "the node requests votes again");
 }

@@ -6,14 +6,14 @@ use crate::cluster::state::Member;
 use crate::consensus::message::{Genesis, Greeting, PeerMessage};
 
 impl Founding {
-    pub(super) fn ask_everybody(&self) -> Vec<FoundingOutput> {
-        let say = |peer: &Greeting| {
-            let named = self.configured.iter().filter(|addr| peer.answers_at(addr));
+    pub(super) fn request_votes(&self) -> Vec<FoundingOutput> {
+        let request = |peer: &Greeting| {
+            let named = self.configured.iter().filter(|addr| peer.responds_at(addr));
             let at = named.max_by_key(|addr| **addr == peer.raft_addr).cloned();
             let message = PeerMessage::FoundingVoteRequest { founder: self.own, at };
             FoundingOutput::Say { addr: peer.addr.clone(), message }
         };
-        self.fresh_configured().map(say).collect()
+        self.configured_peers().map(request).collect()
     }
 
     /// Handles a cluster formation message from the node `from`.
@@ -26,7 +26,7 @@ impl Founding {
         match message {
             PeerMessage::FoundingVoteRequest { founder, at } if founder == from => {
                 self.shared = at.filter(|at| self.is_partner(at));
-                self.asked(founder, addr)
+                self.on_vote_request(founder, addr)
             }
             PeerMessage::FoundingVote { founder, id, member, key }
                 if founder == self.own && id == from =>
@@ -34,16 +34,16 @@ impl Founding {
                 self.granted.insert(id, Member { key, ..*member });
                 Vec::new()
             }
-            PeerMessage::Genesis(genesis) => self.told(genesis),
+            PeerMessage::Genesis(genesis) => self.on_genesis(genesis),
             _ => Vec::new(),
         }
     }
 
-    fn asked(&mut self, founder: RaftId, addr: &str) -> Vec<FoundingOutput> {
+    fn on_vote_request(&mut self, founder: RaftId, addr: &str) -> Vec<FoundingOutput> {
         if self.shared_address().or_else(|| self.possible_cluster()).is_some() {
             return Vec::new();
         }
-        self.release_void_vote();
+        self.release_obsolete_vote();
         let founder_addr = self.peers.get(&founder).map(|peer| peer.raft_addr.as_str());
         let yields_to_lower = self.founding_record.voted_for == Some(self.own)
             && founder_addr.is_some_and(|theirs| theirs < self.own_addr());
@@ -66,7 +66,7 @@ impl Founding {
     }
 
     /// Handles the founder's result. A genesis is accepted only if it includes this node.
-    fn told(&mut self, genesis: Genesis) -> Vec<FoundingOutput> {
+    fn on_genesis(&mut self, genesis: Genesis) -> Vec<FoundingOutput> {
         let ours = genesis.voters.iter().any(|(id, _)| *id == self.own);
         if !ours || self.founding_record.genesis.is_some() {
             return Vec::new();
@@ -76,13 +76,13 @@ impl Founding {
     }
 
     /// Releases this node's vote if its founder can never form the cluster.
-    pub(super) fn release_void_vote(&mut self) {
+    pub(super) fn release_obsolete_vote(&mut self) {
         let Some(to) = self.founding_record.voted_for.filter(|to| *to != self.own) else { return };
         let founder = self.peers.get(&to);
-        let stands_behind_another =
+        let voted_for_another =
             founder.and_then(|p| p.standing.voted_for).is_some_and(|other| other != to);
-        let address_reborn = founder.is_none() && self.all_visible();
-        if stands_behind_another || address_reborn {
+        let founder_was_replaced = founder.is_none() && self.all_visible();
+        if voted_for_another || founder_was_replaced {
             self.founding_record.voted_for = None;
         }
     }

@@ -3,15 +3,15 @@ use super::*;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::state::{ClusterState, Initialize, Member};
 use crate::consensus::context::{Example, Role};
-use crate::consensus::message::Named;
+use crate::consensus::message::BookEntry;
 
 impl Gossip {
     /// Returns the gossip state of node 1, to which these nodes have just sent a Raft message.
     pub fn with_answers(ctx: &Context, of: &[RaftId]) -> Gossip {
         let (mut gossip, mut out) = (Gossip::new(1), Outbox::default());
         for id in of {
-            gossip.greeted(ctx, &mut out, greeting(*id));
-            gossip.note_answer(ctx.now, *id);
+            gossip.on_handshake(ctx, &mut out, greeting(*id));
+            gossip.record_response(ctx.now, *id);
         }
         gossip
     }
@@ -41,15 +41,17 @@ fn sent(out: &mut Outbox) -> Vec<String> {
 fn responsive_node_is_connected_and_sent_recent_message() {
     let example = Example::of(ClusterState::default());
     let mut gossip = Gossip::new(1);
-    gossip.note_answer(1_000, 2);
-    assert!(!gossip.answers(&example.at(1_000), 2), "the node is not connected");
+    gossip.record_response(1_000, 2);
+    assert!(!gossip.is_responsive(&example.at(1_000), 2), "the node is not connected");
     let mut gossip = Gossip::with_answers(&example.at(1_000), &[2]);
-    assert!(gossip.answers(&example.at(2_200), 2) && !gossip.answers(&example.at(2_201), 2));
-    assert!(gossip.answers(&example.at(9_000), 1), "itself");
+    assert!(
+        gossip.is_responsive(&example.at(2_200), 2) && !gossip.is_responsive(&example.at(2_201), 2)
+    );
+    assert!(gossip.is_responsive(&example.at(9_000), 1), "itself");
     assert!(gossip.has_answered_since(2, 999) && !gossip.has_answered_since(2, 1_000));
     assert!(!gossip.has_answered_since(3, 0));
     assert!(gossip.is_reachable(&example.at(1), 1) && !gossip.is_reachable(&example.at(1), 3));
-    gossip.gone(2_000, 2);
+    gossip.on_disconnect(2_000, 2);
     assert!(!gossip.is_connected(2));
 }
 
@@ -62,7 +64,7 @@ fn expired_or_disconnected_facts_are_not_recent() {
         gossip.receive(&example.at(1_000), &mut Outbox::default(), facts(2, 1).into());
         let is_recent = |gossip: &Gossip, now| gossip.recent(&example.at(now), 2).is_some();
         assert!(is_recent(&gossip, 1_000 + bound) && !is_recent(&gossip, 1_001 + bound));
-        gossip.gone(1_500, 2);
+        gossip.on_disconnect(1_500, 2);
         assert!(!is_recent(&gossip, 1_500));
     }
 }
@@ -71,18 +73,18 @@ fn expired_or_disconnected_facts_are_not_recent() {
 fn last_message_time_survives_disconnect() {
     let example = Example::of(ClusterState::default());
     let mut gossip = Gossip::with_answers(&example.at(1_000), &[2]);
-    assert_eq!((gossip.last_sign(2), gossip.last_sign(3)), (Some(1_000), None));
+    assert_eq!((gossip.last_message_at(2), gossip.last_message_at(3)), (Some(1_000), None));
     gossip.receive(&example.at(1_500), &mut Outbox::default(), facts(2, 1).into());
-    assert_eq!(gossip.last_sign(2), Some(1_500));
-    gossip.note_answer(1_700, 2);
-    assert_eq!(gossip.parted_at(2), None);
-    gossip.gone(2_000, 2);
-    gossip.gone(2_500, 2);
-    assert_eq!((gossip.last_sign(2), gossip.parted_at(2)), (Some(1_700), Some(2_000)));
-    gossip.greeted(&example.at(3_000), &mut Outbox::default(), greeting(2));
-    assert_eq!(gossip.parted_at(2), None);
+    assert_eq!(gossip.last_message_at(2), Some(1_500));
+    gossip.record_response(1_700, 2);
+    assert_eq!(gossip.disconnected_at(2), None);
+    gossip.on_disconnect(2_000, 2);
+    gossip.on_disconnect(2_500, 2);
+    assert_eq!((gossip.last_message_at(2), gossip.disconnected_at(2)), (Some(1_700), Some(2_000)));
+    gossip.on_handshake(&example.at(3_000), &mut Outbox::default(), greeting(2));
+    assert_eq!(gossip.disconnected_at(2), None);
     gossip.forget(2);
-    assert_eq!(gossip.last_sign(2), None);
+    assert_eq!(gossip.last_message_at(2), None);
 }
 
 /// Local polls may finish out of order, and a daemon restarts its serial numbers when it starts.
@@ -93,7 +95,7 @@ fn only_older_local_facts_are_discarded() {
     for id in [1, 2] {
         gossip.receive(&example.at(1_000), &mut Outbox::default(), facts(id, 5).into());
     }
-    let is_news = |now, id, serial| gossip.is_news(&example.at(now), &facts(id, serial));
+    let is_news = |now, id, serial| gossip.is_newer(&example.at(now), &facts(id, serial));
     assert!(!is_news(60_999, 1, 4) && is_news(61_000, 1, 4));
     assert!(is_news(2_000, 1, 5) && is_news(2_000, 1, 0) && is_news(2_000, 2, 4));
 }
@@ -108,8 +110,8 @@ fn partner_is_recognized_by_dialed_address_not_by_claim() {
     let (ctx, mut out) = (example.at(1_000), Outbox::default());
     let mut gossip = Gossip::new(1);
     let aliases = example.own.partners.clone();
-    gossip.greeted(&ctx, &mut out, Greeting { aliases, ..greeting(2) });
-    gossip.greeted(&ctx, &mut out, Greeting { raft_addr: "10.0.0.2:1".into(), ..greeting(3) });
+    gossip.on_handshake(&ctx, &mut out, Greeting { aliases, ..greeting(2) });
+    gossip.on_handshake(&ctx, &mut out, Greeting { raft_addr: "10.0.0.2:1".into(), ..greeting(3) });
     assert!(gossip.is_connected(2) && gossip.is_connected(3));
     assert!(gossip.is_known(&ctx, 2) && !gossip.is_known(&ctx, 3));
 }
@@ -119,7 +121,7 @@ fn node_returning_with_new_id_replaces_old_id() {
     let example = Example::of(ClusterState::default());
     let (ctx, mut out) = (example.at(1_000), Outbox::default());
     let mut gossip = Gossip::with_answers(&ctx, &[2, 4]);
-    gossip.greeted(&ctx, &mut out, Greeting { id: 3, ..greeting(2) });
+    gossip.on_handshake(&ctx, &mut out, Greeting { id: 3, ..greeting(2) });
     assert_eq!([2, 3, 4].map(|id| gossip.is_connected(id)), [false, true, true]);
     for (id, name) in [(2, "n2"), (4, "n4"), (3, "n2")] {
         gossip.receive(&ctx, &mut out, Facts { name: name.into(), ..facts(id, 1) }.into());
@@ -135,19 +137,19 @@ fn requested_facts_go_to_arbiter_and_other_facts_to_all() {
     let example = Example::of(ClusterState::default());
     let (ctx, mut out) = (example.at(1_000), Outbox::default());
     let mut gossip = Gossip::with_answers(&ctx, &[2, 3]);
-    Gossip::new(1).greeted(&ctx, &mut out, greeting(2));
+    Gossip::new(1).on_handshake(&ctx, &mut out, greeting(2));
     assert_eq!(sent(&mut out), ["n2:1"], "the address book is sent, but there are no facts yet");
-    let mut tells = |gossip: &mut Gossip, round| {
+    let mut report = |gossip: &mut Gossip, round| {
         gossip.describe(&ctx, Facts { round, ..facts(1, 1) }, false);
         gossip.send_own(&ctx, &mut out);
         sent(&mut out)
     };
-    assert_eq!(tells(&mut gossip, 0), ["n2:1", "n3:1"]);
-    gossip.asked(&mut Outbox::default(), Some(3), 9);
-    assert_eq!(tells(&mut gossip, 8), ["n2:1", "n3:1"], "the facts belong to an earlier round");
-    assert_eq!(tells(&mut gossip, 9), ["n3:1"]);
-    assert_eq!(tells(&mut gossip, 9), ["n2:1", "n3:1"], "the request was already answered");
-    gossip.greeted(&ctx, &mut out, greeting(4));
+    assert_eq!(report(&mut gossip, 0), ["n2:1", "n3:1"]);
+    gossip.on_facts_request(&mut Outbox::default(), Some(3), 9);
+    assert_eq!(report(&mut gossip, 8), ["n2:1", "n3:1"], "the facts belong to an earlier round");
+    assert_eq!(report(&mut gossip, 9), ["n3:1"]);
+    assert_eq!(report(&mut gossip, 9), ["n2:1", "n3:1"], "the request was already answered");
+    gossip.on_handshake(&ctx, &mut out, greeting(4));
     assert_eq!(
         sent(&mut out),
         ["n4:1", "n4:1"],
@@ -165,7 +167,7 @@ fn managed_or_uninspected_data_is_reported_as_trace() {
     let empty = DataDirectory::Empty;
     gossip.describe(&ctx, Facts { data: empty.clone(), ..facts(1, 1) }, false);
     assert_eq!(gossip.traces(&ctx), Traces::None);
-    gossip.greeted(&ctx, &mut out, greeting(2));
+    gossip.on_handshake(&ctx, &mut out, greeting(2));
     let n2 = || String::from("n2");
     assert_eq!(gossip.traces(&ctx), Traces::Unknown(n2()), "the peer has not reported yet");
     for (theirs, found) in [
@@ -190,7 +192,7 @@ fn leaving_nodes_and_newest_timeline_come_from_facts() {
         gossip.receive(&ctx, &mut out, Facts { sql, ..facts(id, 1) }.into());
     }
     assert_eq!(gossip.newest_timeline(&ctx), 4);
-    gossip.note_leaving(2);
+    gossip.mark_leaving(2);
     assert!(gossip.is_leaving(2) && !gossip.is_leaving(3));
     assert!(gossip.set_leaving().leaving);
 }
@@ -224,10 +226,10 @@ fn stopped_server_timeline_comes_from_data_directory() {
 /// Spec: SEC-9.
 #[test]
 fn oversized_address_book_is_ignored() {
-    let book = |names: u64| (1..=names).map(|id| (id, Named::At(format!("h{id}:1")))).collect();
+    let book = |names: u64| (1..=names).map(|id| (id, BookEntry::At(format!("h{id}:1")))).collect();
     let mut gossip = Gossip::new(1);
-    assert!(gossip.note_book(2, book(5)) && !gossip.note_book(2, book(5)));
-    assert!(!gossip.note_book(2, book(100_000)));
+    assert!(gossip.store_book(2, book(5)) && !gossip.store_book(2, book(5)));
+    assert!(!gossip.store_book(2, book(100_000)));
     assert_eq!(gossip.books[&2].len(), 5, "the previous address book still applies");
 }
 
@@ -238,7 +240,7 @@ fn only_members_can_vouch_for_members() {
         let members = members.iter().map(|id| (*id, Member::default())).collect();
         let example = Example::of(ClusterState { members, ..ClusterState::default() });
         let mut gossip = Gossip::new(1);
-        assert!(gossip.note_book(2, [(4, Named::At("n4:1".into()))].into()));
+        assert!(gossip.store_book(2, [(4, BookEntry::At("n4:1".into()))].into()));
         gossip.is_known(&example.at(1), 4)
     };
     assert!(is_known(&[1, 2]) && !is_known(&[1]));
@@ -249,14 +251,14 @@ fn only_members_can_vouch_for_members() {
 /// Spec: SEC-16.
 #[test]
 fn messages_from_removed_member_are_rejected() {
-    let is_heard = |removed: Vec<RaftId>| {
+    let is_accepted = |removed: Vec<RaftId>| {
         let members = [1, 2].map(|id| (id, Member::default())).into();
         let cluster = ClusterState { members, removed, ..ClusterState::default() };
         let (example, mut gossip) = (Example::of(cluster), Gossip::new(1));
-        assert!(gossip.note_book(2, [(4, Named::At("n4:1".into()))].into()));
+        assert!(gossip.store_book(2, [(4, BookEntry::At("n4:1".into()))].into()));
         gossip.may_send(&example.at(1), 4, &PeerMessage::Facts(facts(4, 1).into()))
     };
-    assert!(is_heard(vec![]) && !is_heard(vec![4]));
+    assert!(is_accepted(vec![]) && !is_accepted(vec![4]));
 }
 
 /// Every member in this node's log may have been replaced while this node was down.
@@ -265,9 +267,11 @@ fn unknown_partner_is_reported_only_without_arbiter() {
     let mut example = Example::of(ClusterState::default());
     example.own.partners = vec!["n2:1".into()];
     let gossip = Gossip::with_answers(&example.at(1), &[2, 3]);
-    let mut tells = |is_inside, arbiter, id| {
+    let mut report = |is_inside, arbiter, id| {
         example.role = Role { is_inside, arbiter, ..Role::default() };
         gossip.unknown_partner(&example.at(1), id).is_some()
     };
-    assert!(tells(true, 0, 2) && !tells(true, 1, 2) && !tells(false, 0, 2) && !tells(true, 0, 3));
+    assert!(
+        report(true, 0, 2) && !report(true, 1, 2) && !report(false, 0, 2) && !report(true, 0, 3)
+    );
 }

@@ -20,8 +20,8 @@ fn primary_reports_wait_lsn_and_copy_ids() {
             ..SqlFacts::default()
         };
         let own = gossip.describe(&ctx, Facts { sql: Some(sql), ..Facts::default() }, false);
-        let told = own.sql.clone().expect("SQL facts were provided");
-        (told.waits_since.0, told.waits_for.into_values().collect::<Vec<CopyId>>())
+        let reported = own.sql.clone().expect("SQL facts were provided");
+        (reported.waits_since.0, reported.waits_for.into_values().collect::<Vec<CopyId>>())
     };
     assert_eq!(waits(5, "b", 100), (100, vec![5]));
     assert_eq!(waits(5, "b", 200), (100, vec![5]), "the wait continues");
@@ -42,8 +42,8 @@ fn wait_lsn_resets_after_restart_or_promotion() {
             ..SqlFacts::default()
         };
         let own = Facts { sql: Some(sql), ..Facts::default() };
-        let told = gossip.describe(&example.at(1), own, false);
-        told.sql.as_ref().map(|sql| sql.waits_since.0)
+        let reported = gossip.describe(&example.at(1), own, false);
+        reported.sql.as_ref().map(|sql| sql.waits_since.0)
     };
     assert_eq!(waits_since(false, "07:00", 100), Some(100));
     assert_eq!(waits_since(false, "07:00", 200), Some(100));

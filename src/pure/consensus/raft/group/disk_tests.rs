@@ -7,7 +7,7 @@ use crate::cluster::state::Member;
 use crate::consensus::message::Genesis;
 
 /// Returns the group of the first of `voters`, with only the genesis snapshot in its log.
-fn first_of(voters: &[RaftId]) -> Group {
+fn first_voter_group(voters: &[RaftId]) -> Group {
     let voters: Vec<_> = voters.iter().map(|id| (*id, Member::default())).collect();
     let (id, genesis) = (voters[0].0, Genesis { cluster_id: "c".into(), voters });
     let log = MemoryLog::restore(HardState::default(), genesis.snapshot(), Vec::new());
@@ -17,18 +17,18 @@ fn first_of(voters: &[RaftId]) -> Group {
 /// The node's lease keeps running down, and there is no other voter to wait for.
 #[test]
 fn sole_voter_campaigns_immediately() {
-    let becomes = |voters: &[RaftId]| {
-        let mut group = first_of(voters);
+    let role_after_tick = |voters: &[RaftId]| {
+        let mut group = first_voter_group(voters);
         group.tick(false);
         group.role()
     };
-    assert_eq!((becomes(&[7]), becomes(&[7, 8])), ("leader", "follower"));
+    assert_eq!((role_after_tick(&[7]), role_after_tick(&[7, 8])), ("leader", "follower"));
 }
 
 /// raft-rs panics if a node becomes leader before its log is persisted.
 #[test]
 fn sole_voter_is_reelected_only_after_log_is_persisted() {
-    let mut group = first_of(&[7]);
+    let mut group = first_voter_group(&[7]);
     group.tick(false);
     assert!(!group.is_settled_leader(), "no entry of the new term is committed yet");
     let writes = group.round(1).writes;
@@ -49,28 +49,28 @@ fn sole_voter_is_reelected_only_after_log_is_persisted() {
 /// has not persisted.
 #[test]
 fn follower_responds_while_writing_entries_but_not_a_term() {
-    let answers = |term| {
-        let mut group = first_of(&[1, 2]);
-        let of = |kind| {
+    let response_count = |term| {
+        let mut group = first_voter_group(&[1, 2]);
+        let message_of_type = |kind| {
             let mut message = Message::default();
             message.set_msg_type(kind);
             (message.from, message.to, message.term) = (2, 1, term);
             message
         };
-        let mut append = of(MessageType::MsgAppend);
+        let mut append = message_of_type(MessageType::MsgAppend);
         (append.index, append.log_term, append.commit) = (1, 1, 2);
         append.mut_entries().push(Entry { index: 2, term, ..Entry::default() });
         assert_eq!(group.step(append), Ok(()));
         assert_eq!(group.round(1).writes.len(), 1);
-        assert_eq!(group.step(of(MessageType::MsgHeartbeat)), Ok(()));
+        assert_eq!(group.step(message_of_type(MessageType::MsgHeartbeat)), Ok(()));
         group.round(2).messages.len()
     };
-    assert_eq!((answers(1), answers(2)), (1, 0));
+    assert_eq!((response_count(1), response_count(2)), (1, 0));
 }
 
 #[test]
 fn snapshot_is_taken_for_long_log_or_new_member() {
-    let is_made = |applied, is_wanted| {
+    let takes_snapshot = |applied, is_wanted| {
         let entries = (2..=3_000).map(|index| Entry { index, term: 1, ..Entry::default() });
         let voters = vec![(1, Member::default())];
         let genesis = Genesis { cluster_id: "c".into(), voters };
@@ -82,23 +82,23 @@ fn snapshot_is_taken_for_long_log_or_new_member() {
         }
         group.compact(applied, Vec::new).is_some()
     };
-    assert!(!is_made(2_000, false) && is_made(2_001, false));
-    assert!(!is_made(1, true) && is_made(2, true));
+    assert!(!takes_snapshot(2_000, false) && takes_snapshot(2_001, false));
+    assert!(!takes_snapshot(1, true) && takes_snapshot(2, true));
 }
 
 /// raft-rs would use the thread's random generator, which would make simulation runs
 /// irreproducible.
 #[test]
 fn election_timeout_is_derived_from_seed() {
-    let group = first_of(&[1, 2]);
-    let drawn = election_ticks(7, 1, StateRole::Follower as u64, 0);
-    assert_eq!(group.raw.raft.randomized_election_timeout(), drawn);
+    let group = first_voter_group(&[1, 2]);
+    let expected = election_ticks(7, 1, StateRole::Follower as u64, 0);
+    assert_eq!(group.raw.raft.randomized_election_timeout(), expected);
 }
 
 /// Without pre-vote, a partitioned node would depose an arbiter that all other nodes can reach.
 #[test]
 fn node_uses_pre_vote_before_incrementing_term() {
-    let mut group = first_of(&[1, 2]);
+    let mut group = first_voter_group(&[1, 2]);
     let term = group.term();
     (0..2 * ELECTION_TICKS).for_each(|_| group.tick(false));
     assert_eq!((group.role(), group.term()), ("pre_candidate", term));
@@ -107,7 +107,7 @@ fn node_uses_pre_vote_before_incrementing_term() {
 /// Otherwise the peer would receive nothing until the snapshot times out.
 #[test]
 fn snapshot_lost_with_connection_is_not_awaited() {
-    let mut group = first_of(&[1, 2]);
+    let mut group = first_voter_group(&[1, 2]);
     group.raw.raft.become_candidate();
     group.raw.raft.become_leader();
     group.raw.raft.mut_prs().get_mut(2).expect("a voter").become_snapshot(1);

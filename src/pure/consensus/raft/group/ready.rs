@@ -17,7 +17,7 @@ use super::Group;
 use crate::cluster::Millis;
 use crate::consensus::raft::entry::{LogWrite, write_of};
 use crate::consensus::raft::log::{SNAPSHOT_EVERY, SNAPSHOT_EVERY_BYTES};
-use crate::consensus::raft::unpersisted::{Made, Released};
+use crate::consensus::raft::unpersisted::{ReadyBatch, Released};
 
 /// The result of processing all pending `Ready` batches.
 #[derive(Default)]
@@ -46,12 +46,12 @@ impl Group {
     pub fn round(&mut self, now: Millis) -> Round {
         let mut round = Round::default();
         while self.raw.has_ready() {
-            self.one_ready(now, &mut round);
+            self.process_ready(now, &mut round);
         }
         round
     }
 
-    fn one_ready(&mut self, now: Millis, round: &mut Round) {
+    fn process_ready(&mut self, now: Millis, round: &mut Round) {
         let mut ready = self.raw.ready();
         let number = ready.number();
         let write = write_of(&ready, &self.raw.store().hard_state);
@@ -61,8 +61,8 @@ impl Group {
             let old = &self.raw.store().hard_state;
             ready.hs().is_some_and(|hs| hs.term != old.term || hs.vote != old.vote)
         };
-        self.keep(&ready, round);
-        let made = Made {
+        self.store_ready(&ready, round);
+        let batch = ReadyBatch {
             number,
             wrote: write.is_some(),
             vote,
@@ -77,10 +77,10 @@ impl Group {
             .extend(ready.take_read_states().into_iter().map(|r| (r.index, r.request_ctx)));
         self.raw.advance_append_async(ready);
         round.writes.extend(write);
-        let (leave, is_durable) = self.held.admit(now, made);
+        let (sendable, is_durable) = self.held.admit(now, batch);
         match round.messages.is_empty() {
-            true => round.messages = leave,
-            false => round.messages.extend(leave),
+            true => round.messages = sendable,
+            false => round.messages.extend(sendable),
         }
         if is_durable {
             self.raw.on_persist_ready(number);
@@ -92,7 +92,7 @@ impl Group {
     }
 
     /// Copies the contents of a `Ready` into the storage that raft-rs reads.
-    fn keep(&mut self, ready: &raft::Ready, round: &mut Round) {
+    fn store_ready(&mut self, ready: &raft::Ready, round: &mut Round) {
         let store = self.raw.mut_store();
         if !ready.snapshot().is_empty() {
             round.committed.clear();

@@ -18,13 +18,13 @@ fn leader() -> Group {
 #[test]
 fn large_entries_are_compacted_while_writes_are_pending() {
     let mut group = leader();
-    let (mut waits, mut applied, mut snapshots) = (0, group.commit(), 0);
+    let (mut pending_write, mut applied, mut snapshots) = (0, group.commit(), 0);
     for _ in 0..60 {
         assert!(group.propose(vec![b' '; 1 << 20]));
         let round = group.round(0);
         applied = round.committed.last().map_or(applied, |entry| entry.index);
         let number = round.writes.last().expect("the entry").number;
-        group.persisted(std::mem::replace(&mut waits, number));
+        group.persisted(std::mem::replace(&mut pending_write, number));
         snapshots += usize::from(group.compact(applied, Vec::new).is_some());
         let kept = group.log().last().0 - group.log().first();
         assert!(group.stuck_since().is_some() && kept < 30, "{kept} MiB");
@@ -51,14 +51,14 @@ fn leader_rejects_proposals_above_unapplied_limit() {
 /// Nodes that campaigned at the same time must not keep splitting the vote.
 #[test]
 fn election_timeout_varies_by_node_term_and_role() {
-    let draws = |seed, role, ticks| -> Vec<usize> {
+    let timeouts = |seed, role, ticks| -> Vec<usize> {
         (0..20).map(|term| election_ticks(seed, term, role, ticks)).collect()
     };
-    let ours = draws(u64::MAX, 0, 0);
+    let ours = timeouts(u64::MAX, 0, 0);
     assert!(ours.iter().all(|ticks| (ELECTION_TICKS..2 * ELECTION_TICKS).contains(ticks)));
     assert!(ours.iter().any(|ticks| *ticks != ours[0]), "terms differ");
-    assert_ne!(draws(u64::MAX >> 1, 0, 0), ours, "nodes differ");
-    assert_ne!(draws(u64::MAX, 1, 0), ours, "roles differ");
-    assert_ne!(draws(u64::MAX, 0, 32), ours, "a new timeout is generated later");
-    assert_eq!(draws(u64::MAX, 0, 31), ours, "a timeout stays valid for several ticks");
+    assert_ne!(timeouts(u64::MAX >> 1, 0, 0), ours, "nodes differ");
+    assert_ne!(timeouts(u64::MAX, 1, 0), ours, "roles differ");
+    assert_ne!(timeouts(u64::MAX, 0, 32), ours, "a new timeout is generated later");
+    assert_eq!(timeouts(u64::MAX, 0, 31), ours, "a timeout stays valid for several ticks");
 }

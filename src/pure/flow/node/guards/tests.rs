@@ -29,16 +29,16 @@ fn deciding_has_one_transition_per_assessment() {
 
 #[test]
 fn only_diverged_result_triggers_rejoin() {
-    let calls = |state: &str| {
+    let triggers_rejoin = |state: &str| {
         let report = Report::Ended { flow: "standby_leader".into(), state: state.into() };
         Node::default().allows(Guard::HasDivergedFromRemote, &Input::Done { visit: 0, report })
     };
-    assert!(calls("diverged") && !calls("yielded"));
+    assert!(triggers_rejoin("diverged") && !triggers_rejoin("yielded"));
 }
 
 /// Evaluates `guard` for a primary that holds the lease of epoch 4, after the closure has modified
 /// the node and its situation.
-fn holds(guard: Guard, bend: impl FnOnce(&mut Node, &mut Situation)) -> bool {
+fn holds(guard: Guard, modify: impl FnOnce(&mut Node, &mut Situation)) -> bool {
     let mut node = Node { epoch: 4, upstream: Some(source("b")), ..Node::default() };
     let mut situation = Situation {
         lease: LeaseStatus::Mine { epoch: 4, creates: false },
@@ -47,7 +47,7 @@ fn holds(guard: Guard, bend: impl FnOnce(&mut Node, &mut Situation)) -> bool {
         local: LocalServer { armed: Some(4), guarded: true, ..server(Some(false)) },
         ..Situation::default()
     };
-    bend(&mut node, &mut situation);
+    modify(&mut node, &mut situation);
     let event = Event::SituationChanged(Box::new(situation));
     node.allows(guard, &Input::Event(event))
 }
@@ -60,12 +60,12 @@ fn unchanged_leader_triggers_no_transition() {
     }
 }
 
-type Bend = fn(&mut Node, &mut Situation);
+type Modifier = fn(&mut Node, &mut Situation);
 
 /// A single change to the base situation makes each guard hold.
 #[test]
 fn each_guard_holds_after_its_specific_change() {
-    let cases: [(Guard, Bend); 25] = [
+    let cases: [(Guard, Modifier); 25] = [
         (Guard::StopAsked, |_, s| s.requests.stop = true),
         (Guard::StopsInPause, |_, s| (s.requests.stop, s.policy.paused) = (true, true)),
         (Guard::MustStartFirst, |_, s| (s.requests.stop, s.policy.paused) = (true, true)),
@@ -108,15 +108,15 @@ fn each_guard_holds_after_its_specific_change() {
             (s.lease, s.local.guarded) = (LeaseStatus::Nobody, false);
         }),
     ];
-    for (guard, bend) in cases {
-        assert!(holds(guard, bend), "{guard}");
+    for (guard, modify) in cases {
+        assert!(holds(guard, modify), "{guard}");
     }
 }
 
 /// Applies the same changes while another condition of the guard is not met.
 #[test]
 fn guard_is_false_when_any_condition_is_missing() {
-    let cases: [(Guard, Bend); 21] = [
+    let cases: [(Guard, Modifier); 21] = [
         (Guard::DataIsBack, |_, s| s.local.data_is_back = true),
         (Guard::DataIsBack, |node, _| node.inspection.data = DataDirectory::Empty),
         (Guard::MustStepDown, |_, s| {
@@ -162,15 +162,15 @@ fn guard_is_false_when_any_condition_is_missing() {
         (Guard::StopsWithoutPostgres, |_, s| s.requests.stop = true),
         (Guard::ReinitializeForced, |_, s| s.requests.reinitialize = true),
     ];
-    for (guard, bend) in cases {
-        assert!(!holds(guard, bend), "{guard}");
+    for (guard, modify) in cases {
+        assert!(!holds(guard, modify), "{guard}");
     }
 }
 
 /// Checks the same for the guards that depend on a pause.
 #[test]
 fn pause_guard_is_false_when_any_condition_is_missing() {
-    let cases: [(Guard, Bend); 15] = [
+    let cases: [(Guard, Modifier); 15] = [
         (Guard::MustStartFirst, |_, s| s.requests.stop = true),
         (Guard::MustStartFirst, |_, s| s.policy.paused = true),
         (Guard::MustStartFirst, |_, s| {
@@ -198,8 +198,8 @@ fn pause_guard_is_false_when_any_condition_is_missing() {
         (Guard::PauseHasBegun, |node, s| (node.paused, s.policy.paused) = (true, true)),
         (Guard::PauseIsOver, |node, s| (node.paused, s.policy.paused) = (true, true)),
     ];
-    for (guard, bend) in cases {
-        assert!(!holds(guard, bend), "{guard}");
+    for (guard, modify) in cases {
+        assert!(!holds(guard, modify), "{guard}");
     }
 }
 

@@ -21,14 +21,14 @@ fn patch_merges_recursively_and_null_deletes() {
 #[test]
 fn parameter_replaces_variant_in_other_case() {
     let before = json!({"postgresql": {"parameters": {"timezone": "UTC", "jit": "on"}, "a": 3}});
-    let after = |patch: Value| patched(&before, &in_one_spelling(&before, patch));
+    let after = |patch: Value| patched(&before, &with_case_variants_deleted(&before, patch));
     let named = after(json!({"postgresql": {"parameters": {"TimeZone": "CET"}}}));
     let wanted = json!({"postgresql": {"parameters": {"jit": "on", "TimeZone": "CET"}, "a": 3}});
     assert_eq!(named, wanted);
     let gone = after(json!({"postgresql": {"parameters": {"TIMEZONE": null}}}));
     assert_eq!(gone, json!({"postgresql": {"parameters": {"jit": "on"}, "a": 3}}));
     for patch in [json!({"postgresql": {"parameters": {"jit": 1}, "A": 1}}), json!({"ttl": 9})] {
-        assert_eq!(in_one_spelling(&before, patch.clone()), patch);
+        assert_eq!(with_case_variants_deleted(&before, patch.clone()), patch);
     }
 }
 
@@ -141,8 +141,8 @@ fn uncreatable_slot_is_rejected() {
         Ok(()),
         "the slot is unchanged"
     );
-    for slip in ["logcial".into(), json!(7)] {
-        assert!(check(json!({}), json!({"type": slip})).is_err());
+    for typo in ["logcial".into(), json!(7)] {
+        assert!(check(json!({}), json!({"type": typo})).is_err());
     }
     let decodes = json!({"database": "app", "plugin": "wal2json"});
     let half = json!({"database": "app"});
@@ -166,8 +166,8 @@ fn ignore_slots_rule_with_typo_is_rejected() {
 fn ineffective_key_is_reported_once() {
     let before = json!({"ttl": 30, "tttl": 20});
     let after = json!({"ttl": 30, "tttl": 20, "loopwait": 5});
-    let told = warnings(Some(&before), &after);
-    assert!(told.len() == 1 && told[0].contains("loopwait"), "{told:?}");
+    let reported = warnings(Some(&before), &after);
+    assert!(reported.len() == 1 && reported[0].contains("loopwait"), "{reported:?}");
     assert_eq!(warnings(Some(&after), &before), [""; 0]);
 }
 

@@ -6,13 +6,13 @@ use crate::cluster::facts::Facts;
 use crate::cluster::state::{ClusterState, Initialize, Lease, Member, Pause, Purpose};
 use crate::config::load;
 use crate::postgres::state::PgState;
-use crate::view::{Heard, LocalView, PeerView, View};
+use crate::view::{LocalView, PeerView, ReceivedFacts, View};
 
 fn paused(sql: [Option<SqlFacts>; 2]) -> View {
     let member = |name: &str| Member { name: name.into(), ..Member::default() };
     let heard = sql.into_iter().enumerate().map(|(at, sql)| {
         let facts = Facts { state: PgState::Running, sql, ..Facts::default() };
-        (at as u64 + 1, Heard { facts: facts.into(), heard_at: 100 })
+        (at as u64 + 1, ReceivedFacts { facts: facts.into(), heard_at: 100 })
     });
     let facts = heard.collect();
     let cluster = ClusterState {
@@ -31,14 +31,14 @@ fn server(in_recovery: bool, timeline: u32, cluster: &str) -> Option<SqlFacts> {
     Some(SqlFacts { in_recovery, timeline, system_identifier, flush_lsn, ..SqlFacts::default() })
 }
 
-fn look<T>(view: &View, judge: impl FnOnce(&Snapshot) -> T) -> T {
+fn look<T>(view: &View, check: impl FnOnce(&Snapshot) -> T) -> T {
     let dynamic = Dynamic { pause: true, ..Dynamic::default() };
     let text = "scope: s\nname: n1\nraft: {data_dir: /r, self_addr: 127.0.0.1:2380}\n\
                 restapi: {listen: 127.0.0.1:8008, connect_address: 127.0.0.1:8008}\n";
     let config =
         load("surus.yml".as_ref(), text, &Default::default()).expect("the configuration is valid");
     let local = LocalView::default();
-    judge(&Snapshot { view, local: &local, dynamic: &dynamic, config: &config, now: 200 })
+    check(&Snapshot { view, local: &local, dynamic: &dynamic, config: &config, now: 200 })
 }
 
 /// Spec: PA-46.
@@ -93,8 +93,8 @@ fn every_second_primary_must_be_named() {
     let mut view = paused([server(false, 2, "73"), server(false, 3, "73")]);
     view.cluster.lease = None;
     let resumes = |demote: &[&str]| look(&view, |look| may_resume(look, &json!({}), demote));
-    let told = resumes(&["n1"]).expect_err("n2 is not named").text;
-    assert!(told.starts_with("n2") && told.contains("--demote n1 --demote n2"), "{told}");
+    let message = resumes(&["n1"]).expect_err("n2 is not named").text;
+    assert!(message.starts_with("n2") && message.contains("--demote n1 --demote n2"), "{message}");
     assert_eq!(resumes(&["n2", "n1"]), Ok(()));
 }
 
@@ -108,6 +108,9 @@ fn resume_is_refused_for_two_primaries_on_one_timeline() {
     let mut view = paused([server(false, 2, "73"), server(false, 2, "73")]);
     assert_eq!(resumes(&view), Ok(()), "n1 is the leader");
     view.cluster.lease = None;
-    let told = resumes(&view).expect_err("there is no leader");
-    assert!(told.ends_with("Make one of them the leader first: failover --candidate n1"), "{told}");
+    let message = resumes(&view).expect_err("there is no leader");
+    assert!(
+        message.ends_with("Make one of them the leader first: failover --candidate n1"),
+        "{message}"
+    );
 }

@@ -31,7 +31,7 @@ fn is_candidate(request: &FailoverRequest, name: &str) -> bool {
 }
 
 fn obstacles<'a>(view: &'a View, request: &FailoverRequest) -> Vec<(&'a str, Obstacle)> {
-    let facts = |id: &u64| view.facts.get(id).map(|heard| &*heard.facts);
+    let facts = |id: &u64| view.facts.get(id).map(|report| &*report.facts);
     let Some(lease) = &view.cluster.lease else { return Vec::new() };
     let others = view.cluster.members.iter().filter(|(id, _)| **id != lease.holder);
     others

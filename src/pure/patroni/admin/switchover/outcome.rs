@@ -4,7 +4,7 @@ use crate::patroni::Answer;
 use crate::view::View;
 
 /// Returns how long the client waits for the outcome, in seconds.
-pub fn patience_s(loop_wait_ms: u64) -> u64 {
+pub fn wait_timeout_s(loop_wait_ms: u64) -> u64 {
     2 * (loop_wait_ms / 1000).max(10)
 }
 
@@ -23,10 +23,10 @@ pub fn outcome(
     let (noun, verb) = (accepted.action.noun(), accepted.action.verb());
     let wanted = accepted.request.candidate.as_deref();
     match cluster.leader() {
-        Some(now) if leader_before != Some(now) && !serves(view, now) => None,
+        Some(now) if leader_before != Some(now) && !is_serving(view, now) => None,
         Some(now) if leader_before != Some(now) => Some(match wanted {
             Some(wanted) if wanted != now => {
-                let verb = capitalised(verb);
+                let verb = capitalized(verb);
                 Answer::new(200, format!("{verb} over to \"{now}\" instead of \"{wanted}\""))
             }
             _ => Answer::new(200, format!("Successfully {verb} over to \"{now}\"")),
@@ -39,10 +39,10 @@ pub fn outcome(
     }
 }
 
-fn serves(view: &View, leader: &str) -> bool {
+fn is_serving(view: &View, leader: &str) -> bool {
     let standby = view.cluster.standby.is_some();
-    let heard = view.cluster.member_named(leader).and_then(|(id, _)| view.facts.get(&id));
-    standby || heard.is_some_and(|heard| heard.facts.is_writable())
+    let report = view.cluster.member_named(leader).and_then(|(id, _)| view.facts.get(&id));
+    standby || report.is_some_and(|report| report.facts.is_writable())
 }
 
 /// Returns the response for a wait that timed out without an outcome.
@@ -54,7 +54,7 @@ pub fn unknown(action: Action, waited_s: u64) -> Answer {
     Answer::new(503, text)
 }
 
-fn capitalised(word: &str) -> String {
+fn capitalized(word: &str) -> String {
     let mut chars = word.chars();
     let first = chars.next().map(|c| c.to_ascii_uppercase());
     first.into_iter().chain(chars).collect()

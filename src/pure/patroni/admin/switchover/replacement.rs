@@ -9,7 +9,7 @@ use crate::patroni::snapshot::Snapshot;
 
 /// Validates the request as if the cluster had no leader. `down` is the leader that the operator
 /// declared down.
-pub fn in_place_of(
+pub fn check_leader_replacement(
     snapshot: &Snapshot,
     down: &str,
     (action, body): (Action, &Map<String, Value>),
@@ -56,8 +56,8 @@ pub fn in_place_of(
     let accepted = check(&leaderless, action, &body, now_epoch_s)?;
     let candidate = accepted.request.candidate.as_deref().unwrap_or_default();
     let id = cluster.member_named(candidate).map(|(id, _)| id).unwrap_or_default();
-    let written = writes_on(snapshot, id);
-    if written.is_some() && written == writes_on(snapshot, lease.holder) {
+    let written = writable_timeline(snapshot, id);
+    if written.is_some() && written == writable_timeline(snapshot, lease.holder) {
         let text = format!(
             "{candidate} accepts writes on the timeline of {leader} but was never promoted; \
              restart it, repeat the failover, and then reinitialize the other members"
@@ -68,7 +68,7 @@ pub fn in_place_of(
 }
 
 /// Returns the timeline of a member that accepted writes according to its last report.
-fn writes_on(snapshot: &Snapshot, id: RaftId) -> Option<u32> {
+fn writable_timeline(snapshot: &Snapshot, id: RaftId) -> Option<u32> {
     let sql = snapshot.view.facts.get(&id)?.facts.sql.as_ref()?;
     (!sql.in_recovery).then_some(sql.timeline)
 }

@@ -122,14 +122,14 @@ fn pause_action_is_recognized_in_every_notation() {
 /// Otherwise the cluster would silently recover past the target. Source: patroni/patroni#1870.
 #[test]
 fn target_set_by_method_applies_if_config_has_none() {
-    let counts = |conf: Option<Value>, auto_conf: &str| {
+    let applies = |conf: Option<Value>, auto_conf: &str| {
         let method = CustomMethod { recovery_conf: conf.map(map), ..CustomMethod::default() };
         sets_target(&method, auto_conf)
     };
     let auto = "restore_command = 'x'\nrecovery_target_time = '2026-01-01'\n";
-    assert!(counts(None, auto) && counts(Some(json!({"restore_command": "y"})), auto));
-    assert!(!counts(Some(json!({"recovery_target_name": "x"})), auto));
-    assert!(!counts(None, "recovery_target_time = ''\nrecovery_target_action = 'pause'\n"));
+    assert!(applies(None, auto) && applies(Some(json!({"restore_command": "y"})), auto));
+    assert!(!applies(Some(json!({"recovery_target_name": "x"})), auto));
+    assert!(!applies(None, "recovery_target_time = ''\nrecovery_target_action = 'pause'\n"));
 }
 
 /// Spec: M-21.
@@ -138,8 +138,8 @@ fn setting_in_parses_like_postgresql() {
     let text = "restore_command = 'old'\nRestore_Command='x --a=''b c'' \"%p\"'\n# end\n";
     assert_eq!(setting_in(text, "restore_command").as_deref(), Some("x --a='b c' \"%p\""));
     assert_eq!(setting_in("port = 5 # five", "port").as_deref(), Some("5"));
-    let remarked = setting_in("port = 'a b''' # it's a remark", "port");
-    assert_eq!(remarked.as_deref(), Some("a b'"));
+    let with_comment = setting_in("port = 'a b''' # it's a remark", "port");
+    assert_eq!(with_comment.as_deref(), Some("a b'"));
     assert_eq!(setting_in(r"port 'it\'s' # one's", "port").as_deref(), Some("it's"));
     assert_eq!(setting_in(text, "port"), None);
 }

@@ -48,7 +48,7 @@ fn only_changed_untranslated_parameters_are_validated() {
         "wal_level": "hot_standby", "new_one": true});
     let before = json!({"old_one": "1", "work_mem": "4MB"});
     let names = |before: Option<&Value>| -> Vec<String> {
-        to_vet(given.as_object().expect("a map"), before).into_keys().collect()
+        to_validate(given.as_object().expect("a map"), before).into_keys().collect()
     };
     assert_eq!(names(Some(&before)), ["new_one", "work_mem"]);
     assert_eq!(names(None), ["new_one", "old_one", "work_mem"]);
@@ -148,8 +148,11 @@ fn conf_text_starts_with_include_and_ends_with_recovery() {
         "restore_command = 'new'",
     ];
     assert_eq!(lines, expected);
-    let is_parted = |text: &str| text.contains("\n# recovery\n");
-    assert!(is_parted(&text) && !is_parted(&conf_text("x", &parameters, &Parameters::new())));
+    let has_recovery_section = |text: &str| text.contains("\n# recovery\n");
+    assert!(
+        has_recovery_section(&text)
+            && !has_recovery_section(&conf_text("x", &parameters, &Parameters::new()))
+    );
     assert_eq!(with_default("port = 1\n", "port", "5"), "port = '5'\nport = 1\n");
 }
 

@@ -2,19 +2,19 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use super::*;
-use crate::node::testing::MadeUp;
-use crate::postgres::testing::answering;
+use crate::node::testing::FakeNode;
+use crate::postgres::testing::server_with_row;
 use surus_pure::cluster::facts::sql::SqlFacts;
 
 /// Otherwise, after one failed query, no pending setting would be shown until the next reload.
 #[actix::test]
 async fn pending_settings_query_is_retried_until_it_succeeds() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let shown = async |conf_load_time: &str, answer: &'static str| {
-        node.runs_at(answering(move |_| vec![answer.to_owned()]).await);
+        node.runs_at(server_with_row(move |_| vec![answer.to_owned()]).await);
         let conf_load_time = conf_load_time.to_owned();
-        node.answer(SqlFacts { conf_load_time, ..SqlFacts::default() });
-        keep_pending_restart(&node.context).await;
+        node.set_sql_facts(SqlFacts { conf_load_time, ..SqlFacts::default() });
+        refresh_pending_restart(&node.context).await;
         let seen = node.context.seen.borrow();
         seen.settings.pending_restart.keys().cloned().collect::<String>()
     };
@@ -28,44 +28,46 @@ async fn pending_settings_query_is_retried_until_it_succeeds() {
 /// changes. Rule PR-8.
 #[actix::test]
 async fn server_reading_other_config_file_is_pending_restart() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let server = node.context.server().expect("the node has a server");
     std::fs::write(server.conf_file(), "").expect("written");
-    let waits = async |reads: &Path| {
+    let is_pending = async |reads: &Path| {
         let reads = reads.display().to_string();
-        let answer = move |asked: &str| match asked.contains("config_file") {
+        let answer = move |query: &str| match query.contains("config_file") {
             true => vec![reads.clone()],
             false => vec![String::from("{}")],
         };
-        let server = Server { connection: answering(answer).await, ..server.clone() };
+        let server = Server { connection: server_with_row(answer).await, ..server.clone() };
         pending_on(&server, &[]).await.expect("the server responds").contains_key("config_file")
     };
     let link = node.dir.path().join("link");
     symlink(&server.data_dir, &link).expect("a link");
-    assert!(!waits(&server.conf_file()).await && !waits(&link.join("postgresql.conf")).await);
-    assert!(waits(&server.data_dir.join("main.conf")).await);
+    assert!(
+        !is_pending(&server.conf_file()).await && !is_pending(&link.join("postgresql.conf")).await
+    );
+    assert!(is_pending(&server.data_dir.join("main.conf")).await);
 }
 
 /// Otherwise, right after a reload, a check of the previous addresses would send the standbys to
 /// the new ones.
 #[actix::test]
 async fn new_listen_addresses_apply_only_after_they_are_checked() {
-    let node = MadeUp::new("");
+    let node = FakeNode::new("");
     let wanted =
         node.context.postgresql().expect("the node has a postgresql section").listen_addresses;
     node.context.seen.borrow_mut().settings.listens_elsewhere = true;
-    let is_elsewhere = async |conf_load_time: &str, asked_for: &str| {
-        let running = asked_for.to_owned();
-        let answer = move |asked: &str| match asked.contains("pg_file_settings") {
+    let is_elsewhere = async |conf_load_time: &str, checked_addresses: &str| {
+        let running = checked_addresses.to_owned();
+        let answer = move |query: &str| match query.contains("pg_file_settings") {
             true => vec![String::from("{}")],
             false => vec![running.clone()],
         };
-        node.runs_at(answering(answer).await);
-        let arguments = vec![format!("--listen_addresses={asked_for}")];
+        node.runs_at(server_with_row(answer).await);
+        let arguments = vec![format!("--listen_addresses={checked_addresses}")];
         node.context.seen.borrow_mut().settings.arguments = arguments;
         let conf_load_time = conf_load_time.to_owned();
-        node.answer(SqlFacts { conf_load_time, ..SqlFacts::default() });
-        keep_pending_restart(&node.context).await;
+        node.set_sql_facts(SqlFacts { conf_load_time, ..SqlFacts::default() });
+        refresh_pending_restart(&node.context).await;
         node.context.seen.borrow().settings.listens_elsewhere
     };
     assert!(
