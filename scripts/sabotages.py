@@ -3,13 +3,13 @@
 Where two promises are named, whichever a seed shows first is right.
 """
 ARBITER, LEASE = "src/pure/consensus/arbiter.rs", "src/pure/consensus/lease/arithmetic.rs"
-HELD = "src/pure/consensus/held.rs"
+HELD = "src/pure/consensus/raft/unpersisted.rs"
 HOLDER, PROPOSAL = "src/pure/consensus/lease/holder.rs", "src/pure/consensus/lease/holder/proposal.rs"
-APPLY, ELIGIBILITY = "src/pure/cluster/apply/lease.rs", "src/pure/cluster/eligibility.rs"
+APPLY, ELIGIBILITY = "src/pure/cluster/state/apply/lease.rs", "src/pure/cluster/failover/eligibility.rs"
 ASSESS = "src/pure/node/assess.rs"
-FOUNDING = "src/pure/consensus/founding.rs"
+FOUNDING = "src/pure/consensus/membership/founding.rs"
 MACHINE, SYNC = "src/pure/machine/mod.rs", "src/pure/cluster/sync.rs"
-GOSSIP = "src/pure/consensus/gossip.rs"
+GOSSIP = "src/pure/consensus/peers/gossip.rs"
 FLOW = "src/pure/flow/"
 STACK = "src/pure/machine/stack.rs"
 SLOTS = "src/pure/cluster/slots.rs"
@@ -47,7 +47,7 @@ SABOTAGES = [
     ("a standby leader keeps the lease from who has the rest", "sites", "P7", [
         ("src/pure/node/situation/compute.rs", "return give_way(s).filter(|_| !paused);", "return give_way(s).filter(|_| false);")]),
     ("a leader whose disk hangs keeps the lease", "lease", "expectation", [
-        ("src/pure/consensus/renewal.rs", "hangs && can_end && self.another_can_lead()",
+        ("src/pure/consensus/lease/renewal.rs", "hangs && can_end && self.another_can_lead()",
          "hangs && can_end && false")]),
     ("a slow primary gives way to nobody", "recovery", "P7", [
         (FLOW + "restart.rs", "Guard::MayFail => !self.is_primary() || self.another_can_lead,",
@@ -56,7 +56,7 @@ SABOTAGES = [
         (ARBITER, "let config_version = Some(ctx.cluster.config_version);",
          "let config_version = None;")]),
     ("a lease given back counts again after a restart", "lease", "P7", [
-        ("src/pure/consensus/joining.rs", "self.record.relinquished_epoch = Some(epoch);", "let _ = epoch;")]),
+        ("src/pure/consensus/membership/joining.rs", "self.record.relinquished_epoch = Some(epoch);", "let _ = epoch;")]),
     ("a request to call a copy off outlives the copy", "copies", "P7", [
         ("src/pure/node/requests.rs", "if from != to && !copies(to) {",
          "if from == State::Building && to != State::Building {")]),
@@ -69,15 +69,15 @@ SABOTAGES = [
         (ASSESS, "() if runs && own.is_an_attempt(s) && !leads =>",
          "() if runs && own.is_an_attempt(s) && !leads && false =>")]),
     ("timelines of one number taken for one", "timeline", "P7", [
-        ("src/pure/postgres/history.rs", "if timeline > leader.timeline || ours == theirs {",
+        ("src/pure/postgres/wal/timeline_history.rs", "if timeline > leader.timeline || ours == theirs {",
          "if true {"),
         # Else none has the number of another.
         (ARBITER, "seen.max(newest).max(ctx.cluster.timeline) + 1",
          "0 * seen.max(newest)")]),
     ("what a second primary wrote is taken for the leader's past", "timeline", "P7", [
-        ("src/pure/postgres/history.rs", "|| by_hand && has_left)", "|| by_hand && has_left && false)")]),
+        ("src/pure/postgres/wal/timeline_history.rs", "|| by_hand && has_left)", "|| by_hand && has_left && false)")]),
     ("a promotion by hand that ends with its pause is forgotten", "timeline", "P7", [
-        ("src/pure/cluster/pause.rs", "(self.is_paused() || sql.timeline > 1)", "self.is_paused()")]),
+        ("src/pure/cluster/failover/pause.rs", "(self.is_paused() || sql.timeline > 1)", "self.is_paused()")]),
     ("a copy that runs on is never stopped", "copies", "P7", [
         ("statecharts/replica_build.json",
          '{ "target": "stopping", "actions": ["note_failure", "note_refusal"], "description": "An earlier copy',
@@ -174,7 +174,7 @@ SABOTAGES = [
         ("src/pure/consensus/lease/failsafe.rs", "let counts = (round.sent, round.ttl_ms);",
          "let counts = (ctx.now + ttl_ms / 2, round.ttl_ms);")]),
     ("a promise leaves before it is written down", "failsafe", "I-FS", [
-        ("src/pure/consensus/renewal.rs", "self.joining.promised(&mut self.out, record);", "let _ = record;")]),
+        ("src/pure/consensus/lease/renewal.rs", "self.joining.promised(&mut self.out, record);", "let _ = record;")]),
     ("a restart forgets what was promised", "failsafe", "I-FS", [
         ("src/pure/consensus/lease/promise.rs", "record.map_or(0, |promise| now + ttl_with_drift(promise.ttl_ms))",
          "record.map_or(0, |_| now)")]),
@@ -200,7 +200,7 @@ SABOTAGES = [
         (ARBITER, "|| !self.lease.is_over(ctx.now, lease) {",
          "|| !self.lease.is_over(ctx.now + lease.ttl_ms / 4, lease) {")]),
     ("a lease ends by time in a pause", "pause", "P1", [
-        ("src/pure/cluster/pause.rs", "self.keeps_lease(epoch) || judged_at.unwrap_or(0) < self.last_pause",
+        ("src/pure/cluster/failover/pause.rs", "self.keeps_lease(epoch) || judged_at.unwrap_or(0) < self.last_pause",
          "self.keeps_lease(epoch) && judged_at.is_some() && false"),
         (ARBITER, "if is_kept || !self", "if !self")]),
     ("a pause is over before the guard has a deadline", "pause", "P1", [
@@ -221,15 +221,15 @@ SABOTAGES = [
          "UnmanagedAtStop | Unmanaged | Replaceable | ForeignData | LeftOverGuard => found,\n"
          "        WritableWithoutLease => found,")]),
     ("a daemon that comes back has forgotten the pause", "pause", "I-PA", [
-        ("src/pure/consensus/entry.rs", "moves_votes(entry) || may_pause(entry)", "moves_votes(entry)")]),
+        ("src/pure/consensus/raft/entry.rs", "moves_votes(entry) || may_pause(entry)", "moves_votes(entry)")]),
     ("what was promoted by hand outlives its pause", "pause", "I-PA", [
         (ASSESS, "if writable && !s.local.guarded && !own.waits_to_be_adopted(s) {",
          "if writable && !s.local.guarded && !own.waits_to_be_adopted(s) && s.policy.paused {")]),
     ("a second primary is not named", "pause", "I-PA", [
-        ("src/pure/patroni/pause.rs", "!sql.in_recovery && Some(sql.system_identifier.as_str())",
+        ("src/pure/patroni/admin/pause.rs", "!sql.in_recovery && Some(sql.system_identifier.as_str())",
          "sql.in_recovery && Some(sql.system_identifier.as_str())")]),
     ("a pause ends beside a second primary without a word", "pause", "I-PA", [
-        ("src/pure/patroni/pause.rs", "second.iter().find(|one| resumes && !demote.contains(&one.name))",
+        ("src/pure/patroni/admin/pause.rs", "second.iter().find(|one| resumes && !demote.contains(&one.name))",
          "second.iter().find(|one| resumes && demote.contains(&one.name))")]),
     ("what was written after a promotion by hand outranks the leader's", "pause", "P2", [
         ("src/pure/consensus/election/decide.rs",
@@ -237,12 +237,12 @@ SABOTAGES = [
     ("a second primary holds what the leader wrote on its timeline", "pause", "P2", [
         (ELIGIBILITY, "facts.sql.as_ref().filter(|sql| sql.is_beside())",
          "facts.sql.as_ref().filter(|sql| sql.is_beside() && false)"),
-        ("src/pure/cluster/eligibility/position.rs", "sql.timeline > *on || sql.is_beside())", "sql.timeline > *on)")]),
+        ("src/pure/cluster/failover/eligibility/position.rs", "sql.timeline > *on || sql.is_beside())", "sql.timeline > *on)")]),
     ("a second primary that leads by order passes for a copy of the last leader", "pause", "P2/P7", [
-        ("src/pure/cluster/pause.rs", "let is_another = beside_on == timeline &&",
+        ("src/pure/cluster/failover/pause.rs", "let is_another = beside_on == timeline &&",
          "let is_another = beside_on == timeline && false &&")]),
     ("cycles answered without a majority", "lease", "P1", [
-        ("src/pure/consensus/renewal.rs", "            self.raft.read_index(round);\n",
+        ("src/pure/consensus/lease/renewal.rs", "            self.raft.read_index(round);\n",
          "            self.raft.read_index(round.clone());\n            arbiter.lease.confirmed(0, round);\n"
          "            self.answer_renewals();\n")]),
     # ---- replication slots
@@ -328,7 +328,7 @@ SABOTAGES = [
          "            s.widen_failsafe();")]),
     # ---- votes, terms and their disk
     ("term and vote are not written", "vote", "P6", [
-        ("src/pure/consensus/entry.rs", "hard_state: Some(bytes(ready.hs().unwrap_or(known))),",
+        ("src/pure/consensus/raft/entry.rs", "hard_state: Some(bytes(ready.hs().unwrap_or(known))),",
          "hard_state: Some(bytes(known)).filter(|_| false),")]),
     ("messages before the write", "vote", "P6", [
         (HELD, "if alive && !vote_pending {", "if true {")]),
@@ -338,7 +338,7 @@ SABOTAGES = [
         (HELD, "if front.number > number && front.wrote {", "if false {")]),
     # ---- membership
     ("the snapshot forgets who votes", "membership", "P7/assertion", [
-        ("src/pure/consensus/group/ready.rs", "        meta.set_conf_state(log.conf_state.clone());\n", "")]),
+        ("src/pure/consensus/raft/group/ready.rs", "        meta.set_conf_state(log.conf_state.clone());\n", "")]),
     ("the first snapshot forgets a voter", "membership", "P7/assertion/P3/P1", [
         ("src/pure/consensus/message.rs",
          "conf.set_voters(self.voters.iter().map(|(id, _)| *id).collect());",
@@ -380,7 +380,7 @@ SABOTAGES = [
     ("anybody founds alone", "bootstrap", "P3", [
         (FOUNDING, "self.configured.len() / 2 + 1", "self.configured.len() / 9 + 1")]),
     ("the promise is not written down", "bootstrap", "P3/P7", [
-        ("src/pure/consensus/joining.rs", "        self.record = record;\n        out.keep(self.record.clone());\n", "        self.record = record;\n")]),
+        ("src/pure/consensus/membership/joining.rs", "        self.record = record;\n        out.keep(self.record.clone());\n", "        self.record = record;\n")]),
     # ---- the machine and its journal
     ("stale visit accepted", "machine", "P5", [
         (MACHINE, "if input.visit().is_some_and(|visit| visit != self.visit) {",
@@ -406,10 +406,10 @@ SABOTAGES = [
         (ELIGIBILITY, "synchronous(election, all, candidate, (kept_on, position))?;",
          "synchronous(election, all, candidate, (kept_on, position)).unwrap_or(false);")]),
     ("rank ignores lag", "rank", "P2", [
-        ("src/pure/cluster/eligibility/position.rs",
+        ("src/pure/cluster/failover/eligibility/position.rs",
          "if !may_lag && lag_bytes > election.dynamic.maximum_lag_on_failover {", "if false {")]),
     ("what a new leader lacks is counted from where it is now", "timeline", "P2", [
-        ("src/pure/cluster/loss.rs", "known.kept(end.timeline, end.at)?;",
+        ("src/pure/cluster/failover/data_loss.rs", "known.kept(end.timeline, end.at)?;",
          "known.kept(end.timeline, end.at)?; let at = at.max(leader.position);")]),
     # ---- the synchronous set
     ("the old synchronous set outlives a grant", "sync", "P2", [
@@ -423,14 +423,14 @@ SABOTAGES = [
         (SYNC, "if wanted.is_empty() && self.dynamic.synchronous_mode_strict {", "if false {"),
         (SYNC, "(true, true) => STRICT_PLACEHOLDER.to_string(),", "(true, true) => String::new(),")]),
     ("with a quorum whoever answers may lead", "sync", "P2", [
-        ("src/pure/cluster/eligibility/quorum.rs", "if leader.is_none() && answered < needed {", "if needed == 0 {")]),
+        ("src/pure/cluster/failover/eligibility/quorum.rs", "if leader.is_none() && answered < needed {", "if needed == 0 {")]),
     ("with a quorum one answer too few is enough", "sync", "P2", [
-        ("src/pure/cluster/eligibility/quorum.rs", "(answers.len(), sync.quorum as usize + 1)",
+        ("src/pure/cluster/failover/eligibility/quorum.rs", "(answers.len(), sync.quorum as usize + 1)",
          "(answers.len() + 1, sync.quorum as usize + 1)")]),
     ("a leader that may only be suspended keeps its standbys", "sync", "P2", [
-        ("src/pure/cluster/detachment.rs", "sync.ended_at = index;", "sync.ended_at = 0 * index;")]),
+        ("src/pure/cluster/failover/detach.rs", "sync.ended_at = index;", "sync.ended_at = 0 * index;")]),
     ("what a standby has confirmed and not replayed does not count", "sync", "P2", [
-        ("src/pure/cluster/sql_facts.rs", "self.receive_lsn = end;", "")]),
+        ("src/pure/cluster/facts/sql.rs", "self.receive_lsn = end;", "")]),
     ("promoted again while its standbys count", "sync", "P2", [
         (SYNC, "cluster.has_keys() && cluster.sync.as_ref().is_some_and(is_its)",
          "cluster.has_keys() && cluster.sync.as_ref().is_some_and(is_its) && false")]),
@@ -440,7 +440,7 @@ SABOTAGES = [
         ("src/pure/cluster/sync/quorum.rs", "(holding.len() >= target.number).then", "(holding.len() <= target.number).then")]),
     # ---- planned exchanges
     ("any standby may take over, however far it is", "switchover", "I-SW", [
-        ("src/pure/cluster/received.rs", "(counts && sql.has_received(timeline, end))",
+        ("src/pure/cluster/failover/wal_received.rs", "(counts && sql.has_received(timeline, end))",
          "(counts && sql.has_received(timeline, Lsn(end.0.min(1))))")]),
     ("a leader stops for a candidate that does not follow", "switchover", "I-SW", [
         (FLOW + "switchover.rs", "Activity::AwaitFollowed => self.await_ready(),",
@@ -515,11 +515,11 @@ COVERED = [
      "in the simulator a setting that is shown is in force, so flush_lsn >= since says more; the walsender "
      "that has not reloaded yet exists only in a real PostgreSQL"),
     ("raft ids used twice", "the made-up nodes draw an id with every state directory, as the host does, which "
-     "is not part of the package; tests/cluster/wiped.rs holds it"),
-    ("recovery with survivors", "`surus recover` runs on a stopped node; tests/cluster/quorum_loss.rs and "
+     "is not part of the package; tests/cluster/provision/wiped.rs holds it"),
+    ("recovery with survivors", "`surus recover` runs on a stopped node; tests/cluster/membership/quorum_loss.rs and "
      "tests/pure/consensus hold it"),
     ("replica build verification", "a made-up copy is whole or absent; tests/pure/replica_build.rs and "
-     "tests/postgres/copies.rs hold it"),
+     "tests/postgres/provision/basebackup.rs hold it"),
     ("who we were is taken for another", "whoever streams from its former self is stopped by a later rule now, in the "
      "simulator; `lease_of_own_former_id_is_treated_as_unheld` in pure/situation/tests.rs was seen red"),
     ("whoever loses its data by order may lead", "it resigns, and another leads; "

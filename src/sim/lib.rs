@@ -1,8 +1,8 @@
 //! The simulator: runs complete clusters in one event loop from one seed and checks them after
 //! every event.
 //!
-//! It runs the same code as production: [`crate::pure::consensus::Consensus`], the machines of
-//! [`crate::pure::flow`] and [`crate::pure::node::situation::Situation`]. Only their environment is
+//! It runs the same code as production: [`surus_pure::consensus::Consensus`], the machines of
+//! [`surus_pure::flow`] and [`surus_pure::node::situation::Situation`]. Only their environment is
 //! simulated: clocks that drift, a network that drops and delays messages, disks that lose
 //! unflushed data, a model of PostgreSQL, a guard, and clients that record every acknowledged
 //! commit.

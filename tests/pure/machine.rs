@@ -218,7 +218,7 @@ fn machine_reports_what_it_waits_for() {
     assert_eq!((machine.state(), machine.is_working()), (State::Waiting, false));
     assert_eq!(machine.waiting_for(), "topology_changed, cancel, after leaderless_delay");
     assert!(machine.is_in(State::Building) && !machine.is_in(State::Copied));
-    assert!(machine.description().starts_with("Look for somebody to copy from"));
+    assert!(machine.description().starts_with("Wait for a source"));
     let (machine, _, _) = clearing();
     assert_eq!(
         (machine.waiting_for().as_str(), machine.is_working()),

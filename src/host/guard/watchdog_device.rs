@@ -1,6 +1,6 @@
 //! Drives `/dev/watchdog`, the last resort behind the guard. It covers a kernel or hypervisor that
 //! stalls everything, including the guard. The timing calculations are in
-//! [`crate::pure::watchdog`].
+//! [`surus_pure::watchdog`].
 //!
 //! The device is fed only after an acknowledged lease renewal, and it resets the machine before the
 //! lease expires. The guard stops PostgreSQL even earlier, so that a host that has merely lost

@@ -2,7 +2,7 @@
 //!
 //! The actor owns the flow's [`Frame`], passes inputs to it and executes its commands: it starts
 //! operations, cancels them when their state is left, sets timers and stops. The supervision rules
-//! are in [`crate::pure::machine::stack`], which the simulator also runs.
+//! are in [`surus_pure::machine::stack`], which the simulator also runs.
 mod ledger;
 
 use std::io;

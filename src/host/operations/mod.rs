@@ -1,7 +1,7 @@
 //! The node's operations on a real host, one module per family. `sim/operations` implements the
 //! same operations for the simulator.
 //!
-//! Their preconditions and postconditions are documented in [`crate::pure::operation`]; the
+//! Their preconditions and postconditions are documented in [`surus_pure::operation`]; the
 //! functions here add only what is specific to a real host. All operations are idempotent, because
 //! they are restarted after a crash. Dropping the future kills the processes that an operation
 //! started, except PostgreSQL and the guard.

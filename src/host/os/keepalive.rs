@@ -1,4 +1,4 @@
-//! Applies the limits of [`crate::pure::keepalive`] to the daemon's own TCP sockets.
+//! Applies the limits of [`surus_pure::keepalive`] to the daemon's own TCP sockets.
 use std::os::fd::AsFd;
 
 use rustix::net::sockopt;

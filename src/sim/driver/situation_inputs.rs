@@ -13,7 +13,7 @@ use surus_pure::node::situation::{OperatorRequests, Situation};
 use surus_pure::postgres::state::PgState;
 use surus_pure::shared::Shared;
 
-/// The inputs of a situation. [`Sources`](crate::pure::node::situation::Sources) has most of them
+/// The inputs of a situation. [`Sources`](surus_pure::node::situation::Sources) has most of them
 /// under the same names.
 #[derive(Debug, PartialEq)]
 pub struct Basis {

@@ -1,5 +1,5 @@
 //! Repairs a standby that waits for the rest of a torn WAL record, by the rule in
-//! [`crate::pure::node::torn_record`].
+//! [`surus_pure::node::torn_record`].
 use std::rc::Rc;
 use std::time::Duration;
 

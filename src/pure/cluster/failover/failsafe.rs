@@ -3,7 +3,7 @@
 //!
 //! A leader can continue without a majority as long as no other member becomes writable. It knows
 //! every member that could, because no lease is granted outside this set and only the leader
-//! changes the set. See [`lease::failsafe`](crate::pure::consensus::lease::failsafe) for the
+//! changes the set. See [`lease::failsafe`](crate::consensus::lease::failsafe) for the
 //! promises that it collects from those members (FS-21 to FS-23).
 use std::collections::BTreeSet;
 

@@ -5,7 +5,7 @@
 //! *sent* the renewal + ttl − margin. Each member promises not to use another lease for ttl × (1 +
 //! drift) from the *arrival* of that renewal. Therefore no member accepts writes before this
 //! leader's guard has acted, whatever an unreachable arbiter decides. The lease is never granted to
-//! a node outside this set ([`cluster::failsafe`](crate::pure::cluster::failsafe)).
+//! a node outside this set ([`cluster::failsafe`](crate::cluster::failover::failsafe)).
 mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
