@@ -27,7 +27,7 @@ enum Task {
         #[arg(hide = true, long, env = "PATRONI_CONFIGURATION")]
         whole: Option<String>,
     },
-    /// Print every error in a configuration with its key and line.
+    /// Validate a configuration and print every error with its key and line.
     Validate {
         /// Configuration file or directory; if omitted, PATRONI_CONFIGURATION must contain the
         /// complete configuration.
@@ -85,7 +85,8 @@ enum Task {
     },
     /// Replay a recorded history from a dump or a simulation run.
     Replay(ctl::command::replay::ReplayArgs),
-    /// Simulate clusters under injected faults and check every promise after each event.
+    /// Simulate clusters under injected faults and check the safety and liveness invariants after
+    /// each event.
     #[cfg(feature = "sim")]
     Sim(surus::sim::cli::SimArgs),
     /// Predict the new leader, data loss and duration of a failover from a cluster dump.

@@ -70,9 +70,9 @@ pub enum Task {
     List(List),
     /// Show the replication topology as a tree
     Topology(Topology),
-    /// Switch over to another member in a controlled way
+    /// Perform a planned switchover to another member
     Switchover(Switchover),
-    /// Promote a candidate, even if there is no leader
+    /// Fail over to a candidate member, even if there is no leader
     Failover(Failover),
     /// Restart PostgreSQL on members
     Restart(Restart),
@@ -90,9 +90,9 @@ pub enum Task {
     History(History),
     /// Show operator requests, leader changes and membership changes
     Events(Events),
-    /// Print a connection string
+    /// Print a member's PostgreSQL connection string
     Dsn(Dsn),
-    /// Print versions
+    /// Print the versions of this program and of the cluster members
     Version(Version),
     /// Print the value of a Patroni DCS key
     DcsGet(DcsGet),
@@ -103,7 +103,7 @@ pub enum Task {
     /// Show Raft voters and failure tolerance; add members, change their voting role or remove lost
     /// members
     Members(Members),
-    /// Show which member is the arbiter (the Raft leader) and why, or move the arbiter
+    /// Show which member is the arbiter (the Raft leader) and why, or transfer that role
     Arbiter(Arbiter),
     /// Create, list and revoke join tokens for new nodes
     Token(Token),

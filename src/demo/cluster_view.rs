@@ -106,7 +106,7 @@ impl Picture {
             port: self.ports[node],
             daemon,
             role: String::new(),
-            state: if self.has_responded[node] { "no answer".into() } else { "coming up".into() },
+            state: if self.has_responded[node] { "no response".into() } else { "starting".into() },
             timeline: None,
             lag_bytes: None,
             sentence: String::new(),
@@ -211,9 +211,12 @@ mod tests {
         picture.record(PollResult { node: 0, ..PollResult::default() });
         let rows =
             picture.rows(&[DaemonView::Runs { pid: 5 }, DaemonView::StartsIn { seconds: 2 }]);
-        assert_eq!((rows[0].state.as_str(), rows[1].state.as_str()), ("no answer", "daemon down"));
+        assert_eq!(
+            (rows[0].state.as_str(), rows[1].state.as_str()),
+            ("no response", "daemon down")
+        );
         let rows = picture.rows(&[DaemonView::Runs { pid: 5 }, DaemonView::Runs { pid: 6 }]);
-        assert_eq!(rows[1].state, "coming up");
+        assert_eq!(rows[1].state, "starting");
         assert_eq!(picture.leader(), None);
     }
 }

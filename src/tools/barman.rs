@@ -20,17 +20,19 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Parser, Debug)]
 #[command(name = "surus barman", args_override_self = true)]
 struct BarmanArgs {
+    /// URL of the pg-backup-api, for example http://localhost:7480
     #[arg(long)]
     api_url: String,
-    /// Rejected: this command does not support TLS
+    /// Not supported, because this command does not use TLS; specifying it is an error
     #[arg(long)]
     cert_file: Option<String>,
-    /// Rejected: this command does not support TLS
+    /// Not supported, because this command does not use TLS; specifying it is an error
     #[arg(long)]
     key_file: Option<String>,
     /// Seconds to wait between retries
     #[arg(long, default_value_t = 2)]
     retry_wait: u64,
+    /// Maximum number of retries of a failed request
     #[arg(long, default_value_t = 5)]
     max_retries: u32,
     /// Write messages to this file instead of standard error
@@ -50,13 +52,16 @@ enum Task {
 
 #[derive(Args, Debug)]
 struct Recover {
+    /// Name of the server in the Barman configuration
     #[arg(long)]
     barman_server: String,
+    /// ID of the backup to restore
     #[arg(long, default_value = "latest")]
     backup_id: String,
     /// SSH command that Barman uses to connect to this machine
     #[arg(long)]
     ssh_command: String,
+    /// Directory to restore into
     #[arg(long, visible_alias = "data-directory")]
     datadir: String,
     /// Seconds to wait between status checks
@@ -66,15 +71,22 @@ struct Recover {
 
 #[derive(Args, Debug)]
 struct ConfigSwitch {
+    /// Callback name, as passed to every callback
     action: String,
+    /// Role of this node, as passed to every callback
     role: String,
+    /// Cluster name, as passed to every callback
     cluster: String,
+    /// Name of the server in the Barman configuration
     #[arg(long)]
     barman_server: String,
+    /// Configuration model to apply
     #[arg(long, required_unless_present = "reset", conflicts_with = "reset")]
     barman_model: Option<String>,
+    /// Deactivate the current configuration model
     #[arg(long)]
     reset: bool,
+    /// Role change on which to switch the model
     #[arg(long, value_enum, default_value_t = When::Promoted)]
     switch_when: When,
 }

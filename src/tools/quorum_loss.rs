@@ -178,7 +178,9 @@ impl Prepared {
             ),
             keys: None,
         };
-        self.log.write(write).context("could not write the recovery; nothing was changed")?;
+        self.log
+            .write(write)
+            .context("could not write the recovered Raft log; nothing was changed")?;
         let audited = self.record_in_journal();
         drop(self.log);
         keep_owner(&self.state_dir).context(self.state_dir.display())?;

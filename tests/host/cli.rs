@@ -114,7 +114,12 @@ fn ctl_accepts_partial_configuration() {
     assert!(result.err.contains("http://127.0.0.1:8008: "), "{}{}", result.out, result.err);
     file(dir.path(), "ctl.yaml", "scope: [a]\n");
     let result = surus(dir.path(), &["ctl", "-c", "ctl.yaml", "list"]);
-    assert!(result.err.contains("ctl.yaml:1: scope: must be text"), "{}{}", result.out, result.err);
+    assert!(
+        result.err.contains("ctl.yaml:1: scope: must be a string"),
+        "{}{}",
+        result.out,
+        result.err
+    );
 }
 
 /// systemd passes the credential with `LoadCredential=` and sets an environment variable to its

@@ -276,6 +276,6 @@ async fn reload_of_invalid_file_reports_errors_and_changes_nothing() {
     let bad = good.replace("timeout: 7", "timeout: 8") + "  database: [x]\n";
     std::fs::write(&file, bad).expect("write");
     let errors = reload(&daemon.0).await.expect_err("the file has a validation error");
-    assert!(errors.says("postgresql.database: must be text, but is a list"), "{errors}");
+    assert!(errors.says("postgresql.database: must be a string, but is a list"), "{errors}");
     assert_eq!(daemon.0.settings().pg_ctl_timeout, Some(7));
 }

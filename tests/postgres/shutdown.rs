@@ -182,7 +182,7 @@ async fn control_file_with_flipped_bit_is_reported_as_broken() {
     fs::write(&path, bytes).expect("written");
     let found = server.inspect().await.expect("inspect").data;
     assert!(matches!(found, DataDirectory::Broken { .. }), "{found:?}");
-    assert!(server.control().await.expect_err("damaged").says("its checksum is wrong"));
+    assert!(server.control().await.expect_err("damaged").says("checksum mismatch"));
 }
 
 /// If it were treated as a primary, it could accept writes without a comparison of its last LSN.

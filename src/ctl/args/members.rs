@@ -63,7 +63,7 @@ pub struct RekeyMembers {
     /// Names of the members
     #[arg(required_unless_present = "all", conflicts_with = "all")]
     pub names: Vec<String>,
-    /// Rekey all members, one at a time
+    /// Rotate the keys of all members, one at a time
     #[arg(long)]
     pub all: bool,
 }

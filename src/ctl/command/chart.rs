@@ -17,7 +17,7 @@ pub use surus_pure::flow::BUILT_IN;
 /// `surus chart …`
 #[derive(Debug, Subcommand)]
 pub enum ChartCommand {
-    /// List the built-in charts
+    /// List the built-in statecharts
     List,
     /// Validate charts and report their errors (all built-in charts if no FILES are given)
     Check {

@@ -20,14 +20,14 @@ pub fn remove(client: &Client, task: &Remove) -> Outcome {
     let config =
         client.config.as_ref().filter(|config| !config.raft.data_dir.as_os_str().is_empty());
     let config = config.ok_or(
-        "remove operates on this node's state directory; specify the node's own configuration \
+        "`remove` operates on this node's state directory; specify the node's own configuration \
          file with -c",
     )?;
     let configured = configured_endpoints(config);
     if let Some(target) = client.endpoints().iter().find(|endpoint| !configured.contains(endpoint))
     {
         return Err(format!(
-            "remove acts only on this node's state directory, not on the cluster at {target}; \
+            "`remove` acts only on this node's state directory, not on the cluster at {target}; \
              omit -d and unset DCS_URL"
         )
         .into());

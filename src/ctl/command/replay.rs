@@ -137,7 +137,7 @@ fn answer(guard: &str, yes: bool) -> String {
 }
 
 fn write_decision(out: &mut impl Write, decision: &Value) -> io::Result<()> {
-    let text = |value: &Value, key: &str| value[key].as_str().unwrap_or("nobody").to_owned();
+    let text = |value: &Value, key: &str| value[key].as_str().unwrap_or("no member").to_owned();
     let (at, winner, reason) =
         (text(decision, "at"), text(decision, "winner"), text(decision, "reason"));
     writeln!(
@@ -159,7 +159,7 @@ fn print_divergence(one: &History, two: &History) -> i32 {
         return 0;
     };
     line(&format!("the first {index} transitions are identical; then:"));
-    for (name, history) in [("one", one), ("other", two)] {
+    for (name, history) in [("first", one), ("second", two)] {
         match history.transitions.get(index) {
             None => line(&format!("{name}: end of recording")),
             Some(t) => {

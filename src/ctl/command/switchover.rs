@@ -99,7 +99,7 @@ fn slot_loss_warning(body: &Value, all: &[Member], candidate: Option<&str>) -> O
     };
     let slots = all.iter().filter(may_lead).map(unready_slots).min().filter(|slots| *slots > 0)?;
     let next = candidate.unwrap_or("the next leader");
-    Some(format!("Consumers of {slots} logical slots would have to resynchronize on {next}"))
+    Some(format!("Consumers of {slots} logical slot(s) would have to resynchronize on {next}"))
 }
 
 /// Asks whether to replace the scheduled switchover. Returns false if none is scheduled.
@@ -312,13 +312,13 @@ mod tests {
             let body = json!({"members": rows, "surus": own});
             slot_loss_warning(&body, &select::all(&body), candidate)
         };
-        assert!(report(2, 0, Some("b")).is_some_and(|text| text.contains("2 logical slots")));
+        assert!(report(2, 0, Some("b")).is_some_and(|text| text.contains("2 logical slot(s)")));
         assert_eq!(
             (report(2, 0, Some("c")), report(2, 0, None)),
             (None, None),
             "all slots are ready on c"
         );
-        assert!(report(2, 1, None).is_some_and(|text| text.contains("1 logical slots")));
+        assert!(report(2, 1, None).is_some_and(|text| text.contains("1 logical slot(s)")));
     }
 
     /// The recorded failure makes the command exit with 1 under `--strict`.

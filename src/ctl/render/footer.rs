@@ -61,7 +61,7 @@ fn member_lines(name: &str, member: &Value) -> Vec<String> {
         ));
     }
     if let Some(count) = member["logical_slots_not_ready"].as_u64() {
-        lines.push(format!(" {name}: {count} logical slots are not ready for failover"));
+        lines.push(format!(" {name}: {count} logical slot(s) not ready for failover"));
     }
     let texts = |key: &str| member[key].as_array().into_iter().flatten().filter_map(Value::as_str);
     let waits = |slot| format!(" {name}: slot {slot} does not exist yet (requires a restart)");
@@ -195,7 +195,7 @@ mod tests {
     fn footer_reports_replica_missing_logical_slot() {
         let slots = json!({"logical_slots_not_ready": 1, "slots_need_restart": ["cdc"]});
         let status = footers(&json!({"surus": {"members": {"n1": {}, "n2": slots}}}));
-        let waits = " n2: 1 logical slots are not ready for failover";
+        let waits = " n2: 1 logical slot(s) not ready for failover";
         assert_eq!(status, [waits, " n2: slot cdc does not exist yet (requires a restart)"]);
     }
 

@@ -136,7 +136,7 @@ mod tests {
         let lines = tracing_subscriber::fmt().with_max_level(Level::TRACE).event_format(form);
         tracing::subscriber::with_default(lines.with_writer(to).finish(), || {
             tracing::error!(target: CRITICAL, "it ends");
-            tracing::error!("a person must look");
+            tracing::error!("manual action is required");
             tracing::warn!("soon");
             tracing::info!("a transition");
             tracing::debug!("a detail");

@@ -33,7 +33,7 @@ pub async fn set_names(context: &Rc<NodeContext>, value: String) -> Result<Repor
         // This is Patroni's message, which alerts match.
         tracing::warn!(
             "No active replication connections from Patroni members and synchronous_mode_strict is \
-             requested: commits wait until a standby is there"
+             requested: commits wait until a standby is available"
         );
     }
     done.map(|()| Report::Done)

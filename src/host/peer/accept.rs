@@ -151,7 +151,7 @@ fn reserve_slot(slots: &mut Vec<Slot>, from: SocketAddr, known: bool) -> Result<
         if !address.is_loopback() {
             enforce_address_limits(slots, address)?;
         }
-        enforce_limit(slots, UNKNOWN_CLIENTS_MAX, Slot::is_unknown, "strangers")?;
+        enforce_limit(slots, UNKNOWN_CLIENTS_MAX, Slot::is_unknown, "unknown clients")?;
     }
     enforce_limit(slots, INBOUND_MAX, |_| true, "peers")
 }

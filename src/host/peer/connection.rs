@@ -166,7 +166,7 @@ impl Peer {
             .context("could not parse the peer's handshake message")?;
         let (before, now) = (self.hello.raft_id, card.hello.raft_id);
         if before != now {
-            return Err(problem!("the peer's raft id changed from {before} to {now}"));
+            return Err(problem!("the peer's Raft ID changed from {before} to {now}"));
         }
         (self.shown.keys, self.hello) = (self.session.proved(&card.keys)?, card.hello);
         self.check(context)

@@ -100,7 +100,7 @@ pub fn check(own: &Hello, peer: &Hello) -> Result<(), Problem> {
         return Err(match is_itself(own, peer) {
             true => "the peer is this node itself".into(),
             false => {
-                problem!("{} has the same raft id as this node ({})", clip(&peer.name), own.raft_id)
+                problem!("{} has the same Raft ID as this node ({})", clip(&peer.name), own.raft_id)
             }
         });
     }
@@ -174,14 +174,14 @@ pub fn check_cluster(own: &Hello, peer: &Hello) -> Result<(), Problem> {
     let (our_epoch, their_epoch) = (own.cluster_epoch, peer.cluster_epoch);
     let left_behind_error = |who: &str, behind: &Hello| {
         Err(problem!(
-            "{who} was left behind by `surus recover` or `surus snapshot restore` (epoch \
-             {our_epoch} here, {their_epoch} there): stop {}, move its raft.data_dir away, and start \
-             it again so that it joins as a new member",
+            "{who} was excluded by `surus recover` or `surus snapshot restore` (local cluster \
+             epoch {our_epoch}, remote {their_epoch}): stop {}, move its raft.data_dir away, and \
+             start it again so that it joins as a new member",
             clip(&behind.name)
         ))
     };
     match their_epoch.cmp(&our_epoch) {
-        Ordering::Less => left_behind_error("it", peer),
+        Ordering::Less => left_behind_error("the peer", peer),
         Ordering::Greater => left_behind_error("this node", own),
         Ordering::Equal if ours != theirs => Err(problem!(
             "{} and {} were recovered independently; immediately stop the node with less data, \

@@ -189,11 +189,11 @@ impl fmt::Display for Summary<'_> {
             }
             NotePhases { change } => phases(f, change),
             NoteLoss { loss } => {
-                let member = loss.found.as_ref().map_or("nobody", |found| &found.member);
+                let member = loss.found.as_ref().map_or("no member", |found| &found.member);
                 write!(f, "{member} has compared its WAL with the leader's")
             }
             NoteEvent { event } => {
-                let by = event.operator.as_ref().map_or("nobody", |operator| &operator.by);
+                let by = event.operator.as_ref().map_or("an unknown user", |operator| &operator.by);
                 write!(f, "{} by {by}", event.what)
             }
             NoteDeadVoter { id, silent_s } => {
@@ -211,7 +211,7 @@ impl fmt::Display for Summary<'_> {
 }
 
 fn grant(f: &mut fmt::Formatter<'_>, epoch: u64, decision: &Decision) -> fmt::Result {
-    let winner = decision.winner.as_deref().unwrap_or("nobody");
+    let winner = decision.winner.as_deref().unwrap_or("no member");
     write!(f, "grant of epoch {epoch} to {winner}: {}", decision.reason)?;
     let others = decision.verdicts.iter().filter(|v| v.member != winner);
     others.into_iter().try_for_each(|v| write!(f, "; {}: {}", v.member, v.rule))
@@ -238,7 +238,11 @@ fn synchronous(f: &mut fmt::Formatter<'_>, sync: &Sync) -> fmt::Result {
 }
 
 fn phases(f: &mut fmt::Formatter<'_>, change: &LeaderChange) -> fmt::Result {
-    write!(f, "{} is the leader; ms since the previous leader's last heartbeat:", change.leader)?;
+    write!(
+        f,
+        "{} is the leader; phase times in ms since the previous leader's last heartbeat:",
+        change.leader
+    )?;
     let seen = change.phases.named().into_iter().filter_map(|(name, at)| Some((name, at?)));
     seen.into_iter().try_for_each(|(name, at)| write!(f, " {name}={at}"))
 }

@@ -11,7 +11,7 @@ const LOG_LAG_MAX: u64 = 20;
 pub fn describe(snapshot: &Snapshot) -> String {
     let view = snapshot.view;
     let Some(name) = view.cluster.name_of(view.raft.leader).filter(|_| snapshot.fresh()) else {
-        return String::from("this node knows of no arbiter; an arbiter requires a majority");
+        return String::from("no arbiter (Raft leader) is known; electing one requires a majority");
     };
     match snapshot.leader() {
         Some(leader) if leader != name => format!(

@@ -16,7 +16,7 @@ pub struct SimArgs {
     /// Run a single seed to completion
     #[arg(long, conflicts_with_all = ["seeds", "time", "scenario"])]
     pub seed: Option<u64>,
-    /// Run the seeds from A up to but not including B; without B, run as many as time allows
+    /// Run the seeds from A up to but not including B; without B, continue until the time limit
     #[arg(long, value_name = "A..B", value_parser = range)]
     pub seeds: Option<Range<u64>>,
     /// Time limit, such as 90s or 10m; without --seeds, the first seed is derived from the clock

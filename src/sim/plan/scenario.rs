@@ -191,7 +191,7 @@ impl Expect {
     fn check(&self, world: &World, previous_leader: &mut Option<usize>) -> Result<(), Problem> {
         let leader = world.leader();
         if let Some(wanted) = &self.leader {
-            let name = |node: Option<usize>| node.map_or("nobody".into(), |n| format!("n{n}"));
+            let name = |node: Option<usize>| node.map_or("no node".into(), |n| format!("n{n}"));
             let holds = match wanted.as_str() {
                 "some" => leader.is_some(),
                 "none" => leader.is_none(),

@@ -60,9 +60,9 @@ fn recover_restores_cluster_after_losing_two_of_three() {
     cluster.start(other);
     for k in [lost, other] {
         assert!(cluster.nodes[k].wait_exit(20).is_some_and(|code| code != 0));
-        assert!(cluster.nodes[k].log_count("this node was left behind by `surus recover`") > 0);
+        assert!(cluster.nodes[k].log_count("this node was excluded by `surus recover`") > 0);
     }
-    assert!(cluster.nodes[survivor].log_count("it was left behind by `surus recover`") > 0);
+    assert!(cluster.nodes[survivor].log_count("the peer was excluded by `surus recover`") > 0);
     assert_eq!(cluster.leader(), survivor);
     for k in [lost, other] {
         std::fs::remove_dir_all(cluster.nodes[k].state())

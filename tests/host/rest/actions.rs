@@ -37,7 +37,7 @@ leader | switchover | {"candidate": "pg1"} | 400 | Switchover could be performed
 leader | failover | {"candidate": "pg1", "scheduled_at": "2030-01-01T00:00Z"} | 400 | Failover can't be scheduled
 leader | switchover | {"leader": "pg0", "scheduled_at": "2030-01-01T00:00"} | 400 | Timezone information is mandatory for the scheduled switchover
 leader | switchover | {"leader": "pg0", "scheduled_at": "2020-01-01T00:00Z"} | 422 | Cannot schedule switchover in the past
-leader | failover | {"candidate": "pg0"} | 412 | pg0 is the leader already
+leader | failover | {"candidate": "pg0"} | 412 | pg0 is already the leader
 leader | switchover | {"leader": "pg0", "candidate": "pg9", "scheduled_at": "2030-01-01T00:00Z"} | 412 | candidate does not exists
 leader | switchover | {"leader": "pg9", "scheduled_at": "2030-01-01T00:00Z"} | 412 | leader does not exist
 unwilling | switchover | {"leader": "pg0", "candidate": "pg1", "scheduled_at": "2030-01-01T00:00Z"} | 412 | pg1 is tagged as nofailover
@@ -52,7 +52,7 @@ silence | switchover | {"leader": "pg0"} | 412 | switchover is not possible: no 
 dead daemon | switchover | {"leader": "pg0", "candidate": "pg1"} | 412 | switchover is not possible: no good candidates have been found
 lagging | switchover | {"leader": "pg0", "candidate": "pg1"} | 412 | candidate lags 67108959 bytes
 unwilling | failover | {"candidate": "pg1"} | 412 | failover is not possible: no good candidates have been found
-leader | switchover | {"leader": 5} | 400 | leader must be text, not 5
+leader | switchover | {"leader": 5} | 400 | leader must be a string, not 5
 paused | switchover | {"leader": "pg0"} | 400 | Switchover is possible only to a specific candidate in a paused state
 paused | switchover | {"leader": "pg0", "candidate": "pg1", "scheduled_at": "2030-01-01T00:00Z"} | 400 | Can't schedule switchover in the paused state
 "#;
@@ -136,7 +136,7 @@ fn switchover_losing_logical_slots_requires_force() {
     node.sql().slots = vec![Slot { name: "cdc".into(), ..Slot::default() }];
     let refusal = switch(&node, &to_pg1).expect_err("pg1 has no copy of the slot");
     let actual = refusal.text.starts_with(
-        "consumers of 1 logical slots would have to \
+        "consumers of 1 logical slot(s) would have to \
         resynchronize from scratch",
     );
     assert!(refusal.code == 412 && actual, "{refusal:?}");

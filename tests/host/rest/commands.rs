@@ -109,7 +109,7 @@ fn switchover_that_loses_logical_slots_adds_no_prompt() {
     let address = format!("127.0.0.1:{}", live.port);
     let result = surus_with_stdin(&["-d", &address, "switchover", "batman"], "pg0\npg1\nnow\ny\n");
     let expected_prompt =
-        "Consumers of 1 logical slots would have to resynchronize on pg1\nAre you sure ";
+        "Consumers of 1 logical slot(s) would have to resynchronize on pg1\nAre you sure ";
     assert!(text(&result.stdout).contains(expected_prompt), "{result:?}");
     assert!(live.received().iter().any(|asked| asked.starts_with("SetFailover")), "{result:?}");
 }

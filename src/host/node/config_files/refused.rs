@@ -41,8 +41,8 @@ pub(in crate::node) fn omission(refusal: &Refusal) -> String {
             "{key}: {explanation}; the previously written rules remain in effect, or, if there \
              are none, only the rules above this one"
         ),
-        Kind::Ident => format!("{key}: {explanation}; this rule is left out"),
-        _ => format!("{key} is left out: {explanation}"),
+        Kind::Ident => format!("{key}: {explanation}; this rule is ignored"),
+        _ => format!("{key} is ignored: {explanation}"),
     }
 }
 

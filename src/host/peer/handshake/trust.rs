@@ -104,7 +104,7 @@ pub(super) fn detect_duplicate_id(
     let has_our_key = own.keys.current().is_some_and(|key| proved.contains(&key));
     (hello.raft_id == own.hello.raft_id && has_our_key).then(|| {
         Failure::Copied(problem!(
-            "{} has the raft id and the key of {}: one of the two machines was copied with its \
+            "{} has the Raft ID and the key of {}: one of the two machines was copied with its \
              raft.data_dir, and both would share one vote; move that directory aside on the copy \
              (`surus rejoin`) so that it joins as a new member",
             clip(&hello.name),

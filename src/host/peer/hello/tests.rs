@@ -68,13 +68,13 @@ fn node_left_behind_by_recovery_gets_instructions() {
     assert!(!is_left_behind(&old, &at("d", 1)), "the peer belongs to another cluster");
     let outcome = check_cluster(&old, &new).expect_err("another epoch");
     assert!(
-        outcome.to_string().starts_with("this node was left behind by `surus recover`"),
+        outcome.to_string().starts_with("this node was excluded by `surus recover`"),
         "{outcome}"
     );
     assert!(outcome.says("stop a, move its raft.data_dir away"), "{outcome}");
     let outcome = check_cluster(&new, &old).expect_err("another epoch");
     assert!(
-        outcome.to_string().starts_with("it was left behind") && outcome.says("stop a,"),
+        outcome.to_string().starts_with("the peer was excluded") && outcome.says("stop a,"),
         "{outcome}"
     );
     let twin = Hello { raft_id: 3, ..at("c+1.3", 1) };

@@ -126,7 +126,7 @@ impl Server {
         let details = quoted(&output.tail);
         match output.code {
             0 if output.stdout.contains(DAMAGED) || details.contains(DAMAGED) => {
-                return Ok(Err("the control file is damaged: its checksum is wrong".into()));
+                return Ok(Err("the control file is damaged: checksum mismatch".into()));
             }
             0 => return Ok(controldata::parse(&output.stdout)),
             signal if signal < 0 => return Err(problem!("pg_controldata was killed{details}")),

@@ -62,7 +62,7 @@ impl Server {
 
 async fn create_or_alter(session: &Session, role: &Role, md5: bool) -> Result<(), Problem> {
     if role.name.is_empty() {
-        return Err("the name is empty; set its username".into());
+        return Err("the role name is empty; set `username` in postgresql.authentication".into());
     }
     let find = format!("SELECT 1 FROM pg_catalog.pg_roles WHERE rolname = {}", literal(&role.name));
     let verb = if session.value(&find).await?.is_some() { "ALTER" } else { "CREATE" };

@@ -143,7 +143,9 @@ impl Server {
                     );
                 }
                 ArchiveState::Waiting if started.elapsed() > at_most => {
-                    return Err("archive_library did not archive it; see the PostgreSQL log".into());
+                    return Err(
+                        "archive_library did not archive the file; see the PostgreSQL log".into()
+                    );
                 }
                 ArchiveState::Waiting => tokio::time::sleep(POLL_INTERVAL).await,
             }

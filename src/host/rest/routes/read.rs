@@ -92,7 +92,7 @@ pub fn configuration(handle: &Handle, segment: &str, trusted: bool) -> Reply {
             Some(config) => Reply::json(200, &config)
                 .with_version(cluster.config_version)
                 .with_warnings(config::warnings(None, &config)),
-            None if segment == "dcs" => Reply::text(404, "there is no key config"),
+            None if segment == "dcs" => Reply::text(404, "key config does not exist"),
             None => Reply::error(502, "the cluster has no configuration yet"),
         }
     })
@@ -151,7 +151,7 @@ fn key(handle: &Handle, path: &str) -> Reply {
     let key = path.trim_start_matches('/').strip_prefix("dcs").unwrap_or_default();
     match snapshot(handle, |snapshot| keys::value(snapshot, key)) {
         Some(text) => Reply::text(200, text),
-        None => Reply::text(404, format!("there is no key {}", key.trim_matches('/'))),
+        None => Reply::text(404, format!("key {} does not exist", key.trim_matches('/'))),
     }
 }
 

@@ -282,7 +282,7 @@ mod tests {
         let config = client(node).expect("enough");
         assert_eq!((config.restapi.listen.port, config.ctl.authentication), (1, None));
         for (text, expected) in [
-            ("scope: [1]", "f:1: scope: must be text, but is a list"),
+            ("scope: [1]", "f:1: scope: must be a string, but is a list"),
             ("restapi: 5", "f:1: restapi: must be a map"),
             ("raft: {partner_addrs: 'a:b'}", "f:1: raft.partner_addrs: `a:b` is not an address"),
             (

@@ -117,9 +117,9 @@ impl<'a> Section<'a> {
             Kind::Scalar(Value::String(text)) => Some(text.clone()),
             Kind::Scalar(Value::Number(number)) => Some(number.to_string()),
             Kind::Scalar(Value::Bool(_)) => {
-                self.type_error(key, node, "text (put it in quotes if it is meant as a string)")
+                self.type_error(key, node, "a string (put the value in quotes)")
             }
-            _ => self.type_error(key, node, "text"),
+            _ => self.type_error(key, node, "a string"),
         }
     }
 
@@ -215,7 +215,7 @@ impl<'a> Section<'a> {
                 _ => self.report.fault(Fault::new(
                     &item.place,
                     &format!("{}[{index}]", join(&self.path, key)),
-                    format!("must be text, but is {}", describe(item)),
+                    format!("must be a string, but is {}", describe(item)),
                 )),
             }
         }
@@ -292,7 +292,7 @@ fn describe(node: &Node) -> &'static str {
         Kind::Scalar(Value::Null) => "empty",
         Kind::Scalar(Value::Bool(_)) => "a boolean",
         Kind::Scalar(Value::Number(_)) => "a number",
-        Kind::Scalar(_) => "text",
+        Kind::Scalar(_) => "a string",
         Kind::List(_) => "a list",
         Kind::Map(_) => "a map",
     }

@@ -75,7 +75,7 @@ fn messages_include_values_and_reasons() {
     let change = LeaderChange { leader: "b".into(), phases, ..LeaderChange::default() };
     assert_eq!(
         text(Command::NotePhases { change }),
-        "b is the leader; ms since the previous leader's last heartbeat: noticed=20 granted=2060"
+        "b is the leader; phase times in ms since the previous leader's last heartbeat: noticed=20 granted=2060"
     );
     let order = |token: Option<&str>| {
         let token = token.map(|token| token.parse().expect("a token"));

@@ -113,7 +113,7 @@ fn name(body: &Map<String, Value>, key: &str) -> Result<Option<String>, Answer> 
         None | Some(Value::Null) => Ok(None),
         Some(Value::String(text)) if text.is_empty() => Ok(None),
         Some(Value::String(text)) => Ok(Some(text.clone())),
-        Some(other) => Err(Answer::new(400, format!("{key} must be text, not {other}"))),
+        Some(other) => Err(Answer::new(400, format!("{key} must be a string, not {other}"))),
     }
 }
 
@@ -229,7 +229,7 @@ fn check_possible(
         return Err(refused(action, "cluster does not have members except leader"));
     }
     if let Some(leader) = candidate.filter(|name| Some(*name) == cluster.leader()) {
-        return Err(problem!("{leader} is the leader already"));
+        return Err(problem!("{leader} is already the leader"));
     }
     let named = |name: &&str| candidate.is_none_or(|wanted| wanted == *name);
     let named: Vec<&str> = others.into_iter().filter(named).collect();

@@ -75,7 +75,7 @@ async fn unknown_nodes_share_limited_slots() {
         other.peers.set_targets(vec![b.addr.clone()]);
         others.push(other);
     }
-    let full = format!("{UNKNOWN_CLIENTS_MAX} strangers");
+    let full = format!("{UNKNOWN_CLIENTS_MAX} unknown clients");
     while !b.expect_refused().await.contains(&full) {}
 }
 

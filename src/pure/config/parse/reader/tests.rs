@@ -21,11 +21,11 @@ fn all_type_errors_are_reported_with_their_line() {
         top.listening_address("g", 1);
     });
     let expected = [
-        "f:1: a: must be text, but is a list",
-        "f:2: b: must be true or false, but is text",
-        "f:3: c: must be an integer (in s, or with a unit), but is text",
-        "f:4: d: must be a list (one `- …` line for each entry), but is text",
-        "f:5: e: must be text, but is a map",
+        "f:1: a: must be a string, but is a list",
+        "f:2: b: must be true or false, but is a string",
+        "f:3: c: must be an integer (in s, or with a unit), but is a string",
+        "f:4: d: must be a list (one `- …` line for each entry), but is a string",
+        "f:5: e: must be a string, but is a map",
         "f:6: f: must be at least 0, but is -3",
         "f:7: g: `8008` is not an address; write HOST:PORT, for example 10.0.0.1:1",
     ];

@@ -31,7 +31,7 @@ pub fn check_slots_ready(snapshot: &Snapshot, request: &FailoverRequest) -> Resu
     match best {
         Some((number, name)) if number > 0 => {
             let text = format!(
-                "consumers of {number} logical slots would have to resynchronize from scratch on \
+                "consumers of {number} logical slot(s) would have to resynchronize from scratch on \
                  {name}; wait until its copies of the slots are ready, or send \"force\": true \
                  (--force)"
             );
