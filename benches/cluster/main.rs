@@ -1,7 +1,8 @@
 //! Measures the timing of real clusters and their cost when idle. The README's figures for Surus
 //! come from this benchmark:
 //!
-//!     cargo bench --bench cluster -- [--ttl SECONDS] [--mode MODE] [--slots N] [--runs N] [SCENARIO…]
+//!     cargo bench --bench cluster -- [--ttl SECONDS] [--mode MODE] [--slots N] [--runs N] \
+//!         [SCENARIO…]
 //!
 //! It runs three nodes on this machine with one writer per node. A pause is the longest time
 //! between two acknowledged writes on any node. Lost writes and overlapping writers are reported,

@@ -37,7 +37,8 @@ impl OutageTimer {
     }
 }
 
-/// Creates the client. With `-d` or `DCS_URL`, the configuration supplies credentials but no addresses.
+/// Creates the client. With `-d` or `DCS_URL`, the configuration supplies credentials but no
+/// addresses.
 pub fn open(arguments: &ClientOptions) -> Outcome<Client> {
     let file = arguments.config_file.clone();
     let file = file.or_else(|| variable("PATRONICTL_CONFIG_FILE").map(PathBuf::from));

@@ -123,8 +123,8 @@ impl Actor for Consensus {
     fn started(&mut self, ctx: &mut Self::Context) {
         ctx.set_mailbox_capacity(4096);
         // Apply the Raft log before connecting to any peer. A peer authenticates with the keys in
-        // the log and may report that this node was left behind, by which time this node must know
-        // whether it is the leader.
+        // the log and may report that this node was excluded by a recovery, by which time this node
+        // must know whether it is the leader.
         self.handle_input(Input::Tick);
         let outputs = vec![Output::Targets(self.core.targets().to_vec())];
         self.execute_outputs(outputs);

@@ -153,9 +153,9 @@ impl Countdown {
         Mode::of(config) == Mode::Required || self.fits(self.ttl_ms)
     }
 
-    /// Returns the timeout in seconds to use after the device was asked for a timeout and chose
-    /// `took_s`. A timeout longer than requested could outlast the lease, so in that case the
-    /// shorter of `took_s` and the current timeout is kept.
+    /// Returns the watchdog timeout in seconds to use when `requested_s` was requested and the
+    /// device set `took_s`. A timeout longer than requested could outlast the lease, so in that
+    /// case the shorter of `took_s` and the current timeout is kept.
     pub fn effective_s(&self, requested_s: i64, took_s: i64) -> i64 {
         if took_s <= requested_s { took_s } else { took_s.min(self.timeout_s) }
     }

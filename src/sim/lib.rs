@@ -12,7 +12,8 @@
 //! ```text
 //! plan · fault · event            what a seed means; what can happen
 //! context                         time, randomness and event queue, passed to every component
-//! disk · postgres · slots · watchdog · guard · network · remote_site · consumer · client · check     components
+//! disk · postgres · slots · watchdog · guard · network · remote_site · consumer · client · check
+//!                                 components
 //! basis → daemon → host → world   state of a host and of the whole simulation
 //! flows · consensus · observer    the daemon: drivers of the same code as in production
 //! postmaster · replication · commits · logical_slots · upkeep      behavior of servers and clients

@@ -162,7 +162,7 @@ impl Postgres {
         }
     }
 
-    /// Returns true for a copy whose build is not finished.
+    /// Returns true if the data directory belongs to a replica whose build is not finished.
     pub fn is_unfinished_build(&self) -> bool {
         self.unproven || self.on_trial
     }

@@ -154,9 +154,9 @@ async fn peer_is_reached_through_alternate_address() {
     tokio::time::timeout(Duration::from_secs(10), arrival).await.expect("the frame arrives");
 }
 
-/// Otherwise the members would treat the node as left behind by a recovery as soon as it has
-/// joined. Until its next start, it would also keep running next to a cluster that was recovered
-/// without it (P1).
+/// Otherwise the members would treat the node as excluded by a recovery as soon as it has joined.
+/// Until its next start, it would also keep running next to a cluster that was recovered without it
+/// (P1).
 #[tokio::test]
 async fn handshake_contains_cluster_epoch() {
     let mut node = node().await;

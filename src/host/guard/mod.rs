@@ -189,8 +189,8 @@ impl Guard {
         Err(self.not_responding())
     }
 
-    /// Like [`wait_for_ack`](Guard::is_seen), but asynchronous and with a longer timeout, because a busy
-    /// machine may not schedule the guard for several seconds.
+    /// Like [`wait_for_ack`](Guard::wait_for_ack), but asynchronous and with a longer timeout,
+    /// because a busy machine may not schedule the guard for several seconds.
     ///
     /// # Errors
     /// Returns an error if the guard has exited or is hung.
@@ -334,7 +334,8 @@ impl Guard {
         self.exit_signal.sync_with_grant(&self.page);
     }
 
-    /// Writes this daemon's PID to the page. Returns `false` if the guard does not respond.
+    /// Writes this daemon's PID to the memory page shared with the guard. Returns `false` if the
+    /// guard does not respond.
     fn register_daemon(&self) -> bool {
         self.page.daemon_pid.store(std::process::id(), SeqCst);
         self.notify_and_wait(ACKNOWLEDGE_MAX)

@@ -148,8 +148,8 @@ impl Watchdog {
         }
     }
 
-    /// Returns how much earlier than the lease requires PostgreSQL must be stopped, in ms, so that
-    /// the device can be closed in time.
+    /// Returns the time in ms that is reserved for closing the device. PostgreSQL must be stopped
+    /// this much earlier than the lease alone would require.
     pub fn reserve_ms(&self) -> u64 {
         self.countdown.reserve_ms()
     }
@@ -242,7 +242,8 @@ pub(crate) fn has_nowayout(config: &config::Watchdog) -> Option<bool> {
     flag.trim().parse::<u8>().ok().map(|flag| flag != 0)
 }
 
-/// Returns the directory of device attributes: sysfs, or for the testing driver a directory next to the pipe.
+/// Returns the directory of device attributes: sysfs, or for the testing driver a directory next to
+/// the pipe.
 fn attributes_dir(config: &config::Watchdog) -> PathBuf {
     if is_pipe(config) { config.device.with_extension("notes") } else { SYSFS_DIR.into() }
 }

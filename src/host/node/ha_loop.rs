@@ -247,7 +247,8 @@ fn time_of(schedule: &serde_json::Value) -> Option<Timestamp> {
     schedule.get("schedule")?.as_str()?.parse().ok()
 }
 
-/// Computes the current situation of this node.
+/// Computes the input that the flows receive in each HA loop iteration, from the replicated state,
+/// the lease and the members' reports.
 pub fn situation(context: &NodeContext) -> Situation {
     let view = context.view();
     let dynamic = context.dynamic();

@@ -292,7 +292,7 @@ pub struct RemoteFacts {
     /// Error messages, the most severe first.
     pub problems: Vec<String>,
     /// Number of consecutive polls that found this cluster's slot on the remote in use by another
-    /// server, capped at [`SLOT_BUSY_POLLS`](super::remote::SLOT_LOOKS).
+    /// server, capped at [`SLOT_BUSY_POLLS`](crate::cluster::standby::remote::SLOT_BUSY_POLLS).
     #[serde(default)]
     pub slot_busy_looks: u8,
 }

@@ -1,4 +1,4 @@
-//! This node's participation in the Raft group, once there is one.
+//! Runs this node's Raft instance, which exists once the node has formed or joined a cluster.
 pub(crate) mod encoding;
 pub(crate) mod entry;
 pub mod group;

@@ -1,4 +1,4 @@
-//! Tests the findings for fake clusters.
+//! Tests the findings of `surus doctor` on synthetic cluster states.
 use serde_json::json;
 
 use super::*;

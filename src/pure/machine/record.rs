@@ -1,5 +1,5 @@
-//! The journal record of a transition, and the step type that releases effects only through the
-//! journal.
+//! Defines the journal record of a transition, and [`Step`], which withholds the transition's
+//! effects until that record is written.
 use std::io;
 
 use serde::{Deserialize, Serialize};

@@ -1,5 +1,5 @@
-//! Keeps the typed knowledge of the running flows, so that no component has to parse it from the
-//! output shown to operators.
+//! Keeps the current state and data of each running flow as typed values, so that no component has
+//! to parse them from the output shown to operators.
 use crate::flow::node;
 use crate::flow::node::Node;
 use crate::flow::replica_build::{self, ReplicaBuild};

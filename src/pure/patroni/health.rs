@@ -48,7 +48,8 @@ fn condition(snapshot: &Snapshot, path: &str, query: &Query) -> (bool, bool) {
     (healthy, true)
 }
 
-/// Evaluates the paths that must match exactly. They require a fresh view of the cluster.
+/// Evaluates the health check paths that are matched as a whole, such as `/sync` and `/quorum`.
+/// They fail unless the view of the cluster is fresh.
 fn exact(snapshot: &Snapshot, path: &str, query: &Query) -> bool {
     let duty = snapshot.own_sync_duty();
     let with = |wanted: Option<SyncDuty>| duty == wanted && is_replica(snapshot, query);

@@ -1,5 +1,5 @@
-//! The failsafe promises that let a leader continue without an arbiter, as shown in `GET /patroni`
-//! and the dump.
+//! The state of `failsafe_mode`, as shown in `GET /patroni` and the dump. A leader continues
+//! without an arbiter while every candidate promises not to become leader.
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};

@@ -1,5 +1,10 @@
 //! Checks the promises P1 to P7 after every event. Each check has its own module.
 //!
+//! The promises are: at most one writer (P1), no loss of acknowledged commits (P2), at most one
+//! initialization (P3), no removal of needed data (P4), every flow ends or reports what it waits
+//! for (P5), no effect before its cause is durable (P6), and recovery after faults stop (P7). Codes
+//! that start with `I-` name invariants of individual features.
+//!
 //! A check reads the simulation and returns a description of the violation, or `None`. The state
 //! that checks keep between events is part of the simulation like any other state.
 pub mod active_faults;

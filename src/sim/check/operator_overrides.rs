@@ -1,4 +1,4 @@
-//! Tracks the operator requests that may override the limits of promise P2.
+//! Tracks the operator requests that may override the limits on data loss (P2).
 //!
 //! The requests are found among the entries that a node applies. Only a failover to a named member,
 //! recorded while no lease was held, may grant the lease to a member that lags too much. A

@@ -7,7 +7,8 @@ use crate::engine::rng::Clock;
 use surus_pure::cluster::Millis;
 use surus_pure::guard::Grant;
 
-/// The longest time that the kill takes after the deadline, in ms (SIGQUIT, 300 ms, SIGKILL, and load).
+/// The longest time that the kill takes after the deadline, in ms (SIGQUIT, 300 ms, SIGKILL, and
+/// load).
 pub const KILL_MS_MAX: Millis = 500;
 /// The time in ms within which a guard that was suspended past its deadline is scheduled and kills
 /// PostgreSQL.

@@ -1,5 +1,5 @@
-//! Simulates `InspectNode`, which reports the data directory, the running server and what an
-//! earlier incarnation left behind.
+//! Simulates `InspectNode`, which reports the data directory, the running server and any leftovers
+//! from an earlier run of the daemon.
 use crate::model::daemon::Progress;
 use crate::model::host::Host;
 use surus_pure::operation::{Inspection, Report};

@@ -1,5 +1,5 @@
-//! The operations that build a replica: `CheckMethod`, `CopyCluster`, `VerifyCopy`, `WatchReplay` and
-//! `ExamineCopy`.
+//! The operations that build a replica: `CheckMethod`, `CopyCluster`, `VerifyCopy`, `WatchReplay`
+//! and `ExamineCopy`.
 use crate::engine::context::Context;
 use crate::engine::world::World;
 use crate::model::daemon::Progress::{self, Again, Done};

@@ -61,7 +61,8 @@ fn leader_lacks(world: &World, at: usize, timelines: (u32, u32)) -> bool {
 }
 
 /// Describes the conflict if the source is or was on a different timeline with the same ID as the
-/// local one. A standby leader may have all WAL that this node wrote as a primary.
+/// local one. In a standby cluster, having been a primary on that timeline is not a conflict,
+/// because the standby leader may have all WAL that this node wrote.
 pub(super) fn conflicting_history(
     world: &World,
     at: usize,

@@ -61,7 +61,7 @@ const THEMES: [Theme; 8] = [
     Theme::Any,
 ];
 
-/// Returns true if clustered scenarios can contain faults of this kind.
+/// Returns true if the scenarios of `--clustered` can contain faults of this kind.
 pub fn has_kind(kind: &str) -> bool {
     KINDS.contains(&kind) || BASIC_KINDS.contains(&kind)
 }

@@ -1,4 +1,5 @@
-//! Lists all single failures in the syntax of [`action`](super::action).
+//! Lists every failure of one member, one zone or one connection, in the syntax of
+//! [`action`](super::action).
 use std::collections::BTreeMap;
 
 use super::start::Dumped;

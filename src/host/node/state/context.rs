@@ -59,7 +59,7 @@ pub struct NodeContext {
     pub dynamic: watch::Sender<Arc<Dynamic>>,
     /// Notifications that wake the node's tasks.
     pub wake: Wake,
-    /// The last observed state of the local PostgreSQL, and this node's bookkeeping.
+    /// The last observed state of the local PostgreSQL, and this node's in-memory state.
     pub seen: RefCell<LocalState>,
     /// Pending operator requests.
     pub asked: PendingRequests,

@@ -1,4 +1,5 @@
-//! The last observed state of the local PostgreSQL, and the node's own bookkeeping.
+//! The last observed state of the local PostgreSQL, and the state of this node's callbacks,
+//! bootstrap and settings.
 use std::time::Duration;
 
 use tokio::task::AbortHandle;
@@ -28,7 +29,8 @@ use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::timeline_history::Switch;
 
-/// The last observed state of the local PostgreSQL, and the node's own bookkeeping.
+/// The last observed state of the local PostgreSQL, and the state of this node's callbacks,
+/// bootstrap and settings.
 #[derive(Default)]
 pub struct LocalState {
     /// PostgreSQL and its data directory, as of the latest polls.

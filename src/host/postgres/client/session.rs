@@ -58,8 +58,9 @@ impl Session {
         Self::connect(to, name, 0, None).await
     }
 
-    /// Like [`Session::open_without_timeout`], for a step that must not fail because the server is busy.
-    /// Retries if the server is up but does not complete the login within [`CONNECT_TIMEOUT`].
+    /// Like [`Session::open_without_timeout`], for a step that must not fail because the server is
+    /// busy. Retries if the server is up but does not complete the login within
+    /// [`CONNECT_TIMEOUT`].
     ///
     /// # Errors
     /// See [`Session::open`].

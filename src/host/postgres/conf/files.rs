@@ -32,9 +32,9 @@ pub struct ConfFiles {
     /// Whether Surus manages synchronous_standby_names. If so, a value set with ALTER SYSTEM is
     /// removed, because it would take precedence.
     pub owns_sync_names: bool,
-    /// Generation number, obtained from [`next_conf_generation`](super::held::Held::begin_files) before the
-    /// contents were assembled. A reload never overwrites newer files with older ones. Files with
-    /// number 0 are always written.
+    /// Generation number, obtained from `next_conf_generation` before the contents were assembled.
+    /// A reload never overwrites newer files with older ones. Files with number 0 are always
+    /// written.
     pub number: u64,
 }
 
@@ -163,8 +163,8 @@ impl Server {
         }
     }
 
-    /// Creates a missing pg_hba.conf or pg_ident.conf from the sources that [`Server::fallback_hba`]
-    /// uses. Existing files are left unchanged.
+    /// Creates a missing pg_hba.conf or pg_ident.conf from the sources that
+    /// [`Server::fallback_hba`] uses. Existing files are left unchanged.
     fn fill_missing(&self, lines: &[String]) -> Result<(), Problem> {
         for (name, lines) in [("pg_hba.conf", lines), ("pg_ident.conf", &[])] {
             let path = self.config_dir().join(name);

@@ -153,7 +153,8 @@ impl Receiver {
         Receiver { handle, stall: StallDetector::default() }
     }
 
-    /// Returns true if the title shows that the walsender has sent nothing for [`RECEIVER_TIMEOUT`].
+    /// Returns true if the title shows that the walsender has sent nothing for
+    /// [`RECEIVER_TIMEOUT`].
     fn is_stalled(&mut self, now: Instant) -> bool {
         let title = read(self.handle.pid, "cmdline").ok().flatten().unwrap_or_default();
         let title = String::from_utf8_lossy(&title).into_owned();

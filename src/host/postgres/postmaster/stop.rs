@@ -108,8 +108,8 @@ impl Server {
         self.presence()
     }
 
-    /// Finds the postmaster, retrying for [`SCAN_TIMEOUT`] while the scan fails. No scan is needed if
-    /// the postmaster is already tracked.
+    /// Finds the postmaster, retrying for [`SCAN_TIMEOUT`] while the scan fails. No scan is needed
+    /// if the postmaster is already tracked.
     async fn find_postmaster_with_retry(&self) -> Result<Option<Arc<ProcessHandle>>, Problem> {
         let started = Instant::now();
         loop {

@@ -14,8 +14,8 @@ use surus_pure::problem::Problem;
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Server {
-    /// Kills every archive_cleanup_command that runs longer than [`CLEANUP_TIMEOUT`], until the future
-    /// is dropped.
+    /// Kills every archive_cleanup_command that runs longer than [`CLEANUP_TIMEOUT`], until the
+    /// future is dropped.
     pub(crate) async fn kill_slow_cleanups(&self) -> Infallible {
         loop {
             let child = self

@@ -112,12 +112,13 @@ impl Server {
     }
 
     /// Checks whether this server was a second primary on the timeline of `leader`, because an
-    /// operator promoted one of the two manually. No history file distinguishes them, and pg_rewind
-    /// finds nothing to do. The leader may since have left that timeline, provided that this member
-    /// never led on it; `has_led` determines that from the timeline ID and history.
+    /// operator promoted one of the two manually. No history file distinguishes the two servers,
+    /// and pg_rewind finds nothing to do. The leader may since have left that timeline, provided
+    /// that this member never led on it; `has_led` determines that from the timeline ID and
+    /// history.
     ///
     /// A copy of the stopped leader's files has the leader's control file but has written nothing.
-    /// It is ignored until this node has assigned it a copy ID at its first start, and as long as
+    /// Such a copy is not reported until this node has started it and assigned a copy ID, nor while
     /// the signal file of that start exists. A server that is a standby again is included if it was
     /// observed accepting writes.
     pub async fn was_second_primary(

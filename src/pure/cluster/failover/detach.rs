@@ -11,8 +11,8 @@
 //! ([`sync`](super::sync)), a commit waits for enough standbys to include one of those members.
 //! That member therefore had every acknowledged commit before it detached, and so does the next
 //! leader. A position includes all WAL that the member holds, replayed or not
-//! ([`SqlFacts::account_for_local_wal`](super::sql_facts::SqlFacts::count_held)). A member that may hold more
-//! than it reports is not counted.
+//! (see `SqlFacts::account_for_local_wal`).
+//! A member that may hold more than it reports is not counted.
 use crate::cluster::facts::Facts;
 use crate::cluster::state::{ClusterState, Sync};
 

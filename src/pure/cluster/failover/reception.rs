@@ -23,7 +23,7 @@ pub fn shared_position(leader: &SqlFacts, standby: &SqlFacts, position: Lsn) -> 
 /// Tracks how long a standby has been behind its source without streaming anything.
 ///
 /// The state `streaming` alone proves nothing: PostgreSQL shows it during each failed attempt, and
-/// for a connection that has gone silent.
+/// for a connection that no longer delivers data.
 #[derive(Debug, Default)]
 pub struct Reception {
     position: Lsn,

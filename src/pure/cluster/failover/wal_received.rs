@@ -1,5 +1,5 @@
-//! Determines when a switchover is complete for the stopped leader. Once an eligible member has
-//! received all of the leader's WAL, no acknowledged commit can be lost.
+//! Determines whether a successor has received the stopped leader's WAL during a switchover. Once
+//! an eligible member has received all of the leader's WAL, no acknowledged commit can be lost.
 use super::eligibility::may_lead;
 use crate::cluster::RaftId;
 use crate::cluster::facts::Facts;

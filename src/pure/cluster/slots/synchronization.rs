@@ -1,4 +1,5 @@
-//! Decides which logical slots are left to PostgreSQL's slot synchronization (version 17 and later).
+//! Decides which logical slots are left to PostgreSQL's slot synchronization (version 17 and
+//! later).
 //!
 //! The synchronization worker copies only slots with the `failover` property, and only to a standby
 //! that streams directly from the primary through a physical slot. It updates only local slots that
@@ -63,11 +64,12 @@ impl Synchronization {
         !self.by_postgresql.is_empty()
     }
 
-    /// Returns the `synced` flag with which a local slot must start, or `None` to leave it as it is.
+    /// Returns the `synced` flag with which a local slot must start, or `None` to leave it as it
+    /// is.
     ///
     /// Marking a former leader's slot makes the worker continue with it. A dropped slot would be
-    /// replaced only after its consumer has advanced, and another change of leader before that would
-    /// lose it. Conversely, Surus can advance a permanent slot only if it is not marked.
+    /// replaced only after its consumer has advanced, and another change of leader before that
+    /// would lose it. Conversely, Surus can advance a permanent slot only if it is not marked.
     pub fn synced_flag(&self, name: &str, has_failover: bool) -> Option<bool> {
         let contains = |names: &[String]| names.iter().any(|other| other == name);
         if has_failover && contains(&self.by_postgresql) {

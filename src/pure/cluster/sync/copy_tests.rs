@@ -1,4 +1,5 @@
-//! Tests copy IDs, which identify the data that the replicated synchronous set relies on.
+//! Tests how the synchronous set uses copy IDs. A copy ID identifies one copy of the data, so that
+//! a member whose data directory was replaced no longer counts as synchronous.
 use super::tests::{LEADER, dynamic, leading, member, published, step_with, with_standbys};
 use super::*;
 use crate::postgres::wal::lsn::Lsn;

@@ -108,7 +108,7 @@ impl Node {
     }
 }
 
-/// Joins `a` and `b` into `a.b`.
+/// Returns `path.key`, or only `key` if `path` is empty.
 pub fn join(path: &str, key: &str) -> String {
     if path.is_empty() { key.to_string() } else { format!("{path}.{key}") }
 }

@@ -7,7 +7,7 @@
 //! first acknowledged renewal that carries it. The holder commits a shorter ttl to the log only
 //! after the guard enforces the resulting deadline ([`Lease::renewal_ttl_ms`]).
 //!
-//! [`Lease::renewal_ttl_ms`]: crate::cluster::state::Lease::counted_ms
+//! [`Lease::renewal_ttl_ms`]: crate::cluster::state::Lease::renewal_ttl_ms
 //!
 //! Arbiter: the lease may be declared expired when ttl × (1 + drift) has elapsed on its own clock
 //! since the last renewal it confirmed, since the grant, and since it won its election. The last

@@ -194,7 +194,7 @@ impl Founding {
         if let Some(genesis) = self.founding_record.genesis.clone() {
             return self.begin(genesis);
         }
-        // Nodes that a recovery left behind may still be running, but they cannot admit this node.
+        // Nodes that a recovery excluded may still be running, but they cannot admit this node.
         let founded = self.peers.values().filter(|p| p.standing.cluster_id.is_some());
         if let Some(found) = founded.max_by_key(|p| p.standing.cluster_epoch) {
             let member = self.next_member_to_ask(found).clone();

@@ -18,8 +18,8 @@ use crate::cluster::state::command::Command;
 /// years at one million increments per second.
 pub const INDEX_OR_TERM_MAX: u64 = 1 << 48;
 /// The maximum number of elections that a node may have missed: about two weeks at one per second.
-/// Terms never decrease, so a member that sent a term close to [`INDEX_OR_TERM_MAX`] would disable the
-/// group permanently.
+/// Terms never decrease, so a member that sent a term close to [`INDEX_OR_TERM_MAX`] would disable
+/// the group permanently.
 const TERMS_MISSED_MAX: u64 = 1 << 20;
 
 /// Returns the reason why `message` must not be passed to raft-rs, or `None` if it is acceptable.

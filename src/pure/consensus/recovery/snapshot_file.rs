@@ -2,8 +2,9 @@
 //! which one node starts a new cluster from that file.
 //!
 //! As after `surus recover`, the new cluster is a later generation of the old one. The handshake
-//! refuses returning members of the old cluster and sends them instructions. They authenticate that
-//! message with a key that is stored in the file and signed by one of them.
+//! refuses returning members of the old cluster and sends them instructions. A returning member
+//! authenticates those instructions with the snapshot's key, which is stored in the file and was
+//! signed by a member of the old cluster.
 use raft::eraftpb::{HardState, Snapshot};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! Tests each supervision rule.
+//! Tests each rule by which a parent flow starts, resumes and cancels its child flow.
 use super::*;
 use crate::flow::demote::Demote;
 use crate::machine::{Flow, Machine};

@@ -77,9 +77,12 @@ fn expired_reports(s: &Sources) -> Vec<(RaftId, Facts)> {
     silent.map(|(id, facts)| (id, facts.expired())).collect()
 }
 
-/// Returns true if the pause is ending and waits only for a reachable leader, or if the pause does
-/// not retain this leader's lease. If the leader is lost, the pause continues until the operator
-/// decides, and servers that are stopped in the meantime are not restarted.
+/// Returns true if the pause is ending for this node. That is the case if the cluster was resumed
+/// and the leader is not lost, or if this node holds the lease and the operator is replacing it as
+/// the leader.
+///
+/// If the leader is lost, the pause continues until the operator decides, and servers that are
+/// stopped in the meantime are not restarted.
 fn pause_ends(s: &Sources) -> bool {
     let holder = s.cluster.lease.as_ref().map(|lease| lease.holder);
     let is_replaced = holder == Some(s.own) && s.cluster.replaces_leader();

@@ -55,8 +55,8 @@ pub fn parse(bytes: &[u8]) -> Result<SlotState, Problem> {
 }
 
 /// Returns the file of a logical slot with its `synced` flag changed. `choose` gets the `failover`
-/// property and returns the new flag. Returns `None` if nothing changes, and for a file with another
-/// format or a wrong checksum.
+/// property and returns the new flag. Returns `None` if nothing changes, and for a file with
+/// another format or a wrong checksum.
 pub fn with_synced(bytes: &[u8], choose: impl FnOnce(bool) -> Option<bool>) -> Option<Vec<u8>> {
     let (version, length) = FORMAT_WITH_FLAGS;
     let checksum = |file: &[u8]| CRC_32C.checksum(&file[VERSION_AT..]).to_ne_bytes();

@@ -1,4 +1,5 @@
-//! I-QC: outside strict mode, a primary does not keep a synchronous standby that has gone silent.
+//! Checks I-QC: outside strict mode, a primary does not keep a synchronous standby that has stopped
+//! reporting its status.
 use crate::engine::world::World;
 use surus_pure::cluster::Millis;
 use surus_pure::config::SynchronousMode;

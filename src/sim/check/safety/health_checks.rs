@@ -1,5 +1,6 @@
-//! Checks P1 and P7 from the perspective of load balancers. They send writes to nodes that respond
-//! to `GET /primary` with 200, and reads to nodes that respond to `GET /replica` with 200.
+//! Checks P1 (single writer) and P7 (availability) from the perspective of load balancers. They
+//! send writes to nodes that respond to `GET /primary` with 200, and reads to nodes that respond to
+//! `GET /replica` with 200.
 use crate::check::steady_state::is_next_second;
 use crate::driver::rest::status;
 use crate::engine::world::World;

@@ -1,8 +1,8 @@
 //! Checks I-PA: during a pause, no server is changed unless the operator requests it. A manually
 //! promoted server is left running until the pause ends, and no longer.
 //!
-//! Such a server is not a second writer in the sense of P1, because the operator promoted it. No
-//! promise covers its commits.
+//! Such a server is not a second writer in the sense of P1 (single writer), because the operator
+//! promoted it. Its commits are not guaranteed to survive.
 use crate::check::Checks;
 use crate::model::host::Host;
 use surus_pure::cluster::state::ClusterState;

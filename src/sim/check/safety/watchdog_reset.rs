@@ -2,7 +2,8 @@
 //! and never resets a host whose guard works.
 //!
 //! When a suspended host resumes, its PostgreSQL may be writable before the guard wakes up. Other
-//! checks tolerate that because of this invariant.
+//! checks tolerate that interval, because the watchdog would have reset the host before another
+//! node became the leader.
 use crate::engine::context::Context;
 use crate::engine::world::World;
 use crate::model::host::Host;

@@ -13,8 +13,8 @@ fn plan(context: &NodeContext) -> Synchronization {
     Synchronization::new(context.id, &view.cluster, &context.dynamic(), heard)
 }
 
-/// Returns true if this node, as a standby, must run the synchronization worker. The worker requires
-/// `hot_standby_feedback`, which is not imposed on a node that is never promoted.
+/// Returns true if this node, as a standby, must run the synchronization worker. The worker
+/// requires `hot_standby_feedback`, which is not imposed on a node that is never promoted.
 pub(in crate::node) fn needs_worker(context: &NodeContext) -> bool {
     !context.never_leads() && plan(context).needs_worker()
 }

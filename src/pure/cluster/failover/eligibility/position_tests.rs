@@ -1,4 +1,4 @@
-//! Tests which part of a member's WAL is effective, and how much is sufficient.
+//! Tests how a member's timeline and WAL position affect its eligibility for failover.
 use super::tests::{Case, LIMIT, assert_eligible, healthy, ineligible_reason};
 use super::*;
 use crate::cluster::state::{Decision, Pause};

@@ -1,4 +1,5 @@
-//! One test case for every reason, and for every input that differs between callers.
+//! Tests failover eligibility: one case for every reason why a member is ineligible, and for every
+//! input that differs between callers.
 use serde_json::json;
 
 use super::*;

@@ -186,8 +186,8 @@ impl ClusterState {
         })
     }
 
-    /// Returns true if the pending request was made with the assertion that the leader of this
-    /// epoch is down.
+    /// Returns true if a failover is pending and the operator has declared the leader of `epoch`
+    /// down.
     fn is_replaced(&self, epoch: u64) -> bool {
         let pause = self.pause.as_ref();
         self.failover.is_some() && pause.is_some_and(|it| it.leader_is_down == Some(epoch))

@@ -1,4 +1,5 @@
-//! Summarizes for operators the failsafe promises on which a leader depends.
+//! Summarizes for operators which members have promised not to become leader (`failsafe_mode`), and
+//! until when.
 use super::Failsafe;
 use crate::cluster::Millis;
 use crate::consensus::context::Context;

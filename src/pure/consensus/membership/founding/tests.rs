@@ -321,7 +321,7 @@ fn node_joins_existing_cluster_instead_of_forming_one() {
     assert!(founds("b:1") && !founds("z:1"), "the node at b:1 belongs to no cluster");
 }
 
-/// Nodes that a recovery left behind still respond, but cannot admit the new node.
+/// Nodes that a recovery excluded still respond, but cannot admit the new node.
 #[test]
 fn new_node_joins_recovered_cluster() {
     let asked = |epochs: [u64; 2]| {

@@ -1,4 +1,5 @@
-//! Tests that each guard holds after its specific change to the situation, and not otherwise.
+//! Tests that each transition guard of the `node` flow is true for the input that it checks for,
+//! and false otherwise.
 use super::*;
 use crate::chart::{Implementation, Name};
 use crate::cluster::facts::DataDirectory;

@@ -21,7 +21,7 @@ pub(super) fn cancellation(view: &View, request: &FailoverRequest) -> Option<Str
     describe(&obstacles(view, request))
 }
 
-/// Returns true if any standby reports an obstacle that leads to a refusal.
+/// Returns true if any standby cannot take over for a reason that waiting would not resolve.
 pub fn has_permanent_obstacle(view: &View) -> bool {
     obstacles(view, &FailoverRequest::default()).iter().any(|(_, found)| found.is_permanent())
 }
