@@ -83,7 +83,7 @@ fn cluster_is_restored_from_snapshot_after_losing_all_raft_state() {
     assert!(cluster.ctl(first, &["show-config"]).1.contains("maximum_lag_on_failover: 4711"));
     cluster.start(others[1]);
     assert!(cluster.nodes[others[1]].wait_exit(60).is_some(), "a node of the old cluster exits");
-    assert!(cluster.nodes[others[1]].log_count("left behind by") > 0);
+    assert!(cluster.nodes[others[1]].log_count("was excluded by") > 0);
     cluster.start(others[0]);
     wait_until("the next member to vote", 60, || {
         let dump = cluster.nodes[first].dump().unwrap_or_default();
@@ -113,7 +113,7 @@ fn old_quorum_exits_on_contact_with_restored_cluster() {
     cluster.start(first);
     for k in others {
         assert!(cluster.nodes[k].wait_exit(60).is_some(), "a node of the old cluster exits");
-        assert!(cluster.nodes[k].log_count("left behind by") > 0);
+        assert!(cluster.nodes[k].log_count("was excluded by") > 0);
     }
     wait_until("only the restored cluster to accept writes", 60, || {
         cluster.writable() == Some(first)
