@@ -14,6 +14,7 @@ mod fields;
 mod incidents;
 mod keys;
 mod layers;
+mod mutations;
 mod purity;
 mod service;
 mod text;
@@ -240,17 +241,4 @@ fn sinners_are_caught() {
     let path = format!("see /{}/notes", "work");
     caught(&names_no_machine_path("x.md", &path), "one machine");
     assert!(names_no_machine_path("x.md", &format!("home/{}/x", "work")).is_empty());
-}
-
-/// A planted fault whose place is gone would be found out only by the next long run.
-#[test]
-fn every_planted_fault_has_its_place() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    match Command::new("python3").arg(root.join("scripts/sabotage")).arg("--list").output() {
-        Ok(done) => assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr)),
-        Err(error) => assert!(
-            std::env::var_os("SURUS_REQUIRE_POSTGRES").is_none(),
-            "the list is read by python3: {error}"
-        ),
-    }
 }
