@@ -1,6 +1,6 @@
 scenario: >-
-  Breaks P7 with the planted fault `a copy that runs on is never stopped`.
-source: scripts/sabotage --keep
+  Breaks P7 under the mutation `server_of_abandoned_build_is_never_stopped`.
+source: scripts/mutations and tests/faults/replica.toml
 cluster:
   seed: 1318
   nodes: 5

@@ -1,6 +1,6 @@
 scenario: >-
-  Breaks P7 with the planted fault `a failed creation known from a snapshot pauses for ever`.
-source: scripts/sabotage --keep
+  Breaks P7 under the mutation `bootstrap_failure_from_snapshot_blocks_forever`.
+source: scripts/mutations and tests/faults/bootstrap.toml
 cluster:
   seed: 6
   nodes: 3

@@ -1,6 +1,6 @@
 scenario: >-
-  Breaks P1 with the planted fault `a late release ends the next lease`.
-source: scripts/sabotage --keep
+  Breaks P1 under the mutation `late_release_ends_next_lease`.
+source: scripts/mutations and tests/faults/lease.toml
 cluster:
   seed: 1
   nodes: 3

@@ -1,6 +1,6 @@
 scenario: >-
-  Breaks P2 with the planted fault `a leader that may only be suspended keeps its standbys`.
-source: scripts/sabotage --keep
+  Breaks P2 under the mutation `suspended_leader_keeps_its_standbys`.
+source: scripts/mutations and tests/faults/sync.toml
 cluster:
   seed: 16
   nodes: 3

@@ -1,6 +1,6 @@
 scenario: >-
-  Breaks P7 with the planted fault `a lease given back counts again after a restart`.
-source: scripts/sabotage --keep
+  Breaks P7 under the mutation `released_lease_is_reused_after_restart`.
+source: scripts/mutations and tests/faults/lease.toml
 cluster:
   seed: 5
   nodes: 3

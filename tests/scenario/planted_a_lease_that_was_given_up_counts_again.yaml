@@ -1,6 +1,6 @@
 scenario: >-
-  Breaks P1 with the planted fault `a lease that was given up counts again`.
-source: scripts/sabotage --keep
+  Breaks P1 under the mutation `relinquished_lease_is_renewed`.
+source: scripts/mutations and tests/faults/lease.toml
 cluster:
   seed: 48
   nodes: 3

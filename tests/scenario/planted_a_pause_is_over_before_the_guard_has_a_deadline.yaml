@@ -1,6 +1,6 @@
 scenario: >-
-  Breaks P1 with the planted fault `a pause is over before the guard has a deadline`.
-source: scripts/sabotage --keep
+  Breaks P1 under the mutation `pause_ends_before_guard_has_deadline`.
+source: scripts/mutations and tests/faults/pause.toml
 cluster:
   seed: 436
   nodes: 3

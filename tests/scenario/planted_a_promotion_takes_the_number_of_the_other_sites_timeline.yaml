@@ -1,6 +1,6 @@
 scenario: >-
-  Breaks P7 with the planted fault `a promotion takes the number of the other site's timeline`.
-source: scripts/sabotage --keep
+  Breaks P7 under the mutation `promotion_reuses_remote_timeline_id`.
+source: scripts/mutations and tests/faults/standby_cluster.toml
 cluster:
   seed: 128
   nodes: 3

@@ -1,6 +1,6 @@
 scenario: >-
-  Breaks P7 with the planted fault `a request to call a copy off outlives the copy`.
-source: scripts/sabotage --keep
+  Breaks P7 under the mutation `cancel_request_outlives_replica_build`.
+source: scripts/mutations and tests/faults/replica.toml
 cluster:
   seed: 4
   nodes: 3

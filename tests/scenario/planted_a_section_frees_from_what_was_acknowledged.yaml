@@ -1,6 +1,6 @@
 scenario: >-
-  Breaks P2 with the planted fault `a section frees from what was acknowledged`.
-source: scripts/sabotage --keep
+  Breaks P2 under the mutation `standby_section_waives_acknowledged_commits`.
+source: scripts/mutations and tests/faults/standby_cluster.toml
 cluster:
   seed: 4
   nodes: 3

@@ -1,6 +1,6 @@
 scenario: >-
-  Breaks P7 with the planted fault `a standby leader keeps the lease from who has the rest`.
-source: scripts/sabotage --keep
+  Breaks P7 under the mutation `standby_leader_keeps_lease_despite_missing_wal`.
+source: scripts/mutations and tests/faults/standby_cluster.toml
 cluster:
   seed: 4
   nodes: 3

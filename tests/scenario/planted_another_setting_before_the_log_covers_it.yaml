@@ -1,6 +1,6 @@
 scenario: >-
-  Breaks P2 with the planted fault `another setting before the log covers it`.
-source: scripts/sabotage --keep
+  Breaks P2 under the mutation `quorum_setting_changes_before_raft_log_covers_it`.
+source: scripts/mutations and tests/faults/sync.toml
 cluster:
   seed: 24
   nodes: 3

@@ -1,6 +1,6 @@
 scenario: >-
-  Breaks P1 with the planted fault `cycles answered without a majority`.
-source: scripts/sabotage --keep
+  Breaks P1 under the mutation `renewal_is_acknowledged_without_quorum`.
+source: scripts/mutations and tests/faults/lease.toml
 cluster:
   seed: 16
   nodes: 3

@@ -1,6 +1,6 @@
 scenario: >-
-  Breaks P1 with the planted fault `drift omitted`.
-source: scripts/sabotage --keep
+  Breaks P1 under the mutation `expiry_ignores_clock_drift`.
+source: scripts/mutations and tests/faults/lease.toml
 cluster:
   seed: 12
   nodes: 3

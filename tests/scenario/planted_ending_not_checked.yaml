@@ -1,6 +1,6 @@
 scenario: >-
-  Breaks P1 with the planted fault `ending not checked`.
-source: scripts/sabotage --keep
+  Breaks P1 under the mutation `lease_is_renewed_after_expiry_is_proposed`.
+source: scripts/mutations and tests/faults/lease.toml
 cluster:
   seed: 124
   nodes: 3

@@ -1,6 +1,6 @@
 scenario: >-
-  Breaks P1 with the planted fault `guard stands down before the stop`.
-source: scripts/sabotage --keep
+  Breaks P1 under the mutation `guard_is_disarmed_before_postgres_stops`.
+source: scripts/mutations and tests/faults/guard.toml
 cluster:
   seed: 57
   nodes: 3

@@ -1,6 +1,6 @@
 scenario: >-
-  Breaks P7 with the planted fault `messages to who we were are ours`.
-source: scripts/sabotage --keep
+  Breaks P7 under the mutation `messages_for_former_raft_id_are_accepted`.
+source: scripts/mutations and tests/faults/raft.toml
 cluster:
   seed: 54
   nodes: 3

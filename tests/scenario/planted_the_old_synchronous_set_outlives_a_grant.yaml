@@ -1,6 +1,6 @@
 scenario: >-
-  Breaks P2 with the planted fault `the old synchronous set outlives a grant`.
-source: scripts/sabotage --keep
+  Breaks P2 under the mutation `old_synchronous_set_outlives_grant`.
+source: scripts/mutations and tests/faults/sync.toml
 cluster:
   seed: 2134
   nodes: 3

@@ -1,6 +1,6 @@
 scenario: >-
-  Breaks P7 with the planted fault `the promise is not written down`.
-source: scripts/sabotage --keep
+  Breaks P7 under the mutation `founding_promise_is_not_persisted`.
+source: scripts/mutations and tests/faults/bootstrap.toml
 cluster:
   seed: 370
   nodes: 5
