@@ -832,7 +832,7 @@ mod postgres_recovery_restore_command {
 
 mod postgres_recovery_timelines {
     use crate::postgres::Server;
-    use crate::postgres::recovery::timelines::{Archiving, HistoryArchiving};
+    use crate::postgres::wal::archive_history::{Archiving, HistoryArchiving};
     use surus_pure::postgres::format::backup_label::BackupLabel;
     use surus_pure::postgres::format::controldata::Control;
     use surus_pure::problem::Problem;
@@ -899,7 +899,7 @@ mod postgres_replication_identify_system {
 
 mod postgres_wal_archive_pending {
     use crate::postgres::Server;
-    use crate::postgres::recovery::timelines::Archiving;
+    use crate::postgres::wal::archive_history::Archiving;
     use crate::postgres::wal::archive_pending::{ArchiveOutcome, Originals};
     use std::path::PathBuf;
     use std::time::Duration;

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use surus::host::os::fs::Files;
 use surus::host::postgres::Server;
 use surus::host::postgres::conf::files::{ConfFiles, Signal};
-use surus::host::postgres::recovery::timelines::Archiving;
+use surus::host::postgres::wal::archive_history::Archiving;
 
 fn server(dir: &Path) -> Server {
     for name in ["data/pg_wal/archive_status", "data/global", "bin"] {

@@ -14,12 +14,11 @@ mod readers;
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt};
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::account::Account;
 use super::privileges::{Impersonation, is_root_controlled};
-use crate::postgres::Server;
 use readers::{Readers, holds_secret, mode_of};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
@@ -30,13 +29,6 @@ const FILE_BYTES_MAX: u64 = 64 << 20;
 /// File operations that use the appropriate privileges for each path. All of them block.
 #[derive(Clone, Copy, Debug)]
 pub struct Files<'a>(Option<&'a Account>);
-
-impl Server {
-    /// Returns the accessor for this server's files.
-    pub fn files(&self) -> Files<'_> {
-        Files::of(self.run_as.as_ref())
-    }
-}
 
 impl<'a> Files<'a> {
     /// Returns the accessor for a server that runs as `account`, which is `None` unless the daemon
@@ -316,6 +308,15 @@ impl<'a> Files<'a> {
 pub fn is_not_data(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     name.starts_with('.') || name == "lost+found"
+}
+
+/// Returns the path relative to the data directory, or `None` if the file is outside of it and
+/// therefore never replaced.
+pub(crate) fn inside<'a>(data_dir: &Path, named: &'a str) -> Option<&'a Path> {
+    let path = Path::new(named);
+    let path = path.strip_prefix(data_dir).unwrap_or(path);
+    let is_below = path.components().all(|part| matches!(part, Component::Normal(_)));
+    (is_below && path != Path::new("")).then_some(path)
 }
 
 pub(crate) fn is_absent(error: &io::Error) -> bool {

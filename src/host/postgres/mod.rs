@@ -26,6 +26,7 @@ pub mod testing;
 pub mod wal;
 
 use super::os::account::Account;
+use super::os::fs::Files;
 use process::command::Program;
 
 /// A data directory, its PostgreSQL binaries, and the connection settings for its server.
@@ -118,6 +119,11 @@ impl std::fmt::Debug for Connection {
 const REQUIRED_BINARIES: [&str; 2] = ["postgres", "pg_controldata"];
 
 impl Server {
+    /// Returns the accessor for this server's files.
+    pub fn files(&self) -> Files<'_> {
+        Files::of(self.run_as.as_ref())
+    }
+
     /// Returns the configured binary directory or, if there is none, the first directory that
     /// contains the binaries. The search covers PATH and then the distributions' directories,
     /// newest version first. If `major` is given, the distributions' directories for that version

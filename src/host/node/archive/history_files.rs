@@ -5,7 +5,8 @@ use crate::node::NodeContext;
 use crate::node::state::local::ArchivedHistories;
 use crate::os::clock;
 use crate::postgres::Server;
-use crate::postgres::recovery::timelines::{HistoryArchiving, name};
+use crate::postgres::recovery::timelines::name;
+use crate::postgres::wal::archive_history::HistoryArchiving;
 use surus_pure::cluster::Millis;
 use surus_pure::problem::Problem;
 

@@ -7,7 +7,7 @@ use crate::node::NodeContext;
 use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
-use crate::postgres::recovery::timelines::Archiving;
+use crate::postgres::wal::archive_history::Archiving;
 use crate::postgres::wal::archive_pending::{ArchiveOutcome, Originals};
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::DataDirectory;

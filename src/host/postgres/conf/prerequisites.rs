@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
+use crate::os::fs::inside;
 use crate::os::io_uring;
 use crate::postgres::Server;
-use crate::postgres::datadir::tls_files::inside;
 use surus_pure::config::value::scalar::{parse_bool, parse_int};
 use surus_pure::postgres::guc::settings::{Parameters, directories};
 

@@ -5,7 +5,7 @@ use std::fs::{self, Metadata, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
-use super::tls_files::inside;
+use crate::os::fs::inside;
 use crate::postgres::Server;
 use surus_pure::postgres::guc::recovery::setting_in;
 

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use super::remove::remove;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
-use crate::postgres::provision::initdb::option_name;
+use crate::postgres::process::command::option_name;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// The only symlink that survives a rewind and that pg_basebackup can create itself.

@@ -11,11 +11,12 @@
 //! certificates again.
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, UnixTime};
 
+use crate::os::fs::inside;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::tls::libpq::expires_at;
@@ -119,15 +120,6 @@ impl Server {
     fn saved_tls_files_path(&self) -> PathBuf {
         self.state_dir.join("own-certificate")
     }
-}
-
-/// Returns the path relative to the data directory, or `None` if the file is outside of it and
-/// therefore never replaced.
-pub(crate) fn inside<'a>(data_dir: &Path, named: &'a str) -> Option<&'a Path> {
-    let path = Path::new(named);
-    let path = path.strip_prefix(data_dir).unwrap_or(path);
-    let is_below = path.components().all(|part| matches!(part, Component::Normal(_)));
-    (is_below && path != Path::new("")).then_some(path)
 }
 
 /// Returns true if the certificate has expired. The source's certificate then works for more

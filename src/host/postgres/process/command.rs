@@ -236,6 +236,12 @@ impl Program {
     }
 }
 
+/// Returns the `name` in `--name=value`.
+pub fn option_name(option: &str) -> &str {
+    let name = option.trim_start_matches('-');
+    name.split('=').next().unwrap_or(name)
+}
+
 /// Puts a secret into a memory file; any account that inherits the descriptor can read it.
 fn in_memory(secret: &str) -> std::io::Result<OwnedFd> {
     let fd = rustix::fs::memfd_create("surus-secret", rustix::fs::MemfdFlags::CLOEXEC)?;

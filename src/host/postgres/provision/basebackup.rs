@@ -3,13 +3,12 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use super::initdb::option_name;
 use super::progress::{CopyEvent, CopyProgress, OnCopyEvent, ThroughputMeter};
 use crate::os::procfs::blocking;
 use crate::postgres::datadir::external_dirs;
 use crate::postgres::datadir::inspect::{COPIED, Presence};
 use crate::postgres::datadir::remove::{STAGING, make_data_dir};
-use crate::postgres::process::command::{Output, Stream};
+use crate::postgres::process::command::{Output, Stream, option_name};
 use crate::postgres::{Server, TOOL_TIMEOUT};
 use surus_pure::config::value::tool_options::BASEBACKUP_FORBIDDEN;
 use surus_pure::postgres::format::basebackup_progress;

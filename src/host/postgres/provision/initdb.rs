@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::os::procfs::{self, blocking, kill_all};
 use crate::postgres::datadir::bootstrap_marker::{BootstrapMarker, Phase};
-use crate::postgres::process::command::{Output, Program};
+use crate::postgres::process::command::{Output, Program, option_name};
 use crate::postgres::{Connection, Server, TOOL_TIMEOUT};
 use crate::tls::libpq::keyword;
 use surus_pure::config::value::tool_options::INITDB_FORBIDDEN;
@@ -232,12 +232,6 @@ pub fn bootstrap_arguments(method: &CustomMethod, scope: &str, data_dir: &Path) 
     let extra = method.extra.iter().filter(|(key, _)| !ours(key));
     arguments.extend(extra.map(|(key, value)| format!("--{key}={value}")));
     arguments
-}
-
-/// Returns the `name` in `--name=value`.
-pub fn option_name(option: &str) -> &str {
-    let name = option.trim_start_matches('-');
-    name.split('=').next().unwrap_or(name)
 }
 
 #[cfg(test)]

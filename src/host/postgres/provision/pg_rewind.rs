@@ -2,11 +2,10 @@
 use std::time::Duration;
 
 use super::basebackup::Remote;
-use super::initdb::option_name;
 use crate::os::procfs::{parent, pids, read, start_ticks};
 use crate::postgres::conf::files::Signal;
 use crate::postgres::datadir::staging::syncfs_reports_errors;
-use crate::postgres::process::command::Program;
+use crate::postgres::process::command::{Program, option_name};
 use crate::postgres::recovery::restore_command::Run;
 use crate::postgres::{Server, TOOL_TIMEOUT};
 use surus_pure::config::value::tool_options::REWIND_FORBIDDEN;

@@ -1,56 +1,20 @@
-//! Manages the timeline IDs that a promotion skips, and the history files that bridge them.
+//! Manages the timeline IDs that a promotion skips, and their history files in pg_wal.
 //!
 //! A timeline ID that an earlier leader may have used is never used again (promise P2), so a
 //! promotion can skip IDs. Each skipped ID gets a placeholder history file without parents in
 //! pg_wal. A running recovery ignores it, and a replica that fetches histories one by one does not
 //! follow it.
-//!
-//! In the archive, such a placeholder would be mistaken for the newest timeline while the leader's
-//! history is missing. Each skipped ID is therefore archived as a copy of the leader's history up
-//! to that ID, and only after the leader's own history has been archived. A reader that finds one
-//! of these files thus finds the complete history.
-use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use crate::os::fs::Files;
-use crate::os::procfs::blocking;
 use crate::postgres::Server;
-use crate::postgres::wal::archiver::ArchiveState;
 use surus_pure::postgres::format::backup_label::BackupLabel;
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::timeline_history::{
-    self, LastRun, Lineage, PLACEHOLDER_HISTORY, before, divergence, is_placeholder,
+    self, LastRun, Lineage, PLACEHOLDER_HISTORY, divergence, is_placeholder,
 };
 use surus_pure::problem::{Problem, problem};
-
-/// Maximum number of timeline IDs below the leader's whose histories are archived after a
-/// promotion.
-const HISTORIES_MAX: usize = 64;
-/// The same limit if the server's archiver is used. No WAL is archived while it retries a rejected
-/// file.
-const HISTORIES_BY_SERVER_MAX: usize = 8;
-/// Number of history files that are written to pg_wal per lock acquisition. All other changes to
-/// the data directory wait for that lock, as do commits that need a new synchronous_standby_names.
-const HISTORY_BATCH_SIZE: u32 = 16;
-/// Timeout for one run of archive_command on a file of a few lines.
-const ARCHIVE_COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
-/// The same timeout for the server's archiver.
-const ARCHIVER_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The result of archiving the histories below the leader's timeline.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum HistoryArchiving {
-    /// The leader's own history has not been archived yet.
-    NotYet,
-    /// The archive has all histories, or this server does not archive.
-    Whole,
-    /// The leader's own history is missing from pg_wal. PostgreSQL needs it for every base backup.
-    Lost,
-    /// The timeline IDs whose histories could not be archived, and the last error.
-    Lacks(Vec<u32>, String),
-}
 
 /// Writes placeholder history files for all IDs between the current timeline and the wanted one.
 pub(crate) fn skip(dir: &Path, own: u32, wanted: u32, files: Files<'_>) -> Result<(), Problem> {
@@ -72,40 +36,12 @@ pub fn name(timeline: u32) -> String {
     format!("{timeline:08X}.history")
 }
 
-fn file(dir: &Path, timeline: u32) -> PathBuf {
+pub(crate) fn file(dir: &Path, timeline: u32) -> PathBuf {
     dir.join(name(timeline))
 }
 
-const ARCHIVING_QUERY: &str = "SELECT pg_catalog.current_setting('archive_mode'), \
-    pg_catalog.current_setting('archive_library', true), \
-    pg_catalog.current_setting('archive_command')";
-
-/// The archiving method of a running server.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Archiving {
-    Off,
-    /// Archiving is enabled without a command or library, so WAL accumulates.
-    Waiting,
-    /// archive_library, which only the server itself can call.
-    Library,
-    Command(String),
-}
-
 impl Server {
-    /// Returns the archiving method of the running server according to its settings.
-    pub async fn archiving(&self) -> Result<Archiving, Problem> {
-        let rows = self.session("Surus archive").await?.rows(ARCHIVING_QUERY).await?;
-        let row = rows.first().ok_or("PostgreSQL did not report its archive settings")?;
-        let text = |column: usize| row.get(column).unwrap_or_default();
-        Ok(match (text(0), text(1), text(2)) {
-            ("off", ..) => Archiving::Off,
-            (_, "", "" | "(disabled)") => Archiving::Waiting,
-            (_, "", command) => Archiving::Command(command.to_owned()),
-            _ => Archiving::Library,
-        })
-    }
-
-    fn wal_dir(&self) -> PathBuf {
+    pub(crate) fn wal_dir(&self) -> PathBuf {
         self.data_dir.join("pg_wal")
     }
 
@@ -161,149 +97,6 @@ impl Server {
         let end = control.min_recovery_end;
         Ok(diverges(begins_on, LastRun::CleanPrimary { checkpoint })
             || end > Lsn(0) && diverges(control.min_recovery_timeline, LastRun::Standby { end }))
-    }
-
-    /// Archives the histories below `timeline`, on which this server is the primary, so that
-    /// recovery from any older backup can reach it. Also writes missing histories to pg_wal for
-    /// replicas.
-    pub async fn archive_histories_up_to(
-        &self,
-        timeline: u32,
-        archiving: &Archiving,
-    ) -> Result<HistoryArchiving, Problem> {
-        self.withdraw_stale_requests().await?;
-        let Some(own) = self.read_history(timeline).await? else {
-            return Ok(HistoryArchiving::Lost);
-        };
-        let parents = timeline_history::parse(&own)?;
-        for first in (2..timeline).step_by(HISTORY_BATCH_SIZE as usize) {
-            let numbers = first..timeline.min(first + HISTORY_BATCH_SIZE);
-            let (server, lineage) = (self.clone(), own.clone());
-            self.held
-                .changing(move || server.write_missing_histories(numbers, (timeline, &lineage)))
-                .await??;
-        }
-        let state = self.archive_state(&name(timeline)).await?;
-        let is_ancestor = |number: u32| parents.iter().any(|switch| switch.timeline == number);
-        let offered = match archiving {
-            Archiving::Off => return Ok(HistoryArchiving::Whole),
-            _ if state == ArchiveState::Waiting => return Ok(HistoryArchiving::NotYet),
-            Archiving::Waiting => return Ok(HistoryArchiving::NotYet),
-            Archiving::Command(_) => HISTORIES_MAX,
-            Archiving::Library => HISTORIES_BY_SERVER_MAX,
-        };
-        if state != ArchiveState::Archived
-            && let Err(problem) = self.archive_own_history(archiving, timeline).await
-        {
-            // Without the leader's history, a reader would mistake a skipped ID for the newest
-            // timeline.
-            let skipped = (2..timeline).filter(|number| !is_ancestor(*number));
-            let missing = std::iter::once(timeline).chain(skipped).collect();
-            return Ok(HistoryArchiving::Lacks(missing, problem.into()));
-        }
-        let (mut missing, mut last_error) = (Vec::new(), String::new());
-        let (mut may_be_archived, started) = (false, Instant::now());
-        for number in (2..timeline).rev().take(offered) {
-            if may_be_archived && started.elapsed() > ARCHIVE_COMMAND_TIMEOUT {
-                break;
-            }
-            match self.archive_history(archiving, (number, is_ancestor(number)), &own).await {
-                Ok(()) => {}
-                // The leader of that timeline archived its history and then the earlier ones,
-                // unless it failed in between. They are offered again, and the archive rejects any
-                // that it already has.
-                Err(_) if is_ancestor(number) => may_be_archived = true,
-                Err(_) if may_be_archived => {}
-                Err(problem) => {
-                    missing.push(number);
-                    last_error = problem.into();
-                }
-            }
-        }
-        Ok(if missing.is_empty() {
-            HistoryArchiving::Whole
-        } else {
-            HistoryArchiving::Lacks(missing, last_error)
-        })
-    }
-
-    /// Writes the missing histories in `numbers` to pg_wal. A replica on an old timeline requests
-    /// each history up to the current one, and stops at the first that is missing.
-    fn write_missing_histories(
-        &self,
-        numbers: Range<u32>,
-        (timeline, own): (u32, &str),
-    ) -> Result<(), Problem> {
-        // Since the lock was last held, the data may have been rewound and have reached this
-        // timeline through a different history.
-        if self.history_text(timeline)?.as_deref() != Some(own) {
-            return Ok(());
-        }
-        let parents = timeline_history::parse(own)?;
-        let files = self.files();
-        for number in numbers {
-            if files.exists(&file(&self.wal_dir(), number))? {
-                continue;
-            }
-            let is_ancestor = parents.iter().any(|switch| switch.timeline == number);
-            let text =
-                if is_ancestor { before(own, number) } else { PLACEHOLDER_HISTORY.to_owned() };
-            files.write(&file(&self.wal_dir(), number), &text)?;
-        }
-        Ok(())
-    }
-
-    /// Archives the history of this primary's timeline and marks it as done, as PostgreSQL would.
-    /// PostgreSQL skips it if archiving was off when the timeline started.
-    async fn archive_own_history(
-        &self,
-        archiving: &Archiving,
-        timeline: u32,
-    ) -> Result<(), Problem> {
-        self.archive_by(archiving, timeline).await?;
-        let done = self.status_dir().join(format!("{}.done", name(timeline)));
-        let server = self.clone();
-        self.held.changing(move || server.files().write(&done, "")).await?
-    }
-
-    /// Archives one history file. For a skipped ID, which is not an ancestor of the current
-    /// timeline, the placeholder is replaced with the leader's history only while archive_command
-    /// runs.
-    async fn archive_history(
-        &self,
-        archiving: &Archiving,
-        (number, is_ancestor): (u32, bool),
-        own: &str,
-    ) -> Result<(), Problem> {
-        let (path, lineage) = (file(&self.wal_dir(), number), before(own, number));
-        // A daemon that exited during archiving may have left the leader's history in the file.
-        let is_skipped = |text: String| is_placeholder(&text) || !is_ancestor && text == lineage;
-        if !self.read_history(number).await?.is_none_or(is_skipped) {
-            return self.archive_by(archiving, number).await;
-        }
-        let (to, server) = (path.clone(), self.clone());
-        self.held.changing(move || server.files().write(&to, &lineage)).await??;
-        let archived = self.archive_by(archiving, number).await;
-        let server = self.clone();
-        self.held.changing(move || server.files().write(&path, PLACEHOLDER_HISTORY)).await??;
-        archived
-    }
-
-    /// Like [`Server::history_text`], but on a blocking thread, because the disk of a running
-    /// server may hang.
-    async fn read_history(&self, timeline: u32) -> Result<Option<String>, Problem> {
-        let server = self.clone();
-        blocking(move || server.history_text(timeline)).await?
-    }
-
-    /// Archives the history file of a timeline as it is in pg_wal.
-    async fn archive_by(&self, archiving: &Archiving, number: u32) -> Result<(), Problem> {
-        match archiving {
-            Archiving::Command(command) => {
-                self.archive(command, &name(number), ARCHIVE_COMMAND_TIMEOUT).await
-            }
-            _ => self.archive_by_server(&name(number), ARCHIVER_TIMEOUT).await,
-        }
     }
 }
 

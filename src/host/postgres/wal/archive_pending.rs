@@ -14,13 +14,13 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use super::archive_history::Archiving;
 use crate::os::fs::Files;
 use crate::os::procfs::{self, blocking};
 use crate::postgres::Server;
 use crate::postgres::datadir::inspect::CLEARING;
 use crate::postgres::datadir::remove::make_data_dir;
 use crate::postgres::process::command::Program;
-use crate::postgres::recovery::timelines::Archiving;
 use surus_pure::postgres::wal;
 use surus_pure::problem::{Problem, ResultExt, problem};
 

@@ -1,4 +1,5 @@
 //! Reads, archives and removes the WAL files in pg_wal.
+pub mod archive_history;
 pub mod archive_pending;
 pub(crate) mod archive_status;
 pub(crate) mod archiver;
