@@ -64,6 +64,6 @@ mod tests {
             passwords: Passwords::generate().expect("random bytes"),
         };
         let error = format!("{:#}", find(&plan).expect_err("the directory is empty"));
-        assert!(error.contains("has no postgres, pg_ctl, initdb"), "{error}");
+        assert!(error.contains("does not contain postgres, pg_ctl, initdb"), "{error}");
     }
 }

@@ -47,7 +47,7 @@ async fn survivor() {
 fn helper_command(test: &str, home: &Path, disk: &FailingDisk) -> Command {
     let mut process =
         Command::new(std::env::current_exe().expect("the test executable has a path"));
-    let test = format!("aside::{test}");
+    let test = format!("datadir::move_aside::{test}");
     process.args([test.as_str(), "--exact", "--nocapture"]).stdout(Stdio::null());
     process.env(HOME, home).envs(disk.variables(home));
     process
@@ -75,7 +75,7 @@ fn marker_removal_is_durable() {
     server.mark_unfinished("bootstrap").expect("marked");
     disk.fail_call(0, How::Fails);
     let finisher = Command::new(std::env::current_exe().expect("the test executable has a path"))
-        .args(["aside::finisher", "--exact"])
+        .args(["datadir::move_aside::finisher", "--exact"])
         .env(FINISHED, &server.state_dir)
         .envs(disk.variables(&server.state_dir))
         .stdout(Stdio::null())
@@ -106,7 +106,7 @@ fn marker_creation_is_durable() {
     let server = fixture.server("one");
     disk.fail_call(0, How::Fails);
     let beginner = Command::new(std::env::current_exe().expect("the test executable has a path"))
-        .args(["aside::beginner", "--exact"])
+        .args(["datadir::move_aside::beginner", "--exact"])
         .env(BEGUN, &server.state_dir)
         .envs(disk.variables(&server.state_dir))
         .stdout(Stdio::null())
