@@ -13,10 +13,10 @@
 mod disk;
 #[path = "../../tests/cluster/harness/mod.rs"]
 mod harness;
-#[path = "../../tests/common/namespaces.rs"]
-mod namespaces;
 #[path = "../../tests/common/ports.rs"]
 mod ports;
+#[path = "../../tests/common/prerequisite.rs"]
+mod prerequisite;
 
 mod alone;
 mod cost;

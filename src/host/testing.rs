@@ -1,4 +1,6 @@
-//! Support for unit tests that run a part of the test in a child process.
+//! Support for unit tests that have prerequisites or run a part of the test in a child process.
+#[path = "../../tests/common/prerequisite.rs"]
+pub(crate) mod prerequisite;
 
 /// Returns the arguments that make the test binary run only the test `name`. `module` is the
 /// caller's `module_path!()`.

@@ -1,8 +1,7 @@
 //! Tests complete clusters with real daemons, PostgreSQL servers, signals and networks.
 //!
 //! Each test has separate nodes and ports, has a time limit, and terminates every process that it
-//! started, even on failure. If the PostgreSQL binaries are missing, the tests print a notice and
-//! pass, unless SURUS_REQUIRE_POSTGRES is set.
+//! started, even on failure.
 #![allow(dead_code)] // the harness offers more than each test uses
 mod admin;
 #[path = "../common/authority.rs"]
@@ -14,10 +13,10 @@ mod failing_disk;
 mod failover;
 mod harness;
 mod membership;
-#[path = "../common/namespaces.rs"]
-mod namespaces;
 #[path = "../common/ports.rs"]
 mod ports;
+#[path = "../common/prerequisite.rs"]
+mod prerequisite;
 mod provision;
 #[path = "../common/recorder.rs"]
 mod recorder;

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use crate::prerequisite::require;
+
 /// Time allowed for killed processes to close their files.
 const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -96,8 +98,8 @@ pub fn unshare_mounts() -> Result<(), String> {
     run("mount", &["--make-rslave", "/"]).map(|_| ())
 }
 
-/// Creates a 64 MB disk under `home` whose power can be cut. Prints a notice and returns `None` if
-/// loop devices are unavailable. Call this before starting other threads.
+/// Creates a 64 MB disk under `home` whose power can be cut. Returns `None` if the test is
+/// skipped. Call this before starting other threads.
 pub fn disk_with_power(home: &Path) -> Option<Loop> {
     large_disk_with_power(home, 64)
 }
@@ -108,17 +110,7 @@ pub fn large_disk_with_power(home: &Path, megabytes: u64) -> Option<Loop> {
     let disk = unshare_mounts()
         .and_then(|()| make_image(&image, megabytes))
         .and_then(|()| Loop::attach(&image, home.join("disk")));
-    or_skipped(disk, "power failures cannot be simulated in this environment")
-}
-
-/// Returns the value of `result`. On an error the test is skipped, or fails if SURUS_REQUIRE_LOOP
-/// is set.
-pub fn or_skipped<T>(result: Result<T, String>, skip_reason: &str) -> Option<T> {
-    let skipped = |error: &String| {
-        assert!(std::env::var_os("SURUS_REQUIRE_LOOP").is_none(), "{error}");
-        eprintln!("SKIPPED: {skip_reason}: {error}");
-    };
-    result.inspect_err(skipped).ok()
+    require("loop-devices", disk)
 }
 
 pub struct Frozen<'a>(&'a Loop);

@@ -15,8 +15,9 @@ use surus::host::storage::journal::Journal;
 use surus::host::storage::raft_log::{LogStore, LogWrite, SledLog};
 use tempfile::TempDir;
 
-use crate::disk::{Loop, disk_with_power, make_image, or_skipped, run, text};
+use crate::disk::{Loop, disk_with_power, make_image, run, text};
 use crate::failing_disk::{ALL_FAILURE_MODES, FailingDisk, How};
+use crate::prerequisite::require;
 
 const ROLE: &str = "SURUS_CRASH_WRITER";
 const WRITES: &str = "SURUS_CRASH_WRITES";
@@ -304,7 +305,7 @@ fn power_loss_loses_no_acknowledged_write() {
     let image = home.path().join("disk");
     let attached =
         make_image(&image, 64).and_then(|()| Loop::attach(&image, home.path().join("mount")));
-    let Some(disk) = or_skipped(attached, "power loss cannot be simulated on this host") else {
+    let Some(disk) = require("loop-devices", attached) else {
         return;
     };
     for round in 0..6 {

@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 
 use surus::demo::{DemoArgs, run_with};
 
+use crate::prerequisite::has;
+
 /// A base port far from the ports of the other tests and of a real demo.
 const BASE_PORT: u16 = 28740;
 
@@ -98,10 +100,7 @@ fn can_run_here() -> bool {
     let root = rustix::process::geteuid().is_root();
     let known = std::process::Command::new("id").args(["-u", "postgres"]).output();
     let possible = !root || known.is_ok_and(|output| output.status.success());
-    if !possible {
-        eprintln!("skipped: running as root requires the OS user postgres");
-    }
-    possible
+    has("postgresql", possible, "running as root requires the OS user postgres")
 }
 
 #[test]

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use crate::namespaces::or_skipped;
 use crate::ports::free_ports;
+use crate::prerequisite::require;
 
 /// Timeout for steps that take milliseconds on an idle machine.
 const LIMIT: Duration = Duration::from_secs(90);
@@ -75,9 +75,7 @@ fn pid_1_reaps_zombies_and_forwards_signals() {
         let first = child(container.id()).ok_or("unshare started no process")?;
         Ok((container, first))
     });
-    let Some((container, first)) =
-        or_skipped(container, "containers are not available on this host")
-    else {
+    let Some((container, first)) = require("namespaces", container) else {
         return;
     };
     // PID 1 starts holding signals for its child before the child starts.
@@ -114,6 +112,6 @@ fn orphans_are_killed_inside_pid_namespace() {
     let stdout = String::from_utf8_lossy(&output.stdout);
     let result = Some(stdout).filter(|stdout| !stdout.is_empty());
     let result = result.ok_or_else(|| String::from_utf8_lossy(&output.stderr).into_owned());
-    let Some(stdout) = or_skipped(result, "no PID namespace") else { return };
+    let Some(stdout) = require("namespaces", result) else { return };
     assert!(stdout.contains("1 passed"), "{stdout}");
 }

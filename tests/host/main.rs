@@ -1,8 +1,5 @@
 //! Tests the daemon's components and the commands without complete clusters: stores, peers, guard,
 //! REST API and external commands.
-//!
-//! The guard tests need the PostgreSQL binaries. If they are not installed, those tests print a
-//! notice and pass.
 #[path = "../common/authority.rs"]
 mod authority;
 mod barman;
@@ -18,10 +15,10 @@ mod failing_disk;
 mod golden;
 mod guard;
 mod init;
-#[path = "../common/namespaces.rs"]
-mod namespaces;
 #[path = "../common/ports.rs"]
 mod ports;
+#[path = "../common/prerequisite.rs"]
+mod prerequisite;
 mod program;
 #[path = "../common/recorder.rs"]
 mod recorder;

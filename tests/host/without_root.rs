@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use surus::host::os::account::Account;
 
 use crate::ports::free_ports;
+use crate::prerequisite::has_root;
 
 /// Starts a daemon with this state directory, waits for its REST API, and returns the result of
 /// `inspect` on its /proc directory. The daemon starts with a low locked-memory limit, as in most
@@ -62,10 +63,10 @@ fn may_raise_limits() -> bool {
 /// Spec: SEC-30.
 #[test]
 fn daemon_started_by_root_runs_as_state_directory_owner() {
-    let Ok(account) = Account::by_name("nobody") else { return };
-    if !rustix::process::geteuid().is_root() {
+    if !has_root() {
         return;
     }
+    let account = Account::by_name("nobody").expect("the OS user exists");
     let dir = tempfile::tempdir().expect("a directory");
     fs::set_permissions(dir.path(), Permissions::from_mode(0o755)).expect("chmod");
     let [given, kept] = ["given", "kept"].map(|name| dir.path().join(name));

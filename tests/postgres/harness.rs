@@ -20,6 +20,7 @@ use surus::pure::config::Secret;
 use surus::pure::postgres::wal::lsn::Lsn;
 
 use crate::ports::free_ports;
+use crate::prerequisite::require;
 
 /// A timeout that no step reaches, even on a machine that is several times slower than when idle.
 pub const LONG: Duration = Duration::from_secs(120);
@@ -34,11 +35,7 @@ pub struct Fixture {
 
 impl Fixture {
     pub fn new() -> Option<Fixture> {
-        if let Err(error) = Server::find_bin_dir(None, None) {
-            assert!(std::env::var_os("SURUS_REQUIRE_POSTGRES").is_none(), "{error}");
-            eprintln!("SKIPPED: {error}");
-            return None;
-        }
+        require("postgresql", Server::find_bin_dir(None, None))?;
         let dir = tempfile::tempdir().expect("a temporary directory");
         open_to_all(dir.path());
         Some(Fixture { dir, servers: Vec::new() })

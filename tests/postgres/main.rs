@@ -1,5 +1,4 @@
-//! Tests `host::postgres` against a real PostgreSQL. If PostgreSQL is not installed, the tests
-//! print a notice and pass, unless SURUS_REQUIRE_POSTGRES is set.
+//! Tests `host::postgres` against a real PostgreSQL.
 #[path = "../common/contract.rs"]
 mod contract;
 mod datadir;
@@ -16,12 +15,12 @@ mod harness;
 mod hba_rules;
 mod lifecycle;
 mod login;
-#[path = "../common/namespaces.rs"]
-mod namespaces;
 mod node;
 mod operations;
 #[path = "../common/ports.rs"]
 mod ports;
+#[path = "../common/prerequisite.rs"]
+mod prerequisite;
 mod provision;
 mod query;
 mod server;

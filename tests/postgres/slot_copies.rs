@@ -30,7 +30,7 @@ async fn copied_slot_misses_no_changes_with_long_transactions() {
     let Some(mut fixture) = Fixture::new() else { return };
     let one = fixture.primary("one").await;
     if one.version().await.expect("a version").has(Feature::FAILOVER_SLOTS) {
-        return eprintln!("SKIPPED: this PostgreSQL version synchronizes slots itself");
+        return eprintln!("not applicable: this PostgreSQL version synchronizes slots itself");
     }
     one.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     one.start(&decoding(&one, None), LONG, Ready::ReadWrite).await.expect("start");

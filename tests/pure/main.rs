@@ -7,5 +7,7 @@ mod formats;
 mod machine;
 mod messages;
 mod postgres_text;
+#[path = "../common/prerequisite.rs"]
+mod prerequisite;
 mod replica_build;
 mod standby_cluster;

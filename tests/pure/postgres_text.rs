@@ -19,6 +19,8 @@ use surus::pure::postgres::guc::sync_standby_names::{any_names, first_names};
 use surus::pure::postgres::version::Version;
 use tempfile::TempDir;
 
+use crate::prerequisite::require;
+
 fn config(text: &str) -> Config {
     load(Path::new("surus.yml"), text, &BTreeMap::new()).expect("valid")
 }
@@ -39,11 +41,7 @@ fn postgresql(text: &str) -> Postgresql {
 
 /// Returns the binary directory of the newest installed PostgreSQL.
 fn bin_dir(dir: &Path) -> Option<PathBuf> {
-    let found = find_bin_dir(&postgresql(&node(dir, "")));
-    if let Err(message) = &found {
-        eprintln!("not run: {message}");
-    }
-    found.ok()
+    require("postgresql", find_bin_dir(&postgresql(&node(dir, ""))))
 }
 
 /// Returns the value of a parameter for a server started with the postgresql.conf in `dir`.

@@ -199,53 +199,59 @@ mod tests {
         assert_eq!(made, [true; 3]);
     }
 
-    /// `raft.data_dir` may be the parent of a cluster's directory, or a symlink may lead there
-    /// (P4).
-    #[test]
-    fn cluster_in_place_of_state_directory_is_untouched() {
-        let account = Account::by_name("nobody").ok();
-        let Some(account) = account.filter(|_| rustix::process::geteuid().is_root()) else {
-            return eprintln!("SKIPPED: only root can change file ownership");
-        };
-        for held in ["base/1", "15/main"] {
-            let home = tempfile::tempdir().expect("a directory");
-            let own = home.path().join("postgresql");
-            let held = own.join(held);
-            fs::create_dir_all(&held).expect("mkdir");
-            account.own(&own).expect("chown");
-            let refused = make_state_subdir(&own, Some(&account))
-                .expect_err("the directory contains foreign data");
-            assert!(refused.to_string().contains("move it away"), "{refused}");
-            let owner = fs::metadata(&own).expect("there").uid();
-            assert_eq!((held.exists(), owner), (true, account.uid));
-        }
-    }
+    /// These tests need root.
+    mod slow {
+        use super::*;
+        use crate::testing::prerequisite::has_root;
 
-    /// PostgreSQL's OS user may have created links there, and root would take ownership of their
-    /// targets.
-    #[test]
-    fn state_directory_is_reclaimed_without_links() {
-        let account = Account::by_name("nobody").ok();
-        let Some(account) = account.filter(|_| rustix::process::geteuid().is_root()) else {
-            return eprintln!("SKIPPED: only root can change file ownership");
-        };
-        let home = tempfile::tempdir().expect("a directory");
-        let [own, theirs] = ["own", "theirs"].map(|name| home.path().join(name));
-        fs::create_dir_all(own.join("directory")).expect("mkdir");
-        let state_file = own.join("note");
-        for file in [&state_file, &theirs] {
-            fs::write(file, "").expect("written");
+        /// `raft.data_dir` may be the parent of a cluster's directory, or a symlink may lead there
+        /// (P4).
+        #[test]
+        fn cluster_in_place_of_state_directory_is_untouched() {
+            if !has_root() {
+                return;
+            }
+            let account = Account::by_name("nobody").expect("the OS user exists");
+            for held in ["base/1", "15/main"] {
+                let home = tempfile::tempdir().expect("a directory");
+                let own = home.path().join("postgresql");
+                let held = own.join(held);
+                fs::create_dir_all(&held).expect("mkdir");
+                account.own(&own).expect("chown");
+                let refused = make_state_subdir(&own, Some(&account))
+                    .expect_err("the directory contains foreign data");
+                assert!(refused.to_string().contains("move it away"), "{refused}");
+                let owner = fs::metadata(&own).expect("there").uid();
+                assert_eq!((held.exists(), owner), (true, account.uid));
+            }
         }
-        fs::hard_link(&theirs, own.join("hard")).expect("a link");
-        std::os::unix::fs::symlink(&theirs, own.join("soft")).expect("a link");
-        for path in [&own, &state_file, &theirs] {
-            account.own(path).expect("chown");
+
+        /// PostgreSQL's OS user may have created links there, and root would take ownership of their
+        /// targets.
+        #[test]
+        fn state_directory_is_reclaimed_without_links() {
+            if !has_root() {
+                return;
+            }
+            let account = Account::by_name("nobody").expect("the OS user exists");
+            let home = tempfile::tempdir().expect("a directory");
+            let [own, theirs] = ["own", "theirs"].map(|name| home.path().join(name));
+            fs::create_dir_all(own.join("directory")).expect("mkdir");
+            let state_file = own.join("note");
+            for file in [&state_file, &theirs] {
+                fs::write(file, "").expect("written");
+            }
+            fs::hard_link(&theirs, own.join("hard")).expect("a link");
+            std::os::unix::fs::symlink(&theirs, own.join("soft")).expect("a link");
+            for path in [&own, &state_file, &theirs] {
+                account.own(path).expect("chown");
+            }
+            make_state_subdir(&own, Some(&account)).expect("the directory is reclaimed");
+            let left: Vec<_> =
+                fs::read_dir(&own).expect("there").flatten().map(|it| it.path()).collect();
+            assert_eq!(left, std::slice::from_ref(&state_file));
+            let owner = |path: &Path| fs::metadata(path).expect("there").uid();
+            assert_eq!([&own, &state_file, &theirs].map(|it| owner(it)), [0, 0, account.uid]);
         }
-        make_state_subdir(&own, Some(&account)).expect("the directory is reclaimed");
-        let left: Vec<_> =
-            fs::read_dir(&own).expect("there").flatten().map(|it| it.path()).collect();
-        assert_eq!(left, std::slice::from_ref(&state_file));
-        let owner = |path: &Path| fs::metadata(path).expect("there").uid();
-        assert_eq!([&own, &state_file, &theirs].map(|it| owner(it)), [0, 0, account.uid]);
     }
 }

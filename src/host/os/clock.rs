@@ -26,34 +26,41 @@ mod tests {
 
     use super::*;
 
-    const ROLE: &str = "SURUS_TEST_CLOCK";
-    /// Simulated suspend time of the host, in seconds.
-    const SLEPT: &str = "1000000";
+    /// This test needs root.
+    mod slow {
+        use super::*;
+        use crate::testing::prerequisite::require;
 
-    /// Helper process, not a test. Prints the time on a host that has been suspended.
-    #[test]
-    fn sleeper() {
-        if std::env::var_os(ROLE).is_some() {
-            eprintln!("now={}", now());
+        const ROLE: &str = "SURUS_TEST_CLOCK";
+
+        /// Simulated suspend time of the host, in seconds.
+        const SLEPT: &str = "1000000";
+
+        /// Helper process, not a test. Prints the time on a host that has been suspended.
+        #[test]
+        fn sleeper() {
+            if std::env::var_os(ROLE).is_some() {
+                eprintln!("now={}", now());
+            }
         }
-    }
 
-    /// Otherwise a leader that resumes from suspend would accept writes concurrently with the
-    /// leader elected in the meantime (P1).
-    /// Spec: HA-5.
-    #[test]
-    fn clock_advances_during_host_suspend() {
-        let test = std::env::current_exe().expect("the test executable has a path");
-        let mut sleeper = Command::new("unshare");
-        sleeper.args(["--time", "--fork", "--boottime", SLEPT]).arg(test).env(ROLE, "1");
-        sleeper.args(crate::testing::only_test(module_path!(), "sleeper")).arg("--nocapture");
-        let Some(output) = sleeper.output().ok().filter(|output| output.status.success()) else {
-            return eprintln!("SKIPPED: no time namespaces here");
-        };
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        let reported: Option<Millis> =
-            stderr.lines().find_map(|line| line.strip_prefix("now=")?.parse().ok());
-        let slept_ms = 1000 * SLEPT.parse::<Millis>().expect("a number");
-        assert!(reported.is_some_and(|reported| reported >= slept_ms), "{stderr}");
+        /// Otherwise a leader that resumes from suspend would accept writes concurrently with the
+        /// leader elected in the meantime (P1).
+        /// Spec: HA-5.
+        #[test]
+        fn clock_advances_during_host_suspend() {
+            let test = std::env::current_exe().expect("the test executable has a path");
+            let mut sleeper = Command::new("unshare");
+            sleeper.args(["--time", "--fork", "--boottime", SLEPT]).arg(test).env(ROLE, "1");
+            sleeper.args(crate::testing::only_test(module_path!(), "sleeper")).arg("--nocapture");
+            let output = sleeper.output().ok().filter(|output| output.status.success());
+            let output = output.ok_or("could not create a time namespace");
+            let Some(output) = require("namespaces", output) else { return };
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            let reported: Option<Millis> =
+                stderr.lines().find_map(|line| line.strip_prefix("now=")?.parse().ok());
+            let slept_ms = 1000 * SLEPT.parse::<Millis>().expect("a number");
+            assert!(reported.is_some_and(|reported| reported >= slept_ms), "{stderr}");
+        }
     }
 }

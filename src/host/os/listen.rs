@@ -126,21 +126,6 @@ mod tests {
         assert!(is_reachable(&opened[0], "127.0.0.1") && !is_reachable(&opened[0], "::1"));
     }
 
-    /// Otherwise IPv4 clients would be refused.
-    #[test]
-    fn dual_stack_ignores_bindv6only() {
-        // SAFETY: a plain system call that moves this test's thread to a new network namespace.
-        let is_isolated = unsafe { libc::unshare(libc::CLONE_NEWNET) } == 0;
-        let setting = "/proc/sys/net/ipv6/bindv6only";
-        if !is_isolated || std::fs::write(setting, "1").is_err() {
-            return eprintln!("SKIPPED: could not create a network namespace");
-        }
-        for host in ["*", "::"] {
-            let opened = open(&HostPort { host: host.into(), port: 0 }).expect("a free port");
-            assert_eq!(sockopt::ipv6_v6only(&opened[0]).ok(), Some(false), "{host}");
-        }
-    }
-
     /// The daemon must start with `listen: localhost:8008` on a host without IPv6. Source:
     /// patroni/patroni#3383.
     #[test]
@@ -188,5 +173,27 @@ mod tests {
         let listener = open_one(&HostPort { host: "127.0.0.1".into(), port: 0 }).expect("a port");
         let _client = TcpStream::connect(listener.local_addr().expect("bound")).expect("connected");
         keepalive::assert_enabled(&listener.accept().expect("a client").0);
+    }
+
+    /// This test needs root.
+    mod slow {
+        use super::*;
+        use crate::testing::prerequisite::has;
+
+        /// Otherwise IPv4 clients would be refused.
+        #[test]
+        fn dual_stack_ignores_bindv6only() {
+            // SAFETY: a plain system call that moves this test's thread to a new network namespace.
+            let is_isolated = unsafe { libc::unshare(libc::CLONE_NEWNET) } == 0;
+            let setting = "/proc/sys/net/ipv6/bindv6only";
+            let is_set = is_isolated && std::fs::write(setting, "1").is_ok();
+            if !has("namespaces", is_set, "could not create a network namespace") {
+                return;
+            }
+            for host in ["*", "::"] {
+                let opened = open(&HostPort { host: host.into(), port: 0 }).expect("a free port");
+                assert_eq!(sockopt::ipv6_v6only(&opened[0]).ok(), Some(false), "{host}");
+            }
+        }
     }
 }

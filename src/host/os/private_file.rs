@@ -111,16 +111,22 @@ mod tests {
         }
     }
 
-    /// Otherwise root would stop any process whose PID the PostgreSQL OS user wrote there.
-    #[test]
-    fn file_owned_by_other_user_is_not_trusted() {
-        if !rustix::process::geteuid().is_root() {
-            return eprintln!("SKIPPED: only root can change the owner of a file");
+    /// This test needs root.
+    mod slow {
+        use super::*;
+        use crate::testing::prerequisite::has_root;
+
+        /// Otherwise root would stop any process whose PID the PostgreSQL OS user wrote there.
+        #[test]
+        fn file_owned_by_other_user_is_not_trusted() {
+            if !has_root() {
+                return;
+            }
+            let dir = tempfile::tempdir().expect("a directory");
+            let file = dir.path().join("it.pid");
+            write(&file, "4711").expect("written");
+            std::os::unix::fs::chown(&file, Some(65_534), None).expect("chown succeeds");
+            assert_eq!(read(&file).expect("looked"), None);
         }
-        let dir = tempfile::tempdir().expect("a directory");
-        let file = dir.path().join("it.pid");
-        write(&file, "4711").expect("written");
-        std::os::unix::fs::chown(&file, Some(65_534), None).expect("chown succeeds");
-        assert_eq!(read(&file).expect("looked"), None);
     }
 }

@@ -59,24 +59,6 @@ fn connection_debug_output_omits_password() {
     assert!(shown.contains("10.0.0.1") && !shown.contains("geheim"), "{shown}");
 }
 
-/// Root can write everywhere, but its commands run as another user.
-#[tokio::test]
-async fn write_permission_is_checked_as_postgres_user() {
-    let Ok(nobody) = Account::by_name("nobody") else { return };
-    if !rustix::process::geteuid().is_root() {
-        return;
-    }
-    let dir = tempfile::tempdir().expect("a directory");
-    let path = dir.path().join("place");
-    create_dir(&path).expect("mkdir");
-    set_permissions(dir.path(), Permissions::from_mode(0o755)).expect("chmod");
-    let server = Server { run_as: Some(nobody), ..Server::example(dir.path()) };
-    for (mode, may) in [(0o755, false), (0o722, false), (0o711, false), (0o733, true)] {
-        set_permissions(&path, Permissions::from_mode(mode)).expect("chmod");
-        assert_eq!(server.may_write(&path).await, may, "{mode:o}");
-    }
-}
-
 /// Surus parses their output to determine whether a rewind has changed anything, and to read the
 /// control file.
 #[test]
@@ -84,4 +66,28 @@ fn tools_print_english_in_every_locale() {
     let dir = tempfile::tempdir().expect("a directory");
     let program = format!("{:?}", Server::example(dir.path()).tool("pg_rewind"));
     assert!(program.contains(r#"("LC_ALL", "C")"#), "{program}");
+}
+
+/// This test needs root.
+mod slow {
+    use super::*;
+    use crate::testing::prerequisite::has_root;
+
+    /// Root can write everywhere, but its commands run as another user.
+    #[tokio::test]
+    async fn write_permission_is_checked_as_postgres_user() {
+        if !has_root() {
+            return;
+        }
+        let nobody = Account::by_name("nobody").expect("the OS user exists");
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("place");
+        create_dir(&path).expect("mkdir");
+        set_permissions(dir.path(), Permissions::from_mode(0o755)).expect("chmod");
+        let server = Server { run_as: Some(nobody), ..Server::example(dir.path()) };
+        for (mode, may) in [(0o755, false), (0o722, false), (0o711, false), (0o733, true)] {
+            set_permissions(&path, Permissions::from_mode(mode)).expect("chmod");
+            assert_eq!(server.may_write(&path).await, may, "{mode:o}");
+        }
+    }
 }

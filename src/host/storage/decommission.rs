@@ -185,20 +185,6 @@ mod tests {
         assert_eq!(left.len(), 1, "only the moved-aside directory remains: {left:?}");
     }
 
-    /// Otherwise, after `sudo surus rejoin`, the next daemon started by root would not drop its
-    /// privileges (SEC-30).
-    #[test]
-    fn directory_created_by_root_belongs_to_daemon_user() {
-        if !rustix::process::geteuid().is_root() {
-            return eprintln!("SKIPPED: only root can change the owner of a file");
-        }
-        let home = tempfile::tempdir().expect("a directory");
-        std::fs::create_dir(home.path().join(LOG)).expect("made");
-        std::os::unix::fs::chown(home.path(), Some(65_534), None).expect("given");
-        let aside = move_aside(home.path(), None).expect("the state is not locked");
-        assert_eq!(std::fs::metadata(aside).expect("the directory exists").uid(), 65_534);
-    }
-
     /// Otherwise the next daemon would find no data and create another cluster. Promise P4.
     #[test]
     fn postgres_data_inside_state_dir_is_not_moved() {
@@ -255,5 +241,25 @@ mod tests {
         assert_eq!(moved("removed-4"), "removed-4", "a daemon has run since");
         make(&["removed-5/journal", "postgresql", LOG]);
         assert_eq!(moved("removed-6"), "removed-5", "the newest directory is resumed");
+    }
+
+    /// This test needs root.
+    mod slow {
+        use super::*;
+        use crate::testing::prerequisite::has_root;
+
+        /// Otherwise, after `sudo surus rejoin`, the next daemon started by root would not drop its
+        /// privileges (SEC-30).
+        #[test]
+        fn directory_created_by_root_belongs_to_daemon_user() {
+            if !has_root() {
+                return;
+            }
+            let home = tempfile::tempdir().expect("a directory");
+            std::fs::create_dir(home.path().join(LOG)).expect("made");
+            std::os::unix::fs::chown(home.path(), Some(65_534), None).expect("given");
+            let aside = move_aside(home.path(), None).expect("the state is not locked");
+            assert_eq!(std::fs::metadata(aside).expect("the directory exists").uid(), 65_534);
+        }
     }
 }

@@ -9,6 +9,7 @@ use surus::host::peer::{Access, Hello, Key, Peers};
 use surus::pure::config::HostPort;
 
 use crate::harness::cluster::{Cluster, Node, Spec, wait_until};
+use crate::prerequisite::require;
 
 /// Returns the output of a binary's `--version`.
 fn version(program: &Path) -> String {
@@ -17,15 +18,12 @@ fn version(program: &Path) -> String {
 }
 
 /// `SURUS_BEFORE` names the binary of the previous version, which `scripts/test-clusters` builds.
-/// Without it the test is skipped. The leader is upgraded second, so that each version runs under a
-/// leader of the other version.
+/// The leader is upgraded second, so that each version runs under a leader of the other version.
 /// Spec: CON-25.
 #[test]
 fn rolling_upgrade_under_load_loses_no_writes() {
-    let Some(before) = std::env::var_os("SURUS_BEFORE") else {
-        eprintln!("SKIPPED: SURUS_BEFORE is not set");
-        return;
-    };
+    let before = std::env::var_os("SURUS_BEFORE").ok_or("SURUS_BEFORE is not set");
+    let Some(before) = require("previous-release", before) else { return };
     assert_ne!(version(Path::new(&before)), version(&Node::program()));
     let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };
     for k in cluster.numbers() {

@@ -8,9 +8,10 @@ use std::time::Instant;
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::disk::{Loop, make_image, or_skipped};
+use crate::disk::{Loop, make_image};
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::process;
+use crate::prerequisite::require;
 use crate::replication::sync::synchronous;
 
 /// Mounts a separate disk on this node's data directory. Returns `None` if loop devices are
@@ -19,7 +20,7 @@ fn data_disk(cluster: &Cluster, k: usize) -> Option<Loop> {
     let node = &cluster.nodes[k];
     let image = node.dir.join("disk");
     let disk = make_image(&image, 600).and_then(|()| Loop::attach(&image, node.data()));
-    let disk = or_skipped(disk, "disks cannot be frozen in this environment")?;
+    let disk = require("loop-devices", disk)?;
     fs::remove_dir(disk.mount.join("lost+found")).expect("a new file system has lost+found");
     cluster.chown_to_daemon_user(&disk.mount);
     fs::set_permissions(&disk.mount, fs::Permissions::from_mode(0o700)).expect("chmod");

@@ -15,6 +15,7 @@ use super::sql::PASSWORD;
 use super::writers::Writers;
 use super::{http, process};
 use crate::ports::free_ports;
+use crate::prerequisite::require;
 
 /// The default `ttl` of a test, in seconds.
 pub const TTL_S: u32 = 6;
@@ -53,14 +54,7 @@ pub struct Cluster {
 
 /// Returns the directory of the PostgreSQL binaries, or `None` if the test must be skipped.
 pub fn bin_dir() -> Option<PathBuf> {
-    match Server::find_bin_dir(None, None) {
-        Ok(dir) => Some(dir),
-        Err(error) => {
-            assert!(std::env::var_os("SURUS_REQUIRE_POSTGRES").is_none(), "{error}");
-            eprintln!("SKIPPED: {error}");
-            None
-        }
-    }
+    require("postgresql", Server::find_bin_dir(None, None))
 }
 
 /// Minimum timeout in seconds for waits whose duration is not under test. A busy machine is several
@@ -87,7 +81,7 @@ pub fn wait_within(what: &str, seconds: u64, mut condition: impl FnMut() -> bool
 
 impl Cluster {
     /// Creates the files and allocates the ports without starting anything. Returns `None` if
-    /// PostgreSQL is not installed, in which case the test is skipped.
+    /// the test is skipped.
     pub fn plan(spec: Spec) -> Option<Cluster> {
         let hosts = vec![String::from("127.0.0.1"); spec.nodes];
         Cluster::plan_at(spec, hosts, |_| Vec::new())

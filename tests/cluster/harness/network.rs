@@ -8,7 +8,8 @@ use std::process::Command;
 use serde_json::json;
 
 use super::cluster::{Cluster, Spec};
-use crate::namespaces::or_skipped;
+
+use crate::prerequisite::require;
 
 const UNUSED_MAC: &str = "02:00:5e:00:53:ff";
 
@@ -20,15 +21,12 @@ pub struct Network {
 }
 
 impl Network {
-    /// Creates the network. Prints a notice and returns `None` if namespaces cannot be created.
+    /// Creates the network. Returns `None` if the test is skipped.
     pub fn make(nodes: usize) -> Option<Network> {
         let pid = std::process::id();
         let net = format!("10.{}.{}", 100 + pid / 250 % 100, pid % 250);
         let network = Network { tag: format!("su{pid}"), net, nodes };
-        or_skipped(
-            network.build().map(|()| network),
-            "network namespaces are unavailable in this environment",
-        )
+        require("namespaces", network.build().map(|()| network))
     }
 
     fn build(&self) -> Result<(), String> {

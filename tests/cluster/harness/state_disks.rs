@@ -3,7 +3,8 @@
 use std::os::unix::fs::symlink;
 
 use super::cluster::Cluster;
-use crate::disk::{Loop, make_image, or_skipped, run, text, unshare_mounts};
+use crate::disk::{Loop, make_image, run, text, unshare_mounts};
+use crate::prerequisite::require;
 
 /// Mounts a separate disk on the state directory of every node. Returns `None` if loop devices are
 /// unavailable.
@@ -16,7 +17,7 @@ pub fn state_disks(cluster: &Cluster) -> Option<Vec<Loop>> {
         Ok(disk)
     };
     let disks: Result<Vec<Loop>, String> = cluster.numbers().into_iter().map(attach).collect();
-    or_skipped(disks, "disks cannot be frozen in this environment")
+    require("loop-devices", disks)
 }
 
 /// Mounts a separate disk on the entire directory of every node, except for the log file, which
@@ -25,7 +26,7 @@ pub fn state_disks(cluster: &Cluster) -> Option<Vec<Loop>> {
 pub fn node_disks(cluster: &Cluster) -> Option<Vec<Loop>> {
     let attach = |k: usize| attach_below(cluster, k);
     let disks = unshare_mounts().and_then(|()| cluster.numbers().into_iter().map(attach).collect());
-    or_skipped(disks, "power failures cannot be simulated in this environment")
+    require("loop-devices", disks)
 }
 
 /// Copies the node's files to the disk. The originals remain under the mount point, so the log file

@@ -8,6 +8,7 @@ use std::process::{Command, Output, Stdio};
 use surus::host::os::account::Account;
 
 use crate::harness::cluster::bin_dir;
+use crate::prerequisite::has;
 
 /// A source cluster with rows 1 (in the backup), 2 (before the restore point `here`) and 3 (after
 /// it).
@@ -28,18 +29,11 @@ fn run(program: &str, args: &[&str]) -> Output {
     output.expect("the command runs")
 }
 
-/// Returns true if the tool is installed. Otherwise the test prints a notice and passes, unless the
-/// environment requires the tool.
+/// Returns true if the tool is installed. The tool is a prerequisite of the test.
 pub fn is_installed(tool: &str) -> bool {
     let found = Command::new(tool).arg("--version").output().is_ok_and(|o| o.status.success())
         || Command::new(tool).arg("version").output().is_ok_and(|o| o.status.success());
-    if !found {
-        let message = format!("{tool} is not installed");
-        let excused = std::env::var("SURUS_WITHOUT").is_ok_and(|without| without == tool);
-        assert!(excused || std::env::var_os("SURUS_REQUIRE_POSTGRES").is_none(), "{message}");
-        eprintln!("SKIPPED: {message}");
-    }
-    found
+    has(tool, found, "the program is not installed")
 }
 
 /// Runs a command as PostgreSQL's OS user and returns true if it succeeds.
@@ -64,8 +58,7 @@ pub fn tool(name: &str, args: &[&str]) -> String {
 }
 
 impl Origin {
-    /// Creates the source cluster. Returns `None` if PostgreSQL is not installed, in which case the
-    /// test is skipped.
+    /// Creates the source cluster. Returns `None` if the test is skipped.
     pub fn new(port: u16) -> Option<Origin> {
         Origin::archiving(port, "cp %p ARCHIVE/%f", "")
     }

@@ -109,7 +109,7 @@ fn subscription_slot_with_idle_consumer_survives_switchover_and_return() {
     let first = cluster.leader();
     let primary = &cluster.nodes[first];
     if !postgres_syncs_slots(primary) {
-        return eprintln!("SKIPPED: failover slots need PostgreSQL 17");
+        return eprintln!("not applicable: failover slots need PostgreSQL 17");
     }
     primary.column("CREATE PUBLICATION everything FOR TABLE acked").expect("created");
     let create = "SELECT pg_create_logical_replication_slot('cdc', 'pgoutput', failover => true)";

@@ -23,6 +23,7 @@ use surus::pure::consensus::message::{BookEntry, PeerMessage};
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::sql::PASSWORD;
 use crate::harness::{http, process};
+use crate::prerequisite::has_root;
 
 const FLOOD: Duration = Duration::from_secs(10);
 
@@ -49,10 +50,10 @@ fn inspect_as(account: &Account, root: &Path) -> (String, String) {
 /// Spec: SEC-34.
 #[test]
 fn unprivileged_os_user_finds_no_secret_and_no_access() {
-    let Ok(nobody) = Account::by_name("nobody") else { return };
-    if !rustix::process::geteuid().is_root() {
+    if !has_root() {
         return;
     }
+    let nobody = Account::by_name("nobody").expect("the OS user exists");
     let Some(mut cluster) = Cluster::plan(Spec { nodes: 2, ..Spec::default() }) else { return };
     for node in &cluster.nodes {
         fs::set_permissions(node.config(), Permissions::from_mode(0o600)).expect("chmod");

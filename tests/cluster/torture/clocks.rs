@@ -7,6 +7,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use super::disk::{run, text};
+use crate::prerequisite::require;
 
 const DAY_S: usize = 86_400;
 
@@ -16,20 +17,12 @@ pub struct Clocks {
 }
 
 impl Clocks {
-    /// Creates the namespaces. The result is empty if the kernel has no time namespaces.
-    pub fn make(nodes: usize, dir: &Path) -> Clocks {
-        let mut clocks = Clocks { files: Vec::new() };
-        for k in 0..nodes {
-            let file = dir.join(format!("clock{k}"));
-            match make(&file, k) {
-                Ok(()) => clocks.files.push(file),
-                Err(error) => {
-                    eprintln!("all nodes have the same clocks: {error}");
-                    return Clocks { files: Vec::new() };
-                }
-            }
-        }
-        clocks
+    /// Creates the namespaces. Returns `None` if the test is skipped.
+    pub fn make(nodes: usize, dir: &Path) -> Option<Clocks> {
+        let files: Vec<_> = (0..nodes).map(|k| dir.join(format!("clock{k}"))).collect();
+        let made = files.iter().enumerate().try_for_each(|(k, file)| make(file, k));
+        let clocks = Clocks { files };
+        require("namespaces", made.map(|()| clocks))
     }
 
     /// Returns the arguments that precede a node's daemon command.

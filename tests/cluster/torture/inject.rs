@@ -45,8 +45,7 @@ pub struct FaultTargets {
     pub network: Network,
     /// The state disks, or none if disks cannot be frozen.
     pub disks: Vec<Loop>,
-    /// The wall clocks, or `None` if they cannot be simulated.
-    pub clocks: Option<WallClocks>,
+    pub clocks: WallClocks,
 }
 
 pub struct FaultInjector<'a> {
@@ -127,7 +126,7 @@ impl<'a> FaultInjector<'a> {
             }
             Undo::RestoreData(k) => self.restore_data(k),
             Undo::ResetTimings(k) => self.patch_timings(k, DEFAULT_TIMINGS_S),
-            Undo::SetClock(k) => self.targets.clocks.iter().for_each(|clocks| clocks.set(k, 0)),
+            Undo::SetClock(k) => self.targets.clocks.set(k, 0),
             Undo::Resume(done) if !done.load(SeqCst) => {
                 self.resume(&done);
                 self.schedule_undo(RESUME_RETRY_MS, Undo::Resume(done));
@@ -327,9 +326,8 @@ impl<'a> FaultInjector<'a> {
     }
 
     fn set_clock(&mut self, k: usize, ms: u64) {
-        let Some(clocks) = &self.targets.clocks else { return self.log_event("  no clock to set") };
         self.log_event(&format!("  by {} s", offset_s(ms)));
-        clocks.set(k, offset_s(ms));
+        self.targets.clocks.set(k, offset_s(ms));
         self.schedule_undo(ms, Undo::SetClock(k));
     }
 

@@ -111,7 +111,7 @@ pub fn torture(settings: &Settings) -> Option<Outcome> {
     println!("{settings:?}");
     let network = Network::make(settings.nodes)?;
     let mut cluster = network.plan(settings.spec())?;
-    let clocks = Clocks::make(settings.nodes, &cluster.root());
+    let clocks = Clocks::make(settings.nodes, &cluster.root())?;
     let means = fault_targets(&mut cluster, network, &clocks);
     println!("{}", cluster.root().display());
     cluster.numbers().into_iter().for_each(|k| cluster.start(k));
@@ -156,12 +156,10 @@ fn make_tables(cluster: &Cluster, leader: usize) {
 /// Sets up the fault targets available in this environment. Every node gets separate clocks and a
 /// separate disk.
 fn fault_targets(cluster: &mut Cluster, network: Network, clocks: &Clocks) -> FaultTargets {
-    let wall = WallClocks::make(cluster.nodes.len(), &cluster.root())
-        .inspect_err(|error| eprintln!("wall clock jumps are unavailable: {error}"))
-        .ok();
+    let wall =
+        WallClocks::make(cluster.nodes.len(), &cluster.root()).expect("the clock library builds");
     for k in cluster.numbers() {
-        let fields = wall.iter().flat_map(|wall| wall.prefix(k));
-        cluster.nodes[k].prefix.extend(clocks.prefix(k).into_iter().chain(fields));
+        cluster.nodes[k].prefix.extend(clocks.prefix(k).into_iter().chain(wall.prefix(k)));
     }
     FaultTargets { network, disks: state_disks(cluster).unwrap_or_default(), clocks: wall }
 }

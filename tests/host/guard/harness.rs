@@ -14,6 +14,8 @@ use surus::host::os::clock;
 use tempfile::TempDir;
 use tokio::time::sleep;
 
+use crate::prerequisite::{has, has_root, require};
+
 const BINARIES: &str = "/usr/lib/postgresql/15/bin";
 
 pub fn ms(ms: u64) -> Duration {
@@ -110,15 +112,14 @@ pub fn owner() -> Option<(u32, u32)> {
     rustix::process::getuid().is_root().then_some(ids)
 }
 
-/// Returns true if PostgreSQL is installed. Otherwise the tests print a notice and pass, unless
-/// `SURUS_REQUIRE_POSTGRES` is set.
+/// Like [`owner`], for a test whose prerequisites are root and that OS user.
+pub fn required_owner() -> Option<(u32, u32)> {
+    has_root().then(|| require("postgresql", owner().ok_or("there is no OS user postgres")))?
+}
+
+/// Returns true if PostgreSQL is installed. PostgreSQL is a prerequisite of the test.
 pub fn is_installed() -> bool {
-    let installed = Path::new(BINARIES).is_dir();
-    assert!(installed || std::env::var_os("SURUS_REQUIRE_POSTGRES").is_none(), "no PostgreSQL 15");
-    if !installed {
-        eprintln!("SKIPPED: no PostgreSQL 15 in {BINARIES}");
-    }
-    installed
+    has("postgresql", Path::new(BINARIES).is_dir(), &format!("{BINARIES} does not exist"))
 }
 
 pub fn create_cluster(home: &TestDir) {

@@ -12,10 +12,10 @@ use tokio::time::sleep;
 use super::harness::{
     Postgres, TestDir, as_postgres, create_cluster, is_installed, launch, ms, process_exists,
 };
-use super::harness::{fake_server, owner, signal, until};
+use super::harness::{fake_server, required_owner, signal, until};
 use super::{LEASE_MS, arm_for, guard, guard_pid};
 use crate::disk::{run, text};
-use crate::namespaces::or_skipped;
+use crate::prerequisite::require;
 
 /// Returns an armed guard that already holds a process handle for the postmaster before the
 /// deadline.
@@ -122,7 +122,7 @@ async fn guard_fences_postgres_after_lazy_unmount() {
     let home = TestDir::new();
     let data = home.path().join("data");
     let mounted = run("mount", &["-t", "tmpfs", "tmpfs", text(&data)]);
-    if or_skipped(mounted, "mounting is not possible on this host").is_none() {
+    if require("namespaces", mounted).is_none() {
         return;
     }
     let mut postgres = Postgres::start(&home).await;
@@ -208,7 +208,7 @@ async fn pid_file_from_another_boot_is_ignored() {
 /// Spec: SEC-2.
 #[tokio::test]
 async fn root_does_not_write_through_planted_symlinks() {
-    let Some((uid, _)) = owner() else { return };
+    let Some((uid, _)) = required_owner() else { return };
     let home = TestDir::new();
     let canary = tempfile::NamedTempFile::new().expect("a file owned by root");
     fs::write(canary.path(), "safe").expect("written");
@@ -227,7 +227,7 @@ async fn root_does_not_write_through_planted_symlinks() {
 /// Spec: SEC-32.
 #[tokio::test]
 async fn pid_file_owned_by_other_user_is_ignored() {
-    let Some((uid, gid)) = owner() else { return };
+    let Some((uid, gid)) = required_owner() else { return };
     let home = TestDir::new();
     let first = guard(home.path());
     let file = home.path().join("guard.pid");

@@ -5,9 +5,10 @@ use std::os::unix::process::CommandExt;
 
 use rustix::process::{getpriority_process, setpriority_process};
 
-use super::harness::{TestDir, ms, owner, process_exists, signal, wait_for_process_name};
+use super::harness::{TestDir, ms, process_exists, required_owner, signal, wait_for_process_name};
 use super::*;
 use crate::failing_disk::FailingDisk;
+use crate::prerequisite::has;
 
 /// A process blocks if it needs a page from a hung disk, and the OOM killer terminates processes.
 /// In both cases PostgreSQL would keep writing. Promise P1.
@@ -27,8 +28,8 @@ async fn guard_locks_memory_and_avoids_oom_killer() {
     guard.end();
     let may_be_spared = fs::write("/proc/self/oom_score_adj", "-1000").is_ok();
     assert!(!may_be_spared || score.is_ok_and(|score| score.trim() == "-1000"));
-    if capabilities & (1 << 14) == 0 {
-        return eprintln!("SKIPPED: no privilege to lock memory (CAP_IPC_LOCK)");
+    if !has("root", capabilities & (1 << 14) != 0, "locking memory needs CAP_IPC_LOCK") {
+        return;
     }
     assert_ne!(locked, "0 kB");
 }
@@ -42,8 +43,8 @@ async fn guard_has_highest_scheduling_priority() {
     let priority = getpriority_process(Pid::from_raw(guard.pid() as i32));
     let session = fs::read_to_string(format!("/proc/{}/autogroup", guard.pid()));
     guard.end();
-    if setpriority_process(None, -20).is_err() {
-        return eprintln!("SKIPPED: no privilege to raise the priority (CAP_SYS_NICE)");
+    if !has("root", setpriority_process(None, -20).is_ok(), "the test needs CAP_SYS_NICE") {
+        return;
     }
     setpriority_process(None, 0).expect("the priority can be lowered");
     assert_eq!(priority.ok(), Some(-20));
@@ -148,7 +149,7 @@ async fn armed_guard_uses_little_cpu_and_rejects_older_epoch() {
 /// complete.
 #[tokio::test]
 async fn fencing_continues_when_completion_cannot_be_verified() {
-    let Some((uid, gid)) = owner() else { return };
+    let Some((uid, gid)) = required_owner() else { return };
     let home = TestDir::new();
     let (server, guard) = (home.path().join("postgres"), home.path().join("guard.sh"));
     fs::copy("/bin/sleep", &server).expect("the binary can be copied");

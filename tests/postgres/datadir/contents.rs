@@ -17,7 +17,7 @@ use surus::pure::postgres::wal::lsn::Lsn;
 
 use crate::disk::{run, text};
 use crate::harness::*;
-use crate::namespaces::or_skipped;
+use crate::prerequisite::require;
 
 /// Spec: X-2.
 #[tokio::test]
@@ -353,10 +353,7 @@ impl Mount {
         std::fs::create_dir(at).expect("mkdir");
         let size = format!("size={size}");
         let mounted = run("mount", &["-t", "tmpfs", "-o", &size, "none", text(at)]);
-        or_skipped(
-            mounted.map(|_| Mount(at.to_owned())),
-            "mounting is not possible in this environment",
-        )
+        require("namespaces", mounted.map(|_| Mount(at.to_owned())))
     }
 }
 

@@ -9,6 +9,7 @@ use surus::host::postgres::datadir::remove::make_data_dir;
 use surus::host::postgres::postmaster::start::Ready;
 
 use crate::harness::*;
+use crate::prerequisite::has_root;
 
 const CANARY: &str = "root's own words\n";
 
@@ -46,7 +47,7 @@ fn create_user_symlink(server: &Server, target: &Path, link: &Path) {
 
 fn root_fixture() -> Option<Fixture> {
     let place = Fixture::new()?;
-    rustix::process::geteuid().is_root().then_some(place)
+    has_root().then_some(place)
 }
 
 /// Asserts that no file in `dir` contains the content of root's canary file.

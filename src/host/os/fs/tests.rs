@@ -72,47 +72,6 @@ fn file_mode_depends_on_old_file_and_directory() {
     }
 }
 
-/// Spec: SEC-1.
-#[test]
-fn file_owner_depends_on_who_controls_the_directory() {
-    let Ok(account) = Account::by_name("nobody") else { return };
-    if !rustix::process::geteuid().is_root() {
-        return;
-    }
-    let home = tempfile::tempdir().expect("a directory");
-    fs::set_permissions(home.path(), Permissions::from_mode(0o755)).expect("chmod");
-    let [ours, theirs] = ["ours", "theirs"].map(|name| home.path().join(name));
-    [&ours, &theirs].iter().for_each(|dir| fs::create_dir(dir).expect("mkdir"));
-    account.own(&theirs).expect("chown");
-    let files = Files::of(Some(&account));
-    assert!(files.may_chown(&ours.join("x")) && !files.may_chown(&theirs.join("x")));
-    assert!(Files::of(None).may_chown(&theirs.join("x")));
-    let owners = |dir: &Path| {
-        files.write_state_file(&dir.join("note"), "x").expect("written");
-        files.write(&dir.join("file"), "x").expect("written");
-        files.make_dir(&dir.join("a/b")).expect("made");
-        ["note", "file", "a/b"].map(|name| fs::metadata(dir.join(name)).expect("there").uid())
-    };
-    assert_eq!(owners(&ours), [0, account.uid, account.uid]);
-    assert_eq!(owners(&theirs), [account.uid; 3]);
-}
-
-/// The PostgreSQL OS user chooses the path of the server log, and the last lines of that log are
-/// published.
-#[test]
-fn user_controlled_path_is_read_without_root_privileges() {
-    let Ok(account) = Account::by_name("nobody") else { return };
-    if !rustix::process::geteuid().is_root() {
-        return;
-    }
-    let home = tempfile::tempdir().expect("a directory");
-    let (files, secret) = (Files::of(Some(&account)), home.path().join("secret"));
-    fs::write(&secret, "root's own").expect("written");
-    fs::set_permissions(&secret, PermissionsExt::from_mode(0o600)).expect("ours");
-    let read = || fs::read(&secret);
-    assert!(read().is_ok() && files.as_postgres_user(read).is_err());
-}
-
 #[test]
 fn missing_file_is_distinguished_from_unreadable_file() {
     let (dir, files) = (tempfile::tempdir().expect("a directory"), Files::of(None));
@@ -128,27 +87,75 @@ fn missing_file_is_distinguished_from_unreadable_file() {
     assert!(files.entries(&file).is_err() && files.remove(dir.path()).is_err());
 }
 
-/// A file system that is unmounted when this is dropped.
-struct Mounted<'a>(&'a Path);
+/// These tests need root.
+mod slow {
+    use super::*;
+    use crate::testing::prerequisite::{has, has_root};
 
-impl Drop for Mounted<'_> {
-    fn drop(&mut self) {
-        std::process::Command::new("umount").arg("-l").arg(self.0).status().ok();
+    /// Spec: SEC-1.
+    #[test]
+    fn file_owner_depends_on_who_controls_the_directory() {
+        if !has_root() {
+            return;
+        }
+        let account = Account::by_name("nobody").expect("the OS user exists");
+        let home = tempfile::tempdir().expect("a directory");
+        fs::set_permissions(home.path(), Permissions::from_mode(0o755)).expect("chmod");
+        let [ours, theirs] = ["ours", "theirs"].map(|name| home.path().join(name));
+        [&ours, &theirs].iter().for_each(|dir| fs::create_dir(dir).expect("mkdir"));
+        account.own(&theirs).expect("chown");
+        let files = Files::of(Some(&account));
+        assert!(files.may_chown(&ours.join("x")) && !files.may_chown(&theirs.join("x")));
+        assert!(Files::of(None).may_chown(&theirs.join("x")));
+        let owners = |dir: &Path| {
+            files.write_state_file(&dir.join("note"), "x").expect("written");
+            files.write(&dir.join("file"), "x").expect("written");
+            files.make_dir(&dir.join("a/b")).expect("made");
+            ["note", "file", "a/b"].map(|name| fs::metadata(dir.join(name)).expect("there").uid())
+        };
+        assert_eq!(owners(&ours), [0, account.uid, account.uid]);
+        assert_eq!(owners(&theirs), [account.uid; 3]);
     }
-}
 
-/// If the data directory is a mount point, its marker files are stored next to it, possibly on a
-/// read-only root file system.
-/// Promise P7.
-#[test]
-fn removing_missing_file_succeeds_on_read_only_file_system() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut mount = std::process::Command::new("mount");
-    let mounted = mount.args(["-t", "tmpfs", "-o", "ro", "none"]).arg(dir.path()).output();
-    if !mounted.is_ok_and(|output| output.status.success()) {
-        return eprintln!("SKIPPED: no permission to mount");
+    /// The PostgreSQL OS user chooses the path of the server log, and the last lines of that log are
+    /// published.
+    #[test]
+    fn user_controlled_path_is_read_without_root_privileges() {
+        if !has_root() {
+            return;
+        }
+        let account = Account::by_name("nobody").expect("the OS user exists");
+        let home = tempfile::tempdir().expect("a directory");
+        let (files, secret) = (Files::of(Some(&account)), home.path().join("secret"));
+        fs::write(&secret, "root's own").expect("written");
+        fs::set_permissions(&secret, PermissionsExt::from_mode(0o600)).expect("ours");
+        let read = || fs::read(&secret);
+        assert!(read().is_ok() && files.as_postgres_user(read).is_err());
     }
-    let _mounted = Mounted(dir.path());
-    let mark = dir.path().join("data.surus-incomplete");
-    assert_eq!(Files::of(None).remove_durably(&mark), Ok(()));
+
+    /// A file system that is unmounted when this is dropped.
+    struct Mounted<'a>(&'a Path);
+
+    impl Drop for Mounted<'_> {
+        fn drop(&mut self) {
+            std::process::Command::new("umount").arg("-l").arg(self.0).status().ok();
+        }
+    }
+
+    /// If the data directory is a mount point, its marker files are stored next to it, possibly on a
+    /// read-only root file system.
+    /// Promise P7.
+    #[test]
+    fn removing_missing_file_succeeds_on_read_only_file_system() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut mount = std::process::Command::new("mount");
+        let mounted = mount.args(["-t", "tmpfs", "-o", "ro", "none"]).arg(dir.path()).output();
+        let is_mounted = mounted.is_ok_and(|output| output.status.success());
+        if !has("namespaces", is_mounted, "could not mount a tmpfs") {
+            return;
+        }
+        let _mounted = Mounted(dir.path());
+        let mark = dir.path().join("data.surus-incomplete");
+        assert_eq!(Files::of(None).remove_durably(&mark), Ok(()));
+    }
 }

@@ -153,20 +153,6 @@ fn process_surviving_sigkill_is_reported_after_timeout() {
     assert!(given_up.says("survived SIGKILL"), "{given_up}");
 }
 
-/// Root could have started a process of any other user, unless that process has more capabilities.
-#[test]
-fn process_of_another_user_is_not_foreign_to_root() {
-    use std::os::unix::process::CommandExt;
-    if !rustix::process::geteuid().is_root() {
-        return;
-    }
-    let mut child = std::process::Command::new("sleep");
-    let mut child = child.arg("60").uid(65534).spawn().expect("sleep starts");
-    let is_foreign = is_foreign(child.id().cast_signed());
-    child.kill().and_then(|()| child.wait()).expect("sleep exits");
-    assert!(!is_foreign);
-}
-
 /// A failed search never means that no process exists.
 #[test]
 fn failed_process_search_is_retried() {
@@ -212,4 +198,24 @@ fn daemon_is_not_an_orphan_of_its_previous_run() {
     let ended = daemon.output().expect("the test binary runs");
     let output = String::from_utf8_lossy(&ended.stderr);
     assert!(output.contains("left=Ok([])"), "{output}");
+}
+
+/// This test needs root.
+mod slow {
+    use super::*;
+    use crate::testing::prerequisite::has_root;
+
+    /// Root could have started a process of any other user, unless that process has more capabilities.
+    #[test]
+    fn process_of_another_user_is_not_foreign_to_root() {
+        use std::os::unix::process::CommandExt;
+        if !has_root() {
+            return;
+        }
+        let mut child = std::process::Command::new("sleep");
+        let mut child = child.arg("60").uid(65534).spawn().expect("sleep starts");
+        let is_foreign = is_foreign(child.id().cast_signed());
+        child.kill().and_then(|()| child.wait()).expect("sleep exits");
+        assert!(!is_foreign);
+    }
 }

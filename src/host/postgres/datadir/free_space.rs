@@ -252,7 +252,7 @@ mod tests {
         let tenth = space.f_blocks / 10 * space.f_frsize;
         let free = (space.f_bavail * space.f_frsize).saturating_sub(FREE_SPACE_MIN);
         if tenth < 16 * FREE_SPACE_MIN || free < 2 * tenth {
-            return eprintln!("SKIPPED: the disk is too small, or too full");
+            return eprintln!("not applicable: the disk is too small or too full");
         }
         let fits =
             |size: u64, is_own: bool| server.check_free_space_in(dir.path(), size, is_own).is_ok();

@@ -39,8 +39,10 @@ async fn reload_applies_new_user_but_not_new_port() {
     std::fs::set_permissions(node.dir.path(), open).expect("chmod");
     PROGRAMS.iter().for_each(|program| node.install(program, "true"));
     let own = node.context.postgresql().expect("the node has a postgresql section");
-    if let Err(problem) = local_member::server_of(&own, node.dir.path()) {
-        return eprintln!("SKIPPED: {problem}");
+    // That user is the owner of the data directory, so the test needs no `postgres` user.
+    if rustix::process::geteuid().is_root() {
+        std::fs::create_dir_all(&own.data_dir).expect("mkdir");
+        std::os::unix::fs::chown(&own.data_dir, Some(65_534), None).expect("chown");
     }
     edit(&node, "/pgpass", "/passwords");
     reload(&node.context).await.expect("the file is valid");

@@ -119,25 +119,6 @@ async fn nested_cluster_is_not_moved_or_removed() {
     }
 }
 
-#[test]
-fn mount_inside_data_directory_is_not_emptied() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::example(dir.path());
-    for (name, is_foreign) in [("log", false), ("backups", true)] {
-        put(&server, &format!("{name}/of/people"));
-        assert_eq!(server.refuse_foreign_data_inside(), Ok(()));
-        let subdirectory = server.data_dir.join(name);
-        let mounted =
-            Command::new("mount").args(["-t", "tmpfs", "none"]).arg(&subdirectory).output();
-        if !mounted.is_ok_and(|output| output.status.success()) {
-            return eprintln!("SKIPPED: no permission to mount");
-        }
-        let refused = server.refuse_foreign_data_inside();
-        Command::new("umount").arg("-l").arg(&subdirectory).status().expect("umount runs");
-        assert_eq!(refused.is_err(), is_foreign, "{name}");
-    }
-}
-
 /// A data directory that was copied file by file still links to the original's WAL, which must not
 /// be moved while the original server uses it. Promise P4.
 #[tokio::test]
@@ -208,4 +189,30 @@ fn clusters_of_different_versions_may_share_tablespace() {
         server.refuse_shared(&links).is_err(),
         "the cluster is a copy that shares the symlinks"
     );
+}
+
+/// This test needs root.
+mod slow {
+    use super::*;
+    use crate::testing::prerequisite::has;
+
+    #[test]
+    fn mount_inside_data_directory_is_not_emptied() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        for (name, is_foreign) in [("log", false), ("backups", true)] {
+            put(&server, &format!("{name}/of/people"));
+            assert_eq!(server.refuse_foreign_data_inside(), Ok(()));
+            let subdirectory = server.data_dir.join(name);
+            let mounted =
+                Command::new("mount").args(["-t", "tmpfs", "none"]).arg(&subdirectory).output();
+            let is_mounted = mounted.is_ok_and(|output| output.status.success());
+            if !has("namespaces", is_mounted, "could not mount a tmpfs") {
+                return;
+            }
+            let refused = server.refuse_foreign_data_inside();
+            Command::new("umount").arg("-l").arg(&subdirectory).status().expect("umount runs");
+            assert_eq!(refused.is_err(), is_foreign, "{name}");
+        }
+    }
 }

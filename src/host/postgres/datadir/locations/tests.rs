@@ -129,10 +129,8 @@ async fn wal_is_kept_if_sibling_directory_is_unreadable() {
 #[test]
 fn wal_is_kept_if_parent_directory_cannot_be_listed() {
     let dir = tempfile::tempdir().expect("a directory");
-    let run_as = Account::by_name("nobody").ok().filter(|_| geteuid().is_root());
-    if geteuid().is_root() && run_as.is_none() {
-        return;
-    }
+    let run_as =
+        geteuid().is_root().then(|| Account::by_name("nobody").expect("the OS user exists"));
     run_as.iter().for_each(|account| account.own(dir.path()).expect("chown"));
     let server = Server { run_as, ..Server::example(dir.path()) };
     move_wal(&server, &dir.path().join("wal"));
