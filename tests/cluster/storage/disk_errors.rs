@@ -3,7 +3,7 @@
 //! lost, and no two nodes accept writes.
 //!
 //! A run without faults counts the calls in each phase. With `SURUS_ALL=1` every call is failed in
-//! turn, which is slow. Otherwise calls are chosen randomly from `SURUS_SEED` for a few seconds.
+//! turn, which is slow. Otherwise a fixed number of calls is drawn from `SURUS_SEED`.
 use std::collections::BTreeSet;
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -22,10 +22,11 @@ use crate::replication::sync::synchronous;
 
 /// The ways in which a modifying call fails, used in rotation.
 const FAILURE_MODES: [How; 3] = [How::Fails, How::IsFull, How::Ends];
-/// How long calls are chosen randomly.
-const SAMPLING_TIME: Duration = Duration::from_secs(6);
-/// Like [`SAMPLING_TIME`], but for `SURUS_ALL` when there are too many calls to fail each one.
-const LONG_SAMPLING_TIME: Duration = Duration::from_secs(600);
+/// The number of rounds with randomly chosen calls.
+const DRAWS: usize = 2;
+/// Like [`DRAWS`], but for `SURUS_ALL` when there are too many calls to fail each one. These rounds
+/// take about five minutes.
+const DRAWS_FOR_ALL: usize = 60;
 /// How long a disk stays full.
 const DISK_FULL_TIME: Duration = Duration::from_secs(2);
 /// Maximum wait for the call that is to fail.
@@ -123,20 +124,19 @@ fn seed() -> u64 {
 }
 
 /// Returns, for each round, the number of the call to fail in each phase (0 for none). The rounds
-/// cover either every call or random calls for a limited time.
+/// cover either every call or a fixed number of random calls.
 fn rounds<const N: usize>(calls: [i64; N], each: bool) -> Box<dyn Iterator<Item = [i64; N]>> {
     let is_exhaustive = std::env::var_os("SURUS_ALL").is_some();
     if is_exhaustive && each {
         let most = calls.into_iter().max().unwrap_or_default();
         return Box::new((1..=most).map(move |at| calls.map(|all| if at > all { 0 } else { at })));
     }
-    let (time, started) =
-        (if is_exhaustive { LONG_SAMPLING_TIME } else { SAMPLING_TIME }, Instant::now());
+    let draws = if is_exhaustive { DRAWS_FOR_ALL } else { DRAWS };
     let mut rng_state = seed();
     let mut random_call =
         move |all: i64| 1 + (random::next(&mut rng_state) % all.max(1) as u64) as i64;
     let random_rounds = std::iter::repeat_with(move || calls.map(&mut random_call));
-    Box::new(random_rounds.take_while(move |_| started.elapsed() < time))
+    Box::new(random_rounds.take(draws))
 }
 
 /// A cluster whose daemons can have a system call fail. Its PostgreSQL servers and guards are not
