@@ -4,7 +4,9 @@ mod passwords;
 mod strangers;
 mod vanished;
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use surus::host::peer::{Access, FRAME_BYTES_MAX, Frame, Hello, Key, Keys, PeerEvent, Peers};
@@ -29,14 +31,20 @@ pub fn hello(id: u64) -> Hello {
     Hello::new("/service/batman", id, &format!("node{id}"), "")
 }
 
+/// Derives each password's key only once, because key derivation is slow by design.
+fn key_of(password: &str) -> Key {
+    static KEYS: Mutex<BTreeMap<String, Key>> = Mutex::new(BTreeMap::new());
+    let derive = || Key::stretch(password, "service/batman").expect("key derivation succeeds");
+    KEYS.lock().expect("no panic").entry(password.into()).or_insert_with(derive).clone()
+}
+
 pub async fn node_with(hello: Hello, password: Option<&str>, port: u16) -> Node {
     node_with_all(hello, password.as_slice(), port).await
 }
 
 /// Starts a node that accepts all of these passwords. The first is the current password.
 async fn node_with_all(hello: Hello, passwords: &[&str], port: u16) -> Node {
-    let key = |text: &&str| Key::stretch(text, "service/batman").expect("key derivation succeeds");
-    let mut keys = passwords.iter().map(key);
+    let mut keys = passwords.iter().copied().map(key_of);
     let access = keys.next().map_or(Access::Loopback, |first| {
         let mut all = Keys::from(first);
         all.extend(keys);
@@ -290,8 +298,8 @@ async fn send_queue_to_non_reading_peer_is_bounded() {
     a.peers.set_targets(vec![b.addr.clone()]);
     a.expect_up().await;
     // Nothing consumes b's events, so its reader stops, then the socket buffers fill, and then our
-    // queue fills.
-    let chunk = vec![1; 1024 * 1024];
+    // queue fills. Frames of this size reach the queue's byte limit before its frame limit.
+    let chunk = vec![1; 64 * 1024];
     let mut refused = 0;
     for _ in 0..3000 {
         refused += usize::from(!a.peers.send(&b.addr, Frame::Raft(chunk.clone())));

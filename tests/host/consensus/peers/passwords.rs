@@ -45,9 +45,8 @@ async fn password_change_closes_connections_using_old_password() {
         let b = node_with_all(hello(2), acceptor, 0).await;
         a.peers.set_targets(vec![b.addr.clone()]);
         a.expect_up().await;
-        let key = Key::stretch("robin", "service/batman").expect("key derivation succeeds");
         let changed = if is_changed_at_dialer { &a } else { &b };
-        changed.peers.set_access(Access::Key(key.into()));
+        changed.peers.set_access(Access::Key(key_of("robin").into()));
         a.expect(|e| matches!(e, PeerEvent::Down { .. }).then_some(())).await;
         assert!(a.expect_refused().await.contains("passwords"));
     }
