@@ -190,37 +190,6 @@ mod tests {
         assert_eq!(receive(&at, 100).await, None, "a stopping daemon is not reported as ready");
     }
 
-    /// Otherwise systemd would kill PostgreSQL during its shutdown checkpoint. SIGINT is treated
-    /// the same way.
-    #[actix::test]
-    async fn first_stop_signal_extends_systemd_timeout() {
-        let _lock = SIGNAL_LOCK.lock().await;
-        let node = FakeNode::new("");
-        let socket_path = node.dir.path().join("notify");
-        let at = UnixDatagram::bind(&socket_path).expect("a socket");
-        let notifier = Rc::new(Notifier::to(&socket_path));
-        let signals = Signals::open().expect("the handlers are installed");
-        signals.spawn_handlers(&node.context, notifier.clone());
-        // Each task holds a reference to the notifier.
-        let tasks = Rc::strong_count(&notifier);
-        for signal in [Unix::TERM, Unix::INT] {
-            kill_process(getpid(), signal).expect("the signal is sent");
-            let handled = async {
-                while !node.is_woken().await {
-                    tokio::time::sleep(Duration::from_millis(5)).await;
-                }
-            };
-            let handled = tokio::time::timeout(Duration::from_secs(30), handled).await;
-            assert!(handled.is_ok(), "{signal:?}");
-            assert_eq!(Rc::strong_count(&notifier), tasks + 1, "only one task extends the timeout");
-        }
-        assert!(node.context.asked.requests.borrow().stop);
-        // The last message arrives after five seconds. Patroni's unit allows thirty.
-        for expected in ["READY=1", "STOPPING=1", "STOPPING=1", "EXTEND_TIMEOUT_USEC=15000000"] {
-            assert_eq!(receive(&at, 20_000).await.as_deref(), Some(expected));
-        }
-    }
-
     /// systemd kills and restarts a hung daemon.
     #[actix::test]
     async fn only_live_daemon_pings_systemd_watchdog() {
@@ -234,6 +203,47 @@ mod tests {
             let reports = keep_alive(node.context.clone(), notifier, Duration::from_secs(60));
             assert!(tokio::time::timeout(Duration::from_millis(50), reports).await.is_err());
             assert_eq!(receive(&at, 50).await.is_some(), expect_ping);
+        }
+    }
+
+    /// This test takes about five seconds.
+    mod slow {
+        use super::*;
+
+        /// Otherwise systemd would kill PostgreSQL during its shutdown checkpoint. SIGINT is treated
+        /// the same way.
+        #[actix::test]
+        async fn first_stop_signal_extends_systemd_timeout() {
+            let _lock = SIGNAL_LOCK.lock().await;
+            let node = FakeNode::new("");
+            let socket_path = node.dir.path().join("notify");
+            let at = UnixDatagram::bind(&socket_path).expect("a socket");
+            let notifier = Rc::new(Notifier::to(&socket_path));
+            let signals = Signals::open().expect("the handlers are installed");
+            signals.spawn_handlers(&node.context, notifier.clone());
+            // Each task holds a reference to the notifier.
+            let tasks = Rc::strong_count(&notifier);
+            for signal in [Unix::TERM, Unix::INT] {
+                kill_process(getpid(), signal).expect("the signal is sent");
+                let handled = async {
+                    while !node.is_woken().await {
+                        tokio::time::sleep(Duration::from_millis(5)).await;
+                    }
+                };
+                let handled = tokio::time::timeout(Duration::from_secs(30), handled).await;
+                assert!(handled.is_ok(), "{signal:?}");
+                assert_eq!(
+                    Rc::strong_count(&notifier),
+                    tasks + 1,
+                    "only one task extends the timeout"
+                );
+            }
+            assert!(node.context.asked.requests.borrow().stop);
+            // The last message arrives after five seconds. Patroni's unit allows thirty.
+            for expected in ["READY=1", "STOPPING=1", "STOPPING=1", "EXTEND_TIMEOUT_USEC=15000000"]
+            {
+                assert_eq!(receive(&at, 20_000).await.as_deref(), Some(expected));
+            }
         }
     }
 }

@@ -208,31 +208,6 @@ async fn disarming_late_guard_stops_leftover_watchdog() {
     assert_eq!(std::io::read_to_string(reader).expect("the FIFO is readable"), "V");
 }
 
-/// A guard with a past deadline would fence the server immediately, and a guard that has not read
-/// its deadline would not fence it in time (P1).
-#[actix::test]
-async fn arming_requires_future_deadline_and_acknowledgment() {
-    let node = FakeNode::new("watchdog: {mode: off}\n");
-    let unread = Rc::new(Guard::without_process(2, clock::now()));
-    *node.context.guarding.process.borrow_mut() = Some(unread.clone());
-    let arm_until = |deadline: Millis| {
-        let mut shared = lock(&node.context.guarding.deadline);
-        (shared.epoch, shared.deadline) = (3, Some(deadline));
-        arm_guard(&node.context, 3)
-    };
-    let early = tokio::time::timeout(Duration::from_millis(100), arm_until(clock::now())).await;
-    assert!(early.is_err(), "arming waits for the next renewal: {early:?}");
-    let running =
-        Process::start(&node.context.server().expect("the node has a server"), "postgres", "");
-    let problem = arm_until(clock::now() + 60_000).await.expect_err("no process reads the page");
-    assert!(problem.says("is not responding"), "{problem}");
-    assert_eq!(
-        unread.watched_pid(),
-        running.pid().unsigned_abs(),
-        "the guard needs the PID because the data directory may be moved"
-    );
-}
-
 /// A hung guard would not fence the server at its deadline (P1).
 #[actix::test]
 async fn hung_guard_is_not_armed() {
@@ -328,5 +303,36 @@ async fn guard_stays_armed_while_server_may_write() {
         assert!(disarm_guard(&node.context).await.is_err(), "{title}");
         let is_followed = lock(&node.context.guarding.deadline).guard.is_some();
         assert!(guard.armed().is_some() && is_followed, "{title}");
+    }
+}
+
+/// This test takes about five seconds.
+mod slow {
+    use super::*;
+
+    /// A guard with a past deadline would fence the server immediately, and a guard that has not read
+    /// its deadline would not fence it in time (P1).
+    #[actix::test]
+    async fn arming_requires_future_deadline_and_acknowledgment() {
+        let node = FakeNode::new("watchdog: {mode: off}\n");
+        let unread = Rc::new(Guard::without_process(2, clock::now()));
+        *node.context.guarding.process.borrow_mut() = Some(unread.clone());
+        let arm_until = |deadline: Millis| {
+            let mut shared = lock(&node.context.guarding.deadline);
+            (shared.epoch, shared.deadline) = (3, Some(deadline));
+            arm_guard(&node.context, 3)
+        };
+        let early = tokio::time::timeout(Duration::from_millis(100), arm_until(clock::now())).await;
+        assert!(early.is_err(), "arming waits for the next renewal: {early:?}");
+        let running =
+            Process::start(&node.context.server().expect("the node has a server"), "postgres", "");
+        let problem =
+            arm_until(clock::now() + 60_000).await.expect_err("no process reads the page");
+        assert!(problem.says("is not responding"), "{problem}");
+        assert_eq!(
+            unread.watched_pid(),
+            running.pid().unsigned_abs(),
+            "the guard needs the PID because the data directory may be moved"
+        );
     }
 }

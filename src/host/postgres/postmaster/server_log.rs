@@ -187,28 +187,6 @@ fn relevant_lines(lines: &[String]) -> &[String] {
 mod tests {
     use super::*;
 
-    /// The message for a failed start is exposed through the REST API without authentication.
-    #[test]
-    fn log_tail_omits_statements_and_passwords() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let server = Server::example(dir.path());
-        let mut log = "LOG:  long ago\n".repeat(100_000);
-        log.push_str(
-            "LOG:  statement: ALTER ROLE app PASSWORD 'one'\n\
-             ERROR:  syntax error\nSTATEMENT:  ALTER ROLE app\n\tPASSWORD\n\t'two' three\n\
-             LOG:  execute <unnamed>: SELECT $1\nDETAIL:  Parameters: $1 = 'four'\n\
-             FATAL:  could not open \"x\" with password=five\n",
-        );
-        fs::write(server.log_path(), log).expect("written");
-        let message = server.log_tail();
-        assert!(
-            message.ends_with("FATAL:  could not open \"x\" with password=<secret>"),
-            "{message}"
-        );
-        let secrets = ["one", "two", "three", "four", "five"];
-        assert!(!secrets.iter().any(|secret| message.contains(secret)), "{message}");
-    }
-
     /// The log can grow for days on the Raft log's disk while the daemon is stopped.
     #[test]
     fn oversized_log_keeps_only_its_end() {
@@ -319,5 +297,32 @@ mod tests {
             server.log_since(start * 100).contains("of before"),
             "the log was rotated in the meantime"
         );
+    }
+
+    /// This test takes about five seconds.
+    mod slow {
+        use super::*;
+
+        /// The message for a failed start is exposed through the REST API without authentication.
+        #[test]
+        fn log_tail_omits_statements_and_passwords() {
+            let dir = tempfile::tempdir().expect("a directory");
+            let server = Server::example(dir.path());
+            let mut log = "LOG:  long ago\n".repeat(100_000);
+            log.push_str(
+                "LOG:  statement: ALTER ROLE app PASSWORD 'one'\n\
+                 ERROR:  syntax error\nSTATEMENT:  ALTER ROLE app\n\tPASSWORD\n\t'two' three\n\
+                 LOG:  execute <unnamed>: SELECT $1\nDETAIL:  Parameters: $1 = 'four'\n\
+                 FATAL:  could not open \"x\" with password=five\n",
+            );
+            fs::write(server.log_path(), log).expect("written");
+            let message = server.log_tail();
+            assert!(
+                message.ends_with("FATAL:  could not open \"x\" with password=<secret>"),
+                "{message}"
+            );
+            let secrets = ["one", "two", "three", "four", "five"];
+            assert!(!secrets.iter().any(|secret| message.contains(secret)), "{message}");
+        }
     }
 }

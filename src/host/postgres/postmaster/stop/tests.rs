@@ -127,22 +127,6 @@ async fn command_ignoring_signals_is_killed_with_server() {
     assert!(command.expect("the command is running").exited_within(Duration::from_secs(30)).await);
 }
 
-/// The command did not exist yet when the stop started.
-#[tokio::test]
-async fn command_started_during_stop_is_killed_with_server() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let traps = "trap 'sleep 60 & echo $! > command' QUIT";
-    let (server, _postmaster) = running(dir.path(), traps).await;
-    server.stop(StopMode::Immediate, None).await.expect("the server is killed");
-    let text =
-        std::fs::read_to_string(server.data_dir.join("command")).expect("the command has started");
-    let command = ProcessHandle::open(text.trim().parse().expect("a process"))
-        .expect("the process can be looked up");
-    if let Some(command) = command {
-        assert!(command.exited_within(Duration::from_secs(20)).await);
-    }
-}
-
 /// `timeout` runs an archive_command in a separate process group, which PostgreSQL's signals do not
 /// reach. The shell that links the command to the server exits with the server.
 #[tokio::test]
@@ -200,4 +184,25 @@ async fn untagged_process_is_killed_with_its_group() {
     assert!(server.kill_orphaned_commands().await.is_ok());
     program.wait().expect("the process is our child");
     assert!(child.exited_within(Duration::from_secs(30)).await);
+}
+
+/// This test takes about five seconds.
+mod slow {
+    use super::*;
+
+    /// The command did not exist yet when the stop started.
+    #[tokio::test]
+    async fn command_started_during_stop_is_killed_with_server() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let traps = "trap 'sleep 60 & echo $! > command' QUIT";
+        let (server, _postmaster) = running(dir.path(), traps).await;
+        server.stop(StopMode::Immediate, None).await.expect("the server is killed");
+        let text = std::fs::read_to_string(server.data_dir.join("command"))
+            .expect("the command has started");
+        let command = ProcessHandle::open(text.trim().parse().expect("a process"))
+            .expect("the process can be looked up");
+        if let Some(command) = command {
+            assert!(command.exited_within(Duration::from_secs(20)).await);
+        }
+    }
 }
