@@ -2,7 +2,7 @@ scenario: >-
   Breaks P1 under the mutation `relinquished_lease_is_renewed`.
 source: scripts/mutations and tests/faults/lease.toml
 cluster:
-  seed: 48
+  seed: 10
   nodes: 3
   config:
     ttl: 30
@@ -17,6 +17,7 @@ cluster:
   watchdog: false
   has_consumer: false
   one_disk: false
+  silent_power_cuts: false
   witnesses: 0
   voters_max: 5
   adopts: nothing
@@ -39,14 +40,20 @@ cluster:
   start_ms_max: 800
   copy_ms_max: 1500
   stream_ms_max: 40
-  write_ms_max: 30
+  write_ms_max: 120
   heal_at: 162901
 story:
-- at_ms: 14122
+- at_ms: 14044
   fault: switchover
-- at_ms: 15302
+- at_ms: 15397
   fault:
     cut_one_way:
       from: 2
+      to: 0
+      ms: 29313
+- at_ms: 16632
+  fault:
+    cut_one_way:
+      from: 1
       to: 0
       ms: 29313

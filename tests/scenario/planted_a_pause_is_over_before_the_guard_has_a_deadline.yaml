@@ -2,7 +2,7 @@ scenario: >-
   Breaks P1 under the mutation `pause_ends_before_guard_has_deadline`.
 source: scripts/mutations and tests/faults/pause.toml
 cluster:
-  seed: 436
+  seed: 5
   nodes: 3
   config:
     ttl: 3
@@ -17,6 +17,7 @@ cluster:
   watchdog: false
   has_consumer: false
   one_disk: false
+  silent_power_cuts: false
   witnesses: 0
   voters_max: 5
   adopts: nothing
@@ -42,30 +43,30 @@ cluster:
   write_ms_max: 120
   heal_at: 26500
 story:
-- at_ms: 1
+- at_ms: 7
   fault:
     tag:
       target: n0
       tag: nofailover
-- at_ms: 12000
+- at_ms: 11989
   fault:
     isolate:
       target: n0
       ms: 3500
-- at_ms: 16000
+- at_ms: 16007
   fault:
     tag:
       target: n0
       tag: nothing
-- at_ms: 18000
+- at_ms: 18017
   fault:
     pause:
       ms: 8000
-- at_ms: 19500
+- at_ms: 19492
   fault:
     promote_by_hand:
       target: n0
-- at_ms: 25500
+- at_ms: 25519
   fault:
     freeze:
       target: n0

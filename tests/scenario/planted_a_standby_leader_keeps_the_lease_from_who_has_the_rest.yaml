@@ -2,7 +2,7 @@ scenario: >-
   Breaks P7 under the mutation `standby_leader_keeps_lease_despite_missing_wal`.
 source: scripts/mutations and tests/faults/standby_cluster.toml
 cluster:
-  seed: 4
+  seed: 0
   nodes: 3
   config:
     ttl: 3
@@ -24,6 +24,7 @@ cluster:
   watchdog: false
   has_consumer: false
   one_disk: false
+  silent_power_cuts: false
   witnesses: 0
   voters_max: 5
   adopts: nothing
@@ -49,24 +50,24 @@ cluster:
   write_ms_max: 120
   heal_at: 57613
 story:
-- at_ms: 21296
+- at_ms: 21262
   fault:
     sites_change:
       ms: 7394
-- at_ms: 25384
+- at_ms: 25566
   fault:
     stop:
       target: n2
       ms: 3738
-- at_ms: 26684
+- at_ms: 26599
   fault:
     remote_down:
       ms: 8788
-- at_ms: 29372
+- at_ms: 29375
   fault:
     reinitialize:
       target: arbiter
-- at_ms: 30773
+- at_ms: 30581
   fault:
     sleep:
       target: leader

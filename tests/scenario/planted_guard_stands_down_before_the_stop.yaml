@@ -2,7 +2,7 @@ scenario: >-
   Breaks P1 under the mutation `guard_is_disarmed_before_postgres_stops`.
 source: scripts/mutations and tests/faults/guard.toml
 cluster:
-  seed: 57
+  seed: 103
   nodes: 3
   config:
     ttl: 3
@@ -27,6 +27,7 @@ cluster:
   watchdog: false
   has_consumer: false
   one_disk: false
+  silent_power_cuts: false
   witnesses: 2
   voters_max: 5
   adopts: nothing
@@ -52,64 +53,64 @@ cluster:
   write_ms_max: 400
   heal_at: 47191
 story:
-- at_ms: 5180
+- at_ms: 5025
   fault:
     sleep:
       target: leader
       ms: 5069
-- at_ms: 16719
+- at_ms: 17632
   fault:
     patch:
       maximum_lag_on_failover: 960
-- at_ms: 18408
-  fault:
-    kill_daemon:
-      target: leader
-      back_ms: 3438
-- at_ms: 18808
+- at_ms: 17824
   fault:
     kill_daemon:
       target: arbiter
       back_ms: 1277
-- at_ms: 22773
+- at_ms: 17981
+  fault:
+    kill_daemon:
+      target: leader
+      back_ms: 3438
+- at_ms: 23836
   fault:
     patch:
       maximum_lag_on_failover: 1048576
       primary_start_timeout: 2
-- at_ms: 24232
+- at_ms: 24550
+  fault:
+    patch:
+      primary_start_timeout: 2
+- at_ms: 24555
   fault:
     fail_operations:
       target: n0
       count: 3
-- at_ms: 25173
-  fault:
-    patch:
-      primary_start_timeout: 2
-- at_ms: 25659
-  fault:
-    isolate:
-      target: n2
-      ms: 9000
-- at_ms: 25844
+- at_ms: 25127
   fault:
     isolate:
       target: n1
       ms: 9000
-- at_ms: 26398
+- at_ms: 25174
   fault:
     reinitialize:
       target: n1
-- at_ms: 27051
-  fault:
-    cancel_build:
-      target: n1
-- at_ms: 41256
-  fault:
-    isolate:
-      target: n1
-      ms: 6000
-- at_ms: 41441
+- at_ms: 25534
   fault:
     isolate:
       target: n2
+      ms: 9000
+- at_ms: 26218
+  fault:
+    cancel_build:
+      target: n1
+- at_ms: 41029
+  fault:
+    isolate:
+      target: n2
+      ms: 6000
+- at_ms: 41167
+  fault:
+    isolate:
+      target: n1
       ms: 6000

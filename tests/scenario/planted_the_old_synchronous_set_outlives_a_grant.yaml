@@ -2,7 +2,7 @@ scenario: >-
   Breaks P2 under the mutation `old_synchronous_set_outlives_grant`.
 source: scripts/mutations and tests/faults/sync.toml
 cluster:
-  seed: 2134
+  seed: 131
   nodes: 3
   config:
     ttl: 2
@@ -19,6 +19,7 @@ cluster:
   watchdog: false
   has_consumer: false
   one_disk: false
+  silent_power_cuts: false
   witnesses: 0
   voters_max: 5
   adopts: nothing
@@ -42,7 +43,7 @@ cluster:
   copy_ms_max: 4000
   stream_ms_max: 400
   write_ms_max: 120
-  heal_at: 15475
+  heal_at: 14033
 story:
 - at_ms: 11048
   fault:
