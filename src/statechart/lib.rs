@@ -1,16 +1,118 @@
-//! Generic statecharts: the compiled tables and their vocabulary. This module knows nothing about
-//! specific flows.
+//! Loads, validates, steps and draws statecharts that are written in a subset of XState v5 JSON.
 //!
-//! A chart is parsed from JSON by [`source`], executed by [`step`] and rendered by [`draw`]. The
-//! same [`Chart`] type represents a chart that is compiled into the binary (`statecharts/build.rs`
-//! emits it as a `static`) and one that is read from a file at run time, so the interpreter can be
-//! tested on random charts. `statecharts/build.rs` includes this directory by path, so nothing here
-//! may use the rest of Surus.
+//! The crate performs no I/O and keeps no state. The caller stores the current state, evaluates
+//! guards, performs actions, and runs the activity and the timers of each state. The crate is also
+//! available as `surus::statechart`, and its API follows semantic versioning.
 //!
-//! Invariant: a `Chart` returned by [`Chart::parse`] is complete. Every target exists, the
-//! completion of every activity is handled, and every decision has an outcome. Deliberately
-//! unsupported are parallel regions (each flow has one machine), history states (the journal serves
-//! that purpose), and entry and exit actions (activities belong to states).
+//! | Task | API |
+//! |---|---|
+//! | Load and validate | [`Chart::parse`], [`Chart::vocabulary_faults`] |
+//! | Step | [`step::enter`], [`step::step`], with an [`Interpreter`](step::Interpreter) |
+//! | Draw | [`draw::mermaid`], [`draw::section`] |
+//!
+//! # Example
+//!
+//! This chart retries a failed backup once.
+//!
+//! ```
+//! use surus_statechart::step::{self, Interpreter};
+//! use surus_statechart::{Chart, Trigger, draw};
+//!
+//! const BACKUP: &str = r#"{
+//!   "id": "backup",
+//!   "description": "Takes a base backup.",
+//!   "initial": "copying",
+//!   "states": {
+//!     "copying": {
+//!       "description": "The files are being copied.",
+//!       "invoke": {
+//!         "src": "copy_files",
+//!         "onDone": "copied",
+//!         "onError": [
+//!           { "guard": "may_retry", "target": "copying", "actions": ["count_retry"] },
+//!           { "target": "failed" }
+//!         ]
+//!       },
+//!       "after": { "copy_timeout": "failed" }
+//!     },
+//!     "copied": { "description": "The backup exists.", "type": "final", "tags": ["success"] },
+//!     "failed": { "description": "There is no backup.", "type": "final", "tags": ["failure"] }
+//!   }
+//! }"#;
+//!
+//! struct Backup<'a> {
+//!     chart: &'a Chart,
+//!     retries: u32,
+//! }
+//!
+//! impl Interpreter for Backup<'_> {
+//!     fn allows(&mut self, guard: usize) -> bool {
+//!         self.chart.guards[guard] == "may_retry" && self.retries < 1
+//!     }
+//!
+//!     fn apply(&mut self, action: usize) {
+//!         if self.chart.actions[action] == "count_retry" {
+//!             self.retries += 1;
+//!         }
+//!     }
+//! }
+//!
+//! let chart = Chart::parse(BACKUP).expect("the chart is valid");
+//! let mut backup = Backup { chart: &chart, retries: 0 };
+//! let start = step::enter(&chart, &mut backup);
+//! assert_eq!(chart.states[start.state].name, "copying");
+//!
+//! // The first failure enters `copying` again, so the caller restarts the activity.
+//! let retry = step::step(&chart, start.state, Trigger::Error, &mut backup).expect("a transition");
+//! assert!(retry.arrived && retry.state == start.state);
+//!
+//! let end = step::step(&chart, retry.state, Trigger::Error, &mut backup).expect("a transition");
+//! assert!(chart.states[end.state].is_failure);
+//!
+//! assert!(draw::mermaid(&chart).contains("copying --> copied : done"));
+//!
+//! // An activity without a timeout is a validation error.
+//! let faults = Chart::parse(&BACKUP.replace("after", "on")).expect_err("the chart is invalid");
+//! assert_eq!(faults[0].state.as_deref(), Some("copying"));
+//! ```
+//!
+//! # JSON format
+//!
+//! | Object | Required keys | Optional keys |
+//! |---|---|---|
+//! | Chart | `id`, `description`, `initial`, `states` | `meta.vocabulary` |
+//! | State | `description` | `on`, `after`, `always`, `invoke`, `initial` with `states` |
+//! | Final state | `description`, `"type": "final"`, `tags` | |
+//! | `invoke` | `src`, `onDone`, `onError` | |
+//! | Transition | | `target`, `guard`, `actions`, `description` |
+//!
+//! - `on` maps events to transitions, and `after` maps delays to transitions. A delay is a name
+//!   that ends in `_timeout` or `_delay`; the caller decides how long it is.
+//! - `invoke.src` names the *activity* that runs while the state is active.
+//! - A state with `always` is a *decision*, which is left immediately.
+//! - Transitions are written as a target, an object or a list of these. A target is a sibling
+//!   (`copying`), a child (`.copying`) or a full path (`#backup.copying`).
+//! - `tags` is either `["success"]` or `["failure"]`.
+//! - `meta.vocabulary` maps each event, guard, action, activity and delay to its description.
+//! - All names are in snake_case, and state names are unique within a chart.
+//!
+//! Any other key is an error. In particular, there are no parallel regions, history states, entry
+//! actions or exit actions, so the current state alone determines what must be running.
+//!
+//! # Validation
+//!
+//! A chart that [`Chart::parse`] returns has these properties:
+//!
+//! - Every target exists and every state is reachable.
+//! - Every state is final or has a transition to another state, possibly through an ancestor.
+//! - The success and the failure of an activity, every delay and every decision each have a
+//!   transition without a guard.
+//! - A state with an activity has an `after`. The exception is an activity named `run_…_flow`,
+//!   which runs another chart and relies on the timeouts of that chart.
+//! - No transition is shadowed by an earlier one, and decisions form no cycle.
+//! - A state with children has no transitions other than `on`, and no activity.
+#![deny(missing_docs)]
+
 pub mod draw;
 pub mod source;
 pub mod step;
@@ -115,7 +217,8 @@ impl Chart {
     /// Parses a chart from JSON.
     ///
     /// # Errors
-    /// Returns all validation errors together. Each names the state that it concerns.
+    /// Returns the validation errors, each with the state that it concerns. The structure of the
+    /// chart is checked only after its syntax, names and targets are valid.
     pub fn parse(json: &str) -> Result<Chart, Vec<Fault>> {
         source::parse(json)
     }
@@ -250,11 +353,17 @@ pub trait Name:
 
 /// The vocabulary of one compiled chart.
 pub trait Names: Copy + Debug + Send + Sync + 'static {
+    /// The names in [`Chart::states`].
     type State: Name;
+    /// The names in [`Chart::events`].
     type EventName: Name;
+    /// The names in [`Chart::guards`].
     type Guard: Name;
+    /// The names in [`Chart::actions`].
     type Action: Name;
+    /// The names in [`Chart::activities`].
     type Activity: Name;
+    /// The names in [`Chart::delays`].
     type Delay: Name;
     /// The chart whose tables the names index.
     const CHART: &'static Chart;

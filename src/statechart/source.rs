@@ -1,13 +1,5 @@
-//! Parses and validates the JSON form of a chart.
-//!
-//! The format is a strict subset of XState v5, so a chart also opens in XState's viewers. The top
-//! level has `id description initial states meta{vocabulary}`. A state has `description type:final
-//! tags initial states on after always invoke{src,onDone,onError}`. A transition has `target guard
-//! actions description`. As in XState, a target is a sibling (`copying`), a child of the source
-//! state (`.copying`) or a full path (`#replica_build.building.copying`).
-//!
-//! All validation errors are reported together, each about one state. `build.rs` uses this module
-//! too, so an invalid chart fails the build. The structural checks are in [`check`].
+//! Parses and validates the JSON form of a chart. The [crate documentation](crate) describes the
+//! format and the checks.
 mod check;
 mod edges;
 mod form;

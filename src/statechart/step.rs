@@ -7,7 +7,7 @@
 //! A transition without a target only updates knowledge.
 //!
 //! The interpreter deliberately produces no effects. It reports the path that it took, and the
-//! machine derives the effects from that.
+//! caller derives the effects from that.
 use super::{Chart, Trigger};
 
 /// Gives meaning to a chart's names: evaluates its guards and performs its actions, which update
@@ -34,10 +34,12 @@ pub struct Walk {
     pub trace: Vec<Crossing>,
 }
 
-/// An exit from or entry into the state with this index.
+/// An exit from or an entry into a state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Crossing {
+    /// The state with this index was exited.
     Left(usize),
+    /// The state with this index was entered.
     Entered(usize),
 }
 
