@@ -1,4 +1,8 @@
-//! The daemon's interface to the real system: actix, tokio, sled, sockets, processes and the clock.
+//! The Surus daemon, which drives the state machines of `surus_pure` with real sockets, disks,
+//! processes and clocks. This crate is internal; see `docs/architecture.md`.
+//!
+//! [`daemon`] is the entry point. It starts [`consensus`] on a dedicated thread and runs the flows
+//! in [`node`]. The flows act on PostgreSQL through [`operations`].
 pub mod config;
 pub mod consensus;
 pub mod daemon;

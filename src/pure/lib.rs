@@ -1,7 +1,10 @@
-//! The decision logic of Surus. It uses no clock, disk, network, randomness or actors.
+//! The decision logic of Surus. This crate is internal; see `docs/architecture.md`.
 //!
-//! Time and randomness are passed in as values, and maps are ordered. Pure code does not log: it
-//! produces records, which the host prints.
+//! It defines the two state machines that the daemon and the simulator drive:
+//! [`consensus::Consensus`], and the [`machine::Machine`] that runs each [`flow`].
+//!
+//! The crate uses no clock, disk, network or threads. Time and randomness are passed in as values,
+//! and maps are ordered. The crate does not log: it produces records, which the host prints.
 pub mod cluster;
 pub mod config;
 pub mod consensus;

@@ -1,7 +1,4 @@
 //! A pseudorandom generator whose state the caller owns, so that runs are reproducible.
-//!
-//! Chart fingerprints use a separate hash function, because the build script compiles the chart
-//! parser without the rest of the crate.
 
 /// Returns the next number of the splitmix64 sequence.
 pub fn next(state: &mut u64) -> u64 {

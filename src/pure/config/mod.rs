@@ -1,7 +1,7 @@
 //! Defines the typed configuration that Surus reads from a Patroni-style file.
 //!
-//! This module contains only the types. `load` parses the YAML, applies the environment and reports
-//! validation errors with their line numbers.
+//! This module contains only the types. [`parse`] reads the YAML, applies the environment and
+//! reports validation errors with their line numbers.
 use std::fmt;
 use std::path::PathBuf;
 

@@ -4,8 +4,8 @@
 //! lease and the arbiter. The host and the simulator both drive it with [`io::Input`] and execute
 //! the [`io::Output`]s that [`io::Step::persist`] returns. It consists of components. Each
 //! component owns its fields, reads shared state through a [`context::Context`], and writes its
-//! outputs to an [`io::Outbox`]. Only this module, `input`, `drive`, `links` and `renewal` access
-//! all components, and they make no decisions themselves.
+//! outputs to an [`io::Outbox`]. Only this module, `input`, `drive`, `peers::links` and
+//! `lease::renewal` access all components, and they make no decisions themselves.
 mod apply;
 mod arbiter;
 pub mod context;

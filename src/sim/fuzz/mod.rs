@@ -2,8 +2,8 @@
 //!
 //! Each target accepts any bytes and either returns or panics with the violated property. A small
 //! wrapper in `fuzz/fuzz_targets/` calls it under libFuzzer, and `scripts/fuzz` runs all targets.
-//! Targets for parsers that only the host uses are in `host::fuzz`. Inputs that have exposed a bug
-//! are kept in `fuzz/corpus/`.
+//! Targets for parsers that only the host uses are in `surus_host::fuzz`. Inputs that have exposed
+//! a bug are kept in `fuzz/corpus/`.
 use std::io;
 
 use surus_pure::machine::{Flow, Input, Journal, Record};

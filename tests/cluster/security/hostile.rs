@@ -1,6 +1,6 @@
 //! Tests attacks from a node of the cluster: by an unprivileged OS user, and by a process that has
-//! a member's key and impersonates it. The `forged`, `identity`, `encrypted` and `crowd` modules
-//! test further attacks on complete clusters.
+//! a member's key and impersonates it. The `forged`, `identity`, `rest_tls` and `connection_flood`
+//! modules test further attacks on complete clusters.
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
