@@ -312,7 +312,7 @@ async fn restart_as_primary(context: &Rc<NodeContext>) -> Result<(u32, Lsn), Pro
 ///
 /// # Errors
 /// Returns an error if the script exits with a non-zero code or does not finish within
-/// [`PRE_PROMOTE_MAX`].
+/// `PRE_PROMOTE_MAX`.
 pub async fn pre_promote(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     pre_promote_within(context, PRE_PROMOTE_MAX).await
 }

@@ -19,7 +19,7 @@ pub fn write(path: &Path, text: &str) -> io::Result<()> {
     put(path, text, |_| Ok(()))
 }
 
-/// Like [`write`], but also syncs to disk, for data that must survive a reboot.
+/// Like [`write()`], but also syncs to disk, for data that must survive a reboot.
 ///
 /// # Errors
 /// Returns any file system error.

@@ -92,7 +92,7 @@ impl Tls {
     /// Starts TLS on an outbound connection.
     ///
     /// # Errors
-    /// Use [`peer_lacks_tls`] to recognize the errors from a node that does not support TLS.
+    /// Use `peer_lacks_tls` to recognize the errors from a node that does not support TLS.
     pub async fn connect(&self, stream: TcpStream) -> io::Result<Opened> {
         let name = ServerName::try_from("surus").expect("the constant is a valid server name");
         let stream = self.connector.connect(name, stream).await?;

@@ -31,7 +31,7 @@ pub(crate) mod size_limits;
 pub use leadership::{CopyId, Decision, FailoverRequest, Failsafe, Lease, Purpose, Sync, Verdict};
 pub use member::{Member, RejectedRemoval};
 
-/// Everything the nodes have agreed on. Changed only by [`super::command::Command`]s.
+/// Everything the nodes have agreed on. Changed only by [`command::Command`]s.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClusterState {
@@ -83,7 +83,7 @@ pub struct ClusterState {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<Loss>,
     /// Operator requests and membership changes, newest last, at most
-    /// [`EVENTS_MAX`](super::event_log::EVENTS_MAX).
+    /// [`EVENTS_MAX`](event_log::EVENTS_MAX).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub events: Vec<Shared<Event>>,
     /// Wall-clock time at which each member joined, in ISO 8601. Empty until it is known. The

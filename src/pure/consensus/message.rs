@@ -78,9 +78,9 @@ pub enum PeerMessage {
         /// The sequence number of the acknowledged renewal.
         serial: u64,
         /// The arbiter's applied index. The holder does not act as leader before it has applied
-        /// this index ([`Held::caught_up_at`]).
+        /// this index ([`HeldLease::caught_up_at`]).
         ///
-        /// [`Held::caught_up_at`]: super::lease::Held::caught_up_at
+        /// [`HeldLease::caught_up_at`]: super::lease::HeldLease::caught_up_at
         #[serde(default)]
         applied: u64,
         /// The nonce of the acknowledged renewal.

@@ -161,8 +161,9 @@ impl Consensus {
         self.holder.reserve(reserve_ms)
     }
 
-    /// Returns the time until the next [`Input::Tick`], in ms. A tick is scheduled for the moment
-    /// when the lease may be declared expired, because any delay extends the time without a leader.
+    /// Returns the time until the next [`io::Input::Tick`], in ms. A tick is scheduled for the
+    /// moment when the lease may be declared expired, because any delay extends the time without a
+    /// leader.
     pub fn tick_every(&self) -> Millis {
         let every = self.context().tick_every();
         let end = self.lease_not_before().map_or(0, |(_, not_before)| not_before);

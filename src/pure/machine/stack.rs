@@ -3,7 +3,7 @@
 //! in the daemon, or the simulator) only execute the orders of a [`Frame`].
 //!
 //! 1. A record is written before its orders are released ([`any`]).
-//! 2. A child belongs to one state entry of one run of its parent: [`Run::child`]. It resumes from
+//! 2. A child belongs to one state entry of one run of its parent: `Run::child`. It resumes from
 //!    its last record only if that record names the same run, and only if the parent was itself
 //!    resumed and has made no transition since. In all other cases it starts from the beginning.
 //! 3. A child whose result was not consumed when it ended returns the result again when it is
@@ -35,7 +35,7 @@ pub struct Run {
     /// The visit of the last state entry. Resuming a machine increments its visit but does not
     /// change this value.
     arrived: u64,
-    /// The parent's state entry that started this run (see [`Run::child`]), or empty for the node
+    /// The parent's state entry that started this run (see `Run::child`), or empty for the node
     /// flow.
     parent: String,
 }

@@ -1,8 +1,8 @@
 //! The situation of this node in the cluster: the level-triggered input that every flow receives
 //! repeatedly.
 //!
-//! [`compute`] assembles it from the replicated state, the live lease and the facts that the
-//! members have sent. It makes no decisions.
+//! [`Situation::compute`] assembles it from the replicated state, the live lease and the facts that
+//! the members have sent. It makes no decisions.
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;

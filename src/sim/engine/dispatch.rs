@@ -35,7 +35,7 @@ impl World {
         per_event::check(self)
     }
 
-    /// Handles an event. Returns true if nothing changed that [`every_event::check`] reads, so that
+    /// Handles an event. Returns true if nothing changed that [`per_event::check`] reads, so that
     /// its last result still holds.
     fn handle_event(&mut self, event: Event) -> bool {
         let moves_only_wal = event.moves_only_wal();

@@ -16,7 +16,7 @@ pub fn generate_of_kind(kinds: &[String], rng: &mut Rng, nodes: usize, ttl_ms: M
     }
 }
 
-/// The kinds that [`draw`] generates. Faults of the other site are generated elsewhere.
+/// The kinds that [`generate`] generates. Faults of the other site are generated elsewhere.
 pub const BASIC_KINDS: [&str; 11] = [
     "kill_daemon",
     "freeze",

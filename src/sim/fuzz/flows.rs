@@ -2,7 +2,7 @@
 //!
 //! This environment is harsher than the real one: results arrive for past visits, reports have the
 //! wrong kind, situations contradict each other, and the process dies at any time. The contract of
-//! [`surus_pure::machine`] must still hold; see [`Run::check_step`].
+//! [`surus_pure::machine`] must still hold; see `Run::check_step`.
 use serde_json::Value;
 
 use super::Memory;

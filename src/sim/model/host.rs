@@ -1,7 +1,7 @@
 //! A simulated host: its clock, disk, PostgreSQL, guard and optional daemon.
 //!
 //! This module covers a single host only. Interactions between hosts are in the higher layers:
-//! [network](super::network), [replication](super::replication) and [consensus](super::consensus).
+//! [`super::network`], [`crate::postgres::replication`] and [`crate::driver::consensus`].
 use std::collections::{BTreeSet, VecDeque};
 
 use super::daemon::{Daemon, RunningFlow};

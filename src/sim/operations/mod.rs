@@ -69,7 +69,7 @@ pub fn proceed(world: &mut World, at: usize, serial: u64, token: u64) {
 /// Runs one operation to completion on a node whose flows are idle, while the simulation continues.
 ///
 /// # Errors
-/// Returns the operation's error, or an error if it does not finish within [`EXECUTE_MS_MAX`].
+/// Returns the operation's error, or an error if it does not finish within `EXECUTE_MS_MAX`.
 pub fn execute(world: &mut World, at: usize, operation: Operation) -> Result<Report, Problem> {
     let latest = world.now() + EXECUTE_MS_MAX;
     let mut work = Work::new(world.ctx.next_serial(), 0, Some(operation));

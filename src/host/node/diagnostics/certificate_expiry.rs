@@ -16,7 +16,7 @@ const WARNED_AT_DAYS: [i64; 4] = [30, 7, 1, 0];
 #[derive(Default, PartialEq)]
 pub struct ExpiryWarnings(BTreeMap<&'static str, i64>);
 
-/// Warns about each certificate that this node presents, once at each of [`WARNED_AT_DAYS`] and
+/// Warns about each certificate that this node presents, once at each of `WARNED_AT_DAYS` and
 /// once after a daemon start.
 pub fn warn_of_expiry(context: &NodeContext) {
     let now_s = clock::epoch_s() as i64;

@@ -61,7 +61,7 @@ pub struct LocalState {
     pub started_at: Option<Millis>,
     /// Sequence number of this node's latest facts.
     pub serial: u64,
-    /// The last message passed to [`NodeContext::warn_once`](super::NodeContext::warn_once).
+    /// The last message passed to [`crate::node::NodeContext::warn_once`].
     pub warned: String,
     /// The warnings that are currently suppressed as repeats.
     pub warnings: Warnings,

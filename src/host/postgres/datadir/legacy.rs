@@ -2,7 +2,7 @@
 //!
 //! When running as root, Surus 0.1.0 created its files as root with mode 0600. These files are now
 //! accessed as the PostgreSQL OS user wherever that user can modify the path (see
-//! [`super::files`]). That user could also move a different root-owned file to such a path. The
+//! [`crate::os::fs`]). That user could also move a different root-owned file to such a path. The
 //! files are therefore replaced instead of changing their owner, and only text in the expected
 //! format is copied.
 use std::fs::{self, File};

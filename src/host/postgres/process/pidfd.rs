@@ -108,7 +108,8 @@ struct TrackedPostmaster {
     dir: Option<DirId>,
 }
 
-/// The postmaster handle and related state, shared by all clones of a [`Server`](super::Server).
+/// The postmaster handle and related state, shared by all clones of a
+/// [`Server`](crate::postgres::Server).
 #[derive(Clone, Debug, Default)]
 pub struct PostmasterTracker {
     tracked: Arc<watch::Sender<Option<TrackedPostmaster>>>,

@@ -8,7 +8,7 @@
 //! Invariant: unless the last leader has itself become a standby, the next leader is the most
 //! advanced of at least `quorum` + 1 members of the set that have stopped streaming since the lease
 //! expired. They never stream from the old leader again. Whatever the setting
-//! ([`sync`](super::sync)), a commit waits for enough standbys to include one of those members.
+//! ([`crate::cluster::sync`]), a commit waits for enough standbys to include one of those members.
 //! That member therefore had every acknowledged commit before it detached, and so does the next
 //! leader. A position includes all WAL that the member holds, replayed or not
 //! (see `SqlFacts::account_for_local_wal`).

@@ -3,14 +3,15 @@
 //! Invariant: between the entry that starts a pause and the entry that ends it
 //! ([`Command::EndPause`], or the operator's confirmation in [`Command::LeaderIsDown`]), no lease
 //! expires. An expiry that was decided before the pause but committed later is rejected. The
-//! holder's guard therefore needs no deadline during a pause ([`NEVER`](super::NEVER)), and no
+//! holder's guard therefore needs no deadline during a pause ([`NEVER`]), and no
 //! other member may be granted the lease until that guard has a deadline again. The one exception
 //! is the lease of a leader that the operator has declared down ([`Command::ReplaceLeader`]). That
 //! lease still has to expire, so that a leader that is in fact running hands over instead.
 //!
-//! [`Command::EndPause`]: super::command::Command::EndPause
-//! [`Command::LeaderIsDown`]: super::command::Command::LeaderIsDown
-//! [`Command::ReplaceLeader`]: super::command::Command::ReplaceLeader
+//! [`NEVER`]: crate::cluster::NEVER
+//! [`Command::EndPause`]: crate::cluster::state::command::Command::EndPause
+//! [`Command::LeaderIsDown`]: crate::cluster::state::command::Command::LeaderIsDown
+//! [`Command::ReplaceLeader`]: crate::cluster::state::command::Command::ReplaceLeader
 use crate::cluster::RaftId;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::state::command::Outcome;

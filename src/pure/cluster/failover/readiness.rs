@@ -88,7 +88,7 @@ pub(crate) fn reported_obstacle(primary: &Facts, standby: &Facts) -> Option<Obst
     obstacle(Some(primary), standby, Some(checkpoint), None)
 }
 
-/// `recent` is a position that the primary had at most [`LAG_MS_MAX`] ago.
+/// `recent` is a position that the primary had at most `LAG_MS_MAX` ago.
 fn obstacle(
     primary: Option<&Facts>,
     standby: &Facts,
@@ -136,7 +136,7 @@ pub enum Readiness {
     Refused(Problem),
 }
 
-/// The state of one wait for a candidate. The wait proceeds in rounds of [`LAG_MS_MAX`]: a standby
+/// The state of one wait for a candidate. The wait proceeds in rounds of `LAG_MS_MAX`: a standby
 /// keeps up if, within a round, it replays the WAL that existed when the round began.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CandidateWait {

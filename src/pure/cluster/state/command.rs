@@ -124,7 +124,7 @@ pub enum Command {
         epoch: u64,
         /// The new ttl in ms.
         ttl_ms: u64,
-        /// The value of [`Lease::retimes`](super::state::Lease::retimes) known to the holder, so
+        /// The value of [`Lease::retimes`](super::Lease::retimes) known to the holder, so
         /// that a late proposal is refused.
         #[serde(default)]
         expected: u64,

@@ -16,7 +16,7 @@ enum Use {
     Read,
     /// The key is read, and any key below it is allowed.
     Open,
-    /// A Patroni key that is accepted but has no effect. See [`unused`].
+    /// A Patroni key that is accepted but has no effect. See [`super::ignored_keys`].
     Unused,
 }
 

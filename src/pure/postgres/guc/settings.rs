@@ -26,7 +26,7 @@ pub struct Server<'a> {
     pub config_dir: &'a str,
     /// Version of the server's binaries.
     pub version: Version,
-    /// The result of [`crate::config::dynamic::effective()`].
+    /// The result of [`crate::config::dynamic::effective::effective`].
     pub settings: &'a PostgresSettings,
     /// The control file's `settings` under PostgreSQL's names; empty before initdb.
     pub control: &'a BTreeMap<String, String>,

@@ -24,7 +24,7 @@ const FACTS_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Timeout for [`drop_unready`], which delays the promotion.
 const DROP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Before a promotion to `timeline`, drops the slot copies that [`evaluate_slots`] would drop
+/// Before a promotion to `timeline`, drops the slot copies that `evaluate_slots` would drop
 /// afterwards, because a consumer that searches for the writable server connects immediately.
 /// Failures are left to [`check_slots_after_promotion`].
 pub async fn drop_unready(context: &NodeContext, server: &Server, timeline: u32) {
@@ -82,7 +82,7 @@ fn has_keep_unready(context: &NodeContext, name: &str) -> bool {
     dynamic.permanent_slots.iter().any(|slot| slot.keep_unready && slot.name == name)
 }
 
-/// Runs [`evaluate_slots`] on the current slots after a promotion, before clients are routed to
+/// Runs `evaluate_slots` on the current slots after a promotion, before clients are routed to
 /// this node. After a failure, housekeeping is triggered immediately and retries.
 pub async fn check_slots_after_promotion(context: &Rc<NodeContext>, server: &Server) {
     let wanted = wanted(&context.dynamic());
