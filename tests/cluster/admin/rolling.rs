@@ -17,7 +17,7 @@ fn version(program: &Path) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// `SURUS_BEFORE` names the binary of the previous version, which `scripts/test-clusters` builds.
+/// `SURUS_BEFORE` names the binary of the previous version, which `scripts/test full` builds.
 /// The leader is upgraded second, so that each version runs under a leader of the other version.
 /// Spec: CON-25.
 #[test]
