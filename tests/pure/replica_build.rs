@@ -1,26 +1,18 @@
 //! Step-by-step tests of replica builds: the choice of method and source, the handling of failures,
 //! and operator options. The flow tests check the safety of complete runs.
 mod lost_source;
+mod source_ranking;
 
-use std::collections::BTreeMap;
 use std::io;
 
-use serde_json::json;
-use surus::pure::cluster::facts::sql::{SqlFacts, Walsender};
-use surus::pure::cluster::facts::{BuildProgress, Facts};
-use surus::pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose};
-use surus::pure::config::{Dynamic, Tags};
+use surus::pure::cluster::facts::BuildProgress;
 use surus::pure::flow::replica_build::{Delay, Event, ReplicaBuild, State};
 use surus::pure::machine::{Effect, Input, Journal, Machine, Record};
-use surus::pure::node::situation::{
-    LeaseStatus, OperatorRequests, Situation, Sources, StandbyStatus,
-};
+use surus::pure::node::situation::{LeaseStatus, Situation, StandbyStatus};
 use surus::pure::operation::{
     Method, Offer, OfferKind, Operation, ReinitOptions, Remote, Report, Source, StartAs,
     StartFault, WipePermission,
 };
-use surus::pure::postgres::state::PgState;
-use surus::pure::postgres::wal::lsn::Lsn;
 
 struct NullJournal;
 
@@ -515,101 +507,4 @@ fn build_phases_have_readable_names() {
     assert_eq!(phase(State::Clearing).as_deref(), Some("emptying the data directory"));
     assert_eq!(phase(State::CatchingUp).as_deref(), Some("catching up"));
     assert_eq!(phase(State::Copied), None);
-}
-
-// ---------------------------------------------------------------------------------------------
-//
-// Ranking of base backup sources
-
-/// Name, timeline, lag in bytes, number of WAL senders, and tags.
-type Row<'a> = (&'a str, u32, u64, usize, serde_json::Value);
-
-fn ranked(own: &str, rows: &[Row]) -> Vec<(String, OfferKind)> {
-    let end = 1 << 30;
-    let facts: Vec<Facts> = rows
-        .iter()
-        .enumerate()
-        .map(|(k, (name, timeline, behind, streams, tags))| Facts {
-            raft_id: k as u64 + 1,
-            name: (*name).into(),
-            state: PgState::Running,
-            sql: Some(SqlFacts {
-                in_recovery: *name != "lead",
-                timeline: *timeline,
-                flush_lsn: Lsn(end),
-                replay_lsn: Lsn(end - behind),
-                replication: vec![Walsender::default(); *streams],
-                replication_state: (*name != "stuck").then(|| "streaming".into()),
-                ..SqlFacts::default()
-            }),
-            tags: Tags::from(tags),
-            ..Facts::default()
-        })
-        .collect();
-    let id = |name: &str| facts.iter().find(|f| f.name == name).map_or(0, |f| f.raft_id);
-    let member = |f: &Facts| Member {
-        name: f.name.clone(),
-        conn_url: format!("postgres://10.0.0.{}:5432/postgres", f.raft_id),
-        ..Member::default()
-    };
-    let cluster = ClusterState {
-        members: facts.iter().map(|f| (f.raft_id, member(f))).collect(),
-        initialize: Initialize::Done { system_identifier: "7".into() },
-        lease: Some(Lease::new(id("lead"), 1, 1, Purpose::Lead)),
-        epoch: 1,
-        ..ClusterState::default()
-    };
-    let reports: BTreeMap<u64, &Facts> = facts.iter().map(|f| (f.raft_id, f)).collect();
-    let situation = Situation::compute(Sources {
-        own: id(own),
-        copy: 0,
-        cluster: &cluster,
-        dynamic: &Dynamic::from_value(None),
-        settings: &Default::default(),
-        live_epoch: None,
-        heard: &reports,
-        silent: vec![],
-        disconnected: vec![],
-        requests: OperatorRequests::default(),
-        methods: vec![],
-        postmaster_alive: false,
-        data_is_gone: false,
-        data_is_back: false,
-        guard: None,
-        now: 0,
-        wall_clock: Default::default(),
-        another_can_lead: false,
-        is_returning: false,
-    });
-    situation.clone_offers.into_iter().map(|o| (o.source.member, o.kind)).collect()
-}
-
-/// Spec: S-1, S-2, EX-64, TG-7.
-#[test]
-fn sources_are_ranked_by_timeline_lag_and_load() {
-    let tagged = || json!({"clonefrom": true});
-    let rows = [
-        ("lead", 3, 0, 5, tagged()),
-        ("behind", 3, 200 << 20, 0, tagged()),
-        ("busy", 3, 0, 2, tagged()),
-        ("idle", 3, 1000, 0, tagged()),
-        ("old", 2, 0, 0, tagged()),
-        ("plain", 3, 0, 0, json!({})),
-        ("stuck", 3, 0, 0, tagged()),
-        ("me", 3, 0, 0, json!({"clonefrom": true, "replicatefrom": "busy"})),
-    ];
-    let names: Vec<String> = ranked("me", &rows).into_iter().map(|(name, _)| name).collect();
-    assert_eq!(names, ["idle", "busy", "behind", "lead", "plain", "stuck", "old"]);
-    let kinds = ranked("me", &rows);
-    assert_eq!(kinds[3].1, OfferKind::Leader, "clonefrom has no effect on the leader");
-    assert_eq!(
-        kinds[5].1,
-        OfferKind::Member,
-        "the member receives no WAL, so a copy of it would receive none"
-    );
-    assert_eq!(
-        kinds[6].1,
-        OfferKind::Member,
-        "a member on an old timeline is not a preferred source"
-    );
 }
