@@ -71,6 +71,19 @@ async fn alter_system(server: &Server, change: &str) {
     sql(server, "SELECT pg_reload_conf()").await;
 }
 
+/// Only PostgreSQL knows about a manual change and about the default value.
+/// Source: patroni/patroni#3515.
+async fn change_and_revert_manually(daemon: &RealNode, server: &Server) {
+    let is_pending = |context: &NodeContext| {
+        context.seen.borrow().settings.pending_restart.contains_key("wal_buffers")
+    };
+    alter_system(server, "SET wal_buffers = 777").await;
+    wait_until("manual change", daemon, is_pending).await;
+    // PostgreSQL itself keeps reporting the setting as pending until the next restart.
+    alter_system(server, "RESET wal_buffers").await;
+    wait_until("reverted change", daemon, |context| !is_pending(context)).await;
+}
+
 /// A setting that requires a restart is reported as pending until the restart. The slot that
 /// depends on the setting is created afterwards.
 #[actix::test]
@@ -83,11 +96,11 @@ async fn node_leads_restarts_recovers_from_crash_and_stops() {
     let (requests, end) = start_node(&daemon);
     wait_until("leader", &daemon, is_leading).await;
     let server = daemon.0.server().expect("the node has a server");
-    let first = server
-        .presence()
-        .expect("scan for processes")
-        .postmaster
-        .expect("the postmaster is running");
+    let postmaster = || {
+        let presence = server.presence().expect("scan for processes");
+        presence.postmaster.expect("the postmaster is running")
+    };
+    let first = postmaster();
     {
         let published = daemon.0.local.borrow();
         let node = published.machines.iter().find(|machine| machine.flow == "node").expect("shown");
@@ -107,10 +120,9 @@ async fn node_leads_restarts_recovers_from_crash_and_stops() {
         "max_connections is already in effect"
     );
 
+    let reload = || send_request(&requests, |reply| Request::Reload { reply });
     fs::remove_file(&callback_log).ok();
-    send_request(&requests, |reply| Request::Reload { reply })
-        .await
-        .expect("the configuration file is valid");
+    reload().await.expect("the configuration file is valid");
     wait_until("callback of a reload that changes nothing", &daemon, |_| callback_log.exists())
         .await;
 
@@ -118,32 +130,18 @@ async fn node_leads_restarts_recovers_from_crash_and_stops() {
     let text = fs::read_to_string(&file).expect("read the configuration file");
     let text = text.replace("listen: 127.0.0.1:", "listen: 127.0.0.1,127.0.0.2:");
     fs::write(&file, text).expect("written");
-    send_request(&requests, |reply| Request::Reload { reply })
-        .await
-        .expect("the configuration file is valid");
+    reload().await.expect("the configuration file is valid");
     let address_is_pending =
         |context: &NodeContext| pending(context).contains_key("listen_addresses");
     wait_until("listen address change", &daemon, address_is_pending).await;
 
-    // Source: patroni/patroni#3515. Only PostgreSQL knows about this change and about the default
-    // value.
-    let parameter = "wal_buffers";
-    alter_system(&server, &format!("SET {parameter} = 777")).await;
-    wait_until("manual change", &daemon, |context| pending(context).contains_key(parameter)).await;
-    // PostgreSQL itself keeps reporting the setting as pending until the next restart.
-    alter_system(&server, &format!("RESET {parameter}")).await;
-    wait_until("reverted change", &daemon, |context| !pending(context).contains_key(parameter))
-        .await;
+    change_and_revert_manually(&daemon, &server).await;
 
     let restarted =
         send_request(&requests, |reply| Request::Restart { timeout_ms: None, reply }).await;
     assert_eq!(restarted, Ok(()));
     wait_until("leader after a restart", &daemon, is_leading).await;
-    let second = server
-        .presence()
-        .expect("scan for processes")
-        .postmaster
-        .expect("the postmaster is running");
+    let second = postmaster();
     assert_ne!(second, first);
     let count = "SELECT count(*) FROM pg_catalog.pg_replication_slots WHERE slot_name = 'cdc'";
     let made = async {

@@ -181,11 +181,8 @@ impl fmt::Display for Summary<'_> {
                 write!(f, "failsafe mode: {} members may become the next leader", members.len())
             }
             AddHistory { row, timeline, .. } => {
-                write!(
-                    f,
-                    "timeline {timeline} branched off timeline {} at {}",
-                    row.timeline, row.lsn
-                )
+                let (parent, lsn) = (row.timeline, row.lsn);
+                write!(f, "timeline {timeline} branched off timeline {parent} at {lsn}")
             }
             NotePhases { change } => phases(f, change),
             NoteLoss { loss } => {

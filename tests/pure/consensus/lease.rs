@@ -7,10 +7,13 @@ use super::*;
 fn lease_passes_to_another_node_after_holder_dies() {
     let mut net = Net::new(3);
     let holder = net.create_cluster();
-    assert!(!net.cores[holder].group().unwrap().is_leader(), "the holder is not the arbiter");
+    assert!(
+        !net.cores[holder].group().expect("a Raft group").is_leader(),
+        "the holder is not the arbiter"
+    );
     net.up[holder] = false;
     let died = net.now;
-    let deadline = net.deadlines[holder].unwrap();
+    let deadline = net.deadlines[holder].expect("the holder has a deadline");
     for i in 0..3 {
         if i != holder {
             net.queue.push_back((i, Input::Gone { id: 100 + holder as u64 }));

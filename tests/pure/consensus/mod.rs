@@ -149,7 +149,7 @@ impl Net {
     }
 
     fn index(addr: &str) -> usize {
-        addr.rsplit(':').next().unwrap().parse::<usize>().unwrap() - 9000
+        addr.rsplit(':').next().and_then(|port| port.parse::<usize>().ok()).expect("a port") - 9000
     }
 
     fn run(&mut self, ms: u64) {
@@ -298,7 +298,7 @@ impl Net {
     }
 
     fn holder(&self) -> Option<usize> {
-        let live = self.up.iter().position(|up| *up).unwrap();
+        let live = self.up.iter().position(|up| *up).expect("a node is up");
         self.cores[live].cluster().lease.as_ref().map(|l| l.holder as usize - 100)
     }
 }
