@@ -5,6 +5,11 @@
 //! and `Delay`, the type `Names` and the table `CHART`. Only names and data are generated, never
 //! logic. An invalid chart fails the build with an error message. `$OUT_DIR/built_in.rs` contains
 //! the JSON texts for `surus chart`.
+#![expect(
+    clippy::disallowed_macros,
+    clippy::disallowed_methods,
+    reason = "the ban on I/O in surus-pure is not meant for its build script"
+)]
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
