@@ -1,22 +1,23 @@
-//! `scripts/demo` says what a new user lacks.
+//! Tests the advice that `scripts/demo` gives when a prerequisite is missing.
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
 
-use super::home;
+use super::root;
 
-/// Root has another home, without the user's cargo: the script told to install Rust.
+/// Root has a different home directory, so it does not find the user's cargo. Advice to install
+/// Rust would be misleading on its own.
 #[test]
-fn a_demo_that_was_started_by_sudo_asks_to_do_without() {
-    let programs = tempfile::tempdir().expect("a directory");
+fn demo_under_sudo_without_cargo_suggests_omitting_sudo() {
+    let bin = tempfile::tempdir().expect("a temporary directory");
     for name in ["dirname", "readlink"] {
-        let mut places = ["/usr/bin", "/bin"].iter().map(|dir| Path::new(dir).join(name));
-        let found = places.find(|path| path.exists()).expect("every system has it");
-        symlink(found, programs.path().join(name)).expect("a link");
+        let mut candidates = ["/usr/bin", "/bin"].iter().map(|dir| Path::new(dir).join(name));
+        let program = candidates.find(|path| path.exists()).expect("coreutils is installed");
+        symlink(program, bin.path().join(name)).expect("the directory is writable");
     }
     let mut demo = Command::new("/bin/bash");
-    demo.arg(home().join("scripts/demo")).env_clear().env("SUDO_USER", "joe");
-    let ended = demo.env("PATH", programs.path()).env("HOME", programs.path()).output();
-    let told = String::from_utf8_lossy(&ended.expect("bash runs").stderr).into_owned();
-    assert!(told.contains("if joe has it, run this without sudo"), "{told}");
+    demo.arg(root().join("scripts/demo")).env_clear().env("SUDO_USER", "joe");
+    let output = demo.env("PATH", bin.path()).env("HOME", bin.path()).output().expect("bash runs");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(stderr.contains("if joe has it, run this without sudo"), "{stderr}");
 }

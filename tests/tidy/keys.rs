@@ -1,22 +1,23 @@
-//! `docs/patroni-keys.md` is true: what it says of every key, variable and tag of Patroni's is what the program does.
+//! Checks `docs/patroni-keys.md` against the handling of each Patroni key, variable and tag.
 //!
-//! Each row has a value to try. An honoured key changes the configuration without a word; one that is told draws a
-//! warning, and one that is refused a fault, both with its place.
+//! Each row has an example value. A supported key changes the configuration without a diagnostic.
+//! Every other key causes a warning or an error that gives the key's location.
 use std::collections::BTreeMap;
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde_json::{Value, json};
-use surus::pure::config::change::change;
+use surus::pure::config::reload_diff::change;
 use surus::pure::config::{Config, Dynamic, Fault, read_parts, yaml_value};
 
-const TABLE: &str = "docs/patroni-keys.md";
+use super::{assert_current, read};
 
-/// What the program does with one key: the word for it, and its sentence.
+const DOCUMENT: &str = "docs/patroni-keys.md";
+
+/// The status of a key in the table, and the diagnostic message if there is one.
 type Outcome = (&'static str, String);
 
-/// A node's file, to which one key is added.
-fn node() -> Value {
+/// Returns a valid configuration file, to which each check adds one key.
+fn base_file() -> Value {
     let operator = json!({"username": "o", "password": "o"});
     json!({"scope": "s", "name": "n", "ctl": {"authentication": operator},
         "restapi": {"listen": "10.0.0.1:8008", "authentication": operator},
@@ -27,121 +28,91 @@ fn node() -> Value {
             "replication": {"username": "r", "password": "r"}}}})
 }
 
-fn put(tree: &mut Value, key: &str, value: Value) {
-    let place = key.split('.').fold(tree, |place, step| &mut place[step]);
-    *place = value;
+fn with_key(mut tree: Value, key: &str, value: &Value) -> Value {
+    *key.split('.').fold(&mut tree, |node, name| &mut node[name]) = value.clone();
+    tree
 }
 
-fn read(tree: &Value, env: &BTreeMap<String, String>) -> (Option<Config>, Vec<Fault>, Vec<Fault>) {
-    let reading = read_parts(Path::new("f"), &[("f".into(), tree.to_string())], env);
-    (reading.config, reading.faults, reading.warnings)
+fn load(tree: &Value, env: &BTreeMap<String, String>) -> (Option<Config>, Vec<Fault>, Vec<Fault>) {
+    let result = read_parts(Path::new("f"), &[("f".into(), tree.to_string())], env);
+    (result.config, result.faults, result.warnings)
 }
 
-/// True for a configuration that differs from the node's in no key.
-fn is_the_same(config: Option<Config>) -> bool {
-    let base = read(&node(), &BTreeMap::new()).0.expect("a good file");
-    change(&base, config.expect("no fault")).1.0.is_empty()
+fn equals_base(config: Option<Config>) -> bool {
+    let base = load(&base_file(), &BTreeMap::new()).0.expect("the base file is valid");
+    change(&base, config.expect("there were no errors")).1.0.is_empty()
 }
 
-/// The outcome of a configuration that differs from the node's in one key, said by the part of it that names `place`.
-fn judged(
-    (config, faults, warnings): (Option<Config>, Vec<Fault>, Vec<Fault>),
-    place: &str,
-) -> Outcome {
-    let own = |said: &[Fault]| {
-        said.iter()
-            .find(|fault| fault.to_string().contains(place))
-            .map(|fault| fault.message.clone())
+/// Loads a configuration and classifies it by the diagnostic that mentions `location`.
+fn classify(tree: &Value, env: &BTreeMap<String, String>, location: &str) -> Outcome {
+    let (config, errors, warnings) = load(tree, env);
+    let message = |diagnostics: &[Fault]| {
+        Some(diagnostics.iter().find(|it| it.to_string().contains(location))?.message.clone())
     };
-    if let Some(said) = own(&faults) {
-        return ("refused", said);
-    }
-    match own(&warnings) {
-        _ if !faults.is_empty() => ("refused elsewhere", format!("{faults:?}")),
-        Some(said) => ("told", said),
-        None if is_the_same(config) => ("ignored", String::new()),
-        None => ("honoured", String::new()),
+    match (message(&errors), message(&warnings)) {
+        (Some(message), _) => ("error", message),
+        _ if !errors.is_empty() => ("unrelated error", format!("{errors:?}")),
+        (_, Some(message)) => ("warning", message),
+        _ if equals_base(config) => ("ignored", String::new()),
+        _ => ("supported", String::new()),
     }
 }
 
 fn in_file(key: &str, value: &Value) -> Outcome {
-    let mut tree = node();
-    put(&mut tree, key, value.clone());
-    judged(read(&tree, &BTreeMap::new()), &format!(": {key}"))
+    classify(&with_key(base_file(), key, value), &BTreeMap::new(), &format!(": {key}"))
 }
 
 fn in_environment(variable: &str, value: &Value) -> Outcome {
     let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let env = BTreeMap::from([(variable.to_owned(), text)]);
-    judged(read(&node(), &env), &format!("environment variable {variable}"))
+    classify(&base_file(), &env, &format!("environment variable {variable}"))
 }
 
 fn in_dynamic(key: &str, value: &Value) -> Outcome {
-    let mut tree = json!({});
-    put(&mut tree, key, value.clone());
-    let read = Dynamic::from_value(Some(&tree));
-    let place = format!("dynamic configuration: {key}");
-    if let Some(said) = read.warnings.iter().find_map(|said| said.strip_prefix(&place)) {
-        let said = said.trim_start_matches(|c| c != ' ').trim_start();
-        return ("told", said.to_owned());
+    let dynamic = Dynamic::from_value(Some(&with_key(json!({}), key, value)));
+    let location = format!("dynamic configuration: {key}");
+    if let Some(rest) = dynamic.warnings.iter().find_map(|it| it.strip_prefix(&location)) {
+        return ("warning", rest.trim_start_matches(|c| c != ' ').trim_start().to_owned());
     }
-    assert_eq!(read.warnings, Vec::<String>::new(), "{key}");
-    if read == Dynamic::default() {
-        ("ignored", String::new())
-    } else {
-        ("honoured", String::new())
-    }
+    assert_eq!(dynamic.warnings, [""; 0], "{key}");
+    (if dynamic == Dynamic::default() { "ignored" } else { "supported" }, String::new())
 }
 
-/// `a_{b,c}` is `a_b` and `a_c`.
-fn expanded(name: &str) -> Vec<String> {
+/// Expands `a_{b,c}` to `a_b` and `a_c`.
+fn expand(name: &str) -> Vec<String> {
     let Some((before, rest)) = name.split_once('{') else { return vec![name.to_owned()] };
-    let (words, after) = rest.split_once('}').expect("a closing brace");
-    words.split(',').flat_map(|word| expanded(&format!("{before}{word}{after}"))).collect()
+    let (choices, after) = rest.split_once('}').expect("a closing brace");
+    choices.split(',').flat_map(|choice| expand(&format!("{before}{choice}{after}"))).collect()
 }
 
-/// The row as the program wants it, and what is wrong with the program; `try_one` belongs to the section of the document.
-fn made(line: &str, try_one: fn(&str, &Value) -> Outcome) -> Option<(String, Option<String>)> {
+/// Returns the row with the key's actual status, or `None` if `line` is not a row.
+fn regenerate(line: &str, check: fn(&str, &Value) -> Outcome) -> Option<String> {
     let cells: Vec<&str> = line.strip_prefix("| `")?.strip_suffix(" |")?.split(" | ").collect();
-    let [name, tried, _, remark] = cells[..] else { panic!("{TABLE}: four cells, not {line}") };
+    let [name, example, _, remark] = cells[..] else { panic!("expected four cells: {line}") };
     let name = name.trim_end_matches('`');
-    let value =
-        yaml_value(tried.trim_matches('`')).unwrap_or_else(|error| panic!("{line}: {error}"));
-    let mut outcomes: Vec<Outcome> =
-        expanded(name).iter().map(|name| try_one(name, &value)).collect();
+    let value = yaml_value(example.trim_matches('`')).unwrap_or_else(|it| panic!("{line}: {it}"));
+    let mut outcomes: Vec<Outcome> = expand(name).iter().map(|key| check(key, &value)).collect();
     outcomes.dedup();
-    let (word, said) = &outcomes[0];
-    let fits = outcomes.len() == 1 && ["honoured", "told", "refused"].contains(word);
-    let remark = if said.is_empty() { remark } else { said };
-    let row = format!("| `{name}` | {tried} | {word} | {remark} |");
-    Some((row, (!fits).then(|| format!("{name}: {outcomes:?}"))))
+    let [(status @ ("supported" | "warning" | "error"), message)] = &outcomes[..] else {
+        panic!("{name}: {outcomes:?}");
+    };
+    let remark = if message.is_empty() { remark } else { message };
+    Some(format!("| `{name}` | {example} | {status} | {remark} |"))
 }
 
 /// Spec: CK-1, CK-2, CK-3, CK-5, HA-1, PR-14.
 #[test]
-fn every_key_of_patronis_is_honoured_told_or_refused() {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(TABLE);
-    let before = fs::read_to_string(&path).expect("it is there");
-    let mut try_one: fn(&str, &Value) -> Outcome = in_file;
-    let (mut after, mut wrong) = (String::new(), Vec::new());
-    for line in before.lines() {
-        try_one = match line {
-            "## The dynamic configuration" => in_dynamic,
-            "## The environment" => in_environment,
-            _ => try_one,
-        };
-        let (line, complaint) = made(line, try_one).unwrap_or_else(|| (line.to_owned(), None));
-        wrong.extend(complaint);
-        after.push_str(&line);
-        after.push('\n');
+fn every_patroni_key_is_supported_or_reported() {
+    let mut check: fn(&str, &Value) -> Outcome = in_file;
+    let mut expected = String::new();
+    for line in read(DOCUMENT).lines() {
+        match line {
+            "## The dynamic configuration" => check = in_dynamic,
+            "## The environment" => check = in_environment,
+            _ => {}
+        }
+        expected += regenerate(line, check).as_deref().unwrap_or(line);
+        expected.push('\n');
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    if std::env::var_os("UPDATE").is_some() {
-        fs::write(&path, &after).expect("it can be written");
-    } else if let Some((old, new)) = before.lines().zip(after.lines()).find(|(old, new)| old != new)
-    {
-        panic!(
-            "{TABLE} is not true: UPDATE=1 cargo nextest run --test tidy\n{old}\nhas to be\n{new}"
-        );
-    }
+    assert_current(DOCUMENT, &expected);
 }

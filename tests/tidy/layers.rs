@@ -1,201 +1,256 @@
-//! Who may name whom: the layers of `src/pure`, and the doors of the daemon.
-use std::collections::BTreeSet;
-use std::fs;
+//! Checks the direction of imports inside a crate. Cargo enforces the direction between crates.
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::text::{code, paths, without_tests};
-use super::{below, caught, every};
+use super::assert_none;
+use super::source::{Modules, is_within, modules, parse};
 
-/// Who in `src/pure` may name whom. A module may always name itself.
-/// A file's own row (`module/file`) goes before its module's.
-const LAYERS: &[(&str, &[&str])] = &[
-    ("chart", &[]),
-    ("postgres", &["config", "keepalive"]),
-    ("config", &["postgres"]),
-    ("cluster", &["postgres", "config", "shared"]),
-    ("operation", &["chart", "machine", "postgres", "cluster"]),
-    ("machine", &["chart", "operation", "postgres", "cluster"]),
-    ("machine/any", &["chart", "operation", "node", "cluster"]),
-    ("machine/stack", &["chart", "operation", "flow", "cluster"]),
-    ("node/assess", &["cluster", "operation", "postgres"]),
-    ("node/clearing", &["cluster", "config", "operation", "view"]),
-    ("node/known", &["flow", "machine", "operation"]),
-    ("node/requests", &["flow"]),
-    ("node/status", &["flow", "postgres", "cluster"]),
-    ("node", &["machine", "operation", "postgres", "cluster", "config"]),
-    ("flow/any", &["chart", "machine", "operation", "postgres", "cluster", "config"]),
-    ("flow", &["chart", "machine", "operation", "node", "postgres", "cluster", "random"]),
-    ("guard", &["cluster"]),
-    ("watchdog", &["cluster", "config", "consensus"]),
-    ("consensus", &["machine", "postgres", "cluster", "config", "view", "random", "shared"]),
-    ("view", &["postgres", "cluster", "config", "shared"]),
-    ("patroni", &["postgres", "cluster", "config", "view"]),
-    ("dump", &["postgres", "cluster", "config", "view", "patroni"]),
-    ("doctor", &["postgres", "cluster", "config", "view", "patroni", "watchdog"]),
-    ("replay", &["flow", "machine"]),
+/// Each row lists what a module may import from its siblings: a whole sibling, or one path in it.
+/// The most specific row applies, and a module without a row may import no sibling.
+type Rows = &'static [(&'static str, &'static str)];
+
+const LAYERS: &[(&str, Rows)] = &[
+    ("pure", PURE),
+    // One flow runs another only through an operation.
+    ("pure/flow", &[("any", FLOWS)]),
+    ("host", HOST),
+    ("host/postgres", POSTGRES),
+    ("host/node", NODE),
 ];
 
-/// What the programs outside the daemon may name of `host`, and of each other: a module, or one name in it.
-const DOORS: &[(&str, &[&str])] = &[
+/// Modules that all of their siblings may import.
+const SHARED: &[&str] = &["pure/problem", "host/log", "host/os", "host/tls", "host/node/state"];
+
+const FLOWS: &str = "bootstrap cluster_init demote node promote rejoin replica_build restart \
+                     standby_leader switchover";
+
+const PURE: Rows = &[
+    ("postgres", "config keepalive"),
+    ("config", "postgres"),
+    ("cluster", "postgres config shared"),
+    ("operation", "chart machine postgres cluster"),
+    ("machine", "chart operation postgres cluster"),
+    ("machine/any", "chart operation node cluster"),
+    ("machine/stack", "chart operation flow cluster"),
+    ("node", "machine operation postgres cluster config"),
+    ("node/assess", "cluster operation postgres"),
+    ("node/requests", "flow"),
+    ("node/running_flows", "flow machine operation"),
+    ("node/status", "flow postgres cluster"),
+    ("node/wipe_check", "cluster config operation view"),
+    ("flow", "chart machine operation node postgres cluster random"),
+    ("flow/any", "chart machine operation postgres cluster config"),
+    ("guard", "cluster"),
+    ("watchdog", "cluster config consensus"),
+    ("consensus", "machine postgres cluster config view random shared"),
+    ("view", "postgres cluster config shared"),
+    ("patroni", "postgres cluster config view"),
+    ("dump", "postgres cluster config view patroni"),
+    ("doctor", "postgres cluster config view patroni watchdog"),
+    ("replay", "flow machine"),
+];
+
+/// From the bottom up. An import from a higher layer is limited to one file.
+const HOST: Rows = &[
+    ("storage", "postgres/datadir/external_dirs postgres/process/backends"),
+    ("guard", "postgres/process/backends"),
+    ("peer", "storage daemon/panics rest/server/connection_limit"),
+    ("config", "postgres guard peer"),
+    ("rest_client", "storage config rest/server/unix_socket"),
+    ("rest", "rest_client daemon/panics"),
+    ("consensus", "fatal storage guard peer config rest_client daemon/panics"),
+    ("node", "postgres storage guard peer config rest consensus"),
+    ("node/flow_actor", "fatal operations"),
+    ("node/ha_loop", "operations"),
+    ("operations", "postgres guard config consensus node"),
+    ("daemon", "fatal postgres storage guard config rest consensus node operations"),
+];
+
+const POSTGRES: Rows = &[
+    ("datadir", "client conf process"),
+    ("recovery", "client conf process"),
+    ("postmaster", "client conf process datadir"),
+    ("wal", "client process datadir recovery"),
+    ("provision", "client conf process datadir recovery"),
+    ("replication", "client process provision"),
+];
+
+const NODE: Rows = &[
+    ("health", "source"),
+    ("provision", "source archive"),
+    ("diagnostics", "health maintenance"),
+    ("config_files", "source health hooks"),
+    ("standby", "source config_files"),
+    ("slots", "source health config_files"),
+    ("api", "watchdog health diagnostics config_files"),
+    ("status", "provision slots"),
+    ("transitions", "hooks"),
+    ("flow_actor", "health transitions"),
+    (
+        "ha_loop",
+        "archive hooks maintenance watchdog health diagnostics config_files standby slots \
+         flow_actor",
+    ),
+];
+
+/// What the commands may use of the daemon and of each other.
+const COMMANDS: Rows = &[
     (
         "ctl",
-        &[
-            "host::config",
-            "host::dump",
-            "host::member::local_host",
-            "host::peer::OwnKeys",
-            "host::postgres::Connection",
-            "host::postgres::account",
-            "host::postgres::bootstrap_marker",
-            "host::postgres::create",
-            "host::postgres::files",
-            "host::postgres::home_files",
-            "host::postgres::processes",
-            "host::postgres::refusal::sqlstate",
-            "host::postgres::session",
-            "host::removal",
-            "host::rest_client",
-        ],
+        "pure host/config host/os/account host/os/fs host/os/procfs host/peer/OwnKeys \
+         host/postgres/Connection host/postgres/client/error/sqlstate \
+         host/postgres/client/libpq_defaults host/postgres/client/session \
+         host/postgres/datadir/bootstrap_marker host/postgres/provision/initdb host/rest_client \
+         host/storage/decommission host/storage/offline_dump",
     ),
-    ("demo", &["host::postgres::account", "host::programs"]),
+    ("demo", "pure host/config/bin_dir host/os/account host/os/private_file"),
     (
         "tools",
-        &[
-            "ctl",
-            "host::clock",
-            "host::journal",
-            "host::member::member_of",
-            "host::peer::OwnKeys",
-            "host::postgres::account",
-            "host::postgres::files",
-            "host::removal",
-            "host::rest_client::plain_agent",
-            "host::restored",
-            "host::rng",
-            "host::store",
-        ],
+        "pure ctl host/config/local_member/member_of host/os/account host/os/clock host/os/fs \
+         host/os/private_file host/os/rng host/peer/OwnKeys host/rest_client/plain_agent \
+         host/storage/decommission host/storage/journal host/storage/load host/storage/raft_log",
     ),
 ];
 
-fn keeps_to_its_layer(file: &str, source: &str) -> Vec<String> {
-    let module = module_of(file);
-    let code = code(without_tests(source));
-    let named = paths(&code, &module);
-    let complaints = named.iter().filter_map(|path| {
-        let why = forbidden(&module, path)?;
-        Some(format!("{file}: names {}: {why}", path.join("::")))
-    });
-    complaints.collect::<BTreeSet<_>>().into_iter().collect()
+/// Returns true if `rows` lets `module` import `path`. Both are relative to the rows' directory.
+fn is_allowed(rows: Rows, module: &str, path: &str) -> bool {
+    let rows = rows.iter().filter(|(name, _)| is_within(module, name));
+    let allowed = rows.max_by_key(|(name, _)| name.len()).map_or("", |(_, allowed)| allowed);
+    is_within(path, first(module)) || allowed.split(' ').any(|prefix| is_within(path, prefix))
 }
 
-/// `src/pure/flow/mod.rs` → pure flow; `src/pure/operation.rs` → pure operation.
-fn module_of(file: &str) -> Vec<String> {
-    let path = file.trim_start_matches("src/").trim_end_matches(".rs").trim_end_matches("/mod");
-    path.split('/').filter(|part| *part != "lib" && *part != "main").map(str::to_owned).collect()
+fn first(path: &str) -> &str {
+    path.split('/').next().unwrap_or(path)
 }
 
-fn forbidden(module: &[String], path: &[String]) -> Option<String> {
-    let part = |path: &[String], at: usize| path.get(at).cloned().unwrap_or_default();
-    let (home, from) = (part(module, 0), part(module, 1));
-    let (there, to) = (part(path, 0), part(path, 1));
-    match (home.as_str(), there.as_str()) {
-        ("ctl" | "demo" | "tools", "pure") => return None,
-        ("ctl" | "demo" | "tools", _) if home != there => return no_door(&home, path),
-        ("pure" | "host" | "sim", "ctl" | "demo" | "tools") => {
-            return Some("ctl, demo and tools stand outside: nothing inside needs them".into());
+/// Returns true if `module` must not import `path`.
+fn is_forbidden(modules: &Modules, module: &str, path: &str) -> bool {
+    if COMMANDS.iter().any(|(command, _)| is_within(module, command)) {
+        return !is_within(path, "compat") && !is_allowed(COMMANDS, module, path);
+    }
+    LAYERS.iter().any(|(directory, rows)| {
+        let prefix = format!("{directory}/");
+        let Some((module, path)) = module.strip_prefix(&prefix).zip(path.strip_prefix(&prefix))
+        else {
+            return false;
+        };
+        let sibling = prefix + first(path);
+        // `pure/chart` has no file, because it is an alias of the statechart crate.
+        let is_module = modules.contains_key(&sibling) || sibling == "pure/chart";
+        is_module && !SHARED.contains(&sibling.as_str()) && !is_allowed(rows, module, path)
+    })
+}
+
+#[test]
+fn imports_follow_layers() {
+    let modules = modules();
+    let mut errors = vec![];
+    for (module, source) in &modules {
+        let paths = source.imports.iter().filter(|path| is_forbidden(&modules, module, path));
+        errors
+            .extend(paths.map(|path| format!("{module} must not import {path}; see {}", file!())));
+    }
+    assert_none(errors);
+}
+
+#[test]
+fn import_against_layers_is_detected() {
+    let modules = ["pure/flow", "pure/flow/promote", "pure/operation"];
+    let modules = modules.map(|module| (module.to_owned(), parse(module, ""))).into();
+    for (module, path, expected) in [
+        ("pure/flow/demote", "pure/operation/Operation", false),
+        ("pure/flow/demote", "pure/flow/promote/State", true),
+        ("pure/node/status", "pure/flow/promote", false),
+        ("pure/node/status", "pure/operation", true),
+        ("pure/without_row", "pure/operation", true),
+        ("ctl/command/list", "host/config/load_file", false),
+        ("ctl/command/list", "host/configs", true),
+        ("ctl/command/list", "sim/engine", true),
+        ("ctl/command/list", "demo/plan", true),
+    ] {
+        assert_eq!(is_forbidden(&modules, module, path), expected, "{module} imports {path}");
+    }
+}
+
+#[test]
+fn commands_use_every_allowed_import() {
+    let modules = modules();
+    for (command, allowed) in COMMANDS {
+        let sources = modules.iter().filter(|(module, _)| is_within(module, command));
+        let imports: Vec<&String> = sources.flat_map(|(_, source)| &source.imports).collect();
+        for prefix in allowed.split(' ') {
+            let is_used = imports.iter().any(|path| is_within(path, prefix));
+            assert!(is_used, "{command} no longer imports {prefix}; remove it from COMMANDS");
         }
-        ("pure", "host" | "sim") => return Some("what is decided knows no world".into()),
-        ("host", "sim") => return Some("the product knows no simulator".into()),
-        ("sim", "host") => return Some("the simulator replaces the real world".into()),
-        ("pure", "pure") => {}
-        _ => return None,
     }
-    // Everything may fail, and says so alike.
-    if from.is_empty() || to.is_empty() || to == "problem" {
-        return None;
-    }
-    if from == to {
-        let (one, other) = (part(module, 2), part(path, 2));
-        let flows =
-            from == "flow" && !one.is_empty() && one != "any" && is_module(&other) && one != other;
-        return flows.then(|| "a flow runs another only by an operation".into());
-    }
-    let own = format!("{from}/{}", part(module, 2));
-    let row = |wanted: &str| LAYERS.iter().find(|(name, _)| *name == wanted);
-    let Some((_, allowed)) = row(&own).or_else(|| row(&from)) else {
-        return Some(format!("`{from}` has no row in LAYERS of tests/tidy: give it one"));
+}
+
+/// Returns the files on import cycles, counting only the imports for which `counts` is true.
+fn files_on_cycles(modules: &Modules, counts: fn(&str, &str) -> bool) -> Vec<&str> {
+    let file_of = |path: &str| {
+        let mut parents = std::iter::successors(Some(path), |it| Some(it.rsplit_once('/')?.0));
+        parents.find_map(|parent| Some(modules.get_key_value(parent)?.0.as_str()))
     };
-    (!allowed.contains(&to.as_str())).then(|| format!("`{from}` may only name {allowed:?}"))
-}
-
-/// Why a program outside the daemon may not name this path.
-fn no_door(program: &str, path: &[String]) -> Option<String> {
-    let named = path.join("::");
-    let (_, doors) = DOORS.iter().find(|(name, _)| *name == program)?;
-    let open = |door: &&str| named == **door || named.starts_with(&format!("{door}::"));
-    (!doors.iter().any(open)).then(|| format!("`{program}` may only name {doors:?}"))
-}
-
-fn is_module(name: &str) -> bool {
-    name.starts_with(|first: char| first.is_ascii_lowercase())
-}
-
-#[test]
-fn imports_go_one_way() {
-    every(&["src"], keeps_to_its_layer);
-}
-
-#[test]
-fn imports_against_the_layers_are_caught() {
-    let chart = "src/pure/chart/step.rs";
-    caught(
-        &keeps_to_its_layer(chart, "use crate::pure::operation::Operation;"),
-        "pure::operation::Operation",
-    );
-    caught(&keeps_to_its_layer(chart, "use super::super::machine::Flow;"), "pure::machine::Flow");
-    caught(&keeps_to_its_layer(chart, "use crate::{pure::{chart::x, flow::y}, z};"), "flow::y");
-    assert!(keeps_to_its_layer(chart, "use super::{Chart, draw::mermaid as m, Edge};").is_empty());
-    let flow = "src/pure/flow/demote.rs";
-    caught(&keeps_to_its_layer(flow, "use super::promote::State;"), "only by an operation");
-    caught(&keeps_to_its_layer(flow, "use crate::host::clock;"), "knows no world");
-    assert!(
-        keeps_to_its_layer(flow, "use crate::pure::operation::{Operation, StopMode};").is_empty()
-    );
-    caught(&keeps_to_its_layer("src/host/run.rs", "use crate::sim::world;"), "no simulator");
-    caught(&keeps_to_its_layer("src/sim/world.rs", "use crate::host::clock;"), "real world");
-    caught(
-        &keeps_to_its_layer("src/pure/new.rs", "use super::operation::Operation;"),
-        "no row in LAYERS",
-    );
-}
-
-#[test]
-fn doors_of_the_daemon_are_watched() {
-    for inside in ["src/host/run.rs", "src/host/lost_state.rs", "src/sim/world.rs", "src/pure/x.rs"]
-    {
-        caught(&keeps_to_its_layer(inside, "use crate::ctl::client;"), "stand outside");
+    let mut graph = BTreeMap::<&str, BTreeSet<&str>>::new();
+    for (module, source) in modules {
+        let files = source.imports.iter().filter_map(|path| file_of(path));
+        graph.insert(module, files.filter(|file| counts(module, file)).collect());
     }
-    let ctl = |source: &str| keeps_to_its_layer("src/ctl/list.rs", source);
-    caught(&ctl("use crate::sim::world;"), "`ctl` may only name");
-    caught(&ctl("use crate::host::run::run;"), "`ctl` may only name");
-    caught(&ctl("use crate::host::configs;"), "`ctl` may only name");
-    caught(&ctl("use crate::demo::plan;"), "`ctl` may only name");
-    let good = "use crate::{ctl::row, pure::x}; use crate::host::{dump, member::local_host};";
-    assert!(ctl(good).is_empty());
-}
-
-/// A door that nobody uses is open for nothing.
-#[test]
-fn every_door_is_used() {
-    for (program, doors) in DOORS {
-        let sources = below(&format!("src/{program}"), "rs");
-        let named: Vec<String> = sources
-            .iter()
-            .flat_map(|file| paths(&code(&fs::read_to_string(file).expect("a source file")), &[]))
-            .map(|path| path.join("::"))
-            .collect();
-        for door in *doors {
-            let used = named.iter().any(|n| n == door || n.starts_with(&format!("{door}::")));
-            assert!(used, "`{program}` names {door} no more: shut the door");
+    // A file that imports no remaining file, or that none of them imports, is on no cycle.
+    loop {
+        let files: BTreeSet<&str> = graph.keys().copied().collect();
+        let imported: BTreeSet<&str> = graph.values().flatten().copied().collect();
+        graph.retain(|file, imports| imported.contains(file) && !imports.is_disjoint(&files));
+        if graph.len() == files.len() {
+            return graph.into_keys().collect();
         }
     }
+}
+
+/// A module and its submodules may use each other. The graph is therefore checked twice: without
+/// imports from submodules, and without imports from parent modules.
+fn cycles(modules: &Modules) -> Vec<&str> {
+    let mut files = files_on_cycles(modules, |module, file| !is_within(file, module));
+    files.extend(files_on_cycles(modules, |module, file| !is_within(module, file)));
+    files
+}
+
+#[test]
+fn imports_have_no_cycles() {
+    let modules = modules();
+    let files = cycles(&modules);
+    assert!(files.is_empty(), "import cycle; move the shared items to one file: {files:#?}");
+}
+
+#[test]
+fn cycle_through_submodule_is_detected() {
+    let with_child = |child| -> Modules {
+        let files = [
+            ("host/a", "use crate::b::B;"),
+            ("host/b", "mod c; fn f() { c::g() }"),
+            ("host/b/c", child),
+        ];
+        files.map(|(module, text)| (module.to_owned(), parse(module, text))).into()
+    };
+    assert_eq!(cycles(&with_child("use crate::a::A;")), ["host/a", "host/b", "host/b/c"]);
+    assert!(cycles(&with_child("use super::B;")).is_empty());
+}
+
+/// Each row has a name, the modules that may use it, and the reason why no other module may.
+const RESTRICTED: &[(&str, &str, &str)] = &[
+    ("Machine::start", "pure sim/fuzz", USE_FRAME),
+    ("Machine::resume", "pure sim/fuzz", USE_FRAME),
+    ("persist", "pure sim/fuzz host/consensus sim/driver/consensus", USE_FRAME),
+    ("says", "pure/problem sim", "it exists only with the `testing` feature"),
+];
+const USE_FRAME: &str = "run flows through `Frame`, so that daemon and simulator share its rules";
+
+#[test]
+fn restricted_names_stay_in_their_modules() {
+    let modules = modules();
+    assert_none(RESTRICTED.iter().flat_map(|(name, allowed, reason)| {
+        let users = modules.iter().filter(move |(_, source)| source.names.contains(*name));
+        let others =
+            users.filter(move |(module, _)| !allowed.split(' ').any(|it| is_within(module, it)));
+        others.map(move |(module, _)| format!("{module} must not use `{name}`: {reason}"))
+    }));
 }

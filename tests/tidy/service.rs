@@ -1,12 +1,11 @@
-//! The unit for systemd, `docs/surus.service`: what runs in it are the users' scripts, too.
+//! Checks the systemd unit `docs/surus.service`, in which the operator's scripts also run.
 use std::fs;
-use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::home;
+use super::read;
 
-/// Settings by which no program can gain rights where `User=` is set (systemd.exec(5), "NoNewPrivileges="), so that
-/// sudo fails; then those that hide what PostgreSQL, its guard or a watchdog need.
+/// Settings that break sudo, because with `User=` they imply `NoNewPrivileges=` (systemd.exec(5)),
+/// followed by settings that hide resources from PostgreSQL, the guard or the watchdog.
 const HARMFUL: &[&str] = &[
     "NoNewPrivileges",
     "DynamicUser",
@@ -31,56 +30,45 @@ const HARMFUL: &[&str] = &[
     "ProtectProc",
 ];
 
-fn unit() -> String {
-    fs::read_to_string(home().join("docs/surus.service")).expect("it is there")
-}
-
-/// The unit with the sandbox that is offered for it, in a file of the unit's name; it starts a program that is there.
-fn sandboxed(place: &Path) -> PathBuf {
-    let sandbox = fs::read_to_string(home().join("docs/surus-sandbox.conf")).expect("it is there");
-    let text = unit().replace("/usr/local/bin/surus", "/bin/true");
-    let file = place.join("surus.service");
-    fs::write(&file, text + "\n" + &sandbox).expect("it can be written");
-    file
-}
-
-/// What `systemd-analyze` says, and whether it is content; `None`: it is not there, or too old for that.
-fn analyzed(words: &[&str], file: &Path) -> Option<(String, bool)> {
-    let output = Command::new("systemd-analyze").args(words).arg(file).output().ok()?;
-    let said = [output.stdout, output.stderr].concat();
-    let said = String::from_utf8_lossy(&said).into_owned();
-    (!said.contains("unrecognized option")).then_some((said, output.status.success()))
+/// Runs `systemd-analyze` on the unit with its optional sandbox. Returns the output and whether the
+/// command succeeded, or `None` if the command is missing or too old.
+fn analyze(arguments: &[&str]) -> Option<(String, bool)> {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let file = directory.path().join("surus.service");
+    // systemd requires that the unit's program exists.
+    let unit = read("docs/surus.service").replace("/usr/local/bin/surus", "/bin/true");
+    fs::write(&file, unit + "\n" + &read("docs/surus-sandbox.conf")).expect("the file is writable");
+    let output = Command::new("systemd-analyze").args(arguments).arg(file).output().ok()?;
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    (!text.contains("unrecognized option")).then_some((text, output.status.success()))
 }
 
 #[test]
-fn scripts_may_call_sudo_and_postgresql_outlives_the_daemon() {
-    let unit = unit();
-    let names = unit.lines().filter_map(|line| line.split_once('=')).map(|(name, _)| name);
-    let harmful: Vec<&str> = names.filter(|name| HARMFUL.contains(name)).collect();
-    assert_eq!(harmful, Vec::<&str>::new());
-    for wanted in ["Type=notify", "KillMode=process", "LimitMEMLOCK=64M"] {
-        assert!(unit.lines().any(|line| line == wanted), "`surus ctl doctor` asks for {wanted}");
+fn unit_allows_sudo_and_lets_postgres_outlive_daemon() {
+    let unit = read("docs/surus.service");
+    for (name, _) in unit.lines().filter_map(|line| line.split_once('=')) {
+        assert!(!HARMFUL.contains(&name), "the unit must not set {name}");
+    }
+    for setting in ["Type=notify", "KillMode=process", "LimitMEMLOCK=64M"] {
+        assert!(unit.lines().any(|line| line == setting), "`surus ctl doctor` expects {setting}");
     }
 }
 
-/// systemd ignores what it does not know, and says so in its log alone.
+/// systemd ignores an unknown setting and reports it only in its log.
 #[test]
-fn systemd_knows_every_setting_those_of_the_sandbox_too() {
-    let place = tempfile::tempdir().expect("a directory");
-    let Some((said, _)) = analyzed(&["verify", "--man=no"], &sandboxed(place.path())) else {
-        return eprintln!("skipped: there is no systemd-analyze");
+fn systemd_recognizes_all_unit_and_sandbox_settings() {
+    let Some((output, _)) = analyze(&["verify", "--man=no"]) else {
+        return eprintln!("skipped: systemd-analyze is not installed");
     };
-    assert!(!said.contains("surus.service:"), "{said}");
+    assert!(!output.contains("surus.service:"), "{output}");
 }
 
-/// By systemd's own measure, from 0 to 10: more than 4.5 is no protection to speak of.
+/// systemd rates exposure from 0 to 10. A sandbox above 4.5 gives little protection.
 /// Spec: PKG-4.
 #[test]
-fn the_sandbox_leaves_little_open() {
-    let place = tempfile::tempdir().expect("a directory");
-    let words = ["security", "--offline=true", "--threshold=45"];
-    let Some((said, is_low)) = analyzed(&words, &sandboxed(place.path())) else {
-        return eprintln!("skipped: no systemd-analyze judges a file");
+fn sandbox_exposure_is_below_threshold() {
+    let Some((output, is_low)) = analyze(&["security", "--offline=true", "--threshold=45"]) else {
+        return eprintln!("skipped: systemd-analyze is missing or cannot rate a file");
     };
-    assert!(is_low, "{said}");
+    assert!(is_low, "{output}");
 }
