@@ -29,6 +29,8 @@ mod rest;
 mod stopwatch;
 mod store;
 mod systemd;
+#[path = "../common/template.rs"]
+mod template;
 #[path = "../common/tracer.rs"]
 mod tracer;
 mod unreadable;

@@ -21,6 +21,7 @@ use surus::pure::postgres::wal::lsn::Lsn;
 
 use crate::ports::free_ports;
 use crate::prerequisite::require;
+use crate::template;
 
 /// A timeout that no step reaches, even on a machine that is several times slower than when idle.
 pub const LONG: Duration = Duration::from_secs(120);
@@ -87,7 +88,9 @@ impl Fixture {
         let server = self.server(name);
         let options = ["--data-checksums".to_owned(), "--auth=scram-sha-256".to_owned(), no_sync()];
         let password = server.connection.password.clone();
-        server.initdb(&options, "boss", password.as_ref()).await.expect("initdb");
+        let initdb =
+            async { server.initdb(&options, "boss", password.as_ref()).await.expect("initdb") };
+        template::copy_or_create(&server.bin_dir, &server.data_dir, initdb).await;
         server.start(&files(&server, None), LONG, Ready::ReadWrite).await.expect("start");
         server.create_roles(&roles()).await.expect("roles");
         server

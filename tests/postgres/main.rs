@@ -29,6 +29,8 @@ mod shutdown;
 mod slot_copies;
 mod slow_start;
 mod sync;
+#[path = "../common/template.rs"]
+mod template;
 
 use std::time::Duration;
 

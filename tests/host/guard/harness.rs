@@ -15,6 +15,7 @@ use tempfile::TempDir;
 use tokio::time::sleep;
 
 use crate::prerequisite::{has, has_root, require};
+use crate::template;
 
 const BINARIES: &str = "/usr/lib/postgresql/15/bin";
 
@@ -158,7 +159,8 @@ pub fn launch(home: &TestDir) -> Child {
 
 impl Postgres<'_> {
     pub async fn start(home: &TestDir) -> Postgres<'_> {
-        create_cluster(home);
+        let initdb = async { create_cluster(home) };
+        template::copy_or_create(Path::new(BINARIES), &home.path().join("data"), initdb).await;
         let postgres = Postgres { home, server: launch(home) };
         let started = Instant::now();
         while postgres.connect().await.is_err() {
