@@ -71,7 +71,7 @@ fn tracked_files_contain_no_local_paths() {
     assert!(has_local_path(concat!("see /", "work/notes")) && !has_local_path("home/work/notes"));
     let listing = Command::new("git").arg("ls-files").current_dir(root()).output();
     let Some(listing) = listing.ok().filter(|listing| listing.status.success()) else {
-        return eprintln!("skipped: not a git checkout");
+        return eprintln!("not applicable: not a git checkout");
     };
     assert_none(String::from_utf8_lossy(&listing.stdout).lines().filter_map(|path| {
         let bytes = fs::read(root().join(path)).ok()?;

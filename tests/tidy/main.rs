@@ -13,6 +13,8 @@ mod incidents;
 mod keys;
 mod layers;
 mod mutations;
+#[path = "../common/prerequisite.rs"]
+mod prerequisite;
 mod service;
 mod source;
 

@@ -2,6 +2,7 @@
 use std::fs;
 use std::process::Command;
 
+use super::prerequisite::{has, require};
 use super::read;
 
 /// Settings that break sudo, because with `User=` they imply `NoNewPrivileges=` (systemd.exec(5)),
@@ -31,16 +32,18 @@ const HARMFUL: &[&str] = &[
 ];
 
 /// Runs `systemd-analyze` on the unit with its optional sandbox. Returns the output and whether the
-/// command succeeded, or `None` if the command is missing or too old.
+/// command succeeded, or `None` if the test is skipped.
 fn analyze(arguments: &[&str]) -> Option<(String, bool)> {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let file = directory.path().join("surus.service");
     // systemd requires that the unit's program exists.
     let unit = read("docs/surus.service").replace("/usr/local/bin/surus", "/bin/true");
     fs::write(&file, unit + "\n" + &read("docs/surus-sandbox.conf")).expect("the file is writable");
-    let output = Command::new("systemd-analyze").args(arguments).arg(file).output().ok()?;
+    let output = Command::new("systemd-analyze").args(arguments).arg(file).output();
+    let output = require("systemd", output.map_err(|error| format!("systemd-analyze: {error}")))?;
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    (!text.contains("unrecognized option")).then_some((text, output.status.success()))
+    has("systemd", !text.contains("unrecognized option"), "systemd-analyze is too old")
+        .then_some((text, output.status.success()))
 }
 
 #[test]
@@ -58,7 +61,7 @@ fn unit_allows_sudo_and_lets_postgres_outlive_daemon() {
 #[test]
 fn systemd_recognizes_all_unit_and_sandbox_settings() {
     let Some((output, _)) = analyze(&["verify", "--man=no"]) else {
-        return eprintln!("skipped: systemd-analyze is not installed");
+        return;
     };
     assert!(!output.contains("surus.service:"), "{output}");
 }
@@ -68,7 +71,7 @@ fn systemd_recognizes_all_unit_and_sandbox_settings() {
 #[test]
 fn sandbox_exposure_is_below_threshold() {
     let Some((output, is_low)) = analyze(&["security", "--offline=true", "--threshold=45"]) else {
-        return eprintln!("skipped: systemd-analyze is missing or cannot rate a file");
+        return;
     };
     assert!(is_low, "{output}");
 }
