@@ -24,8 +24,8 @@ use crate::replication::sync::synchronous;
 const FAILURE_MODES: [How; 3] = [How::Fails, How::IsFull, How::Ends];
 /// The number of rounds with randomly chosen calls.
 const DRAWS: usize = 2;
-/// Like [`DRAWS`], but for `SURUS_ALL` when there are too many calls to fail each one. These rounds
-/// take about five minutes.
+/// Like [`DRAWS`], but for `SURUS_ALL` when there are too many calls to fail each one. The budget
+/// for these rounds is five minutes.
 const DRAWS_FOR_ALL: usize = 60;
 /// How long a disk stays full.
 const DISK_FULL_TIME: Duration = Duration::from_secs(2);
