@@ -79,8 +79,8 @@ mod guard_watchdog_device {
     }
 }
 
-mod node_provision_method_history {
-    use crate::node::provision::method_history::TriedMethods;
+mod node_state_method_history {
+    use crate::node::state::method_history::TriedMethods;
 
     impl TriedMethods {
         #[doc(hidden)]

@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use serde_json::json;
-use surus::host::node::api::scheduled_restart::ScheduledRestart;
+use surus::host::node::state::scheduled_restart::ScheduledRestart;
 use surus::host::os::private_file;
 use surus::host::storage::journal::Journal;
 use surus::host::storage::raft_log::{LogStore, LogWrite, SledLog};

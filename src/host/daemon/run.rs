@@ -195,7 +195,7 @@ mod tests {
 
     use super::*;
     use crate::log::redact::redact;
-    use crate::node::diagnostics::certificate_expiry::ExpiryWarnings;
+    use crate::node::state::expiry_warnings::ExpiryWarnings;
     use crate::node::testing::FakeNode;
     use crate::postgres::process::callback::{Action, Call};
     use surus_pure::cluster::facts::sql::SqlFacts;

@@ -7,13 +7,13 @@ mod recovery;
 mod refused;
 
 use crate::node::NodeContext;
-use crate::node::slots::logical;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::conf::files::{ConfFiles, Signal};
 use crate::postgres::conf::validate::{Scope, Subject};
 use former_archive::RESTORE_COMMAND;
 use refused::{hba_text, ident_text, omit_refused, raise_limits_for_data_dir};
+use surus_pure::cluster::slots::logical;
 use surus_pure::cluster::sync::names_before_promotion;
 use surus_pure::config::{
     Config, Dynamic, HostPort, PostgresSettings, Postgresql, SynchronousMode,
@@ -104,7 +104,7 @@ async fn files_in_role(
         standby: standby.is_some(),
         synchronous_standby_names: sync_names.as_deref(),
         decodes: !logical::wanted(&context.dynamic()).is_empty()
-            || standby.is_some() && logical::synchronization::needs_worker(context)
+            || standby.is_some() && needs_slot_worker(context)
             || has_logical_slots(server).await?,
         known: None,
     });
@@ -164,6 +164,12 @@ fn adjust_restore_command(
         recovery.insert(RESTORE_COMMAND.to_owned(), String::new());
     }
     Ok(())
+}
+
+/// Returns true if this node, as a standby, must run the slot synchronization worker. The worker
+/// requires `hot_standby_feedback`, which is not imposed on a node that is never promoted.
+pub(super) fn needs_slot_worker(context: &NodeContext) -> bool {
+    !context.never_leads() && context.slot_synchronization().needs_worker()
 }
 
 /// Returns true if the data directory contains a logical slot. PostgreSQL then refuses to start

@@ -15,6 +15,7 @@ pub mod hooks;
 pub mod maintenance;
 pub mod provision;
 pub mod slots;
+pub mod source;
 pub mod standby;
 pub mod state;
 mod status;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::rewind::{ensure_loss_reported, timeline_collision};
 use crate::node::archive::pending_wal;
 use crate::node::provision::free_space;
-use crate::node::standby::source;
+use crate::node::source;
 use crate::node::{NodeContext, config_files};
 use crate::postgres::Server;
 use crate::postgres::process::command::Program;

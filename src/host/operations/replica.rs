@@ -12,7 +12,7 @@ use crate::node::diagnostics::adoption;
 use crate::node::health::{monitor, remote_monitor};
 use crate::node::provision::run_method::{basebackup, run_method};
 use crate::node::provision::{free_space, progress};
-use crate::node::standby::source::{self, replication_remote};
+use crate::node::source::{self, replication_remote};
 use crate::node::state::local::CopyOutput;
 use crate::operations::{data_directory, inspect};
 use crate::postgres::Server;

@@ -6,7 +6,7 @@ use super::propose::propose;
 use crate::node::NodeContext;
 use crate::node::health::{monitor, remote_monitor};
 use crate::node::provision::free_space;
-use crate::node::standby::source;
+use crate::node::source;
 use crate::os::clock;
 use crate::postgres::Server;
 use surus_pure::cluster::facts::sql::SqlFacts;

@@ -5,7 +5,7 @@ use crate::node::NodeContext;
 use crate::node::config_files;
 use crate::node::health::monitor;
 use crate::node::hooks::callbacks;
-use crate::node::standby::source;
+use crate::node::source;
 use crate::operations::start_stop;
 use surus_pure::operation::{Report, Source, StartAs};
 use surus_pure::problem::Problem;

@@ -1,4 +1,3 @@
 //! Handles the requests that the REST API and signals send to the node.
 pub mod reload;
 pub mod requests;
-pub mod scheduled_restart;

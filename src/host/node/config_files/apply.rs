@@ -6,7 +6,7 @@ use super::{files, files_in_role};
 use crate::node::NodeContext;
 use crate::node::health::monitor;
 use crate::node::hooks::callbacks;
-use crate::node::standby::source;
+use crate::node::source;
 use crate::postgres::Server;
 use crate::postgres::conf::files::ConfFiles;
 use surus_pure::config::{HostPort, overridden};

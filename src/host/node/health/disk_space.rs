@@ -8,6 +8,7 @@ use std::time::Duration;
 use rustix::fs::statvfs;
 
 use crate::node::NodeContext;
+use crate::node::state::local::FreeSpaceHistory;
 use crate::os::fs::Files;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
@@ -16,9 +17,6 @@ use surus_pure::doctor::{Disk, Trend};
 
 /// Sampling interval.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
-
-/// Per-minute history of each disk's free bytes, keyed by device number.
-pub type FreeSpaceHistory = BTreeMap<u64, Trend>;
 
 /// Records the free space once per minute.
 pub async fn watch_free_space(context: Rc<NodeContext>) {

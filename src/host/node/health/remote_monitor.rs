@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::node::NodeContext;
-use crate::node::standby::source;
+use crate::node::source;
 use crate::postgres::Server;
 use crate::postgres::replication::identify_system::Probe;
 use surus_pure::cluster::facts::RemoteFacts;

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use crate::node::NodeContext;
 use crate::node::archive::pending_wal;
-use crate::node::standby::source;
+use crate::node::source;
 use crate::postgres::Server;
 use crate::postgres::client::error::{Refusal, sqlstate};
 use crate::postgres::datadir::free_space::size_of;

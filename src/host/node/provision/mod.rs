@@ -1,5 +1,4 @@
 //! Runs the replica creation methods and reports their progress.
 pub mod free_space;
-pub mod method_history;
 pub mod progress;
 pub mod run_method;

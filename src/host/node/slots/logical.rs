@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use crate::node::NodeContext;
 use crate::node::health::monitor;
-use crate::node::standby::source;
+use crate::node::source;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::client::error::sqlstate;
@@ -19,7 +19,6 @@ use surus_pure::cluster::RaftId;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::slots::logical::{LogicalSlotTracker, Step};
 use surus_pure::cluster::slots::replica::Replica;
-use surus_pure::cluster::slots::restarts::Restarts;
 use surus_pure::cluster::slots::unusable::unusable;
 use surus_pure::config::Decoding;
 use surus_pure::operation::Source;
@@ -33,19 +32,6 @@ const STATE_FILE: &str = "logical_slots";
 /// SQLSTATEs for a slot copy that can no longer be advanced: its WAL has been removed, or it is in
 /// an unusable state.
 const UNUSABLE_SQLSTATES: [&str; 2] = ["58P01", "55000"];
-
-/// Housekeeping state for the logical slots.
-#[derive(Default)]
-pub struct SlotMaintenance {
-    /// The cached slot record; `None` if not read yet.
-    known: Option<LogicalSlotTracker>,
-    /// True while the state file is out of date because it could not be written.
-    is_unwritten: bool,
-    /// True while a task is maintaining the slots.
-    is_busy: bool,
-    /// The restarts that make slot copies take effect on this node.
-    restarts: Restarts,
-}
 
 /// Returns the number of permanent logical slots whose consumers could resume on this node.
 pub fn count_ready(context: &NodeContext) -> usize {

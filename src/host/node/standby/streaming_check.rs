@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::node::NodeContext;
-use crate::node::standby::source;
+use crate::node::source;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::operation::Source;
 use surus_pure::postgres::version::{Feature, Version};

@@ -16,14 +16,15 @@ use crate::config::local_member::{local_host, member_of};
 use crate::consensus::{Consensus, CoreInput, SetMember};
 use crate::guard::Guard;
 use crate::guard::deadline::SharedDeadline;
-use crate::node::provision::method_history::TriedMethods;
 use crate::node::state::local::{CopyOutput, LocalState};
+use crate::node::state::method_history::TriedMethods;
 use crate::os::clock;
 use crate::os::rng::random_id;
 use crate::postgres::process::callback::Callbacks;
 use crate::postgres::{Connection, Server};
 use crate::rest::Interface;
 use crate::storage::journal::Journal;
+use surus_pure::cluster::slots::synchronization::Synchronization;
 use surus_pure::cluster::state::Member;
 use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::config::{Config, Dynamic, PostgresSettings, Postgresql, effective};
@@ -147,6 +148,13 @@ impl NodeContext {
     /// Returns the members' reports in `view` as of now.
     pub(crate) fn reports<'a>(&self, view: &'a View) -> Reports<'a> {
         view.reports(clock::now(), self.dynamic().ttl_ms)
+    }
+
+    /// Returns which logical slots PostgreSQL's own worker synchronizes to this node.
+    pub(crate) fn slot_synchronization(&self) -> Synchronization {
+        let view = self.view();
+        let heard = |id: &RaftId| view.facts.get(id).map(|heard| &*heard.facts);
+        Synchronization::new(self.id, &view.cluster, &self.dynamic(), heard)
     }
 
     /// Returns this node's server.

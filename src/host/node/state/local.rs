@@ -1,13 +1,12 @@
 //! The last observed state of the local PostgreSQL, and the state of this node's callbacks,
 //! bootstrap and settings.
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::task::AbortHandle;
 
 use crate::log::rate_limit::LogRateLimiter;
-use crate::node::diagnostics::certificate_expiry;
-use crate::node::health::disk_space::FreeSpaceHistory;
-use crate::node::slots::logical;
+use crate::node::state::expiry_warnings::ExpiryWarnings;
 use crate::node::state::notices::Notices;
 use crate::node::state::warn_once::Warnings;
 use crate::postgres::conf::validate::Verdict;
@@ -19,8 +18,11 @@ use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
 use surus_pure::cluster::facts::{DataDirectory, Phase, RemoteFacts};
 use surus_pure::cluster::failover::reception::Reception;
 use surus_pure::cluster::slots::Orphans;
+use surus_pure::cluster::slots::logical::LogicalSlotTracker;
+use surus_pure::cluster::slots::restarts::Restarts;
 use surus_pure::cluster::state::CopyId;
 use surus_pure::cluster::sync::waits_for_nobody;
+use surus_pure::doctor::Trend;
 use surus_pure::flow::node::State;
 use surus_pure::node::status;
 use surus_pure::postgres::guc::recovery_target::RecoveryProgress;
@@ -251,7 +253,7 @@ pub struct HousekeepingState {
     /// Unclaimed replication slots, each with the time since which it has been unclaimed.
     pub orphans: Orphans,
     /// The permanent logical slots.
-    pub logical: logical::SlotMaintenance,
+    pub logical: SlotMaintenance,
     /// Progress of archiving the history files below this node's timeline.
     pub histories: ArchivedHistories,
     /// Time (CLOCK_BOOTTIME, ms) of the next attempt to archive WAL that was moved aside; the
@@ -266,7 +268,7 @@ pub struct HousekeepingState {
     /// The most recently logged primaries other than the leader.
     pub second_primaries: String,
     /// The certificates whose expiry has been logged.
-    pub certificates: certificate_expiry::ExpiryWarnings,
+    pub certificates: ExpiryWarnings,
     /// True while the upstream is being queried for why this replica is not streaming.
     pub asks_upstream: bool,
     /// True from a restart caused by a hung restore_command until this replica streams.
@@ -276,6 +278,22 @@ pub struct HousekeepingState {
     /// True while PostgreSQL's log file is being checked, and truncated if it is too large.
     pub shortens_log: bool,
 }
+
+/// Housekeeping state for the logical slots.
+#[derive(Default)]
+pub struct SlotMaintenance {
+    /// The cached slot record; `None` if not read yet.
+    pub(in crate::node) known: Option<LogicalSlotTracker>,
+    /// True while the state file is out of date because it could not be written.
+    pub(in crate::node) is_unwritten: bool,
+    /// True while a task is maintaining the slots.
+    pub(in crate::node) is_busy: bool,
+    /// The restarts that make slot copies take effect on this node.
+    pub(in crate::node) restarts: Restarts,
+}
+
+/// Per-minute history of each disk's free bytes, keyed by device number.
+pub type FreeSpaceHistory = BTreeMap<u64, Trend>;
 
 /// Versions of the replicated configuration.
 #[derive(Default)]

@@ -1,5 +1,8 @@
 //! State that the flows and background tasks of a node share.
 pub mod context;
+pub mod expiry_warnings;
 pub mod local;
+pub mod method_history;
 pub mod notices;
+pub mod scheduled_restart;
 pub(crate) mod warn_once;

@@ -1,28 +1,15 @@
 //! Keeps PostgreSQL's slot synchronization (version 17 and later) running on a standby.
-use crate::node::NodeContext;
+use crate::node::{NodeContext, config_files};
 use crate::postgres::Server;
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::slots::replica::Replica;
-use surus_pure::cluster::slots::synchronization::Synchronization;
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
-
-fn plan(context: &NodeContext) -> Synchronization {
-    let view = context.view();
-    let heard = |id: &RaftId| view.facts.get(id).map(|heard| &*heard.facts);
-    Synchronization::new(context.id, &view.cluster, &context.dynamic(), heard)
-}
-
-/// Returns true if this node, as a standby, must run the synchronization worker. The worker
-/// requires `hot_standby_feedback`, which is not imposed on a node that is never promoted.
-pub(in crate::node) fn needs_worker(context: &NodeContext) -> bool {
-    !context.never_leads() && plan(context).needs_worker()
-}
 
 /// Returns true if the configuration of this running standby must be rewritten to start the worker.
 pub(in crate::node) fn is_worker_missing(context: &NodeContext) -> bool {
     let is_standby = context.seen.borrow().server.sql.as_ref().is_some_and(|sql| sql.in_recovery);
-    if !is_standby || !needs_worker(context) {
+    if !is_standby || !config_files::needs_slot_worker(context) {
         return false;
     }
     let Ok(Some(text)) = context.server().and_then(|server| server.conf_text()) else {
@@ -35,7 +22,7 @@ pub(in crate::node) fn is_worker_missing(context: &NodeContext) -> bool {
 /// Assigns each local slot either to the worker or to Surus before a start as a standby. After a
 /// failure, [`drop_superseded`] removes the slots that block the worker.
 pub(super) async fn set_synced_flags(context: &NodeContext, server: &Server) {
-    let (own, plan) = (server.clone(), plan(context));
+    let (own, plan) = (server.clone(), context.slot_synchronization());
     let work = server.held.changing(move || own.set_synced_flags(&plan)).await;
     match work.and_then(|changed| changed) {
         Ok(names) if names.is_empty() => {}

@@ -35,7 +35,7 @@ async fn slot_lost_in_failover_is_not_recreated() {
     node.receive_facts(Facts { raft_id: 2, sql, ..Facts::default() });
     let own = standby(vec![slot("copied")]);
     follow(context, &server, &wanted, &own).await.expect("the replica's slots are maintained");
-    context.seen.borrow_mut().upkeep.logical = SlotMaintenance::default();
+    context.seen.borrow_mut().upkeep.logical = Default::default();
     let noted = known(context).expect("the slot state is readable");
     assert!(noted.is_ready("copied") && !noted.is_ready("lost"));
     assert_eq!(count_ready(context), 1);

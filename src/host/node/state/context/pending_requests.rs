@@ -3,7 +3,7 @@ use std::cell::RefCell;
 
 use tokio::sync::oneshot;
 
-use crate::node::api::scheduled_restart::ScheduledRestart;
+use crate::node::state::scheduled_restart::ScheduledRestart;
 use surus_pure::node::situation::OperatorRequests;
 use surus_pure::operation::ReinitOptions;
 use surus_pure::problem::Problem;
