@@ -183,7 +183,7 @@ async fn standby_starts_despite_hung_restore_command() {
     assert_eq!(sql(&server, "SHOW restore_command").await.as_deref(), Some(""));
     daemon.0.seen.borrow_mut().node_state = Some(State::Following);
     let command_reinstated = async {
-        while daemon.0.seen.borrow().settings.lacks_archive {
+        while daemon.0.seen.borrow().archive_bypass.is_command_disabled() {
             if let Some(sql) = &mut daemon.0.seen.borrow_mut().server.sql {
                 sql.replication_state = Some("streaming".into());
             }

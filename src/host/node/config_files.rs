@@ -160,7 +160,7 @@ fn adjust_restore_command(
     };
     context.seen.borrow_mut().settings.keeps_left_archive = left.is_some();
     recovery.extend(left.map(|command| (RESTORE_COMMAND.to_owned(), command)));
-    if standby.is_some() && context.seen.borrow().settings.lacks_archive {
+    if standby.is_some() && context.seen.borrow().archive_bypass.is_command_disabled() {
         recovery.insert(RESTORE_COMMAND.to_owned(), String::new());
     }
     Ok(())

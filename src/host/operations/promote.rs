@@ -2,9 +2,10 @@
 pub mod restart;
 
 use std::convert::Infallible;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::guard::deadline::lock;
 use crate::node::health::monitor;
@@ -20,6 +21,9 @@ use surus_pure::cluster::failover::promotion_progress::{
     PromotionTimeouts, ReplayProgress, has_led_before,
 };
 use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
+use surus_pure::node::promotion_restarts::{
+    ARCHIVE_RETRY_DELAY_MS, Obstacle, PromotionRestarts, Restart,
+};
 use surus_pure::operation::Report;
 use surus_pure::postgres::state::Role;
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -37,10 +41,6 @@ const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const PRE_PROMOTE_MAX: Duration = Duration::from_secs(30);
 /// Time after which a promotion that waits for the archive logs a warning.
 const WARN_AFTER: Duration = Duration::from_secs(10);
-/// Delay before retrying a file that may still be being copied to the archive.
-const ARCHIVE_RETRY_DELAY: Duration = Duration::from_secs(5);
-/// Timeout for recovery_end_command. PostgreSQL accepts no writes until the command exits.
-const END_COMMAND_MAX: Duration = Duration::from_secs(30);
 /// Timeout for checking that commits wait for a standby after a promotion.
 const COMMIT_WAIT_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -179,38 +179,108 @@ async fn record_commits_wait(
     }
 }
 
-/// Promotes the standby, bypassing a restore_command that hangs or may have caused PostgreSQL to
-/// exit.
+/// Promotes the standby, and restarts it as [`PromotionRestarts`] decides. `timeline` is the
+/// timeline reserved for this lease.
 async fn leave_recovery(
     context: &Rc<NodeContext>,
-    (server, session): (&Server, Option<Arc<Session>>),
+    (server, mut session): (&Server, Option<Arc<Session>>),
     timeline: u32,
 ) -> Result<(u32, Lsn), Problem> {
-    let patience = Duration::from_millis(time_limit(context, server).await?.restore_ms);
-    tokio::select! {
-        promoted = end_recovery_with_archive(context, (server, session), timeline, patience) => {
-            if let Some(promoted) = promoted? {
-                return Ok(promoted);
+    let timeouts = time_limit(context, server).await?;
+    let patience = Duration::from_millis(timeouts.restore_ms);
+    let mut slow_warning = pin!(warn_about_slow_restore(context, server, WARN_AFTER, patience));
+    let (mut restarts, mut restart) = (PromotionRestarts::new(clock::now(), timeouts), None);
+    loop {
+        // A failed restart is the outer error, which ends the promotion.
+        let attempt = async {
+            match restart {
+                None => Ok(end_recovery(context, (server, session.take())).await),
+                Some(restart) => restart_and_promote(context, restart, timeline).await,
             }
-            let log = server.log_path();
-            tracing::warn!(
-                log = %log.display(),
-                "PostgreSQL exited during the promotion; restarting it without restore_command \
-                 and promoting it again; if its log reports an archive file of the wrong size, \
-                 replace that file with the copy in pg_wal"
-            );
-        }
-        never = warn_about_slow_restore(context, server, WARN_AFTER, patience) => match never {},
-        child = server.restore_command_hangs(patience) => {
+        };
+        let (obstacle, problem) = tokio::select! {
+            attempted = attempt => match attempted? {
+                Ok(promoted) => return Ok(promoted),
+                Err(problem) => (exit_cause(context, server, timeline).await?, problem),
+            },
+            obstacle = hanging_command(server, restarts) => {
+                (Some(obstacle), problem!("a command blocks the promotion"))
+            }
+            never = &mut slow_warning => match never {},
+        };
+        let Some(obstacle) = obstacle else { return Err(problem) };
+        let next = restarts.next(clock::now(), obstacle).ok_or(problem)?;
+        log_exit(context, server, (obstacle, next), patience);
+        restart = Some(next);
+    }
+}
+
+/// Waits until restore_command or recovery_end_command exceeds its timeout.
+async fn hanging_command(server: &Server, restarts: PromotionRestarts) -> Obstacle {
+    let restore_max = restarts.restore_timeout_ms().map(Duration::from_millis);
+    let end_max = restarts.end_command_timeout_ms().map(Duration::from_millis);
+    tokio::select! {
+        Some(child) = async { Some(server.restore_command_hangs(restore_max?).await) } => {
             tracing::warn!(
                 child,
                 "recovery is blocked by a restore_command that does not return; restarting \
                  PostgreSQL without it and promoting it again"
             );
+            Obstacle::RestoreCommandHangs
         }
+        Some(child) = async { Some(server.recovery_end_command_hangs(end_max?).await) } => {
+            tracing::warn!(
+                child,
+                "recovery_end_command did not finish within {:?}; abandoning it and restarting \
+                 PostgreSQL as the primary",
+                end_max.unwrap_or_default()
+            );
+            Obstacle::EndCommandHangs
+        }
+        else => std::future::pending().await,
     }
-    restart::restart_without_archive(context).await?;
-    end_recovery_again(context, timeline).await
+}
+
+/// Returns the stage at which PostgreSQL exited during a failed promotion, or `None` if the failure
+/// has another or an unknown cause.
+async fn exit_cause(
+    context: &NodeContext,
+    server: &Server,
+    reserved: u32,
+) -> Result<Option<Obstacle>, Problem> {
+    if server.exited_on_new_timeline(reserved).await.unwrap_or(false) {
+        return Ok(Some(Obstacle::ExitedOnNewTimeline));
+    }
+    if !server.exited_in_archive_recovery().await.unwrap_or(false) {
+        return Ok(None);
+    }
+    let needs_archive = config_files::needs_former_archive(context, server).await?;
+    Ok(Some(Obstacle::ExitedInArchiveRecovery { needs_archive }))
+}
+
+/// Logs the restart after an exit of PostgreSQL. A hanging command is logged when it is detected.
+fn log_exit(context: &NodeContext, server: &Server, step: (Obstacle, Restart), limit: Duration) {
+    let log = server.log_path();
+    match step {
+        (Obstacle::RestoreCommandHangs | Obstacle::EndCommandHangs, _) => {}
+        (_, Restart::WithArchive) => context.warn_once(&format!(
+            "PostgreSQL exited during the promotion and needs the other site's archive; retrying \
+             for {limit:?}; if {} reports an archive file of the wrong size, put the complete \
+             file into the archive",
+            log.display()
+        )),
+        (_, Restart::WithoutArchive) => tracing::warn!(
+            log = %log.display(),
+            "PostgreSQL exited during the promotion; restarting it without restore_command and \
+             promoting it again; if its log reports an archive file of the wrong size, replace \
+             that file with the copy in pg_wal"
+        ),
+        (_, Restart::AsPrimary) => tracing::warn!(
+            log = %log.display(),
+            "PostgreSQL exited on its new timeline before accepting writes, possibly because \
+             recovery_end_command was killed by a signal; restarting it as the primary"
+        ),
+    }
 }
 
 /// Logs once which restore_command process is delaying the promotion. A command that may fetch
@@ -229,83 +299,46 @@ async fn warn_about_slow_restore(
     std::future::pending().await
 }
 
-/// Promotes with restore_command enabled. Returns `None` if PostgreSQL exited. PostgreSQL tries the
-/// archive first, even for a segment that it has, and exits if the archived file is too short. If
-/// the newest WAL may exist only in the archive, the file may still be being copied there, so it is
-/// retried until `time_limit` expires.
-async fn end_recovery_with_archive(
+/// Restarts PostgreSQL and returns the result of the next promotion attempt.
+///
+/// # Errors
+/// Returns the outer error if the restart fails.
+async fn restart_and_promote(
     context: &Rc<NodeContext>,
-    (server, session): (&Server, Option<Arc<Session>>),
+    restart: Restart,
     timeline: u32,
-    time_limit: Duration,
-) -> Result<Option<(u32, Lsn)>, Problem> {
-    let started = Instant::now();
-    let mut promoted = end_recovery(context, (server, session), timeline).await;
-    while promoted.is_err() && server.exited_in_archive_recovery().await.unwrap_or(false) {
-        let needs_archive = config_files::needs_former_archive(context, server).await?;
-        if !needs_archive || started.elapsed() >= time_limit {
-            return Ok(None);
+) -> Result<Result<(u32, Lsn), Problem>, Problem> {
+    match restart {
+        Restart::WithArchive => {
+            restart::restart_with_archive(context).await?;
+            tokio::time::sleep(Duration::from_millis(ARCHIVE_RETRY_DELAY_MS)).await;
         }
-        context.warn_once(&format!(
-            "PostgreSQL exited during the promotion and needs the other site's archive; retrying \
-             for {time_limit:?}; if {} reports an archive file of the wrong size, put the complete \
-             file into the archive",
-            server.log_path().display()
-        ));
-        restart::restart_with_archive(context).await?;
-        tokio::time::sleep(ARCHIVE_RETRY_DELAY).await;
-        promoted = end_recovery_again(context, timeline).await;
+        Restart::WithoutArchive => restart::restart_without_archive(context).await?,
+        Restart::AsPrimary => {
+            restart::restart_without_end_command(context).await?;
+            return Ok(context.server()?.promote(PROMOTE_MAX).await);
+        }
     }
-    promoted.map(Some)
-}
-
-/// Promotes after a restart, which has removed the files of the skipped timelines and may have
-/// changed the port.
-async fn end_recovery_again(
-    context: &Rc<NodeContext>,
-    timeline: u32,
-) -> Result<(u32, Lsn), Problem> {
+    // The restart has removed the files of the skipped timelines and may have changed the port.
     let server = context.server()?;
-    let session = server.skip_timelines(timeline).await?;
-    end_recovery(context, (&server, session), timeline).await
+    Ok(match server.skip_timelines(timeline).await {
+        Ok(session) => end_recovery(context, (&server, session)).await,
+        Err(problem) => Err(problem),
+    })
 }
 
-/// Promotes the standby, terminates sessions that block replay, and abandons a recovery_end_command
-/// that hangs or has caused PostgreSQL to exit. `reserved` is the timeline reserved for this lease.
+/// Promotes the standby, and terminates sessions that block replay.
 async fn end_recovery(
     context: &Rc<NodeContext>,
     (server, session): (&Server, Option<Arc<Session>>),
-    reserved: u32,
 ) -> Result<(u32, Lsn), Problem> {
     // Check again, because the guard may have exited during the queries and writes since the first
     // check.
     guard::must_be_armed(context, lock(&context.guarding.deadline).epoch)?;
-    let promoted = tokio::select! {
+    tokio::select! {
         promoted = server.promote_with(session, PROMOTE_MAX) => promoted,
         never = server.terminate_conflicting_sessions() => match never {},
-        child = server.recovery_end_command_hangs(END_COMMAND_MAX) => {
-            tracing::warn!(
-                child,
-                "recovery_end_command did not finish within {END_COMMAND_MAX:?}; abandoning it \
-                 and restarting PostgreSQL as the primary"
-            );
-            return restart_as_primary(context).await;
-        }
-    };
-    if promoted.is_err() && server.exited_on_new_timeline(reserved).await.unwrap_or(false) {
-        tracing::warn!(
-            log = %server.log_path().display(),
-            "PostgreSQL exited on its new timeline before accepting writes, possibly because \
-             recovery_end_command was killed by a signal; restarting it as the primary"
-        );
-        return restart_as_primary(context).await;
     }
-    promoted
-}
-
-async fn restart_as_primary(context: &Rc<NodeContext>) -> Result<(u32, Lsn), Problem> {
-    restart::restart_without_end_command(context).await?;
-    context.server()?.promote(PROMOTE_MAX).await
 }
 
 /// Runs `pre_promote` if it is set. If it fails, this node may not lead for one ttl.

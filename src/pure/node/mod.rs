@@ -1,6 +1,9 @@
 //! The pure model of a node: the situation that its flows receive, and the status that it reports
 //! to other nodes.
+pub mod archive_bypass;
 pub mod assess;
+pub mod paused_replay;
+pub mod promotion_restarts;
 pub mod requests;
 pub mod running_flows;
 pub mod situation;

@@ -444,7 +444,7 @@ async fn hung_restore_command_stays_disabled() {
     let node = node("  recovery_conf: {restore_command: fetch}\n");
     let restores = async || setting_in(&conf(&node, Some(None)).await, "restore_command");
     assert_eq!(restores().await.as_deref(), Some("fetch"));
-    node.context.seen.borrow_mut().settings.lacks_archive = true;
+    node.context.seen.borrow_mut().archive_bypass.disable_command();
     assert_eq!(restores().await.as_deref(), Some(""));
 }
 

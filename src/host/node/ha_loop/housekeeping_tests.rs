@@ -8,10 +8,13 @@ use crate::guard::{Guard, GuardHandle};
 use crate::node::flow_actor::FlowActor;
 use crate::node::state::expiry_warnings::ExpiryWarnings;
 use crate::node::testing::{FakeNode, within};
+use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::facts::sql::{Slot, SqlFacts, Walsender};
 use surus_pure::cluster::slots::Orphans;
 use surus_pure::flow::node::State;
+use surus_pure::node::archive_bypass::Standby;
 use surus_pure::postgres::state::Role;
+use surus_pure::postgres::version::Version;
 
 /// Sets up a primary whose standby n2 streams through a slot, and which has another slot that
 /// belongs to no member.
@@ -124,10 +127,15 @@ async fn standby_housekeeping_runs_every_step() {
     let replication_state = Some(String::from("streaming"));
     let sql = SqlFacts { replication_state, in_recovery: true, ..SqlFacts::default() };
     node.set_sql_facts(SqlFacts { replay_paused: true, ..sql });
+    let (tags, dynamic) = (&Default::default(), &Default::default());
+    let standby = Standby { tags, dynamic, phase: Phase::Following, version: Version(160_004) };
+    let may_restart = || node.context.seen.borrow_mut().archive_bypass.request_restart(standby);
+    assert!(may_restart());
+    node.context.seen.borrow_mut().archive_bypass.record_streaming(true);
     run_housekeeping(&node.context).await;
     let warned = node.context.seen.borrow().warned.clone();
     assert!(warned.starts_with("could not determine why replay is paused"), "{warned}");
-    assert!(node.context.seen.borrow().upkeep.streamed, "the upstream is monitored");
+    assert!(may_restart(), "the upstream is monitored");
     assert!(
         !node.context.local.borrow().sentence.is_empty(),
         "the current status is published to the REST API"

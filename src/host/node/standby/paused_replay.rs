@@ -1,25 +1,19 @@
-//! Handles a standby whose replay has paused because the primary's settings were raised above the
-//! standby's.
+//! Resumes replay that has paused because the primary's limits were raised above this standby's, by
+//! the rules in [`surus_pure::node::paused_replay`].
 use std::rc::Rc;
 
 use crate::node::NodeContext;
-use surus_pure::cluster::facts::Phase;
+use surus_pure::node::paused_replay::{is_too_low, needs_check};
 use surus_pure::problem::Problem;
 
-/// Resumes replay so that such a standby shuts down, as it did automatically before PostgreSQL 14.
-/// It is then restarted with the settings from its control file. Replay that an operator has paused
-/// stays paused.
+/// Resumes replay if it is paused because a limit is too low. PostgreSQL then shuts down and is
+/// restarted.
 pub async fn check_paused_replay(context: &Rc<NodeContext>) {
-    let is_replay_paused = {
-        let seen = context.seen.borrow();
-        let sql = seen.server.sql.as_ref();
-        matches!(seen.phase(), Phase::Following | Phase::LeadingStandby)
-            && sql.is_some_and(|sql| sql.in_recovery && sql.replay_paused)
+    let is_due = {
+        let (seen, pause) = (context.seen.borrow(), context.dynamic().pause);
+        seen.server.sql.as_ref().is_some_and(|sql| needs_check(sql, seen.phase(), pause))
     };
-    if is_replay_paused
-        && !context.dynamic().pause
-        && let Err(problem) = resume_if_settings_too_low(context).await
-    {
+    if is_due && let Err(problem) = resume_if_settings_too_low(context).await {
         context.warn_once(&format!("could not determine why replay is paused: {problem}"));
     }
 }
@@ -31,7 +25,7 @@ async fn resume_if_settings_too_low(context: &NodeContext) -> Result<(), Problem
         let running =
             session.value(&format!("SELECT pg_catalog.current_setting('{name}')")).await?;
         let running = running.unwrap_or_default();
-        if is_lower(&running, &needed) {
+        if is_too_low(&running, &needed) {
             tracing::warn!(
                 "replay is paused because {name} is {running} on this node but {needed} on the \
                  primary; restarting PostgreSQL with {needed}"
@@ -42,11 +36,6 @@ async fn resume_if_settings_too_low(context: &NodeContext) -> Result<(), Problem
     Ok(())
 }
 
-fn is_lower(running: &str, needed: &str) -> bool {
-    let numbers = running.parse::<u64>().ok().zip(needed.parse::<u64>().ok());
-    numbers.is_some_and(|(running, needed)| running < needed)
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -55,12 +44,6 @@ mod tests {
     use crate::node::testing::FakeNode;
     use surus_pure::cluster::facts::sql::SqlFacts;
     use surus_pure::flow::node::State;
-
-    #[test]
-    fn is_lower_compares_only_numbers() {
-        assert!(is_lower("90", "100") && !is_lower("100", "100") && !is_lower("101", "100"));
-        assert!(!is_lower("off", "on"));
-    }
 
     /// PostgreSQL is queried for the reason, which fails in this test.
     #[actix::test]

@@ -1,33 +1,22 @@
-//! Handles a restore_command that hangs while a standby starts. PostgreSQL tries the archive first,
-//! even for WAL that is in pg_wal or that the leader would send, and accepts no connections in the
-//! meantime. Such a standby can neither follow nor be elected leader. The same applies if
-//! restore_command is killed by a signal, as with `timeout -s KILL`, because PostgreSQL then exits
-//! at every start.
+//! Starts a standby without a restore_command that hangs or kills PostgreSQL, and re-enables the
+//! command later, by the rules in [`surus_pure::node::archive_bypass`].
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::node::standby::streaming_check::{may_bypass_archive, streams};
+use crate::node::standby::streaming_check::streams;
 use crate::node::{NodeContext, config_files};
+use crate::os::clock;
 use crate::postgres::Server;
 use crate::postgres::conf::files::ConfFiles;
 use crate::postgres::postmaster::start::Ready;
-use surus_pure::cluster::facts::Phase;
 use surus_pure::config::FAST_STOP_MS_MAX;
+use surus_pure::node::archive_bypass::Standby;
 use surus_pure::operation::{Source, StopMode};
 use surus_pure::postgres::guc::recovery::setting_in;
-use surus_pure::postgres::version::Feature;
 use surus_pure::problem::Problem;
 
 /// Timeout for a server to replay its WAL before it accepts connections.
 pub const RECOVERY_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Timeout for one run of restore_command when there is an upstream.
-const RESTORE_MAX: Duration = Duration::from_secs(20);
-/// Timeout for one run of restore_command without a leader, or after a restart that was requested
-/// because the command hung.
-const URGENT_RESTORE_MAX: Duration = Duration::from_secs(5);
-/// Maximum time without replay progress while the archive is disabled. A standby that is not
-/// streaming by then may need WAL that only the archive has.
-const STALL_WITHOUT_ARCHIVE_MAX: Duration = Duration::from_secs(60);
 /// Interval between checks whether the standby is streaming.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -79,27 +68,20 @@ pub async fn start(
 /// Records that the server is about to start without restore_command, and spawns the task that
 /// re-enables the command.
 fn disable_restore_command(context: &Rc<NodeContext>) {
-    let reenable_task = actix::spawn(reenable_restore_command(context.clone()));
     let mut seen = context.seen.borrow_mut();
-    // Otherwise the next upstream change or housekeeping pass would re-enable the command
-    // immediately.
-    seen.settings.lacks_archive = true;
+    seen.archive_bypass.disable_command();
+    // Otherwise the next housekeeping pass would rewrite the files.
     seen.versions.applied = seen.versions.dynamic;
-    seen.settings.giving_back = Some(reenable_task.abort_handle());
+    actix::spawn(reenable_restore_command(context.clone()));
 }
 
-/// Resets the state after the server that ran without restore_command has exited. The next server
-/// starts with the command, and the old task must not re-enable it prematurely for that server.
+/// Records that the server has exited, so that the next server starts with restore_command.
 pub fn reset_restore_override(context: &NodeContext) {
-    let mut seen = context.seen.borrow_mut();
-    seen.settings.lacks_archive = false;
-    let reenable_task = seen.settings.giving_back.take();
-    drop(seen);
-    reenable_task.into_iter().for_each(|task| task.abort());
+    context.seen.borrow_mut().archive_bypass.record_exit();
 }
 
-/// Returns the timeout for one run of restore_command. Returns `None` if there is no command, or if
-/// it must be waited for because the archive may have WAL that no member has.
+/// Returns the timeout for one run of restore_command, or `None` if there is no command or it must
+/// be waited for.
 async fn restore_timeout(
     context: &NodeContext,
     server: &Server,
@@ -108,39 +90,31 @@ async fn restore_timeout(
 ) -> Result<Option<Duration>, Problem> {
     let conf = files.postgresql_conf.as_deref().unwrap_or_default();
     // If Surus's file does not set the command, an included file may set it.
-    let has_none = setting_in(conf, "restore_command").is_some_and(|command| command.is_empty());
-    // A replica that was built without a leader may have been restored from the archive.
-    let is_restored = !has_upstream && context.seen.borrow().phase() == Phase::Building;
-    if has_none || is_restored || !may_bypass_archive(context) {
+    if setting_in(conf, "restore_command").is_some_and(|command| command.is_empty()) {
         return Ok(None);
     }
-    if config_files::needs_former_archive(context, server).await? {
-        return Ok(None);
-    }
-    if !has_upstream {
-        return Ok(Some(URGENT_RESTORE_MAX));
-    }
-    if !server.version().await?.has(Feature::RESTORE_COMMAND_BY_RELOAD) {
-        return Ok(None);
-    }
-    let is_urgent = context.seen.borrow().upkeep.leaves_archive;
-    Ok(Some(if is_urgent { URGENT_RESTORE_MAX } else { RESTORE_MAX }))
+    let needs_archive = config_files::needs_former_archive(context, server).await?;
+    let version = server.version().await?;
+    let (config, dynamic, seen) = (context.config(), context.dynamic(), context.seen.borrow());
+    let standby = Standby { tags: &config.tags, dynamic: &dynamic, phase: seen.phase(), version };
+    let timeout = seen.archive_bypass.start_timeout_ms(standby, has_upstream, needs_archive);
+    Ok(timeout.map(Duration::from_millis))
 }
 
-/// Makes housekeeping write the normal files again once this standby is following and streaming, or
-/// after replay has stalled.
+/// Polls the standby while restore_command is disabled, and makes housekeeping write the normal
+/// files once the command is due again.
 async fn reenable_restore_command(context: Rc<NodeContext>) {
-    let mut stall = ReplayStall::default();
-    while context.seen.borrow().phase() != Phase::Following || !streams(&context) {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        if stall.is_stalled(recovery_activity(&context).await) {
-            break;
+    while context.seen.borrow().archive_bypass.is_command_disabled() {
+        let activity = recovery_activity(&context).await;
+        let (now, phase, streams) =
+            (clock::now(), context.seen.borrow().phase(), streams(&context));
+        if context.seen.borrow_mut().archive_bypass.reenable_if_due(now, phase, streams, activity) {
+            context.seen.borrow_mut().versions.applied = None;
+            context.wake.housekeeping.set(true);
+            return context.wake.cycle.notify_one();
         }
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
-    context.seen.borrow_mut().settings.lacks_archive = false;
-    context.seen.borrow_mut().versions.applied = None;
-    context.wake.housekeeping.set(true);
-    context.wake.cycle.notify_one();
 }
 
 /// Returns what recovery is doing without an upstream, or `None` if that is unknown or the standby
@@ -148,28 +122,6 @@ async fn reenable_restore_command(context: Rc<NodeContext>) {
 async fn recovery_activity(context: &NodeContext) -> Option<String> {
     let server = context.server().ok().filter(|_| !streams(context))?;
     server.startup_activity().await
-}
-
-/// Measures the time in which recovery starts no new segment. Startup may spend minutes replaying
-/// pg_wal. With a fixed timeout, PostgreSQL would get the command back before it contacts the
-/// upstream, and would block on it again.
-#[derive(Default)]
-struct ReplayStall {
-    /// The recovery activity at the last poll.
-    activity: Option<String>,
-    /// Number of polls since the activity changed.
-    polls: u32,
-}
-
-impl ReplayStall {
-    /// Records a poll and returns true once nothing has changed for [`STALL_WITHOUT_ARCHIVE_MAX`].
-    fn is_stalled(&mut self, activity: Option<String>) -> bool {
-        if activity != self.activity {
-            *self = ReplayStall { activity, polls: 0 };
-        }
-        self.polls += 1;
-        POLL_INTERVAL * self.polls > STALL_WITHOUT_ARCHIVE_MAX
-    }
 }
 
 #[cfg(test)]
@@ -181,8 +133,14 @@ mod tests {
     use super::*;
     use crate::node::standby::streaming_check::ADVISED_LIMIT_S;
     use crate::node::testing::FakeNode;
+    use surus_pure::cluster::facts::Phase;
     use surus_pure::cluster::facts::sql::SqlFacts;
     use surus_pure::flow::node::State;
+    use surus_pure::node::archive_bypass::{START_RESTORE_MS_MAX, URGENT_RESTORE_MS_MAX};
+    use surus_pure::postgres::version::Version;
+
+    const RESTORE_MAX: Duration = Duration::from_millis(START_RESTORE_MS_MAX);
+    const URGENT_RESTORE_MAX: Duration = Duration::from_millis(URGENT_RESTORE_MS_MAX);
 
     /// A standby cluster's newest WAL may exist only in the archive. The same applies to a replica
     /// that was built without a leader.
@@ -203,7 +161,9 @@ mod tests {
         let included = restore_timeout(&node.context, &server, &ConfFiles::default(), true).await;
         assert_eq!(included, Ok(Some(RESTORE_MAX)), "a distribution's file may set the command");
         assert_eq!(limit("fetch %f %p", false).await, Some(URGENT_RESTORE_MAX));
-        node.context.seen.borrow_mut().upkeep.leaves_archive = true;
+        let (tags, dynamic) = (&Default::default(), &Default::default());
+        let standby = Standby { tags, dynamic, phase: Phase::Following, version: Version(160_004) };
+        assert!(node.context.seen.borrow_mut().archive_bypass.request_restart(standby));
         assert_eq!(limit("fetch %f %p", true).await, Some(URGENT_RESTORE_MAX));
         node.context.seen.borrow_mut().node_state = Some(State::Building);
         assert_eq!(limit("fetch %f %p", false).await, None);
@@ -263,44 +223,28 @@ mod tests {
         });
         let is_reenabled = async |has_ended: bool| {
             disable_restore_command(&node.context);
-            assert!(node.context.seen.borrow().settings.lacks_archive);
+            assert!(node.context.seen.borrow().archive_bypass.is_command_disabled());
             if has_ended {
                 reset_restore_override(&node.context);
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
-            assert!(!node.context.seen.borrow().settings.lacks_archive);
+            assert!(!node.context.seen.borrow().archive_bypass.is_command_disabled());
             node.context.wake.housekeeping.take()
         };
         assert!(!is_reenabled(true).await && is_reenabled(false).await);
-    }
-
-    /// Otherwise a start that takes longer than a minute would get the command back before it
-    /// finishes.
-    #[test]
-    fn stall_timer_restarts_on_replay_progress() {
-        let polls = STALL_WITHOUT_ARCHIVE_MAX.as_millis() as u32 / POLL_INTERVAL.as_millis() as u32;
-        let mut stall = ReplayStall::default();
-        for segment in 1..4 {
-            let activity = Some(format!("recovering {segment}"));
-            assert!(!(0..polls).any(|_| stall.is_stalled(activity.clone())), "{segment}");
-        }
-        assert!(
-            stall.is_stalled(Some(String::from("recovering 3"))),
-            "the next segment is missing"
-        );
     }
 
     #[actix::test]
     async fn restore_command_is_reenabled_once_standby_streams() {
         let node = FakeNode::new("");
         node.context.seen.borrow_mut().versions.applied = Some(3);
-        node.context.seen.borrow_mut().settings.lacks_archive = true;
+        node.context.seen.borrow_mut().archive_bypass.disable_command();
         node.context.seen.borrow_mut().node_state = Some(State::Following);
         let early =
             tokio::time::timeout(2 * POLL_INTERVAL, reenable_restore_command(node.context.clone()))
                 .await;
         assert!(early.is_err() && node.context.seen.borrow().versions.applied == Some(3));
-        assert!(node.context.seen.borrow().settings.lacks_archive);
+        assert!(node.context.seen.borrow().archive_bypass.is_command_disabled());
         let replication_state = Some(String::from("streaming"));
         node.set_sql_facts(SqlFacts {
             in_recovery: true,
@@ -309,7 +253,7 @@ mod tests {
         });
         reenable_restore_command(node.context.clone()).await;
         assert_eq!(node.context.seen.borrow().versions.applied, None);
-        assert!(!node.context.seen.borrow().settings.lacks_archive);
+        assert!(!node.context.seen.borrow().archive_bypass.is_command_disabled());
         assert!(node.context.wake.housekeeping.get());
     }
 }

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::node::source;
-use surus_pure::cluster::facts::Phase;
+use surus_pure::node::archive_bypass::{self, RUNNING_RESTORE_MS_MAX, Standby};
 use surus_pure::operation::Source;
-use surus_pure::postgres::version::{Feature, Version};
+use surus_pure::postgres::version::Version;
 use surus_pure::problem::{Problem, problem};
 
 /// Duration after which a run of restore_command is reported as hung and, if possible, bypassed.
-const RESTORE_MAX: Duration = Duration::from_secs(30);
+const RESTORE_MAX: Duration = Duration::from_millis(RUNNING_RESTORE_MS_MAX);
 /// The restore_command timeout in seconds that operators are advised to set. With it, PostgreSQL
 /// continues on its own before Surus would restart it.
 pub const ADVISED_LIMIT_S: u64 = 15;
@@ -19,7 +19,8 @@ pub const ADVISED_LIMIT_S: u64 = 15;
 /// While this replica is not streaming, logs in to the upstream as the walreceiver does, and warns
 /// about a rejected login or a hanging restore_command. Does not wait for the result.
 pub fn diagnose_upstream(context: &Rc<NodeContext>) {
-    record_streaming(context);
+    let streams = streams(context);
+    context.seen.borrow_mut().archive_bypass.record_streaming(streams);
     let Some(source) = stalled_upstream(context) else { return };
     if std::mem::replace(&mut context.seen.borrow_mut().upkeep.asks_upstream, true) {
         return;
@@ -32,16 +33,6 @@ pub fn diagnose_upstream(context: &Rc<NodeContext>) {
         }
         context.seen.borrow_mut().upkeep.asks_upstream = false;
     });
-}
-
-/// Allows the archive to be bypassed again once this replica streams. It must be streaming at two
-/// consecutive checks, because PostgreSQL briefly reports streaming twice per second even if the
-/// upstream lacks the WAL.
-fn record_streaming(context: &NodeContext) {
-    let streams = streams(context);
-    let upkeep = &mut context.seen.borrow_mut().upkeep;
-    upkeep.leaves_archive &= !(streams && upkeep.streamed);
-    upkeep.streamed = streams;
 }
 
 /// Returns the member that this replica should be streaming from but is not.
@@ -58,28 +49,19 @@ pub fn streams(context: &NodeContext) -> bool {
     state == Some("streaming")
 }
 
-/// Returns true if a standby may temporarily run without its archive. A `nofailover` standby may be
-/// delayed on purpose by a restore_command that waits, a `nostream` standby has no other source,
-/// and a standby cluster's newest WAL may exist only in the archive.
+/// Returns true if this standby may temporarily run without its archive.
 pub fn may_bypass_archive(context: &NodeContext) -> bool {
-    let config = context.config();
-    let relies_on_archive = config.tags.nofailover() || config.tags.nostream();
-    !relies_on_archive && context.dynamic().standby_cluster.is_none()
+    archive_bypass::is_allowed(&context.config().tags, &context.dynamic())
 }
 
-/// Requests a restart that continues without the archive. This happens only once until the replica
-/// streams again, because only the archive may have the missing WAL. Nothing is restarted during a
-/// pause, or if re-enabling the command would require another restart.
+/// Requests a restart that continues without the archive, if [`archive_bypass`] calls for one.
 fn bypass_archive(context: &NodeContext) {
-    let follows = context.seen.borrow().phase() == Phase::Following;
-    if !follows || context.dynamic().pause || !may_bypass_archive(context) {
-        return;
-    }
-    let version = context.seen.borrow().server.sql.as_ref().map(|sql| Version(sql.server_version));
-    if version.is_none_or(|version| !version.has(Feature::RESTORE_COMMAND_BY_RELOAD)) {
-        return;
-    }
-    if !std::mem::replace(&mut context.seen.borrow_mut().upkeep.leaves_archive, true) {
+    let (config, dynamic, mut seen) =
+        (context.config(), context.dynamic(), context.seen.borrow_mut());
+    let Some(sql) = &seen.server.sql else { return };
+    let (phase, version) = (seen.phase(), Version(sql.server_version));
+    let standby = Standby { tags: &config.tags, dynamic: &dynamic, phase, version };
+    if seen.archive_bypass.request_restart(standby) {
         tracing::warn!("restarting PostgreSQL to continue without restore_command");
         context.asked.requests.borrow_mut().restart = true;
         context.wake.cycle.notify_one();

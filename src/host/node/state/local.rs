@@ -24,6 +24,7 @@ use surus_pure::cluster::state::CopyId;
 use surus_pure::cluster::sync::waits_for_nobody;
 use surus_pure::doctor::Trend;
 use surus_pure::flow::node::State;
+use surus_pure::node::archive_bypass::ArchiveBypass;
 use surus_pure::node::status;
 use surus_pure::postgres::guc::recovery_target::RecoveryProgress;
 use surus_pure::postgres::guc::settings::Parameters;
@@ -49,6 +50,8 @@ pub struct LocalState {
     pub local_copy: LocalCopy,
     /// Housekeeping state.
     pub upkeep: HousekeepingState,
+    /// The bypass of a hanging restore_command.
+    pub archive_bypass: ArchiveBypass,
     /// Versions of the replicated configuration.
     pub versions: Versions,
     /// Notices about this node for the member list.
@@ -222,10 +225,11 @@ pub struct SettingsState {
     /// True if the most recently written files keep the restore_command of a site that this cluster
     /// used to follow.
     pub keeps_left_archive: bool,
-    /// True while PostgreSQL runs without the restore_command that prevented its start. A reload
-    /// would otherwise re-enable the command.
+    #[doc(hidden)]
+    #[deprecated(note = "unused; see `LocalState::archive_bypass`")]
     pub lacks_archive: bool,
-    /// The task that re-enables restore_command; `None` if PostgreSQL was not started without it.
+    #[doc(hidden)]
+    #[deprecated(note = "unused; see `LocalState::archive_bypass`")]
     pub giving_back: Option<AbortHandle>,
     /// The desired `synchronized_standby_slots` of this leader; `None` if no consumer waits for a
     /// standby or the value has not been computed yet.
@@ -271,9 +275,11 @@ pub struct HousekeepingState {
     pub certificates: ExpiryWarnings,
     /// True while the upstream is being queried for why this replica is not streaming.
     pub asks_upstream: bool,
-    /// True from a restart caused by a hung restore_command until this replica streams.
+    #[doc(hidden)]
+    #[deprecated(note = "unused; see `LocalState::archive_bypass`")]
     pub leaves_archive: bool,
-    /// True if this replica was streaming at the last check.
+    #[doc(hidden)]
+    #[deprecated(note = "unused; see `LocalState::archive_bypass`")]
     pub streamed: bool,
     /// True while PostgreSQL's log file is being checked, and truncated if it is too large.
     pub shortens_log: bool,

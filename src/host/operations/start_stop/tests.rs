@@ -79,16 +79,17 @@ async fn promotion_restart_uses_configured_port() {
 async fn restore_command_is_disabled_for_one_server_only() {
     let node = FakeNode::new("");
     node.install_programs();
-    let lacks = |now: bool| {
-        std::mem::replace(&mut node.context.seen.borrow_mut().settings.lacks_archive, now)
-    };
-    lacks(true);
+    let is_disabled = || node.context.seen.borrow().archive_bypass.is_command_disabled();
+    let disable = || node.context.seen.borrow_mut().archive_bypass.disable_command();
+    disable();
     let started = start(&node.context, StartAs::Primary { epoch: 3 }).await;
-    assert!(started.is_err() && !lacks(true), "no guard is armed");
+    assert!(started.is_err() && !is_disabled(), "no guard is armed");
+    disable();
     let restarted = restart_with_archive(&node.context).await;
-    assert!(restarted.is_err() && !lacks(true), "no guard is armed");
+    assert!(restarted.is_err() && !is_disabled(), "no guard is armed");
+    disable();
     stop(&node.context, StopMode::Fast).await.expect("no server is running");
-    assert!(!lacks(false));
+    assert!(!is_disabled());
 }
 
 /// Simulates a standby that was started manually on port 2.

@@ -1,0 +1,184 @@
+//! Decides when a standby runs without a restore_command that hangs, and when it gets the command
+//! back.
+//!
+//! PostgreSQL tries the archive first, even for WAL that is in pg_wal or that the upstream would
+//! send. While the command hangs, a starting standby accepts no connections and a running standby
+//! does not stream. PostgreSQL exits if the command is killed by a signal, so the only remedy is a
+//! restart without the command.
+use crate::cluster::Millis;
+use crate::cluster::facts::Phase;
+use crate::config::{Dynamic, Tags};
+use crate::postgres::version::{Feature, Version};
+
+/// Duration after which a run of restore_command on a running standby is treated as hung.
+pub const RUNNING_RESTORE_MS_MAX: Millis = 30_000;
+/// Timeout for one run of restore_command during a start with an upstream.
+pub const START_RESTORE_MS_MAX: Millis = 20_000;
+/// Timeout for one run of restore_command during a start without a leader, or after a restart that
+/// was requested because the command hung.
+pub const URGENT_RESTORE_MS_MAX: Millis = 5_000;
+/// Maximum time without replay progress while the command is disabled. A standby that is not
+/// streaming by then may need WAL that only the archive has.
+const STALL_MS_MAX: Millis = 60_000;
+
+/// Returns true if a standby may temporarily run without its archive. A `nofailover` standby may be
+/// delayed on purpose by a restore_command that waits, a `nostream` standby has no other source,
+/// and a standby cluster's newest WAL may exist only in the archive.
+pub fn is_allowed(tags: &Tags, dynamic: &Dynamic) -> bool {
+    !tags.nofailover() && !tags.nostream() && dynamic.standby_cluster.is_none()
+}
+
+/// The standby to which a decision applies.
+#[derive(Clone, Copy, Debug)]
+pub struct Standby<'a> {
+    /// The node's tags.
+    pub tags: &'a Tags,
+    /// The dynamic configuration in effect.
+    pub dynamic: &'a Dynamic,
+    /// The node's phase.
+    pub phase: Phase,
+    /// The PostgreSQL version.
+    pub version: Version,
+}
+
+impl Standby<'_> {
+    /// Returns true if the command can be re-enabled without another restart.
+    fn can_reenable(&self) -> bool {
+        self.version.has(Feature::RESTORE_COMMAND_BY_RELOAD)
+    }
+}
+
+/// One daemon's record of bypassing the archive.
+#[derive(Debug, Default)]
+pub struct ArchiveBypass {
+    /// True from a restart request until the standby streams.
+    has_requested_restart: bool,
+    /// True if the standby was streaming at the last check.
+    was_streaming: bool,
+    /// True while the current server runs without restore_command.
+    is_disabled: bool,
+    /// The last recovery activity without the command, and the time at which it was first observed.
+    activity: Option<(Option<String>, Millis)>,
+}
+
+impl ArchiveBypass {
+    /// Records a periodic check. Another restart is allowed only after the standby was streaming at
+    /// two consecutive checks, because PostgreSQL briefly reports streaming twice per second even
+    /// if the upstream lacks the WAL.
+    pub fn record_streaming(&mut self, streams: bool) {
+        self.has_requested_restart &= !(streams && self.was_streaming);
+        self.was_streaming = streams;
+    }
+
+    /// Returns true if a running standby must be restarted, given that its upstream accepts the
+    /// login and restore_command has run for [`RUNNING_RESTORE_MS_MAX`]. This happens only once
+    /// until the standby streams again, because only the archive may have the missing WAL.
+    pub fn request_restart(&mut self, standby: Standby) -> bool {
+        let is_managed = standby.phase == Phase::Following && !standby.dynamic.pause;
+        let may_bypass = is_allowed(standby.tags, standby.dynamic) && standby.can_reenable();
+        is_managed && may_bypass && !std::mem::replace(&mut self.has_requested_restart, true)
+    }
+
+    /// Returns the timeout for one run of restore_command during a start. If it expires, or if
+    /// PostgreSQL exits in archive recovery, the standby is started again without the command.
+    /// Returns `None` if the command must be kept, because the archive may have WAL that no member
+    /// has. `needs_former_archive` is true if that applies to a previously followed site's archive.
+    pub fn start_timeout_ms(
+        &self,
+        standby: Standby,
+        has_upstream: bool,
+        needs_former_archive: bool,
+    ) -> Option<Millis> {
+        // A replica that was built without a leader may have been restored from the archive.
+        let is_restored = !has_upstream && standby.phase == Phase::Building;
+        match () {
+            () if is_restored || needs_former_archive => None,
+            () if !is_allowed(standby.tags, standby.dynamic) => None,
+            // Without a leader, waiting could keep every member from being elected.
+            () if !has_upstream => Some(URGENT_RESTORE_MS_MAX),
+            () if !standby.can_reenable() => None,
+            () if self.has_requested_restart => Some(URGENT_RESTORE_MS_MAX),
+            () => Some(START_RESTORE_MS_MAX),
+        }
+    }
+
+    /// Records that the server is about to start without restore_command.
+    pub fn disable_command(&mut self) {
+        (self.is_disabled, self.activity) = (true, None);
+    }
+
+    /// Records that the server has exited. The next server starts with restore_command.
+    pub fn record_exit(&mut self) {
+        self.is_disabled = false;
+    }
+
+    /// Returns true while the configuration files must contain an empty restore_command.
+    pub fn is_command_disabled(&self) -> bool {
+        self.is_disabled
+    }
+
+    /// Re-enables a disabled command and returns true once the standby is following and streaming,
+    /// or once the `activity` of its startup process has not changed for a minute.
+    ///
+    /// Startup may spend minutes replaying pg_wal. With a fixed timeout, PostgreSQL would get the
+    /// command back before it contacts the upstream, and would block on it again.
+    pub fn reenable_if_due(
+        &mut self,
+        now: Millis,
+        phase: Phase,
+        streams: bool,
+        activity: Option<String>,
+    ) -> bool {
+        let unchanged = self.activity.take().filter(|(known, _)| *known == activity);
+        let (_, since) = self.activity.insert(unchanged.unwrap_or((activity, now)));
+        let is_due = phase == Phase::Following && streams || now >= *since + STALL_MS_MAX;
+        is_due && std::mem::take(&mut self.is_disabled)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Otherwise a start that takes longer than a minute would get the command back before it
+    /// finishes.
+    #[test]
+    fn stall_timer_restarts_on_replay_progress() {
+        let mut bypass = ArchiveBypass::default();
+        bypass.disable_command();
+        let mut is_due = |now: Millis, segment: u64| {
+            let activity = Some(format!("recovering {segment}"));
+            bypass.reenable_if_due(now, Phase::Following, false, activity)
+        };
+        for segment in 1..4 {
+            let since = segment * 60_000;
+            assert!(!is_due(since, segment) && !is_due(since + 59_999, segment), "{segment}");
+        }
+        assert!(is_due(240_000, 3), "the next segment is missing");
+    }
+
+    #[test]
+    fn command_is_reenabled_once_when_following_standby_streams() {
+        let mut bypass = ArchiveBypass::default();
+        assert!(!bypass.reenable_if_due(0, Phase::Following, true, None), "it is not disabled");
+        bypass.disable_command();
+        assert!(!bypass.reenable_if_due(90_000, Phase::Restarting, true, None));
+        assert!(bypass.is_command_disabled());
+        assert!(bypass.reenable_if_due(90_500, Phase::Following, true, None));
+        assert!(!bypass.is_command_disabled());
+    }
+
+    #[test]
+    fn start_timeout_is_short_from_restart_request_until_standby_streams() {
+        let (tags, dynamic) = (&Tags::default(), &Dynamic::default());
+        let standby = Standby { tags, dynamic, phase: Phase::Following, version: Version(160_004) };
+        let mut bypass = ArchiveBypass::default();
+        assert!(bypass.request_restart(standby) && !bypass.request_restart(standby));
+        let timeouts = [true, false, true, true].map(|streams| {
+            bypass.record_streaming(streams);
+            bypass.start_timeout_ms(standby, true, false)
+        });
+        assert_eq!(timeouts, [5_000, 5_000, 5_000, 20_000].map(Some));
+        assert!(bypass.request_restart(standby));
+    }
+}
