@@ -1,9 +1,11 @@
 //! A model of PostgreSQL: a data directory with its WAL, and an optional postmaster.
+pub(crate) mod blocking;
 pub mod commits;
 pub mod data_directory;
 pub(crate) mod foreign_data;
 pub(crate) mod logical_slots;
 pub(crate) mod postmaster;
+pub(crate) mod recovery;
 pub(crate) mod replication;
 pub mod slots;
 pub mod wal;
@@ -79,6 +81,8 @@ pub struct Server {
     pub unmanaged: bool,
     /// Set if an operator promoted the server during a pause, until Surus makes it the leader.
     pub by_hand: Option<ManualPromotion>,
+    /// What blocks recovery, and whether the server has a restore_command.
+    pub(crate) recovery: recovery::Recovery,
 }
 
 /// A data directory and the server that runs in it.
@@ -240,6 +244,7 @@ impl Postgres {
             has_acknowledged: !standby,
             unmanaged: false,
             by_hand: None,
+            recovery: recovery::Recovery::default(),
         });
         Some(generation)
     }
@@ -268,6 +273,7 @@ impl Postgres {
         let replayed = cluster.wal.len();
         if let Some(server) = &mut self.server {
             (server.streamed_at, server.replayed) = (Some(now), replayed);
+            server.recovery.received = server.upstream.map(|from| (from, now));
         }
         replayed
     }

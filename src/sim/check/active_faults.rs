@@ -4,6 +4,7 @@ use crate::engine::world::World;
 use crate::model::disk::JournalFate;
 use crate::model::host::Host;
 use crate::model::link::FAIR;
+use crate::postgres::blocking;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::state::ClusterState;
 use surus_pure::config::Tags;
@@ -74,7 +75,9 @@ fn is_host_disturbed(host: &Host, now: Millis) -> bool {
     // A hanging shutdown continues after fault injection has ended.
     let server = host.postgres.server.as_ref();
     let hangs = operations.any(|work| now < work.hangs_until)
-        || server.is_some_and(|server| now < server.hangs_until);
+        || server.is_some_and(|server| now < server.hangs_until)
+        || now < host.restore_hangs_until.max(host.end_command_hangs_until)
+        || blocking::is_blocked(host);
     let will_fail = host.operations_to_fail + host.operations_to_hang > 0;
     let is_late = now < host.port_taken_until.max(host.replay_delayed_until) || host.held_back > 0;
     let is_stalled = host.frozen || host.disk.stuck || host.disk.fate != JournalFate::Well;

@@ -4,6 +4,7 @@ use crate::engine::context::Context;
 use crate::model::daemon::Daemon;
 use crate::model::host::Host;
 use crate::model::remote_site::RemoteSite;
+use crate::postgres::recovery::Blocker;
 use crate::postgres::wal::lsn_of;
 use crate::postgres::{Postgres, Sender};
 use surus_pure::chart::Name;
@@ -106,6 +107,7 @@ pub fn sql(host: &Host, ctx: &Context) -> Option<SqlFacts> {
         receive_lsn: if recovers && replayed == end { end } else { Default::default() },
         replay_lsn: if recovers { replayed } else { Default::default() },
         replication_state: (recovers && streams).then(|| String::from("streaming")),
+        replay_paused: server.recovery.blocker() == Some(Blocker::Limits),
         replication: walsenders(postgres, ctx),
         synchronous_standby_names: cluster.synchronous_standby_names.clone(),
         names_are_ours: !cluster.synchronous_standby_names.is_empty(),

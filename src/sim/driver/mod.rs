@@ -7,4 +7,5 @@ pub(crate) mod rest;
 pub(crate) mod situation;
 pub(crate) mod situation_inputs;
 pub(crate) mod slot_maintenance;
+pub(crate) mod standby_maintenance;
 pub mod startup;

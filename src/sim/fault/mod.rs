@@ -143,6 +143,14 @@ pub enum Fault {
     /// The operator gives the other members the new address, retrying until the Raft log records
     /// it.
     MemberMoved { node: usize },
+    /// Every run of restore_command that starts in this period never returns, even after the other
+    /// faults have ended. Only scenario files use this fault.
+    HangRestoreCommand { target: Target, ms: Millis },
+    /// Like [`Fault::HangRestoreCommand`], for recovery_end_command.
+    HangRecoveryEndCommand { target: Target, ms: Millis },
+    /// A running standby learns that the primary's `max_connections` exceeds its own, and pauses
+    /// replay. Only scenario files use this fault.
+    ExceedLimits { target: Target },
 }
 
 impl Fault {

@@ -69,6 +69,15 @@ impl Fault {
             Fault::DelayReplay { target, ms } => {
                 format!("a standby that starts on {target} replays no WAL for {ms} ms")
             }
+            Fault::HangRestoreCommand { target, ms } => {
+                format!("on {target}, every restore_command in the next {ms} ms hangs")
+            }
+            Fault::HangRecoveryEndCommand { target, ms } => {
+                format!("on {target}, every recovery_end_command in the next {ms} ms hangs")
+            }
+            Fault::ExceedLimits { target } => {
+                format!("the primary's limits exceed those of the standby on {target}")
+            }
             Fault::FailOperations { target, count } => {
                 format!("on {target}, the next {count} operations fail")
             }

@@ -10,6 +10,8 @@ use super::engine::event::{Event, HostEvent};
 use super::engine::world::World;
 use super::fault::{Fault, Tag, Target};
 use super::model::disk::JournalFate;
+use super::postgres::blocking;
+use super::postgres::recovery::Blocker;
 use surus_pure::cluster::Millis;
 
 /// Applies a fault, or the event that ends one.
@@ -28,6 +30,9 @@ pub fn inject(world: &mut World, fault: Fault) {
         | Fault::KillPostgres { .. }
         | Fault::TakePort { .. }
         | Fault::DelayReplay { .. }
+        | Fault::HangRestoreCommand { .. }
+        | Fault::HangRecoveryEndCommand { .. }
+        | Fault::ExceedLimits { .. }
         | Fault::FailOperations { .. }
         | Fault::HangOperations { .. } => inject_process(world, fault),
         Fault::PowerCut { .. }
@@ -133,6 +138,21 @@ fn inject_process(world: &mut World, fault: Fault) {
         Fault::DelayReplay { target, ms } => {
             let node = resolve_target(world, target);
             world.hosts[node].replay_delayed_until = world.ctx.now + ms;
+        }
+        Fault::HangRestoreCommand { target, ms } => {
+            let node = resolve_target(world, target);
+            world.hosts[node].restore_hangs_until = world.ctx.now + ms;
+        }
+        Fault::HangRecoveryEndCommand { target, ms } => {
+            let node = resolve_target(world, target);
+            world.hosts[node].end_command_hangs_until = world.ctx.now + ms;
+        }
+        Fault::ExceedLimits { target } => {
+            let node = resolve_target(world, target);
+            let host = &mut world.hosts[node];
+            if host.postgres.responds() && !host.postgres.runs_as_primary() {
+                blocking::block(host, Blocker::Limits, &mut world.ctx);
+            }
         }
         Fault::FailOperations { target, count } => {
             let node = resolve_target(world, target);

@@ -14,6 +14,8 @@ use surus_pure::flow::node::{Node, State};
 use surus_pure::flow::replica_build::ReplicaBuild;
 use surus_pure::machine::stack::Frame;
 use surus_pure::machine::{Flow, Machine};
+use surus_pure::node::archive_bypass::ArchiveBypass;
+use surus_pure::node::promotion_restarts::PromotionRestarts;
 use surus_pure::node::situation::OperatorRequests;
 use surus_pure::operation::{Operation, Report};
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -21,7 +23,7 @@ use surus_pure::problem::Problem;
 use surus_pure::shared::Shared;
 
 /// A running operation.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Work {
     /// Token that distinguishes this operation's timers from those of an earlier operation.
     pub token: u64,
@@ -39,14 +41,18 @@ pub struct Work {
     pub generation: Option<u64>,
     /// The state of a wait for the candidate of a switchover.
     pub(crate) candidate_wait: CandidateWait,
+    /// The timeout in ms for one run of restore_command during a start, if there is one.
+    pub(crate) restore_timeout_ms: Option<Millis>,
+    /// The restarts of a promotion, or `None` before the promotion is requested.
+    pub(crate) restarts: Option<PromotionRestarts>,
+    /// Whether the promotion must be requested again once the restarted standby is ready.
+    pub(crate) promotes_again: bool,
 }
 
 impl Work {
     /// Creates an operation that has just started.
     pub fn new(token: u64, visit: u64, operation: Option<Operation>) -> Work {
-        let (polls, hangs_until, ticket, generation) = (0, 0, None, None);
-        let candidate_wait = CandidateWait::default();
-        Work { token, visit, operation, polls, hangs_until, ticket, generation, candidate_wait }
+        Work { token, visit, operation, ..Work::default() }
     }
 }
 
@@ -114,6 +120,8 @@ pub struct Daemon {
     pub unclaimed: BTreeMap<String, Millis>,
     /// The restarts that make copies of logical slots take effect.
     pub restarts: Restarts,
+    /// The bypass of a hanging restore_command.
+    pub(crate) archive_bypass: ArchiveBypass,
 }
 
 impl Daemon {
@@ -135,6 +143,7 @@ impl Daemon {
             orphans: Orphans::default(),
             unclaimed: BTreeMap::new(),
             restarts: Restarts::default(),
+            archive_bypass: ArchiveBypass::default(),
         }
     }
 

@@ -77,6 +77,10 @@ pub struct Host {
     pub port_taken_until: Millis,
     /// The real time in ms until which a starting standby leaves part of its WAL unreplayed.
     pub replay_delayed_until: Millis,
+    /// The real time in ms until which every new run of restore_command hangs.
+    pub(crate) restore_hangs_until: Millis,
+    /// The real time in ms until which every new run of recovery_end_command hangs.
+    pub(crate) end_command_hangs_until: Millis,
     /// The number of upcoming operations that will fail immediately.
     pub operations_to_fail: u64,
     /// The number of subsequent operations that will hang.
@@ -128,6 +132,8 @@ impl Host {
             polls: Polls::default(),
             port_taken_until: 0,
             replay_delayed_until: 0,
+            restore_hangs_until: 0,
+            end_command_hangs_until: 0,
             operations_to_fail: 0,
             operations_to_hang: 0,
             held_back: 0,

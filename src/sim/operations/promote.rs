@@ -1,16 +1,18 @@
 //! Simulates `Promote` and `RunPrePromote`.
 use super::data_directory::adopt_if_ours;
-use super::start_stop::standby_sync_names;
+use super::start_stop::{self, standby_sync_names};
 use crate::engine::context::Context;
 use crate::engine::event::HostEvent;
 use crate::model::daemon::Progress::{self, Again, Done};
 use crate::model::daemon::Work;
 use crate::model::host::Host;
 use crate::postgres::logical_slots::after_promotion;
-use surus_pure::cluster::failover::promotion_progress::has_led_before;
+use crate::postgres::recovery::Blocker;
+use surus_pure::cluster::failover::promotion_progress::{PromotionTimeouts, has_led_before};
 use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
 use surus_pure::guard::{awaits_lease, covers};
-use surus_pure::operation::Report;
+use surus_pure::node::promotion_restarts::{Obstacle, PromotionRestarts, Restart};
+use surus_pure::operation::{Report, StartAs};
 
 pub fn promote(host: &mut Host, work: &mut Work, wanted: u32, ctx: &mut Context) -> Progress {
     let fails = ctx.fails();
@@ -44,14 +46,49 @@ pub fn promote(host: &mut Host, work: &mut Work, wanted: u32, ctx: &mut Context)
         if has_led(host, wanted) {
             return Done(Report::HasLed);
         }
-        wait_from_the_start(host, ctx);
-        host.postgres.server.iter_mut().for_each(|server| {
-            (server.next_timeline, server.is_promoted) = (wanted, true);
-        });
-        let took = ctx.rng.between(50, 900);
-        ctx.on_host(host.at, took, HostEvent::PgPromoted { generation });
+        let retry_ms = host.daemon.as_ref().map_or(0, |it| it.core.dynamic().retry_timeout_ms);
+        let timeouts = PromotionTimeouts::new(false, retry_ms);
+        work.restarts = Some(PromotionRestarts::new(host.local(ctx), timeouts));
+        request_promotion(host, wanted, ctx);
+    } else if host.postgres.responds() && std::mem::take(&mut work.promotes_again) {
+        if let Some(progress) = unless_guarded(host, ctx) {
+            return progress;
+        }
+        request_promotion(host, wanted, ctx);
     }
-    Again(50)
+    restart_if_blocked(host, work, ctx).unwrap_or(Again(50))
+}
+
+fn request_promotion(host: &mut Host, wanted: u32, ctx: &mut Context) {
+    wait_from_the_start(host, ctx);
+    let Some(server) = &mut host.postgres.server else { return };
+    (server.next_timeline, server.is_promoted) = (wanted, true);
+    let took = ctx.rng.between(50, 900);
+    ctx.on_host(host.at, took, HostEvent::PgPromoted { generation: server.generation });
+}
+
+/// Restarts a server whose promotion is blocked by a hanging command. Returns `None` if no command
+/// has exceeded its timeout.
+fn restart_if_blocked(host: &mut Host, work: &mut Work, ctx: &mut Context) -> Option<Progress> {
+    let (recovery, restarts) = (&host.postgres.server.as_ref()?.recovery, work.restarts.as_mut()?);
+    let hangs = |blocker, timeout| recovery.has_timed_out(blocker, timeout, ctx.now);
+    let obstacle = if hangs(Blocker::RestoreCommand, restarts.restore_timeout_ms()) {
+        Obstacle::RestoreCommandHangs
+    } else if hangs(Blocker::EndCommand, restarts.end_command_timeout_ms()) {
+        Obstacle::EndCommandHangs
+    } else {
+        return None;
+    };
+    let Some(restart) = restarts.next(host.local(ctx), obstacle) else {
+        return Some(Progress::failed("a command blocks the promotion"));
+    };
+    let start_as = match restart {
+        Restart::AsPrimary => StartAs::Primary { epoch: host.daemon.as_ref()?.lease_epoch },
+        Restart::WithArchive | Restart::WithoutArchive => StartAs::Standby { source: None },
+    };
+    work.promotes_again = restart != Restart::AsPrimary;
+    let lacks_archive = restart == Restart::WithoutArchive;
+    Some(start_stop::restart(host, work, (&start_as, None), lacks_archive, ctx))
 }
 
 /// Returns the operation's progress while the server is unguarded, or `None` once the guard is

@@ -1,5 +1,6 @@
 //! Simulates `StartPostgres`, `StopPostgres`, `Checkpoint` and `ShipWal`.
 use super::data_directory::adopt_if_ours;
+use crate::driver::standby_maintenance;
 use crate::engine::context::Context;
 use crate::engine::event::HostEvent;
 use crate::engine::world::World;
@@ -8,11 +9,13 @@ use crate::model::daemon::{Daemon, Work};
 use crate::model::host::Host;
 use crate::postgres::Postgres;
 use crate::postgres::logical_slots::install;
+use crate::postgres::recovery::Blocker;
 use crate::postgres::replication::{needs_more_wal, node_of};
 use crate::postgres::wal::Wal;
 use surus_pure::cluster::sync::names_before_promotion;
 use surus_pure::config::FAST_STOP_MS_MAX;
 use surus_pure::flow::node::State;
+use surus_pure::node::status;
 use surus_pure::operation::{Report, StartAs, StopMode};
 
 /// The number of polls after which the start of a copy that receives no WAL is abandoned, as in
@@ -33,6 +36,7 @@ pub fn start(world: &mut World, at: usize, work: &mut Work, start_as: &StartAs) 
         return Progress::failed("the data directory contains a different cluster");
     }
     let Some(server) = &mut host.postgres.server else {
+        work.restore_timeout_ms = restore_timeout_ms(host, start_as);
         return begin(host, work, start_as, (standby, upstream), ctx);
     };
     if server.stopping {
@@ -52,11 +56,41 @@ pub fn start(world: &mut World, at: usize, work: &mut Work, start_as: &StartAs) 
         postgres.on_trial |= std::mem::take(&mut postgres.unproven);
         return Done(position(postgres));
     }
+    if server.recovery.has_timed_out(Blocker::RestoreCommand, work.restore_timeout_ms, ctx.now) {
+        let progress = restart(host, work, (start_as, upstream), true, ctx);
+        host.daemon.iter_mut().for_each(|daemon| daemon.archive_bypass.disable_command());
+        return progress;
+    }
     let builds = host.daemon.as_ref().is_some_and(Daemon::is_building);
     if work.polls > NO_WAL_POLLS_MAX && builds && needs_more_wal(world, at) {
         return Progress::failed("PostgreSQL is waiting for WAL that no server sends");
     }
     Again(50)
+}
+
+fn restore_timeout_ms(host: &Host, start_as: &StartAs) -> Option<u64> {
+    let (StartAs::Standby { source }, Some(daemon)) = (start_as, &host.daemon) else { return None };
+    let phase = host.state().map(status::phase).unwrap_or_default();
+    let standby = standby_maintenance::standby(&host.member.tags, daemon.core.dynamic(), phase);
+    daemon.archive_bypass.start_timeout_ms(standby, source.is_some(), false)
+}
+
+/// Stops a server whose recovery is blocked and starts it again within the same operation.
+pub(super) fn restart(
+    host: &mut Host,
+    work: &mut Work,
+    (start_as, upstream): (&StartAs, Option<usize>),
+    lacks_archive: bool,
+    ctx: &mut Context,
+) -> Progress {
+    let standby = matches!(start_as, StartAs::Standby { .. });
+    let text = format!("PostgreSQL is restarted (standby: {standby}, archive: {})", !lacks_archive);
+    ctx.log(host.at, &text);
+    host.end_postgres(false, ctx);
+    work.generation = None;
+    let progress = begin(host, work, start_as, (standby, upstream), ctx);
+    host.postgres.server.iter_mut().for_each(|it| it.recovery.lacks_archive = lacks_archive);
+    progress
 }
 
 fn begin(
@@ -69,6 +103,7 @@ fn begin(
     if work.generation.is_some() {
         return Progress::failed("PostgreSQL did not start");
     }
+    host.daemon.iter_mut().for_each(|daemon| daemon.archive_bypass.record_exit());
     if let StartAs::Primary { epoch } | StartAs::Restored { epoch, .. } = start_as
         && host.guard.armed_epoch(ctx.now) != Some(*epoch)
     {

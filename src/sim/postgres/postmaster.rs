@@ -1,4 +1,6 @@
 //! The lifecycle of a running server: startup, promotion and exit.
+use super::blocking;
+use super::recovery::Blocker;
 use super::replication::{needs_more_wal, send_remaining_wal};
 use crate::check::safety::{durability, unique_timeline};
 use crate::engine::event::HostEvent;
@@ -15,6 +17,9 @@ pub fn ready(world: &mut World, at: usize, generation: u64) {
     if world.ctx.fails() {
         world.ctx.log(at, "PostgreSQL fails to start");
         return world.hosts[at].end_postgres(false, &mut world.ctx);
+    }
+    if !blocking::try_archive(&mut world.hosts[at], &mut world.ctx) {
+        return;
     }
     if needs_more_wal(world, at) {
         return world.ctx.on_host(at, CONSISTENT_MS, HostEvent::PgReady { generation });
@@ -38,7 +43,7 @@ pub fn ready(world: &mut World, at: usize, generation: u64) {
 /// Completes a promotion: the standby leaves recovery and starts its next timeline.
 pub fn promoted(world: &mut World, at: usize, generation: u64) {
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
-    if !host.postgres.is_generation(generation) {
+    if !host.postgres.is_generation(generation) || !blocking::try_archive(host, ctx) {
         return;
     }
     let (id, mut wanted) = (ctx.next_serial(), 0);
@@ -60,6 +65,11 @@ pub fn promoted(world: &mut World, at: usize, generation: u64) {
     postgres.cluster_mut().into_iter().for_each(|cluster| cluster.wal.push(timeline, id));
     postgres.flush_all();
     world.ctx.log(at, &format!("PostgreSQL was promoted to timeline {timeline}"));
+    let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
+    if ctx.now < host.end_command_hangs_until {
+        host.postgres.server.iter_mut().for_each(|server| server.accepts = false);
+        blocking::block(host, Blocker::EndCommand, ctx);
+    }
 }
 
 /// Makes a manually promoted server the managed leader, provided that its guard is armed.

@@ -1,7 +1,9 @@
 //! Replication between simulated servers: resolves the source of a stream or base backup and
 //! transfers WAL to standbys.
+use super::blocking;
 use super::data_directory::Cluster;
 use super::slots::Slots;
+use crate::engine::context::Context;
 use crate::engine::event::HostEvent;
 use crate::engine::world::World;
 use crate::model::host::Host;
@@ -15,6 +17,9 @@ const CONNECTS_MS_MAX: Millis = 200;
 /// The interval at which an idle standby repeats its status report, because a report may have been
 /// lost.
 const REPORTS_MS: Millis = 200;
+
+/// The time without a message, in ms, after which a standby tries its archive.
+const ARCHIVE_AFTER_MS: Millis = 2_000;
 
 /// Returns the node that a source refers to, or [`REMOTE`]. Returns `None` if no node has the
 /// address.
@@ -73,17 +78,28 @@ fn has_wal_for(world: &World, at: usize, ours: &Cluster, upstream: Option<usize>
 /// agree.
 pub fn stream(world: &mut World, at: usize) {
     let has_replayed = replay(&mut world.hosts[at], world.ctx.now);
+    let may_receive = may_receive(&mut world.hosts[at], &mut world.ctx);
     let server = world.hosts[at].postgres.server.as_ref();
     let receives = server.filter(|server| server.in_recovery && server.accepts);
     let (ctx, connects_in) = (&mut world.ctx, if receives.is_some() { 0 } else { CONNECTS_MS_MAX });
     let wait = ctx.rng.between(10, ctx.plan.stream_ms_max.max(connects_in));
     ctx.on_host(at, wait, HostEvent::Stream);
-    let streams = has_replayed && world.network.streams(ctx.now);
+    let streams = has_replayed && may_receive && world.network.streams(ctx.now);
     let Some(server) = receives.filter(|_| streams) else { return };
     match server.upstream.filter(|from| *from != at) {
         Some(REMOTE) => stream_from_remote(world, at),
         Some(from) => stream_from(world, at, from),
         None => {}
+    }
+}
+
+/// Returns false if recovery is blocked. A standby that is not streaming first tries its archive.
+fn may_receive(host: &mut Host, ctx: &mut Context) -> bool {
+    let Some(server) = host.postgres.server.as_ref().filter(|it| it.accepts) else { return false };
+    let received = server.recovery.received.filter(|(from, _)| Some(*from) == server.upstream);
+    match received.is_some_and(|(_, at)| ctx.now < at + ARCHIVE_AFTER_MS) {
+        true => !blocking::is_blocked(host),
+        false => blocking::try_archive(host, ctx),
     }
 }
 
@@ -142,6 +158,7 @@ pub fn send_remaining_wal(world: &mut World, from: usize) {
     for at in 0..world.hosts.len() {
         let postgres = &mut world.hosts[at].postgres;
         let server = postgres.server.as_ref().filter(|s| s.in_recovery && s.accepts);
+        let server = server.filter(|server| server.recovery.blocker().is_none());
         let follows = server.is_some_and(|server| server.upstream == Some(from));
         if !follows || !world.network.reaches(at, from) {
             continue;

@@ -24,6 +24,9 @@ fn busy_reason(host: &Host, holder: RaftId) -> Option<String> {
             "{name} is in {actual} instead of {expected} although the cluster has settled"
         ));
     }
+    if !leads && host.postgres.server.as_ref().is_some_and(|it| it.recovery.lacks_archive) {
+        return Some(format!("{name} is following but its restore_command is still disabled"));
+    }
     let is_left_over = host.guard.process.is_some() && !leads;
     is_left_over.then(|| format!("{name} is following but has a leftover guard"))
 }

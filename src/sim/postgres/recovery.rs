@@ -1,0 +1,36 @@
+//! Models what can block the recovery of a standby: a hanging command, or limits that are lower
+//! than the primary's. The simulated archive contains no WAL.
+use surus_pure::cluster::Millis;
+
+/// What the startup process is waiting for. The wait lasts until the server exits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Blocker {
+    RestoreCommand,
+    EndCommand,
+    /// Replay has paused because the primary's `max_connections` exceeds the standby's.
+    Limits,
+}
+
+/// The recovery state of one server.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Recovery {
+    /// Whether restore_command is empty.
+    pub lacks_archive: bool,
+    /// The upstream that sent the last message, and the real time in ms of that message. A reload
+    /// that keeps the upstream does not interrupt the stream.
+    pub received: Option<(usize, Millis)>,
+    /// The blocker and the real time in ms at which the wait began.
+    pub blocked: Option<(Blocker, Millis)>,
+}
+
+impl Recovery {
+    pub fn blocker(&self) -> Option<Blocker> {
+        self.blocked.map(|(blocker, _)| blocker)
+    }
+
+    /// Returns true if `blocker` has blocked recovery for at least `timeout` ms.
+    pub fn has_timed_out(&self, blocker: Blocker, timeout: Option<Millis>, now: Millis) -> bool {
+        let since = self.blocked.filter(|(found, _)| *found == blocker).map(|(_, since)| since);
+        since.zip(timeout).is_some_and(|(since, timeout)| now >= since + timeout)
+    }
+}
