@@ -253,5 +253,5 @@ fn reexec(test: &str, home: &Path) -> Command {
 /// Returns true for the temporary file of an unfinished write. A killed process leaves it behind
 /// under a name that is never read.
 fn is_temp_file(name: &str) -> bool {
-    name.contains("/.") || name.starts_with('.') || name.ends_with(".new")
+    name.contains("/.") || name.starts_with('.')
 }

@@ -1,7 +1,7 @@
 //! Creates the files of a demo at startup, and removes them for `--fresh` or after a failed start.
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use anyhow::{Context, Result};
@@ -9,6 +9,7 @@ use anyhow::{Context, Result};
 use super::{MARKER, Marker, PASSWORDS, lock};
 use crate::demo::plan::{NODES_MAX, Plan};
 use surus_host::os::account::Account;
+use surus_host::os::private_file;
 
 /// Removes the files that a demo creates. Other contents of the directory are never removed.
 pub fn remove_cluster(dir: &Path) -> Result<()> {
@@ -108,13 +109,7 @@ fn create_node_files(plan: &Plan, k: u16, owner: Option<&Account>) -> Result<()>
 
 /// Atomically replaces a file and makes it readable only by the current user.
 fn write_private(path: &Path, text: &str) -> Result<()> {
-    let temp_path = path.with_extension("new");
-    let written =
-        File::options().write(true).create(true).truncate(true).mode(0o600).open(&temp_path);
-    written
-        .and_then(|mut file| file.write_all(text.as_bytes()))
-        .and_then(|()| fs::rename(&temp_path, path))
-        .with_context(|| format!("could not write {}", path.display()))
+    private_file::write(path, text).with_context(|| format!("could not write {}", path.display()))
 }
 
 #[cfg(test)]
@@ -154,8 +149,9 @@ mod tests {
         }
         let version_file = plan.data("n1").join("PG_VERSION");
         fs::write(&version_file, "15\n").expect("written");
-        // A directory at the path of the temporary file makes the write fail.
-        fs::create_dir(dir.path().join("passwords.new")).expect("made");
+        // A directory at the path of the file makes the write fail.
+        let passwords = dir.path().join(PASSWORDS);
+        fs::remove_file(&passwords).and_then(|()| fs::create_dir(&passwords)).expect("replaced");
         assert!(create_files(&plan, Some(locked_marker), None).is_err());
         assert!(version_file.exists());
     }

@@ -11,14 +11,14 @@
 //! under a data directory, its configuration directory or the directory of a password file.
 mod readers;
 
-use std::fs::{self, OpenOptions, Permissions};
+use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Component, Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::account::Account;
 use super::privileges::{Impersonation, is_root_controlled};
+use super::rng::random_id;
 use readers::{Readers, holds_secret, mode_of};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
@@ -228,7 +228,16 @@ impl<'a> Files<'a> {
         (readers, chown): (Readers, bool),
     ) -> Result<(), Problem> {
         let chown = self.0.filter(|_| chown && is_root_controlled(path, false));
-        let put = || write_atomically(&resolve(path)?, content, readers, chown);
+        let put = || {
+            let target = resolve(path)?;
+            let mode = mode_of(&target, parent_dir(&target), readers)?;
+            replace(&target, content, Durability::Synced, |file| {
+                if let Some(account) = chown {
+                    std::os::unix::fs::fchown(file, Some(account.uid), Some(account.gid))?;
+                }
+                file.set_permissions(Permissions::from_mode(mode))
+            })
+        };
         let done = match self.at(path, put) {
             // The temporary file was removed from the directory, so retry once under a new name.
             Err(error) if error.kind() == io::ErrorKind::NotFound => self.at(path, put),
@@ -274,7 +283,7 @@ impl<'a> Files<'a> {
     /// Makes renames in a directory durable.
     pub fn sync_dir(self, dir: &Path) -> Result<(), Problem> {
         let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
-        self.below(dir, || fs::File::open(dir)?.sync_all())
+        self.below(dir, || File::open(dir)?.sync_all())
             .context(format_args!("could not fsync directory {}", dir.display()))
     }
 
@@ -357,44 +366,39 @@ fn symlink_target(path: &Path) -> io::Result<PathBuf> {
     }
 }
 
-fn write_atomically(
+/// Whether a replaced file must survive a power failure.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Durability {
+    Synced,
+    Unsynced,
+}
+
+/// Replaces a file atomically, without following a symlink. The new file has mode 0600, unless
+/// `prepare` changes that before the file is renamed into place.
+pub(super) fn replace(
     path: &Path,
     content: &[u8],
-    readers: Readers,
-    chown: Option<&Account>,
+    durability: Durability,
+    prepare: impl FnOnce(&File) -> io::Result<()>,
 ) -> io::Result<()> {
-    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let temporary = dir.join(temporary_name(path));
-    let written = write_new(&temporary, content, mode_of(path, dir, readers)?, chown)
-        .and_then(|()| fs::rename(&temporary, path));
-    if written.is_err() {
-        let _ = fs::remove_file(&temporary);
-    }
-    written?;
-    fs::File::open(dir)?.sync_all()
-}
-
-/// Returns a temporary file name that is unique across processes, because two daemons may write the
-/// same password file.
-fn temporary_name(path: &Path) -> String {
-    static NUMBER: AtomicU64 = AtomicU64::new(0);
+    let is_synced = durability == Durability::Synced;
+    // The name is random, because two daemons may write the same password file, and another OS user
+    // could occupy a predictable name.
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-    format!(".{name}.surus-{}-{number}", std::process::id())
+    let temporary = parent_dir(path).join(format!(".{name}.surus-{:x}", random_id()));
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
+    file.write_all(content)
+        .and_then(|()| prepare(&file))
+        .and_then(|()| if is_synced { file.sync_all() } else { Ok(()) })
+        .and_then(|()| fs::rename(&temporary, path))
+        .inspect_err(|_| drop(fs::remove_file(&temporary)))?;
+    drop(file);
+    if is_synced { File::open(parent_dir(path))?.sync_all() } else { Ok(()) }
 }
 
-fn write_new(path: &Path, content: &[u8], mode: u32, chown: Option<&Account>) -> io::Result<()> {
-    // An earlier process with the same PID may have left this file behind.
-    let _ = fs::remove_file(path);
-    let mut options = OpenOptions::new();
-    options.write(true).create_new(true).mode(0o600).custom_flags(libc::O_NOFOLLOW);
-    let mut file = options.open(path)?;
-    file.write_all(content)?;
-    if let Some(account) = chown {
-        std::os::unix::fs::fchown(&file, Some(account.uid), Some(account.gid))?;
-    }
-    file.set_permissions(Permissions::from_mode(mode))?;
-    file.sync_all()
+/// Returns the directory that contains `path`, which may be a bare file name.
+fn parent_dir(path: &Path) -> &Path {
+    path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 #[cfg(test)]

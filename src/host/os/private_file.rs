@@ -1,22 +1,22 @@
 //! Reads and writes small trusted files, making sure that only this OS user can have written them.
 //!
 //! The directory may belong to another OS user, who can replace such a file with anything.
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Write};
+use std::fs::OpenOptions;
+use std::io::{self, Read};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
-use super::rng::random_id;
+use super::fs::{Durability, replace};
 
 /// Maximum size of a trusted file, in bytes.
 const BYTES_MAX: u64 = 64 << 10;
 
-/// Replaces the file atomically, without following a symlink at any step.
+/// Replaces the file atomically, without following a symlink. Only its owner can read the file.
 ///
 /// # Errors
 /// Returns any file system error.
 pub fn write(path: &Path, text: &str) -> io::Result<()> {
-    put(path, text, |_| Ok(()))
+    replace(path, text.as_bytes(), Durability::Unsynced, |_| Ok(()))
 }
 
 /// Like [`write()`], but also syncs to disk, for data that must survive a reboot.
@@ -24,27 +24,7 @@ pub fn write(path: &Path, text: &str) -> io::Result<()> {
 /// # Errors
 /// Returns any file system error.
 pub fn write_durably(path: &Path, text: &str) -> io::Result<()> {
-    put(path, text, File::sync_all)?;
-    path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
-}
-
-fn put(path: &Path, text: &str, flush: fn(&File) -> io::Result<()>) -> io::Result<()> {
-    let new = path.with_extension(format!("{:x}.new", random_id()));
-    let written = create(&new).and_then(|mut file| {
-        file.write_all(text.as_bytes())?;
-        flush(&file)
-    });
-    let put = written.and_then(|()| fs::rename(&new, path));
-    if put.is_err() {
-        fs::remove_file(&new).ok();
-    }
-    put
-}
-
-fn create(path: &Path) -> io::Result<File> {
-    let mut options = OpenOptions::new();
-    options.write(true).create_new(true).mode(0o600).custom_flags(libc::O_NOFOLLOW);
-    options.open(path)
+    replace(path, text.as_bytes(), Durability::Synced, |_| Ok(()))
 }
 
 /// Returns the contents of a file that this OS user wrote. Returns `None` if the file does not
@@ -81,6 +61,7 @@ pub fn read(path: &Path) -> io::Result<Option<String>> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
     use std::os::unix::fs::{PermissionsExt, symlink};
 
     use super::*;

@@ -9,7 +9,7 @@ fn fifo_device_and_huge_file_are_not_read() {
     let made = std::process::Command::new("mkfifo").arg(at("pipe")).status();
     assert!(made.expect("mkfifo runs").success());
     std::os::unix::fs::symlink("/dev/zero", at("endless")).expect("a link");
-    let hole = fs::File::create(at("hole")).expect("created");
+    let hole = File::create(at("hole")).expect("created");
     hole.set_len(1 << 33).expect("a sparse file");
     for name in ["pipe", "endless", "hole"] {
         let error = Files::of(None).read(&at(name)).expect_err(name);
@@ -76,7 +76,7 @@ fn file_mode_depends_on_old_file_and_directory() {
 fn missing_file_is_distinguished_from_unreadable_file() {
     let (dir, files) = (tempfile::tempdir().expect("a directory"), Files::of(None));
     let (file, absent) = (dir.path().join("file"), dir.path().join("absent"));
-    let largest = fs::File::create(&file).expect("created");
+    let largest = File::create(&file).expect("created");
     largest.set_len(FILE_BYTES_MAX).expect("a sparse file");
     let read = files
         .read_bytes(&file)
