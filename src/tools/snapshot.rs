@@ -4,9 +4,9 @@
 //! Like `surus recover`, a restore operates on the files of a stopped node in one durable write.
 //! The node must have no cluster state. PostgreSQL and its data are not modified; the daemon adopts
 //! them when it starts.
-use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, lchown};
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
@@ -20,6 +20,7 @@ use surus_host::config::local_member::member_of;
 use surus_host::os::account::Account;
 use surus_host::os::clock;
 use surus_host::os::fs::Files;
+use surus_host::os::private_file;
 use surus_host::os::rng::random_id;
 use surus_host::peer::OwnKeys;
 use surus_host::storage::decommission;
@@ -92,7 +93,7 @@ fn save(file: &Path, config: &Path) -> ctl::Outcome {
     };
     let text =
         serde_json::to_string_pretty(&saved.sealed()).context("could not serialize the state")?;
-    write(file, &text).context(file.display())?;
+    private_file::write_durably(file, &text).context(file.display())?;
     table::line(&format!("Saved the state of {} to {}.", saved.scope, file.display()));
     if !saved.has_key() {
         table::line(MISSING_KEY_WARNING);
@@ -128,19 +129,6 @@ fn from_stopped_node(config: Option<&Config>) -> Result<Saved, Problem> {
     let names = (config.qualified_scope(), cluster_id);
     let saved = Saved::new(&last_state(&restored(&loaded)?)?, names, clock::wall())?;
     Ok(saved.with_key(key))
-}
-
-/// Replaces the file atomically and durably. The file is readable only by its owner.
-fn write(file: &Path, text: &str) -> io::Result<()> {
-    let mut new = file.as_os_str().to_owned();
-    new.push(format!(".{}.new", random_id()));
-    let mut options = OpenOptions::new();
-    let written = options.write(true).create_new(true).mode(0o600).open(&new).and_then(|mut to| {
-        to.write_all(text.as_bytes())?;
-        to.sync_all()?;
-        fs::rename(&new, file)
-    });
-    written.inspect_err(|_| drop(fs::remove_file(&new)))
 }
 
 // ---- show

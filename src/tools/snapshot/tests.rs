@@ -25,7 +25,7 @@ fn summary_shows_newest_timeline() {
 fn snapshot_file_is_readable_only_by_owner() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("saved.json");
-    write(&file, "{}").expect("written");
+    private_file::write_durably(&file, "{}").expect("written");
     assert_eq!(fs::metadata(&file).expect("the file exists").mode() & 0o777, 0o600);
 }
 

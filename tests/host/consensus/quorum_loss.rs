@@ -1,5 +1,6 @@
 //! Tests with the Raft log of one node out of three after the majority is lost: `surus recover`
 //! continues from the cluster's state, and `surus snapshot` saves it.
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
 
@@ -18,6 +19,7 @@ use surus::pure::consensus::membership::founding::FoundingRecord;
 use surus::pure::consensus::recovery::snapshot_file::Saved;
 use surus::tools::quorum_loss::{MACHINE, prepare};
 
+use crate::failing_disk::FailingDisk;
 use crate::recover::configure;
 
 fn member(name: &str) -> Member {
@@ -159,4 +161,25 @@ fn snapshot_of_stopped_node_is_complete_and_has_key() {
         saved.has_key(),
         "without a key, the old majority would keep running alongside the new cluster"
     );
+}
+
+/// Otherwise a power failure could undo a save that was reported as successful. The parent of a
+/// bare file name is the empty path.
+#[test]
+fn snapshot_save_syncs_directory_after_rename() {
+    let home = tempfile::tempdir().expect("a directory");
+    let (disk, dir) = (FailingDisk::make(home.path()), home.path().join("backups"));
+    write_store(&home.path().join("state"));
+    std::fs::create_dir(&dir).expect("mkdir");
+    for file in [dir.join("saved.json"), "saved.json".into()] {
+        let mut surus = Command::new(env!("CARGO_BIN_EXE_surus"));
+        surus.current_dir(&dir).args(["snapshot", "save"]).arg(file);
+        surus.arg("-c").arg(configure(home.path(), "127.0.0.1:1"));
+        let calls = disk.calls_of(&mut surus, &dir);
+        let [.., rename, last] = &calls[..] else { panic!("{calls:?}") };
+        assert!(rename.starts_with("rename "), "{calls:?}");
+        assert_eq!(last.trim_end_matches("/."), format!("fsync {}", dir.display()));
+    }
+    let saved = std::fs::metadata(dir.join("saved.json")).expect("the file exists");
+    assert_eq!(saved.mode() & 0o777, 0o600, "a snapshot contains secrets");
 }
