@@ -5,7 +5,10 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use surus_pure::problem::{Problem, problem};
+use surus_pure::problem::{Problem, ResultExt, problem};
+
+/// The kernel's limit on supplementary groups (NGROUPS_MAX in setgroups(2)).
+const GROUPS_MAX: usize = 65_536;
 
 /// An OS user, with the attributes needed to run a command as that user.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +52,7 @@ impl Account {
         lookup(|entry, buffer, len, found| unsafe {
             libc::getpwnam_r(wanted.as_ptr(), entry, buffer, len, found)
         })
+        .context(format_args!("could not look up OS user `{name}`"))?
         .ok_or_else(|| {
             problem!(
                 "OS user `{name}` does not exist; create it so that PostgreSQL can run as that user"
@@ -61,6 +65,7 @@ impl Account {
         lookup(|entry, buffer, len, found| unsafe {
             libc::getpwuid_r(uid, entry, buffer, len, found)
         })
+        .context(format_args!("could not look up the OS user with uid {uid}"))?
         .ok_or_else(|| {
             problem!("the data directory is owned by uid {uid}, but no OS user has that uid")
         })
@@ -109,44 +114,48 @@ fn has_foreign_symlink(data_dir: &Path, owner: u32) -> bool {
     })
 }
 
+/// Runs `getpwnam_r` or `getpwuid_r`. Returns `None` if the user does not exist.
 fn lookup(
     call: impl Fn(*mut libc::passwd, *mut libc::c_char, usize, *mut *mut libc::passwd) -> i32,
-) -> Option<Account> {
+) -> io::Result<Option<Account>> {
     let mut buffer = vec![0; 16 * 1024];
     // SAFETY: passwd is a plain C struct for which all zeroes is a valid value.
     let mut entry: libc::passwd = unsafe { std::mem::zeroed() };
     let mut found = std::ptr::null_mut();
-    let code = call(&mut entry, buffer.as_mut_ptr(), buffer.len(), &mut found);
-    if code != 0 || found.is_null() {
-        return None;
+    match call(&mut entry, buffer.as_mut_ptr(), buffer.len(), &mut found) {
+        0 if !found.is_null() => {}
+        // Some name services report a missing user as an error (getpwnam(3)).
+        0 | libc::ENOENT | libc::ESRCH => return Ok(None),
+        code => return Err(io::Error::from_raw_os_error(code)),
     }
     // SAFETY: on success both strings are stored in `buffer`, which is still alive.
     let (name, home) = unsafe { (CStr::from_ptr(entry.pw_name), CStr::from_ptr(entry.pw_dir)) };
-    Some(Account {
+    Ok(Some(Account {
         name: name.to_string_lossy().into_owned(),
         uid: entry.pw_uid,
         gid: entry.pw_gid,
-        groups: groups(name, entry.pw_gid),
+        groups: groups(name, entry.pw_gid)?,
         home: PathBuf::from(home.to_string_lossy().into_owned()),
-    })
+    }))
 }
 
-fn groups(name: &CStr, gid: u32) -> Vec<u32> {
-    let mut groups = vec![0; 256];
+fn groups(name: &CStr, gid: u32) -> io::Result<Vec<u32>> {
+    let mut groups = vec![0; GROUPS_MAX];
     let mut count = groups.len() as i32;
     // SAFETY: `count` is the length of the vector.
     let code = unsafe { libc::getgrouplist(name.as_ptr(), gid, groups.as_mut_ptr(), &mut count) };
     if code < 0 {
-        return vec![gid];
+        return Err(io::Error::other("could not list the user's groups"));
     }
-    groups.truncate(count as usize);
-    groups
+    Ok(groups[..count as usize].to_vec())
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
     use std::os::unix::fs::{lchown, symlink};
+
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
     use super::*;
     use crate::postgres::process::command::Program;
@@ -157,6 +166,63 @@ mod tests {
         assert_eq!(root, Account::by_uid(0).expect("every system has uid 0"));
         assert!(root.groups.contains(&root.gid));
         assert!(Account::by_name("no-such-account").expect_err("none").says("no-such"));
+    }
+
+    /// Runs `test` again in a child process with a private user database, in which the OS user
+    /// `many` has 301 groups. Returns true in that child.
+    fn has_private_user_database(test: &str) -> bool {
+        const IS_CHILD: &str = "PRIVATE_USER_DATABASE";
+        if std::env::var_os(IS_CHILD).is_some() {
+            return true;
+        }
+        let unshare = || {
+            let mut command = std::process::Command::new("unshare");
+            command.args(["--map-root-user", "--mount"]);
+            command
+        };
+        if !unshare().arg("true").status().is_ok_and(|status| status.success()) {
+            eprintln!("SKIPPED: user namespaces are not available");
+            return false;
+        }
+        let dir = tempfile::tempdir().expect("a directory");
+        let groups: String = (1..=300).map(|gid| format!("g{gid}:x:{gid}:many\n")).collect();
+        let files = [
+            ("nsswitch.conf", "passwd: files\ngroup: files\n"),
+            ("passwd", "many:x:4321:4321::/:/bin/sh\n"),
+            ("group", &groups),
+        ];
+        for (name, text) in files {
+            std::fs::write(dir.path().join(name), text).expect("written");
+        }
+        let mut child = unshare();
+        child.args(["sh", "-ec", r#"mount --bind "$0" /etc; exec "$@""#]).arg(dir.path());
+        child.arg(std::env::current_exe().expect("the test binary has a path"));
+        child.args(crate::testing::only_test(module_path!(), test)).env(IS_CHILD, "1");
+        let output = child.output().expect("unshare runs");
+        assert!(String::from_utf8_lossy(&output.stdout).contains(" 1 passed"), "{output:?}");
+        false
+    }
+
+    /// PostgreSQL may need any of the groups, for example to read its TLS key.
+    #[test]
+    fn user_with_many_groups_keeps_all_of_them() {
+        if has_private_user_database("user_with_many_groups_keeps_all_of_them") {
+            assert_eq!(Account::by_name("many").map(|account| account.groups.len()), Ok(301));
+        }
+    }
+
+    #[test]
+    fn failed_lookup_is_not_reported_as_missing_user() {
+        if !has_private_user_database("failed_lookup_is_not_reported_as_missing_user") {
+            return;
+        }
+        assert!(Account::by_name("absent").is_err_and(|problem| problem.says("does not exist")));
+        let no_files = Rlimit { current: Some(0), ..getrlimit(Resource::Nofile) };
+        setrlimit(Resource::Nofile, no_files).expect("the limit can be lowered");
+        for result in [Account::by_name("many"), Account::by_uid(4321)] {
+            let problem = result.expect_err("the user database cannot be opened");
+            assert!(problem.says("Too many open files"), "{problem}");
+        }
     }
 
     /// The owner of such a symlink could choose the OS user that PostgreSQL runs as.
