@@ -20,6 +20,9 @@ use surus_pure::problem::{Problem, problem};
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval between those retries.
 const VERIFY_RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// Part of pg_basebackup's error message for a target directory that already contains files. The
+/// tool runs in the C locale.
+const DIRECTORY_IN_USE: &str = "exists but is not empty";
 
 /// The server to copy from.
 #[derive(Clone, Debug, Default)]
@@ -72,7 +75,7 @@ impl Server {
             (self.clone(), from.tablespaces.clone(), self.major().await?);
         let mapped_by = options.clone();
         blocking(move || server.record_tablespaces(&locations, &mapped_by, major)).await??;
-        let mut meter = ThroughputMeter::default();
+        let (mut meter, mut found_directory_in_use) = (ThroughputMeter::default(), false);
         let copied = program
             .run_with(&mut |stream, line| match basebackup_progress::parse(line) {
                 Some(reported) if stream == Stream::Stderr => {
@@ -84,6 +87,8 @@ impl Server {
                     false
                 }
                 _ => {
+                    found_directory_in_use |=
+                        stream == Stream::Stderr && line.contains(DIRECTORY_IN_USE);
                     on_event(CopyEvent::Said(line.to_owned()));
                     true
                 }
@@ -98,7 +103,7 @@ impl Server {
                 self.finish_copy(target).await
             }
             Err(problem) => {
-                if problem.to_string().contains("is not empty") {
+                if found_directory_in_use {
                     // Something else has written to the directory since the check.
                     blocking(move || server.forget_tablespaces()).await??;
                 }

@@ -145,10 +145,14 @@ async fn method_sees_no_stale_lock_and_may_not_create_symlink() {
     assert_eq!(run("true".into(), false).await, Ok(()), "the symlink existed beforehand");
 }
 
-/// pg_basebackup reports this if the tablespace was populated after Surus checked it.
+/// pg_basebackup reports this if the tablespace was populated after Surus checked it. The error
+/// message of a failed command contains only the beginning of a long line.
 #[tokio::test]
 async fn tablespace_that_was_in_use_is_not_removed() {
-    for (reason, stays) in [("exists but is not empty", true), ("lost its source", false)] {
+    let long_path = format!("{} exists but is not empty", "/directory".repeat(60));
+    for (reason, stays) in
+        [("exists but is not empty", true), (&long_path, true), ("lost its source", false)]
+    {
         let dir = tempfile::tempdir().expect("a directory");
         let copies = format!("test $1 = --help || {{ echo 'it {reason}' >&2; exit 1; }}");
         let version = "echo 'postgres (PostgreSQL) 15.1'";
