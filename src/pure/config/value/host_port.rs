@@ -115,9 +115,10 @@ fn is_bare_with_port(text: &str, host: &str, port: &str) -> bool {
     is_ipv6(host) && is_number && (is_port || !is_ipv6(text))
 }
 
-/// Returns true if the address is reachable only from this host.
+/// Returns true for `localhost` and for a loopback IP address. Any other name may resolve to an
+/// address that other hosts can reach.
 pub fn is_loopback(host: &str) -> bool {
-    host == "localhost" || host == "::1" || host.starts_with("127.")
+    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 #[cfg(test)]
@@ -173,6 +174,17 @@ mod tests {
         };
         assert!(same("DB1.example:5", "db1.example:5") && same("[fd00:0::1]:5", "[FD00::1]:5"));
         assert!(!same("db1:5", "db1:6") && !same("db1:5", "db2:5") && !same("[::1]:5", "[::2]:5"));
+    }
+
+    /// Raft runs without a password if all of its addresses are loopback addresses.
+    #[test]
+    fn host_name_that_starts_with_127_is_not_loopback() {
+        for host in ["localhost", "::1", "127.0.0.1", "127.9.8.7"] {
+            assert!(is_loopback(host), "{host}");
+        }
+        for host in ["127.example", "127.0.0.1.example", "127.0.0.1,10.0.0.1", "127.0.0.256"] {
+            assert!(!is_loopback(host), "{host}");
+        }
     }
 
     #[test]
