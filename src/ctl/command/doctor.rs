@@ -144,10 +144,12 @@ fn merged(mut found: Vec<Finding>) -> Vec<Finding> {
 }
 
 /// Returns the slot name in a slot finding. One rule can produce several findings for a member,
-/// which are distinguished by slot name and not by their numbers.
+/// which are distinguished by slot name and not by their numbers. A finding has no field for the
+/// name, but in every version the name follows the first "slot" in the message.
 fn slot_of(finding: &Finding) -> Option<String> {
-    let named = finding.id.starts_with("slot_");
-    named.then(|| finding.sentence.split_whitespace().nth(3).unwrap_or_default().to_owned())
+    let (_, rest) =
+        finding.sentence.split_once("slot ").filter(|_| finding.id.starts_with("slot_"))?;
+    rest.split([' ', ';']).next().map(str::to_owned)
 }
 
 fn code(found: &[Finding]) -> i32 {
@@ -238,6 +240,21 @@ mod tests {
             text(&found, false)
                 .starts_with("CRITICAL  no majority\n          to do: do\nWARNING   n1:")
         );
+    }
+
+    /// Members of older versions send the first wording.
+    #[test]
+    fn missing_copies_are_listed_once_per_slot() {
+        let missing = |subject: &str, slot: &str| {
+            let text = format!(
+                "{subject} has no usable copy of the logical slot {slot}; a failover to it would \
+                 lose the slot"
+            );
+            finding(Severity::Warning, "n2", "slot_copy_missing", &text)
+        };
+        let all = ["it", "this member"]
+            .map(|subject| ["a", "b", "slot"].map(|slot| missing(subject, slot)));
+        assert_eq!(merged(all.concat()), all[0]);
     }
 
     #[test]
