@@ -3,6 +3,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use super::*;
 use crate::postgres::testing::{install, with_programs};
+use surus_pure::patroni::format::strip_output;
 
 #[test]
 fn major_version_is_parsed() {
@@ -66,6 +67,32 @@ fn tools_print_english_in_every_locale() {
     let dir = tempfile::tempdir().expect("a directory");
     let program = format!("{:?}", Server::example(dir.path()).tool("pg_rewind"));
     assert!(program.contains(r#"("LC_ALL", "C")"#), "{program}");
+}
+
+/// Members of other versions filter these messages too, so the expected phrases must not change.
+#[tokio::test]
+async fn output_of_failed_command_is_hidden_from_unauthenticated_readers() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let check = |problem: Option<Problem>, ending: &str| {
+        let mut message = serde_json::json!(problem.expect("the command fails").to_string());
+        assert!(message.to_string().contains("hunter2"), "{message}");
+        strip_output::remove(&mut message);
+        assert!(message.as_str().is_some_and(|text| text.ends_with(ending)), "{message}");
+    };
+    for (end, ending) in
+        [("exit 2", "ended with exit code 2"), ("kill -9 $$", "was killed by signal 9")]
+    {
+        let script = format!("echo hunter2 >&2; {end}");
+        let tools = ["psql", "pg_controldata", "pg_waldump"].map(|name| (name, script.as_str()));
+        let server = testing::with_programs(dir.path(), &tools);
+        check(server.tool("psql").run().await.err(), ending);
+        check(server.control().await.err(), ending);
+        check(server.wal_from(1, Default::default()).await.err(), ending);
+        check(server.remote_slot_is_busy(&Default::default(), "slot").await.err(), ending);
+    }
+    let server = testing::with_programs(dir.path(), &[("psql", "echo hunter2; sleep 60")]);
+    let hanging = server.tool("psql").timeout(Duration::from_secs(2));
+    check(hanging.run().await.err(), "did not end within 2s");
 }
 
 /// This test needs root.

@@ -129,14 +129,14 @@ impl Server {
                 return Ok(Err("the control file is damaged: checksum mismatch".into()));
             }
             0 => return Ok(controldata::parse(&output.stdout)),
-            signal if signal < 0 => return Err(problem!("pg_controldata was killed{details}")),
+            signal if signal < 0 => return Err(output.failure("pg_controldata")),
             _ => {}
         }
         // pg_controldata fails in the same way for a truncated file and for a transient error
         // opening it.
         let (server, path) = (self.clone(), self.data_dir.join("global/pg_control"));
         let content = blocking(move || server.files().read_bytes(&path)).await??;
-        let failed = problem!("pg_controldata ended with exit code {}{details}", output.code);
+        let failed = output.failure("pg_controldata");
         let is_complete = content.is_some_and(|content| content.len() >= CONTROL_BYTES_MAX);
         if is_complete { Err(failed) } else { Ok(Err(failed)) }
     }

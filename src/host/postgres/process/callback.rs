@@ -239,10 +239,7 @@ async fn run(action: Action, program: Program, last_results: &LastResults) {
             let details = details.map(quoted).unwrap_or_default();
             tracing::info!(?took, "callback {name} succeeded{details}");
         }
-        Ok(output) => {
-            let details = quoted(&output.tail);
-            tracing::warn!(?took, "callback {name} ended with exit code {}{details}", output.code);
-        }
+        Ok(output) => tracing::warn!(?took, "callback {}", output.failure(name)),
         Err(error) => tracing::warn!(?took, "could not run callback {name}: {error}"),
     }
 }

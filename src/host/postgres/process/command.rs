@@ -27,6 +27,7 @@ use crate::os::environment::{clean_environment, remove_libpq_overrides};
 use crate::os::procfs;
 use group::{Group, watch};
 use surus_pure::config::command_words;
+use surus_pure::patroni::format::strip_output::TIMED_OUT;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 pub use output::{OnLine, Output, Stream, TAIL_LINES, quoted};
@@ -176,7 +177,7 @@ impl Program {
                 Err(_) => {
                     drop(group);
                     let details = quoted(&output.tail);
-                    return Err(problem!("{name} did not end within {limit:?}{details}"));
+                    return Err(problem!("{name} {TIMED_OUT}{limit:?}{details}"));
                 }
             },
         };

@@ -73,11 +73,11 @@ impl Server {
         let take = format!("START_REPLICATION SLOT {} PHYSICAL FFFFFFFF/0", identifier(slot));
         let program = self.psql_command(from, &take).args(["-v", "VERBOSITY=sqlstate"]);
         let output = program.run_any(&mut |_, _| true).await?;
-        let message = quoted(&output.tail);
         if output.code == NO_CONNECTION || output.code < 0 {
-            return Err(problem!("could not determine whether slot `{slot}` is in use{message}"));
+            let failure = output.failure("psql");
+            return Err(problem!("could not determine whether slot `{slot}` is in use: {failure}"));
         }
-        Ok(message.contains(OBJECT_IN_USE))
+        Ok(quoted(&output.tail).contains(OBJECT_IN_USE))
     }
 
     /// Compares the stopped cluster's history with that of `leader`. `replayed` is the last known

@@ -91,7 +91,8 @@ impl Server {
             None if output.code == 0 => Ok(Some(last.end)),
             None if details.contains(NOTHING_FOLLOWS) => Ok(None),
             None => {
-                Err(problem!("pg_waldump could not find the end of the WAL from {begin}{details}"))
+                let failure = output.failure("pg_waldump");
+                Err(problem!("could not find the end of the WAL from {begin}: {failure}"))
             }
         }
     }
@@ -147,10 +148,14 @@ async fn scan_records(
     // pg_waldump always reports an error at the end of the WAL. If it was killed, it did not get
     // that far.
     if output.code < 0 {
-        return Err(problem!("pg_waldump was killed at {end}{details}"));
+        return Err(problem!(
+            "could not read the WAL after {end}: {}",
+            output.failure("pg_waldump")
+        ));
     }
     if end == begin && !details.contains(NOTHING_FOLLOWS) {
-        return Err(problem!("pg_waldump found no WAL at {begin} on timeline {timeline}{details}"));
+        let failure = output.failure("pg_waldump");
+        return Err(problem!("found no WAL at {begin} on timeline {timeline}: {failure}"));
     }
     Ok((end, commits))
 }

@@ -1,10 +1,18 @@
 //! Removes the output of external commands from response bodies, because reads need no password and
 //! a command may print secrets.
+//!
+//! The output is recognized by the phrase that precedes it. These phrases are frozen: members and
+//! `surus ctl` of other versions match them in the messages that this version produces.
 use serde_json::Value;
 
+/// Precedes the exit code and the output of a failed command.
+pub const EXITED: &str = "ended with exit code ";
+/// Precedes the signal number and the output of a killed command.
+pub const KILLED: &str = "was killed by signal ";
+/// Precedes the time limit and the output of a command that timed out.
+pub const TIMED_OUT: &str = "did not end within ";
 /// The phrases that precede the output of a failed command.
-pub const OUTPUT_MARKERS: [&str; 3] =
-    ["ended with exit code ", "was killed by signal ", "did not end within "];
+pub const OUTPUT_MARKERS: [&str; 3] = [EXITED, KILLED, TIMED_OUT];
 /// The JSON key that holds the last output lines of a command.
 const LINES: &str = "last_lines";
 

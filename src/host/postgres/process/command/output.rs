@@ -6,6 +6,7 @@ use std::os::fd::AsFd;
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 
 use crate::log::redact;
+use surus_pure::patroni::format::strip_output::{EXITED, KILLED};
 use surus_pure::problem::{Problem, problem};
 
 /// Number of lines kept for the error message.
@@ -40,10 +41,14 @@ pub type OnLine<'a> = &'a mut (dyn FnMut(Stream, &str) -> bool + Send);
 impl Output {
     /// Returns the output, or an error if the command `name` exited with a non-zero code.
     pub fn successful(self, name: &str) -> Result<Output, Problem> {
-        match self.code {
-            0 => Ok(self),
-            code => Err(problem!("{name} {}{}", describe_exit(code), quoted(&self.tail))),
-        }
+        if self.code == 0 { Ok(self) } else { Err(self.failure(name)) }
+    }
+
+    /// Describes how the command `name` ended, followed by its last output lines. Use it for every
+    /// error that quotes output, because the REST API can hide the output only in this format.
+    pub(crate) fn failure(&self, name: &str) -> Problem {
+        let ended = if self.code < 0 { KILLED } else { EXITED };
+        problem!("{name} {ended}{}{}", self.code.abs(), quoted(&self.tail))
     }
 
     pub(super) fn take(&mut self, stream: Stream, line: &str, on_line: OnLine<'_>) {
@@ -143,14 +148,6 @@ impl<R: AsyncRead + AsFd + Unpin> Lines<R> {
 
 fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
-}
-
-fn describe_exit(code: i32) -> String {
-    if code < 0 {
-        format!("was killed by signal {}", -code)
-    } else {
-        format!("ended with exit code {code}")
-    }
 }
 
 /// Formats the tail as the suffix of a message.
