@@ -13,28 +13,13 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use base64::prelude::{BASE64_STANDARD, Engine};
-use ring::rand::SystemRandom;
-use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
-use rustls::SignatureScheme;
+use rcgen::{CertificateParams, DnType, KeyPair, PKCS_ECDSA_P256_SHA256, date_time_ymd};
 use rustls::client::verify_server_name;
 use rustls::crypto::ring::default_provider;
-use rustls::crypto::ring::sign::any_ecdsa_type;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-use x509_cert::der::asn1::{BitString, GeneralizedTime, Ia5String, UtcTime};
-use x509_cert::der::oid::db::rfc5912::ECDSA_WITH_SHA_256;
-use x509_cert::der::{self, Decode, Encode};
-use x509_cert::ext::AsExtension;
-use x509_cert::ext::pkix::SubjectAltName;
-use x509_cert::ext::pkix::name::GeneralName;
-use x509_cert::name::Name;
-use x509_cert::serial_number::SerialNumber;
-use x509_cert::spki::{AlgorithmIdentifierOwned, SubjectPublicKeyInfoOwned};
-use x509_cert::time::{Time, Validity};
-use x509_cert::{Certificate, TbsCertificate, Version};
 
 use crate::os::rng::random_id;
 use crate::os::{clock, private_file};
@@ -175,16 +160,12 @@ fn generate(
     now_s: u64,
 ) -> Result<CertifiedKey, Problem> {
     const GENERATION_FAILED: &str = "could not generate a certificate for the REST API";
-    let generated =
-        EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &SystemRandom::new());
-    let key = PrivatePkcs8KeyDer::from(generated.context(GENERATION_FAILED)?.as_ref().to_vec());
     // Also include the machine's host name. It differs in every new container, so a change does not
     // trigger a new certificate.
     let own = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let own = ServerName::try_from(own).ok().filter(|own| !names.contains(own));
-    let names: Vec<_> = names.iter().cloned().chain(own).collect();
-    let certificate = certificate(&key, &names, now_s).context(GENERATION_FAILED)?;
-    let text = pem("CERTIFICATE", &certificate) + &pem("PRIVATE KEY", key.secret_pkcs8_der());
+    let names = names.iter().chain(&own).map(|name| name.to_str().into_owned());
+    let text = self_signed_pem(names.collect(), now_s).context(GENERATION_FAILED)?;
     let file = path.display();
     match private_file::write_durably(path, &text) {
         Ok(()) => tracing::info!(%file, "generated a new certificate for the REST API"),
@@ -192,81 +173,19 @@ fn generate(
             tracing::warn!(%file, %error, "could not save the REST API certificate; it will change at the next restart");
         }
     }
-    let chain = vec![CertificateDer::from(certificate)];
-    CertifiedKey::from_der(chain, key.into(), &default_provider()).context(GENERATION_FAILED)
+    parse_pair(text.as_bytes()).ok_or_else(|| GENERATION_FAILED.into())
 }
 
-/// Returns a DER certificate that is self-signed with this key.
-fn certificate(
-    key: &PrivatePkcs8KeyDer<'_>,
-    names: &[ServerName<'_>],
-    now_s: u64,
-) -> Result<Vec<u8>, Problem> {
-    let key = any_ecdsa_type(&PrivateKeyDer::from(key.clone_key())).context("loading the key")?;
-    let public = key.public_key().ok_or("the key has no public part")?;
-    let unsigned =
-        unsigned(public.as_ref(), names, now_s).context("encoding the names and dates")?;
-    let signer = key.choose_scheme(&[SignatureScheme::ECDSA_NISTP256_SHA256]);
-    let signer = signer.ok_or("the key does not support ECDSA P-256")?;
-    let signed = signer
-        .sign(&unsigned.to_der().context("encoding the certificate")?)
-        .context("signing the certificate")?;
-    let signed_certificate = Certificate {
-        signature_algorithm: unsigned.signature.clone(),
-        tbs_certificate: unsigned,
-        signature: BitString::from_bytes(&signed).context("encoding the signature")?,
-    };
-    signed_certificate.to_der().context("encoding the certificate")
-}
-
-fn unsigned(public: &[u8], names: &[ServerName<'_>], now_s: u64) -> der::Result<TbsCertificate> {
-    let number = random_id();
+/// Returns a new self-signed certificate followed by its key, in PEM format.
+fn self_signed_pem(names: Vec<String>, now_s: u64) -> Result<String, rcgen::Error> {
+    let at = |s| date_time_ymd(1970, 1, 1) + Duration::from_secs(s);
+    let mut params = CertificateParams::new(names)?;
     // OpenSSL looks certificates up by subject, so each subject must be unique.
-    let subject: Name = format!("CN=surus-{number:x}").parse()?;
-    let names = SubjectAltName(names.iter().filter_map(general_name).collect());
-    Ok(TbsCertificate {
-        version: Version::V3,
-        serial_number: SerialNumber::from(number),
-        signature: AlgorithmIdentifierOwned { oid: ECDSA_WITH_SHA_256, parameters: None },
-        issuer: subject.clone(),
-        validity: Validity {
-            not_before: time(now_s.saturating_sub(DAY_S))?,
-            not_after: time(now_s + VALIDITY_S)?,
-        },
-        subject_public_key_info: SubjectPublicKeyInfoOwned::from_der(public)?,
-        issuer_unique_id: None,
-        subject_unique_id: None,
-        extensions: Some(vec![names.to_extension(&subject, &[])?]),
-        subject,
-    })
-}
-
-fn general_name(name: &ServerName<'_>) -> Option<GeneralName> {
-    match name {
-        ServerName::DnsName(name) => {
-            let text: &str = name.as_ref();
-            Ia5String::new(text).ok().map(GeneralName::DnsName)
-        }
-        ServerName::IpAddress(ip) => Some(GeneralName::from(IpAddr::from(*ip))),
-        _ => None,
-    }
-}
-
-/// Encodes a time as UTCTime through 2049 and as GeneralizedTime from 2050 (RFC 5280, section
-/// 4.1.2.5).
-fn time(at_s: u64) -> der::Result<Time> {
-    let at = Duration::from_secs(at_s);
-    match UtcTime::from_unix_duration(at) {
-        Ok(time) => Ok(Time::UtcTime(time)),
-        Err(_) => GeneralizedTime::from_unix_duration(at).map(Time::GeneralTime),
-    }
-}
-
-fn pem(label: &str, der: &[u8]) -> String {
-    let text = BASE64_STANDARD.encode(der);
-    let lines = text.as_bytes().chunks(64).map(String::from_utf8_lossy);
-    let body: String = lines.flat_map(|line| [line, "\n".into()]).collect();
-    format!("-----BEGIN {label}-----\n{body}-----END {label}-----\n")
+    params.distinguished_name.push(DnType::CommonName, format!("surus-{:x}", random_id()));
+    params.not_before = at(now_s.saturating_sub(DAY_S));
+    params.not_after = at(now_s + VALIDITY_S);
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+    Ok(params.self_signed(&key)?.pem() + &key.serialize_pem())
 }
 
 #[cfg(test)]

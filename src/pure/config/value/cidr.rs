@@ -1,12 +1,11 @@
 //! Parses network specifications: `10.0.0.1`, `10.0.0.0/8`, `10.0.0.0/255.0.0.0`, `fd00::/8`.
 use core::net::{IpAddr, Ipv4Addr};
 
+use ipnet::{IpNet, ipv4_mask_to_prefix};
+
 /// An IP address and a prefix length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Network {
-    address: IpAddr,
-    bits: u32,
-}
+pub struct Network(IpNet);
 
 impl Network {
     /// Parses a network. Returns `None` if the text is not a network, in which case it may be a
@@ -14,43 +13,24 @@ impl Network {
     pub fn parse(text: &str) -> Option<Network> {
         let (address, length) = text.split_once('/').map_or((text, None), |(a, b)| (a, Some(b)));
         let address: IpAddr = address.trim().parse().ok()?;
-        let width = if address.is_ipv4() { 32 } else { 128 };
         let bits = match length.map(str::trim) {
-            None => width,
+            None => return Some(Network(address.into())),
             Some(mask) if address.is_ipv4() && mask.contains('.') => mask_length(mask)?,
-            Some(bits) => bits.parse().ok().filter(|bits| *bits <= width)?,
+            Some(bits) => bits.parse().ok()?,
         };
-        Some(Network { address, bits })
+        IpNet::new(address, bits).ok().map(Network)
     }
 
     /// Returns true if `client` is in this network. An address of the other IP family never is.
     pub fn contains(&self, client: IpAddr) -> bool {
-        if self.address.is_ipv4() != client.is_ipv4() {
-            return false;
-        }
-        let differing = first_bits(self.address) ^ first_bits(client);
-        self.bits == 0 || differing >> (128 - self.bits) == 0
+        self.0.contains(&client)
     }
 }
 
 /// Returns the prefix length of a mask such as `255.0.0.0` or its complement `0.255.255.255`.
-fn mask_length(mask: &str) -> Option<u32> {
-    let mask = u32::from(mask.parse::<Ipv4Addr>().ok()?);
-    let is_mask = |mask: u32| mask.leading_ones() + mask.trailing_zeros() >= 32;
-    match mask {
-        0 => Some(0),
-        mask if is_mask(mask) => Some(mask.leading_ones()),
-        mask if is_mask(!mask) => Some((!mask).leading_ones()),
-        _ => None,
-    }
-}
-
-/// Returns the address left-aligned in 128 bits.
-fn first_bits(address: IpAddr) -> u128 {
-    match address {
-        IpAddr::V4(v4) => u128::from(u32::from(v4)) << 96,
-        IpAddr::V6(v6) => u128::from(v6),
-    }
+fn mask_length(mask: &str) -> Option<u8> {
+    let mask: Ipv4Addr = mask.parse().ok()?;
+    ipv4_mask_to_prefix(mask).or_else(|_| ipv4_mask_to_prefix(!mask)).ok()
 }
 
 #[cfg(test)]

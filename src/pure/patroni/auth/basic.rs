@@ -1,5 +1,6 @@
 //! Builds and checks the header of HTTP basic authentication.
 use base64::prelude::{BASE64_STANDARD, Engine};
+use subtle::ConstantTimeEq;
 
 use crate::config::{Credentials, RestRole};
 
@@ -31,9 +32,7 @@ pub fn header(credentials: &Credentials) -> String {
 pub fn check(received: Option<&[u8]>, credentials: &Credentials) -> Result<(), Refusal> {
     let received = received.ok_or(Refusal::Missing)?;
     let expected = header(credentials);
-    let same_length = received.len() == expected.len();
-    let differing = received.iter().zip(expected.as_bytes()).fold(0, |sum, (a, b)| sum | (a ^ b));
-    if same_length && differing == 0 { Ok(()) } else { Err(Refusal::Wrong) }
+    if received.ct_eq(expected.as_bytes()).into() { Ok(()) } else { Err(Refusal::Wrong) }
 }
 
 /// Returns the login that matches the header. All logins are compared, so that the timing does not

@@ -65,6 +65,18 @@ fn certificate_covers_all_node_addresses() {
     }
 }
 
+/// Clients have pinned such a certificate. An earlier version encoded the file with the x509-cert
+/// crate, for a node that was then discarded.
+#[test]
+fn certificate_of_earlier_version_is_kept() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (path, text) = (dir.path().join(NAME), include_str!("earlier.pem"));
+    private_file::write(&path, text).expect("written");
+    let names = server_names(&["pg1", "localhost", "127.0.0.1", "::1"]);
+    load_or_generate(&path, &names, NOW_S + 365 * DAY_S).expect("the certificate loads");
+    assert_eq!(std::fs::read_to_string(&path).expect("the file exists"), text);
+}
+
 /// No file system accepts a name of this length, so opening it fails even for root.
 #[test]
 fn unreadable_certificate_is_not_replaced() {
