@@ -13,8 +13,8 @@ pub const KILLED: &str = "was killed by signal ";
 pub const TIMED_OUT: &str = "did not end within ";
 /// The phrases that precede the output of a failed command.
 pub const OUTPUT_MARKERS: [&str; 3] = [EXITED, KILLED, TIMED_OUT];
-/// The JSON key that holds the last output lines of a command.
-const LINES: &str = "last_lines";
+/// The JSON keys that hold the last output lines of a replica method and of a bootstrap command.
+const LINES: [&str; 2] = ["last_lines", "tail"];
 
 /// Truncates every string in `value` where the output of a command begins, and empties the lists of
 /// output lines.
@@ -23,7 +23,7 @@ pub fn remove(value: &mut Value) {
         Value::String(text) => text.truncate(without_output(text).len()),
         Value::Array(items) => items.iter_mut().for_each(remove),
         Value::Object(map) => map.iter_mut().for_each(|(key, value)| match value {
-            Value::Array(lines) if key == LINES => lines.clear(),
+            Value::Array(lines) if LINES.contains(&key.as_str()) => lines.clear(),
             other => remove(other),
         }),
         _ => {}
@@ -44,6 +44,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::operation::Ran;
 
     #[test]
     fn command_output_is_removed_from_failure() {
@@ -64,5 +65,14 @@ mod tests {
         let problem = without_output(whole);
         let expected = json!({"build": {"last_lines": [], "problem": problem, "eta_s": 1}});
         assert_eq!(build, expected);
+    }
+
+    /// The dump contains the bootstrap flow's record of initdb, custom methods and post_bootstrap.
+    #[test]
+    fn output_of_successful_bootstrap_command_is_removed() {
+        let ran = |tail| json!({"ran": [Ran { program: "post_bootstrap".into(), code: 0, tail }]});
+        let mut knowledge = ran(vec!["token x".into()]);
+        remove(&mut knowledge);
+        assert_eq!(knowledge, ran(Vec::new()));
     }
 }
