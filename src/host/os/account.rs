@@ -152,13 +152,10 @@ fn groups(name: &CStr, gid: u32) -> io::Result<Vec<u32>> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+
     use std::os::unix::fs::{lchown, symlink};
 
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-
     use super::*;
-    use crate::postgres::process::command::Program;
 
     #[test]
     fn root_is_found_by_name_and_uid() {
@@ -166,63 +163,6 @@ mod tests {
         assert_eq!(root, Account::by_uid(0).expect("every system has uid 0"));
         assert!(root.groups.contains(&root.gid));
         assert!(Account::by_name("no-such-account").expect_err("none").says("no-such"));
-    }
-
-    /// Runs `test` again in a child process with a private user database, in which the OS user
-    /// `many` has 301 groups. Returns true in that child.
-    fn has_private_user_database(test: &str) -> bool {
-        const IS_CHILD: &str = "PRIVATE_USER_DATABASE";
-        if std::env::var_os(IS_CHILD).is_some() {
-            return true;
-        }
-        let unshare = || {
-            let mut command = std::process::Command::new("unshare");
-            command.args(["--map-root-user", "--mount"]);
-            command
-        };
-        if !unshare().arg("true").status().is_ok_and(|status| status.success()) {
-            eprintln!("SKIPPED: user namespaces are not available");
-            return false;
-        }
-        let dir = tempfile::tempdir().expect("a directory");
-        let groups: String = (1..=300).map(|gid| format!("g{gid}:x:{gid}:many\n")).collect();
-        let files = [
-            ("nsswitch.conf", "passwd: files\ngroup: files\n"),
-            ("passwd", "many:x:4321:4321::/:/bin/sh\n"),
-            ("group", &groups),
-        ];
-        for (name, text) in files {
-            std::fs::write(dir.path().join(name), text).expect("written");
-        }
-        let mut child = unshare();
-        child.args(["sh", "-ec", r#"mount --bind "$0" /etc; exec "$@""#]).arg(dir.path());
-        child.arg(std::env::current_exe().expect("the test binary has a path"));
-        child.args(crate::testing::only_test(module_path!(), test)).env(IS_CHILD, "1");
-        let output = child.output().expect("unshare runs");
-        assert!(String::from_utf8_lossy(&output.stdout).contains(" 1 passed"), "{output:?}");
-        false
-    }
-
-    /// PostgreSQL may need any of the groups, for example to read its TLS key.
-    #[test]
-    fn user_with_many_groups_keeps_all_of_them() {
-        if has_private_user_database("user_with_many_groups_keeps_all_of_them") {
-            assert_eq!(Account::by_name("many").map(|account| account.groups.len()), Ok(301));
-        }
-    }
-
-    #[test]
-    fn failed_lookup_is_not_reported_as_missing_user() {
-        if !has_private_user_database("failed_lookup_is_not_reported_as_missing_user") {
-            return;
-        }
-        assert!(Account::by_name("absent").is_err_and(|problem| problem.says("does not exist")));
-        let no_files = Rlimit { current: Some(0), ..getrlimit(Resource::Nofile) };
-        setrlimit(Resource::Nofile, no_files).expect("the limit can be lowered");
-        for result in [Account::by_name("many"), Account::by_uid(4321)] {
-            let problem = result.expect_err("the user database cannot be opened");
-            assert!(problem.says("Too many open files"), "{problem}");
-        }
     }
 
     /// The owner of such a symlink could choose the OS user that PostgreSQL runs as.
@@ -265,38 +205,108 @@ mod tests {
         );
     }
 
-    /// Any extra group would have been inherited from root.
-    #[tokio::test]
-    async fn command_has_exactly_the_ids_of_its_user() {
-        if !rustix::process::geteuid().is_root() {
-            return;
+    /// These tests need root or namespaces.
+    mod slow {
+        use std::collections::BTreeSet;
+
+        use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+        use super::*;
+        use crate::postgres::process::command::Program;
+        use crate::testing::prerequisite::{has, has_root};
+
+        /// Runs `test` again in a child process with a private user database, in which the OS user
+        /// `many` has 301 groups. Returns true in that child.
+        fn has_private_user_database(test: &str) -> bool {
+            const IS_CHILD: &str = "PRIVATE_USER_DATABASE";
+            if std::env::var_os(IS_CHILD).is_some() {
+                return true;
+            }
+            let unshare = || {
+                let mut command = std::process::Command::new("unshare");
+                command.args(["--map-root-user", "--mount"]);
+                command
+            };
+            let is_available = unshare().arg("true").status().is_ok_and(|status| status.success());
+            if !has("namespaces", is_available, "could not create a user namespace") {
+                return false;
+            }
+            let dir = tempfile::tempdir().expect("a directory");
+            let groups: String = (1..=300).map(|gid| format!("g{gid}:x:{gid}:many\n")).collect();
+            let files = [
+                ("nsswitch.conf", "passwd: files\ngroup: files\n"),
+                ("passwd", "many:x:4321:4321::/:/bin/sh\n"),
+                ("group", &groups),
+            ];
+            for (name, text) in files {
+                std::fs::write(dir.path().join(name), text).expect("written");
+            }
+            let mut child = unshare();
+            child.args(["sh", "-ec", r#"mount --bind "$0" /etc; exec "$@""#]).arg(dir.path());
+            child.arg(std::env::current_exe().expect("the test binary has a path"));
+            child.args(crate::testing::only_test(module_path!(), test)).env(IS_CHILD, "1");
+            let output = child.output().expect("unshare runs");
+            assert!(String::from_utf8_lossy(&output.stdout).contains(" 1 passed"), "{output:?}");
+            false
         }
-        let numbers = |text: &str| -> BTreeSet<String> {
-            text.split_whitespace().map(str::to_owned).collect()
-        };
-        for name in ["nobody", "postgres"] {
-            let Ok(account) = Account::by_name(name) else { continue };
-            assert!(account.groups.contains(&account.gid));
-            for flag in ["-u", "-g", "-G"] {
-                let known = std::process::Command::new("id").args([flag, name]).output();
-                let known = String::from_utf8(known.expect("id runs").stdout).expect("numbers");
-                let program = Program::new("id", Path::new("/"), Some(&account)).arg(flag);
-                let actual = program.run().await.expect("id runs").stdout;
-                assert_eq!(numbers(&actual), numbers(&known), "{name} {flag}");
+
+        /// PostgreSQL may need any of the groups, for example to read its TLS key.
+        #[test]
+        fn user_with_many_groups_keeps_all_of_them() {
+            if has_private_user_database("user_with_many_groups_keeps_all_of_them") {
+                assert_eq!(Account::by_name("many").map(|account| account.groups.len()), Ok(301));
             }
         }
-    }
 
-    /// Changing the user ID clears the parent death signal. Without that signal, an unfinished base
-    /// backup would keep running concurrently with that of the next daemon.
-    #[tokio::test]
-    async fn command_of_another_user_is_killed_with_daemon() {
-        let Ok(nobody) = Account::by_name("nobody") else { return };
-        if !rustix::process::geteuid().is_root() {
-            return;
+        #[test]
+        fn failed_lookup_is_not_reported_as_missing_user() {
+            if !has_private_user_database("failed_lookup_is_not_reported_as_missing_user") {
+                return;
+            }
+            assert!(
+                Account::by_name("absent").is_err_and(|problem| problem.says("does not exist"))
+            );
+            let no_files = Rlimit { current: Some(0), ..getrlimit(Resource::Nofile) };
+            setrlimit(Resource::Nofile, no_files).expect("the limit can be lowered");
+            for result in [Account::by_name("many"), Account::by_uid(4321)] {
+                let problem = result.expect_err("the user database cannot be opened");
+                assert!(problem.says("Too many open files"), "{problem}");
+            }
         }
-        let program = Program::new("setpriv", Path::new("/"), Some(&nobody)).arg("--dump");
-        let output = program.env("LC_ALL", "C").run().await.expect("setpriv runs").stdout;
-        assert!(output.contains("Parent death signal: KILL"), "{output}");
+
+        /// Any extra group would have been inherited from root.
+        #[tokio::test]
+        async fn command_has_exactly_the_ids_of_its_user() {
+            if !has_root() {
+                return;
+            }
+            let numbers = |text: &str| -> BTreeSet<String> {
+                text.split_whitespace().map(str::to_owned).collect()
+            };
+            for name in ["nobody", "postgres"] {
+                let Ok(account) = Account::by_name(name) else { continue };
+                assert!(account.groups.contains(&account.gid));
+                for flag in ["-u", "-g", "-G"] {
+                    let known = std::process::Command::new("id").args([flag, name]).output();
+                    let known = String::from_utf8(known.expect("id runs").stdout).expect("numbers");
+                    let program = Program::new("id", Path::new("/"), Some(&account)).arg(flag);
+                    let actual = program.run().await.expect("id runs").stdout;
+                    assert_eq!(numbers(&actual), numbers(&known), "{name} {flag}");
+                }
+            }
+        }
+
+        /// Changing the user ID clears the parent death signal. Without that signal, an unfinished base
+        /// backup would keep running concurrently with that of the next daemon.
+        #[tokio::test]
+        async fn command_of_another_user_is_killed_with_daemon() {
+            let Ok(nobody) = Account::by_name("nobody") else { return };
+            if !has_root() {
+                return;
+            }
+            let program = Program::new("setpriv", Path::new("/"), Some(&nobody)).arg("--dump");
+            let output = program.env("LC_ALL", "C").run().await.expect("setpriv runs").stdout;
+            assert!(output.contains("Parent death signal: KILL"), "{output}");
+        }
     }
 }
