@@ -17,6 +17,7 @@ mod mutations;
 mod prerequisite;
 mod service;
 mod source;
+mod tiers;
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
