@@ -202,6 +202,9 @@ fn exit_message(dir_argument: &str) -> String {
     format!("Stopped. Run `{} demo{dir_argument}` to resume this cluster.", plan::program())
 }
 
+// Released paths of the modules that have moved.
+pub use crate::compat::demo::*;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -214,6 +217,3 @@ mod tests {
         assert!(exit_message(" --dir /d").contains(&named), "{}", exit_message(" --dir /d"));
     }
 }
-
-// Released paths of the modules that have moved.
-pub use crate::compat::demo::*;
